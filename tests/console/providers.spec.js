@@ -19,7 +19,7 @@ test("a provider is added, edited, priced and removed as the commands say", asyn
   ];
 
   await choose(page, "local", "Edit");
-  commands.push(await complete(page, { Requests: "", Concurrent: "3" }));
+  commands.push(await complete(page, { Requests: "", Concurrent: "3", "New API key": `${secret}-2` }));
   await choose(page, "local", "Set a price");
   commands.push(await complete(page, { Model: "llama-*", Input: "0", Output: "2.5" }));
   const stored = await node.get("/v1/providers/local");
@@ -30,7 +30,7 @@ test("a provider is added, edited, priced and removed as the commands say", asyn
   await choose(page, "local", "Remove");
   const remove = await complete(page, { Type: "local" });
   await expect(page.getByText("No providers yet")).toBeVisible();
-  await node.shell(`umask 077; echo ${secret} > provider.key\n${commands.join("\n")}`);
+  await node.shell(`PROVIDER_API_KEY=${secret}-2; umask 077; echo ${secret} > provider.key\n${commands.join("\n")}`);
   expect(await node.get("/v1/providers/local")).toEqual(stored);
   await node.shell(remove);
 });

@@ -16,6 +16,7 @@ mod traffic;
 use std::io::{self, Write};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
+use std::time::Duration;
 
 use clap::Args;
 use rustix::process::{Signal, getpid, kill_process};
@@ -34,6 +35,9 @@ pub use error::DemoError;
 
 /// The port that the other commands connect to by default.
 const DEFAULT_ADDRESS: &str = "127.0.0.1:8080";
+
+/// Ctrl-C during the setup makes the node unreachable. That is an error only if the node still runs after this time.
+const STOP_DEADLINE: Duration = Duration::from_secs(15);
 
 /// Arguments of `demo`.
 #[derive(Args, Clone, Debug)]
@@ -85,7 +89,11 @@ async fn run_at(address: &str, folder: &Path) -> Result<(), DemoError> {
     let mut node = serve_embedded(configure(address, folder)?, &on_start);
     let demo = async {
         let (url, llm) = started.recv().await.expect("the sender outlives this future");
-        play(&url, &llm).await
+        let result = play(&url, &llm).await;
+        if matches!(result, Err(DemoError::Unreachable(_))) {
+            tokio::time::sleep(STOP_DEADLINE).await;
+        }
+        result
     };
 
     // A node survives its terminal, but the demo must not.

@@ -158,7 +158,7 @@ function budgets({ limits }) {
     const text = `${owner}${amount(limit.spent, limit.unit)} of ${allowance(limit)}`;
     return meter(usedShare(limit), { label: "Budget used", text });
   });
-  return lines.length ? h("div.stack.tight", lines) : h("span.muted", "None");
+  return lines.length ? h("div.stack.tight", lines) : h("span.muted", "None of its own");
 }
 
 /** @param {{limits: any[]}} key */

@@ -15,6 +15,9 @@ import { KINDS, LIMITS } from "./usage.js";
 
 /** @typedef {Record<string, any>} Values */
 
+/** Expands a shell variable inside a single-quoted body, and fails if it is unset. */
+const KEY_VARIABLE = `'"\${PROVIDER_API_KEY:?}"'`;
+
 /** The limits that `tollgate providers add` has flags for. */
 const COMMON_LIMITS = ["rpm", "tpm", "concurrency"];
 
@@ -106,7 +109,11 @@ export function editProvider(provider) {
       }),
       privateField(Boolean(provider.private)),
     ],
-    command: (values) => curl("PATCH", path, mergePatch(provider, { ...values, api_key: values.api_key && "API_KEY" })),
+    command: (values) =>
+      curl("PATCH", path, mergePatch(provider, { ...values, api_key: values.api_key && "<key>" })).replace(
+        "<key>",
+        () => KEY_VARIABLE,
+      ),
     run: (values) => api.patch(path, mergePatch(provider, values)),
     done: "Provider saved",
   });

@@ -36,7 +36,7 @@ export function appendBudgets(page) {
   const list = table({
     id: "budgets",
     label: "Budgets",
-    key: ({ name, team, key }) => `${name} ${key ?? team}`,
+    key: ({ name, team, key, prefix }) => `${name} ${prefix} ${key ?? team}`,
     filter: "Filter budgets",
     search: ({ name, team }) => `${name} ${team ?? ""}`,
     sort: "-used",
@@ -49,7 +49,11 @@ export function appendBudgets(page) {
       command: command("keys", "create", "--team", "search", "--budget", "$500/month"),
     },
   });
-  const warning = notice("info", "Some budgets may be missing", link("limits", {}, "Search all limits"));
+  const warning = notice(
+    "info",
+    "There are too many budgets to read them all",
+    link("limits", {}, "Search all limits"),
+  );
   warning.hidden = true;
   const text = "Forecasts assume the pace of the last week, or of today for a daily budget.";
   page.append(card({ title: "Budgets", text, flush: true }, list), warning);
@@ -84,7 +88,7 @@ function nameCell(budget) {
   const isCustom = (key || team) && !/^(key|team)\./.test(name);
   return [
     can("read") ? link("limit", { name }, text) : text,
-    h("div.sub", userText(isCustom ? `${owner} · ${name}` : owner)),
+    h("div.sub", userText([owner, isCustom && name, budget.prefix].filter(Boolean).join(" · "))),
   ];
 }
 

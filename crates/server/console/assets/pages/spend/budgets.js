@@ -9,6 +9,7 @@ import { PACE_DAYS, runsOutAt } from "./forecast.js";
  * @property {string} name Name of its limit.
  * @property {string} [team]
  * @property {string} [key]
+ * @property {string} [prefix] Set if its limit is used under several prefixes.
  * @property {string[]} each Labels whose values each have this budget, such as `user`.
  * @property {string} unit
  * @property {string | null} per
@@ -29,12 +30,22 @@ const MAX_BUCKET_READS = 100;
 const MAX_LIMITS = 1000;
 
 export async function loadBudgets() {
-  const [days, ofKeys, { limits, truncated }] = await Promise.all([recentSpend(), budgetsOfKeys(), findLimits()]);
+  const [days, owners, ofKeys, { limits, truncated }] = await Promise.all([
+    recentSpend("team,key,day", `${PACE_DAYS}d`),
+    recentSpend("team,key,prefix", "31d"),
+    budgetsOfKeys(),
+    findLimits(),
+  ]);
   // Each key of a team lists the team's budgets. The entry of the oldest key is kept.
   ofKeys.sort((a, b) => (b.createdAt ?? 0) - (a.createdAt ?? 0));
   const known = new Map(ofKeys.map((budget) => [budget.name, budget]));
-  const others = limits.filter(({ name }) => !known.has(name)).flatMap((limit) => fromDefinition(limit, days));
-  await addUsage(others.filter(({ each }) => !each.length).slice(0, MAX_BUCKET_READS));
+  for (const { name, shadow } of limits) if (shadow) known.delete(name);
+  const others = limits
+    .filter(({ name, shadow }) => !shadow && !known.has(name))
+    .flatMap((limit) => fromDefinition(limit, owners))
+    .flatMap((budget) => byPrefix(budget, owners));
+  const readable = others.filter(({ each }) => !each.length);
+  await addUsage(readable.slice(0, MAX_BUCKET_READS));
 
   const budgets = [...known.values(), ...others];
   for (const budget of budgets.filter(({ spent, rolling }) => spent && !rolling)) {
@@ -42,17 +53,19 @@ export async function loadBudgets() {
     budget.team ??= own[0]?.team;
     budget.runsOutAt = runsOutAt(budget, budget.partial ? [] : own, Date.now());
   }
-  return { budgets, truncated };
+  return { budgets, truncated: truncated || readable.length > MAX_BUCKET_READS };
 }
 
 /**
  * Budgets work without the ledger. Their forecast then uses the average of the current period.
+ * @param {string} by
+ * @param {string} since
  * @returns {Promise<any[]>}
  */
-const recentSpend = () =>
-  api.get("/v1/spend", { by: "team,key,day", since: `${PACE_DAYS}d` }).then(
+const recentSpend = (by, since) =>
+  api.get("/v1/spend", { by, since }).then(
     ({ rows }) => rows,
-    () => [],
+    (error) => ([403, 409].includes(error.status) ? [] : Promise.reject(error)),
   );
 
 /** @returns {Promise<Budget[]>} */
@@ -85,7 +98,7 @@ const fromKey = (key) =>
 async function findLimits() {
   const searches = can("read") ? [MONEY, "tokens"] : [];
   const pages = await Promise.all(searches.map((search) => api.get("/v1/limit_search", { search, count: MAX_LIMITS })));
-  const found = pages.flatMap((page) => page.limits).filter((limit) => isBudget(limit) && !limit.shadow);
+  const found = pages.flatMap((page) => page.limits).filter(isBudget);
   return {
     limits: [...new Map(found.map((limit) => [limit.name, limit])).values()],
     truncated: pages.some((page) => page.total > MAX_LIMITS),
@@ -95,10 +108,10 @@ async function findLimits() {
 /**
  * A limit with a bucket for each team or key becomes one budget for each that has recent spend.
  * @param {any} limit
- * @param {any[]} days
+ * @param {any[]} owners
  * @returns {Budget[]}
  */
-function fromDefinition(limit, days) {
+function fromDefinition(limit, owners) {
   const { endpoint = "llm/*", team, token, ...conditions } = limit.match ?? {};
   /** @type {Budget} */
   const budget = {
@@ -118,7 +131,7 @@ function fromDefinition(limit, days) {
   if ((label !== "team" && label !== "token") || team || token) return [budget];
 
   const owner = label === "team" ? "team" : "key";
-  const values = [...new Set(days.map((row) => row[owner]))].filter(Boolean);
+  const values = [...new Set(owners.map((row) => row[owner]))].filter(Boolean);
   const split = values.map((value) => ({
     ...budget,
     [owner]: value,
@@ -126,6 +139,23 @@ function fromDefinition(limit, days) {
     params: { ...budget.params, [label]: value },
   }));
   return split.length ? split : [budget];
+}
+
+/**
+ * A limit without a prefix has a bucket under each prefix.
+ * @param {Budget} budget
+ * @param {any[]} owners
+ * @returns {Budget[]}
+ */
+function byPrefix(budget, owners) {
+  const own = owners.filter(({ team, key }) => (budget.team ?? team) === team && (budget.key ?? key) === key);
+  const prefixes = [...new Set(own.map((row) => row.prefix))];
+  if (budget.params?.prefix || budget.each.length || !prefixes.length) return [budget];
+  return prefixes.map((prefix) => ({
+    ...budget,
+    ...(prefixes.length > 1 && { prefix, partial: true }),
+    params: { ...budget.params, prefix },
+  }));
 }
 
 /** @param {unknown} pattern */
