@@ -57,10 +57,9 @@ impl<'a> Batch<'a> {
     #[inline]
     pub(crate) fn push(&mut self, buckets: &mut KeyedBuckets, mut words: Words<'a>) -> Result<(), Unbatched<'a>> {
         // A batch holds consecutive frames, so its last call is the one that this frame repeats.
-        if words.is_repeat
+        if let Some(key) = words.key_of_repeat()
             && let Some(&Some((KeyedCall { shape, quantity, .. }, limit))) = self.calls.last()
         {
-            let key = words.nth(1).expect("a repeated frame has a key");
             self.push_keyed(KeyedCall { key, shape, quantity }, limit);
             return Ok(());
         }
@@ -111,8 +110,11 @@ impl<'a> Batch<'a> {
         let mut keyed = SmallVec::<[_; 1]>::with_capacity(count - self.acquires.len());
         let mut previous = None;
         for (call, limit) in self.calls.iter().flatten() {
-            // A hot key is hashed once for all its consecutive commands.
-            let same = previous.replace(call).filter(|previous| *previous == call).and_then(|_| keyed.last().copied());
+            // A hot key is hashed once for all its consecutive commands. Other keys usually differ in their last byte.
+            let same = previous
+                .replace(call)
+                .filter(|previous| previous.key.last() == call.key.last() && *previous == call)
+                .and_then(|_| keyed.last().copied());
             keyed.push(same.unwrap_or_else(|| [buckets.bucket(call, *limit)]));
         }
 

@@ -31,7 +31,8 @@ pub(crate) struct Frames {
 struct Frame {
     /// The range in [`Frames::words`]; never empty.
     words: Range<usize>,
-    is_repeat: bool,
+    /// The second word, if the others are those of an earlier frame.
+    own_key: Option<Range<usize>>,
 }
 
 /// An array with at least two words, which later frames may repeat with another key.
@@ -54,8 +55,9 @@ pub(crate) struct Pending<'a> {
 pub(crate) struct Words<'a> {
     input: &'a [u8],
     ranges: std::slice::Iter<'a, Range<usize>>,
-    /// The frame equals the previous one, except perhaps for its second word.
-    pub(crate) is_repeat: bool,
+    /// Replaces the word that has `after_key` words after it.
+    own_key: Option<&'a [u8]>,
+    after_key: usize,
 }
 
 /// The reason why parsing stopped within a frame.
@@ -75,7 +77,6 @@ impl Frames {
         while at < input.len() && self.frames.len() < BATCH_FRAMES && self.words.len() < BATCH_WORDS {
             let (start, first) = (at, self.words.len());
             if let Some(end) = template.as_ref().and_then(|template| self.parse_repeat(input, at, template)) {
-                self.frames.push(Frame { words: first..self.words.len(), is_repeat: true });
                 at = end;
                 continue;
             }
@@ -89,7 +90,7 @@ impl Frames {
             }
             // Redis does not reply to an empty line or array.
             if self.words.len() > first {
-                self.frames.push(Frame { words: first..self.words.len(), is_repeat: false });
+                self.frames.push(Frame { words: first..self.words.len(), own_key: None });
             }
             template = match &self.words[first..] {
                 [name, key, ..] if is_array => {
@@ -117,9 +118,7 @@ impl Frames {
             return None;
         }
 
-        let key = self.words.len() + 1;
-        self.words.extend_from_within(template.words.clone());
-        self.words[key] = first..first + bytes;
+        self.frames.push(Frame { words: template.words.clone(), own_key: Some(first..first + bytes) });
         Some(end)
     }
 
@@ -232,8 +231,9 @@ impl<'a> Iterator for Pending<'a> {
 
     #[inline]
     fn next(&mut self) -> Option<Words<'a>> {
-        let Frame { words, is_repeat } = self.frames.next()?;
-        Some(Words { input: self.input, ranges: self.words[words.clone()].iter(), is_repeat: *is_repeat })
+        let Frame { words, own_key } = self.frames.next()?;
+        let (ranges, own_key) = (self.words[words.clone()].iter(), own_key.clone().map(|key| &self.input[key]));
+        Some(Words { input: self.input, ranges, own_key, after_key: words.len().saturating_sub(2) })
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {
@@ -243,12 +243,20 @@ impl<'a> Iterator for Pending<'a> {
 
 impl ExactSizeIterator for Pending<'_> {}
 
+impl<'a> Words<'a> {
+    /// Returns the second word, if the frame otherwise equals the previous one.
+    pub(crate) fn key_of_repeat(&self) -> Option<&'a [u8]> {
+        self.own_key
+    }
+}
+
 impl<'a> Iterator for Words<'a> {
     type Item = &'a [u8];
 
     #[inline]
     fn next(&mut self) -> Option<&'a [u8]> {
-        self.ranges.next().map(|range| &self.input[range.clone()])
+        let word = &self.input[self.ranges.next()?.clone()];
+        Some(self.own_key.filter(|_| self.ranges.len() == self.after_key).unwrap_or(word))
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {
@@ -284,7 +292,7 @@ mod tests {
         for end in 0..=input.len() {
             assert_eq!(frames.parse(&mut input[..end]).1, None);
             for (words, (command, is_repeat)) in frames.iter(&input[..end]).zip(commands) {
-                assert_eq!(words.is_repeat, is_repeat, "{command}");
+                assert_eq!(words.key_of_repeat().is_some(), is_repeat, "{command}");
                 assert!(words.eq(command.split(' ').map(str::as_bytes)), "{command}");
             }
         }
