@@ -14,5 +14,6 @@ mod openapi;
 mod provider_encoding;
 mod rust_api;
 mod shape;
+mod sizing_encoding;
 mod stored_data;
 mod surface;

@@ -49,6 +49,7 @@ examples! {
     batch_files: "docs/guides/batch-files.md", after [NODE, PROVIDER], prints ["Summarise Arrived"], errors [];
     batch_jobs: "docs/guides/batch-jobs.md", after [NODE, PROVIDER], prints ["row-2", "succeeded"], errors [];
     budgets: "docs/guides/budgets.md", after [NODE, PROVIDER], prints ["chat.completion", "/100000"], errors [];
+    console: "docs/guides/console.md", after [NODE], prints ["tg_", "POST /v1/acquire"], errors [];
     prices: "docs/guides/prices.md", after [NODE, PROVIDER], prints ["gpt-4o", "removed prices"], errors [];
     envoy_rate_limit: "docs/guides/envoy-rate-limit.md", after [], prints [r#""limitRemaining":99"#], errors [];
     gateways: "docs/guides/gateways.md", after [], prints [r#""login";r=4"#], errors [];
@@ -60,7 +61,7 @@ examples! {
     optimiser: "docs/guides/optimiser.md", after [NODE], prints ["invalidated", "wrote report.json"], errors [];
     python_package: "docs/guides/python.md", after [], prints ["\n200\n"], errors ["429"];
     redis_clients: "docs/guides/redis-clients.md", after [], prints ["0,16,", "1,99,0,", "30,10,20,0"], errors [];
-    replay: "docs/guides/replay.md", after [], prints ["20 allowed", "10 denied"], errors [];
+    replay: "docs/guides/replay.md", after [NODE], prints ["20 allowed", "10 denied", "3 newly denied"], errors [];
     cluster: "docs/operations/cluster.md", after [], prints ["127.0.0.1:9103"], errors [];
     monitoring: "docs/operations/monitoring.md", after [], prints ["runbook.md#breaches", "exit 1"], errors [];
     security: "docs/operations/security.md", after [], prints [r#""name":"basic""#], errors ["401"];

@@ -1,6 +1,7 @@
 //! Tests the batch service on real nodes, with the example provider.
 
 mod batches;
+mod browsing;
 mod calls;
 mod command_line;
 mod contract;

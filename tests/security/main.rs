@@ -2,6 +2,7 @@
 
 mod browsers;
 mod certificates;
+mod console;
 mod https;
 mod intruder;
 mod isolation;

@@ -15,8 +15,10 @@ mod acquire_answer;
 mod acquire_batch;
 mod acquire_many;
 mod acquire_request;
+mod activity;
 mod add_node;
 mod address;
+mod alert_rules;
 mod alerts;
 mod analytics;
 mod audit;
@@ -38,13 +40,17 @@ mod json_text;
 mod keys;
 mod label_patterns;
 mod labels;
+mod lanes;
 mod limit_document;
+mod limit_page;
 mod llm_call;
 mod llm_programs;
 mod llm_stats;
+mod missing_node;
 mod mode;
 mod object;
 mod outcomes;
+mod overview;
 mod period;
 mod price;
 mod problem;
@@ -53,10 +59,13 @@ mod quota_exceeded;
 mod raw_json;
 mod redis_import;
 mod renew;
+mod replay;
 #[cfg(feature = "openapi")]
 mod schemas;
 mod secret;
+mod session;
 mod settle;
+mod size_bounds;
 mod sizes;
 mod slices;
 mod spend;
@@ -72,8 +81,13 @@ pub use acquire_batch::{
 };
 pub use acquire_many::{AcquireManyAnswer, AcquireManyRequest, AcquireResult, AnswerWithStatus, MAX_REQUESTS};
 pub use acquire_request::{AcquireRequest, DEFAULT_PREFIX, MAX_TTL_MS, MAX_WAIT_MS, MIN_TTL_MS, ReserveRequest};
+pub use activity::{
+    ActivityAnswer, DecisionCounts, DecisionList, DecisionSeries, KeyActivity, LimitActivity, RecordedDecision,
+    RecordedVerdict, RecordingCoverage, VerdictRates,
+};
 pub use add_node::AddNodeRequest;
 pub use address::{port_of_address, validate_url};
+pub use alert_rules::{AlertRoute, AlertRuleList};
 pub use alerts::{
     AlertSeverity, AlertsAnswer, ExplainAnswer, ExplainedMetric, FiringAlert, RecentAlert, SilenceAnswer, SilenceList,
     SilenceRequest, TestAlertAnswer, TestAlertRequest, UndeliveredMessage, WaitingMessage,
@@ -82,15 +96,15 @@ pub use analytics::{ANALYTICS_SCHEMA, AnalyticsAnswer, AnalyticsInterval, ModelC
 pub use audit::{AuditEntryAnswer, AuditList};
 pub use backup::{BACKUP_FORMAT, Backup, BackupProvider, RestoreAnswer};
 pub use body::{BodyError, parse_json, parse_value};
-pub use bucket::{BucketAnswer, ResetAnswer};
+pub use bucket::{BucketAnswer, BucketList, ListedBucket, ResetAnswer};
 pub use cluster::{ClusterAnswer, NodeAnswer, NodeDuty, ShardAnswer};
 pub use explanation::{ExplainedLimit, Explanation};
 pub use field_error::FieldError;
 pub use health::{ComponentHealth, Health, HealthStatus};
 pub use job_answers::{
-    BatchAnswer, BatchEstimate, BatchList, BatchProgress, InvalidLine, MessageAnswer, MessageList, QueueAnswer,
-    QueueList, RedriveAnswer, ResultList, ResumeRequest, WebhookSecretAnswer, WebhookState, WorkerAnswer, WorkerList,
-    WorkerLog, WorkerLogLine,
+    BatchAnswer, BatchEstimate, BatchList, BatchProgress, ErrorClassCount, ErrorSummary, FilePreview, InvalidLine,
+    MessageAnswer, MessageList, QueueAnswer, QueueList, RedriveAnswer, ResultList, ResumeRequest, WebhookSecretAnswer,
+    WebhookState, WorkerAnswer, WorkerList, WorkerLog, WorkerLogLine,
 };
 pub use jobs::{
     BatchEvent, BatchOutcome, BatchRequest, BatchWebhook, JobMessage, JobOnLimit, MAX_JOB_TEXT_BYTES, MessageRequest,
@@ -100,14 +114,18 @@ pub use join_token::JoinTokenAnswer;
 pub use keys::{BudgetAnswer, KeyAnswer, KeyChange, KeyLimit, KeyList, KeyRequest, KeyRevocation, KeyRotation};
 pub use label_patterns::LabelPatterns;
 pub use labels::{Label, Labels};
+pub use lanes::{LaneAnswer, LaneList};
 pub use limit_document::{Algorithm, Calendar, Consistency, LimitDocument, LimitList, LimitSource, OnUnavailable};
+pub use limit_page::LimitPage;
 pub use llm_call::{LlmCacheWishes, LlmCallKind, LlmCallRequest};
 pub use llm_programs::{
     LlmCallCounts, LlmCheckAnswer, LlmCheckRequest, LlmProgram, LlmProgramList, LlmProgramReport, LlmReportAnswer,
 };
 pub use llm_stats::{LlmCleanupAnswer, LlmModelStats, LlmStatsAnswer};
+pub use missing_node::{MissingNode, MissingReason};
 pub use mode::{GuardEvent, GuardSubject, ModeAnswer, ModeRequest, SizingRequest, json_name};
 pub use outcomes::{MAX_OUTCOMES, OutcomesAnswer, OutcomesRequest};
+pub use overview::{DecisionRates, MemberStatus, OverviewAnswer, OverviewHistory, OverviewMember, ShardMove};
 pub use period::{Period, PeriodError, PeriodUnit};
 pub use price::{BuiltInPrice, PriceDocument, PriceList, ProviderPrice};
 pub use problem::Problem;
@@ -120,8 +138,11 @@ pub use quota_exceeded::QuotaExceeded;
 pub use raw_json::{RawJson, RawObject};
 pub use redis_import::{RedisImportAnswer, RedisImportRequest, RedisKey};
 pub use renew::{RenewAnswer, RenewRequest};
+pub use replay::{ReplayAnswer, ReplayKey, ReplayLog, ReplayOutcomes, ReplayRequest};
 pub use secret::Secret;
+pub use session::{SessionAnswer, SessionRequest};
 pub use settle::{MAX_RESERVATION_BYTES, SettleAnswer, SettleRequest, SettledUnits};
+pub use size_bounds::{SizeBoundsAnswer, SizeBoundsList, SizeBoundsRequest};
 pub use sizes::{MAX_LABEL_VALUE_BYTES, MAX_LABELS, validate_endpoint, validate_labels, validate_prefix};
 pub use slices::{Share, SliceAnswer, SlicesDocument};
 pub use spend::{SpendAnswer, SpendGroup, SpendRequest};

@@ -137,6 +137,13 @@ impl Call {
         Self { method: Method::DELETE, is_idempotent: false, ..Self::bucket(bucket) }
     }
 
+    /// Takes up to 20 seconds, and can wait for three other replays.
+    #[cfg(feature = "cli")]
+    pub(crate) fn replay(request: &tollgate_api::ReplayRequest, replaces: bool) -> Self {
+        let query = present([("replace", replaces.then_some("true"))]);
+        Self { query, wait_ms: 90_000, ..Self::post("replay", request) }
+    }
+
     pub(crate) fn cluster() -> Self {
         Self { is_of_cluster: true, ..Self::new(Method::GET, ["v1", "cluster"]) }
     }

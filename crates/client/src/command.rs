@@ -24,6 +24,7 @@ mod spend;
 mod staleness;
 mod subcommands;
 mod table;
+mod what_if;
 
 use std::io::{self, IsTerminal, Write};
 use std::process::ExitCode;
@@ -49,6 +50,7 @@ pub use provider_arguments::{
 };
 pub use spend::SpendArguments;
 pub use subcommands::Command;
+pub use what_if::WhatIfArguments;
 
 use crate::call::Call;
 use crate::reply::Reply;
@@ -85,6 +87,11 @@ pub async fn run_budget(arguments: &BudgetArguments, connection: &Connection) ->
 
 /// Runs `tollgate spend`. Prints the output and returns the exit code, like [`run`].
 pub async fn run_spend(arguments: &SpendArguments, connection: &Connection) -> ExitCode {
+    print(arguments.execute(connection, io::stdout().is_terminal()).await)
+}
+
+/// Runs `tollgate what-if`. Prints the output and returns the exit code, like [`run`].
+pub async fn run_what_if(arguments: &WhatIfArguments, connection: &Connection) -> ExitCode {
     print(arguments.execute(connection, io::stdout().is_terminal()).await)
 }
 

@@ -34,6 +34,8 @@ class Operation:
     idempotent: bool = False
     #: True if labels are sent as query parameters.
     labels: bool = False
+    #: Text that precedes each label's name in the query.
+    label_prefix: str = ""
     #: True for acquire and reserve calls: one node decides them, and a 429 is not an error.
     decides: bool = False
     #: True if it takes an idempotency key.
@@ -70,6 +72,12 @@ OPERATIONS = [
     Operation("GET", "/v1/limits/{name}", "limit"),
     Operation("PUT", "/v1/limits/{name}", "put_limit"),
     Operation("DELETE", "/v1/limits/{name}", "delete_limit"),
+    Operation("POST", "/v1/limits/{name}/check", "check_limit", idempotent=True),
+    Operation("GET", "/v1/activity", "activity", takes_ms=3_000),
+    Operation("GET", "/v1/decisions", "decisions", labels=True, label_prefix="label.", takes_ms=3_000),
+    Operation("POST", "/v1/replay", "replay", takes_ms=90_000),
+    Operation("GET", "/v1/limit_search", "search_limits"),
+    Operation("GET", "/v1/buckets", "buckets", labels=True),
     Operation("GET", "/v1/buckets/{limit}", "bucket", labels=True),
     Operation("DELETE", "/v1/buckets/{limit}", "reset_bucket", labels=True),
     Operation("GET", "/v1/cluster", "cluster"),
@@ -82,11 +90,18 @@ OPERATIONS = [
     Operation("GET", "/v1/backup", "backup"),
     Operation("POST", "/v1/restore", "restore", takes_ms=3_600_000),
     Operation("GET", "/v1/stats", "stats"),
+    Operation("GET", "/v1/overview", "overview"),
+    Operation("GET", "/v1/overview/history", "overview_history"),
+    Operation("GET", "/v1/lanes", "lanes"),
     Operation("GET", "/v1/analytics", "analytics"),
     Operation("GET", "/v1/audit", "audit"),
     Operation("GET", "/v1/mode", "mode"),
     Operation("PUT", "/v1/mode", "set_mode"),
     Operation("PUT", "/v1/sizing", "set_sizing"),
+    Operation("GET", "/v1/sizing/bounds", "size_bounds"),
+    Operation("PUT", "/v1/sizing/bounds/{lane}", "set_size_bounds"),
+    Operation("DELETE", "/v1/sizing/bounds/{lane}", "delete_size_bounds"),
+    Operation("GET", "/v1/alerts/rules", "alert_rules"),
     Operation("GET", "/v1/alerts", "alerts"),
     Operation("GET", "/v1/alerts/explain", "explain_alert", labels=True),
     Operation("POST", "/v1/alerts/test", "send_test_alert", takes_ms=20_000),
@@ -147,6 +162,8 @@ OPERATIONS = [
     Operation("POST", "/v1/batches/{batch}/resume", "resume_batch", idempotent=True, takes_ms=60_000),
     Operation("POST", "/v1/batches/{batch}/retry_failed", "retry_batch"),
     Operation("GET", "/v1/batches/{batch}/messages", "batch_messages"),
+    Operation("GET", "/v1/batches/{batch}/errors", "batch_errors"),
+    Operation("GET", "/v1/queues/{queue}/errors", "queue_errors"),
     Operation(
         "GET",
         "/v1/batches/{batch}/results",
@@ -169,8 +186,16 @@ OPERATIONS = [
     Operation("GET", "/metrics", "metrics"),
 ]
 
-#: Operations that are not generated: the event stream in `_streams.py`, and the binary form of `acquire_many`.
-ELSEWHERE = {("GET", "/v1/batches/{batch}/events"), ("POST", "/v1/pipeline")}
+#: Operations that are not generated: the event stream in `_streams.py`, the binary form of `acquire_many`, and the
+#: console's session and file preview.
+ELSEWHERE = {
+    ("GET", "/v1/batches/{batch}/events"),
+    ("POST", "/v1/pipeline"),
+    ("POST", "/v1/queues/{queue}/batches/preview"),
+    ("GET", "/v1/session"),
+    ("POST", "/v1/session"),
+    ("DELETE", "/v1/session"),
+}
 
 #: Response models that have a truth value and RateLimit headers.
 DECISIONS = {"AcquireAnswer"}
@@ -437,7 +462,8 @@ def returned(
     options = [f'"{operation.method}"', where, answer if answer != "None" else "type(None)"]
     if in_query:
         pairs = [f'"{each.name}": {each.name}' for each in in_query if each.name != "labels"]
-        pairs += ["**(labels or {})"] if operation.labels else []
+        prefixed = f'**{{"{operation.label_prefix}" + name: value for name, value in (labels or {{}}).items()}}'
+        pairs += [prefixed if operation.label_prefix else "**(labels or {})"] if operation.labels else []
         options.append(f"query=present({{{', '.join(pairs)}}})")
     if body:
         options.append(f"body={body}")

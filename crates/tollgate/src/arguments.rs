@@ -74,6 +74,8 @@ pub(crate) enum Task {
     Budget(command::BudgetArguments),
     /// Report the cluster's LLM spend
     Spend(command::SpendArguments),
+    /// Replay the cluster's recent traffic against a new or edited limit
+    WhatIf(command::WhatIfArguments),
     /// Show or export the cluster's usage history
     Analytics(AnalyticsArguments),
     /// List or override the prices of LLM models

@@ -7,9 +7,9 @@ use clap::Command;
 
 /// The heading and the commands of each topic.
 const TOPICS: [(&str, &[&str]); 9] = [
-    ("Node commands", &["serve", "config", "health", "drain"]),
+    ("Node commands", &["serve", "demo", "config", "health", "drain"]),
     ("Decision commands", &["acquire", "peek", "reserve", "settle"]),
-    ("Limit commands", &["limits", "buckets", "replay", "redis"]),
+    ("Limit commands", &["limits", "buckets", "what-if", "replay", "redis"]),
     ("LLM proxy commands", &["providers", "routes", "prices", "keys", "budget", "spend", "example-provider"]),
     ("Batch job commands", &["queues", "batches", "workers"]),
     ("Cluster commands", &["cluster", "backup", "restore", "mode", "sizing"]),

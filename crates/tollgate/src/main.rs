@@ -28,6 +28,7 @@ async fn main() -> ExitCode {
         Some(Task::Prices(arguments)) => return command::run_prices(&arguments, &cli.connection).await,
         Some(Task::Keys(arguments)) => return command::run_keys(&arguments, &cli.connection).await,
         Some(Task::Budget(arguments)) => return command::run_budget(&arguments, &cli.connection).await,
+        Some(Task::WhatIf(arguments)) => return command::run_what_if(&arguments, &cli.connection).await,
         Some(Task::Spend(arguments)) => return command::run_spend(&arguments, &cli.connection).await,
         Some(Task::Completions { shell }) => {
             let mut script = Vec::new();

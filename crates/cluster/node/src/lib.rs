@@ -31,6 +31,7 @@ pub use tollgate_metadata::guard::{
     BreakerRecord, Guard, GuardChange, GuardEntry, GuardSubject, MAX_BREAKERS, ModeChoice, ModeRecord,
 };
 pub use tollgate_metadata::limit_files::LimitFile;
+pub use tollgate_metadata::size_overrides::{MAX_BOUNDED_LANES, SizeBounds};
 pub use tollgate_metadata::state::{Duty, MAX_LIMITS, MAX_NODES};
 pub use tollgate_peers::census::OutdatedData;
 pub use tollgate_peers::environment::{Clock, Entropy, Environment, Event, Events, Notifier};

@@ -231,6 +231,11 @@ impl Replica {
         self.raft.metrics().borrow_watched().current_term
     }
 
+    /// Returns the index of the last applied log entry, or 0 if there is none.
+    pub fn applied_index(&self) -> u64 {
+        self.raft.metrics().borrow_watched().last_applied.map_or(0, |id| id.index)
+    }
+
     /// Returns the group's leader, if known.
     pub fn leader(&self) -> Option<NodeId> {
         self.raft.metrics().borrow_watched().current_leader

@@ -13,6 +13,7 @@ pub mod limit_files;
 pub mod moves;
 pub mod placement;
 pub mod provider_change;
+pub mod size_overrides;
 pub mod state;
 pub mod view;
 

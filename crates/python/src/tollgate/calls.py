@@ -14,6 +14,8 @@ from tollgate.models import (
     AcquireBatchAnswer,
     AcquireManyAnswer,
     AcquireRequest,
+    ActivityAnswer,
+    AlertRuleList,
     AlertsAnswer,
     Algorithm,
     AnalyticsAnswer,
@@ -25,11 +27,14 @@ from tollgate.models import (
     BatchList,
     BatchWebhook,
     BucketAnswer,
+    BucketList,
     BudgetAnswer,
     Calendar,
     Cleared,
     ClusterAnswer,
     Consistency,
+    DecisionList,
+    ErrorSummary,
     ExplainAnswer,
     Explanation,
     Health,
@@ -41,8 +46,10 @@ from tollgate.models import (
     KeyList,
     KeyRevocation,
     LabelPatterns,
+    LaneList,
     LimitDocument,
     LimitList,
+    LimitPage,
     LimitSource,
     LlmCacheWishes,
     LlmCallCounts,
@@ -59,6 +66,8 @@ from tollgate.models import (
     NodeMode,
     OnUnavailable,
     OutcomesAnswer,
+    OverviewAnswer,
+    OverviewHistory,
     Period,
     PriceDocument,
     PriceList,
@@ -72,6 +81,8 @@ from tollgate.models import (
     RedisImportAnswer,
     RedriveAnswer,
     RenewAnswer,
+    ReplayAnswer,
+    ReplayLog,
     ReportAnswer,
     ResetAnswer,
     RestoreAnswer,
@@ -86,6 +97,8 @@ from tollgate.models import (
     SettleAnswer,
     SilenceAnswer,
     SilenceList,
+    SizeBoundsAnswer,
+    SizeBoundsList,
     SlicesDocument,
     SpendAnswer,
     StatsAnswer,
@@ -506,6 +519,7 @@ def limit(name: str) -> Call[LimitDocument]:
 def put_limit(
     name: str,
     *,
+    replace: Optional[bool] = None,
     adaptive: Optional[bool] = None,
     algorithm: Optional[Algorithm] = None,
     burst_limit: Optional[int] = None,
@@ -531,6 +545,7 @@ def put_limit(
 
     Args:
         name: Name of the limit
+        replace: Whether to remove `prefix`, `match` and `by` if the body omits all three
         adaptive: If `true`, the limit is lowered under load and in the `reduced` and `emergency` modes
             (see `GET /v1/mode`). It never exceeds its configured value. Default: `false`.
         algorithm: The rate limiting algorithm. Default: `token_bucket`.
@@ -576,6 +591,7 @@ def put_limit(
         "PUT",
         path("/v1/limits/{}", name),
         LimitDocument,
+        query=present({"replace": replace}),
         body=present(
             {
                 "adaptive": adaptive,
@@ -611,6 +627,226 @@ def delete_limit(name: str) -> Call[None]:
         name: Name of the limit
     """
     return Call("DELETE", path("/v1/limits/{}", name), type(None))
+
+
+def check_limit(
+    name: str,
+    *,
+    replace: Optional[bool] = None,
+    adaptive: Optional[bool] = None,
+    algorithm: Optional[Algorithm] = None,
+    burst_limit: Optional[int] = None,
+    by: Optional[Sequence[str]] = None,
+    calendar: Optional[Calendar] = None,
+    consistency: Optional[Consistency] = None,
+    match: Optional[Mapping[str, LabelPatterns]] = None,
+    max_debt: Optional[int] = None,
+    max_loss: Optional[int] = None,
+    on_unavailable: Optional[OnUnavailable] = None,
+    per: Optional[Period] = None,
+    prefix: Optional[str] = None,
+    rate: Optional[int] = None,
+    requests_per_minute: Optional[int] = None,
+    shadow: Optional[bool] = None,
+    shared_strict: Optional[bool] = None,
+    slices: Optional[SlicesDocument] = None,
+    source: Optional[LimitSource] = None,
+    ttl: Optional[Period] = None,
+    unit: Optional[str] = None,
+) -> Call[LimitDocument]:
+    """Validates a limit without saving it.
+
+    Args:
+        name: Name of the limit
+        replace: As for `PUT /v1/limits/{name}`
+        adaptive: If `true`, the limit is lowered under load and in the `reduced` and `emergency` modes
+            (see `GET /v1/mode`). It never exceeds its configured value. Default: `false`.
+        algorithm: The rate limiting algorithm. Default: `token_bucket`.
+        burst_limit: Capacity of a token or leaky bucket in units, or the number of permits for
+            `concurrency`. Not allowed for windows. If omitted, it equals the rate.
+        by: Up to 17 labels whose values select the bucket. `ip/64` uses the first 64 bits of the `ip`
+            label. If empty, the limit has one bucket per prefix. Default: `[]`.
+        calendar: Aligns a `fixed_window` of `1d`, `1w` or `1mo` to the calendar in this time zone: `utc`,
+            or a name such as `Europe/Berlin`. If omitted, windows are aligned to the Unix epoch.
+        consistency: The guarantee that the limit provides when a node fails. Default: `exact`.
+        match: Up to 17 labels that a request must match, each with a value, a `*` pattern or a list of
+            them. If empty, the limit matches every request. Default: `{}`.
+        max_debt: Maximum number of units that a settlement can charge beyond its reservation. If omitted,
+            it is ten times the burst or window quota.
+        max_loss: Maximum number of units that a bucket can spend before committing them. A failover under
+            load can cost every bucket this many. It can be up to 10% of the burst or quota, and must be 0
+            for `leaky_bucket` and `concurrency`. If omitted, it is 1%, or 0 for the unit `cost_micros`.
+        on_unavailable: How requests are decided while their shard has no quorum. Default: `local`.
+        per: The period of `rate`, such as `1s` or `1d`. Required with a nonzero `rate`, except for
+            `concurrency`, where it is an alternative to `ttl`. `1mo` requires `calendar`.
+        prefix: Restricts the limit to requests with this prefix. If omitted, the limit matches every
+            prefix.
+        rate: Units allowed in each `per` period. A value of 0 is a ban, which denies all matching
+            requests without a retry time. For `concurrency`, this is an alternative to `burst_limit`.
+            Other algorithms require either `rate` or `requests_per_minute`.
+        requests_per_minute: Units per minute: shorthand for `rate` with `per: 1m`. A value of 0 bans all
+            matching requests. If omitted, set `rate` and `per`. Not allowed for `concurrency`.
+        shadow: If `true`, the limit counts and reports usage but never denies a request. Default:
+            `false`.
+        shared_strict: If `true`, requests are decided in Redis, using counters shared with legacy rate
+            limiters. Requires a one-minute sliding window that matches a single endpoint. If Redis does
+            not respond within 300 ms, the cluster decides instead, unless `on_unavailable` is `deny`.
+            Default: `false`.
+        slices: Lets busy clients take units in advance and decide requests locally. If omitted, a node
+            decides every request.
+        source: Origin of the current definition, as reported by `GET /v1/limits`. Ignored on input.
+        ttl: Lifetime of a reservation (`1s` to `7d`) or, for `concurrency`, of a permit (`1ms` to `7d`).
+            If omitted, reservations last ten minutes and permits one minute.
+        unit: The unit that the limit counts, such as `tokens`. The limit matches only requests with a
+            cost in this unit. Default: `requests`.
+    """
+    return Call(
+        "POST",
+        path("/v1/limits/{}/check", name),
+        LimitDocument,
+        query=present({"replace": replace}),
+        body=present(
+            {
+                "adaptive": adaptive,
+                "algorithm": algorithm,
+                "burst_limit": burst_limit,
+                "by": by,
+                "calendar": calendar,
+                "consistency": consistency,
+                "match": match,
+                "max_debt": max_debt,
+                "max_loss": max_loss,
+                "on_unavailable": on_unavailable,
+                "per": per,
+                "prefix": prefix,
+                "rate": rate,
+                "requests_per_minute": requests_per_minute,
+                "shadow": shadow,
+                "shared_strict": shared_strict,
+                "slices": slices,
+                "source": source,
+                "ttl": ttl,
+                "unit": unit,
+            }
+        ),
+        idempotent=True,
+    )
+
+
+def activity(*, names: Optional[str] = None, limit: Optional[str] = None) -> Call[ActivityAnswer]:
+    """Returns the recent verdicts and top keys of limits.
+
+    Args:
+        names: Up to 100 limits to report, separated by commas
+        limit: One limit to report for 5 minutes, with 50 keys instead of 3
+    """
+    return Call(
+        "GET",
+        "/v1/activity",
+        ActivityAnswer,
+        query=present({"names": names, "limit": limit}),
+        idempotent=True,
+        takes_ms=3_000,
+    )
+
+
+def decisions(
+    *,
+    limit: Optional[str] = None,
+    prefix: Optional[str] = None,
+    outcome: Optional[str] = None,
+    count: Optional[int] = None,
+    labels: Optional[Mapping[str, Union[str, int, bool]]] = None,
+) -> Call[DecisionList]:
+    """Lists the cluster's latest decisions.
+
+    Args:
+        limit: Name of a limit that the requests matched
+        prefix: Prefix of the requests. Defaults to all
+        outcome: `allowed`, `denied` or `shadow_denied`. With `limit`, the verdict of that limit
+        count: Maximum number of decisions, 1 to 200. Defaults to 50
+        labels: Label values by name.
+    """
+    return Call(
+        "GET",
+        "/v1/decisions",
+        DecisionList,
+        query=present(
+            {
+                "limit": limit,
+                "prefix": prefix,
+                "outcome": outcome,
+                "count": count,
+                **{"label." + name: value for name, value in (labels or {}).items()},
+            }
+        ),
+        idempotent=True,
+        takes_ms=3_000,
+    )
+
+
+def replay(
+    limit: LimitDocument,
+    *,
+    replace: Optional[bool] = None,
+    log: Optional[ReplayLog] = None,
+    seconds: Optional[int] = None,
+) -> Call[ReplayAnswer]:
+    """Replays past traffic against a proposed limit.
+
+    Args:
+        limit: The proposed limit. It takes the place of the limit with the same name, if there is one.
+        replace: As for `PUT /v1/limits/{name}`
+        log: An access log to replay instead of the recorded traffic.
+        seconds: Seconds of recorded traffic to replay, 1 to 900. Defaults to 900. Not allowed with `log`.
+    """
+    return Call(
+        "POST",
+        "/v1/replay",
+        ReplayAnswer,
+        query=present({"replace": replace}),
+        body=present({"limit": limit, "log": log, "seconds": seconds}),
+        takes_ms=90_000,
+    )
+
+
+def search_limits(
+    *,
+    search: Optional[str] = None,
+    first: Optional[str] = None,
+    order: Optional[str] = None,
+    offset: Optional[int] = None,
+    count: Optional[int] = None,
+) -> Call[LimitPage]:
+    """Searches the limits, and returns one page of the results.
+
+    Args:
+        search: Up to 16 words that must all occur, in any letter case, in the name, `prefix`, `match` (as
+            `label=value`), `by` or `unit`. The word `shadow` also finds shadow limits
+        first: Comma-separated names of limits to sort before the others, in this order
+        order: `asc` (default), or `desc` to reverse the results
+        offset: Number of results to skip. Defaults to 0
+        count: Maximum number of results, up to 1000. Defaults to 100
+    """
+    return Call(
+        "GET",
+        "/v1/limit_search",
+        LimitPage,
+        query=present({"search": search, "first": first, "order": order, "offset": offset, "count": count}),
+        idempotent=True,
+    )
+
+
+def buckets(
+    *, prefix: Optional[str] = None, labels: Optional[Mapping[str, Union[str, int, bool]]] = None
+) -> Call[BucketList]:
+    """Lists the buckets that requests with certain labels use.
+
+    Args:
+        prefix: Prefix (namespace). Defaults to the token's, or `app`
+        labels: Label values by name.
+    """
+    return Call("GET", "/v1/buckets", BucketList, query=present({"prefix": prefix, **(labels or {})}), idempotent=True)
 
 
 def bucket(
@@ -759,6 +995,25 @@ def stats(*, endpoint: Optional[str] = None, prefix: Optional[str] = None) -> Ca
     )
 
 
+def overview() -> Call[OverviewAnswer]:
+    """Returns the traffic and health of the whole cluster."""
+    return Call("GET", "/v1/overview", OverviewAnswer, idempotent=True)
+
+
+def overview_history(*, seconds: Optional[int] = None) -> Call[OverviewHistory]:
+    """Returns the decisions of the whole cluster over the last hour.
+
+    Args:
+        seconds: Length of the history. Defaults to 3600
+    """
+    return Call("GET", "/v1/overview/history", OverviewHistory, query=present({"seconds": seconds}), idempotent=True)
+
+
+def lanes() -> Call[LaneList]:
+    """Lists the adaptive batching lanes of the whole cluster."""
+    return Call("GET", "/v1/lanes", LaneList, idempotent=True)
+
+
 def analytics(*, from_ms: Optional[int] = None, until_ms: Optional[int] = None) -> Call[AnalyticsAnswer]:
     """Returns this node's historical statistics.
 
@@ -813,6 +1068,43 @@ def set_sizing(frozen: bool, *, by: Optional[str] = None) -> Call[ModeAnswer]:
         by: Author to record in the history, up to 64 bytes.
     """
     return Call("PUT", "/v1/sizing", ModeAnswer, body=present({"by": by, "frozen": frozen}), idempotent=True)
+
+
+def size_bounds() -> Call[SizeBoundsList]:
+    """Lists the lanes that have their own batch size bounds."""
+    return Call("GET", "/v1/sizing/bounds", SizeBoundsList, idempotent=True)
+
+
+def set_size_bounds(lane: str, max_size: int, min_size: int) -> Call[SizeBoundsAnswer]:
+    """Sets a lane's batch size bounds.
+
+    Args:
+        lane: Prefix and endpoint of the lane, such as `app:embed`
+        max_size: The largest batch size, `min_size` to 10,000 items. It replaces `queue.max_batch_size`
+            for the lane.
+        min_size: The smallest batch size, 1 to 10,000 items.
+    """
+    return Call(
+        "PUT",
+        path("/v1/sizing/bounds/{}", lane),
+        SizeBoundsAnswer,
+        body=present({"max_size": max_size, "min_size": min_size}),
+        idempotent=True,
+    )
+
+
+def delete_size_bounds(lane: str) -> Call[None]:
+    """Removes a lane's batch size bounds.
+
+    Args:
+        lane: Prefix and endpoint of the lane, such as `app:embed`
+    """
+    return Call("DELETE", path("/v1/sizing/bounds/{}", lane), type(None))
+
+
+def alert_rules() -> Call[AlertRuleList]:
+    """Lists the alert rules and routes."""
+    return Call("GET", "/v1/alerts/rules", AlertRuleList, idempotent=True)
 
 
 def alerts() -> Call[AlertsAnswer]:
@@ -1443,9 +1735,13 @@ def call_llm(
     )
 
 
-def llm_stats() -> Call[LlmStatsAnswer]:
-    """Returns this node's LLM statistics."""
-    return Call("GET", "/v1/llm/stats", LlmStatsAnswer, idempotent=True)
+def llm_stats(*, scope: Optional[str] = None) -> Call[LlmStatsAnswer]:
+    """Returns LLM statistics.
+
+    Args:
+        scope: `node` or `cluster`. Defaults to `node`
+    """
+    return Call("GET", "/v1/llm/stats", LlmStatsAnswer, query=present({"scope": scope}), idempotent=True)
 
 
 def invalidate_llm_cache(*, context: Optional[str] = None, tag: Optional[str] = None) -> Call[None]:
@@ -1731,19 +2027,29 @@ def clear_queue(queue: str) -> Call[Cleared]:
     return Call("POST", path("/v1/queues/{}/clear", queue), Cleared)
 
 
-def dead_messages(queue: str, *, after: Optional[str] = None, limit: Optional[int] = None) -> Call[MessageList]:
+def dead_messages(
+    queue: str,
+    *,
+    after: Optional[str] = None,
+    limit: Optional[int] = None,
+    error_class: Optional[str] = None,
+    search: Optional[str] = None,
+) -> Call[MessageList]:
     """Lists the failed messages of a queue, in batch order.
 
     Args:
         queue: Name of the queue
         after: Pagination cursor: start after the message with this ID
         limit: Maximum number of messages, up to 1000. Defaults to 100
+        error_class: Return only messages with this error class, such as `timeout`
+        search: Return only messages with this ID, or with this text in their custom ID, prompt, result or
+            error
     """
     return Call(
         "GET",
         path("/v1/queues/{}/dead", queue),
         MessageList,
-        query=present({"after": after, "limit": limit}),
+        query=present({"after": after, "limit": limit, "error_class": error_class, "search": search}),
         idempotent=True,
     )
 
@@ -1969,14 +2275,23 @@ def estimate_batch(
     )
 
 
-def batches(*, after: Optional[str] = None, limit: Optional[int] = None) -> Call[BatchList]:
+def batches(
+    *, after: Optional[str] = None, limit: Optional[int] = None, queue: Optional[str] = None
+) -> Call[BatchList]:
     """Lists the batches of all queues, newest first.
 
     Args:
         after: Pagination cursor: start after the batch with this ID
         limit: Maximum number of batches, up to 1000. Defaults to 100
+        queue: Return only the batches of this queue
     """
-    return Call("GET", "/v1/batches", BatchList, query=present({"after": after, "limit": limit}), idempotent=True)
+    return Call(
+        "GET",
+        "/v1/batches",
+        BatchList,
+        query=present({"after": after, "limit": limit, "queue": queue}),
+        idempotent=True,
+    )
 
 
 def batch(batch: str) -> Call[BatchAnswer]:
@@ -2037,7 +2352,13 @@ def retry_batch(batch: str) -> Call[BatchAnswer]:
 
 
 def batch_messages(
-    batch: str, *, state: Optional[str] = None, after: Optional[str] = None, limit: Optional[int] = None
+    batch: str,
+    *,
+    state: Optional[str] = None,
+    after: Optional[str] = None,
+    limit: Optional[int] = None,
+    error_class: Optional[str] = None,
+    search: Optional[str] = None,
 ) -> Call[MessageList]:
     """Lists the messages of a batch.
 
@@ -2046,14 +2367,35 @@ def batch_messages(
         state: Return only messages with this status, such as `failed`
         after: Pagination cursor: start after the message with this ID
         limit: Maximum number of messages, up to 1000. Defaults to 100
+        error_class: Return only messages with this error class, such as `timeout`
+        search: Return only messages with this ID, or with this text in their custom ID, prompt, result or
+            error
     """
     return Call(
         "GET",
         path("/v1/batches/{}/messages", batch),
         MessageList,
-        query=present({"state": state, "after": after, "limit": limit}),
+        query=present({"state": state, "after": after, "limit": limit, "error_class": error_class, "search": search}),
         idempotent=True,
     )
+
+
+def batch_errors(batch: str) -> Call[ErrorSummary]:
+    """Counts the failed messages of a batch by error class.
+
+    Args:
+        batch: ID of the batch
+    """
+    return Call("GET", path("/v1/batches/{}/errors", batch), ErrorSummary, idempotent=True)
+
+
+def queue_errors(queue: str) -> Call[ErrorSummary]:
+    """Counts the failed messages of a queue by error class.
+
+    Args:
+        queue: Name of the queue
+    """
+    return Call("GET", path("/v1/queues/{}/errors", queue), ErrorSummary, idempotent=True)
 
 
 def batch_results(batch: str) -> Call[ResultList]:

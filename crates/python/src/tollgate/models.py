@@ -58,6 +58,9 @@ LimitSource = Literal["file", "api", "provider"]
 #: The type of an LLM call.
 LlmCallKind = Literal["chat", "completion", "response", "embedding"]
 
+#: Why the statistics of a node are missing.
+MissingReason = Literal["down", "timeout", "older_version"]
+
 #: A node's membership state.
 NodeDuty = Literal["serving", "draining", "leaving"]
 
@@ -282,6 +285,20 @@ class AcquireResult(Decision):
 
 
 @dataclass(frozen=True)
+class ActivityAnswer:
+    """The response to `GET /v1/activity`."""
+
+    #: The traffic that the counts include.
+    coverage: RecordingCoverage
+    #: The limits with recent decisions, by denials and then by requests, highest first.
+    limits: list[LimitActivity]
+    #: Length of a step of each series, in milliseconds. The last step ends at `coverage.to_ms`.
+    step_ms: int
+    #: True if less active limits are omitted.
+    truncated: bool
+
+
+@dataclass(frozen=True)
 class AddNodeRequest:
     """The body of `POST /v1/cluster/nodes`."""
 
@@ -289,6 +306,26 @@ class AddNodeRequest:
     id: int
     #: Address at which the other nodes reach the new node, as `host:port`.
     peer: str
+
+
+@dataclass(frozen=True)
+class AlertRoute:
+    """A route that sends matching alerts to receivers."""
+
+    #: The labels that an alert must match, each with its patterns. If empty, the route matches every alert.
+    matchers: dict[str, list[str]]
+    #: Names of the receivers to notify.
+    receivers: list[str]
+
+
+@dataclass(frozen=True)
+class AlertRuleList:
+    """The response to `GET /v1/alerts/rules`."""
+
+    #: The routes. The first one that matches an alert selects its receivers.
+    routes: list[AlertRoute]
+    #: The enabled rules, ordered by name. Each is explained for an alert without labels.
+    rules: list[ExplainAnswer]
 
 
 @dataclass(frozen=True)
@@ -711,6 +748,16 @@ class BucketAnswer:
 
 
 @dataclass(frozen=True)
+class BucketList:
+    """The response to `GET /v1/buckets`: the buckets that requests with certain labels use."""
+
+    #: Up to 50 buckets. Those with the fewest `conditions` come first.
+    buckets: list[ListedBucket]
+    #: Number of buckets, including those that are not listed.
+    total: int
+
+
+@dataclass(frozen=True)
 class BudgetAnswer:
     """The response to `GET /v1/budget`."""
 
@@ -764,6 +811,82 @@ class ComponentHealth:
     status: HealthStatus
     #: Human-readable description of the problem. Omitted if there is none.
     detail: Optional[str] = None
+
+
+@dataclass(frozen=True)
+class DecisionCounts:
+    """Numbers of requests by outcome."""
+
+    #: Allowed requests, excluding `shadow_denied`.
+    allowed: int
+    #: Denied requests.
+    denied: int
+    #: Requests that a shadow limit would have denied.
+    shadow_denied: int
+
+
+@dataclass(frozen=True)
+class DecisionList:
+    """The response to `GET /v1/decisions`."""
+
+    #: The traffic that was searched.
+    coverage: RecordingCoverage
+    #: The decisions, newest first.
+    decisions: list[RecordedDecision]
+
+
+@dataclass(frozen=True)
+class DecisionRates:
+    """Decision rates and latencies over all protocols. A batch request is one decision, allowed if any item was granted.
+    The requests of a slice count as allowed when it is granted.
+    """
+
+    #: Allowed requests per second.
+    allowed: float
+    #: Allowed or denied requests per second that were decided without a quorum.
+    degraded: float
+    #: Denied requests per second.
+    denied: float
+    #: Requests per second that could not be decided.
+    failed: float
+    #: Median latency in milliseconds, or `null` if there were no decisions.
+    p50_ms: Optional[float]
+    #: 99th percentile latency in milliseconds, or `null` if there were no decisions.
+    p99_ms: Optional[float]
+
+
+@dataclass(frozen=True)
+class DecisionSeries:
+    """Numbers of requests per step, oldest first. The lists have the same length."""
+
+    #: Allowed requests, excluding `shadow_denied`.
+    allowed: list[int]
+    #: Denied requests.
+    denied: list[int]
+    #: Requests that a shadow limit would have denied.
+    shadow_denied: list[int]
+
+
+@dataclass(frozen=True)
+class ErrorClassCount:
+    """The failed messages of one error class."""
+
+    #: Number of failed messages.
+    count: int
+    #: The error class, such as `timeout`.
+    error_class: str
+    #: The error of the first of these messages.
+    example: Optional[str] = None
+
+
+@dataclass(frozen=True)
+class ErrorSummary:
+    """The failed messages of a batch or a queue, counted by error class."""
+
+    #: The classes that have failed messages, ordered by name.
+    classes: list[ErrorClassCount]
+    #: Whether every failed message was counted. Counting stops after a queue's first 100,000.
+    complete: bool
 
 
 @dataclass(frozen=True)
@@ -826,6 +949,16 @@ class Explanation:
     limits: list[ExplainedLimit]
     #: Likely mistakes in the request, such as a misspelled label. The wording may change between releases.
     warnings: list[str]
+
+
+@dataclass(frozen=True)
+class FilePreview:
+    """The start of an uploaded table. Both lists are empty for plain lines and JSON."""
+
+    #: The column names.
+    columns: list[str]
+    #: The first five data rows. A cell of more than 200 characters is shortened.
+    rows: list[list[str]]
 
 
 @dataclass(frozen=True)
@@ -932,6 +1065,24 @@ class JoinTokenAnswer:
     token: str
     #: Expiry time of the token, in Unix milliseconds.
     until_ms: int
+
+
+@dataclass(frozen=True)
+class KeyActivity:
+    """The recent verdicts of one bucket."""
+
+    #: The labels that select the bucket. Credentials are hidden.
+    labels: dict[str, str]
+    #: Time of the last recorded decision, in Unix milliseconds.
+    last_ms: int
+    #: Capacity of the bucket at that time, in units.
+    limit: int
+    #: Prefix of the bucket.
+    prefix: str
+    #: Units that remained at that time.
+    remaining: int
+    #: Counts over the whole period.
+    total: DecisionCounts
 
 
 @dataclass(frozen=True)
@@ -1077,6 +1228,51 @@ class KeyRotation:
 
 
 @dataclass(frozen=True)
+class LaneAnswer:
+    """The batch size, queue and circuit breaker of one upstream."""
+
+    #: The lane's circuit breaker.
+    breaker: BreakerStats
+    #: Endpoint of the requests. A tenant's own lane ends with `@` and the tenant's ID.
+    endpoint: str
+    #: Successful items per second, averaged over about ten seconds.
+    goodput: float
+    #: The sizing algorithm, as named in the configuration.
+    law: str
+    #: Maximum number of items per upstream call.
+    max_size: int
+    #: Minimum number of items per upstream call.
+    min_size: int
+    #: Prefix and endpoint, such as `app:embeddings`.
+    name: str
+    #: ID of the node that manages the lane.
+    node: int
+    #: Prefix (namespace) of the requests. LLM providers have the prefix `llm`.
+    prefix: str
+    #: The lane's request queue.
+    queue: QueueStats
+    #: The advised sizes, and counts since the node began managing the lane.
+    stats: LaneStats
+
+
+@dataclass(frozen=True)
+class LaneList:
+    """The response to `GET /v1/lanes`."""
+
+    #: The lanes, ordered by name. Each node lists up to 500, preferring open circuit breakers and then the most
+    #: calls.
+    lanes: list[LaneAnswer]
+    #: The members whose lanes are not included.
+    missing: list[MissingNode]
+    #: Number of lanes that were omitted.
+    more: int
+    #: ID of the responding node.
+    node: int
+    #: Whether batch sizes are frozen.
+    sizes_frozen: bool
+
+
+@dataclass(frozen=True)
 class LaneStats:
     """Batch and upstream call statistics for one endpoint."""
 
@@ -1108,6 +1304,22 @@ class LatencyStats:
     p95: Optional[float]
     #: 99th percentile latency, in milliseconds.
     p99: Optional[float]
+
+
+@dataclass(frozen=True)
+class LimitActivity:
+    """The recent verdicts of one limit."""
+
+    #: The top buckets, by denials and then by requests.
+    keys: list[KeyActivity]
+    #: Name of the limit.
+    name: str
+    #: Average rates over the last 10 seconds.
+    per_second: VerdictRates
+    #: Counts over time.
+    series: DecisionSeries
+    #: The sums of the series.
+    total: DecisionCounts
 
 
 @dataclass(frozen=True)
@@ -1223,6 +1435,28 @@ class LimitList:
 
     #: All active limits, in evaluation order.
     limits: list[LimitDocument]
+
+
+@dataclass(frozen=True)
+class LimitPage:
+    """The response to `GET /v1/limit_search`."""
+
+    #: The requested range of the results.
+    limits: list[LimitDocument]
+    #: Number of results on all pages.
+    total: int
+
+
+@dataclass(frozen=True)
+class ListedBucket:
+    """A bucket and its limit."""
+
+    #: The state of the bucket.
+    bucket: BucketAnswer
+    #: The labels of the limit's `match` that the query omits. A request uses the bucket only if these match, too.
+    conditions: list[str]
+    #: The limit's definition.
+    definition: LimitDocument
 
 
 @dataclass(frozen=True)
@@ -1405,7 +1639,7 @@ class LlmReportAnswer:
 
 @dataclass(frozen=True)
 class LlmStatsAnswer:
-    """The response to `GET /v1/llm/stats`, which covers this node's calls since it started."""
+    """The response to `GET /v1/llm/stats`, which covers the calls of this node or of all nodes since they started."""
 
     #: Recent mode and circuit breaker changes, with the call counts that caused them.
     changes: list[GuardEvent]
@@ -1417,6 +1651,34 @@ class LlmStatsAnswer:
     models: list[LlmModelStats]
     #: ID of the node.
     node: int
+    #: The members whose statistics are not included.
+    missing: Optional[list[MissingNode]] = None
+
+
+@dataclass(frozen=True)
+class MemberStatus:
+    """The state that a node reports about itself."""
+
+    #: Estimated memory use of the buckets, in bytes.
+    bucket_bytes: int
+    #: Number of buckets in memory.
+    buckets: int
+    #: Fraction of disk space in use from 0 to 1, or `null` if it is unknown.
+    disk_fill: Optional[float]
+    #: Whether the disk is writable.
+    disk_healthy: bool
+    #: The most log entries by which one of its replicas trails another node's. A few are normal under load.
+    lag_entries: int
+    #: Why the node is not ready or is impaired, or `null` if it is healthy.
+    problem: Optional[str]
+    #: The requests that this node received in the last three seconds.
+    rates: DecisionRates
+    #: Whether the node is ready.
+    ready: bool
+    #: Seconds since the node started.
+    uptime_s: int
+    #: The Tollgate version that the node runs.
+    version: str
 
 
 @dataclass(frozen=True)
@@ -1508,6 +1770,16 @@ class MessageRequest:
     #: Model parameters, such as `max_tokens`. Each overrides the batch's and the queue's, and `null` unsets it.
     #: Requires `prompt`.
     parameters: Optional[dict[str, Any]] = None
+
+
+@dataclass(frozen=True)
+class MissingNode:
+    """A member of the cluster whose statistics are not included in a response."""
+
+    #: ID of the node.
+    node: int
+    #: Why the node is not included.
+    reason: MissingReason
 
 
 @dataclass(frozen=True)
@@ -1610,6 +1882,100 @@ class OutcomesRequest:
     failed: list[bool]
     #: Namespace of the requests.
     prefix: Optional[str] = None
+
+
+@dataclass(frozen=True)
+class OverviewAnswer:
+    """The response to `GET /v1/overview`: the current traffic and health of the whole cluster."""
+
+    #: Up to 10 firing alerts, most severe first.
+    alerts: list[FiringAlert]
+    #: Number of firing alerts.
+    alerts_firing: int
+    #: Time of the measurement, in Unix milliseconds.
+    at_ms: int
+    #: Up to 10 keys with the most denials in the last minute, in descending order.
+    denied_keys: list[KeyDenials]
+    #: Up to 10 limits with the most denials in the last minute, in descending order.
+    denied_limits: list[LimitDenials]
+    #: The decisions of the last minute.
+    last_minute: RequestStats
+    #: ID of the metadata leader, or `null` if none is known.
+    leader: Optional[int]
+    #: Number of shards without a known leader.
+    leaderless_shards: int
+    #: Number of limits.
+    limits: int
+    #: The nodes, ordered by ID.
+    members: list[OverviewMember]
+    #: The members whose statistics are not included.
+    missing: list[MissingNode]
+    #: Mode of the cluster.
+    mode: NodeMode
+    #: End of the manual mode override in Unix milliseconds, or `null` if there is none.
+    mode_until_ms: Optional[int]
+    #: The shards that are moving to other nodes.
+    moves: list[ShardMove]
+    #: ID of the responding node.
+    node: int
+    #: `false` if the responding node has lost the quorum of the metadata group or of a shard. The members, mode and
+    #: alerts may then be stale.
+    quorum: bool
+    #: The decisions of the last three seconds.
+    rates: DecisionRates
+    #: Number of shards.
+    shards: int
+    #: Whether batch sizes are frozen.
+    sizes_frozen: bool
+
+
+@dataclass(frozen=True)
+class OverviewHistory:
+    """The response to `GET /v1/overview/history`: the cluster's decisions as columns of up to 360 points, oldest first."""
+
+    #: Allowed requests per second.
+    allowed: list[float]
+    #: End of each point, in Unix milliseconds.
+    at_ms: list[int]
+    #: Allowed or denied requests per second that were decided without a quorum.
+    degraded: list[float]
+    #: Denied requests per second.
+    denied: list[float]
+    #: Requests per second that could not be decided.
+    failed: list[float]
+    #: The members whose statistics are not included.
+    missing: list[MissingNode]
+    #: ID of the responding node.
+    node: int
+    #: Number of nodes that each point includes. A node loses its history when it restarts.
+    nodes: list[int]
+    #: Median latency in milliseconds, or `null` for a point without decisions.
+    p50_ms: list[Optional[float]]
+    #: 99th percentile latency in milliseconds, or `null` for a point without decisions.
+    p99_ms: list[Optional[float]]
+    #: The time that each point covers, from 1,000 to 10,000 milliseconds.
+    step_ms: int
+
+
+@dataclass(frozen=True)
+class OverviewMember:
+    """One node in the overview of a cluster."""
+
+    #: Whether the responding node is in contact with this node.
+    alive: bool
+    #: Whether the node is serving, draining or leaving.
+    duty: NodeDuty
+    #: ID of the node.
+    id: int
+    #: Number of shards that the node leads.
+    leads: int
+    #: Address at which the other nodes reach this node, as `host:port`.
+    peer: str
+    #: Number of shards that the node hosts, among those with a known leader.
+    replicas: int
+    status: Optional[MemberStatus]
+    #: Base URL of the node's HTTP API, or `null` until the node announces it.
+    url: Optional[str]
 
 
 @dataclass(frozen=True)
@@ -1986,6 +2352,66 @@ class RecentAlert:
 
 
 @dataclass(frozen=True)
+class RecordedDecision:
+    """A request and its decision."""
+
+    #: True if the request was allowed.
+    allowed: bool
+    #: Time of the decision, in Unix milliseconds.
+    at_ms: int
+    #: Costs of the request, by unit.
+    costs: dict[str, int]
+    #: True if a limit was decided without a quorum.
+    degraded: bool
+    #: Endpoint of the request.
+    endpoint: str
+    #: An opaque, unique identifier.
+    id: str
+    #: Labels of the request. Secrets are hidden.
+    labels: dict[str, str]
+    #: The verdict of each matching limit.
+    limits: list[RecordedVerdict]
+    #: The node that received the request.
+    node: int
+    #: Prefix of the request.
+    prefix: str
+
+
+@dataclass(frozen=True)
+class RecordedVerdict:
+    """One limit's verdict on a recorded request."""
+
+    #: True if this limit allowed the request.
+    allowed: bool
+    #: Capacity of the bucket, in units.
+    limit: int
+    #: Name of the limit.
+    name: str
+    #: Units that remained after the decision.
+    remaining: int
+    #: True if the limit was in shadow mode.
+    shadow: bool
+    #: Milliseconds from the decision until a retry could pass. Omitted for a ban.
+    retry_after_ms: Optional[int] = None
+
+
+@dataclass(frozen=True)
+class RecordingCoverage:
+    """The part of a cluster's traffic that a report includes."""
+
+    #: Nodes that have `metrics.record_decisions` turned off.
+    disabled_nodes: list[int]
+    #: Start of the period, in Unix milliseconds. Earlier counts are incomplete.
+    from_ms: int
+    #: Nodes that did not respond, or whose version has no recording.
+    missing_nodes: list[int]
+    #: True if a node recorded only a sample of its decisions. Counts are then estimates.
+    sampled: bool
+    #: End of the period, in Unix milliseconds.
+    to_ms: int
+
+
+@dataclass(frozen=True)
 class RedisImportAnswer:
     """The response to `POST /v1/redis/import`."""
 
@@ -2070,6 +2496,88 @@ class RenewRequest:
 
     #: The `reservation` of a request that matched a concurrency limit.
     reservation: str
+
+
+@dataclass(frozen=True)
+class ReplayAnswer:
+    """The response to `POST /v1/replay`. Outcomes are those of the `matched` requests under all limits together."""
+
+    #: Outcomes under the current limits.
+    current: ReplayOutcomes
+    #: Up to 20 buckets with denials, those with the largest change first.
+    keys: list[ReplayKey]
+    #: Number of requests that match the current or the proposed definition of the limit.
+    matched: int
+    #: Number of requests that pass only with the proposed limit.
+    newly_allowed: int
+    #: Number of requests that pass only under the current limits.
+    newly_denied: int
+    #: Reasons why the results can differ from live decisions.
+    notes: list[str]
+    #: Outcomes with the proposed limit.
+    proposed: ReplayOutcomes
+    #: Number of replayed requests.
+    requests: int
+    #: Number of lines of the log that are not requests.
+    skipped_lines: int
+    #: Start of both series, in Unix milliseconds. It is 0 if they are empty.
+    start_ms: int
+    #: Length of a step of the series, in milliseconds.
+    step_ms: int
+    #: The recorded traffic that was replayed. Omitted for a log.
+    coverage: Optional[RecordingCoverage] = None
+
+
+@dataclass(frozen=True)
+class ReplayKey:
+    """The outcomes of one bucket of the proposed limit."""
+
+    #: Outcomes under the current limits.
+    current: DecisionCounts
+    #: The labels that select the bucket. Secrets are hidden.
+    labels: dict[str, str]
+    #: Prefix of the bucket.
+    prefix: str
+    #: Outcomes with the proposed limit.
+    proposed: DecisionCounts
+
+
+@dataclass(frozen=True)
+class ReplayLog:
+    """An access log, with the options of `tollgate replay`."""
+
+    #: The plain or gzip file, in standard Base64.
+    base64: str
+    #: Source of the `user` label: `address` (the default) or `login`.
+    by: Optional[str] = None
+    #: How a path maps to an endpoint: `path` (the default), or `route`, which replaces identifiers with `_`.
+    endpoint: Optional[str] = None
+    #: `auto` (the default), `combined`, `common`, `vhost_combined`, `json`, or an nginx pattern.
+    format: Optional[str] = None
+    #: Labels to set on all requests.
+    labels: Optional[dict[str, str]] = None
+
+
+@dataclass(frozen=True)
+class ReplayOutcomes:
+    """The outcomes of a replay under one set of limits."""
+
+    #: Counts over time, in up to 120 steps.
+    series: DecisionSeries
+    #: The sums of the series.
+    total: DecisionCounts
+
+
+@dataclass(frozen=True)
+class ReplayRequest:
+    """The body of `POST /v1/replay`."""
+
+    #: The proposed limit. It takes the place of the limit with the same name, if there is one.
+    limit: LimitDocument
+    #: An access log to replay instead of the recorded traffic.
+    log: Optional[ReplayLog] = None
+    #: Seconds of recorded traffic to replay, 1 to 900. Defaults to 900. Not allowed with `log`.
+    seconds: Optional[int] = None
 
 
 @dataclass(frozen=True)
@@ -2256,6 +2764,40 @@ class RouteProviderDocument:
 
 
 @dataclass(frozen=True)
+class SessionAnswer:
+    """The caller's identity and permissions."""
+
+    #: Whether the caller is restricted to certain prefixes or labels.
+    bound: bool
+    #: Labels applied to each of the caller's requests.
+    labels: dict[str, str]
+    #: ID of the responding node.
+    node: int
+    #: The token's first prefix, or `app`.
+    prefix: str
+    #: The prefixes that the caller may use. Empty if it may use any.
+    prefixes: list[str]
+    #: The scopes that the caller can use, including those that `admin` implies.
+    scopes: list[TokenScope]
+    #: Whether the caller has a valid token or session.
+    signed_in: bool
+    #: Version of the responding node.
+    version: str
+    #: The token's name, or `null` without a token.
+    name: Optional[str] = None
+    #: The token's public ID, or `null` without a token.
+    token_id: Optional[str] = None
+
+
+@dataclass(frozen=True)
+class SessionRequest:
+    """The body of `POST /v1/session`."""
+
+    #: An API token or an LLM key.
+    token: str
+
+
+@dataclass(frozen=True)
 class SettleAnswer:
     """The response to `POST /v1/settle`."""
 
@@ -2318,6 +2860,18 @@ class ShardAnswer:
 
 
 @dataclass(frozen=True)
+class ShardMove:
+    """A shard whose replicas are moving."""
+
+    #: IDs of the nodes that host a replica.
+    from_: list[int] = field(metadata={"name": "from"})
+    #: ID of the shard.
+    shard: int
+    #: IDs of the nodes that will host a replica after the move.
+    to: list[int]
+
+
+@dataclass(frozen=True)
 class SilenceAnswer:
     """A silence, which suppresses notifications for matching alerts."""
 
@@ -2362,6 +2916,36 @@ class SilenceRequest:
     from_ms: Optional[int] = None
     #: End time, in Unix milliseconds. Set either `until_ms` or `duration_ms`.
     until_ms: Optional[int] = None
+
+
+@dataclass(frozen=True)
+class SizeBoundsAnswer:
+    """The batch size bounds of a lane."""
+
+    #: Prefix and endpoint of the lane, such as `app:embed`.
+    lane: str
+    #: The largest batch size, in items.
+    max_size: int
+    #: The smallest batch size, in items.
+    min_size: int
+
+
+@dataclass(frozen=True)
+class SizeBoundsList:
+    """The response to `GET /v1/sizing/bounds`."""
+
+    #: The bounds of up to 1,000 lanes, ordered by lane.
+    bounds: list[SizeBoundsAnswer]
+
+
+@dataclass(frozen=True)
+class SizeBoundsRequest:
+    """The body of `PUT /v1/sizing/bounds/{lane}`."""
+
+    #: The largest batch size, `min_size` to 10,000 items. It replaces `queue.max_batch_size` for the lane.
+    max_size: int
+    #: The smallest batch size, 1 to 10,000 items.
+    min_size: int
 
 
 @dataclass(frozen=True)
@@ -2571,6 +3155,18 @@ class UndeliveredMessage:
     says: str
     #: Creation time, in Unix milliseconds.
     written_ms: int
+
+
+@dataclass(frozen=True)
+class VerdictRates:
+    """Requests per second by outcome."""
+
+    #: Allowed requests, excluding `shadow_denied`.
+    allowed: float
+    #: Denied requests.
+    denied: float
+    #: Requests that a shadow limit would have denied.
+    shadow_denied: float
 
 
 @dataclass(frozen=True)

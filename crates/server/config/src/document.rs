@@ -42,6 +42,8 @@ pub(super) struct Document {
     pub(super) hosts: Vec<String>,
     /// Origins whose web pages may call the API, such as `https://console.example`.
     pub(super) cors: Vec<String>,
+    /// Whether the node serves the web console and accepts its session cookies. Default: `true`.
+    pub(super) console: bool,
     /// IP addresses or CIDR ranges of proxies whose `X-Forwarded-For` header is trusted, such as `10.0.0.0/8`.
     pub(super) trusted_proxies: Vec<AddressRange>,
     /// The endpoint and labels that `/v1/forward_auth` derives from a visitor's request.
@@ -119,6 +121,7 @@ impl Default for Document {
             rls: None,
             hosts: Vec::new(),
             cors: Vec::new(),
+            console: true,
             trusted_proxies: Vec::new(),
             forward_auth: ForwardAuth::default(),
             connections: Connections::default(),

@@ -107,6 +107,8 @@ pub struct Config {
     pub hosts: Vec<String>,
     /// Allowed CORS origins.
     pub cors: Vec<String>,
+    /// Whether the node serves the web console.
+    pub console: bool,
     /// Proxies whose `X-Forwarded-For` header is trusted.
     pub trusted_proxies: Vec<AddressRange>,
     /// The endpoint and labels of forward auth requests.
@@ -198,6 +200,7 @@ impl Config {
             ("rls", self.rls != new.rls),
             ("hosts", self.hosts != new.hosts),
             ("cors", self.cors != new.cors),
+            ("console", self.console != new.console),
             ("tls", self.tls.is_some() != new.tls.is_some()),
             ("trusted_proxies", self.trusted_proxies != new.trusted_proxies),
             ("forward_auth", self.forward_auth != new.forward_auth),

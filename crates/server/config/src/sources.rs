@@ -128,6 +128,7 @@ impl Sources {
             rls: document.rls,
             hosts: document.hosts,
             cors: document.cors,
+            console: document.console,
             trusted_proxies: document.trusted_proxies,
             forward_auth: document.forward_auth,
             connections: document.connections,

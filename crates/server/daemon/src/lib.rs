@@ -27,7 +27,7 @@ pub use check::{CheckArgs, check};
 pub use credentials::CredentialError;
 pub use error::ServeError;
 pub use peering::PeeringError;
-pub use serve::{ServeArgs, serve};
+pub use serve::{OnStart, ServeArgs, serve, serve_embedded};
 
 /// Versions of the formats that a node reads and writes. Releases with equal versions can run in one cluster, and on each other's data.
 pub const FORMATS: [(&str, u32); 5] = [

@@ -16,7 +16,7 @@ use tokio_util::task::AbortOnDropHandle;
 use tollgate_auth::AnonymousAccess;
 use tollgate_config::{Auth, Config, ConfiguredProvider, Flags};
 use tollgate_gateway::{AccessControl, Gateway, SecretError, SecretStore};
-use tollgate_http::{AdminSocket, Api, Http, Pages, TrustedProxies};
+use tollgate_http::{AdminSocket, Api, Console, Http, Pages, TrustedProxies};
 use tollgate_job_service::{JobDesk, start_workers};
 use tollgate_llm_proxy::{LlmProxy, ProxyOptions, RecordOptions, SpanOptions, Spans};
 use tollgate_node::{Clock, Entropy, Environment, Link, Node, NodeOptions, SNAPSHOT_LOG_BYTES};
@@ -32,7 +32,7 @@ use tollgate_upstreams::Lanes;
 use crate::alerting::{Alerting, CountingNotifier};
 use crate::batching::{self, lane_options};
 use crate::error::ServeError;
-use crate::greeting::{greet, tell_what_is_open};
+use crate::greeting::{announce_console, greet, tell_what_is_open};
 use crate::invitations::{Gate, Invitations};
 use crate::peering::{self, Peering};
 use crate::ports::{Addresses, Ports};
@@ -110,12 +110,13 @@ async fn run(config: Config, on_start: Option<OnStart<'_>>) -> Result<(), ServeE
         notifier: Arc::new(CountingNotifier(Arc::clone(&alerting))),
     };
 
-    let (api, apis) = watch::channel(Api::starting());
+    let (api, apis) = watch::channel(Api::starting_with(console(&config)));
     ports.serve(listener, Arc::new(Http::new(apis)));
     let Some((node, peering)) = start_node(&config, environment, address, &mut signals).await? else { return Ok(()) };
     peering.transport.set_gatekeeper(Gate(Arc::downgrade(&node)));
     telemetry.know(&node.limits());
     MetricsActor::spawn(Arc::clone(&telemetry), &node, config.data.clone());
+    tollgate_telemetry::recorder::start(&telemetry, node.number(), config.metrics.record_decisions);
     alerting.watch(&node);
     let lanes =
         Lanes::start(Arc::clone(&node), Arc::clone(&clock), entropy, lane_options(&config), config.modes.rules());
@@ -132,7 +133,7 @@ async fn run(config: Config, on_start: Option<OnStart<'_>>) -> Result<(), ServeE
     let gateway = Gateway::new(Arc::clone(&node), access, lanes, Arc::clone(&telemetry), Arc::clone(&analytics));
     let gateway = gateway.joined_by(Arc::new(invitations)).with_inline_limits(config.inline_limits);
     let (answers, llm) = answers(&config, gateway, redis.as_ref(), &clock)?;
-    let (answers, rules) = ports.open(llm.gateway(), answers)?;
+    let (answers, rules) = ports.open(llm.gateway(), answers.with_cluster_stats(&llm, tls.is_some()))?;
     let workers = start_workers(&llm, &clock, Arc::new(OsEntropy), batch_notifier(&config)?, config.jobs.max_in_flight);
     let _beside = serve_operator(&config, answers.clone(), &node);
     drop(api.send_replace(answers));
@@ -229,6 +230,9 @@ fn welcome(config: &Config, url: &str, addresses: Addresses, node: &Node) {
     let exposed: Vec<String> = addresses.exposed().iter().map(name).collect();
     if config.auth == Auth::ByAddress && !exposed.is_empty() && !node.tokens().is_closed() {
         tell_what_is_open(&exposed.join(" or "), &config.data.join(ADMIN_SOCKET));
+    }
+    if config.console {
+        announce_console(url);
     }
 }
 
@@ -352,7 +356,11 @@ fn trusted_proxies(config: &Config) -> TrustedProxies {
 fn pages(config: &Config) -> Pages {
     // `GET /v1/cluster` sends clients to the advertised host.
     let own = [config.http.host().to_owned(), config.cluster.advertised().host().to_owned()];
-    Pages::new(config.hosts.iter().cloned().chain(own), &config.cors)
+    Pages::new(config.hosts.iter().cloned().chain(own), &config.cors).with_console(console(config))
+}
+
+fn console(config: &Config) -> Console {
+    Console { is_enabled: config.console, uses_tls: config.tls.is_some() }
 }
 
 fn redis_options(redis: &tollgate_config::Redis) -> tollgate_redis::Options {

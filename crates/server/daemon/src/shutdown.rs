@@ -33,6 +33,7 @@ pub(crate) async fn drain(
         service_manager::stopping();
         node.drain().await;
         ports.close();
+        llm.gateway().telemetry().survey().close();
         if timeout(LAST_TURNS, ports.closed()).await.is_err() {
             node.shed_waiting();
             if llm.calls_in_flight() == 0 {

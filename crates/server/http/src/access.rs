@@ -44,7 +44,7 @@ fn credential<'a>(name: &str, value: &'a [u8]) -> Option<&'a str> {
     tollgate_listener::bearer_token(value)
 }
 
-fn credential_of(headers: &HeaderMap) -> Option<&str> {
+pub(crate) fn credential_of(headers: &HeaderMap) -> Option<&str> {
     credential_among(headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes())))
 }
 
@@ -66,7 +66,7 @@ pub(crate) fn scope_of(method: &Method, path: &str) -> Option<Scope> {
         return Some(scope);
     }
     match (method, path) {
-        (&Method::OPTIONS, _) | (_, "/health" | "/healthcheck" | "/ready") => None,
+        (&Method::OPTIONS, _) | (_, "/health" | "/healthcheck" | "/ready" | "/v1/session") => None,
         (
             &Method::POST,
             "/v1/acquire" | "/v1/acquire_many" | "/v1/acquire_batch" | "/v1/pipeline" | "/v1/report" | "/v1/reserve"
@@ -86,7 +86,15 @@ pub(crate) fn scope_of(method: &Method, path: &str) -> Option<Scope> {
 
 /// True for the routes of limit definitions, program statistics and spend, whose handlers filter by the token.
 fn filters_by_token(path: &str) -> bool {
-    path == "/v1/limits" || path.starts_with("/v1/limits/") || path == "/v1/llm/programs" || path == "/v1/spend"
+    matches!(path, "/v1/limits" | "/v1/limit_search")
+        || path.starts_with("/v1/limits/")
+        || path == "/v1/llm/programs"
+        || path == "/v1/spend"
+}
+
+/// True for the routes that require the scope `read`, and whose handlers restrict a bound token to its own data.
+fn checks_binding(path: &str) -> bool {
+    path.starts_with("/v1/buckets") || matches!(path, "/v1/activity" | "/v1/decisions")
 }
 
 /// Returns whether an `admin` request changes the cluster. The other requests affect only this node, and must work
@@ -106,18 +114,20 @@ async fn check(
     next: Next,
 ) -> Response {
     let Some(scope) = scope_of(request.method(), request.uri().path()) else { return next.run(request).await };
-    let headers = request.headers();
-    let credential = credential_of(headers).map(str::to_owned);
-    let by = |peer| {
-        let forwarded = headers.get_all(FORWARDED_FOR).iter().next_back().and_then(|value| value.to_str().ok());
-        Caller::Client { credential: credential.as_deref(), address: proxies.client(peer, forwarded) }
-    };
-    let caller = match request.extensions().get() {
-        Some(Origin::Operator) => Caller::Operator,
-        Some(Origin::Client(address)) => by(*address),
-        None => by(Ipv4Addr::UNSPECIFIED.into()),
-    };
+    let credential = credential_of(request.headers()).map(str::to_owned);
+    let caller = caller_of(&request, credential.as_deref(), &proxies);
     answer(&gateway, (caller, scope), request, next).await.unwrap_or_else(|error| refusal(&error).into_response())
+}
+
+/// Returns the sender of a request.
+pub(crate) fn caller_of<'a>(request: &Request, credential: Option<&'a str>, proxies: &TrustedProxies) -> Caller<'a> {
+    let peer = match request.extensions().get() {
+        Some(Origin::Operator) => return Caller::Operator,
+        Some(Origin::Client(address)) => *address,
+        None => Ipv4Addr::UNSPECIFIED.into(),
+    };
+    let forwarded = request.headers().get_all(FORWARDED_FOR).iter().next_back().and_then(|value| value.to_str().ok());
+    Caller::Client { credential, address: proxies.client(peer, forwarded) }
 }
 
 /// Serves a request if its caller has `scope`, and checks again after steps that may be slow.
@@ -149,12 +159,12 @@ async fn answer(
     }
 
     // A bound token must not read data that covers other prefixes or labels.
-    if scope == Scope::Read && grant.is_bound() && !is_filtered && !request.uri().path().starts_with("/v1/buckets/") {
+    if scope == Scope::Read && grant.is_bound() && !is_filtered && !checks_binding(request.uri().path()) {
         return Err(AccessError::Bound);
     }
 
     let path = request.uri().path();
-    let is_large = calls::is_call(path) || has_messages(path) || path == "/v1/restore";
+    let is_large = calls::is_call(path) || has_messages(path) || matches!(path, "/v1/restore" | "/v1/replay");
     let largest_body = if is_large { body::MAX_CALL_BYTES } else { body::MAX_BYTES };
 
     // The body may take seconds to arrive, and the token may be revoked in that time.
@@ -170,6 +180,10 @@ async fn answer(
     };
     gateway.confirm(&grant, caller, scope)?;
 
+    // An event stream outlives this check.
+    if request.uri().path() == "/v1/overview" {
+        request.extensions_mut().insert(Confirmation::new(gateway, &grant, caller, scope));
+    }
     request.extensions_mut().insert(grant.clone());
     if is_filtered {
         request.extensions_mut().insert(scope);

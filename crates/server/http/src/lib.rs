@@ -3,11 +3,14 @@
 mod access;
 mod admin;
 mod body;
+mod cluster_stats;
 mod confirmation;
 mod conn;
+mod console;
 mod envoy_json;
 mod erased;
 mod forward_auth;
+mod index;
 mod jobs;
 mod legacy;
 mod limits;
@@ -35,6 +38,7 @@ use tollgate_rls::Rls;
 
 use admin::observe;
 use conn::protocol;
+use console::session::Sessions;
 use forward_auth::service::ForwardAuthService;
 use llm::{call_errors, calls};
 use respond::ProblemResponse;
@@ -43,7 +47,7 @@ pub use admin::audit::audit_entry;
 pub use conn::admin_socket::AdminSocket;
 pub use conn::server::Http;
 pub use forward_auth::limit_warnings::forward_auth_warnings;
-pub use pages::Pages;
+pub use pages::{Console, Pages};
 pub use proxies::TrustedProxies;
 
 /// A node's HTTP API: its routes and middleware.
@@ -75,15 +79,25 @@ impl Api {
         labels: &ForwardAuth,
     ) -> Self {
         let (gateway, pages, proxies) = (Arc::clone(llm.gateway()), Arc::new(pages), Arc::new(proxies));
+        let sessions = Sessions { console: pages.console, proxies: Arc::clone(&proxies) };
+        let routes = routes.layer(Extension(sessions.clone()));
         let router = calls::router(Arc::clone(&llm))
             .merge(routes.layer(Extension(Arc::clone(&llm))).layer(Extension(Arc::new(jobs))));
         let router = stale_reads::guard(router, Arc::clone(&gateway));
         let router = access::guard(router, Arc::clone(&gateway), Arc::clone(&proxies));
+        let router = console::middleware::add_to(router, sessions, Arc::clone(&gateway));
         let router = pages::guard(router, Arc::clone(&pages), Arc::clone(&gateway));
         let forward_auth = Arc::new(ForwardAuthService::new(labels, Arc::clone(&proxies)));
         let router = forward_auth::route::add_to(router, Arc::clone(&forward_auth), gateway);
         let router = call_errors::with_errors_of_providers(protocol::guard(router));
         Self { router, llm: Some(llm), pages, proxies, forward_auth }
+    }
+
+    /// Serves the statistics of the whole cluster, and reports this node's part to its peers.
+    #[must_use]
+    pub fn with_cluster_stats(self, llm: &Arc<LlmProxy>, has_tls: bool) -> Self {
+        let stats = cluster_stats::start(llm, if has_tls { "https" } else { "http" });
+        Self { router: self.router.layer(Extension(Arc::new(stats))), ..self }
     }
 
     /// Serves `POST /json` from the Envoy rate limit service.
@@ -94,7 +108,13 @@ impl Api {
 
     /// Builds the startup API, which returns 503 until the node has joined its cluster.
     pub fn starting() -> Self {
+        Self::starting_with(Console::default())
+    }
+
+    /// Like [`Api::starting`], but also serves the console's files.
+    pub fn starting_with(settings: Console) -> Self {
         let router = Router::new().route("/health", axum::routing::get(observe::health_at_start)).fallback(starting);
+        let router = if settings.is_enabled { console::middleware::add_to_starting(router) } else { router };
         Self {
             router: protocol::guard(router),
             llm: None,

@@ -1,6 +1,7 @@
 //! Routes that decide requests and manage limits.
 
 pub(crate) mod acquire;
+pub(crate) mod activity;
 mod batch_body;
 pub(crate) mod batches;
 pub(crate) mod buckets;
@@ -10,6 +11,11 @@ pub(crate) mod explain;
 pub(crate) mod mode;
 pub(crate) mod pipeline;
 mod plain;
+mod preconditions;
+pub(crate) mod replay;
 mod scanner;
+pub(crate) mod search;
 pub(crate) mod settle;
+pub(crate) mod size_bounds;
+pub(crate) mod standing;
 pub(crate) mod stats;

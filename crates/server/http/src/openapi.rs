@@ -54,6 +54,7 @@ fn generate() -> Value {
     }
     add_security_components(&mut document["components"]);
     add_batch_limits(&mut document["components"]["schemas"]);
+    add_missing_nodes(&mut document["components"]["schemas"]);
     remove_null_defaults(&mut document);
     document
 }
@@ -103,6 +104,11 @@ fn add_batch_limits(schemas: &mut Value) {
     for field in ["limit", "limits"] {
         schemas["AcquireBatchRequest"]["properties"][field] = schemas["AcquireRequest"]["properties"][field].clone();
     }
+}
+
+/// Adds the field that `scope=cluster` returns beside those of `LlmStatsAnswer`.
+fn add_missing_nodes(schemas: &mut Value) {
+    schemas["LlmStatsAnswer"]["properties"]["missing"] = schemas["OverviewAnswer"]["properties"]["missing"].clone();
 }
 
 fn add_security_components(components: &mut Value) {

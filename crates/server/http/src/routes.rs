@@ -8,21 +8,22 @@
 use std::sync::Arc;
 
 use axum::Router;
-use axum::http::header::CONTENT_TYPE;
 use axum::http::{Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use tollgate_api::Problem;
 use tollgate_gateway::Gateway;
 
 use crate::admin::{alerts, analytics, audit, backup, cluster, observe, redis, restore, silences, tokens};
-use crate::erased::documented;
-use crate::limits::{acquire, batches, buckets, definitions, explain, mode, pipeline, settle, stats};
+use crate::cluster_stats::{history, lanes, overview};
+use crate::console::session;
+use crate::erased::{documented, erased};
+use crate::limits::{
+    acquire, activity, batches, buckets, definitions, explain, mode, pipeline, replay, search, settle, size_bounds,
+    standing, stats,
+};
 use crate::llm::{budget, keys, neutral_call, prices, programs, providers, spend, stats as llm_stats};
 use crate::respond::{self, ProblemResponse};
-use crate::{envoy_json, jobs, legacy};
-
-/// The OpenAPI document. The module `openapi` generates it from the tables, and tests that it is current.
-const DOCUMENT: &str = include_str!("../openapi.json");
+use crate::{envoy_json, index, jobs, legacy};
 
 documented! {
     /// The routes that decide requests.
@@ -50,6 +51,12 @@ documented! {
         get "/v1/limits/{name}" => definitions::get,
         put "/v1/limits/{name}" => definitions::put,
         delete "/v1/limits/{name}" => definitions::delete,
+        post "/v1/limits/{name}/check" => definitions::check,
+        get "/v1/activity" => activity::get,
+        get "/v1/decisions" => activity::decisions,
+        post "/v1/replay" => replay::post,
+        get "/v1/limit_search" => search::get,
+        get "/v1/buckets" => standing::list,
         get "/v1/buckets/{limit}" => buckets::get,
         delete "/v1/buckets/{limit}" => buckets::reset,
         get "/v1/cluster" => cluster::get,
@@ -64,6 +71,9 @@ documented! {
         post "/v1/tokens" => tokens::create,
         get "/v1/tokens" => tokens::list,
         delete "/v1/tokens/{id}" => tokens::revoke,
+        get "/v1/session" => session::get,
+        post "/v1/session" => session::create,
+        delete "/v1/session" => session::delete,
         post "/v1/keys" => keys::create,
         get "/v1/keys" => keys::list,
         get "/v1/keys/{name}" => keys::get,
@@ -91,15 +101,22 @@ documented! {
         post "/v1/llm/programs/check" => programs::check,
         delete "/v1/llm/programs/cache" => programs::invalidate,
         get "/v1/audit" => audit::get,
+        get "/v1/overview" => overview::get,
+        get "/v1/overview/history" => history::get,
+        get "/v1/lanes" => lanes::list,
         get "/v1/stats" => stats::get,
         get "/v1/analytics" => analytics::get,
         get "/v1/mode" => mode::get,
         put "/v1/mode" => mode::put,
         put "/v1/sizing" => mode::put_sizing,
+        get "/v1/sizing/bounds" => size_bounds::list,
+        put "/v1/sizing/bounds/{lane}" => size_bounds::put,
+        delete "/v1/sizing/bounds/{lane}" => size_bounds::delete,
         post "/v1/redis/import" => redis::import,
         get "/v1/alerts" => alerts::list,
         post "/v1/alerts/test" => alerts::test,
         get "/v1/alerts/explain" => alerts::explain,
+        get "/v1/alerts/rules" => alerts::rules,
         post "/v1/silences" => silences::add,
         get "/v1/silences" => silences::list,
         get "/v1/silences/{id}" => silences::get,
@@ -114,7 +131,8 @@ documented! {
 #[inline]
 pub(crate) fn router(gateway: Arc<Gateway>) -> Router {
     Management::add_to(Decisions::add_to(jobs::router()))
-        .route("/openapi.json", axum::routing::get(async || ([(CONTENT_TYPE, "application/json")], DOCUMENT)))
+        .route("/openapi.json", axum::routing::get(erased!(index::document)))
+        .route("/", axum::routing::get(erased!(index::calls)))
         .merge(envoy_json::router())
         .merge(jobs::provider_protocols())
         .merge(legacy::router().layer(jobs::compression()))

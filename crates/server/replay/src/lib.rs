@@ -8,6 +8,8 @@
 //! 3. Count the decisions (`tally`, `series`) and report them (`report`, `difference`, `rendering`, `plot`).
 //!
 //! A log is untrusted input and can be larger than memory, so a replay streams it and stores only bounded counts.
+//!
+//! A running node uses the same stages through [`WhatIf`].
 
 mod arguments;
 mod difference;
@@ -34,11 +36,14 @@ mod template;
 #[cfg(test)]
 mod tests;
 mod trial;
+mod what_if;
 
 use std::io::{self, ErrorKind, Write};
 
 pub use arguments::ReplayArgs;
 pub use error::ReplayError;
+pub use replayer::ReplayedRequest;
+pub use what_if::WhatIf;
 
 use difference::Difference;
 use journal::Journal;

@@ -1,5 +1,7 @@
 //! Access control: authenticates callers, and authorizes their requests.
 
+mod sessions;
+
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;

@@ -15,6 +15,7 @@ mod mapping;
 mod options;
 mod output;
 mod plain;
+mod preview;
 mod reading;
 mod records;
 mod row;
@@ -30,7 +31,8 @@ pub use document::{Members, read_document};
 pub use error::InputError;
 pub use options::{InputFormat, InputOptions};
 pub use output::{Item, Layout, Summary};
-pub use reading::read;
+pub use preview::Preview;
+pub use reading::{preview, read};
 pub use workbook::is_workbook;
 
 /// Maximum size of a line, row or JSON element: a 16 MiB message, with room for escapes.

@@ -12,6 +12,7 @@
 
 mod alerts;
 pub mod analytics;
+mod cached;
 mod cluster;
 mod denials;
 mod histogram;
@@ -26,6 +27,7 @@ mod pending_batches;
 mod process;
 mod protocols;
 mod provider_limits;
+pub mod recorder;
 mod registry;
 mod request_counts;
 mod rls;
@@ -33,6 +35,7 @@ mod series;
 mod space_saving;
 mod stream;
 mod striped;
+mod survey;
 mod text;
 mod traffic_exchange;
 mod traffic_file;
@@ -52,6 +55,7 @@ use metrics::{Counter, Gauge};
 use parking_lot::{Mutex, MutexGuard};
 use parts::Parts;
 use provider_limits::ProviderLimits;
+use recorder::Recorder;
 use registry::MetricRegistry;
 use request_counts::Totals;
 use rls::RlsMetrics;
@@ -66,7 +70,8 @@ use tollgate_limiter::Limits;
 use tollgate_node::{AcquireError, Event, Events, Request, Verdict, VerdictView};
 
 pub use alerts::ReceiverKind;
-pub use history::{History, Rolling, Window};
+pub use cached::Cached;
+pub use history::{History, Rolling, Timeline, Window};
 pub use jobs::{JobEvent, JobLoad, JobOutcome};
 pub use llm::{LlmCall, LlmTotals};
 pub use metrics_actor::MetricsActor;
@@ -75,6 +80,7 @@ pub use parts::PartsStatus;
 pub use protocols::{ConnectionMetrics, Front, FrontError, OpenConnection, ProtocolMetrics};
 pub use rls::{RuleHits, RuleMetrics};
 pub use stream::Samples;
+pub use survey::{Gathered, Survey};
 
 /// All metrics of a node.
 pub struct Telemetry {
@@ -88,6 +94,7 @@ pub struct Telemetry {
     degraded: Counter,
     denials: Denials,
     keys: KeyCounts,
+    recorder: Recorder,
     daily_traffic: Mutex<DailyTraffic>,
     gauges: Gauges,
     cluster: ClusterMetrics,
@@ -100,6 +107,8 @@ pub struct Telemetry {
     provider_limits: Arc<ProviderLimits>,
     stream: Stream,
     history: Mutex<History>,
+    timeline: Timeline,
+    survey: Arc<Survey>,
 }
 
 /// Request counters by outcome.
@@ -151,6 +160,7 @@ impl Telemetry {
             degraded: registry.counter(&names::DEGRADED),
             denials: Denials::default(),
             keys: KeyCounts::new(),
+            recorder: Recorder::default(),
             daily_traffic: Mutex::default(),
             gauges: Gauges::new(&registry),
             cluster: ClusterMetrics::new(&registry),
@@ -163,6 +173,8 @@ impl Telemetry {
             provider_limits: Arc::default(),
             stream: Stream::new(),
             history: Mutex::new(History::new()),
+            timeline: Timeline::default(),
+            survey: Survey::new(),
             registry,
         }
     }
@@ -202,6 +214,7 @@ impl Telemetry {
             series.tier(tier).decided(number, allowed, units);
         };
 
+        let recorder = self.recorder.writer();
         let mut run: Option<(_, u64, u64)> = None;
         for (request, verdict) in decided {
             let (kind, cost) = (
@@ -215,11 +228,17 @@ impl Telemetry {
                 _ => run.replace((kind, 1, cost)).into_iter().for_each(count),
             }
             self.keys.decided(request, verdict);
+            recorder.decided(request, verdict, 1);
             if verdict.limits.iter().any(|limit| !limit.allowed) {
                 self.count_denials(request, verdict);
             }
         }
         run.into_iter().for_each(count);
+    }
+
+    /// Adds a decision to the recording, but not to the metrics. `request` has the total costs of `items` requests.
+    pub fn record_uncounted(&self, verdict: &Verdict, request: &Request<'_>, items: u64) {
+        verdict.view(|verdict| self.recorder.writer().decided(request, verdict, items));
     }
 
     /// A shadow limit denies nothing, and is counted separately.
@@ -253,6 +272,7 @@ impl Telemetry {
     pub fn slice_granted(&self, request: &Request<'_>, requests: u64, units: u64) {
         self.series.load().tier(request.label("tier")).decided(requests, true, units);
         self.sliced_requests.increment(requests);
+        self.timeline.count_untimed(requests, true);
     }
 
     /// Counts a request that was invalid.
@@ -268,7 +288,18 @@ impl Telemetry {
     /// Adds a sample taken `seconds` after startup to the history, and broadcasts it.
     fn tell(&self, seconds: u64, sample: Sample) {
         self.history().add(seconds, &sample);
+        self.timeline.add(seconds, sample.requests);
         self.stream.tell(sample);
+    }
+
+    /// Returns the decisions of the last hour, by second.
+    pub fn timeline(&self) -> &Timeline {
+        &self.timeline
+    }
+
+    /// Returns the service that gathers statistics from all members.
+    pub fn survey(&self) -> &Survey {
+        &self.survey
     }
 
     /// Locks and returns the rolling statistics.
@@ -322,6 +353,7 @@ impl Telemetry {
     /// Records a batch with `size` granted items. `utilization` is the fraction of items granted, 0 to 1.
     pub fn batch(&self, outcome: BatchOutcome, size: u64, utilization: f64) {
         self.parts.batch(outcome, size, utilization);
+        self.timeline.count_untimed(1, size > 0);
     }
 
     /// Records the item outcomes of a reported call, which counts as a batch in place of its grant.

@@ -12,6 +12,7 @@ mod actor;
 mod breaker_eviction;
 mod breakers;
 mod decider;
+mod goodput;
 mod lane;
 mod lane_map;
 mod modes;
@@ -46,6 +47,7 @@ pub use request::{
     BatchCounts, BatchError, BatchGrant, BatchRequest, CallReport, Hold, ItemCosts, LaneName, LaneStatus, ReportError,
 };
 pub use request_guard::{Blocked, RequestGuard};
+pub use taking::ItemObserver;
 pub use tenant::{PROVIDER_PREFIX, Tenant, owner_of};
 
 /// The prefix of a batch ID.
@@ -279,6 +281,32 @@ impl Lanes {
     pub fn statuses(&self) -> Vec<(LaneName, LaneStatus)> {
         let status = |lane: LaneName| self.decider.status(&lane).map(|status| (lane, status));
         self.table.names().into_iter().filter_map(status).collect()
+    }
+
+    /// Creates this node's lanes whose breakers are committed as open. After a failover, they are otherwise absent until
+    /// their next request.
+    pub fn restore_open_breakers(&self) {
+        for (prefix, endpoint) in self.node.guard().breakers().keys().filter_map(|name| name.split_once(':')) {
+            let lane = LaneName { prefix: prefix.to_owned(), endpoint: endpoint.to_owned() };
+            if home_of(&self.node, &lane) == Some(self.node.number()) {
+                self.table.with(&lane, |_, _| ());
+            }
+        }
+    }
+
+    /// Returns the recent successful items per second of a lane, or 0 if this node does not hold it.
+    pub fn goodput(&self, lane: &LaneName) -> f64 {
+        if self.table.has(lane) { self.table.with(lane, |lane, now| lane.goodput.per_second(now)) } else { 0.0 }
+    }
+
+    /// The settings of this node's lanes.
+    pub fn options(&self) -> &LaneOptions {
+        &self.table.options
+    }
+
+    /// Sets the observer of the batch items that this node decides. Only the first call has an effect.
+    pub fn observe_items(&self, observer: ItemObserver) {
+        self.decider.observer.get_or_init(|| observer);
     }
 
     /// Freezes or unfreezes the advised call sizes.

@@ -5,6 +5,7 @@ mod batching;
 mod binaries;
 mod client;
 mod cluster;
+mod console;
 mod floor;
 mod http;
 mod install;
@@ -77,6 +78,8 @@ enum Bench {
     /// Measure CPU at ten million buckets, p99 during background work, and memory. A complete run updates
     /// docs/reference/benchmarks.md.
     Scale(scale::ScaleArgs),
+    /// Compare CPU per decision with ten open web consoles and with none.
+    Console(console::ConsoleArgs),
     /// Track the memory, disk, file descriptors and threads of three nodes under steady load.
     Soak(soak::SoakArgs),
     /// Measure the latency and disk writes of updating one limit among 10 and among 10,000.
@@ -107,6 +110,7 @@ fn main() -> Result<()> {
         Bench::Jobs(args) => jobs::jobs(&args),
         Bench::Client(args) => client::client(&args),
         Bench::Scale(args) => scale::scale(&args),
+        Bench::Console(args) => console::console(&args),
         Bench::Soak(args) => soak::soak(&args),
         Bench::Sizing(args) => sizing::sizing(&args),
         Bench::Limits => limits::limits(),

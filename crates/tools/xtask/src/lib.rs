@@ -6,6 +6,7 @@
 
 pub mod command;
 pub mod components;
+mod console;
 pub mod fuzz;
 pub mod history;
 pub mod lint;

@@ -74,8 +74,9 @@ fn standard(steps: &mut Steps, skips: &SkipLog) -> Result<()> {
         let build = || run(cargo(["test", "--no-run", "--tests"]).args(WORKSPACE));
         beside(build, || {
             prepare::python_modules()?;
-            prepare::deploy_tools()?;
-            prepare::browser()
+            // The smoke test reports a missing browser, so that the other tests still run.
+            drop(prepare::browser());
+            prepare::deploy_tools()
         })?;
         prepare::nextest()
     })?;

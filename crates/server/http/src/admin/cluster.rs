@@ -26,7 +26,7 @@ fn node_answer(node: NodeStatus) -> NodeAnswer {
     NodeAnswer { id, http, peer, alive, leads: leads as u64, duty: node_duty(duty) }
 }
 
-fn node_duty(duty: Duty) -> NodeDuty {
+pub(crate) fn node_duty(duty: Duty) -> NodeDuty {
     match duty {
         Duty::Serving => NodeDuty::Serving,
         Duty::Draining => NodeDuty::Draining,

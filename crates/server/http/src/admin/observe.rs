@@ -41,8 +41,7 @@ pub(crate) async fn health_at_start() -> Response {
     (StatusCode::SERVICE_UNAVAILABLE, [(CONNECTION, "close")], axum::Json(health)).into_response()
 }
 
-#[inline]
-fn node_health(gateway: &Gateway) -> Health {
+pub(crate) fn node_health(gateway: &Gateway) -> Health {
     let node = gateway.node();
     let needed = [("raft", raft_health(node)), ("store", store_health(node))];
     let can_serve = needed.iter().all(|(_, component)| component.status == HealthStatus::Ok);

@@ -6,13 +6,13 @@ use tollgate_test_support::generated::{code_list, table};
 /// The sections of the page, each with the first path segments (after `/v1`) of its routes.
 const TOPICS: [(&str, &[&str]); 8] = [
     ("Decisions", &["acquire", "acquire_many", "explain", "reserve", "settle", "renew", "pipeline"]),
-    ("Limits and buckets", &["limits", "buckets", "reset", "redis"]),
-    ("Adaptive batching", &["acquire_batch", "report", "outcomes", "mode", "sizing"]),
+    ("Limits and buckets", &["limits", "limit_search", "buckets", "reset", "activity", "decisions", "replay", "redis"]),
+    ("Adaptive batching", &["acquire_batch", "report", "outcomes", "lanes", "mode", "sizing"]),
     ("LLM proxy", &["llm", "providers", "prices", "routes", "keys", "budget", "spend"]),
     ("Batch jobs", &["queues", "batches", "messages", "workers", "webhooks"]),
     ("Cluster", &["cluster", "drain", "backup", "restore"]),
-    ("Security", &["tokens", "secrets", "audit"]),
-    ("Monitoring", &["health", "ready", "metrics", "stats", "analytics", "alerts", "silences"]),
+    ("Security", &["tokens", "session", "secrets", "audit"]),
+    ("Monitoring", &["health", "ready", "metrics", "overview", "stats", "analytics", "alerts", "silences"]),
 ];
 
 /// The order of the routes that share a path.
