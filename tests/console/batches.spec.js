@@ -86,6 +86,27 @@ test("a newcomer turns a spreadsheet into results, and the commands do the same"
   await expect(dialog.getByRole("region", { name: "First rows" })).toContainText("Teapot");
 });
 
+test("a missing model and an invalid row are each explained once", async ({ page, node }) => {
+  const dialog = page.getByRole("dialog");
+  await addQueue(node, { model: undefined });
+  await page.goto(`${node.url}/console/batches`);
+  await press(page, "New batch");
+  await choose(page, node, "reviews.csv", REVIEWS.replace("003", "\n003"));
+  await fill(page, "Prompt template", "Summarise {Review}");
+  await expect(dialog.getByLabel("Model", { exact: true })).toHaveAccessibleDescription(/Choose a model/);
+  await press(page, "Submit batch");
+  await expect(dialog.getByLabel("Model", { exact: true })).toBeFocused();
+  await expect(dialog).not.toContainText(/is missing|select “Skip/);
+
+  await fill(page, "Model", "example");
+  await expect(dialog.getByRole("listitem")).toHaveText([/^Line 5: /]);
+  await expect(dialog.locator("td:first-child")).toHaveText(["2", "3", "5"]);
+  await expect(dialog.getByText("Nothing was submitted")).toHaveCount(0);
+  await press(page, "Submit batch");
+  await expect(dialog.getByText("Nothing was submitted")).toHaveCount(1);
+  await screenshots(page, "batches-invalid");
+});
+
 test("submitting again after a lost response creates no second batch", async ({ page, node }) => {
   await addQueue(node);
   await page.goto(`${node.url}/console/batches`);

@@ -63,8 +63,8 @@ test("a lane's bounds apply on every node and survive a restart", async ({ page,
 test("the lanes of healthy providers are listed on request", async ({ page, demo }) => {
   await page.goto(`${demo.url}/console/batching`);
   await expect(rows(page, "Lanes", "embeddings")).toBeVisible();
-  await expect(rows(page, "Lanes", "llm:").filter({ hasText: "Closed" })).toHaveCount(0);
+  await expect(rows(page, "Lanes", "LLM calls").filter({ hasText: "Closed" })).toHaveCount(0);
   await page.getByRole("button", { name: "With providers" }).click();
-  await expect(rows(page, "Lanes", "llm:").first()).toBeVisible();
+  await expect(rows(page, "Lanes", "LLM calls").first()).toBeVisible();
   await screenshots(page, "batching-providers");
 });

@@ -77,5 +77,5 @@ test("a bound token opens on its own buckets and cannot read others", async ({ p
   await expect(page.getByRole("menuitem", { name: "Reset" })).toBeDisabled();
 
   await page.goto(`${node.url}/console/bucket?label=user%3Dbob`);
-  await expect(page.getByText("Your token does not have access").first()).toBeVisible();
+  await expect(page.getByText("Your token does not have access").filter({ visible: true })).toHaveCount(1);
 });

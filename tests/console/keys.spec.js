@@ -89,3 +89,13 @@ test("rotating and revoking disable the old secret", async ({ page, node, provid
   await node.shell(`${rotate}\n${revoke}`);
   expect((await node.get("/v1/keys")).keys).toEqual([]);
 });
+
+test("a limit in shadow mode is not shown as enforced", async ({ page, node }) => {
+  await node.call("POST", "/v1/keys", { team: "search", budgets: ["$0/month"], rpm: 10 });
+  for (const path of ["/v1/limits/key.search.month", "/v1/limits/key.search.rpm"])
+    await node.call("PUT", path, { ...(await node.get(path)), shadow: true });
+  await page.goto(`${node.url}/console/keys`);
+  await expect(page.getByText("Shadow mode: not enforced")).toHaveCount(2);
+  await expect(page.getByRole("table")).toContainText("Active");
+  await screenshots(page, "keys-shadow");
+});

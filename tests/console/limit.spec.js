@@ -1,7 +1,7 @@
 // One limit: its view, the editor and replays.
 
 import { writeFile } from "node:fs/promises";
-import { HOSTILE, expect, expectAccessible, screenshots, test } from "./harness/index.js";
+import { HOSTILE, expect, expectAccessible, screenshots, signIn, test } from "./harness/index.js";
 
 /** @import { Page } from "./harness/index.js" */
 
@@ -80,6 +80,7 @@ test("the text editor can remove a limit's whole scope", async ({ page, node }) 
   await input(page, "Definition").fill('{"name": "search", "rat": 3}');
   await press(page, "Apply");
   await expect(page.getByRole("dialog")).toContainText("unknown field");
+  await expect(page.locator("dialog .field-error code").first()).toHaveText("rat");
   await screenshots(page, "limit-text");
   await input(page, "Definition").fill('{"name": "search", "requests_per_minute": 3}');
   await press(page, "Apply");
@@ -99,7 +100,7 @@ test("an outdated draft is rejected, even after a reload", async ({ page, node }
   await input(page, "Rate").fill("3");
   await node.call("PUT", "/v1/limits/search", { ...SEARCH, rate: 99 });
   await page.reload();
-  await expect(page.getByText("It changes rate.")).toBeVisible();
+  await expect(page.getByText("Rate: 99 → 3")).toBeVisible();
   await press(page, "Save changes");
   await page.getByRole("link", { name: "load the current version" }).click();
   await expect(input(page, "Rate")).toHaveValue("99");
@@ -109,6 +110,7 @@ test("a limit is duplicated, and its page reports a deletion", async ({ page, no
   await page.goto(`${node.url}/console/limit?name=search`);
   await press(page, "More actions");
   await page.getByRole("menuitem", { name: "Duplicate" }).click();
+  await expect(page.locator(".command")).toContainText("search-copy");
   await press(page, "Create limit");
   await expect(page.getByText("No active keys")).toBeVisible();
   await screenshots(page, "limit-idle");
@@ -120,7 +122,7 @@ test("a draft is replayed on recorded requests and on a log, without being saved
   for (let sent = 0; sent < 6; sent++)
     await node.call("POST", "/v1/acquire", { endpoint: "search", labels: { user: "ada" } });
   await page.goto(`${node.url}/console/limit?name=search`);
-  await expect(page.getByRole("table", { name: "Top keys" })).toContainText(/user=ada.*2 of 8 left/);
+  await expect(page.getByRole("table", { name: "Top keys" })).toContainText(/user=ada.*6 used 2 of 8 left/);
   await expectAccessible(page);
 
   await page.getByRole("link", { name: "Edit" }).click();
@@ -143,4 +145,47 @@ test("a draft is replayed on recorded requests and on a log, without being saved
   await screenshots(page, "limit-log");
   expect(await node.shell(await page.locator(".command code").last().innerText())).toContain("192.0.2.7");
   expect((await node.get("/v1/limits/search")).rate).toBe(8);
+});
+
+test("invalid fields and a taken name are all reported while typing", async ({ page, node }) => {
+  await page.goto(`${node.url}/console/limit`);
+  await input(page, "Name").fill("search");
+  await input(page, "Period").fill("soon");
+  await input(page, "Rate").fill("-1");
+  await expect(input(page, "Rate")).toHaveAccessibleDescription(/at least 0/);
+  await expect(input(page, "Period")).toHaveAttribute("aria-invalid", "true");
+  await expect(input(page, "Name")).toHaveAccessibleDescription(/already exists/);
+  await expect(input(page, "Rate")).toBeFocused();
+  await screenshots(page, "limit-invalid");
+
+  await input(page, "Rate").fill("1");
+  await input(page, "Period").fill("1h");
+  await expect(page.getByText("Check Name.", { exact: true })).toBeVisible();
+  await expect(page.locator(".command")).toHaveCount(0);
+  await input(page, "Name").fill("search-2");
+  await expect(page.locator(".command")).toContainText("search-2");
+  await expect(page.locator("[aria-invalid]")).toHaveCount(0);
+});
+
+test("a reader sees what a shared draft changes, and why it cannot be saved", async ({ page, node }) => {
+  await page.goto(`${node.url}/console/limit?name=search&edit=1`);
+  await input(page, "Rate").fill("3");
+  await input(page, "Shadow mode").check();
+  await signIn(page, node, await node.token({ scopes: ["read"] }));
+  await page.reload();
+  await expect(page.locator(".notice.info p")).toHaveText(["Rate: 8 → 3", "Shadow mode: off → on"]);
+  await expect(page.locator(".form-actions")).toHaveText([/admin scope.*Save changes/, /admin scope.*Replay/]);
+  await screenshots(page, "limit-shared");
+});
+
+test("a bound token does not see its own bucket described as shared", async ({ page, node }) => {
+  await node.call("POST", "/v1/acquire", { endpoint: "search", labels: { user: "42" } });
+  await signIn(page, node, await node.token({ scopes: ["read"], labels: { user: "42" } }));
+  for (const path of ["limits", "bucket", "limit?name=search"]) {
+    await page.goto(`${node.url}/console/${path}`);
+    await expect(page.getByRole("main")).toContainText(/8 requests per (week|7 days) ?for (your requests|each user)/);
+    await expect(page.getByRole("main")).not.toContainText(/in total|shared bucket/i);
+  }
+  await expect(page.getByText("whether each user is counted separately")).toBeVisible();
+  await screenshots(page, "limit-bound");
 });

@@ -61,6 +61,18 @@ test("the figures of a stopped standalone node are marked until it returns", asy
   await loaded(page);
 });
 
+test("a page that is first opened during an outage loads when the node returns", async ({ page, node }) => {
+  await page.goto(`${node.url}/console/cluster`);
+  await loaded(page);
+  await node.kill();
+  // With CONSOLE_ASSETS, the files would still load.
+  await page.route("**/pages/keys/index.js", (route) => route.abort(), { times: 1 });
+  await page.getByRole("link", { name: "Keys" }).click();
+  await expect(page).toHaveTitle(/Page unavailable/);
+  await node.start();
+  await expect(page.getByText("No keys yet")).toBeVisible();
+});
+
 test("ten tabs stay live, also after the first one closes", async ({ context, node }) => {
   const tabs = [];
   while (tabs.length < 10) {

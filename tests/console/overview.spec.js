@@ -3,6 +3,7 @@ import { HOSTILE, expect, expectAccessible, screenshots, signIn, test } from "./
 test("the command of an empty overview creates traffic", async ({ page, node }) => {
   await page.goto(node.url);
   await expect(page.getByText("No recent traffic")).toBeVisible();
+  await expect(page.getByRole("link", { name: "Create a limit" })).toBeVisible();
   await expectAccessible(page);
   await screenshots(page, "overview-empty");
 

@@ -2,9 +2,9 @@
 
 import { watchConnection } from "./app/banner.js";
 import { startLive } from "./app/live.js";
-import { startRouter } from "./app/router.js";
+import { preloadPage, startRouter } from "./app/router.js";
 import { mountSidebar } from "./app/sidebar.js";
-import { h, update } from "./lib/dom.js";
+import { h, update, withCode } from "./lib/dom.js";
 import { loadSession, watchSession } from "./lib/session.js";
 import { emptyState } from "./ui/states.js";
 
@@ -21,7 +21,7 @@ function start() {
 
 /** @param {Error} error */
 function waitForNode({ message }) {
-  const text = [h("span.sentence", message), "The console opens when the node is ready."];
+  const text = [h("span.sentence", withCode(message)), "The console opens when the node is ready."];
   update(
     region("page"),
     h("h1.sr-only", "Tollgate"),
@@ -33,3 +33,4 @@ function waitForNode({ message }) {
 }
 
 loadSession().then(start, waitForNode);
+preloadPage();

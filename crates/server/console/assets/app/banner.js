@@ -1,6 +1,6 @@
 // Reports a lost connection, quorum or node above every page.
 
-import { h, update } from "../lib/dom.js";
+import { h, update, withCode } from "../lib/dom.js";
 import * as fmt from "../lib/format.js";
 import { link } from "../ui/layout.js";
 import { notice } from "../ui/states.js";
@@ -35,7 +35,7 @@ export function problemOf({ link, overview, health, receivedAt }) {
   if (!health || health.status === "ok") return undefined;
 
   const details = Object.values(health.components).flatMap((component) => component.detail ?? []);
-  const text = [h("span.sentence", details.join("; ")), "The data below may be incomplete or stale."];
+  const text = [h("span.sentence", withCode(details.join("; "))), "The data below may be incomplete or stale."];
   return { tone: health.status === "degraded" ? "warn" : "bad", title: `This node is ${health.status}`, text };
 }
 

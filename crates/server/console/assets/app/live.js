@@ -50,7 +50,7 @@ function findReader() {
   if (Date.now() - (state.receivedAt ?? Infinity) > TIMEOUT_MS) apply({ ...state, link: "connecting" });
   missedTicks = TAKEOVER_TICKS;
   channel.postMessage({ kind: "hello" });
-  setTimeout(takeOver, 10 + tabId * 40);
+  setTimeout(takeOver, 5 + tabId * 10);
 }
 
 function takeOver() {

@@ -1,6 +1,6 @@
 // Shows the state of reads on the elements that display them, so that missing or stale data never looks current.
 
-import { h, update } from "../lib/dom.js";
+import { h, update, withCode } from "../lib/dom.js";
 import * as fmt from "../lib/format.js";
 import { errorState, loadingState, notice } from "../ui/states.js";
 
@@ -54,7 +54,7 @@ function draw(target, index) {
       notice(
         "warn",
         `Not current: last updated at ${fmt.time(failed.loadedAt)}`,
-        h("span.sentence", failed.error.message),
+        h("span.sentence", withCode(failed.error.message)),
       ),
     );
 

@@ -1,5 +1,6 @@
 // Loads and renders the page that the URL names.
 
+import { api } from "../lib/api.js";
 import { loadStyles } from "../lib/assets.js";
 import { h } from "../lib/dom.js";
 import { session } from "../lib/session.js";
@@ -25,7 +26,8 @@ export function startRouter(outlet) {
       history.replaceState(null, "", signInHref() + location.hash);
 
     const name = currentPage();
-    const render = await load(name).catch(() => notLoaded);
+    const fallback = (/** @type {Page} */ page) => notLoaded(page, Boolean(event));
+    const render = await load(name).catch(() => fallback);
     if (signal.aborted) return;
 
     const root = h("div.page.stack");
@@ -40,6 +42,7 @@ export function startRouter(outlet) {
       await render(createPage(root, signal));
     } catch (error) {
       if (signal.aborted) return;
+      if (error instanceof TypeError && /import/i.test(error.message)) return fallback(createPage(root, signal));
       if (!root.querySelector("h1")) root.prepend(pageHeader({ title: sectionOf(name)?.title ?? "Error" }));
       root.append(card({}, errorState(error)));
       if (!Object.hasOwn(Object(error), "status")) throw error;
@@ -51,6 +54,9 @@ export function startRouter(outlet) {
   addEventListener("click", followLink);
   show();
 }
+
+/** Fetches the first page's code while the session loads. The router reports a failure. */
+export const preloadPage = () => void load(currentPage()).catch(() => {});
 
 /** @param {string} name @returns {Promise<(page: Page) => unknown>} */
 async function load(name) {
@@ -81,11 +87,22 @@ function notFound(page) {
   );
 }
 
-/** A browser caches a failed import until it reloads. @param {Page} page */
-function notLoaded(page) {
+/**
+ * A browser caches a failed import until it reloads, so this reloads once the node responds.
+ * @param {Page} page
+ * @param {boolean} mayReload False directly after a load, where only an outage justifies another. This prevents a loop.
+ */
+function notLoaded(page, mayReload) {
+  page.poll(
+    () => api.get("/v1/session"),
+    () => mayReload && !document.querySelector("dialog[open]") && location.reload(),
+    { into: [], onError: () => (mayReload = true) },
+  );
+
+  const text = "If the node is unreachable, the page opens when it returns.";
   const action = button("Reload", { icon: "refresh", onclick: () => location.reload() });
   page.append(
     pageHeader({ title: "Page unavailable" }),
-    card({}, emptyState({ icon: "alert", title: "This page failed to load", action })),
+    card({}, emptyState({ icon: "alert", title: "This page failed to load", text, action })),
   );
 }

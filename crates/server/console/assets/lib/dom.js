@@ -34,6 +34,12 @@ export function h(selector, first, ...children) {
   return /** @type {any} */ (el);
 }
 
+/** Renders the parts of a message that are in backticks as code. @param {string} message */
+export const withCode = (message) =>
+  String(message)
+    .split(/`(.+?)`/)
+    .map((part, index, [first]) => (index % 2 ? h("code", { class: index === 1 && !first && "leading" }, part) : part));
+
 /** @param {string} tag @param {Record<string, string | number>} attributes @param {Node[]} children */
 export function svg(tag, attributes, ...children) {
   const el = document.createElementNS("http://www.w3.org/2000/svg", tag);

@@ -1,6 +1,6 @@
 // Labeled form controls.
 
-import { h, uniqueId, update } from "../lib/dom.js";
+import { h, uniqueId, update, withCode } from "../lib/dom.js";
 import * as fmt from "../lib/format.js";
 import { button } from "./button.js";
 import { icon } from "./icon.js";
@@ -52,7 +52,7 @@ export function field(options, control, { get, set, check }) {
 
   /** @param {string} message */
   function report(message) {
-    error.textContent = message;
+    update(error, withCode(message));
     if (input) input.ariaInvalid = message ? "true" : null;
   }
   el.addEventListener("input", () => report(""));

@@ -1,6 +1,7 @@
 // A form that validates its fields, shows its equivalent command and places API errors at their field.
 
-import { h, update } from "../lib/dom.js";
+import { h, update, withCode } from "../lib/dom.js";
+import { whyNot } from "../lib/session.js";
 import { button, whileBusy } from "./button.js";
 import { commandBlock } from "./code.js";
 import { fieldsIn } from "./fields.js";
@@ -33,7 +34,8 @@ export function form(options) {
   const preview = h("div");
   const kind = options.danger ? "danger" : "primary";
   const submitButton = options.submit && button(options.submit, { kind, submit: true, scope: options.scope });
-  const footer = h("div.form-actions.row", options.actions, submitButton);
+  const reason = whyNot(options.scope);
+  const footer = h("div.form-actions.row", reason && h("span.sub", reason), options.actions, submitButton);
   const el = h("form.stack", { novalidate: true }, h("div.fields", options.fields), failure, preview, footer);
   const active = () => fieldsIn(el).filter((field) => !field.el.hidden);
   const values = () => valuesOf(active());
@@ -52,14 +54,20 @@ export function form(options) {
     return !invalid;
   }
 
+  /** Shows an error at its field, if it has one, without moving the focus. @param {any} error */
+  function markError(error) {
+    const field = fieldAt(active(), error.field ?? "");
+    field?.report(messageAt(field, error));
+    return field;
+  }
+
   /** @param {any} error */
   function showError(error) {
-    const field = fieldAt(active(), error.field ?? "");
+    const field = markError(error);
     if (field) {
-      field.report(messageAt(field, error));
       reveal(field);
     } else {
-      update(failure, notice("bad", h("span.sentence", String(error.message))));
+      update(failure, notice("bad", h("span.sentence", withCode(error.message))));
       failure.scrollIntoView({ block: "nearest" });
     }
   }
@@ -82,7 +90,7 @@ export function form(options) {
     options.onInput?.(values());
   });
   draw();
-  return { el, values, set, submit, validate, showError };
+  return { el, values, set, submit, validate, markError, showError, redraw: draw };
 }
 
 /** A field without a name is validated but has no value. @param {Field[]} fields @returns {any} */
@@ -108,11 +116,14 @@ function fieldAt(fields, path) {
   return exact ?? fieldAt(fields, path.replace(/[.[]?[^.[]*$/, ""));
 }
 
-/** Removes the API's name for the field from a message. @param {Field} field @param {FieldError} error */
+/** Removes the API's name for the field, and its position in the request, from a message. @param {Field} field @param {FieldError} error */
 function messageAt({ name, options }, { field: path, message }) {
   const isOwn = name === path || (options.errors?.length === 1 && options.errors[0] === path);
   if (!isOwn || !message.startsWith(`${path}: `)) return message;
-  return message.slice(path.length + 2).replace(/^(?=(is|has) )/, `${options.label} `);
+  return message
+    .slice(path.length + 2)
+    .replace(/ at line 1 column \d+$/, "")
+    .replace(/^(?=(is|has) )/, `${options.label} `);
 }
 
 /** @param {Field} field */

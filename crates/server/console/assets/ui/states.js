@@ -1,6 +1,6 @@
 // Notices, and the placeholders for content that is empty, loading or unavailable.
 
-import { h } from "../lib/dom.js";
+import { h, withCode } from "../lib/dom.js";
 import { session } from "../lib/session.js";
 import { href } from "../lib/url.js";
 import { button } from "./button.js";
@@ -34,7 +34,7 @@ export const signInHref = () => href("signin", { next: location.pathname + locat
 
 /** @param {any} error */
 export function errorState({ status, message }) {
-  const text = h("span.sentence", String(message));
+  const text = h("span.sentence", withCode(message));
   if (status === 404) return emptyState({ icon: "search", title: "Not found", text });
   if (status !== 401 && status !== 403) return emptyState({ icon: "alert", title: "Could not load this data", text });
 

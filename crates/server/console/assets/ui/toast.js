@@ -1,6 +1,6 @@
 // Transient confirmations and errors.
 
-import { h } from "../lib/dom.js";
+import { h, withCode } from "../lib/dom.js";
 import { icon } from "./icon.js";
 
 const MAX_TOASTS = 3;
@@ -10,7 +10,7 @@ export function toast(text, tone = "good") {
   const el = h(
     `div.toast.${tone}`,
     icon(tone === "good" ? "check" : tone === "bad" ? "alert" : "info"),
-    h("span", text),
+    h("span", withCode(text)),
   );
   const region = /** @type {HTMLElement} */ (document.getElementById("toasts"));
   region.append(el);

@@ -1,8 +1,9 @@
 // Shows what an upload would submit: its first rows, its first prompt and its estimated cost.
 
 import { button, disclosure, emptyState, facts, fmt, h, notice, update, userText } from "../../kit.js";
+import { lineNumbers } from "./lines.js";
 import { cost, sentence } from "./status.js";
-import { send } from "./submission.js";
+import { InvalidRows, send } from "./submission.js";
 
 /** Each estimate uploads the whole file, so a larger file is estimated only on request. */
 const AUTO_ESTIMATE_BYTES = 8 << 20;
@@ -13,8 +14,9 @@ const TYPING_PAUSE_MS = 400;
 /**
  * Keeps the first rows, the column buttons and the estimate in step with the form.
  * @param {import("../../kit.js").Field} prompt
+ * @param {import("../../kit.js").Field} model
  */
-export function livePreview(prompt) {
+export function livePreview(prompt, model) {
   const [sample, columns] = [h("div.batches-slot"), h("div.batches-slot.batches-columns.row")];
   const estimate = h("div.batches-slot", { role: "status" });
   /** @type {File | undefined} */
@@ -27,16 +29,25 @@ export function livePreview(prompt) {
     const table = await send("/preview", values, { signal })
       .catch(() => send("/preview", { ...values, prompt: "" }, { signal }))
       .catch(() => null);
+    const lines = table ? await lineNumbers(values.file, table).catch(() => []) : [];
     if (signal.aborted) return;
-    showTable(table);
-    const view = await send("/estimate", values, { signal }).then(estimateView, problemView);
-    if (!signal.aborted) showEstimate(view);
+    showTable(table, lines);
+    const result = await send("/estimate", values, { signal }).catch((error) => error);
+    if (signal.aborted) return;
+    model.report(result.field === "model" ? result.message : "");
+    showEstimate(result instanceof Error ? problemView(result) : estimateView(result));
   }
 
-  /** @param {{columns: string[], rows: string[][]} | null} table */
-  function showTable(table) {
+  /** Lists the invalid rows of a failed submission, because a large file has no estimate yet. @param {Error} error */
+  function rethrow(error) {
+    if (error instanceof InvalidRows) showEstimate(problemView(error));
+    throw error;
+  }
+
+  /** @param {{columns: string[], rows: string[][]} | null} table @param {number[]} lines */
+  function showTable(table, lines = []) {
     const names = table?.columns.filter(Boolean) ?? [];
-    update(sample, table && names.length > 0 && sampleTable(table));
+    update(sample, table && names.length > 0 && sampleTable(table, lines));
     update(
       columns,
       names.length > 0 && h("span.muted.small", "Insert a column"),
@@ -74,11 +85,30 @@ export function livePreview(prompt) {
   }
 
   schedule({});
-  return { el: h("div.stack.batches-preview", sample, estimate), columns, schedule, stop: () => current.abort() };
+  return {
+    el: h("div.stack.batches-preview", sample, estimate),
+    columns,
+    schedule,
+    rethrow,
+    stop: () => current.abort(),
+  };
 }
 
+/** @param {string[]} lines */
+const list = (lines) =>
+  h(
+    "ul.batches-notes",
+    lines.map((line) => h("li", sentence(line))),
+  );
+
 /** @param {Error & {field?: string}} error */
-function problemView({ field, message }) {
+function problemView(error) {
+  const { field, message } = error;
+  if (error instanceof InvalidRows) {
+    const advice = "Correct the file or the template, or select “Skip invalid rows”.";
+    return notice("warn", fmt.count(error.count, "invalid row"), list(error.problems), advice);
+  }
+  if (field === "model") return notice("info", "The estimate needs a model");
   if (field === "column")
     return notice(
       "info",
@@ -100,15 +130,17 @@ function insert(field, text) {
   area.dispatchEvent(new Event("input", { bubbles: true }));
 }
 
-/** @param {{columns: string[], rows: string[][]}} preview */
-function sampleTable({ columns, rows }) {
+/** @param {{columns: string[], rows: string[][]}} preview @param {number[]} lines */
+function sampleTable({ columns, rows }, lines) {
   const head = h(
     "tr",
+    lines.length > 0 && h("th", { scope: "col" }, "Line"),
     columns.map((name) => h("th", { scope: "col" }, userText(name || "(no name)"))),
   );
-  const body = rows.map((row) =>
+  const body = rows.map((row, index) =>
     h(
       "tr",
+      lines.length > 0 && h("td.num", lines[index]),
       row.map((cell) => h("td", userText(cell))),
     ),
   );
@@ -123,11 +155,6 @@ function sampleTable({ columns, rows }) {
 function estimateView(estimate) {
   /** @type {{notes?: string[], skipped?: {line: number, error: string}[]}} */
   const { notes = [], skipped = [] } = estimate;
-  const list = (/** @type {string[]} */ lines) =>
-    h(
-      "ul.batches-notes",
-      lines.map((line) => h("li", line)),
-    );
   const output = estimate.max_output_tokens === null ? "" : `, up to ${fmt.compact(estimate.max_output_tokens)} output`;
   return h(
     "div.batches-estimate.stack.tight",
@@ -144,9 +171,9 @@ function estimateView(estimate) {
       notice(
         "warn",
         `${fmt.count(estimate.skipped_count, "invalid row")} will be skipped`,
-        list(skipped.slice(0, 10).map(({ line, error }) => `Row ${line}: ${error}`)),
+        list(skipped.slice(0, 10).map(({ line, error }) => `Line ${line}: ${error}`)),
       ),
-    notes.length > 0 && disclosure("How the file was read", list(notes.map(sentence))),
+    notes.length > 0 && disclosure("How the file was read", list(notes)),
   );
 }
 

@@ -1,6 +1,6 @@
 // Describes batches and queues in plain words.
 
-import { badge, fmt } from "../../kit.js";
+import { badge, fmt, withCode } from "../../kit.js";
 
 /** @param {any} batch */
 export const isActive = (batch) => ["in_progress", "finalizing", "cancelling"].includes(batch.status);
@@ -48,4 +48,4 @@ export const workerCount = ({ per_node, total }) =>
 export const cost = (micros) => fmt.usd(Number(micros) / 1e6);
 
 /** @param {string} text A clause from the API. */
-export const sentence = (text) => text.charAt(0).toUpperCase() + text.slice(1);
+export const sentence = (text) => withCode(text.charAt(0).toUpperCase() + text.slice(1));

@@ -41,10 +41,25 @@ export async function send(action, values, options) {
     });
   } catch (error) {
     if (options.signal?.aborted) throw new Error("Upload stopped. If it had finished, its batch is in the list.");
-    if (error instanceof ApiError)
-      error.message = error.message.replace("use ?skip_invalid=true", "select “Skip invalid rows”");
-    throw error;
+    throw error instanceof ApiError ? explain(error) : error;
   }
+}
+
+/** The file has rows that fail validation. */
+export class InvalidRows extends FieldError {
+  /** @param {number} count @param {string[]} problems Those of the first rows. */
+  constructor(count, problems) {
+    super("skip_invalid", "Nothing was submitted. Correct the invalid rows, or skip them.");
+    this.count = count;
+    this.problems = problems;
+  }
+}
+
+/** Converts the API's list of invalid lines to an error at the field that resolves it. @param {ApiError} error */
+function explain(error) {
+  if (error.message.includes("model: is missing")) return new FieldError("model", "Choose a model.");
+  const [, count, lines] = /(\d+) of the lines failed validation: (.*); use \?skip_invalid/s.exec(error.message) ?? [];
+  return count ? new InvalidRows(Number(count), lines.split(/; (?=line \d+: |…$)/)) : error;
 }
 
 /** @param {any} values */

@@ -40,7 +40,14 @@ export async function upload(queue) {
   const queueField = session.bound
     ? textField({ ...choice, suggestions: queues })
     : selectField({ ...choice, options: queues });
-  const preview = livePreview(prompt);
+  const model = textField({
+    name: "model",
+    label: "Model",
+    half: true,
+    placeholder: "Queue default",
+    suggestions: models?.flat(),
+  });
+  const preview = livePreview(prompt, model);
   const closing = new AbortController();
   let last = { file: undefined, name: "", settings: "", key: "" };
 
@@ -65,16 +72,13 @@ export async function upload(queue) {
     fields: [
       models?.length === 0 &&
         notice("warn", "There is no provider to run the batch", link("providers", {}, "Add a provider")),
-      h(
-        "div.grid.top.batches-upload",
-        h("div.fields", inputs(prompt, preview.columns, queueField, models?.flat())),
-        preview.el,
-      ),
+      h("div.grid.top.batches-upload", h("div.fields", inputs(prompt, preview.columns, queueField, model)), preview.el),
     ],
     submit: "Submit batch",
     onInput,
     command: submissionCommand,
-    run: (values) => send("", values, { headers: { "Idempotency-Key": last.key }, signal: closing.signal }),
+    run: (values) =>
+      send("", values, { headers: { "Idempotency-Key": last.key }, signal: closing.signal }).catch(preview.rethrow),
     done: "Batch submitted",
     after: (batch) => navigate(href("batch", { id: batch.id })),
   });
@@ -99,9 +103,9 @@ async function knownQueues() {
  * @param {import("../../kit.js").Field} prompt
  * @param {HTMLElement} columns The buttons that insert a column into the prompt.
  * @param {import("../../kit.js").Field} queue
- * @param {string[]} [suggestions] Model names.
+ * @param {import("../../kit.js").Field} model
  */
-function inputs(prompt, columns, queue, suggestions) {
+function inputs(prompt, columns, queue, model) {
   return [
     fileField({
       name: "file",
@@ -112,7 +116,7 @@ function inputs(prompt, columns, queue, suggestions) {
     prompt,
     columns,
     queue,
-    textField({ name: "model", label: "Model", half: true, placeholder: "Queue default", suggestions }),
+    model,
     textField({ name: "name", label: "Name", errors: ["metadata"] }),
     checkField({ name: "skip_invalid", label: "Skip invalid rows" }),
     disclosure("Model settings and limits", h("div.fields", runFields())),

@@ -116,10 +116,14 @@ export const laneTable = (onView, toolbar) =>
   });
 
 /** @param {any} lane */
-function identity({ name, node }) {
+function identity({ name, node, prefix }) {
   const [plain, tenant] = name.split(/@(?=[0-9a-f]{16}$)/);
-  const details = [node && `Node ${node}`, tenant && `Tenant ${tenant}`].filter(Boolean);
-  return [h("span.strong", userText(plain)), h("div.sub", details.join(" · "))];
+  const details = [
+    prefix === "llm" && "LLM calls",
+    node && `Node ${node}`,
+    tenant && `Tenant ${tenant.slice(0, 6)}`,
+  ].filter(Boolean);
+  return [h("span.strong", userText(plain.replace(/^llm:/, ""))), h("div.sub", { title: name }, details.join(" · "))];
 }
 
 /** Whether a lane is an LLM provider's closed breaker. Each tenant has one for each model. @param {any} lane */

@@ -59,14 +59,11 @@ export default function render(page) {
     return page.append(h("div.grid.form-first.top", lookup(key), activeKeys(page)));
 
   const limit = query.get("limit");
-  const { outlook, buckets } = standing(page, key, limit);
+  const { outlook, details } = standing(page, key, limit);
   const filter = Object.entries(key.labels).map(([name, value]) => [`label.${name}`, value]);
   if (limit && !filter.length) filter.push(["limit", limit]);
-  page.append(
-    h("div.grid.form-first", lookup(key), outlook),
-    buckets,
-    recentDecisions(page, { prefix: key.prefix, ...Object.fromEntries(filter) }),
-  );
+  details.append(recentDecisions(page, { prefix: key.prefix, ...Object.fromEntries(filter) }));
+  page.append(h("div.grid.form-first", lookup(key), outlook), details);
 }
 
 /** @param {Key} key */

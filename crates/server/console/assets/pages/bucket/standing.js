@@ -20,12 +20,14 @@ import {
 } from "../../kit.js";
 import {
   DEFAULT_PREFIX,
+  algorithm,
   allowance,
   badges,
+  briefScope,
+  isBan,
   isStored,
   keyText,
   limitLink,
-  scope,
   sharing,
   usage,
   usedShare,
@@ -52,9 +54,10 @@ const COLUMNS = [
     cell: ({ definition }) => [
       h("div.row", limitLink(definition.name), badges(definition)),
       h("div.sub", `${allowance(definition)} ${sharing(definition)}`),
+      !isBan(definition) && h("div.sub", algorithm(definition)),
     ],
   },
-  { id: "scope", title: "Applies to", width: "20%", cell: ({ definition }) => scope(definition) },
+  { id: "scope", title: "Applies to", width: "20%", cell: ({ definition }) => briefScope(definition) },
   {
     id: "used",
     title: "Usage",
@@ -94,14 +97,15 @@ export function standing(page, key, limit) {
     summary,
     commandBlock(curl("GET", bucketPath(key))),
   );
-  const buckets = card(
-    { title: "Buckets", text: "Every limit that requests with these labels can match.", flush: true },
-    list,
+  const details = h(
+    "div.stack",
+    card({ title: "Buckets", text: "Every limit that requests with these labels can match.", flush: true }, list),
   );
 
   page.poll(
     () => load(key, limit),
     ({ buckets, total }) => {
+      details.hidden = false;
       list.set(buckets);
       const omitted = total - buckets.length;
       update(
@@ -117,9 +121,13 @@ export function standing(page, key, limit) {
           notice("neutral", `${limit} is not included`, "It has no stored definition. See the recent decisions."),
       );
     },
-    { into: [summary, list] },
+    {
+      into: [summary, list],
+      // The outlook explains a missing permission once for the whole page.
+      onError: ({ status }) => void (details.hidden = status === 401 || status === 403),
+    },
   );
-  return { outlook, buckets };
+  return { outlook, details };
 }
 
 /** @param {Key} key @param {string} limit */
@@ -164,7 +172,7 @@ function outlookOf(rows, chosen, isPartial) {
     return [h("p.limits-verdict.text-warn", "Depends on the request"), h("p.muted.prose", text)];
   }
 
-  const { name, algorithm } = row.definition;
+  const { name } = row.definition;
   const isBanned = waitOf(row) === Infinity;
   return [
     h("p.limits-verdict.text-bad", isBanned ? "Banned" : `Passes again in ${fmt.duration(waitOf(row))}`),
@@ -172,7 +180,7 @@ function outlookOf(rows, chosen, isPartial) {
       "p.muted.prose",
       ["The limit ", h("b", name), isBanned ? " has a rate of 0. " : " is exhausted. "],
       !certain && "This affects only the requests that match it. ",
-      !isBanned && algorithm === "concurrency" && "A permit may be released sooner. ",
+      !isBanned && row.definition.algorithm === "concurrency" && "A permit may be released sooner. ",
       exhausted.length > 1 && `In all, ${exhausted.length} limits have no capacity.`,
     ),
   ];

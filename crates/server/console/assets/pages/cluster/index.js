@@ -1,6 +1,6 @@
 // The cluster's nodes and shards.
 
-import { api, button, card, fmt, h, notice, pageHeader, stats, update } from "../../kit.js";
+import { api, button, card, fmt, h, notice, pageHeader, stats, update, withCode } from "../../kit.js";
 import { addNode } from "./actions.js";
 import { nodeTable } from "./nodes.js";
 import { shardRows, shardTable } from "./shards.js";
@@ -88,4 +88,4 @@ function tiles({ members, quorum, leader, moves, node }, shards) {
 
 /** @param {any} member */
 const problem = ({ id, status }) =>
-  status?.problem && notice("warn", `Node ${id} reports a problem`, h("span.sentence", status.problem));
+  status?.problem && notice("warn", `Node ${id} reports a problem`, h("span.sentence", withCode(status.problem)));

@@ -99,13 +99,28 @@ export default function render(page) {
   open.hidden = true;
   page.append(open, card({ flush: true }, list));
 
-  const show = (/** @type {{keys: any[]}} */ { keys }) => {
+  const show = (/** @type {any[]} */ keys) => {
     teams = [...new Set(keys.map((key) => key.team))];
     open.hidden = !keys[0]?.warnings.length;
     list.set(keys);
   };
-  page.poll(() => api.get("/v1/keys"), show, { every: 5000, into: list });
+  page.poll(loadKeys, show, { every: 5000, into: list });
 }
+
+/** Marks the limits that are in shadow mode, which the list of keys does not report. */
+async function loadKeys() {
+  /** @type {[{keys: any[]}, {limits: any[]}]} */
+  const [{ keys }, { limits }] = await Promise.all([
+    api.get("/v1/keys"),
+    can("admin") ? api.get("/v1/limit_search", { search: "shadow", count: 1000 }) : { limits: [] },
+  ]);
+  const shadowed = new Set(limits.filter(({ shadow }) => shadow).map(({ name }) => name));
+  for (const limit of keys.flatMap((key) => key.limits)) limit.shadow = shadowed.has(limit.name);
+  return keys;
+}
+
+/** @param {any} limit */
+const shadowNote = ({ shadow }) => shadow && h("div.small.text-warn", "Shadow mode: not enforced");
 
 /** @param {Page} page */
 function appendOwnKey(page) {
@@ -147,23 +162,30 @@ function nameCell(key) {
 
 /** @param {{limits: any[]}} key */
 function mostUsed({ limits }) {
-  return Math.max(-1, ...limits.filter(isBudget).map(usedShare));
+  return Math.max(-1, ...limits.filter((limit) => isBudget(limit) && !limit.shadow).map(usedShare));
 }
 
 /** @param {{limits: any[]}} key */
 function budgets({ limits }) {
   const lines = limits.filter(isBudget).map((limit) => {
-    if (limit.spent === null) return h("div.small", `${allowance(limit)} for each ${limit.by.join(" and ")}`);
+    if (limit.spent === null)
+      return h("div.small", `${allowance(limit)} for each ${limit.by.join(" and ")}`, shadowNote(limit));
     const owner = limit.scope === "key" ? "" : `${fmt.words(limit.scope)}: `;
     const text = `${owner}${amount(limit.spent, limit.unit)} of ${allowance(limit)}`;
-    return meter(usedShare(limit), { label: "Budget used", text });
+    return h(
+      "div",
+      meter(usedShare(limit), { label: "Budget used", text, tone: limit.shadow ? "neutral" : undefined }),
+      shadowNote(limit),
+    );
   });
   return lines.length ? h("div.stack.tight", lines) : h("span.muted", "None of its own");
 }
 
 /** @param {{limits: any[]}} key */
 function rates({ limits }) {
-  const lines = limits.filter((limit) => !isBudget(limit)).map((limit) => h("div", allowance(limit)));
+  const lines = limits
+    .filter((limit) => !isBudget(limit))
+    .map((limit) => h("div", allowance(limit), shadowNote(limit)));
   return lines.length ? lines : h("span.muted", "None");
 }
 

@@ -9,7 +9,7 @@ const OWNERS = [
   {
     prefix: "",
     field: "budgets",
-    hint: "For this key alone. Budgets reset at midnight UTC. An empty field sets no limit.",
+    hint: "For this key alone. Budgets reset at midnight UTC. An empty field sets no limit. A budget needs priced models: set prices on the Providers page.",
   },
   { prefix: "team-", field: "team_budgets", hint: "All keys of the team share these, so a change affects them all." },
   { prefix: "user-", field: "user_budgets", hint: "For each user that the key's calls name." },

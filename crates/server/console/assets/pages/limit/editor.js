@@ -5,30 +5,29 @@ import {
   actionDialog,
   api,
   button,
-  can,
   card,
   fieldsIn,
   form,
   h,
   href,
+  labelPairs,
   link,
   navigate,
   notice,
   pageHeader,
   parseJson,
   query,
-  route,
   textArea,
   toJson,
   toast,
   update,
 } from "../../kit.js";
 import { readLimit, saveCommand, saveLimit, whyReadOnly } from "../limits/changes.js";
-import { summary } from "../limits/describe.js";
-import { sideEffects, toLimit, toValues } from "./draft.js";
+import { toLimit, toValues } from "./draft.js";
 import { limitFields } from "./fields.js";
 import { replayPanel } from "./replay.js";
 import { isSecret } from "../limits/secrets.js";
+import { NAME_TAKEN, check, checkName, review, showReview } from "./validation.js";
 
 /** @typedef {import("../../kit.js").Page} Page */
 /** @typedef {{limit: any, version: string}} Stored */
@@ -36,7 +35,6 @@ import { isSecret } from "../limits/secrets.js";
 /** A longer draft is left out of the URL, which proxies commonly limit to 8 KB. */
 const MAX_DRAFT_LENGTH = 4000;
 const CHECK_DELAY_MS = 400;
-const OVERWRITES = "Unlike this form, tollgate limits put replaces a limit that has the same name.";
 
 /** @param {Page} page @param {string} name Empty for a new limit. */
 export function render(page, name) {
@@ -79,19 +77,17 @@ function editor(page, initial, stored) {
   let base = { ...(shared ?? initial), ...(stored && { name: initial.name }) };
   const status = h("div.stack", { role: "status" });
   const draft = () => toLimit(body.values(), base);
+  /** The command would replace an existing limit, so it appears only for a name that is known to be unused. */
+  let freeName = "";
 
   /** @type {ReturnType<typeof form>} */
   const body = form({
-    fields: [
-      shared && draftNotice(base, initial, stored),
-      limitFields(!stored),
-      status,
-      !stored && h("p.sub", OVERWRITES),
-    ],
+    fields: [shared && draftNotice(base, initial, stored), limitFields(!stored), status],
     submit: stored ? "Save changes" : "Create limit",
     scope: "admin",
     actions: button("Cancel", { href: stored ? href("limit", { name: initial.name }) : href("limits") }),
-    command: (values) => values.name && saveCommand(toLimit(values, base), stored?.limit),
+    command: (values) =>
+      stored || (freeName && values.name === freeName) ? saveCommand(toLimit(values, base), stored?.limit) : "",
     onInput: changed,
     run: () => save(draft(), stored, status),
   });
@@ -102,11 +98,16 @@ function editor(page, initial, stored) {
   function changed() {
     replay.outdate();
     remember(draft, stored);
+    scheduleCheck();
+  }
+  function scheduleCheck() {
     clearTimeout(timer);
     const own = (timer = window.setTimeout(async () => {
-      const isComplete = fieldsIn(body.el).every((field) => field.el.hidden || !field.check());
-      const result = isComplete && can("admin") && (await review(draft, stored));
-      if (own === timer) update(status, result);
+      const result = await review(body, base, !stored);
+      if (own !== timer) return;
+      freeName = result.freeName;
+      body.redraw();
+      update(status, showReview(body, result, stored?.limit));
     }, CHECK_DELAY_MS));
   }
   const cancelCheck = () => {
@@ -116,6 +117,7 @@ function editor(page, initial, stored) {
   body.el.addEventListener("submit", cancelCheck);
   page.onLeave(cancelCheck);
   if (query.get("draft")) changed();
+  else if (query.get("copy")) scheduleCheck();
 
   /** @param {any} limit */
   function apply(limit) {
@@ -132,16 +134,29 @@ function editor(page, initial, stored) {
   return h("div.grid.form-first.top", card({ title: "Definition", actions }, body), replay);
 }
 
-/** Names every field that a link changes, because some are collapsed. @param {any} draft @param {any} initial @param {Stored} [stored] */
+/** Shows every value that a link changes, because some are collapsed. @param {any} draft @param {any} initial @param {Stored} [stored] */
 function draftNotice(draft, initial, stored) {
   const [before, after] = [toValues(initial), toValues(draft)];
-  const changed = Object.keys(after).filter(
-    (name) => name !== "permits" && toJson(before[name]) !== toJson(after[name]),
+  const changed = Object.keys({ ...before, ...after }).filter(
+    (name) => !["permits", "requests_per_minute"].includes(name) && toJson(before[name]) !== toJson(after[name]),
   );
   const discard = link("limit", stored && { name: initial.name, edit: 1 }, "Discard it");
-  return (
-    changed.length > 0 && notice("info", "Unsaved draft from this link", `It changes ${changed.join(", ")}. `, discard)
+  const labels = new Map(fieldsIn(h("div", limitFields(false))).map(({ name, options }) => [name, options.label]));
+  const lines = changed.map((name) =>
+    h(
+      "p.prose",
+      `${labels.get(name) ?? name}: `,
+      stored && [valueText(before[name]), " → "],
+      h("b", valueText(after[name])),
+    ),
   );
+  return lines.length > 0 && notice("info", "Unsaved draft from this link", lines, discard);
+}
+
+/** @param {any} value */
+function valueText(value) {
+  if (typeof value === "boolean") return value ? "on" : "off";
+  return h("bdi", (typeof value === "object" ? labelPairs(value).join("; ") : String(value ?? "")) || "not set");
 }
 
 function sharedDraft() {
@@ -168,33 +183,6 @@ function remember(draft, stored) {
   }
 }
 
-/** A browser would resolve the names `.` and `..` as path segments. @param {unknown} name */
-function checkName(name) {
-  if (typeof name !== "string" || !/^[\w-][\w.-]{0,63}$/.test(name)) {
-    throw new FieldError("name", "The name must be 1 to 64 letters, digits or _ . - and cannot start with a dot.");
-  }
-}
-
-/** Returns the definition as the node would store it. @param {any} limit */
-function check(limit, text = toJson(limit)) {
-  checkName(limit?.name);
-  return api.post(route`/v1/limits/${limit.name}/check`, text, {
-    headers: { "Content-Type": "application/json" },
-    params: { replace: true },
-  });
-}
-
-/** @param {() => any} draft @param {Stored} [stored] */
-async function review(draft, stored) {
-  try {
-    const limit = await check(draft());
-    const effects = stored ? sideEffects(stored.limit, limit) : [];
-    return notice(effects.length ? "warn" : "good", summary(limit), effects);
-  } catch (error) {
-    return notice("warn", "Not ready to save", /** @type {Error} */ (error).message);
-  }
-}
-
 /** @param {any} limit @param {Stored | undefined} stored @param {HTMLElement} status */
 async function save(limit, stored, status) {
   const { name } = limit;
@@ -204,7 +192,7 @@ async function save(limit, stored, status) {
     await saveLimit(limit, stored?.version);
   } catch (error) {
     if (/** @type {any} */ (error).status !== 412) throw error;
-    if (!stored) throw new FieldError("name", "A limit with this name already exists.");
+    if (!stored) throw new FieldError("name", NAME_TAKEN);
     const reload = link("limit", { name, edit: 1 }, "Discard this draft and load the current version");
     return update(status, notice("bad", "Not saved: the limit changed after you opened it", reload));
   }

@@ -17,7 +17,7 @@ import {
 } from "../../kit.js";
 import { limitActions, whyReadOnly } from "../limits/changes.js";
 import { recentDecisions } from "../limits/decisions.js";
-import { algorithm, allowance, amount, badges, isStored, scope, summary } from "../limits/describe.js";
+import { algorithm, allowance, amount, badges, countedBy, isStored, scope, summary } from "../limits/describe.js";
 import { FALLBACKS } from "./draft.js";
 import { traffic } from "./traffic.js";
 import { labelsForUrl } from "../limits/secrets.js";
@@ -112,7 +112,7 @@ function definitionOf(limit) {
   return facts([
     ["Applies to", scope(limit)],
     ["Allows", allowance(limit)],
-    ["Counted by", limit.by?.join(", ") ?? "One shared bucket"],
+    ["Counted by", countedBy(limit)],
     ["Algorithm", algorithm(limit)],
     ["Without a quorum", FALLBACKS.find(([value]) => value === limit.on_unavailable)?.[1]],
     limit.algorithm === "concurrency" && ["Permit lifetime", limit.ttl],

@@ -1,6 +1,6 @@
 // Describes limits and buckets in plain words.
 
-import { badge, fmt, h, href, labelChips, labelPairs, link, meter, userText } from "../../kit.js";
+import { badge, fmt, h, href, labelChips, labelPairs, link, meter, session, userText } from "../../kit.js";
 import { hasHidden, labelsForUrl } from "./secrets.js";
 
 /** @typedef {{prefix: string, labels: Record<string, string>}} Key */
@@ -32,8 +32,21 @@ export function allowance(limit) {
   return `${amount(limit.rate ?? limit.requests_per_minute, limit.unit)} per ${period}`;
 }
 
+/** The API removes a token's own labels from the `by` and `match` of every limit that it reads. */
+const boundLabels = () => Object.keys(session.labels ?? {}).join(" or ");
+
 /** @param {any} limit */
-export const sharing = ({ by }) => (by?.length ? `for each ${by.join(" and ")}` : "in total");
+export function sharing({ by }) {
+  if (by?.length) return `for each ${by.join(" and ")}`;
+  return boundLabels() ? "for your requests" : "in total";
+}
+
+/** @param {any} limit */
+export function countedBy({ by }) {
+  if (!boundLabels()) return by?.join(", ") ?? "One shared bucket";
+  const caveat = `Your token cannot see whether each ${boundLabels()} is counted separately.`;
+  return [by?.join(", "), h("div.muted", caveat)];
+}
 
 /** @param {any} limit */
 export const summary = (limit) =>
@@ -49,8 +62,20 @@ export function algorithm({ algorithm, burst_limit, calendar, unit }) {
 /** @param {{prefix?: string, match?: Record<string, string | string[]>}} limit */
 export function scope({ prefix, match = {} }) {
   const pairs = Object.entries(match).map(([label, patterns]) => [label, [patterns].flat().join(", ")]);
-  if (!prefix && !pairs.length) return h("span.muted", "Every request");
+  if (!prefix && !pairs.length) return h("span.muted", boundLabels() ? "All your requests" : "Every request");
   return labelChips({ ...(prefix && { prefix }), ...Object.fromEntries(pairs) });
+}
+
+/** Shortens the conditions of a key's, team's or provider's limit to the one that names its owner. @param {any} limit */
+export function briefScope(limit) {
+  const { name, prefix, match = {} } = limit;
+  const owner = /^(key\.|team\.|provider\/)/.test(name) && ["token", "team", "provider"].find((label) => match[label]);
+  if (!owner) return scope(limit);
+  const others = labelPairs({ ...(prefix && { prefix }), ...match }).filter((pair) => !pair.startsWith(`${owner}=`));
+  return [
+    scope({ match: { [owner]: match[owner] } }),
+    others.length > 0 && h("div.sub", { title: others.join("\n") }, fmt.count(others.length, "more condition")),
+  ];
 }
 
 /** @param {any} limit */
@@ -70,11 +95,16 @@ export const limitLink = (name) => link("limit", { name }, userText(name));
 export const usedShare = ({ limit, remaining }) => (limit ? 1 - Number(remaining) / Number(limit) : 1);
 
 /** @param {{limit: number, remaining: number}} bucket @param {string} [unit] */
-export const usage = (bucket, unit) =>
-  meter(usedShare(bucket), {
-    label: "Used",
-    text: `${figure(bucket.remaining, unit)} of ${figure(bucket.limit, unit)} left`,
-  });
+export function usage(bucket, unit) {
+  const { limit, remaining } = bucket;
+  const used = figure(Math.max(0, Number(limit) - Number(remaining)), unit);
+  const text = [
+    h("span", `${used} used`),
+    " ",
+    h("span.muted", `${figure(remaining, unit)} of ${figure(limit, unit)} left`),
+  ];
+  return meter(usedShare(bucket), { label: "Used", text: h("span.limits-usage", text) });
+}
 
 /** @param {{allowed: boolean, shadow?: boolean, undecided?: boolean}} decision */
 export function verdict({ allowed, shadow, undecided }) {

@@ -2,7 +2,7 @@
 
 import { button, can, card, command, fmt, h, href, meter, pageHeader, sparkline, table, update } from "../../kit.js";
 import { limitActions, piped } from "./changes.js";
-import { allowance, badges, isBan, keyLink, limitLink, scope, sharing, usedShare } from "./describe.js";
+import { allowance, badges, briefScope, isBan, keyLink, limitLink, sharing, usedShare } from "./describe.js";
 import { budgetPointer, hasOnlyBudget } from "./own-budget.js";
 import { coverageNotice, denials } from "./recording.js";
 import { PAGE_SIZE, RANKS, defaultSort, loadRows } from "./rows.js";
@@ -29,12 +29,12 @@ const DEFINITION = [
     wrap: true,
     cell: (row) => [allowance(row), !isBan(row) && h("div.sub", sharing(row))],
   },
-  { id: "scope", title: "Applies to", width: "18%", optional: true, cell: scope },
+  { id: "scope", title: "Applies to", width: "18%", optional: true, cell: briefScope },
 ];
 
 /** @type {Column[]} */
 const TRAFFIC = /** @type {Column[]} */ ([
-  { id: "key", title: "Top key's usage", width: "17%", cell: topKey },
+  { id: "key", title: "Top key's usage", width: "17%", wrap: true, cell: topKey },
   {
     id: "allowed",
     title: "Allowed",

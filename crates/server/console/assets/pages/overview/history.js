@@ -8,8 +8,8 @@ const RANGES = [
   ["3600", "1 hour"],
 ];
 
-/** @param {import("../../kit.js").Page} page */
-export function historyPlots(page) {
+/** @param {import("../../kit.js").Page} page @param {() => unknown} onLoad */
+export function historyPlots(page, onLoad) {
   const decisions = plot({ label: "Decisions per second", kind: "area", height: 210 });
   const latency = plot({ label: "Latency", format: fmt.duration, height: 210, empty: "No decisions in this period" });
   let isIdle = false;
@@ -37,6 +37,7 @@ export function historyPlots(page) {
     if (degraded.some(Boolean)) rates.push({ label: "Degraded", values: degraded, tone: "warn" });
     if (failed.some(Boolean)) rates.push({ label: "Failed", values: failed, tone: "neutral" });
     isIdle = !rates.some(({ values }) => values.some(Boolean));
+    onLoad();
     decisions.set(at_ms, rates);
     latency.set(at_ms, [
       { label: "p99", values: p99_ms },

@@ -26,7 +26,9 @@ export default async function render(page) {
   if (!canReadCluster()) return (await import("./restricted.js")).renderRestricted(page);
 
   const [mode, summary, lists] = [h("div"), h("div.stack", loadingState()), h("div.grid")];
-  const plots = historyPlots(page);
+  /** @type {any} */
+  let latest;
+  const plots = historyPlots(page, () => latest && show(latest));
   const override = button("Override mode", { icon: "sliders", scope: "admin", onclick: overrideMode });
   page.append(
     pageHeader({
@@ -40,7 +42,11 @@ export default async function render(page) {
     lists,
   );
 
-  page.live((overview) => {
+  page.live(show);
+
+  /** @param {any} overview */
+  function show(overview) {
+    latest = overview;
     const tone = overview.mode === "normal" ? "good" : overview.mode === "reduced" ? "warn" : "bad";
     update(mode, overview.quorum && badge(`${fmt.words(overview.mode)} mode`, tone));
     update(
@@ -50,7 +56,7 @@ export default async function render(page) {
       tiles(overview),
     );
     update(lists, deniedCards(overview), nodesCard(overview), alertsCard(overview));
-  });
+  }
 }
 
 /** @param {any} overview */
@@ -92,11 +98,11 @@ function tiles({ rates, last_minute: minute, members, missing, quorum, shards, l
 
 function firstSteps() {
   const actions = [
-    button("Review limits", { href: href("limits") }),
-    button("Send a request", { kind: "primary", href: href("try") }),
+    button("Create a limit", { icon: "plus", scope: "admin", href: href("limit") }),
+    button("Try it", { kind: "primary", icon: "play", scope: "acquire", href: href("try") }),
   ];
   const text = [
-    "Send a request to see it here. To explore with generated traffic, run ",
+    "Create a limit, then send a request to see it here. To explore with generated traffic, run ",
     h("code", "tollgate demo"),
     ".",
   ];

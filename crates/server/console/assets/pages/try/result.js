@@ -15,6 +15,7 @@ import {
   tabs,
   toJson,
   update,
+  withCode,
 } from "../../kit.js";
 import { DEFAULT_PREFIX, bucketHref, limitLink, usage, verdict } from "../limits/describe.js";
 import { heldPermits } from "./permits.js";
@@ -53,7 +54,7 @@ export function resultView(page) {
     );
     others.set(explanation.limits.filter((limit) => !limit.matched).sort((a, b) => distance(a) - distance(b)));
 
-    const warnings = explanation.warnings.map((warning) => h("p.sentence", warning));
+    const warnings = explanation.warnings.map((warning) => h("p.sentence", withCode(warning)));
     update(head, decision(exchange), warnings.length > 0 && notice("warn", "Check this request", warnings));
     update(
       http,
@@ -147,7 +148,7 @@ function decision({ request, response: { status, data }, isPeek }) {
 
 /** @param {any} data @param {boolean} isFree */
 function consequence(data, isFree) {
-  if (!data?.limits) return `${data?.detail ?? "The node made no decision"}.`;
+  if (!data?.limits) return withCode(`${data?.detail ?? "The node made no decision"}.`);
   if (data.allowed)
     return isFree || !data.limits.length
       ? "Nothing was charged."
