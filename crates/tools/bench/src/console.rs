@@ -12,13 +12,15 @@ use tokio::time::Instant;
 
 use crate::row::{self, Row, Target};
 use crate::traffic::keys::Users;
-use crate::traffic::sample::Sample;
 use crate::traffic::workload::{Algorithm, Call, Limit, Topology, Workload};
 use crate::traffic::{generator, servers};
 use crate::{binaries, http};
 
-/// The shortest polling interval of a page. A measurement lasts as long, so it includes one poll of each console.
+/// The shortest polling interval of a page.
 const PERIOD: Duration = Duration::from_secs(2);
+
+/// Length of a measurement. No cache lasts longer, so each measurement pays for every report.
+const DURATION: Duration = Duration::from_secs(5);
 
 const OVERVIEW: &[&str] = &["/v1/overview/history"];
 const LIMITS: &[&str] = &["/v1/activity", "/v1/limit_search?count=25&first=users"];
@@ -58,37 +60,51 @@ pub(crate) struct ConsoleArgs {
     /// Measure this server binary instead of building one.
     #[arg(long, value_name = "PATH")]
     binary: Option<PathBuf>,
-    /// Measurements of each workload. A round takes 15 seconds in all.
-    #[arg(long, default_value_t = 6)]
+    /// Measurements of each workload. A round takes 75 seconds in all.
+    #[arg(long, default_value_t = 3)]
     rounds: u32,
 }
 
-/// Prints a row for each workload.
+/// Prints two rows for each workload.
 pub(crate) fn console(args: &ConsoleArgs) -> Result<()> {
     let binary = binaries::server(args.binary.as_deref())?;
     let rows = WORKLOADS.iter().map(|(name, workload)| compare(&binary, name, workload, args.rounds));
-    println!("\n{}", row::table(&rows.collect::<Result<Vec<_>>>()?));
+    println!("\n{}", row::table(&Vec::from_iter(rows.collect::<Result<Vec<_>>>()?.into_iter().flatten())));
     Ok(())
 }
 
-fn compare(binary: &Path, name: &str, workload: &Workload, rounds: u32) -> Result<Row> {
+/// CPU per decision varies by more than the target. The second row therefore measures the consoles during a pause in the
+/// traffic, and adds their CPU to the reference.
+fn compare(binary: &Path, name: &str, workload: &Workload, rounds: u32) -> Result<[Row; 2]> {
     let deployment = servers::tollgate(binary, workload)?;
     let nodes: Vec<_> = deployment.servers.iter().map(|server| server.address()).collect();
-    let measure = || generator::measure_for(&deployment, workload, PERIOD);
+    let measure = || generator::measure_for(&deployment, workload, DURATION);
+    let cpu_micros = || deployment.servers.iter().map(|server| server.cpu_micros()).sum::<Result<u64>>();
+    let pause = || {
+        let before = cpu_micros()?;
+        std::thread::sleep(DURATION);
+        Ok(cpu_micros()? - before)
+    };
 
-    // Create the buckets first.
-    measure()?;
-    let mut row = Row::new(&format!("CPU µs per decision, ten consoles, {name}"), "no console", Target::Ratio(1.03));
+    // Create the buckets and fill the recording.
+    generator::measure_for(&deployment, workload, 3 * DURATION)?;
+    let [mut together, mut added] = ["measured together", "measured separately"]
+        .map(|method| Row::new(&format!("CPU µs per decision, {name}, {method}"), "no console", Target::Ratio(1.03)));
     for round in 1..=rounds {
         let (without, with) = (measure()?, with_consoles(&nodes, measure)?);
-        println!("{name} {round}/{rounds}: {with}; without consoles: {without}");
-        row.push(with.cpu_micros_per_decision(), without.cpu_micros_per_decision());
+        // Let the nodes commit and sweep after the traffic.
+        pause()?;
+        let console_micros = with_consoles(&nodes, pause)?.saturating_sub(pause()?);
+        println!("{name} {round}/{rounds}: {with}; without consoles: {without}; consoles alone: {console_micros} µs");
+        let reference = without.cpu_micros_per_decision();
+        together.push(with.cpu_micros_per_decision(), reference);
+        added.push(reference + console_micros as f64 / without.decisions as f64, reference);
     }
-    Ok(row)
+    Ok([together, added])
 }
 
 /// Runs `measure` while the consoles are open, spread over the nodes.
-fn with_consoles(nodes: &[SocketAddr], measure: impl Fn() -> Result<Sample>) -> Result<Sample> {
+fn with_consoles<T>(nodes: &[SocketAddr], measure: impl Fn() -> Result<T>) -> Result<T> {
     let consoles: Vec<_> = nodes.iter().copied().cycle().zip(CONSOLES).collect();
     let _streams = consoles.iter().map(|(node, _)| subscribe(*node)).collect::<Result<Vec<_>>>()?;
     std::thread::scope(|threads| {

@@ -32,7 +32,7 @@ pub(super) fn recording<'a>(gateway: &'a Gateway, grant: &Grant) -> ClusterRecor
 /// Returns the recent verdicts and top keys of limits.
 ///
 /// By default, the report covers the last minute of the 50 most active limits in the whole cluster. A bound token sees
-/// only its own requests. The report can be 2 seconds old.
+/// only its own requests. The report can be 5 seconds old.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/activity",
     params(

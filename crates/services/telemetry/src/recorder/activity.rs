@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use serde::{Deserialize, Serialize};
 use tollgate_api::{DecisionCounts, DecisionSeries, KeyActivity, LimitActivity, VerdictRates};
@@ -109,7 +110,9 @@ fn top_keys(entries: &[Entry<'_>], shared_prefix: &str, count: usize) -> Vec<Key
     let mut keys = BTreeMap::new();
     for entry @ (record, limit) in entries {
         let prefix = if limit.spans_prefixes { "" } else { record.prefix() };
-        let (total, _) = keys.entry((&*limit.key, prefix)).or_insert((DecisionCounts::default(), *entry));
+        // Comparing hashes first avoids a cache miss for each string in the search path.
+        let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one(&*limit.key);
+        let (total, _) = keys.entry((hash, &*limit.key, prefix)).or_insert((DecisionCounts::default(), *entry));
         total.include(limit.outcome.times(record.weight));
     }
     let describe = |(total, (record, limit)): (DecisionCounts, Entry<'_>)| KeyActivity {

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use tollgate_node::{NodeId, encode};
 
-use super::activity::ActivityQuery;
+use super::activity::{ActivityQuery, STEP_S};
 use super::filter::{DecisionFilter, Viewer};
 use super::record::Record;
 use super::ring::{Extent, Ring, seconds_before};
@@ -25,7 +25,9 @@ const PAGE_BYTES: usize = 512 << 10;
 /// A smaller recording is cheap to scan, so its reports are not cached.
 const CACHED_FROM_BYTES: usize = 512 << 10;
 
-const CACHE_TTL: Duration = Duration::from_secs(2);
+/// Lifetimes of cached reports. An activity report aggregates every record, so it lasts for one step of its series.
+const ACTIVITY_TTL: Duration = Duration::from_secs(STEP_S as u64);
+const DECISIONS_TTL: Duration = Duration::from_secs(2);
 
 /// Maximum number of cached reports. Overflow drops the oldest.
 const MAX_CACHED: usize = 32;
@@ -59,7 +61,7 @@ pub(super) struct Reply {
 }
 
 struct CachedReply {
-    at: Instant,
+    expires: Instant,
     request: Vec<u8>,
     reply: Vec<u8>,
 }
@@ -86,16 +88,25 @@ pub fn start(telemetry: &Arc<Telemetry>, node: NodeId, is_enabled: bool) {
 }
 
 fn respond(recorder: &Recorder, node: NodeId, request: &[u8], cache: &mut VecDeque<CachedReply>) -> Option<Vec<u8>> {
-    cache.retain(|cached| cached.at.elapsed() < CACHE_TTL);
+    cache.retain(|cached| Instant::now() < cached.expires);
     if let Some(cached) = cache.iter().find(|cached| cached.request == request) {
         return Some(cached.reply.clone());
     }
 
     let (query, ring): (Query, _) = (serde_json::from_slice(request).ok()?, recorder.snapshot());
     let reply = encode(&query.run(&ring, node, now_us()).ok()?);
-    if ring.bytes >= CACHED_FROM_BYTES && !matches!(query.subject, Subject::Records { .. }) {
+    let ttl = match query.subject {
+        Subject::Activity(_) => ACTIVITY_TTL,
+        Subject::Decisions { .. } => DECISIONS_TTL,
+        Subject::Records { .. } => return Some(reply),
+    };
+    if ring.bytes >= CACHED_FROM_BYTES {
         cache.truncate(MAX_CACHED - 1);
-        cache.push_front(CachedReply { at: Instant::now(), request: request.to_vec(), reply: reply.clone() });
+        cache.push_front(CachedReply {
+            expires: Instant::now() + ttl,
+            request: request.to_vec(),
+            reply: reply.clone(),
+        });
     }
     Some(reply)
 }
