@@ -34,7 +34,9 @@ async fn exactly_the_routes_that_list_401_require_a_token() {
         for (method, operation) in methods.as_object().expect("a path has operations") {
             let verb = method.to_uppercase().parse().expect("an HTTP method");
             let is_protected = node.send(verb, &path.replace(['{', '}'], ""), "").await.status() == 401;
-            assert_eq!(operation["responses"]["401"].is_object(), is_protected, "{method} {path}");
+            // Signing in and reading a session need no token, but reject an invalid one.
+            let checks_token = is_protected || path == "/v1/session" && method != "delete";
+            assert_eq!(operation["responses"]["401"].is_object(), checks_token, "{method} {path}");
             assert_eq!(operation["security"][0]["bearerToken"].is_array(), is_protected, "{method} {path}");
         }
     }

@@ -82,6 +82,7 @@ fn compare(binary: &Path, name: &str, workload: &Workload, rounds: u32) -> Resul
     let cpu_micros = || deployment.servers.iter().map(|server| server.cpu_micros()).sum::<Result<u64>>();
     let pause = || {
         let before = cpu_micros()?;
+        #[expect(clippy::disallowed_methods, reason = "this thread runs no tasks")]
         std::thread::sleep(DURATION);
         Ok(cpu_micros()? - before)
     };
