@@ -22,6 +22,7 @@ const PAGES = [
 test.skip(Boolean(process.env.CONSOLE_ASSETS), "only the binary compresses the assets");
 
 test("each page loads at most 100 KB of code into an empty cache", async ({ page, context, demo }) => {
+  await expect.poll(async () => (await demo.get("/v1/batches")).batches).not.toHaveLength(0);
   const { batches } = await demo.get("/v1/batches");
   const devtools = await context.newCDPSession(page);
   const measured = [];
