@@ -54,10 +54,6 @@ fn operate(stage: &mut Stage, random: &mut Random, traffic: &Arc<Traffic>) -> Re
         let shards = stage.node(drained).map(|node| node.cluster_status().shards).unwrap_or_default();
         shards.iter().all(|shard| shard.leader.is_some() && !shard.leads)
     })?;
-
-    // A request with several limits outlasts one round of handovers, but not two in a row.
-    let deadline = stage.node(1).map_or(0, |node| node.deadline().as_millis() as Ms);
-    stage.pass(2 * deadline);
     succeeds(stage, 3, async move |node| node.set_draining(drained, false).await)?;
     stage.pass(3_000);
 
@@ -67,8 +63,12 @@ fn operate(stage: &mut Stage, random: &mut Random, traffic: &Arc<Traffic>) -> Re
     stage.world.start(joiner);
     stage.until_ready()?;
     traffic.attach(stage, joiner);
-    stage.until_spread()?;
-    stage.pass(4_000);
+
+    // In the other runs, the region is lost while replicas are moving.
+    if random.happens(300_000) {
+        stage.until_spread()?;
+    }
+    stage.pass(random.within(1_000..=8_000));
     traffic.check_served(&Vec::from_iter(1..=joiner), 0)
 }
 

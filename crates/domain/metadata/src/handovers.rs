@@ -6,6 +6,7 @@ use tollgate_limiter::ShardId;
 
 use crate::NodeId;
 use crate::placement::Placement;
+use crate::view::View;
 
 /// Maximum number of concurrent transfers for rebalancing.
 const MOST_TO_SPREAD: usize = 4;
@@ -15,6 +16,8 @@ const MOST_TO_SPREAD: usize = 4;
 pub struct LedShard {
     /// The shard id.
     pub shard: ShardId,
+    /// The shard's voters.
+    pub voters: BTreeSet<NodeId>,
     /// The other nodes that could take over immediately.
     pub successors: Vec<NodeId>,
 }
@@ -44,6 +47,22 @@ pub fn handovers(
     led.iter().filter_map(successor).take(if leaves_all { usize::MAX } else { MOST_TO_SPREAD }).collect()
 }
 
+/// Returns the shards that `me` should hand to an interim leader, because their preferred leader is
+/// [deferred](View::deferred_replica). None of them is among its [`handovers`].
+pub fn interim_handovers(view: &View, me: NodeId, fit: &BTreeSet<NodeId>, led: &[LedShard]) -> Vec<(ShardId, NodeId)> {
+    let interim = |led: &LedShard| {
+        let deferred = view.deferred_replica(led.shard, me, &led.voters)?;
+        let preferred = view.placement.leaders(|node| fit.contains(&node))[led.shard as usize];
+        let planned = view.placement.replicas(led.shard);
+        let to = planned.iter().find(|node| fit.contains(node) && led.successors.contains(node))?;
+
+        // While another new replica is missing, the move may stall under the interim leader.
+        let is_last = planned.iter().all(|node| *node == deferred || led.voters.contains(node));
+        (is_last && preferred == Some(deferred)).then_some((led.shard, *to))
+    };
+    led.iter().filter_map(interim).take(if fit.contains(&me) { MOST_TO_SPREAD } else { 0 }).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -57,7 +76,7 @@ mod tests {
         let nodes = set(&[1, 2, 3]);
         let placement = Placement::new(&nodes, 12, 3);
         let led = |successors: &[NodeId]| -> Vec<LedShard> {
-            (0..12).map(|shard| LedShard { shard, successors: successors.to_vec() }).collect()
+            (0..12).map(|shard| LedShard { shard, voters: nodes.clone(), successors: successors.to_vec() }).collect()
         };
 
         let preferred = |fit: &BTreeSet<NodeId>| placement.leaders(|node| fit.contains(&node));

@@ -101,8 +101,14 @@ pub struct KeptShard {
 }
 
 /// Returns the steps that can run now, most urgent first. A shard without a leader is `None` in `shards`, and moves
-/// later.
-pub fn due_steps(view: &View, meta: &MetaMembers, shards: &[Option<KeptShard>], alive: &BTreeSet<NodeId>) -> Vec<Step> {
+/// later. Only nodes in `fit` may lead a shard.
+pub fn due_steps(
+    view: &View,
+    meta: &MetaMembers,
+    shards: &[Option<KeptShard>],
+    alive: &BTreeSet<NodeId>,
+    fit: &BTreeSet<NodeId>,
+) -> Vec<Step> {
     debug_assert_eq!(shards.len(), view.placement.shards() as usize, "the placement must cover every shard");
     let voters = view.meta_voters();
     let leaving: BTreeSet<NodeId> =
@@ -124,7 +130,10 @@ pub fn due_steps(view: &View, meta: &MetaMembers, shards: &[Option<KeptShard>], 
     if meta.voters != voters || meta.all != &voters | &learners {
         // A node opens no shard until it has joined the metadata group.
         let started = alive & &meta.all;
-        return [Step::MoveMeta { voters, learners }].into_iter().chain(shard_moves(view, shards, &started)).collect();
+        return [Step::MoveMeta { voters, learners }]
+            .into_iter()
+            .chain(shard_moves(view, shards, &started, fit))
+            .collect();
     }
 
     // The membership of a shard without a leader is unknown.
@@ -135,7 +144,7 @@ pub fn due_steps(view: &View, meta: &MetaMembers, shards: &[Option<KeptShard>], 
 
     let forgotten =
         leaving.into_iter().filter(|node| !keeps_any(*node) && !meta.voters.contains(node)).map(Step::Forget);
-    shard_moves(view, shards, alive).chain(forgotten).collect()
+    shard_moves(view, shards, alive, fit).chain(forgotten).collect()
 }
 
 /// Returns whether a group can change its voters now. New voters must be up, and so must a majority. While a remaining
@@ -151,10 +160,20 @@ fn may_change_voters(
     (to - from).is_subset(alive) && spare(to).is_some() && is_affordable
 }
 
-fn shard_moves(view: &View, shards: &[Option<KeptShard>], alive: &BTreeSet<NodeId>) -> impl Iterator<Item = Step> {
+fn shard_moves(
+    view: &View,
+    shards: &[Option<KeptShard>],
+    alive: &BTreeSet<NodeId>,
+    fit: &BTreeSet<NodeId>,
+) -> impl Iterator<Item = Step> {
     (0..).zip(shards).filter_map(move |(shard, kept)| {
         let KeptShard { leader, members, .. } = kept.as_ref()?;
-        let wanted = view.placement.replicas(shard).iter().copied();
+        let planned = view.placement.replicas(shard);
+
+        // A replica is deferred only if another one can lead until it has joined.
+        let has_interim = |deferred: &NodeId| planned.iter().any(|node| node != deferred && fit.contains(node));
+        let deferred = view.deferred_replica(shard, *leader, members).filter(has_interim);
+        let wanted = planned.iter().copied().filter(|node| Some(*node) != deferred);
 
         // An outgoing leader stays a member until it has handed over, so that no units are lost.
         let replicas: BTreeSet<NodeId> = wanted.chain([*leader]).collect();
@@ -207,7 +226,7 @@ mod tests {
         shards: &[Option<KeptShard>],
         alive: &BTreeSet<NodeId>,
     ) -> Option<Step> {
-        StepRotation::default().choose(due_steps(view, meta, shards, alive))
+        StepRotation::default().choose(due_steps(view, meta, shards, alive, alive))
     }
 
     #[test]
@@ -236,7 +255,7 @@ mod tests {
     #[test]
     fn steps_that_fail_take_turns() {
         let (view, all) = (view(&[1, 2, 3], &[1]), set(&[1, 2, 3]));
-        let due = due_steps(&view, &meta(2, &[1, 2, 3], &[1, 2, 3]), &[kept(2, &[1, 2]), kept(3, &[1, 3])], &all);
+        let due = due_steps(&view, &meta(2, &[1, 2, 3], &[1, 2, 3]), &[kept(2, &[1, 2]), kept(3, &[1, 3])], &all, &all);
         let mut rotation = StepRotation::default();
         for place in [0, 1, 2, 0] {
             assert_eq!(rotation.choose(due.clone()).as_ref(), Some(&due[place]));

@@ -5,10 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use tollgate_limiter::{Region, ShardId};
 
 use crate::NodeId;
-use crate::location::Location;
+use crate::location::{Location, missing_labels};
 use crate::placement::Placement;
 pub use crate::placement::meta_voters;
 use crate::state::{ClusterState, Duty, Member};
+use crate::tolerance::Tolerance;
 use crate::topology::Topology;
 
 /// Membership and placement at one version of the metadata.
@@ -51,6 +52,26 @@ impl View {
     /// Duty of a node; `None` when it is not in the cluster.
     pub fn duty(&self, node: NodeId) -> Option<Duty> {
         self.nodes.get(&node).map(|member| member.duty)
+    }
+
+    /// Returns the planned replica that should not join a group's `voters` while the outgoing `leader` leads them. With
+    /// both as voters, the loss of their zone or region would cost the quorum.
+    pub fn deferred_replica(&self, group: ShardId, leader: NodeId, voters: &BTreeSet<NodeId>) -> Option<NodeId> {
+        let planned = self.placement.replicas(group);
+        if planned.contains(&leader) {
+            return None;
+        }
+        let locations = self.topology.locations_of(&self.nodes.keys().copied().collect());
+        let vague = missing_labels(&locations);
+        let survived = |deferred: Option<NodeId>| {
+            let next: Vec<_> = planned.iter().copied().filter(|node| Some(*node) != deferred).chain([leader]).collect();
+            let tolerance = Tolerance::of(&next, &locations, &vague);
+            (tolerance.regions, tolerance.zones)
+        };
+
+        let best =
+            planned.iter().copied().filter(|node| !voters.contains(node)).max_by_key(|node| survived(Some(*node)));
+        best.filter(|_| survived(best) > survived(None))
     }
 
     /// The nodes that should vote in the metadata group.

@@ -7,7 +7,7 @@ use ractor::ActorRef;
 use tollgate_limiter::ShardId;
 use tollgate_metadata::change::ChangeFailure;
 use tollgate_metadata::moves::{self, KeptShard, MetaMembers, Step};
-use tollgate_metadata::state::Command;
+use tollgate_metadata::state::{Command, Duty};
 use tollgate_metadata::view::View;
 use tollgate_peers::groups::MetaGroup;
 use tollgate_peers::peers::client::{PeerError, Peers};
@@ -47,7 +47,9 @@ pub(crate) fn due_steps(view: &View, group: &MetaGroup, routes: &Routes, peers: 
         Some(KeptShard { leader, members: led.members.iter().copied().collect(), is_settled: led.settled })
     };
     let shards: Vec<_> = (0..view.placement.shards()).map(kept).collect();
-    moves::due_steps(view, &meta, &shards, &peers.alive(view.nodes.keys().copied()))
+    let alive = peers.alive(view.nodes.keys().copied());
+    let may_lead = |node: &NodeId| view.duty(*node) == Some(Duty::Serving) && !routes.is_draining(*node);
+    moves::due_steps(view, &meta, &shards, &alive, &alive.iter().copied().filter(may_lead).collect())
 }
 
 /// An error from a rebalancing step.

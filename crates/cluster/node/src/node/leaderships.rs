@@ -312,15 +312,16 @@ impl Leaderships {
     /// The shards that could be handed over.
     pub(crate) fn led(&self) -> Vec<LedShard> {
         let staying = self.actors.iter().filter(|(_, leading)| !leading.leaves);
-        staying
-            .filter_map(|(shard, _)| Some(LedShard { shard: *shard, successors: self.group(*shard)?.successors() }))
+        let groups = staying.filter_map(|(shard, _)| Some((*shard, self.group(*shard)?)));
+        groups
+            .map(|(shard, group)| LedShard { shard, voters: group.voters(), successors: group.successors() })
             .collect()
     }
 
     /// Returns whether the requests that waited for this leadership may still be in flight between regions. Another
     /// handover would make them miss their deadline.
     pub(crate) fn is_recent(&self, shard: ShardId) -> bool {
-        let minimum = self.args.hosting.peers.timeouts().extend(Duration::ZERO, DEADLINE_ROUND_TRIPS);
+        let minimum = self.args.hosting.peers.timeouts().extend(Duration::ZERO, 2 * DEADLINE_ROUND_TRIPS);
         self.actors.get(&shard).is_some_and(|leading| leading.since.elapsed() < minimum)
     }
 

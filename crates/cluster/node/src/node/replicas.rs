@@ -190,7 +190,9 @@ impl Replicas {
 
         // A node that missed a membership change may request a stale placement.
         let kept = view.placement.replicas(shard).iter().copied();
-        if replicas != kept.chain([me]).collect() {
+        let requested: BTreeSet<_> =
+            replicas.iter().copied().chain(view.deferred_replica(shard, me, &replicas)).collect();
+        if requested != kept.chain([me]).collect() {
             drop(reply.send(Err(MoveFailure::OtherPlacement)));
             return;
         }

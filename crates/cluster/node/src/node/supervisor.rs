@@ -12,7 +12,7 @@ use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tollgate_limiter::ShardId;
-use tollgate_metadata::handovers::handovers;
+use tollgate_metadata::handovers::{handovers, interim_handovers};
 use tollgate_metadata::state::Duty;
 use tollgate_metadata::view::View;
 use tollgate_peers::groups::{KeptGroup, group_of};
@@ -361,8 +361,10 @@ impl SupervisorState {
         let may_lead_here = !self.is_draining && !self.takes_no_writes();
         let is_ready = |node| if node == me { may_lead_here } else { self.alive.has_lasted(node, MIN_UPTIME, now) };
         let fit = self.fit_to_lead(&view, is_ready);
-        let due = handovers(&view.placement, me, &fit, &self.leaderships.led());
-        let due = due.into_iter().filter(|(shard, _)| !may_lead_here || !self.leaderships.is_recent(*shard)).collect();
+        let led = self.leaderships.led();
+        let due =
+            handovers(&view.placement, me, &fit, &led).into_iter().chain(interim_handovers(&view, me, &fit, &led));
+        let due = due.filter(|(shard, _)| !may_lead_here || !self.leaderships.is_recent(*shard)).collect();
         drop(self.leaderships.hand_over(due));
     }
 

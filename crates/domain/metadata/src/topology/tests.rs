@@ -3,8 +3,11 @@
 use std::collections::BTreeSet;
 
 use crate::NodeId;
+use crate::handovers::{LedShard, handovers, interim_handovers};
 use crate::home_shards::MAX_REGIONS;
 use crate::location::Location;
+use crate::moves::{KeptShard, MetaMembers, Step, due_steps};
+use crate::placement::Placement;
 use crate::state::{Applied, Change, ClusterState, Command, Identity};
 use crate::survival::{Observed, Survival};
 use crate::view::View;
@@ -91,6 +94,76 @@ fn groups_survive_what_the_layout_allows() {
         let tolerance = cluster.survival(&[]).tolerance;
         assert_eq!((tolerance.nodes, tolerance.zones, tolerance.regions), nodes_zones_regions, "{layout}");
         assert_eq!(cluster.settled(&[]).meta.len(), voters, "{layout}");
+    }
+}
+
+/// Applies one due move or handover. Moves go first, because handovers can be slow. Returns `false` if none is due.
+fn advance(view: &View, groups: &mut [KeptShard], down: &[NodeId], drained: &[NodeId]) -> bool {
+    let (all, voters) = (view.nodes.keys().copied().collect::<BTreeSet<_>>(), view.meta_voters());
+    let meta = MetaMembers { voters, all: all.clone(), ..MetaMembers::default() };
+    let alive: BTreeSet<_> = all.into_iter().filter(|node| !down.contains(node)).collect();
+    let fit = &alive.intersection(&view.staying).copied().filter(|node| !drained.contains(node)).collect();
+    let steps = due_steps(view, &meta, &Vec::from_iter(groups.iter().cloned().map(Some)), &alive, fit);
+    if let Some(Step::MoveShard { shard, replicas, .. }) = steps.into_iter().next() {
+        groups[shard as usize].members = replicas;
+        return true;
+    }
+    for (shard, group) in (0..).zip(groups) {
+        let (me, voters) = (group.leader, group.members.clone());
+        let led = [LedShard { shard, successors: voters.iter().copied().filter(|node| *node != me).collect(), voters }];
+        let due = [handovers(&view.placement, me, fit, &led), interim_handovers(view, me, fit, &led)].concat();
+        assert!(due.len() <= 1, "{due:?}");
+        if let [(_, to)] = due[..] {
+            group.leader = to;
+            return true;
+        }
+    }
+    false
+}
+
+#[test]
+fn every_step_of_a_rebalancing_survives_a_lost_zone_or_region() {
+    for (layout, replication, joining, leaving) in [
+        ("a b c", 3, "a", 0),
+        ("a b c", 3, "d", 1),
+        ("a b c", 3, "a b c", 3),
+        ("a a b b c c", 5, "a b", 1),
+        ("eu/a eu/a us/a us/b ap/a", 5, "eu/b", 0),
+        ("eu/a us/a ap/a", 3, "eu/b us/a", 0),
+        ("eu/a us/a ap/a", 3, "eu/b us/b ap/b", 3),
+    ] {
+        let mut cluster = Cluster::new(layout, replication);
+        let (before, tolerance) = (cluster.settled(&[]), cluster.survival(&[]).tolerance);
+        for (node, labels) in (10..).zip(joining.split(' ')) {
+            cluster.join(node);
+            cluster.locate(node, labels);
+        }
+        (1..=leaving).for_each(|node| assert_eq!(cluster.change(Change::RemoveNode(node)), Applied::Done));
+
+        let kept = |(members, leader)| KeptShard { leader, members: BTreeSet::from_iter(members), is_settled: true };
+        let mut groups: Vec<_> =
+            before.groups.into_iter().zip(before.leaders.into_iter().flatten()).map(kept).collect();
+        let view = View::of(&cluster.0);
+        let is_finished = (0..200).any(|_| {
+            let voters = groups.iter().map(|group| Vec::from_iter(group.members.clone())).collect();
+            let observed =
+                Observed { groups: voters, up: view.nodes.keys().copied().collect(), ..cluster.settled(&[]) };
+            let survival = Survival::of(&view, &observed);
+            assert_eq!(survival.tolerance.weakest(tolerance), tolerance, "{layout} + {joining}: {:?}", survival.risks);
+            !advance(&view, &mut groups, &[], &[]) && survival.is_balanced
+        });
+        assert!(is_finished, "{layout} + {joining}: {groups:?}");
+    }
+}
+
+#[test]
+fn a_home_shard_stays_led_at_home_while_other_replicas_are_down_or_drained() {
+    let mut view = View::of(&Cluster::new("eu/a us/a ap/a eu/a ap/a", 3).0);
+    view.placement = Placement::from_replicas(vec![vec![4, 2, 5]]).with_homes(|_, node| node == 4);
+    for (down, drained, leader, members) in [(&[5][..], &[][..], 1, [1, 2, 3]), (&[], &[2, 5], 4, [2, 4, 5])] {
+        let mut groups = [KeptShard { leader: 1, members: [1, 2, 3].into(), is_settled: true }];
+        assert!((0..10).any(|_| !advance(&view, &mut groups, down, drained)));
+        assert_eq!((groups[0].leader, &groups[0].members), (leader, &members.into()));
     }
 }
 
