@@ -32,9 +32,10 @@ import {
   usage,
   usedShare,
 } from "../limits/describe.js";
+import { isRegional, regionText, regionsOf } from "../limits/regions.js";
 
 /** @typedef {import("../limits/describe.js").Key} Key */
-/** @typedef {{definition: any, bucket: any, conditions: string[]}} Row */
+/** @typedef {{definition: any, bucket: any, conditions: string[], region?: string}} Row */
 
 /** An empty label value selects a bucket of its own, so it stays in the query. @param {Key} key @param {string} [limit] */
 export const bucketPath = ({ prefix, labels }, limit) =>
@@ -51,8 +52,8 @@ const COLUMNS = [
     width: "28%",
     wrap: true,
     value: ({ bucket }) => bucket.name,
-    cell: ({ definition }) => [
-      h("div.row", limitLink(definition.name), badges(definition)),
+    cell: ({ definition, region }) => [
+      h("div.row", limitLink(definition.name), badges(definition), region !== undefined && badge(regionText(region))),
       h("div.sub", `${allowance(definition)} ${sharing(definition)}`),
       !isBan(definition) && h("div.sub", algorithm(definition)),
     ],
@@ -79,7 +80,7 @@ export function standing(page, key, limit) {
   const summary = h("div.stack");
   const list = table({
     label: "Buckets",
-    key: (row) => row.bucket.name,
+    key: ({ bucket, region }) => (region ? `${bucket.name} in ${region}` : bucket.name),
     columns: COLUMNS,
     filter: "Filter limits",
     sort: "-used",
@@ -103,11 +104,13 @@ export function standing(page, key, limit) {
   );
 
   page.poll(
-    () => load(key, limit),
-    ({ buckets, total }) => {
+    async () => {
+      const { buckets, total } = await load(key, limit);
+      return { buckets: await byRegion(buckets), omitted: total - buckets.length };
+    },
+    ({ buckets, omitted }) => {
       details.hidden = false;
       list.set(buckets);
-      const omitted = total - buckets.length;
       update(
         summary,
         outlookOf(buckets, limit, omitted > 0 || !isStored(limit)),
@@ -145,6 +148,22 @@ async function load(key, limit) {
   return found;
 }
 
+/** Replaces the row of each regional limit with one row per region. @param {Row[]} rows @returns {Promise<Row[]>} */
+async function byRegion(rows) {
+  const regions = await regionsOf(rows.map((row) => row.definition));
+  const split = rows.filter((row) => !isRegional(row.definition));
+  for (const row of rows.filter((row) => isRegional(row.definition))) {
+    const { name, prefix, labels } = row.bucket;
+    if (!regions.length) split.push({ ...row, region: labels.region });
+    const read = async (/** @type {string} */ region) => {
+      const bucket = await api.get(bucketPath({ prefix, labels: { ...labels, region } }, name));
+      return { ...row, bucket, region };
+    };
+    split.push(...(await Promise.all(regions.map(read))));
+  }
+  return split;
+}
+
 /** @param {Row} row */
 function passes(row) {
   const wait = waitOf(row);
@@ -162,8 +181,10 @@ function outlookOf(rows, chosen, isPartial) {
   if (!exhausted.length)
     return [h("p.limits-verdict.text-good", "Passes now"), h("p.muted", "No enforced limit below is exhausted.")];
 
-  // A limit that every request matches takes precedence over one that needs further labels or another unit.
-  const certain = exhausted.find(({ conditions, definition }) => !conditions.length && !definition.unit);
+  // A limit that every request matches takes precedence over one that needs further labels, a unit or a region.
+  const certain = exhausted.find(
+    ({ conditions, definition, region }) => !conditions.length && !definition.unit && region === undefined,
+  );
   const isOwn = (/** @type {Row} */ row) =>
     !row.conditions.length || row.bucket.name === chosen || (row.definition.by && waitOf(row) < Infinity);
   const row = certain ?? exhausted.find(isOwn);
@@ -174,14 +195,17 @@ function outlookOf(rows, chosen, isPartial) {
 
   const { name } = row.definition;
   const isBanned = waitOf(row) === Infinity;
+  const regions = exhausted.filter(({ bucket, region }) => bucket.name === name && region).map(({ region }) => region);
+  const where = regions.length ? ` in ${regions.join(", ")}` : "";
+  const limits = new Set(exhausted.map(({ bucket }) => bucket.name)).size;
   return [
     h("p.limits-verdict.text-bad", isBanned ? "Banned" : `Passes again in ${fmt.duration(waitOf(row))}`),
     h(
       "p.muted.prose",
-      ["The limit ", h("b", name), isBanned ? " has a rate of 0. " : " is exhausted. "],
+      ["The limit ", h("b", name), isBanned ? " has a rate of 0. " : ` is exhausted${where}. `],
       !certain && "This affects only the requests that match it. ",
       !isBanned && row.definition.algorithm === "concurrency" && "A permit may be released sooner. ",
-      exhausted.length > 1 && `In all, ${exhausted.length} limits have no capacity.`,
+      limits > 1 && `In all, ${limits} limits have no capacity.`,
     ),
   ];
 }

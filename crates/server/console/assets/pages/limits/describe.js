@@ -36,14 +36,14 @@ export function allowance(limit) {
 const boundLabels = () => Object.keys(session.labels ?? {}).join(" or ");
 
 /** @param {any} limit */
-export function sharing({ by }) {
-  if (by?.length) return `for each ${by.join(" and ")}`;
-  return boundLabels() ? "for your requests" : "in total";
+export function sharing({ by, scope }) {
+  const owner = by?.length ? `for each ${by.join(" and ")}` : boundLabels() && "for your requests";
+  return [owner, scope === "region" && "in each region"].filter(Boolean).join(" ") || "in total";
 }
 
 /** @param {any} limit */
-export function countedBy({ by }) {
-  if (!boundLabels()) return by?.join(", ") ?? "One shared bucket";
+export function countedBy({ by, scope }) {
+  if (!boundLabels()) return by?.join(", ") ?? (scope === "region" ? "One bucket per region" : "One shared bucket");
   const caveat = `Your token cannot see whether each ${boundLabels()} is counted separately.`;
   return [by?.join(", "), h("div.muted", caveat)];
 }

@@ -27,7 +27,9 @@ async function read(name, params) {
   if (session.prefix) bound.set("prefix", session.prefix);
   for (;;) {
     try {
-      return await api.get(route`/v1/buckets/${name}`, { ...Object.fromEntries(bound), ...params });
+      // An empty value selects a bucket of its own, so it stays in the query.
+      const query = new URLSearchParams({ ...Object.fromEntries(bound), ...params });
+      return await api.get(`${route`/v1/buckets/${name}`}?${query}`);
     } catch (error) {
       if (!(error instanceof ApiError) || ![400, 403, 404].includes(error.status)) throw error;
       if (!bound.delete(error.field ?? "")) return null;

@@ -1,5 +1,6 @@
 // The table of budgets, with what is left and when it runs out.
 import { badge, can, card, command, fmt, h, link, meter, notice, query, table, userText } from "../../kit.js";
+import { regionText } from "../limits/regions.js";
 import { allowance, amount, usedShare } from "./amounts.js";
 import { loadBudgets } from "./budgets.js";
 /** @import { Column, Page } from "../../kit.js" */
@@ -36,9 +37,9 @@ export function appendBudgets(page) {
   const list = table({
     id: "budgets",
     label: "Budgets",
-    key: ({ name, team, key, prefix }) => `${name} ${prefix} ${key ?? team}`,
+    key: ({ name, team, key, prefix, region }) => `${name} ${prefix} ${region} ${key ?? team}`,
     filter: "Filter budgets",
-    search: ({ name, team }) => `${name} ${team ?? ""}`,
+    search: ({ name, team, region }) => `${name} ${team ?? ""} ${region ?? ""}`,
     sort: "-used",
     pageSize: 10,
     columns: COLUMNS,
@@ -86,9 +87,10 @@ function nameCell(budget) {
   const text = userText(title(budget));
   const owner = key ? `Key${team ? ` of team ${team}` : ""}` : team ? "Whole team" : "Limit";
   const isCustom = (key || team) && !/^(key|team)\./.test(name);
+  const region = budget.region !== undefined && regionText(budget.region);
   return [
     can("read") ? link("limit", { name }, text) : text,
-    h("div.sub", userText([owner, isCustom && name, budget.prefix].filter(Boolean).join(" · "))),
+    h("div.sub", userText([owner, isCustom && name, budget.prefix, region].filter(Boolean).join(" · "))),
   ];
 }
 

@@ -1,5 +1,6 @@
 // Finds the budgets that the session may see: those of keys, and those that are defined as plain limits.
 import { api, can, session } from "../../kit.js";
+import { isRegional, regionsOf } from "../limits/regions.js";
 import { MONEY, isBudget } from "./amounts.js";
 import { readBuckets } from "./buckets.js";
 import { PACE_DAYS, runsOutAt } from "./forecast.js";
@@ -10,6 +11,7 @@ import { PACE_DAYS, runsOutAt } from "./forecast.js";
  * @property {string} [team]
  * @property {string} [key]
  * @property {string} [prefix] Set if its limit is used under several prefixes.
+ * @property {string} [region] Set if each region has this budget.
  * @property {string[]} each Labels whose values each have this budget, such as `user`.
  * @property {string} unit
  * @property {string | null} per
@@ -39,10 +41,11 @@ export async function loadBudgets() {
   // Each key of a team lists the team's budgets. The entry of the oldest key is kept.
   ofKeys.sort((a, b) => (b.createdAt ?? 0) - (a.createdAt ?? 0));
   const known = new Map(ofKeys.map((budget) => [budget.name, budget]));
-  for (const { name, shadow } of limits) if (shadow) known.delete(name);
+  const regions = await regionsOf(limits);
+  for (const limit of limits) if (limit.shadow || (isRegional(limit) && regions.length)) known.delete(limit.name);
   const others = limits
     .filter(({ name, shadow }) => !shadow && !known.has(name))
-    .flatMap((limit) => fromDefinition(limit, owners))
+    .flatMap((limit) => byRegion(fromDefinition(limit, owners), isRegional(limit) ? regions : []))
     .flatMap((budget) => byPrefix(budget, owners));
   const readable = others.filter(({ each }) => !each.length);
   await addUsage(readable.slice(0, MAX_BUCKET_READS));
@@ -158,6 +161,19 @@ function byPrefix(budget, owners) {
   }));
 }
 
+/**
+ * The ledger does not record regions, so a region's budget is partial.
+ * @param {Budget[]} budgets
+ * @param {string[]} regions
+ * @returns {Budget[]}
+ */
+function byRegion(budgets, regions) {
+  if (!regions.length) return budgets;
+  return budgets.flatMap((budget) =>
+    regions.map((region) => ({ ...budget, region, partial: true, params: { ...budget.params, region } })),
+  );
+}
+
 /** @param {unknown} pattern */
 const exact = (pattern) => (typeof pattern === "string" && !pattern.includes("*") ? pattern : undefined);
 
@@ -167,6 +183,7 @@ async function addUsage(budgets) {
   budgets.forEach((budget, index) => {
     const bucket = buckets[index];
     if (!bucket) return;
+    budget.region = bucket.labels.region;
     budget.limit &&= Number(bucket.limit);
     budget.spent = Math.max(0, budget.limit - Number(bucket.remaining));
     if (budget.spent) budget.resetsAt = Date.now() + Number(bucket.reset_after_ms);
