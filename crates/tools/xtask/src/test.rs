@@ -30,6 +30,9 @@ pub struct TestArgs {
     /// package.
     #[arg(long)]
     all: bool,
+    /// Run only the suites that --all adds. They need the tools that a default run installs.
+    #[arg(long)]
+    slow: bool,
     /// Run only the tests of the Python package, against the binary TOLLGATE_BIN or else a new debug build.
     #[arg(long)]
     python: bool,
@@ -45,6 +48,7 @@ pub fn test(args: &TestArgs, steps: &mut Steps) -> Result<()> {
         TestArgs { fast: true, .. } => fast(steps, &skips),
         TestArgs { python: true, .. } => python_only(steps, &skips),
         TestArgs { console: true, .. } => console_only(steps),
+        TestArgs { slow: true, .. } => slow(steps, &skips),
         TestArgs { all: true, .. } => standard(steps, &skips).and_then(|()| slow(steps, &skips)),
         TestArgs { .. } => standard(steps, &skips),
     };

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::Write;
 use std::num::NonZero;
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::Mutex;
@@ -15,6 +16,9 @@ use anyhow::{Result, ensure};
 
 use super::copy::TestProgram;
 use super::switches::{REACHED, VARIABLE};
+
+/// The stories with targeted faults.
+const TARGETED_SEEDS: RangeInclusive<u64> = 31..=35;
 
 const CONTROL_TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -39,7 +43,10 @@ pub(super) struct Check {
 
 impl Check {
     pub(super) fn of_seeds(simulation: &Path, seeds: u64) -> Vec<Self> {
-        (1..=seeds).map(|seed| Self::new(simulation, ["--seed", &seed.to_string()], Path::new("."))).collect()
+        (1..=seeds)
+            .chain(TARGETED_SEEDS.filter(|seed| *seed > seeds))
+            .map(|seed| Self::new(simulation, ["--seed", &seed.to_string()], Path::new(".")))
+            .collect()
     }
 
     pub(super) fn of_tests<'a>(programs: impl Iterator<Item = &'a TestProgram>) -> Result<Vec<Self>> {

@@ -29,7 +29,7 @@ pub struct MutantsArgs {
     /// Selects the sample.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Simulation seeds to run for a mutant that passes its crate's tests.
+    /// Simulation seeds to run for a mutant that passes its crate's tests, besides those with targeted faults.
     #[arg(long, default_value_t = 4)]
     simulations: u64,
     /// Mutants to test concurrently.
