@@ -20,10 +20,26 @@ if [ "$cpu" != "$(uname -m)" ]; then
     rustup target add "$target"
 fi
 
+# The image has a size bound, so the largest crates that the release profile leaves unoptimized are built for size.
+# This is not part of the profile, which also builds the client for the benchmarks.
+set --
+for package in tollgate tollgate-client tollgate-daemon tollgate-demo tollgate-config tollgate-example-provider \
+    tollgate-notify tollgate-replay clap_builder lettre minijinja rust_xlsxwriter serde-saphyr; do
+    set -- "$@" --config "profile.dist.package.$package.opt-level='z'"
+done
+
+# The toolchain's LLD merges identical functions. Packed relocations require glibc 2.36.
+lld=$(rustc --print target-libdir)/../bin/gcc-ld
+set -- "$@" -- -C link-arg="-B$lld" -C link-arg=-fuse-ld=lld -C link-arg=-Wl,--icf=all
+glibc_minor=$(echo __GLIBC_MINOR__ | "${tools}gcc" -E -P -include features.h - | tail -n 1)
+if [ "$glibc_minor" -ge 36 ]; then
+    set -- "$@" -C link-arg=-Wl,-z,pack-relative-relocs
+fi
+
 # An explicit --target keeps the flags away from procedural macros, which cannot be static.
 # With static glibc, the getrandom crate would read /dev/urandom instead of making the system call.
 RUSTFLAGS="-C target-feature=+crt-static -C linker=${tools}gcc --cfg getrandom_backend=\"linux_getrandom\"" \
-    cargo build --locked --profile dist --package tollgate --target "$target" --target-dir target
+    cargo rustc --locked --profile dist --package tollgate --bin tollgate --target "$target" --target-dir target "$@"
 
 # The debug link lets gdb, perf and addr2line find tollgate.debug beside the binary.
 built=target/$target/dist/tollgate

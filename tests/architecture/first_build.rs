@@ -1,4 +1,4 @@
-//! Checks the settings that keep the first build short and the distributed binary fully optimized.
+//! Checks the settings that keep the first build short and the `dist` profile fully optimized.
 
 use std::collections::BTreeSet;
 
