@@ -795,8 +795,12 @@ impl Leader {
         self.heap_bytes = self.options.budget.replicated(in_state) + in_leader as u64;
         self.count(state);
 
-        if !self.options.budget.is_nearly_full() && self.limits.len() <= FEW_LIMITS {
-            return self.forget(state, now, keys);
+        if self.may_forget_gradually() {
+            // An empty scan must not use up a limit's turn.
+            if keys > 0 {
+                self.forget(state, now, keys);
+            }
+            return;
         }
         self.forget_of_all(state, now, keys);
         if !self.options.budget.is_nearly_full() {
@@ -805,6 +809,12 @@ impl Leader {
         if state.granted_buckets() + state.settlements() > 0 {
             self.ask_for_sweep(now);
         }
+    }
+
+    /// Returns whether calls of [`Leader::forget`] can replace the scan of a [`Leader::tick`]. With many limits or a
+    /// nearly full budget, their rotation through the limits is too slow.
+    pub fn may_forget_gradually(&self) -> bool {
+        !self.options.budget.is_nearly_full() && self.limits.len() <= FEW_LIMITS
     }
 
     /// Scans about `keys` buckets, divided among the limits by size, and evicts the full ones.

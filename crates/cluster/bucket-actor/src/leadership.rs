@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use ractor::ActorRef;
@@ -28,6 +29,11 @@ use crate::msg::BucketMsg;
 
 /// Log filters select this actor as a part of the node.
 const LOG_TARGET: &str = "tollgate_node::shard::actor";
+
+/// The pause before each part of a sweep: a minimum, and a span in which shards differ so that their parts rarely
+/// coincide. Eight pauses fit between two ticks.
+const MIN_SWEEP_PAUSE_MS: u64 = 40;
+const SWEEP_PAUSE_SPAN_MS: u64 = 64;
 
 /// Settings that all bucket actors of a node share.
 #[derive(Clone)]
@@ -64,6 +70,8 @@ pub(crate) struct Leadership {
     catching_up: AbortHandle,
     /// The timer for the next [`BucketMsg::Wake`].
     wake: Option<AbortHandle>,
+    /// The timer for the next [`BucketMsg::Sweep`].
+    sweep: Option<AbortHandle>,
     /// True while a [`BucketMsg::Refuse`] is scheduled.
     is_refusing: bool,
     /// Callers that wait until the shard enforces the latest limits.
@@ -114,6 +122,7 @@ impl Leadership {
             shard,
             catching_up,
             wake: None,
+            sweep: None,
             is_refusing: false,
             awaiting_reshape: Vec::new(),
             handover: None,
@@ -133,6 +142,11 @@ impl Leadership {
             BucketMsg::Tick => {
                 self.step(Input::Tick);
                 self.args.inbox.set_standing_queue(self.shard.standing_queue());
+                self.schedule_sweep();
+            }
+            BucketMsg::Sweep => {
+                self.step(Input::Sweep);
+                self.schedule_sweep();
             }
 
             // All entries committed by earlier leaders are applied.
@@ -146,6 +160,14 @@ impl Leadership {
                 self.step(Input::LimitsChanged);
             }
             BucketMsg::HandOver(to, reply) => self.hand_over(to, reply),
+        }
+    }
+
+    fn schedule_sweep(&mut self) {
+        if self.shard.has_sweep_backlog() {
+            let pause_ms = MIN_SWEEP_PAUSE_MS + 3 * u64::from(self.args.shard) % SWEEP_PAUSE_SPAN_MS;
+            let sweep = self.myself.send_after(Duration::from_millis(pause_ms), || BucketMsg::Sweep).abort_handle();
+            self.sweep.replace(sweep).iter().for_each(AbortHandle::abort);
         }
     }
 
@@ -312,7 +334,7 @@ impl Leadership {
     /// Cancels pending tasks and responds to all waiting callers.
     pub(crate) fn stopped(&mut self) {
         self.catching_up.abort();
-        self.wake.take().iter().for_each(AbortHandle::abort);
+        [self.wake.take(), self.sweep.take()].iter().flatten().for_each(AbortHandle::abort);
         for effect in self.shard.fail_waiters(self.args.environment.clock.read()) {
             self.carry_out(effect);
         }

@@ -19,6 +19,8 @@ pub enum BucketMsg {
     Refuse,
     /// From a timer of this actor, once a second.
     Tick,
+    /// From a timer: the next part of a tick's sweep is due.
+    Sweep,
     /// From the catch-up task: all entries committed by earlier leaders are applied.
     CaughtUp,
     /// From a task of this actor: how much time has passed since the shard's last stamp.

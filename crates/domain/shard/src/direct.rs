@@ -3,10 +3,9 @@
 use tollgate_limiter::{AcquireInput, AcquireOrigin, BucketId, BucketStatus, Decision, DecisionMode, ShardTime, State};
 
 use crate::holds::HoldKind;
-use crate::leading::Leading;
 use crate::request::{Acquire, Answer, Outcome, ShardRequest, ShardResponse};
 use crate::waiter::Waiter;
-use crate::{Phase, SWEEP_BUCKETS_PER_REQUEST, Shard};
+use crate::{Phase, Shard};
 
 /// New buckets after which a sweep is due.
 const BUCKETS_PER_SWEEP: u64 = 128;
@@ -137,12 +136,7 @@ impl<W: Waiter> Shard<W> {
         let needs_timer = |next: Option<ShardTime>| next.is_some_and(|next| self.wake_at.is_none_or(|set| next < set));
         self.unswept >= BUCKETS_PER_SWEEP
             || needs_timer(self.holds.next_end())
-            || self.proposed_mono_ns.is_none()
+            || self.may_propose(now)
                 && (leader.is_proposal_due(state, now) || needs_timer(leader.next_early_proposal()))
-    }
-
-    pub(crate) fn sweep_after_decisions(&mut self, leading: &mut Leading<'_>) {
-        let buckets = SWEEP_BUCKETS_PER_REQUEST * std::mem::take(&mut self.unswept) as usize;
-        leading.leader.forget(leading.context.state, leading.now, buckets);
     }
 }

@@ -17,6 +17,7 @@ mod direct;
 mod hold_waiters;
 mod holds;
 mod leading;
+mod linger;
 mod pending;
 mod queues;
 mod remotely_cached;
@@ -24,6 +25,7 @@ mod request;
 mod shapes;
 mod solo;
 mod step;
+mod sweeping;
 mod waiter;
 mod waiting;
 
@@ -43,10 +45,12 @@ use clock_recovery::ClockRecovery;
 use deferred::{Deferred, DeferredReplies};
 use holds::{HoldKind, Holds};
 use leading::Leading;
+use linger::Linger;
 use pending::Pending;
 use queues::{Place, Queues, Turn};
 use remotely_cached::RemotelyCachedDenials;
 use request::settled_by;
+use sweeping::SWEEP_BUCKETS_PER_REQUEST;
 use tollgate_limiter::{
     Algorithm, Applied, ArrivalWitness, BucketId, BucketStatus, ClockReading, Command, Credit, Decision, Leader,
     Planted, Receipt, SettleError, Settled, Settlement, ShardClock, ShardTime, SpentAt, Stamp, State,
@@ -58,13 +62,6 @@ const FIRST_COMMIT_NS: i64 = 1_000_000;
 
 /// Number of commits in the exponentially weighted average of the commit latency.
 const COMMITS_AVERAGED: i64 = 8;
-
-/// Buckets swept per request to evict full ones. Two per decision keep up with any rate of new buckets.
-const SWEEP_BUCKETS_PER_REQUEST: usize = 2;
-
-/// Buckets swept per second regardless of load. A million buckets on 16 shards take eight seconds, at a fraction of a
-/// millisecond per tick.
-const SWEEP_BUCKETS_PER_TICK: usize = 8_192;
 
 /// Maximum number of buckets whose exact state goes into one handover entry.
 const HANDOVER_CHUNK: usize = 4_096;
@@ -84,6 +81,7 @@ pub struct Shard<W> {
     proposed_mono_ns: Option<i64>,
     /// True once the timer has fired, which ends the delay that batches settlements.
     have_settlements_waited: bool,
+    linger: Linger,
     commit_ns: i64,
     /// See [`ShardTiming::round_trip_ns`].
     round_trip_ns: i64,
@@ -96,6 +94,8 @@ pub struct Shard<W> {
     longest_queue: usize,
     /// Buckets that direct decisions have created since the last sweep.
     unswept: u64,
+    /// Buckets that the last tick has left to [`Input::Sweep`].
+    sweep_backlog: usize,
     calendars: Calendars,
     effects: Vec<Effect<W>>,
 }
@@ -142,12 +142,14 @@ impl<W: Waiter> Shard<W> {
             deferred: DeferredReplies::default(),
             proposed_mono_ns: None,
             have_settlements_waited: false,
+            linger: Linger::default(),
             commit_ns: FIRST_COMMIT_NS,
             round_trip_ns: 0,
             handover_until: None,
             wake_at: None,
             longest_queue: 0,
             unswept: 0,
+            sweep_backlog: 0,
             calendars: Calendars::Checked,
             effects: Vec::new(),
         }
@@ -188,6 +190,7 @@ impl<W: Waiter> Shard<W> {
                 self.with_leader(context, Self::wake);
             }
             Input::Tick => self.with_leader(context, Self::tick),
+            Input::Sweep => self.with_leader(context, Self::sweep_part),
             Input::LimitsChanged => self.with_leader(context, |_, _| {}),
             Input::HandOver => self.hand_over(context),
         }
@@ -355,9 +358,9 @@ impl<W: Waiter> Shard<W> {
         }
     }
 
-    /// Returns the next command to propose, unless one is in flight or a handover is pending.
+    /// Returns the next command to propose, unless one is in flight, the shard lingers, or a handover is pending.
     fn due_unless_busy(&mut self, leading: &mut Leading<'_>, stamp: Stamp) -> Option<Command> {
-        if self.proposed_mono_ns.is_some() || self.handover_until.is_some() && !self.is_draining_holds(stamp.at) {
+        if !self.may_propose(stamp.at) || self.handover_until.is_some() && !self.is_draining_holds(stamp.at) {
             return None;
         }
         let command = self.due(leading, stamp);
@@ -370,6 +373,10 @@ impl<W: Waiter> Shard<W> {
         self.decide_granted(leading);
         self.decide_after_holds(leading);
         self.due(leading, stamp)
+    }
+
+    fn may_propose(&self, now: ShardTime) -> bool {
+        self.proposed_mono_ns.is_none() && self.linger.until(now).is_none()
     }
 
     /// The command that is due.
@@ -403,15 +410,19 @@ impl<W: Waiter> Shard<W> {
     }
 
     fn committed(&mut self, context: &Context<'_>, applied: Applied) {
-        if let Some(proposed_mono_ns) = self.proposed_mono_ns.take() {
-            let took_ns = context.clocks.mono_ns.saturating_sub(proposed_mono_ns).max(0);
+        let took_ns = self.proposed_mono_ns.take().map(|then_ns| context.clocks.mono_ns.saturating_sub(then_ns).max(0));
+        if let Some(took_ns) = took_ns {
             self.commit_ns += (took_ns - self.commit_ns) / COMMITS_AVERAGED;
             self.effects.push(Effect::Report(Milestone::Committed(took_ns)));
         }
 
         match applied {
             Applied::TookOver(leadership) => self.took_over(context, leadership),
-            Applied::Granted if self.is_leading() => self.with_leader(context, Self::grants_committed),
+            Applied::Granted if self.is_leading() => self.with_leader(context, |this, leading| {
+                this.grants_committed(leading);
+                let has_waiters = this.waiting.awaits_grants();
+                this.linger.committed(leading.now, took_ns.unwrap_or(0), this.options.deadline_ns, has_waiters);
+            }),
 
             // One of the last grants before the handover.
             Applied::Granted => self.go_on_handing_over(context.clocks),
@@ -464,7 +475,8 @@ impl<W: Waiter> Shard<W> {
                 self.answer(pending, Outcome::Unavailable, leading.now);
             }
         }
-        leading.leader.tick(leading.context.state, leading.now, SWEEP_BUCKETS_PER_TICK);
+        let buckets = self.plan_sweep(leading.leader);
+        leading.leader.tick(leading.context.state, leading.now, buckets);
     }
 
     /// Decides requests whose turn has come, and responds to those past their deadline without charging them.
@@ -495,10 +507,10 @@ impl<W: Waiter> Shard<W> {
 
         // Skip proposals that are already due: a timer would not unblock them.
         let early = match &self.phase {
-            Phase::Leading(leader) if self.proposed_mono_ns.is_none() => {
+            Phase::Leading(leader) if self.may_propose(now) => {
                 [leader.next_early_proposal(), leader.next_settlements()]
             }
-            _ => [None; 2],
+            _ => [self.linger.until(now), None],
         };
         let early = early.into_iter().flatten().filter(|next| *next > now);
         let first = self

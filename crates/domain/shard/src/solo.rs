@@ -7,6 +7,7 @@ use tollgate_limiter::{
 
 use crate::Shard;
 use crate::leading::Context;
+use crate::linger::Linger;
 use crate::request::{Acquire, Answer, Outcome, Requester, ShardCall, ShardRequest, ShardResponse};
 use crate::step::{Effect, Input, ShardOptions};
 use crate::waiter::Waiter;
@@ -110,6 +111,9 @@ impl SoloShard {
     /// Evicts full buckets. Call it periodically.
     pub fn tick(&mut self, limits: &Limits, clocks: ClockReading) {
         self.step(limits, clocks, Input::Tick, &mut []);
+        while self.shard.has_sweep_backlog() {
+            self.step(limits, clocks, Input::Sweep, &mut []);
+        }
     }
 
     /// Processes an input and commits the resulting proposals. A proposal beyond `MOST_COMMITS` affects no waiting
@@ -122,6 +126,8 @@ impl SoloShard {
             }
             let Some(command) = self.in_flight.take() else { return };
             let applied = self.state.apply(&command);
+            // There is no timer to end a pause.
+            self.shard.linger = Linger::default();
             self.take(limits, clocks, Input::Committed(applied), answers);
         }
     }

@@ -43,6 +43,8 @@ pub enum Input<W> {
     Wake,
     /// Another second has passed.
     Tick,
+    /// Continue the [sweep](crate::Shard::has_sweep_backlog) of the last tick.
+    Sweep,
     /// The limits or the node's lease have changed.
     LimitsChanged,
     /// End the leadership without losing units.

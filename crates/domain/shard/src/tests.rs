@@ -388,6 +388,7 @@ impl Runner for Script {
             "commit" => self.commit(),
             "pass" => self.pass(arguments),
             "tick" => self.step(Input::Tick),
+            "sweep" => self.step(Input::Sweep),
             "hand_over" => self.step(Input::HandOver),
             "acquire" => self.acquire(arguments),
             "settle" => self.settle(arguments),

@@ -370,11 +370,15 @@ impl LimitState {
 
     pub(super) fn sweep(&mut self, now: ShardTime, keys: usize) {
         let rule = WindowRule::of(&self.algorithm);
+        let counts = |slice: &SliceGrant| rule.is_some_and(|rule| rule.grant_counts_until(slice.end) > now);
         let kept_ns = self.inline_horizon().map_or(0, |_| KEPT_NS);
         match &mut self.granted {
             Granted::Ceilings(table) => table.sweep(keys, |_, ceiling| ceiling.plus(kept_ns) <= now),
             Granted::Slices(table) => table.sweep(keys, |_, slices| {
-                slices.retain(|slice| rule.is_some_and(|rule| rule.grant_counts_until(slice.end) > now));
+                // Most buckets keep all their slices, and reading them is cheaper than rewriting them.
+                if !slices.iter().all(counts) {
+                    slices.retain(|slice| counts(slice));
+                }
                 slices.is_empty()
             }),
             Granted::Permits(table) => table.sweep(keys, |_, permits| {

@@ -1,0 +1,47 @@
+//! Schedules the sweeps that evict full buckets from the leader's memory.
+
+use tollgate_limiter::Leader;
+
+use crate::Shard;
+use crate::leading::Leading;
+use crate::waiter::Waiter;
+
+/// Buckets swept per request. Two per decision keep up with any rate of new buckets.
+pub(crate) const SWEEP_BUCKETS_PER_REQUEST: usize = 2;
+
+/// Buckets swept per second regardless of load. A million buckets on 16 shards take eight seconds.
+const SWEEP_BUCKETS_PER_TICK: usize = 8_192;
+
+/// Buckets swept at once. A node's shards tick together, so whole sweeps would occupy every thread for milliseconds.
+const SWEEP_BUCKETS_PER_PART: usize = 1_024;
+
+impl<W: Waiter> Shard<W> {
+    /// Returns whether the driver should send an [`Input::Sweep`](crate::Input::Sweep) after a pause. A tick leaves
+    /// up to eight parts, and the next tick sweeps those that remain.
+    pub fn has_sweep_backlog(&self) -> bool {
+        self.sweep_backlog > 0 && self.is_leading()
+    }
+
+    /// Starts the sweep of a tick, and returns the number of buckets to sweep immediately.
+    pub(crate) fn plan_sweep(&mut self, leader: &Leader) -> usize {
+        let (overdue, buckets) = (std::mem::take(&mut self.sweep_backlog), leader.buckets() as usize);
+        if buckets <= SWEEP_BUCKETS_PER_PART || !leader.may_forget_gradually() {
+            return SWEEP_BUCKETS_PER_TICK;
+        }
+
+        // Twice the buckets, because the largest limit gets half of each part. Whole parts give the others equal turns.
+        self.sweep_backlog = SWEEP_BUCKETS_PER_TICK.min(2 * buckets).next_multiple_of(SWEEP_BUCKETS_PER_PART);
+        overdue
+    }
+
+    pub(crate) fn sweep_part(&mut self, leading: &mut Leading<'_>) {
+        let buckets = self.sweep_backlog.min(SWEEP_BUCKETS_PER_PART);
+        self.sweep_backlog -= buckets;
+        leading.leader.forget(leading.context.state, leading.now, buckets);
+    }
+
+    pub(crate) fn sweep_after_decisions(&mut self, leading: &mut Leading<'_>) {
+        let buckets = SWEEP_BUCKETS_PER_REQUEST * std::mem::take(&mut self.unswept) as usize;
+        leading.leader.forget(leading.context.state, leading.now, buckets);
+    }
+}
