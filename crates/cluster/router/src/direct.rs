@@ -19,8 +19,12 @@ use crate::request::{Request, Resolved, rank, ttl_ns};
 use crate::reservation::Part;
 use crate::verdict::{LimitVerdict, Verdict, VerdictView};
 
-/// A request with more limits is deferred. This bounds the memory of a list, and the time under the locks.
-const MAX_LIMITS: usize = 16;
+/// Bounds on the requests and buckets that are decided under the same locks.
+const MAX_RUN_REQUESTS: usize = 128;
+const MAX_RUN_BUCKETS: usize = 2_048;
+
+/// A request is deferred if it has more limits than this, or than its share of [`MAX_RUN_BUCKETS`].
+const MAX_LIMITS: usize = 64;
 
 /// Number of limits that a single request can match without allocating.
 const USUAL_LIMITS: usize = 4;
@@ -144,7 +148,7 @@ impl<'a> Decisions<'a> {
         valid_time: &dyn Fn(u64) -> Option<i64>,
     ) -> bool {
         // Limits that cannot be indexed are scanned for every request, so use shorter runs if there are many limits.
-        let length = if self.limits.len() > 1_000 { 8 } else { 128 };
+        let length = if self.limits.len() > 1_000 { 8 } else { MAX_RUN_REQUESTS };
         let run = self.entries.len()..self.requests.len().min(self.entries.len() + length);
         let (mut needed, requests) = (ShardSet::default(), self.requests);
         requests[run.clone()].iter().for_each(|request| self.resolve(request, slots, locality, &mut needed));
@@ -169,8 +173,8 @@ impl<'a> Decisions<'a> {
         let own = &mut self.buckets[first..];
         let shard_of = |resolved: &Resolved<'_>| resolved.bucket.key.shard(slots.len() as u32);
 
-        let is_simple =
-            own.len() <= MAX_LIMITS && (request.reserve.is_none() || self.parts.is_some()) && own.iter().all(is_plain);
+        let fits = own.len() <= MAX_LIMITS && own.len() * self.requests.len().min(MAX_RUN_REQUESTS) <= MAX_RUN_BUCKETS;
+        let is_simple = fits && (request.reserve.is_none() || self.parts.is_some()) && own.iter().all(is_plain);
         if !is_simple {
             self.defer(first..self.buckets.len());
             self.buckets.truncate(first);
@@ -237,8 +241,8 @@ impl<'a> Decisions<'a> {
 
         // Buckets are scattered in memory, so prefetch all of them before the first decision. Even one keyed bucket
         // spans several tables.
-        if run.len() > 1 || !self.requests[run.start].keyed.is_empty() {
-            let first_bucket = self.entries[run.start].buckets.start;
+        let first_bucket = self.entries[run.start].buckets.start;
+        if self.buckets.len() - first_bucket > 1 || !self.requests[run.start].keyed.is_empty() {
             for (resolved, verdict) in self.buckets[first_bucket..].iter().zip(&self.verdicts[first_bucket..]) {
                 shards.get(verdict.shard).inspect(|shard| shard.fetch(resolved.bucket));
             }

@@ -85,11 +85,21 @@ async fn no_request_overtakes_a_deferred_one_at_its_bucket() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_up_to_sixteen_plain_limits_are_decided_directly() {
+async fn a_longer_list_decides_fewer_limits_directly() {
+    for (count, length, is_direct) in [(64, 32, true), (64, 33, false), (16, 200, true), (17, 200, false)] {
+        let fixture = warm((0..count).map(|number| fast(&format!("l{number}"), 5)).collect()).await;
+        let expected: Vec<_> = (0..length).map(|place| is_direct.then_some(place < 5)).collect();
+        assert_eq!(directly(&fixture, &vec![request(&user("ann"), 1); length]).await, expected, "{count}, {length}");
+        assert_eq!(remaining(&fixture, "ann").await, vec![if is_direct { 0 } else { 5 }; count]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_up_to_64_plain_limits_are_decided_directly() {
     let many = |count| (0..count).map(|number| fast(&format!("l{number}"), 5)).collect();
     for (limits, expected) in [
-        (many(16), Some(true)),
-        (many(17), None),
+        (many(64), Some(true)),
+        (many(65), None),
         (vec![Limit { is_ban: true, ..fast("a", 5) }, fast("b", 5)], None),
         (vec![Limit { is_shared: true, ..fast("a", 5) }], None),
         (vec![limit("a", Algorithm::Concurrency { permits: 5, ttl_ns: SECOND })], None),
