@@ -77,7 +77,9 @@ pub(crate) fn validate_label_value(value: &str) -> Result<(), &'static str> {
     if value.len() > MAX_LABEL_VALUE_BYTES {
         return Err("must be at most 256 bytes long");
     }
-    if !value.bytes().all(|byte| (b' '..=b'~').contains(&byte)) && value.chars().any(char::is_control) {
+    // Without an early exit, the compiler vectorizes this.
+    let is_printable_ascii = value.bytes().fold(true, |all, byte| all & (b' '..=b'~').contains(&byte));
+    if !is_printable_ascii && value.chars().any(char::is_control) {
         return Err("must not contain control characters");
     }
     Ok(())

@@ -52,10 +52,18 @@ impl<'a> UnitCosts<'a> {
 
     /// Validates the number of units and their names. Errors refer to `field`.
     pub(crate) fn validate(&self, field: &str) -> Result<(), FieldError> {
-        if self.others.len() > MAX_UNITS {
+        Self::validate_others(field, &self.others)
+    }
+
+    /// Validates costs in the form of [`UnitCosts::others`].
+    ///
+    /// # Errors
+    /// Fails if there are too many units or a name is invalid. The error refers to `field`.
+    pub fn validate_others(field: &str, others: &[(Cow<'_, str>, u64)]) -> Result<(), FieldError> {
+        if others.len() > MAX_UNITS {
             return Err(FieldError::new(field, format!("must have at most {MAX_UNITS} units")));
         }
-        self.others.iter().try_for_each(|(unit, _)| sizes::validate_unit(field, unit))
+        others.iter().try_for_each(|(unit, _)| sizes::validate_unit(field, unit))
     }
 
     /// Checks that `requests` equals `figure`, the value of the shorthand field `alone`, if both are set.

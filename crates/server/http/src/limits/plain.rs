@@ -9,10 +9,11 @@ use std::time::Duration;
 
 use smallvec::SmallVec;
 use tollgate_api::{
-    DEFAULT_PREFIX, MAX_LABELS, MAX_REQUESTS, MAX_WAIT_MS, frames, validate_endpoint, validate_labels, validate_prefix,
+    DEFAULT_PREFIX, MAX_LABELS, MAX_REQUESTS, MAX_WAIT_MS, UnitCosts, frames, validate_endpoint, validate_labels,
+    validate_prefix,
 };
 use tollgate_gateway::Grant;
-use tollgate_limiter::Costs;
+use tollgate_limiter::{Costs, Unit, UnitCost};
 use tollgate_node::{InlineLimit, Label, Request};
 
 use crate::limits::scanner::Scanner;
@@ -25,6 +26,8 @@ pub(super) struct PlainRequests<'a> {
     grant: &'a Grant,
     items: SmallVec<[Item<'a>; 1]>,
     labels: SmallVec<[Label<'a>; 6]>,
+    /// Costs in units other than requests.
+    costs: SmallVec<[UnitCost<'a>; 2]>,
     /// The JSON of inline limits, without consecutive duplicates, and the converted limits.
     inline_texts: SmallVec<[&'a str; 1]>,
     inline: SmallVec<[Arc<[InlineLimit]>; 1]>,
@@ -35,6 +38,7 @@ struct Item<'a> {
     endpoint: &'a str,
     labels: Range<usize>,
     cost: u64,
+    costs: Range<usize>,
     wait_ms: u64,
     inline: Option<usize>,
 }
@@ -45,6 +49,7 @@ impl<'a> PlainRequests<'a> {
             grant,
             items: SmallVec::new(),
             labels: SmallVec::new(),
+            costs: SmallVec::new(),
             inline_texts: SmallVec::new(),
             inline: SmallVec::new(),
         }
@@ -94,7 +99,7 @@ impl<'a> PlainRequests<'a> {
                 self.labels.push((frame_text(&mut rest)?.into(), frame_text(&mut rest)?.into()));
             }
             is_ascending(&self.labels[first..]).then_some(())?;
-            self.push(Item { prefix, endpoint, labels: first..first, cost, wait_ms: 0, inline: None })?;
+            self.push(Item { prefix, endpoint, labels: first..first, cost, costs: 0..0, wait_ms: 0, inline: None })?;
         }
         Some(())
     }
@@ -112,7 +117,7 @@ impl<'a> PlainRequests<'a> {
             prefix: item.prefix,
             endpoint: item.endpoint,
             labels: &self.labels[item.labels.clone()],
-            costs: Costs::of_requests(item.cost),
+            costs: Costs::new(Some(item.cost), &self.costs[item.costs.clone()]),
             inline: item.inline.map_or(&[], |place| &self.inline[place]),
             keyed: &[],
             tenant,
@@ -130,18 +135,24 @@ impl<'a> PlainRequests<'a> {
 
     fn read_object(&mut self, scanner: &mut Scanner<'a>) -> Option<()> {
         let first = self.labels.len();
-        let (mut prefix, mut endpoint, mut labels, mut cost, mut wait_ms, mut inline) =
-            (None, None, None, None, None, None);
+        let (mut prefix, mut endpoint, mut labels, mut cost, mut costs, mut wait_ms, mut inline) =
+            (None, None, None, None, None, None, None);
         scanner.object(|scanner, name| match name {
             "prefix" => set_once(&mut prefix, scanner.string()?),
             "endpoint" => set_once(&mut endpoint, scanner.string()?),
             "labels" => set_once(&mut labels, self.read_labels(scanner)?),
             "cost" => set_once(&mut cost, scanner.digits()?.parse().ok()?),
+            "costs" => set_once(&mut costs, self.read_costs(scanner, &mut cost)?),
             "wait_ms" => set_once(&mut wait_ms, scanner.digits()?.parse().ok()?),
             "limit" => set_once(&mut inline, scanner.nested(b'{')?),
             "limits" => set_once(&mut inline, scanner.nested(b'[')?),
             _ => None,
         })?;
+
+        // Nested middleware sends 0 with a layer unit, which `costs_of` treats as no cost in requests.
+        if cost == Some(0) && costs.is_some() {
+            return None;
+        }
 
         let inline = inline.map(|text| {
             if self.inline_texts.last() != Some(&text) {
@@ -155,6 +166,7 @@ impl<'a> PlainRequests<'a> {
             endpoint: endpoint?,
             labels,
             cost: cost.unwrap_or(1),
+            costs: costs.unwrap_or_default(),
             wait_ms: wait_ms.unwrap_or(0),
             inline,
         })
@@ -167,6 +179,20 @@ impl<'a> PlainRequests<'a> {
             (self.labels.len() - first <= MAX_LABELS).then_some(())
         })?;
         Some(first..self.labels.len())
+    }
+
+    fn read_costs(&mut self, scanner: &mut Scanner<'a>, requests: &mut Option<u64>) -> Option<Range<usize>> {
+        let first = self.costs.len();
+        scanner.object(|scanner, unit| {
+            let cost = scanner.digits()?.parse().ok()?;
+            if unit == Unit::REQUESTS {
+                return set_once(requests, cost);
+            }
+            let place = self.costs[first..].binary_search_by(|(other, _)| (**other).cmp(unit)).err()?;
+            self.costs.insert(first + place, (unit.into(), cost));
+            UnitCosts::validate_others("costs", &self.costs[first..]).ok()
+        })?;
+        Some(first..self.costs.len())
     }
 
     /// Binds and validates a request whose labels are the last of the list.
@@ -253,6 +279,17 @@ mod tests {
     #[test]
     fn the_full_parser_reads_every_accepted_list_alike() {
         let list = format!(r#"{{"requests":[{ONE},{{"endpoint":"e"}}]}}"#);
+        assert_agrees(
+            list.as_bytes(),
+            |plain, body| plain.read_list(body),
+            |body| Some(parse_json::<AcquireManyRequest<'_>>(body).ok()?.requests),
+        );
+    }
+
+    #[test]
+    fn the_full_parser_reads_all_accepted_costs_alike() {
+        let list = r#"{"requests":[{"endpoint":"e","costs":{"t1":5,"requests":1,"t0":0,"layer.1":2}},
+            {"endpoint":"e","cost":9,"costs":{"layer.1":1,"requests0":3}},{"endpoint":"e","costs":{}}]}"#;
         assert_agrees(
             list.as_bytes(),
             |plain, body| plain.read_list(body),
