@@ -9,12 +9,7 @@ use serde_json::{Map, Value, json};
 use crate::Operation;
 use crate::cost_fields::{CAPS, Fields, normalize, raw};
 use crate::form_data::FormData;
-
-/// Base64 runs of at least this length count as images or files, not text.
-const MIN_ATTACHMENT_BYTES: usize = 1_024;
-
-/// The text length that costs about as many tokens as a typical image or file.
-const BYTES_FOR_ATTACHMENT: usize = 3_200;
+use crate::text_length::{BYTES_FOR_ATTACHMENT, json_text_bytes, text_bytes};
 
 /// Maximum length of a model name, which must fit in labels and call records.
 const MAX_MODEL_BYTES: usize = 256;
@@ -85,7 +80,7 @@ impl CallBody {
 
         let mut fields = parsed.into_iter().map(|(name, value)| (name, value.to_owned())).collect();
         normalize(&mut fields)?;
-        Ok(Self { fields, order, form: None, text_bytes: texts(body).map(text_bytes).sum() })
+        Ok(Self { fields, order, form: None, text_bytes: json_text_bytes(body) })
     }
 
     /// Parses a multipart form if `content_type` announces one, and JSON otherwise.
@@ -249,7 +244,7 @@ impl CallBody {
 
     /// Adds a field from another parsed body, and counts its text.
     pub(crate) fn add(&mut self, name: &str, value: &RawValue) {
-        self.text_bytes += texts(value.get().as_bytes()).map(text_bytes).sum::<usize>();
+        self.text_bytes += json_text_bytes(value.get().as_bytes());
         self.fields.insert(name.to_owned(), value.to_owned());
     }
 
@@ -310,8 +305,9 @@ impl CallBody {
             return form.encode(&fields);
         }
 
+        let length: usize = fields.iter().map(|(name, value)| name.len() + value.get().len() + r#""":,"#.len()).sum();
         let original: Vec<_> = self.order.iter().filter_map(|name| fields.remove_entry(name.as_str())).collect();
-        let mut json = serde_json::Serializer::new(Vec::with_capacity(self.text_bytes + 128));
+        let mut json = serde_json::Serializer::new(Vec::with_capacity(length + 1));
         json.collect_map(original.into_iter().chain(fields)).expect("raw JSON fields serialize");
         json.into_inner()
     }
@@ -338,48 +334,6 @@ fn each_text(value: &Value, act: &mut impl FnMut(&str)) {
         Value::Object(fields) => fields.values().for_each(|value| each_text(value, act)),
         Value::Null | Value::Bool(_) | Value::Number(_) => {}
     }
-}
-
-/// Iterates over the raw string values of a JSON document, skipping field names.
-fn texts(json: &[u8]) -> impl Iterator<Item = &[u8]> {
-    let mut rest = json;
-    std::iter::from_fn(move || {
-        loop {
-            let begin = rest.iter().position(|byte| *byte == b'"')? + 1;
-            let mut end = 0;
-            loop {
-                end += memchr::memchr2(b'"', b'\\', rest.get(begin + end..)?)?;
-                if rest[begin + end] == b'"' {
-                    break;
-                }
-                end += 2;
-            }
-            let text = &rest[begin..begin + end];
-            rest = &rest[begin + end + 1..];
-            if rest.trim_ascii_start().first() != Some(&b':') {
-                return Some(text);
-            }
-        }
-    })
-}
-
-/// Returns the length of text in bytes, counting a base64 image or file as a few thousand.
-pub fn text_bytes(body: &[u8]) -> usize {
-    if body.len() <= BYTES_FOR_ATTACHMENT {
-        return body.len();
-    }
-    let (mut counted, mut run) = (0, 0);
-    let mut end_run =
-        |run: usize| counted += if run >= MIN_ATTACHMENT_BYTES { BYTES_FOR_ATTACHMENT.min(run) } else { run };
-    for byte in body {
-        run += 1;
-        if !(byte.is_ascii_alphanumeric() || matches!(byte, b'+' | b'/' | b'=' | b'-' | b'_')) {
-            end_run(run);
-            run = 0;
-        }
-    }
-    end_run(run);
-    counted
 }
 
 #[cfg(test)]
@@ -493,25 +447,5 @@ mod tests {
         assert_eq!(call.input_text(100), ("Grüße\nuser\n".to_owned(), all_bytes));
         assert_eq!(call.input_text(3), ("Gr\n".to_owned(), all_bytes));
         assert_eq!(body("{}").input_text(100), (String::new(), 0));
-    }
-
-    #[test]
-    fn text_is_what_stands_in_quotes_and_names_no_field() {
-        for (text, expected) in [
-            (r#"{"model":"m","messages":[{"role" : "user","content":"Hi"}]}"#, "m user Hi"),
-            (r#"{"a":"say \"no\"","b":"\\","c":["d",1,null]}"#, r#"say \"no\" \\ d"#),
-            ("{}", ""),
-        ] {
-            let texts: Vec<_> = texts(text.as_bytes()).map(String::from_utf8_lossy).collect();
-            assert_eq!(texts.join(" "), expected, "{text}");
-        }
-    }
-
-    #[test]
-    fn a_picture_costs_no_more_than_a_page_of_text() {
-        let text = "word ".repeat(1_000);
-        assert_eq!(text_bytes(text.as_bytes()), 5_000);
-        let picture = format!("data:image/png;base64,{}\"", "QUJD".repeat(100_000));
-        assert!(text_bytes(picture.as_bytes()) < 4_000, "{}", text_bytes(picture.as_bytes()));
     }
 }

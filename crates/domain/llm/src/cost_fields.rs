@@ -2,6 +2,7 @@
 //!
 //! Servers disagree on values such as `"max_tokens": "50"`: some coerce them, and some ignore the field.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use serde_json::Value;
@@ -38,9 +39,11 @@ const SELECTORS: [&str; 11] = [
 /// Returns the cost field that a server may take `name` for. Go's JSON decoder ignores case, and form decoders strip
 /// `[]`.
 pub(crate) fn read_as(name: &str) -> Option<&'static str> {
-    let folded = name.trim_end_matches("[]").chars().flat_map(char::to_uppercase).flat_map(char::to_lowercase);
-    let folded: String = folded.collect();
-    CAPS.into_iter().chain(COUNTS).chain(FLAGS).chain(SELECTORS).find(|known| *known == folded)
+    let mut name = Cow::Borrowed(name.trim_end_matches("[]"));
+    if !name.is_ascii() {
+        name = name.chars().flat_map(char::to_uppercase).flat_map(char::to_lowercase).collect();
+    }
+    CAPS.iter().chain(&COUNTS).chain(&FLAGS).chain(&SELECTORS).copied().find(|known| known.eq_ignore_ascii_case(&name))
 }
 
 /// Rewrites caps and counts as integers, and flags as booleans.

@@ -7,6 +7,7 @@ use bytes::{Bytes, BytesMut};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
+use crate::text_length::strings;
 use crate::usage::PartialUsage;
 use crate::{Estimator, Operation, ProviderError, Usage};
 
@@ -30,8 +31,8 @@ impl EventSplitter {
     /// Returns the next complete event, if there is one.
     pub fn next_event(&mut self) -> Option<Bytes> {
         let from = self.searched.saturating_sub(3);
-        let ends = self.buffer[from..].iter().enumerate().filter(|(_, byte)| **byte == b'\n');
-        let end = ends.map(|(place, _)| from + place + 1).find(|end| is_blank_line(&self.buffer[..*end]));
+        let ends = memchr::memchr_iter(b'\n', &self.buffer[from..]);
+        let end = ends.map(|place| from + place + 1).find(|end| is_blank_line(&self.buffer[..*end]));
         match end {
             Some(end) => {
                 self.searched = 0;
@@ -265,21 +266,20 @@ pub fn usage_of_failure(body: &[u8]) -> Option<Usage> {
 
 /// Sums the lengths of the strings in [`OUTPUT_FIELDS`], at any depth.
 fn output_bytes(json: &[u8]) -> usize {
-    let is_escaped = |at: usize| json[..at].iter().rev().take_while(|byte| **byte == b'\\').count() % 2 == 1;
-    let mut quotes = memchr::memchr_iter(b'"', json).filter(|at| !is_escaped(*at));
     let (mut previous, mut previous_end, mut bytes) = (&json[..0], 0, 0);
-    while let Some((open, close)) = quotes.next().zip(quotes.next()) {
-        if json[previous_end..open].trim_ascii() == b":" && OUTPUT_FIELDS.contains(&previous) {
-            bytes += close - open - 1;
+    for string in strings(json) {
+        if json[previous_end..string.start - 1].trim_ascii() == b":" && OUTPUT_FIELDS.contains(&previous) {
+            bytes += string.len();
         }
-        (previous, previous_end) = (&json[open + 1..close], close + 1);
+        (previous_end, previous) = (string.end + 1, &json[string]);
     }
     bytes
 }
 
 /// Returns an event's `data` lines, joined.
 pub fn event_data(event: &[u8]) -> Option<Cow<'_, [u8]>> {
-    let mut lines = event.split(|byte| *byte == b'\n').filter_map(|line| line.strip_prefix(b"data:"));
+    let (mut start, ends) = (0, memchr::memchr_iter(b'\n', event).chain([event.len()]));
+    let mut lines = ends.filter_map(|end| event[std::mem::replace(&mut start, end + 1)..end].strip_prefix(b"data:"));
     let mut data = Cow::Borrowed(lines.next()?.trim_ascii());
     for line in lines {
         data.to_mut().push(b'\n');

@@ -91,10 +91,15 @@ impl<'a> Output<'a> {
     /// Writes a chunked body. Events that are ready together share a write.
     pub(super) async fn push_events(&mut self, mut events: BoxStream<'_, Result<Bytes, Bytes>>) -> io::Result<()> {
         loop {
+            // The provider's task passes on one event at a time. Yielding to it lets a burst share a write.
+            let flushing = async {
+                tokio::task::yield_now().await;
+                self.flush_and_watch().await
+            };
             let next = tokio::select! {
                 biased;
                 next = events.next() => next,
-                closed = self.flush_and_watch() => return closed.and(Err(io::ErrorKind::ConnectionAborted.into())),
+                closed = flushing => return closed.and(Err(io::ErrorKind::ConnectionAborted.into())),
             };
             let Some(Ok(chunk) | Err(chunk)) = next else { break };
 
@@ -198,6 +203,27 @@ mod tests {
             client.read_buf(&mut received).await.unwrap();
         }
         assert_eq!(received, b"0123456789");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_burst_of_events_shares_a_write_that_does_not_wait_for_the_next_event() {
+        let (mut server, mut client) = tokio::io::duplex(64);
+        let (sender, mut receiver) = tokio::sync::mpsc::channel(1);
+        let events = futures::stream::poll_fn(move |context| receiver.poll_recv(context)).boxed();
+        tokio::spawn(async move { Output::new(&mut server, false).push_events(events).await });
+        let first_write = tokio::spawn(async move {
+            let mut received = Vec::new();
+            client.read_buf(&mut received).await.map(|_| received)
+        });
+        tokio::spawn(async move {
+            for event in ["a", "b", "c"] {
+                sender.send(Ok(Bytes::from(event))).await.unwrap();
+            }
+            sender.closed().await;
+        });
+
+        let received = timeout(Duration::from_millis(1), first_write).await.unwrap().unwrap().unwrap();
+        assert_eq!(received, b"1\r\na\r\n1\r\nb\r\n1\r\nc\r\n");
     }
 
     #[tokio::test(start_paused = true)]
