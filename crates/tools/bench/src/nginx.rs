@@ -19,7 +19,7 @@ pub(crate) fn nginx(provider: SocketAddr) -> Result<Server> {
     let config = format!(
         "{user} daemon off; master_process off; error_log stderr; pid nginx.pid; events {{ worker_connections 1024; }}
          http {{ access_log off; keepalive_requests 100000000; client_body_temp_path body; proxy_temp_path proxy;
-           fastcgi_temp_path a; uwsgi_temp_path b; scgi_temp_path c;
+           fastcgi_temp_path a; uwsgi_temp_path b; scgi_temp_path c; client_body_buffer_size 1m;
            upstream provider {{ server {provider}; keepalive 128; keepalive_requests 100000000; }}
            server {{ listen {address}; location / {{
              proxy_pass http://provider; proxy_http_version 1.1; proxy_set_header Connection \"\"; }} }} }}"

@@ -48,6 +48,7 @@ impl Comparison {
     fn cells(&self) -> [String; 9] {
         let Self { row, tollgate, peer, baseline, floor } = self;
         let floor = floor.as_ref().map(|floor| floor.cpu_micros.median / peer.cpu_micros.median);
+        let verdict = |target| format!("≤ {target:.2}, {}", if self.ratio() <= target { "met" } else { "missed" });
         let contenders = [tollgate, peer].into_iter().chain(baseline);
         let denied: Vec<String> = contenders.map(|summary| format!("{:.0}", summary.denied_percent)).collect();
         [
@@ -58,7 +59,7 @@ impl Comparison {
             baseline.as_ref().map(|baseline| baseline.cpu_micros.to_string()).unwrap_or_default(),
             format!("{:.2}", self.ratio()),
             floor.map(|ratio| format!("{ratio:.2}")).unwrap_or_default(),
-            format!("≤ {:.2}, {}", row.target, if self.ratio() <= row.target { "met" } else { "missed" }),
+            row.target.map(verdict).unwrap_or_default(),
             denied.join(" / "),
         ]
     }

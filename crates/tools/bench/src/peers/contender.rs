@@ -97,7 +97,7 @@ impl Setup {
 
     fn tollgate(&self, binary: &Path, workload: &Workload) -> Result<Sample> {
         // All contenders call the same build of the provider.
-        let provider = (workload.call == Call::Completion).then(|| example_provider(&self.binary)).transpose()?;
+        let provider = workload.needs_provider().then(|| example_provider(&self.binary)).transpose()?;
         let deployment = servers::tollgate(binary, workload)?;
         if let Some(provider) = &provider {
             register_provider(&deployment.servers[0], provider)?;
@@ -106,9 +106,9 @@ impl Setup {
     }
 
     fn floor(&self, workload: &Workload, tollgate: &Sample) -> Result<Sample> {
-        let provider = (workload.call == Call::Completion).then(|| example_provider(&self.binary)).transpose()?;
+        let provider = workload.needs_provider().then(|| example_provider(&self.binary)).transpose()?;
         let deployment = match &provider {
-            Some(provider) => servers::floor_proxy(provider)?,
+            Some(provider) => servers::floor_proxy(provider, workload)?,
             None => servers::floor(workload, &tollgate.responses)?,
         };
         // The floor has no periodic work, so a shorter sample is enough.
@@ -125,7 +125,7 @@ impl Setup {
             Peer::Tollgate { workload, .. } => self.tollgate(&self.binary, workload),
             Peer::Nginx => {
                 let provider = example_provider(&self.binary)?;
-                measure(servers::nginx(&provider)?)
+                measure(servers::nginx(&provider, workload)?)
             }
             Peer::PythonLimits => {
                 let redis = servers::redis(&[])?;

@@ -10,7 +10,7 @@ pub(crate) struct Row {
     pub(crate) workload: Workload,
     pub(crate) peer: Peer,
     /// The highest acceptable ratio of Tollgate's CPU to the peer's.
-    pub(crate) target: f64,
+    pub(crate) target: Option<f64>,
 }
 
 impl Row {
@@ -52,100 +52,120 @@ impl Peer {
     }
 }
 
-pub(crate) static ROWS: [Row; 16] = [
-    Row { name: "one", title: "One limit, 10,000 users", workload: ONE, peer: Peer::Throttlecrab, target: 0.75 },
+pub(crate) static ROWS: [Row; 18] = [
+    Row { name: "one", title: "One limit, 10,000 users", workload: ONE, peer: Peer::Throttlecrab, target: Some(0.75) },
     Row {
         name: "inline",
         title: "One inline limit",
         workload: Workload { call: Call::Inline, ..ONE },
         peer: Peer::Throttlecrab,
-        target: 0.85,
+        target: Some(0.85),
     },
-    Row { name: "three", title: "Three limits: global, org, user", workload: THREE, peer: Peer::Lua, target: 0.6 },
+    Row {
+        name: "three",
+        title: "Three limits: global, org, user",
+        workload: THREE,
+        peer: Peer::Lua,
+        target: Some(0.6),
+    },
     Row {
         name: "zipf",
         title: "Tier basic, 100,000 users by Zipf",
         workload: Workload { limits: &[BASIC], tier: Some("basic"), users: Users::Zipf(100_000), ..ONE },
         peer: Peer::Lua,
-        target: 1.0,
+        target: Some(1.0),
     },
     Row {
         name: "sliding",
         title: "Sliding window, 100,000 users",
         workload: Workload { limits: &[SLIDING], users: Users::Uniform(100_000), ..ONE },
         peer: Peer::Lua,
-        target: 1.1,
+        target: Some(1.1),
     },
-    Row { name: "quota", title: "Daily quota, 200,000 users", workload: QUOTA, peer: Peer::DurableIncrex, target: 1.4 },
+    Row {
+        name: "quota",
+        title: "Daily quota, 200,000 users",
+        workload: QUOTA,
+        peer: Peer::DurableIncrex,
+        target: Some(1.4),
+    },
+    Row {
+        name: "small-quota",
+        title: "Quota of 60, every unit committed",
+        workload: Workload { limits: &[Limit { rate: 60, ..DAILY }], ..QUOTA },
+        peer: Peer::DurableIncrex,
+        target: None,
+    },
     Row {
         name: "many",
         title: "Batches of 100, one limit",
         workload: Workload { call: Call::Many, ..ONE },
         peer: Peer::Increx,
-        target: 0.6,
+        target: Some(0.6),
     },
     Row {
         name: "many-three",
         title: "Batches of 100, three limits",
         workload: Workload { call: Call::Many, ..THREE },
         peer: Peer::Lua,
-        target: 0.12,
+        target: Some(0.12),
     },
     Row {
         name: "frames",
         title: "Binary frames of 100, one limit",
         workload: Workload { call: Call::Frames, ..ONE },
         peer: Peer::Increx,
-        target: 0.25,
+        target: Some(0.25),
     },
     Row {
         name: "cluster-one",
         title: "Three nodes, one limit",
         workload: Workload { topology: Topology::ThreeNodes, ..ONE },
         peer: Peer::DurableIncrex,
-        target: 1.7,
+        target: Some(1.7),
     },
     Row {
         name: "cluster-three",
         title: "Three nodes, three limits",
         workload: Workload { topology: Topology::ThreeNodes, ..THREE },
         peer: Peer::Lua,
-        target: 1.0,
+        target: Some(1.0),
     },
     Row {
         name: "cluster-quota",
         title: "Three nodes, daily quota",
         workload: Workload { topology: Topology::ThreeNodes, ..QUOTA },
         peer: Peer::DurableIncrex,
-        target: 2.2,
+        target: Some(2.2),
     },
     Row {
         name: "tls",
         title: "TLS, open connections",
         workload: Workload { topology: Topology::OneNodeWithTls, ..ONE },
         peer: Peer::Tollgate { title: "Tollgate, plain HTTP", workload: &ONE },
-        target: 1.3,
+        target: Some(1.3),
     },
     Row {
         name: "200-limits",
         title: "200 limits, three match",
         workload: Workload { unmatched_limits: 197, ..THREE },
         peer: Peer::Tollgate { title: "Tollgate, three limits", workload: &THREE },
-        target: 1.2,
+        target: Some(1.2),
     },
     Row {
         name: "python",
         title: "Python client (client CPU)",
         workload: Workload { limits: &[UNREACHABLE], users: Users::Warm(1), call: Call::Python, ..ONE },
         peer: Peer::PythonLimits,
-        target: 0.5,
+        target: Some(0.5),
     },
+    Row { name: "llm", title: "LLM proxy, one call", workload: LLM, peer: Peer::Nginx, target: Some(3.5) },
     Row {
-        name: "llm",
-        title: "LLM proxy, one call",
-        workload: Workload { limits: &[], users: Users::Distinct, call: Call::Completion, ..ONE },
+        name: "llm-long",
+        title: "LLM proxy, prompt of 100 kB",
+        workload: Workload { call: Call::Completion { context_bytes: 100_000 }, ..LLM },
         peer: Peer::Nginx,
-        target: 3.5,
+        target: None,
     },
 ];
 
@@ -159,6 +179,8 @@ pub(crate) const ONE: Workload = Workload {
 };
 pub(crate) const THREE: Workload = Workload { limits: &[GLOBAL, ORG, USER], ..ONE };
 const QUOTA: Workload = Workload { limits: &[DAILY], users: Users::Uniform(200_000), ..ONE };
+const LLM: Workload =
+    Workload { limits: &[], users: Users::Distinct, call: Call::Completion { context_bytes: 0 }, ..ONE };
 
 // Over all its buckets, each of these admits ten million decisions a second. The period is a minute, so that the
 // counters of `INCREX` do not expire during a measurement.

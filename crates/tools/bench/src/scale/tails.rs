@@ -21,7 +21,7 @@ const WORKLOAD: Workload = workload(&LIVE, USERS);
 
 const BACKGROUND_BUCKETS: u32 = 1_000_000;
 /// The period must be longer than it takes to create the buckets.
-const EXPIRING: Limit = Limit { name: "expiring", period_seconds: 4, ..LIVE };
+const EXPIRING: Limit = Limit { name: "expiring", period_seconds: 8, ..LIVE };
 const STORED: Limit = Limit { name: "stored", ..LIVE };
 
 const MESSAGES_PER_SECOND: u32 = 200;

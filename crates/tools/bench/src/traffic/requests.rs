@@ -40,7 +40,7 @@ pub(crate) fn tollgate(workload: &Workload) -> Request {
             (0..workload.batch()).for_each(|_| frames::write_request(&mut frame, &request));
             post("/v1/pipeline", frames::MEDIA_TYPE, &frame, Format::Frame { limits })
         }
-        Call::Completion => completion("/openai/v1/chat/completions"),
+        Call::Completion { .. } => completion("/openai/v1/chat/completions", workload),
     }
 }
 
@@ -61,8 +61,10 @@ pub(crate) fn acquire_like_forward_auth() -> Request {
 }
 
 /// A chat completion of 200 tokens. The number in the prompt prevents caching and coalescing.
-pub(super) fn completion(path: &str) -> Request {
-    let message = json!({"role": "user", "content": format!("/tokens 200\nQuestion {USER}")});
+pub(super) fn completion(path: &str, workload: &Workload) -> Request {
+    const LINE: &str = "\nA limit admits a request if its bucket has enough units, and denies it otherwise.";
+    let lines = if let Call::Completion { context_bytes } = workload.call { context_bytes / LINE.len() } else { 0 };
+    let message = json!({"role": "user", "content": format!("/tokens 200\nQuestion {USER}{}", LINE.repeat(lines))});
     post_json(path, &json!({"model": "example", "max_tokens": 200, "messages": [message]}), Format::Completion)
 }
 

@@ -74,9 +74,9 @@ pub(crate) fn floor(workload: &Workload, responses: &[Vec<u8>]) -> Result<Deploy
     Ok(Deployment::plain(servers, request))
 }
 
-pub(crate) fn floor_proxy(provider: &Server) -> Result<Deployment> {
+pub(crate) fn floor_proxy(provider: &Server, workload: &Workload) -> Result<Deployment> {
     let server = Floor::Proxy { provider: provider.address() }.start()?;
-    Ok(Deployment::plain(vec![server], requests::completion("/v1/chat/completions")))
+    Ok(Deployment::plain(vec![server], requests::completion("/v1/chat/completions", workload)))
 }
 
 pub(crate) fn throttlecrab(workload: &Workload) -> Result<Deployment> {
@@ -86,8 +86,11 @@ pub(crate) fn throttlecrab(workload: &Workload) -> Result<Deployment> {
     Ok(Deployment::plain(vec![Server::start_at(address, command, None)?], requests::throttlecrab(workload)))
 }
 
-pub(crate) fn nginx(provider: &Server) -> Result<Deployment> {
-    Ok(Deployment::plain(vec![crate::nginx::nginx(provider.address())?], requests::completion("/v1/chat/completions")))
+pub(crate) fn nginx(provider: &Server, workload: &Workload) -> Result<Deployment> {
+    Ok(Deployment::plain(
+        vec![crate::nginx::nginx(provider.address())?],
+        requests::completion("/v1/chat/completions", workload),
+    ))
 }
 
 pub(crate) fn increx(workload: &Workload) -> Result<Deployment> {

@@ -50,8 +50,8 @@ pub(crate) enum Call {
     Frames,
     /// The Python client's `acquire`, without slices.
     Python,
-    /// A chat completion through the LLM proxy.
-    Completion,
+    /// A chat completion through the LLM proxy, with this much prose after its question.
+    Completion { context_bytes: usize },
 }
 
 #[derive(Clone, Copy)]
@@ -69,6 +69,10 @@ impl Workload {
 
     pub(crate) fn connections(&self) -> usize {
         if self.batch() == 1 { 64 } else { 16 }
+    }
+
+    pub(crate) fn needs_provider(&self) -> bool {
+        matches!(self.call, Call::Completion { .. })
     }
 
     pub(crate) fn nodes(&self) -> usize {
