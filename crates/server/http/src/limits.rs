@@ -19,3 +19,4 @@ pub(crate) mod settle;
 pub(crate) mod size_bounds;
 pub(crate) mod standing;
 pub(crate) mod stats;
+mod template;

@@ -3,6 +3,7 @@
 //! Unusual or invalid bodies return `None` and fall back to the full parser. This module is only an optimization: the
 //! full parser gives the same result for every body that it accepts.
 
+use std::borrow::Cow;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,6 +18,7 @@ use tollgate_limiter::{Costs, Unit, UnitCost};
 use tollgate_node::{InlineLimit, Label, Request};
 
 use crate::limits::scanner::Scanner;
+use crate::limits::template::{Input, Template};
 
 /// Approximate minimum size of a request with one label, used for preallocation.
 const REQUEST_BYTES: usize = 32;
@@ -33,6 +35,7 @@ pub(super) struct PlainRequests<'a> {
     inline: SmallVec<[Arc<[InlineLimit]>; 1]>,
 }
 
+#[derive(Clone)]
 struct Item<'a> {
     prefix: &'a str,
     endpoint: &'a str,
@@ -63,11 +66,15 @@ impl<'a> PlainRequests<'a> {
     /// Reads a body of `POST /v1/acquire_many`.
     pub(super) fn read_list(&mut self, body: &'a [u8]) -> Option<()> {
         self.reserve(body);
-        let mut lists = 0;
+        let (mut lists, mut template) = (0, None);
+        let mut read_item = |scanner: &mut Scanner<'a>| {
+            scanner.peek()?;
+            self.read_listed(scanner, &mut template, Self::read_object)
+        };
         Scanner::read(body, |scanner| {
             scanner.object(|scanner, name| {
                 lists += 1;
-                (name == "requests").then(|| scanner.sequence(*b"[]", |scanner| self.read_object(scanner)))?
+                (name == "requests").then(|| scanner.sequence(*b"[]", &mut read_item))?
             })
         })?;
         (lists == 1).then_some(())
@@ -77,29 +84,9 @@ impl<'a> PlainRequests<'a> {
     pub(super) fn read_frame(&mut self, body: &'a [u8]) -> Option<()> {
         self.reserve(body);
         let mut rest = body.strip_prefix(&[frames::VERSION])?;
-
-        // The encoded prefix and endpoint of the last request, which the next usually repeats.
-        let mut target: &[u8] = &[];
+        let mut template = None;
         while !rest.is_empty() {
-            rest = rest.strip_prefix(&[0])?;
-            let (prefix, endpoint) = match self.items.last().zip(rest.strip_prefix(target)) {
-                Some((last, after)) => {
-                    rest = after;
-                    (last.prefix, last.endpoint)
-                }
-                None => {
-                    let (before, texts) = (rest, (frame_text(&mut rest)?, frame_text(&mut rest)?));
-                    target = &before[..before.len() - rest.len()];
-                    texts
-                }
-            };
-            let cost = u64::from_le_bytes(rest.split_off(..8)?.try_into().ok()?);
-            let first = self.labels.len();
-            for _ in 0..*rest.split_off_first()? {
-                self.labels.push((frame_text(&mut rest)?.into(), frame_text(&mut rest)?.into()));
-            }
-            is_ascending(&self.labels[first..]).then_some(())?;
-            self.push(Item { prefix, endpoint, labels: first..first, cost, costs: 0..0, wait_ms: 0, inline: None })?;
+            self.read_listed(&mut rest, &mut template, Self::read_compact)?;
         }
         Some(())
     }
@@ -131,6 +118,44 @@ impl<'a> PlainRequests<'a> {
         let requests = MAX_REQUESTS.min(body.len() / REQUEST_BYTES);
         self.items.reserve_exact(requests);
         self.labels.reserve_exact(requests);
+    }
+
+    /// Reads a request of a list by the template of the first, or else with `read`.
+    #[inline]
+    fn read_listed<I: Input<'a>>(
+        &mut self,
+        input: &mut I,
+        template: &mut Option<Template<'a>>,
+        read: impl FnOnce(&mut Self, &mut I) -> Option<()>,
+    ) -> Option<()> {
+        let (start, first) = (input.rest(), self.labels.len());
+        if let Some(template) = template.as_mut().filter(|template| template.is_useful()) {
+            let model = self.items[0].clone();
+            model.labels.for_each(|index| self.labels.push(self.labels[index].clone()));
+
+            // Binding depends on the prefix and the label names, which are those of the model.
+            if template.read(input, &mut self.labels[first..]) {
+                let item = Item { labels: first..self.labels.len(), ..model };
+                return (self.items.len() < MAX_REQUESTS).then(|| self.items.push(item));
+            }
+            self.labels.truncate(first);
+        }
+        read(self, input)?;
+        template.get_or_insert_with(|| Template::new::<I>(&start[..start.len() - input.rest().len()], &self.labels));
+        Some(())
+    }
+
+    fn read_compact(&mut self, rest: &mut &'a [u8]) -> Option<()> {
+        rest.literal(&[0])?;
+        let last = self.items.last().map_or(("", ""), |last| (last.prefix, last.endpoint));
+        let (prefix, endpoint) = (repeated_frame_text(rest, last.0)?, repeated_frame_text(rest, last.1)?);
+        let cost = u64::from_le_bytes(rest.split_off(..8)?.try_into().ok()?);
+        let first = self.labels.len();
+        for _ in 0..*rest.split_off_first()? {
+            self.labels.push((frame_text(rest)?.into(), rest.label_value()?));
+        }
+        is_ascending(&self.labels[first..]).then_some(())?;
+        self.push(Item { prefix, endpoint, labels: first..first, cost, costs: 0..0, wait_ms: 0, inline: None })
     }
 
     fn read_object(&mut self, scanner: &mut Scanner<'a>) -> Option<()> {
@@ -175,7 +200,7 @@ impl<'a> PlainRequests<'a> {
     fn read_labels(&mut self, scanner: &mut Scanner<'a>) -> Option<Range<usize>> {
         let first = self.labels.len();
         scanner.object(|scanner, name| {
-            self.labels.push((name.into(), scanner.string_or_digits()?.into()));
+            self.labels.push((name.into(), scanner.label_value()?));
             (self.labels.len() - first <= MAX_LABELS).then_some(())
         })?;
         Some(first..self.labels.len())
@@ -223,9 +248,36 @@ fn set_once<T>(field: &mut Option<T>, value: T) -> Option<()> {
     field.replace(value).is_none().then_some(())
 }
 
-fn frame_text<'a>(rest: &mut &'a [u8]) -> Option<&'a str> {
+/// The unread part of a frame.
+impl<'a> Input<'a> for &'a [u8] {
+    fn rest(&self) -> &'a [u8] {
+        self
+    }
+
+    #[inline]
+    fn literal(&mut self, literal: &[u8]) -> Option<()> {
+        self.strip_prefix(literal).map(|rest| *self = rest)
+    }
+
+    #[inline]
+    fn label_value(&mut self) -> Option<Cow<'a, str>> {
+        frame_text(self).map(Cow::Borrowed)
+    }
+
+    fn encoded(_: &[u8], value: Range<usize>) -> Range<usize> {
+        value.start - 1..value.end
+    }
+}
+
+/// Skips the UTF-8 check if the text equals that of the `last` request.
+fn repeated_frame_text<'a>(rest: &mut &'a [u8], last: &'a str) -> Option<&'a str> {
     let length = *rest.split_off_first()?;
-    str::from_utf8(rest.split_off(..usize::from(length))?).ok()
+    let bytes = rest.split_off(..usize::from(length))?;
+    if bytes == last.as_bytes() { Some(last) } else { str::from_utf8(bytes).ok() }
+}
+
+fn frame_text<'a>(rest: &mut &'a [u8]) -> Option<&'a str> {
+    repeated_frame_text(rest, "")
 }
 
 #[cfg(test)]
@@ -278,12 +330,33 @@ mod tests {
 
     #[test]
     fn the_full_parser_reads_every_accepted_list_alike() {
-        let list = format!(r#"{{"requests":[{ONE},{{"endpoint":"e"}}]}}"#);
+        let list = format!(r#"{{"requests":[{ONE},{{"endpoint":"e"}}, {ONE}]}}"#);
         assert_agrees(
             list.as_bytes(),
             |plain, body| plain.read_list(body),
             |body| Some(parse_json::<AcquireManyRequest<'_>>(body).ok()?.requests),
         );
+    }
+
+    #[test]
+    fn the_full_parser_reads_escaped_and_long_values_of_repeated_requests_alike() {
+        let request =
+            |a: &str, b: &str| format!(r#"{{"labels":{{"b":{b},"a":{a}}},"endpoint":"e","costs":{{"t":1}}}}"#);
+        let (fixed, longest) = (r#""\u00fc""#, format!("{:?}", "x".repeat(256)));
+        let requests = ["7", r#""\ud83d\ude00\/\"\u0020""#, &longest].map(|value| request(fixed, value));
+        assert_agrees(
+            format!(r#"{{"requests":[{}]}}"#, requests.join(",")).as_bytes(),
+            |plain, body| plain.read_list(body),
+            |body| Some(parse_json::<AcquireManyRequest<'_>>(body).ok()?.requests),
+        );
+    }
+
+    #[test]
+    fn repeated_requests_count_against_the_maximum() {
+        for count in [MAX_REQUESTS, MAX_REQUESTS + 1] {
+            let (grant, list) = (Grant::default(), format!(r#"{{"requests":[{}]}}"#, vec![ONE; count].join(",")));
+            assert_eq!(PlainRequests::new(&grant).read_list(list.as_bytes()).is_some(), count == MAX_REQUESTS);
+        }
     }
 
     #[test]

@@ -1,6 +1,12 @@
 //! Reads the subset of JSON that clients normally send. `None` leaves the body to the full parser, which explains any error.
 
+use std::borrow::Cow;
+use std::ops::Range;
+
+use crate::limits::template::Input;
+
 /// The unread part of a body.
+#[derive(Clone, Copy)]
 pub(super) struct Scanner<'a>(&'a str);
 
 impl<'a> Scanner<'a> {
@@ -51,10 +57,13 @@ impl<'a> Scanner<'a> {
         (length == 1 || first != b'0' && (2..=19).contains(&length)).then(|| self.take(length))
     }
 
-    /// The value of a label.
-    #[inline]
-    pub(super) fn string_or_digits(&mut self) -> Option<&'a str> {
-        if self.peek()? == b'"' { self.string() } else { self.digits() }
+    /// Any string. Python escapes all non-ASCII characters by default, and PHP escapes slashes.
+    #[cold]
+    fn escaped_string(&mut self) -> Option<String> {
+        let mut strings = serde_json::Deserializer::from_str(self.0).into_iter();
+        let text = strings.next()?.ok()?;
+        self.take(strings.byte_offset());
+        Some(text)
     }
 
     /// The text of an object or array up to its closing bracket, unchecked.
@@ -82,7 +91,7 @@ impl<'a> Scanner<'a> {
 
     /// Skips whitespace, and returns the next byte.
     #[inline]
-    fn peek(&mut self) -> Option<u8> {
+    pub(super) fn peek(&mut self) -> Option<u8> {
         loop {
             match *self.0.as_bytes().first()? {
                 b' ' | b'\t' | b'\n' | b'\r' => self.0 = &self.0[1..],
@@ -96,6 +105,36 @@ impl<'a> Scanner<'a> {
         let taken;
         (taken, self.0) = self.0.split_at(length);
         taken
+    }
+}
+
+impl<'a> Input<'a> for Scanner<'a> {
+    fn rest(&self) -> &'a [u8] {
+        self.0.as_bytes()
+    }
+
+    #[inline]
+    fn literal(&mut self, literal: &[u8]) -> Option<()> {
+        self.rest().starts_with(literal).then_some(())?;
+        self.0 = self.0.get(literal.len()..)?;
+        Some(())
+    }
+
+    #[inline(always)]
+    fn label_value(&mut self) -> Option<Cow<'a, str>> {
+        if self.peek()? != b'"' {
+            return self.digits().map(Cow::Borrowed);
+        }
+        let start = *self;
+        self.string().map(Cow::Borrowed).or_else(|| {
+            *self = start;
+            self.escaped_string().map(Cow::Owned)
+        })
+    }
+
+    fn encoded(request: &[u8], value: Range<usize>) -> Range<usize> {
+        let quote = usize::from(request[..value.start].ends_with(b"\""));
+        value.start - quote..value.end + quote
     }
 }
 
