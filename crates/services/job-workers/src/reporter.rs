@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, timeout_at};
 use tollgate_jobs::{CallResult, Change, Report, WorkerId};
 use tollgate_node::Node;
 
@@ -16,6 +16,10 @@ const REPORTS_AT_ONCE: usize = 200;
 
 /// Maximum response bytes per log entry. A larger response is sent ahead in parts.
 const BYTES_AT_ONCE: usize = 384 << 10;
+
+/// Maximum time that a report waits for others. An entry costs more CPU than a call, and the freed slots cause a second
+/// one for their leases.
+const MAX_LINGER: Duration = Duration::from_millis(50);
 
 /// Retry delay after a failed commit.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -33,7 +37,7 @@ pub(crate) fn start(node: Arc<Node>, group: u8) -> mpsc::UnboundedSender<FromWor
     let (sender, mut receiver) = mpsc::unbounded_channel();
     tokio::spawn(async move {
         let mut said = Vec::new();
-        while receiver.recv_many(&mut said, REPORTS_AT_ONCE).await > 0 {
+        while receive(&mut receiver, &mut said).await {
             let mut pending = Pending::default();
             for message in said.drain(..) {
                 match message {
@@ -59,6 +63,21 @@ pub(crate) fn start(node: Arc<Node>, group: u8) -> mpsc::UnboundedSender<FromWor
         }
     });
     sender
+}
+
+/// Fills the empty `messages` with those for the next entries. Returns `false` if the channel has closed.
+async fn receive(receiver: &mut mpsc::UnboundedReceiver<FromWorker>, messages: &mut Vec<FromWorker>) -> bool {
+    receiver.recv_many(messages, REPORTS_AT_ONCE).await;
+    let until = Instant::now() + MAX_LINGER;
+    let may_linger = |message: &FromWorker| matches!(message, FromWorker::Report(_, place) if place.may_linger());
+    while messages.iter().all(may_linger) {
+        // A full entry leaves no capacity, so nothing is received.
+        let capacity = REPORTS_AT_ONCE - messages.len();
+        if !matches!(timeout_at(until, receiver.recv_many(messages, capacity)).await, Ok(1..)) {
+            break;
+        }
+    }
+    !messages.is_empty()
 }
 
 /// Reports buffered for the next log entry.
