@@ -6,7 +6,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
+use parking_lot::{MappedRwLockReadGuard, Mutex, MutexGuard};
 use ractor::ActorId;
 use tollgate_limiter::{AcquireInput, AcquireOrigin, BucketId, BucketStatus, Decision, DecisionMode, ShardTime};
 use tollgate_peers::environment::Event;
@@ -45,7 +45,7 @@ impl ShardSlot {
         let mut locked = LockedShard { guard, left: Leftover::default() };
         let leadership = locked.leadership()?;
         if !leadership.args.inbox.is_empty() {
-            // The caller may hold other shards, so it must not wait for a snapshot of this one.
+            // The caller may hold other shards, so it must not wait for a large entry of this one.
             drop(leadership.args.group.state().try_read_for(LOCK_TIMEOUT)?);
             leadership.handle(BucketMsg::Drain);
         }
@@ -147,7 +147,7 @@ impl Drop for LockedShard<'_> {
 /// A shard and its replicated state at one instant.
 pub struct Deciding<'a> {
     shard: &'a mut Shard<Reply>,
-    state: MappedMutexGuard<'a, ShardState>,
+    state: MappedRwLockReadGuard<'a, ShardState>,
     now: ShardTime,
     left: &'a mut Leftover,
 }

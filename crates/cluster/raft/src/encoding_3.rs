@@ -28,7 +28,7 @@ const ENTRY_HEADER_BYTES: usize = 1 + 3 * size_of::<u64>();
 const COMMAND_TAG: [u8; 4] = 1_u32.to_le_bytes();
 
 /// The state of a group in encoding 3. All bytes that it reads or writes begin with their version.
-pub trait OldState: Send + 'static {
+pub trait OldState: Send + Sync + 'static {
     /// Replaces the state by the one at the start of `snapshot`, and returns the number of bytes read.
     ///
     /// # Errors

@@ -9,7 +9,7 @@ use tollgate_kv::{Store, StoreError};
 use crate::codec::{DecodeError, decode};
 
 /// A deterministic state machine. The same commands must produce a byte-identical state on every replica.
-pub trait Machine: Clone + Default + DeserializeOwned + Send + Serialize + 'static {
+pub trait Machine: Clone + Default + DeserializeOwned + Send + Serialize + Sync + 'static {
     /// A state change stored in the log.
     type Command: Clone + Debug + DeserializeOwned + Send + Serialize + Sync + 'static;
 

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use openraft::EntryPayload;
-use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
+use parking_lot::{MappedRwLockReadGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
-use tollgate_storage::SnapshotEncoder;
+use tollgate_storage::Progress;
 
 use crate::arrivals::{Arrival, Arrivals};
 use crate::codec::{self, DecodeError, decode, decode_state, encode, encode_state};
@@ -89,6 +89,10 @@ impl<M: Machine> Position<M> {
         applied
     }
 
+    fn is_stale(&self) -> bool {
+        matches!(self.migration, Migration::Replaying { is_stale: true, .. })
+    }
+
     /// Brings the machine up to date with the old state. This copies the whole state, so it is done on demand.
     fn refresh(&mut self) -> Result<(), DecodeError> {
         if let Migration::Replaying { old, is_stale: is_stale @ true, decode } = &mut self.migration {
@@ -110,7 +114,8 @@ impl<M: Machine> Position<M> {
 
 /// The replicated state of a group.
 pub struct Replicated<M: Machine> {
-    position: Mutex<Position<M>>,
+    /// Readers share the lock, so that decisions continue while a snapshot copies the state.
+    position: RwLock<Position<M>>,
     arrivals: Arc<Arrivals<M::Reading>>,
     /// Incremented whenever the state changes.
     changes: watch::Sender<u64>,
@@ -126,24 +131,29 @@ impl<M: Machine> Replicated<M> {
         old_state: Option<NewOldState>,
     ) -> io::Result<Self> {
         let position = snapshot.map(|snapshot| Position::decode(snapshot, old_state)).transpose()?.unwrap_or_default();
-        Ok(Self { position: Mutex::new(position), arrivals, changes: watch::Sender::new(0), old_state })
+        Ok(Self { position: RwLock::new(position), arrivals, changes: watch::Sender::new(0), old_state })
     }
 
     /// Eagerly converts the state replayed in encoding 3, so that the first reader does not have to.
     pub(crate) fn refresh(&self) -> io::Result<()> {
-        Ok(self.position.lock().refresh()?)
+        Ok(self.position.write().refresh()?)
     }
 
     /// Locks the position, with its machine up to date.
-    fn current(&self) -> MutexGuard<'_, Position<M>> {
-        let mut position = self.position.lock();
+    fn current(&self) -> RwLockReadGuard<'_, Position<M>> {
+        let position = self.position.read();
+        if !position.is_stale() {
+            return position;
+        }
+        drop(position);
+        let mut position = self.position.write();
         position.refresh().expect("the conversion of an old state decodes");
-        position
+        RwLockWriteGuard::downgrade(position)
     }
 
     /// Returns whether the state was built from commands in encoding 3, and none in the current encoding has followed yet.
     pub fn is_in_encoding_3(&self) -> bool {
-        matches!(self.position.lock().migration, Migration::Replaying { .. })
+        matches!(self.position.read().migration, Migration::Replaying { .. })
     }
 
     /// Reads the state under its lock. `read` blocks the group from applying commands, so it must be quick.
@@ -151,11 +161,11 @@ impl<M: Machine> Replicated<M> {
         read(&self.current().machine)
     }
 
-    /// Locks the state for reading; `None` if it stays locked for `timeout`, as while a snapshot is encoded.
-    pub fn try_read_for(&self, timeout: Duration) -> Option<MappedMutexGuard<'_, M>> {
-        let mut position = self.position.try_lock_for(timeout)?;
-        position.refresh().ok()?;
-        Some(MutexGuard::map(position, |position| &mut position.machine))
+    /// Locks the state for reading. Returns `None` if a writer holds it for `timeout`, or if it awaits a conversion.
+    #[inline]
+    pub fn try_read_for(&self, timeout: Duration) -> Option<MappedRwLockReadGuard<'_, M>> {
+        let position = self.position.try_read_for(timeout).filter(|position| !position.is_stale())?;
+        Some(RwLockReadGuard::map(position, |position| &position.machine))
     }
 
     /// Reads the state, and the arrival of its last command, if that arrived while this process ran.
@@ -177,12 +187,6 @@ impl<M: Machine> Replicated<M> {
     pub fn changes(&self) -> watch::Receiver<u64> {
         self.changes.subscribe()
     }
-}
-
-/// A snapshot that is not encoded yet.
-pub(crate) struct Unencoded {
-    pub(crate) meta: SnapshotMeta,
-    pub(crate) encode: SnapshotEncoder,
 }
 
 /// Replaces the state by that of a decoded snapshot.
@@ -215,8 +219,9 @@ pub(crate) trait ReplicatedState: GroupState {
         is_wanted: bool,
     ) -> io::Result<Payload>;
 
-    /// Copies the state under the lock, for encoding outside it. Copying is about a hundred times faster than encoding.
-    fn snapshot(&self) -> Unencoded;
+    /// Encodes a copy of the state. Only the copying blocks entries, and it is about a hundred times faster than
+    /// encoding. Both take too long for a thread that serves requests.
+    fn snapshot(&self, progress: Progress<'_>) -> (SnapshotMeta, Bytes);
 
     /// Decodes a snapshot, and returns a closure that installs it.
     fn decode(self: Arc<Self>, snapshot: &[u8]) -> io::Result<Install>;
@@ -224,7 +229,7 @@ pub(crate) trait ReplicatedState: GroupState {
 
 impl<M: Machine> GroupState for Replicated<M> {
     fn applied(&self) -> (Option<LogId>, StoredMembership) {
-        let position = self.position.lock();
+        let position = self.position.read();
         (position.applied, position.membership.clone())
     }
 
@@ -237,7 +242,7 @@ impl<M: Machine> GroupState for Replicated<M> {
     }
 
     fn has_unsaved_conversion(&self) -> bool {
-        matches!(self.position.lock().migration, Migration::Unsaved)
+        matches!(self.position.read().migration, Migration::Unsaved)
     }
 }
 
@@ -259,7 +264,7 @@ impl<M: Machine> ReplicatedState for Replicated<M> {
 
         let arrival = self.arrivals.take(log_id.index);
 
-        let mut position = self.position.lock();
+        let mut position = self.position.write();
         debug_assert!(position.applied.is_none_or(|applied| applied < log_id), "{log_id} is applied twice");
         debug_assert!(
             position.applied.map_or(0, |applied| applied.index + 1) == log_id.index,
@@ -289,8 +294,8 @@ impl<M: Machine> ReplicatedState for Replicated<M> {
         Ok(returned.unwrap_or_default())
     }
 
-    fn snapshot(&self) -> Unencoded {
-        let mut current = self.position.lock();
+    fn snapshot(&self, progress: Progress<'_>) -> (SnapshotMeta, Bytes) {
+        let mut current = self.position.write();
         let (applied, membership) = (current.applied, current.membership.clone());
         let meta = SnapshotMeta { last_log_id: applied, last_membership: membership.clone() };
 
@@ -298,22 +303,20 @@ impl<M: Machine> ReplicatedState for Replicated<M> {
         if let Migration::Replaying { old, .. } = &current.migration {
             let mut bytes = old.save();
             bytes.extend_from_slice(&encode(&(applied, membership))[1..]);
-            return Unencoded { meta, encode: Box::new(move |_| bytes.into()) };
+            return (meta, bytes.into());
         }
 
         current.migration = Migration::None;
-        let machine = current.machine.clone();
-        drop(current);
+        let machine = RwLockWriteGuard::downgrade(current).machine.clone();
         let position = Position { machine, applied, membership, arrival: None, migration: Migration::None };
-        let size_hint = position.machine.encoded_bytes();
-        Unencoded { meta, encode: Box::new(move |progress| encode_state(&position, size_hint, progress).into()) }
+        (meta, encode_state(&position, position.machine.encoded_bytes(), progress).into())
     }
 
     fn decode(self: Arc<Self>, snapshot: &[u8]) -> io::Result<Install> {
         let mut installed = Position::<M>::decode(snapshot, self.old_state)?;
         Ok(Box::new(move || {
             let arrival = self.arrivals.now(false);
-            let mut current = self.position.lock();
+            let mut current = self.position.write();
             debug_assert!(current.applied <= installed.applied, "installed snapshot is older than the state");
             installed.arrival = Some(arrival.after(current.arrival));
             *current = installed;
@@ -388,13 +391,41 @@ mod tests {
     }
 
     #[test]
+    fn a_snapshot_shares_the_state_with_readers_and_ignores_later_entries() {
+        let state = open(None);
+        let add = |index, units: u64| {
+            let payload = EntryPayload::Normal(Payload(encode(&units).into()));
+            state.apply(LogId::new(leadership(1, 1), index), &payload, false).expect("the command decodes");
+        };
+        add(0, 5);
+        let copying = state.position.read();
+        assert_eq!(state.try_read_for(Duration::ZERO).map(|sum| sum.0), Some(5));
+        drop(copying);
+
+        let (meta, data) = state.snapshot(&mut |_| ());
+        add(1, 2);
+        let restored = open(Some(&data));
+        assert_eq!((restored.read(|sum| sum.0), restored.applied().0), (5, meta.last_log_id));
+    }
+
+    #[test]
+    fn a_direct_reader_never_sees_an_unconverted_state() {
+        let state = open(None);
+        let payload = EntryPayload::Normal(Payload(encoding_3::encode(&7_u32).into()));
+        state.apply(LogId::new(leadership(1, 1), 0), &payload, false).expect("the command decodes");
+        assert!(state.try_read_for(Duration::ZERO).is_none());
+        assert_eq!(state.read(|sum| sum.0), 7);
+        assert_eq!(state.try_read_for(Duration::ZERO).map(|sum| sum.0), Some(7));
+    }
+
+    #[test]
     fn migrated_state_does_not_depend_on_the_index_of_the_snapshot() {
         let log = [encoding_3::encode(&1_u32), encoding_3::encode(&2_u32), encode(&5_u64), encode(&1_u64)];
         for restart_at in 0..log.len() {
             let mut state = open(None);
             for (index, (command, sum)) in log.iter().zip([1, 12, 17, 18]).enumerate() {
                 if index == restart_at {
-                    state = open(Some(&(state.snapshot().encode)(&mut |_| ())));
+                    state = open(Some(&state.snapshot(&mut |_| ()).1));
                 }
                 let payload = EntryPayload::Normal(Payload(command.clone().into()));
                 state.apply(LogId::new(leadership(1, 1), index as u64), &payload, false).expect("the command decodes");

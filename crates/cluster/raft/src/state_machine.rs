@@ -9,8 +9,8 @@ use openraft::alias::SnapshotOf;
 use openraft::entry::RaftEntry;
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{OptionalSend, RaftSnapshotBuilder};
-use tokio::sync::Semaphore;
-use tollgate_storage::{GroupId, Snapshot, Storage};
+use tokio::sync::{Semaphore, oneshot};
+use tollgate_storage::{GroupId, Progress, Snapshot, Storage};
 
 use crate::codec::{decode, encode};
 use crate::encoding_3::upgrade_value;
@@ -64,9 +64,14 @@ pub(crate) struct SnapshottedState {
 impl SnapshottedState {
     async fn build(&self, group: GroupId) -> io::Result<(SnapshotMeta, Bytes)> {
         let _saving = self.saving.lock().await;
-        let unencoded = self.state.snapshot();
-        let (meta, data) =
-            (unencoded.meta, self.storage.encode_snapshot(unencoded.encode).await.map_err(io::Error::other)?);
+        let (state, (sender, meta)) = (Arc::clone(&self.state), oneshot::channel());
+        let encode = move |progress: Progress<'_>| {
+            let (meta, data) = state.snapshot(progress);
+            drop(sender.send(meta));
+            data
+        };
+        let data = self.storage.encode_snapshot(Box::new(encode)).await.map_err(io::Error::other)?;
+        let meta = meta.await.map_err(io::Error::other)?;
         self.save(group, &meta, data.clone()).await?;
         Ok((meta, data))
     }

@@ -11,7 +11,7 @@ pub struct Snapshot {
     pub data: Bytes,
 }
 
-/// Produces the data of a snapshot from a copy of the state.
+/// Copies a state and encodes it as the data of a snapshot.
 pub type SnapshotEncoder = Box<dyn FnOnce(Progress<'_>) -> Bytes + Send>;
 
 /// Receives the number of bytes processed since its last call. It may block, to pace the work.
