@@ -58,6 +58,7 @@ fn validate_label(name: &str, value: &str) -> Result<(), FieldError> {
 }
 
 /// Checks a label name in the object or list `field`.
+#[inline]
 pub(crate) fn validate_label_name(field: &str, name: &str) -> Result<(), FieldError> {
     let is_label_name = is_made_of(name, MAX_LABEL_NAME_BYTES, b"_.-");
     check(is_label_name, field, "label names must be 1 to 64 characters of A-Z a-z 0-9 _ . -")
@@ -73,6 +74,7 @@ pub(crate) fn validate_unit(field: &str, unit: &str) -> Result<(), FieldError> {
 }
 
 /// Checks a label value or pattern.
+#[inline]
 pub(crate) fn validate_label_value(value: &str) -> Result<(), &'static str> {
     if value.len() > MAX_LABEL_VALUE_BYTES {
         return Err("must be at most 256 bytes long");
@@ -91,11 +93,13 @@ pub(crate) fn validate_endpoint_pattern(pattern: &str) -> Result<(), &'static st
     if is_pattern { Ok(()) } else { Err("must be 1 to 128 characters of A-Z a-z 0-9 . _ / - and *") }
 }
 
+#[inline]
 fn is_made_of(text: &str, max_bytes: usize, punctuation: &[u8]) -> bool {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || punctuation.contains(&byte);
     (1..=max_bytes).contains(&text.len()) && text.bytes().all(is_allowed)
 }
 
+#[inline]
 fn check(holds: bool, field: &str, problem: &str) -> Result<(), FieldError> {
     if holds { Ok(()) } else { Err(FieldError::new(field, problem)) }
 }

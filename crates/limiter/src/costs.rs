@@ -80,6 +80,7 @@ impl<'a> Costs<'a> {
     }
 
     /// Returns the cost in `unit`, if any. An absent cost differs from a cost of 0.
+    #[inline]
     pub fn of(&self, unit: &Unit) -> Option<u64> {
         match &unit.0 {
             None => self.requests,

@@ -88,28 +88,12 @@ impl Key {
         limit: &LimitName,
         values: impl IntoIterator<Item = Option<impl AsRef<str>>>,
     ) -> Self {
-        // Typical inputs fit in a stack buffer.
-        let (mut short, mut long, mut filled) = ([0; 128], Vec::new(), 0);
-        let mut add = |part: Option<&str>| {
-            let text = part.unwrap_or("").as_bytes();
-            let length = part.map_or(u32::MAX, |_| text.len() as u32).to_le_bytes();
-            let end = filled + length.len() + text.len();
-            if let Some(free) = short.get_mut(filled..end) {
-                free[..length.len()].copy_from_slice(&length);
-                free[length.len()..].copy_from_slice(text);
-            } else {
-                [short.get(..filled).unwrap_or_default(), &length, text]
-                    .iter()
-                    .for_each(|bytes| long.extend_from_slice(bytes));
-            }
-            filled = end;
-        };
+        let mut identity = Identity { short: [0; _], long: Vec::new(), length: 0 };
+        identity.add(Some(prefix));
+        identity.add(Some(limit.as_str()));
+        values.into_iter().for_each(|value| identity.add(value.as_ref().map(AsRef::as_ref)));
 
-        add(Some(prefix));
-        add(Some(limit.as_str()));
-        values.into_iter().for_each(|value| add(value.as_ref().map(AsRef::as_ref)));
-
-        let hash = blake3::hash(short.get(..filled).unwrap_or(&long));
+        let hash = blake3::hash(identity.short.get(..identity.length).unwrap_or(&identity.long));
         let bits = hash.as_bytes().first_chunk().expect("a hash has 32 bytes");
         Self::from_bits(u128::from_le_bytes(*bits))
     }
@@ -132,6 +116,7 @@ impl Key {
     }
 
     /// The shard that owns this bucket, of `shards` (at least 1).
+    #[inline]
     pub fn shard(self, shards: u32) -> ShardId {
         scale(self.0[1].rotate_left(32), shards.max(1) as usize) as ShardId
     }
@@ -159,6 +144,38 @@ impl Key {
     /// The key's position in its segment. [`Key::slot`] is monotonic in this value.
     pub(crate) fn position(self) -> u64 {
         self.0[0]
+    }
+}
+
+/// The bytes from which a key is hashed. Typical ones stay on the stack.
+struct Identity {
+    short: [u8; 128],
+    /// All bytes, once they exceed `short`.
+    long: Vec<u8>,
+    length: usize,
+}
+
+impl Identity {
+    #[inline(always)]
+    fn add(&mut self, part: Option<&str>) {
+        let text = part.unwrap_or("").as_bytes();
+        let header = part.map_or(u32::MAX, |_| text.len() as u32).to_le_bytes();
+        let end = self.length + header.len() + text.len();
+        match self.short.get_mut(self.length..end).and_then(<[u8]>::split_first_chunk_mut) {
+            Some((first, rest)) => {
+                *first = header;
+                rest.copy_from_slice(text);
+            }
+            None => self.spill(header, text),
+        }
+        self.length = end;
+    }
+
+    #[cold]
+    fn spill(&mut self, header: [u8; 4], text: &[u8]) {
+        for bytes in [self.short.get(..self.length).unwrap_or_default(), &header, text] {
+            self.long.extend_from_slice(bytes);
+        }
     }
 }
 

@@ -7,8 +7,9 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use serde::{Deserialize, Serialize};
+use smallvec::SmallVec;
 
-use self::index::{Candidates, Index};
+use self::index::Index;
 use crate::{Algorithm, BucketId, Costs, Grouping, Key, Limit, LimitId, LimitName, Planted, Region};
 
 /// Number of changes to retain. A shard that is further behind receives all limits.
@@ -17,8 +18,8 @@ const REMEMBERED_CHANGES: usize = 1_024;
 /// Number of requests to match before building an index, so that rapid limit changes do not waste builds.
 const UNINDEXED_REQUESTS: u32 = 64;
 
-/// The indices of a list so short that a linear scan is faster than a lookup.
-const UNINDEXED: [u32; 4] = [0, 1, 2, 3];
+/// Up to this many limits, a linear scan is faster than a lookup.
+const MAX_UNINDEXED: usize = 4;
 
 /// All limits, at one version.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
@@ -193,45 +194,47 @@ impl Limits {
         costs: Costs<'a>,
         label: impl Fn(&str) -> Option<&'a str> + Copy + 'a,
     ) -> impl Iterator<Item = Matched> + 'a {
-        self.matching_refs(prefix, costs, label).map(|(bucket, limit, cost)| Matched {
-            bucket,
-            limit: Arc::clone(limit),
-            cost,
-        })
+        let mut matched = SmallVec::<[_; MAX_UNINDEXED]>::new();
+        self.for_each_match(prefix, costs, label, |bucket, limit, cost| {
+            matched.push(Matched { bucket, limit: Arc::clone(limit), cost });
+        });
+        matched.into_iter()
     }
 
-    /// Like [`Limits::matching`], but yields each bucket with a borrowed limit and the cost.
-    pub fn matching_refs<'a>(
+    /// Like [`Limits::matching`], but passes each bucket to `visit`, with a borrowed limit and the cost.
+    #[inline]
+    pub fn for_each_match<'a>(
         &'a self,
         prefix: &'a str,
         costs: Costs<'a>,
-        label: impl Fn(&str) -> Option<&'a str> + Copy + 'a,
-    ) -> impl Iterator<Item = (BucketId, &'a Arc<Limit>, u64)> + 'a {
+        label: impl Fn(&str) -> Option<&'a str> + Copy,
+        mut visit: impl FnMut(BucketId, &'a Arc<Limit>, u64),
+    ) {
         let listed = self.compiled.listed.get_or_init(|| {
             self.iter().map(|(id, limit)| Listed { id, limit: Arc::clone(limit), only_key: OnceLock::new() }).collect()
         });
-        self.candidates(prefix, &label).into_iter().filter_map(move |place| {
-            let listed @ Listed { id, limit, .. } = &listed[place as usize];
-            let cost = costs.of(&limit.unit).filter(|_| limit.meets(prefix, label))?;
-            let cost = if Planted::EveryUnitIsRequests.is_made() { costs.requests() } else { cost };
-            let bucket = BucketId::new(*id, self.placed(limit, listed.key(prefix, label)));
-            Some((bucket, limit, cost))
-        })
+        let candidates = self.index().map(|index| index.candidates(prefix, &label));
+        let candidates = candidates.as_deref();
+        for number in 0..candidates.map_or(listed.len(), <[u32]>::len) {
+            let listed @ Listed { id, limit, .. } = &listed[candidates.map_or(number, |all| all[number] as usize)];
+            if let Some(cost) = costs.of(&limit.unit).filter(|_| limit.meets(prefix, label)) {
+                let cost = if Planted::EveryUnitIsRequests.is_made() { costs.requests() } else { cost };
+                visit(BucketId::new(*id, self.placed(limit, listed.key(prefix, label))), limit, cost);
+            }
+        }
     }
 
+    /// Returns the index, or `None` if a request must scan all limits.
     #[inline]
-    fn candidates<'a>(&self, prefix: &'a str, label: &dyn Fn(&str) -> Option<&'a str>) -> Candidates {
+    fn index(&self) -> Option<&Index> {
         let Compiled { requests, index, .. } = &*self.compiled;
-        if self.len() <= UNINDEXED.len() {
-            return Candidates::from_slice(&UNINDEXED[..self.len()]);
+        if self.len() <= MAX_UNINDEXED {
+            return None;
         }
-        if let Some(index) = index.get() {
-            return index.candidates(prefix, label);
-        }
-        if requests.fetch_add(1, Ordering::Relaxed) == UNINDEXED_REQUESTS {
+        if index.get().is_none() && requests.fetch_add(1, Ordering::Relaxed) == UNINDEXED_REQUESTS {
             index.get_or_init(|| Index::of(self.iter().map(|(_, limit)| &**limit)));
         }
-        (0..self.len() as u32).collect()
+        index.get()
     }
 
     /// Returns whether any limit has buckets in each region.
@@ -429,7 +432,7 @@ mod tests {
                 assert_eq!(found, expected, "{prefix} {labels:?}");
                 matches += found.len();
             }
-            assert_eq!(limits.compiled.index.get().is_some(), limits.len() > UNINDEXED.len());
+            assert_eq!(limits.compiled.index.get().is_some(), limits.len() > MAX_UNINDEXED);
         }
         assert!(matches > 10_000, "{matches}");
     }

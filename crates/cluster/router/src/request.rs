@@ -155,11 +155,12 @@ impl<'a> Request<'a> {
         }
 
         let only = self.reserve.and_then(|reserve| reserve.only);
-        for (bucket, limit, cost) in limits.matching_refs(self.prefix, self.costs, |name| self.label(name)) {
+        let label = |name: &str| self.label(name);
+        limits.for_each_match(self.prefix, self.costs, label, |bucket, limit, cost| {
             if only.is_none_or(|selects| selects(limit)) {
                 visit(Resolved { bucket, limit, cost, base: None });
             }
-        }
+        });
         self.inline.iter().filter_map(|limit| self.match_inline(limit)).for_each(visit);
     }
 

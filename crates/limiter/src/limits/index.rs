@@ -11,7 +11,7 @@ use crate::labels::Selector;
 use crate::limit::Limit;
 
 /// Indices into the list of limits, in ascending order.
-pub(super) type Candidates = SmallVec<[u32; 16]>;
+type Candidates = SmallVec<[u32; 16]>;
 
 /// Sorted pairs of a text's hash and a limit's index.
 type Places = Vec<(u64, u32)>;

@@ -45,13 +45,12 @@ impl KeyCounts {
         Self { decisions: Striped::default(), offset: AtomicU64::new(0), requests, denials }
     }
 
+    /// Returns the calling thread's handle for counting a batch of decisions.
     #[inline]
-    pub(super) fn decided(&self, request: &Request<'_>, verdict: VerdictView<'_>) {
-        let number = self.decisions.mine().fetch_add(1, Ordering::Relaxed);
-        let weight = sampled_weight(number.wrapping_add(self.offset.load(Ordering::Relaxed)), one_in(number));
-        if weight > 0 {
-            self.count(request, verdict, weight);
-        }
+    pub(super) fn writer(&self) -> KeyWriter<'_> {
+        let stripe = self.decisions.mine();
+        let first = stripe.load(Ordering::Relaxed);
+        KeyWriter { counts: self, stripe, offset: self.offset.load(Ordering::Relaxed), first, next: first }
     }
 
     #[cold]
@@ -80,6 +79,34 @@ impl KeyCounts {
         (report.keys, report.error) = self.requests.take();
         report.error = report.error.max(one_in(decisions) - 1);
         (report.denied_keys, _) = self.denials.take();
+    }
+}
+
+/// Numbers a batch of decisions locally, and updates the shared counter once, when it is dropped. Threads of one stripe
+/// can use the same numbers, which only shifts the sampled positions.
+pub(super) struct KeyWriter<'a> {
+    counts: &'a KeyCounts,
+    stripe: &'a AtomicU64,
+    offset: u64,
+    first: u64,
+    next: u64,
+}
+
+impl KeyWriter<'_> {
+    #[inline]
+    pub(super) fn decided(&mut self, request: &Request<'_>, verdict: VerdictView<'_>) {
+        let weight = sampled_weight(self.next.wrapping_add(self.offset), one_in(self.next));
+        self.next += 1;
+        if weight > 0 {
+            self.counts.count(request, verdict, weight);
+        }
+    }
+}
+
+impl Drop for KeyWriter<'_> {
+    #[inline]
+    fn drop(&mut self) {
+        self.stripe.fetch_add(self.next - self.first, Ordering::Relaxed);
     }
 }
 
@@ -207,7 +234,7 @@ mod tests {
             patience,
             reserve: None,
         };
-        verdict.view(|verdict| counts.decided(&request, verdict));
+        verdict.view(|verdict| counts.writer().decided(&request, verdict));
     }
 
     fn take(counts: &KeyCounts) -> TrafficReport {

@@ -214,7 +214,7 @@ impl Telemetry {
             series.tier(tier).decided(number, allowed, units);
         };
 
-        let recorder = self.recorder.writer();
+        let (recorder, mut keys) = (self.recorder.writer(), self.keys.writer());
         let mut run: Option<(_, u64, u64)> = None;
         for (request, verdict) in decided {
             let (kind, cost) = (
@@ -227,7 +227,7 @@ impl Telemetry {
                 }
                 _ => run.replace((kind, 1, cost)).into_iter().for_each(count),
             }
-            self.keys.decided(request, verdict);
+            keys.decided(request, verdict);
             recorder.decided(request, verdict, 1);
             if verdict.limits.iter().any(|limit| !limit.allowed) {
                 self.count_denials(request, verdict);
