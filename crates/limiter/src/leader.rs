@@ -75,6 +75,9 @@ const SWEEP_PAUSE_NS: i64 = 100_000_000;
 /// refill rate requests a grant ten commit latencies ahead, or later if a tenth of its burst caps the grant.
 const COMMITS_PER_EARLY_ENTRY: i64 = 5;
 
+/// If the horizon covers this many units of a token bucket, few decisions need the bucket's own grant.
+const AMPLE_HORIZON_UNITS: i64 = 32;
+
 /// Up to this many limits are scanned in every step. More are scanned once every `STEPS_PER_LOOK` steps.
 const FEW_LIMITS: usize = 256;
 const STEPS_PER_LOOK: usize = 64;
@@ -330,6 +333,23 @@ impl Leader {
                 self.inline_limits.prefetch(key);
             }
         }
+    }
+
+    /// Like [`Leader::fetch`] for one bucket, including its grant if a decision is likely to read it.
+    #[inline]
+    pub fn fetch_with_grant(&self, state: &State, bucket: BucketId) {
+        let Some(spending) = self.limits.get(&bucket.limit) else { return };
+        spending.prefetch(bucket.key);
+        match spending {
+            Spending::Paced(..) if bucket.limit.is_inline() => self.inline_limits.prefetch(bucket.key),
+            Spending::Paced(Algorithm::TokenBucket(pace), ..)
+                if pace.interval_ns() <= self.options.horizon_lead_ns / AMPLE_HORIZON_UNITS =>
+            {
+                return;
+            }
+            Spending::Paced(..) | Spending::Windowed(..) | Spending::Permitted => {}
+        }
+        state.fetch(bucket);
     }
 
     /// Returns whether a reset of the bucket is not committed yet.

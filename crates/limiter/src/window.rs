@@ -210,6 +210,13 @@ impl WindowUse {
         (is_same && used.until <= rule.grant_counts_until(grant.end)).then_some(used.until)
     }
 
+    /// Returns whether a sliding window has several slices, and its last unit expires before a grant for it would.
+    /// Grants cannot imply such usage, so a sweep need not look them up.
+    pub(crate) fn has_several_exact_times(&self, rule: WindowRule) -> bool {
+        let (WindowRule::Sliding(_), [_, .., last]) = (rule, self.slices.as_slice()) else { return false };
+        last.until < rule.grant_counts_until(rule.slice(last.start).end)
+    }
+
     /// Caps the expiry of all units at `end`.
     pub(crate) fn end_by(&mut self, end: ShardTime) {
         self.slices.iter_mut().for_each(|slice| slice.until = slice.until.min(end));

@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use parking_lot::{MappedRwLockReadGuard, Mutex, MutexGuard};
 use ractor::ActorId;
-use tollgate_limiter::{AcquireInput, AcquireOrigin, BucketId, BucketStatus, Decision, DecisionMode, ShardTime};
+use tollgate_limiter::{
+    AcquireInput, AcquireOrigin, BucketId, BucketStatus, Decision, DecisionMode, ShardTime,
+};
 use tollgate_peers::environment::Event;
 use tollgate_peers::groups::ShardState;
 use tollgate_peers::shard::reply::Reply;
@@ -154,14 +156,14 @@ pub struct Deciding<'a> {
 
 impl Deciding<'_> {
     fn respond(&mut self, request: &ShardRequest, is_remote: bool) -> Option<ShardResponse> {
+        request.acquired().inspect(|bucket| self.fetch(*bucket));
         self.shard.respond_directly(&self.state, self.now, request, is_remote).inspect(|_| self.left.decided += 1)
     }
 
-    /// Prefetches the memory of a bucket and of its grant.
+    /// See [`Shard::fetch`].
     #[inline]
     pub fn fetch(&self, bucket: BucketId) {
-        self.shard.fetch(bucket);
-        self.state.fetch(bucket);
+        self.shard.fetch(&self.state, bucket);
     }
 
     /// See [`Shard::admit_warm`].

@@ -239,13 +239,11 @@ impl<'a> Decisions<'a> {
             }
         }
 
-        // Buckets are scattered in memory, so prefetch all of them before the first decision. Even one keyed bucket
-        // spans several tables.
+        // Buckets are scattered in memory, so prefetch all of them before the first decision. Even a single bucket can
+        // span several tables.
         let first_bucket = self.entries[run.start].buckets.start;
-        if self.buckets.len() - first_bucket > 1 || !self.requests[run.start].keyed.is_empty() {
-            for (resolved, verdict) in self.buckets[first_bucket..].iter().zip(&self.verdicts[first_bucket..]) {
-                shards.get(verdict.shard).inspect(|shard| shard.fetch(resolved.bucket));
-            }
+        for (resolved, verdict) in self.buckets[first_bucket..].iter().zip(&self.verdicts[first_bucket..]) {
+            shards.get(verdict.shard).inspect(|shard| shard.fetch(resolved.bucket));
         }
         for place in run {
             if self.entries[place].state == EntryState::Open {

@@ -22,10 +22,11 @@ impl<W: Waiter> Shard<W> {
         is_ready.then(|| self.clock.now(mono_ns))
     }
 
-    /// Prefetches the memory of a bucket.
-    pub fn fetch(&self, bucket: BucketId) {
+    /// Prefetches the memory that a decision on this bucket reads.
+    #[inline]
+    pub fn fetch(&self, state: &State, bucket: BucketId) {
         if let Phase::Leading(leader) = &self.phase {
-            leader.fetch(std::iter::once(bucket));
+            leader.fetch_with_grant(state, bucket);
         }
     }
 

@@ -87,7 +87,7 @@ impl WindowUses {
         });
         self.full.sweep(keys, |key, used| {
             used.prune(now);
-            if is_in_flight(key) {
+            if used.has_several_exact_times(rule) || is_in_flight(key) {
                 return false;
             }
 
@@ -123,10 +123,11 @@ impl WindowUses {
         rehomed
     }
 
-    /// Prefetches the bucket's slot.
+    /// Prefetches the bucket's slots.
     #[inline]
     pub(super) fn prefetch(&self, key: Key) {
         self.full.prefetch(key);
+        self.ends.prefetch(key);
     }
 
     /// Estimate of the bytes that the buckets take outside their tables.
