@@ -9,7 +9,7 @@ use std::time::Duration;
 use parking_lot::{MappedRwLockReadGuard, Mutex, MutexGuard};
 use ractor::ActorId;
 use tollgate_limiter::{
-    AcquireInput, AcquireOrigin, BucketId, BucketStatus, Decision, DecisionMode, ShardTime,
+    AcquireInput, AcquireOrigin, BucketId, BucketStatus, Budget, Decision, DecisionMode, ShardTime,
 };
 use tollgate_peers::environment::Event;
 use tollgate_peers::groups::ShardState;
@@ -114,7 +114,7 @@ impl LockedShard<'_> {
         let Leadership { args, shard, .. } = self.guard.as_mut()?;
         let state = args.group.state().try_read_for(LOCK_TIMEOUT)?;
         let now = shard.direct_time(&state, mono_ns, version)?;
-        Some(Deciding { shard, state, now, left: &mut self.left })
+        Some(Deciding { shard, state, budget: &args.settings.leader.budget, now, left: &mut self.left })
     }
 
     /// Proposes any command that the decisions have made due, and unlocks the shard.
@@ -150,6 +150,7 @@ impl Drop for LockedShard<'_> {
 pub struct Deciding<'a> {
     shard: &'a mut Shard<Reply>,
     state: MappedRwLockReadGuard<'a, ShardState>,
+    budget: &'a Budget,
     now: ShardTime,
     left: &'a mut Leftover,
 }
@@ -158,6 +159,12 @@ impl Deciding<'_> {
     fn respond(&mut self, request: &ShardRequest, is_remote: bool) -> Option<ShardResponse> {
         request.acquired().inspect(|bucket| self.fetch(*bucket));
         self.shard.respond_directly(&self.state, self.now, request, is_remote).inspect(|_| self.left.decided += 1)
+    }
+
+    /// Returns whether a request with this many limits may be decided directly without exceeding `max_buckets`.
+    #[inline]
+    pub fn may_check(&self, limits: usize) -> bool {
+        self.budget.always_fits(limits)
     }
 
     /// See [`Shard::fetch`].

@@ -265,6 +265,9 @@ impl<'a> Decisions<'a> {
         if buckets.iter().any(|resolved| self.deferred_keys.may_contain(resolved.bucket.key)) {
             return None;
         }
+        if buckets.len() > 1 && !shards.get(verdicts[0].shard)?.may_check(buckets.len()) {
+            return None;
+        }
 
         // A keyed request cannot be settled, so its limits need not outlive their buckets.
         let needs_ttl = self.parts.is_some() || !request.inline.is_empty();

@@ -99,6 +99,12 @@ impl Budget {
         self.held() >= self.0.max_buckets / 4 * 3 || self.bytes() >= self.0.max_bytes / 4 * 3
     }
 
+    /// Returns whether this many new buckets fit whenever the budget is not rationed. A request with more limits cannot
+    /// check them all before it creates any bucket.
+    pub fn always_fits(&self, buckets: usize) -> bool {
+        buckets as u64 <= self.0.max_buckets - self.0.max_buckets / 4 * 3
+    }
+
     pub(super) fn claim_share(&self, tenant: TenantId) {
         *self.shares().entry(tenant).or_default() += 1;
     }

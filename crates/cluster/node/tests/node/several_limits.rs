@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use futures::FutureExt;
-use tollgate_limiter::{Algorithm, Costs, Limit};
-use tollgate_node::{Decisions, Request};
+use tollgate_limiter::{Algorithm, Consistency, Costs, Limit};
+use tollgate_node::{AcquireError, Decisions, Request};
 
 use crate::harness::{Fixture, SECOND, limit, quota, token_bucket};
 
@@ -126,5 +126,20 @@ async fn a_warm_decision_neither_waits_nor_allocates() {
             assert_eq!((verdict.allowed, verdict.limits.len()), (is_allowed, 2));
         });
         assert_eq!(allocations.count_total, 0);
+    }
+}
+
+#[tokio::test]
+async fn a_request_cannot_create_more_buckets_than_the_node_may_hold() {
+    // Eventual limits need no commit, so the request could be decided directly.
+    let eventual = |number| Limit {
+        consistency: Consistency::Eventual,
+        ..limit(&format!("limit-{number}"), token_bucket(1, HOUR, 5))
+    };
+    for (limits, expected) in [(3, Ok(true)), (10, Ok(true)), (20, Err(AcquireError::NoRoom))] {
+        let fixture = Fixture::start_with_room_for(10, (0..limits).map(eventual).collect()).await;
+        assert!(fixture.acquire("a", 0).await.allowed, "the shards are ready");
+        let verdict = fixture.try_acquire("a", 1, Duration::ZERO).await;
+        assert_eq!(verdict.map(|verdict| verdict.allowed), expected, "{limits} limits");
     }
 }
