@@ -33,24 +33,47 @@ enum Part {
     Memory,
 }
 
-/// Prints a table for each part. A complete run also updates the documentation.
+impl Part {
+    /// The name of its section on the benchmarks page.
+    fn command(self) -> &'static str {
+        match self {
+            Self::Cpu => "cargo xtask bench scale --only cpu",
+            Self::Tails => "cargo xtask bench scale --only tails",
+            Self::Memory => "cargo xtask bench scale --only memory",
+        }
+    }
+}
+
+/// Prints a table for each part, and writes it to the documentation.
 pub(crate) fn scale(args: &ScaleArgs) -> Result<()> {
     let (binary, baseline) = args.binaries.prepare()?;
-    let mut all = Vec::new();
     for part in Part::value_variants().iter().filter(|part| args.only.is_none_or(|only| only == **part)) {
         let rows = match part {
             Part::Cpu => cpu::measure(&binary)?,
             Part::Tails => tails::measure(&binary)?,
             Part::Memory => memory::measure(&binary, baseline.as_deref())?,
         };
-        println!("\n{}", row::table(&rows));
-        all.extend(rows);
+        let table = row::table(&rows);
+        println!("\n{table}");
+        if *part == Part::Memory && baseline.is_none() {
+            println!("The baseline was skipped, so this table is not published.");
+        } else {
+            page::update(&workspace(), part.command(), &format!("\n{table}\nMeasured on {}.\n\n", page::hardware()?))?;
+        }
     }
+    Ok(())
+}
 
-    if args.only.is_some() || baseline.is_none() {
-        println!("This was a partial run, so the documentation is unchanged.");
-        return Ok(());
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_page_has_a_section_for_each_part() {
+        let text = std::fs::read_to_string(workspace().join(page::PAGE)).unwrap();
+        for command in Part::value_variants().iter().map(|part| part.command()) {
+            assert!(text.contains(&format!("<!-- BEGIN {command} -->\n")), "{command}");
+            assert!(text.contains(&format!("<!-- END {command} -->")), "{command}");
+        }
     }
-    let section = format!("\n{}\nMeasured on {}.\n\n", row::table(&all), page::hardware()?);
-    page::update(&workspace(), "cargo xtask bench scale", &section)
 }
