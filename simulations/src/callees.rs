@@ -10,7 +10,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::time::sleep;
-use tollgate_job_workers::{News, ObservedQueue, Outside, Task};
+use tollgate_job_workers::{Called, News, ObservedQueue, Outside, Task};
 use tollgate_jobs::{AttemptOutcome, BatchId, CallResult, CallSummary, MessageId, QueueName, WaitCause};
 
 use crate::interposer;
@@ -158,8 +158,10 @@ impl State {
 }
 
 impl Outside for Callees {
-    fn call<'a>(&'a self, task: &'a Task) -> BoxFuture<'a, CallResult> {
-        self.take_call(task).boxed()
+    fn call<'a>(&'a self, task: &'a Task) -> BoxFuture<'a, Called> {
+        // Some reports wait for others, as they do behind a provider's limit.
+        let limit_wait = Duration::from_millis(if task.lease.is_multiple_of(4) { 100 } else { 0 });
+        self.take_call(task).map(move |result| Called { result, limit_wait }).boxed()
     }
 
     fn tell<'a>(&'a self, news: &'a News) -> BoxFuture<'a, AttemptOutcome> {

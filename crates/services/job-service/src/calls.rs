@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tollgate_api::{DEFAULT_PREFIX, Labels};
 use tollgate_gateway::TOKEN_LABEL;
-use tollgate_job_workers::Task;
+use tollgate_job_workers::{Called, Task};
 use tollgate_jobs::{Applied, CallResult, CallSummary, Change, OnLimit, tenant_prefix};
 use tollgate_llm_proxy::{Call, CallCost, CostLimit, LlmProxy, response_owner};
 use tollgate_node::{Clock, Entropy, Node};
@@ -42,13 +42,13 @@ pub(crate) struct MessageCalls {
 
 impl MessageCalls {
     /// Makes one attempt at a message's provider call.
-    pub(crate) async fn make(&self, task: &Task) -> CallResult {
-        let result = self.run(task).await;
-        self.record(task, &result);
-        result
+    pub(crate) async fn make(&self, task: &Task) -> Called {
+        let called = self.run(task).await;
+        self.record(task, &called.result);
+        called
     }
 
-    async fn run(&self, task: &Task) -> CallResult {
+    async fn run(&self, task: &Task) -> Called {
         let Task { queue, settings, message: found, .. } = task;
         let (node, began) = (self.proxy.gateway().node(), self.clock.mono_ns());
         let attempt = Attempt {
@@ -58,11 +58,11 @@ impl MessageCalls {
             chance: self.entropy.chance(),
         };
         if let Some(reason) = missing_destination(&node.catalog(), settings) {
-            return attempt.account_trouble(&reason);
+            return attempt.account_trouble(&reason).into();
         }
         let (request, priority) = match request_of(task) {
             Ok(parsed) => parsed,
-            Err(error) => return failure(CallSummary::default(), "invalid", &error, None),
+            Err(error) => return failure(CallSummary::default(), "invalid", &error, None).into(),
         };
 
         let (body, prefix) = (request.body.to_string(), tenant_prefix(&found.tenant));
@@ -83,9 +83,9 @@ impl MessageCalls {
         drop(request.body);
 
         let max_cost: &dyn CostLimit = &MaxCost { node, task };
-        let (answered, cost) = match self.proxy.check_job_key(&found.tenant, &found.labels) {
+        let (answered, cost, waited) = match self.proxy.check_job_key(&found.tenant, &found.labels) {
             Ok(()) => Box::pin(self.proxy.call_within(&call, found.details.has_max_cost.then_some(max_cost))).await,
-            Err(error) => (Err(error), CallCost::default()),
+            Err(error) => (Err(error), CallCost::default(), Duration::ZERO),
         };
         let took_ms = ((self.clock.mono_ns() - began) / 1_000_000).max(0).cast_unsigned();
         let summary = CallSummary { model: request.model, took_ms, ..CallSummary::default() };
@@ -93,7 +93,7 @@ impl MessageCalls {
             Ok(answer) => attempt.answered(answer, summary),
             Err(error) => attempt.failed(&error, summary, |provider| self.proxy.last_error_of(provider)),
         };
-        with_cost(result, cost)
+        Called { result: with_cost(result, cost), limit_wait: waited }
     }
 
     /// Returns how long a message may wait for a limit, and the permit for a long wait.

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use tokio::sync::Semaphore;
-use tollgate_job_workers::{News, ObservedQueue, Outside, Task, WorkerPool};
-use tollgate_jobs::{AttemptOutcome, CallResult, Closed, QueueName};
+use tollgate_job_workers::{Called, News, ObservedQueue, Outside, Task, WorkerPool};
+use tollgate_jobs::{AttemptOutcome, Closed, QueueName};
 use tollgate_llm_proxy::LlmProxy;
 use tollgate_node::{Clock, Entropy};
 use tollgate_notify::BatchNotifier;
@@ -38,7 +38,7 @@ struct Services {
 }
 
 impl Outside for Services {
-    fn call<'a>(&'a self, task: &'a Task) -> BoxFuture<'a, CallResult> {
+    fn call<'a>(&'a self, task: &'a Task) -> BoxFuture<'a, Called> {
         self.calls.make(task).boxed()
     }
 

@@ -25,9 +25,6 @@ const QUICK: Duration = Duration::from_secs(1);
 /// Interval at which a queue that has reached its share checks for more capacity.
 const LOOK: Duration = Duration::from_secs(1);
 
-/// Uncommitted reports may wait for each other while they hold less than one in this many of their queue's slots.
-const SLOTS_PER_WAITING_REPORT: u32 = 4;
-
 /// One queue's in-flight calls, across all of its workers on this node.
 pub(crate) struct CallsInFlight {
     calls: Mutex<Calls>,
@@ -39,8 +36,6 @@ pub(crate) struct CallsInFlight {
 
 struct Calls {
     count: u32,
-    /// Calls among `count` that have ended, and whose reports are not committed yet.
-    ended: u32,
     /// Whether the last successful call finished within [`QUICK`].
     are_quick: bool,
     concurrency: Concurrency,
@@ -50,7 +45,6 @@ struct Calls {
 pub(crate) struct CallInFlight {
     calls: Arc<CallsInFlight>,
     began: Option<Instant>,
-    has_ended: bool,
     /// Whether the call succeeded, or `None` if its result must not affect the concurrency.
     is_done: Option<bool>,
     /// The semaphore permit. `Some` until dropped.
@@ -60,7 +54,7 @@ pub(crate) struct CallInFlight {
 impl CallsInFlight {
     /// Starts at a concurrency of `most` and adapts from there.
     pub(crate) fn new(places: Arc<Semaphore>, most: u32) -> Self {
-        let calls = Calls { count: 0, ended: 0, are_quick: false, concurrency: Concurrency::new(most, LATENCY) };
+        let calls = Calls { count: 0, are_quick: false, concurrency: Concurrency::new(most, LATENCY) };
         Self { calls: Mutex::new(calls), has_room: Notify::new(), places, since: Instant::now() }
     }
 
@@ -78,7 +72,7 @@ impl CallsInFlight {
         let has_room = is_within_share && calls.count < calls.concurrency.advised();
         has_room.then(|| {
             calls.count += 1;
-            CallInFlight { calls: Arc::clone(self), began: None, has_ended: false, is_done: None, place: Some(place) }
+            CallInFlight { calls: Arc::clone(self), began: None, is_done: None, place: Some(place) }
         })
     }
 
@@ -103,7 +97,6 @@ impl CallInFlight {
 
     /// Records the call's result, to adapt the concurrency.
     pub(crate) fn end(&mut self, result: &CallResult) {
-        self.calls.calls.lock().ended += u32::from(!std::mem::replace(&mut self.has_ended, true));
         self.is_done = match result {
             CallResult::Succeeded(..) => Some(true),
             CallResult::Failed { retry_in_ms: Some(_), .. } => Some(false),
@@ -116,12 +109,6 @@ impl CallInFlight {
             | CallResult::Waiting { .. } => None,
         };
     }
-
-    /// Returns whether the call's report can wait for others, because most of the queue's slots are still working.
-    pub(crate) fn may_linger(&self) -> bool {
-        let calls = self.calls.calls.lock();
-        self.has_ended && calls.ended * SLOTS_PER_WAITING_REPORT < calls.count
-    }
 }
 
 impl Drop for CallInFlight {
@@ -129,7 +116,6 @@ impl Drop for CallInFlight {
         let CallsInFlight { calls, has_room, since, .. } = &*self.calls;
         let mut calls = calls.lock();
         calls.count -= 1;
-        calls.ended -= u32::from(self.has_ended);
         if self.is_done == Some(true) {
             calls.are_quick = self.began.is_some_and(|began| began.elapsed() <= QUICK);
         }
@@ -176,23 +162,6 @@ mod tests {
         drop(call);
         hanging.extend(std::iter::from_fn(|| first.try_enter()));
         assert!((25..32).contains(&hanging.len()), "{}", hanging.len());
-    }
-
-    #[test]
-    fn reports_linger_while_three_quarters_of_the_slots_work() {
-        let queue = Arc::new(of_node(100));
-        let mut calls: Vec<_> = (0..12).filter_map(|_| queue.try_enter()).collect();
-        assert!(!calls[0].may_linger(), "a returned message frees its slot immediately");
-
-        let end = |call: &mut CallInFlight| {
-            call.end(&CallResult::Succeeded(CallSummary::default(), bytes::Bytes::new()));
-            call.may_linger()
-        };
-        assert_eq!(calls[..3].iter_mut().map(end).collect::<Vec<_>>(), [true, true, false]);
-        calls.drain(..3);
-        assert!(end(&mut calls[0]), "committed reports no longer count");
-        calls.truncate(1);
-        assert!(!calls[0].may_linger(), "no other report can follow");
     }
 
     /// Calls in flight on average when the last 1,000 of 4,000 messages begin, at a provider that works on so many at once.

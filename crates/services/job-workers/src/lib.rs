@@ -17,5 +17,5 @@ mod worker;
 mod worker_log;
 
 pub use contents::read_messages;
-pub use outside::{News, ObservedQueue, Outside, Task};
+pub use outside::{Called, News, ObservedQueue, Outside, Task};
 pub use pool::WorkerPool;

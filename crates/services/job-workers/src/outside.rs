@@ -1,6 +1,7 @@
 //! The interface through which workers reach providers, webhook receivers and metrics.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use futures::future::BoxFuture;
 use tollgate_jobs::query::FoundMessage;
@@ -19,6 +20,21 @@ pub struct Task {
     pub attempt: u32,
     /// The lease's fencing token.
     pub lease: u64,
+}
+
+/// The outcome of a [`Task`].
+#[derive(Debug)]
+pub struct Called {
+    /// The result to report.
+    pub result: CallResult,
+    /// How long the call waited for its limits before it was sent.
+    pub limit_wait: Duration,
+}
+
+impl From<CallResult> for Called {
+    fn from(result: CallResult) -> Self {
+        Self { result, limit_wait: Duration::ZERO }
+    }
 }
 
 /// A completion webhook event.
@@ -52,7 +68,7 @@ pub struct ObservedQueue {
 /// The external systems that workers call. Simulations provide their own implementation.
 pub trait Outside: Send + Sync + 'static {
     /// Makes one attempt at a message's provider call.
-    fn call<'a>(&'a self, task: &'a Task) -> BoxFuture<'a, CallResult>;
+    fn call<'a>(&'a self, task: &'a Task) -> BoxFuture<'a, Called>;
 
     /// Makes one attempt to deliver a completion webhook.
     fn tell<'a>(&'a self, news: &'a News) -> BoxFuture<'a, AttemptOutcome>;

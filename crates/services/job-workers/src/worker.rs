@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures::FutureExt;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use tollgate_jobs::query::{Found, Query};
 use tollgate_jobs::{
     Applied, CallResult, CallSummary, Change, LeaseRequest, LeasedMessage, QueueName, QueueSettings, Refusal, Report,
@@ -20,9 +20,9 @@ use tollgate_node::{Clock, Node};
 
 use crate::calls_in_flight::{CallInFlight, CallsInFlight};
 use crate::contents;
-use crate::outside::{Outside, Task};
+use crate::outside::{Called, Outside, Task};
 use crate::payloads::{Payload, PayloadMemory};
-use crate::reporter::FromWorker;
+use crate::reporter::{FromWorker, linger};
 use crate::worker_log::WorkerLog;
 
 /// Maximum messages per lease request.
@@ -100,16 +100,16 @@ impl Worker {
                     let loaded = context.memory.load(&context.node, payload).await;
                     let Some((message, _memory)) = loaded.filter(|_| !context.is_draining.load(Ordering::Relaxed))
                     else {
-                        return context.report(group, leased, RETURNED, place);
+                        return context.report(group, leased, RETURNED.into(), place);
                     };
                     let task = Task { queue, settings, message, attempt: leased.attempt, lease: leased.lease };
                     place.begin();
                     // Catch a panic, or the message would stay leased forever.
                     let call = AssertUnwindSafe(context.outside.call(&task));
-                    let result = call.catch_unwind().await.unwrap_or_else(|_| broken());
-                    place.end(&result);
-                    log.note_result(context.clock.wall_ms(), leased.id, leased.attempt, &result);
-                    context.report(group, leased, result, place);
+                    let called = call.catch_unwind().await.unwrap_or_else(|_| broken().into());
+                    place.end(&called.result);
+                    log.note_result(context.clock.wall_ms(), leased.id, leased.attempt, &called.result);
+                    context.report(group, leased, called, place);
                 });
             }
             while calls.try_join_next().is_some() {}
@@ -195,7 +195,7 @@ impl Worker {
                 found.remove(&leased.id).map(|payload| Taken { leased, payload, settings: settings.clone(), place })
             }
             None => {
-                self.context.report(self.group, leased, RETURNED, place);
+                self.context.report(self.group, leased, RETURNED.into(), place);
                 None
             }
         });
@@ -205,9 +205,10 @@ impl Worker {
 
 impl WorkerContext {
     /// Queues a message's result for commit. The reporter runs until the process exits.
-    fn report(&self, group: u8, leased: LeasedMessage, result: CallResult, place: CallInFlight) {
-        let report = Box::new(Report { message: leased.id, lease: leased.lease, result });
-        drop(self.reporters[usize::from(group)].send(FromWorker::Report(report, place)));
+    fn report(&self, group: u8, leased: LeasedMessage, called: Called, place: CallInFlight) {
+        let due = Instant::now() + linger(&called);
+        let report = Box::new(Report { message: leased.id, lease: leased.lease, result: called.result });
+        drop(self.reporters[usize::from(group)].send(FromWorker::Report { report, place, due }));
     }
 }
 

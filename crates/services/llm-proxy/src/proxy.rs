@@ -94,12 +94,13 @@ impl LlmProxy {
         self.caller.complaints.last(provider)
     }
 
-    /// Like [`LlmProxy::call`], but reserves every request from `cost_limit`, and returns the cost to charge to it.
+    /// Like [`LlmProxy::call`], but reserves every request from `cost_limit`. Also returns the cost to charge to it, and
+    /// the time until the last attempt was sent, which is mostly the wait for limits.
     pub async fn call_within(
         &self,
         call: &Call<'_>,
         cost_limit: Option<&dyn CostLimit>,
-    ) -> (Result<Answer, CallError>, CallCost) {
+    ) -> (Result<Answer, CallError>, CallCost, Duration) {
         let record = CallRecord {
             at_ms: self.caller.now_ms(),
             tenant: call.tenant.clone(),
@@ -120,7 +121,7 @@ impl LlmProxy {
             // A stream records its own outcome.
             Ok(_) => {}
         }
-        (answered, trace.cost())
+        (answered, trace.cost(), trace.waited())
     }
 
     async fn answer(

@@ -1,6 +1,7 @@
 //! Builds the record of a call while it runs.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -71,6 +72,11 @@ impl Trace {
     /// Returns when the latest attempt was sent, or `None` before the first.
     pub(crate) fn sent(&self) -> Option<Instant> {
         *self.0.sent.lock()
+    }
+
+    /// Returns the time until the latest attempt was sent, or zero before the first.
+    pub(crate) fn waited(&self) -> Duration {
+        self.sent().map_or(Duration::ZERO, |sent| sent - self.0.started)
     }
 
     /// Sets the provider.
