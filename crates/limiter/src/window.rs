@@ -351,6 +351,25 @@ mod tests {
     }
 
     #[test]
+    fn a_sweep_skips_only_usage_that_no_grants_imply() {
+        let quota = Quota::new(5, SLICES * SECOND).expect("legal");
+        for (rule, spent_at, is_skipped) in [
+            (WindowRule::Sliding(quota), &[0][..], false),
+            (WindowRule::Sliding(quota), &[0, SECOND], true),
+            (WindowRule::Sliding(quota), &[SECOND - 1, 2 * SECOND - 1], false),
+            (WindowRule::Fixed(quota, None), &[0, SECOND], false),
+        ] {
+            let mut used = WindowUse::default();
+            spent_at.iter().for_each(|ns| used.spend(rule, 1, at(*ns)));
+            assert_eq!(used.has_several_exact_times(rule), is_skipped, "{spent_at:?}");
+
+            let grants: Vec<_> = used.as_grants(rule).collect();
+            let is_implied = used == WindowUse::from_grants(rule, &grants) || used.end_of_only(rule, &grants).is_some();
+            assert_eq!(is_implied, !is_skipped, "{spent_at:?}");
+        }
+    }
+
+    #[test]
     fn units_of_a_fixed_window_count_to_its_edge_and_no_longer() {
         let rule = WindowRule::Fixed(Quota::new(5, SECOND).expect("legal"), None);
         let mut used = WindowUse::default();

@@ -161,7 +161,8 @@ impl Deciding<'_> {
         self.shard.respond_directly(&self.state, self.now, request, is_remote).inspect(|_| self.left.decided += 1)
     }
 
-    /// Returns whether a request with this many limits may be decided directly without exceeding `max_buckets`.
+    /// Returns whether the buckets of a request with this many limits fit within `max_buckets` after one check. Other
+    /// threads may create buckets meanwhile, so a very small maximum can still be exceeded.
     #[inline]
     pub fn may_check(&self, limits: usize) -> bool {
         self.budget.always_fits(limits)

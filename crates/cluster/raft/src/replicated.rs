@@ -161,7 +161,8 @@ impl<M: Machine> Replicated<M> {
         read(&self.current().machine)
     }
 
-    /// Locks the state for reading. Returns `None` if a writer holds it for `timeout`, or if it awaits a conversion.
+    /// Locks the state for reading. Returns `None` if a writer holds or awaits the lock for `timeout`, or if the state
+    /// is not converted yet.
     #[inline]
     pub fn try_read_for(&self, timeout: Duration) -> Option<MappedRwLockReadGuard<'_, M>> {
         let position = self.position.try_read_for(timeout).filter(|position| !position.is_stale())?;
@@ -390,22 +391,44 @@ mod tests {
         assert_eq!(state.read(|state| state.0), 5);
     }
 
-    #[test]
-    fn a_snapshot_shares_the_state_with_readers_and_ignores_later_entries() {
-        let state = open(None);
-        let add = |index, units: u64| {
-            let payload = EntryPayload::Normal(Payload(encode(&units).into()));
-            state.apply(LogId::new(leadership(1, 1), index), &payload, false).expect("the command decodes");
-        };
-        add(0, 5);
-        let copying = state.position.read();
-        assert_eq!(state.try_read_for(Duration::ZERO).map(|sum| sum.0), Some(5));
-        drop(copying);
+    /// A machine that checks, while it is copied, whether its own state can be read.
+    #[derive(Default, Deserialize, Serialize)]
+    struct Probe {
+        #[serde(skip)]
+        state: std::sync::Weak<Replicated<Probe>>,
+        was_readable: bool,
+    }
 
-        let (meta, data) = state.snapshot(&mut |_| ());
-        add(1, 2);
-        let restored = open(Some(&data));
-        assert_eq!((restored.read(|sum| sum.0), restored.applied().0), (5, meta.last_log_id));
+    impl Clone for Probe {
+        fn clone(&self) -> Self {
+            let was_readable = self.state.upgrade().is_some_and(|state| state.try_read_for(Duration::ZERO).is_some());
+            Self { was_readable, ..Self::default() }
+        }
+    }
+
+    impl Machine for Probe {
+        type Command = ();
+        type Applied = ();
+        type Reading = ();
+
+        fn apply(&mut self, (): &()) {}
+
+        fn encoded_bytes(&self) -> usize {
+            0
+        }
+    }
+
+    #[test]
+    fn a_snapshot_does_not_block_readers_but_a_writer_does() {
+        let open = |snapshot: Option<&[u8]>| {
+            Replicated::<Probe>::open(snapshot, Arc::new(Arrivals::new(Arc::new(|| ()))), None).expect("it decodes")
+        };
+        let state = Arc::new(open(None));
+        state.position.write().machine.state = Arc::downgrade(&state);
+        assert!(open(Some(&state.snapshot(&mut |_| ()).1)).read(|probe| probe.was_readable));
+
+        let _applying = state.position.write();
+        assert!(state.try_read_for(Duration::ZERO).is_none());
     }
 
     #[test]

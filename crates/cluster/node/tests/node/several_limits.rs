@@ -136,9 +136,14 @@ async fn a_request_cannot_create_more_buckets_than_the_node_may_hold() {
         consistency: Consistency::Eventual,
         ..limit(&format!("limit-{number}"), token_bucket(1, HOUR, 5))
     };
-    for (limits, expected) in [(3, Ok(true)), (10, Ok(true)), (20, Err(AcquireError::NoRoom))] {
+    let full = Err(AcquireError::NoRoom);
+    for (limits, earlier_users, expected) in [(3, 2, Ok(true)), (10, 0, Ok(true)), (6, 1, full.clone()), (20, 0, full)]
+    {
         let fixture = Fixture::start_with_room_for(10, (0..limits).map(eventual).collect()).await;
         assert!(fixture.acquire("a", 0).await.allowed, "the shards are ready");
+        for user in 0..earlier_users {
+            assert!(fixture.acquire(&user.to_string(), 1).await.allowed);
+        }
         let verdict = fixture.try_acquire("a", 1, Duration::ZERO).await;
         assert_eq!(verdict.map(|verdict| verdict.allowed), expected, "{limits} limits");
     }

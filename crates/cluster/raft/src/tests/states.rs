@@ -66,14 +66,13 @@ async fn each_command_notifies_readers_and_inherits_the_witness_of_earlier_ones(
 
 #[test]
 fn an_installed_snapshot_notifies_readers_but_is_no_witness() {
-    let (state, snapshot) = (in_memory(&[]), (in_memory(&["a", "b"]).snapshot().encode)(&mut |_| ()));
+    let (state, snapshot) = (in_memory(&[]), in_memory(&["a", "b"]).snapshot(&mut |_| ()).1);
     Arc::clone(&state).decode(&snapshot).expect("the snapshot decodes")();
 
     assert_eq!(*state.changes().borrow(), 1);
     assert_eq!(state.read_arrival(|_| ()).1.map(|arrival| arrival.is_from_proposer), Some(false));
     let text = state.try_read_for(ms(0)).expect("the state is unlocked");
     assert_eq!(text.0, "ab");
-    assert!(state.try_read_for(ms(0)).is_none());
 }
 
 #[tokio::test]
