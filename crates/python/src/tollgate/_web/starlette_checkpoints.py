@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import inspect
 import re
 import sys
@@ -71,7 +72,7 @@ def _wrap(checkpoint: Checkpoint, handler: F) -> F:
 
     def wrapper(*args: Any, **kwargs: Any) -> Any:
         if connection := connection_in(args, kwargs):
-            anyio.from_thread.run(_reach, checkpoint, connection, handler)
+            anyio.from_thread.run(functools.partial(_reach, checkpoint, connection, handler))
         return handler(*args, **kwargs)
 
     is_async = inspect.iscoroutinefunction(handler) or inspect.iscoroutinefunction(inspect.unwrap(handler))
