@@ -328,10 +328,7 @@ impl Leader {
                 last = self.limits.get(&limit).map(|spending| (limit, spending));
             }
             let Some((_, spending)) = last else { continue };
-            spending.prefetch(key);
-            if limit.is_inline() && matches!(spending, Spending::Paced(..)) {
-                self.inline_limits.prefetch(key);
-            }
+            self.prefetch(spending, BucketId::new(limit, key));
         }
     }
 
@@ -339,17 +336,23 @@ impl Leader {
     #[inline]
     pub fn fetch_with_grant(&self, state: &State, bucket: BucketId) {
         let Some(spending) = self.limits.get(&bucket.limit) else { return };
-        spending.prefetch(bucket.key);
-        match spending {
-            Spending::Paced(..) if bucket.limit.is_inline() => self.inline_limits.prefetch(bucket.key),
-            Spending::Paced(Algorithm::TokenBucket(pace), ..)
-                if pace.interval_ns() <= self.options.horizon_lead_ns / AMPLE_HORIZON_UNITS =>
-            {
-                return;
-            }
-            Spending::Paced(..) | Spending::Windowed(..) | Spending::Permitted => {}
+        self.prefetch(spending, bucket);
+
+        let is_fast = matches!(spending, Spending::Paced(Algorithm::TokenBucket(pace), ..)
+            if pace.interval_ns() <= self.options.horizon_lead_ns / AMPLE_HORIZON_UNITS);
+        // The shard's horizon does not cover inline limits.
+        if !is_fast || bucket.limit.is_inline() {
+            state.fetch(bucket);
         }
-        state.fetch(bucket);
+    }
+
+    /// Prefetches the leader's own entries for a bucket of `spending`.
+    #[inline]
+    fn prefetch(&self, spending: &Spending, bucket: BucketId) {
+        spending.prefetch(bucket.key);
+        if bucket.limit.is_inline() && matches!(spending, Spending::Paced(..)) {
+            self.inline_limits.prefetch(bucket.key);
+        }
     }
 
     /// Returns whether a reset of the bucket is not committed yet.

@@ -96,13 +96,13 @@ impl Budget {
 
     /// Returns whether at most a quarter of the buckets or bytes is free.
     pub(super) fn is_rationed(&self) -> bool {
-        self.held() >= self.0.max_buckets / 4 * 3 || self.bytes() >= self.0.max_bytes / 4 * 3
+        self.held() >= rationed_from(self.0.max_buckets) || self.bytes() >= rationed_from(self.0.max_bytes)
     }
 
     /// Returns whether this many new buckets fit whenever the budget is not rationed. A request with more limits cannot
     /// check them all before it creates any bucket.
     pub fn always_fits(&self, buckets: usize) -> bool {
-        buckets as u64 <= self.0.max_buckets - self.0.max_buckets / 4 * 3
+        buckets as u64 <= self.0.max_buckets - rationed_from(self.0.max_buckets)
     }
 
     pub(super) fn claim_share(&self, tenant: TenantId) {
@@ -171,4 +171,9 @@ impl Holding {
     pub(super) fn with_buckets(self, buckets: u64, bytes: u64) -> Self {
         Self { buckets: self.buckets + buckets, bucket_bytes: self.bucket_bytes + buckets * bytes, ..self }
     }
+}
+
+/// The usage from which the rest of `cap` is rationed.
+fn rationed_from(cap: u64) -> u64 {
+    cap / 4 * 3
 }
