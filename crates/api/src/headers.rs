@@ -99,14 +99,12 @@ fn render<T>(value: &mut String, items: impl IntoIterator<Item = T>, push: impl 
 /// Appends a string as defined in RFC 9651, 3.3.3. Characters other than printable ASCII become `?`.
 fn push_string(value: &mut String, text: &str) {
     value.push('"');
-    if text.bytes().all(|byte| matches!(byte, b' '..=b'~') && byte != b'"' && byte != b'\\') {
-        value.push_str(text);
-    } else {
-        text.chars().for_each(|character| match character {
+    for character in text.chars() {
+        match character {
             '"' | '\\' => value.extend(['\\', character]),
             ' '..='~' => value.push(character),
             _ => value.push('?'),
-        });
+        }
     }
     value.push('"');
 }

@@ -5,7 +5,6 @@
 
 use serde::Serialize;
 
-use crate::decimal::push_decimal;
 use crate::quota_exceeded::QUOTA_EXCEEDED;
 use crate::{AcquireAnswer, AcquireResult, AnswerWithStatus, LimitAnswer, QuotaExceeded};
 
@@ -166,7 +165,11 @@ fn write_limit(text: &mut Vec<u8>, answer: &LimitAnswer) {
 #[inline(always)]
 fn write_number(text: &mut Vec<u8>, name: &[u8], number: u64) {
     text.extend_from_slice(name);
-    push_decimal(text, number);
+    if number < 10 {
+        text.push(b'0' + number as u8);
+    } else {
+        text.extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
+    }
 }
 
 /// Appends a numeric field, unless it is `None`.

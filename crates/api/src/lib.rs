@@ -26,7 +26,6 @@ mod backup;
 mod body;
 mod bucket;
 mod cluster;
-mod decimal;
 mod doctor;
 mod explanation;
 mod field_error;
