@@ -10,7 +10,7 @@ use tollgate_api::{DEFAULT_PREFIX, Labels};
 use tollgate_gateway::TOKEN_LABEL;
 use tollgate_job_workers::{Called, Task};
 use tollgate_jobs::{Applied, CallResult, CallSummary, Change, OnLimit, tenant_prefix};
-use tollgate_llm_proxy::{Call, CallCost, CostLimit, LlmProxy, response_owner};
+use tollgate_llm_proxy::{Call, CallCost, CallOutcome, CostLimit, LlmProxy, response_owner};
 use tollgate_node::{Clock, Entropy, Node};
 use tollgate_telemetry::{JobEvent, JobOutcome};
 
@@ -83,13 +83,13 @@ impl MessageCalls {
         drop(request.body);
 
         let max_cost: &dyn CostLimit = &MaxCost { node, task };
-        let (answered, cost, waited) = match self.proxy.check_job_key(&found.tenant, &found.labels) {
+        let CallOutcome { answer, cost, waited } = match self.proxy.check_job_key(&found.tenant, &found.labels) {
             Ok(()) => Box::pin(self.proxy.call_within(&call, found.details.has_max_cost.then_some(max_cost))).await,
-            Err(error) => (Err(error), CallCost::default(), Duration::ZERO),
+            Err(error) => CallOutcome { answer: Err(error), cost: CallCost::default(), waited: Duration::ZERO },
         };
         let took_ms = ((self.clock.mono_ns() - began) / 1_000_000).max(0).cast_unsigned();
         let summary = CallSummary { model: request.model, took_ms, ..CallSummary::default() };
-        let result = match answered {
+        let result = match answer {
             Ok(answer) => attempt.answered(answer, summary),
             Err(error) => attempt.failed(&error, summary, |provider| self.proxy.last_error_of(provider)),
         };

@@ -76,7 +76,7 @@ pub use pinning::response_owner;
 pub use program_epochs::ProgramTenant;
 pub use program_table::ProgramFilter;
 pub use programs::{InvalidationError, Programs};
-pub use proxy::LlmProxy;
+pub use proxy::{CallOutcome, LlmProxy};
 pub use quote::{Quote, check_destination, quote};
 use spans::CallSpan;
 pub use spans::{SpanOptions, Spans};

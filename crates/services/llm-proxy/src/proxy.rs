@@ -27,6 +27,16 @@ use crate::plan::Plan;
 use crate::programs::Programs;
 use crate::trace::Trace;
 
+/// The result of [`LlmProxy::call_within`].
+pub struct CallOutcome {
+    /// The response, or why there is none.
+    pub answer: Result<Answer, CallError>,
+    /// The cost to charge to the cost limit.
+    pub cost: CallCost,
+    /// The time until the last attempt was sent, which is mostly the wait for limits.
+    pub waited: Duration,
+}
+
 /// Timeout and poll interval for settling calls at shutdown.
 const STOP_DEADLINE: Duration = Duration::from_secs(2);
 const STOP_PAUSE: Duration = Duration::from_millis(10);
@@ -86,7 +96,7 @@ impl LlmProxy {
     /// # Errors
     /// Fails if the call is invalid, a limit denies it, or no provider returns a usable response.
     pub fn call<'a>(&'a self, call: &'a Call<'a>) -> BoxFuture<'a, Result<Answer, CallError>> {
-        Box::pin(async move { self.call_within(call, None).await.0 })
+        Box::pin(async move { self.call_within(call, None).await.answer })
     }
 
     /// Returns a provider's last transient error on this node, if it is recent.
@@ -94,13 +104,8 @@ impl LlmProxy {
         self.caller.complaints.last(provider)
     }
 
-    /// Like [`LlmProxy::call`], but reserves every request from `cost_limit`. Also returns the cost to charge to it, and
-    /// the time until the last attempt was sent, which is mostly the wait for limits.
-    pub async fn call_within(
-        &self,
-        call: &Call<'_>,
-        cost_limit: Option<&dyn CostLimit>,
-    ) -> (Result<Answer, CallError>, CallCost, Duration) {
+    /// Like [`LlmProxy::call`], but reserves every request from `cost_limit`.
+    pub async fn call_within(&self, call: &Call<'_>, cost_limit: Option<&dyn CostLimit>) -> CallOutcome {
         let record = CallRecord {
             at_ms: self.caller.now_ms(),
             tenant: call.tenant.clone(),
@@ -121,7 +126,7 @@ impl LlmProxy {
             // A stream records its own outcome.
             Ok(_) => {}
         }
-        (answered, trace.cost(), trace.waited())
+        CallOutcome { answer: answered, cost: trace.cost(), waited: trace.waited() }
     }
 
     async fn answer(
