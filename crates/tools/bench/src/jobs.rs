@@ -109,7 +109,7 @@ pub(crate) fn prepare_queue(node: SocketAddr, provider: &Server, limits: &Value)
 }
 
 /// Polls a batch until it completes, and calls `at_each_look` after each poll.
-fn wait(node: SocketAddr, batch: &Value, mut at_each_look: impl FnMut() -> Result<()>) -> Result<()> {
+pub(crate) fn wait(node: SocketAddr, batch: &Value, mut at_each_look: impl FnMut() -> Result<()>) -> Result<()> {
     let path = format!("/v1/batches/{}", batch["id"].as_str().context("the batch has no id")?);
     let begun = Instant::now();
     loop {

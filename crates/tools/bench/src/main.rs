@@ -29,6 +29,7 @@ mod soak;
 mod spread;
 mod tls;
 mod traffic;
+mod train;
 mod upstream;
 
 use std::path::PathBuf;
@@ -88,6 +89,8 @@ enum Bench {
     Sizing(sizing::SizingArgs),
     /// Compare decision latency with hung and with healthy alert receivers.
     Alerts,
+    /// Run the training workload of deploy/optimize.sh on an instrumented binary.
+    Train(train::TrainArgs),
     /// The Rust client that `client` measures.
     #[command(hide = true)]
     RustClient(client::RustClientArgs),
@@ -115,6 +118,7 @@ fn main() -> Result<()> {
         Bench::Sizing(args) => sizing::sizing(&args),
         Bench::Limits => limits::limits(),
         Bench::Alerts => print_table_of("alerts", HANGING),
+        Bench::Train(args) => train::train(&args),
         Bench::RustClient(args) => client::rust_client(&args),
         Bench::Floor { config } => floor::serve(&config),
     }

@@ -8,6 +8,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 use tokio::time::Instant;
 use tollgate_test_support::free_port;
@@ -15,6 +16,7 @@ use xtask::prepare::target;
 
 /// Deadline for a server to accept connections. LiteLLM's proxy can take this long.
 const START_TIMEOUT: Duration = Duration::from_secs(120);
+const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A server that stops when it is dropped.
 pub(crate) struct Server {
@@ -47,6 +49,12 @@ impl Server {
     /// Where it listens.
     pub(crate) fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    /// Replaces its address with that of another of its ports.
+    pub(crate) fn reached_at(mut self, address: SocketAddr) -> Self {
+        self.address = address;
+        self
     }
 
     /// CPU time that it has used, in microseconds.
@@ -86,6 +94,26 @@ impl Server {
         let size = status.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':')?.strip_suffix("kB"));
         Ok(size.with_context(|| format!("no {field} in the process status"))?.trim().parse::<u64>()? << 10)
     }
+}
+
+/// Sends SIGTERM to all servers, and waits until each has exited successfully.
+#[expect(clippy::disallowed_methods, reason = "there is no runtime to block")]
+pub(crate) fn shut_down(servers: Vec<Server>) -> Result<()> {
+    for server in &servers {
+        kill_process(Pid::from_child(&server.child), Signal::TERM)?;
+    }
+    let deadline = Instant::now() + STOP_TIMEOUT;
+    for mut server in servers {
+        let status = loop {
+            if let Some(status) = server.child.try_wait()? {
+                break status;
+            }
+            ensure!(Instant::now() < deadline, "the server at {} did not stop", server.address);
+            std::thread::sleep(Duration::from_millis(20));
+        };
+        ensure!(status.success(), "the server at {} ended with {status}", server.address);
+    }
+    Ok(())
 }
 
 /// A loopback address whose port is currently free.

@@ -1,8 +1,8 @@
 //! `cargo xtask bench protocols`: the cost of RESP, forward auth and Envoy's rate limit service beside their references.
 
-mod forward_auth;
+pub(crate) mod forward_auth;
 mod resp;
-mod rls;
+pub(crate) mod rls;
 
 use std::path::PathBuf;
 

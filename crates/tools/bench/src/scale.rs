@@ -3,7 +3,7 @@
 
 mod cpu;
 mod memory;
-mod node;
+pub(crate) mod node;
 mod tails;
 
 use anyhow::Result;

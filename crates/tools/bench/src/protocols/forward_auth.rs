@@ -9,6 +9,7 @@ use serde_json::json;
 use crate::peers::rows::ONE;
 use crate::row::{Row, Target};
 use crate::traffic::keys::Users;
+use crate::traffic::servers::Deployment;
 use crate::traffic::workload::{Algorithm, Limit, Workload};
 use crate::traffic::{generator, requests, servers};
 
@@ -23,14 +24,18 @@ const LIMIT: Limit = Limit {
     period_seconds: 1,
 };
 
-pub(super) fn measure(binary: &Path, keys: u32, rounds: u32) -> Result<Vec<Row>> {
+/// Starts a node that limits forward auth requests by user.
+pub(crate) fn start(binary: &Path, keys: u32) -> Result<(Deployment, Workload)> {
     let workload = Workload { limits: &[LIMIT], users: Users::Warm(keys), ..ONE };
     let mut config = workload.config();
     config["limits"][0]["match"] = json!({});
     config["trusted_proxies"] = json!(["127.0.0.1"]);
     config["forward_auth"] = json!({"labels": {"user": "header:X-User"}});
-    let mut deployment = servers::tollgate_with_config(binary, &workload, &config)?;
+    Ok((servers::tollgate_with_config(binary, &workload, &config)?, workload))
+}
 
+pub(super) fn measure(binary: &Path, keys: u32, rounds: u32) -> Result<Vec<Row>> {
+    let (mut deployment, workload) = start(binary, keys)?;
     let mut cpu_micros = |request| {
         deployment.request = request;
         let sample = generator::measure_for(&deployment, &workload, DURATION)?;

@@ -4,9 +4,10 @@ use std::path::Path;
 
 use anyhow::Result;
 use serde_json::json;
+use tempfile::TempDir;
 
 use crate::floor::Floor;
-use crate::process::free_address;
+use crate::process::{Server, free_address};
 use crate::row::{Row, Target};
 use crate::traffic::grpc::GrpcLoad;
 use crate::traffic::servers;
@@ -19,12 +20,17 @@ descriptors:
     rate_limit: {unit: hour, requests_per_unit: 1000000000}
 ";
 
-pub(super) fn measure(binary: &Path, keys: u32, rounds: u32) -> Result<Vec<Row>> {
+/// Starts a node, whose address is that of its gRPC port. Also returns the folder of its rules.
+pub(crate) fn start(binary: &Path) -> Result<(Server, TempDir)> {
     let (rules, address) = (tempfile::tempdir()?, free_address());
     std::fs::write(rules.path().join("bench.yaml"), RULES)?;
     let node = servers::ready_node(binary, json!({"rls": {"address": address, "config": rules.path()}}))?;
-    let floor = Floor::Rls.start()?;
-    let [on_node, on_floor] = [address, floor.address()].map(|address| GrpcLoad { address, keys });
+    Ok((node.reached_at(address), rules))
+}
+
+pub(super) fn measure(binary: &Path, keys: u32, rounds: u32) -> Result<Vec<Row>> {
+    let ((node, _rules), floor) = (start(binary)?, Floor::Rls.start()?);
+    let [on_node, on_floor] = [&node, &floor].map(|server| GrpcLoad { address: server.address(), keys });
 
     let mut cpu = Row::new("CPU µs per `ShouldRateLimit`", "empty tonic handler", Target::Ratio(1.3));
     let mut p99 = Row::new("p99 ms at half load", "empty tonic handler", Target::Milliseconds(1.0));

@@ -15,14 +15,14 @@ use crate::traffic::workload::{Algorithm, Call, Limit, Topology, Workload};
 use crate::traffic::{generator, requests};
 
 pub(super) const BUCKETS: &str = "tollgate_buckets";
-pub(super) const SNAPSHOTS: &str = "tollgate_snapshots_total";
+pub(crate) const SNAPSHOTS: &str = "tollgate_snapshots_total";
 
 /// A node is idle below a quarter of a core. A snapshot takes most of one.
 const IDLE_CPU_MICROS_PER_SECOND: u64 = 250_000;
 const IDLE_TIMEOUT_SECONDS: u32 = 60;
 
 /// A bucket of this limit neither refills nor runs empty during a run. Its usage is committed, like a quota's.
-pub(super) const LIVE: Limit = Limit {
+pub(crate) const LIVE: Limit = Limit {
     name: "live",
     by: Some("user"),
     algorithm: Algorithm::TokenBucket { burst: 10_000 },

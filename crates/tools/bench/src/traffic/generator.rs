@@ -21,7 +21,7 @@ use crate::process::Server;
 const COUNTED_PER_SECOND: u64 = 25_000;
 
 /// A server that makes no progress for this long has failed.
-pub(super) const TIMEOUT: Duration = Duration::from_secs(20);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Warms the servers up, then measures them over the same connections.
 pub(crate) fn measure(deployment: &Deployment, workload: &Workload, seconds: u64) -> Result<Sample> {
@@ -80,7 +80,7 @@ pub(crate) fn wait_until_ready(deployment: &Deployment) -> Result<()> {
     })
 }
 
-pub(super) fn block_on<T>(future: impl Future<Output = Result<T>>) -> Result<T> {
+pub(crate) fn block_on<T>(future: impl Future<Output = Result<T>>) -> Result<T> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     LocalSet::new().block_on(&runtime, future)
 }

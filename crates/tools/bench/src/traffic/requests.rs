@@ -76,10 +76,18 @@ pub(super) fn throttlecrab(workload: &Workload) -> Request {
     post_json("/throttle", &body, Format::Throttlecrab)
 }
 
-pub(super) fn increx(workload: &Workload) -> Request {
+pub(crate) fn increx(workload: &Workload) -> Request {
     let limit = only_limit(workload);
     let command = format!("INCREX {} BYINT 1 UBOUND {} EX {} ENX", key(limit), limit.rate, limit.period_seconds);
-    pipeline(&command, workload.batch())
+    pipeline(&command, workload.batch(), Format::Redis)
+}
+
+/// The command of redis-cell, whose burst excludes the first request.
+pub(crate) fn throttle(workload: &Workload) -> Request {
+    let limit = only_limit(workload);
+    let command =
+        format!("CL.THROTTLE {} {} {} {}", key(limit), limit.capacity() - 1, limit.rate, limit.period_seconds);
+    pipeline(&command, workload.batch(), Format::RedisCell)
 }
 
 /// Calls `gcra.lua`, which Redis has loaded as `digest`.
@@ -90,7 +98,8 @@ pub(super) fn lua(workload: &Workload, digest: &str) -> Request {
         format!("{interval_micros} {}", interval_micros * limit.capacity())
     });
     let arguments: Vec<String> = workload.limits.iter().map(key).chain(parameters).collect();
-    pipeline(&format!("EVALSHA {digest} {} {}", workload.limits.len(), arguments.join(" ")), workload.batch())
+    let command = format!("EVALSHA {digest} {} {}", workload.limits.len(), arguments.join(" "));
+    pipeline(&command, workload.batch(), Format::Redis)
 }
 
 fn only_limit(workload: &Workload) -> &Limit {
@@ -119,10 +128,10 @@ fn post(path: &str, media_type: &str, body: &[u8], response: Format) -> Request 
 }
 
 /// `count` copies of a command in RESP.
-fn pipeline(command: &str, count: usize) -> Request {
+fn pipeline(command: &str, count: usize, response: Format) -> Request {
     let words: Vec<String> = command.split(' ').map(|word| format!("${}\r\n{word}\r\n", word.len())).collect();
     let encoded = format!("*{}\r\n{}", words.len(), words.concat());
-    Request { template: Template::new(encoded.repeat(count).into_bytes()), response: Format::Redis }
+    Request { template: Template::new(encoded.repeat(count).into_bytes()), response }
 }
 
 #[cfg(test)]

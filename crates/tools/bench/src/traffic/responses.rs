@@ -30,6 +30,8 @@ pub(super) enum Format {
     Throttlecrab,
     /// For each command, an array of two integers. The second is the number of units granted.
     Redis,
+    /// For each command, an array of five integers. The first is 1 for a denial.
+    RedisCell,
 }
 
 impl Format {
@@ -39,7 +41,8 @@ impl Format {
     /// The response is anything but `decisions` regular decisions.
     pub(super) fn denials(self, bytes: &[u8], decisions: usize) -> Result<Option<usize>> {
         let denials = match self {
-            Self::Redis => redis_denials(bytes, decisions),
+            Self::Redis => redis_denials(bytes, decisions, &GRANTED_UNITS),
+            Self::RedisCell => redis_denials(bytes, decisions, &LIMITED_FLAG),
             _ => Message::first_of(bytes).map(|message| self.http_denials(&message, decisions)).transpose(),
         };
         denials.with_context(|| {
@@ -78,18 +81,35 @@ fn frame_denials(body: &[u8], decisions: usize, limits: usize) -> Result<usize> 
     })
 }
 
-fn redis_denials(bytes: &[u8], decisions: usize) -> Result<Option<usize>> {
+/// A reply that is an array of integers, one of which is the verdict.
+struct Reply {
+    header: &'static [u8],
+    lines: usize,
+    verdict_line: usize,
+    allowed: &'static [u8],
+    denied: &'static [u8],
+}
+
+const GRANTED_UNITS: Reply = Reply { header: b"*2", lines: 3, verdict_line: 2, allowed: b":1", denied: b":0" };
+const LIMITED_FLAG: Reply = Reply { header: b"*5", lines: 6, verdict_line: 1, allowed: b":0", denied: b":1" };
+
+/// Inlined, so that the comparisons are with constants and keep the generator fast.
+#[inline(always)]
+fn redis_denials(bytes: &[u8], decisions: usize, reply: &Reply) -> Result<Option<usize>> {
     let (mut lines, mut denials) = (0, 0);
-    for line in bytes.split_inclusive(|byte| *byte == b'\n').filter_map(|line| line.strip_suffix(b"\r\n")) {
-        match (lines % 3, line) {
-            (0, b"*2") | (1, [b':', ..]) | (2, b":1") => {}
-            (2, b":0") => denials += 1,
-            _ => bail!("Redis replied {}", String::from_utf8_lossy(line)),
-        }
+    let received = bytes.split_inclusive(|byte| *byte == b'\n').filter_map(|line| line.strip_suffix(b"\r\n"));
+    for (line, place) in received.zip((0..reply.lines).cycle()) {
+        let is_expected = match place {
+            0 => line == reply.header,
+            _ if place == reply.verdict_line => line == reply.allowed || line == reply.denied,
+            _ => line.starts_with(b":"),
+        };
+        ensure!(is_expected, "Redis replied {}", String::from_utf8_lossy(line));
+        denials += usize::from(place == reply.verdict_line && line == reply.denied);
         lines += 1;
     }
-    ensure!(lines <= 3 * decisions, "more replies than commands");
-    Ok((lines == 3 * decisions).then_some(denials))
+    ensure!(lines <= reply.lines * decisions, "more replies than commands");
+    Ok((lines == reply.lines * decisions).then_some(denials))
 }
 
 #[cfg(test)]
@@ -112,6 +132,8 @@ mod tests {
             (JSON, http(200, &[DENIED, ALLOWED, DENIED].join(",")), 3, 2),
             (Format::Throttlecrab, http(200, r#"{"allowed":false}"#), 1, 1),
             (Format::Redis, "*2\r\n:0\r\n:1\r\n*2\r\n:1\r\n:0\r\n".to_owned(), 2, 1),
+            (Format::RedisCell, "*5\r\n:1\r\n:1\r\n:0\r\n:1\r\n:1\r\n".to_owned(), 1, 1),
+            (Format::RedisCell, "*5\r\n:0\r\n:1\r\n:0\r\n:-1\r\n:1\r\n".to_owned(), 1, 0),
         ] {
             for length in 0..=response.len() {
                 let expected = (length == response.len()).then_some(denials);

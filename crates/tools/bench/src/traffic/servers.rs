@@ -27,7 +27,7 @@ pub(crate) struct Deployment {
 }
 
 impl Deployment {
-    fn plain(servers: Vec<Server>, request: Request) -> Self {
+    pub(crate) fn plain(servers: Vec<Server>, request: Request) -> Self {
         Self { servers, way: Way::default(), request, _certificates: None }
     }
 }

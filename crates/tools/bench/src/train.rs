@@ -1,0 +1,109 @@
+//! `cargo xtask bench train`: the workload from which deploy/optimize.sh learns which code is hot.
+//!
+//! The compiler optimizes code that never runs here for size, so every path that carries traffic needs a step.
+
+mod application;
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail};
+use clap::Args;
+use serde_json::json;
+
+use crate::llm::{example_provider, register_provider};
+use crate::peers::rows::{ONE, ROWS};
+use crate::process::{free_address, shut_down};
+use crate::protocols::{forward_auth, rls};
+use crate::scale::node::{LIVE, SNAPSHOTS};
+use crate::traffic::grpc::GrpcLoad;
+use crate::traffic::keys::Users;
+use crate::traffic::servers::{self, Deployment};
+use crate::traffic::workload::{Call, Workload};
+use crate::traffic::{generator, requests};
+use crate::{binaries, http};
+
+/// Steps of equal length get about equal weight.
+const STEP: Duration = Duration::from_millis(1_500);
+
+const KEYS: u32 = 10_000;
+
+/// Decisions between two checks for a snapshot, and the maximum number of checks.
+const SNAPSHOT_STEP_DECISIONS: u64 = 200_000;
+const SNAPSHOT_STEPS: u32 = 50;
+
+/// Options of `cargo xtask bench train`.
+#[derive(Args)]
+pub(crate) struct TrainArgs {
+    /// The instrumented server binary.
+    #[arg(long, value_name = "PATH")]
+    binary: PathBuf,
+}
+
+/// Runs every step on new nodes. They shut down normally, because only then do they write their counts.
+pub(crate) fn train(args: &TrainArgs) -> Result<()> {
+    let binary = &binaries::server(Some(&args.binary))?;
+    for row in ROWS.iter().filter(|row| row.workload.call != Call::Python) {
+        step(row.name, || decisions(binary, &row.workload))?;
+    }
+    step("forward auth", || forward_auth(binary))?;
+    step("Redis protocol", || resp(binary))?;
+    step("rate limit service", || rate_limit_service(binary))?;
+    step("snapshot", || snapshot(binary))?;
+    step("application on one node", || application::run(binary, 1))?;
+    step("application on three nodes", || application::run(binary, 3))
+}
+
+fn step(name: &str, run: impl FnOnce() -> Result<()>) -> Result<()> {
+    println!("training: {name}");
+    run().with_context(|| format!("training step '{name}' failed"))
+}
+
+fn decisions(binary: &Path, workload: &Workload) -> Result<()> {
+    let provider = workload.needs_provider().then(|| example_provider(binary)).transpose()?;
+    let deployment = servers::tollgate(binary, workload)?;
+    if let Some(provider) = &provider {
+        register_provider(&deployment.servers[0], provider)?;
+    }
+    generator::measure_for(&deployment, workload, STEP)?;
+    shut_down(deployment.servers)
+}
+
+fn forward_auth(binary: &Path) -> Result<()> {
+    let (mut deployment, workload) = forward_auth::start(binary, KEYS)?;
+    deployment.request = requests::forward_auth();
+    generator::measure_for(&deployment, &workload, STEP)?;
+    shut_down(deployment.servers)
+}
+
+fn resp(binary: &Path) -> Result<()> {
+    let address = free_address();
+    let node = servers::ready_node(binary, json!({"resp": address}))?.reached_at(address);
+    let mut deployment = Deployment::plain(vec![node], requests::increx(&ONE));
+    for workload in [ONE, Workload { call: Call::Many, ..ONE }] {
+        for request in [requests::increx(&workload), requests::throttle(&workload)] {
+            deployment.request = request;
+            generator::measure_for(&deployment, &workload, STEP / 2)?;
+        }
+    }
+    shut_down(deployment.servers)
+}
+
+fn rate_limit_service(binary: &Path) -> Result<()> {
+    let (node, _rules) = rls::start(binary)?;
+    GrpcLoad { address: node.address(), keys: KEYS }.saturate(&node)?;
+    shut_down(vec![node])
+}
+
+/// Spends from many buckets until the node compacts its log.
+fn snapshot(binary: &Path) -> Result<()> {
+    let workload = Workload { limits: &[LIVE], users: Users::Distinct, call: Call::Many, ..ONE };
+    let deployment = servers::tollgate(binary, &workload)?;
+    for _ in 0..SNAPSHOT_STEPS {
+        generator::send(&deployment, &workload, SNAPSHOT_STEP_DECISIONS)?;
+        if http::metric(deployment.servers[0].address(), SNAPSHOTS)? > 0.0 {
+            return shut_down(deployment.servers);
+        }
+    }
+    bail!("the node took no snapshot")
+}
