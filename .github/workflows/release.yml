@@ -32,16 +32,18 @@ jobs:
           - { cpu: x86_64, runner: ubuntu-24.04 }
           - { cpu: aarch64, runner: ubuntu-24.04-arm }
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 90
+    timeout-minutes: 180
     env:
       RUSTUP_TOOLCHAIN: 1.95.0
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
-      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
-      - run: deploy/dist.sh
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component llvm-tools
+      - run: deploy/optimize.sh
       - run: target/distribution/tollgate version
+      - name: Check that the binary fits an image of 60 MB
+        run: test "$(stat --format %s target/distribution/tollgate)" -le 59000000
       - name: Pack the binary and its debug symbols
         env:
           NAME: tollgate-${{ github.ref_name }}-${{ matrix.cpu }}-linux
@@ -75,10 +77,10 @@ jobs:
           if-no-files-found: error
 
   image:
-    # An image has no draft stage, so it waits until the other builds have succeeded.
+    # An image has no draft stage, so it also waits for the wheel.
     needs: [binary, wheel]
     runs-on: ubuntu-24.04
-    timeout-minutes: 150
+    timeout-minutes: 30
     permissions:
       contents: read
       packages: write
@@ -86,16 +88,28 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
+      - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
+        with:
+          pattern: binary-*
+          path: assets
+          merge-multiple: true
+      - name: Unpack the binaries
+        run: |
+          for names in amd64:x86_64 arm64:aarch64; do
+            folder=deploy/docker/prebuilt/${names%:*}
+            mkdir "$folder"
+            tar -xzf "assets/tollgate-$GITHUB_REF_NAME-${names#*:}-linux.tar.gz" -C "$folder" tollgate
+          done
       - name: Log in to the registry
         env:
           TOKEN: ${{ github.token }}
         run: printenv TOKEN | docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin
-      # The Dockerfile cross-compiles, so the second platform needs no emulator.
+      # The build stage runs on this platform, so the second one needs no emulator.
       - name: Build and push the image
         run: |
           docker buildx create --driver docker-container --use
           docker buildx build --file deploy/docker/Dockerfile --platform linux/amd64,linux/arm64 \
-            --build-arg SOURCE_COMMIT="$(git rev-parse HEAD)" \
+            --build-arg PREBUILT=1 \
             --build-arg SOURCE_DATE_EPOCH="$(git log -1 --format=%ct)" \
             --label "org.opencontainers.image.source=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" \
             --tag "ghcr.io/${GITHUB_REPOSITORY,,}:${GITHUB_REF_NAME#v}" --push .

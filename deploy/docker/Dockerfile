@@ -8,9 +8,11 @@ FROM --platform=$BUILDPLATFORM rust:1.95.0-bookworm AS build
 # BuildKit sets both. With `--platform linux/arm64` on amd64, or the reverse, the binary is cross-compiled.
 ARG BUILDARCH
 ARG TARGETARCH
+# With 1, the image gets the binary deploy/docker/prebuilt/$TARGETARCH/tollgate, and nothing is compiled.
+ARG PREBUILT=0
 # Debian's mirrors keep only the latest version of a package, so a pinned one would stop building.
 # hadolint ignore=DL3008
-RUN if [ "$TARGETARCH" != "$BUILDARCH" ]; then \
+RUN if [ "$PREBUILT" = 0 ] && [ "$TARGETARCH" != "$BUILDARCH" ]; then \
         apt-get update \
         && apt-get install -y --no-install-recommends "crossbuild-essential-$TARGETARCH" \
         && rm -rf /var/lib/apt/lists/*; \
@@ -22,12 +24,17 @@ COPY .cargo .cargo
 COPY crates crates
 COPY simulations simulations
 COPY deploy/dist.sh deploy/
+COPY deploy/docker/prebuilt prebuilt
 
 # The commit that `tollgate version` reports, and the timestamp of every file in the image.
 ARG SOURCE_COMMIT
 ARG SOURCE_DATE_EPOCH=0
-RUN deploy/dist.sh "$TARGETARCH" \
-    && install -D -m 755 target/distribution/tollgate rootfs/usr/bin/tollgate \
+RUN if [ "$PREBUILT" != 0 ]; then \
+        folder="prebuilt/$TARGETARCH"; \
+    else \
+        folder=target/distribution && deploy/dist.sh "$TARGETARCH"; \
+    fi \
+    && install -D -m 755 "$folder/tollgate" rootfs/usr/bin/tollgate \
     && install -D -m 644 /etc/ssl/certs/ca-certificates.crt rootfs/etc/ssl/certs/ca-certificates.crt \
     && install -D -m 644 LICENSE rootfs/usr/share/doc/tollgate/LICENSE \
     && install -m 644 crates/server/console/assets/vendor/uplot.LICENSE rootfs/usr/share/doc/tollgate/ \

@@ -34,6 +34,17 @@ fn the_build_stage_has_the_whole_workspace_and_its_compiler() {
 }
 
 #[test]
+fn a_prebuilt_binary_is_packaged_without_compiling() {
+    let (dockerfile, work) = (Dockerfile::read(), scratch());
+    run(shell("mkdir -p prebuilt/test && echo optimized >prebuilt/test/tollgate").current_dir(&work));
+    dockerfile.build(work.path(), &BTreeMap::from([("BUILDARCH", "amd64"), ("TARGETARCH", "test"), ("PREBUILT", "1")]));
+
+    let packaged = run(shell("test -x rootfs/usr/bin/tollgate && cat rootfs/usr/bin/tollgate").current_dir(&work));
+    assert_eq!(packaged.trim(), "optimized");
+    assert!(!work.path().join("target").exists());
+}
+
+#[test]
 #[ignore = "needs a full optimised build: cargo xtask test --all"]
 fn the_dockerfile_builds_a_small_static_image_that_serves_and_resolves_names() {
     let Some(mut network) = Network::new() else { return };

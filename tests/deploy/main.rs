@@ -14,6 +14,7 @@ mod grpcurl;
 mod image;
 mod manifests;
 mod network;
+mod optimize;
 mod pods;
 mod prometheus;
 mod proxy;

@@ -76,6 +76,7 @@ fn shellcheck_finds_nothing_in_the_scripts() {
     let scripts = [
         "deploy.sh",
         "dist.sh",
+        "optimize.sh",
         "compose/make-secrets.sh",
         "debian/build.sh",
         "debian/postinst",

@@ -16,6 +16,8 @@ use xtask::prepare::target;
 
 /// Deadline for a server to accept connections. LiteLLM's proxy can take this long.
 const START_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Deadline for servers to exit, which includes the transfer of their shards.
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A server that stops when it is dropped.
@@ -51,7 +53,7 @@ impl Server {
         self.address
     }
 
-    /// Replaces its address with that of another of its ports.
+    /// Addresses the server through another of its ports.
     pub(crate) fn reached_at(mut self, address: SocketAddr) -> Self {
         self.address = address;
         self
