@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::Args;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::http::ask;
 use crate::load::{Load, Measured, Target};
@@ -85,9 +85,14 @@ pub(crate) fn example_provider(binary: &Path) -> Result<Server> {
     Server::start(command, None)
 }
 
-/// Registers the provider with limits that are enforced but never reached.
+/// Provider limits that are enforced but never reached.
+pub(crate) fn unreachable_limits() -> Value {
+    json!({"rpm": 1_000_000_000, "tpm": 10_000_000_000_u64})
+}
+
+/// Registers the provider with [`unreachable_limits`].
 pub(crate) fn register_provider(node: &Server, provider: &Server) -> Result<()> {
-    let limits = json!({"rpm": 1_000_000_000, "tpm": 10_000_000_000_u64});
+    let limits = unreachable_limits();
     let document =
         json!({"id": "example", "kind": "openai_compatible", "base_url": base_url(provider), "limits": limits});
     ask(node.address(), "POST", "/v1/providers", &document.to_string()).map(drop)

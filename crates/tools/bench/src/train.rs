@@ -11,7 +11,6 @@ use anyhow::{Context, Result, bail};
 use clap::Args;
 use serde_json::json;
 
-use crate::llm::{example_provider, register_provider};
 use crate::peers::rows::{ONE, ROWS};
 use crate::process::{free_address, shut_down};
 use crate::protocols::{forward_auth, rls};
@@ -60,11 +59,7 @@ fn step(name: &str, run: impl FnOnce() -> Result<()>) -> Result<()> {
 }
 
 fn decisions(binary: &Path, workload: &Workload) -> Result<()> {
-    let provider = workload.needs_provider().then(|| example_provider(binary)).transpose()?;
-    let deployment = servers::tollgate(binary, workload)?;
-    if let Some(provider) = &provider {
-        register_provider(&deployment.servers[0], provider)?;
-    }
+    let (_provider, deployment) = servers::provider_and_tollgate(binary, binary, workload)?;
     generator::measure_for(&deployment, workload, STEP)?;
     shut_down(deployment.servers)
 }

@@ -10,7 +10,7 @@ use xtask::prepare::{python_limiters, workspace};
 use super::rows::{Peer, Row};
 use crate::client::{PYTHON_SCRIPT, figures};
 use crate::install;
-use crate::llm::{example_provider, register_provider};
+use crate::llm::example_provider;
 use crate::traffic::sample::Sample;
 use crate::traffic::workload::{Call, Workload};
 use crate::traffic::{generator, servers};
@@ -97,11 +97,7 @@ impl Setup {
 
     fn tollgate(&self, binary: &Path, workload: &Workload) -> Result<Sample> {
         // All contenders call the same build of the provider.
-        let provider = workload.needs_provider().then(|| example_provider(&self.binary)).transpose()?;
-        let deployment = servers::tollgate(binary, workload)?;
-        if let Some(provider) = &provider {
-            register_provider(&deployment.servers[0], provider)?;
-        }
+        let (_provider, deployment) = servers::provider_and_tollgate(&self.binary, binary, workload)?;
         generator::measure(&deployment, workload, self.seconds)
     }
 

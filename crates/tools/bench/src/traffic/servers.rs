@@ -14,6 +14,7 @@ use super::workload::{Topology, Workload};
 use crate::cluster::{Cluster, start_node};
 use crate::floor::{Floor, Replay};
 use crate::install;
+use crate::llm::{example_provider, register_provider};
 use crate::load::Way;
 use crate::process::{Server, free_address};
 use crate::tls::{GOOD_UNTIL, connector};
@@ -37,6 +38,20 @@ pub(crate) fn tollgate(binary: &Path, workload: &Workload) -> Result<Deployment>
         return tollgate_with_tls(binary, workload);
     }
     tollgate_with_config(binary, workload, &workload.config())
+}
+
+/// Like [`tollgate`], but also starts and registers the mock provider of `provider_binary` if the workload calls one.
+pub(crate) fn provider_and_tollgate(
+    provider_binary: &Path,
+    binary: &Path,
+    workload: &Workload,
+) -> Result<(Option<Server>, Deployment)> {
+    let provider = workload.needs_provider().then(|| example_provider(provider_binary)).transpose()?;
+    let deployment = tollgate(binary, workload)?;
+    if let Some(provider) = &provider {
+        register_provider(&deployment.servers[0], provider)?;
+    }
+    Ok((provider, deployment))
 }
 
 pub(crate) fn tollgate_with_config(binary: &Path, workload: &Workload, config: &Value) -> Result<Deployment> {

@@ -18,7 +18,7 @@ use tokio::time::{Instant, timeout};
 
 use super::STEP;
 use crate::cluster::Cluster;
-use crate::llm::example_provider;
+use crate::llm::{example_provider, unreachable_limits};
 use crate::process::shut_down;
 use crate::traffic::generator::{TIMEOUT, block_on};
 use crate::{http, jobs};
@@ -39,7 +39,7 @@ limits:
 pub(super) fn run(binary: &Path, nodes: usize) -> Result<()> {
     let (provider, cluster) = (example_provider(binary)?, Cluster::start_binary(binary, nodes, CONFIG)?);
     let addresses = cluster.addresses();
-    jobs::prepare_queue(addresses[0], &provider, &json!({"rpm": 1_000_000_000, "tpm": 10_000_000_000_u64}))?;
+    jobs::prepare_queue(addresses[0], &provider, &unreachable_limits())?;
     let (base_url, models) = (format!("http://{}", provider.address()), json!({"other": {"name": "example"}}));
     let anthropic = json!({"id": "anthropic", "kind": "anthropic", "base_url": base_url, "models": models});
     http::ask(addresses[0], "POST", "/v1/providers", &anthropic.to_string())?;
