@@ -2,8 +2,10 @@
 //!
 //! Small blocks come from mimalloc, which is the fastest for the many allocations of a request. Large blocks come from
 //! the C library, which merges free neighbours. With mimalloc alone, the growing segments of bucket tables take almost
-//! twice the memory. jemalloc does both well, but takes two minutes to build.
+//! twice the memory. jemalloc does both well, but takes two minutes to build. A cache in each thread reuses small blocks.
 #![expect(unsafe_code, reason = "`GlobalAlloc` is an unsafe trait")]
+
+mod thread_cache;
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -11,6 +13,8 @@ use std::time::Duration;
 use std::{io, ptr, thread};
 
 use mimalloc::MiMalloc;
+
+use crate::thread_cache::Class;
 
 /// The largest small block. mimalloc puts larger ones into pages of 512 KiB or more, which one block keeps resident.
 const MAX_SMALL_BYTES: usize = 8 << 10;
@@ -27,7 +31,7 @@ static FREED_BYTES: AtomicUsize = AtomicUsize::new(0);
 static ALLOCATOR: BySize = BySize;
 
 /// Starts a thread that returns free memory to the system. Without it, an idle node keeps the memory of its last peak.
-/// Pages of small blocks that another thread still owns are released only by that thread.
+/// Only its own thread releases a page of small blocks, or empties a cache. A thread that sleeps keeps both.
 ///
 /// # Errors
 /// The thread could not be started.
@@ -43,6 +47,7 @@ pub fn release_in_background() -> io::Result<()> {
 }
 
 fn release() {
+    thread_cache::expire();
     mimalloc::collect(true);
     if FREED_BYTES.load(Ordering::Relaxed) >= TRIM_BYTES {
         FREED_BYTES.store(0, Ordering::Relaxed);
@@ -77,20 +82,42 @@ unsafe fn release_zero_pages(block: *mut u8, bytes: usize) {
 
 struct BySize;
 
-fn is_small(bytes: usize) -> bool {
-    bytes <= MAX_SMALL_BYTES
+/// The allocator of a layout.
+#[derive(Clone, Copy)]
+enum Source {
+    Cache(Class),
+    /// For small blocks whose alignment no class has.
+    MiMalloc,
+    System,
+}
+
+impl Source {
+    #[inline]
+    fn of(layout: Layout) -> Self {
+        let other = if layout.size() <= MAX_SMALL_BYTES { Self::MiMalloc } else { Self::System };
+        Class::of(layout).map_or(other, Self::Cache)
+    }
 }
 
 // SAFETY: Each call goes to another allocator under the caller's own guarantees. A caller passes a block with the size
-// that it was last given, so the block returns to the allocator that it came from.
+// that it was last given, so the block returns to the allocator and the class that it came from.
 unsafe impl GlobalAlloc for BySize {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        unsafe { if is_small(layout.size()) { MiMalloc.alloc(layout) } else { System.alloc(layout) } }
+        match Source::of(layout) {
+            Source::Cache(class) => class.allocate(),
+            Source::MiMalloc => unsafe { MiMalloc.alloc(layout) },
+            Source::System => unsafe { System.alloc(layout) },
+        }
     }
 
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
-        if is_small(layout.size()) {
-            return unsafe { MiMalloc.alloc_zeroed(layout) };
+        if layout.size() <= MAX_SMALL_BYTES {
+            let block = unsafe { self.alloc(layout) };
+            if !block.is_null() {
+                // SAFETY: The block has at least this size.
+                unsafe { block.write_bytes(0, layout.size()) };
+            }
+            return block;
         }
         let block = unsafe { System.alloc_zeroed(layout) };
         #[cfg(all(target_os = "linux", target_env = "gnu"))]
@@ -101,23 +128,28 @@ unsafe impl GlobalAlloc for BySize {
     }
 
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
-        if is_small(layout.size()) {
-            return unsafe { MiMalloc.dealloc(block, layout) };
+        match Source::of(layout) {
+            Source::Cache(class) => unsafe { class.free(block) },
+            Source::MiMalloc => unsafe { MiMalloc.dealloc(block, layout) },
+            Source::System => {
+                FREED_BYTES.fetch_add(layout.size(), Ordering::Relaxed);
+                unsafe { System.dealloc(block, layout) }
+            }
         }
-        FREED_BYTES.fetch_add(layout.size(), Ordering::Relaxed);
-        unsafe { System.dealloc(block, layout) }
     }
 
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, bytes: usize) -> *mut u8 {
-        match (is_small(layout.size()), is_small(bytes)) {
-            (true, true) => unsafe { MiMalloc.realloc(block, layout, bytes) },
-            (false, false) => {
+        // SAFETY: The caller guarantees that `bytes` is a valid size for this alignment.
+        let resized = unsafe { Layout::from_size_align_unchecked(bytes, layout.align()) };
+        match (Source::of(layout), Source::of(resized)) {
+            (Source::Cache(old), Source::Cache(new)) if old == new => block,
+            (Source::System, Source::System) => {
                 FREED_BYTES.fetch_add(layout.size(), Ordering::Relaxed);
                 unsafe { System.realloc(block, layout, bytes) }
             }
-            // SAFETY: The caller guarantees that `bytes` is a valid size for this alignment. The blocks do not overlap.
-            (true, false) | (false, true) => unsafe {
-                let moved = self.alloc(Layout::from_size_align_unchecked(bytes, layout.align()));
+            // SAFETY: The blocks do not overlap.
+            _ => unsafe {
+                let moved = self.alloc(resized);
                 if !moved.is_null() {
                     ptr::copy_nonoverlapping(block, moved, layout.size().min(bytes));
                     self.dealloc(block, layout);
@@ -130,7 +162,37 @@ unsafe impl GlobalAlloc for BySize {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::{Mutex, mpsc};
+
     use super::*;
+
+    /// Held by the tests that expire the caches, or depend on their contents.
+    pub(crate) static RELEASING: Mutex<()> = Mutex::new(());
+
+    #[test]
+    fn blocks_keep_their_content_when_they_are_resized_and_freed_by_other_threads() {
+        let (sender, receiver) = mpsc::sync_channel::<(u8, Vec<u8>)>(64);
+        let length = |step: usize| 1 + step * step % (2 * MAX_SMALL_BYTES) / (1 + step % 100);
+        thread::scope(|scope| {
+            for filler in 1..=4 {
+                let sender = sender.clone();
+                scope.spawn(move || {
+                    for step in 0..3_000 {
+                        let mut block = vec![0_u8; length(step)];
+                        assert!(block.iter().all(|byte| *byte == 0), "a reused block is not zeroed");
+                        block.fill(filler);
+                        block.resize(length(step + 1), filler);
+                        block.shrink_to_fit();
+                        sender.send((filler, block.clone())).unwrap();
+                    }
+                });
+            }
+            drop(sender);
+            for (filler, block) in receiver {
+                assert!(block.iter().all(|byte| *byte == filler));
+            }
+        });
+    }
 
     #[test]
     fn a_block_keeps_its_content_and_alignment_between_the_allocators() {
@@ -155,6 +217,7 @@ mod tests {
             let sizes = std::fs::read_to_string("/proc/self/statm").expect("Linux reports them");
             sizes.split(' ').nth(1).and_then(|pages| pages.parse().ok()).expect("it is a number")
         };
+        let _releasing = RELEASING.lock();
         let blocks: Vec<_> = (0..2_000).map(|_| vec![1_u8; 64 << 10]).collect();
         let peak = resident_pages();
         let live: Vec<_> = std::hint::black_box(blocks).into_iter().step_by(20).collect();
