@@ -2,7 +2,7 @@
 
 mod index;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -43,7 +43,9 @@ struct Compiled {
     listed: OnceLock<Vec<Listed>>,
     by_id: OnceLock<BTreeMap<LimitId, Arc<Limit>>>,
     has_shared: OnceLock<bool>,
+    has_budget: OnceLock<bool>,
     has_regional: OnceLock<bool>,
+    selector_labels: OnceLock<BTreeSet<String>>,
     requests: AtomicU32,
     index: OnceLock<Index>,
 }
@@ -66,6 +68,22 @@ impl Listed {
             }
         }
         self.limit.key(prefix, label)
+    }
+}
+
+/// A limit that matches a request. [`Limits::bucket`] finds the request's bucket.
+#[derive(Clone, Copy, Debug)]
+pub struct Selected<'a> {
+    listed: &'a Listed,
+    /// Cost of the request in the limit's unit.
+    pub cost: u64,
+}
+
+impl<'a> Selected<'a> {
+    /// The limit.
+    #[inline]
+    pub fn limit(self) -> &'a Arc<Limit> {
+        &self.listed.limit
     }
 }
 
@@ -195,20 +213,21 @@ impl Limits {
         label: impl Fn(&str) -> Option<&'a str> + Copy + 'a,
     ) -> impl Iterator<Item = Matched> + 'a {
         let mut matched = SmallVec::<[_; MAX_UNINDEXED]>::new();
-        self.for_each_match(prefix, costs, label, |bucket, limit, cost| {
-            matched.push(Matched { bucket, limit: Arc::clone(limit), cost });
+        self.select(prefix, costs, label, |selected| {
+            let bucket = self.bucket(selected, prefix, label);
+            matched.push(Matched { bucket, limit: Arc::clone(selected.limit()), cost: selected.cost });
         });
         matched.into_iter()
     }
 
-    /// Like [`Limits::matching`], but passes each bucket to `visit`, with a borrowed limit and the cost.
+    /// Like [`Limits::matching`], but passes each limit to `visit`, without computing its bucket.
     #[inline]
-    pub fn for_each_match<'a>(
+    pub fn select<'a>(
         &'a self,
         prefix: &'a str,
         costs: Costs<'a>,
         label: impl Fn(&str) -> Option<&'a str> + Copy,
-        mut visit: impl FnMut(BucketId, &'a Arc<Limit>, u64),
+        mut visit: impl FnMut(Selected<'a>),
     ) {
         let listed = self.compiled.listed.get_or_init(|| {
             self.iter().map(|(id, limit)| Listed { id, limit: Arc::clone(limit), only_key: OnceLock::new() }).collect()
@@ -216,12 +235,30 @@ impl Limits {
         let candidates = self.index().map(|index| index.candidates(prefix, &label));
         let candidates = candidates.as_deref();
         for number in 0..candidates.map_or(listed.len(), <[u32]>::len) {
-            let listed @ Listed { id, limit, .. } = &listed[candidates.map_or(number, |all| all[number] as usize)];
+            let listed @ Listed { limit, .. } = &listed[candidates.map_or(number, |all| all[number] as usize)];
             if let Some(cost) = costs.of(&limit.unit).filter(|_| limit.meets(prefix, label)) {
                 let cost = if Planted::EveryUnitIsRequests.is_made() { costs.requests() } else { cost };
-                visit(BucketId::new(*id, self.placed(limit, listed.key(prefix, label))), limit, cost);
+                visit(Selected { listed, cost });
             }
         }
+    }
+
+    /// Returns the bucket of a request that matches a limit.
+    #[inline]
+    pub fn bucket<'a>(
+        &self,
+        Selected { listed, .. }: Selected<'_>,
+        prefix: &str,
+        label: impl Fn(&str) -> Option<&'a str> + Copy,
+    ) -> BucketId {
+        BucketId::new(listed.id, self.placed(&listed.limit, listed.key(prefix, label)))
+    }
+
+    /// Returns whether any limit has a condition on this label.
+    pub fn selects_by(&self, label: &str) -> bool {
+        let selectors = || self.iter().flat_map(|(_, limit)| &limit.selectors);
+        let labels = || selectors().map(|selector| selector.label.clone()).collect();
+        self.compiled.selector_labels.get_or_init(labels).contains(label)
     }
 
     /// Returns the index, or `None` if a request must scan all limits.
@@ -240,6 +277,11 @@ impl Limits {
     /// Returns whether any limit has buckets in each region.
     pub fn has_regional(&self) -> bool {
         *self.compiled.has_regional.get_or_init(|| self.iter().any(|(_, limit)| limit.is_regional()))
+    }
+
+    /// Returns whether any limit is a [budget](Limit::is_budget).
+    pub fn has_budget(&self) -> bool {
+        *self.compiled.has_budget.get_or_init(|| self.iter().any(|(_, limit)| limit.is_budget()))
     }
 
     /// Returns whether any limit is shared with limiters outside the cluster.

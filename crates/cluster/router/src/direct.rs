@@ -15,6 +15,7 @@ use tollgate_limiter::{
 use tollgate_peers::span::nanos;
 
 use crate::locality::Locality;
+use crate::plan::Plan;
 use crate::request::{Request, Resolved, rank, ttl_ns};
 use crate::reservation::Part;
 use crate::verdict::{LimitVerdict, Verdict, VerdictView};
@@ -150,8 +151,12 @@ impl<'a> Decisions<'a> {
         // Limits that cannot be indexed are scanned for every request, so use shorter runs if there are many limits.
         let length = if self.limits.len() > 1_000 { 8 } else { MAX_RUN_REQUESTS };
         let run = self.entries.len()..self.requests.len().min(self.entries.len() + length);
-        let (mut needed, requests) = (ShardSet::default(), self.requests);
-        requests[run.clone()].iter().for_each(|request| self.resolve(request, slots, locality, &mut needed));
+        let (mut needed, mut plan, requests) = (ShardSet::default(), Plan::new(self.limits), self.requests);
+        for request in &requests[run.clone()] {
+            let first = self.buckets.len();
+            plan.resolve(request, |bucket| self.buckets.push(bucket));
+            self.add_entry(request, first, slots, locality, &mut needed);
+        }
         if self.entries[run.clone()].iter().all(|entry| entry.state == EntryState::Deferred) {
             return run.end < requests.len();
         }
@@ -161,15 +166,15 @@ impl<'a> Decisions<'a> {
         matches!(catch_unwind(decide), Ok(Some(()))) && run.end < self.requests.len()
     }
 
-    fn resolve(
+    /// Opens or defers a request whose buckets start at `first`, and notes the shards that it needs.
+    fn add_entry(
         &mut self,
         request: &'a Request<'a>,
+        first: usize,
         slots: &[Arc<ShardSlot>],
         locality: &Locality,
         needed: &mut ShardSet,
     ) {
-        let first = self.buckets.len();
-        request.resolve(self.limits, |bucket| self.buckets.push(bucket));
         let own = &mut self.buckets[first..];
         let shard_of = |resolved: &Resolved<'_>| resolved.bucket.key.shard(slots.len() as u32);
 

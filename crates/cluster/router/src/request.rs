@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use smallvec::SmallVec;
 use tollgate_limiter::{
-    Algorithm, BucketId, Costs, Grouping, Key, Limit, LimitId, LimitName, Limits, Matched, Pace, Planted, TenantId,
+    Algorithm, BucketId, Costs, Grouping, Key, Limit, LimitId, LimitName, Limits, Matched, Pace, Planted, Selected,
+    TenantId,
 };
 use tollgate_peers::span::nanos;
 
@@ -155,12 +156,30 @@ impl<'a> Request<'a> {
         }
 
         let only = self.reserve.and_then(|reserve| reserve.only);
-        let label = |name: &str| self.label(name);
-        limits.for_each_match(self.prefix, self.costs, label, |bucket, limit, cost| {
-            if only.is_none_or(|selects| selects(limit)) {
-                visit(Resolved { bucket, limit, cost, base: None });
+        self.select(limits, |selected| {
+            if only.is_none_or(|selects| selects(selected.limit())) {
+                visit(self.resolved(limits, selected));
             }
         });
+        self.resolve_inline(visit);
+    }
+
+    /// Visits each configured limit that it matches.
+    #[inline]
+    pub(crate) fn select<'b>(&'b self, limits: &'b Limits, visit: impl FnMut(Selected<'b>)) {
+        limits.select(self.prefix, self.costs, |name| self.label(name), visit);
+    }
+
+    /// Its bucket of a configured limit.
+    #[inline]
+    pub(crate) fn resolved<'b>(&self, limits: &Limits, selected: Selected<'b>) -> Resolved<'b> {
+        let bucket = limits.bucket(selected, self.prefix, |name| self.label(name));
+        Resolved { bucket, limit: selected.limit(), cost: selected.cost, base: None }
+    }
+
+    /// Visits the bucket of each inline limit for which it has a cost.
+    #[inline]
+    pub(crate) fn resolve_inline<'b>(&'b self, visit: impl FnMut(Resolved<'b>)) {
         self.inline.iter().filter_map(|limit| self.match_inline(limit)).for_each(visit);
     }
 
