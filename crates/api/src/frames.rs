@@ -4,10 +4,10 @@
 //! frame   = version:u8 item*                     version 1, at most 1,000 items
 //! request = 0 prefix:text endpoint:text cost:u64 count:u8 (name:text value:text)*      labels sorted by name
 //!         | 1 json                               the body of POST /v1/acquire
-//! result  = 0 figures count:u8 (name:text limit:u64 shard:u32 figures)*
+//! result  = 0 status count:u8 (name:text limit:u64 shard:u32 status)*
 //!         | 1 json                               the response to POST /v1/acquire
 //!         | 2 json                               a problem document
-//! figures = allowed:u8 remaining:u64 retry_after_ms:u64 reset_after_ms:u64
+//! status  = allowed:u8 remaining:u64 retry_after_ms:u64 reset_after_ms:u64
 //! text    = length:u8 UTF-8
 //! json    = length:u32 UTF-8
 //! ```
@@ -33,6 +33,9 @@ const COMPACT: u8 = 0;
 const JSON: u8 = 1;
 const PROBLEM: u8 = 2;
 
+/// The encoded size of [`CompactStatus`].
+const STATUS_BYTES: usize = 25;
+
 /// A malformed frame.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 #[error("invalid frame at byte {offset}: {problem}")]
@@ -41,10 +44,38 @@ pub struct FrameError {
     problem: String,
 }
 
+/// The status of a compact result, or of one of its limits. See [`AcquireAnswer`] for their meaning.
+#[derive(Clone, Copy, Debug)]
+pub struct CompactStatus {
+    /// Whether the request is allowed.
+    pub allowed: bool,
+    /// Units left.
+    pub remaining: u64,
+    /// Milliseconds until a retry can succeed.
+    pub retry_after_ms: u64,
+    /// Milliseconds until the bucket is full.
+    pub reset_after_ms: u64,
+}
+
+/// A limit of a compact result. It counts requests, is enforced, and has decided.
+#[derive(Clone, Copy, Debug)]
+pub struct CompactLimit<'a> {
+    /// The limit's name.
+    pub name: &'a str,
+    /// The bucket's capacity.
+    pub limit: u64,
+    /// The bucket's shard.
+    pub shard: u32,
+    /// The bucket's status.
+    pub status: CompactStatus,
+}
+
 /// Appends a request to a frame.
 #[inline]
 pub fn write_request(frame: &mut Vec<u8>, request: &AcquireRequest<'_>) {
-    write_item(frame, request, write_compact_request);
+    if write_compact(frame, |frame| write_compact_request(frame, request)).is_none() {
+        write_json(frame, JSON, request);
+    }
 }
 
 /// Appends a result to a frame.
@@ -57,7 +88,34 @@ pub fn write_result(frame: &mut Vec<u8>, result: &Result<AcquireAnswer, Problem>
 
 /// Appends the result of a request that was decided.
 pub fn write_answer(frame: &mut Vec<u8>, answer: &AcquireAnswer) {
-    write_item(frame, answer, write_compact_answer);
+    if write_compact_answer(frame, answer).is_none() {
+        write_json(frame, JSON, answer);
+    }
+}
+
+/// Appends a compact result without building an [`AcquireAnswer`]. Returns `None`, and appends nothing, if one of the
+/// limits is `None` or the result is too large for this form.
+#[inline]
+pub fn write_compact_result<'a>(
+    frame: &mut Vec<u8>,
+    status: CompactStatus,
+    limits: impl ExactSizeIterator<Item = Option<CompactLimit<'a>>>,
+) -> Option<()> {
+    write_compact(frame, |frame| {
+        let mut head = [limits.len().try_into().ok()?; STATUS_BYTES + 1];
+        head[..STATUS_BYTES].copy_from_slice(&status.to_bytes());
+        frame.extend_from_slice(&head);
+        for limit in limits {
+            let CompactLimit { name, limit, shard, status } = limit?;
+            write_text(frame, name)?;
+            let mut tail = [0; 12 + STATUS_BYTES];
+            tail[..8].copy_from_slice(&limit.to_le_bytes());
+            tail[8..12].copy_from_slice(&shard.to_le_bytes());
+            tail[12..].copy_from_slice(&status.to_bytes());
+            frame.extend_from_slice(&tail);
+        }
+        Some(())
+    })
 }
 
 /// Parses a frame of requests without validating them. The requests borrow their strings from the frame.
@@ -88,14 +146,16 @@ pub fn read_results(frame: &[u8]) -> Result<Vec<Result<AcquireAnswer, Problem>>,
     })
 }
 
-/// Appends an item in compact form, or as JSON if `write_compact` cannot encode it.
-fn write_item<T: Serialize>(frame: &mut Vec<u8>, item: &T, write_compact: impl Fn(&mut Vec<u8>, &T) -> Option<()>) {
+/// Appends an item in compact form, or nothing if `write` cannot encode it.
+#[inline]
+fn write_compact(frame: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>) -> Option<()>) -> Option<()> {
     let start = frame.len();
     frame.push(COMPACT);
-    if write_compact(frame, item).is_none() {
+    let written = write(frame);
+    if written.is_none() {
         frame.truncate(start);
-        write_json(frame, JSON, item);
     }
+    written
 }
 
 fn write_json(frame: &mut Vec<u8>, form: u8, item: &impl Serialize) {
@@ -137,12 +197,11 @@ fn write_compact_answer(frame: &mut Vec<u8>, answer: &AcquireAnswer) -> Option<(
     else {
         return None;
     };
-    write_figures(frame, allowed, [remaining?, retry_after_ms?, reset_after_ms]);
-    frame.push(limits.len().try_into().ok()?);
-    limits.iter().try_for_each(|limit| write_compact_limit(frame, limit))
+    let status = CompactStatus { allowed, remaining: remaining?, retry_after_ms: retry_after_ms?, reset_after_ms };
+    write_compact_result(frame, status, limits.iter().map(compact_limit))
 }
 
-fn write_compact_limit(frame: &mut Vec<u8>, answer: &LimitAnswer) -> Option<()> {
+fn compact_limit(answer: &LimitAnswer) -> Option<CompactLimit<'_>> {
     let LimitAnswer {
         ref name,
         allowed,
@@ -158,18 +217,21 @@ fn write_compact_limit(frame: &mut Vec<u8>, answer: &LimitAnswer) -> Option<()> 
     else {
         return None;
     };
-    write_text(frame, name)?;
-    frame.extend(limit.to_le_bytes());
-    frame.extend(shard.to_le_bytes());
-    write_figures(frame, allowed, [remaining, retry_after_ms?, reset_after_ms]);
-    Some(())
+    let status = CompactStatus { allowed, remaining, retry_after_ms: retry_after_ms?, reset_after_ms };
+    Some(CompactLimit { name, limit, shard, status })
 }
 
-fn write_figures(frame: &mut Vec<u8>, allowed: bool, figures: [u64; 3]) {
-    frame.push(allowed.into());
-    frame.extend_from_slice(figures.map(u64::to_le_bytes).as_flattened());
+impl CompactStatus {
+    #[inline]
+    fn to_bytes(self) -> [u8; STATUS_BYTES] {
+        let numbers = [self.remaining, self.retry_after_ms, self.reset_after_ms].map(u64::to_le_bytes);
+        let mut bytes = [self.allowed.into(); STATUS_BYTES];
+        bytes[1..].copy_from_slice(numbers.as_flattened());
+        bytes
+    }
 }
 
+#[inline]
 fn write_text(frame: &mut Vec<u8>, text: &str) -> Option<()> {
     frame.push(text.len().try_into().ok()?);
     frame.extend_from_slice(text.as_bytes());

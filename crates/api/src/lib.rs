@@ -147,7 +147,9 @@ pub use secret::Secret;
 pub use session::{SessionAnswer, SessionRequest};
 pub use settle::{MAX_RESERVATION_BYTES, SettleAnswer, SettleRequest, SettledUnits};
 pub use size_bounds::{SizeBoundsAnswer, SizeBoundsList, SizeBoundsRequest};
-pub use sizes::{MAX_LABEL_VALUE_BYTES, MAX_LABELS, validate_endpoint, validate_labels, validate_prefix};
+pub use sizes::{
+    MAX_LABEL_VALUE_BYTES, MAX_LABELS, validate_endpoint, validate_label_value, validate_labels, validate_prefix,
+};
 pub use slices::{Share, SliceAnswer, SlicesDocument};
 pub use spend::{SpendAnswer, SpendGroup, SpendRequest};
 pub use stats::{

@@ -74,8 +74,11 @@ pub(crate) fn validate_unit(field: &str, unit: &str) -> Result<(), FieldError> {
 }
 
 /// Checks a label value or pattern.
+///
+/// # Errors
+/// Returns the rule that the value breaks.
 #[inline]
-pub(crate) fn validate_label_value(value: &str) -> Result<(), &'static str> {
+pub fn validate_label_value(value: &str) -> Result<(), &'static str> {
     if value.len() > MAX_LABEL_VALUE_BYTES {
         return Err("must be at most 256 bytes long");
     }

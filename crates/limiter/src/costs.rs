@@ -35,6 +35,12 @@ impl Unit {
         self.0.as_deref().unwrap_or(Self::REQUESTS)
     }
 
+    /// Returns whether this is the default unit.
+    #[inline]
+    pub fn is_requests(&self) -> bool {
+        self.0.is_none()
+    }
+
     /// Returns the name as a shared string, or `None` for `requests`.
     pub fn shared(&self) -> Option<Arc<str>> {
         self.0.clone()

@@ -113,6 +113,9 @@ impl<'a> VerdictView<'a> {
     /// shadow limit only if no enforced limit applies.
     #[inline]
     pub fn most_restrictive(self) -> Option<&'a LimitVerdict<&'a Arc<Limit>>> {
+        if let [only] = self.limits {
+            return Some(only).filter(|only| !only.is_undecided);
+        }
         self.limits.iter().filter(|limit| !limit.is_undecided).max_by_key(|limit| {
             let denies = !limit.allowed && !limit.limit.shadow;
             let wait_ns = if denies { limit.status.retry_after_ns } else { 0 };

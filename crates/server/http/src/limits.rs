@@ -8,6 +8,7 @@ pub(crate) mod buckets;
 pub(crate) mod deciding;
 pub(crate) mod definitions;
 pub(crate) mod explain;
+mod frame_reader;
 pub(crate) mod mode;
 pub(crate) mod pipeline;
 mod plain;

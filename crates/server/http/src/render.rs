@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use axum::http::StatusCode;
+use tollgate_api::frames::{self, CompactLimit, CompactStatus};
 use tollgate_api::headers::{
     PolicyItem, RATE_LIMIT, RATE_LIMIT_POLICY, StateItem, push_rate_limit, push_rate_limit_policy,
 };
@@ -89,6 +90,27 @@ impl Renderer {
         }
         document.write_result_json(&mut response.body);
     }
+}
+
+/// Appends a verdict to a frame, as [`frames::write_answer`] would append its document. Returns `None`, and appends
+/// nothing, if it needs the JSON form.
+#[inline]
+pub(crate) fn write_compact_result(frame: &mut Vec<u8>, verdict: VerdictView<'_>) -> Option<()> {
+    let compact = |allowed, status: &BucketStatus| {
+        let (retry_after_ms, reset_after_ms) = (retry_after_ms(allowed, status)?, millis(status.reset_after_ns));
+        Some(CompactStatus { allowed, remaining: status.remaining, retry_after_ms, reset_after_ms })
+    };
+    let limits = verdict.limits.iter().map(|LimitVerdict { limit, allowed, status, is_undecided, shard }| {
+        (limit.unit.is_requests() && !limit.shadow && !is_undecided).then_some(())?;
+        Some(CompactLimit {
+            name: limit.name.as_str(),
+            limit: status.limit,
+            shard: *shard,
+            status: compact(*allowed, status)?,
+        })
+    });
+    let tightest = verdict.most_restrictive().filter(|_| !verdict.degraded)?;
+    frames::write_compact_result(frame, compact(verdict.allowed, &tightest.status)?, limits)
 }
 
 /// The response to a request that was decided.
@@ -190,5 +212,48 @@ fn window_seconds(algorithm: &Algorithm) -> Option<u64> {
         | Algorithm::LeakyBucket(_)
         | Algorithm::SlidingWindow(_)
         | Algorithm::FixedWindow(..) => Some(algorithm.window_ns().unsigned_abs().div_ceil(1_000_000_000)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tollgate_limiter::{LimitName, Pace, Unit};
+
+    use super::*;
+
+    #[test]
+    fn a_compact_result_equals_the_encoded_document() {
+        let plain = Limit::new(LimitName::new("a").unwrap(), Algorithm::TokenBucket(Pace::new(1, 1_000, 9).unwrap()));
+        let tokens = Limit { unit: Unit::new("tokens").unwrap(), ..plain.clone() };
+        let [shadow, tokens, plain] = [Limit { shadow: true, ..plain.clone() }, tokens, plain].map(Arc::new);
+        let status = BucketStatus { limit: 9, remaining: 4, retry_after_ns: 1_500_000, reset_after_ns: 7_000_001 };
+        let admits = LimitVerdict { limit: &plain, allowed: true, status, is_undecided: false, shard: 3 };
+        let denies = |status| LimitVerdict { allowed: false, status, ..admits };
+        let kinds = [
+            admits.clone(),
+            denies(BucketStatus { remaining: 5, ..status }),
+            denies(BucketStatus { retry_after_ns: BucketStatus::NEVER, ..status }),
+            LimitVerdict { is_undecided: true, ..admits },
+            LimitVerdict { limit: &shadow, ..admits },
+            LimitVerdict { limit: &tokens, ..admits },
+        ];
+        let mut lists = vec![Vec::new(), vec![admits.clone(); 256]];
+        for first in &kinds {
+            lists.push(vec![first.clone()]);
+            lists.extend(kinds.iter().map(|second| vec![first.clone(), second.clone()]));
+        }
+
+        let mut compact = 0;
+        for (limits, degraded) in lists.iter().flat_map(|limits| [(limits, false), (limits, true)]) {
+            let verdict = VerdictView { allowed: limits.iter().all(|limit| limit.allowed), degraded, limits };
+            let (mut renderer, mut expected, mut written) = (Renderer::default(), vec![1], vec![1]);
+            renderer.describe(verdict);
+            frames::write_answer(&mut expected, &renderer.document);
+
+            let is_compact = write_compact_result(&mut written, verdict).is_some();
+            assert_eq!((is_compact, &*written), (expected[1] == 0, if is_compact { &*expected } else { &[1] }));
+            compact += usize::from(is_compact);
+        }
+        assert_eq!(compact, 6);
     }
 }

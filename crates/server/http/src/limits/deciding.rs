@@ -9,7 +9,7 @@ use tollgate_limiter::Costs;
 use tollgate_node::{Request, Verdict, VerdictView};
 
 use crate::limits::plain::PlainRequests;
-use crate::render::{ANSWER_BYTES, Renderer};
+use crate::render::{ANSWER_BYTES, Renderer, write_compact_result};
 use crate::respond::{JSON, acquire_problem, over_budget};
 
 /// The format of a request body and its response.
@@ -99,8 +99,11 @@ impl Exchange<'_> {
     fn write_outcome(&mut self, place: usize, request: &Request<'_>, outcome: Outcome<'_>) {
         match outcome {
             Outcome::Direct(verdict) => {
-                self.renderer.describe(verdict);
-                self.write_document(place, verdict);
+                let body = &mut self.renderer.response.body;
+                if self.format != Format::Frame || write_compact_result(body, verdict).is_none() {
+                    self.renderer.describe(verdict);
+                    self.write_document(place, verdict);
+                }
             }
             Outcome::Routed(Ok(verdict)) => {
                 self.describe(&verdict, request.costs);

@@ -3,20 +3,20 @@
 //! Unusual or invalid bodies return `None` and fall back to the full parser. This module is only an optimization: the
 //! full parser gives the same result for every body that it accepts.
 
-use std::borrow::Cow;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use smallvec::SmallVec;
 use tollgate_api::{
-    DEFAULT_PREFIX, MAX_LABELS, MAX_REQUESTS, MAX_WAIT_MS, UnitCosts, frames, validate_endpoint, validate_labels,
+    DEFAULT_PREFIX, MAX_LABELS, MAX_REQUESTS, MAX_WAIT_MS, UnitCosts, validate_endpoint, validate_labels,
     validate_prefix,
 };
 use tollgate_gateway::Grant;
 use tollgate_limiter::{Costs, Unit, UnitCost};
 use tollgate_node::{InlineLimit, Label, Request};
 
+use crate::limits::frame_reader::FrameReader;
 use crate::limits::scanner::Scanner;
 use crate::limits::template::{Input, Template};
 
@@ -26,7 +26,10 @@ const REQUEST_BYTES: usize = 32;
 /// The requests of a body.
 pub(super) struct PlainRequests<'a> {
     grant: &'a Grant,
+    /// The requests that were parsed in full.
     items: SmallVec<[Item<'a>; 1]>,
+    /// All requests, each as an index in `items` and the index of its first label.
+    entries: SmallVec<[(usize, usize); 1]>,
     labels: SmallVec<[Label<'a>; 6]>,
     /// Costs in units other than requests.
     costs: SmallVec<[UnitCost<'a>; 2]>,
@@ -35,7 +38,6 @@ pub(super) struct PlainRequests<'a> {
     inline: SmallVec<[Arc<[InlineLimit]>; 1]>,
 }
 
-#[derive(Clone)]
 struct Item<'a> {
     prefix: &'a str,
     endpoint: &'a str,
@@ -51,6 +53,7 @@ impl<'a> PlainRequests<'a> {
         Self {
             grant,
             items: SmallVec::new(),
+            entries: SmallVec::new(),
             labels: SmallVec::new(),
             costs: SmallVec::new(),
             inline_texts: SmallVec::new(),
@@ -80,13 +83,12 @@ impl<'a> PlainRequests<'a> {
         (lists == 1).then_some(())
     }
 
-    /// Reads a frame whose requests all have the compact form: see [`frames`].
+    /// Reads a frame whose requests all have the compact form: see [`tollgate_api::frames`].
     pub(super) fn read_frame(&mut self, body: &'a [u8]) -> Option<()> {
         self.reserve(body);
-        let mut rest = body.strip_prefix(&[frames::VERSION])?;
-        let mut template = None;
-        while !rest.is_empty() {
-            self.read_listed(&mut rest, &mut template, Self::read_compact)?;
+        let (mut reader, mut template) = (FrameReader::new(body)?, None);
+        while !reader.rest().is_empty() {
+            self.read_listed(&mut reader, &mut template, Self::read_compact)?;
         }
         Some(())
     }
@@ -100,12 +102,14 @@ impl<'a> PlainRequests<'a> {
             self.inline.push(convert(text)?);
         }
         let tenant = self.grant.tenant();
-        let requests = self.items.iter().map(|item| Request {
+        let (items, labels, costs, inline) = (&*self.items, &*self.labels, &*self.costs, &*self.inline);
+        let entries = self.entries.iter().map(|(item, first)| (&items[*item], &labels[*first..]));
+        let requests = entries.map(|(item, labels)| Request {
             prefix: item.prefix,
             endpoint: item.endpoint,
-            labels: &self.labels[item.labels.clone()],
-            costs: Costs::new(Some(item.cost), &self.costs[item.costs.clone()]),
-            inline: item.inline.map_or(&[], |place| &self.inline[place]),
+            labels: &labels[..item.labels.len()],
+            costs: Costs::new(Some(item.cost), &costs[item.costs.clone()]),
+            inline: item.inline.map_or(&[], |place| &inline[place]),
             keyed: &[],
             tenant,
             patience: Duration::from_millis(item.wait_ms),
@@ -116,7 +120,7 @@ impl<'a> PlainRequests<'a> {
 
     fn reserve(&mut self, body: &[u8]) {
         let requests = MAX_REQUESTS.min(body.len() / REQUEST_BYTES);
-        self.items.reserve_exact(requests);
+        self.entries.reserve_exact(requests);
         self.labels.reserve_exact(requests);
     }
 
@@ -130,13 +134,11 @@ impl<'a> PlainRequests<'a> {
     ) -> Option<()> {
         let (start, first) = (input.rest(), self.labels.len());
         if let Some(template) = template.as_mut().filter(|template| template.is_useful()) {
-            let model = self.items[0].clone();
-            model.labels.for_each(|index| self.labels.push(self.labels[index].clone()));
+            self.items[0].labels.clone().for_each(|index| self.labels.push(self.labels[index].clone()));
 
-            // Binding depends on the prefix and the label names, which are those of the model.
+            // Binding depends on the prefix and the label names, which are those of the first request.
             if template.read(input, &mut self.labels[first..]) {
-                let item = Item { labels: first..self.labels.len(), ..model };
-                return (self.items.len() < MAX_REQUESTS).then(|| self.items.push(item));
+                return self.push_entry(0, first);
             }
             self.labels.truncate(first);
         }
@@ -145,14 +147,12 @@ impl<'a> PlainRequests<'a> {
         Some(())
     }
 
-    fn read_compact(&mut self, rest: &mut &'a [u8]) -> Option<()> {
-        rest.literal(&[0])?;
-        let last = self.items.last().map_or(("", ""), |last| (last.prefix, last.endpoint));
-        let (prefix, endpoint) = (repeated_frame_text(rest, last.0)?, repeated_frame_text(rest, last.1)?);
-        let cost = u64::from_le_bytes(rest.split_off(..8)?.try_into().ok()?);
+    fn read_compact(&mut self, reader: &mut FrameReader<'a>) -> Option<()> {
+        reader.literal(&[0])?;
+        let (prefix, endpoint, cost) = (reader.text()?, reader.text()?, reader.number()?);
         let first = self.labels.len();
-        for _ in 0..*rest.split_off_first()? {
-            self.labels.push((frame_text(rest)?.into(), rest.label_value()?));
+        for _ in 0..reader.byte()? {
+            self.labels.push((reader.text()?.into(), reader.label_value()?));
         }
         is_ascending(&self.labels[first..]).then_some(())?;
         self.push(Item { prefix, endpoint, labels: first..first, cost, costs: 0..0, wait_ms: 0, inline: None })
@@ -236,7 +236,15 @@ impl<'a> PlainRequests<'a> {
             validate_prefix(item.prefix).and(validate_endpoint(item.endpoint)).ok()?;
         }
         let is_plain = item.wait_ms <= MAX_WAIT_MS && labels.iter().all(|(name, _)| name != "endpoint");
-        (is_plain && self.items.len() < MAX_REQUESTS).then(|| self.items.push(item))
+        is_plain.then_some(())?;
+        self.push_entry(self.items.len(), item.labels.start)?;
+        self.items.push(item);
+        Some(())
+    }
+
+    #[inline]
+    fn push_entry(&mut self, item: usize, first_label: usize) -> Option<()> {
+        (self.entries.len() < MAX_REQUESTS).then(|| self.entries.push((item, first_label)))
     }
 }
 
@@ -248,41 +256,9 @@ fn set_once<T>(field: &mut Option<T>, value: T) -> Option<()> {
     field.replace(value).is_none().then_some(())
 }
 
-/// The unread part of a frame.
-impl<'a> Input<'a> for &'a [u8] {
-    fn rest(&self) -> &'a [u8] {
-        self
-    }
-
-    #[inline]
-    fn literal(&mut self, literal: &[u8]) -> Option<()> {
-        self.strip_prefix(literal).map(|rest| *self = rest)
-    }
-
-    #[inline]
-    fn label_value(&mut self) -> Option<Cow<'a, str>> {
-        frame_text(self).map(Cow::Borrowed)
-    }
-
-    fn encoded(_: &[u8], value: Range<usize>) -> Range<usize> {
-        value.start - 1..value.end
-    }
-}
-
-/// Skips the UTF-8 check if the text equals that of the `last` request.
-fn repeated_frame_text<'a>(rest: &mut &'a [u8], last: &'a str) -> Option<&'a str> {
-    let length = *rest.split_off_first()?;
-    let bytes = rest.split_off(..usize::from(length))?;
-    if bytes == last.as_bytes() { Some(last) } else { str::from_utf8(bytes).ok() }
-}
-
-fn frame_text<'a>(rest: &mut &'a [u8]) -> Option<&'a str> {
-    repeated_frame_text(rest, "")
-}
-
 #[cfg(test)]
 mod tests {
-    use tollgate_api::{AcquireManyRequest, AcquireRequest, parse_json};
+    use tollgate_api::{AcquireManyRequest, AcquireRequest, frames, parse_json};
     use tollgate_gateway::to_decide;
 
     use super::*;
@@ -372,10 +348,13 @@ mod tests {
 
     #[test]
     fn the_full_parser_reads_every_accepted_frame_alike() {
-        let mut frame = vec![frames::VERSION];
-        let request = AcquireRequest { wait_ms: 0, ..parse_json(ONE.as_bytes()).expect("a valid request") };
-        (0..2).for_each(|_| frames::write_request(&mut frame, &request));
-        assert_agrees(&frame, |plain, body| plain.read_frame(body), |body| frames::read_requests(body).ok());
+        // With the second cost, the frame as a whole is not UTF-8.
+        for cost in [20, 200] {
+            let mut frame = vec![frames::VERSION];
+            let request = AcquireRequest { wait_ms: 0, cost, ..parse_json(ONE.as_bytes()).expect("a valid request") };
+            (0..2).for_each(|_| frames::write_request(&mut frame, &request));
+            assert_agrees(&frame, |plain, body| plain.read_frame(body), |body| frames::read_requests(body).ok());
+        }
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::ops::Range;
 
 use smallvec::SmallVec;
-use tollgate_api::validate_labels;
+use tollgate_api::validate_label_value;
 use tollgate_node::Label;
 
 /// After this many mismatches, a list is too mixed to benefit.
@@ -59,9 +59,10 @@ impl<'a> Template<'a> {
         let start = *input;
         let filled = self.gaps.iter().try_for_each(|(before, index)| {
             input.literal(before)?;
-            let (name, value) = &mut labels[*index];
-            *value = input.label_value()?;
-            validate_labels([(name, value)]).ok()
+            let value = input.label_value()?;
+            validate_label_value(&value).ok()?;
+            labels[*index].1 = value;
+            Some(())
         });
         let matches = filled.is_some() && (self.tail.is_empty() || input.literal(self.tail).is_some());
         if !matches {
