@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serializer};
+use serde::Deserialize;
 use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Map, Value, json};
 
 use crate::Operation;
-use crate::cost_fields::{CAPS, Fields, normalize, raw};
+use crate::body_fields::BodyFields;
+use crate::cost_fields::{CAPS, raw};
 use crate::form_data::FormData;
 use crate::text_length::{BYTES_FOR_ATTACHMENT, json_text_bytes, text_bytes};
 
@@ -21,9 +22,7 @@ const INPUT: [&str; 10] =
 /// A request body that preserves the raw JSON of each field.
 #[derive(Clone, Debug)]
 pub struct CallBody {
-    fields: Fields,
-    /// The field names in the order of the JSON request.
-    order: Vec<String>,
+    fields: BodyFields,
     /// The files, if the body is a multipart form.
     form: Option<FormData>,
     text_bytes: usize,
@@ -72,15 +71,10 @@ impl CallBody {
     /// # Errors
     /// Fails if the body is not a JSON object, or a field that determines its cost is invalid.
     pub fn parse(body: &[u8]) -> Result<Self, CallBodyError> {
-        let parsed: BTreeMap<String, &RawValue> =
+        let mut fields: BodyFields =
             serde_json::from_slice(body).map_err(|error| CallBodyError::NotAnObject(error.to_string()))?;
-        // The values are slices of `body`, so their addresses give their order.
-        let mut order: Vec<String> = parsed.keys().cloned().collect();
-        order.sort_by_cached_key(|name| parsed[name].get().as_ptr());
-
-        let mut fields = parsed.into_iter().map(|(name, value)| (name, value.to_owned())).collect();
-        normalize(&mut fields)?;
-        Ok(Self { fields, order, form: None, text_bytes: json_text_bytes(body) })
+        fields.normalize()?;
+        Ok(Self { fields, form: None, text_bytes: json_text_bytes(body) })
     }
 
     /// Parses a multipart form if `content_type` announces one, and JSON otherwise.
@@ -91,11 +85,12 @@ impl CallBody {
         if !content_type.split_once('/').is_some_and(|(kind, _)| kind.eq_ignore_ascii_case("multipart")) {
             return Self::parse(body);
         }
-        let (form, mut fields) = FormData::parse(content_type, body)?;
-        normalize(&mut fields)?;
-        let text: usize = fields.values().map(|value| value.get().len()).sum();
+        let (form, fields) = FormData::parse(content_type, body)?;
+        let mut fields = BodyFields::from(fields);
+        fields.normalize()?;
+        let text: usize = fields.iter().map(|(_, value)| value.get().len()).sum();
         let files: usize = form.files().map(|file| file.len().min(BYTES_FOR_ATTACHMENT)).sum();
-        Ok(Self { fields, order: Vec::new(), form: Some(form), text_bytes: text + files })
+        Ok(Self { fields, form: Some(form), text_bytes: text + files })
     }
 
     /// The media type of the result of [`for_provider`](Self::for_provider).
@@ -192,7 +187,7 @@ impl CallBody {
 
     /// Multiplies the largest of these counts by the number of prompts. A list of token IDs is one prompt.
     fn for_each_prompt(&self, counts: &[&str]) -> u64 {
-        let items = self.fields.get("prompt").map(|prompt| items(prompt)).unwrap_or_default();
+        let items = self.fields.get("prompt").map(items).unwrap_or_default();
         let prompts = if items.iter().all(|item| is_number(item)) { 1 } else { items.len() as u64 };
         counts.iter().filter_map(|name| self.field(name)).fold(1, u64::max).saturating_mul(prompts)
     }
@@ -201,7 +196,7 @@ impl CallBody {
     pub fn token_ids(&self) -> u64 {
         let ids = |item| usize::from(is_number(item)) + items(item).into_iter().filter(|id| is_number(id)).count();
         let lists = ["input", "prompt"].into_iter().filter_map(|name| self.fields.get(name));
-        lists.flat_map(|list| items(list)).map(ids).sum::<usize>() as u64
+        lists.flat_map(items).map(ids).sum::<usize>() as u64
     }
 
     /// Returns the end user's ID, from `user`, `safety_identifier` or `metadata.user_id`.
@@ -235,22 +230,22 @@ impl CallBody {
         if let Some(cap) = value.as_u64().filter(|_| CAPS.contains(&name)) {
             for other in CAPS {
                 if self.has_field(other) && !self.field(other).is_some_and(|own: u64| (1..=cap).contains(&own)) {
-                    self.fields.insert(other.to_owned(), raw(value));
+                    self.fields.insert(other, raw(value));
                 }
             }
         }
-        self.fields.insert(name.to_owned(), raw(value));
+        self.fields.insert(name, raw(value));
     }
 
     /// Adds a field from another parsed body, and counts its text.
     pub(crate) fn add(&mut self, name: &str, value: &RawValue) {
         self.text_bytes += json_text_bytes(value.get().as_bytes());
-        self.fields.insert(name.to_owned(), value.to_owned());
+        self.fields.insert(name, value.to_owned());
     }
 
     /// Iterates over the text of all fields in name order.
     pub(crate) fn raw_fields(&self) -> impl Iterator<Item = (&str, &RawValue)> {
-        self.fields.iter().map(|(name, value)| (name.as_str(), &**value))
+        self.fields.iter()
     }
 
     /// Returns the requested sampling temperature.
@@ -261,7 +256,7 @@ impl CallBody {
     /// Iterates over all fields in name order.
     pub(crate) fn parsed_fields(&self) -> impl Iterator<Item = (&str, Value)> {
         let parsed = |value: &RawValue| serde_json::from_str(value.get()).unwrap_or_else(|_| Value::from(value.get()));
-        self.fields.iter().map(move |(name, value)| (name.as_str(), parsed(value)))
+        self.fields.iter().map(move |(name, value)| (name, parsed(value)))
     }
 
     /// Returns the length of the body's text in bytes. An image or file counts as a few thousand bytes.
@@ -289,27 +284,22 @@ impl CallBody {
     /// Serializes the body for a provider, with the provider's model name. `asks_usage` makes a stream report usage.
     pub fn for_provider(&self, operation: Operation, model: &str, asks_usage: bool) -> Vec<u8> {
         let model = to_raw_value(model).expect("a string serializes to JSON");
-        let mut fields: BTreeMap<&str, &RawValue> = self.raw_fields().collect();
-        fields.insert("model", &model);
 
         // OpenAI's completions and chat completions streams report usage only on request.
         let is_silent = matches!(operation, Operation::ChatCompletions | Operation::Completions);
         let options;
-        if asks_usage && is_silent && self.is_streamed() {
+        let changes: &[(&str, &RawValue)] = if asks_usage && is_silent && self.is_streamed() {
             let mut wanted = self.field::<Map<String, Value>>("stream_options").unwrap_or_default();
             wanted.insert("include_usage".to_owned(), json!(true));
             options = to_raw_value(&wanted).expect("a map serializes to JSON");
-            fields.insert("stream_options", &options);
-        }
-        if let Some(form) = &self.form {
-            return form.encode(&fields);
-        }
-
-        let length: usize = fields.iter().map(|(name, value)| name.len() + value.get().len() + r#""":,"#.len()).sum();
-        let original: Vec<_> = self.order.iter().filter_map(|name| fields.remove_entry(name.as_str())).collect();
-        let mut json = serde_json::Serializer::new(Vec::with_capacity(length + 1));
-        json.collect_map(original.into_iter().chain(fields)).expect("raw JSON fields serialize");
-        json.into_inner()
+            &[("model", &model), ("stream_options", &options)]
+        } else {
+            &[("model", &model)]
+        };
+        let Some(form) = &self.form else { return self.fields.to_json(changes) };
+        let mut fields: BTreeMap<_, _> = self.raw_fields().collect();
+        fields.extend(changes.iter().copied());
+        form.encode(&fields)
     }
 
     /// Parses a field. Returns `None` if it is absent or has another type.

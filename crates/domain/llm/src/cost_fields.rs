@@ -10,7 +10,7 @@ use serde_json::value::{RawValue, to_raw_value};
 
 use crate::CallBodyError;
 
-/// The raw JSON of each field of a request. A repeated name holds its last value, and only that is forwarded.
+/// The raw JSON of each field of a form or of a provider's parameters.
 pub(crate) type Fields = BTreeMap<String, Box<RawValue>>;
 
 /// The fields that cap output tokens on some server. `n_predict` is llama.cpp's.
@@ -46,31 +46,34 @@ pub(crate) fn read_as(name: &str) -> Option<&'static str> {
     CAPS.iter().chain(&COUNTS).chain(&FLAGS).chain(&SELECTORS).copied().find(|known| known.eq_ignore_ascii_case(&name))
 }
 
-/// Rewrites caps and counts as integers, and flags as booleans.
-pub(crate) fn normalize(fields: &mut Fields) -> Result<(), CallBodyError> {
-    for (name, value) in fields {
-        let Some(known) = read_as(name) else { continue };
-        if known != name {
-            return Err(CallBodyError::invalid(name, format!("must be spelled `{known}`")));
-        }
-        if SELECTORS.contains(&known) || value.get() == "null" {
-            continue;
-        }
-
-        let text = value.get().trim_matches('"').trim();
-        let normal = if CAPS.contains(&known) {
-            integer(text).map(Value::from).ok_or("must be an integer")
-        } else if COUNTS.contains(&known) {
-            integer(text).filter(|count| *count >= 0).map(Value::from).ok_or("must be a non-negative integer")
-        } else if known == "background" && matches!(text, "auto" | "opaque" | "transparent") {
-            // Image requests use the name for the image's background.
-            continue;
-        } else {
-            flag(text).map(Value::from).ok_or("must be true or false")
-        };
-        *value = raw(&normal.map_err(|problem| CallBodyError::invalid(name, problem))?);
+/// Rewrites a cap or count as an integer, and a flag as a boolean. Returns `None` if the field stays as it is.
+pub(crate) fn normalized(name: &str, value: &RawValue) -> Result<Option<Box<RawValue>>, CallBodyError> {
+    if SELECTORS.contains(&name) {
+        return Ok(None);
     }
-    Ok(())
+    let Some(known) = read_as(name) else { return Ok(None) };
+    if known != name {
+        return Err(CallBodyError::invalid(name, format!("must be spelled `{known}`")));
+    }
+
+    let is_flag = FLAGS.contains(&known);
+    let is_normal = if is_flag { value.get().parse::<bool>().is_ok() } else { value.get().parse::<u32>().is_ok() };
+    if is_normal || value.get() == "null" {
+        return Ok(None);
+    }
+
+    let text = value.get().trim_matches('"').trim();
+    let normal = if CAPS.contains(&known) {
+        integer(text).map(Value::from).ok_or("must be an integer")
+    } else if !is_flag {
+        integer(text).filter(|count| *count >= 0).map(Value::from).ok_or("must be a non-negative integer")
+    } else if known == "background" && matches!(text, "auto" | "opaque" | "transparent") {
+        // Image requests use the name for the image's background.
+        return Ok(None);
+    } else {
+        flag(text).map(Value::from).ok_or("must be true or false")
+    };
+    normal.map(|normal| Some(raw(&normal))).map_err(|problem| CallBodyError::invalid(name, problem))
 }
 
 /// Serializes a field's value.

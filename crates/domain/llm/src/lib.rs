@@ -10,6 +10,7 @@ mod allowance;
 mod allowed_models;
 mod audio;
 mod backoff;
+mod body_fields;
 mod bounds;
 mod budget;
 mod call_body;
