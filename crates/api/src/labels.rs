@@ -23,10 +23,20 @@ impl<'a> Labels<'a> {
 
     /// Sets a label, replacing any existing value.
     pub fn set(&mut self, name: &str, value: &str) {
-        match self.0.binary_search_by(|(other, _)| (**other).cmp(name)) {
-            Ok(place) => self.0[place].1 = value.to_owned().into(),
-            Err(place) => self.0.insert(place, (name.to_owned().into(), value.to_owned().into())),
+        self.insert((name.to_owned().into(), value.to_owned().into()));
+    }
+
+    /// Like [`Labels::set`], without copying borrowed strings.
+    pub fn insert(&mut self, label: Label<'a>) {
+        match self.0.binary_search_by(|(other, _)| other.cmp(&label.0)) {
+            Ok(place) => self.0[place] = label,
+            Err(place) => self.0.insert(place, label),
         }
+    }
+
+    /// Returns labels that borrow their strings from these.
+    pub fn borrowed(&self) -> Labels<'_> {
+        Labels(self.0.iter().map(|(name, value)| (Cow::Borrowed(&**name), Cow::Borrowed(&**value))).collect())
     }
 
     /// Converts the labels into ones that own their strings.

@@ -9,7 +9,7 @@ use std::time::Duration;
 use parking_lot::{MappedRwLockReadGuard, Mutex, MutexGuard};
 use ractor::ActorId;
 use tollgate_limiter::{
-    AcquireInput, AcquireOrigin, BucketId, BucketStatus, Budget, Decision, DecisionMode, ShardTime,
+    AcquireInput, AcquireOrigin, BucketId, BucketStatus, Budget, Decision, DecisionMode, Receipt, ShardTime,
 };
 use tollgate_peers::environment::Event;
 use tollgate_peers::groups::ShardState;
@@ -56,23 +56,37 @@ impl ShardSlot {
 
     /// Serves a request immediately if possible. On `None`, the caller must put the request into the inbox.
     pub fn respond(&self, request: &ShardRequest, is_remote: bool) -> Option<ShardResponse> {
-        let mut response = None;
-        let respond = AssertUnwindSafe(|| {
+        let is_direct =
+            request.acquired().is_some() || matches!(request, ShardRequest::Confirm(_) | ShardRequest::Keep(_));
+        is_direct.then(|| self.decide(|deciding| deciding.respond(request, is_remote)))??
+    }
+
+    /// Refunds `units` of a receipt immediately if possible. On `false`, nothing has changed. See
+    /// [`Shard::refund_directly`].
+    pub fn refund(&self, receipt: &Receipt, units: u64) -> bool {
+        let refund =
+            |Deciding { shard, state, now, .. }: &mut Deciding<'_>| shard.refund_directly(state, *now, receipt, units);
+        // A destructor may call this during an unrelated panic, which would count as a panic under the lock.
+        !std::thread::panicking() && self.decide(refund) == Some(true)
+    }
+
+    /// Runs `decide` under the lock. Returns `None` if the actor must decide.
+    fn decide<T>(&self, decide: impl FnOnce(&mut Deciding<'_>) -> T) -> Option<T> {
+        let mut decided = None;
+        let locked = AssertUnwindSafe(|| {
             let mut locked = self.try_lock()?;
             let args = &locked.leadership()?.args;
             let mono_ns = args.environment.clock.mono_ns();
             let version = args.lease.is_valid(mono_ns).then(|| args.limits.borrow().version())?;
-            response = locked.begin(mono_ns, version)?.respond(request, is_remote);
+            decided = Some(decide(&mut locked.begin(mono_ns, version)?));
             locked.finish();
             Some(())
         });
-        if self.is_open()
-            && (request.acquired().is_some() || matches!(request, ShardRequest::Confirm(_) | ShardRequest::Keep(_)))
-        {
-            // After a panic the shard restarts. A response produced before the panic remains valid.
-            drop(catch_unwind(respond));
+        if self.is_open() {
+            // After a panic the shard restarts. A result produced before the panic remains valid.
+            drop(catch_unwind(locked));
         }
-        response
+        decided
     }
 
     pub(crate) fn lock(&self) -> LockedShard<'_> {

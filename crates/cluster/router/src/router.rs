@@ -488,6 +488,21 @@ impl Router {
         Ok(Vec::new())
     }
 
+    /// Settles the parts of a reservation that need no commit, and removes them: those whose cost was reserved exactly,
+    /// and refunds that this node can apply immediately. Nothing records these refunds, so the reservation must not be
+    /// settled from a copy. Pass the rest to [`Router::settle_own`].
+    pub fn refund_own(&self, reservation: &mut Reservation, actuals: Costs<'_>) {
+        // A permit needs a commit in any case, and the other parts extend the time in which it can be released.
+        if reservation.permits().next().is_some() {
+            return;
+        }
+        reservation.parts.retain(|Part { receipt, unit, .. }| {
+            let unused = receipt.units.checked_sub(actuals.of(unit).unwrap_or(receipt.units));
+            let slot = &self.shards.slots[self.shards.shard(receipt.bucket.key) as usize];
+            !unused.is_some_and(|unused| unused == 0 || slot.refund(receipt, unused))
+        });
+    }
+
     /// Renews the permits of a reservation.
     pub fn renew<'a>(&'a self, reservation: &'a Reservation) -> BoxFuture<'a, Result<Duration, RenewError>> {
         Box::pin(self.renewer.renew(reservation))

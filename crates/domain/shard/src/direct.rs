@@ -1,6 +1,8 @@
 //! Synchronous decisions for a caller with exclusive access to the shard. They need no waiters or effects.
 
-use tollgate_limiter::{AcquireInput, AcquireOrigin, BucketId, BucketStatus, Decision, DecisionMode, ShardTime, State};
+use tollgate_limiter::{
+    AcquireInput, AcquireOrigin, BucketId, BucketStatus, Decision, DecisionMode, Receipt, ShardTime, State,
+};
 
 use crate::holds::HoldKind;
 use crate::request::{Acquire, Answer, Outcome, ShardRequest, ShardResponse};
@@ -72,6 +74,20 @@ impl<W: Waiter> Shard<W> {
             decision = Decision::Wait(None);
         }
         decision
+    }
+
+    /// Refunds `units` of a receipt at the [`Shard::direct_time`], without recording a settlement. Returns `false`, and
+    /// changes nothing, if the refund needs a commit, or if a waiting request or another node must learn of it.
+    pub fn refund_directly(&mut self, state: &State, now: ShardTime, receipt: &Receipt, units: u64) -> bool {
+        let Phase::Leading(leader) = &mut self.phase else { return false };
+        let is_direct = !receipt.is_of_permit()
+            && !receipt.is_durable()
+            && self.waiting.is_empty_at(receipt.bucket)
+            && !self.remotely_cached.contains(receipt.bucket, now);
+        if is_direct {
+            leader.give_back(state, now, receipt, units);
+        }
+        is_direct
     }
 
     /// Serves a local or remote router's request at the [`Shard::direct_time`]. Returns `None` if it must go through

@@ -146,7 +146,7 @@ impl Caller {
 
         let sizing = self.sizing(plan, candidate, prepared, &budgets);
         let mut sizing = sizing.map_err(|error| Failed::new(Failure::Unfit, error))?;
-        let verdict = Box::pin(self.reserve_fitting(plan, request, &budgets, &mut sizing)).await?;
+        let verdict = self.reserve_fitting(plan, request, &budgets, &mut sizing).await?;
         let Sizing { worst, cap, .. } = sizing;
         let reserved = self.reserved(verdict, worst).holding(holds.add(&request, &budgets, |unit| worst.of(unit)));
         if let Some(cap) = cap {

@@ -43,9 +43,9 @@ impl Plan<'_> {
     pub(crate) fn request(&self) -> AcquireRequest<'_> {
         let mut request = AcquireRequest::new(self.call.operation.endpoint());
         request.prefix = self.call.prefix.as_str().into();
-        request.labels = self.labels.clone();
-        request.labels.set(MODEL_LABEL, self.model);
-        request.labels.set(ROUTE_LABEL, self.route);
+        request.labels = self.labels.borrowed();
+        request.labels.insert((MODEL_LABEL.into(), self.model.into()));
+        request.labels.insert((ROUTE_LABEL.into(), self.route.into()));
         request
     }
 

@@ -56,8 +56,10 @@ impl Reserved {
         verdict: Verdict,
         amount: Charge,
     ) -> Self {
-        let reservation =
-            (!verdict.parts.is_empty()).then(|| verdict.reservation(id, Costs::new(Some(1), &amount.settled_costs())));
+        // A unit that no limit counts needs no settlement.
+        let mut costs = Vec::from(amount.settled_costs());
+        costs.retain(|(unit, _)| verdict.parts.iter().any(|part| part.unit.as_str() == unit));
+        let reservation = (!verdict.parts.is_empty()).then(|| verdict.reservation(id, Costs::new(Some(1), &costs)));
         let permit_ttl = verdict.permit_ttl();
         let mut reserved = Self {
             node,
@@ -126,10 +128,18 @@ impl Reserved {
         self.lowered.push((feedback.clone(), lowered));
     }
 
-    /// Returns a future that settles the reservation, or `None` if nothing is reserved.
+    /// Settles the reservation. Returns a future for the rest, unless everything was settled immediately.
     pub(crate) fn settle(&mut self, requests: u64, charge: Charge) -> Option<impl Future<Output = ()> + use<>> {
         self.renewal.iter().for_each(AbortHandle::abort);
-        let (settlement, node) = (Settlement::new(self.reservation.take()?, requests, charge), Arc::clone(&self.node));
+        let mut reservation = self.reservation.take()?;
+        if self.account.is_none() && self.hold.is_none() {
+            self.node.router().refund_own(&mut reservation, Costs::new(Some(requests), &charge.settled_costs()));
+            if reservation.parts.is_empty() && self.lowered.is_empty() {
+                return None;
+            }
+        }
+
+        let (settlement, node) = (Settlement::new(reservation, requests, charge), Arc::clone(&self.node));
         let settling = if let Some((ledger, labels)) = self.account.take() {
             let budgets = BudgetSettlement::new(&node, settlement, (self.amount, self.at_ms), &self.limits, labels);
             ledger.settle(budgets, self.expires).boxed()
@@ -149,9 +159,11 @@ impl Reserved {
 
 impl Drop for Reserved {
     fn drop(&mut self) {
+        self.renewal.iter().for_each(AbortHandle::abort);
+
         // Without a runtime, the node has stopped and the reservation is charged in full.
-        if let Some(refund) = self.settle(0, Charge::default())
-            && let Ok(runtime) = Handle::try_current()
+        if let Ok(runtime) = Handle::try_current()
+            && let Some(refund) = self.settle(0, Charge::default())
         {
             runtime.spawn(refund);
         }

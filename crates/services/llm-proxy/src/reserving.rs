@@ -34,19 +34,20 @@ impl Caller {
         prepared: &mut Prepared<'_>,
     ) -> Result<Bill, Failed> {
         let mut request = plan.request();
-        request.labels.set(PROVIDER_LABEL, &candidate.id);
-        self.gateway.check(request.validate()).map_err(|error| undecided(error.into()))?;
+        request.labels.insert((PROVIDER_LABEL.into(), candidate.id.as_str().into()));
 
         let background = if prepared.body.is_background() { BACKGROUND_TIMEOUT } else { Duration::ZERO };
         let longest = candidate.provider.timeout + background;
-        let left = plan.deadline.saturating_duration_since(Instant::now());
-        let with_wait = (longest + BUDGET_GRACE + left.min(plan.limit_wait)).min(Duration::from_millis(MAX_TTL_MS));
-
         let mut estimate = self.estimate(candidate, prepared).await;
-        let budgets = self.reserve_budgets(plan, candidate, prepared, &request, with_wait).await?;
-        let budgets = budgets.map(|budgets| budgets.accounted(Arc::clone(&self.ledger), spend_labels(plan, candidate)));
-        if let Some(budgets) = &budgets {
-            estimate.output = estimate.output.min(budgets.amount.output);
+        let mut budgets = None;
+        if self.gateway.node().limits().has_budget() {
+            self.gateway.check(request.validate()).map_err(|error| undecided(error.into()))?;
+            let left = plan.deadline.saturating_duration_since(Instant::now());
+            let ttl = (longest + BUDGET_GRACE + left.min(plan.limit_wait)).min(Duration::from_millis(MAX_TTL_MS));
+            if let Some(reserved) = Box::pin(self.reserve_budgets(plan, candidate, prepared, &request, ttl)).await? {
+                estimate.output = estimate.output.min(reserved.amount.output);
+                budgets = Some(reserved.accounted(Arc::clone(&self.ledger), spend_labels(plan, candidate)));
+            }
         }
         let rates = self.reserve_rates(plan, prepared, request, estimate, longest + SETTLE_GRACE).await?;
         Ok(Bill::new(self, plan, candidate, prepared, (budgets, rates)))

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use http::header::CONTENT_TYPE;
+use http::header::{CONTENT_TYPE, HeaderValue};
 use tollgate_llm::retry_after;
 
 use crate::call_error::CallError;
@@ -14,6 +14,9 @@ pub(crate) const MAX_ANSWER_BYTES: usize = 64 << 20;
 
 /// Response headers that are forwarded because clients and provider support rely on them.
 const PASSED_BACK: [&str; 5] = ["request-id", "x-request-id", "openai-processing-ms", "openai-version", SHOULD_RETRY];
+
+/// The number of headers that a response typically has, with those that Tollgate adds.
+const USUAL_HEADERS: usize = 16;
 
 /// The header that overrides the retry decision of the providers' SDKs.
 pub(crate) const SHOULD_RETRY: &str = "x-should-retry";
@@ -41,12 +44,12 @@ pub(crate) fn media_type(response: &Response) -> &'static str {
 }
 
 pub(crate) fn has_type(response: &Response, media_type: &str) -> bool {
-    let value = response.headers().get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
-    value.is_some_and(|value| value.to_ascii_lowercase().contains(media_type))
+    let value = response.headers().get(CONTENT_TYPE).map_or(&[][..], HeaderValue::as_bytes);
+    value.windows(media_type.len()).any(|part| part.eq_ignore_ascii_case(media_type.as_bytes()))
 }
 
 pub(crate) fn passed_back(response: &Response) -> Vec<(&'static str, String)> {
-    let mut passed = Vec::with_capacity(PASSED_BACK.len());
+    let mut passed = Vec::with_capacity(USUAL_HEADERS);
     for name in response.headers().keys() {
         if let Some(known) = PASSED_BACK.into_iter().find(|known| *known == name.as_str())
             && let Ok(value) = response.headers()[name].to_str()

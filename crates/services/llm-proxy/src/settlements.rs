@@ -1,13 +1,11 @@
 //! Settles reservations with retries, and determines the refunds that a budget did not receive.
 
-use std::borrow::Cow;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
-use tollgate_limiter::{BucketId, Costs, Matched};
+use tollgate_limiter::{BucketId, Costs, Matched, UnitCost};
 use tollgate_llm::{COST_UNIT, Charge, SpendAmount, SpendLabels};
 use tollgate_node::{Clock, LimitVerdict, Node, Reservation, SettleReservationError, Unrefunded};
 
@@ -24,7 +22,7 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 pub(crate) struct Settlement {
     pub(crate) reservation: Reservation,
     requests: u64,
-    costs: BTreeMap<String, u64>,
+    costs: Vec<UnitCost<'static>>,
 }
 
 /// The settlement of a call's budgets. It is stored on disk in the positional encoding.
@@ -53,14 +51,17 @@ struct Refund {
 
 impl Settlement {
     pub(crate) fn new(reservation: Reservation, requests: u64, charge: Charge) -> Self {
-        let costs = charge.settled_costs().into_iter().map(|(unit, cost)| (unit.into_owned(), cost)).collect();
-        Self { reservation, requests, costs }
+        Self { reservation, requests, costs: charge.settled_costs().into() }
+    }
+
+    fn cost_of(&self, unit: &str) -> u64 {
+        self.costs.iter().find(|(name, _)| name == unit).map_or(0, |(_, cost)| *cost)
     }
 
     /// Commits the settlement, capped by the maximum debt of its limits. Returns the buckets that refunded nothing, or
     /// `None` if the outcome is unknown.
     pub(crate) async fn commit(&self, node: &Node, deadline: Instant) -> Option<Vec<Unrefunded>> {
-        let mut costs: Vec<_> = self.costs.iter().map(|(unit, cost)| (Cow::from(unit.clone()), *cost)).collect();
+        let mut costs = self.costs.clone();
         let mut pause = PAUSE;
         loop {
             let actuals = Costs::new(Some(self.requests), &costs);
@@ -107,7 +108,7 @@ impl BudgetSettlement {
         decided: &[LimitVerdict],
         labels: SpendLabels,
     ) -> Self {
-        let (limits, cost_of) = (node.limits(), |unit: &str| settlement.costs.get(unit).copied().unwrap_or(0));
+        let (limits, cost_of) = (node.limits(), |unit: &str| settlement.cost_of(unit));
         let refunds = settlement.reservation.parts.iter().filter_map(|part| {
             let (bucket, actual) = (part.receipt.bucket, cost_of(part.unit.as_str()));
             let limit = limits.with_id(bucket.limit)?;
@@ -164,9 +165,23 @@ impl Refund {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use tollgate_limiter::{Key, Receipt};
+    use tollgate_node::{decode, encode};
 
     use super::*;
+
+    #[test]
+    fn a_settlement_is_stored_with_its_costs_as_a_map() {
+        let reservation = Reservation::new(7, Costs::of_requests(1), Vec::new());
+        let costs = BTreeMap::from([("cost_micros", 9_u64), ("input_tokens", 2), ("output_tokens", 3), ("tokens", 5)]);
+        let stored = encode(&(&reservation, 1_u64, costs));
+
+        let charge = Charge { input: 2, exempt_input: 0, output: 3, cost_micros: 9 };
+        assert_eq!(encode(&Settlement::new(reservation, 1, charge)), stored);
+        assert_eq!(decode::<Settlement>(&stored).unwrap().cost_of("output_tokens"), 3);
+    }
 
     #[test]
     fn a_refund_is_lost_only_if_it_failed_while_its_units_count() {

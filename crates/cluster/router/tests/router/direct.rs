@@ -1,20 +1,22 @@
 //! Tests which requests are decided on the calling thread, and that they keep their order.
 
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
-use tollgate_limiter::{Algorithm, Limit, Limits};
+use tollgate_limiter::{Algorithm, Costs, Limit, Limits, Unit};
 use tollgate_peers::peers::outbox::Outbox;
 use tollgate_peers::peers::wire::RemoteAsk;
 use tollgate_router::bucket_client::AcquireOptions;
 use tollgate_router::direct::Decisions;
 use tollgate_router::remote_caller::RemoteCaller;
 use tollgate_router::request::{InlineLimit, Request, ReserveOptions};
+use tollgate_router::reservation::Reservation;
 use tollgate_router::verdict::AcquireError;
 use tollgate_shard::{HoldId, ShardRequest};
 
-use crate::harness::{Fixture, SECOND, limit, pause, request, token_bucket, user};
+use crate::harness::{Fixture, SECOND, limit, pause, quota, request, token_bucket, user};
 
 /// A limit whose whole burst lies within the horizon, so that it needs no further commits.
 fn fast(name: &str, burst: u64) -> Limit {
@@ -130,6 +132,109 @@ async fn a_direct_reservation_has_a_part_for_each_limit_and_the_requested_lifeti
         verdict.parts.iter().filter_map(|part| Some(part.expires?.since(part.receipt.taken()))).collect();
     assert_eq!((verdict.ttl_ns, lifetimes), (7 * SECOND, vec![7 * SECOND; 2]));
     assert_eq!(fixture.acquire("ann", 0).await.parts, []);
+}
+
+async fn reserve(fixture: &Fixture, name: &str, cost: u64) -> Reservation {
+    let labels = user(name);
+    let reserving = Request { reserve: Some(ReserveOptions::default()), ..request(&labels, cost) };
+    fixture.node.acquire(&reserving).await.expect("a verdict").reservation(1, Costs::of_requests(cost))
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_own_refund_applies_once_and_needs_no_commit() {
+    let fixture = warm(vec![fast("a", 9), limit("b", Algorithm::SlidingWindow(quota(9, 60 * SECOND)))]).await;
+    let mut reservation = reserve(&fixture, "ann", 7).await;
+    fixture.storage.set_stuck(true);
+    for _ in 0..2 {
+        fixture.node.router().refund_own(&mut reservation, Costs::of_requests(3));
+        assert_eq!(reservation.parts, []);
+    }
+    fixture.storage.set_stuck(false);
+    assert_eq!(remaining(&fixture, "ann").await, [6, 6]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_own_refund_leaves_debts_budgets_and_permits_to_the_settlement() {
+    let permits = limit("p", Algorithm::Concurrency { permits: 9, ttl_ns: SECOND });
+    for (limits, actual, parts_left, units_left) in [
+        (vec![fast("a", 9)], 2, 0, vec![7]),
+        (vec![fast("a", 9)], 5, 1, vec![4]),
+        (vec![fast("a", 9), permits], 1, 2, vec![8, 9]),
+    ] {
+        let fixture = warm(limits).await;
+        let (mut reservation, actuals) = (reserve(&fixture, "ann", 2).await, Costs::of_requests(actual));
+        fixture.node.router().refund_own(&mut reservation, actuals);
+        assert_eq!(reservation.parts.len(), parts_left);
+        assert_eq!(fixture.node.router().settle_own(&reservation, actuals).await, Ok(Vec::new()));
+        assert_eq!(remaining(&fixture, "ann").await, units_left);
+    }
+
+    let budget = limit("b", Algorithm::SlidingWindow(quota(9, 3_600 * SECOND)));
+    let fixture = Fixture::start(vec![Limit { unit: Unit::new("tokens").unwrap(), ..budget }]).await;
+    let ([reserved, used], ann) = ([5, 1].map(|tokens| [("tokens".into(), tokens)]), user("ann"));
+    let costs = Costs::new(None, &reserved);
+    let reserving = Request { reserve: Some(ReserveOptions::default()), costs, ..request(&ann, 0) };
+    let mut reservation = fixture.node.acquire(&reserving).await.unwrap().reservation(1, costs);
+    fixture.node.router().refund_own(&mut reservation, Costs::new(None, &used));
+    assert_eq!(reservation.parts.len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_own_refund_is_left_to_the_settlement_while_another_node_caches_a_denial() {
+    let (fixture, ann) = (warm(vec![fast("a", 5)]).await, user("ann"));
+    let mut reservation = reserve(&fixture, "ann", 5).await;
+    let (limits, shards) = (fixture.node.limits(), &fixture.node.router().charges().shards);
+    let matched = request(&ann, 1).matching(&limits).remove(0);
+    let acquire = AcquireOptions::new(limits.version()).acquire(&matched, 0, 0, None);
+    assert!(shards.slots[shards.shard(matched.bucket.key) as usize].respond(&acquire, true).is_some());
+
+    fixture.node.router().refund_own(&mut reservation, Costs::of_requests(0));
+    assert_eq!(reservation.parts.len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_own_refund_during_an_unrelated_panic_leaves_the_shard_running() {
+    struct Refunding<'a>(&'a Fixture, &'a mut Reservation);
+
+    impl Drop for Refunding<'_> {
+        fn drop(&mut self) {
+            self.0.node.router().refund_own(self.1, Costs::of_requests(0));
+        }
+    }
+
+    let fixture = warm(vec![fast("a", 9)]).await;
+    let mut reservation = reserve(&fixture, "ann", 7).await;
+    let call = AssertUnwindSafe(|| {
+        let _refunding = Refunding(&fixture, &mut reservation);
+        resume_unwind(Box::new(()));
+    });
+    assert!(catch_unwind(call).is_err());
+    assert_eq!(reservation.parts.len(), 1);
+    assert_eq!(directly(&fixture, &[request(&user("ann"), 2)]).await, [Some(true)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_own_refund_is_left_to_the_settlement_while_a_request_waits_for_it() {
+    let fixture = warm(vec![limit("a", token_bucket(1, SECOND, 9))]).await;
+    let (mut reservation, nothing) = (reserve(&fixture, "ann", 9).await, Costs::of_requests(0));
+    let settle = async {
+        pause(5).await;
+        fixture.node.router().refund_own(&mut reservation, nothing);
+        assert_eq!(reservation.parts.len(), 1);
+        fixture.node.router().settle_own(&reservation, nothing).await
+    };
+    let (waited, settled) = tokio::join!(fixture.try_acquire("ann", 2, Duration::from_secs(5)), settle);
+    assert_eq!((waited.map(|verdict| verdict.allowed), settled), (Ok(true), Ok(Vec::new())));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_own_refund_after_a_crash_returns_nothing() {
+    let fixture = Fixture::start(vec![limit("a", token_bucket(1, 60 * SECOND, 9))]).await;
+    let mut reservation = reserve(&fixture, "ann", 9).await;
+    let fixture = fixture.crash_and_restart(|_| ()).await;
+    assert_eq!(remaining(&fixture, "ann").await, [0]);
+    fixture.node.router().refund_own(&mut reservation, Costs::of_requests(0));
+    assert_eq!((reservation.parts.len(), remaining(&fixture, "ann").await), (0, vec![0]));
 }
 
 #[tokio::test(start_paused = true)]
