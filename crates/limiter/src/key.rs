@@ -1,10 +1,16 @@
 //! Identifiers of limits, buckets and shards.
 
+mod columns;
+mod hash;
+
 use std::cmp::Ordering;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::columns::LabelColumn;
+pub use self::hash::LANES;
+use self::hash::MAX_BYTES;
 use crate::{Algorithm, LimitName, ShardTime};
 
 /// The id of a limit. Ids are never reused, so a deleted and recreated limit starts with full buckets.
@@ -88,9 +94,7 @@ impl Key {
         limit: &LimitName,
         values: impl IntoIterator<Item = Option<impl AsRef<str>>>,
     ) -> Self {
-        let mut identity = Identity { short: [0; _], long: Vec::new(), length: 0 };
-        identity.add(Some(prefix));
-        identity.add(Some(limit.as_str()));
+        let mut identity = Identity::new(prefix, limit);
         values.into_iter().for_each(|value| identity.add(value.as_ref().map(AsRef::as_ref)));
 
         let hash = blake3::hash(identity.short.get(..identity.length).unwrap_or(&identity.long));
@@ -149,7 +153,7 @@ impl Key {
 
 /// The bytes from which a key is hashed. Typical ones stay on the stack.
 struct Identity {
-    short: [u8; 128],
+    short: [u8; MAX_BYTES],
     /// All bytes, once they exceed `short`.
     long: Vec<u8>,
     length: usize,
@@ -157,25 +161,45 @@ struct Identity {
 
 impl Identity {
     #[inline(always)]
+    fn new(prefix: &str, limit: &LimitName) -> Self {
+        let mut identity = Self { short: [0; _], long: Vec::new(), length: 0 };
+        identity.add(Some(prefix));
+        identity.add(Some(limit.as_str()));
+        identity
+    }
+
+    #[inline(always)]
     fn add(&mut self, part: Option<&str>) {
-        let text = part.unwrap_or("").as_bytes();
-        let header = part.map_or(u32::MAX, |_| text.len() as u32).to_le_bytes();
-        let end = self.length + header.len() + text.len();
-        match self.short.get_mut(self.length..end).and_then(<[u8]>::split_first_chunk_mut) {
-            Some((first, rest)) => {
-                *first = header;
-                rest.copy_from_slice(text);
-            }
-            None => self.spill(header, text),
+        let end = Self::write(&mut self.short, self.length, part);
+        if end > MAX_BYTES {
+            self.spill(part);
         }
         self.length = end;
     }
 
+    /// Writes a part at `start` if it fits. Returns its end in any case.
+    #[inline(always)]
+    fn write(short: &mut [u8; MAX_BYTES], start: usize, part: Option<&str>) -> usize {
+        let (header, text) = Self::encoded(part);
+        let end = start + header.len() + text.len();
+        if let Some((first, rest)) = short.get_mut(start..end).and_then(<[u8]>::split_first_chunk_mut) {
+            *first = header;
+            rest.copy_from_slice(text);
+        }
+        end
+    }
+
     #[cold]
-    fn spill(&mut self, header: [u8; 4], text: &[u8]) {
+    fn spill(&mut self, part: Option<&str>) {
+        let (header, text) = Self::encoded(part);
         for bytes in [self.short.get(..self.length).unwrap_or_default(), &header, text] {
             self.long.extend_from_slice(bytes);
         }
+    }
+
+    #[inline(always)]
+    fn encoded(part: Option<&str>) -> ([u8; 4], &[u8]) {
+        (part.map_or(u32::MAX, |text| text.len() as u32).to_le_bytes(), part.unwrap_or("").as_bytes())
     }
 }
 

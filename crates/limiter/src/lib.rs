@@ -69,7 +69,7 @@ pub use costs::{Costs, Unit, UnitCost};
 pub use counter::Expiry;
 pub use decision::{AcquireInput, Decision, Refusal};
 pub use gcra::Pace;
-pub use key::{BucketId, Key, LimitId, MAX_SHARDS, ShardId};
+pub use key::{BucketId, Key, LANES, LabelColumn, LimitId, MAX_SHARDS, ShardId};
 pub use labels::{Grouping, Pattern, Patterns, Selector};
 pub use leader::{AcquireOrigin, Budget, Credit, DecisionMode, Leader, LeaderOptions};
 pub use limit::{Algorithm, BUDGET_UNITS, COST_UNIT, Consistency, Limit, LimitName, OnUnavailable, Scope};

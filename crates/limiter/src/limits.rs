@@ -10,7 +10,9 @@ use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
 use self::index::Index;
-use crate::{Algorithm, BucketId, Costs, Grouping, Key, Limit, LimitId, LimitName, Planted, Region};
+use crate::{
+    Algorithm, BucketId, Costs, Grouping, Key, LANES, LabelColumn, Limit, LimitId, LimitName, Planted, Region,
+};
 
 /// Number of changes to retain. A shard that is further behind receives all limits.
 const REMEMBERED_CHANGES: usize = 1_024;
@@ -254,6 +256,21 @@ impl Limits {
         BucketId::new(listed.id, self.placed(&listed.limit, listed.key(prefix, label)))
     }
 
+    /// Returns [`Limits::bucket`] for each of several requests with one prefix, in less time than single calls take.
+    #[inline]
+    pub fn buckets<'a>(
+        &self,
+        selected: Selected<'_>,
+        prefix: &str,
+        column: impl Fn(&str) -> LabelColumn<'a>,
+    ) -> [BucketId; LANES] {
+        let Listed { id, limit, .. } = selected.listed;
+        if limit.by.is_empty() {
+            return [self.bucket(selected, prefix, |_| None); LANES];
+        }
+        limit.keys(prefix, column).map(|key| BucketId::new(*id, self.placed(limit, key)))
+    }
+
     /// Returns whether any limit has a condition on this label.
     pub fn selects_by(&self, label: &str) -> bool {
         let selectors = || self.iter().flat_map(|(_, limit)| &limit.selectors);
@@ -300,9 +317,14 @@ impl Limit {
     /// Returns the bucket key for a request's prefix and labels. A regional limit's key must then be
     /// [placed](Limits::placed).
     pub fn key<'a>(&self, prefix: &str, label: impl Fn(&str) -> Option<&'a str>) -> Key {
+        Key::of_bucket(self.key_prefix(prefix), &self.name, self.groupings().map(|by| by.value(&label)))
+    }
+
+    /// The part of a bucket's identity that stands for the request's prefix.
+    #[inline]
+    pub(crate) fn key_prefix<'a>(&self, prefix: &'a str) -> &'a str {
         // No request has an empty prefix.
-        let prefix = if self.spans_prefixes { "" } else { prefix };
-        Key::of_bucket(prefix, &self.name, self.groupings().map(|by| by.value(&label)))
+        if self.spans_prefixes { "" } else { prefix }
     }
 
     /// The entries of `by`.

@@ -152,10 +152,10 @@ impl<'a> Decisions<'a> {
         let length = if self.limits.len() > 1_000 { 8 } else { MAX_RUN_REQUESTS };
         let run = self.entries.len()..self.requests.len().min(self.entries.len() + length);
         let (mut needed, mut plan, requests) = (ShardSet::default(), Plan::new(self.limits), self.requests);
-        for request in &requests[run.clone()] {
+        for place in run.clone() {
             let first = self.buckets.len();
-            plan.resolve(request, |bucket| self.buckets.push(bucket));
-            self.add_entry(request, first, slots, locality, &mut needed);
+            plan.resolve(&requests[place..run.end], |bucket| self.buckets.push(bucket));
+            self.add_entry(&requests[place], first, slots, locality, &mut needed);
         }
         if self.entries[run.clone()].iter().all(|entry| entry.state == EntryState::Deferred) {
             return run.end < requests.len();

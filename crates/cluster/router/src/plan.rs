@@ -1,9 +1,15 @@
 //! Matches the requests of a list once for each shape.
 
+use std::array::from_fn;
+use std::ops::Range;
+
 use smallvec::SmallVec;
-use tollgate_limiter::{Limits, Selected};
+use tollgate_limiter::{BucketId, LANES, Limits, Selected};
 
 use crate::request::{Request, Resolved};
+
+/// Fewer requests than this are hashed faster one by one.
+const MIN_LANES: usize = LANES / 2;
 
 /// The configured limits that the last request of a list matched. They also match each following request that differs
 /// only in label values that no selector reads, such as the user.
@@ -14,27 +20,63 @@ pub(crate) struct Plan<'a> {
     selected: SmallVec<[Selected<'a>; 4]>,
     /// One bit for each label of `matched` that is known not to affect matching.
     unread_labels: u64,
+    /// For each of `selected`, the buckets of several requests. `lanes` are those of the requests that follow.
+    ahead: Vec<[BucketId; LANES]>,
+    lanes: Range<usize>,
 }
 
 impl<'a> Plan<'a> {
     pub(crate) fn new(limits: &'a Limits) -> Self {
-        Self { limits, matched: None, selected: SmallVec::new(), unread_labels: 0 }
+        Self { limits, matched: None, selected: SmallVec::new(), unread_labels: 0, ahead: Vec::new(), lanes: 0..0 }
     }
 
-    /// Visits the same buckets as [`Request::resolve`].
+    /// Visits the same buckets as [`Request::resolve`] for the first of `requests`. The following calls must continue
+    /// with the rest of the list, because their keys may be derived in advance.
     #[inline]
-    pub(crate) fn resolve(&mut self, request: &'a Request<'a>, mut visit: impl FnMut(Resolved<'a>)) {
-        if !request.keyed.is_empty() || request.reserve.is_some() {
-            return request.resolve(self.limits, visit);
+    pub(crate) fn resolve(&mut self, requests: &'a [Request<'a>], mut visit: impl FnMut(Resolved<'a>)) {
+        let request = &requests[0];
+        if self.lanes.is_empty() {
+            if !is_planned(request) {
+                return request.resolve(self.limits, visit);
+            }
+            if !self.fits(request) {
+                (self.matched, self.unread_labels) = (Some(request), 0);
+                self.selected.clear();
+                request.select(self.limits, |selected| self.selected.push(selected));
+            } else if requests.len() >= MIN_LANES {
+                self.derive_ahead(requests);
+            }
         }
 
-        if !self.fits(request) {
-            (self.matched, self.unread_labels) = (Some(request), 0);
-            self.selected.clear();
-            request.select(self.limits, |selected| self.selected.push(selected));
+        match self.lanes.next() {
+            Some(lane) => {
+                for (selected, buckets) in self.selected.iter().zip(&self.ahead) {
+                    visit(Resolved { bucket: buckets[lane], limit: selected.limit(), cost: selected.cost, base: None });
+                }
+            }
+            None => self.selected.iter().for_each(|selected| visit(request.resolved(self.limits, *selected))),
         }
-        self.selected.iter().for_each(|selected| visit(request.resolved(self.limits, *selected)));
         request.resolve_inline(visit);
+    }
+
+    /// Derives the buckets of the leading requests together, if enough of them fit. The first one does.
+    fn derive_ahead(&mut self, requests: &'a [Request<'a>]) {
+        let following = requests.iter().take(LANES).skip(1);
+        let alike = &requests[..=following.take_while(|request| is_planned(request) && self.fits(request)).count()];
+        if alike.len() < MIN_LANES {
+            return;
+        }
+
+        // These requests have the same labels in the same places. Spare lanes repeat the first request.
+        let column = |name: &str| match alike[0].labels.iter().position(|(other, _)| other == name) {
+            Some(place) if name != "endpoint" => {
+                from_fn(|lane| Some(&*alike.get(lane).unwrap_or(&alike[0]).labels[place].1))
+            }
+            _ => [alike[0].label(name); LANES],
+        };
+        self.ahead.clear();
+        self.ahead.extend(self.selected.iter().map(|selected| self.limits.buckets(*selected, alike[0].prefix, column)));
+        self.lanes = 0..alike.len();
     }
 
     #[inline]
@@ -59,6 +101,12 @@ impl<'a> Plan<'a> {
         }
         self.unread_labels & bit != 0
     }
+}
+
+/// Returns whether the shape of a request alone selects its limits.
+#[inline]
+fn is_planned(request: &Request<'_>) -> bool {
+    request.keyed.is_empty() && request.reserve.is_none()
 }
 
 /// Compares two strings. The requests of a list usually share them, which saves reading the bytes.
@@ -88,6 +136,8 @@ mod tests {
     fn a_request_gets_its_own_buckets_whatever_precedes_it() {
         let mut limits = Limits::default();
         limits.put(limit("all", None));
+        limits.put(Limit { by: Vec::new(), ..limit("global", None) });
+        limits.put(Limit { by: ["endpoint", "org", "team"].map(Into::into).into(), ..limit("orgs", None) });
         limits.put(limit("pro", Some(("tier", "pro"))));
         limits.put(limit("reports", Some(("endpoint", "reports"))));
         limits.put(Limit { prefix: Some("batch".into()), ..limit("batch", None) });
@@ -126,16 +176,28 @@ mod tests {
         ];
         requests.extend(labels.iter().map(|labels| Request { labels, ..base }));
 
-        let count = requests.len();
-        for number in 0..count.pow(4) {
-            let list = [0, 1, 2, 3].map(|digit| &requests[number / count.pow(digit) % count]);
+        let check = |list: &[Request<'_>]| {
             let mut plan = Plan::new(&limits);
-            for request in list {
+            for (place, request) in list.iter().enumerate() {
                 let (mut planned, mut expected) = (Vec::new(), Vec::new());
-                plan.resolve(request, |resolved| planned.push((resolved.bucket, resolved.cost)));
+                plan.resolve(&list[place..], |resolved| planned.push((resolved.bucket, resolved.cost)));
                 request.resolve(&limits, |resolved| expected.push((resolved.bucket, resolved.cost)));
                 assert_eq!(planned, expected, "{request:?} in {list:?}");
             }
+        };
+        let count = requests.len();
+        for number in 0..count.pow(4) {
+            check(&[0, 1, 2, 3].map(|digit| requests[number / count.pow(digit) % count]));
+        }
+
+        // Any request may interrupt a run of different users at any place.
+        let users: Vec<[Label<'_>; 2]> = (0..2 * LANES + 3)
+            .map(|user| [("org".into(), "a".into()), ("user".into(), user.to_string().into())])
+            .collect();
+        for (other, place) in requests.iter().flat_map(|other| (0..=users.len()).map(move |place| (other, place))) {
+            let mut list: Vec<_> = users.iter().map(|labels| Request { labels, ..base }).collect();
+            list.insert(place, *other);
+            check(&list);
         }
     }
 }
