@@ -13,8 +13,14 @@ use tollgate_daemon::ServeArgs;
 
 use crate::arguments::{Cli, ConfigTask, Task, parser};
 
-#[tokio::main]
-async fn main() -> ExitCode {
+fn main() -> ExitCode {
+    match tollgate_daemon::runtime() {
+        Ok(runtime) => runtime.block_on(run()),
+        Err(error) => exit_code(Err(format!("cannot start the runtime: {error}"))),
+    }
+}
+
+async fn run() -> ExitCode {
     let cli = match Cli::read() {
         Ok(cli) => cli,
         Err(error) if error.use_stderr() && is_node_with_json_log() => return exit_code(Err(error.to_string())),

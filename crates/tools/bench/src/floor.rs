@@ -58,9 +58,12 @@ impl Floor {
     }
 }
 
-/// Serves until the process is killed. Like a node, it uses tokio's default runtime and a task for each connection.
-#[tokio::main]
-pub(crate) async fn serve(config: &Path) -> Result<()> {
+/// Serves until the process is killed. It uses a node's runtime, and a task for each connection.
+pub(crate) fn serve(config: &Path) -> Result<()> {
+    tollgate_system::runtime()?.block_on(listen(config))
+}
+
+async fn listen(config: &Path) -> Result<()> {
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     match serde_json::from_slice(&std::fs::read(config)?)? {
         Floor::Replay(replay) => replay.serve(&listener).await,

@@ -1,0 +1,102 @@
+//! Decides for how long a worker stands by.
+
+use std::ops::Range;
+use std::time::Duration;
+
+/// Interval between two observations.
+pub(super) const TICK: Duration = Duration::from_millis(1);
+
+/// If no worker runs out of tasks for this many ticks, the serving one is blocked, saturated or idle.
+const MAX_STALLED_TICKS: u32 = 2;
+
+/// The CPU use of the process, in cores, for which one worker is enough. Below it, ticks would cost more than wake-ups.
+const MODERATE_LOAD: Range<f64> = 0.1..0.75;
+
+/// The shortest period over which the load is measured.
+const LOAD_PERIOD: Duration = Duration::from_millis(50);
+
+/// How long no worker stands by after a task from another thread was delayed. Such tasks include the completions of disk
+/// syncs, and a load that depends on them must not lose a tick for each.
+const BACKOFF: Duration = Duration::from_millis(100);
+
+/// The state of the runtime at one instant.
+#[derive(Clone, Copy)]
+pub(super) struct Observation {
+    /// Time since the start of the runtime.
+    pub(super) now: Duration,
+    /// How often a worker has run out of tasks. It includes the worker that begins to stand by.
+    pub(super) turns: u64,
+    /// Another thread has queued a task, and no worker runs.
+    pub(super) has_unserved_task: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Standby {
+    /// The start of the current period, and the CPU time until then.
+    period: (Duration, Duration),
+    /// Whether the load of the last period was moderate.
+    is_moderate: bool,
+    backoff_until: Duration,
+    turns: u64,
+    stalled_ticks: u32,
+}
+
+impl Standby {
+    /// Returns whether the worker sleeps for another tick. Otherwise it must park, so that tokio can wake it.
+    pub(super) fn continues(&mut self, seen: Observation, cpu_time: impl FnOnce(Duration) -> Duration) -> bool {
+        let Observation { now, turns, has_unserved_task } = seen;
+        let (elapsed, cpu_before) = (now.saturating_sub(self.period.0), self.period.1);
+        if elapsed >= LOAD_PERIOD {
+            self.period = (now, cpu_time(now));
+            self.is_moderate =
+                MODERATE_LOAD.contains(&self.period.1.saturating_sub(cpu_before).div_duration_f64(elapsed));
+        }
+        if has_unserved_task {
+            self.backoff_until = now + BACKOFF;
+        }
+        self.stalled_ticks = if turns == self.turns { self.stalled_ticks + 1 } else { 0 };
+        self.turns = turns;
+        self.is_moderate && now >= self.backoff_until && self.stalled_ticks < MAX_STALLED_TICKS
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(ms: u64, turns: u64) -> Observation {
+        Observation { now: Duration::from_millis(ms), turns, has_unserved_task: false }
+    }
+
+    fn half(now: Duration) -> Duration {
+        now / 2
+    }
+
+    #[test]
+    fn a_worker_stands_by_only_while_the_last_period_had_moderate_load() {
+        let (mut standby, mut cpu_ms) = (Standby::default(), 0);
+        assert!(!standby.continues(at(10, 1), half), "the load is unknown");
+        for (period, (percent, expected)) in (1..).zip([(50, true), (5, false), (70, true), (80, false), (150, false)])
+        {
+            cpu_ms += percent;
+            assert_eq!(standby.continues(at(100 * period, 1 + period), |_| Duration::from_millis(cpu_ms)), expected);
+        }
+    }
+
+    #[test]
+    fn standby_ends_after_two_ticks_without_a_turn() {
+        let mut standby = Standby::default();
+        let results = [(100, 1), (101, 1), (102, 2), (103, 2), (104, 2), (105, 3)];
+        let results = results.map(|(ms, turns)| standby.continues(at(ms, turns), half));
+        assert_eq!(results, [true, true, true, true, false, true]);
+    }
+
+    #[test]
+    fn an_unserved_task_suspends_standby() {
+        let mut standby = Standby::default();
+        assert!(standby.continues(at(100, 1), half));
+        assert!(!standby.continues(Observation { has_unserved_task: true, ..at(101, 2) }, half));
+        assert!(!standby.continues(at(200, 3), half));
+        assert!(standby.continues(at(201, 4), half));
+    }
+}
