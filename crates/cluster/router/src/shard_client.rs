@@ -268,7 +268,14 @@ impl ShardClient {
     /// Ends a hold that does not expire. If the message is lost or the leader has changed, its units count as spent anyway.
     pub(crate) fn keep(&self, key: Key, hold: Held) {
         debug_assert!(!hold.expires, "{hold:?} needs a confirmation");
-        self.tell(hold.holder, self.shard(key), ShardRequest::Keep(hold.id));
+        let (shard, request) = (self.shard(key), ShardRequest::Keep(hold.id));
+
+        // Only a denial waits for the end of a hold, and none is near while the bucket is half full.
+        if hold.holder != self.me && hold.before.is_some_and(|status| status.remaining > status.limit / 2) {
+            self.outboxes.to(hold.holder).tell_later(shard, request);
+        } else {
+            self.tell(hold.holder, shard, request);
+        }
     }
 
     /// Waits for a valid lease until the request deadline, and returns whether the node has one.

@@ -130,10 +130,18 @@ impl<W: Waiter> Shard<W> {
             return None;
         }
         let ask = acquire.input();
-        let before = match acquire.hold.map(|_| self.decide_directly(DecisionMode::Check, state, now, &ask, origin)) {
-            Some(Decision::Admitted(status, _)) => Some(status),
-            Some(Decision::Wait(_) | Decision::Refused(_)) => return None,
-            Some(Decision::Denied(_)) | None => None,
+        let before = if acquire.hold.is_none() {
+            None
+        } else if ask.usable_ns == 0
+            && let Some(status) = self.admit_warm(DecisionMode::Check, state, now, ask.bucket, ask.cost)
+        {
+            Some(status)
+        } else {
+            match self.decide_directly(DecisionMode::Check, state, now, &ask, origin) {
+                Decision::Admitted(status, _) => Some(status),
+                Decision::Denied(_) => None,
+                Decision::Wait(_) | Decision::Refused(_) => return None,
+            }
         };
         match self.decide_directly(DecisionMode::Immediate, state, now, &ask, origin) {
             Decision::Admitted(status, receipt) => Some(self.admit(acquire.hold, kind, status, receipt, before).into()),

@@ -91,11 +91,12 @@ impl PeerState {
         }
         if !self.ticking && self.outbox.is_waiting() {
             self.ticking = true;
+            self.outbox.note_timer();
             self.myself.send_after(TICK, || PeerMsg::Tick);
         }
     }
 
-    /// Times out overdue requests.
+    /// Times out overdue requests, and sends those that were deferred.
     fn tick(&mut self) {
         debug_assert!(self.ticking, "tick received without a timer");
         self.ticking = false;
