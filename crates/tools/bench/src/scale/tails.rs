@@ -6,7 +6,6 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use serde_json::json;
 
-use super::ROUNDS;
 use super::node::{BUCKETS, LIVE, Node, SNAPSHOTS, workload};
 use crate::llm::example_provider;
 use crate::process::Server;
@@ -14,6 +13,9 @@ use crate::row::{Row, Target};
 use crate::traffic::open_loop::OpenLoop;
 use crate::traffic::workload::{Limit, Workload};
 use crate::{http, jobs};
+
+/// A p99 varies much more between rounds than the other measurements do.
+const ROUNDS: u32 = 9;
 
 /// Enough users that nearly every decision adds to the log, which eventually triggers the snapshots.
 const USERS: u32 = 100_000;
