@@ -7,7 +7,6 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tollgate_limiter::{
     AcquireOrigin, Algorithm, BucketId, BucketStatus, Limit, Matched, Planted, Receipt, Refusal, ShardTime, TenantId,
-    Unit,
 };
 use tollgate_peers::environment::Event;
 use tollgate_peers::shard::reply::Overloaded;
@@ -121,7 +120,7 @@ impl AcquireOptions {
 /// hold (up to a tenth of the burst).
 fn lasting_units(limit: &Limit) -> u64 {
     match limit.algorithm {
-        Algorithm::TokenBucket(pace) if limit.max_loss.is_none() && limit.unit == Unit::default() => {
+        Algorithm::TokenBucket(pace) if limit.max_loss.is_none() && limit.unit.is_requests() => {
             limit.max_loss().max((HOLD_NS / pace.interval_ns()).unsigned_abs().min(pace.burst() / 10))
         }
         _ => limit.max_loss(),

@@ -42,6 +42,11 @@ impl Part {
         }
     }
 
+    /// The units that the actual costs leave unused; `None` if they exceed the reservation.
+    pub(crate) fn unused(&self, actuals: Costs<'_>) -> Option<u64> {
+        actuals.of(&self.unit).map_or(Some(0), |actual| self.receipt.units.checked_sub(actual))
+    }
+
     /// Nanoseconds from the decision until `expires`.
     pub(crate) fn ttl_ns(&self) -> Option<i64> {
         Some(self.expires?.since(self.receipt.taken()))

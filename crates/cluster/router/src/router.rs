@@ -478,8 +478,7 @@ impl Router {
         actuals: Costs<'_>,
     ) -> Result<Vec<Unrefunded>, SettleReservationError> {
         let (spent, mut changed) = (reservation.spent(actuals), reservation.clone());
-        let is_exact = |part: &Part| actuals.of(&part.unit).is_none_or(|actual| actual == part.receipt.units);
-        changed.parts.retain(|part| part.receipt.is_of_permit() || !is_exact(part));
+        changed.parts.retain(|part| part.receipt.is_of_permit() || part.unused(actuals) != Some(0));
         if changed.permits().next().is_some() {
             self.settle(&changed, &spent).await?;
         } else if !changed.parts.is_empty() {
@@ -496,10 +495,9 @@ impl Router {
         if reservation.permits().next().is_some() {
             return;
         }
-        reservation.parts.retain(|Part { receipt, unit, .. }| {
-            let unused = receipt.units.checked_sub(actuals.of(unit).unwrap_or(receipt.units));
-            let slot = &self.shards.slots[self.shards.shard(receipt.bucket.key) as usize];
-            !unused.is_some_and(|unused| unused == 0 || slot.refund(receipt, unused))
+        reservation.parts.retain(|part| {
+            let slot = &self.shards.slots[self.shards.shard(part.receipt.bucket.key) as usize];
+            !part.unused(actuals).is_some_and(|unused| unused == 0 || slot.refund(&part.receipt, unused))
         });
     }
 

@@ -156,7 +156,7 @@ pub(crate) fn refusal(error: &AcquireError) -> Problem {
 
 /// Returns the request field for a unit, such as `cost` for requests or `costs.tokens` for tokens.
 fn field_of_unit(field: &str, unit: &Unit) -> String {
-    if *unit == Unit::default() { field.to_owned() } else { format!("{field}s.{unit}") }
+    if unit.is_requests() { field.to_owned() } else { format!("{field}s.{unit}") }
 }
 
 /// Converts a failed settlement to a problem.

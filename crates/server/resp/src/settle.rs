@@ -2,7 +2,7 @@
 
 use tollgate_api::SettleRequest;
 use tollgate_gateway::Gateway;
-use tollgate_limiter::{Costs, Unit};
+use tollgate_limiter::Costs;
 use tollgate_node::Settled;
 
 use crate::acquire::{parse_unit, unexpected_option, unit_costs};
@@ -17,7 +17,7 @@ pub(crate) async fn settle(gateway: &Gateway, words: Words<'_>, replies: &mut Re
     let actuals = Costs::new(request.actual_requests(), request.actuals.others());
     let settled = gateway.node().settle(&request.reservation, actuals).await?;
 
-    let (requests, others): (Vec<_>, Vec<_>) = settled.into_iter().partition(|each| each.unit == Unit::default());
+    let (requests, others): (Vec<_>, Vec<_>) = settled.into_iter().partition(|each| each.unit.is_requests());
     let amounts = |each: &Settled| [each.reserved, each.actual, each.returned, each.charged];
     replies.array(4 + others.len());
     requests.first().map(amounts).unwrap_or_default().into_iter().for_each(|units| replies.amount(units));

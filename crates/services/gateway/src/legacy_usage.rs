@@ -2,7 +2,7 @@
 
 use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
-use tollgate_limiter::{Limit, Unit};
+use tollgate_limiter::Limit;
 use tollgate_node::Request;
 
 use crate::Gateway;
@@ -33,7 +33,7 @@ fn is_shared(request: &Request<'_>, limit: &Limit) -> bool {
     // The selectors of an inline limit either span endpoints or hold the labels of the caller's token.
     has_one_bucket
         && limit.selectors.iter().all(|selector| selector.label == "endpoint" && !selector.takes("*"))
-        && limit.unit.as_str() == Unit::REQUESTS
+        && limit.unit.is_requests()
         && !limit.is_ban
         && !limit.algorithm.is_of_permits()
 }

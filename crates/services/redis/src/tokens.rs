@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use redis::Pipeline;
 use tokio::time::Instant;
-use tollgate_limiter::Unit;
 use tollgate_node::{Request, Verdict};
 
 use crate::schema::set_string;
@@ -50,8 +49,7 @@ impl Tokens {
         }
 
         let now = Instant::now();
-        let counted =
-            verdict.limits.iter().filter(|limit| !limit.is_undecided && limit.limit.unit.as_str() == Unit::REQUESTS);
+        let counted = verdict.limits.iter().filter(|limit| !limit.is_undecided && limit.limit.unit.is_requests());
         for limit in counted {
             let values = limit.limit.groupings().map(|by| by.value(|name| request.label(name)).unwrap_or_default());
             let key = key(request.prefix, &limit.limit.name.to_string(), values);

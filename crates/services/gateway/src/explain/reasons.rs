@@ -1,6 +1,6 @@
 //! Words the reasons why one limit does or does not match a request.
 
-use tollgate_limiter::{Limit, Matched, Pattern, Selector, Unit};
+use tollgate_limiter::{Limit, Matched, Pattern, Selector};
 use tollgate_node::Request;
 
 /// The maximum number of patterns in a reason. An allowlist can have thousands.
@@ -17,7 +17,7 @@ pub(super) fn for_match(matched: &Matched, request: &Request<'_>) -> Vec<String>
     for Selector { label, .. } in &limit.selectors {
         reasons.extend(request.label(label).map(|value| format!("{label} is {value:?}")));
     }
-    if limit.unit.as_str() != Unit::REQUESTS {
+    if !limit.unit.is_requests() {
         reasons.push(format!("the request costs {} {}", matched.cost, limit.unit));
     }
     if reasons.is_empty() {
