@@ -44,7 +44,7 @@ impl ShardSlot {
             self.is_open.store(false, Ordering::Relaxed);
             return None;
         };
-        let mut locked = LockedShard::new(guard);
+        let mut locked = LockedShard { guard, left: Leftover::default() };
         let leadership = locked.leadership()?;
         if !leadership.args.inbox.is_empty() {
             // The caller may hold other shards, so it must not wait for a large entry of this one.
@@ -66,7 +66,8 @@ impl ShardSlot {
     pub fn refund(&self, receipt: &Receipt, units: u64) -> bool {
         let refund =
             |Deciding { shard, state, now, .. }: &mut Deciding<'_>| shard.refund_directly(state, *now, receipt, units);
-        self.decide(refund) == Some(true)
+        // A destructor may call this during an unrelated panic, which would count as a panic under the lock.
+        !std::thread::panicking() && self.decide(refund) == Some(true)
     }
 
     /// Runs `decide` under the lock. Returns `None` if the actor must decide.
@@ -91,7 +92,7 @@ impl ShardSlot {
     pub(crate) fn lock(&self) -> LockedShard<'_> {
         let guard = self.leadership.lock();
         self.is_open.store(guard.is_some(), Ordering::Relaxed);
-        LockedShard::new(guard)
+        LockedShard { guard, left: Leftover::default() }
     }
 
     pub(crate) fn occupy(&self, leadership: Leadership) {
@@ -111,8 +112,6 @@ impl ShardSlot {
 pub struct LockedShard<'a> {
     guard: MutexGuard<'a, Option<Leadership>>,
     left: Leftover,
-    /// A destructor took the lock during an unrelated panic, which leaves the shard intact.
-    was_panicking: bool,
 }
 
 /// Work that direct decisions leave for [`LockedShard::finish`].
@@ -122,12 +121,7 @@ struct Leftover {
     needs_step: bool,
 }
 
-impl<'a> LockedShard<'a> {
-    #[inline]
-    fn new(guard: MutexGuard<'a, Option<Leadership>>) -> Self {
-        Self { guard, left: Leftover::default(), was_panicking: std::thread::panicking() }
-    }
-
+impl LockedShard<'_> {
     /// Starts direct decisions at this monotonic time and limits version. Returns `None` if the actor must decide.
     #[inline]
     pub fn begin(&mut self, mono_ns: i64, version: u64) -> Option<Deciding<'_>> {
@@ -159,7 +153,6 @@ impl Drop for LockedShard<'_> {
     #[inline]
     fn drop(&mut self) {
         if std::thread::panicking()
-            && !self.was_panicking
             && let Some(broken) = self.guard.take()
         {
             drop(broken.myself.cast(BucketMsg::Decided));

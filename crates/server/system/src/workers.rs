@@ -2,19 +2,22 @@
 //!
 //! Tokio wakes another worker whenever two tasks are ready. That costs more CPU than a decision, and two half-idle workers
 //! send smaller batches to peers than a busy one. So under moderate load, a worker that runs out of tasks *stands by*. It
-//! sleeps in the hook that precedes parking, where tokio counts it as searching and therefore wakes no other worker.
+//! sleeps in the hook that precedes parking, where tokio cannot wake it, and wakes no other worker while it counts this one
+//! as searching for tasks.
 //! In return, it watches for the work that such a wake-up would have picked up.
 #![expect(clippy::disallowed_types, clippy::disallowed_methods, reason = "the simulation has its own runtime")]
 
 mod standby;
 
-use std::io;
+use std::io::{self, Write};
+use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use rustix::time::{ClockId, clock_gettime};
+use tokio::io::AsyncReadExt;
 use tokio::runtime::{Builder, Handle, Runtime};
 
 use self::standby::{Observation, Standby, TICK};
@@ -22,19 +25,10 @@ use self::standby::{Observation, Standby, TICK};
 /// Builds a multi-threaded runtime with tokio's default number of workers.
 ///
 /// # Errors
-/// Fails if the system cannot provide the runtime's I/O driver.
+/// Fails if the process is out of file descriptors.
 pub fn runtime() -> io::Result<Runtime> {
-    with_standby(&mut Builder::new_multi_thread(), Arc::new(Workers::new(process_cpu_time)))
-}
-
-fn with_standby(builder: &mut Builder, workers: Arc<Workers>) -> io::Result<Runtime> {
-    let (parking, unparking) = (Arc::clone(&workers), workers);
-    builder.on_thread_park(move || parking.before_park()).on_thread_unpark(move || unparking.after_unpark());
-    builder.enable_all().build()
-}
-
-fn process_cpu_time(_elapsed: Duration) -> Duration {
-    clock_gettime(ClockId::ProcessCPUTime).try_into().unwrap_or_default()
+    let cpu_time = |_| clock_gettime(ClockId::ProcessCPUTime).try_into().unwrap_or_default();
+    Workers::start(&mut Builder::new_multi_thread(), cpu_time).map(|(runtime, _)| runtime)
 }
 
 struct Workers {
@@ -47,12 +41,33 @@ struct Workers {
     turns: AtomicU64,
     /// Locked by the one worker that stands by.
     standby: Mutex<Standby>,
+    /// A write wakes a task through the I/O driver. Nothing else lets a worker cause its own wake-up before it parks.
+    doorbell: UnixStream,
+    #[cfg(test)]
+    ticks: AtomicU64,
 }
 
 impl Workers {
-    fn new(cpu_time: fn(Duration) -> Duration) -> Self {
-        let (idle, turns) = (AtomicUsize::new(0), AtomicU64::new(0));
-        Self { started: Instant::now(), cpu_time, idle, turns, standby: Mutex::default() }
+    fn start(builder: &mut Builder, cpu_time: fn(Duration) -> Duration) -> io::Result<(Runtime, Arc<Self>)> {
+        let (doorbell, rung) = UnixStream::pair()?;
+        [&doorbell, &rung].into_iter().try_for_each(|socket| socket.set_nonblocking(true))?;
+        let workers = Arc::new(Self {
+            started: Instant::now(),
+            cpu_time,
+            idle: AtomicUsize::new(0),
+            turns: AtomicU64::new(0),
+            standby: Mutex::default(),
+            doorbell,
+            #[cfg(test)]
+            ticks: AtomicU64::new(0),
+        });
+
+        let (parking, unparking) = (Arc::clone(&workers), Arc::clone(&workers));
+        builder.on_thread_park(move || parking.before_park()).on_thread_unpark(move || unparking.after_unpark());
+        let runtime = builder.enable_all().build()?;
+        let mut rung = runtime.block_on(async { tokio::net::UnixStream::from_std(rung) })?;
+        runtime.spawn(async move { while rung.read(&mut [0; 64]).await.is_ok_and(|read| read > 0) {} });
+        Ok((runtime, workers))
     }
 
     fn before_park(&self) {
@@ -61,18 +76,28 @@ impl Workers {
         let Some(mut standby) = self.standby.try_lock() else { return };
         let metrics = Handle::current().metrics();
 
-        // Only a running worker is certain to poll for I/O and timers when it parks.
+        // Standby needs a running worker, because only that is certain to poll for I/O and timers when it parks.
         if idle == metrics.num_workers() {
-            return;
+            return standby.note_idle();
         }
+        let is_any_running = || self.idle.load(Ordering::SeqCst) < metrics.num_workers();
         let observe = || Observation {
             now: self.started.elapsed(),
             turns: self.turns.load(Ordering::Relaxed),
-            has_unserved_task: self.idle.load(Ordering::SeqCst) == metrics.num_workers()
-                && metrics.global_queue_depth() > 0,
+            has_unserved_task: !is_any_running() && metrics.global_queue_depth() > 0,
         };
+        let mut has_slept = false;
         while standby.continues(observe(), self.cpu_time) {
+            #[cfg(test)]
+            self.ticks.fetch_add(1, Ordering::SeqCst);
             std::thread::sleep(TICK);
+            has_slept = true;
+        }
+
+        // Unless tokio counts this worker as searching, it parks without a look at the tasks that a blocked worker has
+        // queued meanwhile. If the write fails, the socket is full and a wake-up is pending.
+        if has_slept && is_any_running() {
+            drop((&self.doorbell).write(&[0]));
         }
     }
 
@@ -91,51 +116,81 @@ mod tests {
 
     /// Starts a runtime whose load always counts as moderate.
     fn start(threads: usize) -> (Runtime, Arc<Workers>) {
-        let workers = Arc::new(Workers::new(|elapsed| elapsed / 2));
-        (with_standby(Builder::new_multi_thread().worker_threads(threads), Arc::clone(&workers)).unwrap(), workers)
+        Workers::start(Builder::new_multi_thread().worker_threads(threads), |elapsed| elapsed / 2).unwrap()
     }
 
-    /// Keeps the current task's worker running until another one stands by.
-    fn await_standby(workers: &Workers) {
+    fn ticks(workers: &Workers) -> u64 {
+        workers.ticks.load(Ordering::SeqCst)
+    }
+
+    /// Returns once another worker has begun to stand by, while the caller's worker runs.
+    async fn await_standby(workers: &Workers) {
         let started = Instant::now();
-        while !workers.standby.is_locked() {
-            assert!(started.elapsed() < DEADLINE, "no worker stands by");
+        loop {
+            tokio::time::sleep(5 * TICK).await;
+            let before = ticks(workers);
             // The second task displaces the first from this worker's private slot, which wakes another worker.
             (0..2).for_each(|_| drop(tokio::spawn(async {})));
-            std::thread::sleep(TICK / 4);
+            for _ in 0..20 {
+                std::thread::sleep(TICK / 10);
+                if ticks(workers) > before {
+                    return;
+                }
+            }
+            assert!(started.elapsed() < DEADLINE, "no worker stands by");
         }
     }
 
+    /// Blocks the caller until a task from another thread has run and has waited for a timer.
+    fn block_on_other_worker(handle: &Handle) {
+        let (done, is_done) = mpsc::channel();
+        let task = async move {
+            tokio::time::sleep(TICK).await;
+            done.send(()).unwrap();
+        };
+        std::thread::scope(|scope| drop(scope.spawn(|| drop(handle.spawn(task)))));
+        is_done.recv_timeout(DEADLINE).unwrap();
+    }
+
     #[test]
-    fn tasks_timers_and_wakeups_from_other_threads_proceed_while_the_serving_worker_is_blocked() {
+    fn other_workers_take_over_while_the_serving_worker_is_blocked() {
         for threads in [2, 4] {
             let (runtime, workers) = start(threads);
-            let (handle, (finished, has_finished)) = (runtime.handle().clone(), mpsc::channel());
-            runtime.spawn(async move {
+            let blocking = runtime.spawn(async move {
                 for _ in 0..20 {
-                    await_standby(&workers);
-                    let (done, is_done) = mpsc::channel();
-                    let task = async move {
-                        tokio::time::sleep(TICK).await;
-                        done.send(()).unwrap();
-                    };
-                    std::thread::scope(|scope| drop(scope.spawn(|| drop(handle.spawn(task)))));
-                    is_done.recv_timeout(DEADLINE).unwrap();
+                    await_standby(&workers).await;
+                    block_on_other_worker(&Handle::current());
+
+                    // The one other worker has served that task, so it has noticed the stall.
+                    let before = ticks(&workers);
+                    block_on_other_worker(&Handle::current());
+                    assert!(threads > 2 || ticks(&workers) == before, "it stood by again");
                 }
-                finished.send(()).unwrap();
             });
-            has_finished.recv_timeout(DEADLINE).unwrap();
+            runtime.block_on(blocking).unwrap();
         }
     }
 
     #[test]
-    fn a_task_from_another_thread_runs_after_the_serving_worker_has_parked() {
+    fn tasks_and_shutdown_proceed_after_the_serving_worker_has_parked() {
         let (runtime, workers) = start(2);
+        let stand_by = || {
+            let workers = Arc::clone(&workers);
+            runtime.block_on(runtime.spawn(async move { await_standby(&workers).await })).unwrap();
+        };
         for _ in 0..5 {
-            let ((done, is_done), workers) = (mpsc::channel(), Arc::clone(&workers));
-            runtime.block_on(runtime.spawn(async move { await_standby(&workers) })).unwrap();
-            runtime.spawn(async move { done.send(()).unwrap() });
-            is_done.recv_timeout(DEADLINE).unwrap();
+            stand_by();
+            block_on_other_worker(runtime.handle());
         }
+        stand_by();
+        runtime.shutdown_timeout(DEADLINE);
+        assert!(!workers.standby.is_locked());
+    }
+
+    #[test]
+    fn the_last_running_worker_never_stands_by() {
+        let (runtime, workers) = start(1);
+        (0..100).for_each(|_| block_on_other_worker(runtime.handle()));
+        assert_eq!(ticks(&workers), 0);
     }
 }

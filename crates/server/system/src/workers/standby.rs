@@ -9,7 +9,8 @@ pub(super) const TICK: Duration = Duration::from_millis(1);
 /// If no worker runs out of tasks for this many ticks, the serving one is blocked, saturated or idle.
 const MAX_STALLED_TICKS: u32 = 2;
 
-/// The CPU use of the process, in cores, for which one worker is enough. Below it, ticks would cost more than wake-ups.
+/// The CPU use of the process, in cores, for which one worker is enough. Under a lighter load, ticks would cost
+/// more than wake-ups.
 const MODERATE_LOAD: Range<f64> = 0.1..0.75;
 
 /// The shortest period over which the load is measured.
@@ -54,9 +55,17 @@ impl Standby {
         if has_unserved_task {
             self.backoff_until = now + BACKOFF;
         }
-        self.stalled_ticks = if turns == self.turns { self.stalled_ticks + 1 } else { 0 };
+        if self.stalled_ticks < MAX_STALLED_TICKS {
+            self.stalled_ticks = if turns == self.turns { self.stalled_ticks + 1 } else { 0 };
+        }
         self.turns = turns;
         self.is_moderate && now >= self.backoff_until && self.stalled_ticks < MAX_STALLED_TICKS
+    }
+
+    /// Ends a stall, because all workers have run out of tasks. The turns of only some of them prove nothing about a
+    /// blocked one.
+    pub(super) fn note_idle(&mut self) {
+        self.stalled_ticks = 0;
     }
 }
 
@@ -84,11 +93,13 @@ mod tests {
     }
 
     #[test]
-    fn standby_ends_after_two_ticks_without_a_turn() {
+    fn two_ticks_without_a_turn_suspend_standby_until_all_workers_are_idle() {
         let mut standby = Standby::default();
         let results = [(100, 1), (101, 1), (102, 2), (103, 2), (104, 2), (105, 3)];
         let results = results.map(|(ms, turns)| standby.continues(at(ms, turns), half));
-        assert_eq!(results, [true, true, true, true, false, true]);
+        assert_eq!(results, [true, true, true, true, false, false]);
+        standby.note_idle();
+        assert!(standby.continues(at(106, 4), half));
     }
 
     #[test]
