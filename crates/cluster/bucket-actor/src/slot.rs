@@ -40,6 +40,10 @@ impl ShardSlot {
     /// Locks the shard and drains its inbox first, so that no request overtakes an earlier one.
     #[inline]
     pub fn try_lock(&self) -> Option<LockedShard<'_>> {
+        // A destructor may get here during an unrelated panic, which would count as a panic under the lock.
+        if std::thread::panicking() {
+            return None;
+        }
         let Some(guard) = self.leadership.try_lock_for(LOCK_TIMEOUT) else {
             self.is_open.store(false, Ordering::Relaxed);
             return None;
@@ -66,8 +70,7 @@ impl ShardSlot {
     pub fn refund(&self, receipt: &Receipt, units: u64) -> bool {
         let refund =
             |Deciding { shard, state, now, .. }: &mut Deciding<'_>| shard.refund_directly(state, *now, receipt, units);
-        // A destructor may call this during an unrelated panic, which would count as a panic under the lock.
-        !std::thread::panicking() && self.decide(refund) == Some(true)
+        self.decide(refund) == Some(true)
     }
 
     /// Runs `decide` under the lock. Returns `None` if the actor must decide.
