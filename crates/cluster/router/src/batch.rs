@@ -194,7 +194,9 @@ impl<'a> Batch<'a> {
             self.refund(results);
         } else {
             for result in results {
-                result.hold.inspect(|hold| self.services.shards.keep(result.matched.bucket.key, *hold));
+                result
+                    .hold
+                    .inspect(|hold| self.services.shards.keep(result.matched.bucket.key, *hold, result.status()));
             }
         }
         self.verdicts[place] = Ok(self.verdict(place, results));

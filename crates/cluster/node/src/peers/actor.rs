@@ -13,7 +13,8 @@ use tollgate_raft::NodeId;
 
 use crate::peers::msg::PeerMsg;
 
-/// Interval between timeout checks. It is a small fraction of a decision's deadline.
+/// Interval between timeout checks. It is a small fraction of a decision's deadline, and the longest delay of
+/// [`Outbox::tell_later`].
 const TICK: Duration = Duration::from_millis(10);
 
 /// Maximum requests, and maximum responses, per batch: a megabyte or two, far below the maximum frame size.
@@ -29,7 +30,7 @@ pub(crate) struct PeerState {
     peer: NodeId,
     peers: Arc<Peers>,
     outbox: Arc<Outbox>,
-    /// Wakes this actor when the outbox becomes non-empty.
+    /// Wakes this actor when the outbox has something to send now.
     wake: Arc<Wake>,
     ticking: bool,
     myself: ActorRef<PeerMsg>,
@@ -96,7 +97,7 @@ impl PeerState {
         }
     }
 
-    /// Times out overdue requests, and sends those that were deferred.
+    /// Times out overdue requests, and sends what [`Outbox::tell_later`] has queued.
     fn tick(&mut self) {
         debug_assert!(self.ticking, "tick received without a timer");
         self.ticking = false;

@@ -49,6 +49,13 @@ impl Outboxes {
         Arc::clone(self.by_node.lock().entry(node).or_insert_with(|| Arc::new(Outbox::new(self.incarnation))))
     }
 
+    /// Sends the requests of [`Outbox::tell_later`] without further delay.
+    pub fn flush(&self) {
+        for outbox in self.by_node.lock().values() {
+            outbox.add(|_| ());
+        }
+    }
+
     /// Fill levels of the queues.
     pub fn fills(&self) -> Vec<QueueFill> {
         self.by_node.lock().values().map(|outbox| outbox.fill()).collect()
@@ -314,9 +321,9 @@ mod tests {
     }
 
     #[test]
-    fn a_deferrable_request_wakes_the_actor_only_if_it_has_no_timer() {
-        let (outbox, wakes) = (Outbox::new(INCARNATION), Arc::new(Mutex::new(0)));
-        let counted = Arc::clone(&wakes);
+    fn a_request_that_can_wait_wakes_the_actor_only_if_it_has_no_timer() {
+        let (outboxes, wakes) = (Outboxes::new(INCARNATION), Arc::new(Mutex::new(0)));
+        let (outbox, counted) = (outboxes.to(2), Arc::clone(&wakes));
         outbox.serve(Box::new(move || *counted.lock() += 1));
         let request = ShardRequest::Keep(tollgate_shard::HoldId { incarnation: INCARNATION, number: 0 });
         let flush = || (std::mem::take(&mut *wakes.lock()), outbox.take(10).map_or(0, |batch| batch.asks.len()));
@@ -328,6 +335,10 @@ mod tests {
         assert_eq!(*wakes.lock(), 0);
         (0..2).for_each(|_| outbox.tell(0, request));
         assert_eq!(flush(), (1, 3), "it joins the next batch");
+
+        outbox.tell_later(0, request);
+        outboxes.flush();
+        assert_eq!(flush(), (1, 1), "it leaves when the node stops");
 
         outbox.tell_later(0, request);
         outbox.give_up(Instant::now());
