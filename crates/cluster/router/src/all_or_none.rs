@@ -368,7 +368,7 @@ impl AllOrNone {
         let is_confirmed = join_all(taken.iter_mut().map(confirm)).await.into_iter().all(|confirmed| confirmed);
         if is_confirmed {
             for taken in taken {
-                taken.hold.take().inspect(|hold| self.shards.keep(taken.matched.bucket.key, *hold, taken.status()));
+                taken.hold.take().inspect(|hold| self.shards.keep(taken.matched.bucket.key, *hold));
             }
         }
         is_confirmed

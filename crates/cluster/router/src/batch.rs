@@ -194,9 +194,7 @@ impl<'a> Batch<'a> {
             self.refund(results);
         } else {
             for result in results {
-                result
-                    .hold
-                    .inspect(|hold| self.services.shards.keep(result.matched.bucket.key, *hold, result.status()));
+                result.hold.inspect(|hold| self.services.shards.keep(result.matched.bucket.key, *hold));
             }
         }
         self.verdicts[place] = Ok(self.verdict(place, results));

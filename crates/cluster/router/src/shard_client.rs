@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use tollgate_bucket_actor::ShardSlot;
-use tollgate_limiter::{BucketId, BucketStatus, Consistency, Key, Receipt, ShardId, ShardTime};
+use tollgate_limiter::{BucketId, Consistency, Key, Receipt, ShardId, ShardTime};
 use tollgate_peers::environment::{Environment, Event};
 use tollgate_peers::lease::Lease;
 use tollgate_peers::peers::client::Peers;
@@ -266,17 +266,9 @@ impl ShardClient {
     }
 
     /// Ends a hold that does not expire. If the message is lost or the leader has changed, its units count as spent anyway.
-    /// `status` is that of the bucket after the request.
-    pub(crate) fn keep(&self, key: Key, hold: Held, status: Option<BucketStatus>) {
+    pub(crate) fn keep(&self, key: Key, hold: Held) {
         debug_assert!(!hold.expires, "{hold:?} needs a confirmation");
-        let (shard, request) = (self.shard(key), ShardRequest::Keep(hold.id));
-
-        // A denial would wait for the end of the hold, so only a bucket that is far from empty can afford a delay.
-        if hold.holder != self.me && status.is_some_and(|status| status.remaining > status.limit / 2) {
-            self.outboxes.to(hold.holder).tell_later(shard, request);
-        } else {
-            self.tell(hold.holder, shard, request);
-        }
+        self.tell(hold.holder, self.shard(key), ShardRequest::Keep(hold.id));
     }
 
     /// Waits for a valid lease until the request deadline, and returns whether the node has one.

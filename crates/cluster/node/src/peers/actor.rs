@@ -13,8 +13,7 @@ use tollgate_raft::NodeId;
 
 use crate::peers::msg::PeerMsg;
 
-/// Interval between timeout checks. It is a small fraction of a decision's deadline, and the longest delay of
-/// [`Outbox::tell_later`].
+/// Interval between timeout checks. It is a small fraction of a decision's deadline.
 const TICK: Duration = Duration::from_millis(10);
 
 /// Maximum requests, and maximum responses, per batch: a megabyte or two, far below the maximum frame size.
@@ -30,7 +29,7 @@ pub(crate) struct PeerState {
     peer: NodeId,
     peers: Arc<Peers>,
     outbox: Arc<Outbox>,
-    /// Wakes this actor when the outbox has something to send now.
+    /// Wakes this actor when the outbox becomes non-empty.
     wake: Arc<Wake>,
     ticking: bool,
     myself: ActorRef<PeerMsg>,
@@ -92,12 +91,11 @@ impl PeerState {
         }
         if !self.ticking && self.outbox.is_waiting() {
             self.ticking = true;
-            self.outbox.note_timer();
             self.myself.send_after(TICK, || PeerMsg::Tick);
         }
     }
 
-    /// Times out overdue requests, and sends what [`Outbox::tell_later`] has queued.
+    /// Times out overdue requests.
     fn tick(&mut self) {
         debug_assert!(self.ticking, "tick received without a timer");
         self.ticking = false;

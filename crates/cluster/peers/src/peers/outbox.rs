@@ -49,13 +49,6 @@ impl Outboxes {
         Arc::clone(self.by_node.lock().entry(node).or_insert_with(|| Arc::new(Outbox::new(self.incarnation))))
     }
 
-    /// Sends the requests of [`Outbox::tell_later`] without further delay.
-    pub fn flush(&self) {
-        for outbox in self.by_node.lock().values() {
-            outbox.add(|_| ());
-        }
-    }
-
     /// Fill levels of the queues.
     pub fn fills(&self) -> Vec<QueueFill> {
         self.by_node.lock().values().map(|outbox| outbox.fill()).collect()
@@ -72,10 +65,6 @@ struct State {
     /// Sequence counters. They survive a restart of the actor.
     batches: u64,
     requests: u64,
-    /// The actor was woken for the queued items.
-    is_flush_due: bool,
-    /// The actor will flush when its timer fires.
-    has_timer: bool,
 }
 
 /// A request that waits for the response of another node.
@@ -147,9 +136,6 @@ impl Outbox {
 
     /// Queues responses to the peer's requests.
     pub fn respond(&self, mut answers: Vec<RemoteAnswer>) {
-        if answers.is_empty() {
-            return;
-        }
         self.add(
             |state| if state.answers.is_empty() { state.answers = answers } else { state.answers.append(&mut answers) },
         );
@@ -163,23 +149,6 @@ impl Outbox {
     /// Queues a one-way request.
     pub fn tell(&self, shard: ShardId, request: ShardRequest) {
         self.add(|state| state.push(shard, request, None));
-    }
-
-    /// Queues a one-way request that is not worth a frame of its own. It leaves with the next batch, or at the latest
-    /// when the actor's timer fires.
-    pub fn tell_later(&self, shard: ShardId, request: ShardRequest) {
-        let mut state = self.state.lock();
-        if state.has_timer {
-            state.push(shard, request, None);
-        } else {
-            drop(state);
-            self.tell(shard, request);
-        }
-    }
-
-    /// Records that the actor has set a timer, at which it calls [`Outbox::give_up`] and then flushes.
-    pub fn note_timer(&self) {
-        self.state.lock().has_timer = true;
     }
 
     /// Queues a keepalive for request `number`, which is waiting at `bucket`.
@@ -197,7 +166,6 @@ impl Outbox {
     pub fn serve(&self, wake: Wake) -> Arc<Wake> {
         let wake = Arc::new(wake);
         self.actor.store(Some(Arc::clone(&wake)));
-        self.state.lock().has_timer = false;
         wake();
         wake
     }
@@ -220,7 +188,6 @@ impl Outbox {
         }
 
         let (asks, answers) = (take_first(&mut state.asks, most), take_first(&mut state.answers, most));
-        state.is_flush_due = !state.is_empty();
 
         state.batches += 1;
         Some(PeerBatch { incarnation: self.incarnation, sequence: state.batches, asks, answers })
@@ -241,7 +208,6 @@ impl Outbox {
     /// Times out the overdue requests.
     pub fn give_up(&self, now: Instant) {
         let mut state = self.state.lock();
-        state.has_timer = false;
         state.awaited.extract_if(.., |_, awaited| awaited.until <= now).for_each(|(_, awaited)| awaited.give_up());
     }
 
@@ -258,7 +224,7 @@ impl Outbox {
                 state.awaited.remove(&unsent.number);
             }
         }
-        (state.answers, state.is_flush_due, state.has_timer) = (Vec::new(), false, false);
+        state.answers = Vec::new();
         std::mem::take(&mut state.awaited).into_values().for_each(Awaited::give_up);
     }
 
@@ -272,9 +238,9 @@ impl Outbox {
         let actor = self.actor.load();
         let wake = actor.as_deref()?;
         let mut state = self.state.lock();
+        let was_empty = state.is_empty();
         let added = add(&mut state);
-        if !state.is_flush_due && !state.is_empty() {
-            state.is_flush_due = true;
+        if was_empty && !state.is_empty() {
             drop(state);
             // If the actor has just exited, its successor drains the queue.
             wake();
@@ -318,34 +284,6 @@ mod tests {
 
     fn answer(incarnation: u64, number: u64, response: impl Into<ShardResponse>) -> RemoteAnswer {
         RemoteAnswer { incarnation, number, response: response.into() }
-    }
-
-    #[test]
-    fn a_request_that_can_wait_wakes_the_actor_only_if_it_has_no_timer() {
-        let (outboxes, wakes) = (Outboxes::new(INCARNATION), Arc::new(Mutex::new(0)));
-        let (outbox, counted) = (outboxes.to(2), Arc::clone(&wakes));
-        outbox.serve(Box::new(move || *counted.lock() += 1));
-        let request = ShardRequest::Keep(tollgate_shard::HoldId { incarnation: INCARNATION, number: 0 });
-        let flush = || (std::mem::take(&mut *wakes.lock()), outbox.take(10).map_or(0, |batch| batch.asks.len()));
-        assert_eq!(flush(), (1, 0));
-
-        outbox.note_timer();
-        outbox.tell_later(0, request);
-        outbox.respond(Vec::new());
-        assert_eq!(*wakes.lock(), 0);
-        (0..2).for_each(|_| outbox.tell(0, request));
-        assert_eq!(flush(), (1, 3), "it joins the next batch");
-
-        outbox.tell_later(0, request);
-        outboxes.flush();
-        assert_eq!(flush(), (1, 1), "it leaves when the node stops");
-
-        outbox.tell_later(0, request);
-        outbox.give_up(Instant::now());
-        assert_eq!(flush(), (0, 1), "it leaves with the timer");
-
-        outbox.tell_later(0, request);
-        assert_eq!(flush(), (1, 1));
     }
 
     #[test]

@@ -118,7 +118,6 @@ impl Node {
     /// Ends the remaining leaderships without losing units, and stops. Later requests are rejected.
     pub fn stop(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            self.dispatcher.outboxes().flush();
             let _paused = self.hand_over(SupervisorMsg::HandOver).await;
             self.outlast_stopping_leaders().await;
             self.supervisor.stop(None);
