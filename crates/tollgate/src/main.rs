@@ -8,19 +8,13 @@ use std::io::Write;
 use std::path::Path;
 use std::process::ExitCode;
 
+use tokio::runtime::Runtime;
 use tollgate_client::command;
 use tollgate_daemon::ServeArgs;
 
 use crate::arguments::{Cli, ConfigTask, Task, parser};
 
 fn main() -> ExitCode {
-    match tollgate_daemon::runtime() {
-        Ok(runtime) => runtime.block_on(run()),
-        Err(error) => exit_code(Err(format!("cannot start the runtime: {error}"))),
-    }
-}
-
-async fn run() -> ExitCode {
     let cli = match Cli::read() {
         Ok(cli) => cli,
         Err(error) if error.use_stderr() && is_node_with_json_log() => return exit_code(Err(error.to_string())),
@@ -28,6 +22,14 @@ async fn run() -> ExitCode {
         // clap would exit with 0 even if the help or the version could not be written.
         Err(text) => return exit_code(flushed(text.print())),
     };
+    let is_node = matches!(cli.task, Some(Task::Serve(_)) | None);
+    match if is_node { tollgate_daemon::runtime() } else { Runtime::new() } {
+        Ok(runtime) => runtime.block_on(run(cli)),
+        Err(error) => exit_code(Err(format!("cannot start the runtime: {error}"))),
+    }
+}
+
+async fn run(cli: Cli) -> ExitCode {
     let result = match cli.task {
         Some(Task::Client(task)) if cli.explain => return command::run_explained(task, &cli.connection).await,
         Some(Task::Client(task)) if cli.reissue => return command::run_reissuing(task, &cli.connection).await,

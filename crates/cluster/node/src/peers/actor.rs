@@ -1,10 +1,12 @@
-//! Sends batches of forwarded requests and responses to one peer, and times out overdue requests.
+//! Owns the task that sends to one peer. An actor message for each batch would cost more CPU than a decision.
 
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
-use std::time::Duration;
 
+use futures::FutureExt;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
-use tokio::time::Instant;
+use tokio::sync::Notify;
+use tokio::task::AbortHandle;
 use tollgate_peers::peers::client::Peers;
 use tollgate_peers::peers::outbox::Outbox;
 use tollgate_peers::peers::wire::Notice;
@@ -12,12 +14,7 @@ use tollgate_peers::wake::Wake;
 use tollgate_raft::NodeId;
 
 use crate::peers::msg::PeerMsg;
-
-/// Interval between timeout checks. It is a small fraction of a decision's deadline.
-const TICK: Duration = Duration::from_millis(10);
-
-/// Maximum requests, and maximum responses, per batch: a megabyte or two, far below the maximum frame size.
-const MAX_IN_A_BATCH: usize = 8_192;
+use crate::peers::sender;
 
 pub(crate) struct PeerArgs {
     pub(crate) peer: NodeId,
@@ -26,13 +23,16 @@ pub(crate) struct PeerArgs {
 }
 
 pub(crate) struct PeerState {
-    peer: NodeId,
-    peers: Arc<Peers>,
     outbox: Arc<Outbox>,
-    /// Wakes this actor when the outbox becomes non-empty.
+    /// The sender's registration with the outbox.
     wake: Arc<Wake>,
-    ticking: bool,
-    myself: ActorRef<PeerMsg>,
+    sender: AbortHandle,
+}
+
+impl Drop for PeerState {
+    fn drop(&mut self) {
+        self.sender.abort();
+    }
 }
 
 pub(crate) struct PeerActor;
@@ -53,53 +53,24 @@ impl Actor for PeerActor {
     type Arguments = PeerArgs;
 
     async fn pre_start(&self, myself: ActorRef<PeerMsg>, args: PeerArgs) -> Result<PeerState, ActorProcessingErr> {
-        let PeerArgs { peer, peers, outbox } = args;
-        let flush = myself.clone();
-        let wake = outbox.serve(Box::new(move || drop(flush.cast(PeerMsg::Flush))));
-        Ok(PeerState { peer, peers, outbox, wake, ticking: false, myself })
+        let (outbox, woken) = (Arc::clone(&args.outbox), Arc::new(Notify::new()));
+        let waking = Arc::clone(&woken);
+        let wake = outbox.serve(Box::new(move || waking.notify_one()));
+        let sender = tokio::spawn(async move {
+            let sending = sender::run(&args.outbox, &woken, |batch| args.peers.tell(args.peer, &Notice::Batch(batch)));
+            drop(AssertUnwindSafe(sending).catch_unwind().await);
+            drop(myself.cast(PeerMsg::SenderFailed));
+        });
+        Ok(PeerState { outbox, wake, sender: sender.abort_handle() })
     }
 
-    async fn handle(
-        &self,
-        _myself: ActorRef<PeerMsg>,
-        message: PeerMsg,
-        state: &mut PeerState,
-    ) -> Result<(), ActorProcessingErr> {
-        match message {
-            PeerMsg::Flush => {
-                // Yield first, so that other ready tasks can add their requests to this batch.
-                tokio::task::yield_now().await;
-                state.flush();
-            }
-            PeerMsg::Tick => state.tick(),
-        }
-
-        Ok(())
+    async fn handle(&self, _: ActorRef<PeerMsg>, _: PeerMsg, _: &mut PeerState) -> Result<(), ActorProcessingErr> {
+        Err("the task that sends to a peer panicked".into())
     }
 
     async fn post_stop(&self, _myself: ActorRef<PeerMsg>, state: &mut PeerState) -> Result<(), ActorProcessingErr> {
+        state.sender.abort();
         state.outbox.end_service(&state.wake);
         Ok(())
-    }
-}
-
-impl PeerState {
-    /// Sends everything in the outbox.
-    fn flush(&mut self) {
-        while let Some(batch) = self.outbox.take(MAX_IN_A_BATCH) {
-            self.peers.tell(self.peer, &Notice::Batch(batch));
-        }
-        if !self.ticking && self.outbox.is_waiting() {
-            self.ticking = true;
-            self.myself.send_after(TICK, || PeerMsg::Tick);
-        }
-    }
-
-    /// Times out overdue requests.
-    fn tick(&mut self) {
-        debug_assert!(self.ticking, "tick received without a timer");
-        self.ticking = false;
-        self.outbox.give_up(Instant::now());
-        self.flush();
     }
 }

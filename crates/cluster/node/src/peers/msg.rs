@@ -2,8 +2,6 @@
 
 #[derive(Debug)]
 pub(crate) enum PeerMsg {
-    /// From the outbox: messages are ready to send.
-    Flush,
-    /// From a timer of this actor.
-    Tick,
+    /// From the actor's sending task, which has panicked.
+    SenderFailed,
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use parking_lot::Mutex;
+use rustc_hash::FxHashMap;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tollgate_limiter::{BucketId, Planted, ShardId};
@@ -20,6 +21,9 @@ use crate::wake::Wake;
 
 /// Maximum requests in flight to one peer. Further requests are rejected immediately.
 const MAX_UNDER_WAY: usize = 65_536;
+
+/// Requests for which the table of awaited responses always keeps its memory.
+const IDLE_CAPACITY: usize = 256;
 
 /// The outgoing queue for one peer. Queued items are sent as a batch.
 pub struct Outbox {
@@ -61,7 +65,7 @@ struct State {
     answers: Vec<RemoteAnswer>,
 
     /// The requests that wait for a response, by number.
-    awaited: BTreeMap<u64, Awaited>,
+    awaited: FxHashMap<u64, Awaited>,
     /// Sequence counters. They survive a restart of the actor.
     batches: u64,
     requests: u64,
@@ -76,9 +80,10 @@ struct Awaited {
     until: Instant,
 }
 
-impl Awaited {
-    fn give_up(self) {
-        self.reply.send(self.unanswered.map_or(Answer::UNKNOWN.into(), |response| *response));
+/// Times out requests by their numbers, so that a simulation does not depend on the order of a hash table.
+fn give_up_in_order(requests: BTreeMap<u64, Awaited>) {
+    for Awaited { reply, unanswered, .. } in requests.into_values() {
+        reply.send(unanswered.map_or(Answer::UNKNOWN.into(), |response| *response));
     }
 }
 
@@ -208,7 +213,11 @@ impl Outbox {
     /// Times out the overdue requests.
     pub fn give_up(&self, now: Instant) {
         let mut state = self.state.lock();
-        state.awaited.extract_if(.., |_, awaited| awaited.until <= now).for_each(|(_, awaited)| awaited.give_up());
+        give_up_in_order(state.awaited.extract_if(|_, awaited| awaited.until <= now).collect());
+
+        // This scan takes time in proportion to the capacity, which a burst may have left large.
+        let needed = IDLE_CAPACITY.max(4 * state.awaited.len());
+        state.awaited.shrink_to(needed);
     }
 
     /// Returns whether a request waits for a response.
@@ -225,7 +234,7 @@ impl Outbox {
             }
         }
         state.answers = Vec::new();
-        std::mem::take(&mut state.awaited).into_values().for_each(Awaited::give_up);
+        give_up_in_order(std::mem::take(&mut state.awaited).into_iter().collect());
     }
 
     /// Returns whether an actor sends to the node.

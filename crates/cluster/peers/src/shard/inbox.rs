@@ -9,7 +9,7 @@ use crate::peers::outbox::ReturnAddress;
 use crate::peers::queue_fill::QueueFill;
 use crate::shard::batch_reply::BatchSlot;
 use crate::shard::reply::{Admission, Overloaded, Reply};
-use crate::sync::{ArcSwapOption, AtomicU64, AtomicUsize, Mutex, Ordering};
+use crate::sync::{ArcSwapOption, AtomicBool, AtomicU64, AtomicUsize, Mutex, Ordering};
 use crate::wake::Wake;
 
 /// Maximum requests in flight per shard, including queued ones. Further requests are rejected immediately, so overload
@@ -29,6 +29,8 @@ pub struct Inbox {
     length: AtomicUsize,
     /// Wakes the actor; `None` while there is none.
     actor: ArcSwapOption<Wake>,
+    /// Whether `actor` is set. Routing reads it several times for each request.
+    is_served: AtomicBool,
     under_way: Admission,
     /// Number of invalidations of remote denials since the node started.
     invalidations: AtomicU64,
@@ -135,12 +137,15 @@ impl Inbox {
 
     /// Sets the actor to wake when a request arrives, or `None` if the shard has no actor.
     pub fn serve(&self, actor: Option<Wake>) {
+        let is_served = actor.is_some();
         self.actor.store(actor.map(Arc::new));
+        self.is_served.store(is_served, Ordering::Release);
     }
 
     /// Returns whether an actor serves this inbox.
+    #[inline]
     pub fn is_served(&self) -> bool {
-        self.actor.load().is_some()
+        self.is_served.load(Ordering::Acquire)
     }
 
     fn push(&self, call: ShardCall<Reply>) {

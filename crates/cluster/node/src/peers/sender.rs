@@ -1,0 +1,75 @@
+//! Sends the contents of an outbox in batches, and times out overdue requests.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use tokio::sync::Notify;
+use tokio::task::yield_now;
+use tokio::time::{Instant, sleep};
+use tollgate_peers::peers::outbox::Outbox;
+use tollgate_peers::peers::wire::PeerBatch;
+
+/// Interval between timeout checks. It is a small fraction of a decision's deadline.
+const TICK: Duration = Duration::from_millis(10);
+
+/// Maximum requests, and maximum responses, per batch: a megabyte or two, far below the maximum frame size.
+const MAX_IN_A_BATCH: usize = 8_192;
+
+/// Runs until it is dropped. `woken` must be notified when the outbox wakes its sender.
+pub(super) async fn run(outbox: &Outbox, woken: &Notify, send: impl Fn(PeerBatch)) {
+    let (mut tick, mut is_ticking) = (pin!(sleep(TICK)), false);
+    loop {
+        tokio::select! {
+            biased;
+            () = &mut tick, if is_ticking => {
+                is_ticking = false;
+                outbox.give_up(Instant::now());
+            }
+            // Yield first, so that other ready tasks can add their requests to this batch.
+            () = woken.notified() => yield_now().await,
+        }
+
+        while let Some(batch) = outbox.take(MAX_IN_A_BATCH) {
+            send(batch);
+        }
+        if !is_ticking && outbox.is_waiting() {
+            is_ticking = true;
+            tick.as_mut().reset(Instant::now() + TICK);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use tokio::sync::mpsc;
+    use tokio::time::timeout;
+    use tollgate_shard::{HoldId, ShardRequest, ShardResponse};
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn requests_of_one_turn_share_a_batch_and_time_out_without_further_traffic() {
+        let (outbox, woken) = (Arc::new(Outbox::new(1)), Arc::new(Notify::new()));
+        let (sending, waking) = (Arc::clone(&outbox), Arc::clone(&woken));
+        outbox.serve(Box::new(move || waking.notify_one()));
+        let (sent, mut sizes) = mpsc::unbounded_channel();
+        tokio::spawn(async move { run(&sending, &woken, |batch| sent.send(batch.asks.len()).unwrap()).await });
+
+        for within in [3 * TICK, 30 * TICK] {
+            sleep(100 * TICK).await;
+            let (started, confirm) = (Instant::now(), ShardRequest::Confirm(HoldId { incarnation: 1, number: 1 }));
+            let asking = [(); 3].map(|()| {
+                let outbox = Arc::clone(&outbox);
+                tokio::spawn(async move { outbox.ask(0, confirm, within).unwrap().0.await })
+            });
+            for response in asking {
+                let response = timeout(1_000 * TICK, response).await;
+                assert!(matches!(response, Ok(Ok(Ok(ShardResponse::Confirmed(false))))), "{response:?}");
+            }
+            assert!((within..=within + TICK).contains(&started.elapsed()), "{:?}", started.elapsed());
+            assert_eq!((sizes.try_recv(), sizes.is_empty()), (Ok(3), true));
+        }
+    }
+}
