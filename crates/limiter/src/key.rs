@@ -16,7 +16,7 @@ use crate::{Algorithm, LimitName, ShardTime};
 /// The id of a limit. Ids are never reused, so a deleted and recreated limit starts with full buckets.
 ///
 /// An inline limit's id derives from its algorithm and parameters, so equal inline limits share one id.
-#[derive(Clone, Copy, Debug, Default, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
+#[derive(Clone, Copy, Debug, Default, Deserialize, Eq, Hash, Ord, PartialEq, PartialOrd, Serialize)]
 pub struct LimitId(pub u64);
 
 impl LimitId {
@@ -51,7 +51,7 @@ impl LimitId {
 pub struct Key([u64; 2]);
 
 /// Identifies a bucket within a shard by its limit and key. The limit cannot be derived from the key.
-#[derive(Clone, Copy, Debug, Default, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
+#[derive(Clone, Copy, Debug, Default, Deserialize, Eq, Hash, Ord, PartialEq, PartialOrd, Serialize)]
 pub struct BucketId {
     /// The limit.
     pub limit: LimitId,

@@ -14,7 +14,7 @@ use tollgate_limiter::{
 use tollgate_peers::environment::Event;
 use tollgate_peers::groups::ShardState;
 use tollgate_peers::shard::reply::Reply;
-use tollgate_shard::{Shard, ShardRequest, ShardResponse};
+use tollgate_shard::{HoldId, Shard, ShardRequest, ShardResponse};
 
 use crate::leadership::Leadership;
 use crate::msg::BucketMsg;
@@ -60,9 +60,14 @@ impl ShardSlot {
 
     /// Serves a request immediately if possible. On `None`, the caller must put the request into the inbox.
     pub fn respond(&self, request: &ShardRequest, is_remote: bool) -> Option<ShardResponse> {
-        let is_direct =
-            request.acquired().is_some() || matches!(request, ShardRequest::Confirm(_) | ShardRequest::Keep(_));
+        let is_direct = request.acquired().is_some() || matches!(request, ShardRequest::Confirm(_));
         is_direct.then(|| self.decide(|deciding| deciding.respond(request, is_remote)))??
+    }
+
+    /// Serves a [`ShardRequest::Keep`] immediately if possible. On `false`, the caller must put it into the inbox.
+    pub fn keep(&self, hold: HoldId) -> bool {
+        let keep = AssertUnwindSafe(|| Some(self.try_lock()?.leadership()?.shard.keep_directly(hold)));
+        self.is_open() && matches!(catch_unwind(keep), Ok(Some(true)))
     }
 
     /// Refunds `units` of a receipt immediately if possible. On `false`, nothing has changed. See

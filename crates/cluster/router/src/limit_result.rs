@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tollgate_limiter::{BucketStatus, Key, Matched, Planted, Receipt, Refusal, ShardId};
+use tollgate_limiter::{Algorithm, BucketStatus, Key, Matched, Planted, Receipt, Refusal, ShardId};
 use tollgate_shard::{Answer, Held, Outcome};
 
 use crate::local_fallback::LocalReceipt;
@@ -84,7 +84,11 @@ impl LimitResult {
                 let of_slice = self.drawn.map(|_| self.matched.cost);
                 let units = self.receipt().map(|receipt| receipt.units).or(of_share).or(of_slice).unwrap_or(0);
                 let remaining = status.remaining.saturating_add(units).min(status.limit);
-                BucketStatus { remaining, ..status }
+                let refill_ns = match (self.matched.limit.algorithm, self.receipt()) {
+                    (Algorithm::TokenBucket(pace), Some(_)) => pace.interval_ns().saturating_mul(units.cast_signed()),
+                    _ => 0,
+                };
+                BucketStatus { remaining, reset_after_ns: (status.reset_after_ns - refill_ns).max(0), ..status }
             }),
             // This limit has not denied the request, and its holds may end either way.
             Outcome::Contended(status) => BucketStatus { retry_after_ns: 0, ..status },

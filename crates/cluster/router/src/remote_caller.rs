@@ -29,8 +29,12 @@ impl RemoteCaller {
 
             // Once a request has to wait, the later ones of its shard stay behind it.
             let slot = slots.get(shard as usize).filter(|_| is_reachable && !queued.contains_key(&shard));
+            if let ShardRequest::Keep(hold) = *request
+                && slot.is_some_and(|slot| slot.keep(hold))
+            {
+                continue;
+            }
             match slot.and_then(|slot| slot.respond(request, true)) {
-                Some(_) if matches!(request, ShardRequest::Keep(_)) => {}
                 Some(response) => answers.push(RemoteAnswer { incarnation, number, response }),
                 None => {
                     let address = ReturnAddress { outbox: Arc::clone(&self.outbox), incarnation, number };

@@ -268,7 +268,10 @@ impl ShardClient {
     /// Ends a hold that does not expire. If the message is lost or the leader has changed, its units count as spent anyway.
     pub(crate) fn keep(&self, key: Key, hold: Held) {
         debug_assert!(!hold.expires, "{hold:?} needs a confirmation");
-        self.tell(hold.holder, self.shard(key), ShardRequest::Keep(hold.id));
+        let shard = self.shard(key);
+        if hold.holder != self.me || !self.slots[shard as usize].keep(hold.id) {
+            self.tell(hold.holder, shard, ShardRequest::Keep(hold.id));
+        }
     }
 
     /// Waits for a valid lease until the request deadline, and returns whether the node has one.

@@ -1,10 +1,10 @@
 //! Synchronous decisions for a caller with exclusive access to the shard. They need no waiters or effects.
 
 use tollgate_limiter::{
-    AcquireInput, AcquireOrigin, BucketId, BucketStatus, Decision, DecisionMode, Receipt, ShardTime, State,
+    AcquireInput, AcquireOrigin, Algorithm, BucketId, BucketStatus, Decision, DecisionMode, Receipt, ShardTime, State,
 };
 
-use crate::holds::HoldKind;
+use crate::holds::{HoldId, HoldKind};
 use crate::request::{Acquire, Answer, Outcome, ShardRequest, ShardResponse};
 use crate::waiter::Waiter;
 use crate::{Phase, Shard};
@@ -70,8 +70,11 @@ impl<W: Waiter> Shard<W> {
         if buckets > UNSWEPT_BUCKETS {
             self.unswept += leader.buckets() - buckets;
         }
-        if matches!(decision, Decision::Denied(_)) && self.holds.units(ask.bucket) > 0 {
-            decision = Decision::Wait(None);
+        if let Decision::Denied(status) = &decision {
+            self.holds.note_denial(status, now);
+            if self.holds.units(ask.bucket) > 0 {
+                decision = Decision::Wait(None);
+            }
         }
         decision
     }
@@ -102,22 +105,33 @@ impl<W: Waiter> Shard<W> {
         let kind = if is_remote { HoldKind::Expiring } else { HoldKind::Local };
         match request {
             ShardRequest::Acquire(acquire) => {
-                self.acquire_directly(state, now, acquire, AcquireOrigin::default(), kind)
+                self.acquire_directly(state, now, acquire, AcquireOrigin::default(), kind, 0)
             }
-            ShardRequest::AcquireFrom(acquire, origin) => self.acquire_directly(state, now, acquire, *origin, kind),
+            ShardRequest::AcquireFrom(acquire, origin) => self.acquire_directly(state, now, acquire, *origin, kind, 0),
             ShardRequest::AcquirePart(acquire, origin, most) => {
                 let may_last = is_remote && self.holds.may_last(acquire.bucket, acquire.cost, *most, now);
-                self.acquire_directly(state, now, acquire, *origin, if may_last { HoldKind::Lasting } else { kind })
+                let kind = if may_last { HoldKind::Lasting } else { kind };
+                self.acquire_directly(state, now, acquire, *origin, kind, *most)
             }
-            ShardRequest::Confirm(hold) | ShardRequest::Keep(hold)
-                if self.waiting.for_holds.buckets().next().is_none() =>
-            {
+            ShardRequest::Confirm(hold) if !self.are_holds_awaited() => {
                 Some(self.holds.confirm(*hold, now).is_some().into())
             }
             _ => None,
         }
     }
 
+    /// Serves a [`ShardRequest::Keep`], which depends on neither the time nor the replicated state. Returns `false`, and
+    /// changes nothing, if it must go through `step`.
+    pub fn keep_directly(&mut self, hold: HoldId) -> bool {
+        !self.are_holds_awaited() && self.holds.keep(hold)
+    }
+
+    /// Returns whether a request or a handover waits for holds to end.
+    fn are_holds_awaited(&self) -> bool {
+        self.handover_until.is_some() || self.waiting.for_holds.buckets().next().is_some()
+    }
+
+    /// `most` is the number of units that the bucket can afford to lose.
     fn acquire_directly(
         &mut self,
         state: &State,
@@ -125,6 +139,7 @@ impl<W: Waiter> Shard<W> {
         acquire: &Acquire,
         origin: AcquireOrigin,
         kind: HoldKind,
+        most: u64,
     ) -> Option<ShardResponse> {
         if acquire.version > state.limits_version() {
             return None;
@@ -144,7 +159,14 @@ impl<W: Waiter> Shard<W> {
             }
         };
         match self.decide_directly(DecisionMode::Immediate, state, now, &ask, origin) {
-            Decision::Admitted(status, receipt) => Some(self.admit(acquire.hold, kind, status, receipt, before).into()),
+            Decision::Admitted(status, receipt) => {
+                let algorithm = || acquire.inline.or_else(|| state.algorithm(acquire.bucket.limit));
+                let may_omit = || {
+                    self.holds.may_omit(&status, most, now) && matches!(algorithm(), Some(Algorithm::TokenBucket(_)))
+                };
+                let hold = acquire.hold.filter(|_| !may_omit());
+                Some(self.admit(hold, kind, status, receipt, before).into())
+            }
             Decision::Denied(status) if acquire.patience_ns == 0 => {
                 if kind != HoldKind::Local {
                     self.remotely_cached.note(acquire.bucket, now.plus(status.retry_after_ns));

@@ -11,21 +11,32 @@
 //!
 //! A *lasting* hold saves the round trip of the confirmation: if its router goes silent, its units stay spent. A bucket
 //! therefore grants one only for the few units that its limit can afford to lose.
+//!
+//! A token bucket that refills about as soon as a refund could arrive needs no hold at all: see [`Holds::may_omit`].
 
+use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 
+use rustc_hash::FxHashMap;
 use serde::{Deserialize, Serialize};
 
-use tollgate_limiter::{BucketId, Planted, Receipt, ShardTime};
+use tollgate_limiter::{BucketId, BucketStatus, Planted, Receipt, ShardTime};
 
 /// Lifetime of a hold without a confirmation, in nanoseconds: several times the deadline of a decision.
 pub const HOLD_NS: i64 = 1_000_000_000;
 
-/// After a lasting hold has timed out, its shard grants none for this long. So a fault that goes on loses no further units.
-const LASTING_BACKOFF_NS: i64 = 60 * HOLD_NS;
+/// After a lasting hold has timed out, its shard grants none for this long, and omits no hold. So a fault that goes on loses
+/// no further units.
+const BACKOFF_NS: i64 = 60 * HOLD_NS;
+
+/// A token bucket that is full again within this many nanoseconds needs no hold.
+const UNHELD_REFILL_NS: i64 = 5_000_000;
+
+/// Entries for which the tables of open holds keep their memory after a burst.
+const IDLE_CAPACITY: usize = 256;
 
 /// Identity of a hold.
-#[derive(Clone, Copy, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
+#[derive(Clone, Copy, Debug, Deserialize, Eq, Hash, Ord, PartialEq, PartialOrd, Serialize)]
 pub struct HoldId {
     /// Identity of the coordinating process.
     pub incarnation: u64,
@@ -44,13 +55,17 @@ pub(crate) enum HoldKind {
     Lasting,
 }
 
+fn has_backed_off(since: Option<ShardTime>, now: ShardTime) -> bool {
+    since.is_none_or(|at| now.since(at) >= BACKOFF_NS)
+}
+
 /// The holds of one shard. Open holds are bounded by the requests in flight, because a router resolves its holds before
 /// it responds. Confirmed holds are retained only for [`HOLD_NS`].
 #[derive(Debug, Default)]
 pub(crate) struct Holds {
-    held: BTreeMap<HoldId, Held>,
+    held: FxHashMap<HoldId, Held>,
     /// Held units per bucket. Buckets without holds have no entry.
-    units: BTreeMap<BucketId, u64>,
+    units: FxHashMap<BucketId, u64>,
     /// Released permits, which stay taken until their entry commits: the next entry, or the one in flight.
     returning: Vec<Receipt>,
     returning_in_flight: Vec<Receipt>,
@@ -61,6 +76,8 @@ pub(crate) struct Holds {
     confirmed: BTreeMap<HoldId, Receipt>,
     confirmed_until: VecDeque<(ShardTime, HoldId)>,
     lasting_timed_out: Option<ShardTime>,
+    /// The last denial that units without a hold may have caused.
+    denied_when_nearly_full: Option<ShardTime>,
     /// Added to [`HOLD_NS`] between regions, where the other parts of a request take longer.
     pub(crate) extension_ns: i64,
 }
@@ -92,8 +109,27 @@ impl Holds {
 
     /// Returns whether a hold of `cost` units may be a lasting one, if a bucket may lose `most`.
     pub(crate) fn may_last(&self, bucket: BucketId, cost: u64, most: u64, now: ShardTime) -> bool {
-        self.units(bucket).saturating_add(cost) <= most
-            && self.lasting_timed_out.is_none_or(|at| now.since(at) >= LASTING_BACKOFF_NS)
+        self.units(bucket).saturating_add(cost) <= most && has_backed_off(self.lasting_timed_out, now)
+    }
+
+    /// Returns whether units of a token bucket need no hold, given its `status` after they were taken and the `most` that
+    /// it may lose.
+    ///
+    /// The bucket then lacks at most [`UNHELD_REFILL_NS`] of refill in total. So however many such units are refunded,
+    /// late or never, a request that they cause to be denied would fit within that time.
+    pub(crate) fn may_omit(&self, status: &BucketStatus, most: u64, now: ShardTime) -> bool {
+        status.reset_after_ns <= UNHELD_REFILL_NS
+            && status.limit.saturating_sub(status.remaining) <= most
+            && has_backed_off(self.lasting_timed_out.max(self.denied_when_nearly_full), now)
+    }
+
+    /// Notes a denial. A request for nearly the whole burst could otherwise be denied at each retry, because of units
+    /// that are about to be refunded.
+    #[inline]
+    pub(crate) fn note_denial(&mut self, status: &BucketStatus, now: ShardTime) {
+        if status.reset_after_ns <= UNHELD_REFILL_NS {
+            self.denied_when_nearly_full = Some(now);
+        }
     }
 
     /// Returns whether there are no open holds.
@@ -119,6 +155,16 @@ impl Holds {
         Some(receipt)
     }
 
+    /// Ends a hold that does not expire, and keeps its units spent. Returns `false`, and changes nothing, if the hold
+    /// is an expiring one.
+    pub(crate) fn keep(&mut self, id: HoldId) -> bool {
+        let expires = self.held.get(&id).is_some_and(|held| held.until.is_some());
+        if !expires {
+            self.remove(id);
+        }
+        !expires
+    }
+
     /// Ends a hold and returns the receipt to refund, or `None` if the hold is neither open nor recently confirmed.
     pub(crate) fn release(&mut self, id: HoldId) -> Option<Receipt> {
         if Planted::HoldNeverReleased.is_made() {
@@ -129,6 +175,7 @@ impl Holds {
 
     /// Ends and returns the holds that have timed out.
     pub(crate) fn take_expired(&mut self, now: ShardTime) -> Vec<(HoldKind, Receipt)> {
+        self.forget_confirmed(now);
         let mut expired = Vec::new();
         while let Some((_, id)) = self.ends.pop_front_if(|(until, _)| *until <= now) {
             // Skip holds that are already resolved.
@@ -178,6 +225,10 @@ impl Holds {
     fn remove(&mut self, id: HoldId) -> Option<Receipt> {
         let Held { receipt, .. } = self.held.remove(&id)?;
         self.remove_units(&receipt);
+        if self.held.is_empty() && self.held.capacity() > 2 * IDLE_CAPACITY {
+            self.held.shrink_to(IDLE_CAPACITY);
+            self.units.shrink_to(IDLE_CAPACITY);
+        }
         self.assert_consistent();
         Some(receipt)
     }
@@ -188,11 +239,10 @@ impl Holds {
     }
 
     fn remove_units(&mut self, receipt: &Receipt) {
-        let left = self.units(receipt.bucket).saturating_sub(receipt.units);
-        if left == 0 {
-            self.units.remove(&receipt.bucket);
-        } else {
-            self.units.insert(receipt.bucket, left);
+        match self.units.entry(receipt.bucket) {
+            Entry::Occupied(mut units) if *units.get() > receipt.units => *units.get_mut() -= receipt.units,
+            Entry::Occupied(units) => drop(units.remove_entry()),
+            Entry::Vacant(_) => {}
         }
     }
 
@@ -312,7 +362,7 @@ mod tests {
         assert_eq!((holds.units(bucket()), holds.next_end()), (3, Some(at(HOLD_NS))));
         assert_eq!([3, 4].map(|most| holds.may_last(bucket(), 1, most, at(0))), [false, true]);
         assert_eq!(holds.take_expired(at(HOLD_NS)), [(HoldKind::Lasting, receipt(3))]);
-        assert_eq!([0, LASTING_BACKOFF_NS].map(|ns| holds.may_last(bucket(), 1, 4, at(HOLD_NS + ns))), [false, true]);
+        assert_eq!([0, BACKOFF_NS].map(|ns| holds.may_last(bucket(), 1, 4, at(HOLD_NS + ns))), [false, true]);
         assert!(holds.is_empty());
     }
 }

@@ -36,8 +36,8 @@ pub enum ShardRequest {
     AcquireFrom(Acquire, AcquireOrigin),
     /// Extend a permit to this many nanoseconds from now: [`ShardResponse::Settled`]. Version 0.2.0 cannot decode it.
     Renew(Receipt, i64),
-    /// An [`ShardRequest::AcquireFrom`] with a hold. The hold may be a lasting one while at most this many units of the bucket
-    /// are held. This and the following requests need revision 3.
+    /// An [`ShardRequest::AcquireFrom`] with a hold, for a bucket that can afford to lose this many units. Within that
+    /// bound, the hold may be a lasting one, or be omitted. This and the following requests need revision 3.
     AcquirePart(Acquire, AcquireOrigin, u64),
     /// End a hold that does not expire, and keep its units spent. It has no response.
     Keep(HoldId),

@@ -9,6 +9,9 @@ impl Script {
     pub(super) fn ask_directly(&mut self, request: &ShardRequest, client: Option<Client>) -> Output {
         let client = client.unwrap_or_else(|| self.client("router", true));
         let shard = self.shard.as_mut().ok_or("no leader")?;
+        if let ShardRequest::Keep(hold) = request {
+            return Ok(if shard.keep_directly(*hold) { "router: kept" } else { "router: deferred" }.to_owned());
+        }
         let Some(now) = shard.direct_time(&self.state, self.clocks.mono_ns, self.limits.version()) else {
             return Ok("not ready".to_owned());
         };
