@@ -5,8 +5,10 @@ mod busy_inline;
 mod busy_quota;
 mod clean_restarts;
 mod counters;
+mod crashed_grants;
 mod credits;
 mod distant_regions;
+mod fast_buckets;
 mod interrupted_batches;
 mod interrupted_moves;
 mod job_driver;
@@ -44,6 +46,7 @@ const INTERVAL: u64 = 50;
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Story {
     ReplacedNode,
+    CrashedGrants,
     RegionalLimits,
     NodeSlices,
     ZonesAdded,
@@ -62,6 +65,7 @@ pub(crate) enum Story {
     BusyInline,
     Counters,
     LastingHolds,
+    FastBuckets,
     BudgetFailover,
     InterruptedHandovers,
     SpendLedger,
@@ -75,8 +79,10 @@ impl Story {
     /// The story of a seed; `None` for a run with random faults.
     pub(crate) fn of(seed: u64) -> Option<Self> {
         match seed % INTERVAL {
+            14 if seed / INTERVAL % 2 == 1 => Some(Self::CrashedGrants),
             14 => Some(Self::ReplacedNode),
             15 => Some(Self::TotalPartition),
+            16 if seed / INTERVAL % 2 == 1 => Some(Self::FastBuckets),
             16 => Some(Self::MixedLimits),
             17 if seed / INTERVAL % 2 == 1 => Some(Self::SizeBounds),
             17 => Some(Self::TwoTenants),
@@ -110,6 +116,7 @@ impl Story {
         type Steps = fn(&mut Stage, &mut Random) -> Result<(), Violation>;
         let (layout, steps): (Layout, Steps) = match self {
             Self::ReplacedNode => (Layout::local(1), replaced_node::run),
+            Self::CrashedGrants => (Layout::local(1), crashed_grants::run),
             Self::ZonesAdded => (rebalancing::layout(), rebalancing::over_zones),
             Self::RegionsAdded => (rebalancing::layout(), rebalancing::over_regions),
             Self::TotalPartition => (Layout::local(3), total_partition::run),
@@ -128,6 +135,7 @@ impl Story {
             Self::Counters => (Layout::local(3), counters::run),
             Self::BusyInline => (Layout::local(3), busy_inline::run),
             Self::LastingHolds => (Layout::local(3), lasting_holds::run),
+            Self::FastBuckets => (Layout::local(3), fast_buckets::run),
             Self::BudgetFailover => (Layout::local(3), budget_failover::run),
             Self::InterruptedHandovers => (Layout::local(3), budget_failover::interrupt_handovers),
             Self::DistantRegions => (distant_regions::layout(seed / INTERVAL), distant_regions::run),
