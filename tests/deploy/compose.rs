@@ -116,7 +116,8 @@ fn the_production_file_forms_a_scraped_cluster_that_requires_tls_and_tokens() {
     let Some(nodes) = project.up(&mut network) else { return };
     let (ca, url) = (project.secret("ca.crt"), "https://localhost:8080/v1/acquire");
     assert_ne!(network.curl(NODES[0], &["http://localhost:8080/ready"]).status, 200);
-    assert_eq!(network.curl(NODES[0], &["--cacert", ca, url, "-d", r#"{"endpoint":"a"}"#]).status, 401);
+    let without_token = network.curl(NODES[0], &["--cacert", ca, url, "-d", r#"{"endpoint":"a"}"#]);
+    assert_eq!(without_token.status, 401, "{}", without_token.body);
 
     let issue = |scope| {
         until_success(nodes[0].exec(["tollgate", "tokens", "create"]).args(["--name", scope, "--scope", scope]))

@@ -99,6 +99,32 @@ async fn clients_come_by_tls_and_see_a_new_certificate_without_losing_a_connecti
     until("the log tells of it", Duration::from_secs(10), is_told).await;
 }
 
+/// Only some versions of curl, such as 7.88, lose a response if its stream is reset.
+#[test]
+fn curl_receives_a_rejection_that_does_not_depend_on_the_body() {
+    let folder = tempfile::tempdir().expect("a folder can be made");
+    let authority = Authority::new("ca", folder.path());
+    let (own, ca, body) = (authority.certify(&["127.0.0.1"], FAR), authority.certificate(), folder.path().join("body"));
+    let settings = [
+        ("TOLLGATE_TLS__CERT_FILE", text(&own.cert)),
+        ("TOLLGATE_TLS__KEY_FILE", text(&own.key)),
+        ("TOLLGATE_AUTH__ANONYMOUS", "[]"),
+    ];
+    let node = Single::start("127.0.0.1:0", &folder.path().join("data"), &settings, 1);
+
+    // Whether curl is still sending when the response arrives is a race, so repeat the requests.
+    fs::write(&body, vec![b' '; 200_000]).expect("the folder is writable");
+    let upload = format!("@{}", text(&body));
+    for (path, status) in [("/v1/acquire", 401), ("/v1/files", 401), ("/health", 405)].repeat(10) {
+        let url = format!("{}{path}", node.url);
+        let mut command = Command::new("curl");
+        command.args(["-sSi", "--http2", "--cacert", text(&ca), "-H", "Authorization: Bearer tg_unknown"]);
+        let output = command.args(["--data-binary", &upload, &url]).output().expect("curl is installed");
+        assert!(output.status.success(), "{path}: {output:?}");
+        assert!(output.stdout.starts_with(format!("HTTP/2 {status}").as_bytes()), "{path}: {output:?}");
+    }
+}
+
 #[tokio::test]
 async fn clients_without_a_certificate_are_refused_where_one_is_asked_for() {
     let folder = tempfile::tempdir().expect("a folder can be made");

@@ -138,7 +138,7 @@ async fn answer(
     request: Request,
     next: Next,
 ) -> Result<Response, AccessError> {
-    // Authorize from the head, so that the body of an unauthorized request is never read.
+    // Authorize from the head, so that the body of an unauthorized request is never buffered.
     let is_filtered = scope == Scope::Read && filters_by_token(request.uri().path());
     let (grant, scope) = match gateway.authorize(caller, scope) {
         // A token that can spend can read its own budget and spend.

@@ -21,7 +21,7 @@ pub(crate) const MAX_BYTES: usize = 1 << 20;
 /// Maximum body size for LLM calls and job messages, which may contain images.
 pub(crate) const MAX_CALL_BYTES: usize = 32 << 20;
 
-/// Maximum number of bytes to discard from an oversized body. Discarding lets a client finish writing and read the
+/// Maximum number of bytes to discard from a rejected body. Discarding lets a client finish writing and read the
 /// error. The bound protects against endless bodies.
 const MAX_DISCARDED_BYTES: usize = 32 << 20;
 
@@ -37,7 +37,7 @@ const SLOW_AFTER: Duration = Duration::from_secs(1);
 /// Timeout for receiving a body, so that slow clients cannot tie up connections.
 const DEADLINE: Duration = Duration::from_secs(10);
 
-/// Timeout for discarding the rest of an oversized body.
+/// Timeout for discarding the rest of a rejected body.
 const DISCARD_DEADLINE: Duration = Duration::from_secs(1);
 
 /// Extracts a JSON body. Ignores the content type, because `curl -d` sends the wrong one.
@@ -155,6 +155,11 @@ async fn collect<'a>(
 /// Briefly discards the rest of a body, so that the client can finish writing and read the response.
 pub(crate) async fn discard(body: &mut Body, version: Version, budget: &ByteBudget) {
     let Ok(_held) = hold_stream(version, budget) else { return };
+    discard_uncharged(body).await;
+}
+
+/// Like [`discard`], for a caller that bounds the number of such requests itself.
+pub(crate) async fn discard_uncharged(body: &mut Body) {
     let (mut read, deadline) = (0, Instant::now() + DISCARD_DEADLINE);
     while read < MAX_DISCARDED_BYTES {
         let Ok(Some(Ok(frame))) = timeout_at(deadline, body.frame()).await else { return };

@@ -13,3 +13,4 @@ mod output;
 pub(crate) mod protocol;
 mod read_buffer;
 pub(crate) mod server;
+mod unread_body;

@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 use std::io;
+use std::sync::Arc;
 
 use axum::body::{Body, BodyDataStream, HttpBody};
 use axum::extract::Request;
@@ -9,6 +10,7 @@ use axum::http::HeaderValue;
 use axum::http::header::STRICT_TRANSPORT_SECURITY;
 use axum::response::Response;
 use axum::routing::RouterIntoService;
+use futures::FutureExt;
 use futures::stream::{StreamExt, unfold};
 use hyper::body::Incoming;
 use hyper::server::conn::http2;
@@ -21,6 +23,7 @@ use tollgate_listener::{Admission, Client, SharedStream};
 use crate::Api;
 use crate::access::Origin;
 use crate::conn::protocol::HSTS;
+use crate::conn::unread_body::UnreadBodies;
 
 /// Maximum number of concurrent requests on an HTTP/2 connection.
 const MAX_STREAMS: u32 = 250;
@@ -33,7 +36,9 @@ pub(super) async fn serve(client: Client, mut apis: watch::Receiver<Api>) -> io:
     let mut builder = http2::Builder::new(TokioExecutor::new());
     builder.timer(TokioTimer::new()).max_concurrent_streams(MAX_STREAMS);
     let (router, client) = (TowerToHyperService::new(api.router.clone().into_service()), socket.clone());
-    let service = service_fn(move |request| respond(router.clone(), client.clone(), admission, request));
+    let unread = Arc::new(UnreadBodies::default());
+    let service =
+        service_fn(move |request| respond(router.clone(), client.clone(), admission, Arc::clone(&unread), request));
     let connection = builder.serve_connection(TokioIo::new(io), service);
     tokio::pin!(connection);
     tokio::select! {
@@ -50,15 +55,19 @@ pub(super) async fn serve(client: Client, mut apis: watch::Receiver<Api>) -> io:
 
 /// Routes a request, with its origin. The connection is in use until the response is ready.
 async fn respond(
-    router: TowerToHyperService<RouterIntoService<Incoming>>,
+    router: TowerToHyperService<RouterIntoService<Body>>,
     stream: SharedStream,
     admission: Admission,
+    unread: Arc<UnreadBodies>,
     mut request: Request<Incoming>,
 ) -> Result<Response, Infallible> {
     request.extensions_mut().insert(Origin::Client(stream.client_address()));
     request.extensions_mut().insert(admission);
-    let _in_use = stream.in_use();
-    let mut response = router.call(request).await?;
+
+    // The connection is idle during a discard, or a client without a token could keep it from being evicted.
+    let in_use = stream.in_use();
+    let route = |request| router.call(request).inspect(|_| drop(in_use));
+    let mut response = unread.discard_after(request.map(Body::new), route).await?;
     response.headers_mut().insert(STRICT_TRANSPORT_SECURITY, HeaderValue::from_static(HSTS));
     Ok(in_use_while_streaming(response, stream))
 }

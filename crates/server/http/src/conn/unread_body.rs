@@ -1,0 +1,128 @@
+//! Lets an HTTP/2 client finish sending a request that is rejected without reading its body.
+//!
+//! Dropping an unfinished body resets its stream. RFC 9113, 8.1 allows that, but curl 7.88 then loses the response.
+
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use axum::body::{Body, HttpBody};
+use axum::extract::Request;
+use axum::http::header::EXPECT;
+use bytes::Bytes;
+use hyper::body::{Frame, SizeHint};
+use tokio::sync::{Mutex, oneshot};
+
+use crate::body::discard_uncharged;
+
+/// Discards the unread bodies of one connection. While one is being discarded, the streams of others are reset.
+///
+/// The client may have no token, so it must not use up the memory budget. The connection limit bounds these requests.
+#[derive(Default)]
+pub(super) struct UnreadBodies {
+    turn: Mutex<()>,
+}
+
+impl UnreadBodies {
+    /// Returns the output of `handle`, after discarding the request's body if `handle` has dropped it unread.
+    pub(super) async fn discard_after<F: Future>(
+        &self,
+        request: Request,
+        handle: impl FnOnce(Request) -> F,
+    ) -> F::Output {
+        // With `Expect: 100-continue`, the client waits for the response before it sends.
+        let is_sending = !request.body().is_end_stream() && !request.headers().contains_key(EXPECT);
+        let (owner, mut returned) = oneshot::channel();
+        let lend = |body| if is_sending { Body::new(LentBody { body, owner: Some(owner) }) } else { body };
+        let output = handle(request.map(lend)).await;
+        if let (Ok(mut body), Ok(_turn)) = (returned.try_recv(), self.turn.try_lock()) {
+            discard_uncharged(&mut body).await;
+        }
+        output
+    }
+}
+
+/// A body that returns to its owner if it is dropped before the first read.
+struct LentBody {
+    body: Body,
+    owner: Option<oneshot::Sender<Body>>,
+}
+
+impl HttpBody for LentBody {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        self.owner = None;
+        Pin::new(&mut self.body).poll_frame(context)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
+
+impl Drop for LentBody {
+    fn drop(&mut self) {
+        if let Some(owner) = self.owner.take() {
+            drop(owner.send(std::mem::take(&mut self.body)));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::convert::Infallible;
+    use std::time::Duration;
+
+    use futures::{StreamExt, stream};
+    use http_body_util::BodyExt;
+    use tokio::time::{Instant, sleep};
+
+    use super::*;
+
+    /// A request whose second chunk arrives after `millis`.
+    fn slow(millis: u64) -> Request {
+        let chunks = stream::iter([0, millis]).then(async |millis| {
+            sleep(Duration::from_millis(millis)).await;
+            Ok::<_, Infallible>("chunk")
+        });
+        Request::new(Body::from_stream(chunks))
+    }
+
+    async fn millis_to_reject(bodies: &UnreadBodies, request: Request) -> u128 {
+        let started = Instant::now();
+        bodies.discard_after(request, async |request| drop(request)).await;
+        started.elapsed().as_millis()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_rejection_waits_for_the_body_for_up_to_a_second() {
+        let (bodies, mut expecting) = (UnreadBodies::default(), slow(300));
+        expecting.headers_mut().insert(EXPECT, "100-continue".parse().unwrap());
+        for (request, expected) in [(slow(300), 300), (slow(60_000), 1_000), (expecting, 0)] {
+            assert_eq!(millis_to_reject(&bodies, request).await, expected);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_connection_waits_for_one_body_at_a_time() {
+        let bodies = UnreadBodies::default();
+        let waits = tokio::join!(millis_to_reject(&bodies, slow(300)), millis_to_reject(&bodies, slow(300)));
+        assert_eq!(waits, (300, 0));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_handler_that_has_begun_to_read_decides_when_to_stop() {
+        let started = Instant::now();
+        let read_once = async |request: Request| request.into_body().frame().await.unwrap().unwrap().into_data();
+        assert_eq!(UnreadBodies::default().discard_after(slow(300), read_once).await.unwrap(), "chunk");
+        assert_eq!(started.elapsed(), Duration::ZERO);
+    }
+}
