@@ -88,6 +88,12 @@ impl Pace {
         self.burst
     }
 
+    /// The emission interval, if it is a whole number of nanoseconds. A tick is then a nanosecond.
+    #[inline]
+    pub(crate) fn whole_interval_ns(self) -> Option<i64> {
+        (self.ticks_per_ns == 1).then_some(self.ticks_per_unit)
+    }
+
     /// GCRA's emission interval T in nanoseconds, rounded up; at least 1.
     #[inline]
     pub fn interval_ns(self) -> i64 {

@@ -197,7 +197,7 @@ impl Deciding<'_> {
     }
 
     /// See [`Shard::admit_warm`].
-    #[inline]
+    #[inline(always)]
     pub fn admit_warm(&mut self, mode: DecisionMode, bucket: BucketId, cost: u64) -> Option<BucketStatus> {
         let status = self.shard.admit_warm(mode, &self.state, self.now, bucket, cost)?;
         self.left.decided += usize::from(mode != DecisionMode::Checked);

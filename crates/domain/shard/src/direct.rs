@@ -33,7 +33,7 @@ impl<W: Waiter> Shard<W> {
     }
 
     /// See [`Leader::admit_warm`](tollgate_limiter::Leader::admit_warm).
-    #[inline]
+    #[inline(always)]
     pub fn admit_warm(
         &mut self,
         mode: DecisionMode,

@@ -24,6 +24,13 @@ impl Arrivals {
         self.whole.get(key).copied()
     }
 
+    /// Returns the bucket's exact arrival time, for a pace whose interval is a whole number of nanoseconds.
+    #[inline]
+    pub(super) fn get_whole_mut(&mut self, key: Key) -> Option<&mut ShardTime> {
+        debug_assert!(self.earlier.is_empty(), "an arrival time has a fraction of a nanosecond");
+        self.whole.get_mut(key)
+    }
+
     /// Sets the bucket's arrival time.
     pub(super) fn set(&mut self, pace: Pace, key: Key, arrival: Ticks) {
         let whole = pace.at(arrival);

@@ -1,18 +1,18 @@
 //! The fast path for the most common decisions: admissions from in-memory token buckets and counters, well within their
 //! grants.
 
+use super::arrivals::Arrivals;
 use super::counted::{Counter, Cover, spendable};
 use super::paced::{has_ample_grant, inline_reach, is_far_within, is_renewal_due};
 use super::spending::Spending;
 use super::{DecisionMode, Leader};
-use crate::gcra::Ticks;
 use crate::state::LimitState;
-use crate::{Algorithm, BucketId, BucketStatus, Calendar, Pace, ShardTime, State};
+use crate::{Algorithm, BucketId, BucketStatus, Calendar, Key, Pace, ShardTime, State};
 
 impl Leader {
     /// Admits `cost` units as [`Leader::decide_in`] would, but without a receipt. `None` changes nothing, and leaves the
     /// decision to that method.
-    #[inline]
+    #[inline(always)]
     pub fn admit_warm(
         &mut self,
         mode: DecisionMode,
@@ -29,24 +29,21 @@ impl Leader {
         }
         if bucket.limit.is_inline() {
             let granted = state.limit(bucket.limit)?;
-            return match granted.algorithm {
+            let status = match granted.algorithm {
                 Algorithm::TokenBucket(_) => self.admit_warm_inline(mode, granted, now, bucket, cost),
                 _ => self.admit_warm_counter(mode, state, now, bucket, cost),
-            };
+            }?;
+            // `retry_after_ns` is already 0. Rebuilding the status lets the path below keep its own in registers.
+            return Some(BucketStatus { retry_after_ns: 0, ..status });
         }
         let Spending::Paced(Algorithm::TokenBucket(pace), arrivals, _) = self.limits.get_mut(&bucket.limit)? else {
             return None;
         };
-        let (pace, now, takes) = (*pace, pace.ticks(now), mode != DecisionMode::Check);
-
-        let arrival = arrivals.update(pace, bucket.key, |arrival| {
-            let end = pace.end(arrival, now, cost);
-            let is_admitted = pace.wait_ns(end, now) == 0
-                && is_far_within(state.horizon(), pace, pace.at(end), self.options.commit_ns);
-            is_admitted.then_some(if takes { end } else { arrival })
-        })?;
-        self.active |= takes;
-        Some(admitted(pace, arrival, now))
+        let admission = Admission { pace: *pace, key: bucket.key, now, cost, takes: mode != DecisionMode::Check };
+        let status =
+            admission.apply(arrivals, |end| is_far_within(state.horizon(), *pace, end, self.options.commit_ns))?;
+        self.active |= admission.takes;
+        Some(status)
     }
 
     /// An inline token bucket is covered by its own ceiling, or by its limit's horizon.
@@ -71,20 +68,16 @@ impl Leader {
             return None;
         }
 
-        let (pace, ticks, takes) = (*pace, pace.ticks(now), mode != DecisionMode::Check);
-        let commit_ns = self.options.commit_ns;
+        let (pace, takes, commit_ns) = (*pace, mode != DecisionMode::Check, self.options.commit_ns);
         let is_covered = |end| {
             horizon.is_some_and(|horizon| is_far_within(inline_reach(horizon, ceiling), pace, end, commit_ns))
                 || has_ample_grant(ceiling, pace, end, commit_ns, now)
         };
-        let arrival = arrivals.update(pace, bucket.key, |arrival| {
-            let end = pace.end(arrival, ticks, cost);
-            (pace.wait_ns(end, ticks) == 0 && is_covered(pace.at(end))).then_some(if takes { end } else { arrival })
-        })?;
+        let status = Admission { pace, key: bucket.key, now, cost, takes }.apply(arrivals, is_covered)?;
         if takes && horizon.is_some() {
             self.allowances.note(bucket, cost);
         }
-        Some(admitted(pace, arrival, ticks))
+        Some(status)
     }
 
     fn admit_warm_counter(
@@ -120,12 +113,57 @@ impl Leader {
     }
 }
 
-#[inline]
-fn admitted(pace: Pace, arrival: Ticks, now: Ticks) -> BucketStatus {
-    BucketStatus {
-        limit: pace.burst(),
-        remaining: pace.remaining(arrival, now),
-        retry_after_ns: 0,
-        reset_after_ns: pace.ceil_ns((arrival - now).max(0)),
+/// A request at a token bucket.
+#[derive(Clone, Copy)]
+struct Admission {
+    pace: Pace,
+    key: Key,
+    now: ShardTime,
+    cost: u64,
+    /// False for a check.
+    takes: bool,
+}
+
+impl Admission {
+    /// Admits the request if its bucket is in memory, its units fit now, and `is_covered` accepts their end.
+    #[inline(always)]
+    fn apply(self, arrivals: &mut Arrivals, is_covered: impl Fn(ShardTime) -> bool) -> Option<BucketStatus> {
+        let (remaining, reset_after_ns) = match self.pace.whole_interval_ns() {
+            Some(interval_ns) => self.apply_in_nanoseconds(arrivals.get_whole_mut(self.key)?, interval_ns, is_covered),
+            None => self.apply_in_ticks(arrivals, is_covered),
+        }?;
+        Some(BucketStatus { limit: self.pace.burst(), remaining, retry_after_ns: 0, reset_after_ns })
+    }
+
+    /// Returns the remaining units, and the nanoseconds until the bucket is full.
+    #[inline]
+    fn apply_in_ticks(self, arrivals: &mut Arrivals, is_covered: impl Fn(ShardTime) -> bool) -> Option<(u64, i64)> {
+        let (pace, now) = (self.pace, self.pace.ticks(self.now));
+        let arrival = arrivals.update(pace, self.key, |arrival| {
+            let end = pace.end(arrival, now, self.cost);
+            (pace.wait_ns(end, now) == 0 && is_covered(pace.at(end))).then_some(if self.takes { end } else { arrival })
+        })?;
+        Some((pace.remaining(arrival, now), pace.ceil_ns((arrival - now).max(0))))
+    }
+
+    /// Like [`Admission::apply_in_ticks`], without its 128-bit arithmetic. The refill time of a burst fits in 64 bits.
+    /// An end beyond the clock's range saturates, and no grant covers it.
+    #[inline(always)]
+    fn apply_in_nanoseconds(
+        self,
+        arrival: &mut ShardTime,
+        interval_ns: i64,
+        is_covered: impl Fn(ShardTime) -> bool,
+    ) -> Option<(u64, i64)> {
+        let Self { pace, now, cost, takes, .. } = self;
+        (cost <= pace.burst()).then_some(())?;
+        let tolerance_ns = interval_ns * pace.burst().cast_signed();
+        let end = now.max(*arrival).plus(interval_ns * cost.cast_signed());
+        (end.since(now) <= tolerance_ns && is_covered(end)).then_some(())?;
+        if takes {
+            *arrival = end;
+        }
+        let used_ns = arrival.since(now).max(0);
+        Some(((tolerance_ns - used_ns).cast_unsigned() / interval_ns.cast_unsigned(), used_ns))
     }
 }

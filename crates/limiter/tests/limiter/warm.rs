@@ -1,5 +1,7 @@
 //! Tests that the fast path for warm token buckets matches the general path.
 
+use std::ops::Range;
+
 use proptest::prelude::*;
 use tollgate_limiter::{
     AcquireInput, AcquireOrigin, Algorithm, BucketId, Decision, DecisionMode, Key, LimitId, Limits, Pace,
@@ -12,7 +14,7 @@ proptest! {
 
     #[test]
     fn the_shortcut_changes_no_decision_and_no_entry(
-        rate in 10..400_u64,
+        rate in prop_oneof![10..400_u64, whole_rates(10..400)],
         burst in 10..400_u64,
         steps in prop::collection::vec((0..60_000_000_i64, 0..10_u64, 0..40_u8), 200),
     ) {
@@ -22,7 +24,7 @@ proptest! {
     /// One key depends on its ceiling. Several keys make the limit busy, which gives it a horizon.
     #[test]
     fn the_shortcut_is_also_exact_for_inline_limits_whose_rate_changes(
-        rate in 1_000..4_000_u64,
+        rate in prop_oneof![1_000..4_000_u64, whole_rates(1_000..4_000)],
         burst in 400..4_000_u64,
         keys in 1..4_usize,
         steps in prop::collection::vec((0..8_000_000_i64, 0..30_u64, 0..=u8::MAX), 1_000),
@@ -33,6 +35,20 @@ proptest! {
             AcquireInput { bucket: BucketId::new(LimitId::inline(&algorithm), key), inline: Some(algorithm), ..ask(key) }
         });
     }
+}
+
+#[test]
+fn the_shortcut_is_exact_for_costs_around_the_burst_and_beyond_63_bits() {
+    for (rate, burst) in [(1_000, 40), (1_000, 3_000_000_000_000), (3_000, 40)] {
+        let costs = [burst + 1, burst, burst - 1, 1 << 63, u64::MAX, u64::MAX / 1_000_000 + 1];
+        let steps = costs.map(|cost| [(50_000_000, 1, 39), (50_000_000, cost, 39), (0, cost, 2), (0, 1, 39)]);
+        compare(token_bucket(rate, burst), steps.as_flattened(), |_, _| ask(Key::from_bits(1)));
+    }
+}
+
+/// The rates whose interval is a whole number of nanoseconds. They use other arithmetic.
+fn whole_rates(rates: Range<u64>) -> impl Strategy<Value = u64> {
+    prop::sample::select(rates.filter(|rate| 1_000_000_000 % rate == 0).collect::<Vec<_>>())
 }
 
 fn token_bucket(rate: u64, burst: u64) -> Algorithm {
