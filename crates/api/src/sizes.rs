@@ -82,12 +82,23 @@ pub fn validate_label_value(value: &str) -> Result<(), &'static str> {
     if value.len() > MAX_LABEL_VALUE_BYTES {
         return Err("must be at most 256 bytes long");
     }
-    // Without an early exit, the compiler vectorizes this.
-    let is_printable_ascii = value.bytes().fold(true, |all, byte| all & (b' '..=b'~').contains(&byte));
-    if !is_printable_ascii && value.chars().any(char::is_control) {
+    if !is_printable_ascii(value.as_bytes()) && value.chars().any(char::is_control) {
         return Err("must not contain control characters");
     }
     Ok(())
+}
+
+/// Checks eight bytes at a time. A byte is unprintable if its top bit is set after subtracting a space or after adding one.
+/// Only such a byte carries into its neighbor.
+#[inline]
+fn is_printable_ascii(bytes: &[u8]) -> bool {
+    const EACH: u64 = u64::from_ne_bytes([1; 8]);
+    let Some(last) = bytes.last_chunk() else { return bytes.iter().all(|byte| (b' '..=b'~').contains(byte)) };
+    let flags = |chunk: &[u8; 8]| {
+        let word = u64::from_ne_bytes(*chunk);
+        word.wrapping_sub(EACH * u64::from(b' ')) | word.wrapping_add(EACH)
+    };
+    bytes.as_chunks().0.iter().fold(flags(last), |all, chunk| all | flags(chunk)) & (EACH << 7) == 0
 }
 
 /// Checks an endpoint pattern. A pattern that cannot match any endpoint would silently disable its limit.
@@ -113,6 +124,17 @@ mod tests {
 
     fn allowed(check: fn(&str) -> Result<(), FieldError>, text: &str) -> bool {
         check(text).is_ok()
+    }
+
+    #[test]
+    fn any_unprintable_byte_is_found_at_any_place() {
+        for (length, filler) in (1..20).flat_map(|length| [(length, b' '), (length, b'~')]) {
+            for (place, byte) in (0..length).flat_map(|place| (0..=u8::MAX).map(move |byte| (place, byte))) {
+                let mut bytes = vec![filler; length];
+                bytes[place] = byte;
+                assert_eq!(is_printable_ascii(&bytes), byte == b' ' || byte.is_ascii_graphic(), "{bytes:?}");
+            }
+        }
     }
 
     #[test]

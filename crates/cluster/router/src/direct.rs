@@ -3,17 +3,17 @@
 //! The shards of a run of requests are locked together. A request with several limits checks all and then charges all, so it
 //! needs no holds. Any other request is deferred: nothing is taken for it here, and the router sends it to the bucket actors.
 
+mod shards;
+
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use smallvec::SmallVec;
-use tollgate_bucket_actor::{Deciding, ShardSlot};
-use tollgate_limiter::{
-    AcquireInput, AcquireOrigin, BucketStatus, Decision, DecisionMode, Key, Limit, Limits, MAX_SHARDS,
-};
-use tollgate_peers::span::nanos;
+use tollgate_bucket_actor::ShardSlot;
+use tollgate_limiter::{BucketStatus, Key, Limit, Limits, MAX_SHARDS};
 
+use self::shards::Shards;
 use crate::locality::Locality;
 use crate::plan::Plan;
 use crate::request::{Request, Resolved, rank, ttl_ns};
@@ -30,6 +30,8 @@ const MAX_LIMITS: usize = 64;
 /// Number of limits that a single request can match without allocating.
 const USUAL_LIMITS: usize = 4;
 
+type BucketVerdict<'a> = LimitVerdict<&'a Arc<Limit>>;
+
 /// The requests of a list, and the verdicts of those that were decided directly.
 pub struct Decisions<'a> {
     limits: &'a Limits,
@@ -37,7 +39,8 @@ pub struct Decisions<'a> {
     entries: SmallVec<[Entry; 1]>,
     /// The buckets of all entries, and in the same order their verdicts.
     buckets: SmallVec<[Resolved<'a>; USUAL_LIMITS]>,
-    verdicts: SmallVec<[LimitVerdict<&'a Arc<Limit>>; USUAL_LIMITS]>,
+    verdicts: SmallVec<[BucketVerdict<'a>; USUAL_LIMITS]>,
+    /// Keeps other requests of the list from overtaking a deferred one at its buckets.
     deferred_keys: KeyFilter,
     /// The acquired parts, if a single request needs them for a reservation.
     parts: Option<Vec<Part>>,
@@ -75,16 +78,11 @@ enum EntryState {
     Decided { allowed: bool },
 }
 
-/// The shards that are ready for decisions.
-struct Shards<'a> {
-    deciding: SmallVec<[Deciding<'a>; USUAL_LIMITS]>,
-    /// Each shard's index in `deciding`; out of range if the shard is not ready.
-    places: [u8; MAX_SHARDS as usize],
-}
-
-impl<'a> Shards<'a> {
-    fn get(&mut self, shard: u32) -> Option<&mut Deciding<'a>> {
-        self.deciding.get_mut(usize::from(self.places[shard as usize]))
+impl Entry {
+    #[inline]
+    fn verdict<'a>(&self, verdicts: &'a [BucketVerdict<'a>]) -> Option<VerdictView<'a>> {
+        let EntryState::Decided { allowed } = self.state else { return None };
+        Some(VerdictView { allowed, degraded: false, limits: &verdicts[self.buckets.clone()] })
     }
 }
 
@@ -98,32 +96,28 @@ impl<'a> Decisions<'a> {
             entries: SmallVec::with_capacity(requests.len()),
             buckets: SmallVec::with_capacity(requests.len()),
             verdicts: SmallVec::with_capacity(requests.len()),
-            deferred_keys: KeyFilter::default(),
+            deferred_keys: KeyFilter::for_list(requests.len()),
             parts: None,
         }
     }
 
     /// Each request with its verdict; `None` if it is deferred.
     pub fn iter(&self) -> impl Iterator<Item = (&'a Request<'a>, Option<VerdictView<'_>>)> {
-        self.requests.iter().enumerate().map(|(place, request)| (request, self.verdict(place)))
+        let (mut entries, verdicts) = (self.entries.iter(), &*self.verdicts);
+        self.requests.iter().map(move |request| (request, entries.next().and_then(|entry| entry.verdict(verdicts))))
     }
 
     /// The deferred requests, in their order.
     pub fn deferred(&self) -> impl Iterator<Item = Deferred<'_>> {
-        self.requests.iter().enumerate().filter_map(|(place, request)| {
-            let buckets = match self.entries.get(place) {
+        let mut entries = self.entries.iter();
+        self.requests.iter().filter_map(move |request| {
+            let buckets = match entries.next() {
                 Some(Entry { state: EntryState::Decided { .. }, .. }) => return None,
                 Some(entry) => &self.buckets[entry.buckets.clone()],
                 None => &[],
             };
             Some(Deferred { request, limits: self.limits, buckets })
         })
-    }
-
-    #[inline]
-    fn verdict(&self, place: usize) -> Option<VerdictView<'_>> {
-        let Entry { buckets, state: EntryState::Decided { allowed } } = self.entries.get(place)? else { return None };
-        Some(VerdictView { allowed: *allowed, degraded: false, limits: &self.verdicts[buckets.clone()] })
     }
 
     /// Creates a list of one request, and records the parts needed to settle it.
@@ -135,7 +129,7 @@ impl<'a> Decisions<'a> {
     pub(crate) fn take_verdict(&mut self) -> Option<Verdict> {
         let (parts, ttl_ns) =
             (self.parts.take()?, ttl_ns(self.buckets.iter().map(|bucket| &**bucket.limit), self.requests[0].reserve));
-        Some(Verdict { ttl_ns, parts, ..self.verdict(0)?.to_verdict() })
+        Some(Verdict { ttl_ns, parts, ..self.entries.first()?.verdict(&self.verdicts)?.to_verdict() })
     }
 
     /// Resolves and decides the next run of requests. Returns whether another run follows.
@@ -151,11 +145,15 @@ impl<'a> Decisions<'a> {
         // Limits that cannot be indexed are scanned for every request, so use shorter runs if there are many limits.
         let length = if self.limits.len() > 1_000 { 8 } else { MAX_RUN_REQUESTS };
         let run = self.entries.len()..self.requests.len().min(self.entries.len() + length);
-        let (mut needed, mut plan, requests) = (ShardSet::default(), Plan::new(self.limits), self.requests);
+        let (mut plan, requests) = (Plan::new(self.limits), self.requests);
         for place in run.clone() {
             let first = self.buckets.len();
             plan.resolve(&requests[place..run.end], |bucket| self.buckets.push(bucket));
-            self.add_entry(&requests[place], first, slots, locality, &mut needed);
+            self.add_entry(&requests[place], first);
+        }
+        let mut needed = self.add_verdicts(slots.len() as u32);
+        if locality.spans_regions() || !needed.clone().all(|shard| slots[shard].is_open()) {
+            needed = self.defer_routed(run.clone(), slots, locality);
         }
         if self.entries[run.clone()].iter().all(|entry| entry.state == EntryState::Deferred) {
             return run.end < requests.len();
@@ -166,22 +164,14 @@ impl<'a> Decisions<'a> {
         matches!(catch_unwind(decide), Ok(Some(()))) && run.end < self.requests.len()
     }
 
-    /// Opens or defers a request whose buckets start at `first`, and notes the shards that it needs.
-    fn add_entry(
-        &mut self,
-        request: &'a Request<'a>,
-        first: usize,
-        slots: &[Arc<ShardSlot>],
-        locality: &Locality,
-        needed: &mut ShardSet,
-    ) {
+    /// Opens or defers a request whose buckets start at `first`.
+    #[inline]
+    fn add_entry(&mut self, request: &Request<'_>, first: usize) {
         let own = &mut self.buckets[first..];
-        let shard_of = |resolved: &Resolved<'_>| resolved.bucket.key.shard(slots.len() as u32);
-
         let fits = own.len() <= MAX_LIMITS && own.len() * self.requests.len().min(MAX_RUN_REQUESTS) <= MAX_RUN_BUCKETS;
         let is_simple = fits && (request.reserve.is_none() || self.parts.is_some()) && own.iter().all(is_plain);
         if !is_simple {
-            self.defer(first..self.buckets.len());
+            self.deferred_keys.insert_all(own);
             self.buckets.truncate(first);
             return self.entries.push(Entry { buckets: first..first, state: EntryState::Deferred });
         }
@@ -189,35 +179,38 @@ impl<'a> Decisions<'a> {
         if !request.inline.is_empty() {
             own.sort_unstable_by_key(|resolved| rank(resolved.limit, resolved.bucket.key));
         }
-        let status = BucketStatus { limit: 0, remaining: 0, retry_after_ns: 0, reset_after_ns: 0 };
-        for resolved in &*own {
-            self.verdicts.push(LimitVerdict {
-                limit: resolved.limit,
-                allowed: false,
-                status,
-                is_undecided: false,
-                shard: shard_of(resolved),
-            });
-        }
-
-        let (buckets, mut state) = (first..self.buckets.len(), EntryState::Open);
-        let verdicts = &self.verdicts[first..];
-        let tries_slices =
-            locality.spans_regions() && verdicts.iter().any(|verdict| locality.takes_slices(verdict.limit));
-        if !tries_slices && verdicts.iter().all(|verdict| slots[verdict.shard as usize].is_open()) {
-            verdicts.iter().for_each(|verdict| needed.insert(verdict.shard));
-        } else {
-            self.defer(buckets.clone());
-            state = EntryState::Deferred;
-        }
-        self.entries.push(Entry { buckets, state });
+        self.entries.push(Entry { buckets: first..first + own.len(), state: EntryState::Open });
     }
 
-    /// Keeps other requests of the list from overtaking a deferred one at these buckets.
-    fn defer(&mut self, buckets: Range<usize>) {
-        if self.requests.len() > 1 {
-            self.buckets[buckets].iter().for_each(|resolved| self.deferred_keys.insert(resolved.bucket.key));
+    /// Adds a blank verdict for each new bucket, and returns their shards.
+    #[inline]
+    fn add_verdicts(&mut self, shard_count: u32) -> ShardSet {
+        let mut shards = ShardSet::default();
+        let status = BucketStatus { limit: 0, remaining: 0, retry_after_ns: 0, reset_after_ns: 0 };
+        self.verdicts.extend(self.buckets[self.verdicts.len()..].iter().map(|resolved| {
+            let shard = resolved.bucket.key.shard(shard_count);
+            shards.insert(shard);
+            LimitVerdict { limit: resolved.limit, allowed: false, status, is_undecided: false, shard }
+        }));
+        shards
+    }
+
+    /// Defers the requests that need a slice or a shard that is not open here. Returns the shards of the others.
+    fn defer_routed(&mut self, run: Range<usize>, slots: &[Arc<ShardSlot>], locality: &Locality) -> ShardSet {
+        let mut needed = ShardSet::default();
+        let is_direct = |verdict: &BucketVerdict<'_>| {
+            !locality.takes_slices(verdict.limit) && slots[verdict.shard as usize].is_open()
+        };
+        for entry in &mut self.entries[run] {
+            let verdicts = &self.verdicts[entry.buckets.clone()];
+            if verdicts.iter().all(is_direct) {
+                verdicts.iter().for_each(|verdict| needed.insert(verdict.shard));
+            } else {
+                self.deferred_keys.insert_all(&self.buckets[entry.buckets.clone()]);
+                entry.state = EntryState::Deferred;
+            }
         }
+        needed
     }
 
     fn decide_locked(
@@ -236,83 +229,42 @@ impl<'a> Decisions<'a> {
 
         let version = self.limits.version();
         let mono_ns = valid_time(version)?;
-        let mut shards = Shards { deciding: SmallVec::with_capacity(locked.len()), places: [u8::MAX; _] };
+        let mut shards = Shards::with_capacity(locked.len());
         for (shard, lock) in &mut locked {
             if let Some(deciding) = lock.begin(mono_ns, version) {
-                shards.places[*shard] = shards.deciding.len() as u8;
-                shards.deciding.push(deciding);
+                shards.insert(*shard, deciding);
             }
         }
-
-        // Buckets are scattered in memory, so prefetch all of them before the first decision. Even a single bucket can
-        // span several tables.
-        let first_bucket = self.entries[run.start].buckets.start;
-        for (resolved, verdict) in self.buckets[first_bucket..].iter().zip(&self.verdicts[first_bucket..]) {
-            shards.get(verdict.shard).inspect(|shard| shard.fetch(resolved.bucket));
-        }
-        for place in run {
-            if self.entries[place].state == EntryState::Open {
-                match self.decide(place, &mut shards) {
-                    Some(allowed) => self.entries[place].state = EntryState::Decided { allowed },
-                    None => self.defer(self.entries[place].buckets.clone()),
-                }
-            }
-        }
+        self.decide_open(run, &mut shards);
         drop(shards);
         locked.into_iter().for_each(|(_, lock)| lock.finish());
         Some(())
     }
 
-    /// Charges all limits of a request or none, and returns whether it is allowed. `None` defers the request.
-    fn decide(&mut self, place: usize, shards: &mut Shards<'_>) -> Option<bool> {
-        let (request, range) = (&self.requests[place], self.entries[place].buckets.clone());
-        let (buckets, verdicts) = (&self.buckets[range.clone()], &mut self.verdicts[range]);
-        if buckets.iter().any(|resolved| self.deferred_keys.may_contain(resolved.bucket.key)) {
-            return None;
-        }
-        if buckets.len() > 1 && !shards.get(verdicts[0].shard)?.may_check(buckets.len()) {
-            return None;
+    /// Decides or defers each open request of a run.
+    fn decide_open(&mut self, run: Range<usize>, shards: &mut Shards<'_>) {
+        let (entries, buckets, verdicts) = (&mut self.entries[run.clone()], &*self.buckets, &mut *self.verdicts);
+
+        // Buckets are scattered in memory, so prefetch all of them before the first decision. Even a single bucket can
+        // span several tables.
+        let first = entries[0].buckets.start;
+        for (resolved, verdict) in buckets[first..].iter().zip(&verdicts[first..]) {
+            shards.get(verdict.shard).inspect(|shard| shard.fetch(resolved.bucket));
         }
 
-        // A keyed request cannot be settled, so its limits need not outlive their buckets.
-        let needs_ttl = self.parts.is_some() || !request.inline.is_empty();
-        let ttl_ns = if needs_ttl { ttl_ns(buckets.iter().map(|bucket| &**bucket.limit), request.reserve) } else { 0 };
-        let mut decide_one = |mode, resolved: &Resolved<'_>, verdict: &mut LimitVerdict<_>| {
-            let shard = shards.get(verdict.shard)?;
-            if self.parts.is_none()
-                && let Some(status) = shard.admit_warm(mode, resolved.bucket, resolved.cost)
-            {
-                (verdict.allowed, verdict.status) = (true, status);
-                return Some(true);
+        for (entry, request) in entries.iter_mut().zip(&self.requests[run]) {
+            if entry.state != EntryState::Open {
+                continue;
             }
-            let origin = AcquireOrigin { base: resolved.base, tenant: request.tenant };
-            (verdict.allowed, verdict.status) = match &shard.decide(mode, &input(request, resolved, ttl_ns), origin) {
-                Decision::Admitted(status, receipt) => {
-                    if let Some(parts) = self.parts.as_mut().filter(|_| receipt.units > 0) {
-                        parts.push(Part::new(*receipt, resolved.limit, receipt.taken(), ttl_ns));
-                    }
-                    (true, *status)
-                }
-                Decision::Denied(status) => (false, *status),
-                Decision::Wait(_) | Decision::Refused(_) => return None,
-            };
-            Some(verdict.allowed || resolved.limit.shadow)
-        };
-
-        // The last limit needs no separate check: if the others have capacity, its decision is final.
-        let (mut allowed, last) = (true, buckets.len().saturating_sub(1));
-        for (index, (resolved, verdict)) in buckets.iter().zip(&mut *verdicts).enumerate() {
-            let mode = if allowed && index == last { DecisionMode::Immediate } else { DecisionMode::Check };
-            allowed &= decide_one(mode, resolved, verdict)?;
+            let (own, verdicts) = (&buckets[entry.buckets.clone()], &mut verdicts[entry.buckets.clone()]);
+            if !self.deferred_keys.may_contain_any(own)
+                && let Some(allowed) = shards.decide(request, own, verdicts, self.parts.as_mut())
+            {
+                entry.state = EntryState::Decided { allowed };
+            } else {
+                self.deferred_keys.insert_all(own);
+            }
         }
-        if !allowed {
-            return request.patience.is_zero().then_some(false);
-        }
-        for (resolved, verdict) in buckets[..last].iter().zip(verdicts).filter(|(_, verdict)| verdict.allowed) {
-            let charged = decide_one(DecisionMode::Checked, resolved, verdict);
-            assert!(charged == Some(true), "a bucket has changed under its lock");
-        }
-        Some(true)
     }
 }
 
@@ -323,20 +275,6 @@ fn is_plain(Resolved { bucket, limit, cost, .. }: &Resolved<'_>) -> bool {
         && !limit.algorithm.is_of_permits()
         && *cost <= limit.algorithm.capacity()
         && bucket.key != Key::UNPLACED
-}
-
-fn input(request: &Request<'_>, resolved: &Resolved<'_>, ttl_ns: i64) -> AcquireInput {
-    AcquireInput {
-        bucket: resolved.bucket,
-        cost: resolved.cost,
-        consistency: resolved.limit.consistency,
-        ahead: 0,
-        permit: None,
-        ttl_ns: Some(ttl_ns),
-        claim: 0,
-        inline: resolved.base.map(|_| resolved.limit.algorithm),
-        usable_ns: request.reserve.map_or(0, |reserve| nanos(reserve.usable)),
-    }
 }
 
 /// A set of shards, which iterates in ascending order.
@@ -360,20 +298,35 @@ impl Iterator for ShardSet {
     }
 }
 
-/// A set of keys with false positives. It takes memory only when it is used.
-#[derive(Default)]
-struct KeyFilter(Vec<bool>);
+/// A set of bucket keys with false positives. It takes memory only when it is used.
+struct KeyFilter {
+    /// False for a list of one request, which nothing can overtake.
+    is_needed: bool,
+    present: Vec<bool>,
+}
 
 impl KeyFilter {
     const SIZE: usize = 8_192;
 
-    fn insert(&mut self, key: Key) {
-        self.0.resize(Self::SIZE, false);
-        self.0[key.bits() as usize % Self::SIZE] = true;
+    #[inline]
+    fn for_list(requests: usize) -> Self {
+        Self { is_needed: requests > 1, present: Vec::new() }
     }
 
-    fn may_contain(&self, key: Key) -> bool {
-        self.0.get(key.bits() as usize % Self::SIZE) == Some(&true)
+    fn insert_all(&mut self, buckets: &[Resolved<'_>]) {
+        if self.is_needed {
+            self.present.resize(Self::SIZE, false);
+            buckets.iter().for_each(|resolved| self.present[Self::place(resolved)] = true);
+        }
+    }
+
+    #[inline]
+    fn may_contain_any(&self, buckets: &[Resolved<'_>]) -> bool {
+        !self.present.is_empty() && buckets.iter().any(|resolved| self.present[Self::place(resolved)])
+    }
+
+    fn place(resolved: &Resolved<'_>) -> usize {
+        resolved.bucket.key.bits() as usize % Self::SIZE
     }
 }
 

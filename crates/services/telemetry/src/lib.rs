@@ -209,23 +209,24 @@ impl Telemetry {
         took: Duration,
     ) {
         let series = self.series.load();
-        let count = |((endpoint, tier, allowed, degraded), number, units)| {
+        let count = |(endpoint, (tier, allowed, degraded), number, units)| {
             series.endpoint(endpoint).counts.decided(number, allowed, degraded, took);
             series.tier(tier).decided(number, allowed, units);
         };
 
         let (recorder, mut keys) = (self.recorder.writer(), self.keys.writer());
-        let mut run: Option<(_, u64, u64)> = None;
+        let mut run: Option<(&str, _, u64, u64)> = None;
         for (request, verdict) in decided {
-            let (kind, cost) = (
-                (request.endpoint, request.label("tier"), verdict.allowed, verdict.degraded),
-                request.costs.requests(),
-            );
+            let (endpoint, cost) = (request.endpoint, request.costs.requests());
+            let kind = (request.label("tier"), verdict.allowed, verdict.degraded);
             match &mut run {
-                Some((same, number, units)) if *same == kind => {
+                // The requests of a list usually share their endpoint, which saves comparing its bytes.
+                Some((last, same, number, units))
+                    if (std::ptr::eq(*last, endpoint) || *last == endpoint) && *same == kind =>
+                {
                     (*number, *units) = (*number + 1, units.wrapping_add(cost))
                 }
-                _ => run.replace((kind, 1, cost)).into_iter().for_each(count),
+                _ => run.replace((endpoint, kind, 1, cost)).into_iter().for_each(count),
             }
             keys.decided(request, verdict);
             recorder.decided(request, verdict, 1);

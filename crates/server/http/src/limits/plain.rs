@@ -18,7 +18,7 @@ use tollgate_node::{InlineLimit, Label, Request};
 
 use crate::limits::frame_reader::FrameReader;
 use crate::limits::scanner::Scanner;
-use crate::limits::template::{Input, Template};
+use crate::limits::template::{Input, Labels, Template};
 
 /// Approximate minimum size of a request with one label, used for preallocation.
 const REQUEST_BYTES: usize = 32;
@@ -30,7 +30,7 @@ pub(super) struct PlainRequests<'a> {
     items: SmallVec<[Item<'a>; 1]>,
     /// All requests, each as an index in `items` and the index of its first label.
     entries: SmallVec<[(usize, usize); 1]>,
-    labels: SmallVec<[Label<'a>; 6]>,
+    labels: Labels<'a>,
     /// Costs in units other than requests.
     costs: SmallVec<[UnitCost<'a>; 2]>,
     /// The JSON of inline limits, without consecutive duplicates, and the converted limits.
@@ -133,17 +133,15 @@ impl<'a> PlainRequests<'a> {
         read: impl FnOnce(&mut Self, &mut I) -> Option<()>,
     ) -> Option<()> {
         let (start, first) = (input.rest(), self.labels.len());
-        if let Some(template) = template.as_mut().filter(|template| template.is_useful()) {
-            self.items[0].labels.clone().for_each(|index| self.labels.push(self.labels[index].clone()));
 
-            // Binding depends on the prefix and the label names, which are those of the first request.
-            if template.read(input, &mut self.labels[first..]) {
-                return self.push_entry(0, first);
-            }
-            self.labels.truncate(first);
+        // Binding depends on the prefix and the label names, which are those of the first request.
+        if template.as_mut().is_some_and(|template| template.is_useful() && template.read(input, &mut self.labels)) {
+            return self.push_entry(0, first);
         }
         read(self, input)?;
-        template.get_or_insert_with(|| Template::new::<I>(&start[..start.len() - input.rest().len()], &self.labels));
+        if self.entries.len() == 1 {
+            *template = Template::new::<I>(&start[..start.len() - input.rest().len()], &self.labels);
+        }
         Some(())
     }
 
