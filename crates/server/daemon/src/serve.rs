@@ -422,6 +422,7 @@ pub(crate) fn redis_servers(redis: &tollgate_config::Redis) -> Result<Servers, S
 }
 
 fn open_storage(config: &Config) -> Result<DiskStorage, ServeError> {
+    tollgate_storage::call_after_resolve(tollgate_system::wake_worker);
     let (storage, notices) = DiskStorage::open(&config.data, &DiskOptions::default())?;
     if let Err(error) = fs::set_permissions(&config.data, Permissions::from_mode(0o700)) {
         tracing::warn!(%error, "failed to restrict data directory permissions; other users may be able to read it");

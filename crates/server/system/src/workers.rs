@@ -11,8 +11,8 @@ mod standby;
 
 use std::io::{self, Write};
 use std::os::unix::net::UnixStream;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering, fence};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -22,19 +22,32 @@ use tokio::runtime::{Builder, Handle, Runtime};
 
 use self::standby::{Observation, Standby, TICK};
 
+/// The workers of the first runtime. A node has only one.
+static WORKERS: OnceLock<Arc<Workers>> = OnceLock::new();
+
 /// Builds a multi-threaded runtime with tokio's default number of workers.
 ///
 /// # Errors
 /// Fails if the process is out of file descriptors.
 pub fn runtime() -> io::Result<Runtime> {
     let cpu_time = |_| clock_gettime(ClockId::ProcessCPUTime).try_into().unwrap_or_default();
-    Workers::start(&mut Builder::new_multi_thread(), cpu_time).map(|(runtime, _)| runtime)
+    let (runtime, workers) = Workers::start(&mut Builder::new_multi_thread(), cpu_time)?;
+    WORKERS.get_or_init(|| workers);
+    Ok(runtime)
+}
+
+/// Makes sure that a worker of [`runtime`] runs. A thread outside the runtime calls this after it has woken a task, which
+/// could otherwise wait for the next check of the worker that stands by.
+pub fn wake_worker() {
+    WORKERS.get().inspect(|workers| workers.wake_if_suppressed());
 }
 
 struct Workers {
     started: Instant,
     /// Returns the CPU time that the process has used by the given time after `started`.
     cpu_time: fn(Duration) -> Duration,
+    /// The number of workers, once the runtime is built.
+    count: AtomicUsize,
     /// Workers that are parked or stand by.
     idle: AtomicUsize,
     /// How often a worker has run out of tasks.
@@ -43,8 +56,12 @@ struct Workers {
     standby: Mutex<Standby>,
     /// A write wakes a task through the I/O driver. Nothing else lets a worker cause its own wake-up before it parks.
     doorbell: UnixStream,
+    /// Set from a write to the doorbell until its task runs.
+    is_rung: AtomicBool,
     #[cfg(test)]
     ticks: AtomicU64,
+    #[cfg(test)]
+    on_tick: Mutex<Option<Box<dyn FnOnce() + Send>>>,
 }
 
 impl Workers {
@@ -54,51 +71,90 @@ impl Workers {
         let workers = Arc::new(Self {
             started: Instant::now(),
             cpu_time,
+            count: AtomicUsize::new(usize::MAX),
             idle: AtomicUsize::new(0),
             turns: AtomicU64::new(0),
             standby: Mutex::default(),
             doorbell,
+            is_rung: AtomicBool::new(false),
             #[cfg(test)]
             ticks: AtomicU64::new(0),
+            #[cfg(test)]
+            on_tick: Mutex::default(),
         });
 
         let (parking, unparking) = (Arc::clone(&workers), Arc::clone(&workers));
         builder.on_thread_park(move || parking.before_park()).on_thread_unpark(move || unparking.after_unpark());
         let runtime = builder.enable_all().build()?;
         let mut rung = runtime.block_on(async { tokio::net::UnixStream::from_std(rung) })?;
-        runtime.spawn(async move { while rung.read(&mut [0; 64]).await.is_ok_and(|read| read > 0) {} });
+        workers.count.store(runtime.metrics().num_workers(), Ordering::SeqCst);
+        let answering = Arc::clone(&workers);
+        runtime.spawn(async move {
+            while rung.read(&mut [0; 64]).await.is_ok_and(|read| read > 0) {
+                answering.is_rung.store(false, Ordering::SeqCst);
+            }
+        });
         Ok((runtime, workers))
     }
 
     fn before_park(&self) {
         self.turns.fetch_add(1, Ordering::Relaxed);
-        let idle = self.idle.fetch_add(1, Ordering::SeqCst) + 1;
-        let Some(mut standby) = self.standby.try_lock() else { return };
-        let metrics = Handle::current().metrics();
+        let is_last = self.idle.fetch_add(1, Ordering::SeqCst) + 1 == self.count.load(Ordering::SeqCst);
+        let has_queued_task = || Handle::current().metrics().global_queue_depth() > 0;
+        let Some(mut standby) = self.standby.try_lock() else {
+            // A thread that has queued a task since this worker's last look may still have seen it running.
+            fence(Ordering::SeqCst);
+            if is_last && has_queued_task() {
+                self.ring();
+            }
+            return;
+        };
 
         // Standby needs a running worker, because only that is certain to poll for I/O and timers when it parks.
-        if idle == metrics.num_workers() {
+        if is_last {
             return standby.note_idle();
         }
-        let is_any_running = || self.idle.load(Ordering::SeqCst) < metrics.num_workers();
         let observe = || Observation {
             now: self.started.elapsed(),
             turns: self.turns.load(Ordering::Relaxed),
-            has_unserved_task: !is_any_running() && metrics.global_queue_depth() > 0,
+            has_unserved_task: has_queued_task() && !self.is_rung.load(Ordering::SeqCst) && !self.is_any_running(),
         };
         let mut has_slept = false;
         while standby.continues(observe(), self.cpu_time) {
             #[cfg(test)]
-            self.ticks.fetch_add(1, Ordering::SeqCst);
+            {
+                self.ticks.fetch_add(1, Ordering::SeqCst);
+                let on_tick = self.on_tick.lock().take();
+                on_tick.into_iter().for_each(|on_tick| on_tick());
+            }
             std::thread::sleep(TICK);
             has_slept = true;
         }
 
         // Unless tokio counts this worker as searching, it parks without a look at the tasks that a blocked worker has
-        // queued meanwhile. If the write fails, the socket is full and a wake-up is pending.
-        if has_slept && is_any_running() {
-            drop((&self.doorbell).write(&[0]));
+        // queued meanwhile.
+        if has_slept && self.is_any_running() {
+            self.ring();
         }
+    }
+
+    fn is_any_running(&self) -> bool {
+        self.idle.load(Ordering::SeqCst) < self.count.load(Ordering::SeqCst)
+    }
+
+    /// Wakes a worker if tokio has not, because one stands by.
+    fn wake_if_suppressed(&self) {
+        // Pairs with the fence in `before_park`: this thread sees the worker idle, or the worker sees the task.
+        fence(Ordering::SeqCst);
+        if !self.is_any_running() && self.standby.is_locked() && !self.is_rung.load(Ordering::SeqCst) {
+            self.ring();
+        }
+    }
+
+    fn ring(&self) {
+        self.is_rung.store(true, Ordering::SeqCst);
+        // If the write fails, the socket is full and a wake-up is pending.
+        drop((&self.doorbell).write(&[0]));
     }
 
     fn after_unpark(&self) {
@@ -185,6 +241,30 @@ mod tests {
         stand_by();
         runtime.shutdown_timeout(DEADLINE);
         assert!(!workers.standby.is_locked());
+    }
+
+    #[test]
+    fn a_task_from_another_thread_need_not_wait_for_the_worker_that_stands_by() {
+        let (runtime, workers) = start(2);
+        let (entered, has_entered) = mpsc::channel();
+        let (release, released) = mpsc::channel::<()>();
+
+        // The next tick lasts until the end of the test.
+        *workers.on_tick.lock() = Some(Box::new(move || {
+            entered.send(()).unwrap();
+            released.recv().unwrap_err();
+        }));
+        let watched = Arc::clone(&workers);
+        runtime.spawn(async move { await_standby(&watched).await });
+        has_entered.recv_timeout(DEADLINE).unwrap();
+
+        for _ in 0..1_000 {
+            let (done, is_done) = mpsc::channel();
+            runtime.spawn(async move { done.send(()).unwrap() });
+            workers.wake_if_suppressed();
+            is_done.recv_timeout(DEADLINE).unwrap();
+        }
+        drop(release);
     }
 
     #[test]

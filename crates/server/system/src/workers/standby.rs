@@ -3,11 +3,8 @@
 use std::ops::Range;
 use std::time::Duration;
 
-/// Interval between two observations.
-pub(super) const TICK: Duration = Duration::from_millis(1);
-
-/// If no worker runs out of tasks for this many ticks, the serving one is blocked, saturated or idle.
-const MAX_STALLED_TICKS: u32 = 2;
+/// Interval between two observations. Each preempts another thread if the cores are busy.
+pub(super) const TICK: Duration = Duration::from_millis(4);
 
 /// The CPU use of the process, in cores, for which one worker is enough. Under a lighter load, ticks would cost
 /// more than wake-ups.
@@ -16,9 +13,9 @@ const MODERATE_LOAD: Range<f64> = 0.1..0.75;
 /// The shortest period over which the load is measured.
 const LOAD_PERIOD: Duration = Duration::from_millis(50);
 
-/// How long no worker stands by after a task from another thread was delayed. Such tasks include the completions of disk
-/// syncs, and a load that depends on them must not lose a tick for each.
-const BACKOFF: Duration = Duration::from_millis(100);
+/// How long no worker stands by after a task from another thread was delayed. A load that depends on such tasks must not
+/// lose a tick for each.
+const BACKOFF: Duration = Duration::from_millis(400);
 
 /// The state of the runtime at one instant.
 #[derive(Clone, Copy)]
@@ -27,7 +24,7 @@ pub(super) struct Observation {
     pub(super) now: Duration,
     /// How often a worker has run out of tasks. It includes the worker that begins to stand by.
     pub(super) turns: u64,
-    /// Another thread has queued a task, and no worker runs.
+    /// Another thread has queued a task, and no worker runs or is being woken.
     pub(super) has_unserved_task: bool,
 }
 
@@ -39,7 +36,8 @@ pub(super) struct Standby {
     is_moderate: bool,
     backoff_until: Duration,
     turns: u64,
-    stalled_ticks: u32,
+    /// No worker has run out of tasks for a tick, so the serving one is blocked, saturated or idle.
+    is_stalled: bool,
 }
 
 impl Standby {
@@ -55,17 +53,15 @@ impl Standby {
         if has_unserved_task {
             self.backoff_until = now + BACKOFF;
         }
-        if self.stalled_ticks < MAX_STALLED_TICKS {
-            self.stalled_ticks = if turns == self.turns { self.stalled_ticks + 1 } else { 0 };
-        }
+        self.is_stalled |= turns == self.turns;
         self.turns = turns;
-        self.is_moderate && now >= self.backoff_until && self.stalled_ticks < MAX_STALLED_TICKS
+        self.is_moderate && now >= self.backoff_until && !self.is_stalled
     }
 
     /// Ends a stall, because all workers have run out of tasks. The turns of only some of them prove nothing about a
     /// blocked one.
     pub(super) fn note_idle(&mut self) {
-        self.stalled_ticks = 0;
+        self.is_stalled = false;
     }
 }
 
@@ -93,13 +89,13 @@ mod tests {
     }
 
     #[test]
-    fn two_ticks_without_a_turn_suspend_standby_until_all_workers_are_idle() {
+    fn a_tick_without_a_turn_suspends_standby_until_all_workers_are_idle() {
         let mut standby = Standby::default();
-        let results = [(100, 1), (101, 1), (102, 2), (103, 2), (104, 2), (105, 3)];
+        let results = [(100, 1), (104, 2), (108, 2), (112, 3)];
         let results = results.map(|(ms, turns)| standby.continues(at(ms, turns), half));
-        assert_eq!(results, [true, true, true, true, false, false]);
+        assert_eq!(results, [true, true, false, false]);
         standby.note_idle();
-        assert!(standby.continues(at(106, 4), half));
+        assert!(standby.continues(at(113, 4), half));
     }
 
     #[test]
@@ -107,7 +103,7 @@ mod tests {
         let mut standby = Standby::default();
         assert!(standby.continues(at(100, 1), half));
         assert!(!standby.continues(Observation { has_unserved_task: true, ..at(101, 2) }, half));
-        assert!(!standby.continues(at(200, 3), half));
-        assert!(standby.continues(at(201, 4), half));
+        assert!(!standby.continues(at(500, 3), half));
+        assert!(standby.continues(at(501, 4), half));
     }
 }
