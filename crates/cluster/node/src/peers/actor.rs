@@ -1,4 +1,4 @@
-//! Owns the task that sends to one peer. An actor message for each batch would cost more CPU than a decision.
+//! Owns the task that sends to one peer. The task needs no actor message for each batch.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures::FutureExt;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::sync::Notify;
-use tokio::task::AbortHandle;
+use tokio_util::task::AbortOnDropHandle;
 use tollgate_peers::peers::client::Peers;
 use tollgate_peers::peers::outbox::Outbox;
 use tollgate_peers::peers::wire::Notice;
@@ -26,13 +26,7 @@ pub(crate) struct PeerState {
     outbox: Arc<Outbox>,
     /// The sender's registration with the outbox.
     wake: Arc<Wake>,
-    sender: AbortHandle,
-}
-
-impl Drop for PeerState {
-    fn drop(&mut self) {
-        self.sender.abort();
-    }
+    sender: AbortOnDropHandle<()>,
 }
 
 pub(crate) struct PeerActor;
@@ -61,7 +55,7 @@ impl Actor for PeerActor {
             drop(AssertUnwindSafe(sending).catch_unwind().await);
             drop(myself.cast(PeerMsg::SenderFailed));
         });
-        Ok(PeerState { outbox, wake, sender: sender.abort_handle() })
+        Ok(PeerState { outbox, wake, sender: AbortOnDropHandle::new(sender) })
     }
 
     async fn handle(&self, _: ActorRef<PeerMsg>, _: PeerMsg, _: &mut PeerState) -> Result<(), ActorProcessingErr> {
