@@ -99,8 +99,9 @@ impl Workers {
 
     fn before_park(&self) {
         self.turns.fetch_add(1, Ordering::Relaxed);
-        let is_last = self.idle.fetch_add(1, Ordering::SeqCst) + 1 == self.count.load(Ordering::SeqCst);
-        let has_queued_task = || Handle::current().metrics().global_queue_depth() > 0;
+        let metrics = Handle::current().metrics();
+        let is_last = self.idle.fetch_add(1, Ordering::SeqCst) + 1 == metrics.num_workers();
+        let has_queued_task = || metrics.global_queue_depth() > 0;
         let Some(mut standby) = self.standby.try_lock() else {
             // A thread that has queued a task since this worker's last look may still have seen it running.
             fence(Ordering::SeqCst);
@@ -153,7 +154,7 @@ impl Workers {
 
     fn ring(&self) {
         self.is_rung.store(true, Ordering::SeqCst);
-        // If the write fails, the socket is full and a wake-up is pending.
+        // If the write fails, the socket is full and a wake-up is pending, or the runtime has stopped.
         drop((&self.doorbell).write(&[0]));
     }
 
@@ -255,8 +256,11 @@ mod tests {
             released.recv().unwrap_err();
         }));
         let watched = Arc::clone(&workers);
-        runtime.spawn(async move { await_standby(&watched).await });
+        let waiting = runtime.spawn(async move { await_standby(&watched).await });
         has_entered.recv_timeout(DEADLINE).unwrap();
+
+        // Its timers would hide a lost wake-up.
+        waiting.abort();
 
         for _ in 0..1_000 {
             let (done, is_done) = mpsc::channel();
