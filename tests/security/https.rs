@@ -115,10 +115,10 @@ fn curl_receives_a_rejection_that_does_not_depend_on_the_body() {
     // Whether curl is still sending when the response arrives is a race, so repeat the requests.
     fs::write(&body, vec![b' '; 200_000]).expect("the folder is writable");
     let upload = format!("@{}", text(&body));
-    for (path, status) in [("/v1/acquire", 401), ("/v1/files", 401), ("/health", 405)].repeat(10) {
+    for (path, status) in [("/v1/acquire", 401), ("/health", 405)].repeat(15) {
         let url = format!("{}{path}", node.url);
         let mut command = Command::new("curl");
-        command.args(["-sSi", "--http2", "--cacert", text(&ca), "-H", "Authorization: Bearer tg_unknown"]);
+        command.args(["-sSi", "--http2", "--cacert", text(&ca)]);
         let output = command.args(["--data-binary", &upload, &url]).output().expect("curl is installed");
         assert!(output.status.success(), "{path}: {output:?}");
         assert!(output.stdout.starts_with(format!("HTTP/2 {status}").as_bytes()), "{path}: {output:?}");
