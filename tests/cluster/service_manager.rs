@@ -4,7 +4,7 @@ use rustix::process::Signal;
 use serde_json::json;
 use tokio::net::UnixDatagram;
 use tokio::time::timeout;
-use tollgate_test_support::binary::run;
+use tollgate_test_support::binary::{run, tollgate};
 use tollgate_test_support::cluster::{Cluster, READY, patient_places};
 use tollgate_test_support::wait::until;
 
@@ -39,8 +39,13 @@ async fn systemd_and_probes_hear_of_readiness_only_once_there_is_a_quorum() {
 
     cluster.start(2);
     expect_notification(&socket, "READY=1").await;
-    cluster.ready().await;
-    assert_eq!(run(&url, "health --ready", 0), "ready\n");
+
+    // A node that was ready can briefly lack a shard's leader while the leaderships are balanced.
+    let is_ready = async || {
+        let output = tollgate().args(["health", "--ready", "--url", &url]).output().expect("the binary starts");
+        output.status.success() && output.stdout == b"ready\n"
+    };
+    until("the probe succeeds", READY, is_ready).await;
 
     cluster.tell(1, Signal::HUP);
     expect_notification(&socket, "RELOADING=1\nMONOTONIC_USEC=").await;
