@@ -87,6 +87,7 @@ async fn what_is_denied_is_charged_nowhere_while_shards_are_handed_over() {
         }
         allowed
     };
+    let (finished, has_finished) = tokio::sync::oneshot::channel::<()>();
     let hand_over = async {
         for node in [1, 2, 3] {
             for draining in [true, false] {
@@ -98,9 +99,17 @@ async fn what_is_denied_is_charged_nowhere_while_shards_are_handed_over() {
             }
         }
         done.store(true, Ordering::Relaxed);
+
+        // The last requests may wait for a deadline of the shards' clocks.
+        drop(cluster.while_time_passes(has_finished).await);
     };
     let users: Vec<String> = (0..16).map(|user| format!("user{user}")).collect();
-    let (allowed, ()) = tokio::join!(futures::future::join_all(users.iter().map(|user| ask(user))), hand_over);
+    let ask_all = async {
+        let allowed = futures::future::join_all(users.iter().map(|user| ask(user))).await;
+        drop(finished);
+        allowed
+    };
+    let (allowed, ()) = tokio::join!(ask_all, hand_over);
     cluster.until_led().await;
     for (user, allowed) in users.iter().zip(allowed) {
         assert_eq!(allowed, 20, "{user}");
