@@ -39,6 +39,7 @@ async fn systemd_and_probes_hear_of_readiness_only_once_there_is_a_quorum() {
 
     cluster.start(2);
     expect_notification(&socket, "READY=1").await;
+    cluster.ready().await;
 
     // A node that was ready can briefly lack a shard's leader while the leaderships are balanced.
     let is_ready = async || {
