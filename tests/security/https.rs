@@ -115,13 +115,21 @@ fn curl_receives_a_rejection_that_does_not_depend_on_the_body() {
     // Whether curl is still sending when the response arrives is a race, so repeat the requests.
     fs::write(&body, vec![b' '; 200_000]).expect("the folder is writable");
     let upload = format!("@{}", text(&body));
-    for (path, status) in [("/v1/acquire", 401), ("/health", 405)].repeat(15) {
+    let (short, long) = ("x-pad: a", format!("x-pad: {}", "a".repeat(90_000)));
+    let cases = [
+        ("2", "/v1/acquire", short, 401),
+        ("2", "/health", short, 405),
+        ("1.1", "/v1/acquire", short, 401),
+        ("1.1", "/health", short, 405),
+        ("1.1", "/v1/acquire", &long, 431),
+    ];
+    for (version, path, header, status) in cases.repeat(15) {
         let url = format!("{}{path}", node.url);
         let mut command = Command::new("curl");
-        command.args(["-sSi", "--http2", "--cacert", text(&ca)]);
+        command.args(["-sSi", &format!("--http{version}"), "--cacert", text(&ca), "-H", header]);
         let output = command.args(["--data-binary", &upload, &url]).output().expect("curl is installed");
         assert!(output.status.success(), "{path}: {output:?}");
-        assert!(output.stdout.starts_with(format!("HTTP/2 {status}").as_bytes()), "{path}: {output:?}");
+        assert!(output.stdout.starts_with(format!("HTTP/{version} {status}").as_bytes()), "{path}: {output:?}");
     }
 }
 

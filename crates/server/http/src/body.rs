@@ -158,13 +158,17 @@ pub(crate) async fn discard(body: &mut Body, version: Version, budget: &ByteBudg
     discard_uncharged(body).await;
 }
 
-/// Like [`discard`], for a caller that bounds the number of such requests itself.
-pub(crate) async fn discard_uncharged(body: &mut Body) {
+/// Like [`discard`], for a caller that bounds the number of such requests itself. Returns whether the body has ended.
+pub(crate) async fn discard_uncharged(body: &mut Body) -> bool {
     let (mut read, deadline) = (0, Instant::now() + DISCARD_DEADLINE);
     while read < MAX_DISCARDED_BYTES {
-        let Ok(Some(Ok(frame))) = timeout_at(deadline, body.frame()).await else { return };
-        read += frame.data_ref().map_or(0, Bytes::len);
+        match timeout_at(deadline, body.frame()).await {
+            Ok(Some(Ok(frame))) => read += frame.data_ref().map_or(0, Bytes::len),
+            Ok(None) => return true,
+            Ok(Some(Err(_))) | Err(_) => return false,
+        }
     }
+    false
 }
 
 #[cfg(test)]

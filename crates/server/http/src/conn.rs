@@ -12,5 +12,6 @@ mod http2;
 mod output;
 pub(crate) mod protocol;
 mod read_buffer;
+mod routing;
 pub(crate) mod server;
 mod unread_body;

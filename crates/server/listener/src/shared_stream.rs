@@ -167,6 +167,11 @@ impl SharedStream {
         drop(SockRef::from(&self.0.stream).shutdown(Shutdown::Both));
     }
 
+    /// Shuts down only the sending side.
+    pub fn close_output(&self) {
+        drop(SockRef::from(&self.0.stream).shutdown(Shutdown::Write));
+    }
+
     fn stamp(&self, time_us: &AtomicU64) {
         time_us.store(self.0.opened.elapsed().as_micros().max(1) as u64, Ordering::Relaxed);
     }

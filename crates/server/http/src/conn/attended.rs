@@ -1,62 +1,50 @@
 //! A per-connection hyper service that cancels a request when its client disconnects.
 
 use std::convert::Infallible;
+use std::sync::Arc;
 
-use axum::Router;
 use axum::body::{Body, HttpBody};
 use axum::extract::Request;
-use axum::http::header::STRICT_TRANSPORT_SECURITY;
-use axum::http::{HeaderValue, StatusCode};
+use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use axum::routing::RouterIntoService;
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
 use hyper::body::Incoming;
 use hyper::service::Service;
-use hyper_util::service::TowerToHyperService;
 use tollgate_api::Problem;
-use tollgate_listener::{Admission, SharedStream, gone};
 pub(super) use tollgate_listener::{GRACE, attend};
+use tollgate_listener::{SharedStream, gone};
 
-use crate::access::Origin;
-use crate::conn::protocol::HSTS;
+use crate::conn::routing::{Handling, Routing};
 use crate::respond::{ProblemResponse, problem};
 
 /// Routes the requests of one connection and watches for a disconnect.
-pub(crate) struct Attended {
-    router: TowerToHyperService<RouterIntoService<Incoming>>,
-    stream: SharedStream,
-    admission: Admission,
-    is_secure: bool,
-}
-
-impl Attended {
-    pub(crate) fn new(router: &Router, stream: SharedStream, admission: Admission, is_secure: bool) -> Self {
-        Self { router: TowerToHyperService::new(router.clone().into_service()), stream, admission, is_secure }
-    }
-}
+pub(super) struct Attended(pub(super) Arc<Routing>);
 
 impl Service<Request<Incoming>> for Attended {
     type Response = Response;
     type Error = Infallible;
     type Future = BoxFuture<'static, Result<Response, Infallible>>;
 
-    fn call(&self, mut request: Request<Incoming>) -> Self::Future {
-        request.extensions_mut().insert(Origin::Client(self.stream.client_address()));
-        request.extensions_mut().insert(self.admission);
-        let (answer, stream, is_secure) = (self.router.call(request), self.stream.clone(), self.is_secure);
+    fn call(&self, request: Request<Incoming>) -> Self::Future {
+        let routing = Arc::clone(&self.0);
         async move {
-            stream.begin_answer();
-            let answer = attend(&stream, answer).await;
+            let stream = &routing.stream;
+            let response = routing.respond(request, |handling| supervise(stream, handling)).await;
+
+            // The bytes of a discarded body must not count as the start of another head, which would time out.
             stream.end_answer();
-            let Ok(mut response) = answer.unwrap_or_else(|| Ok(ProblemResponse(given_up()).into_response()));
-            if is_secure {
-                response.headers_mut().insert(STRICT_TRANSPORT_SECURITY, HeaderValue::from_static(HSTS));
-            }
-            Ok(until_gone(response, stream))
+            Ok(until_gone(response, stream.clone()))
         }
         .boxed()
     }
+}
+
+async fn supervise(stream: &SharedStream, handling: Handling) -> Response {
+    stream.begin_answer();
+    let response = attend(stream, handling).await;
+    stream.end_answer();
+    response.map_or_else(|| ProblemResponse(given_up()).into_response(), |Ok(response)| response)
 }
 
 /// Ends a streamed response when the client disconnects. Hyper would notice only at the next write, which may be much
@@ -83,10 +71,10 @@ pub(crate) fn given_up() -> Problem {
 #[cfg(test)]
 #[expect(clippy::disallowed_types, reason = "a client that closes its side needs a socket")]
 mod tests {
-    use std::sync::Arc;
     use std::sync::atomic::{AtomicUsize, Ordering};
     use std::time::Duration;
 
+    use axum::Router;
     use axum::routing::get;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpStream;
@@ -217,6 +205,42 @@ mod tests {
         for mut client in [client, silent] {
             let ended = timeout(Duration::from_secs(30), client.read(&mut answer)).await.expect("it is cut off");
             assert!(matches!(ended, Ok(0) | Err(_)), "{ended:?}");
+        }
+    }
+
+    /// Sends a request that is rejected from its head, with a body that exceeds the socket buffers.
+    async fn send_rejected(client: &mut TcpStream, headers: &str) -> std::io::Result<()> {
+        let body = vec![b' '; 16 << 20];
+        let head = format!("POST /quick HTTP/1.1\r\nhost: a\r\n{headers}content-length: {}\r\n\r\n", body.len());
+        client.write_all(head.as_bytes()).await?;
+        client.write_all(&body).await
+    }
+
+    #[tokio::test]
+    async fn a_connection_serves_the_next_request_after_a_rejected_body() {
+        let (_waiting, mut client, _stop) = connected().await;
+        send_rejected(&mut client, "").await.expect("the body is discarded");
+        timeout(PATIENCE, client.peek(&mut [0])).await.expect("the server responds").expect("without a reset");
+
+        // The connection is idle, so no timeout for a head applies.
+        tokio::time::pause();
+        tokio::time::sleep(Duration::from_secs(30)).await;
+        tokio::time::resume();
+        client.write_all(QUICK.as_bytes()).await.expect("it is connected");
+        client.shutdown().await.expect("it is connected");
+        let mut text = String::new();
+        timeout(PATIENCE, client.read_to_string(&mut text)).await.expect("the server closes").expect("without a reset");
+        assert!(text.starts_with("HTTP/1.1 405") && text.ends_with("quick"), "{text}");
+    }
+
+    #[tokio::test]
+    async fn a_client_can_finish_sending_to_a_connection_that_closes() {
+        for headers in ["expect: 100-continue\r\n", "mal formed\r\n"] {
+            let (_waiting, mut client, _stop) = connected().await;
+            send_rejected(&mut client, headers).await.expect(headers);
+            let mut text = String::new();
+            timeout(PATIENCE, client.read_to_string(&mut text)).await.expect("the server closes").expect(headers);
+            assert!(text.starts_with("HTTP/1.1 4"), "{text}");
         }
     }
 

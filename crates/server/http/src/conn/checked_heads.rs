@@ -83,6 +83,15 @@ type Cleared = (u64, Part);
 /// Passes all remaining input through, because hyper will close the connection.
 const THE_REST: Cleared = (u64::MAX, Part::Head);
 
+/// The input that hyper has left.
+pub(crate) enum Rest {
+    /// Bytes that begin with a head that matches [`CheckedHeads::until`].
+    Next(BytesMut),
+    /// Part of a request, so the client may still be sending.
+    Unread,
+    Nothing,
+}
+
 /// Recognizes a head that hyper does not serve.
 type HeadFilter<'a> = &'a (dyn Fn(&[u8]) -> bool + Sync);
 
@@ -129,9 +138,13 @@ impl<'a, R> CheckedHeads<'a, R> {
         Self { ends_at, ..self }
     }
 
-    /// Returns the unread bytes, if the stream ended at a matching head.
-    pub(crate) fn into_rest(self) -> Option<BytesMut> {
-        self.has_ended.then_some(self.received)
+    /// Returns the state of the input after hyper has stopped reading.
+    pub(crate) fn into_rest(self) -> Rest {
+        match self.cleared {
+            _ if self.has_ended => Rest::Next(self.received),
+            (0, Part::Head) if self.received.is_empty() => Rest::Nothing,
+            _ => Rest::Unread,
+        }
     }
 
     /// Replaces the buffered head with a request that names its defect.
@@ -370,7 +383,7 @@ mod tests {
             CheckedHeads::new(BytesMut::new(), None, sent.as_bytes()).until(&|head| head.starts_with(b"POST"));
         heads.read_to_string(&mut read).await.expect("all are sound");
         assert_eq!(read, [fast, SOUND].concat());
-        assert_eq!(heads.into_rest().expect("it has ended"), read);
+        assert!(matches!(heads.into_rest(), Rest::Next(rest) if rest == read));
     }
 
     #[tokio::test]

@@ -23,7 +23,7 @@ use crate::conn::attended::{attend, given_up};
 use crate::conn::fast_calls::FastCall;
 use crate::conn::fast_forward_auth;
 use crate::conn::fast_head::{Call, Head, HeadCache, Received, Rules};
-use crate::conn::output::{Ending, OtherBody, Output, Wire};
+use crate::conn::output::{Ending, OtherBody, Output, Wire, linger};
 use crate::conn::read_buffer::reserve;
 use crate::forward_auth::service::ForwardAuthService;
 use crate::llm::call_errors::translate_error;
@@ -109,7 +109,11 @@ impl<'a> FastPath<'a> {
                     None => output.push_body(&mut renderer).await?,
                 }
                 if ending != Ending::KeepAlive {
-                    return output.finish(ending).await.map(|()| None);
+                    output.flush().await?;
+                    if ending == Ending::Linger {
+                        linger(output.wire, self.socket).await;
+                    }
+                    return Ok(None);
                 }
                 received.extend_from_slice(&std::mem::take(&mut output.read_ahead));
                 continue;

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::pin::pin;
+use std::sync::Arc;
 
 use bytes::BytesMut;
 use hyper::server::conn::http1;
@@ -11,10 +12,11 @@ use tollgate_listener::{Admission, SharedStream, unless};
 
 use crate::Api;
 use crate::conn::attended::Attended;
-use crate::conn::checked_heads::{BUFFER_BYTES, CheckedHeads};
+use crate::conn::checked_heads::{BUFFER_BYTES, CheckedHeads, Rest};
 use crate::conn::fast_head::may_wait;
 use crate::conn::fast_path::FastPath;
-use crate::conn::output::Wire;
+use crate::conn::output::{Wire, linger};
+use crate::conn::routing::Routing;
 
 pub(super) struct Http1<'a> {
     pub(super) api: &'a Api,
@@ -38,7 +40,12 @@ impl Http1<'_> {
     async fn alternate(&self, wire: &mut dyn Wire) -> io::Result<()> {
         let mut received = BytesMut::new();
         let Some(fast_path) = self.fast_path() else {
-            return Box::pin(self.serve_by_hyper(&mut CheckedHeads::new(received, None, wire), true)).await;
+            let mut heads = CheckedHeads::new(received, None, &mut *wire);
+            Box::pin(self.serve_by_hyper(&mut heads, true)).await?;
+            if matches!(heads.into_rest(), Rest::Unread) {
+                linger(wire, self.socket).await;
+            }
+            return Ok(());
         };
 
         // Hyper sees a TLS `close_notify` only by reading during a request, and then it cannot return the connection.
@@ -51,8 +58,14 @@ impl Http1<'_> {
                 heads = heads.until(&ends_hyper);
             }
             Box::pin(self.serve_by_hyper(&mut heads, may_return)).await?;
-            let Some(rest) = heads.into_rest() else { break };
-            received = rest;
+            match heads.into_rest() {
+                Rest::Next(rest) => received = rest,
+                Rest::Unread => {
+                    linger(wire, self.socket).await;
+                    break;
+                }
+                Rest::Nothing => break,
+            }
         }
         Ok(())
     }
@@ -69,14 +82,14 @@ impl Http1<'_> {
         heads: &mut CheckedHeads<'_, &mut W>,
         half_close: bool,
     ) -> io::Result<()> {
-        let service = Attended::new(&self.api.router, self.socket.clone(), self.admission, self.is_secure);
+        let routing = Routing::new(&self.api.router, self.socket.clone(), self.admission, self.is_secure);
 
         // With `half_close`, hyper reads nothing while a request is in flight. `Attended` notices a client that leaves.
         let mut connection = pin!(
             http1::Builder::new()
                 .max_buf_size(BUFFER_BYTES)
                 .half_close(half_close)
-                .serve_connection(TokioIo::new(heads), service)
+                .serve_connection(TokioIo::new(heads), Attended(Arc::new(routing)))
         );
         let mut stopping = self.stopping.clone();
         tokio::select! {

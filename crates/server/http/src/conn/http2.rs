@@ -6,24 +6,18 @@ use std::sync::Arc;
 
 use axum::body::{Body, BodyDataStream, HttpBody};
 use axum::extract::Request;
-use axum::http::HeaderValue;
-use axum::http::header::STRICT_TRANSPORT_SECURITY;
 use axum::response::Response;
-use axum::routing::RouterIntoService;
 use futures::FutureExt;
 use futures::stream::{StreamExt, unfold};
 use hyper::body::Incoming;
 use hyper::server::conn::http2;
-use hyper::service::{Service, service_fn};
+use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use hyper_util::service::TowerToHyperService;
 use tokio::sync::watch;
-use tollgate_listener::{Admission, Client, SharedStream};
+use tollgate_listener::{Client, SharedStream};
 
 use crate::Api;
-use crate::access::Origin;
-use crate::conn::protocol::HSTS;
-use crate::conn::unread_body::UnreadBodies;
+use crate::conn::routing::{Handling, Routing};
 
 /// Maximum number of concurrent requests on an HTTP/2 connection.
 const MAX_STREAMS: u32 = 250;
@@ -35,10 +29,8 @@ pub(super) async fn serve(client: Client, mut apis: watch::Receiver<Api>) -> io:
 
     let mut builder = http2::Builder::new(TokioExecutor::new());
     builder.timer(TokioTimer::new()).max_concurrent_streams(MAX_STREAMS);
-    let (router, client) = (TowerToHyperService::new(api.router.clone().into_service()), socket.clone());
-    let unread = Arc::new(UnreadBodies::default());
-    let service =
-        service_fn(move |request| respond(router.clone(), client.clone(), admission, Arc::clone(&unread), request));
+    let routing = Arc::new(Routing::new(&api.router, socket.clone(), admission, true));
+    let service = service_fn(move |request| respond(Arc::clone(&routing), request));
     let connection = builder.serve_connection(TokioIo::new(io), service);
     tokio::pin!(connection);
     tokio::select! {
@@ -53,23 +45,12 @@ pub(super) async fn serve(client: Client, mut apis: watch::Receiver<Api>) -> io:
     connection.await.map_err(io::Error::other)
 }
 
-/// Routes a request, with its origin. The connection is in use until the response is ready.
-async fn respond(
-    router: TowerToHyperService<RouterIntoService<Body>>,
-    stream: SharedStream,
-    admission: Admission,
-    unread: Arc<UnreadBodies>,
-    mut request: Request<Incoming>,
-) -> Result<Response, Infallible> {
-    request.extensions_mut().insert(Origin::Client(stream.client_address()));
-    request.extensions_mut().insert(admission);
-
-    // The connection is idle during a discard, or a client without a token could keep it from being evicted.
-    let in_use = stream.in_use();
-    let route = |request| router.call(request).inspect(|_| drop(in_use));
-    let mut response = unread.discard_after(request.map(Body::new), route).await?;
-    response.headers_mut().insert(STRICT_TRANSPORT_SECURITY, HeaderValue::from_static(HSTS));
-    Ok(in_use_while_streaming(response, stream))
+/// Routes a request. The connection is in use until its handler returns.
+async fn respond(routing: Arc<Routing>, request: Request<Incoming>) -> Result<Response, Infallible> {
+    let in_use = routing.stream.in_use();
+    let supervise = |handling: Handling| handling.inspect(|_| drop(in_use)).map(|Ok(response)| response);
+    let response = routing.respond(request, supervise).await;
+    Ok(in_use_while_streaming(response, routing.stream.clone()))
 }
 
 /// Keeps the connection in use until a streamed response has ended.

@@ -9,6 +9,7 @@ use futures::StreamExt;
 use futures::stream::BoxStream;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::timeout;
+use tollgate_listener::SharedStream;
 use tollgate_llm_proxy::AnswerBody;
 
 use crate::conn::attended::GRACE;
@@ -157,16 +158,17 @@ impl<'a> Output<'a> {
         }
         self.wire.flush().await
     }
+}
 
-    /// Flushes the last response. Lingering discards input until the client closes, because closing with unread input
-    /// would reset the connection and lose unsent responses (RFC 9112, 9.6).
-    pub(super) async fn finish(&mut self, ending: Ending) -> io::Result<()> {
-        self.flush().await?;
-        if ending == Ending::Linger {
-            drop(timeout(LINGER, tokio::io::copy(self.wire, &mut tokio::io::sink())).await);
-        }
-        Ok(())
-    }
+/// Ends the output, and discards input until the client closes. Closing with unread input would reset the connection,
+/// and the client could lose the last response (RFC 9112, 9.6).
+pub(super) async fn linger(wire: &mut dyn Wire, socket: &SharedStream) {
+    let discard = async {
+        wire.shutdown().await?;
+        socket.close_output();
+        tokio::io::copy(wire, &mut tokio::io::sink()).await
+    };
+    drop(Box::pin(timeout(LINGER, discard)).await);
 }
 
 /// Caches the value of the `Date` header, which changes once a second.

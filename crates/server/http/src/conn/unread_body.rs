@@ -1,20 +1,22 @@
-//! Lets an HTTP/2 client finish sending a request that is rejected without reading its body.
+//! Lets a client finish sending a request that is rejected without reading its body.
 //!
-//! Dropping an unfinished body resets its stream. RFC 9113, 8.1 allows that, but curl 7.88 then loses the response.
+//! Dropping an unfinished body closes an HTTP/1 connection, or resets an HTTP/2 stream. Many clients then lose the response.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use axum::body::{Body, HttpBody};
 use axum::extract::Request;
-use axum::http::header::EXPECT;
+use axum::http::header::{CONNECTION, EXPECT};
+use axum::http::{HeaderValue, Version};
+use axum::response::Response;
 use bytes::Bytes;
 use hyper::body::{Frame, SizeHint};
 use tokio::sync::{Mutex, oneshot};
 
 use crate::body::discard_uncharged;
 
-/// Discards the unread bodies of one connection. While one is being discarded, the streams of others are reset.
+/// Discards the unread bodies of one connection. While one is being discarded, the HTTP/2 streams of others are reset.
 ///
 /// The client may have no token, so it must not use up the memory budget. The connection limit bounds these requests.
 #[derive(Default)]
@@ -23,21 +25,30 @@ pub(super) struct UnreadBodies {
 }
 
 impl UnreadBodies {
-    /// Returns the output of `handle`, after discarding the request's body if `handle` has dropped it unread.
-    pub(super) async fn discard_after<F: Future>(
+    /// Returns the response of `handle`, after discarding the request's body if `handle` has dropped it unread.
+    pub(super) async fn discard_after<F: Future<Output = Response>>(
         &self,
         request: Request,
         handle: impl FnOnce(Request) -> F,
-    ) -> F::Output {
+    ) -> Response {
         // With `Expect: 100-continue`, the client waits for the response before it sends.
         let is_sending = !request.body().is_end_stream() && !request.headers().contains_key(EXPECT);
-        let (owner, mut returned) = oneshot::channel();
-        let lend = |body| if is_sending { Body::new(LentBody { body, owner: Some(owner) }) } else { body };
-        let output = handle(request.map(lend)).await;
-        if let (Ok(mut body), Ok(_turn)) = (returned.try_recv(), self.turn.try_lock()) {
-            discard_uncharged(&mut body).await;
+        let is_http1 = request.version() < Version::HTTP_2;
+        let (owner, returned) = is_sending.then(oneshot::channel).unzip();
+        let lend = |body| if is_sending { Body::new(LentBody { body, owner }) } else { body };
+        let mut response = handle(request.map(lend)).await;
+
+        // An HTTP/1 connection that closes discards its input after the response.
+        let close = HeaderValue::from_static("close");
+        let is_closing = is_http1 && response.headers().get(CONNECTION) == Some(&close);
+        if let Some(mut returned) = returned.filter(|_| !is_closing)
+            && let (Ok(mut body), Ok(_turn)) = (returned.try_recv(), self.turn.try_lock())
+            && !discard_uncharged(&mut body).await
+            && is_http1
+        {
+            response.headers_mut().insert(CONNECTION, close);
         }
-        output
+        response
     }
 }
 
@@ -81,6 +92,7 @@ mod tests {
     use std::convert::Infallible;
     use std::time::Duration;
 
+    use axum::response::IntoResponse;
     use futures::{StreamExt, stream};
     use http_body_util::BodyExt;
     use tokio::time::{Instant, sleep};
@@ -98,7 +110,7 @@ mod tests {
 
     async fn millis_to_reject(bodies: &UnreadBodies, request: Request) -> u128 {
         let started = Instant::now();
-        bodies.discard_after(request, async |request| drop(request)).await;
+        bodies.discard_after(request, async |_| Response::default()).await;
         started.elapsed().as_millis()
     }
 
@@ -112,6 +124,19 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn http1_announces_a_close_after_an_unfinished_discard_and_does_not_wait_before_one() {
+        let bodies = UnreadBodies::default();
+        for (millis, closes) in [(300, false), (60_000, true)] {
+            let response = bodies.discard_after(slow(millis), async |_| Response::default()).await;
+            assert_eq!(response.headers().contains_key(CONNECTION), closes);
+        }
+
+        let started = Instant::now();
+        bodies.discard_after(slow(300), async |_| [(CONNECTION, "close")].into_response()).await;
+        assert_eq!(started.elapsed(), Duration::ZERO);
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn a_connection_waits_for_one_body_at_a_time() {
         let bodies = UnreadBodies::default();
         let waits = tokio::join!(millis_to_reject(&bodies, slow(300)), millis_to_reject(&bodies, slow(300)));
@@ -121,8 +146,11 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_handler_that_has_begun_to_read_decides_when_to_stop() {
         let started = Instant::now();
-        let read_once = async |request: Request| request.into_body().frame().await.unwrap().unwrap().into_data();
-        assert_eq!(UnreadBodies::default().discard_after(slow(300), read_once).await.unwrap(), "chunk");
+        let read_once = async |request: Request| {
+            assert_eq!(request.into_body().frame().await.unwrap().unwrap().into_data().unwrap(), "chunk");
+            Response::default()
+        };
+        UnreadBodies::default().discard_after(slow(300), read_once).await;
         assert_eq!(started.elapsed(), Duration::ZERO);
     }
 }
