@@ -24,6 +24,8 @@ pub(super) struct Observation {
     pub(super) now: Duration,
     /// How often a worker has run out of tasks. It includes the worker that begins to stand by.
     pub(super) turns: u64,
+    /// Whether any worker is neither parked nor standing by.
+    pub(super) is_any_running: bool,
     /// Another thread has queued a task, and no worker runs or is being woken.
     pub(super) has_unserved_task: bool,
 }
@@ -35,15 +37,16 @@ pub(super) struct Standby {
     /// Whether the load of the last period was moderate.
     is_moderate: bool,
     backoff_until: Duration,
-    turns: u64,
-    /// No worker has run out of tasks for a tick, so the serving one is blocked, saturated or idle.
+    /// The turns at the last observation, if a worker was running then.
+    running_at: Option<u64>,
+    /// A worker has run for a whole tick, and none has run out of tasks. So it is blocked or saturated.
     is_stalled: bool,
 }
 
 impl Standby {
     /// Returns whether the worker sleeps for another tick. Otherwise it must park, so that tokio can wake it.
     pub(super) fn continues(&mut self, seen: Observation, cpu_time: impl FnOnce(Duration) -> Duration) -> bool {
-        let Observation { now, turns, has_unserved_task } = seen;
+        let Observation { now, turns, is_any_running, has_unserved_task } = seen;
         let (elapsed, cpu_before) = (now.saturating_sub(self.period.0), self.period.1);
         if elapsed >= LOAD_PERIOD {
             self.period = (now, cpu_time(now));
@@ -53,8 +56,8 @@ impl Standby {
         if has_unserved_task {
             self.backoff_until = now + BACKOFF;
         }
-        self.is_stalled |= turns == self.turns;
-        self.turns = turns;
+        self.is_stalled |= self.running_at == Some(turns);
+        self.running_at = is_any_running.then_some(turns);
         self.is_moderate && now >= self.backoff_until && !self.is_stalled
     }
 
@@ -70,7 +73,7 @@ mod tests {
     use super::*;
 
     fn at(ms: u64, turns: u64) -> Observation {
-        Observation { now: Duration::from_millis(ms), turns, has_unserved_task: false }
+        Observation { now: Duration::from_millis(ms), turns, is_any_running: true, has_unserved_task: false }
     }
 
     fn half(now: Duration) -> Duration {
@@ -96,6 +99,15 @@ mod tests {
         assert_eq!(results, [true, true, false, false]);
         standby.note_idle();
         assert!(standby.continues(at(113, 4), half));
+    }
+
+    #[test]
+    fn a_pause_in_the_traffic_is_not_a_stall() {
+        let mut standby = Standby::default();
+        let results = [(100, false), (104, false), (108, true), (112, true)];
+        let results =
+            results.map(|(ms, is_any_running)| standby.continues(Observation { is_any_running, ..at(ms, 1) }, half));
+        assert_eq!(results, [true, true, true, false]);
     }
 
     #[test]
