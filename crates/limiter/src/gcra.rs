@@ -97,10 +97,9 @@ impl Pace {
     /// GCRA's emission interval T in nanoseconds, rounded up; at least 1.
     #[inline]
     pub fn interval_ns(self) -> i64 {
-        if self.ticks_per_ns == 1 {
-            return self.ticks_per_unit;
-        }
-        self.ticks_per_unit / self.ticks_per_ns + i64::from(self.ticks_per_unit % self.ticks_per_ns != 0)
+        let Self { ticks_per_unit, ticks_per_ns, .. } = self;
+        self.whole_interval_ns()
+            .unwrap_or_else(|| ticks_per_unit / ticks_per_ns + i64::from(ticks_per_unit % ticks_per_ns != 0))
     }
 
     /// The time in which an empty bucket fills, in nanoseconds, rounded up.

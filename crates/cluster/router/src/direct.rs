@@ -15,14 +15,14 @@ use tollgate_limiter::{BucketStatus, Key, Limit, Limits, MAX_SHARDS};
 
 use self::shards::Shards;
 use crate::locality::Locality;
-use crate::plan::Plan;
+use crate::plan::{MAX_GROUP_LIMITS, Plan};
 use crate::request::{Request, Resolved, rank, ttl_ns};
 use crate::reservation::Part;
 use crate::verdict::{LimitVerdict, Verdict, VerdictView};
 
 /// Bounds on the requests and buckets that are decided under the same locks.
 const MAX_RUN_REQUESTS: usize = 128;
-const MAX_RUN_BUCKETS: usize = 2_048;
+const MAX_RUN_BUCKETS: usize = MAX_RUN_REQUESTS * MAX_GROUP_LIMITS;
 
 /// A request is deferred if it has more limits than this, or than its share of [`MAX_RUN_BUCKETS`].
 const MAX_LIMITS: usize = 64;
@@ -37,6 +37,8 @@ pub struct Decisions<'a> {
     limits: &'a Limits,
     requests: &'a [Request<'a>],
     entries: SmallVec<[Entry; 1]>,
+    /// The number of entries with a verdict.
+    decided: usize,
     /// The buckets of all entries, and in the same order their verdicts.
     buckets: SmallVec<[Resolved<'a>; USUAL_LIMITS]>,
     verdicts: SmallVec<[BucketVerdict<'a>; USUAL_LIMITS]>,
@@ -94,6 +96,7 @@ impl<'a> Decisions<'a> {
             limits,
             requests,
             entries: SmallVec::with_capacity(requests.len()),
+            decided: 0,
             buckets: SmallVec::with_capacity(requests.len()),
             verdicts: SmallVec::with_capacity(requests.len()),
             deferred_keys: KeyFilter::for_list(requests.len()),
@@ -110,14 +113,15 @@ impl<'a> Decisions<'a> {
     /// The deferred requests, in their order.
     pub fn deferred(&self) -> impl Iterator<Item = Deferred<'_>> {
         let mut entries = self.entries.iter();
-        self.requests.iter().filter_map(move |request| {
+        let deferred = self.requests.iter().filter_map(move |request| {
             let buckets = match entries.next() {
                 Some(Entry { state: EntryState::Decided { .. }, .. }) => return None,
                 Some(entry) => &self.buckets[entry.buckets.clone()],
                 None => &[],
             };
             Some(Deferred { request, limits: self.limits, buckets })
-        })
+        });
+        deferred.take(self.requests.len() - self.decided)
     }
 
     /// Creates a list of one request, and records the parts needed to settle it.
@@ -146,10 +150,10 @@ impl<'a> Decisions<'a> {
         let length = if self.limits.len() > 1_000 { 8 } else { MAX_RUN_REQUESTS };
         let run = self.entries.len()..self.requests.len().min(self.entries.len() + length);
         let (mut plan, requests) = (Plan::new(self.limits), self.requests);
-        for place in run.clone() {
-            let first = self.buckets.len();
-            plan.resolve(&requests[place..run.end], |bucket| self.buckets.push(bucket));
-            self.add_entry(&requests[place], first);
+        while self.entries.len() < run.end {
+            let (rest, first) = (&requests[self.entries.len()..run.end], self.buckets.len());
+            let count = plan.resolve(rest, |bucket| self.buckets.push(bucket));
+            self.add_entries(&rest[0], count, first);
         }
         let mut needed = self.add_verdicts(slots.len() as u32);
         if locality.spans_regions() || !needed.clone().all(|shard| slots[shard].is_open()) {
@@ -164,22 +168,29 @@ impl<'a> Decisions<'a> {
         matches!(catch_unwind(decide), Ok(Some(()))) && run.end < self.requests.len()
     }
 
-    /// Opens or defers a request whose buckets start at `first`.
+    /// Opens or defers `request` and those that were resolved with it, `count` in all. Their buckets start at `first`.
     #[inline]
-    fn add_entry(&mut self, request: &Request<'_>, first: usize) {
-        let own = &mut self.buckets[first..];
-        let fits = own.len() <= MAX_LIMITS && own.len() * self.requests.len().min(MAX_RUN_REQUESTS) <= MAX_RUN_BUCKETS;
+    fn add_entries(&mut self, request: &Request<'_>, count: usize, first: usize) {
+        let all = &mut self.buckets[first..];
+        let each = all.len() / count;
+        let fits = each <= MAX_LIMITS && each * self.requests.len().min(MAX_RUN_REQUESTS) <= MAX_RUN_BUCKETS;
+
+        // The first request stands for all. Its keys were derived first, and a node's region never becomes unknown again.
+        let own = &mut all[..each];
         let is_simple = fits && (request.reserve.is_none() || self.parts.is_some()) && own.iter().all(is_plain);
         if !is_simple {
-            self.deferred_keys.insert_all(own);
+            self.deferred_keys.insert_all(all);
             self.buckets.truncate(first);
-            return self.entries.push(Entry { buckets: first..first, state: EntryState::Deferred });
+            return self
+                .entries
+                .extend((0..count).map(|_| Entry { buckets: first..first, state: EntryState::Deferred }));
         }
 
         if !request.inline.is_empty() {
             own.sort_unstable_by_key(|resolved| rank(resolved.limit, resolved.bucket.key));
         }
-        self.entries.push(Entry { buckets: first..first + own.len(), state: EntryState::Open });
+        let starts = (0..count).map(|place| first + place * each);
+        self.entries.extend(starts.map(|start| Entry { buckets: start..start + each, state: EntryState::Open }));
     }
 
     /// Adds a blank verdict for each new bucket, and returns their shards.
@@ -261,6 +272,7 @@ impl<'a> Decisions<'a> {
                 && let Some(allowed) = shards.decide(request, own, verdicts, self.parts.as_mut())
             {
                 entry.state = EntryState::Decided { allowed };
+                self.decided += 1;
             } else {
                 self.deferred_keys.insert_all(own);
             }

@@ -1,15 +1,17 @@
 //! Matches the requests of a list once for each shape.
 
 use std::array::from_fn;
-use std::ops::Range;
 
 use smallvec::SmallVec;
 use tollgate_limiter::{BucketId, LANES, Limits, Selected};
 
-use crate::request::{Request, Resolved};
+use crate::request::{Request, Resolved, same_text};
 
 /// Fewer requests than this are hashed faster one by one.
 const MIN_LANES: usize = LANES / 2;
+
+/// Requests with more limits than this are resolved one by one, so that the caller can reject each before the next.
+pub(crate) const MAX_GROUP_LIMITS: usize = 16;
 
 /// The configured limits that the last request of a list matched. They also match each following request that differs
 /// only in label values that no selector reads, such as the user.
@@ -20,76 +22,82 @@ pub(crate) struct Plan<'a> {
     selected: SmallVec<[Selected<'a>; 4]>,
     /// One bit for each label of `matched` that is known not to affect matching.
     unread_labels: u64,
-    /// For each of `selected`, the buckets of several requests. `lanes` are those of the requests that follow.
-    ahead: Vec<[BucketId; LANES]>,
-    lanes: Range<usize>,
 }
 
 impl<'a> Plan<'a> {
     pub(crate) fn new(limits: &'a Limits) -> Self {
-        Self { limits, matched: None, selected: SmallVec::new(), unread_labels: 0, ahead: Vec::new(), lanes: 0..0 }
+        Self { limits, matched: None, selected: SmallVec::new(), unread_labels: 0 }
     }
 
-    /// Visits the same buckets as [`Request::resolve`] for the first of `requests`. The following calls must continue
-    /// with the rest of the list, because their keys may be derived in advance.
+    /// Visits the same buckets as [`Request::resolve`] for one or more leading requests, and returns their number. These
+    /// requests have the same limits and costs.
     #[inline]
-    pub(crate) fn resolve(&mut self, requests: &'a [Request<'a>], mut visit: impl FnMut(Resolved<'a>)) {
+    pub(crate) fn resolve(&mut self, requests: &'a [Request<'a>], mut visit: impl FnMut(Resolved<'a>)) -> usize {
         let request = &requests[0];
-        if self.lanes.is_empty() {
-            if !is_planned(request) {
-                return request.resolve(self.limits, visit);
-            }
-            if !self.fits(request) {
-                (self.matched, self.unread_labels) = (Some(request), 0);
-                self.selected.clear();
-                request.select(self.limits, |selected| self.selected.push(selected));
-            } else if requests.len() >= MIN_LANES {
-                self.derive_ahead(requests);
-            }
+        if !is_planned(request) {
+            request.resolve(self.limits, visit);
+            return 1;
+        }
+        if !self.fits(request) {
+            (self.matched, self.unread_labels) = (Some(request), 0);
+            self.selected.clear();
+            request.select(self.limits, |selected| self.selected.push(selected));
         }
 
-        match self.lanes.next() {
-            Some(lane) => {
-                for (selected, buckets) in self.selected.iter().zip(&self.ahead) {
+        let group = self.leading_group(requests);
+        if !group.is_empty() {
+            self.resolve_group(group, visit);
+            return group.len();
+        }
+        self.selected.iter().for_each(|selected| visit(request.resolved(self.limits, *selected)));
+        request.resolve_inline(visit);
+        1
+    }
+
+    /// Returns the leading requests whose keys are worth deriving together. The first one fits the plan.
+    #[inline]
+    fn leading_group(&mut self, requests: &'a [Request<'a>]) -> &'a [Request<'a>] {
+        if requests.len() < MIN_LANES || self.selected.len() > MAX_GROUP_LIMITS || !requests[0].inline.is_empty() {
+            return &[];
+        }
+        let joins = |request: &&Request<'_>| is_planned(request) && request.inline.is_empty() && self.fits(request);
+        let alike = 1 + requests[1..].iter().take_while(joins).count();
+        &requests[..if alike % LANES < MIN_LANES { alike - alike % LANES } else { alike }]
+    }
+
+    fn resolve_group(&self, group: &'a [Request<'a>], mut visit: impl FnMut(Resolved<'a>)) {
+        let (first, selected) = (&group[0], &*self.selected);
+        let mut columns = SmallVec::<[[BucketId; LANES]; 4]>::new();
+        for lanes in group.chunks(LANES) {
+            // These requests have the same labels in the same places. Spare lanes repeat the first request.
+            let column = |name: &str| match first.labels.iter().position(|(other, _)| other == name) {
+                Some(place) if name != "endpoint" => {
+                    from_fn(|lane| Some(&*lanes.get(lane).unwrap_or(first).labels[place].1))
+                }
+                _ => [first.label(name); LANES],
+            };
+            columns.clear();
+            columns.extend(selected.iter().map(|selected| self.limits.buckets(*selected, first.prefix, column)));
+
+            for lane in 0..lanes.len() {
+                for (selected, buckets) in selected.iter().zip(&columns) {
                     visit(Resolved { bucket: buckets[lane], limit: selected.limit(), cost: selected.cost, base: None });
                 }
             }
-            None => self.selected.iter().for_each(|selected| visit(request.resolved(self.limits, *selected))),
         }
-        request.resolve_inline(visit);
-    }
-
-    /// Derives the buckets of the leading requests together, if enough of them fit. The first one does.
-    fn derive_ahead(&mut self, requests: &'a [Request<'a>]) {
-        let following = requests.iter().take(LANES).skip(1);
-        let alike = &requests[..=following.take_while(|request| is_planned(request) && self.fits(request)).count()];
-        if alike.len() < MIN_LANES {
-            return;
-        }
-
-        // These requests have the same labels in the same places. Spare lanes repeat the first request.
-        let column = |name: &str| match alike[0].labels.iter().position(|(other, _)| other == name) {
-            Some(place) if name != "endpoint" => {
-                from_fn(|lane| Some(&*alike.get(lane).unwrap_or(&alike[0]).labels[place].1))
-            }
-            _ => [alike[0].label(name); LANES],
-        };
-        self.ahead.clear();
-        self.ahead.extend(self.selected.iter().map(|selected| self.limits.buckets(*selected, alike[0].prefix, column)));
-        self.lanes = 0..alike.len();
     }
 
     #[inline]
     fn fits(&mut self, request: &Request<'_>) -> bool {
         let Some(matched) = self.matched else { return false };
-        let is_alike = same(matched.prefix, request.prefix)
-            && same(matched.endpoint, request.endpoint)
+        let is_alike = same_text(matched.prefix, request.prefix)
+            && same_text(matched.endpoint, request.endpoint)
             && matched.costs == request.costs
             && matched.labels.len() == request.labels.len();
         let mut labels = matched.labels.iter().zip(request.labels).zip(0..);
         is_alike
             && labels.all(|(((name, value), (other_name, other_value)), place)| {
-                same(name, other_name) && (self.is_unread(place, name) || same(value, other_value))
+                same_text(name, other_name) && (self.is_unread(place, name) || same_text(value, other_value))
             })
     }
 
@@ -107,12 +115,6 @@ impl<'a> Plan<'a> {
 #[inline]
 fn is_planned(request: &Request<'_>) -> bool {
     request.keyed.is_empty() && request.reserve.is_none()
-}
-
-/// Compares two strings. The requests of a list usually share them, which saves reading the bytes.
-#[inline]
-fn same(left: &str, right: &str) -> bool {
-    std::ptr::eq(left, right) || left == right
 }
 
 #[cfg(test)]
@@ -177,12 +179,17 @@ mod tests {
         requests.extend(labels.iter().map(|labels| Request { labels, ..base }));
 
         let check = |list: &[Request<'_>]| {
-            let mut plan = Plan::new(&limits);
-            for (place, request) in list.iter().enumerate() {
+            let (mut plan, mut rest) = (Plan::new(&limits), list);
+            while !rest.is_empty() {
                 let (mut planned, mut expected) = (Vec::new(), Vec::new());
-                plan.resolve(&list[place..], |resolved| planned.push((resolved.bucket, resolved.cost)));
-                request.resolve(&limits, |resolved| expected.push((resolved.bucket, resolved.cost)));
-                assert_eq!(planned, expected, "{request:?} in {list:?}");
+                let count = plan.resolve(rest, |resolved| planned.push((resolved.bucket, resolved.cost)));
+                for request in rest.split_off(..count).unwrap() {
+                    request.resolve(&limits, |resolved| expected.push((resolved.bucket, resolved.cost)));
+                }
+                assert_eq!(planned, expected, "{} from the end of {list:?}", rest.len());
+
+                let shape: Vec<_> = planned.iter().map(|(bucket, cost)| (bucket.limit, *cost)).collect();
+                assert_eq!(shape, shape[..shape.len() / count].repeat(count), "a group is mixed in {list:?}");
             }
         };
         let count = requests.len();

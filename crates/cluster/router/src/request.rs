@@ -121,6 +121,12 @@ impl Resolved<'_> {
     }
 }
 
+/// Compares two strings. The requests of a list usually share them, which saves reading the bytes.
+#[inline]
+pub fn same_text(left: &str, right: &str) -> bool {
+    std::ptr::eq(left, right) || left == right
+}
+
 /// Orders the limits of a request by name. Unnamed inline limits follow each other by the length of their windows.
 pub(crate) fn rank(limit: &Limit, key: Key) -> (&str, i64, Key) {
     (limit.name.as_str(), limit.algorithm.window_ns(), key)

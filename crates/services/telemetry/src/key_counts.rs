@@ -50,7 +50,8 @@ impl KeyCounts {
     pub(super) fn writer(&self) -> KeyWriter<'_> {
         let stripe = self.decisions.mine();
         let first = stripe.load(Ordering::Relaxed);
-        KeyWriter { counts: self, stripe, offset: self.offset.load(Ordering::Relaxed), first, next: first }
+        let offset = self.offset.load(Ordering::Relaxed);
+        KeyWriter { counts: self, stripe, offset, one_in: one_in(first), first, next: first }
     }
 
     #[cold]
@@ -88,6 +89,8 @@ pub(super) struct KeyWriter<'a> {
     counts: &'a KeyCounts,
     stripe: &'a AtomicU64,
     offset: u64,
+    /// The inverse of the sampling rate for the whole batch.
+    one_in: u64,
     first: u64,
     next: u64,
 }
@@ -95,7 +98,7 @@ pub(super) struct KeyWriter<'a> {
 impl KeyWriter<'_> {
     #[inline]
     pub(super) fn decided(&mut self, request: &Request<'_>, verdict: VerdictView<'_>) {
-        let weight = sampled_weight(self.next.wrapping_add(self.offset), one_in(self.next));
+        let weight = sampled_weight(self.next.wrapping_add(self.offset), self.one_in);
         self.next += 1;
         if weight > 0 {
             self.counts.count(request, verdict, weight);

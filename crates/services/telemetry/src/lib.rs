@@ -67,7 +67,7 @@ use tollgate_alerts::sample::{BatchItems, Sample};
 use tollgate_alerts::traffic::{DailyTraffic, TrafficSummary};
 use tollgate_alerts::{DeliveryOutcome, Severity};
 use tollgate_limiter::Limits;
-use tollgate_node::{AcquireError, Event, Events, Request, Verdict, VerdictView};
+use tollgate_node::{AcquireError, Event, Events, Request, Verdict, VerdictView, same_text};
 
 pub use alerts::ReceiverKind;
 pub use cached::Cached;
@@ -220,10 +220,7 @@ impl Telemetry {
             let (endpoint, cost) = (request.endpoint, request.costs.requests());
             let kind = (request.label("tier"), verdict.allowed, verdict.degraded);
             match &mut run {
-                // The requests of a list usually share their endpoint, which saves comparing its bytes.
-                Some((last, same, number, units))
-                    if (std::ptr::eq(*last, endpoint) || *last == endpoint) && *same == kind =>
-                {
+                Some((last, last_kind, number, units)) if same_text(last, endpoint) && *last_kind == kind => {
                     (*number, *units) = (*number + 1, units.wrapping_add(cost))
                 }
                 _ => run.replace((endpoint, kind, 1, cost)).into_iter().for_each(count),

@@ -103,19 +103,24 @@ impl<'a> PlainRequests<'a> {
         }
         let tenant = self.grant.tenant();
         let (items, labels, costs, inline) = (&*self.items, &*self.labels, &*self.costs, &*self.inline);
-        let entries = self.entries.iter().map(|(item, first)| (&items[*item], &labels[*first..]));
-        let requests = entries.map(|(item, labels)| Request {
-            prefix: item.prefix,
-            endpoint: item.endpoint,
-            labels: &labels[..item.labels.len()],
-            costs: Costs::new(Some(item.cost), &costs[item.costs.clone()]),
-            inline: item.inline.map_or(&[], |place| &inline[place]),
-            keyed: &[],
-            tenant,
-            patience: Duration::from_millis(item.wait_ms),
-            reserve: None,
-        });
-        Some(requests.collect())
+        let mut requests = SmallVec::with_capacity(self.entries.len());
+        for alike in self.entries.chunk_by(|(item, _), (other, _)| item == other) {
+            let item = &items[alike[0].0];
+            let shared = Request {
+                prefix: item.prefix,
+                endpoint: item.endpoint,
+                labels: &labels[item.labels.clone()],
+                costs: Costs::new(Some(item.cost), &costs[item.costs.clone()]),
+                inline: item.inline.map_or(&[], |place| &inline[place]),
+                keyed: &[],
+                tenant,
+                patience: Duration::from_millis(item.wait_ms),
+                reserve: None,
+            };
+            let own_labels = alike.iter().map(|(_, first)| &labels[*first..first + shared.labels.len()]);
+            requests.extend(own_labels.map(|labels| Request { labels, ..shared }));
+        }
+        Some(requests)
     }
 
     fn reserve(&mut self, body: &[u8]) {
