@@ -3,3 +3,4 @@
 pub(crate) mod actor;
 pub(crate) mod msg;
 mod sender;
+mod traffic;
