@@ -161,7 +161,10 @@ impl Admission {
         let end = now.max(*arrival).plus(interval_ns * cost.cast_signed());
         (end.since(now) <= tolerance_ns && is_covered(end)).then_some(())?;
         if takes {
-            *arrival = end;
+            // A full bucket is the common case, and its remaining units need no division.
+            if std::mem::replace(arrival, end) <= now {
+                return Some((pace.burst() - cost, end.since(now)));
+            }
         }
         let used_ns = arrival.since(now).max(0);
         Some(((tolerance_ns - used_ns).cast_unsigned() / interval_ns.cast_unsigned(), used_ns))
