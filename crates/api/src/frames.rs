@@ -73,7 +73,7 @@ pub struct CompactLimit<'a> {
 /// Appends a request to a frame.
 #[inline]
 pub fn write_request(frame: &mut Vec<u8>, request: &AcquireRequest<'_>) {
-    if write_compact(frame, |frame| write_compact_request(frame, request)).is_none() {
+    if write_whole(frame, |frame| write_compact_request(frame, request)).is_none() {
         write_json(frame, JSON, request);
     }
 }
@@ -101,9 +101,10 @@ pub fn write_compact_result<'a>(
     status: CompactStatus,
     limits: impl ExactSizeIterator<Item = Option<CompactLimit<'a>>>,
 ) -> Option<()> {
-    write_compact(frame, |frame| {
-        let mut head = [limits.len().try_into().ok()?; STATUS_BYTES + 1];
-        head[..STATUS_BYTES].copy_from_slice(&status.to_bytes());
+    write_whole(frame, |frame| {
+        let mut head = [COMPACT; STATUS_BYTES + 2];
+        head[1..=STATUS_BYTES].copy_from_slice(&status.to_bytes());
+        head[STATUS_BYTES + 1] = limits.len().try_into().ok()?;
         frame.extend_from_slice(&head);
         for limit in limits {
             let CompactLimit { name, limit, shard, status } = limit?;
@@ -146,11 +147,10 @@ pub fn read_results(frame: &[u8]) -> Result<Vec<Result<AcquireAnswer, Problem>>,
     })
 }
 
-/// Appends an item in compact form, or nothing if `write` cannot encode it.
+/// Appends an item, or nothing if `write` cannot encode it.
 #[inline]
-fn write_compact(frame: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>) -> Option<()>) -> Option<()> {
+fn write_whole(frame: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>) -> Option<()>) -> Option<()> {
     let start = frame.len();
-    frame.push(COMPACT);
     let written = write(frame);
     if written.is_none() {
         frame.truncate(start);
@@ -175,6 +175,7 @@ fn write_compact_request(frame: &mut Vec<u8>, request: &AcquireRequest<'_>) -> O
         return None;
     }
 
+    frame.push(COMPACT);
     write_text(frame, prefix)?;
     write_text(frame, endpoint)?;
     frame.extend(cost.to_le_bytes());

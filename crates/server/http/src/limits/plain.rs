@@ -28,8 +28,9 @@ pub(super) struct PlainRequests<'a> {
     grant: &'a Grant,
     /// The requests that were parsed in full.
     items: SmallVec<[Item<'a>; 1]>,
-    /// All requests, each as an index in `items` and the index of its first label.
-    entries: SmallVec<[(usize, usize); 1]>,
+    /// All requests, in their order.
+    runs: SmallVec<[Run; 1]>,
+    request_count: usize,
     labels: Labels<'a>,
     /// Costs in units other than requests.
     costs: SmallVec<[UnitCost<'a>; 2]>,
@@ -48,12 +49,21 @@ struct Item<'a> {
     inline: Option<usize>,
 }
 
+/// Consecutive requests that differ from an item only in label values. Their labels follow each other.
+struct Run {
+    /// An index in `items`.
+    item: usize,
+    first_label: usize,
+    length: usize,
+}
+
 impl<'a> PlainRequests<'a> {
     pub(super) fn new(grant: &'a Grant) -> Self {
         Self {
             grant,
             items: SmallVec::new(),
-            entries: SmallVec::new(),
+            runs: SmallVec::new(),
+            request_count: 0,
             labels: SmallVec::new(),
             costs: SmallVec::new(),
             inline_texts: SmallVec::new(),
@@ -103,9 +113,9 @@ impl<'a> PlainRequests<'a> {
         }
         let tenant = self.grant.tenant();
         let (items, labels, costs, inline) = (&*self.items, &*self.labels, &*self.costs, &*self.inline);
-        let mut requests = SmallVec::with_capacity(self.entries.len());
-        for alike in self.entries.chunk_by(|(item, _), (other, _)| item == other) {
-            let item = &items[alike[0].0];
+        let mut requests = SmallVec::with_capacity(self.request_count);
+        for run in &self.runs {
+            let item = &items[run.item];
             let shared = Request {
                 prefix: item.prefix,
                 endpoint: item.endpoint,
@@ -117,16 +127,15 @@ impl<'a> PlainRequests<'a> {
                 patience: Duration::from_millis(item.wait_ms),
                 reserve: None,
             };
-            let own_labels = alike.iter().map(|(_, first)| &labels[*first..first + shared.labels.len()]);
+            let (labels, each) = (&labels[run.first_label..], shared.labels.len());
+            let own_labels = (0..run.length).map(|place| &labels[place * each..][..each]);
             requests.extend(own_labels.map(|labels| Request { labels, ..shared }));
         }
         Some(requests)
     }
 
     fn reserve(&mut self, body: &[u8]) {
-        let requests = MAX_REQUESTS.min(body.len() / REQUEST_BYTES);
-        self.entries.reserve_exact(requests);
-        self.labels.reserve_exact(requests);
+        self.labels.reserve_exact(MAX_REQUESTS.min(body.len() / REQUEST_BYTES));
     }
 
     /// Reads a request of a list by the template of the first, or else with `read`.
@@ -141,10 +150,10 @@ impl<'a> PlainRequests<'a> {
 
         // Binding depends on the prefix and the label names, which are those of the first request.
         if template.as_mut().is_some_and(|template| template.is_useful() && template.read(input, &mut self.labels)) {
-            return self.push_entry(0, first);
+            return self.add_request(0, first);
         }
         read(self, input)?;
-        if self.entries.len() == 1 {
+        if self.request_count == 1 {
             *template = Template::new::<I>(&start[..start.len() - input.rest().len()], &self.labels);
         }
         Some(())
@@ -240,14 +249,19 @@ impl<'a> PlainRequests<'a> {
         }
         let is_plain = item.wait_ms <= MAX_WAIT_MS && labels.iter().all(|(name, _)| name != "endpoint");
         is_plain.then_some(())?;
-        self.push_entry(self.items.len(), item.labels.start)?;
+        self.add_request(self.items.len(), item.labels.start)?;
         self.items.push(item);
         Some(())
     }
 
     #[inline]
-    fn push_entry(&mut self, item: usize, first_label: usize) -> Option<()> {
-        (self.entries.len() < MAX_REQUESTS).then(|| self.entries.push((item, first_label)))
+    fn add_request(&mut self, item: usize, first_label: usize) -> Option<()> {
+        match self.runs.last_mut() {
+            Some(run) if run.item == item => run.length += 1,
+            _ => self.runs.push(Run { item, first_label, length: 1 }),
+        }
+        self.request_count += 1;
+        (self.request_count <= MAX_REQUESTS).then_some(())
     }
 }
 
@@ -309,7 +323,7 @@ mod tests {
 
     #[test]
     fn the_full_parser_reads_every_accepted_list_alike() {
-        let list = format!(r#"{{"requests":[{ONE},{{"endpoint":"e"}}, {ONE}]}}"#);
+        let list = format!(r#"{{"requests":[{ONE},{{"endpoint":"e"}}, {},{ONE}]}}"#, ONE.replace("ü1", "2"));
         assert_agrees(
             list.as_bytes(),
             |plain, body| plain.read_list(body),
