@@ -255,6 +255,10 @@ impl AsyncWrite for SharedStream {
         cx: &mut Context<'_>,
         parts: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        // TLS usually writes one record, and `send` is cheaper than `writev`, which passes through the file layer.
+        if let [only] = parts {
+            return self.poll_write(cx, only);
+        }
         self.note_write(self.poll_io(cx, TcpStream::poll_write_ready, |stream| stream.try_write_vectored(parts)))
     }
 
