@@ -14,11 +14,14 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
+use tokio::io::AsyncWriteExt;
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::watch;
+use tokio::time::timeout;
 
 use crate::Api;
 use crate::access::Origin;
+use crate::conn::output::LINGER;
 
 /// Backoff after a failed `accept`.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
@@ -74,11 +77,40 @@ impl Drop for AdminSocket {
     }
 }
 
-async fn answer(stream: UnixStream, router: Router) {
+async fn answer(mut stream: UnixStream, router: Router) {
     let service = TowerToHyperService::new(router.into_service::<Incoming>());
     let mut connection = http1::Builder::new();
-    let served = connection.timer(TokioTimer::new()).serve_connection(TokioIo::new(stream), service).await;
+    let served = connection.timer(TokioTimer::new()).serve_connection(TokioIo::new(&mut stream), service).await;
     if let Err(error) = served {
         tracing::debug!(%error, "admin socket connection failed");
+    }
+
+    // The client of a rejected upload may still be sending, and would get a broken pipe instead of the response.
+    let discard = async {
+        stream.shutdown().await?;
+        tokio::io::copy(&mut stream, &mut tokio::io::sink()).await
+    };
+    drop(timeout(LINGER, discard).await);
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::AsyncReadExt;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn an_upload_that_is_rejected_early_gets_its_response() {
+        for (router, expected) in [(Router::new(), "HTTP/1.1 404"), (Api::starting().router, "HTTP/1.1 503")] {
+            let (mut client, server) = UnixStream::pair().unwrap();
+            tokio::spawn(answer(server, router));
+            let body = vec![b' '; 1 << 20];
+            let head = format!("POST /v1/acquire HTTP/1.1\r\nhost: a\r\ncontent-length: {}\r\n\r\n", body.len());
+            client.write_all(&[head.as_bytes(), &body].concat()).await.unwrap();
+
+            let mut response = String::new();
+            client.read_to_string(&mut response).await.unwrap();
+            assert!(response.starts_with(expected), "{response}");
+        }
     }
 }

@@ -21,7 +21,7 @@ use crate::respond::FullResponse;
 const MAX_COPIED_BYTES: usize = 8 << 10;
 
 /// Time for a client to close its connection after the last response.
-const LINGER: Duration = Duration::from_secs(1);
+pub(super) const LINGER: Duration = Duration::from_secs(1);
 
 /// A connection's byte stream, after any TLS decryption.
 pub(crate) trait Wire: AsyncRead + AsyncWrite + Send + Unpin {}
