@@ -79,11 +79,6 @@ impl SharedStream {
         matches!(self.0.stream.peek(&mut [0]).await, Ok(1..))
     }
 
-    /// Marks the end of the TLS handshake, so that its bytes do not count as a partial head.
-    pub(crate) fn end_handshake(&self) {
-        self.0.phase.store(IDLE, Ordering::Relaxed);
-    }
-
     /// Marks the request head as complete.
     #[inline]
     pub fn begin_answer(&self) {
@@ -95,6 +90,12 @@ impl SharedStream {
     #[inline]
     pub fn end_answer(&self) {
         self.stamp(&self.0.used_us);
+        self.expect_head();
+    }
+
+    /// Marks the bytes read so far as handled, so that they do not count as a partial head.
+    #[inline]
+    pub fn expect_head(&self) {
         let requests = self.0.phase.load(Ordering::Relaxed) & !PHASE;
         self.0.phase.store(requests | IDLE, Ordering::Relaxed);
     }

@@ -53,7 +53,7 @@ impl Tls {
         settings.alpn_protocols = alpn.iter().map(|name| name.to_vec()).collect();
 
         let stream = timeout_at(deadline, TlsAcceptor::from(Arc::new(settings)).accept(socket.clone())).await??;
-        socket.end_handshake();
+        socket.expect_head();
         Ok(Some(ClientIo::Tls(Box::new(stream))))
     }
 }

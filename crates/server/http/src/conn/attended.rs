@@ -33,7 +33,7 @@ impl Service<Request<Incoming>> for Attended {
             let response = routing.respond(request, |handling| supervise(stream, handling)).await;
 
             // The bytes of a discarded body must not count as the start of another head, which would time out.
-            stream.end_answer();
+            stream.expect_head();
             Ok(until_gone(response, stream.clone()))
         }
         .boxed()
@@ -77,7 +77,7 @@ mod tests {
     use axum::Router;
     use axum::routing::get;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
-    use tokio::net::TcpStream;
+    use tokio::net::{TcpSocket, TcpStream};
     use tokio::sync::{oneshot, watch};
     use tokio::time::timeout;
     use tollgate_listener::{ConnectionTable, Port};
@@ -144,7 +144,11 @@ mod tests {
         let http = Arc::new(Http::new(watch::channel(Api { router, ..Api::starting() }).1));
         let table = Arc::new(ConnectionTable::new(tollgate_config::Connections::default()));
         tokio::spawn(listener.serve(http, table, &Telemetry::new(false), stopped.map(drop).boxed()));
-        (waiting, TcpStream::connect(address).await.expect("it listens"), stop)
+
+        // A small buffer lets a body of modest size block the client.
+        let client = TcpSocket::new_v4().expect("a socket");
+        client.set_send_buffer_size(64 << 10).expect("a supported size");
+        (waiting, client.connect(address).await.expect("it listens"), stop)
     }
 
     /// Sends requests, half-closes the connection and returns the responses. `waits` means that one request blocks.
@@ -210,7 +214,7 @@ mod tests {
 
     /// Sends a request that is rejected from its head, with a body that exceeds the socket buffers.
     async fn send_rejected(client: &mut TcpStream, headers: &str) -> std::io::Result<()> {
-        let body = vec![b' '; 16 << 20];
+        let body = vec![b' '; 1 << 20];
         let head = format!("POST /quick HTTP/1.1\r\nhost: a\r\n{headers}content-length: {}\r\n\r\n", body.len());
         client.write_all(head.as_bytes()).await?;
         client.write_all(&body).await

@@ -84,11 +84,11 @@ type Cleared = (u64, Part);
 const THE_REST: Cleared = (u64::MAX, Part::Head);
 
 /// The input that hyper has left.
-pub(crate) enum Rest {
+pub(crate) enum Rest<R> {
     /// Bytes that begin with a head that matches [`CheckedHeads::until`].
     Next(BytesMut),
-    /// Part of a request, so the client may still be sending.
-    Unread,
+    /// Part of a request, so the client may still be sending on this stream.
+    Unread(R),
     Nothing,
 }
 
@@ -139,11 +139,11 @@ impl<'a, R> CheckedHeads<'a, R> {
     }
 
     /// Returns the state of the input after hyper has stopped reading.
-    pub(crate) fn into_rest(self) -> Rest {
+    pub(crate) fn into_rest(self) -> Rest<R> {
         match self.cleared {
             _ if self.has_ended => Rest::Next(self.received),
             (0, Part::Head) if self.received.is_empty() => Rest::Nothing,
-            _ => Rest::Unread,
+            _ => Rest::Unread(self.wire),
         }
     }
 

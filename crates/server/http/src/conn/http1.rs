@@ -40,12 +40,7 @@ impl Http1<'_> {
     async fn alternate(&self, wire: &mut dyn Wire) -> io::Result<()> {
         let mut received = BytesMut::new();
         let Some(fast_path) = self.fast_path() else {
-            let mut heads = CheckedHeads::new(received, None, &mut *wire);
-            Box::pin(self.serve_by_hyper(&mut heads, true)).await?;
-            if matches!(heads.into_rest(), Rest::Unread) {
-                linger(wire, self.socket).await;
-            }
-            return Ok(());
+            return Box::pin(self.serve_by_hyper(CheckedHeads::new(received, None, wire), true)).await.map(drop);
         };
 
         // Hyper sees a TLS `close_notify` only by reading during a request, and then it cannot return the connection.
@@ -57,15 +52,8 @@ impl Http1<'_> {
             if may_return {
                 heads = heads.until(&ends_hyper);
             }
-            Box::pin(self.serve_by_hyper(&mut heads, may_return)).await?;
-            match heads.into_rest() {
-                Rest::Next(rest) => received = rest,
-                Rest::Unread => {
-                    linger(wire, self.socket).await;
-                    break;
-                }
-                Rest::Nothing => break,
-            }
+            let Some(rest) = Box::pin(self.serve_by_hyper(heads, may_return)).await? else { break };
+            received = rest;
         }
         Ok(())
     }
@@ -77,7 +65,22 @@ impl Http1<'_> {
         Some(FastPath { gateway: llm.gateway(), llm, pages, proxies, forward_auth, socket, stopping, is_secure })
     }
 
-    async fn serve_by_hyper<W: Wire + ?Sized>(
+    /// Returns the buffered input if it begins with a head for the fast path, and `None` if the connection ends.
+    async fn serve_by_hyper(
+        &self,
+        mut heads: CheckedHeads<'_, &mut (dyn Wire + '_)>,
+        half_close: bool,
+    ) -> io::Result<Option<BytesMut>> {
+        self.drive_hyper(&mut heads, half_close).await?;
+        match heads.into_rest() {
+            Rest::Next(rest) => return Ok(Some(rest)),
+            Rest::Unread(wire) => linger(wire, self.socket).await,
+            Rest::Nothing => {}
+        }
+        Ok(None)
+    }
+
+    async fn drive_hyper<W: Wire + ?Sized>(
         &self,
         heads: &mut CheckedHeads<'_, &mut W>,
         half_close: bool,

@@ -32,20 +32,21 @@ impl UnreadBodies {
         handle: impl FnOnce(Request) -> F,
     ) -> Response {
         // With `Expect: 100-continue`, the client waits for the response before it sends.
-        let is_sending = !request.body().is_end_stream() && !request.headers().contains_key(EXPECT);
+        if request.body().is_end_stream() || request.headers().contains_key(EXPECT) {
+            return handle(request).await;
+        }
         let is_http1 = request.version() < Version::HTTP_2;
-        let (owner, returned) = is_sending.then(oneshot::channel).unzip();
-        let lend = |body| if is_sending { Body::new(LentBody { body, owner }) } else { body };
-        let mut response = handle(request.map(lend)).await;
+        let (owner, mut returned) = oneshot::channel();
+        let mut response = handle(request.map(|body| Body::new(LentBody { body, owner: Some(owner) }))).await;
 
         // An HTTP/1 connection that closes discards its input after the response.
         let close = HeaderValue::from_static("close");
-        let is_closing = is_http1 && response.headers().get(CONNECTION) == Some(&close);
-        if let Some(mut returned) = returned.filter(|_| !is_closing)
-            && let (Ok(mut body), Ok(_turn)) = (returned.try_recv(), self.turn.try_lock())
-            && !discard_uncharged(&mut body).await
-            && is_http1
-        {
+        if is_http1 && response.headers().get(CONNECTION) == Some(&close) {
+            return response;
+        }
+        let (Ok(mut body), Ok(_turn)) = (returned.try_recv(), self.turn.try_lock()) else { return response };
+        let has_ended = discard_uncharged(&mut body).await;
+        if is_http1 && !has_ended {
             response.headers_mut().insert(CONNECTION, close);
         }
         response
