@@ -116,11 +116,9 @@ impl Workers {
             return standby.note_idle();
         }
         let observe = || {
-            let (turns, may_be_unserved) = (self.turns.load(Ordering::Relaxed), has_queued_task());
-            let may_be_unserved = may_be_unserved && !self.is_rung.load(Ordering::SeqCst);
-            let is_any_running = self.is_any_running();
-            let has_unserved_task = may_be_unserved && !is_any_running;
-            Observation { now: self.started.elapsed(), turns, is_any_running, has_unserved_task }
+            let turns = self.turns.load(Ordering::Relaxed);
+            let has_waiting_task = has_queued_task() && !self.is_rung.load(Ordering::SeqCst);
+            Observation { now: self.started.elapsed(), turns, is_any_running: self.is_any_running(), has_waiting_task }
         };
         let mut has_slept = false;
         while standby.continues(observe(), self.cpu_time) {

@@ -26,8 +26,8 @@ pub(super) struct Observation {
     pub(super) turns: u64,
     /// Whether any worker is neither parked nor standing by.
     pub(super) is_any_running: bool,
-    /// Another thread has queued a task, and no worker runs or is being woken.
-    pub(super) has_unserved_task: bool,
+    /// Another thread has queued a task, and no worker is being woken for it.
+    pub(super) has_waiting_task: bool,
 }
 
 #[derive(Default)]
@@ -46,14 +46,14 @@ pub(super) struct Standby {
 impl Standby {
     /// Returns whether the worker sleeps for another tick. Otherwise it must park, so that tokio can wake it.
     pub(super) fn continues(&mut self, seen: Observation, cpu_time: impl FnOnce(Duration) -> Duration) -> bool {
-        let Observation { now, turns, is_any_running, has_unserved_task } = seen;
+        let Observation { now, turns, is_any_running, has_waiting_task } = seen;
         let (elapsed, cpu_before) = (now.saturating_sub(self.period.0), self.period.1);
         if elapsed >= LOAD_PERIOD {
             self.period = (now, cpu_time(now));
             self.is_moderate =
                 MODERATE_LOAD.contains(&self.period.1.saturating_sub(cpu_before).div_duration_f64(elapsed));
         }
-        if has_unserved_task {
+        if has_waiting_task && !is_any_running {
             self.backoff_until = now + BACKOFF;
         }
         self.is_stalled |= self.running_at == Some(turns);
@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     fn at(ms: u64, turns: u64) -> Observation {
-        Observation { now: Duration::from_millis(ms), turns, is_any_running: true, has_unserved_task: false }
+        Observation { now: Duration::from_millis(ms), turns, is_any_running: true, has_waiting_task: false }
     }
 
     fn half(now: Duration) -> Duration {
@@ -114,8 +114,9 @@ mod tests {
     fn an_unserved_task_suspends_standby() {
         let mut standby = Standby::default();
         assert!(standby.continues(at(100, 1), half));
-        assert!(!standby.continues(Observation { has_unserved_task: true, ..at(101, 2) }, half));
-        assert!(!standby.continues(at(500, 3), half));
-        assert!(standby.continues(at(501, 4), half));
+        assert!(standby.continues(Observation { has_waiting_task: true, ..at(100, 2) }, half));
+        assert!(!standby.continues(Observation { has_waiting_task: true, is_any_running: false, ..at(101, 3) }, half));
+        assert!(!standby.continues(at(500, 4), half));
+        assert!(standby.continues(at(501, 5), half));
     }
 }
