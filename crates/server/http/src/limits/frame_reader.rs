@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use tollgate_api::frames;
 
-use crate::limits::template::Input;
+use crate::limits::template::{Input, starts_with};
 
 /// The unread part of a frame.
 #[derive(Clone, Copy)]
@@ -48,12 +48,17 @@ impl<'a> Input<'a> for FrameReader<'a> {
 
     #[inline]
     fn literal(&mut self, literal: &[u8]) -> Option<()> {
-        self.rest.strip_prefix(literal).map(|rest| self.rest = rest)
+        starts_with(self.rest, literal).then(|| self.rest = &self.rest[literal.len()..])
     }
 
     #[inline]
     fn label_value(&mut self) -> Option<Cow<'a, str>> {
         self.text().map(Cow::Borrowed)
+    }
+
+    #[inline]
+    fn next_request(&mut self) -> Option<()> {
+        (!self.rest.is_empty()).then_some(())
     }
 
     fn encoded(_: &[u8], value: Range<usize>) -> Range<usize> {

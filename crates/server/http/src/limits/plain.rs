@@ -29,7 +29,7 @@ pub(super) struct PlainRequests<'a> {
     /// The requests that were parsed in full.
     items: SmallVec<[Item<'a>; 1]>,
     /// All requests, in their order.
-    runs: SmallVec<[Run; 1]>,
+    runs: SmallVec<[Run; 2]>,
     request_count: usize,
     labels: Labels<'a>,
     /// Costs in units other than requests.
@@ -138,7 +138,7 @@ impl<'a> PlainRequests<'a> {
         self.labels.reserve_exact(MAX_REQUESTS.min(body.len() / REQUEST_BYTES));
     }
 
-    /// Reads a request of a list by the template of the first, or else with `read`.
+    /// Reads a run that matches the template of the first request. On a mismatch, parses one request with `read`.
     #[inline]
     fn read_listed<I: Input<'a>>(
         &mut self,
@@ -147,13 +147,16 @@ impl<'a> PlainRequests<'a> {
         read: impl FnOnce(&mut Self, &mut I) -> Option<()>,
     ) -> Option<()> {
         let (start, first) = (input.rest(), self.labels.len());
+        // One request too many is enough to reject the list.
+        let most = MAX_REQUESTS + 1 - self.request_count;
 
         // Binding depends on the prefix and the label names, which are those of the first request.
-        if template.as_mut().is_some_and(|template| template.is_useful() && template.read(input, &mut self.labels)) {
-            return self.add_request(0, first);
+        if let Some(length @ 1..) = template.as_mut().map(|template| template.read_run(input, &mut self.labels, most)) {
+            return self.add_run(Run { item: 0, first_label: first, length });
         }
         read(self, input)?;
-        if self.request_count == 1 {
+        if self.request_count == 1 && self.labels.spilled() {
+            // A list whose labels fit inline is too short to repay the template's allocations.
             *template = Template::new::<I>(&start[..start.len() - input.rest().len()], &self.labels);
         }
         Some(())
@@ -249,18 +252,15 @@ impl<'a> PlainRequests<'a> {
         }
         let is_plain = item.wait_ms <= MAX_WAIT_MS && labels.iter().all(|(name, _)| name != "endpoint");
         is_plain.then_some(())?;
-        self.add_request(self.items.len(), item.labels.start)?;
+        self.add_run(Run { item: self.items.len(), first_label: item.labels.start, length: 1 })?;
         self.items.push(item);
         Some(())
     }
 
     #[inline]
-    fn add_request(&mut self, item: usize, first_label: usize) -> Option<()> {
-        match self.runs.last_mut() {
-            Some(run) if run.item == item => run.length += 1,
-            _ => self.runs.push(Run { item, first_label, length: 1 }),
-        }
-        self.request_count += 1;
+    fn add_run(&mut self, run: Run) -> Option<()> {
+        self.request_count += run.length;
+        self.runs.push(run);
         (self.request_count <= MAX_REQUESTS).then_some(())
     }
 }
@@ -346,9 +346,23 @@ mod tests {
 
     #[test]
     fn repeated_requests_count_against_the_maximum() {
+        let (grant, other) = (Grant::default(), r#"{"endpoint":"e"}"#);
         for count in [MAX_REQUESTS, MAX_REQUESTS + 1] {
-            let (grant, list) = (Grant::default(), format!(r#"{{"requests":[{}]}}"#, vec![ONE; count].join(",")));
-            assert_eq!(PlainRequests::new(&grant).read_list(list.as_bytes()).is_some(), count == MAX_REQUESTS);
+            let mut requests = vec![ONE; count];
+            requests[500] = other;
+            let (list, mut frame) = (format!(r#"{{"requests":[{}]}}"#, requests.join(", ")), vec![frames::VERSION]);
+            for request in requests {
+                let request = AcquireRequest { wait_ms: 0, ..parse_json(request.as_bytes()).expect("a valid request") };
+                frames::write_request(&mut frame, &request);
+            }
+
+            let (mut listed, mut framed) = (PlainRequests::new(&grant), PlainRequests::new(&grant));
+            let accepted = [listed.read_list(list.as_bytes()), framed.read_frame(&frame)];
+            assert_eq!(accepted, [(count == MAX_REQUESTS).then_some(()); 2]);
+            for plain in [listed, framed] {
+                let runs: Vec<_> = plain.runs.iter().map(|run| (run.item, run.length)).collect();
+                assert_eq!(runs, [(0, 1), (0, 499), (1, 1), (0, count - 501)]);
+            }
         }
     }
 
@@ -369,8 +383,12 @@ mod tests {
         for cost in [20, 200] {
             let mut frame = vec![frames::VERSION];
             let request = AcquireRequest { wait_ms: 0, cost, ..parse_json(ONE.as_bytes()).expect("a valid request") };
-            (0..2).for_each(|_| frames::write_request(&mut frame, &request));
+            (0..8).for_each(|_| frames::write_request(&mut frame, &request));
             assert_agrees(&frame, |plain, body| plain.read_frame(body), |body| frames::read_requests(body).ok());
+
+            let grant = Grant::default();
+            let mut plain = PlainRequests::new(&grant);
+            assert_eq!(plain.read_frame(&frame).map(|()| plain.runs.len()), Some(2), "the template is unused");
         }
     }
 

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::ops::Range;
 
-use crate::limits::template::Input;
+use crate::limits::template::{Input, starts_with};
 
 /// The unread part of a body.
 #[derive(Clone, Copy)]
@@ -115,7 +115,7 @@ impl<'a> Input<'a> for Scanner<'a> {
 
     #[inline]
     fn literal(&mut self, literal: &[u8]) -> Option<()> {
-        self.rest().starts_with(literal).then_some(())?;
+        starts_with(self.rest(), literal).then_some(())?;
         self.0 = self.0.get(literal.len()..)?;
         Some(())
     }
@@ -130,6 +130,12 @@ impl<'a> Input<'a> for Scanner<'a> {
             *self = start;
             self.escaped_string().map(Cow::Owned)
         })
+    }
+
+    #[inline]
+    fn next_request(&mut self) -> Option<()> {
+        self.token(b',')?;
+        self.peek().map(drop)
     }
 
     fn encoded(request: &[u8], value: Range<usize>) -> Range<usize> {

@@ -22,6 +22,9 @@ pub(super) trait Input<'a>: Copy {
 
     fn label_value(&mut self) -> Option<Cow<'a, str>>;
 
+    /// Moves from the end of a request to the start of the next, if there is one.
+    fn next_request(&mut self) -> Option<()>;
+
     /// Extends the range of a value in `request` to all bytes that [`Input::label_value`] consumes for it.
     fn encoded(request: &[u8], value: Range<usize>) -> Range<usize>;
 }
@@ -29,11 +32,11 @@ pub(super) trait Input<'a>: Copy {
 /// A valid request, with gaps for its label values.
 pub(super) struct Template<'a> {
     /// The request's labels. Those with a value in `escaped` have an empty one here.
-    labels: SmallVec<[(&'a str, &'a str); 4]>,
+    labels: Vec<(&'a str, &'a str)>,
     /// Values that are not borrowed, with the indexes of their labels.
     escaped: Vec<(String, usize)>,
     /// The bytes before each gap, and the index of its label.
-    gaps: SmallVec<[(&'a [u8], usize); 4]>,
+    gaps: Vec<(&'a [u8], usize)>,
     tail: &'a [u8],
     misses: u8,
 }
@@ -42,7 +45,7 @@ impl<'a> Template<'a> {
     /// Makes a gap for each value that is borrowed from `request`. Escaped and bound values stay fixed.
     /// Returns `None` if a label's name is not borrowed.
     pub(super) fn new<I: Input<'a>>(request: &'a [u8], labels: &[Label<'a>]) -> Option<Self> {
-        let (mut borrowed, mut escaped) = (SmallVec::new(), Vec::new());
+        let (mut borrowed, mut escaped) = (Vec::with_capacity(labels.len()), Vec::new());
         for (index, label) in labels.iter().enumerate() {
             match label {
                 (Cow::Borrowed(name), Cow::Borrowed(value)) => borrowed.push((*name, *value)),
@@ -61,7 +64,7 @@ impl<'a> Template<'a> {
         let mut values: SmallVec<[_; 4]> = labels.iter().enumerate().filter_map(locate).collect();
         values.sort_unstable_by_key(|(range, _)| range.start);
 
-        let (mut gaps, mut end) = (SmallVec::new(), 0);
+        let (mut gaps, mut end) = (Vec::with_capacity(values.len()), 0);
         for (range, index) in values {
             gaps.push((&request[end..range.start], index));
             end = range.end;
@@ -69,30 +72,71 @@ impl<'a> Template<'a> {
         Some(Self { labels: borrowed, escaped, gaps, tail: &request[end..], misses: 0 })
     }
 
-    pub(super) fn is_useful(&self) -> bool {
-        self.misses < MAX_MISSES
+    /// Reads up to `most` matching requests, appends their labels to `all`, and returns their number. The
+    /// input stops at the end of the last one.
+    pub(super) fn read_run(&mut self, input: &mut impl Input<'a>, all: &mut Labels<'a>, most: usize) -> usize {
+        if self.misses == MAX_MISSES {
+            return 0;
+        }
+
+        // Unlike `SmallVec`, a `Vec` does not branch on each access.
+        let (mut ahead, mut labels, mut count) = (*input, std::mem::take(all).into_vec(), 0);
+        let first = labels.len();
+        while self.read(&mut ahead, &mut labels).is_some() {
+            (*input, count) = (ahead, count + 1);
+            if count == most || ahead.next_request().is_none() {
+                break;
+            }
+        }
+        labels.truncate(first + count * self.labels.len());
+        *all = labels.into();
+        self.misses += u8::from(count == 0);
+        count
     }
 
-    /// Reads a request and appends its labels to `all`. On a mismatch, changes neither argument and returns `false`.
-    #[inline]
-    pub(super) fn read(&mut self, input: &mut impl Input<'a>, all: &mut Labels<'a>) -> bool {
-        let (start, first) = (*input, all.len());
+    /// Reads one request and appends its labels. A mismatch leaves both arguments partly advanced.
+    #[inline(always)]
+    fn read(&self, input: &mut impl Input<'a>, all: &mut Vec<Label<'a>>) -> Option<()> {
+        let first = all.len();
         all.extend(self.labels.iter().map(|&(name, value)| (name.into(), value.into())));
         let labels = &mut all[first..];
         self.escaped.iter().for_each(|(value, index)| labels[*index].1 = value.clone().into());
 
-        let filled = self.gaps.iter().try_for_each(|(before, index)| {
+        for (before, index) in &self.gaps {
             input.literal(before)?;
             let value = input.label_value()?;
             validate_label_value(&value).ok()?;
             labels[*index].1 = value;
-            Some(())
-        });
-        let matches = filled.is_some() && (self.tail.is_empty() || input.literal(self.tail).is_some());
-        if !matches {
-            (*input, self.misses) = (start, self.misses + 1);
-            all.truncate(first);
         }
-        matches
+        if self.tail.is_empty() { Some(()) } else { input.literal(self.tail) }
+    }
+}
+
+/// Like `slice::starts_with`, but avoids a `memcmp` call, which is slower for short literals.
+#[inline(always)]
+pub(super) fn starts_with(input: &[u8], literal: &[u8]) -> bool {
+    let Some(start) = input.get(..literal.len()) else { return false };
+    match start.last_chunk::<8>() {
+        None => start.iter().eq(literal),
+        last => last == literal.last_chunk() && start.as_chunks::<8>().0.iter().eq(literal.as_chunks::<8>().0),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_literal_of_any_length_is_compared_in_full() {
+        let input: Vec<u8> = (0..40).collect();
+        for length in 0..=input.len() {
+            assert!(starts_with(&input, &input[..length]));
+            for place in 0..length {
+                let mut literal = input[..length].to_vec();
+                assert!(!starts_with(&input[..place], &literal));
+                literal[place] ^= 1;
+                assert!(!starts_with(&input, &literal), "byte {place} of {length}");
+            }
+        }
     }
 }
