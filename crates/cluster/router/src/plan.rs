@@ -20,13 +20,13 @@ pub(crate) struct Plan<'a> {
     /// The request for which `selected` was computed.
     matched: Option<&'a Request<'a>>,
     selected: SmallVec<[Selected<'a>; 4]>,
-    /// One bit for each label of `matched` that is known not to affect matching.
-    unread_labels: u64,
+    /// One bit for each label of `matched` whose value no selector reads. Computed when a request resembles it.
+    unread_labels: Option<u64>,
 }
 
 impl<'a> Plan<'a> {
     pub(crate) fn new(limits: &'a Limits) -> Self {
-        Self { limits, matched: None, selected: SmallVec::new(), unread_labels: 0 }
+        Self { limits, matched: None, selected: SmallVec::new(), unread_labels: None }
     }
 
     /// Visits the same buckets as [`Request::resolve`] for one or more leading requests, and returns their number. These
@@ -39,7 +39,7 @@ impl<'a> Plan<'a> {
             return 1;
         }
         if !self.fits(request) {
-            (self.matched, self.unread_labels) = (Some(request), 0);
+            (self.matched, self.unread_labels) = (Some(request), None);
             self.selected.clear();
             request.select(self.limits, |selected| self.selected.push(selected));
         }
@@ -60,7 +60,17 @@ impl<'a> Plan<'a> {
         if requests.len() < MIN_LANES || self.selected.len() > MAX_GROUP_LIMITS || !requests[0].inline.is_empty() {
             return &[];
         }
-        let joins = |request: &&Request<'_>| is_planned(request) && request.inline.is_empty() && self.fits(request);
+        let first = &requests[0];
+        if !is_alike(first, &requests[1]) {
+            return &[];
+        }
+        let unread = self.unread_labels(first);
+        let joins = |request: &&Request<'_>| {
+            is_planned(request)
+                && request.inline.is_empty()
+                && is_alike(first, request)
+                && labels_fit(first, request, unread)
+        };
         let alike = 1 + requests[1..].iter().take_while(joins).count();
         &requests[..if alike % LANES < MIN_LANES { alike - alike % LANES } else { alike }]
     }
@@ -90,25 +100,31 @@ impl<'a> Plan<'a> {
     #[inline]
     fn fits(&mut self, request: &Request<'_>) -> bool {
         let Some(matched) = self.matched else { return false };
-        let is_alike = same_text(matched.prefix, request.prefix)
-            && same_text(matched.endpoint, request.endpoint)
-            && matched.costs == request.costs
-            && matched.labels.len() == request.labels.len();
-        let mut labels = matched.labels.iter().zip(request.labels).zip(0..);
-        is_alike
-            && labels.all(|(((name, value), (other_name, other_value)), place)| {
-                same_text(name, other_name) && (self.is_unread(place, name) || same_text(value, other_value))
-            })
+        is_alike(matched, request) && labels_fit(matched, request, self.unread_labels(matched))
     }
 
-    #[inline]
-    fn is_unread(&mut self, place: u32, name: &str) -> bool {
-        let bit = 1_u64.unbounded_shl(place);
-        if self.unread_labels & bit == 0 && !self.limits.selects_by(name) {
-            self.unread_labels |= bit;
-        }
-        self.unread_labels & bit != 0
+    /// `request` must fit the plan.
+    fn unread_labels(&mut self, request: &Request<'_>) -> u64 {
+        let unread = request.labels.iter().zip(0..u64::BITS).filter(|((name, _), _)| !self.limits.selects_by(name));
+        *self.unread_labels.get_or_insert_with(|| unread.map(|(_, place)| 1 << place).sum())
     }
+}
+
+/// Returns whether two requests can differ only in the names and values of their labels.
+#[inline(always)]
+fn is_alike(left: &Request<'_>, right: &Request<'_>) -> bool {
+    same_text(left.prefix, right.prefix)
+        && same_text(left.endpoint, right.endpoint)
+        && left.costs == right.costs
+        && left.labels.len() == right.labels.len()
+}
+
+/// Returns whether two requests have the same labels, apart from the values whose bits are set in `unread`.
+#[inline(always)]
+fn labels_fit(left: &Request<'_>, right: &Request<'_>, unread: u64) -> bool {
+    left.labels.iter().zip(right.labels).zip(0..).all(|(((name, value), (other_name, other_value)), place)| {
+        same_text(name, other_name) && (unread.unbounded_shr(place) & 1 == 1 || same_text(value, other_value))
+    })
 }
 
 /// Returns whether the shape of a request alone selects its limits.
