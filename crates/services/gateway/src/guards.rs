@@ -9,7 +9,7 @@ use tollgate_node::{Request, Verdict};
 use tollgate_upstreams::{Blocked, LaneName};
 
 use crate::batches::lane_tenant;
-use crate::{Gateway, Grant, NotDecided, NotReported, Outcome, Render, shared};
+use crate::{Gateway, Grant, NotDecided, NotReported, Outcome, shared};
 
 impl Gateway {
     /// Records the outcomes of admitted requests in the endpoint's circuit breaker.
@@ -24,7 +24,12 @@ impl Gateway {
     }
 
     /// Decides the requests that no breaker or penalty blocks, and renders all results in order.
-    pub(crate) async fn acquire_guarded(&self, grant: &Grant, requests: &[Request<'_>], render: &mut dyn Render) {
+    pub(crate) async fn acquire_guarded(
+        &self,
+        grant: &Grant,
+        requests: &[Request<'_>],
+        render: &mut (dyn FnMut(&Request<'_>, Outcome<'_>) + Send),
+    ) {
         let checked: Vec<_> = requests.iter().map(|request| (request, self.blocked(grant, request))).collect();
         let passing: Vec<_> = checked.iter().filter(|(_, denial)| denial.is_none()).map(|(each, _)| **each).collect();
 
@@ -32,18 +37,18 @@ impl Gateway {
         let mut render_in_order = |request: &Request<'_>, outcome: Outcome<'_>| {
             // The loop ends by consuming the entry of `request`.
             while let Some((blocked, Some(denial))) = checked.next() {
-                render.write(blocked, Outcome::Routed(denial));
+                render(blocked, Outcome::Routed(denial));
             }
             match &outcome {
                 Outcome::Direct(verdict) if !verdict.allowed => self.count_denial(grant, request),
                 Outcome::Routed(decided) => self.count_if_denied(grant, request, decided),
                 Outcome::Direct(_) | Outcome::OverBudget => {}
             }
-            render.write(request, outcome);
+            render(request, outcome);
         };
         self.decide_each(&passing, &mut render_in_order).await;
         while let Some((blocked, Some(denial))) = checked.next() {
-            render.write(blocked, Outcome::Routed(denial));
+            render(blocked, Outcome::Routed(denial));
         }
     }
 

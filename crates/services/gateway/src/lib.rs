@@ -46,7 +46,7 @@ pub use byte_budget::{BudgetExhausted, ByteBudget, FREE_BYTES, HeldBytes};
 pub use import::{ImportError, RedisImport};
 pub use joining::{JoinTokenError, JoinTokens};
 pub use keyed::{KEYED_LIMIT_LIFETIME, KeySpace};
-pub use lists::{Outcome, Render};
+pub use lists::Outcome;
 pub use observer::{Decided, DecisionObserver};
 pub use providers::{ProviderError, ProviderSecrets};
 pub use secret_store::{SecretError, SecretStore};

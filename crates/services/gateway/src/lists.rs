@@ -21,33 +21,15 @@ pub enum Outcome<'a> {
     OverBudget,
 }
 
-/// Receives the results of a list in the order of its requests.
-pub trait Render: Send {
-    /// Receives the next result.
-    fn write(&mut self, request: &Request<'_>, outcome: Outcome<'_>);
-
-    /// Passes all results to [`Render::write`], which saves a dynamic call for each.
-    /// Deferred requests beyond the end of `routed` were over budget.
-    fn write_all(&mut self, decisions: &Decisions<'_>, routed: &mut dyn Iterator<Item = Result<Verdict, NotDecided>>) {
-        for (request, verdict) in decisions.iter() {
-            match verdict {
-                Some(verdict) => self.write(request, Outcome::Direct(verdict)),
-                None => self.write(request, routed.next().map_or(Outcome::OverBudget, Outcome::Routed)),
-            }
-        }
-    }
-}
-
-impl<F: FnMut(&Request<'_>, Outcome<'_>) + Send> Render for F {
-    fn write(&mut self, request: &Request<'_>, outcome: Outcome<'_>) {
-        self(request, outcome);
-    }
-}
-
 impl Gateway {
     /// Decides independent, validated requests and passes the results to `render` in order. Completes immediately
     /// unless the list is long, or a request waits or is forwarded.
-    pub async fn acquire_each(&self, grant: &Grant, requests: &[Request<'_>], render: &mut dyn Render) {
+    pub async fn acquire_each(
+        &self,
+        grant: &Grant,
+        requests: &[Request<'_>],
+        render: &mut (dyn FnMut(&Request<'_>, Outcome<'_>) + Send),
+    ) {
         if self.lanes.guard().concerns(requests) {
             Box::pin(self.acquire_guarded(grant, requests, render)).await;
         } else {
@@ -56,9 +38,13 @@ impl Gateway {
     }
 
     /// Like [`Gateway::acquire_each`], by the limits alone.
-    pub(crate) async fn decide_each(&self, requests: &[Request<'_>], render: &mut dyn Render) {
+    pub(crate) async fn decide_each(
+        &self,
+        requests: &[Request<'_>],
+        render: &mut (dyn FnMut(&Request<'_>, Outcome<'_>) + Send),
+    ) {
         let Ok(mut held) = self.in_flight.hold(requests.len() * REQUEST_BYTES) else {
-            return requests.iter().for_each(|request| render.write(request, Outcome::OverBudget));
+            return requests.iter().for_each(|request| render(request, Outcome::OverBudget));
         };
         if let Some(charging) = self.legacy_usage(requests) {
             charging.await;
@@ -81,7 +67,13 @@ impl Gateway {
                     Box::pin(self.route_within(&decisions, &mut held, requests.len() * REQUEST_BYTES)).await.into_iter()
             }
         }
-        render.write_all(&decisions, &mut only.into_iter().chain(routed));
+        let mut routed = only.into_iter().chain(routed);
+        for (request, verdict) in decisions.iter() {
+            render(
+                request,
+                verdict.map_or_else(|| routed.next().map_or(Outcome::OverBudget, Outcome::Routed), Outcome::Direct),
+            );
+        }
     }
 
     fn count_direct(&self, decisions: &Decisions<'_>, started: Instant) {

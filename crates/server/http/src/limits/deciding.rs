@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use axum::http::StatusCode;
 use tollgate_api::{AcquireRequest, AcquireResult, Problem, frames};
-use tollgate_gateway::{BudgetExhausted, Gateway, Grant, NotDecided, Outcome, Render, to_decide};
+use tollgate_gateway::{BudgetExhausted, Gateway, Grant, NotDecided, Outcome, to_decide};
 use tollgate_limiter::Costs;
 use tollgate_node::{Request, Verdict, VerdictView};
 
@@ -64,7 +64,7 @@ impl Exchange<'_> {
     }
 
     /// Decides the requests and writes their results, inserting `problems` at their original indexes.
-    async fn decide(&mut self, requests: &[Request<'_>], problems: VecDeque<(usize, Problem)>) {
+    async fn decide(&mut self, requests: &[Request<'_>], mut problems: VecDeque<(usize, Problem)>) {
         let response = &mut self.renderer.response;
         response.reset(StatusCode::OK, if self.format == Format::Frame { frames::MEDIA_TYPE } else { JSON });
         response.body.reserve(ANSWER_BYTES * requests.len());
@@ -75,10 +75,17 @@ impl Exchange<'_> {
         };
         response.body.extend_from_slice(opening);
 
-        let (gateway, grant) = (self.gateway, self.grant);
-        let mut results = Results { exchange: self, problems, place: 0 };
-        gateway.acquire_each(grant, requests, &mut results).await;
-        results.write_due_problems();
+        let (gateway, grant, mut place) = (self.gateway, self.grant, 0);
+        let mut render = |request: &Request<'_>, outcome: Outcome<'_>| {
+            while let Some((_, problem)) = problems.pop_front_if(|(other, _)| *other == place) {
+                self.write_problem(place, problem);
+                place += 1;
+            }
+            self.write_outcome(place, request, outcome);
+            place += 1;
+        };
+        gateway.acquire_each(grant, requests, &mut render).await;
+        problems.into_iter().for_each(|(place, problem)| self.write_problem(place, problem));
         self.renderer.response.body.extend_from_slice(closing);
     }
 
@@ -92,8 +99,11 @@ impl Exchange<'_> {
     fn write_outcome(&mut self, place: usize, request: &Request<'_>, outcome: Outcome<'_>) {
         match outcome {
             Outcome::Direct(verdict) => {
-                self.renderer.describe(verdict);
-                self.write_document(place, verdict);
+                let body = &mut self.renderer.response.body;
+                if self.format != Format::Frame || write_compact_result(body, verdict).is_none() {
+                    self.renderer.describe(verdict);
+                    self.write_document(place, verdict);
+                }
             }
             Outcome::Routed(Ok(verdict)) => {
                 self.describe(&verdict, request.costs);
@@ -123,42 +133,6 @@ impl Exchange<'_> {
             }
             Format::Frame => frames::write_result(&mut response.body, &Err(problem)),
         }
-    }
-}
-
-/// Writes the results of a body in the order of its requests.
-struct Results<'a, 'b> {
-    exchange: &'a mut Exchange<'b>,
-    /// The invalid requests that are not written yet, by ascending index.
-    problems: VecDeque<(usize, Problem)>,
-    /// The index of the next result.
-    place: usize,
-}
-
-impl Results<'_, '_> {
-    fn write_due_problems(&mut self) {
-        while let Some((_, problem)) = self.problems.pop_front_if(|(place, _)| *place == self.place) {
-            self.exchange.write_problem(self.place, problem);
-            self.place += 1;
-        }
-    }
-}
-
-impl Render for Results<'_, '_> {
-    #[inline(always)]
-    fn write(&mut self, request: &Request<'_>, outcome: Outcome<'_>) {
-        if !self.problems.is_empty() {
-            self.write_due_problems();
-        }
-        let Exchange { format, renderer, .. } = self.exchange;
-        let compact = match (*format, &outcome) {
-            (Format::Frame, Outcome::Direct(verdict)) => write_compact_result(&mut renderer.response.body, *verdict),
-            _ => None,
-        };
-        if compact.is_none() {
-            self.exchange.write_outcome(self.place, request, outcome);
-        }
-        self.place += 1;
     }
 }
 
