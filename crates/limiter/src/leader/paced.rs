@@ -183,7 +183,9 @@ impl DecisionContext<'_> {
 
         // A slow bucket's top-up can wait to share a log entry with others.
         let patience_ns = if right.since(end) < pace.ceil_ns(pace.span(least)) {
-            pace.interval_ns() / 4
+            // A bucket cannot spend the part of its grant that lies beyond its burst before that part has refilled.
+            let unrefilled_ns = right.since(self.now).saturating_sub(pace.tolerance_ns());
+            (pace.interval_ns() / 4).max(unrefilled_ns / 2)
         } else if right.since(end).saturating_add(allowance_ns) < reserve_ns {
             0
         } else {
@@ -310,7 +312,9 @@ pub(super) fn with_headroom(
         return ceiling;
     }
 
-    // An empty bucket is granted the unit that refills next.
-    let topped_up = ahead(headroom.least).min(latest_ceiling(pace, options, now).plus(pace.interval_ns()));
+    // An empty bucket is granted the units that refill next, or a flood would cost an entry for each unit.
+    let spare = if pace.remaining(arrival, pace.ticks(now)) < headroom.least { headroom.most } else { headroom.least };
+    let refill_ns = pace.interval_ns().max(options.horizon_lead_ns / 2);
+    let topped_up = ahead(spare).min(latest_ceiling(pace, options, now).plus(refill_ns));
     ceiling.max(topped_up)
 }

@@ -63,6 +63,38 @@ fn a_crash_costs_every_bucket_the_allowance_and_a_handover_nothing() {
 }
 
 #[test]
+fn flooded_token_buckets_share_few_entries_and_a_crash_delays_them_within_the_price() {
+    // The first is bounded by a tenth of its burst, and the second by half of the horizon's lead.
+    for (burst, longest_wait_ms) in [(50, 600), (190, 1_150)] {
+        let pace = Pace::new(10, SECOND, burst).expect("a pace");
+        let mut shard = Shard::of(Algorithm::TokenBucket(pace), at(SECOND));
+        let flood = |shard: &mut Shard, steps| {
+            let mut admitted = 0;
+            for step in 0..steps {
+                shard.leader.permit_allowances(&Limits::default(), true);
+                admitted += u64::from(shard.acquire(key(step % 10), 1).is_ok());
+                shard.commit();
+                shard.now = shard.now.plus(SECOND / 1_000);
+            }
+            admitted
+        };
+        flood(&mut shard, 5_000);
+
+        // Each bucket admits 100 units, which would take at least 100 entries if they were granted one by one.
+        let before = shard.log.len();
+        assert_eq!(flood(&mut shard, 10_000), 1_000);
+        assert!(shard.log.len() - before <= 80, "{} entries", shard.log.len() - before);
+
+        for _ in 0..10 {
+            flood(&mut shard, 4_130);
+            shard.crash();
+            let wait_ms = shard.peek(key(0)).retry_after_ns / 1_000_000;
+            assert!((1..=longest_wait_ms).contains(&wait_ms), "{wait_ms} ms");
+        }
+    }
+}
+
+#[test]
 fn a_limit_that_has_become_idle_loses_nothing() {
     for limit in limits(1_000, YEAR) {
         let mut shard = busy(&limit);
