@@ -9,6 +9,7 @@ mod crashed_grants;
 mod credits;
 mod distant_regions;
 mod fast_buckets;
+mod flooded_limits;
 mod interrupted_batches;
 mod interrupted_moves;
 mod job_driver;
@@ -66,6 +67,7 @@ pub(crate) enum Story {
     Counters,
     LastingHolds,
     FastBuckets,
+    FloodedLimits,
     BudgetFailover,
     InterruptedHandovers,
     SpendLedger,
@@ -100,7 +102,8 @@ impl Story {
             33 => Some(Self::InterruptedMoves),
             34 => Some(Self::StaleLeases),
             35 => Some(Self::QueuesAndClocks),
-            29 | 39 => Some(Self::BusyQuota),
+            29 => Some(Self::BusyQuota),
+            39 => Some(Self::FloodedLimits),
             38 if seed / INTERVAL % 2 == 1 => Some(Self::Counters),
             38 => Some(Self::BusyInline),
             41 => Some(Self::SpendLedger),
@@ -136,6 +139,7 @@ impl Story {
             Self::BusyInline => (Layout::local(3), busy_inline::run),
             Self::LastingHolds => (Layout::local(3), lasting_holds::run),
             Self::FastBuckets => (Layout::local(3), fast_buckets::run),
+            Self::FloodedLimits => (Layout { shards: Some(4), ..Layout::local(3) }, flooded_limits::run),
             Self::BudgetFailover => (Layout::local(3), budget_failover::run),
             Self::InterruptedHandovers => (Layout::local(3), budget_failover::interrupt_handovers),
             Self::DistantRegions => (distant_regions::layout(seed / INTERVAL), distant_regions::run),

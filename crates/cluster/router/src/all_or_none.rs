@@ -14,6 +14,7 @@ use tollgate_limiter::{Matched, Planted, ShardId};
 use tollgate_peers::span::duration;
 use tollgate_shard::{Held, Outcome, ShardRequest};
 
+use crate::bottlenecks::Bottlenecks;
 use crate::bucket_client::{AcquireOptions, BucketClient};
 use crate::degraded::DegradedMode;
 use crate::limit_result::{LimitResult, Refund, rests_on_holds, verdict, with_turn};
@@ -61,6 +62,7 @@ pub struct AllOrNone {
     pub buckets: Arc<BucketClient>,
     pub degraded: Arc<DegradedMode>,
     pub refunds: Arc<Refunds>,
+    pub(crate) bottlenecks: Bottlenecks,
 }
 
 impl AllOrNone {

@@ -3,6 +3,8 @@
 //! All bucket requests are sent together, so each node gets one message. Usually the responses are final. A request
 //! continues separately after a leader change, on contention, or if a hold needs a confirmation.
 
+mod stages;
+
 use std::future::poll_fn;
 use std::ops::Range;
 use std::sync::Arc;
@@ -15,6 +17,7 @@ use tollgate_peers::peers::wire::Feature;
 use tollgate_peers::shard::batch_reply::BatchReplies;
 use tollgate_shard::{Answer, Outcome, ShardResponse};
 
+use self::stages::Staged;
 use crate::all_or_none::{AllOrNone, AwaitedVerdict};
 use crate::bucket_client::{AcquireOptions, AskedAt};
 use crate::direct::Deferred;
@@ -33,14 +36,24 @@ pub(crate) struct Batch<'a> {
     asked_at: AskedAt,
     until: Instant,
     replies: Arc<BatchReplies>,
-    /// For each request, its range in `results` and the number of outstanding responses.
-    entries: Vec<(Range<usize>, usize)>,
+    /// One for each request.
+    entries: Vec<Entry>,
+    /// The outstanding responses of all entries.
+    missing: usize,
     results: Vec<LimitResult>,
     /// One for each request. It is an error until the request is decided.
     verdicts: Vec<Decided>,
     /// Indexes of the requests that continue separately: `retried` have one limit, `resumed` have several.
     retried: Vec<usize>,
     resumed: Vec<(usize, AwaitedVerdict<'a>)>,
+}
+
+struct Entry {
+    /// The request's range in [`Batch::results`].
+    results: Range<usize>,
+    /// The number of outstanding responses.
+    missing: usize,
+    staged: Option<Staged>,
 }
 
 impl<'a> Batch<'a> {
@@ -60,6 +73,7 @@ impl<'a> Batch<'a> {
             until: Instant::now() + services.shards.deadline(),
             replies: BatchReplies::new(buckets),
             entries: Vec::with_capacity(requests.len()),
+            missing: 0,
             results: Vec::with_capacity(buckets),
             verdicts: vec![Err(AcquireError::Unavailable); requests.len()],
             retried: Vec::new(),
@@ -73,10 +87,9 @@ impl<'a> Batch<'a> {
     pub(crate) async fn verdicts(&mut self) -> Vec<Decided> {
         // A request must not hold units while it waits for other requests, which may wait for those units.
         let is_eager = 1 < self.requests.len() && self.requests.len() < self.results.len();
-        let mut missing: usize = self.entries.iter().map(|(_, missing)| missing).sum();
-        while missing > 0 {
-            let arrived = poll_fn(|context| self.replies.poll_take(context, if is_eager { 1 } else { missing })).await;
-            missing -= arrived.len();
+        while self.missing > 0 {
+            let least = if is_eager { 1 } else { self.missing };
+            let arrived = poll_fn(|context| self.replies.poll_take(context, least)).await;
             arrived.iter().for_each(|(index, answer)| self.receive(*index, answer));
         }
 
@@ -88,7 +101,7 @@ impl<'a> Batch<'a> {
     }
 
     fn options(&self, place: usize) -> AcquireOptions {
-        let Deferred { request, limits, buckets } = self.requests[place];
+        let Deferred { request, limits, buckets, .. } = self.requests[place];
         let mut options = AcquireOptions {
             is_part: buckets.len() > 1,
             keeps_order: !request.keyed.is_empty(),
@@ -104,11 +117,31 @@ impl<'a> Batch<'a> {
         options
     }
 
-    fn send_request(&mut self, place: usize) {
-        let (buckets, options, first) = (self.requests[place].buckets, self.options(place), self.results.len());
-        self.results.extend(buckets.iter().map(|bucket| LimitResult::of(bucket.to_matched(), Answer::UNAVAILABLE)));
+    fn results_of(&self, place: usize) -> &[LimitResult] {
+        &self.results[self.entries[place].results.clone()]
+    }
 
-        for result in &mut self.results[first..] {
+    fn send_request(&mut self, place: usize) {
+        let (buckets, first) = (self.requests[place].buckets, self.results.len());
+        self.results.extend(buckets.iter().map(|bucket| LimitResult::of(bucket.to_matched(), Answer::UNAVAILABLE)));
+        self.entries.push(Entry { results: first..self.results.len(), missing: 0, staged: None });
+        self.send_round(place, self.first_stage(place), self.until);
+    }
+
+    /// Starts a round trip of a request: a stage, or else an ordinary attempt at all its buckets.
+    fn send_round(&mut self, place: usize, staged: Option<Staged>, until: Instant) {
+        self.entries[place].staged = staged;
+        match staged {
+            Some(staged) => self.send_stage(place, staged, until),
+            None => self.send_attempt(place, until),
+        }
+        self.advance(place);
+    }
+
+    fn send_attempt(&mut self, place: usize, until: Instant) {
+        let (buckets, options) = (self.requests[place].buckets, self.options(place));
+        let first = self.entries[place].results.start;
+        for result in &mut self.results[first..][..buckets.len()] {
             if let Some(drawn) = self.services.buckets.draw(&result.matched, &options) {
                 *result = drawn;
             }
@@ -118,29 +151,22 @@ impl<'a> Batch<'a> {
         let is_remote = |result: &LimitResult| {
             options.is_part && result.drawn.is_none() && !self.services.shards.is_led_here(result.matched.bucket.key)
         };
-        let last = self.results[first..].iter().position(is_remote).unwrap_or(0);
-        let (mut missing, mut have_admitted, mut may_last) = (0, true, self.may_last);
+        let last = self.results_of(place).iter().position(is_remote).unwrap_or(0);
+        let (mut have_admitted, mut may_last) = (true, self.may_last);
         for index in (0..buckets.len()).filter(|index| *index != last).chain([last]) {
             if self.results[first + index].drawn.is_some() {
                 continue;
             }
             let options = AcquireOptions { is_held: index != last || !have_admitted, may_last, ..options };
-            match self.ask(first + index, &buckets[index], &options) {
-                Some(answer) => self.results[first + index].set_answer(&answer),
-                None => missing += 1,
-            }
+            self.ask(place, index, &buckets[index], &options, until);
             have_admitted &= self.results[first + index].lets_pass();
             may_last &= !self.results[first + index].denies();
         }
-
-        self.entries.push((first..self.results.len(), missing));
-        if missing == 0 {
-            self.conclude(place);
-        }
     }
 
-    /// Returns the response of a bucket, unless it arrives later.
-    fn ask(&self, index: usize, bucket: &Resolved<'_>, options: &AcquireOptions) -> Option<Answer> {
+    /// Sends the request for the bucket at `offset` of an entry, and stores the response if it is immediate.
+    fn ask(&mut self, place: usize, offset: usize, bucket: &Resolved<'_>, options: &AcquireOptions, until: Instant) {
+        let index = self.entries[place].results.start + offset;
         let AllOrNone { shards, buckets, .. } = &**self.services;
         let shard = shards.shard(bucket.bucket.key);
         let hold = options.is_held.then(|| buckets.new_hold());
@@ -152,35 +178,45 @@ impl<'a> Batch<'a> {
                 if options.is_part
                     && let Some(ShardResponse::Acquired(answer)) = shards.slots[shard as usize].respond(&request, false)
                 {
-                    return Some(answer);
+                    return self.results[index].set_answer(&answer);
                 }
                 inbox.ask_in(request, self.replies.slot(index));
             }
             _ if let Some(denied) = buckets.recall_denial(&self.results[index].matched, self.asked_at) => {
-                return Some(denied);
+                return self.results[index].set_answer(&denied);
             }
             Some(ShardLocation::There(node)) => {
                 shards.environment.events.on(Event::Forwarded { shard });
-                shards.outboxes.to(node).ask_in(shard, request(), self.replies.slot(index), self.until);
+                shards.outboxes.to(node).ask_in(shard, request(), self.replies.slot(index), until);
             }
-            None => return Some(Answer::UNAVAILABLE),
+            None => return self.results[index].set_answer(&Answer::UNAVAILABLE),
         }
-        None
+        self.entries[place].missing += 1;
+        self.missing += 1;
     }
 
     fn receive(&mut self, index: usize, answer: &Answer) {
         self.services.buckets.remember_denial(&self.results[index].matched, answer, self.asked_at);
         self.results[index].set_answer(answer);
-        let place = self.entries.partition_point(|(results, _)| results.end <= index);
-        self.entries[place].1 -= 1;
-        if self.entries[place].1 == 0 {
-            self.conclude(place);
+        let place = self.entries.partition_point(|entry| entry.results.end <= index);
+        self.entries[place].missing -= 1;
+        self.missing -= 1;
+        self.advance(place);
+    }
+
+    /// Continues a request if its round trip is complete.
+    fn advance(&mut self, place: usize) {
+        let Entry { missing: 0, staged, .. } = self.entries[place] else { return };
+        self.note_bottlenecks(place);
+        match staged {
+            Some(staged) => self.end_stage(place, staged),
+            None => self.conclude(place),
         }
     }
 
     /// Ends the holds of a request whose responses have all arrived.
     fn conclude(&mut self, place: usize) {
-        let results = &self.results[self.entries[place].0.clone()];
+        let results = self.results_of(place);
         let is_denied = results.iter().any(LimitResult::denies);
         let is_final = |result: &LimitResult| match result.answer.outcome {
             Outcome::Admitted(..) => is_denied || result.hold.is_none_or(|hold| !hold.expires),
@@ -202,7 +238,7 @@ impl<'a> Batch<'a> {
 
     #[cold]
     fn conclude_unusual(&mut self, place: usize) {
-        let (results, options) = (&self.results[self.entries[place].0.clone()], self.options(place));
+        let (results, options) = (self.results_of(place), self.options(place));
         if matches!(results, [only] if only.is_unreached()) {
             return self.retried.push(place);
         }
@@ -260,8 +296,8 @@ impl Drop for Batch<'_> {
             return;
         }
         self.replies.abandon().iter().for_each(|(index, answer)| self.results[*index].set_answer(answer));
-        for (results, _) in self.entries.iter().filter(|(_, missing)| *missing > 0) {
-            self.refund(&self.results[results.clone()]);
+        for entry in self.entries.iter().filter(|entry| entry.missing > 0) {
+            self.refund(&self.results[entry.results.clone()]);
         }
         for part in self.verdicts.iter().flatten().flat_map(|verdict| &verdict.parts) {
             self.services.refunds.tell_refund(&Refund { receipt: part.receipt, hold: None });

@@ -132,7 +132,7 @@ fn lasting_units(limit: &Limit) -> u64 {
 pub struct AskedAt {
     /// Epoch of the cached denials.
     epoch: u64,
-    mono_ns: i64,
+    pub(crate) mono_ns: i64,
 }
 
 /// A permit request in flight. If a timeout or disconnect drops it undecided, the permit is released by its claim id.

@@ -5,6 +5,7 @@
 
 pub mod all_or_none;
 mod batch;
+mod bottlenecks;
 pub mod bucket_client;
 pub mod charging;
 pub mod credits;

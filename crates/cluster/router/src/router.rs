@@ -27,6 +27,7 @@ use tollgate_shard::{ShardRequest, Unavailable};
 
 use crate::all_or_none::AllOrNone;
 use crate::batch::Batch;
+use crate::bottlenecks::Bottlenecks;
 use crate::bucket_client::{AcquireOptions, BucketClient};
 use crate::charging::Charges;
 use crate::credits::{self, Credited};
@@ -157,6 +158,7 @@ impl Router {
         });
 
         let all_or_none = Arc::new(AllOrNone {
+            bottlenecks: Bottlenecks::default(),
             shards: Arc::clone(&shards),
             buckets: Arc::clone(&buckets),
             degraded: Arc::clone(&degraded),

@@ -1,0 +1,123 @@
+//! Concurrent requests at all nodes flood a shared bucket and the buckets of a few users, first in a healthy cluster and
+//! then across failovers. Each also matches a quota that never runs out, and so shows what denied requests have taken.
+
+use tollgate_limiter::{Algorithm, CalendarUnit, Costs, Limit, Pace, Quota};
+use tollgate_node::Request;
+
+use super::stage::{Stage, at_most, exactly, request};
+use super::targeting::{Pending, ensure};
+use crate::kernel::{MS_NS, Ms};
+use crate::oracles::Violation;
+use crate::random::Random;
+use crate::scenario::limit;
+
+const USERS: u64 = 8;
+const QUOTA: u64 = 100_000;
+
+/// The burst of all token buckets, and their milliseconds for one unit.
+const BURST: u64 = 50;
+const SHARED_INTERVAL: Ms = 5;
+const USER_INTERVAL: Ms = 100;
+
+/// The endpoints of each token bucket.
+const SHARED: [&str; 2] = ["shared", "both"];
+const USER: [&str; 2] = ["user", "both"];
+const ENDPOINTS: [&str; 3] = ["shared", "user", "both"];
+
+const HEALTHY: Ms = 3_000;
+
+struct Call {
+    endpoint: &'static str,
+    user: u64,
+    sent: Ms,
+    /// The time of the response, and whether the request was admitted; `None` for an error.
+    response: Pending<Option<(Ms, bool)>>,
+}
+
+impl Call {
+    /// Returns when the request was sent and admitted.
+    fn admission(&self) -> Option<(Ms, Ms)> {
+        let (received, allowed) = (*self.response.get()?)?;
+        allowed.then_some((self.sent, received))
+    }
+}
+
+pub(super) fn run(stage: &mut Stage, random: &mut Random) -> Result<(), Violation> {
+    let pace =
+        |interval: Ms| Algorithm::TokenBucket(Pace::new(1, interval as i64 * MS_NS, BURST).expect("a valid pace"));
+    let quota = Algorithm::SlidingWindow(Quota::new(QUOTA, CalendarUnit::Day.longest_ns()).expect("a valid quota"));
+    stage.put_limit(&Limit { by: Vec::new(), ..limit("global", &SHARED, pace(SHARED_INTERVAL)) })?;
+    stage.put_limit(&limit("user", &USER, pace(USER_INTERVAL)))?;
+    let max_loss = *random.one_of(&[None, None, Some(0)]);
+    stage.put_limit(&Limit { max_loss, ..limit("quota", &[&ENDPOINTS[..], &["quota"]].concat(), quota) })?;
+    stage.until_balanced()?;
+
+    let mut calls = flood(stage, random, HEALTHY);
+    stage.pass(1_500);
+    check_limits(&calls)?;
+    check_healthy(stage, &calls)?;
+
+    for _ in 0..3 {
+        calls.extend(flood(stage, random, 1_000));
+        let id = random.within(1..=3);
+        let links = stage.isolate(id);
+        if random.happens(500_000) {
+            stage.reboot(id);
+        }
+        let span = random.within(0..=2_000);
+        calls.extend(flood(stage, random, span));
+        stage.world.network.mend(&links);
+    }
+    calls.extend(flood(stage, random, 2_000));
+    stage.count_requests(calls.len() as u64, calls.iter().filter_map(Call::admission).count() as u64);
+    check_limits(&calls)
+}
+
+/// Starts one request in each millisecond.
+fn flood(stage: &mut Stage, random: &mut Random, span: Ms) -> Vec<Call> {
+    let send = |_| {
+        let (endpoint, user, sent) = (*random.one_of(&ENDPOINTS), random.within(0..=USERS - 1), stage.world.now);
+        let response = stage.begin(random.within(1..=3), async move |node| {
+            let (labels, begun) = ([("user".into(), user.to_string().into())], tokio::time::Instant::now());
+            let verdict = node.acquire(&Request { labels: &labels, ..request(endpoint) }).await.ok()?;
+            Some((sent + begun.elapsed().as_millis() as Ms + 1, verdict.allowed))
+        });
+        stage.pass(1);
+        Call { endpoint, user, sent, response }
+    };
+    (0..span).map(send).collect()
+}
+
+fn check_healthy(stage: &mut Stage, calls: &[Call]) -> Result<(), Violation> {
+    let decided = calls.iter().filter(|call| matches!(call.response.get(), Some(Some(_)))).count();
+    exactly("a healthy cluster decides every request", "decisions", decided as u64, calls.len() as u64)?;
+
+    let admitted = || calls.iter().filter(|call| call.admission().is_some());
+    let shared = admitted().filter(|call| SHARED.contains(&call.endpoint)).count() as u64;
+    ensure(shared >= HEALTHY / SHARED_INTERVAL, "no capacity is lost without cause", || {
+        format!("the shared bucket admitted {shared}")
+    })?;
+
+    let peeks = stage.decide_for(1, Request { costs: Costs::of_requests(0), ..request("quota") }, (0..USERS).collect());
+    let spent = peeks.iter().map(|(_, verdict)| QUOTA - verdict.limits[0].status.remaining).sum();
+    exactly("a denied request takes nothing", "spent units of the quota", spent, admitted().count() as u64)
+}
+
+fn check_limits(calls: &[Call]) -> Result<(), Violation> {
+    check_bucket("the shared bucket", SHARED_INTERVAL, calls.iter().filter(|call| SHARED.contains(&call.endpoint)))?;
+    (0..USERS).try_for_each(|user| {
+        let own = calls.iter().filter(|call| call.user == user && USER.contains(&call.endpoint));
+        check_bucket("a user's bucket", USER_INTERVAL, own)
+    })
+}
+
+/// Checks a token bucket over every span of time.
+fn check_bucket<'a>(name: &str, interval: Ms, calls: impl Iterator<Item = &'a Call>) -> Result<(), Violation> {
+    let mut admissions: Vec<_> = calls.filter_map(Call::admission).collect();
+    admissions.sort_by_key(|(_, received)| *received);
+    admissions.iter().try_for_each(|(start, _)| {
+        let later = admissions.iter().filter(|(sent, _)| sent >= start);
+        let mut counts = (1..).zip(later.map(|(_, end)| BURST + (end - start) / interval));
+        counts.find(|(count, most)| count > most).map_or(Ok(()), |(count, most)| at_most(name, count, most))
+    })
+}
