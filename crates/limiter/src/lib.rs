@@ -71,7 +71,7 @@ pub use decision::{AcquireInput, Decision, Refusal};
 pub use gcra::Pace;
 pub use key::{BucketId, Key, LANES, LabelColumn, LimitId, MAX_SHARDS, ShardId};
 pub use labels::{Grouping, Pattern, Patterns, Selector};
-pub use leader::{AcquireOrigin, Budget, Credit, DecisionMode, Leader, LeaderOptions};
+pub use leader::{AcquireOrigin, Budget, Credit, DecisionMode, Leader, LeaderOptions, WarmBuckets};
 pub use limit::{Algorithm, BUDGET_UNITS, COST_UNIT, Consistency, Limit, LimitName, OnUnavailable, Scope};
 pub use limit_error::LimitError;
 pub use limits::{Limits, Matched, Selected};

@@ -68,6 +68,7 @@ impl<V: Default> Table<V> {
     }
 
     /// Returns a mutable reference to the value of `key`.
+    #[inline]
     pub fn get_mut(&mut self, key: Key) -> Option<&mut V> {
         let segment = self.segments.get_mut(key.segment(SEGMENTS))?;
         segment.find(key).map(|slot| &mut segment.slots[slot].1)

@@ -3,6 +3,7 @@
 //! The shards of a run of requests are locked together. A request with several limits checks all and then charges all, so it
 //! needs no holds. Any other request is deferred: nothing is taken for it here, and the router sends it to the bucket actors.
 
+mod sets;
 mod shards;
 
 use std::ops::Range;
@@ -11,26 +12,37 @@ use std::sync::Arc;
 
 use smallvec::SmallVec;
 use tollgate_bucket_actor::ShardSlot;
-use tollgate_limiter::{BucketStatus, Key, Limit, Limits, MAX_SHARDS};
+use tollgate_limiter::{BucketStatus, Key, Limit, Limits};
 
+use self::sets::{KeyFilter, ShardSet};
 use self::shards::Shards;
 use crate::locality::Locality;
-use crate::plan::{MAX_GROUP_LIMITS, Plan};
+use crate::plan::{MAX_GROUP_BUCKETS, Plan};
 use crate::request::{Request, Resolved, rank, ttl_ns};
 use crate::reservation::Part;
 use crate::verdict::{LimitVerdict, Verdict, VerdictView};
 
-/// Bounds on the requests and buckets that are decided under the same locks.
+/// A run is decided under the same locks. It ends once it has this many requests or buckets.
 const MAX_RUN_REQUESTS: usize = 128;
-const MAX_RUN_BUCKETS: usize = MAX_RUN_REQUESTS * MAX_GROUP_LIMITS;
+const MAX_RUN_BUCKETS: usize = MAX_GROUP_BUCKETS / 2;
 
-/// A request is deferred if it has more limits than this, or than its share of [`MAX_RUN_BUCKETS`].
+/// The limits that each request of a long list may match without reserving memory.
+const UNRESERVED_LIMITS: usize = 16;
+
+/// A request is deferred if it has more limits than this.
 const MAX_LIMITS: usize = 64;
+
+/// A smaller group has too few requests for each shard to repay [`Shards::admit_group`].
+const MIN_GROUP_REQUESTS: usize = 32;
 
 /// Number of limits that a single request can match without allocating.
 const USUAL_LIMITS: usize = 4;
 
 type BucketVerdict<'a> = LimitVerdict<&'a Arc<Limit>>;
+
+/// Reserves memory for this many buckets, not counting the first of each request, and returns whether it is available.
+/// It is called only for long lists with many limits.
+pub type ReserveBuckets<'a> = dyn FnMut(usize) -> bool + Send + 'a;
 
 /// The requests of a list, and the verdicts of those that were decided directly.
 pub struct Decisions<'a> {
@@ -52,6 +64,8 @@ pub struct Decisions<'a> {
 #[derive(Clone, Copy)]
 pub struct Deferred<'a> {
     pub request: &'a Request<'a>,
+    /// Whether [`ReserveBuckets`] has already reserved its memory.
+    pub has_memory: bool,
     pub(crate) limits: &'a Limits,
     /// Its buckets in the order of its verdict, if they alone decide it. Otherwise empty.
     pub(crate) buckets: &'a [Resolved<'a>],
@@ -66,6 +80,13 @@ impl Deferred<'_> {
         }
         count
     }
+}
+
+/// Consecutive requests that are decided under the same locks.
+struct Run {
+    requests: Range<usize>,
+    /// The number of leading requests that have the same limits and costs.
+    alike: usize,
 }
 
 struct Entry {
@@ -119,7 +140,8 @@ impl<'a> Decisions<'a> {
                 Some(entry) => &self.buckets[entry.buckets.clone()],
                 None => &[],
             };
-            Some(Deferred { request, limits: self.limits, buckets })
+            let has_memory = needs_reservation(self.requests.len(), buckets.len());
+            Some(Deferred { request, has_memory, limits: self.limits, buckets })
         });
         deferred.take(self.requests.len() - self.decided)
     }
@@ -145,40 +167,52 @@ impl<'a> Decisions<'a> {
         slots: &[Arc<ShardSlot>],
         locality: &Locality,
         valid_time: &dyn Fn(u64) -> Option<i64>,
+        reserve: &mut ReserveBuckets<'_>,
     ) -> bool {
-        // Limits that cannot be indexed are scanned for every request, so use shorter runs if there are many limits.
-        let length = if self.limits.len() > 1_000 { 8 } else { MAX_RUN_REQUESTS };
-        let run = self.entries.len()..self.requests.len().min(self.entries.len() + length);
-        let (mut plan, requests) = (Plan::new(self.limits), self.requests);
-        while self.entries.len() < run.end {
-            let (rest, first) = (&requests[self.entries.len()..run.end], self.buckets.len());
-            let count = plan.resolve(rest, |bucket| self.buckets.push(bucket));
-            self.add_entries(&rest[0], count, first);
-        }
+        let run = self.resolve_run(reserve);
+        let has_next = run.requests.end < self.requests.len();
         let mut needed = self.add_verdicts(slots.len() as u32);
         if locality.spans_regions() || !needed.clone().all(|shard| slots[shard].is_open()) {
-            needed = self.defer_routed(run.clone(), slots, locality);
+            needed = self.defer_routed(run.requests.clone(), slots, locality);
         }
-        if self.entries[run.clone()].iter().all(|entry| entry.state == EntryState::Deferred) {
-            return run.end < requests.len();
+        if self.entries[run.requests.clone()].iter().all(|entry| entry.state == EntryState::Deferred) {
+            return has_next;
         }
 
         // After a panic the shards restart, and the requests that are still open are deferred.
-        let decide = AssertUnwindSafe(|| self.decide_locked(run.clone(), needed, slots, valid_time));
-        matches!(catch_unwind(decide), Ok(Some(()))) && run.end < self.requests.len()
+        let decide = AssertUnwindSafe(|| self.decide_locked(run, needed, slots, valid_time));
+        matches!(catch_unwind(decide), Ok(Some(()))) && has_next
+    }
+
+    /// Adds the entries and buckets of the next run.
+    #[inline]
+    fn resolve_run(&mut self, reserve: &mut ReserveBuckets<'_>) -> Run {
+        // Limits that cannot be indexed are scanned for every request, so use shorter runs if there are many limits.
+        let length = if self.limits.len() > 1_000 { 8 } else { MAX_RUN_REQUESTS };
+        let (start, requests) = (self.entries.len(), self.requests);
+        let (end, most_buckets) = (requests.len().min(start + length), self.buckets.len() + MAX_RUN_BUCKETS);
+
+        let (mut plan, mut alike) = (Plan::new(self.limits), None);
+        while self.entries.len() < end && self.buckets.len() < most_buckets {
+            let (rest, first) = (&requests[self.entries.len()..end], self.buckets.len());
+            let count = plan.resolve(rest, |bucket| self.buckets.push(bucket));
+            self.add_entries(&rest[0], count, first, reserve);
+            alike.get_or_insert(count);
+        }
+        Run { requests: start..self.entries.len(), alike: alike.unwrap_or(0) }
     }
 
     /// Opens or defers `request` and those that were resolved with it, `count` in all. Their buckets start at `first`.
     #[inline]
-    fn add_entries(&mut self, request: &Request<'_>, count: usize, first: usize) {
+    fn add_entries(&mut self, request: &Request<'_>, count: usize, first: usize, reserve: &mut ReserveBuckets<'_>) {
         let all = &mut self.buckets[first..];
         let each = all.len() / count;
-        let fits = each <= MAX_LIMITS && each * self.requests.len().min(MAX_RUN_REQUESTS) <= MAX_RUN_BUCKETS;
 
         // The first request stands for all. Its keys were derived first, and a node's region never becomes unknown again.
-        let own = &mut all[..each];
-        let is_simple = fits && (request.reserve.is_none() || self.parts.is_some()) && own.iter().all(is_plain);
-        if !is_simple {
+        let is_simple = each <= MAX_LIMITS
+            && (request.reserve.is_none() || self.parts.is_some())
+            && all[..each].iter().all(is_plain);
+        if !is_simple || needs_reservation(self.requests.len(), each) && !reserve(all.len() - count) {
             self.deferred_keys.insert_all(all);
             self.buckets.truncate(first);
             return self
@@ -187,7 +221,7 @@ impl<'a> Decisions<'a> {
         }
 
         if !request.inline.is_empty() {
-            own.sort_unstable_by_key(|resolved| rank(resolved.limit, resolved.bucket.key));
+            all[..each].sort_unstable_by_key(|resolved| rank(resolved.limit, resolved.bucket.key));
         }
         let starts = (0..count).map(|place| first + place * each);
         self.entries.extend(starts.map(|start| Entry { buckets: start..start + each, state: EntryState::Open }));
@@ -226,7 +260,7 @@ impl<'a> Decisions<'a> {
 
     fn decide_locked(
         &mut self,
-        run: Range<usize>,
+        run: Run,
         needed: ShardSet,
         slots: &[Arc<ShardSlot>],
         valid_time: &dyn Fn(u64) -> Option<i64>,
@@ -246,10 +280,29 @@ impl<'a> Decisions<'a> {
                 shards.insert(*shard, deciding);
             }
         }
-        self.decide_open(run, &mut shards);
+        self.admit_group(&run, &mut shards);
+        self.decide_open(run.requests, &mut shards);
         drop(shards);
         locked.into_iter().for_each(|(_, lock)| lock.finish());
         Some(())
+    }
+
+    /// Admits the warm requests at the start of a run, if many of them match the same single limit.
+    #[inline]
+    fn admit_group(&mut self, run: &Run, shards: &mut Shards<'_>) {
+        let entries = &mut self.entries[run.requests.start..][..run.alike];
+        if entries.len() < MIN_GROUP_REQUESTS || entries[0].buckets.len() != 1 {
+            return;
+        }
+        let group = entries[0].buckets.start..entries[0].buckets.start + entries.len();
+        let verdicts = &mut self.verdicts[group.clone()];
+        shards.admit_group(&self.buckets[group], verdicts, &self.deferred_keys);
+
+        for (entry, _) in entries.iter_mut().zip(verdicts).filter(|(_, verdict)| verdict.allowed) {
+            debug_assert!(entry.state == EntryState::Open, "a deferred request was charged");
+            entry.state = EntryState::Decided { allowed: true };
+            self.decided += 1;
+        }
     }
 
     /// Decides or defers each open request of a run.
@@ -259,7 +312,9 @@ impl<'a> Decisions<'a> {
         // Buckets are scattered in memory, so prefetch all of them before the first decision. Even a single bucket can
         // span several tables.
         let first = entries[0].buckets.start;
-        for (resolved, verdict) in buckets[first..].iter().zip(&verdicts[first..]) {
+        for (resolved, verdict) in
+            buckets[first..].iter().zip(&verdicts[first..]).filter(|(_, verdict)| !verdict.allowed)
+        {
             shards.get(verdict.shard).inspect(|shard| shard.fetch(resolved.bucket));
         }
 
@@ -280,6 +335,11 @@ impl<'a> Decisions<'a> {
     }
 }
 
+/// Returns whether a request with this many limits must reserve memory, in a list of this many requests.
+fn needs_reservation(requests: usize, limits: usize) -> bool {
+    limits * requests.min(MAX_RUN_REQUESTS) > UNRESERVED_LIMITS * MAX_RUN_REQUESTS
+}
+
 /// Returns whether the bucket alone decides for its limit.
 fn is_plain(Resolved { bucket, limit, cost, .. }: &Resolved<'_>) -> bool {
     !limit.is_ban
@@ -287,69 +347,4 @@ fn is_plain(Resolved { bucket, limit, cost, .. }: &Resolved<'_>) -> bool {
         && !limit.algorithm.is_of_permits()
         && *cost <= limit.algorithm.capacity()
         && bucket.key != Key::UNPLACED
-}
-
-/// A set of shards, which iterates in ascending order.
-#[derive(Clone, Default)]
-struct ShardSet([u64; MAX_SHARDS as usize / 64]);
-
-impl ShardSet {
-    fn insert(&mut self, shard: u32) {
-        self.0[shard as usize / 64] |= 1 << (shard % 64);
-    }
-}
-
-impl Iterator for ShardSet {
-    type Item = usize;
-
-    fn next(&mut self) -> Option<usize> {
-        let (index, word) = self.0.iter_mut().enumerate().find(|(_, word)| **word != 0)?;
-        let bit = word.trailing_zeros() as usize;
-        *word &= *word - 1;
-        Some(index * 64 + bit)
-    }
-}
-
-/// A set of bucket keys with false positives. It takes memory only when it is used.
-struct KeyFilter {
-    /// False for a list of one request, which nothing can overtake.
-    is_needed: bool,
-    present: Vec<bool>,
-}
-
-impl KeyFilter {
-    const SIZE: usize = 8_192;
-
-    #[inline]
-    fn for_list(requests: usize) -> Self {
-        Self { is_needed: requests > 1, present: Vec::new() }
-    }
-
-    fn insert_all(&mut self, buckets: &[Resolved<'_>]) {
-        if self.is_needed {
-            self.present.resize(Self::SIZE, false);
-            buckets.iter().for_each(|resolved| self.present[Self::place(resolved)] = true);
-        }
-    }
-
-    #[inline]
-    fn may_contain_any(&self, buckets: &[Resolved<'_>]) -> bool {
-        !self.present.is_empty() && buckets.iter().any(|resolved| self.present[Self::place(resolved)])
-    }
-
-    fn place(resolved: &Resolved<'_>) -> usize {
-        resolved.bucket.key.bits() as usize % Self::SIZE
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn shards_are_locked_once_each_and_in_ascending_order() {
-        let mut set = ShardSet::default();
-        [130, 0, 64, 63, 130, 5].into_iter().for_each(|shard| set.insert(shard));
-        assert_eq!(set.take(9).collect::<Vec<_>>(), [0, 5, 63, 64, 130]);
-    }
 }

@@ -10,8 +10,8 @@ use crate::request::{Request, Resolved, same_text};
 /// Fewer requests than this are hashed faster one by one.
 const MIN_LANES: usize = LANES / 2;
 
-/// Requests with more limits than this are resolved one by one, so that the caller can reject each before the next.
-pub(crate) const MAX_GROUP_LIMITS: usize = 16;
+/// Bounds a group, so that the caller can reject it before it resolves more.
+pub(crate) const MAX_GROUP_BUCKETS: usize = 1_024;
 
 /// The configured limits that the last request of a list matched. They also match each following request that differs
 /// only in label values that no selector reads, such as the user.
@@ -57,7 +57,10 @@ impl<'a> Plan<'a> {
     /// Returns the leading requests whose keys are worth deriving together. The first one fits the plan.
     #[inline]
     fn leading_group(&mut self, requests: &'a [Request<'a>]) -> &'a [Request<'a>] {
-        if requests.len() < MIN_LANES || self.selected.len() > MAX_GROUP_LIMITS || !requests[0].inline.is_empty() {
+        if requests.len() < MIN_LANES
+            || self.selected.len() * LANES > MAX_GROUP_BUCKETS
+            || !requests[0].inline.is_empty()
+        {
             return &[];
         }
         let first = &requests[0];
@@ -71,7 +74,8 @@ impl<'a> Plan<'a> {
                 && is_alike(first, request)
                 && labels_fit(first, request, unread)
         };
-        let alike = 1 + requests[1..].iter().take_while(joins).count();
+        let most = requests.len().min(MAX_GROUP_BUCKETS / self.selected.len().max(1));
+        let alike = 1 + requests[1..most].iter().take_while(joins).count();
         &requests[..if alike % LANES < MIN_LANES { alike - alike % LANES } else { alike }]
     }
 

@@ -33,7 +33,7 @@ use crate::charging::Charges;
 use crate::credits::{self, Credited};
 use crate::degraded::DegradedMode;
 use crate::denial_cache::DenialCache;
-use crate::direct::{Decisions, Deferred};
+use crate::direct::{Decisions, Deferred, ReserveBuckets};
 use crate::limit_result::{LimitResult, verdict};
 use crate::local_fallback::LocalFallback;
 use crate::local_fallback::journal::Journal;
@@ -242,7 +242,7 @@ impl Router {
             let limits = self.limits();
             let mut decisions = Decisions::with_parts(&limits, request);
             if request.reserve.is_none() || self.census.may_reserve() {
-                self.decide_run(&mut decisions);
+                self.decide_run(&mut decisions, &mut |_| false);
             }
             let deferred = decisions.deferred().next();
             let verdict = match deferred {
@@ -255,16 +255,16 @@ impl Router {
     }
 
     /// Decides as many requests as possible on this thread. It never waits, but yields during a long list.
-    pub async fn decide_directly(&self, decisions: &mut Decisions<'_>) {
+    pub async fn decide_directly(&self, decisions: &mut Decisions<'_>, reserve: &mut ReserveBuckets<'_>) {
         let mut slice = TimeSlice::default();
-        while self.decide_run(decisions) {
+        while self.decide_run(decisions, reserve) {
             slice.yield_if_used_up().await;
         }
     }
 
-    fn decide_run(&self, decisions: &mut Decisions<'_>) -> bool {
-        self.is_calm()
-            && decisions.decide_run(&self.shards.slots, &self.degraded.locality, &|version| self.valid_time(version))
+    fn decide_run(&self, decisions: &mut Decisions<'_>, reserve: &mut ReserveBuckets<'_>) -> bool {
+        let valid_time = |version| self.valid_time(version);
+        self.is_calm() && decisions.decide_run(&self.shards.slots, &self.degraded.locality, &valid_time, reserve)
     }
 
     /// Returns false while requests need the extra steps of an outage's charges or of an upgrade from version 0.2.0.
@@ -283,7 +283,7 @@ impl Router {
     pub async fn acquire_many(&self, requests: &[Request<'_>]) -> Vec<Result<Verdict, AcquireError>> {
         let limits = self.limits();
         let mut decisions = Decisions::new(&limits, requests);
-        self.decide_directly(&mut decisions).await;
+        self.decide_directly(&mut decisions, &mut |_| false).await;
         let deferred: Vec<_> = decisions.deferred().collect();
         let mut routed = self.route_many(&deferred).await.into_iter();
         decisions

@@ -1,7 +1,8 @@
 //! Synchronous decisions for a caller with exclusive access to the shard. They need no waiters or effects.
 
 use tollgate_limiter::{
-    AcquireInput, AcquireOrigin, Algorithm, BucketId, BucketStatus, Decision, DecisionMode, Receipt, ShardTime, State,
+    AcquireInput, AcquireOrigin, Algorithm, BucketId, BucketStatus, Decision, DecisionMode, LimitId, Planted, Receipt,
+    ShardTime, State, WarmBuckets,
 };
 
 use crate::holds::{HoldId, HoldKind};
@@ -46,6 +47,21 @@ impl<W: Waiter> Shard<W> {
             Phase::Leading(leader) if self.waiting.is_empty_at(bucket) => {
                 leader.admit_warm(mode, state, now, bucket, cost)
             }
+            _ => None,
+        }
+    }
+
+    /// See [`Leader::warm_buckets`](tollgate_limiter::Leader::warm_buckets). Returns `None` while any request waits.
+    #[inline]
+    pub fn warm_buckets(
+        &mut self,
+        state: &State,
+        now: ShardTime,
+        limit: LimitId,
+        cost: u64,
+    ) -> Option<WarmBuckets<'_>> {
+        match &mut self.phase {
+            Phase::Leading(leader) if self.waiting.is_empty() => leader.warm_buckets(state, now, limit, cost),
             _ => None,
         }
     }

@@ -37,6 +37,11 @@ impl<'a> Grouping<'a> {
         if self.label != IP_LABEL || (self.prefix_bits >= Ipv4Addr::BITS && !value.contains(':')) {
             return value.into();
         }
+        self.canonical_network(value)
+    }
+
+    #[inline(never)]
+    fn canonical_network(self, value: &str) -> Cow<'_, str> {
         let bare = value.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(value);
         bare.parse::<IpAddr>().map_or(value.into(), |address| self.network(address.to_canonical()).to_string().into())
     }

@@ -7,7 +7,7 @@ use super::paced::{has_ample_grant, inline_reach, is_far_within, is_renewal_due}
 use super::spending::Spending;
 use super::{DecisionMode, Leader};
 use crate::state::LimitState;
-use crate::{Algorithm, BucketId, BucketStatus, Calendar, Key, Pace, ShardTime, State};
+use crate::{Algorithm, BucketId, BucketStatus, Calendar, Key, LimitId, Pace, ShardTime, State};
 
 impl Leader {
     /// Admits `cost` units as [`Leader::decide_in`] would, but without a receipt. `None` changes nothing, and leaves the
@@ -36,14 +36,34 @@ impl Leader {
             // `retry_after_ns` is already 0. Rebuilding the status lets the path below keep its own in registers.
             return Some(BucketStatus { retry_after_ns: 0, ..status });
         }
-        let Spending::Paced(Algorithm::TokenBucket(pace), arrivals, _) = self.limits.get_mut(&bucket.limit)? else {
+        self.token_buckets(state, now, bucket.limit, cost)?.decide(bucket.key, mode != DecisionMode::Check)
+    }
+
+    /// Prepares [`Leader::admit_warm`] for many requests with the same limit and cost. Returns `None` unless the limit is
+    /// a configured token bucket that the horizon can cover, and no change, reset or refund awaits its commit.
+    #[inline]
+    pub fn warm_buckets(
+        &mut self,
+        state: &State,
+        now: ShardTime,
+        limit: LimitId,
+        cost: u64,
+    ) -> Option<WarmBuckets<'_>> {
+        let is_changing = self.reshaping.is_some() || self.wanted.has_resets() || !self.wanted.withheld.is_empty();
+        if cost == 0 || limit.is_inline() || is_changing {
+            return None;
+        }
+        let buckets = self.token_buckets(state, now, limit, cost)?;
+        is_far_within(buckets.horizon, buckets.pace, now, buckets.commit_ns).then_some(buckets)
+    }
+
+    #[inline(always)]
+    fn token_buckets(&mut self, state: &State, now: ShardTime, limit: LimitId, cost: u64) -> Option<WarmBuckets<'_>> {
+        let Spending::Paced(Algorithm::TokenBucket(pace), arrivals, _) = self.limits.get_mut(&limit)? else {
             return None;
         };
-        let admission = Admission { pace: *pace, key: bucket.key, now, cost, takes: mode != DecisionMode::Check };
-        let status =
-            admission.apply(arrivals, |end| is_far_within(state.horizon(), *pace, end, self.options.commit_ns))?;
-        self.active |= admission.takes;
-        Some(status)
+        let (horizon, commit_ns) = (state.horizon(), self.options.commit_ns);
+        Some(WarmBuckets { arrivals, active: &mut self.active, pace: *pace, now, cost, horizon, commit_ns })
     }
 
     /// An inline token bucket is covered by its own ceiling, or by its limit's horizon.
@@ -113,6 +133,41 @@ impl Leader {
     }
 }
 
+/// One shard's token buckets of a configured limit, for requests of one cost at one instant.
+pub struct WarmBuckets<'a> {
+    arrivals: &'a mut Arrivals,
+    /// Set by a charge, so that the leader renews its horizon.
+    active: &'a mut bool,
+    pace: Pace,
+    now: ShardTime,
+    cost: u64,
+    horizon: ShardTime,
+    commit_ns: i64,
+}
+
+impl WarmBuckets<'_> {
+    /// Prefetches a bucket into the CPU cache.
+    #[inline]
+    pub fn prefetch(&self, key: Key) {
+        self.arrivals.prefetch(key);
+    }
+
+    /// Charges a bucket. `None` changes nothing, so every further call for this key returns `None` too.
+    #[inline(always)]
+    pub fn admit(&mut self, key: Key) -> Option<BucketStatus> {
+        self.decide(key, true)
+    }
+
+    #[inline(always)]
+    fn decide(&mut self, key: Key, takes: bool) -> Option<BucketStatus> {
+        let Self { pace, now, cost, horizon, commit_ns, .. } = *self;
+        let admission = Admission { pace, key, now, cost, takes };
+        let status = admission.apply(self.arrivals, |end| is_far_within(horizon, pace, end, commit_ns))?;
+        *self.active |= takes;
+        Some(status)
+    }
+}
+
 /// A request at a token bucket.
 #[derive(Clone, Copy)]
 struct Admission {
@@ -161,8 +216,11 @@ impl Admission {
         let end = now.max(*arrival).plus(interval_ns * cost.cast_signed());
         (end.since(now) <= tolerance_ns && is_covered(end)).then_some(())?;
         if takes {
+            let was_full = *arrival <= now;
+            *arrival = end;
+
             // A full bucket is the common case, and its remaining units need no division.
-            if std::mem::replace(arrival, end) <= now {
+            if was_full {
                 return Some((pace.burst() - cost, end.since(now)));
             }
         }

@@ -35,6 +35,11 @@ impl Withheld {
     }
 
     #[inline]
+    pub(super) fn is_empty(&self) -> bool {
+        self.next.is_empty() && self.in_flight.is_empty()
+    }
+
+    #[inline]
     pub(super) fn contains(&self, bucket: BucketId) -> bool {
         self.next.contains_key(&bucket) || self.in_flight.contains_key(&bucket)
     }
@@ -42,7 +47,7 @@ impl Withheld {
     /// The amount withheld from a slice or a token bucket, or `None` if a limit change has made it unknown.
     #[inline]
     pub(super) fn amount(&self, bucket: BucketId, generation: u32, slice: Option<ShardTime>) -> Option<i128> {
-        if self.next.is_empty() && self.in_flight.is_empty() {
+        if self.is_empty() {
             return Some(0);
         }
         let all = self.next.get(&bucket).into_iter().chain(self.in_flight.get(&bucket)).flatten();

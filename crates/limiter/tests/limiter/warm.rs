@@ -79,7 +79,11 @@ fn compare(algorithm: Algorithm, steps: &[(i64, u64, u8)], input: impl Fn(usize,
         let decide =
             |shard: &mut Shard| shard.leader.decide_in(mode, &shard.state, shard.now, &ask, AcquireOrigin::default());
         let expected = decide(&mut general);
-        match short.leader.admit_warm(mode, &short.state, short.now, ask.bucket, cost) {
+        let admitted = match short.leader.warm_buckets(&short.state, short.now, ask.bucket.limit, cost) {
+            Some(mut group) if action % 2 == 1 => group.admit(ask.bucket.key),
+            _ => short.leader.admit_warm(mode, &short.state, short.now, ask.bucket, cost),
+        };
+        match admitted {
             Some(status) => {
                 shortcuts += 1;
                 assert!(

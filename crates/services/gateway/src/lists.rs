@@ -43,7 +43,8 @@ impl Gateway {
         requests: &[Request<'_>],
         render: &mut (dyn FnMut(&Request<'_>, Outcome<'_>) + Send),
     ) {
-        let Ok(mut held) = self.in_flight.hold(requests.len() * REQUEST_BYTES) else {
+        let mut bytes = requests.len() * REQUEST_BYTES;
+        let Ok(mut held) = self.in_flight.hold(bytes) else {
             return requests.iter().for_each(|request| render(request, Outcome::OverBudget));
         };
         if let Some(charging) = self.legacy_usage(requests) {
@@ -51,7 +52,12 @@ impl Gateway {
         }
         let (started, limits) = (Instant::now(), self.node.limits());
         let mut decisions = Decisions::new(&limits, requests);
-        self.node.router().decide_directly(&mut decisions).await;
+        let mut reserve = |buckets| {
+            // Enough to route the requests too, or the reservation could starve those that are deferred.
+            let total = bytes + buckets * FURTHER_LIMIT_BYTES;
+            held.grow_to(total).map(|()| bytes = total).is_ok()
+        };
+        self.node.router().decide_directly(&mut decisions, &mut reserve).await;
         self.count_direct(&decisions, started);
 
         let first_deferred = decisions.deferred().next();
@@ -62,10 +68,7 @@ impl Gateway {
                 let decided = self.node.router().route_many(&[deferred]).await.pop();
                 only = decided.map(|decided| self.count(deferred.request, (decided, None), started.elapsed()));
             }
-            Some(_) => {
-                routed =
-                    Box::pin(self.route_within(&decisions, &mut held, requests.len() * REQUEST_BYTES)).await.into_iter()
-            }
+            Some(_) => routed = Box::pin(self.route_within(&decisions, &mut held, bytes)).await.into_iter(),
         }
         let mut routed = only.into_iter().chain(routed);
         for (request, verdict) in decisions.iter() {
@@ -99,7 +102,9 @@ impl Gateway {
         let (mut slice, mut fitting) = (TimeSlice::default(), Vec::new());
         for deferred in decisions.deferred() {
             slice.take_turn().await;
-            bytes += deferred.limit_count().saturating_sub(1) * FURTHER_LIMIT_BYTES;
+            if !deferred.has_memory {
+                bytes += deferred.limit_count().saturating_sub(1) * FURTHER_LIMIT_BYTES;
+            }
             if held.grow_to(bytes).is_err() {
                 break;
             }

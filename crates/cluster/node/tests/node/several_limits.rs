@@ -121,7 +121,12 @@ async fn a_warm_decision_neither_waits_nor_allocates() {
         }];
         let allocations = allocation_counter::measure(|| {
             let mut decisions = Decisions::new(&limits, &requests);
-            fixture.node.router().decide_directly(&mut decisions).now_or_never().expect("it does not wait");
+            fixture
+                .node
+                .router()
+                .decide_directly(&mut decisions, &mut |_| false)
+                .now_or_never()
+                .expect("it does not wait");
             let verdict = decisions.iter().find_map(|(_, verdict)| verdict).expect("it is not deferred");
             assert_eq!((verdict.allowed, verdict.limits.len()), (is_allowed, 2));
         });

@@ -1,10 +1,11 @@
-//! Decides one request at shards that are locked.
+//! Decides requests at shards that are locked.
 
 use smallvec::SmallVec;
 use tollgate_bucket_actor::Deciding;
-use tollgate_limiter::{AcquireInput, AcquireOrigin, Decision, DecisionMode, MAX_SHARDS};
+use tollgate_limiter::{AcquireInput, AcquireOrigin, BucketId, Decision, DecisionMode, MAX_SHARDS};
 use tollgate_peers::span::nanos;
 
+use super::sets::KeyFilter;
 use super::{BucketVerdict, USUAL_LIMITS};
 use crate::request::{Request, Resolved, ttl_ns};
 use crate::reservation::Part;
@@ -31,6 +32,37 @@ impl<'a> Shards<'a> {
     #[inline]
     pub(super) fn get(&mut self, shard: u32) -> Option<&mut Deciding<'a>> {
         self.deciding.get_mut(usize::from(self.places[shard as usize]))
+    }
+
+    /// Admits those requests of a group whose token buckets are warm, and looks up the limit once for each shard. The
+    /// requests have one bucket each, of the same limit and at the same cost.
+    ///
+    /// If a request is left undecided, so are all later ones for its bucket, which preserves their order.
+    pub(super) fn admit_group(
+        &mut self,
+        buckets: &[Resolved<'_>],
+        verdicts: &mut [BucketVerdict<'_>],
+        deferred: &KeyFilter,
+    ) {
+        let Resolved { bucket: BucketId { limit, .. }, cost, .. } = buckets[0];
+        let mut warm: Vec<_> = self.deciding.iter_mut().map(|shard| shard.warm_buckets(limit, cost)).collect();
+        let place = |verdict: &BucketVerdict<'_>| usize::from(self.places[verdict.shard as usize]);
+
+        for (resolved, verdict) in buckets.iter().zip(&*verdicts) {
+            if let Some(Some((shard, _))) = warm.get(place(verdict)) {
+                shard.prefetch(resolved.bucket.key);
+            }
+        }
+        for (resolved, verdict) in buckets.iter().zip(verdicts) {
+            debug_assert_eq!((resolved.bucket.limit, resolved.cost), (limit, cost), "a group is mixed");
+            if let Some(Some((shard, decided))) = warm.get_mut(place(verdict))
+                && !deferred.may_contain_any(std::slice::from_ref(resolved))
+                && let Some(status) = shard.admit(resolved.bucket.key)
+            {
+                (verdict.allowed, verdict.status) = (true, status);
+                **decided += 1;
+            }
+        }
     }
 
     /// Charges all buckets of a request or none, and returns whether it is allowed. `None` defers the request.

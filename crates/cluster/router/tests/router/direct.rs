@@ -36,7 +36,7 @@ async fn warm(limits: Vec<Limit>) -> Fixture {
 async fn directly(fixture: &Fixture, requests: &[Request<'_>]) -> Vec<Option<bool>> {
     let limits = fixture.node.limits();
     let mut decisions = Decisions::new(&limits, requests);
-    fixture.node.router().decide_directly(&mut decisions).await;
+    fixture.node.router().decide_directly(&mut decisions, &mut |_| false).await;
     assert!(
         decisions.deferred().all(|deferred| deferred.limit_count() == limits.len() + deferred.request.inline.len())
     );
@@ -87,13 +87,57 @@ async fn no_request_overtakes_a_deferred_one_at_its_bucket() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_longer_list_decides_fewer_limits_directly() {
+async fn without_memory_a_longer_list_decides_fewer_limits_directly() {
     for (count, length, is_direct) in [(64, 32, true), (64, 33, false), (16, 200, true), (17, 200, false)] {
         let fixture = warm((0..count).map(|number| fast(&format!("l{number}"), 5)).collect()).await;
         let expected: Vec<_> = (0..length).map(|place| is_direct.then_some(place < 5)).collect();
         assert_eq!(directly(&fixture, &vec![request(&user("ann"), 1); length]).await, expected, "{count}, {length}");
         assert_eq!(remaining(&fixture, "ann").await, vec![if is_direct { 0 } else { 5 }; count]);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_long_list_with_many_limits_is_decided_directly_while_its_memory_lasts() {
+    let fixture = warm((0..64).map(|number| fast(&format!("l{number}"), 5)).collect()).await;
+    let (limits, ann) = (fixture.node.limits(), user("ann"));
+    let requests = vec![Request { patience: Duration::from_secs(1), ..request(&ann, 1) }; 200];
+    let (mut decisions, mut left) = (Decisions::new(&limits, &requests), 160 * 63_usize);
+    let mut reserve = |buckets| left.checked_sub(buckets).map(|rest| left = rest).is_some();
+    fixture.node.router().decide_directly(&mut decisions, &mut reserve).await;
+
+    let has_memory: Vec<_> = decisions.deferred().map(|deferred| deferred.has_memory).collect();
+    assert_eq!(has_memory, [vec![true; 155], vec![false; 40]].concat());
+    assert_eq!(remaining(&fixture, "ann").await, [0; 64]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_of_warm_and_new_buckets_counts_down_in_order() {
+    let fixture = warm(vec![fast("a", 7)]).await;
+    let users: Vec<_> = (0..20).map(|number| user(&number.to_string())).collect();
+    let half: Vec<_> = users.iter().step_by(2).map(|labels| request(labels, 1)).collect();
+    assert_eq!(directly(&fixture, &half).await, [Some(true); 10]);
+
+    let requests: Vec<_> = users.iter().cycle().take(100).map(|labels| request(labels, 2)).collect();
+    let verdicts = fixture.node.router().acquire_many(&requests).now_or_never().expect("no wait");
+    let found: Vec<_> =
+        verdicts.iter().flatten().map(|verdict| (verdict.allowed, verdict.limits[0].status.remaining)).collect();
+    let expected: Vec<_> = (0..100).map(|place| (place < 60, 4 + place % 2 - 2 * (place / 20).min(2))).collect();
+    assert_eq!(found, expected);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_overtakes_neither_a_deferred_request_nor_a_queue() {
+    let (fixture, ann) = (warm(vec![fast("a", 500)]).await, user("ann"));
+    assert!(fixture.acquire("ann", 400).await.allowed);
+    let queued = Request { patience: Duration::from_secs(1), ..request(&ann, 400) };
+    let group = [request(&ann, 1); 40];
+    assert_eq!(directly(&fixture, &[&[queued; 128][..], &group].concat()).await, [None; 168]);
+
+    let mut waiting = Box::pin(fixture.node.acquire(&queued));
+    assert!((&mut waiting).now_or_never().is_none());
+    assert_eq!(directly(&fixture, &group).await, [None; 40]);
+    fixture.clock.pass(SECOND / 10);
+    assert!(waiting.await.expect("a verdict").allowed);
 }
 
 #[tokio::test(start_paused = true)]
@@ -115,7 +159,7 @@ async fn nothing_is_decided_directly_with_stale_limits_or_without_a_lease() {
     let (fixture, ann, stale) = (warm(vec![fast("a", 5)]).await, user("ann"), Limits::default());
     let requests = [request(&ann, 0)];
     let mut decisions = Decisions::new(&stale, &requests);
-    fixture.node.router().decide_directly(&mut decisions).await;
+    fixture.node.router().decide_directly(&mut decisions, &mut |_| false).await;
     assert_eq!(decisions.deferred().count(), 1);
 
     fixture.clock.pass(60 * SECOND);
