@@ -65,8 +65,19 @@ impl ShardSlot {
         is_direct.then(|| self.decide(|deciding| deciding.respond(request, is_remote)))??
     }
 
-    /// Serves a [`ShardRequest::Keep`] immediately if possible. On `false`, the caller must put it into the inbox.
-    pub fn keep(&self, hold: HoldId) -> bool {
+    /// Ends a hold or refunds a receipt immediately if possible. On `false`, nothing has changed.
+    pub fn follow_up(&self, request: &ShardRequest) -> bool {
+        match request {
+            ShardRequest::Keep(hold) => self.keep(*hold),
+            ShardRequest::GiveBack(_) | ShardRequest::Cancel(..) | ShardRequest::Release(_) => {
+                self.decide(|Deciding { shard, state, now, .. }| shard.undo_directly(state, *now, request))
+                    == Some(true)
+            }
+            _ => false,
+        }
+    }
+
+    fn keep(&self, hold: HoldId) -> bool {
         let keep = AssertUnwindSafe(|| Some(self.try_lock()?.leadership()?.shard.keep_directly(hold)));
         self.is_open() && matches!(catch_unwind(keep), Ok(Some(true)))
     }

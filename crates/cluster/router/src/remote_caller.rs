@@ -9,7 +9,6 @@ use tollgate_peers::peers::outbox::{Outbox, ReturnAddress};
 use tollgate_peers::peers::wire::{RemoteAnswer, RemoteAsk};
 use tollgate_peers::shard::inbox::Inbox;
 use tollgate_raft::NodeId;
-use tollgate_shard::ShardRequest;
 
 /// The sender of a batch.
 pub struct RemoteCaller {
@@ -29,9 +28,7 @@ impl RemoteCaller {
 
             // Once a request has to wait, the later ones of its shard stay behind it.
             let slot = slots.get(shard as usize).filter(|_| is_reachable && !queued.contains_key(&shard));
-            if let ShardRequest::Keep(hold) = *request
-                && slot.is_some_and(|slot| slot.keep(hold))
-            {
+            if slot.is_some_and(|slot| slot.follow_up(request)) {
                 continue;
             }
             match slot.and_then(|slot| slot.respond(request, true)) {

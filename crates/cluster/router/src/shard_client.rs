@@ -260,7 +260,7 @@ impl ShardClient {
     pub fn tell(&self, node: NodeId, shard: ShardId, request: ShardRequest) {
         if node != self.me {
             self.outboxes.to(node).tell(shard, request);
-        } else if self.slots[shard as usize].respond(&request, false).is_none() {
+        } else if !self.slots[shard as usize].follow_up(&request) {
             self.inboxes[shard as usize].tell(request);
         }
     }
@@ -268,10 +268,7 @@ impl ShardClient {
     /// Ends a hold that does not expire. If the message is lost or the leader has changed, its units count as spent anyway.
     pub(crate) fn keep(&self, key: Key, hold: Held) {
         debug_assert!(!hold.expires, "{hold:?} needs a confirmation");
-        let shard = self.shard(key);
-        if hold.holder != self.me || !self.slots[shard as usize].keep(hold.id) {
-            self.tell(hold.holder, shard, ShardRequest::Keep(hold.id));
-        }
+        self.tell(hold.holder, self.shard(key), ShardRequest::Keep(hold.id));
     }
 
     /// Waits for a valid lease until the request deadline, and returns whether the node has one.

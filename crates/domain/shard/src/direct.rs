@@ -109,6 +109,23 @@ impl<W: Waiter> Shard<W> {
         is_direct
     }
 
+    /// Serves a [`ShardRequest::GiveBack`], `Cancel` or `Release` like [`Shard::refund_directly`]. Returns `false`, and
+    /// changes nothing, if it must go through `step`.
+    pub fn undo_directly(&mut self, state: &State, now: ShardTime, request: &ShardRequest) -> bool {
+        let (hold, receipt) = match *request {
+            _ if Planted::HoldNeverReleased.is_made() => return false,
+            ShardRequest::GiveBack(receipt) => (None, receipt),
+            ShardRequest::Cancel(hold, receipt) => (Some(hold), receipt),
+            ShardRequest::Release(hold) if let Some(receipt) = self.holds.receipt(hold) => (Some(hold), receipt),
+            _ => return false,
+        };
+        let is_refunded = self.refund_directly(state, now, &receipt, receipt.units);
+        if is_refunded && let Some(hold) = hold {
+            self.holds.release(hold);
+        }
+        is_refunded
+    }
+
     /// Serves a local or remote router's request at the [`Shard::direct_time`]. Returns `None` if it must go through
     /// `step`.
     pub fn respond_directly(

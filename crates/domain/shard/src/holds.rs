@@ -142,6 +142,11 @@ impl Holds {
         self.units.get(&bucket).copied().unwrap_or(0)
     }
 
+    /// The receipt of an open hold.
+    pub(crate) fn receipt(&self, id: HoldId) -> Option<Receipt> {
+        self.held.get(&id).map(|held| held.receipt)
+    }
+
     /// Ends a hold and keeps its units spent. Returns its receipt, or `None` if the hold has expired or is not open.
     pub(crate) fn confirm(&mut self, id: HoldId, now: ShardTime) -> Option<Receipt> {
         self.forget_confirmed(now);

@@ -15,6 +15,9 @@ impl Script {
         let Some(now) = shard.direct_time(&self.state, self.clocks.mono_ns, self.limits.version()) else {
             return Ok("not ready".to_owned());
         };
+        if shard.undo_directly(&self.state, now, request) {
+            return Ok("router: refunded".to_owned());
+        }
         match shard.respond_directly(&self.state, now, request, client.is_remote) {
             Some(response) => self.tell(vec![Effect::Reply(client, response)]),
             None => Ok(format!("{}: deferred", client.name)),
