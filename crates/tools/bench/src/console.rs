@@ -42,6 +42,7 @@ const SKEWED: Workload = Workload {
         period_seconds: 1,
     }],
     unmatched_limits: 0,
+    expects_denials: true,
     tier: None,
     users: Users::Zipf(10_000),
     call: Call::Acquire,

@@ -26,7 +26,7 @@ impl Comparison {
             for sample in samples {
                 let Sample { decisions, denials, cpu, .. } = *sample;
                 ensure!(decisions > denials && !cpu.is_zero(), "{name} allowed nothing or used no measurable CPU");
-                let is_expected = (denials > 0) == row.workload.expects_denials();
+                let is_expected = (denials > 0) == row.workload.expects_denials;
                 ensure!(is_expected, "{name} unexpectedly denied {denials} of {decisions} requests");
             }
             Ok(Summary::of(samples))

@@ -52,7 +52,7 @@ impl Peer {
     }
 }
 
-pub(crate) static ROWS: [Row; 18] = [
+pub(crate) static ROWS: [Row; 20] = [
     Row { name: "one", title: "One limit, 10,000 users", workload: ONE, peer: Peer::Throttlecrab, target: Some(0.75) },
     Row {
         name: "inline",
@@ -71,7 +71,13 @@ pub(crate) static ROWS: [Row; 18] = [
     Row {
         name: "zipf",
         title: "Tier basic, 100,000 users by Zipf",
-        workload: Workload { limits: &[BASIC], tier: Some("basic"), users: Users::Zipf(100_000), ..ONE },
+        workload: Workload {
+            limits: &[BASIC],
+            tier: Some("basic"),
+            users: Users::Zipf(100_000),
+            expects_denials: true,
+            ..ONE
+        },
         peer: Peer::Lua,
         target: Some(1.0),
     },
@@ -139,6 +145,20 @@ pub(crate) static ROWS: [Row; 18] = [
         target: Some(2.2),
     },
     Row {
+        name: "flood-global",
+        title: "Three nodes, global limit exhausted",
+        workload: Workload { limits: &[SMALL_GLOBAL, ORG, USER], ..FLOOD },
+        peer: Peer::Lua,
+        target: None,
+    },
+    Row {
+        name: "flood-orgs",
+        title: "Three nodes, org limits exhausted",
+        workload: Workload { limits: &[GLOBAL, SMALL_ORG, USER], ..FLOOD },
+        peer: Peer::Lua,
+        target: None,
+    },
+    Row {
         name: "tls",
         title: "TLS, open connections",
         workload: Workload { topology: Topology::OneNodeWithTls, ..ONE },
@@ -174,10 +194,12 @@ pub(crate) const ONE: Workload = Workload {
     unmatched_limits: 0,
     tier: None,
     users: Users::Warm(10_000),
+    expects_denials: false,
     call: Call::Acquire,
     topology: Topology::OneNode,
 };
 pub(crate) const THREE: Workload = Workload { limits: &[GLOBAL, ORG, USER], ..ONE };
+const FLOOD: Workload = Workload { topology: Topology::ThreeNodes, expects_denials: true, ..THREE };
 const QUOTA: Workload = Workload { limits: &[DAILY], users: Users::Uniform(200_000), ..ONE };
 const LLM: Workload =
     Workload { limits: &[], users: Users::Distinct, call: Call::Completion { context_bytes: 0 }, ..ONE };
@@ -205,6 +227,10 @@ const GLOBAL: Limit = Limit {
     rate: 600_000_000,
     ..USER
 };
+
+// The warm-up exhausts each of these. It then admits a thousand decisions a second over all its buckets.
+const SMALL_GLOBAL: Limit = Limit { algorithm: Algorithm::TokenBucket { burst: 1_000 }, rate: 60_000, ..GLOBAL };
+const SMALL_ORG: Limit = Limit { algorithm: Algorithm::TokenBucket { burst: 50 }, rate: 600, ..ORG };
 
 /// The built-in tier of this name.
 const BASIC: Limit = Limit { name: "basic", algorithm: Algorithm::TokenBucket { burst: 20 }, rate: 100, ..USER };

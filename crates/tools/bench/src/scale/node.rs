@@ -35,6 +35,7 @@ pub(super) const fn workload(limit: &'static Limit, users: u32) -> Workload {
     Workload {
         limits: std::slice::from_ref(limit),
         unmatched_limits: 0,
+        expects_denials: false,
         tier: Some(limit.name),
         users: Users::Uniform(users),
         call: Call::Acquire,

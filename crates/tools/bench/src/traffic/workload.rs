@@ -16,6 +16,8 @@ pub(crate) struct Workload {
     /// The label `tier` of the requests. If set, the limits match on it instead of the endpoint.
     pub(crate) tier: Option<&'static str>,
     pub(crate) users: Users,
+    /// Whether the traffic is meant to exhaust buckets.
+    pub(crate) expects_denials: bool,
     pub(crate) call: Call,
     pub(crate) topology: Topology,
 }
@@ -77,11 +79,6 @@ impl Workload {
 
     pub(crate) fn nodes(&self) -> usize {
         if matches!(self.topology, Topology::ThreeNodes) { 3 } else { 1 }
-    }
-
-    /// Only the skewed workload is meant to exhaust buckets.
-    pub(crate) fn expects_denials(&self) -> bool {
-        matches!(self.users, Users::Zipf(_))
     }
 
     /// The configuration of a node.
