@@ -82,6 +82,9 @@ async fn many_requests_are_answered_in_order_and_independently() {
     assert_eq!(statuses, [200, 200, 200, 400, 400, 422, 429]);
     assert_eq!(results[3]["field"], json!("requests[3].endpoint"));
     assert_eq!(keys(&results[0])[0], "allowed");
+
+    let detail = node.post("/v1/acquire_many", json!([])).await.body["detail"].to_string();
+    assert!(detail.contains("expected an object with the field `requests`"), "{detail}");
 }
 
 #[tokio::test]

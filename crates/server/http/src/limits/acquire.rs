@@ -114,7 +114,7 @@ async fn parse_and_decide(exchange: &mut Exchange<'_>, body: &[u8]) -> Result<()
 
 /// A list of unparsed requests.
 #[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, expecting = "an object with the field `requests`")]
 struct RawRequests<'a> {
     #[serde(borrow)]
     requests: Vec<&'a RawValue>,
