@@ -80,9 +80,9 @@ impl Http1<'_> {
         Ok(None)
     }
 
-    async fn drive_hyper<W: Wire + ?Sized>(
+    async fn drive_hyper(
         &self,
-        heads: &mut CheckedHeads<'_, &mut W>,
+        heads: &mut CheckedHeads<'_, &mut (dyn Wire + '_)>,
         half_close: bool,
     ) -> io::Result<()> {
         let routing = Routing::new(&self.api.router, self.socket.clone(), self.admission, self.is_secure);
