@@ -868,8 +868,9 @@ impl<W: Waiter> Shard<W> {
         let mut turned_away = Vec::new();
         let mut places: BTreeMap<BucketId, Place> = BTreeMap::new();
         let mut behind_queues: BTreeMap<BucketId, Vec<Pending<W>>> = BTreeMap::new();
-        for pending in self.waiting.take_for_grant() {
+        for mut pending in self.waiting.take_for_grant() {
             let bucket = pending.acquire.bucket;
+            pending.extend_grant_wait(leading.now.plus(self.options.deadline_ns));
             if pending.waiter.is_gone() {
                 pending.release_permit(leading);
                 self.came_back(bucket, leading.now);

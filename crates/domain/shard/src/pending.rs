@@ -110,6 +110,12 @@ impl<W: Waiter> Pending<W> {
         }
     }
 
+    /// Moves the deadline for a grant to `until`, within the request's maximum wait. A request behind others can need
+    /// several commits, which is no sign of overload while each of them is on time.
+    pub(crate) fn extend_grant_wait(&mut self, until: ShardTime) {
+        self.grant_until = self.grant_until.map(|deadline| deadline.max(until.min(self.patient_until)));
+    }
+
     /// Deadline of the wait for the outcome of holds.
     pub(crate) fn hold_until(&self) -> ShardTime {
         self.hold_until.unwrap_or(ShardTime::MIN)
