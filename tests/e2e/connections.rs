@@ -299,6 +299,22 @@ async fn a_list_counts_against_the_budget_by_the_limits_that_it_meets_and_is_dec
     }
 }
 
+#[tokio::test]
+async fn a_request_that_exceeds_the_budget_does_not_shed_later_ones_that_have_their_memory() {
+    let limit = |number| {
+        let endpoints = if number < 40 { vec!["all", "a", "b"] } else { vec!["all"] };
+        json!({"name": format!("l{number}"), "match": {"endpoint": endpoints}, "rate": 10_000, "per": "1h"})
+    };
+    let config = json!({"connections": {"max_in_flight_mb": 32}, "limits": (0..100).map(limit).collect::<Vec<_>>()});
+    let node = Home::with_config(&config.to_string()).start();
+
+    let endpoints = ["all"].into_iter().chain(["a", "b"].into_iter().cycle().take(799));
+    let requests: Vec<_> = endpoints.map(|endpoint| json!({"endpoint": endpoint})).collect();
+    let many = node.post("/v1/acquire_many", json!({"requests": requests})).await;
+    let shed = [0, 1, 500, 799].map(|index| many.body["results"][index].to_string().contains("max_in_flight_mb"));
+    assert_eq!(shed, [true, false, false, true]);
+}
+
 #[test]
 fn ambiguous_heads_are_refused() {
     let node = Node::start();

@@ -70,11 +70,14 @@ impl Gateway {
             }
             Some(_) => routed = Box::pin(self.route_within(&decisions, &mut held, bytes)).await.into_iter(),
         }
-        let mut routed = only.into_iter().chain(routed);
+        let mut routed = only.into_iter().map(Some).chain(routed);
         for (request, verdict) in decisions.iter() {
             render(
                 request,
-                verdict.map_or_else(|| routed.next().map_or(Outcome::OverBudget, Outcome::Routed), Outcome::Direct),
+                verdict.map_or_else(
+                    || routed.next().flatten().map_or(Outcome::OverBudget, Outcome::Routed),
+                    Outcome::Direct,
+                ),
             );
         }
     }
@@ -91,26 +94,33 @@ impl Gateway {
         }
     }
 
-    /// Routes as many leading requests as fit in the memory budget, in addition to `bytes`. A list that exceeds the
-    /// whole budget can thus still make progress.
+    /// Routes the requests that have their memory, and as many leading others as fit in the budget in addition to `bytes`.
+    /// The rest get `None`. A list that exceeds the whole budget can thus still make progress.
     async fn route_within(
         &self,
         decisions: &Decisions<'_>,
         held: &mut HeldBytes<'_>,
         mut bytes: usize,
-    ) -> Vec<Result<Verdict, NotDecided>> {
-        let (mut slice, mut fitting) = (TimeSlice::default(), Vec::new());
-        for deferred in decisions.deferred() {
+    ) -> Vec<Option<Result<Verdict, NotDecided>>> {
+        let (mut slice, mut fitting, mut leading) = (TimeSlice::default(), Vec::new(), 0);
+        for (place, deferred) in decisions.deferred().enumerate() {
             slice.take_turn().await;
-            if !deferred.has_memory {
-                bytes += deferred.limit_count().saturating_sub(1) * FURTHER_LIMIT_BYTES;
+            if place == leading {
+                let further_limits = if deferred.has_memory { 0 } else { deferred.limit_count().saturating_sub(1) };
+                bytes += further_limits * FURTHER_LIMIT_BYTES;
+                leading += usize::from(held.grow_to(bytes).is_ok());
             }
-            if held.grow_to(bytes).is_err() {
-                break;
+            if place < leading || deferred.has_memory {
+                fitting.push(deferred);
             }
-            fitting.push(deferred);
         }
+
         let (decided, took) = self.decide_many(&fitting).await;
-        fitting.iter().zip(decided).map(|(deferred, decided)| self.count(deferred.request, decided, took)).collect()
+        let mut decided = decided.into_iter();
+        let results = decisions.deferred().enumerate().map(|(place, deferred)| {
+            let is_routed = place < leading || deferred.has_memory;
+            if is_routed { Some(self.count(deferred.request, decided.next()?, took)) } else { None }
+        });
+        results.collect()
     }
 }
