@@ -307,7 +307,8 @@ impl Router {
         })
     }
 
-    /// Decides deferred requests, preserving their order at each bucket and in the results.
+    /// Decides deferred requests, and returns the results in order. Requests with one limit also keep their order at its
+    /// bucket.
     pub async fn route_many(&self, requests: &[Deferred<'_>]) -> Vec<Result<Verdict, AcquireError>> {
         if requests.len() == 1 && self.may_batch(requests) {
             self.batch(requests).verdicts().await
