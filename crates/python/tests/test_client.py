@@ -76,6 +76,10 @@ def test_several_inline_limits_are_charged_together_and_listed_by_window(client:
     assert [limit.remaining for limit in answers[-1].limits] == [7, 6, 5, 4, 3, 2, 1, 0]
 
 
+def test_an_empty_list_is_no_outage(client: Client) -> None:
+    assert list(client.acquire_many([]).results) == []
+
+
 def test_many_requests_are_decided_independently(client: Client, endpoint: str) -> None:
     client.put_limit(endpoint, match={"endpoint": endpoint}, rate=2, per="1h")
     answer = client.acquire_many([AcquireRequest(endpoint, cost=cost) for cost in (1, 2, 1, 9)])

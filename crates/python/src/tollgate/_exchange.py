@@ -333,7 +333,8 @@ def _understood(call: Call[T], node: str, reply: Reply) -> Union[T, TollgateErro
     except ValueError as error:
         # A 429 may also come from a load balancer with limits of its own.
         return _refusal(node, reply) if is_denial else _unexpected(node, reply, error)
-    if isinstance(answer, AcquireManyAnswer) and all((result.status or 0) >= 500 for result in answer.results):
+    results = answer.results if isinstance(answer, AcquireManyAnswer) else []
+    if results and all((result.status or 0) >= 500 for result in results):
         return NotServed(503, f"{node} failed to decide any of the requests")
     return answer
 
