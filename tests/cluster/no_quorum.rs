@@ -92,12 +92,13 @@ async fn without_a_quorum_each_limit_decides_as_it_says() {
     cluster.kill(2);
     // What the node may spend of its own shards it spends for up to the horizon.
     let all_are_degraded = async || {
-        let mut degraded = true;
+        // Each request waits for its deadline, so a whole pass can outlast `HEALED`. A failed one must end early.
         for user in 0..48 {
-            let answer = ask(&cluster, "deny", &user.to_string()).await;
-            degraded &= answer.body["degraded"] == json!(true);
+            if ask(&cluster, "deny", &user.to_string()).await.body["degraded"] != json!(true) {
+                return false;
+            }
         }
-        degraded
+        true
     };
     until("every shard is without a quorum", HEALED, all_are_degraded).await;
     for _ in 0..40 {
