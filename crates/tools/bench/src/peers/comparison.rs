@@ -31,12 +31,15 @@ impl Comparison {
             }
             Ok(Summary::of(samples))
         };
+
+        // The floor replays a few of Tollgate's responses, which may all be denials.
+        ensure!(floor.iter().all(|sample| !sample.cpu.is_zero()), "the floor used no measurable CPU");
         Ok(Self {
             row,
             tollgate: summary("Tollgate", tollgate)?.context("no samples of Tollgate")?,
             peer: summary("the peer", peer)?.context("no samples of the peer")?,
             baseline: summary("the baseline", baseline)?,
-            floor: summary("the floor", floor)?,
+            floor: Summary::of(floor),
         })
     }
 
@@ -111,7 +114,8 @@ mod tests {
             ..Sample::default()
         };
         let [tollgate, peer] = [tollgate, peer].map(|micros| micros.iter().map(sample).collect::<Vec<_>>());
-        let samples = Samples { tollgate, peer, baseline: Vec::new(), floor: vec![sample(&3)] };
+        let samples =
+            Samples { tollgate, peer, baseline: Vec::new(), floor: vec![Sample { denials: 1_000, ..sample(&3) }] };
         let row = ROWS.iter().find(|row| row.name == name).unwrap();
         Ok(Comparison::new(row, &samples)?.cells()[2..].join("|"))
     }
