@@ -4,7 +4,7 @@
 use tollgate_limiter::{Algorithm, CalendarUnit, Costs, Limit, Pace, Quota};
 use tollgate_node::Request;
 
-use super::stage::{Stage, at_most, exactly, request};
+use super::stage::{Stage, exactly, request, within_pace};
 use super::targeting::{Pending, ensure};
 use crate::kernel::{MS_NS, Ms};
 use crate::oracles::Violation;
@@ -104,20 +104,10 @@ fn check_healthy(stage: &mut Stage, calls: &[Call]) -> Result<(), Violation> {
 }
 
 fn check_limits(calls: &[Call]) -> Result<(), Violation> {
-    check_bucket("the shared bucket", SHARED_INTERVAL, calls.iter().filter(|call| SHARED.contains(&call.endpoint)))?;
+    let shared = calls.iter().filter(|call| SHARED.contains(&call.endpoint));
+    within_pace("the shared bucket", BURST, SHARED_INTERVAL, shared.filter_map(Call::admission))?;
     (0..USERS).try_for_each(|user| {
         let own = calls.iter().filter(|call| call.user == user && USER.contains(&call.endpoint));
-        check_bucket("a user's bucket", USER_INTERVAL, own)
-    })
-}
-
-/// Checks a token bucket over every span of time.
-fn check_bucket<'a>(name: &str, interval: Ms, calls: impl Iterator<Item = &'a Call>) -> Result<(), Violation> {
-    let mut admissions: Vec<_> = calls.filter_map(Call::admission).collect();
-    admissions.sort_by_key(|(_, received)| *received);
-    admissions.iter().try_for_each(|(start, _)| {
-        let later = admissions.iter().filter(|(sent, _)| sent >= start);
-        let mut counts = (1..).zip(later.map(|(_, end)| BURST + (end - start) / interval));
-        counts.find(|(count, most)| count > most).map_or(Ok(()), |(count, most)| at_most(name, count, most))
+        within_pace("a user's bucket", BURST, USER_INTERVAL, own.filter_map(Call::admission))
     })
 }

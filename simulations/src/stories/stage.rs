@@ -289,6 +289,23 @@ pub(super) fn at_most(what: &str, admitted: u64, allowed: u64) -> Result<(), Vio
     if admitted > allowed { Err(Violation { promise: "never more than the limit", how }) } else { Ok(()) }
 }
 
+/// Checks a token bucket that refills one unit in `interval` over every span of time. Each admission is the earliest and
+/// the latest time of its decision.
+pub(super) fn within_pace(
+    what: &str,
+    burst: u64,
+    interval: Ms,
+    admissions: impl Iterator<Item = (Ms, Ms)>,
+) -> Result<(), Violation> {
+    let mut admissions: Vec<_> = admissions.collect();
+    admissions.sort_by_key(|(_, latest)| *latest);
+    admissions.iter().try_for_each(|(start, _)| {
+        let later = admissions.iter().filter(|(earliest, _)| earliest >= start);
+        let mut counts = (1..).zip(later.map(|(_, end)| burst + (end - start) / interval));
+        counts.find(|(count, most)| count > most).map_or(Ok(()), |(count, most)| at_most(what, count, most))
+    })
+}
+
 /// Checks a count that is known exactly.
 pub(super) fn exactly(promise: &'static str, what: &str, found: u64, expected: u64) -> Result<(), Violation> {
     if found == expected {

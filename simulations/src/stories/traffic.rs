@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 use tollgate_limiter::{Algorithm, CalendarUnit, Limit, Pace, Quota};
 use tollgate_node::{Node, NodeId, Request, ReserveOptions};
 
-use super::stage::{Stage, at_most, request};
+use super::stage::{Stage, at_most, request, within_pace};
 use crate::kernel::{MS_NS, Ms};
 use crate::oracles::Violation;
 use crate::random::Random;
@@ -116,14 +116,8 @@ impl Traffic {
         stage.count_requests(records.len() as u64, admitted().count() as u64);
         at_most("quota", admitted().filter(|record| record.endpoint == "quota").count() as u64, QUOTA)?;
 
-        let mut hot: Vec<_> = admitted().filter(|record| record.endpoint == "hot").collect();
-        hot.sort_by_key(|record| record.received);
-        for first in &hot {
-            for (count, last) in (1..).zip(hot.iter().filter(|record| record.sent >= first.sent)) {
-                at_most("hot", count, HOT + HOT * (last.received + 1 - first.sent) / 1_000)?;
-            }
-        }
-        Ok(())
+        let hot = admitted().filter(|record| record.endpoint == "hot");
+        within_pace("hot", HOT, 1_000 / HOT, hot.map(|record| (record.sent, record.received + 1)))
     }
 }
 
