@@ -82,6 +82,12 @@ impl Timeouts {
         self.settings.deadline.unwrap_or_else(|| self.extend(LOCAL_DEADLINE, 2 * DEADLINE_ROUND_TRIPS))
     }
 
+    /// Returns the time by which a further handover extends [`Timeouts::deadline_of_several`]. A configured deadline
+    /// is never extended.
+    pub fn handover_extension(&self) -> Duration {
+        if self.settings.deadline.is_some() { Duration::ZERO } else { self.round_trip() * DEADLINE_ROUND_TRIPS }
+    }
+
     /// Returns the measured round trip to each peer. A peer that is down keeps its last value.
     pub fn measured(&self) -> BTreeMap<NodeId, Duration> {
         self.shortest(MIN_SAMPLES)

@@ -20,6 +20,7 @@ use crate::degraded::DegradedMode;
 use crate::limit_result::{LimitResult, Refund, rests_on_holds, verdict, with_turn};
 use crate::refunds::Refunds;
 use crate::reservation::Part;
+use crate::retry_deadline::RetryDeadline;
 use crate::shard_client::{LOOK_AGAIN, ShardClient};
 use crate::verdict::{AcquireError, Verdict};
 
@@ -202,7 +203,7 @@ impl AllOrNone {
         options: AcquireOptions,
         mut held: Vec<LimitResult>,
     ) -> Result<Vec<LimitResult>, AcquireError> {
-        let mut until = None;
+        let (mut deadline, mut until) = (RetryDeadline::default(), None);
         let mut pause = LOOK_AGAIN;
         let (mut is_contended, mut has_waited) = (false, false);
         let mut taken = loop {
@@ -211,18 +212,22 @@ impl AllOrNone {
                 None => self.acquire_each(matched, options, std::mem::take(&mut held)).await?,
             };
 
-            let is_unreached = taken.iter().any(LimitResult::is_unreached);
+            let unreached = taken.iter().filter(|taken| taken.is_unreached());
+            let unreached: Vec<_> = unreached.map(|taken| self.shards.shard(taken.matched.bucket.key)).collect();
             is_contended = rests_on_holds(&taken);
-            let deadline = || Instant::now() + self.shards.peers.timeouts().deadline_of_several();
-            let mut is_late = || Instant::now() >= *until.get_or_insert_with(deadline);
-            if !(is_unreached || is_contended) || is_late() {
+            if unreached.is_empty() && !is_contended {
+                break taken;
+            }
+
+            let now = Instant::now();
+            if now >= *until.insert(deadline.after_attempt(&unreached, self.shards.peers.timeouts(), now)) {
                 break taken;
             }
 
             self.refund(&taken).await;
 
             // Back off: a bucket with too many hold waiters reports contention immediately.
-            if is_unreached || has_waited {
+            if !unreached.is_empty() || has_waited {
                 self.shards.look_again(pause).await;
                 pause = MAX_BACKOFF.min(pause * 2);
             }

@@ -27,6 +27,7 @@ pub mod renewer;
 pub mod request;
 pub mod reservation;
 mod reservation_shares;
+mod retry_deadline;
 pub mod returning;
 pub mod router;
 pub mod settler;
