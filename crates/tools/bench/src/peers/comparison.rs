@@ -32,8 +32,9 @@ impl Comparison {
             Ok(Summary::of(samples))
         };
 
-        // The floor replays a few of Tollgate's responses, which may all be denials.
-        ensure!(floor.iter().all(|sample| !sample.cpu.is_zero()), "the floor used no measurable CPU");
+        // The floor replays a few of Tollgate's responses, which may all be denials if the row has any.
+        let is_valid = |sample: &Sample| !sample.cpu.is_zero() && (row.workload.expects_denials || sample.denials == 0);
+        ensure!(floor.iter().all(is_valid), "the floor unexpectedly denied requests or used no measurable CPU");
         Ok(Self {
             row,
             tollgate: summary("Tollgate", tollgate)?.context("no samples of Tollgate")?,
@@ -114,8 +115,8 @@ mod tests {
             ..Sample::default()
         };
         let [tollgate, peer] = [tollgate, peer].map(|micros| micros.iter().map(sample).collect::<Vec<_>>());
-        let samples =
-            Samples { tollgate, peer, baseline: Vec::new(), floor: vec![Sample { denials: 1_000, ..sample(&3) }] };
+        let floor = vec![Sample { denials: if denials > 0 { 1_000 } else { 0 }, ..sample(&3) }];
+        let samples = Samples { tollgate, peer, baseline: Vec::new(), floor };
         let row = ROWS.iter().find(|row| row.name == name).unwrap();
         Ok(Comparison::new(row, &samples)?.cells()[2..].join("|"))
     }
