@@ -46,6 +46,9 @@ impl<'a> Shards<'a> {
     ) {
         let Resolved { bucket: BucketId { limit, .. }, cost, .. } = buckets[0];
         let mut warm: Vec<_> = self.deciding.iter_mut().map(|shard| shard.warm_buckets(limit, cost)).collect();
+        if warm.iter().all(Option::is_none) {
+            return;
+        }
         let place = |verdict: &BucketVerdict<'_>| usize::from(self.places[verdict.shard as usize]);
 
         for (resolved, verdict) in buckets.iter().zip(&*verdicts) {
