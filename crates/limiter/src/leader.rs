@@ -297,10 +297,7 @@ impl Leader {
         };
 
         let decision = decide_by_algorithm(&mut context, state, &algorithm, spending);
-        debug_assert!(
-            mode == DecisionMode::Check || is_sound(&decision, ask),
-            "invalid decision {decision:?} for {ask:?}"
-        );
+        debug_assert!(!mode.takes() || is_sound(&decision, ask), "invalid decision {decision:?} for {ask:?}");
         let is_under_horizon = ask.inline.is_none() && algorithm.pace().is_some();
         self.active |= is_under_horizon && decision.spends() || Planted::DenialsAreCommitted.is_made();
         if mode == DecisionMode::MayWait && needs_sweep(&decision) {

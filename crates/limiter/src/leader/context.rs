@@ -32,6 +32,16 @@ pub enum DecisionMode {
     Check,
     /// Takes the units that a `Check` has just admitted, whether or not other requests have filled a table since.
     Checked,
+    /// Like `Check`, but admits whatever is within the limit, even without a grant or capacity for a new bucket.
+    Probe,
+}
+
+impl DecisionMode {
+    /// Returns whether an admitted request takes its units.
+    #[inline]
+    pub(super) fn takes(self) -> bool {
+        !matches!(self, Self::Check | Self::Probe)
+    }
 }
 
 /// The request and the leader state that one decision uses.
@@ -55,6 +65,11 @@ impl DecisionContext<'_> {
     /// Units that must fit: the request's, or one for a peek.
     pub(super) fn units_to_fit(&self) -> u64 {
         self.ask.cost.max(1)
+    }
+
+    /// Returns whether the limit alone decides the request, because no units will be taken.
+    pub(super) fn only_reads(&self) -> bool {
+        self.ask.cost == 0 || self.mode == DecisionMode::Probe
     }
 
     /// Returns whether units must be granted before they are spent.
@@ -86,13 +101,13 @@ impl DecisionContext<'_> {
             }
             // The request's other limits may need new buckets too.
             DecisionMode::Check => !self.options.budget.is_rationed(),
-            DecisionMode::Checked => true,
+            DecisionMode::Checked | DecisionMode::Probe => true,
         }
     }
 
     /// Returns whether the request takes its units if they fit.
     pub(super) fn takes(&self) -> bool {
-        self.mode != DecisionMode::Check
+        self.mode.takes()
     }
 
     pub(super) fn note_load(&mut self) {

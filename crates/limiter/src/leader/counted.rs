@@ -153,7 +153,7 @@ impl DecisionContext<'_> {
             let retry_after_ns = if fits { 1 } else { status.reset_after_ns.max(1) };
             return Decision::Denied(BucketStatus { retry_after_ns, ..status });
         }
-        if cost == 0 {
+        if self.only_reads() {
             return self.admitted(status, 0, SpentAt::Nothing);
         }
         if !self.has_room(is_new) {

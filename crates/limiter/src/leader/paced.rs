@@ -45,7 +45,7 @@ impl DecisionContext<'_> {
             return Decision::Denied(self.paced_status(pace, passing, arrival, wait_ns));
         }
 
-        if self.ask.cost == 0 {
+        if self.only_reads() {
             return self.admitted(self.paced_status(pace, passing, arrival, 0), 0, SpentAt::Nothing);
         }
 

@@ -36,7 +36,7 @@ impl Leader {
             // `retry_after_ns` is already 0. Rebuilding the status lets the path below keep its own in registers.
             return Some(BucketStatus { retry_after_ns: 0, ..status });
         }
-        self.token_buckets(state, now, bucket.limit, cost)?.decide(bucket.key, mode != DecisionMode::Check)
+        self.token_buckets(state, now, bucket.limit, cost)?.decide(bucket.key, mode.takes())
     }
 
     /// Prepares [`Leader::admit_warm`] for many requests with the same limit and cost. Returns `None` unless the limit is
@@ -88,7 +88,7 @@ impl Leader {
             return None;
         }
 
-        let (pace, takes, commit_ns) = (*pace, mode != DecisionMode::Check, self.options.commit_ns);
+        let (pace, takes, commit_ns) = (*pace, mode.takes(), self.options.commit_ns);
         let is_covered = |end| {
             horizon.is_some_and(|horizon| is_far_within(inline_reach(horizon, ceiling), pace, end, commit_ns))
                 || has_ample_grant(ceiling, pace, end, commit_ns, now)
@@ -127,7 +127,7 @@ impl Leader {
             return None;
         }
 
-        let count = if mode == DecisionMode::Check { before } else { after };
+        let count = if mode.takes() { after } else { before };
         used.set_count(count);
         Some(counter.status(Some(count), now))
     }

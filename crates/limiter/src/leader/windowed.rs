@@ -48,7 +48,7 @@ impl DecisionContext<'_> {
             return Decision::Denied(self.windowed_standing(rule, used, wait_ns.max(1)));
         }
 
-        if self.ask.cost == 0 {
+        if self.only_reads() {
             return self.admitted(self.windowed_standing(rule, used, 0), 0, SpentAt::Nothing);
         }
 

@@ -12,7 +12,7 @@ const MS: i64 = 1_000_000;
 const SECOND: i64 = 1_000 * MS;
 const EXPIRIES: [Expiry; 2] = [Expiry::FromFirstHit, Expiry::FromLastHit];
 
-fn counter(bound: u64, seconds: i64, expiry: Expiry) -> Algorithm {
+pub(crate) fn counter(bound: u64, seconds: i64, expiry: Expiry) -> Algorithm {
     Algorithm::counter(Quota::new(bound, seconds * SECOND).expect("a valid quota"), expiry)
 }
 

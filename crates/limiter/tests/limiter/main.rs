@@ -13,6 +13,7 @@ mod in_flight;
 mod inline_limits;
 mod memory;
 mod models;
+mod probes;
 mod replicas;
 mod resets;
 mod scripts;
