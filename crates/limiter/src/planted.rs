@@ -123,8 +123,8 @@ tollgate_planted_bugs::planted! {
     ShadowSkipsHolds = "shadow-skips-holds",
     /// A request on the direct path overtakes its bucket's queue.
     DirectOvertakes = "direct-overtakes",
-    /// A request is admitted because its peeks found capacity, without charging its buckets.
-    PeekAdmits = "peek-admits",
+    /// A request is admitted because its probes found capacity, without charging its buckets.
+    ProbeAdmits = "probe-admits",
     /// A lasting hold is refunded when its time is over, although its request may have been admitted.
     LastingHoldRefunded = "lasting-hold-refunded",
     /// A new leader does not count an open allowance as spent.

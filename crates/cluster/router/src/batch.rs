@@ -32,6 +32,7 @@ type Decided = Result<Verdict, AcquireError>;
 pub(crate) struct Batch<'a> {
     services: &'a Arc<AllOrNone>,
     requests: &'a [Deferred<'a>],
+    census: &'a Census,
     may_last: bool,
     asked_at: AskedAt,
     until: Instant,
@@ -63,11 +64,12 @@ impl<'a> Batch<'a> {
     }
 
     /// Sends the requests, in their order. The caller has checked the lease and the version of their limits.
-    pub(crate) fn send(services: &'a Arc<AllOrNone>, census: &Census, requests: &'a [Deferred<'a>]) -> Self {
+    pub(crate) fn send(services: &'a Arc<AllOrNone>, census: &'a Census, requests: &'a [Deferred<'a>]) -> Self {
         let buckets = requests.iter().map(|request| request.buckets.len()).sum();
         let mut batch = Self {
             services,
             requests,
+            census,
             may_last: census.all_support(Feature::LastingHolds),
             asked_at: services.buckets.asked_now(),
             until: Instant::now() + services.shards.deadline(),
@@ -219,7 +221,7 @@ impl<'a> Batch<'a> {
         let results = self.results_of(place);
         let is_denied = results.iter().any(LimitResult::denies);
         let is_final = |result: &LimitResult| match result.answer.outcome {
-            Outcome::Admitted(..) => is_denied || result.hold.is_none_or(|hold| !hold.expires),
+            Outcome::Admitted(..) => is_denied || result.is_secured(),
             outcome => matches!(outcome, Outcome::Denied(_)),
         };
         if !results.iter().all(is_final) {

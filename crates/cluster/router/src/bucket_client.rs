@@ -8,6 +8,7 @@ use tokio::time::Instant;
 use tollgate_limiter::{
     AcquireOrigin, Algorithm, BucketId, BucketStatus, Limit, Matched, Planted, Receipt, Refusal, ShardTime, TenantId,
 };
+use tollgate_peers::census::Census;
 use tollgate_peers::environment::Event;
 use tollgate_peers::shard::reply::Overloaded;
 use tollgate_peers::span::{duration, nanos};
@@ -33,6 +34,8 @@ pub struct AcquireOptions {
     pub is_part: bool,
     /// The bucket holds the acquired units until they are confirmed.
     pub is_held: bool,
+    /// The bucket only reports whether it would deny the request.
+    pub is_probe: bool,
     /// The hold may be a lasting one.
     pub may_last: bool,
     /// The request is never settled, so it may use this node's slices.
@@ -58,6 +61,7 @@ impl AcquireOptions {
             hold_wait,
             is_part: false,
             is_held: false,
+            is_probe: false,
             may_last: false,
             may_draw: false,
             keeps_order: false,
@@ -101,7 +105,9 @@ impl AcquireOptions {
             usable_ns,
         };
         let origin = AcquireOrigin { base, tenant: self.tenant };
-        if self.may_last && hold.is_some() {
+        if self.is_probe {
+            ShardRequest::Probe(acquire, origin)
+        } else if self.may_last && hold.is_some() {
             ShardRequest::AcquirePart(acquire, origin, lasting_units(limit))
         } else if self.has_older_peer || origin == AcquireOrigin::default() {
             ShardRequest::Acquire(acquire)
@@ -339,6 +345,11 @@ impl BucketClient {
         }
 
         Ok(answer)
+    }
+
+    /// Returns false while requests need the extra steps of an outage's charges or of an upgrade from version 0.2.0.
+    pub(crate) fn is_calm(&self, census: &Census) -> bool {
+        !self.charges.is_any_owed() && !census.has_older_peer()
     }
 
     /// Returns the current time and denial cache epoch.

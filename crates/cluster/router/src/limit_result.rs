@@ -61,6 +61,11 @@ impl LimitResult {
         !(self.denies() || self.is_contended() || self.is_unreached())
     }
 
+    /// True if the bucket has admitted the request, and its units need no confirmation.
+    pub(crate) fn is_secured(&self) -> bool {
+        matches!(self.answer.outcome, Outcome::Admitted(..)) && self.hold.is_none_or(|hold| !hold.expires)
+    }
+
     /// True if the limit is enforced and its shard has no reachable leader.
     pub fn is_unreached(&self) -> bool {
         matches!(self.answer.outcome, Outcome::Unavailable) && !self.matched.limit.shadow

@@ -264,12 +264,8 @@ impl Router {
 
     fn decide_run(&self, decisions: &mut Decisions<'_>, reserve: &mut ReserveBuckets<'_>) -> bool {
         let valid_time = |version| self.valid_time(version);
-        self.is_calm() && decisions.decide_run(&self.shards.slots, &self.degraded.locality, &valid_time, reserve)
-    }
-
-    /// Returns false while requests need the extra steps of an outage's charges or of an upgrade from version 0.2.0.
-    fn is_calm(&self) -> bool {
-        !self.charges.is_any_owed() && !self.census.has_older_peer()
+        self.buckets.is_calm(&self.census)
+            && decisions.decide_run(&self.shards.slots, &self.degraded.locality, &valid_time, reserve)
     }
 
     /// The monotonic time, if the node may decide by this version of the limits.
@@ -340,7 +336,9 @@ impl Router {
 
     /// Returns whether a run can go out as a batch now. Its first request stands for all.
     fn may_batch(&self, run: &[Deferred<'_>]) -> bool {
-        Batch::takes(&run[0]) && self.is_calm() && self.valid_time(run[0].limits.version()).is_some()
+        Batch::takes(&run[0])
+            && self.buckets.is_calm(&self.census)
+            && self.valid_time(run[0].limits.version()).is_some()
     }
 
     fn batch<'a>(&'a self, run: &'a [Deferred<'a>]) -> Batch<'a> {

@@ -48,10 +48,14 @@ impl AwaitedGrants {
         self.by_bucket.contains_key(&bucket)
     }
 
-    /// Returns a request's position behind its bucket's waiters. A zero-cost request skips them.
+    /// Returns a request's position behind its bucket's waiters. A request that takes nothing skips them.
     pub(crate) fn place_of<W: Waiter>(&self, pending: &Pending<W>) -> Place {
-        let waiting = self.by_bucket.get(&pending.acquire.bucket).filter(|_| !pending.is_look());
-        waiting.map_or(Place::HEAD, |waiting| waiting.place)
+        if pending.is_look() { Place::HEAD } else { self.next_place(pending.acquire.bucket) }
+    }
+
+    /// Returns the position behind a bucket's last waiter.
+    pub(crate) fn next_place(&self, bucket: BucketId) -> Place {
+        self.by_bucket.get(&bucket).map_or(Place::HEAD, |waiting| waiting.place)
     }
 
     /// Units that will only be held once granted, and so may still be refunded.

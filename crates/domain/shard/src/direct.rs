@@ -146,6 +146,13 @@ impl<W: Waiter> Shard<W> {
                 let kind = if may_last { HoldKind::Lasting } else { kind };
                 self.acquire_directly(state, now, acquire, *origin, kind, *most)
             }
+            ShardRequest::Probe(acquire, origin) if acquire.version <= state.limits_version() => {
+                match self.decide_directly(DecisionMode::Probe, state, now, &acquire.input(), *origin) {
+                    Decision::Admitted(status, receipt) => Some(self.admit(None, kind, status, receipt, None).into()),
+                    Decision::Denied(status) => Some(self.denial(acquire.bucket, status, kind, now)),
+                    Decision::Wait(_) | Decision::Refused(_) => None,
+                }
+            }
             ShardRequest::Confirm(hold) if !self.are_holds_awaited() => {
                 Some(self.holds.confirm(*hold, now).is_some().into())
             }
@@ -200,14 +207,17 @@ impl<W: Waiter> Shard<W> {
                 let hold = acquire.hold.filter(|_| !may_omit());
                 Some(self.admit(hold, kind, status, receipt, before).into())
             }
-            Decision::Denied(status) if acquire.patience_ns == 0 => {
-                if kind != HoldKind::Local {
-                    self.remotely_cached.note(acquire.bucket, now.plus(status.retry_after_ns));
-                }
-                Some(Answer::decided(Outcome::Denied(status), now).into())
-            }
+            Decision::Denied(status) if acquire.patience_ns == 0 => Some(self.denial(ask.bucket, status, kind, now)),
             Decision::Denied(_) | Decision::Wait(_) | Decision::Refused(_) => None,
         }
+    }
+
+    /// Builds the response for a final denial, which a remote router will cache.
+    fn denial(&mut self, bucket: BucketId, status: BucketStatus, kind: HoldKind, now: ShardTime) -> ShardResponse {
+        if kind != HoldKind::Local {
+            self.remotely_cached.note(bucket, now.plus(status.retry_after_ns));
+        }
+        Answer::decided(Outcome::Denied(status), now).into()
     }
 
     /// Returns whether direct decisions have left work for an [`Input::Decided`](crate::Input::Decided): a sweep, a proposal or a timer.

@@ -25,7 +25,7 @@ pub(crate) struct HoldWaiters<W> {
 #[derive(Debug)]
 struct Line<W> {
     waiting: VecDeque<Pending<W>>,
-    /// Total requested units.
+    /// Total units that the requests would take.
     units: u64,
 }
 
@@ -43,7 +43,7 @@ impl<W> Default for Line<W> {
 
 impl<W: Waiter> Line<W> {
     fn of(waiting: VecDeque<Pending<W>>) -> Self {
-        let units = waiting.iter().fold(0, |sum: u64, pending| sum.saturating_add(pending.acquire.cost));
+        let units = waiting.iter().fold(0, |sum: u64, pending| sum.saturating_add(pending.units()));
         Self { waiting, units }
     }
 
@@ -63,7 +63,7 @@ impl<W: Waiter> HoldWaiters<W> {
     /// Puts a request behind all others of its bucket.
     pub(crate) fn join(&mut self, pending: Pending<W>) {
         let line = self.by_bucket.entry(pending.acquire.bucket).or_default();
-        line.units = line.units.saturating_add(pending.acquire.cost);
+        line.units = line.units.saturating_add(pending.units());
         line.waiting.push_back(pending);
         debug_assert!(line.waiting.len() <= MAX_WAITING, "a request joined a full wait queue");
     }
@@ -77,6 +77,11 @@ impl<W: Waiter> HoldWaiters<W> {
     /// Returns whether the bucket's wait queue is empty.
     pub(crate) fn is_empty_at(&self, bucket: BucketId) -> bool {
         !self.by_bucket.contains_key(&bucket)
+    }
+
+    /// Returns whether the bucket's last waiter costs at most `cost`.
+    pub(crate) fn ends_with_cost_within(&self, bucket: BucketId, cost: u64) -> bool {
+        self.by_bucket.get(&bucket).and_then(|line| line.waiting.back()).is_some_and(|last| last.acquire.cost <= cost)
     }
 
     /// Marks a bucket's waiters as due after a hold has ended.
@@ -102,9 +107,9 @@ impl<W: Waiter> HoldWaiters<W> {
         Some((bucket, self.by_bucket.remove(&bucket).unwrap_or_default().waiting))
     }
 
-    /// If the bucket still has a waiter, appends `behind` to its queue and returns `true`.
+    /// If a request still waits for units of the bucket, appends `behind` to its queue and returns `true`.
     pub(crate) fn wait_behind(&mut self, bucket: BucketId, behind: &mut VecDeque<Pending<W>>) -> bool {
-        let Some(line) = self.by_bucket.get_mut(&bucket) else { return false };
+        let Some(line) = self.by_bucket.get_mut(&bucket).filter(|line| line.units > 0) else { return false };
         let mut waiting = std::mem::take(&mut line.waiting);
         waiting.append(behind);
         *line = Line::of(waiting);

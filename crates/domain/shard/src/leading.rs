@@ -1,6 +1,8 @@
 //! The context that a shard's leader reads during one step.
 
-use tollgate_limiter::{AcquireInput, AcquireOrigin, ClockReading, Decision, Leader, Limits, ShardTime, State};
+use tollgate_limiter::{
+    AcquireInput, AcquireOrigin, ClockReading, Decision, DecisionMode, Leader, Limits, ShardTime, State,
+};
 
 /// All external state that a shard reads during a step.
 #[derive(Clone, Copy, Debug)]
@@ -45,7 +47,7 @@ impl<'a> Leading<'a> {
     }
 
     /// Decides a request within the committed grants.
-    pub(crate) fn decide(&mut self, ask: &AcquireInput, origin: AcquireOrigin) -> Decision {
-        self.leader.decide_from(self.context.state, self.now, ask, origin)
+    pub(crate) fn decide(&mut self, mode: DecisionMode, ask: &AcquireInput, origin: AcquireOrigin) -> Decision {
+        self.leader.decide_in(mode, self.context.state, self.now, ask, origin)
     }
 }

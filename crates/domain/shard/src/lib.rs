@@ -52,8 +52,8 @@ use remotely_cached::RemotelyCachedDenials;
 use request::settled_by;
 use sweeping::SWEEP_BUCKETS_PER_REQUEST;
 use tollgate_limiter::{
-    Algorithm, Applied, ArrivalWitness, BucketId, BucketStatus, ClockReading, Command, Credit, Decision, Leader,
-    Planted, Receipt, SettleError, Settled, Settlement, ShardClock, ShardTime, SpentAt, Stamp, State,
+    Algorithm, Applied, ArrivalWitness, BucketId, BucketStatus, ClockReading, Command, Credit, Decision, DecisionMode,
+    Leader, Planted, Receipt, SettleError, Settled, Settlement, ShardClock, ShardTime, SpentAt, Stamp, State,
 };
 use waiting::WaitingRequests;
 
@@ -416,6 +416,10 @@ impl<W: Waiter> Shard<W> {
             self.effects.push(Effect::Report(Milestone::Committed(took_ns)));
         }
 
+        if self.waiting.awaits_grants() {
+            self.waiting.extend_grant_waits(self.clock.now(context.clocks.mono_ns).plus(self.options.deadline_ns));
+        }
+
         match applied {
             Applied::TookOver(leadership) => self.took_over(context, leadership),
             Applied::Granted if self.is_leading() => self.with_leader(context, |this, leading| {
@@ -559,6 +563,12 @@ impl<W: Waiter> Shard<W> {
             ) => {
                 self.decide(leading, Pending { origin, ..Pending::new(acquire, waiter, now) });
             }
+            (ShardRequest::Probe(acquire, origin), Some(waiter)) => {
+                self.decide(
+                    leading,
+                    Pending { origin, mode: DecisionMode::Probe, ..Pending::new(acquire, waiter, now) },
+                );
+            }
             (ShardRequest::Departed(bucket, requester), _) => {
                 drop(self.take_departed(leading, bucket, |pending| pending.is_of_departed(requester)));
             }
@@ -598,6 +608,7 @@ impl<W: Waiter> Shard<W> {
                 request @ (ShardRequest::Acquire(_)
                 | ShardRequest::AcquireFrom(..)
                 | ShardRequest::AcquirePart(..)
+                | ShardRequest::Probe(..)
                 | ShardRequest::Renew(..)
                 | ShardRequest::StillWaits(_)
                 | ShardRequest::Settle(_)
@@ -753,7 +764,7 @@ impl<W: Waiter> Shard<W> {
         }
 
         let before = pending.acquire.hold.and_then(|_| pending.status_before(leading, place));
-        let decision = leading.decide(&pending.ask(place.units), pending.origin);
+        let decision = leading.decide(pending.mode, &pending.ask(place.units), pending.origin);
         if matches!(decision, Decision::Denied(_)) && pending.acquire.patience_ns > 0 {
             self.longest_queue = self.longest_queue.max(place.requests + 1);
         }
@@ -788,6 +799,15 @@ impl<W: Waiter> Shard<W> {
 
                 self.wait_for_grant(pending, now);
             }
+            Decision::Denied(status) if pending.mode == DecisionMode::Probe => {
+                // Requests that wait for a grant cannot deny a probe, but they count in the status of its denial.
+                let ahead = self.waiting.grants.next_place(pending.acquire.bucket).behind_all(place).units;
+                let status = match leading.decide(pending.mode, &pending.ask(ahead), pending.origin) {
+                    Decision::Denied(behind) => behind,
+                    _ => status,
+                };
+                self.deny(leading, pending, status);
+            }
             Decision::Denied(status) => {
                 pending.release_permit(leading);
                 self.deny(leading, Pending { permit: None, ..pending }, status);
@@ -799,7 +819,8 @@ impl<W: Waiter> Shard<W> {
     /// too.
     fn fits_behind_grants(&self, pending: &Pending<W>, status: &BucketStatus) -> bool {
         let (waiting, bucket) = (&self.waiting, pending.acquire.bucket);
-        let is_next = waiting.queues.next_place(bucket) == Place::HEAD && waiting.for_holds.is_empty_at(bucket);
+        let is_next =
+            waiting.queues.next_place(bucket) == Place::HEAD && waiting.for_holds.next_place(bucket).units == 0;
 
         // The leader reports a 1 ns wait for a request that fits but is not first.
         !pending.is_look() && waiting.grants.is_waiting(bucket) && is_next && status.retry_after_ns <= 1
@@ -868,9 +889,8 @@ impl<W: Waiter> Shard<W> {
         let mut turned_away = Vec::new();
         let mut places: BTreeMap<BucketId, Place> = BTreeMap::new();
         let mut behind_queues: BTreeMap<BucketId, Vec<Pending<W>>> = BTreeMap::new();
-        for mut pending in self.waiting.take_for_grant() {
+        for pending in self.waiting.take_for_grant() {
             let bucket = pending.acquire.bucket;
-            pending.extend_grant_wait(leading.now.plus(self.options.deadline_ns));
             if pending.waiter.is_gone() {
                 pending.release_permit(leading);
                 self.came_back(bucket, leading.now);
@@ -953,14 +973,19 @@ impl<W: Waiter> Shard<W> {
         }
     }
 
-    /// Decides the waiters of each bucket where a hold has ended, until one must wait again. Queued requests whose turn
-    /// has come go first.
+    /// Decides the waiters of each bucket where a hold has ended, until one must wait again for units. Queued requests
+    /// whose turn has come go first.
     fn decide_after_holds(&mut self, leading: &mut Leading<'_>) {
         if self.waiting.for_holds.is_due() {
             self.decide_queued(leading);
         }
         while let Some((bucket, mut due)) = self.waiting.for_holds.take_due() {
             while let Some(pending) = due.pop_front() {
+                if pending.is_look() && self.waiting.for_holds.ends_with_cost_within(bucket, pending.acquire.cost) {
+                    // It would have to wait again too.
+                    self.waiting.for_holds.join(pending);
+                    continue;
+                }
                 self.decide(leading, pending);
                 if self.waiting.for_holds.wait_behind(bucket, &mut due) {
                     break;

@@ -4,7 +4,9 @@ use crate::leading::Leading;
 use crate::queues::{MAX_QUEUED, Place};
 use crate::request::{Acquire, Requester};
 use crate::waiter::Waiter;
-use tollgate_limiter::{AcquireInput, AcquireOrigin, Algorithm, BucketStatus, Decision, PermitId, Planted, ShardTime};
+use tollgate_limiter::{
+    AcquireInput, AcquireOrigin, Algorithm, BucketStatus, Decision, DecisionMode, PermitId, Planted, ShardTime,
+};
 
 /// One-second ticks without a heartbeat after which a remote request is dropped. Heartbeats arrive twice a second.
 const MAX_SILENT_TICKS: u32 = 3;
@@ -14,6 +16,8 @@ const MAX_SILENT_TICKS: u32 = 3;
 pub(crate) struct Pending<W> {
     pub(crate) acquire: Acquire,
     pub(crate) origin: AcquireOrigin,
+    /// [`DecisionMode::MayWait`] or [`DecisionMode::Probe`].
+    pub(crate) mode: DecisionMode,
     pub(crate) waiter: W,
     /// The permit requested on its behalf.
     pub(crate) permit: Option<PermitId>,
@@ -37,6 +41,7 @@ impl<W: Waiter> Pending<W> {
         Self {
             acquire,
             origin: AcquireOrigin::default(),
+            mode: DecisionMode::MayWait,
             waiter,
             permit: None,
             patient_until,
@@ -55,7 +60,7 @@ impl<W: Waiter> Pending<W> {
     /// Returns the bucket's status without this request's cost, with a `retry_after` of zero.
     pub(crate) fn status_before(&self, leading: &mut Leading<'_>, place: Place) -> Option<BucketStatus> {
         let look = AcquireInput { cost: 0, permit: None, ..self.ask(place.units) };
-        let status = match leading.decide(&look, self.origin) {
+        let status = match leading.decide(self.mode, &look, self.origin) {
             Decision::Admitted(status, _) | Decision::Denied(status) => BucketStatus { retry_after_ns: 0, ..status },
             Decision::Refused(_) | Decision::Wait(_) => return None,
         };
@@ -70,7 +75,12 @@ impl<W: Waiter> Pending<W> {
 
     /// True if the request only reads the bucket's status. It needs no grant and blocks no other request.
     pub(crate) fn is_look(&self) -> bool {
-        self.acquire.cost == 0
+        self.units() == 0
+    }
+
+    /// The units that an admission takes.
+    pub(crate) fn units(&self) -> u64 {
+        if self.mode == DecisionMode::Probe { 0 } else { self.acquire.cost }
     }
 
     /// True if a denied request can queue at `place`: its maximum wait is long enough, and the queue has capacity.

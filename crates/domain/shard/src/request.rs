@@ -46,6 +46,10 @@ pub enum ShardRequest {
     /// Refund units without a receipt: [`ShardResponse::Credited`], or an undecided [`ShardResponse::Acquired`] on
     /// failure. It may be retried only after [`Outcome::Unavailable`]. It needs revision 8.
     Credit(Credit),
+    /// Decide like [`ShardRequest::AcquireFrom`], but take nothing. Only a denial is binding. It applies a change of
+    /// an inline limit, which can take a commit. It must not name a hold, a maximum wait or a concurrency limit. It
+    /// needs revision 11.
+    Probe(Acquire, AcquireOrigin),
 }
 
 /// The response to a [`ShardRequest`].
@@ -69,12 +73,13 @@ pub enum ShardResponse {
 }
 
 impl ShardRequest {
-    /// Returns the target bucket if this is an acquire.
+    /// Returns the target bucket if this is an acquire or a probe.
     pub fn acquired(&self) -> Option<BucketId> {
         match self {
-            Self::Acquire(acquire) | Self::AcquireFrom(acquire, _) | Self::AcquirePart(acquire, ..) => {
-                Some(acquire.bucket)
-            }
+            Self::Acquire(acquire)
+            | Self::AcquireFrom(acquire, _)
+            | Self::AcquirePart(acquire, ..)
+            | Self::Probe(acquire, _) => Some(acquire.bucket),
             Self::Departed(..)
             | Self::StillWaits(_)
             | Self::GiveBack(_)
@@ -97,6 +102,7 @@ impl ShardRequest {
             Self::Acquire(_)
             | Self::AcquirePart(..)
             | Self::AcquireFrom(..)
+            | Self::Probe(..)
             | Self::StillWaits(_)
             | Self::Credit(_) => Some(ShardResponse::Acquired(answer)),
             Self::Departed(..) | Self::GiveBack(_) | Self::Keep(_) | Self::Cancel(..) | Self::Release(_) => None,

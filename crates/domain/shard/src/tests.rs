@@ -187,6 +187,7 @@ impl Script {
             let acquire = Acquire { bucket: BucketId::new(bucket.limit, key), ..acquire };
             let request = match lasting {
                 Some(most) => ShardRequest::AcquirePart(acquire, origin, most),
+                None if flags.contains(&"probe") => ShardRequest::Probe(acquire, origin),
                 None if origin.tenant.is_some() => ShardRequest::AcquireFrom(acquire, origin),
                 None => ShardRequest::Acquire(acquire),
             };

@@ -76,6 +76,11 @@ impl<W: Waiter> WaitingRequests<W> {
         !self.for_grant.is_empty()
     }
 
+    /// Applies [`Pending::extend_grant_wait`] after a commit.
+    pub(crate) fn extend_grant_waits(&mut self, until: ShardTime) {
+        self.for_grant.iter_mut().for_each(|pending| pending.extend_grant_wait(until));
+    }
+
     /// Takes all requests that wait for a grant, in order.
     pub(crate) fn take_for_grant(&mut self) -> Vec<Pending<W>> {
         self.grants = AwaitedGrants::default();

@@ -15,7 +15,7 @@ use tollgate_raft::{NodeId, RaftCall};
 use tollgate_shard::{ShardRequest, ShardResponse};
 
 /// The protocol revision: the number of message sets added since version 0.2.0.
-pub const REVISION: u32 = Feature::Regions as u32;
+pub const REVISION: u32 = Feature::Probes as u32;
 
 /// A capability that older releases lack. Its value is the first [`REVISION`] that has it.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -40,6 +40,8 @@ pub enum Feature {
     Surveys = 9,
     /// Encoding extension 7, which includes node locations and regional limits.
     Regions = 10,
+    /// [`ShardRequest::Probe`].
+    Probes = 11,
 }
 
 impl Feature {

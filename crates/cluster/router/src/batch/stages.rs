@@ -1,19 +1,19 @@
 //! Decides a request with several limits in stages, if one of its buckets is a [bottleneck](crate::bottlenecks).
 //!
 //! An ordinary attempt holds units at all buckets. Under a flood, most of those holds would be refunded, and the few at
-//! the bottleneck would keep its denials from being final. So the request first peeks at its buckets, which takes nothing
+//! the bottleneck would keep its denials from being final. So the request first probes its buckets, which takes nothing
 //! and yields most denials. If none denies, it holds the other buckets, and then charges the bottleneck without a hold.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 use tollgate_limiter::Planted;
+use tollgate_peers::peers::wire::Feature;
 use tollgate_shard::{Answer, Outcome};
 
 use super::Batch;
 use crate::all_or_none::AllOrNone;
 use crate::bucket_client::AcquireOptions;
-use crate::direct::Deferred;
 use crate::limit_result::{LimitResult, rests_on_holds};
 use crate::request::Resolved;
 use crate::verdict::AcquireError;
@@ -31,10 +31,10 @@ pub(super) struct Staged {
 }
 
 /// The responses that a staged request waits for.
-#[derive(Clone, Copy, PartialEq)]
+#[derive(Clone, Copy)]
 enum Stage {
-    /// The status of all buckets.
-    Peeking,
+    /// Probes of all buckets.
+    Probing,
     /// Holds at all buckets except the bottleneck.
     Holding,
     /// The decision of the bottleneck.
@@ -44,28 +44,30 @@ enum Stage {
 impl Batch<'_> {
     /// Returns the first stage of a request, or `None` if it takes an ordinary attempt.
     pub(super) fn first_stage(&self, place: usize) -> Option<Staged> {
-        let Deferred { request, buckets: buckets @ [_, _, ..], .. } = self.requests[place] else { return None };
-        let AllOrNone { shards, degraded, bottlenecks, .. } = &**self.services;
+        let buckets @ [_, _, ..] = self.requests[place].buckets else { return None };
+        let bottlenecks = &self.services.bottlenecks;
 
         // The largest bucket is usually shared by the most requests.
         let is_bottleneck =
             |each: &Resolved<'_>| each.cost > 0 && bottlenecks.contains(each.bucket.key, self.asked_at.mono_ns);
         let candidates = buckets.iter().enumerate().filter(|(_, each)| is_bottleneck(each));
         let (bottleneck, _) = candidates.max_by_key(|(_, each)| each.limit.algorithm.capacity())?;
+        self.may_stage().then_some(Staged { stage: Stage::Probing, bottleneck, attempts: 1 })
+    }
 
+    fn may_stage(&self) -> bool {
         // Between regions, the further round trips cost more than they save.
+        let AllOrNone { shards, degraded, .. } = &**self.services;
         let is_near = !degraded.locality.spans_regions() && shards.peers.timeouts().round_trip().is_zero();
-
-        // A peek checks one unit for immediate use, and does not apply a change of an inline limit.
-        let is_predictable = request.reserve.is_none_or(|reserve| reserve.usable.is_zero())
-            && buckets.iter().all(|each| each.cost <= 1 && !each.bucket.limit.is_inline());
-        (is_near && is_predictable).then_some(Staged { stage: Stage::Peeking, bottleneck, attempts: 1 })
+        is_near && self.census.all_support(Feature::Probes)
     }
 
     pub(super) fn note_bottlenecks(&self, place: usize) {
         let results @ [_, _, ..] = self.results_of(place) else { return };
         for LimitResult { matched, answer, .. } in results.iter().filter(|result| result.matched.cost > 0) {
-            if let Outcome::Denied(status) | Outcome::Contended(status) = answer.outcome {
+            if let Outcome::Denied(status) | Outcome::Contended(status) = answer.outcome
+                && self.may_stage()
+            {
                 self.services.bottlenecks.insert(matched.bucket.key, status.retry_after_ns, self.asked_at.mono_ns);
             }
         }
@@ -76,11 +78,12 @@ impl Batch<'_> {
         let buckets = self.requests[place].buckets;
         let mut options = AcquireOptions { may_last: self.may_last, ..self.options(place) };
         match staged.stage {
-            Stage::Peeking => {
+            Stage::Probing => {
                 // The request holds nothing, so it can wait for the holds that a denial depends on.
+                options.is_probe = true;
                 options.hold_wait = self.services.buckets.hold_wait(Duration::ZERO);
                 for (index, bucket) in buckets.iter().enumerate() {
-                    self.ask(place, index, &Resolved { cost: 0, ..*bucket }, &options, until);
+                    self.ask(place, index, bucket, &options, until);
                 }
             }
             Stage::Holding => {
@@ -92,11 +95,7 @@ impl Batch<'_> {
             Stage::Charging => {
                 // A denied request still reports every limit, and the confirmation of an expiring hold can fail.
                 let results = self.results_of(place);
-                let is_certain = |result: &&LimitResult| {
-                    matches!(result.answer.outcome, Outcome::Admitted(..))
-                        && result.hold.is_none_or(|hold| !hold.expires)
-                };
-                options.is_held = results.iter().filter(is_certain).count() < results.len() - 1;
+                options.is_held = results.iter().filter(|result| result.is_secured()).count() < results.len() - 1;
                 options.may_last &= !results.iter().any(LimitResult::denies);
                 self.ask(place, staged.bottleneck, &buckets[staged.bottleneck], &options, until);
             }
@@ -108,24 +107,24 @@ impl Batch<'_> {
         let results = self.results_of(place);
         let decided = results.iter().filter(|result| result.answer.is_decision()).count();
         match staged.stage {
-            Stage::Peeking if decided == results.len() && results.iter().any(LimitResult::denies) => {
+            Stage::Probing if decided == results.len() && results.iter().any(LimitResult::denies) => {
                 self.conclude(place)
             }
-            Stage::Peeking if Planted::PeekAdmits.is_made() => self.conclude(place),
-            Stage::Peeking => self.acquire_after_peeks(place, staged),
+            Stage::Probing if Planted::ProbeAdmits.is_made() => self.conclude(place),
+            Stage::Probing => self.acquire_after_probes(place, staged),
             Stage::Holding if decided == results.len() - 1 && !rests_on_holds(results) => {
                 self.send_later(place, Some(Staged { stage: Stage::Charging, ..staged }));
             }
-            // The peeks wait until the other requests' holds have ended.
+            // The probes wait until the other requests' holds have ended.
             _ if rests_on_holds(results) && staged.attempts < MAX_ATTEMPTS && Instant::now() < self.until => {
                 self.discard_results(place);
-                self.send_later(place, Some(Staged { stage: Stage::Peeking, attempts: staged.attempts + 1, ..staged }));
+                self.send_later(place, Some(Staged { stage: Stage::Probing, attempts: staged.attempts + 1, ..staged }));
             }
             Stage::Holding | Stage::Charging => self.conclude(place),
         }
     }
 
-    fn acquire_after_peeks(&mut self, place: usize, staged: Staged) {
+    fn acquire_after_probes(&mut self, place: usize, staged: Staged) {
         let results = self.results_of(place);
         let is_overdue = |result: &LimitResult| {
             matches!(result.answer.outcome, Outcome::Unknown | Outcome::Overdue)
@@ -153,7 +152,7 @@ impl Batch<'_> {
     /// retried separately.
     fn send_later(&mut self, place: usize, staged: Option<Staged>) {
         let AllOrNone { shards, buckets, .. } = &**self.services;
-        if shards.has_lease() && !buckets.charges.is_any_owed() {
+        if shards.has_lease() && buckets.is_calm(self.census) {
             // All stages together take at most two deadlines, like an attempt and its retries.
             self.send_round(place, staged, Instant::now().min(self.until) + shards.deadline());
         } else {

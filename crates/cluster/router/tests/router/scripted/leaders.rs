@@ -63,6 +63,9 @@ impl Leaders {
             (scripted, ShardRequest::AcquirePart(acquire, _, most)) => {
                 self.decide(scripted, acquire, node, node != 1 && acquire.cost > *most)
             }
+            (scripted, ShardRequest::Probe(acquire, _)) => {
+                self.decide(scripted, &Acquire { cost: 0, ..*acquire }, node, false)
+            }
             (scripted, _) => complete(scripted, request),
         };
         Some((response, Duration::from_millis(delay.unwrap_or(0))))

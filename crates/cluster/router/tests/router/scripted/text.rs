@@ -11,6 +11,7 @@ pub(super) fn request(request: &ShardRequest) -> String {
         ShardRequest::Acquire(plain) => acquire(plain),
         ShardRequest::AcquireFrom(plain, from) => format!("{} extended{}", acquire(plain), origin(from)),
         ShardRequest::AcquirePart(plain, from, most) => format!("{} lasting={most}{}", acquire(plain), origin(from)),
+        ShardRequest::Probe(plain, from) => acquire(plain).replacen("acquire", "probe", 1) + &origin(from),
         ShardRequest::Settle(Settlement { receipt, actual, expires, request, follows, max_debt, .. }) => words(&[
             (true, &format!("settle {actual} of {}", receipt.units)),
             (true, &format!("expires={:?}", expires.map(|at| duration(at.since(ShardTime::from_nanos(0)))))),
