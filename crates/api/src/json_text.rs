@@ -44,7 +44,7 @@ fn write_problem(text: &mut Vec<u8>, denial: &AcquireAnswer) {
     names().for_each(|(index, name)| write(&[if index == 0 { " by " } else { ", " }, name]));
     match denial.retry_after_ms {
         Some(wait_ms) => write(&["; retry in ", itoa::Buffer::new().format(wait_ms), " ms."]),
-        None => write(&[", which denies all matching requests."]),
+        None => write(&["; a ban denies all matching requests."]),
     }
     write(&[r#"","violated-policies":["#]);
     names().for_each(|(index, name)| write(&[if index == 0 { "\"" } else { ",\"" }, name, "\""]));

@@ -60,6 +60,6 @@ fn detail(violated_policies: &[String], retry_after_ms: Option<u64>) -> String {
     let by = if violated_policies.is_empty() { String::new() } else { format!(" by {}", violated_policies.join(", ")) };
     match retry_after_ms {
         Some(wait_ms) => format!("The request was denied{by}; retry in {wait_ms} ms."),
-        None => format!("The request was denied{by}, which denies all matching requests."),
+        None => format!("The request was denied{by}; a ban denies all matching requests."),
     }
 }

@@ -53,7 +53,7 @@ def result(answer: AcquireAnswer) -> AcquireResult:
         [each.name for each in answer.limits if not each.allowed and not each.shadow],
         answer.retry_after_ms,
     )
-    advice = ", which denies all matching requests" if wait_ms is None else f"; retry in {wait_ms} ms"
+    advice = "; a ban denies all matching requests" if wait_ms is None else f"; retry in {wait_ms} ms"
     return replace(
         entry,
         status=429,
