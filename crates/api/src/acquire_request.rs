@@ -197,10 +197,11 @@ pub struct ReserveRequest<'a> {
     #[cfg_attr(feature = "openapi", schema(default = 0, maximum = 600_000))]
     pub wait_ms: u64,
     /// An inline limit, applied in addition to the configured limits. It accepts all limit fields except `prefix`,
-    /// `match`, `adaptive`, `scope`, `max_loss` and `shared_strict`.
-    /// Its buckets are keyed by prefix, endpoint and labels (those
-    /// in `by`, if set). Changing the rate or burst preserves usage. Any other difference, such as `per` or the
-    /// optional `name`, selects a separate bucket.
+    /// `scope`, `max_loss` and `shared_strict`.
+    /// Its buckets are keyed by prefix, endpoint and labels (those in `by`, if set).
+    /// `match` accepts only `{"endpoint": "*"}`, which omits the endpoint from the key. Changing the rate, the burst or
+    /// `adaptive` preserves usage. Any other difference, such as `per` or the optional `name`, selects a separate
+    /// bucket.
     #[serde(default, deserialize_with = "inline_limit", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub limit: Option<Box<LimitDocument>>,

@@ -443,10 +443,10 @@ def reserve(
         labels: Up to 16 labels, which select the limits and buckets. Values are at most 256 bytes of
             UTF-8. Integers and booleans are converted to strings.
         limit: An inline limit, applied in addition to the configured limits. It accepts all limit fields
-            except `prefix`, `match`, `adaptive`, `scope`, `max_loss` and `shared_strict`. Its buckets are
-            keyed by prefix, endpoint and labels (those in `by`, if set). Changing the rate or burst
-            preserves usage. Any other difference, such as `per` or the optional `name`, selects a
-            separate bucket.
+            except `prefix`, `scope`, `max_loss` and `shared_strict`. Its buckets are keyed by prefix,
+            endpoint and labels (those in `by`, if set). `match` accepts only `{"endpoint": "*"}`, which
+            omits the endpoint from the key. Changing the rate, the burst or `adaptive` preserves usage.
+            Any other difference, such as `per` or the optional `name`, selects a separate bucket.
         limits: Up to 16 more inline limits, in the same format as `limit`. The request is charged to all
             its limits or none.
         prefix: Namespace of the request. Each prefix has its own buckets.

@@ -2693,9 +2693,10 @@ class ReserveRequest:
     #: booleans are converted to strings.
     labels: Optional[dict[str, str]] = None
     #: An inline limit, applied in addition to the configured limits. It accepts all limit fields except `prefix`,
-    #: `match`, `adaptive`, `scope`, `max_loss` and `shared_strict`. Its buckets are keyed by prefix, endpoint and
-    #: labels (those in `by`, if set). Changing the rate or burst preserves usage. Any other difference, such as `per`
-    #: or the optional `name`, selects a separate bucket.
+    #: `scope`, `max_loss` and `shared_strict`. Its buckets are keyed by prefix, endpoint and labels (those in `by`,
+    #: if set). `match` accepts only `{"endpoint": "*"}`, which omits the endpoint from the key. Changing the rate,
+    #: the burst or `adaptive` preserves usage. Any other difference, such as `per` or the optional `name`, selects a
+    #: separate bucket.
     limit: Optional[LimitDocument] = None
     #: Namespace of the request. Each prefix has its own buckets.
     prefix: Optional[str] = None
