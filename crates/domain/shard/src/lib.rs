@@ -799,7 +799,9 @@ impl<W: Waiter> Shard<W> {
 
                 self.wait_for_grant(pending, now);
             }
-            Decision::Denied(status) if pending.mode == DecisionMode::Probe => {
+            Decision::Denied(status)
+                if pending.mode == DecisionMode::Probe && self.waiting.grants.is_waiting(pending.acquire.bucket) =>
+            {
                 // Requests that wait for a grant cannot deny a probe, but they count in the status of its denial.
                 let ahead = self.waiting.grants.next_place(pending.acquire.bucket).behind_all(place).units;
                 let status = match leading.decide(pending.mode, &pending.ask(ahead), pending.origin) {
