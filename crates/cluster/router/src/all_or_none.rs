@@ -203,11 +203,11 @@ impl AllOrNone {
         options: AcquireOptions,
         mut held: Vec<LimitResult>,
     ) -> Result<Vec<LimitResult>, AcquireError> {
-        let (mut deadline, mut until) = (RetryDeadline::default(), None);
+        let mut deadline = RetryDeadline::default();
         let mut pause = LOOK_AGAIN;
         let (mut is_contended, mut has_waited) = (false, false);
         let mut taken = loop {
-            let taken = match until.filter(|_| is_contended) {
+            let taken = match deadline.until().filter(|_| is_contended) {
                 Some(until) => Box::pin(self.acquire_in_order(matched, options, until)).await?,
                 None => self.acquire_each(matched, options, std::mem::take(&mut held)).await?,
             };
@@ -220,7 +220,7 @@ impl AllOrNone {
             }
 
             let now = Instant::now();
-            if now >= *until.insert(deadline.after_attempt(&unreached, self.shards.peers.timeouts(), now)) {
+            if now >= deadline.after_attempt(&unreached, self.shards.peers.timeouts(), now) {
                 break taken;
             }
 
