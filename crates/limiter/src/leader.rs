@@ -36,6 +36,7 @@ use self::allowances::{Allowances, inline_horizons};
 use crate::calendar::Calendar;
 use crate::limits::Limits;
 use crate::state::{Handed, Reset, share_of};
+use crate::table::PREFETCHED_KEYS;
 use crate::window::WindowRule;
 use crate::{
     AcquireInput, Algorithm, BucketId, Command, Consistency, Decision, Grants, LimitId, LimitSpec, PermitId, Planted,
@@ -48,7 +49,7 @@ use context::DecisionContext;
 use counted::Counter;
 use durable_limits::DurableLimits;
 use inline_limits::{InlineLimits, Prepared};
-use pending_grants::{Committed, PendingGrants};
+use pending_grants::{Committed, PendingGrants, Want};
 use resets::{MAX_RESETS, Resets};
 use reshaping::{Reshaping, Spent, spent_beyond_horizon};
 use shares::Owners;
@@ -229,21 +230,11 @@ impl Leader {
 
     /// Decides one request at `now`.
     pub fn decide(&mut self, state: &State, now: ShardTime, ask: &AcquireInput) -> Decision {
-        self.decide_from(state, now, ask, AcquireOrigin::default())
+        self.decide_in(DecisionMode::MayWait, state, now, ask, AcquireOrigin::default())
     }
 
-    /// Like [`Leader::decide`], for a request with a base key or a tenant.
-    pub fn decide_from(
-        &mut self,
-        state: &State,
-        now: ShardTime,
-        ask: &AcquireInput,
-        origin: AcquireOrigin,
-    ) -> Decision {
-        self.decide_in(DecisionMode::MayWait, state, now, ask, origin)
-    }
-
-    /// Like [`Leader::decide_from`], in any mode. Permits are decided only in [`DecisionMode::MayWait`].
+    /// Like [`Leader::decide`], in any mode and with a base key or a tenant. Permits are decided only in
+    /// [`DecisionMode::MayWait`].
     pub fn decide_in(
         &mut self,
         mode: DecisionMode,
@@ -683,9 +674,22 @@ impl Leader {
 
     /// Adds the grants that buckets have requested. `covered` is the horizon once the entry has committed.
     fn grant_wanted(&mut self, state: &State, now: ShardTime, covered: ShardTime, grants: &mut Grants) {
-        self.fetch(self.wanted.buckets());
-        self.wanted.buckets().for_each(|bucket| state.fetch(bucket));
-        for (id, want) in self.wanted.take_buckets() {
+        let wanted = self.wanted.take_buckets();
+        for part in wanted.chunks(PREFETCHED_KEYS) {
+            part.iter().for_each(|(bucket, _)| self.fetch_with_grant(state, *bucket));
+            self.grant_each(part, state, now, covered, grants);
+        }
+    }
+
+    fn grant_each(
+        &mut self,
+        wanted: &[(BucketId, Want)],
+        state: &State,
+        now: ShardTime,
+        covered: ShardTime,
+        grants: &mut Grants,
+    ) {
+        for &(id, want) in wanted {
             let (Some(granted), Some(spending)) = (state.limit(id.limit), self.limits.get_mut(&id.limit)) else {
                 continue;
             };
@@ -748,13 +752,21 @@ impl Leader {
         self.allowances.committed();
         self.inline_limits.note_proposal(&Grants::default());
         let Committed { released, spare } = self.wanted.grants_committed();
-        for id in spare {
+        if self.reshaping.is_none() {
+            spare.chunks(PREFETCHED_KEYS).for_each(|part| self.forget_if_spare(part, state, now));
+        }
+        self.settling.retain(|id, record| !state.is_settled(*id) && record.until > now);
+        released
+    }
+
+    /// Evicts those of the buckets that the replicated state describes exactly.
+    fn forget_if_spare(&mut self, buckets: &[BucketId], state: &State, now: ShardTime) {
+        buckets.iter().for_each(|bucket| self.fetch_with_grant(state, *bucket));
+        for id in buckets.iter().filter(|bucket| !self.wanted.pins(**bucket)) {
             if let (Some(granted), Some(spending)) = (state.limit(id.limit), self.limits.get_mut(&id.limit)) {
                 spending.forget_if_spare(granted, id.key, now);
             }
         }
-        self.settling.retain(|id, record| !state.is_settled(*id) && record.until > now);
-        released
     }
 
     fn next_horizon(&mut self, state: &State, now: ShardTime) -> Option<ShardTime> {
@@ -801,6 +813,7 @@ impl Leader {
     /// replicated state, even without traffic. Call this once a second.
     pub fn tick(&mut self, state: &State, now: ShardTime, keys: usize) {
         self.allowances.tick();
+        self.wanted.release_memory();
         if self.reshaping.is_none() {
             self.resets.forget(now);
             self.sweep_inline(state, now);
@@ -852,11 +865,8 @@ impl Leader {
 
     fn forget_of(&mut self, id: LimitId, state: &State, now: ShardTime, keys: usize) {
         if let (Some(granted), Some(spending)) = (state.limit(id), self.limits.get_mut(&id)) {
-            let is_in_flight = |key| {
-                let bucket = BucketId::new(id, key);
-                self.wanted.is_in_flight(bucket) || self.wanted.is_resetting(bucket)
-            };
-            let trimmable = spending.forget(granted, &self.options, now, keys, is_in_flight);
+            let is_pinned = |key| self.wanted.pins(BucketId::new(id, key));
+            let trimmable = spending.forget(granted, &self.options, now, keys, is_pinned);
             self.wanted.trim(id, trimmable);
         }
     }
@@ -1220,7 +1230,7 @@ mod tests {
             let ask =
                 AcquireInput { inline: Some(algorithm), ..exact(BucketId::new(LimitId::inline(&algorithm), key), 1) };
             if let Decision::Admitted(status, receipt) =
-                leader.decide_from(state, now, &ask, AcquireOrigin { base, tenant: None })
+                leader.decide_in(DecisionMode::MayWait, state, now, &ask, AcquireOrigin { base, tenant: None })
             {
                 return (status.remaining, receipt);
             }

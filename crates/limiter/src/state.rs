@@ -11,6 +11,7 @@ pub use command::{Applied, Command, Grants, LimitSpec};
 pub(crate) use command::{Handed, Reset};
 pub(crate) use limit_state::{Allowance, KEPT_NS, LimitState};
 
+use crate::table::PREFETCHED_KEYS;
 use crate::{Algorithm, BucketId, Key, LimitId, Planted, SettlementId, SettlementRecord, ShardTime, Stamp, Table};
 
 /// Approximate number of buckets that each log entry sweeps for expired grants, in the largest limit and in one other.
@@ -320,17 +321,13 @@ impl State {
         }
 
         let now = self.stamp.at;
-        grants.ceilings.iter().for_each(|(bucket, _)| self.fetch(*bucket));
-        grants.slices.iter().for_each(|(bucket, _)| self.fetch(*bucket));
-        for (bucket, ceiling) in &grants.ceilings {
+        self.with_buckets(&grants.ceilings, |limit, bucket, ceiling| {
             if bucket.key == Key::ALLOWANCE && bucket.limit.is_inline() {
-                self.with_limit(bucket.limit, |limit| limit.prepare_horizon(now));
+                limit.prepare_horizon(now);
             }
-            self.with_limit(bucket.limit, |limit| limit.set_ceiling(bucket.key, *ceiling));
-        }
-        for (bucket, slice) in &grants.slices {
-            self.with_limit(bucket.limit, |limit| limit.set_slice(bucket.key, *slice, now));
-        }
+            limit.set_ceiling(bucket.key, ceiling);
+        });
+        self.with_buckets(&grants.slices, |limit, bucket, slice| limit.set_slice(bucket.key, slice, now));
 
         for (bucket, permit) in &grants.permits {
             self.with_limit(bucket.limit, |limit| limit.give_permit(bucket.key, *permit, now));
@@ -353,6 +350,16 @@ impl State {
 
         if grants.sweep > 0 {
             self.sweep_all(grants.sweep as usize);
+        }
+    }
+
+    /// Like [`State::with_limit`] for each grant, with prefetching.
+    fn with_buckets<T: Copy>(&mut self, grants: &[(BucketId, T)], then: impl Fn(&mut LimitState, BucketId, T)) {
+        for part in grants.chunks(PREFETCHED_KEYS) {
+            part.iter().for_each(|(bucket, _)| self.fetch(*bucket));
+            for &(bucket, grant) in part {
+                self.with_limit(bucket.limit, |limit| then(limit, bucket, grant));
+            }
         }
     }
 

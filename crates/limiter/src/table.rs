@@ -15,7 +15,11 @@ const MIN_SLOTS: usize = 8;
 
 const CACHE_LINE_BYTES: usize = 64;
 
-/// A map from [`Key`] to `V`, in 64 segments with linear probing and no tombstones.
+/// Number of keys to prefetch before their lookups. Thousands would displace each other from the cache and the TLB.
+pub(crate) const PREFETCHED_KEYS: usize = 64;
+
+/// A map from [`Key`] to `V`, in 64 segments with linear probing and no tombstones. Keys are ordered by their home slots
+/// (Robin Hood hashing), so even a lookup of an absent key usually ends within the prefetched slots.
 ///
 /// The contents depend only on the sequence of operations, including sweeps, and never on the slot layout. Replicas
 /// therefore stay equal after one is restored from a snapshot.
@@ -51,6 +55,20 @@ impl<V> Default for Table<V> {
 }
 
 impl<V: Default> Table<V> {
+    /// Creates an empty table that holds `keys` without growing.
+    ///
+    /// Use this to copy a table. Its keys come in the order of their slots, so they would pile up at the start of a
+    /// growing segment, and the copy would take quadratic time.
+    pub(crate) fn sized_for(keys: impl Iterator<Item = Key>) -> Self {
+        let mut counts = [0; SEGMENTS];
+        keys.for_each(|key| counts[key.segment(SEGMENTS)] += 1);
+        let mut table = Self::default();
+        for (index, count) in counts.into_iter().enumerate().filter(|(_, count)| *count > 0) {
+            table.segment_mut(index).reserve(count, index);
+        }
+        table
+    }
+
     /// Returns the number of keys.
     pub fn len(&self) -> usize {
         self.len
@@ -87,21 +105,23 @@ impl<V: Default> Table<V> {
 
     /// Sets the value of `key` and returns the previous value.
     pub fn insert(&mut self, key: Key, value: V) -> Option<V> {
-        match self.get_mut(key) {
-            Some(present) => Some(std::mem::replace(present, value)),
-            None => {
-                self.insert_new(key, value);
-                None
-            }
-        }
+        let len = self.len;
+        let previous = std::mem::replace(self.get_or_insert_with(key, V::default), value);
+        (self.len == len).then_some(previous)
     }
 
     /// Returns the value of `key`, first inserting the result of `initial` if the key is absent.
+    #[inline]
     pub fn get_or_insert_with(&mut self, key: Key, initial: impl FnOnce() -> V) -> &mut V {
-        if self.get(key).is_none() {
-            self.insert_new(key, initial());
-        }
-        self.get_mut(key).expect("the key was inserted above")
+        debug_assert!(key != Key::VACANT, "a vacant key cannot be stored");
+        let index = key.segment(SEGMENTS);
+        let slot = self.segment_mut(index).find(key).unwrap_or_else(|| {
+            let segment = &mut self.segments[index];
+            segment.reserve(segment.used + 1, index);
+            self.len += 1;
+            segment.place(key, initial())
+        });
+        &mut self.segments[index].slots[slot].1
     }
 
     /// Removes `key` and returns the value it had.
@@ -172,14 +192,11 @@ impl<V: Default> Table<V> {
         slots * size_of::<(Key, V)>()
     }
 
-    fn insert_new(&mut self, key: Key, value: V) {
-        debug_assert!(key != Key::VACANT, "a vacant key cannot be stored");
+    fn segment_mut(&mut self, index: usize) -> &mut Segment<V> {
         if self.segments.is_empty() {
             self.segments.resize_with(SEGMENTS, Segment::default);
         }
-        let index = key.segment(SEGMENTS);
-        self.segments[index].insert_new(key, value, index);
-        self.len += 1;
+        &mut self.segments[index]
     }
 }
 
@@ -227,7 +244,7 @@ impl<'de, V: Default + Deserialize<'de>> Deserialize<'de> for Table<V> {
         if cursor.segment as usize >= SEGMENTS {
             return Err(serde::de::Error::custom("bucket table cursor is out of range"));
         }
-        let mut table = Self { cursor, ..Self::default() };
+        let mut table = Self { cursor, ..Self::sized_for(entries.iter().map(|(key, _)| *key)) };
         for (key, value) in entries {
             if key == Key::VACANT {
                 return Err(serde::de::Error::custom("bucket table contains the reserved vacant key"));
@@ -244,7 +261,7 @@ impl<'de, V: Default + Deserialize<'de>> Deserialize<'de> for Table<V> {
 /// slots on, their sizes are staggered so that a segment can reuse a block that another has just freed.
 fn grown(slots: usize, index: usize) -> usize {
     const APART_FROM: usize = 4 * SEGMENTS;
-    let grown = (slots * 5 / 4).max(MIN_SLOTS);
+    let grown = slots + (slots / 4).max(MIN_SLOTS);
     if slots < APART_FROM && grown >= APART_FROM { APART_FROM + index } else { grown }
 }
 
@@ -255,42 +272,49 @@ impl<V> Default for Segment<V> {
 }
 
 impl<V: Default> Segment<V> {
+    #[inline]
     fn find(&self, key: Key) -> Option<usize> {
-        if self.slots.is_empty() {
-            return None;
-        }
+        if self.slots.is_empty() { None } else { self.search(key).ok() }
+    }
 
-        let mut slot = key.slot(self.slots.len());
+    /// Returns the slot of `key`, or as the error the slot where it belongs.
+    #[inline]
+    fn search(&self, key: Key) -> Result<usize, usize> {
+        let (mut slot, mut probed) = (key.slot(self.slots.len()), 0);
         loop {
-            // Linear probing ends at the first vacant slot.
             let found = self.slots[slot].0;
             if found == key {
-                return Some(slot);
+                return Ok(slot);
             }
-
-            if found == Key::VACANT {
-                return None;
+            if found == Key::VACANT || self.displacement(found, slot) < probed {
+                return Err(slot);
             }
-
-            slot = self.after(slot);
+            (slot, probed) = (self.after(slot), probed + 1);
         }
     }
 
-    fn insert_new(&mut self, key: Key, value: V, index: usize) {
-        if (self.used + 1) * 8 > self.slots.len() * 7 {
-            self.resize(grown(self.slots.len(), index));
+    /// Grows the segment with this index until it can hold `keys` keys.
+    fn reserve(&mut self, keys: usize, index: usize) {
+        let mut slots = self.slots.len();
+        while keys * 8 > slots * 7 {
+            slots = grown(slots, index);
         }
-        self.place(key, value);
+        if slots > self.slots.len() {
+            self.resize(slots);
+        }
     }
 
-    fn place(&mut self, key: Key, value: V) {
+    /// Inserts an absent key, and returns its slot. Later keys move up by one slot, as far as the next vacant one.
+    fn place(&mut self, key: Key, value: V) -> usize {
         debug_assert!(self.used < self.slots.len(), "there is no vacant slot, and a search would never end");
-        let mut slot = key.slot(self.slots.len());
-        while self.slots[slot].0 != Key::VACANT {
+        let own = self.search(key).expect_err("the key is absent");
+        let (mut slot, mut carried) = (own, (key, value));
+        while carried.0 != Key::VACANT {
+            std::mem::swap(&mut self.slots[slot], &mut carried);
             slot = self.after(slot);
         }
-        self.slots[slot] = (key, value);
         self.used += 1;
+        own
     }
 
     /// Empties `slot` and closes the gap, so that every key stays reachable from its home slot.
@@ -299,17 +323,11 @@ impl<V: Default> Segment<V> {
         let taken = std::mem::take(&mut self.slots[slot]).1;
         self.used -= 1;
 
-        // Shift later keys back into the gap, unless that would put them before their home slot.
-        let mut gap = slot;
-        let mut next = self.after(slot);
-        while self.slots[next].0 != Key::VACANT {
-            let home = self.slots[next].0.slot(self.slots.len());
-            if self.distance(home, next) >= self.distance(gap, next) {
-                self.slots.swap(gap, next);
-                gap = next;
-            }
-
-            next = self.after(next);
+        // Later keys move back by one slot, as far as the next one that is in its home slot.
+        let (mut gap, mut next) = (slot, self.after(slot));
+        while self.slots[next].0 != Key::VACANT && self.displacement(self.slots[next].0, next) > 0 {
+            self.slots.swap(gap, next);
+            (gap, next) = (next, self.after(next));
         }
 
         taken
@@ -374,16 +392,19 @@ impl<V: Default> Segment<V> {
         grown.resize_with(slots, Default::default);
         let old = std::mem::replace(&mut self.slots, grown);
         self.used = 0;
-        old.into_iter().filter(|(key, _)| *key != Key::VACANT).for_each(|(key, value)| self.place(key, value));
+        for (key, value) in old.into_iter().filter(|(key, _)| *key != Key::VACANT) {
+            self.place(key, value);
+        }
     }
 
     fn after(&self, slot: usize) -> usize {
         if slot + 1 == self.slots.len() { 0 } else { slot + 1 }
     }
 
-    /// Returns the forward distance between two slots, wrapping around.
-    fn distance(&self, from: usize, to: usize) -> usize {
-        if to >= from { to - from } else { to + self.slots.len() - from }
+    /// Returns how far `slot` is after the home slot of `key`, wrapping around.
+    fn displacement(&self, key: Key, slot: usize) -> usize {
+        let home = key.slot(self.slots.len());
+        if slot >= home { slot - home } else { slot + self.slots.len() - home }
     }
 }
 
@@ -503,6 +524,24 @@ mod tests {
             table.sweep(64, |_, _| true);
             restored.sweep(64, |_, _| true);
         }
+    }
+
+    #[test]
+    fn keys_stay_near_their_home_slots_while_a_table_is_copied() {
+        let mut table = Table::default();
+        for key in 1..=100_000 {
+            table.insert(spread(key), 1_u64);
+        }
+        let mut copy = Table::sized_for(table.iter().map(|(key, _)| key));
+        assert_eq!(copy.bytes(), table.bytes());
+
+        let mut probes = 0;
+        for (key, value) in table.iter() {
+            copy.insert(key, *value);
+            let segment = &copy.segments[key.segment(SEGMENTS)];
+            probes += segment.displacement(key, segment.find(key).expect("it was inserted"));
+        }
+        assert!(copy == table && probes < 4 * table.len(), "{probes} probes");
     }
 
     #[test]

@@ -101,7 +101,11 @@ impl Arrivals {
 
     /// Rescales all arrival times to the pace `new`, which replaces `old` at `changed`.
     pub(super) fn rescaled(self, old: Pace, changed: ShardTime, new: Pace) -> Self {
-        let mut rescaled = Self::default();
+        let keys = || self.iter().map(|(key, _)| key);
+        let mut rescaled = Self { whole: Table::sized_for(keys()), earlier: Table::default() };
+        if new.whole_interval_ns().is_none() {
+            rescaled.earlier = Table::sized_for(keys());
+        }
         for (key, whole) in self.iter() {
             let arrival = self.exact(old, key, whole);
             rescaled.set(new, key, old.rescaled(arrival, changed, new, Rounding::Up));

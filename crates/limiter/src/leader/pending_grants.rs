@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use rustc_hash::FxHashMap;
+
 use super::withheld::Withheld;
 use crate::permits::{Permit, units_out};
 use crate::state::LimitState;
@@ -31,7 +33,8 @@ pub(super) struct PendingGrants {
     leadership: u64,
     /// Number of the latest permit.
     serial: u64,
-    buckets: BTreeMap<BucketId, Want>,
+    /// Most decisions on rarely used buckets add to this map, and a tree would cost each several cache misses.
+    buckets: FxHashMap<BucketId, Want>,
     /// True if a request waits for a grant in `buckets`.
     is_request_waiting: bool,
     /// True if a settlement waits for a debt in `buckets` to commit.
@@ -50,6 +53,8 @@ pub(super) struct PendingGrants {
     take_next: BucketId,
     /// Buckets with a grant in flight, sorted.
     buckets_in_flight: Vec<BucketId>,
+    /// Those of them whose grant covers only their usage. The commit makes them evictable.
+    usage_in_flight: Vec<BucketId>,
     /// Buckets with a reset in flight.
     resets_in_flight: Vec<BucketId>,
     /// Inline limits that the entry in flight removes.
@@ -76,7 +81,7 @@ pub(super) struct PendingGrants {
 pub(super) struct Committed {
     /// Buckets with released permits.
     pub(super) released: Vec<BucketId>,
-    /// Buckets that may now be evictable, because they were reset or their grants were lowered.
+    /// Buckets that may now be evictable, because they were reset, their grants were lowered or their usage is committed.
     pub(super) spare: Vec<BucketId>,
 }
 
@@ -102,7 +107,7 @@ impl PendingGrants {
         Self {
             leadership,
             serial: 0,
-            buckets: BTreeMap::new(),
+            buckets: FxHashMap::default(),
             is_request_waiting: false,
             is_debt_waiting: false,
             patience_ns: i64::MAX,
@@ -112,6 +117,7 @@ impl PendingGrants {
             pending_permits: BTreeMap::new(),
             take_next: BucketId::default(),
             buckets_in_flight: Vec::new(),
+            usage_in_flight: Vec::new(),
             resets_in_flight: Vec::new(),
             removals_in_flight: Vec::new(),
             releases_in_flight: Vec::new(),
@@ -195,6 +201,13 @@ impl PendingGrants {
         self.is_wanted(bucket) || self.is_in_flight(bucket) || self.is_resetting(bucket)
     }
 
+    /// Returns whether the bucket must stay in the leader's memory until a commit.
+    pub(super) fn pins(&self, bucket: BucketId) -> bool {
+        self.buckets.get(&bucket).is_some_and(|want| want.is_behind)
+            || self.is_in_flight(bucket)
+            || self.is_resetting(bucket)
+    }
+
     /// True if a request waits for an entry with a grant for the bucket.
     pub(super) fn is_waited_for(&self, bucket: BucketId) -> bool {
         self.is_in_flight(bucket) || self.units_waited_for(bucket) > 0
@@ -272,7 +285,7 @@ impl PendingGrants {
     }
 
     /// Returns the buckets overdrawn by settlements in the next log entry.
-    pub(super) fn debts(&self) -> Vec<BucketId> {
+    pub(super) fn debts(&self) -> BTreeSet<BucketId> {
         self.buckets.iter().filter(|(_, want)| want.is_in_debt).map(|(bucket, _)| *bucket).collect()
     }
 
@@ -429,33 +442,32 @@ impl PendingGrants {
         grants
     }
 
-    /// The buckets that need a grant, up to the number that one entry holds.
-    pub(super) fn buckets(&self) -> impl Iterator<Item = BucketId> {
-        self.buckets.keys().copied().take(MOST_BUCKETS)
+    /// Frees the capacity that a burst has left.
+    pub(super) fn release_memory(&mut self) {
+        if self.buckets.is_empty() {
+            self.buckets.shrink_to_fit();
+        }
     }
 
-    /// Takes the buckets that need a grant. No log entry may be in flight.
+    /// Takes the buckets that need a grant, sorted. No log entry may be in flight.
     ///
     /// If not all fit in one entry, every debt and all allowance usage are still taken. The next entry continues where
     /// this one ends.
-    pub(super) fn take_buckets(&mut self) -> impl Iterator<Item = (BucketId, Want)> + use<> {
-        let mut wanted = std::mem::take(&mut self.buckets);
-        let taken = if wanted.len() <= MOST_BUCKETS {
+    pub(super) fn take_buckets(&mut self) -> Vec<(BucketId, Want)> {
+        let mut taken: Vec<_> = self.buckets.drain().collect();
+        self.buckets.shrink_to(2 * taken.len());
+        if taken.len() <= MOST_BUCKETS {
             self.new_buckets_in_flight = std::mem::take(&mut self.new_buckets);
-            wanted
         } else {
-            let mut taken: BTreeMap<_, _> =
-                wanted.extract_if(.., |_, want| want.is_in_debt || want.is_behind).collect();
-            let later = wanted.split_off(&self.take_next);
-            let mut others = later.into_iter().chain(wanted);
-            taken.extend(others.by_ref().take(MOST_BUCKETS.saturating_sub(taken.len())));
-            let rest: Vec<_> = others.collect();
-            self.take_next = rest.first().map_or(self.take_next, |(next, _)| *next);
+            let may_wait = |want: &Want| !want.is_in_debt && !want.is_behind;
+            taken.sort_unstable_by_key(|(bucket, want)| (may_wait(want), *bucket < self.take_next, *bucket));
+            let count = taken.partition_point(|(_, want)| !may_wait(want)).max(MOST_BUCKETS);
+            self.take_next = taken.get(count).map_or(self.take_next, |(next, _)| *next);
 
             // Keep the count of new buckets until the last of them is proposed.
-            self.buckets = rest.into_iter().collect();
-            taken
-        };
+            self.buckets.extend(taken.drain(count..));
+        }
+        taken.sort_unstable_by_key(|(bucket, _)| *bucket);
 
         for (limit, count) in std::mem::take(&mut self.new_buckets_behind) {
             *self.new_buckets_in_flight.entry(limit).or_default() += count;
@@ -464,8 +476,10 @@ impl PendingGrants {
         self.is_jittered = false;
         self.is_request_waiting &= !self.buckets.is_empty();
         self.is_debt_waiting &= !self.buckets.is_empty();
-        self.buckets_in_flight = taken.keys().copied().collect();
-        taken.into_iter()
+        self.buckets_in_flight = taken.iter().map(|(bucket, _)| *bucket).collect();
+        self.usage_in_flight =
+            taken.iter().filter(|(_, want)| want.is_only_behind).map(|(bucket, _)| *bucket).collect();
+        taken
     }
 
     /// Takes the queued trims if they can join a log entry or justify their own. Skips buckets with a grant in flight.
@@ -487,6 +501,7 @@ impl PendingGrants {
     pub(super) fn propose_nothing(&mut self) {
         self.new_buckets_in_flight.clear();
         self.buckets_in_flight.clear();
+        self.usage_in_flight.clear();
     }
 
     /// Records that the log entry in flight has committed. Waiting requests register their units again when they are
@@ -515,7 +530,8 @@ impl PendingGrants {
 
         let trimmed = std::mem::take(&mut self.trims_in_flight).into_keys();
         let lowered = std::mem::take(&mut self.lowered_in_flight).into_keys();
-        let spare = trimmed.chain(lowered).chain(self.resets_in_flight.drain(..)).collect();
+        let mut spare = std::mem::take(&mut self.usage_in_flight);
+        spare.extend(trimmed.chain(lowered).chain(self.resets_in_flight.drain(..)));
         Committed { released: self.releases_in_flight.drain(..).map(|(bucket, _)| bucket).collect(), spare }
     }
 }

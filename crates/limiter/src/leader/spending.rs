@@ -258,16 +258,15 @@ impl Spending {
         }
     }
 
-    /// Scans about `keys` buckets and evicts those that the replicated state describes exactly. Buckets with unused or
-    /// in-flight grants stay, because those grants would count as spent. Returns the buckets whose ceilings need a trim
-    /// first.
+    /// Scans about `keys` buckets and evicts those that the replicated state describes exactly. Skips pinned buckets,
+    /// whose grants are about to change. Returns the buckets whose ceilings need a trim first.
     pub(super) fn forget(
         &mut self,
         granted: &LimitState,
         options: &LeaderOptions,
         now: ShardTime,
         keys: usize,
-        is_in_flight: impl Fn(Key) -> bool,
+        is_pinned: impl Fn(Key) -> bool,
     ) -> Vec<Key> {
         let mut trimmable = Vec::new();
         match self {
@@ -276,7 +275,10 @@ impl Spending {
 
                 // A bucket that has spent exactly its grants needs no table entry.
                 arrivals.sweep(keys, |key, arrival| {
-                    let is_spare = paced::is_spare(arrival, granted.start(key), now) && !is_in_flight(key);
+                    if is_pinned(key) {
+                        return false;
+                    }
+                    let is_spare = paced::is_spare(arrival, granted.start(key), now);
                     if !is_spare && is_trimmable(pace, arrival, granted, key, options) {
                         trimmable.push(key);
                     }
@@ -288,7 +290,7 @@ impl Spending {
             }
             Self::Windowed(algorithm, uses) => {
                 let Some(rule) = WindowRule::of(algorithm) else { return trimmable };
-                uses.forget(rule, granted, now, keys, is_in_flight);
+                uses.forget(rule, granted, now, keys, is_pinned);
             }
             Self::Permitted => {}
         }
@@ -348,9 +350,9 @@ impl Spending {
                     arrivals.remove(key);
                 }
             }
-            Self::Windowed(_, uses) => {
-                if uses.get(key).is_some_and(WindowUse::is_empty) && granted.slices(key).is_empty() {
-                    uses.remove(key);
+            Self::Windowed(algorithm, uses) => {
+                if let Some(rule) = WindowRule::of(algorithm) {
+                    uses.forget_one(rule, granted, key, now);
                 }
             }
             Self::Permitted => {}
@@ -382,7 +384,7 @@ impl Spending {
                 };
 
                 // Without a table entry, the bucket would count as spent up to the new ceiling.
-                if ceiling > right || want.units > 0 || want.is_in_debt {
+                if known.is_none() && (ceiling > right || want.units > 0 || want.is_in_debt) {
                     arrivals.set(pace, id.key, arrival);
                 }
 

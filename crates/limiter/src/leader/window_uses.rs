@@ -30,30 +30,18 @@ impl WindowUses {
 
     /// Returns the usage of a bucket that has spent exactly its `grants`.
     pub(super) fn by_grants(&self, rule: WindowRule, key: Key, grants: &[SliceGrant]) -> WindowUse {
-        let mut used = WindowUse::from_grants(rule, grants);
-        if let Some(end) = self.ends.get(key) {
-            used.end_by(*end);
-        }
-        used
+        implied(rule, grants, self.ends.get(key).copied())
     }
 
     /// Stores the bucket's usage independently of its `grants`, and returns it. Call this before either changes.
     pub(super) fn expand(&mut self, rule: WindowRule, key: Key, grants: &[SliceGrant]) -> &mut WindowUse {
-        if self.full.get(key).is_none() {
-            self.insert(key, self.by_grants(rule, key, grants));
-        }
-        self.full.get_mut(key).expect("the key was inserted above")
+        self.full.get_or_insert_with(key, || implied(rule, grants, self.ends.remove(key)))
     }
 
     /// Sets the bucket's usage.
     pub(super) fn insert(&mut self, key: Key, used: WindowUse) {
         self.ends.remove(key);
         self.full.insert(key, used);
-    }
-
-    /// Removes a bucket that has no grants.
-    pub(super) fn remove(&mut self, key: Key) {
-        self.full.remove(key);
     }
 
     /// Buckets whose usage may differ from their grants.
@@ -73,7 +61,7 @@ impl WindowUses {
         granted: &LimitState,
         now: ShardTime,
         keys: usize,
-        is_in_flight: impl Fn(Key) -> bool,
+        is_pinned: impl Fn(Key) -> bool,
     ) {
         // A grant outlasts its units by up to a slice. Until then, an entry in `full` marks them as free, also for a
         // handover.
@@ -87,27 +75,29 @@ impl WindowUses {
         });
         self.full.sweep(keys, |key, used| {
             used.prune(now);
-            if used.has_several_exact_times(rule) || is_in_flight(key) {
-                return false;
-            }
-
-            // The replicated state implies the usage of a bucket that has spent all its grants.
-            let grants = granted.slices(key);
-            let mut by_grants = WindowUse::from_grants(rule, grants);
-            by_grants.prune(now);
-            if *used == by_grants {
-                return true;
-            }
-
-            let Some(end) = used.end_of_only(rule, grants) else { return false };
-            self.ends.insert(key, end);
-            true
+            !used.has_several_exact_times(rule)
+                && !is_pinned(key)
+                && condense(&mut self.ends, rule, granted, key, used, now)
         });
+    }
+
+    /// Like [`WindowUses::forget`], for one bucket that is not pinned.
+    pub(super) fn forget_one(&mut self, rule: WindowRule, granted: &LimitState, key: Key, now: ShardTime) {
+        let Some(used) = self.full.get_mut(key) else { return };
+        used.prune(now);
+        if !used.has_several_exact_times(rule) && condense(&mut self.ends, rule, granted, key, used, now) {
+            self.full.remove(key);
+        }
     }
 
     /// Converts all usage to the window boundaries of `new`, which take effect at `changed`.
     pub(super) fn rehomed(&self, new: WindowRule, changed: ShardTime) -> Self {
-        let mut rehomed = Self::default();
+        let ends =
+            |has_ended| self.ends.iter().filter(move |(_, end)| has_ended == (**end <= changed)).map(|(key, _)| key);
+        let mut rehomed = Self {
+            full: Table::sized_for(self.keys().chain(ends(true))),
+            ends: Table::sized_for(ends(false).filter(|_| matches!(new, WindowRule::Sliding(_)))),
+        };
         for (key, used) in self.full.iter() {
             rehomed.insert(key, used.clone().rehomed(new, changed));
         }
@@ -140,4 +130,34 @@ impl WindowUses {
     pub(super) fn bytes(&self) -> usize {
         self.full.bytes() + self.ends.bytes()
     }
+}
+
+/// Returns whether the bucket's grants imply its pruned usage, after adding an entry to `ends` if that makes them do so.
+fn condense(
+    ends: &mut Table<ShardTime>,
+    rule: WindowRule,
+    granted: &LimitState,
+    key: Key,
+    used: &WindowUse,
+    now: ShardTime,
+) -> bool {
+    let grants = granted.slices(key);
+    let mut by_grants = WindowUse::from_grants(rule, grants);
+    by_grants.prune(now);
+    if *used == by_grants {
+        return true;
+    }
+
+    let Some(end) = used.end_of_only(rule, grants) else { return false };
+    ends.insert(key, end);
+    true
+}
+
+/// The usage of a bucket that has spent exactly its `grants`, and has this entry in `ends`.
+fn implied(rule: WindowRule, grants: &[SliceGrant], end: Option<ShardTime>) -> WindowUse {
+    let mut used = WindowUse::from_grants(rule, grants);
+    if let Some(end) = end {
+        used.end_by(end);
+    }
+    used
 }
