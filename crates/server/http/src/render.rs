@@ -1,5 +1,6 @@
 //! Renders verdicts as HTTP responses. Buffers are reused, so a warm connection does not allocate.
 
+use std::cell::RefCell;
 use std::sync::Arc;
 
 use axum::http::StatusCode;
@@ -21,6 +22,11 @@ pub(crate) const ANSWER_BYTES: usize = 320;
 const HEADER_BYTES: usize = 128;
 
 type LimitVerdict<'a> = tollgate_node::LimitVerdict<&'a Arc<Limit>>;
+
+thread_local! {
+    /// The buffers of this thread's last response. A connection's own would leave the CPU cache between its requests.
+    static SPARE: RefCell<Renderer> = RefCell::default();
+}
 
 /// Reusable buffers for a response and for the document of the current verdict.
 pub(crate) struct Renderer {
@@ -46,6 +52,27 @@ impl Default for Renderer {
 }
 
 impl Renderer {
+    /// Takes the thread's spare buffers, unless it has some. Call this before rendering a response.
+    #[inline]
+    pub(crate) fn borrow_buffers(&mut self) {
+        if !self.has_buffers() {
+            SPARE.with_borrow_mut(|spare| std::mem::swap(self, spare));
+        }
+    }
+
+    /// Discards the response, and leaves the buffers to the thread's next one.
+    #[inline]
+    pub(crate) fn return_buffers(&mut self) {
+        self.response.reset(StatusCode::OK, JSON);
+        SPARE.with_borrow_mut(
+            |spare| if spare.has_buffers() { *self = Self::default() } else { std::mem::swap(self, spare) },
+        );
+    }
+
+    fn has_buffers(&self) -> bool {
+        self.response.body.capacity() > 0 || self.response.headers.capacity() > 0
+    }
+
     /// Fills the document from a verdict, without a reservation or slice.
     pub(crate) fn describe(&mut self, verdict: VerdictView<'_>) {
         let (document, status) = (&mut self.document, verdict.most_restrictive().map(|limit| limit.status));

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
-use futures::future::poll_immediate;
+use futures::future::{Either, select};
 use tokio::io::AsyncReadExt;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
@@ -179,16 +179,13 @@ impl<'a> FastPath<'a> {
             Err(error) => refusal(&error),
             Ok(grant) => {
                 let call = FastCall { llm: self.llm, grant: &grant, caller, head, received };
-                let mut deciding = pin!(call.respond(renderer));
-                if let Some(body) = poll_immediate(&mut deciding).await {
-                    return Ok(body);
-                }
-
-                let awaited = self.wait(deciding, output).await?;
+                let mut has_waited = false;
+                let awaited = self.attend(pin!(call.respond(renderer)), output, || has_waited = true).await?;
 
                 // The token may have been revoked during the wait. An LLM call is already paid for, so return its
                 // response.
-                let confirmed = if scope == Scope::Llm { Ok(()) } else { self.gateway.confirm(&grant, caller, scope) };
+                let may_be_revoked = has_waited && scope != Scope::Llm;
+                let confirmed = if may_be_revoked { self.gateway.confirm(&grant, caller, scope) } else { Ok(()) };
                 match (confirmed, awaited) {
                     (Ok(()), Some(body)) => return Ok(body),
                     (Ok(()), None) => given_up().into(),
@@ -206,21 +203,27 @@ impl<'a> FastPath<'a> {
     async fn decide_forwarded(&self, head: &[u8], renderer: &mut Renderer, output: &mut Output<'_>) -> io::Result<()> {
         let mut subrequest = self.forward_auth.subrequest(self.socket.client_address());
         fast_forward_auth::read(head, &mut subrequest);
-        let mut deciding = pin!(self.forward_auth.respond(self.gateway, &subrequest, &mut renderer.response));
-        if poll_immediate(&mut deciding).await.is_none() {
-            self.wait(deciding, output).await?.ok_or(io::ErrorKind::ConnectionAborted)?;
-        }
-        Ok(())
+        renderer.borrow_buffers();
+        let deciding = pin!(self.forward_auth.respond(self.gateway, &subrequest, &mut renderer.response));
+        self.attend(deciding, output, || ()).await?.ok_or_else(|| io::ErrorKind::ConnectionAborted.into())
     }
 
-    /// Waits for a decision. Returns `None` if the client disconnects first.
-    async fn wait<T>(&self, deciding: impl Future<Output = T>, output: &mut Output<'_>) -> io::Result<Option<T>> {
-        // Flush concurrently: this request must not delay earlier responses, and a slow reader must not prolong its
-        // holds.
-        tokio::select! {
-            biased;
-            awaited = attend(self.socket, deciding) => Ok(awaited),
-            closed = output.flush_and_watch() => closed.map(|()| None),
+    /// Runs a decision, and calls `on_wait` unless it completes immediately. Returns `None` if the client disconnects first.
+    async fn attend<T>(
+        &self,
+        deciding: impl Future<Output = T> + Unpin,
+        output: &mut Output<'_>,
+        on_wait: impl FnOnce(),
+    ) -> io::Result<Option<T>> {
+        let watching = pin!(async {
+            on_wait();
+            // Flush concurrently: this request must not delay earlier responses, and a slow reader must not prolong its
+            // holds.
+            attend(self.socket, output.flush_and_watch()).await.unwrap_or(Ok(()))
+        });
+        match select(deciding, watching).await {
+            Either::Left((decided, _)) => Ok(Some(decided)),
+            Either::Right((closed, _)) => closed.map(|()| None),
         }
     }
 }

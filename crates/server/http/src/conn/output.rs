@@ -1,6 +1,7 @@
 //! Writes the responses of the fast path.
 #![expect(clippy::disallowed_types, reason = "a response bears the date of the wall clock")]
 
+use std::cell::Cell;
 use std::io;
 use std::time::{Duration, SystemTime};
 
@@ -22,6 +23,11 @@ const MAX_COPIED_BYTES: usize = 8 << 10;
 
 /// Time for a client to close its connection after the last response.
 pub(super) const LINGER: Duration = Duration::from_secs(1);
+
+thread_local! {
+    /// The empty write buffer that this thread flushed last, which is likely still in the CPU cache.
+    static SPARE: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
+}
 
 /// A connection's byte stream, after any TLS decryption.
 pub(crate) trait Wire: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -58,6 +64,7 @@ impl<'a> Output<'a> {
     }
 
     pub(super) fn push_head(&mut self, response: &FullResponse, other: &OtherBody, ending: Ending) {
+        self.borrow_buffer();
         let FullResponse { status, media_type, headers, body } = response;
         let mut write = |text: &str| self.unsent.extend_from_slice(text.as_bytes());
         if *status == 200 {
@@ -102,6 +109,7 @@ impl<'a> Output<'a> {
                 next = events.next() => next,
                 closed = flushing => return closed.and(Err(io::ErrorKind::ConnectionAborted.into())),
             };
+            self.borrow_buffer();
             let Some(Ok(chunk) | Err(chunk)) = next else { break };
 
             // An empty chunk would end the body.
@@ -121,6 +129,8 @@ impl<'a> Output<'a> {
 
         if body.capacity() > MAX_COPIED_BYTES {
             *renderer = Renderer::default();
+        } else {
+            renderer.return_buffers();
         }
         Ok(())
     }
@@ -156,7 +166,16 @@ impl<'a> Output<'a> {
                 written => drop(self.unsent.drain(..written)),
             }
         }
+        if self.unsent.capacity() > 0 {
+            SPARE.set(std::mem::take(&mut self.unsent));
+        }
         self.wire.flush().await
+    }
+
+    fn borrow_buffer(&mut self) {
+        if self.unsent.capacity() == 0 {
+            self.unsent = SPARE.take();
+        }
     }
 }
 

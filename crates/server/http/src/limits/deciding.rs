@@ -65,15 +65,19 @@ impl Exchange<'_> {
 
     /// Decides the requests and writes their results, inserting `problems` at their original indexes.
     async fn decide(&mut self, requests: &[Request<'_>], mut problems: VecDeque<(usize, Problem)>) {
-        let response = &mut self.renderer.response;
-        response.reset(StatusCode::OK, if self.format == Format::Frame { frames::MEDIA_TYPE } else { JSON });
-        response.body.reserve(ANSWER_BYTES * requests.len());
         let (opening, closing): (&[u8], &[u8]) = match self.format {
             Format::Single => (b"", b""),
             Format::List => (b"{\"results\":[", b"]}"),
             Format::Frame => (&[frames::VERSION], b""),
         };
-        response.body.extend_from_slice(opening);
+        // A single request takes its buffers only when it is decided, so that it holds none while it waits.
+        if self.format != Format::Single {
+            self.renderer.borrow_buffers();
+            let response = &mut self.renderer.response;
+            response.reset(StatusCode::OK, if self.format == Format::Frame { frames::MEDIA_TYPE } else { JSON });
+            response.body.reserve(ANSWER_BYTES * requests.len());
+            response.body.extend_from_slice(opening);
+        }
 
         let (gateway, grant, mut place) = (self.gateway, self.grant, 0);
         let mut render = |request: &Request<'_>, outcome: Outcome<'_>| {
@@ -97,6 +101,7 @@ impl Exchange<'_> {
     }
 
     fn write_outcome(&mut self, place: usize, request: &Request<'_>, outcome: Outcome<'_>) {
+        self.renderer.borrow_buffers();
         match outcome {
             Outcome::Direct(verdict) => {
                 let body = &mut self.renderer.response.body;
