@@ -10,6 +10,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use futures::future::join_all;
+use smallvec::SmallVec;
 use tokio::time::Instant;
 use tollgate_peers::census::Census;
 use tollgate_peers::environment::Event;
@@ -33,12 +34,11 @@ pub(crate) struct Batch<'a> {
     services: &'a Arc<AllOrNone>,
     requests: &'a [Deferred<'a>],
     census: &'a Census,
-    may_last: bool,
     asked_at: AskedAt,
     until: Instant,
     replies: Arc<BatchReplies>,
     /// One for each request.
-    entries: Vec<Entry>,
+    entries: SmallVec<[Entry; 1]>,
     /// The outstanding responses of all entries.
     missing: usize,
     results: Vec<LimitResult>,
@@ -70,11 +70,10 @@ impl<'a> Batch<'a> {
             services,
             requests,
             census,
-            may_last: census.all_support(Feature::LastingHolds),
             asked_at: services.buckets.asked_now(),
             until: Instant::now() + services.shards.deadline(),
             replies: BatchReplies::new(buckets),
-            entries: Vec::with_capacity(requests.len()),
+            entries: SmallVec::with_capacity(requests.len()),
             missing: 0,
             results: Vec::with_capacity(buckets),
             verdicts: vec![Err(AcquireError::Unavailable); requests.len()],
@@ -154,7 +153,7 @@ impl<'a> Batch<'a> {
             options.is_part && result.drawn.is_none() && !self.services.shards.is_led_here(result.matched.bucket.key)
         };
         let last = self.results_of(place).iter().position(is_remote).unwrap_or(0);
-        let (mut have_admitted, mut may_last) = (true, self.may_last);
+        let (mut have_admitted, mut may_last) = (true, self.census.all_support(Feature::LastingHolds));
         for index in (0..buckets.len()).filter(|index| *index != last).chain([last]) {
             if self.results[first + index].drawn.is_some() {
                 continue;

@@ -25,6 +25,9 @@ const MAX_UNDER_WAY: usize = 65_536;
 /// Requests for which the table of awaited responses always keeps its memory.
 const IDLE_CAPACITY: usize = 256;
 
+/// Initial memory of a batch's requests. A constant size lets the allocator reuse the block of the last batch.
+const BATCH_BYTES: usize = 8 << 10;
+
 /// The outgoing queue for one peer. Queued items are sent as a batch.
 pub struct Outbox {
     /// Identifies this run of the node. Responses addressed to an earlier run are dropped.
@@ -93,6 +96,9 @@ impl State {
         let number = self.requests;
         self.requests += 1;
         tracing::debug!(shard, number, "request forwarded");
+        if self.asks.is_empty() {
+            self.asks.reserve(BATCH_BYTES / size_of::<RemoteAsk>());
+        }
         self.asks.push(RemoteAsk { number, shard, request });
         if let Some(awaited) = awaited {
             self.awaited.insert(number, awaited);
@@ -105,9 +111,9 @@ impl State {
     }
 }
 
-/// Takes the first `most` items, and preallocates for a next batch of similar size.
+/// Takes the first `most` items.
 fn take_first<T>(items: &mut Vec<T>, most: usize) -> Vec<T> {
-    let rest = if items.len() > most { items.split_off(most) } else { Vec::with_capacity(items.len().min(32)) };
+    let rest = if items.len() > most { items.split_off(most) } else { Vec::new() };
     std::mem::replace(items, rest)
 }
 

@@ -76,7 +76,8 @@ impl Batch<'_> {
     /// Sends the bucket requests of one stage.
     pub(super) fn send_stage(&mut self, place: usize, staged: Staged, until: Instant) {
         let buckets = self.requests[place].buckets;
-        let mut options = AcquireOptions { may_last: self.may_last, ..self.options(place) };
+        let may_last = self.census.all_support(Feature::LastingHolds);
+        let mut options = AcquireOptions { may_last, ..self.options(place) };
         match staged.stage {
             Stage::Probing => {
                 // The request holds nothing, so it can wait for the holds that a denial depends on.
