@@ -145,6 +145,11 @@ impl Key {
         scale(self.0[1], segments)
     }
 
+    /// Returns a key of the same segment at an unrelated position. Applying it twice restores the key.
+    pub(crate) fn mirrored(self) -> Self {
+        Self([self.0[0].swap_bytes(), self.0[1]])
+    }
+
     /// The key's position in its segment. [`Key::slot`] is monotonic in this value.
     pub(crate) fn position(self) -> u64 {
         self.0[0]

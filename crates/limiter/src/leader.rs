@@ -20,6 +20,7 @@ mod shares;
 mod spending;
 mod tight_grants;
 mod warm;
+mod window_ends;
 mod window_uses;
 mod windowed;
 mod withheld;

@@ -53,7 +53,7 @@ pub(super) struct PendingGrants {
     take_next: BucketId,
     /// Buckets with a grant in flight, sorted.
     buckets_in_flight: Vec<BucketId>,
-    /// Those of them whose grant covers only their usage. The commit makes them evictable.
+    /// In-flight buckets whose grant covers only their usage. The commit makes them evictable.
     usage_in_flight: Vec<BucketId>,
     /// Buckets with a reset in flight.
     resets_in_flight: Vec<BucketId>,
@@ -554,5 +554,42 @@ mod tests {
 
         let delays: BTreeSet<_> = (1..=256).map(|first| delay(first, 2 * JITTERED_BUCKETS)).collect();
         assert_eq!(delays.range(DELAY_NS / 2..=DELAY_NS).count(), 256);
+    }
+
+    #[test]
+    fn a_full_entry_takes_all_debts_and_usage_and_the_next_one_takes_the_rest() {
+        let mut pending = PendingGrants::new(1);
+        let all: Vec<_> =
+            (1..).take(MOST_BUCKETS + 10).map(|bits| BucketId::new(LimitId(0), Key::from_bits(bits))).collect();
+        let [.., in_debt, behind] = all[..] else { unreachable!("there are thousands") };
+        let mut granted = BTreeSet::new();
+        for _ in 0..2 {
+            all.iter().for_each(|bucket| pending.ask_early(*bucket));
+            pending.owe(in_debt);
+            pending.commit_behind(behind, false, 0);
+
+            let taken: Vec<_> = pending.take_buckets().into_iter().map(|(bucket, _)| bucket).collect();
+            assert!(taken.len() == MOST_BUCKETS && taken.is_sorted() && taken.ends_with(&[in_debt, behind]));
+            assert!(all.iter().all(|bucket| pending.is_wanted(*bucket) != pending.is_in_flight(*bucket)));
+            granted.extend(taken);
+            pending.grants_committed();
+        }
+        assert_eq!(granted.len(), all.len());
+    }
+
+    #[test]
+    fn committed_usage_makes_a_bucket_evictable_unless_it_has_changed_since() {
+        let mut pending = PendingGrants::new(1);
+        let all @ [idle, spent, reset, busy] = [1, 2, 3, 4].map(|bits| BucketId::new(LimitId(0), Key::from_bits(bits)));
+        all.into_iter().for_each(|bucket| pending.commit_behind(bucket, true, 0));
+        pending.ask_early(busy);
+        pending.take_buckets();
+        assert!(pending.pins(idle));
+
+        pending.commit_behind(spent, false, 0);
+        pending.reset(reset);
+        let mut spare = pending.grants_committed().spare;
+        spare.retain(|bucket| !pending.pins(*bucket));
+        assert_eq!(spare, [idle]);
     }
 }

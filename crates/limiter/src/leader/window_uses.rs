@@ -1,5 +1,6 @@
 //! Stores the usage of one window limit's buckets.
 
+use super::window_ends::WindowEnds;
 use crate::state::LimitState;
 use crate::window::{SliceGrant, WindowRule, WindowUse};
 use crate::{Key, ShardTime, Table};
@@ -13,8 +14,7 @@ use crate::{Key, ShardTime, Table};
 #[derive(Debug, Default)]
 pub(super) struct WindowUses {
     full: Table<WindowUse>,
-    /// The instant at which a bucket's single grant stops counting.
-    ends: Table<ShardTime>,
+    ends: WindowEnds,
 }
 
 impl WindowUses {
@@ -30,7 +30,7 @@ impl WindowUses {
 
     /// Returns the usage of a bucket that has spent exactly its `grants`.
     pub(super) fn by_grants(&self, rule: WindowRule, key: Key, grants: &[SliceGrant]) -> WindowUse {
-        implied(rule, grants, self.ends.get(key).copied())
+        implied(rule, grants, self.ends.get(key))
     }
 
     /// Stores the bucket's usage independently of its `grants`, and returns it. Call this before either changes.
@@ -67,7 +67,7 @@ impl WindowUses {
         // handover.
         self.ends.sweep(keys, |key, end| {
             debug_assert!(self.full.get(key).is_none(), "{key:?} is in both tables");
-            let has_ended = *end <= now;
+            let has_ended = end <= now;
             if has_ended && granted.is_live(key, now) {
                 self.full.insert(key, WindowUse::default());
             }
@@ -93,10 +93,10 @@ impl WindowUses {
     /// Converts all usage to the window boundaries of `new`, which take effect at `changed`.
     pub(super) fn rehomed(&self, new: WindowRule, changed: ShardTime) -> Self {
         let ends =
-            |has_ended| self.ends.iter().filter(move |(_, end)| has_ended == (**end <= changed)).map(|(key, _)| key);
+            |has_ended| self.ends.iter().filter(move |(_, end)| has_ended == (*end <= changed)).map(|(key, _)| key);
         let mut rehomed = Self {
             full: Table::sized_for(self.keys().chain(ends(true))),
-            ends: Table::sized_for(ends(false).filter(|_| matches!(new, WindowRule::Sliding(_)))),
+            ends: WindowEnds::sized_for(ends(false).filter(|_| matches!(new, WindowRule::Sliding(_)))),
         };
         for (key, used) in self.full.iter() {
             rehomed.insert(key, used.clone().rehomed(new, changed));
@@ -104,7 +104,7 @@ impl WindowUses {
 
         // The replicated state has already moved these units, including those that had just expired.
         for (key, end) in self.ends.iter() {
-            if *end <= changed {
+            if end <= changed {
                 rehomed.insert(key, WindowUse::default());
             } else if let WindowRule::Sliding(quota) = new {
                 rehomed.ends.insert(key, changed.plus(quota.window_ns()));
@@ -132,9 +132,9 @@ impl WindowUses {
     }
 }
 
-/// Returns whether the bucket's grants imply its pruned usage, after adding an entry to `ends` if that makes them do so.
+/// Returns whether the bucket's pruned usage can be dropped, because its grants imply it. Adds any entry that `ends` needs.
 fn condense(
-    ends: &mut Table<ShardTime>,
+    ends: &mut WindowEnds,
     rule: WindowRule,
     granted: &LimitState,
     key: Key,
