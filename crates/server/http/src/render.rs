@@ -1,4 +1,4 @@
-//! Renders verdicts as HTTP responses. Buffers are reused, so a warm connection does not allocate.
+//! Renders verdicts as HTTP responses. Buffers are reused, so a warm thread does not allocate.
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -52,7 +52,7 @@ impl Default for Renderer {
 }
 
 impl Renderer {
-    /// Takes the thread's spare buffers, unless it has some. Call this before rendering a response.
+    /// Takes the thread's spare buffers, unless it has some. [`Renderer::describe`] does this itself.
     #[inline]
     pub(crate) fn borrow_buffers(&mut self) {
         if !self.has_buffers() {
@@ -64,17 +64,26 @@ impl Renderer {
     #[inline]
     pub(crate) fn return_buffers(&mut self) {
         self.response.reset(StatusCode::OK, JSON);
+        (self.document.reservation, self.document.slice) = (None, None);
         SPARE.with_borrow_mut(
             |spare| if spare.has_buffers() { *self = Self::default() } else { std::mem::swap(self, spare) },
         );
     }
 
+    /// Creates a renderer whose response will be moved out, and which therefore borrows no buffers.
+    pub(crate) fn with_own_buffers() -> Self {
+        let mut renderer = Self::default();
+        renderer.response.body.reserve(ANSWER_BYTES);
+        renderer
+    }
+
     fn has_buffers(&self) -> bool {
-        self.response.body.capacity() > 0 || self.response.headers.capacity() > 0
+        self.response.body.capacity() > 0 || self.response.headers.capacity() > 0 || self.document.limits.capacity() > 0
     }
 
     /// Fills the document from a verdict, without a reservation or slice.
     pub(crate) fn describe(&mut self, verdict: VerdictView<'_>) {
+        self.borrow_buffers();
         let (document, status) = (&mut self.document, verdict.most_restrictive().map(|limit| limit.status));
         (document.allowed, document.degraded) = (verdict.allowed, verdict.degraded);
         document.remaining = status.map(|status| status.remaining);
@@ -142,7 +151,7 @@ pub(crate) fn write_compact_result(frame: &mut Vec<u8>, verdict: VerdictView<'_>
 
 /// The response to a request that was decided.
 pub(crate) fn verdict_response(verdict: &Verdict, reservation: Option<String>) -> FullResponse {
-    let mut renderer = Renderer::default();
+    let mut renderer = Renderer::with_own_buffers();
     renderer.describe_reserved(verdict, reservation);
     verdict.view(|verdict| renderer.respond(verdict));
     renderer.response
@@ -282,5 +291,26 @@ mod tests {
             compact += usize::from(is_compact);
         }
         assert_eq!(compact, 6);
+    }
+
+    #[test]
+    fn the_next_connection_gets_the_buffers_without_their_content() {
+        let mut first = Renderer::with_own_buffers();
+        first.response.header("secret").push('1');
+        first.response.body.push(b'1');
+        (first.response.status, first.document.reservation) = (StatusCode::FORBIDDEN, Some("token".to_owned()));
+        let body = first.response.body.as_ptr();
+        first.return_buffers();
+
+        // Neither a response for hyper nor one with its own buffers may displace them.
+        let verdict = Verdict::new(true, Vec::new());
+        assert_ne!(verdict_response(&verdict, None).body.as_ptr(), body);
+        Renderer::with_own_buffers().return_buffers();
+
+        let mut next = Renderer::default();
+        next.borrow_buffers();
+        let Renderer { response, document } = next;
+        assert_eq!((response.body.as_ptr(), response.status, document.reservation), (body, StatusCode::OK, None));
+        assert!(response.body.is_empty() && response.headers.is_empty() && !first.has_buffers());
     }
 }

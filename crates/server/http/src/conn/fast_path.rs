@@ -24,6 +24,7 @@ use crate::conn::fast_calls::FastCall;
 use crate::conn::fast_forward_auth;
 use crate::conn::fast_head::{Call, Head, HeadCache, Received, Rules};
 use crate::conn::output::{Ending, OtherBody, Output, Wire, linger};
+use crate::conn::prefetched::prefetched;
 use crate::conn::read_buffer::reserve;
 use crate::forward_auth::service::ForwardAuthService;
 use crate::llm::call_errors::translate_error;
@@ -62,9 +63,8 @@ impl<'a> FastPath<'a> {
     /// # Errors
     /// Fails on an I/O error.
     pub(crate) async fn serve(&self, wire: &mut dyn Wire, received: BytesMut) -> io::Result<Option<Unserved<'a>>> {
-        unless(pin!(self.serve_calls(Output::new(wire, self.is_secure), received)), pin!(self.idle_at_stop()))
-            .await
-            .unwrap_or(Ok(None))
+        let serving = pin!(self.serve_calls(Output::new(wire, self.is_secure), received));
+        unless(pin!(prefetched(serving)), pin!(self.idle_at_stop())).await.unwrap_or(Ok(None))
     }
 
     /// Returns whether these bytes begin with the head of a call.
@@ -180,7 +180,7 @@ impl<'a> FastPath<'a> {
             Ok(grant) => {
                 let call = FastCall { llm: self.llm, grant: &grant, caller, head, received };
                 let mut has_waited = false;
-                let awaited = self.attend(pin!(call.respond(renderer)), output, || has_waited = true).await?;
+                let awaited = self.await_decision(pin!(call.respond(renderer)), output, || has_waited = true).await?;
 
                 // The token may have been revoked during the wait. An LLM call is already paid for, so return its
                 // response.
@@ -205,11 +205,11 @@ impl<'a> FastPath<'a> {
         fast_forward_auth::read(head, &mut subrequest);
         renderer.borrow_buffers();
         let deciding = pin!(self.forward_auth.respond(self.gateway, &subrequest, &mut renderer.response));
-        self.attend(deciding, output, || ()).await?.ok_or_else(|| io::ErrorKind::ConnectionAborted.into())
+        self.await_decision(deciding, output, || ()).await?.ok_or_else(|| io::ErrorKind::ConnectionAborted.into())
     }
 
     /// Runs a decision, and calls `on_wait` unless it completes immediately. Returns `None` if the client disconnects first.
-    async fn attend<T>(
+    async fn await_decision<T>(
         &self,
         deciding: impl Future<Output = T> + Unpin,
         output: &mut Output<'_>,

@@ -65,7 +65,7 @@ pub(crate) async fn acquire_many(
 
 /// The response to a body, for a handler of the router.
 pub(super) async fn response(gateway: &Gateway, grant: &Grant, format: Format, body: &[u8]) -> FullResponse {
-    let mut renderer = Renderer::default();
+    let mut renderer = Renderer::with_own_buffers();
     Box::pin(answer(Exchange { gateway, grant, format, renderer: &mut renderer }, body)).await;
     renderer.response
 }

@@ -101,7 +101,6 @@ impl Exchange<'_> {
     }
 
     fn write_outcome(&mut self, place: usize, request: &Request<'_>, outcome: Outcome<'_>) {
-        self.renderer.borrow_buffers();
         match outcome {
             Outcome::Direct(verdict) => {
                 let body = &mut self.renderer.response.body;

@@ -50,7 +50,7 @@ impl ErrorFormat {
 
     /// Keeps the status and headers of a denied acquire, and explains money limits in dollars.
     fn denial(self, verdict: &Verdict, advice: Option<&str>) -> FullResponse {
-        let mut renderer = Renderer::default();
+        let mut renderer = Renderer::with_own_buffers();
         renderer.describe_reserved(verdict, None);
         verdict.view(|verdict| renderer.respond(verdict));
         let (mut response, mut denial) = (renderer.response, QuotaExceeded::from(renderer.document));
