@@ -5,10 +5,12 @@ import socket
 from urllib.parse import urlsplit
 
 import pytest
+from bad_servers import serving
 from processes import Node
 
+from tollgate import Client, UnexpectedAnswer
 from tollgate._acquire import read_decision
-from tollgate._admission import read_admission
+from tollgate._admission import _constants, read_admission
 from tollgate._http_response import ResponseParser, usual_reply
 
 USAGE = {"remaining": 1, "retry_after_ms": 0, "reset_after_ms": 5}
@@ -28,7 +30,7 @@ def check(data: bytes) -> None:
     assert admission is not None
     for reply in ResponseParser().feed(data), usual_reply(data):
         assert reply is not None
-        assert vars(admission.decision) == vars(read_decision(reply))
+        assert vars(admission) == vars(read_decision(reply))
     assert [size for size in range(2 * len(data) + 1) if read_admission((data * 2)[:size])] == [len(data)]
 
 
@@ -60,3 +62,20 @@ def test_another_decision_is_left_to_the_parsers(change: dict[str, object]) -> N
 @pytest.mark.parametrize("before", [[], [LIMIT]])
 def test_an_unusual_limit_is_left_to_the_parsers(before: list[object], change: dict[str, object]) -> None:
     assert read_admission(response(limits=[*before, LIMIT | change])) is None
+
+
+def test_more_capacities_than_its_cache_holds_are_read_correctly() -> None:
+    for capacity in range(3 * _constants.MAX_SIZE):
+        assert read_admission(response(limits=[LIMIT | {"limit": capacity}])).limits[0].limit == capacity
+        assert len(_constants) <= _constants.MAX_SIZE
+
+
+def test_a_decision_is_not_accepted_as_the_response_to_another_call() -> None:
+    def admit(connection: socket.socket, _: object) -> None:
+        while connection.recv(4096):
+            connection.sendall(response())
+
+    with serving(admit) as url, Client(url, discover=False, timeout=30) as client:
+        assert client.acquire("a", wait_ms=1).remaining == 1
+        with pytest.raises(UnexpectedAnswer, match="/v1/cluster"):
+            client.cluster()

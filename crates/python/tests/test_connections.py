@@ -90,6 +90,12 @@ def test_requests_share_a_connection_and_their_arguments_stay_out_of_the_head(ac
     ]
 
 
+def test_a_head_does_not_depend_on_earlier_requests() -> None:
+    origin = Origin("http://127.0.0.1", {})
+    for route, body in ("acquire", b"1"), ("acquire", b"2"), ("acquire", b"33"), ("settle", b"44"), ("limits", b""):
+        assert origin.encode(f"/v1/{route}", body) == Origin("http://127.0.0.1", {}).encode(f"/v1/{route}", body)
+
+
 def test_a_header_with_a_line_break_is_rejected() -> None:
     with pytest.raises(ValueError, match="headers"):
         Origin("http://127.0.0.1", {"authorization": "a\r\nx: y"})

@@ -13,7 +13,7 @@ from tollgate._admission import read_admission
 from tollgate._http_request import Origin
 from tollgate._http_response import READ_SIZE, ProtocolError, ResponseParser, usual_reply
 from tollgate._readiness import poller
-from tollgate._steps import Reply
+from tollgate._steps import Received
 
 #: Seconds after which the next address of a host is tried in parallel (RFC 8305).
 HAPPY_EYEBALLS_DELAY = 0.25
@@ -31,7 +31,7 @@ class AsyncConnection(asyncio.BufferedProtocol):
         self._loop = asyncio.get_running_loop()
         self._buffer = memoryview(bytearray(READ_SIZE))
         self._parser: Optional[ResponseParser] = None
-        self._waiter: Optional[asyncio.Future[Union[Reply, Exception]]] = None
+        self._waiter: Optional[asyncio.Future[Union[Received, Exception]]] = None
         self._timer: Optional[asyncio.TimerHandle] = None
         self._until = self._timer_at = math.inf
 
@@ -62,7 +62,7 @@ class AsyncConnection(asyncio.BufferedProtocol):
             raise ProtocolError("the server disconnected")
         return connection
 
-    def request(self, path: str, content: bytes, until: float) -> asyncio.Future[Union[Reply, Exception]]:
+    def request(self, path: str, content: bytes, until: float) -> asyncio.Future[Union[Received, Exception]]:
         """Sends a request. The result is its response, `TimeoutError` at the deadline, or the connection's error."""
         waiter = self._waiter = self._loop.create_future()
         self.is_reusable, self._parser, self._until = False, None, until
@@ -104,10 +104,12 @@ class AsyncConnection(asyncio.BufferedProtocol):
         if self._waiter is None or self._waiter.done():
             self.close()
             return
-        if self._parser is None and (reply := read_admission(data) or usual_reply(data)):
-            self.is_reusable = True
-            self._waiter.set_result(reply)
-            return
+        if self._parser is None:
+            usual: Optional[Received] = read_admission(data)
+            if usual is not None or (usual := usual_reply(data)):
+                self.is_reusable = True
+                self._waiter.set_result(usual)
+                return
 
         self._parser = self._parser or ResponseParser()
         try:

@@ -12,10 +12,10 @@ from tollgate._admission import read_admission
 from tollgate._http_request import Origin
 from tollgate._http_response import READ_SIZE, ResponseParser, usual_reply
 from tollgate._readiness import poller
-from tollgate._steps import Reply
+from tollgate._steps import Received
 
 #: Longest single wait in milliseconds. `poll` takes a 32-bit timeout.
-MAX_POLL_MS = 3_600_000
+MAX_POLL_MS = 3_600_000.0
 
 
 class Connection:
@@ -45,7 +45,7 @@ class Connection:
         """Closes the descriptor. It sends nothing, so a forked child does not disturb its parent."""
         self._socket.close()
 
-    def request(self, path: str, content: bytes, until: float) -> Reply:
+    def request(self, path: str, content: bytes, until: float) -> Received:
         """Sends a request and reads its response.
 
         Raises:
@@ -55,9 +55,10 @@ class Connection:
         self.is_reusable = False
         is_sent = self._send(self._origin.encode(path, content), until)
         data = self._receive(until)
-        if reply := read_admission(data) or usual_reply(data):
+        usual: Received | None = read_admission(data)
+        if usual is not None or (usual := usual_reply(data)):
             self.is_reusable = is_sent
-            return reply
+            return usual
 
         parser = ResponseParser()
         while (reply := parser.feed(data)) is None:
@@ -71,7 +72,10 @@ class Connection:
         """Returns False if the server stopped reading. It may still have responded, for example with a 413."""
         while data:
             try:
-                data = data[self._socket.send(data) :]
+                sent = self._socket.send(data)
+                if sent == len(data):
+                    break
+                data = data[sent:]
             except (BlockingIOError, ssl.SSLWantWriteError):
                 _wait(poller(self._socket.fileno(), is_writing=True), until)
             except ssl.SSLWantReadError:
@@ -84,8 +88,8 @@ class Connection:
         poll = self.poll
         while True:
             # The first wait is inlined, because it is nearly always the only one.
-            left_ms = (until - monotonic()) * 1000
-            if not (0 < left_ms < MAX_POLL_MS and poll(left_ms)):
+            left_ms = (until - monotonic()) * 1000.0
+            if not (0.0 < left_ms < MAX_POLL_MS and poll(left_ms)):
                 _wait(poll, until)
             try:
                 return self._socket.recv(READ_SIZE)

@@ -185,11 +185,8 @@ class Exchange:
 
     def accept(self, node: str, key: Optional[Hashable], outcome: Outcome) -> Optional[AcquireAnswer]:
         """Returns the decision from a first attempt. If there is none, returns None and records nothing."""
-        if type(outcome) is not Reply or outcome.status not in (200, 429):
-            return None
-        try:
-            answer = read_decision(outcome) if outcome.decision is None else outcome.decision
-        except ValueError:
+        answer = outcome if type(outcome) is AcquireAnswer else _decision(outcome)
+        if answer is None:
             return None
         if self._view.fixed_plan or (answer.limits and self._view.is_current(key, answer.limits[0].shard)):
             self._decider.reached()
@@ -254,7 +251,7 @@ class Exchange:
         attempt = tried = 1
         unserved: Optional[NotServed] = None
         while True:
-            answer = _understood(call, node, outcome) if isinstance(outcome, Reply) else cast(TollgateError, outcome)
+            answer = _result(call, node, outcome)
             if not isinstance(answer, TollgateError):
                 self._learn(node, key, answer)
                 return answer
@@ -317,6 +314,23 @@ def _names_shard(answer: AcquireAnswer) -> bool:
     return bool(answer.limits) and not answer.limits[0].name.startswith(GUARD)
 
 
+def _decision(outcome: Outcome) -> Optional[AcquireAnswer]:
+    """Parses the decision in a reply, if there is one."""
+    try:
+        return read_decision(outcome) if type(outcome) is Reply and outcome.status in (200, 429) else None
+    except ValueError:
+        return None
+
+
+def _result(call: Call[T], node: str, outcome: Outcome) -> Union[T, TollgateError]:
+    """Returns the result or the error of an attempt."""
+    if isinstance(outcome, Reply):
+        return _understood(call, node, outcome)
+    if isinstance(outcome, AcquireAnswer) and not call.decides:
+        return UnexpectedAnswer(f"unexpected response from {node}: {call.path} does not return a decision")
+    return cast("Union[T, TollgateError]", outcome)
+
+
 def _understood(call: Call[T], node: str, reply: Reply) -> Union[T, TollgateError]:
     """Parses a reply."""
     if reply.stream is not None:
@@ -328,7 +342,7 @@ def _understood(call: Call[T], node: str, reply: Reply) -> Union[T, TollgateErro
         return _unexpected(node, reply, ValueError("expected an event stream"))
     try:
         if call.decides:
-            return reply.decision or read_decision(reply)  # type: ignore[return-value] # `T` is `AcquireAnswer`
+            return read_decision(reply)  # type: ignore[return-value] # `T` is `AcquireAnswer`
         answer = _content(call.answer, reply)
     except ValueError as error:
         # A 429 may also come from a load balancer with limits of its own.

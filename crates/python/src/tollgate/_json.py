@@ -31,10 +31,10 @@ def dumps_body(body: Mapping[str, Any]) -> bytes:
     if len(body) != 2 or "labels" not in body:
         return dumps(body)
     try:
-        labels = ""
+        labels = comma = ""
         for name, value in body["labels"].items():
-            labels += f",{_quote(name)}:{_quote(value)}"
-        return f'{{"endpoint":{_quote(body["endpoint"])},"labels":{{{labels[1:]}}}}}'.encode()
+            labels, comma = f"{labels}{comma}{_quote(name)}:{_quote(value)}", ","
+        return f'{{"endpoint":{_quote(body["endpoint"])},"labels":{{{labels}}}}}'.encode()
     except (TypeError, KeyError, AttributeError):
         return dumps(body)
 

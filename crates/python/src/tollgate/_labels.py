@@ -31,7 +31,7 @@ def with_text_labels(body: Any) -> Any:
 
 def text_labels(labels: Any) -> Any:
     """A copy of the labels with text values."""
-    if not isinstance(labels, (dict, Mapping)):
+    if type(labels) is not dict and not isinstance(labels, Mapping):
         return labels
     texts = {**labels}
     for name, value in texts.items():

@@ -60,10 +60,10 @@ class Reply:
     body: bytes
     #: The open response, if the call requested and received a server-sent event stream.
     stream: Optional[httpx.Response] = None
-    #: The decision in the body, if it was read along with the head.
-    decision: Optional[AcquireAnswer] = None
 
 
 Send = Union[Attempt, DirectAttempt]
 Step = Union[Send, Pause]
-Outcome = Union[Reply, TollgateError, None]
+#: A response, or the decision itself if `read_admission` has parsed it.
+Received = Union[Reply, AcquireAnswer]
+Outcome = Union[Received, TollgateError, None]

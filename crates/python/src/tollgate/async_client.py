@@ -242,7 +242,7 @@ class AsyncClient(BaseClient):
         finally:
             # After a cancellation the response is still in flight, so `put` closes the connection.
             idle.put(route, connection)
-        return reply if isinstance(reply, Reply) else failure(node, reply)
+        return failure(node, reply) if isinstance(reply, Exception) else reply
 
     async def _attempt(self, attempt: Attempt) -> Outcome:
         transport = (await self._pool()).transport
