@@ -66,7 +66,9 @@ def test_an_unusual_limit_is_left_to_the_parsers(before: list[object], change: d
 
 def test_more_capacities_than_its_cache_holds_are_read_correctly() -> None:
     for capacity in range(3 * _constants.MAX_SIZE):
-        assert read_admission(response(limits=[LIMIT | {"limit": capacity}])).limits[0].limit == capacity
+        admission = read_admission(response(limits=[LIMIT | {"limit": capacity}]))
+        assert admission is not None
+        assert admission.limits[0].limit == capacity
         assert len(_constants) <= _constants.MAX_SIZE
 
 
