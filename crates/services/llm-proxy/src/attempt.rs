@@ -166,11 +166,10 @@ impl Caller {
             is_bound: plan.call.is_bound,
             is_isolating: false,
         };
-        permitted.end(report);
         if let Some(pause) = pause {
-            let sharing = Arc::clone(&self.sharing);
-            tokio::spawn(async move { sharing.pause(&account, pause).await });
+            self.sharing.pause(account, pause);
         }
+        permitted.end(report);
     }
 
     /// Records a transient failure. Returns whether the request has already failed at this provider.

@@ -159,15 +159,16 @@ impl Sharing {
         self.pauses.left(model)
     }
 
-    /// Pauses calls to a model on all nodes.
-    pub(crate) async fn pause(&self, model: &str, pause: Duration) {
-        self.pauses.begin(model.to_owned(), pause);
-        let others = self.node.alive_nodes().into_iter().filter(|node| *node != self.node.number());
-        let told = others.map(|other| {
-            let question = Question::Pause(model.to_owned(), pause);
-            self.calls.ask(&self.node, other, question, NOTE_DEADLINE, || true)
+    /// Pauses calls to a model: on this node before it returns, and on the others in the background.
+    pub(crate) fn pause(self: &Arc<Self>, model: String, pause: Duration) {
+        self.pauses.begin(model.clone(), pause);
+        let sharing = Arc::clone(self);
+        tokio::spawn(async move {
+            let Self { node, calls, .. } = &*sharing;
+            let others = node.alive_nodes().into_iter().filter(|other| *other != node.number());
+            let notify = |other| calls.ask(node, other, Question::Pause(model.clone(), pause), NOTE_DEADLINE, || true);
+            join_all(others.map(notify)).await;
         });
-        join_all(told).await;
     }
 
     /// Returns the program reports that a node holds, or `None` if it does not respond.
