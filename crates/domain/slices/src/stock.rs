@@ -132,8 +132,9 @@ impl<T> Stock<T> {
         }
         self.roll(now);
 
-        // A grant that needs a commit takes another round trip, even if the leader is near.
-        let lead_ns = self.latency_ns.max(round_trip_ns).saturating_mul(2).saturating_add(MIN_LEAD_NS);
+        // Even a near leader may wait for two commits: the one in flight, and then that of the grant.
+        let margin_ns = self.latency_ns.max(round_trip_ns.saturating_mul(2));
+        let lead_ns = self.latency_ns.saturating_add(margin_ns).saturating_add(MIN_LEAD_NS);
         let order = Order { cost: self.last_cost, lead_ns, rate: self.demand.max(self.demand_before) };
         let usable = || self.slices.iter().filter(|slice| slice.left >= order.cost);
         let lasting = usable().filter(|slice| slice.ends.saturating_sub(now) > lead_ns);
@@ -231,6 +232,15 @@ mod tests {
             let (orders, misses) = run(gap_ms, 500);
             assert!(orders < 60 && misses == 0, "every {gap_ms} ms: {orders} orders and {misses} misses");
         }
+    }
+
+    #[test]
+    fn an_order_can_wait_for_two_commits_after_many_fast_ones() {
+        let mut stock = holding(100);
+        assert!((0..3).all(|_| stock.draw(80 * MS, 1).is_some()));
+        let ordered = (80..400).map(|ms| ms * MS).find(|now| stock.order(*now, 80 * MS).is_some());
+        let delivered = ordered.expect("the slice expires") + 3 * 80 * MS;
+        assert!(stock.draw(delivered, 1).is_some());
     }
 
     #[test]
