@@ -200,17 +200,28 @@ pub(super) fn slices_for(
         is_more.then_some(SliceGrant { start: slice.start, end: slice.end, units })
     };
 
+    // A crash loses the spare units of both the current and the next slice, so they share the headroom.
+    let most = bucket.headroom.most;
+    let unspent = units_granted(granted, present.start).saturating_sub(used.units_in(present.start));
+    let early = if want.next_slice { units_by_rate(rule, commit_ns) } else { 0 };
+    let early = early.min(most.div_ceil(2)).min(most.saturating_sub(unspent));
+    let decided_by = now.plus(commit_ns.saturating_mul(COMMITS_TO_DECIDE));
+    let demand_from = |start: ShardTime| if start <= decided_by { want.units } else { 0 };
+    let in_next = match rule {
+        WindowRule::Sliding(_) => units_granted(granted, present.end).max(early).max(demand_from(present.end)),
+        WindowRule::Fixed(..) | WindowRule::Counter(..) => 0,
+    };
+    let spare = (chunk - u64::from(want.units > 0)).min(most.saturating_sub(in_next));
+
     // Past slices get their exact usage. Future slices get the units that may be decided in them.
     let past = exact_slices(rule, used, granted).into_iter().filter(|slice| slice.start < present.start);
-    let decided_by = now.plus(commit_ns.saturating_mul(COMMITS_TO_DECIDE));
     let coming = std::iter::successors(Some(present), |slice| Some(rule.slice(slice.end))).skip(1);
     let coming = coming.take(MOST_SLICES).enumerate().map_while(|(index, slice)| {
-        let units = if slice.start <= decided_by { want.units } else { 0 };
-        let early = if want.next_slice && index == 0 { units_by_rate(rule, commit_ns) } else { 0 };
-        (units > 0 || early > 0).then(|| more_in(slice, units.max(early)))
+        let units = demand_from(slice.start).max(if index == 0 { early } else { 0 });
+        (units > 0).then(|| more_in(slice, units))
     });
 
-    let present = more_in(present, if want.is_only_behind { 0 } else { want.units.max(1).saturating_add(chunk - 1) });
+    let present = more_in(present, if want.is_only_behind { 0 } else { want.units.saturating_add(spare) });
     past.chain(present).chain(coming.flatten()).collect()
 }
 

@@ -331,7 +331,24 @@ fn a_bucket_that_spends_its_burst_asks_for_a_few_grants_and_loses_a_tenth_in_a_c
 
         shard.crash();
         let lost = 1_000 - spent - shard.peek(key(0)).remaining;
-        assert!(lost <= 101, "{lost} units are lost: {algorithm:?}");
+        assert!(lost <= 100, "{lost} units are lost: {algorithm:?}");
+    }
+}
+
+#[test]
+fn a_sliding_window_loses_a_tenth_at_most_whenever_its_leader_crashes() {
+    for (units, window_ns) in [(10, 64 * SECOND), (25, 64 * SECOND), (100, 64 * SECOND), (100, SECOND / 4)] {
+        let algorithm = Algorithm::SlidingWindow(Quota::new(units, window_ns).expect("a legal quota"));
+        for (spent, steps) in (1..units).flat_map(|spent| [110, 170, 1_000].map(|steps| (spent, steps))) {
+            let mut shard = Shard::of(algorithm, at(641 * SECOND));
+            for _request in 0..spent {
+                shard.now = shard.now.plus(window_ns / steps);
+                assert!(shard.acquire(key(0), 1).is_ok());
+            }
+            shard.crash();
+            let lost = (units - spent).saturating_sub(shard.peek(key(0)).remaining);
+            assert!(lost <= units / 10, "{lost} units are lost after {spent} of {steps} steps: {algorithm:?}");
+        }
     }
 }
 
