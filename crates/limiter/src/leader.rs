@@ -677,7 +677,8 @@ impl Leader {
     fn grant_wanted(&mut self, state: &State, now: ShardTime, covered: ShardTime, grants: &mut Grants) {
         let wanted = self.wanted.take_buckets();
         for part in wanted.chunks(PREFETCHED_KEYS) {
-            part.iter().for_each(|(bucket, _)| self.fetch_with_grant(state, *bucket));
+            self.fetch(part.iter().map(|(bucket, _)| *bucket));
+            part.iter().for_each(|(bucket, _)| state.fetch(*bucket));
             self.grant_each(part, state, now, covered, grants);
         }
     }
@@ -762,7 +763,8 @@ impl Leader {
 
     /// Evicts those of the buckets that the replicated state describes exactly.
     fn forget_if_spare(&mut self, buckets: &[BucketId], state: &State, now: ShardTime) {
-        buckets.iter().for_each(|bucket| self.fetch_with_grant(state, *bucket));
+        self.fetch(buckets.iter().copied());
+        buckets.iter().for_each(|bucket| state.fetch(*bucket));
         for id in buckets.iter().filter(|bucket| !self.wanted.pins(**bucket)) {
             if let (Some(granted), Some(spending)) = (state.limit(id.limit), self.limits.get_mut(&id.limit)) {
                 spending.forget_if_spare(granted, id.key, now);

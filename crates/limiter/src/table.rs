@@ -24,8 +24,9 @@ pub(crate) const PREFETCHED_KEYS: usize = 64;
 /// The contents depend only on the sequence of operations, including sweeps, and never on the slot layout. Replicas
 /// therefore stay equal after one is restored from a snapshot.
 ///
-/// A segment grows by a quarter when it is 7/8 full, and shrinks when it is less than a quarter full. With an 8-byte
-/// value, a slot costs 24 bytes and a bucket 27–35. Keys are already hashes and are not hashed again.
+/// A segment grows by a quarter, or at least 8 slots, when it is 7/8 full. It shrinks when it is less than a quarter
+/// full. With an 8-byte value, a slot costs 24 bytes and a bucket of a large table 27–35. Keys are already hashes and
+/// are not hashed again.
 #[derive(Clone, Debug)]
 pub struct Table<V> {
     /// Empty until the first insertion, then [`SEGMENTS`] long.
@@ -105,23 +106,33 @@ impl<V: Default> Table<V> {
 
     /// Sets the value of `key` and returns the previous value.
     pub fn insert(&mut self, key: Key, value: V) -> Option<V> {
-        let len = self.len;
-        let previous = std::mem::replace(self.get_or_insert_with(key, V::default), value);
-        (self.len == len).then_some(previous)
+        let index = key.segment(SEGMENTS);
+        match self.segment_mut(index).search(key) {
+            Ok(slot) => Some(std::mem::replace(&mut self.segments[index].slots[slot].1, value)),
+            Err(slot) => {
+                self.add(slot, key, value);
+                None
+            }
+        }
     }
 
     /// Returns the value of `key`, first inserting the result of `initial` if the key is absent.
     #[inline]
     pub fn get_or_insert_with(&mut self, key: Key, initial: impl FnOnce() -> V) -> &mut V {
-        debug_assert!(key != Key::VACANT, "a vacant key cannot be stored");
         let index = key.segment(SEGMENTS);
-        let slot = self.segment_mut(index).find(key).unwrap_or_else(|| {
-            let segment = &mut self.segments[index];
-            segment.reserve(segment.used + 1, index);
-            self.len += 1;
-            segment.place(key, initial())
-        });
+        let slot = self.segment_mut(index).search(key).unwrap_or_else(|slot| self.add(slot, key, initial()));
         &mut self.segments[index].slots[slot].1
+    }
+
+    /// Inserts an absent key that belongs in `slot`. Returns its slot, which differs if the segment had to grow.
+    fn add(&mut self, slot: usize, key: Key, value: V) -> usize {
+        let index = key.segment(SEGMENTS);
+        let segment = &mut self.segments[index];
+        let has_grown = segment.reserve(segment.used + 1, index);
+        let slot = if has_grown { segment.search(key).expect_err("the key is absent") } else { slot };
+        segment.place(slot, key, value);
+        self.len += 1;
+        slot
     }
 
     /// Removes `key` and returns the value it had.
@@ -274,12 +285,15 @@ impl<V> Default for Segment<V> {
 impl<V: Default> Segment<V> {
     #[inline]
     fn find(&self, key: Key) -> Option<usize> {
-        if self.slots.is_empty() { None } else { self.search(key).ok() }
+        self.search(key).ok()
     }
 
     /// Returns the slot of `key`, or as the error the slot where it belongs.
     #[inline]
     fn search(&self, key: Key) -> Result<usize, usize> {
+        if self.slots.is_empty() {
+            return Err(0);
+        }
         let (mut slot, mut probed) = (key.slot(self.slots.len()), 0);
         loop {
             let found = self.slots[slot].0;
@@ -293,28 +307,29 @@ impl<V: Default> Segment<V> {
         }
     }
 
-    /// Grows the segment with this index until it can hold `keys` keys.
-    fn reserve(&mut self, keys: usize, index: usize) {
+    /// Grows the segment with this index until it can hold `keys` keys. Returns whether it has grown.
+    fn reserve(&mut self, keys: usize, index: usize) -> bool {
         let mut slots = self.slots.len();
         while keys * 8 > slots * 7 {
             slots = grown(slots, index);
         }
-        if slots > self.slots.len() {
+        let grows = slots > self.slots.len();
+        if grows {
             self.resize(slots);
         }
+        grows
     }
 
-    /// Inserts an absent key, and returns its slot. Later keys move up by one slot, as far as the next vacant one.
-    fn place(&mut self, key: Key, value: V) -> usize {
+    /// Inserts an absent key in the slot where it belongs. Later keys move up by one, as far as the next vacant slot.
+    fn place(&mut self, mut slot: usize, key: Key, value: V) {
+        debug_assert!(key != Key::VACANT, "a vacant key cannot be stored");
         debug_assert!(self.used < self.slots.len(), "there is no vacant slot, and a search would never end");
-        let own = self.search(key).expect_err("the key is absent");
-        let (mut slot, mut carried) = (own, (key, value));
+        let mut carried = (key, value);
         while carried.0 != Key::VACANT {
             std::mem::swap(&mut self.slots[slot], &mut carried);
             slot = self.after(slot);
         }
         self.used += 1;
-        own
     }
 
     /// Empties `slot` and closes the gap, so that every key stays reachable from its home slot.
@@ -393,7 +408,7 @@ impl<V: Default> Segment<V> {
         let old = std::mem::replace(&mut self.slots, grown);
         self.used = 0;
         for (key, value) in old.into_iter().filter(|(key, _)| *key != Key::VACANT) {
-            self.place(key, value);
+            self.place(self.search(key).expect_err("keys are unique"), key, value);
         }
     }
 

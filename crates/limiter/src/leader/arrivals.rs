@@ -101,14 +101,14 @@ impl Arrivals {
 
     /// Rescales all arrival times to the pace `new`, which replaces `old` at `changed`.
     pub(super) fn rescaled(self, old: Pace, changed: ShardTime, new: Pace) -> Self {
-        let keys = || self.iter().map(|(key, _)| key);
-        let mut rescaled = Self { whole: Table::sized_for(keys()), earlier: Table::default() };
+        let arrival = |key, whole| old.rescaled(self.exact(old, key, whole), changed, new, Rounding::Up);
+        let mut rescaled = Self { whole: Table::sized_for(self.iter().map(|(key, _)| key)), earlier: Table::default() };
         if new.whole_interval_ns().is_none() {
-            rescaled.earlier = Table::sized_for(keys());
+            let fractional = self.iter().filter(|(key, whole)| !Self::is_whole(new, arrival(*key, *whole)));
+            rescaled.earlier = Table::sized_for(fractional.map(|(key, _)| key));
         }
         for (key, whole) in self.iter() {
-            let arrival = self.exact(old, key, whole);
-            rescaled.set(new, key, old.rescaled(arrival, changed, new, Rounding::Up));
+            rescaled.set(new, key, arrival(key, whole));
         }
         rescaled
     }

@@ -460,9 +460,12 @@ impl PendingGrants {
             self.new_buckets_in_flight = std::mem::take(&mut self.new_buckets);
         } else {
             let may_wait = |want: &Want| !want.is_in_debt && !want.is_behind;
-            taken.sort_unstable_by_key(|(bucket, want)| (may_wait(want), *bucket < self.take_next, *bucket));
-            let count = taken.partition_point(|(_, want)| !may_wait(want)).max(MOST_BUCKETS);
-            self.take_next = taken.get(count).map_or(self.take_next, |(next, _)| *next);
+            let count = taken.iter().filter(|(_, want)| !may_wait(want)).count().max(MOST_BUCKETS);
+            if count < taken.len() {
+                let rank = |(bucket, want): &(BucketId, Want)| (may_wait(want), *bucket < self.take_next, *bucket);
+                let (_, (next, _), _) = taken.select_nth_unstable_by_key(count, rank);
+                self.take_next = *next;
+            }
 
             // Keep the count of new buckets until the last of them is proposed.
             self.buckets.extend(taken.drain(count..));
