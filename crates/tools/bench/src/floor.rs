@@ -38,6 +38,8 @@ pub(crate) struct Replay {
     pub(crate) request_bytes: usize,
     /// Decisions in each request.
     pub(crate) batch: usize,
+    /// Limits that each decision matches.
+    pub(crate) limits: usize,
     /// Complete HTTP responses. Each connection repeats one of them.
     pub(crate) responses: Vec<Vec<u8>>,
     /// Processes in the cluster, including this one.
@@ -98,6 +100,7 @@ impl Replay {
             tokio::spawn(respond(
                 accept(listener).await?,
                 self.request_bytes,
+                self.limits,
                 response.clone(),
                 links.clone(),
                 Arc::clone(&buckets),
@@ -110,25 +113,35 @@ impl Replay {
 async fn respond(
     mut client: TcpStream,
     request_bytes: usize,
+    limits: usize,
     response: Vec<u8>,
     links: Vec<Arc<Link>>,
     buckets: Arc<Buckets>,
 ) -> Result<()> {
     // After a read that fills the buffer, tokio would make another system call to find the socket empty.
     let mut received = Vec::with_capacity(2 * request_bytes);
+    let mut forwarded = Vec::with_capacity(links.len());
     while client.read_buf(&mut received).await? > 0 {
         while received.len() >= request_bytes {
             received.drain(..request_bytes);
 
-            // Each node leads an equal share of the buckets. The last index stands for this node.
-            if let Some(leader) = links.get(fastrand::usize(..=links.len())) {
-                leader.round_trip().await?;
+            let leaders =
+                remote_leaders(&links, std::iter::repeat_with(|| fastrand::usize(..=links.len())).take(limits));
+            forwarded.extend(leaders.map(|leader| leader.round_trip()));
+            for response in forwarded.drain(..) {
+                response.await?;
             }
             buckets.charge();
             client.write_all(&response).await?;
         }
     }
     Ok(())
+}
+
+/// Returns each peer that leads any of a request's buckets, once. A leader's index of `peers.len()` stands for this node.
+fn remote_leaders<T>(peers: &[T], leaders: impl Iterator<Item = usize>) -> impl Iterator<Item = &T> {
+    let mask = leaders.fold(0_u64, |mask, leader| mask | 1 << leader);
+    peers.iter().enumerate().filter(move |(index, _)| mask >> index & 1 == 1).map(|(_, peer)| peer)
 }
 
 async fn accept(listener: &TcpListener) -> Result<TcpStream> {
@@ -141,4 +154,16 @@ async fn connect(address: SocketAddr) -> Result<TcpStream> {
     let stream = TcpStream::connect(address).await?;
     stream.set_nodelay(true)?;
     Ok(stream)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_request_goes_once_to_each_peer_that_leads_one_of_its_buckets() {
+        for (leaders, expected) in [([2, 2, 2], ""), ([1, 2, 1], "b"), ([1, 0, 0], "ab")] {
+            assert_eq!(remote_leaders(&['a', 'b'], leaders.into_iter()).collect::<String>(), expected);
+        }
+    }
 }

@@ -83,7 +83,8 @@ pub(crate) fn floor(workload: &Workload, responses: &[Vec<u8>]) -> Result<Deploy
     let (request, nodes, mut servers) = (requests::tollgate(workload), workload.nodes(), Vec::new());
     for _ in 0..nodes {
         let (request_bytes, running) = (request.template.size_bytes(), servers.iter().map(Server::address).collect());
-        let replay = Replay { request_bytes, batch: workload.batch(), responses: responses.to_vec(), nodes, running };
+        let (batch, limits) = (workload.batch(), workload.limits.len());
+        let replay = Replay { request_bytes, batch, limits, responses: responses.to_vec(), nodes, running };
         servers.push(Floor::Replay(replay).start()?);
     }
     Ok(Deployment::plain(servers, request))
