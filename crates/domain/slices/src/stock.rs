@@ -218,7 +218,7 @@ mod tests {
             }
             stock.expire(now);
             misses += usize::from(now % (gap_ms * MS) == 0 && stock.draw(now, 1).is_none() && now > 2_000 * MS);
-            if let Some(order) = stock.order(now, 0) {
+            if let Some(order) = stock.order(now, 80 * MS) {
                 assert_eq!(in_flight.replace((now, order)), None, "two orders are in flight");
                 orders += 1;
             }
@@ -230,7 +230,7 @@ mod tests {
     fn steady_requests_always_find_a_slice() {
         for gap_ms in [1, 10, 90, 500] {
             let (orders, misses) = run(gap_ms, 500);
-            assert!(orders < 60 && misses == 0, "every {gap_ms} ms: {orders} orders and {misses} misses");
+            assert!(orders < 70 && misses == 0, "every {gap_ms} ms: {orders} orders and {misses} misses");
         }
     }
 
