@@ -163,10 +163,11 @@ fn units_granted(slices: &[SliceGrant], start: ShardTime) -> u64 {
 }
 
 /// Returns the size of a grant: 20 commit latencies at the window's rate, or an eighth of the usage if that is more.
-/// The result is between one unit and a tenth of the quota.
+/// The result is between one unit and a tenth of the quota, of which a sliding window leaves a part to its next slice.
 fn units_a_grant(rule: WindowRule, used: &WindowUse, commit_ns: i64) -> u64 {
-    let most = (rule.quota().units() / 10).max(1);
-    units_by_rate(rule, commit_ns).max(used.units() / USED_PER_GRANT).min(most)
+    let (most, by_rate) = ((rule.quota().units() / 10).max(1), units_by_rate(rule, commit_ns));
+    let for_next = if matches!(rule, WindowRule::Sliding(_)) { by_rate.min(most / 2) } else { 0 };
+    by_rate.max(used.units() / USED_PER_GRANT).min(most - for_next)
 }
 
 /// Returns the units of 20 commit latencies at the window's rate, between one unit and a tenth of the quota.

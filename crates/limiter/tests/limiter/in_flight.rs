@@ -342,13 +342,31 @@ fn a_sliding_window_loses_a_tenth_at_most_whenever_its_leader_crashes() {
         for (spent, steps) in (1..units).flat_map(|spent| [110, 170, 1_000].map(|steps| (spent, steps))) {
             let mut shard = Shard::of(algorithm, at(641 * SECOND));
             for _request in 0..spent {
-                shard.now = shard.now.plus(window_ns / steps);
                 assert!(shard.acquire(key(0), 1).is_ok());
+                shard.now = shard.now.plus(window_ns / steps);
+                shard.commit();
             }
             shard.crash();
             let lost = (units - spent).saturating_sub(shard.peek(key(0)).remaining);
             assert!(lost <= units / 10, "{lost} units are lost after {spent} of {steps} steps: {algorithm:?}");
         }
+    }
+}
+
+#[test]
+fn a_short_sliding_window_under_steady_load_takes_one_entry_for_each_slice() {
+    let window_ns = SECOND / 5;
+    for requests in [100, 500, 900] {
+        let quota = Quota::new(1_000, window_ns).expect("a legal quota");
+        let mut shard = Shard::of(Algorithm::SlidingWindow(quota), at(SECOND));
+        let (before, mut waits) = (shard.log.len(), 0);
+        for _request in 0..requests {
+            waits += shard.decide(ask(key(0))).1;
+            shard.now = shard.now.plus(window_ns / requests);
+            shard.commit();
+        }
+        let entries = shard.log.len() - before;
+        assert!(entries <= 34 && waits <= 2, "{entries} entries and {waits} waits for {requests} requests");
     }
 }
 
