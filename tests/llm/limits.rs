@@ -132,3 +132,25 @@ async fn a_call_that_outlives_its_permit_keeps_it_and_is_settled() {
     let used = tokens("prompt_tokens") + tokens("completion_tokens");
     until("the call is settled", Duration::from_secs(10), async || remaining("budget").await == 100_000 - used).await;
 }
+
+#[tokio::test]
+async fn a_permit_is_free_when_its_response_ends() {
+    let (provider, client) = (Provider::start(&[]), client());
+    let (cluster, urls) = nodes(1).await;
+    let url = &urls[0];
+    set(url, Method::POST, "/v1/providers", &provider.document("example", &json!({}))).await;
+    set(url, Method::PUT, "/v1/routes/strict", &json!({"providers": [{"id": "example"}], "on_limit": "fail"})).await;
+    cluster.put_limit(1, "slot", json!({"algorithm": "concurrency", "burst_limit": 1, "ttl": "1m"})).await;
+
+    let mut hits = 0;
+    for (stream, temperature) in [(false, 1), (true, 1), (false, 0)].repeat(15) {
+        let messages = json!([{"role": "user", "content": "Hello"}]);
+        let body = json!({"model": "strict/m", "stream": stream, "temperature": temperature, "messages": messages});
+        let request = client.post(format!("{url}/openai/v1/chat/completions")).body(body.to_string());
+        let response = request.send().await.expect("the node responds");
+        hits += usize::from(response.headers().get("x-tollgate-cache").is_some_and(|value| value == "hit"));
+        let (status, text) = (response.status(), response.text().await.expect("the response ends"));
+        assert_eq!(status, 200, "{text}");
+    }
+    assert!(hits > 0, "no response came from the cache");
+}

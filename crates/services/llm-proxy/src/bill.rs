@@ -26,7 +26,7 @@ use crate::trace::Trace;
 pub(crate) const BACKGROUND_TIMEOUT: Duration = Duration::from_secs(12 * 3_600);
 
 /// How long a response waits for its settlement. An election must not hold it up.
-const COMMIT_WAIT: Duration = Duration::from_secs(1);
+pub(crate) const COMMIT_WAIT: Duration = Duration::from_secs(1);
 
 /// The response header with the `max_tokens` that Tollgate added.
 pub(crate) const CAP_HEADER: &str = "x-tollgate-max-tokens";
@@ -168,13 +168,14 @@ impl Bill {
         headers
     }
 
-    /// Settles the attempt. For a budget or a price, waits until that is committed, so that the client's next call
-    /// sees the refund and a crash does not lose the spend.
+    /// Settles the attempt. For a budget, a price or a permit, waits until that is committed, so that the client's next
+    /// call sees the refund and a crash does not lose the spend.
     pub(crate) async fn close(&mut self) {
         let is_durable = self.is_open() && (self.budgets.is_some() || self.charge().cost_micros > 0);
         let settling = self.settle();
-        if is_durable {
-            let committed = futures::future::join(futures::future::join_all(settling), self.caller.ledger.flush());
+        if is_durable || !settling.is_empty() {
+            let flushed = futures::future::OptionFuture::from(is_durable.then(|| self.caller.ledger.flush()));
+            let committed = futures::future::join(futures::future::join_all(settling), flushed);
             drop(timeout(COMMIT_WAIT, Box::pin(committed)).await);
         }
     }
@@ -188,9 +189,9 @@ impl Bill {
         self.close().await;
     }
 
-    /// Records the spend and starts the settlements, once. Returns the task that settles the budgets.
-    fn settle(&mut self) -> Option<JoinHandle<()>> {
-        let (labels, runtime) = (self.labels.take()?, Handle::try_current().ok()?);
+    /// Records the spend and starts the settlements, once. Returns the tasks that settle budgets or release permits.
+    fn settle(&mut self) -> Vec<JoinHandle<()>> {
+        let (Some(labels), Ok(runtime)) = (self.labels.take(), Handle::try_current()) else { return Vec::new() };
         let (charge, rate_charge, at_ms) = (self.charge(), self.rate_charge(), self.at_ms);
         if let (Spent::Reported(usage), Some(text_bytes)) = (self.spent, self.text_bytes) {
             self.caller.estimator.lock().learn(&labels.model, text_bytes, usage);
@@ -200,9 +201,8 @@ impl Bill {
             self.trace.release(held_micros, &charge);
         }
         let requests = u64::from(!matches!(self.spent, Spent::Unsent));
-        if let Some(settling) = self.rates.settle(requests, rate_charge) {
-            runtime.spawn(settling);
-        }
+        let holds_permit = self.rates.holds_permit();
+        let rates = self.rates.settle(requests, rate_charge).map(|settling| runtime.spawn(settling));
 
         let budgets = self.budgets.as_mut().and_then(|budgets| Some(runtime.spawn(budgets.settle(requests, charge)?)));
         if let Some(usage) = self.usage() {
@@ -217,7 +217,7 @@ impl Bill {
             };
             self.caller.ledger.record(at_ms, labels, amount);
         }
-        budgets
+        budgets.into_iter().chain(rates.filter(|_| holds_permit)).collect()
     }
 }
 

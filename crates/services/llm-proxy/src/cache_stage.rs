@@ -10,7 +10,7 @@ use tollgate_llm::{CacheEpochs, Candidate, Catalog, Charge, Route, Sharers, call
 
 use crate::answer::Answer;
 use crate::answer_desk::Wishes;
-use crate::bill::CAP_HEADER;
+use crate::bill::{CAP_HEADER, COMMIT_WAIT};
 use crate::call_error::CallError;
 use crate::caller::Caller;
 use crate::fair_cache::tenant_key;
@@ -121,8 +121,9 @@ impl Caller {
         // The call is already complete, so release its permits.
         let (mut answer, free) = (answer(), Charge::default());
         let mut reserved = self.reserved(verdict, free);
-        if let Some(release) = reserved.settle(1, free) {
-            tokio::spawn(release);
+        let holds_permit = reserved.holds_permit();
+        if let Some(release) = reserved.settle(1, free).map(tokio::spawn).filter(|_| holds_permit) {
+            drop(tokio::time::timeout(COMMIT_WAIT, release).await);
         }
         let tightest = |unit: &str| reserved.tightest(unit, &free);
         answer.headers.extend(rate_headers(plan.call.operation.form(), tightest, |_| None, self.now_ms()));

@@ -108,6 +108,11 @@ impl Reserved {
         self.renewal = Some(renewal.abort_handle());
     }
 
+    /// Returns whether a permit remains to be released.
+    pub(crate) fn holds_permit(&self) -> bool {
+        self.reservation.is_some() && self.renewal.is_some()
+    }
+
     /// Looks up a limit and its remaining units after the reservation.
     pub(crate) fn left_of(&self, name: &LimitName) -> Option<(&Arc<Limit>, u64)> {
         let decided = self.limits.iter().find(|decided| decided.limit.name == *name)?;
