@@ -1,63 +1,27 @@
 //! The global allocator of a node. A program selects it by using this crate.
 //!
-//! Small blocks come from mimalloc, which is the fastest for the many allocations of a request. Large blocks come from
-//! the C library, which merges free neighbours. With mimalloc alone, the growing segments of bucket tables take almost
-//! twice the memory. jemalloc does both well, but takes two minutes to build. A cache in each thread reuses small blocks.
+//! Blocks of up to 2 KiB come from mimalloc, which is the fastest for the many allocations of a request. Most larger ones
+//! come from the C library, which merges free neighbours. With mimalloc alone, the growing segments of bucket tables take
+//! almost twice the memory. jemalloc does both well, but takes two minutes to build. Each thread caches small blocks of both.
 #![expect(unsafe_code, reason = "`GlobalAlloc` is an unsafe trait")]
 
+mod release;
 mod thread_cache;
 
 use std::alloc::{GlobalAlloc, Layout, System};
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
-use std::{io, ptr, thread};
+use std::ptr;
 
 use mimalloc::MiMalloc;
 
+use crate::release::note_freed;
+pub use crate::release::release_in_background;
 use crate::thread_cache::Class;
 
-/// The largest small block. mimalloc puts larger ones into pages of 512 KiB or more, which one block keeps resident.
+/// The largest small block. It fits the usual buffers of a connection or a forwarded batch.
 const MAX_SMALL_BYTES: usize = 8 << 10;
-
-const RELEASE_INTERVAL: Duration = Duration::from_secs(1);
-
-/// Freed bytes that justify a trim of the C library's heaps, which visits every free block.
-const TRIM_BYTES: usize = 1 << 20;
-
-/// Bytes of large blocks that were freed since the last trim.
-static FREED_BYTES: AtomicUsize = AtomicUsize::new(0);
 
 #[global_allocator]
 static ALLOCATOR: BySize = BySize;
-
-/// Starts a thread that returns free memory to the system. Without it, an idle node keeps the memory of its last peak.
-/// Only its own thread releases a page of small blocks, or empties a cache. A thread that sleeps keeps both.
-///
-/// # Errors
-/// The thread could not be started.
-#[expect(clippy::disallowed_methods, reason = "the allocator runs outside the runtime, in real time")]
-pub fn release_in_background() -> io::Result<()> {
-    let releasing = thread::Builder::new().name("allocator".to_owned()).spawn(|| {
-        loop {
-            thread::sleep(RELEASE_INTERVAL);
-            release();
-        }
-    });
-    releasing.map(drop)
-}
-
-fn release() {
-    thread_cache::expire();
-    mimalloc::collect(true);
-    if FREED_BYTES.load(Ordering::Relaxed) >= TRIM_BYTES {
-        FREED_BYTES.store(0, Ordering::Relaxed);
-        // SAFETY: `malloc_trim` is thread-safe and has no preconditions.
-        #[cfg(all(target_os = "linux", target_env = "gnu"))]
-        unsafe {
-            libc::malloc_trim(0);
-        }
-    }
-}
 
 /// Returns the pages of a large zeroed block to the system until they are used. glibc writes the zeroes if it takes the
 /// block from a heap, which makes 9 MiB of sled's unused histograms resident.
@@ -132,7 +96,7 @@ unsafe impl GlobalAlloc for BySize {
             Source::Cache(class) => unsafe { class.free(block) },
             Source::MiMalloc => unsafe { MiMalloc.dealloc(block, layout) },
             Source::System => {
-                FREED_BYTES.fetch_add(layout.size(), Ordering::Relaxed);
+                note_freed(layout.size());
                 unsafe { System.dealloc(block, layout) }
             }
         }
@@ -144,7 +108,7 @@ unsafe impl GlobalAlloc for BySize {
         match (Source::of(layout), Source::of(resized)) {
             (Source::Cache(old), Source::Cache(new)) if old == new => block,
             (Source::System, Source::System) => {
-                FREED_BYTES.fetch_add(layout.size(), Ordering::Relaxed);
+                note_freed(layout.size());
                 unsafe { System.realloc(block, layout, bytes) }
             }
             // SAFETY: The blocks do not overlap.
@@ -163,6 +127,7 @@ unsafe impl GlobalAlloc for BySize {
 #[cfg(test)]
 mod tests {
     use std::sync::{Mutex, mpsc};
+    use std::thread;
 
     use super::*;
 
@@ -208,23 +173,6 @@ mod tests {
             assert!(block.as_ptr().is_aligned());
             assert!(block.iter().map(|item| item.0).eq(0..length));
         }
-    }
-
-    #[test]
-    #[cfg(all(target_os = "linux", target_env = "gnu"))]
-    fn free_memory_between_live_blocks_is_released() {
-        let resident_pages = || -> usize {
-            let sizes = std::fs::read_to_string("/proc/self/statm").expect("Linux reports them");
-            sizes.split(' ').nth(1).and_then(|pages| pages.parse().ok()).expect("it is a number")
-        };
-        let _releasing = RELEASING.lock();
-        let blocks: Vec<_> = (0..2_000).map(|_| vec![1_u8; 64 << 10]).collect();
-        let peak = resident_pages();
-        let live: Vec<_> = std::hint::black_box(blocks).into_iter().step_by(20).collect();
-
-        release();
-        assert!(resident_pages() < peak / 2, "{} of {peak} pages are resident", resident_pages());
-        assert!(live.iter().flatten().all(|byte| *byte == 1));
     }
 
     #[test]

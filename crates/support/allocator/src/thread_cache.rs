@@ -3,7 +3,7 @@
 //! mimalloc uses up a page before it reuses the blocks that were freed in it, so most of its blocks have left the CPU
 //! cache. A stack returns the block that was touched last.
 
-use std::alloc::{GlobalAlloc, Layout};
+use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 use std::ptr;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -11,6 +11,11 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use mimalloc::MiMalloc;
 
 use crate::MAX_SMALL_BYTES;
+use crate::release::note_freed;
+
+/// The largest class that mimalloc serves. One live block keeps a whole page of mimalloc resident, so cached log entries
+/// would pin the pages of freed table segments.
+const MAX_MIMALLOC_BYTES: usize = 2 << 10;
 
 /// The alignment of all cached blocks, and the step between the smallest sizes.
 const ALIGN: usize = 16;
@@ -39,7 +44,7 @@ static CLASS_OF: [u8; MAX_SMALL_BYTES / ALIGN + 1] = {
     classes
 };
 
-/// Maximum bytes in one stack, which makes 1 MiB for a thread. Further blocks return to mimalloc.
+/// Maximum bytes in one stack, which makes 1 MiB for a thread. Further blocks return to their allocator.
 const MAX_STACK_BYTES: usize = 32 << 10;
 
 /// Counts the calls of [`expire`].
@@ -49,7 +54,8 @@ thread_local! {
     static CACHE: Cache = const { Cache::new() };
 }
 
-/// Makes each thread empty its stacks when it next frees a block. A cached block keeps its whole page resident.
+/// Makes each thread empty its stacks and give up its free pages when it next frees a block. A cached block keeps its
+/// whole page resident.
 pub(crate) fn expire() {
     EPOCH.fetch_add(1, Ordering::Relaxed);
 }
@@ -70,8 +76,7 @@ impl Class {
     #[inline]
     pub(crate) fn allocate(self) -> *mut u8 {
         let cached = CACHE.try_with(|cache| cache.pop(self)).ok().flatten();
-        // SAFETY: No class has a size of zero.
-        cached.unwrap_or_else(|| unsafe { MiMalloc.alloc(self.layout()) })
+        cached.unwrap_or_else(|| self.allocate_uncached())
     }
 
     /// Frees a block, on any thread.
@@ -80,10 +85,31 @@ impl Class {
     /// The caller owns `block`, which came from [`Class::allocate`] of this class, and does not use it again.
     #[inline]
     pub(crate) unsafe fn free(self, block: *mut u8) {
-        // SAFETY: The block came from mimalloc with this layout. The cache is gone only while its thread exits.
+        // SAFETY: The caller guarantees the class. The cache is gone only while its thread exits.
         unsafe {
             if CACHE.try_with(|cache| cache.push(self, block)) != Ok(true) {
-                MiMalloc.dealloc(block, self.layout());
+                self.free_uncached(block);
+            }
+        }
+    }
+
+    fn allocate_uncached(self) -> *mut u8 {
+        let layout = self.layout();
+        // SAFETY: No class has a size of zero.
+        unsafe { if layout.size() <= MAX_MIMALLOC_BYTES { MiMalloc.alloc(layout) } else { System.alloc(layout) } }
+    }
+
+    /// # Safety
+    /// See [`Class::free`].
+    unsafe fn free_uncached(self, block: *mut u8) {
+        let layout = self.layout();
+        // SAFETY: `allocate_uncached` has chosen the allocator by the same layout.
+        unsafe {
+            if layout.size() <= MAX_MIMALLOC_BYTES {
+                MiMalloc.dealloc(block, layout);
+            } else {
+                note_freed(layout.size());
+                System.dealloc(block, layout);
             }
         }
     }
@@ -132,8 +158,7 @@ impl Cache {
     unsafe fn push(&self, class: Class, block: *mut u8) -> bool {
         let epoch = EPOCH.load(Ordering::Relaxed);
         if self.epoch.get() != epoch {
-            self.epoch.set(epoch);
-            self.clear();
+            self.begin_epoch(epoch);
         }
 
         let Stack { top, bytes } = &self.stacks[class.0];
@@ -147,11 +172,17 @@ impl Cache {
     }
 
     #[cold]
+    fn begin_epoch(&self, epoch: u32) {
+        self.epoch.set(epoch);
+        self.clear();
+        mimalloc::collect(false);
+    }
+
     fn clear(&self) {
         for class in (0..CLASSES).map(Class) {
             while let Some(block) = self.pop(class) {
-                // SAFETY: The block came from mimalloc with this layout, and has left the stack.
-                unsafe { MiMalloc.dealloc(block, class.layout()) };
+                // SAFETY: The block is of this class, and has left the stack.
+                unsafe { class.free_uncached(block) };
             }
         }
     }
