@@ -14,6 +14,7 @@ use tollgate_limiter::{
 };
 use tollgate_peers::environment::Event;
 use tollgate_peers::groups::ShardState;
+use tollgate_peers::peers::wire::RemoteAsk;
 use tollgate_peers::shard::reply::Reply;
 use tollgate_shard::{HoldId, Shard, ShardRequest, ShardResponse};
 
@@ -22,6 +23,9 @@ use crate::msg::BucketMsg;
 
 /// Maximum time that a request thread waits for a lock. It then defers the request to the actor and serves others.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(1);
+
+/// Maximum forwarded requests that share one lock and one clock reading. They take far less than [`LOCK_TIMEOUT`].
+const MAX_FORWARDED_RUN: usize = 64;
 
 /// Holds a shard's leadership while this node leads the shard.
 #[derive(Default)]
@@ -61,8 +65,42 @@ impl ShardSlot {
 
     /// Serves a request immediately if possible. On `None`, the caller must put the request into the inbox.
     pub fn respond(&self, request: &ShardRequest, is_remote: bool) -> Option<ShardResponse> {
-        let is_direct = request.acquired().is_some() || matches!(request, ShardRequest::Confirm(_));
-        is_direct.then(|| self.decide(|deciding| deciding.respond(request, is_remote)))??
+        let respond = |deciding: &mut Deciding<'_>| {
+            request.acquired().inspect(|bucket| deciding.fetch(*bucket));
+            deciding.respond(request, is_remote)
+        };
+        may_respond(request).then(|| self.decide(respond))??
+    }
+
+    /// Serves another node's requests in order, until one must go through the inbox. Returns the number served.
+    /// `respond` runs under the lock.
+    pub fn serve_forwarded(&self, asks: &[&RemoteAsk], mut respond: impl FnMut(u64, ShardResponse)) -> usize {
+        let mut served = 0;
+        while let Some(first) = asks.get(served) {
+            // Unlike a run, a single `Keep` needs neither the lease nor the replicated state.
+            if self.follow_up(&first.request) {
+                served += 1;
+                continue;
+            }
+            if !may_respond(&first.request) {
+                break;
+            }
+            let run = &asks[served..asks.len().min(served + MAX_FORWARDED_RUN)];
+            let serve_run = |deciding: &mut Deciding<'_>| {
+                run.iter().filter_map(|ask| ask.request.acquired()).for_each(|bucket| deciding.fetch(bucket));
+                for RemoteAsk { number, request, .. } in run {
+                    if !deciding.follow_up(request) {
+                        respond(*number, deciding.respond(request, true)?);
+                    }
+                    served += 1;
+                }
+                Some(())
+            };
+            if self.decide(serve_run).flatten().is_none() {
+                break;
+            }
+        }
+        served
     }
 
     /// Ends a hold or refunds a receipt immediately if possible. On `false`, nothing has changed.
@@ -70,8 +108,7 @@ impl ShardSlot {
         match request {
             ShardRequest::Keep(hold) => self.keep(*hold),
             ShardRequest::GiveBack(_) | ShardRequest::Cancel(..) | ShardRequest::Release(_) => {
-                self.decide(|Deciding { shard, state, now, .. }| shard.undo_directly(state, *now, request))
-                    == Some(true)
+                self.decide(|deciding| deciding.follow_up(request)) == Some(true)
             }
             _ => false,
         }
@@ -126,6 +163,11 @@ impl ShardSlot {
         self.is_open.store(guard.is_some(), Ordering::Relaxed);
         own
     }
+}
+
+/// Returns whether a request of this kind can get its response without the actor.
+fn may_respond(request: &ShardRequest) -> bool {
+    request.acquired().is_some() || matches!(request, ShardRequest::Confirm(_))
 }
 
 /// A locked shard. A panic under the lock fails the shard's actor, which restarts from committed state.
@@ -191,8 +233,14 @@ pub struct Deciding<'a> {
 
 impl Deciding<'_> {
     fn respond(&mut self, request: &ShardRequest, is_remote: bool) -> Option<ShardResponse> {
-        request.acquired().inspect(|bucket| self.fetch(*bucket));
         self.shard.respond_directly(&self.state, self.now, request, is_remote).inspect(|_| self.left.decided += 1)
+    }
+
+    fn follow_up(&mut self, request: &ShardRequest) -> bool {
+        match request {
+            ShardRequest::Keep(hold) => self.shard.keep_directly(*hold),
+            _ => self.shard.undo_directly(&self.state, self.now, request),
+        }
     }
 
     /// Returns whether the buckets of a request with this many limits fit within `max_buckets` after one check. Other

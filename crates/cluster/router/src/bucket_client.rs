@@ -371,8 +371,8 @@ impl BucketClient {
     pub fn remember_denial(&self, matched: &Matched, answer: &Answer, asked_at: AskedAt) {
         let may_hold = matched.cost > 0 && !answer.degraded && !matched.limit.algorithm.is_of_permits();
         if may_hold
-            && !self.shards.is_led_here(matched.bucket.key)
             && let Some((denied, status)) = self.worth_remembering(matched, &answer.outcome)
+            && !self.shards.is_led_here(matched.bucket.key)
         {
             let heard_mono_ns = self.shards.environment.clock.mono_ns();
             let asked = RoundTrip { asked_mono_ns: asked_at.mono_ns, heard_mono_ns };

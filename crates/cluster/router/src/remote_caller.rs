@@ -1,11 +1,10 @@
 //! Serves the requests that another node has forwarded.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use smallvec::SmallVec;
 use tollgate_bucket_actor::ShardSlot;
-use tollgate_limiter::ShardId;
-use tollgate_peers::peers::outbox::{Outbox, ReturnAddress};
+use tollgate_peers::peers::outbox::{Outbox, ReturnAddress, batch_buffer};
 use tollgate_peers::peers::wire::{RemoteAnswer, RemoteAsk};
 use tollgate_peers::shard::inbox::Inbox;
 use tollgate_raft::NodeId;
@@ -20,29 +19,30 @@ pub struct RemoteCaller {
 impl RemoteCaller {
     /// Decides requests on this thread where possible, and queues the rest for the bucket actors.
     pub fn serve(&self, asks: &[RemoteAsk], slots: &[Arc<ShardSlot>], inboxes: &[Arc<Inbox>]) {
+        if asks.is_empty() {
+            return;
+        }
         let (incarnation, is_reachable) = (self.incarnation, self.outbox.is_served());
-        let mut answers = Vec::with_capacity(asks.len());
-        let mut queued: BTreeMap<ShardId, Vec<_>> = BTreeMap::new();
-        for &RemoteAsk { number, shard, ref request } in asks {
+        for RemoteAsk { number, shard, .. } in asks {
             tracing::debug!(target: "tollgate_node::node::dispatcher", from = self.node, shard, number, "received forwarded request");
+        }
 
-            // Once a request has to wait, the later ones of its shard stay behind it.
-            let slot = slots.get(shard as usize).filter(|_| is_reachable && !queued.contains_key(&shard));
-            if slot.is_some_and(|slot| slot.follow_up(request)) {
-                continue;
-            }
-            match slot.and_then(|slot| slot.respond(request, true)) {
-                Some(response) => answers.push(RemoteAnswer { incarnation, number, response }),
-                None => {
-                    let address = ReturnAddress { outbox: Arc::clone(&self.outbox), incarnation, number };
-                    queued.entry(shard).or_default().push((address, *request));
-                }
-            }
+        // The sort is stable, so each shard sees its requests in the order in which they were sent.
+        let mut by_shard: SmallVec<[_; 32]> = asks.iter().collect();
+        by_shard.sort_by_key(|ask| ask.shard);
+        let (mut answers, mut queued) = (batch_buffer(asks.len()), Vec::new());
+        for asks in by_shard.chunk_by(|left, right| left.shard == right.shard) {
+            let respond = |number, response| answers.push(RemoteAnswer { incarnation, number, response });
+            let slot = slots.get(asks[0].shard as usize).filter(|_| is_reachable);
+            let served = slot.map_or(0, |slot| slot.serve_forwarded(asks, respond));
+            queued.extend(Some(&asks[served..]).filter(|rest| !rest.is_empty()));
         }
 
         self.outbox.respond(answers);
-        for (shard, requests) in queued {
-            match inboxes.get(shard as usize) {
+        for asks in queued {
+            let address = |number| ReturnAddress { outbox: Arc::clone(&self.outbox), incarnation, number };
+            let requests: Vec<_> = asks.iter().map(|ask| (address(ask.number), ask.request)).collect();
+            match inboxes.get(asks[0].shard as usize) {
                 Some(inbox) => inbox.ask_all_for(requests),
                 // An inbox without an actor responds that the shard is unavailable.
                 None => Inbox::default().ask_all_for(requests),

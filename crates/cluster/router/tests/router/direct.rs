@@ -14,7 +14,7 @@ use tollgate_router::remote_caller::RemoteCaller;
 use tollgate_router::request::{InlineLimit, Request, ReserveOptions};
 use tollgate_router::reservation::Reservation;
 use tollgate_router::verdict::AcquireError;
-use tollgate_shard::{HoldId, ShardRequest};
+use tollgate_shard::{Answer, HoldId, Outcome, ShardRequest, ShardResponse};
 
 use crate::harness::{Fixture, SECOND, limit, pause, quota, request, token_bucket, user};
 
@@ -325,4 +325,55 @@ async fn forwarded_requests_are_decided_immediately_until_one_of_their_shard_mus
     assert_eq!(answered(), [0]);
     pause(1).await;
     assert_eq!(answered(), [3]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_long_frame_for_several_shards_keeps_the_order_at_each_bucket() {
+    const USERS: u64 = 8;
+    let fixture = warm(vec![fast("a", 70)]).await;
+    let (limits, shards) = (fixture.node.limits(), &fixture.node.router().charges().shards);
+    let ask = |number: u64| {
+        let matched = request(&user(&(number % USERS).to_string()), 1).matching(&limits).remove(0);
+        let request = AcquireOptions::new(limits.version()).acquire(&matched, 0, 0, None);
+        RemoteAsk { number, shard: shards.shard(matched.bucket.key), request }
+    };
+    let mut asks: Vec<_> = (0..100 * USERS).map(ask).collect();
+
+    // The release of an unknown hold needs the actor, and so do the later requests of that shard alone.
+    let (shard, request) = (asks[0].shard, ShardRequest::Release(HoldId { incarnation: 1, number: 1 }));
+    let waiting = asks[540..].iter().filter(|ask| ask.shard == shard).count();
+    assert!(waiting < asks[540..].len(), "all users share a shard");
+    asks.insert(540, RemoteAsk { number: u64::MAX, shard, request });
+
+    let caller = RemoteCaller { node: 2, incarnation: 1, outbox: Arc::new(Outbox::new(1)) };
+    caller.outbox.serve(Box::new(|| ()));
+    caller.serve(&asks, &shards.slots, &shards.inboxes);
+    let mut answers = caller.outbox.take(asks.len()).unwrap().answers;
+    assert_eq!(answers.len() + waiting, 800);
+    pause(1).await;
+    answers.extend(caller.outbox.take(asks.len()).unwrap().answers);
+
+    answers.sort_by_key(|answer| answer.number);
+    let is_admitted = |response| matches!(response, ShardResponse::Acquired(answer) if answer.receipt().is_some());
+    let decided: Vec<_> = answers.into_iter().map(|answer| (answer.number, is_admitted(answer.response))).collect();
+    assert_eq!(decided, (0..100 * USERS).map(|number| (number, number < 70 * USERS)).collect::<Vec<_>>());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refund_in_a_frame_serves_only_the_requests_after_it() {
+    let (fixture, ann) = (warm(vec![fast("a", 5)]).await, user("ann"));
+    let (limits, shards) = (fixture.node.limits(), &fixture.node.router().charges().shards);
+    let matched = request(&ann, 2).matching(&limits).remove(0);
+    let acquire = AcquireOptions::new(limits.version()).acquire(&matched, 0, 0, None);
+    let (receipt, shard) = (fixture.acquire("ann", 2).await.parts[0].receipt, shards.shard(matched.bucket.key));
+    let asks =
+        [acquire, ShardRequest::GiveBack(receipt), acquire].map(|request| RemoteAsk { number: 0, shard, request });
+
+    let mut left = Vec::new();
+    let served = shards.slots[shard as usize].serve_forwarded(&asks.each_ref(), |_, response| {
+        if let ShardResponse::Acquired(Answer { outcome: Outcome::Admitted(status, _), .. }) = response {
+            left.push(status.remaining);
+        }
+    });
+    assert_eq!((served, left), (3, vec![1, 1]));
 }

@@ -19,6 +19,9 @@ pub(super) const MAX_HELLO_BYTES: usize = 1024;
 /// Bytes read at a time, unless a frame is larger.
 const READ_BYTES: usize = 64 << 10;
 
+/// Initial size of a write. A constant size lets the allocator reuse a block that is still in the CPU cache.
+const WRITE_BYTES: usize = 8 << 10;
+
 /// Why a connection ended.
 #[derive(Debug, Error)]
 pub(super) enum ConnectionError {
@@ -156,7 +159,7 @@ impl FrameReader {
 
 /// Sends all frames in a single write.
 pub(super) async fn write_frames(writer: &mut WriteEnd, frames: impl IntoIterator<Item = Bytes>) -> io::Result<()> {
-    let mut buffer = BytesMut::new();
+    let mut buffer = BytesMut::with_capacity(WRITE_BYTES);
     frames.into_iter().for_each(|payload| frame::encode(&payload, &mut buffer));
     writer.write_all(&buffer).await
 }
