@@ -198,7 +198,15 @@ impl<W: Waiter> Shard<W> {
                 Decision::Wait(_) | Decision::Refused(_) => return None,
             }
         };
-        match self.decide_directly(DecisionMode::Immediate, state, now, &ask, origin) {
+        let decision = if let Phase::Leading(leader) = &mut self.phase
+            && self.waiting.is_empty_at(ask.bucket)
+            && let Some((status, receipt)) = leader.charge_warm(state, now, &ask)
+        {
+            Decision::Admitted(status, receipt)
+        } else {
+            self.decide_directly(DecisionMode::Immediate, state, now, &ask, origin)
+        };
+        match decision {
             Decision::Admitted(status, receipt) => {
                 let algorithm = || acquire.inline.or_else(|| state.algorithm(acquire.bucket.limit));
                 let may_omit = || {

@@ -6,8 +6,11 @@ use super::counted::{Counter, Cover, spendable};
 use super::paced::{has_ample_grant, inline_reach, is_far_within, is_renewal_due};
 use super::spending::Spending;
 use super::{DecisionMode, Leader};
+use crate::refunds::Refunds;
 use crate::state::LimitState;
-use crate::{Algorithm, BucketId, BucketStatus, Calendar, Key, LimitId, Pace, ShardTime, State};
+use crate::{
+    AcquireInput, Algorithm, BucketId, BucketStatus, Calendar, Key, LimitId, Pace, Receipt, ShardTime, SpentAt, State,
+};
 
 impl Leader {
     /// Admits `cost` units as [`Leader::decide_in`] would, but without a receipt. `None` changes nothing, and leaves the
@@ -39,6 +42,26 @@ impl Leader {
         self.token_buckets(state, now, bucket.limit, cost)?.decide(bucket.key, mode.takes())
     }
 
+    /// Charges a request like [`Leader::admit_warm`], and returns its receipt too. It handles only configured token
+    /// buckets with an interval of whole nanoseconds, and no slices, queues or durable receipts. `None` changes nothing.
+    #[inline]
+    pub fn charge_warm(
+        &mut self,
+        state: &State,
+        now: ShardTime,
+        ask: &AcquireInput,
+    ) -> Option<(BucketStatus, Receipt)> {
+        let AcquireInput { bucket, cost, ahead: 0, inline: None, usable_ns: 0, .. } = *ask else { return None };
+        let generation = state.limit(bucket.limit).filter(|_| !self.durable.is_durable(bucket.limit))?.generation;
+        let mut buckets = self.warm_buckets(state, now, bucket.limit, cost)?;
+        buckets.pace.whole_interval_ns()?;
+
+        let status = buckets.admit(bucket.key)?;
+        let end = buckets.pace.ticks(now.plus(status.reset_after_ns));
+        let spent = SpentAt::Interval { end: buckets.refunds.end_in_receipt(generation, bucket.key, end) };
+        Some((status, Receipt { bucket, units: cost, spent, taken: now, leadership: self.leadership, generation }))
+    }
+
     /// Prepares [`Leader::admit_warm`] for many requests with the same limit and cost. Returns `None` unless the limit is
     /// a configured token bucket that the horizon can cover, and no change, reset or refund awaits its commit.
     #[inline]
@@ -59,11 +82,11 @@ impl Leader {
 
     #[inline(always)]
     fn token_buckets(&mut self, state: &State, now: ShardTime, limit: LimitId, cost: u64) -> Option<WarmBuckets<'_>> {
-        let Spending::Paced(Algorithm::TokenBucket(pace), arrivals, _) = self.limits.get_mut(&limit)? else {
+        let Spending::Paced(Algorithm::TokenBucket(pace), arrivals, refunds) = self.limits.get_mut(&limit)? else {
             return None;
         };
         let (horizon, commit_ns) = (state.horizon(), self.options.commit_ns);
-        Some(WarmBuckets { arrivals, active: &mut self.active, pace: *pace, now, cost, horizon, commit_ns })
+        Some(WarmBuckets { arrivals, refunds, active: &mut self.active, pace: *pace, now, cost, horizon, commit_ns })
     }
 
     /// An inline token bucket is covered by its own ceiling, or by its limit's horizon.
@@ -136,6 +159,7 @@ impl Leader {
 /// One shard's token buckets of a configured limit, for requests of one cost at one instant.
 pub struct WarmBuckets<'a> {
     arrivals: &'a mut Arrivals,
+    refunds: &'a mut Refunds,
     /// Set by a charge, so that the leader renews its horizon.
     active: &'a mut bool,
     pace: Pace,

@@ -216,3 +216,16 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn the_warm_path_never_issues_a_receipt_that_should_be_durable() {
+    let pace = Pace::new(100_000, 1_000_000_000, 1_000).unwrap();
+    let Account { mut shard, limits, .. } = Account::new("cost_micros", Algorithm::TokenBucket(pace));
+    let input = ask(key(0));
+    shard.decide(input);
+    shard.commit();
+    for is_durable in [false, true] {
+        shard.leader.follow_budgets(&limits, is_durable);
+        assert_eq!(shard.leader.charge_warm(&shard.state, shard.now, &input).is_none(), is_durable);
+    }
+}

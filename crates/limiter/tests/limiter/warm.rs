@@ -79,6 +79,12 @@ fn compare(algorithm: Algorithm, steps: &[(i64, u64, u8)], input: impl Fn(usize,
         let decide =
             |shard: &mut Shard| shard.leader.decide_in(mode, &shard.state, shard.now, &ask, AcquireOrigin::default());
         let expected = decide(&mut general);
+        if action % 8 == 4
+            && let Some((status, receipt)) = short.leader.charge_warm(&short.state, short.now, &ask)
+        {
+            assert_eq!(Decision::Admitted(status, receipt), expected);
+            continue;
+        }
         let admitted = match short.leader.warm_buckets(&short.state, short.now, ask.bucket.limit, cost) {
             Some(mut group) if action % 2 == 1 => group.admit(ask.bucket.key),
             _ => short.leader.admit_warm(mode, &short.state, short.now, ask.bucket, cost),
@@ -96,4 +102,23 @@ fn compare(algorithm: Algorithm, steps: &[(i64, u64, u8)], input: impl Fn(usize,
     }
     assert!(shortcuts > 0);
     assert_eq!(encoded(&short.log), encoded(&general.log));
+}
+
+#[test]
+fn a_warm_receipt_accounts_for_earlier_refunds() {
+    let [mut short, mut general] = [(); 2].map(|()| Shard::of(token_bucket(100_000, 1_000), at(0)));
+    let ask = AcquireInput { cost: 3, ..ask(Key::from_bits(1)) };
+    for shard in [&mut short, &mut general] {
+        shard.leader.decide(&shard.state, shard.now, &ask);
+        shard.commit();
+        let [first, _] = [(); 2].map(|()| shard.leader.decide(&shard.state, shard.now, &ask));
+        let Decision::Admitted(_, receipt) = first else { panic!("{first:?}") };
+        assert_eq!(shard.leader.give_back(&shard.state, shard.now, &receipt, 3), 3);
+    }
+
+    for other in [AcquireInput { usable_ns: 1, ..ask }, AcquireInput { ahead: 1, ..ask }] {
+        assert_eq!(short.leader.charge_warm(&short.state, short.now, &other), None);
+    }
+    let (status, receipt) = short.leader.charge_warm(&short.state, short.now, &ask).expect("the bucket is warm");
+    assert_eq!(Decision::Admitted(status, receipt), general.leader.decide(&general.state, general.now, &ask));
 }
