@@ -106,6 +106,7 @@ impl<V: Default> Table<V> {
 
     /// Sets the value of `key` and returns the previous value.
     pub fn insert(&mut self, key: Key, value: V) -> Option<V> {
+        debug_assert!(key != Key::VACANT, "a vacant key cannot be stored");
         let index = key.segment(SEGMENTS);
         match self.segment_mut(index).search(key) {
             Ok(slot) => Some(std::mem::replace(&mut self.segments[index].slots[slot].1, value)),
@@ -119,6 +120,7 @@ impl<V: Default> Table<V> {
     /// Returns the value of `key`, first inserting the result of `initial` if the key is absent.
     #[inline]
     pub fn get_or_insert_with(&mut self, key: Key, initial: impl FnOnce() -> V) -> &mut V {
+        debug_assert!(key != Key::VACANT, "a vacant key cannot be stored");
         let index = key.segment(SEGMENTS);
         let slot = self.segment_mut(index).search(key).unwrap_or_else(|slot| self.add(slot, key, initial()));
         &mut self.segments[index].slots[slot].1
@@ -322,7 +324,6 @@ impl<V: Default> Segment<V> {
 
     /// Inserts an absent key in the slot where it belongs. Later keys move up by one, as far as the next vacant slot.
     fn place(&mut self, mut slot: usize, key: Key, value: V) {
-        debug_assert!(key != Key::VACANT, "a vacant key cannot be stored");
         debug_assert!(self.used < self.slots.len(), "there is no vacant slot, and a search would never end");
         let mut carried = (key, value);
         while carried.0 != Key::VACANT {

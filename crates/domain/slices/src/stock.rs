@@ -209,7 +209,7 @@ mod tests {
 
     /// Sends a request every `gap_ms` for ten seconds, 80 ms away from the leader. Returns the number of orders, and of
     /// requests without a slice after the first two seconds.
-    fn run(gap_ms: i64, max_ttl_ms: i64) -> (usize, usize) {
+    fn run(gap_ms: i64, max_ttl_ms: i64, commit_ms: i64) -> (usize, usize) {
         let (mut stock, mut in_flight, mut orders, mut misses) = (Stock::new(0), None::<(i64, Order)>, 0, 0);
         for now in (0..10_000).map(|ms| ms * MS) {
             if let Some((sent, order)) = in_flight.take_if(|(sent, _)| now - *sent == 80 * MS) {
@@ -218,7 +218,7 @@ mod tests {
             }
             stock.expire(now);
             misses += usize::from(now % (gap_ms * MS) == 0 && stock.draw(now, 1).is_none() && now > 2_000 * MS);
-            if let Some(order) = stock.order(now, 80 * MS) {
+            if let Some(order) = stock.order(now, commit_ms * MS) {
                 assert_eq!(in_flight.replace((now, order)), None, "two orders are in flight");
                 orders += 1;
             }
@@ -229,8 +229,10 @@ mod tests {
     #[test]
     fn steady_requests_always_find_a_slice() {
         for gap_ms in [1, 10, 90, 500] {
-            let (orders, misses) = run(gap_ms, 500);
-            assert!(orders < 70 && misses == 0, "every {gap_ms} ms: {orders} orders and {misses} misses");
+            for (commit_ms, most) in [(0, 60), (80, 70)] {
+                let (orders, misses) = run(gap_ms, 500, commit_ms);
+                assert!(orders < most && misses == 0, "every {gap_ms} ms: {orders} orders and {misses} misses");
+            }
         }
     }
 
@@ -245,7 +247,7 @@ mod tests {
 
     #[test]
     fn slices_that_expire_in_transit_are_seldom_ordered() {
-        assert_eq!(run(10, 30).0, 7);
+        assert_eq!(run(10, 30, 80).0, 7);
     }
 
     #[test]

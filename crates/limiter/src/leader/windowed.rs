@@ -166,8 +166,13 @@ fn units_granted(slices: &[SliceGrant], start: ShardTime) -> u64 {
 /// The result is between one unit and a tenth of the quota, of which a sliding window leaves a part to its next slice.
 fn units_a_grant(rule: WindowRule, used: &WindowUse, commit_ns: i64) -> u64 {
     let (most, by_rate) = ((rule.quota().units() / 10).max(1), units_by_rate(rule, commit_ns));
-    let for_next = if matches!(rule, WindowRule::Sliding(_)) { by_rate.min(most / 2) } else { 0 };
+    let for_next = if matches!(rule, WindowRule::Sliding(_)) { next_slice_share(by_rate, most) } else { 0 };
     by_rate.max(used.units() / USED_PER_GRANT).min(most - for_next)
+}
+
+/// Returns the part of `wanted` that the next slice can be granted in advance: up to half of the headroom.
+fn next_slice_share(wanted: u64, headroom: u64) -> u64 {
+    wanted.min(headroom / 2)
 }
 
 /// Returns the units of 20 commit latencies at the window's rate, between one unit and a tenth of the quota.
@@ -205,7 +210,8 @@ pub(super) fn slices_for(
     let most = bucket.headroom.most;
     let unspent = units_granted(granted, present.start).saturating_sub(used.units_in(present.start));
     let early = if want.next_slice { units_by_rate(rule, commit_ns) } else { 0 };
-    let early = early.min(most.div_ceil(2)).min(most.saturating_sub(unspent));
+    // Rounding up lets a headroom of one unit go to the next slice.
+    let early = next_slice_share(early, most.saturating_add(1)).min(most.saturating_sub(unspent));
     let decided_by = now.plus(commit_ns.saturating_mul(COMMITS_TO_DECIDE));
     let demand_from = |start: ShardTime| if start <= decided_by { want.units } else { 0 };
     let in_next = match rule {
@@ -240,9 +246,8 @@ pub(super) fn tight_slices(
     let free = rule.quota().units().saturating_sub(used.units());
     let decided_by = now.plus(commit_ns.saturating_mul(COMMITS_TO_DECIDE));
 
-    // A sliding window's next slice can have up to half of the headroom.
     let has_next = want.is_some_and(|want| want.next_slice) || units_granted(granted, present.end) > 0;
-    let early = if has_next { units_by_rate(rule, commit_ns).min(most / 2) } else { 0 };
+    let early = if has_next { next_slice_share(units_by_rate(rule, commit_ns), most) } else { 0 };
     let spare = match want {
         Some(want) if want.is_only_behind => 0,
         Some(_) => (units_a_grant(rule, used, commit_ns) - 1).min(most - early),
