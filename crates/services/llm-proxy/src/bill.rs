@@ -173,9 +173,10 @@ impl Bill {
     pub(crate) async fn close(&mut self) {
         let is_durable = self.is_open() && (self.budgets.is_some() || self.charge().cost_micros > 0);
         let settling = self.settle();
-        if is_durable || !settling.is_empty() {
+        if is_durable || settling.iter().any(Option::is_some) {
             let flushed = futures::future::OptionFuture::from(is_durable.then(|| self.caller.ledger.flush()));
-            let committed = futures::future::join(futures::future::join_all(settling), flushed);
+            let [budgets, permits] = settling.map(futures::future::OptionFuture::from);
+            let committed = futures::future::join3(budgets, permits, flushed);
             drop(timeout(COMMIT_WAIT, Box::pin(committed)).await);
         }
     }
@@ -190,8 +191,8 @@ impl Bill {
     }
 
     /// Records the spend and starts the settlements, once. Returns the tasks that settle budgets or release permits.
-    fn settle(&mut self) -> Vec<JoinHandle<()>> {
-        let (Some(labels), Ok(runtime)) = (self.labels.take(), Handle::try_current()) else { return Vec::new() };
+    fn settle(&mut self) -> [Option<JoinHandle<()>>; 2] {
+        let (Some(labels), Ok(runtime)) = (self.labels.take(), Handle::try_current()) else { return [None, None] };
         let (charge, rate_charge, at_ms) = (self.charge(), self.rate_charge(), self.at_ms);
         if let (Spent::Reported(usage), Some(text_bytes)) = (self.spent, self.text_bytes) {
             self.caller.estimator.lock().learn(&labels.model, text_bytes, usage);
@@ -201,8 +202,7 @@ impl Bill {
             self.trace.release(held_micros, &charge);
         }
         let requests = u64::from(!matches!(self.spent, Spent::Unsent));
-        let holds_permit = self.rates.holds_permit();
-        let rates = self.rates.settle(requests, rate_charge).map(|settling| runtime.spawn(settling));
+        let permits = self.rates.start_settlement(&runtime, requests, rate_charge);
 
         let budgets = self.budgets.as_mut().and_then(|budgets| Some(runtime.spawn(budgets.settle(requests, charge)?)));
         if let Some(usage) = self.usage() {
@@ -217,7 +217,7 @@ impl Bill {
             };
             self.caller.ledger.record(at_ms, labels, amount);
         }
-        budgets.into_iter().chain(rates.filter(|_| holds_permit)).collect()
+        [budgets, permits]
     }
 }
 

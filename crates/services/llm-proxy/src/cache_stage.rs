@@ -121,8 +121,7 @@ impl Caller {
         // The call is already complete, so release its permits.
         let (mut answer, free) = (answer(), Charge::default());
         let mut reserved = self.reserved(verdict, free);
-        let holds_permit = reserved.holds_permit();
-        if let Some(release) = reserved.settle(1, free).map(tokio::spawn).filter(|_| holds_permit) {
+        if let Some(release) = reserved.start_settlement(&tokio::runtime::Handle::current(), 1, free) {
             drop(tokio::time::timeout(COMMIT_WAIT, release).await);
         }
         let tightest = |unit: &str| reserved.tightest(unit, &free);

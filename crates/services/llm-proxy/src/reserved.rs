@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use tokio::runtime::Handle;
-use tokio::task::AbortHandle;
+use tokio::task::{AbortHandle, JoinHandle};
 use tokio::time::Instant;
 use tollgate_limiter::{BucketStatus, Costs, Limit, LimitName};
 use tollgate_llm::{Charge, SpendLabels};
@@ -108,11 +108,6 @@ impl Reserved {
         self.renewal = Some(renewal.abort_handle());
     }
 
-    /// Returns whether a permit remains to be released.
-    pub(crate) fn holds_permit(&self) -> bool {
-        self.reservation.is_some() && self.renewal.is_some()
-    }
-
     /// Looks up a limit and its remaining units after the reservation.
     pub(crate) fn left_of(&self, name: &LimitName) -> Option<(&Arc<Limit>, u64)> {
         let decided = self.limits.iter().find(|decided| decided.limit.name == *name)?;
@@ -131,6 +126,17 @@ impl Reserved {
     /// Lowers a bucket again after settlement, so that the refund does not exceed the provider's remaining units.
     pub(crate) fn lower_again(&mut self, feedback: &Feedback, lowered: Lowered) {
         self.lowered.push((feedback.clone(), lowered));
+    }
+
+    /// Starts the settlement. Returns its task if that releases a permit, which the client's next call may need.
+    pub(crate) fn start_settlement(
+        &mut self,
+        runtime: &Handle,
+        requests: u64,
+        charge: Charge,
+    ) -> Option<JoinHandle<()>> {
+        let settling = runtime.spawn(self.settle(requests, charge)?);
+        self.renewal.is_some().then_some(settling)
     }
 
     /// Settles the reservation. Returns a future for the rest, unless everything was settled immediately.
