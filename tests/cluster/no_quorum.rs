@@ -119,9 +119,11 @@ async fn without_a_quorum_each_limit_decides_as_it_says() {
     cluster.start(2);
     cluster.ready().await;
     cluster.exact().await;
+
+    // A `local` limit stays degraded until the node has noticed the quorum, which can be after the first exact probes.
+    until("the fallback has ended", HEALED, async || cluster.metric(3, "tollgate_fallback_active").await < 1.0).await;
     for policy in ["local", "deny", "allow"] {
         let answer = cluster.acquire(3, policy, "another").await;
         assert_eq!((answer.status, &answer.body["degraded"]), (200, &json!(false)), "{policy}: {answer:?}");
     }
-    until("the fallback has ended", HEALED, async || cluster.metric(3, "tollgate_fallback_active").await < 1.0).await;
 }
