@@ -102,16 +102,18 @@ pub fn write_compact_result<'a>(
     limits: impl ExactSizeIterator<Item = Option<CompactLimit<'a>>>,
 ) -> Option<()> {
     write_whole(frame, |frame| {
-        let [form, own @ .., count] = append::<{ STATUS_BYTES + 2 }>(frame);
-        (*form, *count) = (COMPACT, limits.len().try_into().ok()?);
-        status.write(own);
+        let mut head = [COMPACT; STATUS_BYTES + 2];
+        head[1..=STATUS_BYTES].copy_from_slice(&status.to_bytes());
+        head[STATUS_BYTES + 1] = limits.len().try_into().ok()?;
+        frame.extend_from_slice(&head);
         for limit in limits {
             let CompactLimit { name, limit, shard, status } = limit?;
             write_text(frame, name)?;
-            let tail = append::<{ 12 + STATUS_BYTES }>(frame);
+            let mut tail = [0; 12 + STATUS_BYTES];
             tail[..8].copy_from_slice(&limit.to_le_bytes());
             tail[8..12].copy_from_slice(&shard.to_le_bytes());
-            status.write(&mut tail[12..]);
+            tail[12..].copy_from_slice(&status.to_bytes());
+            frame.extend_from_slice(&tail);
         }
         Some(())
     })
@@ -222,19 +224,12 @@ fn compact_limit(answer: &LimitAnswer) -> Option<CompactLimit<'_>> {
 
 impl CompactStatus {
     #[inline]
-    fn write(self, bytes: &mut [u8]) {
-        bytes[0] = self.allowed.into();
-        bytes[1..9].copy_from_slice(&self.remaining.to_le_bytes());
-        bytes[9..17].copy_from_slice(&self.retry_after_ms.to_le_bytes());
-        bytes[17..STATUS_BYTES].copy_from_slice(&self.reset_after_ms.to_le_bytes());
+    fn to_bytes(self) -> [u8; STATUS_BYTES] {
+        let numbers = [self.remaining, self.retry_after_ms, self.reset_after_ms].map(u64::to_le_bytes);
+        let mut bytes = [self.allowed.into(); STATUS_BYTES];
+        bytes[1..].copy_from_slice(numbers.as_flattened());
+        bytes
     }
-}
-
-/// Appends `N` bytes for the caller to fill. Copying fields that were just assembled on the stack would stall the CPU.
-#[inline]
-fn append<const N: usize>(frame: &mut Vec<u8>) -> &mut [u8; N] {
-    frame.extend_from_slice(&[0; N]);
-    frame.last_chunk_mut().expect("the bytes were appended")
 }
 
 #[inline]

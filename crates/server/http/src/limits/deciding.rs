@@ -85,15 +85,7 @@ impl Exchange<'_> {
                 self.write_problem(place, problem);
                 place += 1;
             }
-            match outcome {
-                Outcome::Direct(verdict) => self.write_direct(place, verdict),
-                Outcome::Routed(Ok(ref verdict)) => {
-                    self.describe(verdict, request.costs);
-                    verdict.view(|verdict| self.write_document(place, verdict));
-                }
-                Outcome::Routed(Err(error)) => self.write_problem(place, acquire_problem(error)),
-                Outcome::OverBudget => self.write_problem(place, over_budget(BudgetExhausted)),
-            }
+            self.write_outcome(place, request, outcome);
             place += 1;
         };
         gateway.acquire_each(grant, requests, &mut render).await;
@@ -108,11 +100,21 @@ impl Exchange<'_> {
         self.renderer.describe_reserved(verdict, reservation);
     }
 
-    #[inline]
-    fn write_direct(&mut self, place: usize, verdict: VerdictView<'_>) {
-        if self.format != Format::Frame || write_compact_result(&mut self.renderer.response.body, verdict).is_none() {
-            self.renderer.describe(verdict);
-            self.write_document(place, verdict);
+    fn write_outcome(&mut self, place: usize, request: &Request<'_>, outcome: Outcome<'_>) {
+        match outcome {
+            Outcome::Direct(verdict) => {
+                let body = &mut self.renderer.response.body;
+                if self.format != Format::Frame || write_compact_result(body, verdict).is_none() {
+                    self.renderer.describe(verdict);
+                    self.write_document(place, verdict);
+                }
+            }
+            Outcome::Routed(Ok(verdict)) => {
+                self.describe(&verdict, request.costs);
+                verdict.view(|verdict| self.write_document(place, verdict));
+            }
+            Outcome::Routed(Err(error)) => self.write_problem(place, acquire_problem(error)),
+            Outcome::OverBudget => self.write_problem(place, over_budget(BudgetExhausted)),
         }
     }
 
