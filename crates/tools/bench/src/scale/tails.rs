@@ -64,10 +64,15 @@ pub(super) fn measure(binary: &Path) -> Result<Vec<Row>> {
 
 fn warm_node(binary: &Path) -> Result<Node> {
     let mut node = Node::start(binary, &[&LIVE, &EXPIRING, &STORED])?;
-    node.fill(&LIVE, USERS)?;
-    // The commits of the new buckets must not inflate the calm sample.
-    std::thread::sleep(Duration::from_millis(500));
+    fill_and_rest(&mut node, &LIVE, USERS)?;
     Ok(node)
+}
+
+/// Filling saturates the node. The commits that it leaves behind belong to no sample at half load.
+fn fill_and_rest(node: &mut Node, limit: &'static Limit, users: u32) -> Result<()> {
+    node.fill(limit, users)?;
+    std::thread::sleep(Duration::from_millis(500));
+    Ok(())
 }
 
 fn p99_millis(mut latencies: Vec<Duration>) -> f64 {
@@ -100,8 +105,8 @@ impl Disturbance {
 
     fn start(self, node: &mut Node, provider: &Server) -> Result<()> {
         match self {
-            Self::Expiry => node.fill(&EXPIRING, BACKGROUND_BUCKETS),
-            Self::Snapshot => node.fill(&STORED, BACKGROUND_BUCKETS),
+            Self::Expiry => fill_and_rest(node, &EXPIRING, BACKGROUND_BUCKETS),
+            Self::Snapshot => fill_and_rest(node, &STORED, BACKGROUND_BUCKETS),
             Self::Job => {
                 let address = node.server().address();
                 jobs::prepare_queue(address, provider, &json!({"limit": MESSAGES_PER_SECOND, "time_window": 1}))?;
