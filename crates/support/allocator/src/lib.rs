@@ -1,6 +1,6 @@
 //! The global allocator of a node. A program selects it by using this crate.
 //!
-//! Blocks of up to 2 KiB come from mimalloc, which is the fastest for the many allocations of a request. Most larger ones
+//! Blocks of up to 2 KiB come from mimalloc, which is the fastest for the many allocations of a request. Larger ones
 //! come from the C library, which merges free neighbours. With mimalloc alone, the growing segments of bucket tables take
 //! almost twice the memory. jemalloc does both well, but takes two minutes to build. Each thread caches small blocks of both.
 #![expect(unsafe_code, reason = "`GlobalAlloc` is an unsafe trait")]
@@ -19,6 +19,10 @@ use crate::thread_cache::Class;
 
 /// The largest small block. It fits the usual buffers of a connection or a forwarded batch.
 const MAX_SMALL_BYTES: usize = 8 << 10;
+
+/// The largest block that mimalloc serves. One live block keeps a whole page of mimalloc resident, so cached log entries
+/// would pin the pages of freed table segments.
+const MAX_MIMALLOC_BYTES: usize = 2 << 10;
 
 #[global_allocator]
 static ALLOCATOR: BySize = BySize;
@@ -44,33 +48,35 @@ unsafe fn release_zero_pages(block: *mut u8, bytes: usize) {
     }
 }
 
-struct BySize;
+/// Chooses between mimalloc and the C library.
+struct Uncached;
 
-/// The allocator of a layout.
-#[derive(Clone, Copy)]
-enum Source {
-    Cache(Class),
-    /// For small blocks whose alignment no class has.
-    MiMalloc,
-    System,
-}
+// SAFETY: A block is freed with the layout of its allocation, so it returns to the allocator that it came from.
+unsafe impl GlobalAlloc for Uncached {
+    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        unsafe { if layout.size() <= MAX_MIMALLOC_BYTES { MiMalloc.alloc(layout) } else { System.alloc(layout) } }
+    }
 
-impl Source {
-    #[inline]
-    fn of(layout: Layout) -> Self {
-        let other = if layout.size() <= MAX_SMALL_BYTES { Self::MiMalloc } else { Self::System };
-        Class::of(layout).map_or(other, Self::Cache)
+    unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
+        if layout.size() <= MAX_MIMALLOC_BYTES {
+            unsafe { MiMalloc.dealloc(block, layout) }
+        } else {
+            note_freed(layout.size());
+            unsafe { System.dealloc(block, layout) }
+        }
     }
 }
+
+/// Puts the thread's cache in front of [`Uncached`].
+struct BySize;
 
 // SAFETY: Each call goes to another allocator under the caller's own guarantees. A caller passes a block with the size
 // that it was last given, so the block returns to the allocator and the class that it came from.
 unsafe impl GlobalAlloc for BySize {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        match Source::of(layout) {
-            Source::Cache(class) => class.allocate(),
-            Source::MiMalloc => unsafe { MiMalloc.alloc(layout) },
-            Source::System => unsafe { System.alloc(layout) },
+        match Class::of(layout) {
+            Some(class) => class.allocate(),
+            None => unsafe { Uncached.alloc(layout) },
         }
     }
 
@@ -92,22 +98,18 @@ unsafe impl GlobalAlloc for BySize {
     }
 
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
-        match Source::of(layout) {
-            Source::Cache(class) => unsafe { class.free(block) },
-            Source::MiMalloc => unsafe { MiMalloc.dealloc(block, layout) },
-            Source::System => {
-                note_freed(layout.size());
-                unsafe { System.dealloc(block, layout) }
-            }
+        match Class::of(layout) {
+            Some(class) => unsafe { class.free(block) },
+            None => unsafe { Uncached.dealloc(block, layout) },
         }
     }
 
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, bytes: usize) -> *mut u8 {
         // SAFETY: The caller guarantees that `bytes` is a valid size for this alignment.
         let resized = unsafe { Layout::from_size_align_unchecked(bytes, layout.align()) };
-        match (Source::of(layout), Source::of(resized)) {
-            (Source::Cache(old), Source::Cache(new)) if old == new => block,
-            (Source::System, Source::System) => {
+        match (Class::of(layout), Class::of(resized)) {
+            (Some(old), Some(new)) if old == new => block,
+            (None, None) if layout.size().min(bytes) > MAX_MIMALLOC_BYTES => {
                 note_freed(layout.size());
                 unsafe { System.realloc(block, layout, bytes) }
             }

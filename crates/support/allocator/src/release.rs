@@ -4,6 +4,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use std::{io, thread};
 
+use rustix::time::{ClockId, clock_gettime};
+
 use crate::thread_cache;
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -59,12 +61,8 @@ impl Schedule {
     }
 }
 
-/// Returns the CPU time of the process, or zero if the system does not report it.
 fn cpu_time() -> Duration {
-    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
-    // SAFETY: The pointer is valid for the write.
-    unsafe { libc::clock_gettime(libc::CLOCK_PROCESS_CPUTIME_ID, &raw mut time) };
-    Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
+    clock_gettime(ClockId::ProcessCPUTime).try_into().unwrap_or_default()
 }
 
 fn release() {

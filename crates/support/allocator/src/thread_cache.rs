@@ -3,19 +3,12 @@
 //! mimalloc uses up a page before it reuses the blocks that were freed in it, so most of its blocks have left the CPU
 //! cache. A stack returns the block that was touched last.
 
-use std::alloc::{GlobalAlloc, Layout, System};
+use std::alloc::{GlobalAlloc, Layout};
 use std::cell::Cell;
 use std::ptr;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use mimalloc::MiMalloc;
-
-use crate::MAX_SMALL_BYTES;
-use crate::release::note_freed;
-
-/// The largest class that mimalloc serves. One live block keeps a whole page of mimalloc resident, so cached log entries
-/// would pin the pages of freed table segments.
-const MAX_MIMALLOC_BYTES: usize = 2 << 10;
+use crate::{MAX_SMALL_BYTES, Uncached};
 
 /// The alignment of all cached blocks, and the step between the smallest sizes.
 const ALIGN: usize = 16;
@@ -94,24 +87,15 @@ impl Class {
     }
 
     fn allocate_uncached(self) -> *mut u8 {
-        let layout = self.layout();
         // SAFETY: No class has a size of zero.
-        unsafe { if layout.size() <= MAX_MIMALLOC_BYTES { MiMalloc.alloc(layout) } else { System.alloc(layout) } }
+        unsafe { Uncached.alloc(self.layout()) }
     }
 
     /// # Safety
     /// See [`Class::free`].
     unsafe fn free_uncached(self, block: *mut u8) {
-        let layout = self.layout();
-        // SAFETY: `allocate_uncached` has chosen the allocator by the same layout.
-        unsafe {
-            if layout.size() <= MAX_MIMALLOC_BYTES {
-                MiMalloc.dealloc(block, layout);
-            } else {
-                note_freed(layout.size());
-                System.dealloc(block, layout);
-            }
-        }
+        // SAFETY: `allocate_uncached` has used the same layout.
+        unsafe { Uncached.dealloc(block, self.layout()) }
     }
 
     #[inline]
