@@ -63,11 +63,11 @@ impl ShardSlot {
         Some(locked)
     }
 
-    /// Serves a request immediately if possible. On `None`, the caller must put the request into the inbox.
-    pub fn respond(&self, request: &ShardRequest, is_remote: bool) -> Option<ShardResponse> {
+    /// Serves a local request immediately if possible. On `None`, the caller must put the request into the inbox.
+    pub fn respond(&self, request: &ShardRequest) -> Option<ShardResponse> {
         let respond = |deciding: &mut Deciding<'_>| {
             request.acquired().inspect(|bucket| deciding.fetch(*bucket));
-            deciding.respond(request, is_remote)
+            deciding.respond(request, false)
         };
         may_respond(request).then(|| self.decide(respond))??
     }

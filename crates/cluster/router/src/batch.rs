@@ -177,7 +177,7 @@ impl<'a> Batch<'a> {
                 let request = request();
                 // A request with one limit has just been tried directly.
                 if options.is_part
-                    && let Some(ShardResponse::Acquired(answer)) = shards.slots[shard as usize].respond(&request, false)
+                    && let Some(ShardResponse::Acquired(answer)) = shards.slots[shard as usize].respond(&request)
                 {
                     return self.results[index].set_answer(&answer);
                 }

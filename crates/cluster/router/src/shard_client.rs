@@ -152,7 +152,7 @@ impl ShardClient {
             Some(ShardLocation::Here(inbox)) => {
                 let answer = {
                     let request = request();
-                    if let Some(response) = self.slots[shard as usize].respond(&request, false) {
+                    if let Some(response) = self.slots[shard as usize].respond(&request) {
                         return Ok(Asked { answer: response.try_into().ok(), of: None });
                     }
                     AwaitedAnswer::new(inbox.ask(request)?, AskedOf::Here(inbox), waits_at)

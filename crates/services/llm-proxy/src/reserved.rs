@@ -173,10 +173,8 @@ impl Drop for Reserved {
         self.renewal.iter().for_each(AbortHandle::abort);
 
         // Without a runtime, the node has stopped and the reservation is charged in full.
-        if let Ok(runtime) = Handle::try_current()
-            && let Some(refund) = self.settle(0, Charge::default())
-        {
-            runtime.spawn(refund);
+        if let Ok(runtime) = Handle::try_current() {
+            self.start_settlement(&runtime, 0, Charge::default());
         }
     }
 }

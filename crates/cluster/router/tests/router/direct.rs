@@ -230,7 +230,8 @@ async fn an_own_refund_is_left_to_the_settlement_while_another_node_caches_a_den
     let (limits, shards) = (fixture.node.limits(), &fixture.node.router().charges().shards);
     let matched = request(&ann, 1).matching(&limits).remove(0);
     let acquire = AcquireOptions::new(limits.version()).acquire(&matched, 0, 0, None);
-    assert!(shards.slots[shards.shard(matched.bucket.key) as usize].respond(&acquire, true).is_some());
+    let forwarded = RemoteAsk { number: 0, shard: shards.shard(matched.bucket.key), request: acquire };
+    assert_eq!(shards.slots[forwarded.shard as usize].serve_forwarded(&[&forwarded], |_, _| ()), 1);
 
     fixture.node.router().refund_own(&mut reservation, Costs::of_requests(0));
     assert_eq!(reservation.parts.len(), 1);
