@@ -408,7 +408,7 @@ impl Spending {
     pub(super) fn exact_grants(&self, grants: &mut Grants, limit: LimitId, granted: &LimitState, now: ShardTime) {
         let keys: Box<dyn Iterator<Item = Key>> = match self {
             Self::Paced(_, arrivals, _) => Box::new(arrivals.iter().map(|(key, _)| key)),
-            Self::Windowed(_, uses) => Box::new(uses.keys()),
+            Self::Windowed(_, uses) => Box::new(uses.keys().chain(uses.ended_keys(now))),
             Self::Permitted => Box::new(std::iter::empty()),
         };
         keys.for_each(|key| self.exact_grant(grants, BucketId::new(limit, key), granted, now));
@@ -424,9 +424,11 @@ impl Spending {
             }
             Self::Windowed(algorithm, uses) => {
                 let Some(rule) = WindowRule::of(algorithm) else { return };
-                let exact =
-                    uses.get(bucket.key).map(|used| windowed::exact_slices(rule, used, granted.slices(bucket.key)));
-                grants.slices.extend(exact.into_iter().flatten().map(|slice| (bucket, slice)));
+                let Some(used) = uses.unexpired(bucket.key, now) else { return };
+                if !used.is_empty() || granted.is_live(bucket.key, now) {
+                    let exact = windowed::exact_slices(rule, &used, granted.slices(bucket.key));
+                    grants.slices.extend(exact.into_iter().map(|slice| (bucket, slice)));
+                }
             }
             Self::Permitted => {}
         }

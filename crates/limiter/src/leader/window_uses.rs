@@ -49,6 +49,19 @@ impl WindowUses {
         self.full.iter().map(|(key, _)| key)
     }
 
+    /// Further buckets whose units have expired at `now`, up to a slice before their grants do.
+    pub(super) fn ended_keys(&self, now: ShardTime) -> impl Iterator<Item = Key> {
+        self.ends.iter().filter(move |(_, end)| *end <= now).map(|(key, _)| key)
+    }
+
+    /// Like [`WindowUses::get`], without the units that have expired but that no sweep has dropped yet.
+    pub(super) fn unexpired(&self, key: Key, now: ShardTime) -> Option<WindowUse> {
+        let ended = || self.ends.get(key).filter(|end| *end <= now).map(|_| WindowUse::default());
+        let mut used = self.get(key).cloned().or_else(ended)?;
+        used.prune(now);
+        Some(used)
+    }
+
     /// Number of buckets that have an entry.
     pub(super) fn len(&self) -> usize {
         self.full.len() + self.ends.len()

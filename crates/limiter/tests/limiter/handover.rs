@@ -1,7 +1,7 @@
 //! Tests that a handover loses no units, and that a failover loses a bounded number.
 
 use proptest::prelude::*;
-use tollgate_limiter::{AcquireInput, Algorithm, BucketStatus, Consistency, Decision, Key, LimitId, Pace};
+use tollgate_limiter::{AcquireInput, Algorithm, BucketStatus, Consistency, Decision, Key, LimitId, Pace, Quota};
 
 use crate::cluster::{COMMIT_NS, Cluster, HORIZON_LEAD_NS};
 use crate::shard::{Shard, ask, at, encoded};
@@ -96,6 +96,24 @@ fn refunds_are_handed_over_in_entries_of_a_megabyte_and_all_of_them_count() {
     for receipt in kept {
         assert_eq!(shard.leader.give_back(&shard.state, shard.now, &receipt, 1), 1);
         assert_eq!(shard.peek(receipt.bucket.key).remaining, burst / 2 + 1);
+    }
+}
+
+#[test]
+fn a_unit_that_has_just_left_a_sliding_window_stays_free_after_a_handover() {
+    const WINDOW_NS: i64 = 32 * SLICE_NS;
+    let key = Key::from_bits(1);
+    for is_swept in [false, true] {
+        for (passed_ns, remaining) in [(WINDOW_NS - 1, 6), (WINDOW_NS, 7)] {
+            let mut shard = Shard::of(Algorithm::SlidingWindow(Quota::new(7, WINDOW_NS).unwrap()), at(0));
+            shard.acquire(key, 1).unwrap();
+            if is_swept {
+                shard.leader.forget(&shard.state, shard.now, 1_000);
+            }
+            shard.now = at(passed_ns);
+            shard.hand_over();
+            assert_eq!(shard.peek(key).remaining, remaining, "after {passed_ns} ns, swept: {is_swept}");
+        }
     }
 }
 
