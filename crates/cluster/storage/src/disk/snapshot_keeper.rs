@@ -110,7 +110,7 @@ impl<NoteSaved: Fn(GroupId, u64)> SnapshotKeeper<NoteSaved> {
             match pacer.receive(if self.store.is_open() { IDLE } else { Duration::MAX }) {
                 Ok(SnapshotRequest::Encode { encode, promise }) => {
                     if self.has_ample_space() {
-                        pacer.slow_down();
+                        pacer.slow_down(self.sizes.len());
                     }
                     let data = encode(&mut |bytes| pacer.advance(bytes));
                     own_data = Some(data.as_ptr_range());
@@ -119,7 +119,7 @@ impl<NoteSaved: Fn(GroupId, u64)> SnapshotKeeper<NoteSaved> {
                 Ok(SnapshotRequest::Save { group, snapshot, promise }) => {
                     if own_data.take_if(|own| *own == snapshot.data.as_ptr_range()).is_some() && self.has_ample_space()
                     {
-                        pacer.slow_down();
+                        pacer.slow_down(self.sizes.len());
                     }
                     promise.resolve(self.save(group, &snapshot, stop_signal, &mut |bytes| pacer.advance(bytes)));
                 }
