@@ -124,8 +124,6 @@ fn bytes(cluster: &Cluster) -> Result<()> {
         while made < buckets {
             made += add_buckets(&cluster.servers[0], made)?;
         }
-        // A node releases its free memory once it is idle.
-        std::thread::sleep(Duration::from_secs(3));
         rows.push([buckets.to_string(), largest(Server::resident_bytes)?, largest(Server::disk_bytes)?]);
     }
 

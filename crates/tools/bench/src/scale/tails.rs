@@ -30,6 +30,8 @@ const MESSAGES_PER_SECOND: u32 = 200;
 
 /// The longest sample. It ends earlier if the disturbance does.
 const SAMPLE_SECONDS: u32 = 2;
+/// Long enough for one snapshot of every shard.
+const SNAPSHOT_SAMPLE_SECONDS: u32 = 15;
 /// A disturbance that has not begun after this long fails the run.
 const TIMEOUT_SECONDS: u32 = 120;
 
@@ -68,7 +70,7 @@ fn warm_node(binary: &Path) -> Result<Node> {
     Ok(node)
 }
 
-/// Filling saturates the node. The commits that it leaves behind belong to no sample at half load.
+/// Creates buckets, and waits for their commits. Filling saturates the node, while the samples are about half load.
 fn fill_and_rest(node: &mut Node, limit: &'static Limit, users: u32) -> Result<()> {
     node.fill(limit, users)?;
     std::thread::sleep(Duration::from_millis(500));
@@ -149,6 +151,7 @@ impl Disturbance {
 
     /// Returns the latencies and the number of events of the first consecutive disturbed seconds.
     fn sample(self, mut observe_second: impl FnMut() -> Result<Second>) -> Result<(Vec<Duration>, f64)> {
+        let longest = if matches!(self, Self::Snapshot) { SNAPSHOT_SAMPLE_SECONDS } else { SAMPLE_SECONDS };
         let (mut seconds, mut events) = (Vec::new(), 0.0);
         for _ in 0..TIMEOUT_SECONDS {
             let second = observe_second()?;
@@ -158,7 +161,7 @@ impl Disturbance {
             } else if !seconds.is_empty() {
                 break;
             }
-            if seconds.len() == SAMPLE_SECONDS as usize {
+            if seconds.len() == longest as usize {
                 break;
             }
         }
@@ -184,7 +187,7 @@ mod tests {
 
     #[test]
     fn only_disturbed_seconds_are_sampled() {
-        assert_eq!(sampled(Disturbance::Snapshot, ".s.s").unwrap(), [1]);
+        assert_eq!(sampled(Disturbance::Snapshot, ".sss.s").unwrap(), [1, 2, 3]);
         assert_eq!(sampled(Disturbance::Expiry, ".seee").unwrap(), [2, 3]);
         assert!(sampled(Disturbance::Job, ".s").is_err());
     }
