@@ -122,3 +122,18 @@ fn a_warm_receipt_accounts_for_earlier_refunds() {
     let (status, receipt) = short.leader.charge_warm(&short.state, short.now, &ask).expect("the bucket is warm");
     assert_eq!(Decision::Admitted(status, receipt), general.leader.decide(&general.state, general.now, &ask));
 }
+
+#[test]
+fn a_warm_receipt_follows_a_change_of_the_limit() {
+    let [mut short, mut general] = [(); 2].map(|()| Shard::of(token_bucket(100_000, 1_000), at(0)));
+    let ask = AcquireInput { cost: 3, ..ask(Key::from_bits(1)) };
+    for shard in [&mut short, &mut general] {
+        shard.decide(ask);
+        shard.set_limit(ask.bucket.limit, token_bucket(50_000, 500));
+        shard.decide(ask);
+    }
+
+    let (status, receipt) = short.leader.charge_warm(&short.state, short.now, &ask).expect("the bucket is warm");
+    assert_eq!(status.limit, 500);
+    assert_eq!(Decision::Admitted(status, receipt), general.leader.decide(&general.state, general.now, &ask));
+}

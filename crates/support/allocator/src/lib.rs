@@ -23,6 +23,7 @@ const MAX_SMALL_BYTES: usize = 8 << 10;
 /// The largest block that mimalloc serves. One live block keeps a whole page of mimalloc resident, so cached log entries
 /// would pin the pages of freed table segments.
 const MAX_MIMALLOC_BYTES: usize = 2 << 10;
+const _: () = assert!(MAX_MIMALLOC_BYTES <= MAX_SMALL_BYTES, "`alloc_zeroed` takes large blocks from the C library");
 
 #[global_allocator]
 static ALLOCATOR: BySize = BySize;
@@ -166,7 +167,7 @@ mod tests {
         #[repr(align(256))]
         struct Aligned(usize);
 
-        let most_small = MAX_SMALL_BYTES / size_of::<Aligned>();
+        let most_small = MAX_MIMALLOC_BYTES / size_of::<Aligned>();
         let mut block: Vec<Aligned> = Vec::new();
         for length in [1, most_small, most_small + 1, 9 * most_small, most_small + 1, most_small, 1] {
             block.truncate(length);
