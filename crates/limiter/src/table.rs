@@ -1,5 +1,7 @@
 //! A compact hash table for buckets that resizes incrementally to avoid long pauses.
 
+use std::hint::select_unpredictable;
+
 use prefetch_index::prefetch_index;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -91,6 +93,13 @@ impl<V: Default> Table<V> {
     pub fn get_mut(&mut self, key: Key) -> Option<&mut V> {
         let segment = self.segments.get_mut(key.segment(SEGMENTS))?;
         segment.find(key).map(|slot| &mut segment.slots[slot].1)
+    }
+
+    /// Like [`Table::get_mut`], but faster for a key that is probably present and prefetched.
+    #[inline]
+    pub(crate) fn get_prefetched_mut(&mut self, key: Key) -> Option<&mut V> {
+        let segment = self.segments.get_mut(key.segment(SEGMENTS))?;
+        segment.find_near_home(key).or_else(|| segment.find(key)).map(|slot| &mut segment.slots[slot].1)
     }
 
     /// Starts loading the slots where `key` would be into the CPU cache, without waiting for them.
@@ -290,6 +299,18 @@ impl<V: Default> Segment<V> {
         self.search(key).ok()
     }
 
+    /// Looks at the four likeliest slots without a branch for each, because the CPU cannot predict where a probe ends.
+    #[inline]
+    fn find_near_home(&self, key: Key) -> Option<usize> {
+        const NEAR: usize = 4;
+        let first = key.slot(self.slots.len()).min(self.slots.len().checked_sub(NEAR)?);
+        let near = self.slots[first..].first_chunk::<NEAR>()?;
+        let choose =
+            |found, place: usize| select_unpredictable(near[place].0.position() == key.position(), place, found);
+        let place = (1..NEAR).fold(0, choose);
+        (near[place].0 == key).then_some(first + place)
+    }
+
     /// Returns the slot of `key`, or as the error the slot where it belongs.
     #[inline]
     fn search(&self, key: Key) -> Result<usize, usize> {
@@ -484,6 +505,21 @@ mod tests {
             let held: BTreeMap<_, _> = table.iter().map(|(key, value)| (key, *value)).collect();
             prop_assert_eq!(&held, &model);
             prop_assert!(model.iter().all(|(key, value)| table.get(*key) == Some(value)));
+            for key in (0..600).map(crowded) {
+                prop_assert_eq!(table.get_prefetched_mut(key), model.get_mut(&key));
+            }
+        }
+    }
+
+    #[test]
+    fn a_prefetched_lookup_distinguishes_keys_of_one_position() {
+        let key = |number: u128| Key::from_bits(number << 64);
+        let mut table = Table::default();
+        for stored in 1..=6 {
+            table.insert(key(stored), stored);
+            for number in 1..=7 {
+                assert_eq!(table.get_prefetched_mut(key(number)).copied(), (number <= stored).then_some(number));
+            }
         }
     }
 

@@ -30,27 +30,35 @@ type Words = [u32; LANES];
 /// meaningless result in its lane.
 #[multiversion(targets("x86_64+avx2"))]
 pub(super) fn hash_all(inputs: &[[u8; MAX_BYTES]; LANES], lengths: &[usize; LANES]) -> [u128; LANES] {
-    let (mut chain, mut hashes) = (IV.map(|word| [word; LANES]), [0; LANES]);
+    let lengths = lengths.map(|length| length.min(MAX_BYTES) as u32);
+    let longest = lengths.into_iter().fold(0, u32::max) as usize;
+    let (mut chain, mut hashes) = (IV.map(|word| [word; LANES]), [[0; LANES]; 4]);
     for (start, first_flag) in [(0, FIRST_BLOCK), (BLOCK_BYTES, 0)] {
-        let rest = lengths.map(|length| length.saturating_sub(start));
-        let (mut block, mut length, mut flags) = ([[0; LANES]; 16], [0; LANES], [0; LANES]);
-        for lane in 0..LANES {
-            for (words, bytes) in block.iter_mut().zip(inputs[lane][start..].as_chunks().0) {
-                words[lane] = u32::from_le_bytes(*bytes);
+        // The words beyond the longest input are zero in every lane.
+        let mut block = [[0; LANES]; 16];
+        for (words, at) in block.iter_mut().zip(start / 4..longest.div_ceil(4)) {
+            for lane in 0..LANES {
+                words[lane] = u32::from_le_bytes(inputs[lane].as_chunks().0[at]);
             }
-            length[lane] = rest[lane].min(BLOCK_BYTES) as u32;
-            flags[lane] = first_flag | if rest[lane] <= BLOCK_BYTES { LAST_BLOCK } else { 0 };
+        }
+        let (mut length, mut flags) = ([0; LANES], [0; LANES]);
+        for lane in 0..LANES {
+            let rest = lengths[lane].saturating_sub(start as u32);
+            length[lane] = rest.min(BLOCK_BYTES as u32);
+            flags[lane] = first_flag | if rest == length[lane] { LAST_BLOCK } else { 0 };
         }
         compress(&mut chain, &block, &length, &flags);
 
-        for lane in (0..LANES).filter(|lane| start == 0 || rest[*lane] > 0) {
-            hashes[lane] = (0..4).fold(0, |hash, word| hash | u128::from(chain[word][lane]) << (32 * word));
+        for (hash, words) in hashes.iter_mut().zip(&chain) {
+            for lane in 0..LANES {
+                hash[lane] = if start == 0 || length[lane] > 0 { words[lane] } else { hash[lane] };
+            }
         }
-        if rest.iter().all(|rest| *rest <= BLOCK_BYTES) {
+        if longest <= BLOCK_BYTES {
             break;
         }
     }
-    hashes
+    from_fn(|lane| (0..4).fold(0, |hash, word| hash | u128::from(hashes[word][lane]) << (32 * word)))
 }
 
 /// The compiler vectorizes the loop over the lanes, but only if its body has neither calls nor loops.

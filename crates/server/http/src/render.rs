@@ -82,7 +82,7 @@ impl Renderer {
     }
 
     /// Fills the document from a verdict, without a reservation or slice.
-    pub(crate) fn describe(&mut self, verdict: VerdictView<'_>) {
+    pub(crate) fn describe(&mut self, verdict: &VerdictView<'_>) {
         self.borrow_buffers();
         let (document, status) = (&mut self.document, verdict.most_restrictive().map(|limit| limit.status));
         (document.allowed, document.degraded) = (verdict.allowed, verdict.degraded);
@@ -104,7 +104,7 @@ impl Renderer {
 
     /// Like [`Renderer::describe`], with the token of a reservation if there is one.
     pub(crate) fn describe_reserved(&mut self, verdict: &Verdict, reservation: Option<String>) {
-        verdict.view(|verdict| self.describe(verdict));
+        verdict.view(|verdict| self.describe(&verdict));
         self.document.ttl_ms = reservation.is_some().then(|| millis(verdict.ttl_ns));
         self.document.reservation = reservation;
     }
@@ -131,7 +131,7 @@ impl Renderer {
 /// Appends a verdict to a frame, as [`frames::write_answer`] would append its document. Returns `None`, and appends
 /// nothing, if it needs the JSON form.
 #[inline]
-pub(crate) fn write_compact_result(frame: &mut Vec<u8>, verdict: VerdictView<'_>) -> Option<()> {
+pub(crate) fn write_compact_result(frame: &mut Vec<u8>, verdict: &VerdictView<'_>) -> Option<()> {
     let compact = |allowed, status: &BucketStatus| {
         let (retry_after_ms, reset_after_ms) = (retry_after_ms(allowed, status)?, millis(status.reset_after_ns));
         Some(CompactStatus { allowed, remaining: status.remaining, retry_after_ms, reset_after_ms })
@@ -283,10 +283,10 @@ mod tests {
         for (limits, degraded) in lists.iter().flat_map(|limits| [(limits, false), (limits, true)]) {
             let verdict = VerdictView { allowed: limits.iter().all(|limit| limit.allowed), degraded, limits };
             let (mut renderer, mut expected, mut written) = (Renderer::default(), vec![1], vec![1]);
-            renderer.describe(verdict);
+            renderer.describe(&verdict);
             frames::write_answer(&mut expected, &renderer.document);
 
-            let is_compact = write_compact_result(&mut written, verdict).is_some();
+            let is_compact = write_compact_result(&mut written, &verdict).is_some();
             assert_eq!((is_compact, &*written), (expected[1] == 0, if is_compact { &*expected } else { &[1] }));
             compact += usize::from(is_compact);
         }

@@ -28,7 +28,7 @@ impl Gateway {
         &self,
         grant: &Grant,
         requests: &[Request<'_>],
-        render: &mut (dyn FnMut(&Request<'_>, Outcome<'_>) + Send),
+        render: &mut (impl FnMut(&Request<'_>, Outcome<'_>) + Send),
     ) {
         if self.lanes.guard().concerns(requests) {
             Box::pin(self.acquire_guarded(grant, requests, render)).await;
@@ -41,7 +41,7 @@ impl Gateway {
     pub(crate) async fn decide_each(
         &self,
         requests: &[Request<'_>],
-        render: &mut (dyn FnMut(&Request<'_>, Outcome<'_>) + Send),
+        render: &mut (impl FnMut(&Request<'_>, Outcome<'_>) + Send),
     ) {
         let mut bytes = requests.len() * REQUEST_BYTES;
         let Ok(mut held) = self.in_flight.hold(bytes) else {
@@ -72,13 +72,10 @@ impl Gateway {
         }
         let mut routed = only.into_iter().map(Some).chain(routed);
         for (request, verdict) in decisions.iter() {
-            render(
-                request,
-                verdict.map_or_else(
-                    || routed.next().flatten().map_or(Outcome::OverBudget, Outcome::Routed),
-                    Outcome::Direct,
-                ),
-            );
+            match verdict {
+                Some(verdict) => render(request, Outcome::Direct(verdict)),
+                None => render(request, routed.next().flatten().map_or(Outcome::OverBudget, Outcome::Routed)),
+            }
         }
     }
 

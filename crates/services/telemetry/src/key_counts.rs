@@ -97,11 +97,11 @@ pub(super) struct KeyWriter<'a> {
 
 impl KeyWriter<'_> {
     #[inline]
-    pub(super) fn decided(&mut self, request: &Request<'_>, verdict: VerdictView<'_>) {
+    pub(super) fn decided(&mut self, request: &Request<'_>, verdict: &VerdictView<'_>) {
         let weight = sampled_weight(self.next.wrapping_add(self.offset), self.one_in);
         self.next += 1;
         if weight > 0 {
-            self.counts.count(request, verdict, weight);
+            self.counts.count(request, *verdict, weight);
         }
     }
 }
@@ -237,7 +237,7 @@ mod tests {
             patience,
             reserve: None,
         };
-        verdict.view(|verdict| counts.writer().decided(&request, verdict));
+        verdict.view(|verdict| counts.writer().decided(&request, &verdict));
     }
 
     fn take(counts: &KeyCounts) -> TrafficReport {

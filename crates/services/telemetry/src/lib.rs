@@ -225,8 +225,10 @@ impl Telemetry {
                 }
                 _ => run.replace((endpoint, kind, 1, cost)).into_iter().for_each(count),
             }
-            keys.decided(request, verdict);
-            recorder.decided(request, verdict, 1);
+
+            // Passing the verdict by value would cause a store-forwarding stall.
+            keys.decided(request, &verdict);
+            recorder.decided(request, &verdict, 1);
             if verdict.limits.iter().any(|limit| !limit.allowed) {
                 self.count_denials(request, verdict);
             }
@@ -236,7 +238,7 @@ impl Telemetry {
 
     /// Adds a decision to the recording, but not to the metrics. `request` has the total costs of `items` requests.
     pub fn record_uncounted(&self, verdict: &Verdict, request: &Request<'_>, items: u64) {
-        verdict.view(|verdict| self.recorder.writer().decided(request, verdict, items));
+        verdict.view(|verdict| self.recorder.writer().decided(request, &verdict, items));
     }
 
     /// A shadow limit denies nothing, and is counted separately.

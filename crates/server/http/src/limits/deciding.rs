@@ -85,7 +85,12 @@ impl Exchange<'_> {
                 self.write_problem(place, problem);
                 place += 1;
             }
-            self.write_outcome(place, request, outcome);
+            match outcome {
+                // Passing the verdict by value would cause a store-forwarding stall.
+                Outcome::Direct(ref verdict) => self.write_direct(place, verdict),
+                Outcome::Routed(decided) => self.write_routed(place, request, decided),
+                Outcome::OverBudget => self.write_problem(place, over_budget(BudgetExhausted)),
+            }
             place += 1;
         };
         gateway.acquire_each(grant, requests, &mut render).await;
@@ -100,28 +105,28 @@ impl Exchange<'_> {
         self.renderer.describe_reserved(verdict, reservation);
     }
 
-    fn write_outcome(&mut self, place: usize, request: &Request<'_>, outcome: Outcome<'_>) {
-        match outcome {
-            Outcome::Direct(verdict) => {
-                let body = &mut self.renderer.response.body;
-                if self.format != Format::Frame || write_compact_result(body, verdict).is_none() {
-                    self.renderer.describe(verdict);
-                    self.write_document(place, verdict);
-                }
-            }
-            Outcome::Routed(Ok(verdict)) => {
-                self.describe(&verdict, request.costs);
-                verdict.view(|verdict| self.write_document(place, verdict));
-            }
-            Outcome::Routed(Err(error)) => self.write_problem(place, acquire_problem(error)),
-            Outcome::OverBudget => self.write_problem(place, over_budget(BudgetExhausted)),
+    #[inline]
+    fn write_direct(&mut self, place: usize, verdict: &VerdictView<'_>) {
+        if self.format != Format::Frame || write_compact_result(&mut self.renderer.response.body, verdict).is_none() {
+            self.renderer.describe(verdict);
+            self.write_document(place, verdict);
         }
     }
 
-    fn write_document(&mut self, place: usize, verdict: VerdictView<'_>) {
+    fn write_routed(&mut self, place: usize, request: &Request<'_>, decided: Result<Verdict, NotDecided>) {
+        match decided {
+            Ok(verdict) => {
+                self.describe(&verdict, request.costs);
+                verdict.view(|verdict| self.write_document(place, &verdict));
+            }
+            Err(error) => self.write_problem(place, acquire_problem(error)),
+        }
+    }
+
+    fn write_document(&mut self, place: usize, verdict: &VerdictView<'_>) {
         let Renderer { response, document } = self.renderer;
         match self.format {
-            Format::Single => self.renderer.respond(verdict),
+            Format::Single => self.renderer.respond(*verdict),
             Format::List => document.write_result_json(separated(&mut response.body, place)),
             Format::Frame => frames::write_answer(&mut response.body, document),
         }

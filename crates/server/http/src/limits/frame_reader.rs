@@ -46,7 +46,7 @@ impl<'a> Input<'a> for FrameReader<'a> {
         self.rest
     }
 
-    #[inline]
+    #[inline(always)]
     fn literal(&mut self, literal: &[u8]) -> Option<()> {
         starts_with(self.rest, literal).then(|| self.rest = &self.rest[literal.len()..])
     }

@@ -113,7 +113,7 @@ impl<'a> Input<'a> for Scanner<'a> {
         self.0.as_bytes()
     }
 
-    #[inline]
+    #[inline(always)]
     fn literal(&mut self, literal: &[u8]) -> Option<()> {
         starts_with(self.rest(), literal).then_some(())?;
         self.0 = self.0.get(literal.len()..)?;

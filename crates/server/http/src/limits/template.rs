@@ -116,10 +116,19 @@ impl<'a> Template<'a> {
 #[inline(always)]
 pub(super) fn starts_with(input: &[u8], literal: &[u8]) -> bool {
     let Some(start) = input.get(..literal.len()) else { return false };
-    match start.last_chunk::<8>() {
-        None => start.iter().eq(literal),
-        last => last == literal.last_chunk() && start.as_chunks::<8>().0.iter().eq(literal.as_chunks::<8>().0),
+    match literal.len() {
+        ..8 => start.iter().eq(literal),
+        8..16 => ends::<8>(start) == ends(literal),
+        16..32 => ends::<16>(start) == ends(literal),
+        32..64 => ends::<32>(start) == ends(literal),
+        _ => start == literal,
     }
+}
+
+/// Returns the first and the last `N` bytes, which may overlap.
+#[inline(always)]
+fn ends<const N: usize>(bytes: &[u8]) -> Option<(&[u8; N], &[u8; N])> {
+    bytes.first_chunk().zip(bytes.last_chunk())
 }
 
 #[cfg(test)]
@@ -128,7 +137,7 @@ mod tests {
 
     #[test]
     fn a_literal_of_any_length_is_compared_in_full() {
-        let input: Vec<u8> = (0..40).collect();
+        let input: Vec<u8> = (0..70).collect();
         for length in 0..=input.len() {
             assert!(starts_with(&input, &input[..length]));
             for place in 0..length {

@@ -44,7 +44,7 @@ fn record(verdict: &Verdict, user: &str, at_s: i64) -> Record {
 fn second(recorder: &Recorder, users: &[&str], requests: usize) -> Vec<Record> {
     let (verdict, first) = (verdict("api", true), recorder.snapshot().added);
     for user in users.iter().cycle().take(requests) {
-        with_request(user, |request| verdict.view(|verdict| recorder.writer().decided(request, verdict, 1)));
+        with_request(user, |request| verdict.view(|verdict| recorder.writer().decided(request, &verdict, 1)));
     }
     recorder.tick(1);
     recorder.snapshot().since(0).filter(|record| record.sequence >= first).cloned().collect()
@@ -141,7 +141,7 @@ fn keyed_requests_use_no_allowance() {
     let keyed = &[KeyedBucket::new(&limit, 1, 1)];
     for _ in 0..20_000 {
         with_request("a", |request| {
-            verdict.view(|verdict| recorder.writer().decided(&Request { keyed, ..*request }, verdict, 1))
+            verdict.view(|verdict| recorder.writer().decided(&Request { keyed, ..*request }, &verdict, 1))
         });
     }
     assert_eq!((recorder.snapshot().added, second(&recorder, &["a"], 3).len()), (0, 3));

@@ -40,14 +40,14 @@ pub(crate) struct Writer<'a>(&'a Recorder, &'a Countdown);
 
 impl Writer<'_> {
     #[inline]
-    pub(crate) fn decided(&self, request: &Request<'_>, verdict: VerdictView<'_>, items: u64) {
+    pub(crate) fn decided(&self, request: &Request<'_>, verdict: &VerdictView<'_>, items: u64) {
         // Redis and Envoy requests have no labels and match no configured limit, so they must not use the allowance.
         if !request.keyed.is_empty() {
             return;
         }
         let Self(recorder, countdown) = self;
         match countdown.left.load(Relaxed) {
-            0 => recorder.record(countdown, request, verdict, items),
+            0 => recorder.record(countdown, request, *verdict, items),
             left => countdown.left.store(left - 1, Relaxed),
         }
     }
