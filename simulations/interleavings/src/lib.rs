@@ -5,6 +5,11 @@
 // `--lib` overrides `test = false`, and the modules' own tests cannot run outside shuttle.
 #![cfg(not(test))]
 
+// The included modules find their replacements at the root of this crate.
+extern crate self as parking_lot;
+extern crate self as ractor;
+extern crate self as tollgate_bucket_actor;
+
 #[path = "../../../crates/cluster/router/src/denial_cache.rs"]
 pub mod denial_cache;
 #[path = "../../../crates/cluster/peers/src/shard/inbox.rs"]
@@ -13,6 +18,28 @@ pub mod inbox;
 pub mod lease;
 #[path = "../../../crates/cluster/peers/src/peers/routes.rs"]
 pub mod routes;
+#[path = "../../../crates/cluster/router/src"]
+#[expect(dead_code, reason = "the rest of the router is not included")]
+pub mod router {
+    pub mod direct;
+    pub mod keyed;
+    pub mod locality;
+    pub(crate) mod plan;
+    pub mod request;
+    pub mod reservation;
+    pub mod token;
+    pub mod verdict;
+}
+#[path = "../../../crates/cluster/bucket-actor/src/slot.rs"]
+pub mod slot;
+
+mod leadership;
+pub mod node;
 mod sync;
 
 use tollgate_peers::{peers, shard, wake};
+
+use self::leadership::{self as msg, ActorId};
+use self::router::{keyed, locality, plan, request, reservation, token, verdict};
+use self::slot::{Deciding, ShardSlot};
+use self::sync::{MappedRwLockReadGuard, Mutex, MutexGuard};

@@ -1,4 +1,6 @@
-//! Tests pairs of concurrent threads under every interleaving.
+//! Tests pairs of concurrent threads under many or all interleavings.
+
+mod direct;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
