@@ -17,6 +17,9 @@ const MIN_SLOTS: usize = 8;
 
 const CACHE_LINE_BYTES: usize = 64;
 
+/// Number of slots by which a sweep's prefetching runs ahead. Segments are too short for the CPU to predict the reads.
+const SWEEP_LEAD_SLOTS: usize = 24;
+
 /// Number of keys to prefetch before their lookups. Thousands would displace each other from the cache and the TLB.
 pub(crate) const PREFETCHED_KEYS: usize = 64;
 
@@ -179,6 +182,8 @@ impl<V: Default> Table<V> {
         let mut segments_left = SEGMENTS;
         while left > 0 && segments_left > 0 && !self.is_empty() {
             let Cursor { segment: index, position: first } = self.cursor;
+            let next = (index + 1) % SEGMENTS as u32;
+            self.segments[next as usize].prefetch_from(0);
             let segment = &mut self.segments[index as usize];
             let last = first.saturating_add(arc_of(left, segment.used));
 
@@ -189,7 +194,7 @@ impl<V: Default> Table<V> {
             if let Some(position) = last.checked_add(1) {
                 self.cursor.position = position;
             } else {
-                self.cursor = Cursor { segment: (index + 1) % SEGMENTS as u32, position: 0 };
+                self.cursor = Cursor { segment: next, position: 0 };
                 segments_left -= 1;
             }
         }
@@ -399,9 +404,11 @@ impl<V: Default> Segment<V> {
         let slots = self.slots.len();
         let (from, to) = (slot_at(first, slots), slot_at(last, slots));
         let mut due = Vec::new();
+        self.prefetch_from(from);
 
         // With linear probing, no vacant slot separates a key from its home slot.
         for place in from..from + slots {
+            prefetch_index(&self.slots, slots.min(place + SWEEP_LEAD_SLOTS));
             let (key, value) = &mut self.slots[if place < slots { place } else { place - slots }];
             if *key == Key::VACANT {
                 if place >= to {
@@ -413,6 +420,11 @@ impl<V: Default> Segment<V> {
         }
 
         due
+    }
+
+    /// Prefetches the slots that a sweep reads first.
+    fn prefetch_from(&self, first: usize) {
+        (first..self.slots.len().min(first + SWEEP_LEAD_SLOTS)).for_each(|slot| prefetch_index(&self.slots, slot));
     }
 
     fn shrink_if_sparse(&mut self) {
