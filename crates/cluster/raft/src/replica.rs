@@ -388,25 +388,17 @@ impl Replica {
 
     /// Emits an event when the group fails permanently.
     pub(crate) fn watch_failure(&self, events: Arc<dyn Events>) {
-        let (mut metrics, group) = (self.raft.metrics(), self.id.0);
+        let (mut server, metrics, group) = (self.raft.server_metrics(), self.raft.metrics(), self.id.0);
         tokio::spawn(async move {
-            // Check before waiting, because the group may have stopped already.
-            loop {
-                match &metrics.borrow_watched().running_state {
-                    Ok(()) => {}
-
-                    // A requested shutdown is not a failure.
-                    Err(Fatal::Stopped) => return,
-                    Err(_) if Planted::FailedGroupUntold.is_made() => return,
-                    Err(fatal) => {
-                        tracing::error!(group, %fatal, "a Raft group has stopped");
-                        events.on(group, GroupEvent::Failed);
-                        return;
-                    }
-                }
-
-                if metrics.changed().await.is_err() {
-                    return;
+            // The full metrics change several times for each entry. This channel is quiet, and closes when Raft ends.
+            while server.changed().await.is_ok() {}
+            match &metrics.borrow_watched().running_state {
+                // A requested shutdown is not a failure.
+                Ok(()) | Err(Fatal::Stopped) => {}
+                Err(_) if Planted::FailedGroupUntold.is_made() => {}
+                Err(fatal) => {
+                    tracing::error!(group, %fatal, "a Raft group has stopped");
+                    events.on(group, GroupEvent::Failed);
                 }
             }
         });
