@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::Arc;
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use serde::{Deserialize, Serialize};
@@ -40,6 +41,9 @@ impl Machine for ShardState {
     type Command = Command;
     type Applied = Applied;
     type Reading = ClockReading;
+
+    /// A follower decides nothing. Only its fallback without a quorum reads the state, to estimate what is left.
+    const FOLLOWER_LAG: Duration = Duration::from_millis(20);
 
     // Repeats the default to compile it here, with full optimization: decisions wait for these commands.
     fn decode_command(bytes: &[u8]) -> Result<Command, DecodeError> {

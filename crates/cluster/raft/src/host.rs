@@ -1,6 +1,7 @@
 //! Opens this node's replicas.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::Semaphore;
 use tollgate_storage::{GroupId, RecordStorage, Storage};
@@ -105,7 +106,7 @@ impl Host {
             storage: Arc::clone(storage),
             saving: Arc::default(),
         };
-        let replica = self.start(id, founding, arrivals, State::InMemory(kept)).await?;
+        let replica = self.start(id, founding, arrivals, State::InMemory(kept), M::FOLLOWER_LAG).await?;
         state.refresh().map_err(|error| unreadable(id, error))?;
         Ok(Arc::new(Group::new(replica, state)))
     }
@@ -125,7 +126,8 @@ impl Host {
         let arrivals = Arc::new(Arrivals::new(clock));
         let state = Stored::<M>::open(records, Arc::clone(&arrivals)).map_err(|error| unreadable(id, error))?;
         let state = Arc::new(state);
-        let replica = self.start(id, founding, arrivals, State::InRecords(Arc::clone(&state) as _)).await?;
+        let kept = State::InRecords(Arc::clone(&state) as _);
+        let replica = self.start(id, founding, arrivals, kept, Duration::ZERO).await?;
         Ok(Arc::new(StoredGroup::new(replica, state)))
     }
 
@@ -135,6 +137,7 @@ impl Host {
         founding: Founding,
         arrivals: Arc<dyn NoteArrivals>,
         state: State,
+        follower_lag: Duration,
     ) -> Result<Arc<Replica>, GroupStartError> {
         let Shared { options, heartbeats, snapshots, .. } = &*self.0;
         let HostOptions { storage, calls, hosted, events, .. } = options;
@@ -147,6 +150,7 @@ impl Host {
             heartbeats: Arc::clone(heartbeats),
             check_quorum: Arc::new(CheckQuorum::default()),
             snapshot_part_bytes: part_bytes(options.snapshot_log_bytes),
+            follower_lag,
         };
 
         let (node, snapshot_log_bytes, storage) = (options.node, options.snapshot_log_bytes, Arc::clone(storage));

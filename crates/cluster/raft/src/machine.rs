@@ -1,6 +1,7 @@
 //! Traits for the state machines that Raft groups replicate.
 
 use std::fmt::Debug;
+use std::time::Duration;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -20,6 +21,10 @@ pub trait Machine: Clone + Default + DeserializeOwned + Send + Serialize + Sync 
     ///
     /// [`Replicated::read_arrival`]: crate::Replicated::read_arrival
     type Reading: Copy + Debug + Send + Sync + 'static;
+
+    /// How much later the followers of a busy group may apply a command. The leader uses this time to announce the commit
+    /// with its next entry, which saves a round trip.
+    const FOLLOWER_LAG: Duration = Duration::ZERO;
 
     /// Decodes a command. The default is compiled in the crate that opens the group.
     ///

@@ -53,6 +53,8 @@ pub(crate) struct Network {
     pub(crate) heartbeats: Arc<Heartbeats>,
     pub(crate) check_quorum: Arc<CheckQuorum>,
     pub(crate) snapshot_part_bytes: usize,
+    /// See [`Machine::FOLLOWER_LAG`](crate::Machine::FOLLOWER_LAG).
+    pub(crate) follower_lag: Duration,
 }
 
 /// The connection to one other replica of the group.
@@ -132,7 +134,8 @@ impl RaftNetworkV2<TypeConfig> for Remote {
     {
         let (remote, deadline) = (&*self, option.soft_ttl());
         let send = move |request| remote.append(request, deadline);
-        let results = append_stream(requests, send, move || remote.network.calls.spans_regions());
+        let Network { follower_lag, calls, .. } = &remote.network;
+        let results = append_stream(requests, send, *follower_lag, || calls.spans_regions());
         std::future::ready(Ok(results.boxed())).boxed()
     }
 
@@ -340,7 +343,8 @@ mod tests {
             let link = Arc::new(Link { start: Instant::now(), up_from, free_from, disk, parts: Mutex::default() });
             let calls: Arc<dyn Calls> = link.clone();
             let (heartbeats, check_quorum) = (Arc::new(Heartbeats::new(Arc::clone(&calls))), Arc::default());
-            let network = Network { group: GroupId(1), calls, heartbeats, check_quorum, snapshot_part_bytes: 1 };
+            let (group, follower_lag) = (GroupId(1), Duration::ZERO);
+            let network = Network { group, calls, heartbeats, check_quorum, snapshot_part_bytes: 1, follower_lag };
             let (vote, meta) = (Vote::new_committed(1, 1), SnapshotMeta::default());
             let part = SnapshotPart { vote, meta, offset: 0, data: Vec::new(), is_last: true };
             let answer = Remote { network, target: 2 }.send_part(&part).await;

@@ -1,15 +1,17 @@
 //! Elections, confirmations, heartbeats and the end of a replica.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::FutureExt;
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout};
 use tollgate_storage::StorageError;
 
 use super::harness::{GROUP, Node, commit, ms, run, vote};
-use crate::calls::RaftRequest;
-use crate::{Founding, GroupEvent, ProposeError, leadership};
+use crate::calls::{Call, RaftRequest};
+use crate::{Founding, GroupEvent, Machine, ProposeError, leadership};
 
 #[tokio::test(start_paused = true)]
 async fn a_replica_reports_its_role_and_each_change_of_it() {
@@ -176,4 +178,43 @@ async fn a_proposal_outlasts_a_short_wait_for_the_quorums_acknowledgement() {
     };
     tokio::join!(commit(&group, 100), heartbeats);
     assert_eq!(group.applied_index(), 2);
+}
+
+#[derive(Clone, Default, Deserialize, Serialize)]
+struct Lagging;
+
+impl Machine for Lagging {
+    type Command = ();
+    type Applied = ();
+    type Reading = ();
+
+    const FOLLOWER_LAG: Duration = ms(20);
+
+    fn apply(&mut self, (): &()) {}
+
+    fn encoded_bytes(&self) -> usize {
+        0
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_burst_of_commits_is_announced_once_within_the_follower_lag() {
+    let node = Node::new();
+    let founding = Founding::Voters { voters: [1, 2].into(), after: Duration::ZERO };
+    let group = node.host.open::<Lagging>(GROUP, founding, Arc::new(|| ())).await.expect("the group opens");
+    run(&group, 100).await;
+    let propose = async |count| {
+        for _ in 0..count {
+            group.propose(leadership(1, 1), &()).await.expect("a quorum responds");
+        }
+    };
+    propose(3).await;
+    node.peers.lock().calls.clear();
+
+    propose(50).await;
+    sleep(Lagging::FOLLOWER_LAG + ms(3)).await;
+    let calls = &node.peers.lock().calls;
+    let empty = calls.iter().filter_map(|(call, _)| if let Call::Heartbeats(all) = call { Some(all) } else { None });
+    let announced: Vec<_> = empty.flatten().map(|(_, request)| request.leader_commit.map(|id| id.index)).collect();
+    assert_eq!(announced, [Some(group.applied_index())]);
 }

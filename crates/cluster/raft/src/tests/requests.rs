@@ -29,6 +29,7 @@ async fn connect(script: Script) -> (Remote, Arc<Mutex<Script>>, Arc<CheckQuorum
         heartbeats,
         check_quorum: Arc::clone(&check_quorum),
         snapshot_part_bytes: 2,
+        follower_lag: ms(0),
     };
     (network.new_client(3, &BasicNode::default()).await, peers, check_quorum)
 }
