@@ -52,7 +52,7 @@ impl Peer {
     }
 }
 
-pub(crate) static ROWS: [Row; 20] = [
+pub(crate) static ROWS: [Row; 21] = [
     Row { name: "one", title: "One limit, 10,000 users", workload: ONE, peer: Peer::Throttlecrab, target: Some(0.75) },
     Row {
         name: "inline",
@@ -98,7 +98,7 @@ pub(crate) static ROWS: [Row; 20] = [
     Row {
         name: "small-quota",
         title: "Quota of 60, every unit committed",
-        workload: Workload { limits: &[Limit { rate: 60, ..DAILY }], ..QUOTA },
+        workload: SMALL_QUOTA,
         peer: Peer::DurableIncrex,
         target: None,
     },
@@ -143,6 +143,13 @@ pub(crate) static ROWS: [Row; 20] = [
         workload: Workload { topology: Topology::ThreeNodes, ..QUOTA },
         peer: Peer::DurableIncrex,
         target: Some(2.2),
+    },
+    Row {
+        name: "cluster-small-quota",
+        title: "Three nodes, quota of 60",
+        workload: Workload { topology: Topology::ThreeNodes, ..SMALL_QUOTA },
+        peer: Peer::DurableIncrex,
+        target: None,
     },
     Row {
         name: "flood-global",
@@ -201,6 +208,7 @@ pub(crate) const ONE: Workload = Workload {
 pub(crate) const THREE: Workload = Workload { limits: &[GLOBAL, ORG, USER], ..ONE };
 const FLOOD: Workload = Workload { topology: Topology::ThreeNodes, expects_denials: true, ..THREE };
 const QUOTA: Workload = Workload { limits: &[DAILY], users: Users::Uniform(200_000), ..ONE };
+const SMALL_QUOTA: Workload = Workload { limits: &[Limit { rate: 60, ..DAILY }], ..QUOTA };
 const LLM: Workload =
     Workload { limits: &[], users: Users::Distinct, call: Call::Completion { context_bytes: 0 }, ..ONE };
 
