@@ -17,6 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use tokio::time::sleep;
 use tollgate_limiter::{Planted, ShardId, Stamp};
 use tollgate_peers::groups::ShardGroup;
 use tollgate_peers::peers::client::Peers;
@@ -29,6 +30,11 @@ use tollgate_shard::RecoveredTime;
 const DEADLINE: Duration = Duration::from_millis(50);
 const TRIES: u32 = 10;
 const PAUSE: Duration = Duration::from_millis(50);
+
+/// Repeated queries within one attempt, for a replica that has yet to apply the last stamp. A busy leader announces its
+/// last commit late, so after a crash the replica often learns of it from the new leader, just after the first query.
+const CATCH_UP_QUERIES: u32 = 3;
+const CATCH_UP_PAUSE: Duration = Duration::from_millis(3);
 
 /// Queries the other replicas for the time elapsed since `stamp`, and calls `tell` once with the result. A node that is
 /// itself a witness still makes one attempt, because another replica may have observed more time.
@@ -46,10 +52,12 @@ pub(crate) fn ask(
     silent.remove(&peers.me());
     let peers = Arc::clone(peers);
     tokio::spawn(async move {
-        for _ in 0..tries {
+        for attempt in 0..tries {
+            if attempt > 0 {
+                sleep(PAUSE).await;
+            }
             let asked: Vec<NodeId> = silent.iter().copied().collect();
-            let mut answers = ask_once(shard, &asked, &peers).await;
-            answers.retain(|_, seen| seen.stamped == Some(stamp.at));
+            let answers = ask_all(shard, stamp, &asked, &peers).await;
             silent.retain(|node| !answers.contains_key(node));
 
             let times = answers.values().filter_map(|seen| seen.now);
@@ -61,20 +69,61 @@ pub(crate) fn ask(
             if silent.is_empty() {
                 return tell(RecoveredTime::NoWitness);
             }
-
-            tokio::time::sleep(PAUSE).await;
         }
 
         tell(if Planted::SilenceTrustsWallClock.is_made() { RecoveredTime::NoWitness } else { RecoveredTime::Unknown });
     });
 }
 
-async fn ask_once(shard: ShardId, nodes: &[NodeId], peers: &Peers) -> BTreeMap<NodeId, SeenTime> {
+/// Returns the reports of those replicas that have applied `stamp`.
+async fn ask_all(shard: ShardId, stamp: Stamp, nodes: &[NodeId], peers: &Peers) -> BTreeMap<NodeId, SeenTime> {
     let ask = |node: NodeId| async move {
-        let answer = peers.call::<Option<SeenTime>>(node, &Request::ShardTime(shard), DEADLINE).await;
-
         // A node that does not host the shard yet responds with `None`.
-        answer.ok().flatten().map(|seen| (node, seen))
+        let query = || async move { peers.call(node, &Request::ShardTime(shard), DEADLINE).await.ok().flatten() };
+        Some((node, once_caught_up(stamp, query).await?))
     };
     join_all(nodes.iter().copied().map(ask)).await.into_iter().flatten().collect()
+}
+
+/// Queries one replica until it has applied `stamp`. Returns `None` if it does not respond, or still lags.
+async fn once_caught_up<F: Future<Output = Option<SeenTime>>>(stamp: Stamp, query: impl Fn() -> F) -> Option<SeenTime> {
+    for repetition in 0..=CATCH_UP_QUERIES {
+        if repetition > 0 {
+            sleep(CATCH_UP_PAUSE).await;
+        }
+        let seen = query().await?;
+        if seen.stamped == Some(stamp.at) {
+            return Some(seen);
+        }
+    }
+    None
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::Instant;
+
+    use super::*;
+
+    /// Queries a replica that applies the stamp after `lag_ms`, or is silent. Returns whether its report counts, and the
+    /// elapsed milliseconds.
+    async fn check(lag_ms: Option<u128>) -> (bool, u128) {
+        let (stamp, start) = (Stamp::default(), Instant::now());
+        let query = || async move {
+            let stamped = if start.elapsed().as_millis() < lag_ms? { stamp.at.plus(-1) } else { stamp.at };
+            Some(SeenTime { stamped: Some(stamped), now: Some(stamped) })
+        };
+        let seen = once_caught_up(stamp, query).await;
+        assert!(seen.is_none_or(|seen| seen.stamped == Some(stamp.at)), "{seen:?} is of an earlier stamp");
+        (seen.is_some(), start.elapsed().as_millis())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_lagging_replica_is_queried_again_and_only_briefly() {
+        assert_eq!(check(Some(0)).await, (true, 0));
+        assert_eq!(check(Some(2)).await, (true, 3));
+        assert_eq!(check(Some(9)).await, (true, 9));
+        assert_eq!(check(Some(10)).await, (false, 9));
+        assert_eq!(check(None).await, (false, 0));
+    }
 }

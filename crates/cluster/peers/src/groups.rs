@@ -42,7 +42,7 @@ impl Machine for ShardState {
     type Applied = Applied;
     type Reading = ClockReading;
 
-    /// A follower decides nothing. Only its fallback without a quorum reads the state, to estimate what is left.
+    /// A follower's state serves only the local fallback and a new leader's clock recovery, which tolerate this lag.
     const FOLLOWER_LAG: Duration = Duration::from_millis(20);
 
     // Repeats the default to compile it here, with full optimization: decisions wait for these commands.
