@@ -79,7 +79,8 @@ pub(crate) const COMMITS: Metric =
     metric("tollgate_commits_total", "Raft log entries that this node committed as a shard leader.");
 pub(crate) const COMMIT_SECONDS: Metric =
     metric("tollgate_commit_seconds", "Time from proposing a shard's Raft log entry to committing it.");
-pub(crate) const BUCKETS: Metric = metric("tollgate_buckets", "Buckets of the shards that this node leads.");
+pub(crate) const BUCKETS: Metric =
+    metric("tollgate_buckets", "Buckets of the shards that this node leads, and of its local fallback.");
 pub(crate) const BUCKET_BYTES: Metric =
     metric("tollgate_bucket_bytes", "Estimated memory usage that counts against `max_memory`.");
 pub(crate) const NO_ROOM: Metric =
