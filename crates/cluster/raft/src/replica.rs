@@ -101,6 +101,8 @@ pub struct Replica {
     fence: Option<Fence>,
     /// False until the log has reached the fence.
     may_campaign: AtomicBool,
+    /// Set by [`Replica::watch_failure`] once openraft's task has ended.
+    has_ended: Arc<AtomicBool>,
 }
 
 impl fmt::Debug for Replica {
@@ -155,6 +157,7 @@ impl Replica {
                 first_commit: OnceLock::new(),
                 changing: tokio::sync::Mutex::default(),
                 may_campaign: AtomicBool::new(fence.is_none()),
+                has_ended: Arc::default(),
                 fence,
             };
             replica.check_fence().await;
@@ -389,14 +392,19 @@ impl Replica {
     /// Emits an event when the group fails permanently.
     pub(crate) fn watch_failure(&self, events: Arc<dyn Events>) {
         let (mut server, metrics, group) = (self.raft.server_metrics(), self.raft.metrics(), self.id.0);
+        let has_ended = Arc::clone(&self.has_ended);
         tokio::spawn(async move {
             // The full metrics change several times for each entry. This channel is quiet, and closes when Raft ends.
             while server.changed().await.is_ok() {}
-            match &metrics.borrow_watched().running_state {
+            has_ended.store(true, Ordering::Relaxed);
+
+            // Openraft publishes the reason for every end except a panic.
+            let reason = metrics.borrow_watched().running_state.clone().err();
+            match reason.unwrap_or(Fatal::Panicked) {
                 // A requested shutdown is not a failure.
-                Ok(()) | Err(Fatal::Stopped) => {}
-                Err(_) if Planted::FailedGroupUntold.is_made() => {}
-                Err(fatal) => {
+                Fatal::Stopped => {}
+                _ if Planted::FailedGroupUntold.is_made() => {}
+                fatal => {
                     tracing::error!(group, %fatal, "a Raft group has stopped");
                     events.on(group, GroupEvent::Failed);
                 }
@@ -406,7 +414,7 @@ impl Replica {
 
     /// Returns whether the replica is running.
     pub fn is_running(&self) -> bool {
-        self.raft.metrics().borrow_watched().running_state.is_ok()
+        !self.has_ended.load(Ordering::Relaxed) && self.raft.metrics().borrow_watched().running_state.is_ok()
     }
 
     /// Stops the replica for process shutdown. Times out if the replica is blocked on a full disk.

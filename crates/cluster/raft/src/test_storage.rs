@@ -24,6 +24,8 @@ pub(crate) struct TestStorage {
     pub(crate) room: Gate,
     /// The number of log reads.
     pub(crate) reads: Mutex<u64>,
+    /// Whether a write panics in its caller's task.
+    pub(crate) panics: Mutex<bool>,
 }
 
 /// Delays the completion of operations while it is closed.
@@ -58,6 +60,7 @@ impl TestStorage {
 
 impl Storage for TestStorage {
     fn write(&self, batch: LogBatch) -> Completion {
+        assert!(!*self.panics.lock(), "the test has requested this panic");
         self.written.write(batch)
     }
 

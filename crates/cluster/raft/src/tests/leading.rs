@@ -152,6 +152,18 @@ async fn a_failed_sync_fails_the_proposal_and_stops_the_group() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_panic_in_raft_is_reported_as_a_failure() {
+    let node = Node::new();
+    let group = node.found(1).await;
+    *node.storage.panics.lock() = true;
+    assert!(group.propose(leadership(1, 1), &String::new()).await.is_err());
+
+    sleep(ms(10)).await;
+    assert_eq!((group.is_running(), group.acknowledged()), (false, None));
+    assert_eq!(node.events.lock().last(), Some(&GroupEvent::Failed));
+}
+
+#[tokio::test(start_paused = true)]
 async fn stopping_times_out_on_a_full_disk_and_completes_later() {
     let node = Node::new();
     let group = node.found(1).await;
