@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use reqwest::Method;
 use serde_json::{Value, json};
-use tollgate_test_support::cluster::{Cluster, patient_places};
+use tollgate_test_support::cluster::{Cluster, Place, patient_places};
 use tollgate_test_support::wait::until;
 
 use crate::load::Load;
@@ -48,6 +48,32 @@ async fn a_node_joins_another_drains_and_leaves_and_no_token_is_lost() {
         assert_eq!(cluster.remaining(3, "saved", &user.to_string()).await, json!(99), "user {user}");
     }
     load.checked().await;
+}
+
+#[tokio::test]
+async fn a_node_that_was_removed_while_down_does_not_return_at_a_new_address() {
+    let (places, folder) = (patient_places(4), tempfile::tempdir().expect("a folder"));
+    let mut cluster = Cluster::of(&places[..2]).await;
+    let [original, moved] = [&places[2], &places[3]].map(|place| {
+        let place = Place { data: Some(folder.path().join("data")), ..place.clone() };
+        cluster.add(&place, &["--node", "3", "--join", &places[0].peer])
+    });
+    cluster.start(original);
+    cluster.ready().await;
+    cluster.kill(original);
+
+    let members = async |cluster: &Cluster| cluster.get(1, "/v1/cluster").await.body["nodes"].as_array().map(Vec::len);
+    let removed = cluster.call(1, Method::DELETE, "/v1/cluster/nodes/3", Value::Null).await;
+    assert_eq!(removed.status, 202, "{removed:?}");
+    until("the node is no member", MOVED, async || members(&cluster).await == Some(2)).await;
+
+    cluster.start(moved);
+    until("the node reports its removal", MOVED, async || {
+        assert_eq!(members(&cluster).await, Some(2), "{}", cluster.log(moved));
+        let log = cluster.log(moved);
+        log.contains("does not list this node") || log.contains("node 3 was removed")
+    })
+    .await;
 }
 
 #[tokio::test]

@@ -18,7 +18,7 @@ use tollgate_transport::{HelloRefusal, Instance, PeerAddress};
 use crate::Bootstrap;
 use crate::meta::propose::{CHANGE_DEADLINE, propose};
 use crate::node::hosting::GroupHost;
-use crate::node::identity::NodeIdentity;
+use crate::node::identity::{IdentityError, NodeIdentity};
 use crate::node::migration;
 use crate::node::options::{NodeOptions, START_DEADLINE, StartError};
 use crate::node::startup::Startup;
@@ -35,6 +35,9 @@ const NUMBER_FREED: Duration = Duration::from_secs(20);
 
 /// How long a founder retries while its number is registered with other data. Peers remember a removed node for 5 s.
 const FOUNDER_FORGOTTEN: Duration = Duration::from_secs(8);
+
+/// Ends the report of a wait that never ends for a removed node.
+const IF_REMOVED: &str = "; if this node was removed from the cluster, start it on an empty directory";
 
 /// Determines how to open the metadata group. A founder first waits for a quorum.
 async fn begin(me: NodeId, options: &NodeOptions, peers: &Peers) -> Result<Founding, StartError> {
@@ -193,10 +196,7 @@ impl Joiner<'_> {
                 return Err(StartError::NoLeader("the metadata group"));
             }
 
-            wait.report(
-                "waiting for the metadata leader, which needs a majority of the nodes; if this node was removed from \
-                 the cluster, start it on an empty directory",
-            );
+            wait.report(&format!("waiting for the metadata leader, which needs a majority of the nodes{IF_REMOVED}"));
             sleep(PAUSE).await;
         }
     }
@@ -228,6 +228,29 @@ impl Joiner<'_> {
         })
     }
 
+    /// Returns whether an earlier process bound this data directory to the cluster.
+    fn has_been_member(&self) -> bool {
+        self.options.identity.cluster.is_some()
+    }
+
+    /// Returns whether this node's copy of the membership has its number.
+    fn is_listed(&self) -> bool {
+        self.meta.state().read(|state| state.nodes().contains_key(&self.hosting.me))
+    }
+
+    /// Returns whether the metadata leader's copy of the membership has this node's number.
+    async fn is_listed_by(&self, leader: NodeId) -> Result<bool, IntroductionFailure> {
+        if leader == self.hosting.me {
+            self.meta.caught_up(self.meta.leadership().ok_or(ChangeFailure::NotLeader)?).await;
+            return Ok(self.is_listed());
+        }
+        match self.hosting.peers.call::<Option<bool>>(leader, &Request::IsMember, ANSWER).await {
+            // An older release does not know the request, and must not block a change of address.
+            Err(PeerError::Garbled(_)) => Ok(true),
+            response => Ok(response?.ok_or(ChangeFailure::NotRunning)?),
+        }
+    }
+
     /// Registers this node's addresses and data directory with the cluster.
     async fn introduce(&self) -> Result<(), StartError> {
         let id = self.hosting.environment.entropy.bits();
@@ -253,6 +276,10 @@ impl Joiner<'_> {
                     continue;
                 }
                 Err(_) if self.is_introduced() => return Ok(()),
+                // Either copy of the membership may lag behind a recent join, so both must agree.
+                Err(IntroductionFailure::NotMember) if !self.is_listed() => {
+                    return Err(IdentityError::Left(self.hosting.me).into());
+                }
                 Err(problem) => problem,
             };
 
@@ -266,7 +293,8 @@ impl Joiner<'_> {
                 problem = IntroductionFailure::NumberInUse;
             }
 
-            wait.report(&format!("waiting for the cluster to register this node: {problem}"));
+            let advice = if self.has_been_member() { IF_REMOVED } else { "" };
+            wait.report(&format!("waiting for the cluster to register this node: {problem}{advice}"));
             sleep(PAUSE).await;
         }
     }
@@ -314,6 +342,11 @@ impl Joiner<'_> {
             None => self.find_leader().await?,
         };
 
+        // A registration adds an unknown node, so it would undo a removal that this node has not persisted.
+        if self.has_been_member() && !self.is_listed_by(leader).await? {
+            return Err(IntroductionFailure::NotMember);
+        }
+
         // This node may be the metadata leader itself.
         if leader == self.hosting.me {
             return Ok(propose(self.meta, Command::Change(id, change)).await?);
@@ -335,6 +368,8 @@ enum IntroductionFailure {
     Late,
     #[error("node number belongs to another data directory; a removed node's number becomes free within seconds")]
     NumberInUse,
+    #[error("the metadata leader does not list this node as a member")]
+    NotMember,
 }
 
 fn connect_known(meta: &MetaGroup, peers: &Peers) {
