@@ -4,6 +4,7 @@
 mod cpu;
 mod memory;
 pub(crate) mod node;
+mod sampling;
 mod tails;
 
 use anyhow::Result;

@@ -3,10 +3,11 @@
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result};
 use serde_json::json;
 
 use super::node::{BUCKETS, LIVE, Node, SNAPSHOTS, workload};
+use super::sampling::{Sample, Second, stolen_time};
 use crate::llm::example_provider;
 use crate::process::Server;
 use crate::row::{Row, Target};
@@ -29,16 +30,17 @@ const STORED: Limit = Limit { name: "stored", ..LIVE };
 const MESSAGES_PER_SECOND: u32 = 200;
 
 /// The longest sample. It ends earlier if the disturbance does.
-const SAMPLE_SECONDS: u32 = 2;
+const SAMPLE_SECONDS: usize = 2;
 /// Long enough for one snapshot of every shard.
-const SNAPSHOT_SAMPLE_SECONDS: u32 = 15;
-/// A disturbance that has not begun after this long fails the run.
-const TIMEOUT_SECONDS: u32 = 120;
+const SNAPSHOT_SAMPLE_SECONDS: usize = 15;
+
+/// The load that precedes a sample. It covers the commits of new buckets, and the first burst of a job. It also
+/// reopens the limit's allowance, without which the first requests of the sample would wait for commits.
+const WARM_UP: Duration = Duration::from_millis(500);
 
 pub(super) fn measure(binary: &Path) -> Result<Vec<Row>> {
     let provider = example_provider(binary)?;
-    let peak = warm_node(binary)?.saturate(&WORKLOAD)?;
-    let rate = (peak.decisions as f64 / peak.elapsed.as_secs_f64() / 2.0) as u32;
+    let rate = peak_rate(binary)? / 2;
 
     let mut rows = Vec::new();
     for disturbance in [Disturbance::Expiry, Disturbance::Snapshot, Disturbance::Job] {
@@ -46,16 +48,20 @@ pub(super) fn measure(binary: &Path) -> Result<Vec<Row>> {
         for round in 1..=ROUNDS {
             let mut node = warm_node(binary)?;
             let mut load = OpenLoop::connect(node.server(), &WORKLOAD, rate)?;
-            let calm = (0..SAMPLE_SECONDS).map(|_| load.run_second()).collect::<Result<Vec<_>>>()?.concat();
+            load.run(WARM_UP)?;
+            let calm = Sample::take(
+                SAMPLE_SECONDS,
+                || disturbance.observe_second(&node, &mut load),
+                |second| !second.has_snapshot,
+            )
+            .context("failed to sample a calm node")?;
 
             disturbance.start(&mut node, &provider)?;
-            let (disturbed, events) = disturbance.sample(|| disturbance.observe_second(&node, &mut load))?;
-            let (calm, disturbed) = (p99_millis(calm), p99_millis(disturbed));
-            println!(
-                "{disturbance:?} {round}/{ROUNDS}: p99 {disturbed:.2} ms during {events} events, {calm:.2} ms calm"
-            );
-            values.push(disturbed);
-            reference.push(calm);
+            load.run(WARM_UP)?;
+            let disturbed = disturbance.sample(|| disturbance.observe_second(&node, &mut load))?;
+            println!("{disturbance:?} {round}/{ROUNDS}: {disturbed} during {} events; calm: {calm}", disturbed.events);
+            values.push(disturbed.p99_millis);
+            reference.push(calm.p99_millis);
         }
         let (title, reference_title) =
             (format!("p99 ms while {}", disturbance.title()), format!("Calm, {rate} requests/s"));
@@ -66,27 +72,16 @@ pub(super) fn measure(binary: &Path) -> Result<Vec<Row>> {
 
 fn warm_node(binary: &Path) -> Result<Node> {
     let mut node = Node::start(binary, &[&LIVE, &EXPIRING, &STORED])?;
-    fill_and_rest(&mut node, &LIVE, USERS)?;
+    node.fill(&LIVE, USERS)?;
     Ok(node)
 }
 
-/// Creates buckets, and waits for their commits. Filling saturates the node, while the samples are about half load.
-fn fill_and_rest(node: &mut Node, limit: &'static Limit, users: u32) -> Result<()> {
-    node.fill(limit, users)?;
-    std::thread::sleep(Duration::from_millis(500));
-    Ok(())
-}
-
-fn p99_millis(mut latencies: Vec<Duration>) -> f64 {
-    let rank = latencies.len() * 99 / 100;
-    latencies.select_nth_unstable(rank).1.as_secs_f64() * 1e3
-}
-
-/// A second of load, and the changes of the metrics during it.
-struct Second {
-    latencies: Vec<Duration>,
-    events: f64,
-    has_snapshot: bool,
+/// Returns the requests a second of a saturated node.
+fn peak_rate(binary: &Path) -> Result<u32> {
+    let mut node = warm_node(binary)?;
+    std::thread::sleep(WARM_UP);
+    let peak = node.saturate(&WORKLOAD)?;
+    Ok((peak.decisions as f64 / peak.elapsed.as_secs_f64()) as u32)
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -107,15 +102,13 @@ impl Disturbance {
 
     fn start(self, node: &mut Node, provider: &Server) -> Result<()> {
         match self {
-            Self::Expiry => fill_and_rest(node, &EXPIRING, BACKGROUND_BUCKETS),
-            Self::Snapshot => fill_and_rest(node, &STORED, BACKGROUND_BUCKETS),
+            Self::Expiry => node.fill(&EXPIRING, BACKGROUND_BUCKETS),
+            Self::Snapshot => node.fill(&STORED, BACKGROUND_BUCKETS),
             Self::Job => {
                 let address = node.server().address();
                 jobs::prepare_queue(address, provider, &json!({"limit": MESSAGES_PER_SECOND, "time_window": 1}))?;
                 let batch = json!({"messages": jobs::distinct("tails", 10 * MESSAGES_PER_SECOND as usize, 100)});
                 http::ask(address, "POST", "/v1/queues/bulk/batches", &batch.to_string())?;
-                // The provider's limit admits a burst first.
-                std::thread::sleep(Duration::from_millis(500));
                 Ok(())
             }
         }
@@ -132,9 +125,10 @@ impl Disturbance {
 
     fn observe_second(self, node: &Node, load: &mut OpenLoop) -> Result<Second> {
         let (progress, snapshots) = (self.progress(node)?, node.metric(SNAPSHOTS)?);
-        let latencies = load.run_second()?;
+        let stolen = stolen_time()?;
         Ok(Second {
-            latencies,
+            latencies: load.run(Duration::from_secs(1))?,
+            stolen: stolen_time()?.saturating_sub(stolen),
             events: self.progress(node)? - progress,
             has_snapshot: node.metric(SNAPSHOTS)? > snapshots,
         })
@@ -149,24 +143,11 @@ impl Disturbance {
         }
     }
 
-    /// Returns the latencies and the number of events of the first consecutive disturbed seconds.
-    fn sample(self, mut observe_second: impl FnMut() -> Result<Second>) -> Result<(Vec<Duration>, f64)> {
+    /// Samples the first consecutive disturbed seconds.
+    fn sample(self, observe_second: impl FnMut() -> Result<Second>) -> Result<Sample> {
         let longest = if matches!(self, Self::Snapshot) { SNAPSHOT_SAMPLE_SECONDS } else { SAMPLE_SECONDS };
-        let (mut seconds, mut events) = (Vec::new(), 0.0);
-        for _ in 0..TIMEOUT_SECONDS {
-            let second = observe_second()?;
-            if self.disturbs(&second) {
-                seconds.push(second.latencies);
-                events += second.events;
-            } else if !seconds.is_empty() {
-                break;
-            }
-            if seconds.len() == longest as usize {
-                break;
-            }
-        }
-        ensure!(!seconds.is_empty(), "the metrics did not show that {} within {TIMEOUT_SECONDS} s", self.title());
-        Ok((seconds.concat(), events))
+        Sample::take(longest, observe_second, |second| self.disturbs(second))
+            .with_context(|| format!("failed to sample while {}", self.title()))
     }
 }
 
@@ -174,21 +155,29 @@ impl Disturbance {
 mod tests {
     use super::*;
 
-    /// Each character is a second: `.` is calm, `e` has events, and `s` also has a snapshot.
-    fn sampled(disturbance: Disturbance, timeline: &str) -> Result<Vec<u64>> {
+    /// Each character is a second: `.` is calm, `e` has events, `s` also has a snapshot, and `!` is an `s` that the
+    /// hypervisor interrupts. Returns the number of sampled seconds and the index of the last.
+    fn sampled(disturbance: Disturbance, timeline: &str) -> Result<(f64, f64)> {
         let mut seconds = timeline.chars().cycle().zip(0..).map(|(kind, index)| Second {
             latencies: vec![Duration::from_secs(index)],
+            stolen: Duration::from_millis(if kind == '!' { 20 } else { 10 }),
             events: if kind == '.' { 0.0 } else { 1e6 },
-            has_snapshot: kind == 's',
+            has_snapshot: matches!(kind, 's' | '!'),
         });
-        let (latencies, _) = disturbance.sample(|| Ok(seconds.next().unwrap()))?;
-        Ok(latencies.iter().map(Duration::as_secs).collect())
+        let sample = disturbance.sample(|| Ok(seconds.next().unwrap()))?;
+        Ok((sample.events / 1e6, sample.p99_millis / 1e3))
     }
 
     #[test]
     fn only_disturbed_seconds_are_sampled() {
-        assert_eq!(sampled(Disturbance::Snapshot, ".sss.s").unwrap(), [1, 2, 3]);
-        assert_eq!(sampled(Disturbance::Expiry, ".seee").unwrap(), [2, 3]);
+        assert_eq!(sampled(Disturbance::Snapshot, ".sss.s").unwrap(), (3.0, 3.0));
+        assert_eq!(sampled(Disturbance::Expiry, ".seee").unwrap(), (2.0, 3.0));
         assert!(sampled(Disturbance::Job, ".s").is_err());
+    }
+
+    #[test]
+    fn an_interrupted_second_is_skipped_without_ending_the_sample() {
+        assert_eq!(sampled(Disturbance::Snapshot, "!s!s!.s").unwrap(), (2.0, 3.0));
+        assert!(sampled(Disturbance::Snapshot, "!").is_err());
     }
 }

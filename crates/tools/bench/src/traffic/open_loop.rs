@@ -40,14 +40,14 @@ impl OpenLoop {
         Ok(Self { connections, request: requests::tollgate(workload), keys: Keys::new(workload.users), per_second })
     }
 
-    /// Sends for one second, and returns the latency of every request.
-    pub(crate) fn run_second(&mut self) -> Result<Vec<Duration>> {
+    /// Sends for `length`, and returns the latency of every request.
+    pub(crate) fn run(&mut self, length: Duration) -> Result<Vec<Duration>> {
         let readers = self.connections.iter().map(TcpStream::try_clone).collect::<Result<Vec<_>, _>>()?;
         let (format, interval) = (self.request.response, Duration::from_secs(1) / self.per_second);
 
         // The delay keeps the start of the thread and the runtime out of the first latencies.
         let start = Instant::now() + Duration::from_millis(3);
-        let schedule = (0..self.per_second).map(move |number| start + interval * number);
+        let schedule = (0..(length * self.per_second).as_secs() as u32).map(move |number| start + interval * number);
         std::thread::scope(|scope| {
             let sender = scope.spawn(|| self.send(schedule.clone()));
             let latencies = block_on(async {
