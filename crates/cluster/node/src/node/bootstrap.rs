@@ -251,6 +251,12 @@ impl Joiner<'_> {
         }
     }
 
+    /// Returns whether a member rejects this node's connections because it was removed.
+    fn is_rejected_as_removed(&self) -> bool {
+        let rejects = |node: &NodeId| self.hosting.peers.refusal(*node) == Some(HelloRefusal::Forgotten);
+        self.has_been_member() && self.meta.state().read(|state| state.nodes().keys().any(rejects))
+    }
+
     /// Registers this node's addresses and data directory with the cluster.
     async fn introduce(&self) -> Result<(), StartError> {
         let id = self.hosting.environment.entropy.bits();
@@ -276,12 +282,14 @@ impl Joiner<'_> {
                     continue;
                 }
                 Err(_) if self.is_introduced() => return Ok(()),
-                // Either copy of the membership may lag behind a recent join, so both must agree.
-                Err(IntroductionFailure::NotMember) if !self.is_listed() => {
-                    return Err(IdentityError::Left(self.hosting.me).into());
-                }
+                Err(_) if self.is_rejected_as_removed() => IntroductionFailure::NotMember,
                 Err(problem) => problem,
             };
+
+            // Either copy of the membership may lag behind a recent join, so both must agree.
+            if matches!(problem, IntroductionFailure::NotMember) && !self.is_listed() {
+                return Err(IdentityError::Left(self.hosting.me).into());
+            }
 
             believes = !believes;
             if let Bootstrap::Join { contact, .. } = &self.options.forming
@@ -368,7 +376,7 @@ enum IntroductionFailure {
     Late,
     #[error("node number belongs to another data directory; a removed node's number becomes free within seconds")]
     NumberInUse,
-    #[error("the metadata leader does not list this node as a member")]
+    #[error("the cluster does not list this node as a member")]
     NotMember,
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
-use tollgate_node::{Event, IdentityError, Node, NodeIdentity};
+use tollgate_node::{Event, IdentityError, Node, NodeIdentity, StartError};
 use tollgate_peers::peers::wire::{MoveFailure, Request, SeenTime};
 
 use super::cluster::{Cluster, SHARDS, slow, took};
@@ -57,6 +57,20 @@ async fn a_shard_that_moves_away_is_closed_and_can_return() {
         NodeIdentity::of_data(cluster.storage(4), 4, &Numbers(0.into())).await,
         Err(IdentityError::Left(4))
     ));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_crashes_before_it_persists_its_removal_does_not_return() {
+    let mut cluster = Cluster::settled(4, Vec::new(), |_| ()).await;
+    let [leader, removed, _] = cluster.roles();
+    let members = |cluster: &Cluster, id| cluster.nodes[&id].cluster_status().nodes.len();
+    assert_eq!(cluster.nodes[&leader].remove_node(removed).await, Ok(()));
+    cluster.timed(cluster.until("the node applies its removal", |cluster| members(cluster, removed) == 3)).await;
+    cluster.kill(removed).await;
+
+    let (restarted, _) = cluster.timed(cluster.try_start(removed, cluster.as_founder())).await;
+    assert!(matches!(restarted, Err(StartError::Identity(IdentityError::Left(id))) if id == removed));
+    assert_eq!(members(&cluster, leader), 3);
 }
 
 #[tokio::test(start_paused = true)]
