@@ -8,72 +8,109 @@ use anyhow::{Context, Result, ensure};
 /// A sample that has not begun after this long fails the run.
 const TIMEOUT_SECONDS: u32 = 120;
 
-/// A longer pause of the machine delays more than 1% of a second's requests, and so determines their p99.
+/// A longer pause of a core can delay more than 1% of a second's requests, and so determine their p99.
 const MAX_STOLEN: Duration = Duration::from_millis(10);
 
 /// A second of load, and the changes of the metrics during it.
 pub(super) struct Second {
     pub(super) latencies: Vec<Duration>,
-    /// The growth of [`stolen_time`].
+    /// See [`StealClock::elapsed`].
     pub(super) stolen: Duration,
     pub(super) events: f64,
     pub(super) has_snapshot: bool,
 }
 
-pub(super) struct Sample {
-    pub(super) p99_millis: f64,
-    pub(super) events: f64,
-    seconds: usize,
-    /// Seconds that were skipped because the hypervisor paused the machine.
-    interrupted: usize,
+impl Second {
+    fn is_interrupted(&self) -> bool {
+        self.stolen > MAX_STOLEN
+    }
 }
 
+/// Consecutive seconds, at least one.
+pub(super) struct Sample(Vec<Second>);
+
 impl Sample {
-    /// Samples the first run of wanted seconds, up to `longest` of them.
+    /// Samples the first run of wanted seconds. It ends early once `longest` of them are uninterrupted.
     pub(super) fn take(
         longest: usize,
         mut observe_second: impl FnMut() -> Result<Second>,
         is_wanted: impl Fn(&Second) -> bool,
     ) -> Result<Self> {
-        let (mut seconds, mut events, mut interrupted) = (Vec::new(), 0.0, 0);
+        let mut sample = Self(Vec::new());
         for _ in 0..TIMEOUT_SECONDS {
             let second = observe_second()?;
-            match is_wanted(&second) {
-                true if second.stolen > MAX_STOLEN => interrupted += 1,
-                true => {
-                    seconds.push(second.latencies);
-                    events += second.events;
-                }
-                false if seconds.is_empty() => {}
-                false => break,
+            if is_wanted(&second) {
+                sample.0.push(second);
+            } else if !sample.0.is_empty() {
+                break;
             }
-            if seconds.len() == longest {
+            if sample.uninterrupted().count() == longest {
                 break;
             }
         }
-        ensure!(
-            !seconds.is_empty(),
-            "no usable second within {TIMEOUT_SECONDS} s; {interrupted} were skipped because the hypervisor paused the machine"
-        );
-        Ok(Self { p99_millis: p99_millis(seconds.concat()), events, seconds: seconds.len(), interrupted })
+        ensure!(!sample.0.is_empty(), "the metrics showed no such second within {TIMEOUT_SECONDS} s");
+        Ok(sample)
+    }
+
+    pub(super) fn events(&self) -> f64 {
+        self.0.iter().map(|second| second.events).sum()
+    }
+
+    /// The p99 of the seconds in which the hypervisor paused no core, or of all if those are fewer than half.
+    pub(super) fn p99_millis(&self) -> f64 {
+        let is_representative = 2 * self.uninterrupted().count() >= self.0.len();
+        if is_representative { p99_millis(self.uninterrupted()) } else { p99_millis(self.0.iter()) }
+    }
+
+    fn uninterrupted(&self) -> impl Iterator<Item = &Second> {
+        self.0.iter().filter(|second| !second.is_interrupted())
     }
 }
 
 impl fmt::Display for Sample {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "p99 {:.2} ms in {} s ({} s skipped)", self.p99_millis, self.seconds, self.interrupted)
+        write!(f, "p99 {:.2} ms in {} s", self.p99_millis(), self.0.len())?;
+        match self.0.len() - self.uninterrupted().count() {
+            0 => Ok(()),
+            interrupted => write!(f, " ({:.2} ms with {interrupted} s interrupted)", p99_millis(self.0.iter())),
+        }
     }
 }
 
-fn p99_millis(mut latencies: Vec<Duration>) -> f64 {
+fn p99_millis<'a>(seconds: impl Iterator<Item = &'a Second>) -> f64 {
+    let mut latencies: Vec<_> = seconds.flat_map(|second| &second.latencies).collect();
     let rank = latencies.len() * 99 / 100;
     latencies.select_nth_unstable(rank).1.as_secs_f64() * 1e3
 }
 
-/// Returns the time since boot for which a hypervisor has withheld the cores, summed over all of them.
-pub(super) fn stolen_time() -> Result<Duration> {
-    // The first line is "cpu", followed by user, nice, system, idle, iowait, irq, softirq and steal: see proc_stat(5).
-    let stat = std::fs::read_to_string("/proc/stat")?;
-    let ticks: u64 = stat.split_whitespace().nth(8).context("no steal time in /proc/stat")?.parse()?;
-    Ok(Duration::from_millis(ticks * 1_000 / rustix::param::clock_ticks_per_second()))
+/// The time for which a hypervisor has withheld each core, in clock ticks since boot.
+pub(super) struct StealClock(Vec<u64>);
+
+impl StealClock {
+    pub(super) fn now() -> Result<Self> {
+        Self::parse(&std::fs::read_to_string("/proc/stat")?).context("no steal time in /proc/stat")
+    }
+
+    /// Returns the most time that one core has lost since this reading.
+    pub(super) fn elapsed(&self) -> Result<Duration> {
+        let ticks = Self::now()?.0.iter().zip(&self.0).map(|(now, before)| now.saturating_sub(*before)).max();
+        Ok(Duration::from_millis(ticks.unwrap_or(0) * 1_000 / rustix::param::clock_ticks_per_second()))
+    }
+
+    /// The first line has the totals. In each, steal is the eighth number.
+    fn parse(stat: &str) -> Option<Self> {
+        let cores = stat.lines().skip(1).take_while(|line| line.starts_with("cpu"));
+        cores.map(|line| line.split_whitespace().nth(8)?.parse().ok()).collect::<Option<_>>().map(Self)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn steal_time_is_read_for_each_core() {
+        let stat = "cpu  2 4 6 8 10 12 14 90 0 0\ncpu0 1 2 3 4 5 6 7 40 0 0\ncpu1 1 2 3 4 5 6 7 50 0 0\nctxt 9\n";
+        assert_eq!(StealClock::parse(stat).unwrap().0, [40, 50]);
+    }
 }

@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 use serde_json::json;
 
 use super::node::{BUCKETS, LIVE, Node, SNAPSHOTS, workload};
-use super::sampling::{Sample, Second, stolen_time};
+use super::sampling::{Sample, Second, StealClock};
 use crate::llm::example_provider;
 use crate::process::Server;
 use crate::row::{Row, Target};
@@ -59,9 +59,12 @@ pub(super) fn measure(binary: &Path) -> Result<Vec<Row>> {
             disturbance.start(&mut node, &provider)?;
             load.run(WARM_UP)?;
             let disturbed = disturbance.sample(|| disturbance.observe_second(&node, &mut load))?;
-            println!("{disturbance:?} {round}/{ROUNDS}: {disturbed} during {} events; calm: {calm}", disturbed.events);
-            values.push(disturbed.p99_millis);
-            reference.push(calm.p99_millis);
+            println!(
+                "{disturbance:?} {round}/{ROUNDS}: {disturbed} during {} events; calm: {calm}",
+                disturbed.events()
+            );
+            values.push(disturbed.p99_millis());
+            reference.push(calm.p99_millis());
         }
         let (title, reference_title) =
             (format!("p99 ms while {}", disturbance.title()), format!("Calm, {rate} requests/s"));
@@ -125,10 +128,10 @@ impl Disturbance {
 
     fn observe_second(self, node: &Node, load: &mut OpenLoop) -> Result<Second> {
         let (progress, snapshots) = (self.progress(node)?, node.metric(SNAPSHOTS)?);
-        let stolen = stolen_time()?;
+        let steal_clock = StealClock::now()?;
         Ok(Second {
             latencies: load.run(Duration::from_secs(1))?,
-            stolen: stolen_time()?.saturating_sub(stolen),
+            stolen: steal_clock.elapsed()?,
             events: self.progress(node)? - progress,
             has_snapshot: node.metric(SNAPSHOTS)? > snapshots,
         })
@@ -156,7 +159,7 @@ mod tests {
     use super::*;
 
     /// Each character is a second: `.` is calm, `e` has events, `s` also has a snapshot, and `!` is an `s` that the
-    /// hypervisor interrupts. Returns the number of sampled seconds and the index of the last.
+    /// hypervisor interrupts. Returns the number of sampled seconds and the index of the last that counts.
     fn sampled(disturbance: Disturbance, timeline: &str) -> Result<(f64, f64)> {
         let mut seconds = timeline.chars().cycle().zip(0..).map(|(kind, index)| Second {
             latencies: vec![Duration::from_secs(index)],
@@ -165,7 +168,7 @@ mod tests {
             has_snapshot: matches!(kind, 's' | '!'),
         });
         let sample = disturbance.sample(|| Ok(seconds.next().unwrap()))?;
-        Ok((sample.events / 1e6, sample.p99_millis / 1e3))
+        Ok((sample.events() / 1e6, sample.p99_millis() / 1e3))
     }
 
     #[test]
@@ -176,8 +179,8 @@ mod tests {
     }
 
     #[test]
-    fn an_interrupted_second_is_skipped_without_ending_the_sample() {
-        assert_eq!(sampled(Disturbance::Snapshot, "!s!s!.s").unwrap(), (2.0, 3.0));
-        assert!(sampled(Disturbance::Snapshot, "!").is_err());
+    fn interrupted_seconds_count_only_if_they_are_the_majority() {
+        assert_eq!(sampled(Disturbance::Snapshot, "s!s!.s").unwrap(), (4.0, 2.0));
+        assert_eq!(sampled(Disturbance::Snapshot, "s!!.s").unwrap(), (3.0, 2.0));
     }
 }
