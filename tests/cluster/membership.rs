@@ -51,7 +51,7 @@ async fn a_node_joins_another_drains_and_leaves_and_no_token_is_lost() {
 }
 
 #[tokio::test]
-async fn a_node_that_was_removed_while_down_does_not_return_at_a_new_address() {
+async fn a_node_that_was_removed_while_down_serves_at_neither_a_new_nor_its_old_address() {
     let (places, folder) = (patient_places(4), tempfile::tempdir().expect("a folder"));
     let mut cluster = Cluster::of(&places[..2]).await;
     let [original, moved] = [&places[2], &places[3]].map(|place| {
@@ -74,6 +74,12 @@ async fn a_node_that_was_removed_while_down_does_not_return_at_a_new_address() {
         log.contains("does not list this node") || log.contains("node 3 was removed")
     })
     .await;
+    cluster.kill(moved);
+
+    cluster.start(original);
+    assert!(cluster.ended(original, MOVED).await.is_some(), "{}", cluster.log(original));
+    assert!(cluster.log(original).contains("was removed from its cluster"), "{}", cluster.log(original));
+    assert_eq!(members(&cluster).await, Some(2));
 }
 
 #[tokio::test]

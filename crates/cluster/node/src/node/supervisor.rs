@@ -19,7 +19,7 @@ use tollgate_peers::groups::{KeptGroup, group_of};
 use tollgate_peers::peers::wire::{Fill, Notice, QuorumAge, Status};
 use tollgate_peers::quorum_watch::QuorumWatch;
 use tollgate_raft::NodeId;
-use tollgate_transport::{Instance, PeerAddress};
+use tollgate_transport::{HelloRefusal, Instance, PeerAddress};
 
 use crate::alerts::actor::{AlertActor, AlertArgs, AlertMsg};
 use crate::node::lasting::Lasting;
@@ -267,7 +267,18 @@ impl SupervisorState {
         self.replicas.resume_moves(&self.args.view.load());
         self.replicas.close_moved(&self.args.view.load(), &self.args.routes);
         self.disconnect_departed(now);
+        if self.has_missed_removal() {
+            self.left.send_replace(true);
+        }
         Ok(())
+    }
+
+    /// Returns whether this node was removed while it was down or partitioned. It receives no more entries, and would
+    /// otherwise use its local fallback forever. A single peer is no proof, because it may lag behind a join.
+    fn has_missed_removal(&self) -> bool {
+        let peers = &self.args.hosting.peers;
+        let rejections = self.peers.keys().filter(|node| peers.refusal(**node) == Some(HelloRefusal::Forgotten));
+        2 * rejections.count() > self.peers.len() && !self.peers.keys().any(|node| peers.is_alive(*node))
     }
 
     /// Updates peer liveness. Silence in either direction may mean a half-open connection, so it triggers a reconnect.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures::FutureExt;
 use tollgate_node::{Event, IdentityError, Node, NodeIdentity, StartError};
 use tollgate_peers::peers::wire::{MoveFailure, Request, SeenTime};
+use tollgate_transport::HelloRefusal;
 
 use super::cluster::{Cluster, SHARDS, slow, took};
 use super::logs::Logs;
@@ -71,6 +72,19 @@ async fn a_node_that_crashes_before_it_persists_its_removal_does_not_return() {
     let (restarted, _) = cluster.timed(cluster.try_start(removed, cluster.as_founder())).await;
     assert!(matches!(restarted, Err(StartError::Identity(IdentityError::Left(id))) if id == removed));
     assert_eq!(members(&cluster, leader), 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_leaves_only_if_most_peers_reject_it_as_removed_and_none_responds() {
+    for (rejecting, is_cut_off, leaves) in [(1, true, false), (2, false, false), (2, true, true)] {
+        let cluster = Cluster::settled(4, Vec::new(), |_| ()).await;
+        cluster.wires.state().refusals.extend((1..=rejecting).map(|peer| (peer, HelloRefusal::Forgotten)));
+        if is_cut_off {
+            cluster.cut_off(4);
+        }
+        let (left, _) = cluster.timed(tokio::time::timeout(Duration::from_secs(5), cluster.nodes[&4].left())).await;
+        assert_eq!(left.is_ok(), leaves, "{rejecting} peers reject it, cut off: {is_cut_off}");
+    }
 }
 
 #[tokio::test(start_paused = true)]
