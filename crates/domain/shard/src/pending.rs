@@ -27,7 +27,7 @@ pub(crate) struct Pending<W> {
     pub(crate) grant_until: Option<ShardTime>,
     /// Deadline of the wait for the outcome of holds; set when the wait begins.
     pub(crate) hold_until: Option<ShardTime>,
-    /// True if the bucket had a queue when this request arrived, and the request has not joined it.
+    /// True if the request is not in the queue that its bucket had when it arrived, or when its maximum wait ended.
     pub(crate) is_behind_queue: bool,
     /// Ticks since the remote requester's last heartbeat. Counting ticks avoids dropping requests after the whole
     /// machine was paused.
