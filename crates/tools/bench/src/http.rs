@@ -34,9 +34,22 @@ pub(crate) fn ask_with(
 
 /// The sum of all series of a node's metric; 0 if it has none yet.
 pub(crate) fn metric(address: SocketAddr, name: &str) -> Result<f64> {
-    let text = String::from_utf8(response_body(address, ("GET", "/metrics"), "text/plain", "")?)?;
-    let series = text.lines().filter(|line| line.split([' ', '{']).next() == Some(name));
-    series.map(|line| Ok(line.rsplit(' ').next().unwrap_or_default().parse::<f64>()?)).sum()
+    Metrics::scrape(address)?.sum(name)
+}
+
+/// A node's metrics at one time.
+pub(crate) struct Metrics(String);
+
+impl Metrics {
+    pub(crate) fn scrape(address: SocketAddr) -> Result<Self> {
+        Ok(Self(String::from_utf8(response_body(address, ("GET", "/metrics"), "text/plain", "")?)?))
+    }
+
+    /// See [`metric`].
+    pub(crate) fn sum(&self, name: &str) -> Result<f64> {
+        let series = self.0.lines().filter(|line| line.split([' ', '{']).next() == Some(name));
+        series.map(|line| Ok(line.rsplit(' ').next().unwrap_or_default().parse::<f64>()?)).sum()
+    }
 }
 
 fn response_body(address: SocketAddr, (method, path): (&str, &str), media_type: &str, body: &str) -> Result<Vec<u8>> {

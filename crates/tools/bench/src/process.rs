@@ -126,7 +126,12 @@ pub(crate) fn free_address() -> SocketAddr {
 /// CPU time that a process has used, in microseconds.
 pub(crate) fn cpu_micros(process: &Child) -> Result<u64> {
     let ticks: u64 = stat(process)?.iter().skip(11).take(2).filter_map(|field| field.parse::<u64>().ok()).sum();
-    Ok(ticks * 1_000_000 / rustix::param::clock_ticks_per_second())
+    Ok(ticks_to_micros(ticks))
+}
+
+/// Converts the clock ticks in which `/proc` reports times.
+pub(crate) fn ticks_to_micros(ticks: u64) -> u64 {
+    ticks * 1_000_000 / rustix::param::clock_ticks_per_second()
 }
 
 /// The fields of `/proc/<pid>/stat` after the command's name (proc(5), from the third on).

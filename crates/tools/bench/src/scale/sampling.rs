@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
+use crate::process::ticks_to_micros;
+
 /// A sample that has not begun after this long fails the run.
 const TIMEOUT_SECONDS: u32 = 120;
 
@@ -52,8 +54,8 @@ impl Sample {
         Ok(sample)
     }
 
-    pub(super) fn events(&self) -> f64 {
-        self.0.iter().map(|second| second.events).sum()
+    pub(super) fn seconds(&self) -> impl Iterator<Item = &Second> {
+        self.0.iter()
     }
 
     /// The p99 of the seconds in which the hypervisor paused no core, or of all if those are fewer than half.
@@ -94,7 +96,7 @@ impl StealClock {
     /// Returns the most time that one core has lost since this reading.
     pub(super) fn elapsed(&self) -> Result<Duration> {
         let ticks = Self::now()?.0.iter().zip(&self.0).map(|(now, before)| now.saturating_sub(*before)).max();
-        Ok(Duration::from_millis(ticks.unwrap_or(0) * 1_000 / rustix::param::clock_ticks_per_second()))
+        Ok(Duration::from_micros(ticks_to_micros(ticks.unwrap_or(0))))
     }
 
     /// The first line has the totals. In each, steal is the eighth number.

@@ -8,6 +8,7 @@ use serde_json::json;
 
 use super::node::{BUCKETS, LIVE, Node, SNAPSHOTS, workload};
 use super::sampling::{Sample, Second, StealClock};
+use crate::http::Metrics;
 use crate::llm::example_provider;
 use crate::process::Server;
 use crate::row::{Row, Target};
@@ -59,10 +60,8 @@ pub(super) fn measure(binary: &Path) -> Result<Vec<Row>> {
             disturbance.start(&mut node, &provider)?;
             load.run(WARM_UP)?;
             let disturbed = disturbance.sample(|| disturbance.observe_second(&node, &mut load))?;
-            println!(
-                "{disturbance:?} {round}/{ROUNDS}: {disturbed} during {} events; calm: {calm}",
-                disturbed.events()
-            );
+            let events: f64 = disturbed.seconds().map(|second| second.events).sum();
+            println!("{disturbance:?} {round}/{ROUNDS}: {disturbed} during {events} events; calm: {calm}");
             values.push(disturbed.p99_millis());
             reference.push(calm.p99_millis());
         }
@@ -118,22 +117,25 @@ impl Disturbance {
     }
 
     /// A number that rises with each event: a dropped bucket, a saved snapshot or a call to the provider.
-    fn progress(self, node: &Node) -> Result<f64> {
+    fn progress(self, metrics: &Metrics) -> Result<f64> {
         match self {
-            Self::Expiry => Ok(-node.metric(BUCKETS)?),
-            Self::Snapshot => node.metric(SNAPSHOTS),
-            Self::Job => node.metric("tollgate_llm_calls_total"),
+            Self::Expiry => Ok(-metrics.sum(BUCKETS)?),
+            Self::Snapshot => metrics.sum(SNAPSHOTS),
+            Self::Job => metrics.sum("tollgate_llm_calls_total"),
         }
     }
 
     fn observe_second(self, node: &Node, load: &mut OpenLoop) -> Result<Second> {
-        let (progress, snapshots) = (self.progress(node)?, node.metric(SNAPSHOTS)?);
+        let before = Metrics::scrape(node.server().address())?;
         let steal_clock = StealClock::now()?;
+        let latencies = load.run(Duration::from_secs(1))?;
+        let stolen = steal_clock.elapsed()?;
+        let after = Metrics::scrape(node.server().address())?;
         Ok(Second {
-            latencies: load.run(Duration::from_secs(1))?,
-            stolen: steal_clock.elapsed()?,
-            events: self.progress(node)? - progress,
-            has_snapshot: node.metric(SNAPSHOTS)? > snapshots,
+            latencies,
+            stolen,
+            events: self.progress(&after)? - self.progress(&before)?,
+            has_snapshot: after.sum(SNAPSHOTS)? > before.sum(SNAPSHOTS)?,
         })
     }
 
@@ -159,8 +161,8 @@ mod tests {
     use super::*;
 
     /// Each character is a second: `.` is calm, `e` has events, `s` also has a snapshot, and `!` is an `s` that the
-    /// hypervisor interrupts. Returns the number of sampled seconds and the index of the last that counts.
-    fn sampled(disturbance: Disturbance, timeline: &str) -> Result<(f64, f64)> {
+    /// hypervisor interrupts. Returns the indexes of the sampled seconds, and of the last that counts.
+    fn sampled(disturbance: Disturbance, timeline: &str) -> Result<(Vec<u64>, f64)> {
         let mut seconds = timeline.chars().cycle().zip(0..).map(|(kind, index)| Second {
             latencies: vec![Duration::from_secs(index)],
             stolen: Duration::from_millis(if kind == '!' { 20 } else { 10 }),
@@ -168,19 +170,19 @@ mod tests {
             has_snapshot: matches!(kind, 's' | '!'),
         });
         let sample = disturbance.sample(|| Ok(seconds.next().unwrap()))?;
-        Ok((sample.events() / 1e6, sample.p99_millis() / 1e3))
+        Ok((sample.seconds().map(|second| second.latencies[0].as_secs()).collect(), sample.p99_millis() / 1e3))
     }
 
     #[test]
     fn only_disturbed_seconds_are_sampled() {
-        assert_eq!(sampled(Disturbance::Snapshot, ".sss.s").unwrap(), (3.0, 3.0));
-        assert_eq!(sampled(Disturbance::Expiry, ".seee").unwrap(), (2.0, 3.0));
+        assert_eq!(sampled(Disturbance::Snapshot, ".sss.s").unwrap(), (vec![1, 2, 3], 3.0));
+        assert_eq!(sampled(Disturbance::Expiry, ".seee").unwrap(), (vec![2, 3], 3.0));
         assert!(sampled(Disturbance::Job, ".s").is_err());
     }
 
     #[test]
     fn interrupted_seconds_count_only_if_they_are_the_majority() {
-        assert_eq!(sampled(Disturbance::Snapshot, "s!s!.s").unwrap(), (4.0, 2.0));
-        assert_eq!(sampled(Disturbance::Snapshot, "s!!.s").unwrap(), (3.0, 2.0));
+        assert_eq!(sampled(Disturbance::Snapshot, "s!s!.s").unwrap(), (vec![0, 1, 2, 3], 2.0));
+        assert_eq!(sampled(Disturbance::Snapshot, "s!!.s").unwrap(), (vec![0, 1, 2], 2.0));
     }
 }
