@@ -38,7 +38,11 @@ enum Task {
     /// Check licences, sources and banned crates, offline.
     Deny,
     /// Measure the cost of each fault: excess admissions, lost tokens and client wait. Takes three minutes.
-    Chaos,
+    Chaos {
+        /// Measure this binary instead of building one.
+        #[arg(long, value_name = "FILE")]
+        binary: Option<PathBuf>,
+    },
     /// Measure the latency of each kind of limit in three regions that are 80 ms apart. Requires root.
     Regions {
         /// Measure this binary instead of building one.
@@ -73,7 +77,8 @@ fn main() -> Result<()> {
         Task::Fix => lint::fix(),
         Task::Reference => reference::regenerate(),
         Task::Deny => lint::deny(),
-        Task::Chaos => measuring_test::print_table_of("cluster", CHAOS),
+        Task::Chaos { binary: None } => measuring_test::print_table_of("cluster", CHAOS),
+        Task::Chaos { binary: Some(binary) } => measuring_test::print_table_for(&binary, "cluster", CHAOS),
         Task::Regions { binary: None } => measuring_test::print_table_of("cluster", REGIONS),
         Task::Regions { binary: Some(binary) } => measuring_test::print_table_for(&binary, "cluster", REGIONS),
         Task::Upgrade(args) => upgrade::upgrade(&args),
