@@ -966,14 +966,9 @@ impl<W: Waiter> Shard<W> {
             });
         }
 
-        while let Some(mut ended) = self.waiting.queues.take_ended(now) {
-            let place = self.waiting.next_place(&ended.request);
-
-            // During a reset or a limit change it waits for the commit, and must not come back ahead of the queue.
-            ended.request.is_behind_queue = self.waiting.queues.next_place(ended.bucket) != Place::HEAD;
-
-            // Its maximum wait has ended, so it does not queue again and stops blocking others.
-            self.decide_at(leading, ended.request, place, |_, _, _| {});
+        while let Some(ended) = self.waiting.queues.take_ended(now) {
+            // Its maximum wait has ended, so it is decided like a new request that cannot queue.
+            self.decide(leading, ended.request);
             self.came_back(ended.bucket, now);
         }
     }

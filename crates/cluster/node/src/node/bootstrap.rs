@@ -155,7 +155,7 @@ impl Joiner<'_> {
         let joins = matches!(forming, Bootstrap::Join { .. });
 
         // A joining node, or a founder's replacement, must register before it can receive the cluster's identity.
-        if (joins || self.meta.has_joined()) && known.cluster.is_none() {
+        if (joins || self.meta.has_joined()) && !self.has_been_member() {
             self.introduce().await?;
         }
 
