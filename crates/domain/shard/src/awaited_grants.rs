@@ -19,6 +19,8 @@ struct Waiting {
     place: Place,
     /// Units that will only be held once granted, and so may still be refunded.
     to_hold: u64,
+    /// True if a request has no permit, so that the leader does not count its units yet.
+    blocks_queue: bool,
 }
 
 impl AwaitedGrants {
@@ -31,8 +33,9 @@ impl AwaitedGrants {
 
     /// Adds a waiting request.
     pub(crate) fn add<W: Waiter>(&mut self, pending: &Pending<W>) {
-        let waiting =
-            self.by_bucket.entry(pending.acquire.bucket).or_insert(Waiting { place: Place::HEAD, to_hold: 0 });
+        let empty = Waiting { place: Place::HEAD, to_hold: 0, blocks_queue: false };
+        let waiting = self.by_bucket.entry(pending.acquire.bucket).or_insert(empty);
+        waiting.blocks_queue |= pending.permit.is_none();
 
         // The leader already counts a permit's units from the time it is requested.
         let units = if pending.permit.is_some() { 0 } else { pending.acquire.cost };
@@ -46,6 +49,11 @@ impl AwaitedGrants {
     /// Returns whether the bucket's wait queue is not empty.
     pub(crate) fn is_waiting(&self, bucket: BucketId) -> bool {
         self.by_bucket.contains_key(&bucket)
+    }
+
+    /// Returns whether the head of the bucket's queue could take the units that a request waits for.
+    pub(crate) fn blocks_queue(&self, bucket: BucketId) -> bool {
+        self.by_bucket.get(&bucket).is_some_and(|waiting| waiting.blocks_queue)
     }
 
     /// Returns a request's position behind its bucket's waiters. A request that takes nothing skips them.

@@ -556,15 +556,17 @@ impl<W: Waiter> Shard<W> {
     fn process(&mut self, leading: &mut Leading<'_>, call: ShardCall<W>) {
         let now = leading.now;
         match (call.request, call.waiter) {
-            (ShardRequest::Acquire(acquire), Some(waiter)) => self.decide(leading, Pending::new(acquire, waiter, now)),
+            (ShardRequest::Acquire(acquire), Some(waiter)) => {
+                self.decide_new(leading, Pending::new(acquire, waiter, now))
+            }
             (
                 ShardRequest::AcquireFrom(acquire, origin) | ShardRequest::AcquirePart(acquire, origin, _),
                 Some(waiter),
             ) => {
-                self.decide(leading, Pending { origin, ..Pending::new(acquire, waiter, now) });
+                self.decide_new(leading, Pending { origin, ..Pending::new(acquire, waiter, now) });
             }
             (ShardRequest::Probe(acquire, origin), Some(waiter)) => {
-                self.decide(
+                self.decide_new(
                     leading,
                     Pending { origin, mode: DecisionMode::Probe, ..Pending::new(acquire, waiter, now) },
                 );
@@ -735,9 +737,22 @@ impl<W: Waiter> Shard<W> {
         self.holds.units(bucket).saturating_add(self.waiting.uncertain_units(bucket))
     }
 
+    /// Decides a request that has just arrived.
+    fn decide_new(&mut self, leading: &mut Leading<'_>, pending: Pending<W>) {
+        // Only a concurrency limit admits a request that fits behind a queue, so that queue takes its permits first.
+        let bucket = pending.acquire.bucket;
+        if self.waiting.queues.next_place(bucket) != Place::HEAD
+            && matches!(leading.state().algorithm(bucket.limit), Some(Algorithm::Concurrency { .. }))
+        {
+            self.decide_queued(leading);
+        }
+        self.decide(leading, pending);
+    }
+
+    /// Decides a request behind all that wait at its bucket.
     fn decide(&mut self, leading: &mut Leading<'_>, mut pending: Pending<W>) {
         let place = self.waiting.next_place(&pending);
-        pending.is_behind_queue = self.waiting.queues.next_place(pending.acquire.bucket) != Place::HEAD;
+        pending.is_behind_queue = self.waiting.has_queue_ahead_of(&pending);
         let enqueue = if Planted::QueueIsAStack.is_made() { Queues::rejoin } else { Queues::join };
         self.decide_at(leading, pending, place, enqueue);
     }
@@ -916,9 +931,13 @@ impl<W: Waiter> Shard<W> {
         }
 
         turned_away.into_iter().rev().for_each(|(turn, at)| self.waiting.queues.rejoin(turn, at));
-        for (bucket, later) in behind_queues {
+        for (bucket, mut later) in behind_queues {
             self.waiting.wake_behind(bucket, leading.now);
             self.decide_queued(leading);
+            self.decide_after_holds(leading);
+
+            // A former hold waiter arrived before the reset or the change, even if it began this wait last.
+            later.sort_by_key(|pending| pending.hold_until.is_none());
             later.into_iter().for_each(|pending| self.decide(leading, pending));
         }
     }
@@ -949,7 +968,7 @@ impl<W: Waiter> Shard<W> {
                 continue;
             }
 
-            if self.waiting.grants.is_waiting(turn.bucket) {
+            if self.waiting.grants.blocks_queue(turn.bucket) {
                 // An earlier request waits for a grant. Its decision wakes this queue again.
                 self.waiting.queues.rejoin(turn, now.plus(self.options.deadline_ns));
                 continue;

@@ -27,7 +27,7 @@ pub(crate) struct Pending<W> {
     pub(crate) grant_until: Option<ShardTime>,
     /// Deadline of the wait for the outcome of holds; set when the wait begins.
     pub(crate) hold_until: Option<ShardTime>,
-    /// True if the request is not in the queue that its bucket had when it arrived, or when its maximum wait ended.
+    /// True if the request was last decided behind queued requests or hold waiters, and has not joined the queue.
     pub(crate) is_behind_queue: bool,
     /// Ticks since the remote requester's last heartbeat. Counting ticks avoids dropping requests after the whole
     /// machine was paused.

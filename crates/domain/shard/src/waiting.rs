@@ -46,6 +46,13 @@ impl<W: Waiter> WaitingRequests<W> {
         self.grants.place_of(pending).behind_all(queued).behind_all(self.for_holds.next_place(bucket))
     }
 
+    /// Returns whether a new request is behind others that wait for their turn or for holds.
+    pub(crate) fn has_queue_ahead_of(&self, pending: &Pending<W>) -> bool {
+        let bucket = pending.acquire.bucket;
+        self.queues.next_place(bucket) != Place::HEAD
+            || !pending.is_look() && self.for_holds.next_place(bucket).units > 0
+    }
+
     /// Units that will be held once their grant commits, plus the units requested by hold waiters.
     pub(crate) fn uncertain_units(&self, bucket: BucketId) -> u64 {
         self.grants.units_to_hold(bucket).saturating_add(self.for_holds.next_place(bucket).units)
@@ -147,8 +154,8 @@ impl<W: Waiter> WaitingRequests<W> {
     pub(crate) fn wake_behind(&mut self, bucket: BucketId, now: ShardTime) {
         self.for_holds.wake(bucket);
 
-        // The queue cannot advance while a request waits for a grant, so waking it would only spin.
-        if !self.grants.is_waiting(bucket) {
+        // Waking a blocked queue would only spin.
+        if !self.grants.blocks_queue(bucket) {
             self.queues.wake(bucket, now);
         }
     }
