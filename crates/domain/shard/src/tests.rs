@@ -19,8 +19,8 @@ use parking_lot::Mutex;
 
 use super::*;
 use tollgate_limiter::{
-    AcquireOrigin, Algorithm, Budget, Calendar, CalendarUnit, ClockReading, Consistency, Key, LeaderOptions, Limit,
-    LimitId, LimitName, Limits, OnUnavailable, Pace, Quota, SettlementId, TenantId,
+    AcquireOrigin, Algorithm, BucketStatus, Budget, Calendar, CalendarUnit, ClockReading, Consistency, Key,
+    LeaderOptions, Limit, LimitId, LimitName, Limits, OnUnavailable, Pace, Quota, SettlementId, TenantId,
 };
 
 type Output = Result<String, Box<dyn Error>>;
