@@ -387,11 +387,18 @@ impl PendingGrants {
 
     /// Returns the units of the bucket's uncommitted permits, including any that expired with a renewal pending.
     pub(super) fn pending_units(&self, bucket: BucketId, granted: &LimitState, now: ShardTime) -> u64 {
-        let known = granted.permits(bucket.key);
+        let (pending, known) = (self.pending(bucket), granted.permits(bucket.key));
+        if pending.is_empty() {
+            return 0;
+        }
+
+        // New permits need no search, which would make a burst of requests take cubic time.
+        let newest = known.iter().map(|known| known.id).max();
         let stands = |permit: &Permit| {
-            known.iter().any(|known| known.id == permit.id && (known.expires > now || known == permit))
+            Some(permit.id) <= newest
+                && known.iter().any(|known| known.id == permit.id && (known.expires > now || known == permit))
         };
-        let unknown = self.pending(bucket).iter().filter(|permit| !stands(permit));
+        let unknown = pending.iter().filter(|permit| !stands(permit));
         unknown.fold(0, |sum, permit| sum.saturating_add(permit.units))
     }
 
