@@ -159,7 +159,7 @@ impl<W: Waiter> Shard<W> {
         if pending.is_contended(uncertain) {
             let until = *pending.hold_until.get_or_insert(now.plus(pending.acquire.hold_wait_ns));
             if until > now && self.waiting.for_holds.has_room(bucket) {
-                return self.waiting.for_holds.join(pending);
+                return self.waiting.for_holds.join(Pending { grant_until: None, ..pending });
             }
 
             // After its wait, deny a request that cannot fit however the holds end. Its status shows the worst case.
@@ -183,7 +183,7 @@ impl<W: Waiter> Shard<W> {
 
     /// Decides the requests that waited for the committed grant. Those that must wait again keep their order.
     pub(crate) fn decide_granted(&mut self, leading: &mut Leading<'_>) {
-        // Requests that must queue again keep their positions, ahead of later ones.
+        // Requests that must queue again, or wait for holds, keep their positions, ahead of later ones.
         let mut turned_away = Vec::new();
         let mut places: BTreeMap<BucketId, Place> = BTreeMap::new();
         let mut behind_queues: BTreeMap<BucketId, Vec<Pending<W>>> = BTreeMap::new();
@@ -203,10 +203,14 @@ impl<W: Waiter> Shard<W> {
 
             let turned = places.get(&bucket).copied().unwrap_or(Place::HEAD);
             let place = turned.behind_all(self.waiting.grants.place_of(&pending));
+            let (units, for_holds) = (pending.units(), self.waiting.for_holds.next_place(bucket).units);
             self.decide_at(leading, pending, place, |_, turn, at| {
                 places.insert(bucket, turned.behind(turn.units));
                 turned_away.push((turn, at));
             });
+            if self.waiting.for_holds.next_place(bucket).units > for_holds {
+                places.insert(bucket, turned.behind(units));
+            }
 
             self.waiting.wake_behind(bucket, leading.now);
         }
@@ -242,7 +246,7 @@ impl<W: Waiter> Shard<W> {
     /// Decides the queued requests whose turn has come.
     pub(crate) fn decide_queued(&mut self, leading: &mut Leading<'_>) {
         let now = leading.now;
-        while let Some(turn) = self.waiting.queues.take_due(now) {
+        while let Some(mut turn) = self.waiting.queues.take_due(now) {
             if turn.request.waiter.is_gone() {
                 turn.request.release_permit(leading);
                 self.came_back(turn.bucket, now);
@@ -253,6 +257,11 @@ impl<W: Waiter> Shard<W> {
                 // An earlier request waits for a grant. Its decision wakes this queue again.
                 self.waiting.queues.rejoin(turn, now.plus(self.options.deadline_ns));
                 continue;
+            }
+
+            if self.waiting.grants.is_waiting(turn.bucket) {
+                // It follows a pending permit. One slow commit must not fail the whole queue.
+                turn.request.grant_until = Some(turn.until.max(now.plus(self.options.deadline_ns)));
             }
 
             self.decide_at(leading, turn.request, Place::HEAD, |queues, turn, at| {
