@@ -25,6 +25,7 @@ impl<W: Waiter> Shard<W> {
         if self.waiting.queues.next_place(bucket) != Place::HEAD
             && matches!(leading.state().algorithm(bucket.limit), Some(Algorithm::Concurrency { .. }))
         {
+            self.waiting.queues.wake(bucket, leading.now);
             self.decide_queued(leading);
         }
         self.decide(leading, pending);
@@ -217,7 +218,7 @@ impl<W: Waiter> Shard<W> {
 
         turned_away.into_iter().rev().for_each(|(turn, at)| self.waiting.queues.rejoin(turn, at));
         for (bucket, mut later) in behind_queues {
-            self.waiting.wake_behind(bucket, leading.now);
+            self.waiting.wake(bucket, leading.now);
             self.decide_queued(leading);
             self.decide_after_holds(leading);
 

@@ -154,8 +154,8 @@ impl<W: Waiter> WaitingRequests<W> {
     pub(crate) fn wake_behind(&mut self, bucket: BucketId, now: ShardTime) {
         self.for_holds.wake(bucket);
 
-        // Waking a blocked queue would only spin.
-        if !self.grants.blocks_queue(bucket) {
+        // While nothing can be proposed, each step decides the grant waiters again, so waking their queue would spin.
+        if !self.grants.is_waiting(bucket) {
             self.queues.wake(bucket, now);
         }
     }
