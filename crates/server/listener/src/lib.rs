@@ -18,7 +18,7 @@ mod warning;
 pub use bearer::bearer_token;
 pub use client_io::ClientIo;
 pub use connection_table::{Admission, ConnectionTable};
-pub use disconnect::{GRACE, attend, gone};
+pub use disconnect::{GRACE, attend, attend_decision, gone};
 pub use interrupt::unless;
 pub use listener::{Listener, Port};
 pub use protocol::{Client, Protocol};

@@ -6,7 +6,7 @@ use futures::future::BoxFuture;
 use tokio::io::AsyncWriteExt;
 use tokio::time::Instant;
 use tollgate_gateway::{Gateway, Grant};
-use tollgate_listener::{ClientIo, SharedStream, attend};
+use tollgate_listener::{ClientIo, SharedStream, attend_decision};
 use tollgate_telemetry::Front;
 
 use crate::acquire::AcquireCall;
@@ -167,7 +167,7 @@ impl<'a> Executor<'a> {
         let mut batch = Batch::new(self.gateway, grant, 1);
         batch.push_acquire(call);
         let deciding = batch.decide(&self.session.buckets, &mut self.replies);
-        attend(self.socket, deciding).await.ok_or(Failure::Close(Close::Normal))?;
+        attend_decision(self.socket, deciding).await.ok_or(Failure::Close(Close::Normal))?;
 
         // The token may have been revoked during the wait. The buffer holds only this reply.
         self.session.authorize().inspect_err(|_| self.replies.bytes.clear())?;

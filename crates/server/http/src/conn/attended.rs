@@ -12,7 +12,7 @@ use futures::{FutureExt, StreamExt};
 use hyper::body::Incoming;
 use hyper::service::Service;
 use tollgate_api::Problem;
-pub(super) use tollgate_listener::{GRACE, attend};
+pub(super) use tollgate_listener::{GRACE, attend, attend_decision};
 use tollgate_listener::{SharedStream, gone};
 
 use crate::conn::routing::{Handling, Routing};

@@ -19,7 +19,7 @@ use tollgate_listener::{SharedStream, unless};
 use tollgate_llm_proxy::{AnswerBody, LlmProxy};
 
 use crate::access::refusal;
-use crate::conn::attended::{attend, given_up};
+use crate::conn::attended::{attend, attend_decision, given_up};
 use crate::conn::fast_calls::FastCall;
 use crate::conn::fast_forward_auth;
 use crate::conn::fast_head::{Call, Head, HeadCache, Received, Rules};
@@ -219,7 +219,7 @@ impl<'a> FastPath<'a> {
             on_wait();
             // Flush concurrently: this request must not delay earlier responses, and a slow reader must not prolong its
             // holds.
-            attend(self.socket, output.flush_and_watch()).await.unwrap_or(Ok(()))
+            attend_decision(self.socket, output.flush_and_watch()).await.unwrap_or(Ok(()))
         });
         match select(deciding, watching).await {
             Either::Left((decided, _)) => Ok(Some(decided)),
