@@ -281,7 +281,9 @@ impl<'a> Decisions<'a> {
             }
         }
         self.admit_group(&run, &mut shards);
-        self.decide_open(run.requests, &mut shards);
+        if self.decided < self.entries.len() {
+            self.decide_open(run.requests, &mut shards);
+        }
         drop(shards);
         locked.into_iter().for_each(|(_, lock)| lock.finish());
         Some(())

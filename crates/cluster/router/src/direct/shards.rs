@@ -10,6 +10,9 @@ use super::{BucketVerdict, USUAL_LIMITS};
 use crate::request::{Request, Resolved, ttl_ns};
 use crate::reservation::Part;
 
+/// Number of requests by which prefetching runs ahead. The buckets of a whole group would not stay in the L1 cache.
+const PREFETCH_LEAD: usize = 12;
+
 /// The shards that are ready for decisions.
 pub(super) struct Shards<'a> {
     deciding: SmallVec<[Deciding<'a>; USUAL_LIMITS]>,
@@ -51,12 +54,13 @@ impl<'a> Shards<'a> {
         }
         let place = |verdict: &BucketVerdict<'_>| usize::from(self.places[verdict.shard as usize]);
 
-        for (resolved, verdict) in buckets.iter().zip(&*verdicts) {
-            if let Some(Some((shard, _))) = warm.get(place(verdict)) {
-                shard.prefetch(resolved.bucket.key);
+        for ahead in 0..buckets.len() + PREFETCH_LEAD {
+            if let Some(Some((shard, _))) = verdicts.get(ahead).and_then(|verdict| warm.get(place(verdict))) {
+                shard.prefetch(buckets[ahead].bucket.key);
             }
-        }
-        for (resolved, verdict) in buckets.iter().zip(verdicts) {
+
+            let Some(index) = ahead.checked_sub(PREFETCH_LEAD) else { continue };
+            let (resolved, verdict) = (&buckets[index], &mut verdicts[index]);
             debug_assert_eq!((resolved.bucket.limit, resolved.cost), (limit, cost), "a group is mixed");
             if let Some(Some((shard, decided))) = warm.get_mut(place(verdict))
                 && !deferred.may_contain_any(std::slice::from_ref(resolved))
