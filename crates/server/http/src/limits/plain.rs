@@ -345,6 +345,22 @@ mod tests {
     }
 
     #[test]
+    fn the_full_parser_reads_repeated_requests_with_one_label_alike() {
+        let mut frame = vec![frames::VERSION];
+        let requests = ["a", "", "user-number-3", "ü", "5", "6", "7", "8"]
+            .map(|user| format!(r#"{{"labels":{{"user":"{user}"}},"endpoint":"users/list"}}"#));
+        for request in &requests {
+            frames::write_request(&mut frame, &parse_json(request.as_bytes()).expect("a valid request"));
+        }
+        assert_agrees(&frame, |plain, body| plain.read_frame(body), |body| frames::read_requests(body).ok());
+        assert_agrees(
+            format!(r#"{{"requests":[{}]}}"#, requests.join(",")).as_bytes(),
+            |plain, body| plain.read_list(body),
+            |body| Some(parse_json::<AcquireManyRequest<'_>>(body).ok()?.requests),
+        );
+    }
+
+    #[test]
     fn repeated_requests_count_against_the_maximum() {
         let (grant, other) = (Grant::default(), r#"{"endpoint":"e"}"#);
         for count in [MAX_REQUESTS, MAX_REQUESTS + 1] {

@@ -97,19 +97,36 @@ impl<'a> Template<'a> {
     /// Reads one request and appends its labels. A mismatch leaves both arguments partly advanced.
     #[inline(always)]
     fn read(&self, input: &mut impl Input<'a>, all: &mut Vec<Label<'a>>) -> Option<()> {
+        if let ([(name, _)], [(before, _)]) = (&*self.labels, &*self.gaps) {
+            all.push(((*name).into(), read_gap(input, before)?));
+        } else {
+            self.read_labels(input, all)?;
+        }
+        if self.tail.is_empty() { Some(()) } else { input.literal(self.tail) }
+    }
+
+    /// Appends the template's labels, and fills their gaps in the order of the input.
+    #[inline(always)]
+    fn read_labels(&self, input: &mut impl Input<'a>, all: &mut Vec<Label<'a>>) -> Option<()> {
         let first = all.len();
         all.extend(self.labels.iter().map(|&(name, value)| (name.into(), value.into())));
         let labels = &mut all[first..];
         self.escaped.iter().for_each(|(value, index)| labels[*index].1 = value.clone().into());
 
         for (before, index) in &self.gaps {
-            input.literal(before)?;
-            let value = input.label_value()?;
-            validate_label_value(&value).ok()?;
-            labels[*index].1 = value;
+            labels[*index].1 = read_gap(input, before)?;
         }
-        if self.tail.is_empty() { Some(()) } else { input.literal(self.tail) }
+        Some(())
     }
+}
+
+/// Reads the literal `before`, and the valid label value that follows it.
+#[inline(always)]
+fn read_gap<'a>(input: &mut impl Input<'a>, before: &[u8]) -> Option<Cow<'a, str>> {
+    input.literal(before)?;
+    let value = input.label_value()?;
+    validate_label_value(&value).ok()?;
+    Some(value)
 }
 
 /// Like `slice::starts_with`, but avoids a `memcmp` call, which is slower for short literals.
