@@ -43,9 +43,29 @@ class _Constants(dict[str, int]):
 
 _constants = _Constants()
 
+#: The `RateLimit` and `RateLimit-Policy` headers, the remaining units, the reset time in milliseconds, and the limits.
+_Parsed = tuple[str, str, int, int, list[LimitAnswer]]
+
+#: Bounds on the cache of parsed responses: their number, and the bytes of each.
+MAX_CACHED, MAX_CACHED_BYTES = 64, 2048
+# Within one second, all full token buckets of a limit and shard give the same response.
+_cache: dict[bytes, _Parsed] = {}
+
 
 def read_admission(data: bytes) -> Optional[AcquireAnswer]:
     """Returns the decision, or None unless `data` is exactly one response in the expected format."""
+    parsed = _cache.get(data) or _parse(data)
+    if parsed is None:
+        return None
+    answer, fields = _new(AcquireAnswer), _DEFAULT_ANSWER.copy()
+    quota, policy, fields["remaining"], fields["reset_after_ms"], limits = parsed
+    fields["headers"], fields["limits"] = {"ratelimit": quota, "ratelimit-policy": policy}, [*limits]
+    _set(answer, "__dict__", fields)
+    return answer
+
+
+def _parse(data: bytes) -> Optional[_Parsed]:
+    """Parses a response, and caches it if it took one unit from a full bucket of its last limit."""
     match = _match_start(data.decode("latin-1"))
     if match is None:
         return None
@@ -69,8 +89,9 @@ def read_admission(data: bytes) -> Optional[AcquireAnswer]:
             return None
         name, capacity, remaining, reset, shard, comma = match.groups()
 
-    answer, fields = _new(AcquireAnswer), _DEFAULT_ANSWER.copy()
-    fields["headers"] = {"ratelimit": quota, "ratelimit-policy": policy}
-    fields["remaining"], fields["reset_after_ms"], fields["limits"] = least_units, longest_ms, limits
-    _set(answer, "__dict__", fields)
-    return answer
+    parsed = quota, policy, least_units, longest_ms, limits
+    if fields["remaining"] + 1 == fields["limit"] and len(data) <= MAX_CACHED_BYTES:
+        if len(_cache) >= MAX_CACHED:
+            _cache.clear()
+        _cache[data] = parsed
+    return parsed
