@@ -2,8 +2,9 @@
 
 use std::fs;
 use std::path::Path;
+use std::process::Command;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
 pub(crate) const PAGE: &str = "docs/reference/benchmarks.md";
 
@@ -20,6 +21,14 @@ fn replace_section(page: &str, command: &str, section: &str) -> Result<String> {
     let (before, rest) = page.split_once(&begin).with_context(|| format!("{PAGE} lacks the marker {begin}"))?;
     let (_, after) = rest.split_once(&end).with_context(|| format!("{PAGE} lacks the marker {end}"))?;
     Ok([before, &begin, section, &end, after].concat())
+}
+
+/// The last commit that changed the code. Publishing a table does not change it.
+pub(crate) fn commit(workspace: &Path) -> Result<String> {
+    let arguments = ["log", "-1", "--format=%h", "--", "crates", "Cargo.toml", "Cargo.lock"];
+    let output = Command::new("git").args(arguments).current_dir(workspace).output().context("cannot run git")?;
+    ensure!(output.status.success(), "cannot read the git history: {}", String::from_utf8_lossy(&output.stderr));
+    Ok(String::from_utf8(output.stdout)?.trim().to_owned())
 }
 
 /// The number and model of this machine's cores.

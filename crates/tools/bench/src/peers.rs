@@ -58,7 +58,8 @@ pub(crate) fn peers(args: &PeersArgs) -> Result<()> {
     println!("\nCPU µs per decision: median (min–max)\n\n{}", comparison::table(&comparisons));
     ensure!(failed.is_empty(), "failed rows: {}", failed.join(", "));
     if args.is_complete() {
-        return publish::publish(&workspace(), &comparisons, args.rounds, args.seconds);
+        let commit = crate::page::commit(&workspace())?;
+        return publish::publish(&workspace(), &commit, &comparisons, args.rounds, args.seconds);
     }
     println!("This was a partial run, so the documentation is unchanged.");
     Ok(())

@@ -59,7 +59,8 @@ pub(crate) fn scale(args: &ScaleArgs) -> Result<()> {
         if *part == Part::Memory && baseline.is_none() {
             println!("The baseline was skipped, so this table is not published.");
         } else {
-            page::update(&workspace(), part.command(), &format!("\n{table}\nMeasured on {}.\n\n", page::hardware()?))?;
+            let caption = format!("Measured at commit `{}` on {}.", page::commit(&workspace())?, page::hardware()?);
+            page::update(&workspace(), part.command(), &format!("\n{table}\n{caption}\n\n"))?;
         }
     }
     Ok(())

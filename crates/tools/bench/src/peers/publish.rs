@@ -13,10 +13,16 @@ use crate::page::{self, PAGE, hardware};
 /// Relative to the page.
 const CHART: &str = "images/peers.svg";
 
-pub(super) fn publish(workspace: &Path, comparisons: &[Comparison], rounds: u32, seconds: u64) -> Result<()> {
+pub(super) fn publish(
+    workspace: &Path,
+    commit: &str,
+    comparisons: &[Comparison],
+    rounds: u32,
+    seconds: u64,
+) -> Result<()> {
     let section = format!(
         "\n![Tollgate's CPU per decision relative to each peer]({CHART})\n\n{}\n\
-         Measured with `--rounds {rounds} --seconds {seconds}` on {}.\n\
+         Measured at commit `{commit}` with `--rounds {rounds} --seconds {seconds}` on {}.\n\
          The peers are Redis {REDIS_VERSION}, throttlecrab {THROTTLECRAB_VERSION} and nginx {NGINX_VERSION}.\n\n",
         table(comparisons),
         hardware()?,
@@ -47,8 +53,9 @@ mod tests {
 
         let rounds = vec![Sample { decisions: 1, cpu: Duration::from_micros(777), ..Sample::default() }; 2];
         let samples = Samples { tollgate: rounds.clone(), peer: rounds, ..Samples::default() };
-        publish(copy.path(), &[Comparison::new(&ROWS[0], &samples)?], 5, 3)?;
+        publish(copy.path(), "c0ffee", &[Comparison::new(&ROWS[0], &samples)?], 5, 3)?;
         assert!(fs::read_to_string(&page)?.contains("777 (777–777)"));
+        assert!(fs::read_to_string(&page)?.contains("at commit `c0ffee`"));
         assert!(fs::read_to_string(page.with_file_name(CHART))?.contains(ROWS[0].title));
         Ok(())
     }
