@@ -118,8 +118,7 @@ impl<W: Waiter> Shard<W> {
     /// too.
     fn fits_behind_grants(&self, pending: &Pending<W>, status: &BucketStatus) -> bool {
         let (waiting, bucket) = (&self.waiting, pending.acquire.bucket);
-        let is_next =
-            waiting.queues.next_place(bucket) == Place::HEAD && waiting.for_holds.next_place(bucket).units == 0;
+        let is_next = !waiting.has_queue_ahead_of(pending);
 
         // The leader reports a 1 ns wait for a request that fits but is not first.
         !pending.is_look() && waiting.grants.is_waiting(bucket) && is_next && status.retry_after_ns <= 1
