@@ -78,10 +78,19 @@ def test_changing_a_decision_does_not_affect_a_later_equal_response() -> None:
         admission = read_admission(response())
         assert admission is not None
         assert isinstance(admission.headers, dict)
-        admission.limits.clear()
+        vars(admission.limits.pop()).clear()
         admission.headers.clear()
     assert list(_cache) == [response()]
     check(response())
+
+
+def test_only_the_response_of_a_full_bucket_is_parsed_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    full, used = response(), response(limits=[OTHER])
+    first = read_admission(full)
+    assert first
+    assert read_admission(used)
+    monkeypatch.setattr("tollgate._admission._parse", lambda _: None)
+    assert (read_admission(full), read_admission(used)) == (first, None)
 
 
 def test_the_response_cache_is_bounded() -> None:

@@ -43,12 +43,12 @@ class _Constants(dict[str, int]):
 
 _constants = _Constants()
 
-#: The `RateLimit` and `RateLimit-Policy` headers, the remaining units, the reset time in milliseconds, and the limits.
-_Parsed = tuple[str, str, int, int, list[LimitAnswer]]
+#: The `RateLimit` and `RateLimit-Policy` headers, the remaining units, the reset time, and each limit's fields.
+_Parsed = tuple[str, str, int, int, list[dict[str, object]]]
 
 #: Bounds on the cache of parsed responses: their number, and the bytes of each.
 MAX_CACHED, MAX_CACHED_BYTES = 64, 2048
-# Within one second, all full token buckets of a limit and shard give the same response.
+# Until the `Date` header changes, all full token buckets of a limit and shard give the same response.
 _cache: dict[bytes, _Parsed] = {}
 
 
@@ -58,14 +58,19 @@ def read_admission(data: bytes) -> Optional[AcquireAnswer]:
     if parsed is None:
         return None
     answer, fields = _new(AcquireAnswer), _DEFAULT_ANSWER.copy()
-    quota, policy, fields["remaining"], fields["reset_after_ms"], limits = parsed
-    fields["headers"], fields["limits"] = {"ratelimit": quota, "ratelimit-policy": policy}, [*limits]
+    quota, policy, fields["remaining"], fields["reset_after_ms"], states = parsed
+    limits = []
+    for state in states:
+        limit = _new(LimitAnswer)
+        _set(limit, "__dict__", state.copy())
+        limits.append(limit)
+    fields["headers"], fields["limits"] = {"ratelimit": quota, "ratelimit-policy": policy}, limits
     _set(answer, "__dict__", fields)
     return answer
 
 
 def _parse(data: bytes) -> Optional[_Parsed]:
-    """Parses a response, and caches it if it took one unit from a full bucket of its last limit."""
+    """Parses a response. Caches the result if the last limit's bucket lacks only one unit."""
     match = _match_start(data.decode("latin-1"))
     if match is None:
         return None
@@ -76,12 +81,11 @@ def _parse(data: bytes) -> Optional[_Parsed]:
     # The decision repeats the figures of one of its limits.
     limits, least_units, longest_ms = [], int(least), int(longest)
     while True:
-        limit, fields = _new(LimitAnswer), _DEFAULT_LIMIT.copy()
+        fields = _DEFAULT_LIMIT.copy()
         fields["name"], fields["limit"], fields["shard"] = name, _constants[capacity], _constants[shard]
         fields["remaining"] = least_units if remaining == least else int(remaining)
         fields["reset_after_ms"] = longest_ms if reset == longest else int(reset)
-        _set(limit, "__dict__", fields)
-        limits.append(limit)
+        limits.append(fields)
         if comma is None:
             break
         match = _match_next(match.string, match.end())
