@@ -23,12 +23,17 @@ fn replace_section(page: &str, command: &str, section: &str) -> Result<String> {
     Ok([before, &begin, section, &end, after].concat())
 }
 
-/// The last commit that changed the code. Publishing a table does not change it.
+/// The last commit that changed the code, followed by `-dirty` if the code has uncommitted changes.
 pub(crate) fn commit(workspace: &Path) -> Result<String> {
-    let arguments = ["log", "-1", "--format=%h", "--", "crates", "Cargo.toml", "Cargo.lock"];
-    let output = Command::new("git").args(arguments).current_dir(workspace).output().context("cannot run git")?;
-    ensure!(output.status.success(), "cannot read the git history: {}", String::from_utf8_lossy(&output.stderr));
-    Ok(String::from_utf8(output.stdout)?.trim().to_owned())
+    let git = |arguments: &[&str]| {
+        let mut command = Command::new("git");
+        command.args(arguments).args(["--", "crates", "Cargo.toml", "Cargo.lock"]).current_dir(workspace);
+        let output = command.output().context("cannot run git")?;
+        ensure!(output.status.success(), "cannot read the git history: {}", String::from_utf8_lossy(&output.stderr));
+        Ok(String::from_utf8(output.stdout)?.trim().to_owned())
+    };
+    let suffix = if git(&["status", "--porcelain"])?.is_empty() { "" } else { "-dirty" };
+    Ok(git(&["log", "-1", "--format=%h"])? + suffix)
 }
 
 /// The number and model of this machine's cores.

@@ -47,6 +47,7 @@ impl Part {
 
 /// Prints a table for each part, and writes it to the documentation.
 pub(crate) fn scale(args: &ScaleArgs) -> Result<()> {
+    let commit = page::commit(&workspace())?;
     let (binary, baseline) = args.binaries.prepare()?;
     for part in Part::value_variants().iter().filter(|part| args.only.is_none_or(|only| only == **part)) {
         let rows = match part {
@@ -59,7 +60,7 @@ pub(crate) fn scale(args: &ScaleArgs) -> Result<()> {
         if *part == Part::Memory && baseline.is_none() {
             println!("The baseline was skipped, so this table is not published.");
         } else {
-            let caption = format!("Measured at commit `{}` on {}.", page::commit(&workspace())?, page::hardware()?);
+            let caption = format!("Measured at commit `{commit}` on {}.", page::hardware()?);
             page::update(&workspace(), part.command(), &format!("\n{table}\n{caption}\n\n"))?;
         }
     }
