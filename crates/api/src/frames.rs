@@ -124,6 +124,7 @@ pub fn write_compact_result<'a>(
 pub fn write_single_result(frame: &mut Vec<u8>, limit: CompactLimit<'_>) -> Option<()> {
     const HEAD_BYTES: usize = STATUS_BYTES + 3;
     const TAIL_BYTES: usize = 12 + STATUS_BYTES;
+    /// Six vector stores, with space for a name of 31 bytes.
     const MAX_BYTES: usize = 96;
 
     let CompactLimit { name, limit: capacity, shard, status } = limit;
@@ -131,7 +132,7 @@ pub fn write_single_result(frame: &mut Vec<u8>, limit: CompactLimit<'_>) -> Opti
         return write_compact_result(frame, status, [Some(limit)].into_iter());
     }
 
-    // Growing the frame once, by a constant, leaves no other bounds to check.
+    // Growing the frame once, by a constant, leaves no other bounds to check. The first byte stays as the tag.
     let start = frame.len();
     frame.extend_from_slice(&[COMPACT; MAX_BYTES]);
     let (head, rest) = frame.last_chunk_mut::<MAX_BYTES>()?.split_at_mut(HEAD_BYTES);

@@ -22,8 +22,8 @@ pub(super) fn set_options(stream: &TcpStream, options: &TcpOptions) -> io::Resul
     Ok(())
 }
 
-/// Lets Linux acknowledge several segments at once, until the connection next falls idle. It would otherwise send a packet
-/// for each read, because no data flows back to carry the acknowledgement.
+/// Delays ACKs until the connection is next idle. Linux would otherwise send a packet for each read, because no data
+/// flows back to carry the ACK.
 pub(super) fn delay_acknowledgements(stream: &TcpStream) {
     // A failure only costs packets.
     #[cfg(target_os = "linux")]
