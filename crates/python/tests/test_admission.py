@@ -89,7 +89,7 @@ def test_only_the_response_of_a_full_bucket_is_parsed_once(monkeypatch: pytest.M
     first = read_admission(full)
     assert first
     assert read_admission(used)
-    monkeypatch.setattr("tollgate._admission._parse", lambda _: None)
+    monkeypatch.setattr("tollgate._admission._match_start", lambda _: None)
     assert (read_admission(full), read_admission(used)) == (first, None)
 
 

@@ -43,34 +43,17 @@ class _Constants(dict[str, int]):
 
 _constants = _Constants()
 
-#: The `RateLimit` and `RateLimit-Policy` headers, the remaining units, the reset time, and each limit's fields.
-_Parsed = tuple[str, str, int, int, list[dict[str, object]]]
-
 #: Bounds on the cache of parsed responses: their number, and the bytes of each.
 MAX_CACHED, MAX_CACHED_BYTES = 64, 2048
-# Until the `Date` header changes, all full token buckets of a limit and shard give the same response.
-_cache: dict[bytes, _Parsed] = {}
+#: Responses with one limit, whose bucket was full. They are equal for a whole shard until the `Date` header changes.
+_cache: dict[bytes, AcquireAnswer] = {}
 
 
 def read_admission(data: bytes) -> Optional[AcquireAnswer]:
     """Returns the decision, or None unless `data` is exactly one response in the expected format."""
-    parsed = _cache.get(data) or _parse(data)
-    if parsed is None:
-        return None
-    answer, fields = _new(AcquireAnswer), _DEFAULT_ANSWER.copy()
-    quota, policy, fields["remaining"], fields["reset_after_ms"], states = parsed
-    limits = []
-    for state in states:
-        limit = _new(LimitAnswer)
-        _set(limit, "__dict__", state.copy())
-        limits.append(limit)
-    fields["headers"], fields["limits"] = {"ratelimit": quota, "ratelimit-policy": policy}, limits
-    _set(answer, "__dict__", fields)
-    return answer
+    if _cache and (cached := _cache.get(data)) is not None:
+        return _copy(cached)
 
-
-def _parse(data: bytes) -> Optional[_Parsed]:
-    """Parses a response. Caches the result if the last limit's bucket lacks only one unit."""
     match = _match_start(data.decode("latin-1"))
     if match is None:
         return None
@@ -81,11 +64,12 @@ def _parse(data: bytes) -> Optional[_Parsed]:
     # The decision repeats the figures of one of its limits.
     limits, least_units, longest_ms = [], int(least), int(longest)
     while True:
-        fields = _DEFAULT_LIMIT.copy()
+        limit, fields = _new(LimitAnswer), _DEFAULT_LIMIT.copy()
         fields["name"], fields["limit"], fields["shard"] = name, _constants[capacity], _constants[shard]
         fields["remaining"] = least_units if remaining == least else int(remaining)
         fields["reset_after_ms"] = longest_ms if reset == longest else int(reset)
-        limits.append(fields)
+        _set(limit, "__dict__", fields)
+        limits.append(limit)
         if comma is None:
             break
         match = _match_next(match.string, match.end())
@@ -93,9 +77,22 @@ def _parse(data: bytes) -> Optional[_Parsed]:
             return None
         name, capacity, remaining, reset, shard, comma = match.groups()
 
-    parsed = quota, policy, least_units, longest_ms, limits
-    if fields["remaining"] + 1 == fields["limit"] and len(data) <= MAX_CACHED_BYTES:
+    answer, fields = _new(AcquireAnswer), _DEFAULT_ANSWER.copy()
+    fields["headers"] = {"ratelimit": quota, "ratelimit-policy": policy}
+    fields["remaining"], fields["reset_after_ms"], fields["limits"] = least_units, longest_ms, limits
+    _set(answer, "__dict__", fields)
+
+    if least_units + 1 == _constants[capacity] and len(limits) == 1 and len(data) <= MAX_CACHED_BYTES:
         if len(_cache) >= MAX_CACHED:
             _cache.clear()
-        _cache[data] = parsed
-    return parsed
+        _cache[data] = _copy(answer)
+    return answer
+
+
+def _copy(original: AcquireAnswer) -> AcquireAnswer:
+    """Returns a deep copy of a decision that has one limit."""
+    answer, limit, fields = _new(AcquireAnswer), _new(LimitAnswer), original.__dict__.copy()
+    _set(limit, "__dict__", fields["limits"][0].__dict__.copy())
+    fields["limits"], fields["headers"] = [limit], fields["headers"].copy()
+    _set(answer, "__dict__", fields)
+    return answer
