@@ -83,10 +83,15 @@ def read_admission(data: bytes) -> Optional[AcquireAnswer]:
     _set(answer, "__dict__", fields)
 
     if least_units + 1 == _constants[capacity] and len(limits) == 1 and len(data) <= MAX_CACHED_BYTES:
-        if len(_cache) >= MAX_CACHED:
-            _cache.clear()
-        _cache[data] = _copy(answer)
+        _store(data, answer)
     return answer
+
+
+def _store(data: bytes, answer: AcquireAnswer) -> None:
+    """Caches a copy of a decision. A full cache is emptied first, because most of its dates have passed."""
+    if len(_cache) >= MAX_CACHED:
+        _cache.clear()
+    _cache[data] = _copy(answer)
 
 
 def _copy(original: AcquireAnswer) -> AcquireAnswer:
