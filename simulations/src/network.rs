@@ -10,6 +10,7 @@ use tollgate_transport::{HelloRefusal, Inbound, NodeId, PeerAddress, Received, T
 
 use crate::kernel::Ms;
 use crate::random::Random;
+use crate::scenario::FAULTS_UNTIL;
 use crate::trace::Trace;
 use crate::wiretap::{Effect, Wiretap};
 
@@ -60,6 +61,8 @@ struct State {
     forgotten: BTreeSet<Link>,
     /// Messages under way, by when they are due.
     flying: BTreeMap<(Ms, u64), (Link, Bytes)>,
+    /// When the last frame of each link is due, among those that keep their order.
+    last_due: BTreeMap<Link, Ms>,
     sent: u64,
     inbound: BTreeMap<u64, mpsc::Sender<Received>>,
     trace: Trace,
@@ -79,6 +82,7 @@ impl Network {
             cut: BTreeSet::new(),
             forgotten: BTreeSet::new(),
             flying: BTreeMap::new(),
+            last_due: BTreeMap::new(),
             sent: 0,
             inbound: BTreeMap::new(),
             trace,
@@ -182,7 +186,12 @@ impl State {
         }
         let copies = 1 + u64::from(self.random.happens(duplication));
         for _ in 0..copies {
-            let due = self.now + delay + self.distance(link) + self.latency();
+            let mut due = self.now + delay + self.distance(link) + self.latency();
+
+            // A TCP connection keeps frames in order, so reordering is a fault and ends with the others.
+            if self.now > FAULTS_UNTIL && self.weather == Weather::FAIR && delay == 0 {
+                due = *self.last_due.entry(link).and_modify(|last| *last = due.max(*last)).or_insert(due);
+            }
             self.sent += 1;
             self.flying.insert((due, self.sent), (link, frame.clone()));
         }
@@ -238,5 +247,24 @@ impl Transport for NodeTransport {
 
     fn refusal(&self, _peer: NodeId) -> Option<HelloRefusal> {
         None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::trace::Detail;
+
+    #[test]
+    fn a_link_reorders_frames_only_until_the_faults_end() {
+        let network = Network::new(1, Trace::new(Detail::None));
+        let (_transport, mut inbound) = network.join(2);
+        for (now, is_ordered) in [(1, false), (FAULTS_UNTIL + 1, true)] {
+            network.deliver(now);
+            (0..50).for_each(|number| network.state().transmit((1, 2), &Bytes::from(vec![number]), 0));
+            network.deliver(now + 1);
+            let numbers: Vec<_> = std::iter::from_fn(|| Some(inbound.try_recv().ok()?.frame[0])).collect();
+            assert_eq!((numbers.len(), numbers.is_sorted()), (50, is_ordered));
+        }
     }
 }
