@@ -2,9 +2,9 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
+use xtask::history::git;
 
 pub(crate) const PAGE: &str = "docs/reference/benchmarks.md";
 
@@ -24,16 +24,10 @@ fn replace_section(page: &str, command: &str, section: &str) -> Result<String> {
 }
 
 /// The last commit that changed the code, followed by `-dirty` if the code has uncommitted changes.
-pub(crate) fn commit(workspace: &Path) -> Result<String> {
-    let git = |arguments: &[&str]| {
-        let mut command = Command::new("git");
-        command.args(arguments).args(["--", "crates", "Cargo.toml", "Cargo.lock"]).current_dir(workspace);
-        let output = command.output().context("cannot run git")?;
-        ensure!(output.status.success(), "cannot read the git history: {}", String::from_utf8_lossy(&output.stderr));
-        Ok(String::from_utf8(output.stdout)?.trim().to_owned())
-    };
-    let suffix = if git(&["status", "--porcelain"])?.is_empty() { "" } else { "-dirty" };
-    Ok(git(&["log", "-1", "--format=%h"])? + suffix)
+pub(crate) fn commit() -> Result<String> {
+    let of_code = |arguments: &[&str]| git(&[arguments, &["--", "crates", "Cargo.toml", "Cargo.lock"]].concat());
+    let suffix = if of_code(&["status", "--porcelain"])?.is_empty() { "" } else { "-dirty" };
+    Ok(of_code(&["log", "-1", "--format=%h"])?.trim().to_owned() + suffix)
 }
 
 /// The number and model of this machine's cores.

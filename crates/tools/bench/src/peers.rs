@@ -43,7 +43,7 @@ pub(crate) struct PeersArgs {
 
 /// Runs the selected rows and prints their table. A complete run also updates the documentation.
 pub(crate) fn peers(args: &PeersArgs) -> Result<()> {
-    let commit = crate::page::commit(&workspace())?;
+    let commit = args.is_complete().then(crate::page::commit).transpose()?;
     let setup = args.setup()?;
     let (mut comparisons, mut failed) = (Vec::new(), Vec::new());
     for row in args.selected_rows() {
@@ -58,7 +58,7 @@ pub(crate) fn peers(args: &PeersArgs) -> Result<()> {
 
     println!("\nCPU µs per decision: median (min–max)\n\n{}", comparison::table(&comparisons));
     ensure!(failed.is_empty(), "failed rows: {}", failed.join(", "));
-    if args.is_complete() {
+    if let Some(commit) = commit {
         return publish::publish(&workspace(), &commit, &comparisons, args.rounds, args.seconds);
     }
     println!("This was a partial run, so the documentation is unchanged.");

@@ -47,7 +47,7 @@ impl Part {
 
 /// Prints a table for each part, and writes it to the documentation.
 pub(crate) fn scale(args: &ScaleArgs) -> Result<()> {
-    let commit = page::commit(&workspace())?;
+    let commit = page::commit()?;
     let (binary, baseline) = args.binaries.prepare()?;
     for part in Part::value_variants().iter().filter(|part| args.only.is_none_or(|only| only == **part)) {
         let rows = match part {

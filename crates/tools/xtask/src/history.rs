@@ -17,7 +17,7 @@ pub fn export(commit: &str, folder: &Path) -> Result<()> {
 }
 
 /// Runs git in the workspace and returns its output.
-pub(crate) fn git(arguments: &[&str]) -> Result<String> {
+pub fn git(arguments: &[&str]) -> Result<String> {
     let output =
         Command::new("git").args(arguments).current_dir(workspace()).output().context("failed to start git")?;
     ensure!(output.status.success(), "git {}: {}", arguments.join(" "), String::from_utf8_lossy(&output.stderr));
