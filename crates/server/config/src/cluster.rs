@@ -140,6 +140,11 @@ impl Cluster {
         self.join.iter().chain(founders.map(|(_, address)| address)).collect()
     }
 
+    /// Returns whether the section names another node.
+    pub(super) fn names_peer(&self) -> bool {
+        self.join.is_some() || self.nodes.keys().any(|node| *node != self.node)
+    }
+
     pub(super) fn check(&self) -> Result<(), FieldError> {
         if self.node == 0 {
             return Err(FieldError::new("node", "must be at least 1"));

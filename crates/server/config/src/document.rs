@@ -44,6 +44,9 @@ pub(super) struct Document {
     pub(super) cors: Vec<String>,
     /// Whether the node serves the web console and accepts its session cookies. Default: `true`.
     pub(super) console: bool,
+    /// Whether a busy worker thread that competes for a core may use Linux's `SCHED_BATCH` policy. That saves CPU, but
+    /// can add latency beside CPU-bound processes. If omitted, it is on if `cluster.nodes` or `cluster.join` names a peer.
+    pub(super) batch_scheduling: Option<bool>,
     /// IP addresses or CIDR ranges of proxies whose `X-Forwarded-For` header is trusted, such as `10.0.0.0/8`.
     pub(super) trusted_proxies: Vec<AddressRange>,
     /// The endpoint and labels that `/v1/forward_auth` derives from a visitor's request.
@@ -122,6 +125,7 @@ impl Default for Document {
             hosts: Vec::new(),
             cors: Vec::new(),
             console: true,
+            batch_scheduling: None,
             trusted_proxies: Vec::new(),
             forward_auth: ForwardAuth::default(),
             connections: Connections::default(),

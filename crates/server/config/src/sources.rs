@@ -146,6 +146,7 @@ impl Sources {
             hosts: document.hosts,
             cors: document.cors,
             console: document.console,
+            batch_scheduling: document.batch_scheduling,
             trusted_proxies: document.trusted_proxies,
             forward_auth: document.forward_auth,
             connections: document.connections,

@@ -90,6 +90,9 @@ async fn run(config: Config, on_start: Option<OnStart<'_>>) -> Result<(), ServeE
     let _log = logging::start(&config)?;
     running::warn_about_limits(&config);
     forbid_core_dumps();
+    if config.uses_batch_scheduling() {
+        tollgate_system::enable_batch_scheduling();
+    }
 
     // Bind before opening storage, so that a port conflict is reported immediately.
     let credentials = running::watch(&config);

@@ -11,4 +11,4 @@ pub mod output;
 mod workers;
 
 pub use environment::{OsEntropy, SystemClock};
-pub use workers::{runtime, wake_worker};
+pub use workers::{enable_batch_scheduling, runtime, wake_worker};

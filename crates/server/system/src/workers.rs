@@ -7,6 +7,8 @@
 //! In return, it watches for the work that such a wake-up would have picked up.
 #![expect(clippy::disallowed_types, clippy::disallowed_methods, reason = "the simulation has its own runtime")]
 
+mod batch_scheduling;
+mod contention;
 mod standby;
 
 use std::io::{self, Write};
@@ -20,6 +22,7 @@ use rustix::time::{ClockId, clock_gettime};
 use tokio::io::AsyncReadExt;
 use tokio::runtime::{Builder, Handle, Runtime};
 
+pub use self::batch_scheduling::enable_batch_scheduling;
 use self::standby::{Observation, Standby, TICK};
 
 /// The workers of the first runtime. A node has only one.
@@ -85,7 +88,7 @@ impl Workers {
 
         let (parking, unparking) = (Arc::clone(&workers), Arc::clone(&workers));
         builder.on_thread_park(move || parking.before_park()).on_thread_unpark(move || unparking.after_unpark());
-        let runtime = builder.enable_all().build()?;
+        let runtime = builder.on_thread_start(batch_scheduling::reset_new_thread).enable_all().build()?;
         let mut rung = runtime.block_on(async { tokio::net::UnixStream::from_std(rung) })?;
         workers.count.store(runtime.metrics().num_workers(), Ordering::SeqCst);
         let answering = Arc::clone(&workers);
@@ -98,6 +101,7 @@ impl Workers {
     }
 
     fn before_park(&self) {
+        batch_scheduling::adapt(self.started.elapsed());
         self.turns.fetch_add(1, Ordering::Relaxed);
         let metrics = Handle::current().metrics();
         let is_last = self.idle.fetch_add(1, Ordering::SeqCst) + 1 == metrics.num_workers();

@@ -86,6 +86,9 @@ async fn listen(config: &Path) -> Result<()> {
 
 impl Replay {
     async fn serve(self, listener: &TcpListener) -> Result<()> {
+        if self.nodes > 1 {
+            tollgate_system::enable_batch_scheduling();
+        }
         let mut links = Vec::new();
         for address in self.running {
             links.push(Link::spawn(connect(address).await?));
