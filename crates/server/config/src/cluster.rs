@@ -141,7 +141,7 @@ impl Cluster {
     }
 
     /// Returns whether the section names another node.
-    pub(super) fn names_peer(&self) -> bool {
+    pub fn names_peer(&self) -> bool {
         self.join.is_some() || self.nodes.keys().any(|node| *node != self.node)
     }
 

@@ -212,7 +212,7 @@ async fn first_trust(
     }
 
     // A standalone node opens no peer port.
-    if config.nodes.len() < 2 && config.contacts().is_empty() {
+    if !config.names_peer() {
         return Ok(PeerTrust::Everybody);
     }
     let own = config.listens_at();

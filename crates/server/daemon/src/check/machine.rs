@@ -112,7 +112,7 @@ impl<'a> MachineCheck<'a> {
     }
 
     fn has_peers(&self) -> bool {
-        self.config.cluster.nodes.len() > 1 || !self.config.cluster.contacts().is_empty()
+        self.config.cluster.names_peer()
     }
 
     /// Looks up host names only on the node's machine.
