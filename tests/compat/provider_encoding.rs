@@ -8,7 +8,7 @@ use serde_json::{Value, from_value, json, to_string};
 use tollgate_config::{provider_from_document, route_from_document};
 use tollgate_node::{decode, encode};
 
-/// The layout of version 0.2.0.
+/// The layout of release `29a42c8`.
 const PROVIDER: &str = "\
     0b020000000800000000000000687474703a2f2f610000000000000000000105000000000000000000000000000000000000000058020000\
     00000000000000000000000000000000000000000000000001";

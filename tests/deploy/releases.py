@@ -112,7 +112,7 @@ def is_settled() -> bool:
 
 
 def install_with_one_config_map() -> None:
-    """Install the chart with the fixed ConfigMap name of version 0.2.0."""
+    """Install the chart with the fixed ConfigMap name of release `29a42c8`."""
     run("""cp -r deploy/helm/tollgate old; cd old/templates; rm config-check.yaml configmaps-earlier.yaml
         sed -i 's/tollgate.configName/tollgate.name/; /resource-policy/d' configmap.yaml statefulset.yaml""")
     roll("helm install tollgate ./old")

@@ -293,7 +293,7 @@ async fn each_tenant_submits_and_resumes_its_own_batch() {
     assert_eq!(node.requests.lock().len(), 4);
 }
 
-/// A batch as version 0.2.0 reports it.
+/// A batch as release `29a42c8` reports it.
 fn older_batch() -> Value {
     json!({"id": "batch_1", "queue": "mail", "status": "in_progress", "request_count": 1, "response_count": 0,
         "succeeded": 0, "failed": 0, "cancelled": 0, "expired": 0, "percent": 0, "input_tokens": 0,

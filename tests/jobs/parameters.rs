@@ -57,7 +57,7 @@ async fn each_legacy_provider_sends_its_own_config() {
     echo.send(Method::DELETE, "/provider/delete/one", "").await.assert(200, "");
     check("null", r#""min_p":0.5"#).await;
 
-    // Version 0.2.0 stored parameters among free-form notes.
+    // Release `29a42c8` stored parameters among free-form notes.
     let config = json!({"provider_name": "x", "queue_id": "old", "max_tokens": 3, "region": "eu"});
     let stored = json!({"id": "x", "kind": "openai", "base_url": echo.provider_url, "config": config});
     echo.send(Method::POST, "/v1/providers", &stored.to_string()).await.assert(201, "");

@@ -1,6 +1,6 @@
 //! The bucket key of an inline limit.
 //!
-//! A request's prefix, endpoint and labels give a base key, under which version 0.2.0 counted all of its inline limits.
+//! A request's prefix, endpoint and labels give a base key, under which `29a42c8` counted all of its inline limits.
 //! Everything else about a limit, except rate and burst, selects a variant of that key. Variants stay in the shard of
 //! their base key, so its leader can carry over the usage from before an upgrade.
 

@@ -368,7 +368,7 @@ impl Census {
         let mut known = self.known.lock();
         known.revisions.set_members(nodes);
 
-        // Every release with a revision reads extension 1. Version 0.2.0 has none, and shows it only by responding.
+        // Every release with a revision reads extension 1. Release `29a42c8` has none, and shows it only by responding.
         let have_all_responded = nodes.contains(&self.me) && leads_ns.len() == nodes.len();
         let has_extensions = have_all_responded || Feature::Renewals.is_in(known.revisions.common());
         let wall_lead_ns = known.wall_clocks.agree(leads_ns, nodes.len(), self.clock.mono_ns());

@@ -1,6 +1,6 @@
 //! Encoding extension 4: how its fields are stored and sent, and the fallback while a member lacks it.
 //!
-//! The fields are marked `#[serde(skip)]`, so each type keeps the layout of version 0.2.0. They follow the record in a
+//! The fields are marked `#[serde(skip)]`, so each type keeps the layout of `29a42c8`. They follow the record in a
 //! table, and the whole change or query result in a message between nodes.
 
 use serde::{Deserialize, Serialize};
@@ -50,7 +50,7 @@ impl Change {
         if self.uses_extension() { Self::Extended(Box::new(Extended(self))) } else { self }
     }
 
-    /// Returns the form that version 0.2.0 reads, or `None` if the change needs extension 4.
+    /// Returns the form that release `29a42c8` reads, or `None` if the change needs extension 4.
     pub fn without_extension(mut self) -> Option<Self> {
         match &mut self {
             Self::Report(reports) => reports.iter_mut().for_each(|report| strip(&mut report.result)),

@@ -94,7 +94,7 @@ pub struct Prices {
 }
 
 impl Prices {
-    /// Stands for an omitted `input` or `output`, which the stored format cannot express. Version 0.2.0 reads it as a
+    /// Stands for an omitted `input` or `output`, which the stored format cannot express. `29a42c8` reads it as a
     /// negligible price, so a rolling upgrade needs no encoding extension.
     const OMITTED: u64 = 1;
 

@@ -8,7 +8,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use crate::identity::Identity;
 use crate::topology::Topology;
 
-/// The first byte of the encoding. The first two values are the tags of the `Option` that version 0.2.0 stores.
+/// The first byte of the encoding. The first two values are the tags of the `Option` that release `29a42c8` stores.
 const EMPTY: u8 = 0;
 const FOUNDED: u8 = 1;
 /// The topology follows the identity. This is part of encoding extension 7.

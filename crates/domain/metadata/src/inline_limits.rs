@@ -1,4 +1,4 @@
-//! The registry of inline limits that version 0.2.0 keeps. It is part of the stored state, and nodes of that version
+//! The registry of inline limits that release `29a42c8` keeps. It is part of the stored state, and nodes of that build
 //! write to it during a rolling upgrade. Later versions bound inline limits for each tenant, in the gateway.
 
 use std::collections::BTreeMap;

@@ -9,7 +9,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 /// Maximum number of lanes with bounds. Bounds for further lanes are rejected.
 pub const MAX_BOUNDED_LANES: usize = 1_000;
 
-/// Flags in the first byte of the encoding. Without bounds, that byte equals the `bool` that version 0.2.0 stores.
+/// Flags in the first byte of the encoding. Without bounds, that byte equals the `bool` that release `29a42c8` stores.
 const FROZEN: u8 = 1;
 /// The bounds follow the flags. This is part of encoding extension 6.
 const HAS_BOUNDS: u8 = 2;

@@ -1,4 +1,4 @@
-//! The stored encoding of a limit. Without `max_loss` and `scope`, it matches version 0.2.0 byte for byte.
+//! The stored encoding of a limit. Without `max_loss` and `scope`, it matches release `29a42c8` byte for byte.
 
 use serde::{Deserialize, Serialize};
 

@@ -12,8 +12,8 @@ KEPT_CONNECTIONS = 100
 #: Idle timeout in seconds. Shorter than the server's, so the client closes first.
 KEPT_FOR = 5.0
 
-#: A node and a path. Each path has its own connections, because a 0.2.0 node never moves a connection back to its fast
-#: path.
+#: A node and a path. Each path has its own connections, because a `29a42c8` node never moves a connection back to its
+#: fast path.
 Route = tuple[str, str]
 
 

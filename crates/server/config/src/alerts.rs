@@ -123,7 +123,7 @@ impl Alerts {
         Ok(())
     }
 
-    /// Returns a warning for each route with a misspelt name. Version 0.2.0 starts with such a route, so it is no error.
+    /// Returns a warning for each route with a misspelt name. `29a42c8` starts with such a route, so it is no error.
     pub(super) fn warnings(&self) -> Vec<String> {
         let vocabulary = Vocabulary { rules: self.rules.keys().cloned().collect(), budget_labels: None };
         let routes = self.options().policy.routes;

@@ -168,7 +168,7 @@ fn entries(configured: &Configured) -> impl Iterator<Item = (&String, &u128)> {
     configured.iter().filter(|(name, _)| *name != MODIFIED && *name != INSTANCE)
 }
 
-/// Record key for the time of the last edit. Release 0.2.0 treats it as a deleted provider.
+/// Record key for the time of the last edit. Release `29a42c8` treats it as a deleted provider.
 const MODIFIED: &str = "modification time";
 
 /// Record key for a joining node's instance ID.

@@ -374,7 +374,7 @@ impl Gateway {
     /// Returns the tenant for job quotas and fair scheduling: `prefix`, or `prefix@id` for a token with labels.
     pub fn job_tenant(&self, grant: &Grant) -> String {
         let mut labels = grant.bound_labels().flat_map(|(name, value)| [name.as_str(), value.as_str()]).peekable();
-        // Version 0.2.0 would interpret the whole string as a prefix.
+        // Release `29a42c8` would interpret the whole string as a prefix.
         if labels.peek().is_none() || self.node.has_older_peer() {
             return grant.prefix().to_owned();
         }

@@ -141,7 +141,7 @@ pub(crate) fn lane_tenant(caller: &Grant, prefix: &str) -> Option<Tenant> {
     shares_prefix.then(|| Tenant::new([caller.prefix()].into_iter().chain(labels)))
 }
 
-/// Returns whether a bound token may report a batch of this lane. Batches that version 0.2.0 granted name no tenant.
+/// Returns whether a bound token may report a batch of this lane. Batches that `29a42c8` granted name no tenant.
 fn may_report(caller: &Grant, lane: &LaneName) -> bool {
     let covers_prefix = caller.bind(&lane.prefix, &mut Labels::default()).is_ok();
     covers_prefix && lane.tenant().is_none_or(|tenant| Some(tenant) == lane_tenant(caller, &lane.prefix))

@@ -181,7 +181,7 @@ impl Upload {
 
     fn add(&mut self, mut message: RawMessage) -> Result<(), FieldError> {
         message.validate()?;
-        // Workers of version 0.2.0 need the versioned path.
+        // Workers of release `29a42c8` need the versioned path.
         message.url = message.url.as_deref().map(versioned);
         let operation = operation_of(message.url.as_deref())?;
         if !message.cells.is_empty() && self.batch.options.columns.is_empty() {

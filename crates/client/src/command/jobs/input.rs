@@ -20,7 +20,7 @@ use crate::reply::Reply;
 /// The largest upload that a server accepts.
 const MAX_FILE_BYTES: u64 = 1 << 30;
 
-/// The settings of servers that only read JSON Lines, such as version 0.2.0.
+/// The settings of servers that only read JSON Lines, such as release `29a42c8`.
 const BASIC_SETTINGS: [&str; 6] = ["skip_invalid", "priority", "expires_in", "not_before", "webhook", "metadata"];
 
 /// A file to submit.

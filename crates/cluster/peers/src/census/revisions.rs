@@ -12,7 +12,7 @@ use tollgate_raft::NodeId;
 use super::generations::Generations;
 use crate::peers::wire::{Feature, REVISION};
 
-/// The revision that each peer last reported to one node; 0 for version 0.2.0.
+/// The revision that each peer last reported to one node; 0 for release `29a42c8`.
 pub(super) type Record = BTreeMap<NodeId, u32>;
 
 /// A [`Record`] on disk.

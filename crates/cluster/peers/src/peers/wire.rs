@@ -14,13 +14,13 @@ use tollgate_metadata::state::Change as ClusterChange;
 use tollgate_raft::{NodeId, RaftCall};
 use tollgate_shard::{ShardRequest, ShardResponse};
 
-/// The protocol revision: the number of message sets added since version 0.2.0.
+/// The protocol revision: the number of message sets added since release `29a42c8`.
 pub const REVISION: u32 = Feature::Probes as u32;
 
 /// A capability that older releases lack. Its value is the first [`REVISION`] that has it.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Feature {
-    /// Renewals, and the other messages that directly followed version 0.2.0.
+    /// Renewals, and the other messages that directly followed release `29a42c8`.
     Renewals = 1,
     /// Allowances and `max_loss`.
     Allowances = 2,
@@ -78,13 +78,13 @@ pub enum Request {
     /// extensions.
     CheckIn(CheckIn),
     /// From a founder without data whose cluster already exists. Returns `Option<bool>`: whether the sender is a
-    /// metadata voter. Version 0.2.0 responds with `()`.
+    /// metadata voter. Release `29a42c8` responds with `()`.
     IsVoter,
     /// A [`Request::CheckIn`] with the sender's [`REVISION`]. Returns `(CheckIn, u32)`, with the receiver's revision.
-    /// Version 0.2.0 responds with `()`.
+    /// Release `29a42c8` responds with `()`.
     CheckInAt(CheckIn, u32),
     /// Returns `Vec<ShardId>`: the shards to which the receiver has yet to charge its local fallback usage. Version
-    /// 0.2.0 responds with `()`.
+    /// `29a42c8` responds with `()`.
     OwedShards,
     /// From the metadata leader. Returns `Vec<(Labels, u64)>`: the budget buckets that the receiver's calls have used
     /// lately, each with the most units reserved since the last request. Requires revision 5.

@@ -1,4 +1,4 @@
-//! The stored encoding of a provider. Without the settings of extension 3, it matches version 0.2.0 byte for byte.
+//! The stored encoding of a provider. Without the settings of extension 3, it matches release `29a42c8` byte for byte.
 //!
 //! Field names matter too: the fingerprint of a configured provider is a hash of its JSON.
 

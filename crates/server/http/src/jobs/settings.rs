@@ -157,7 +157,7 @@ impl Settings {
         Ok(Some(webhook))
     }
 
-    /// Returns the idempotency digest of an upload. For JSON without settings it is the file's hash, as in 0.2.0.
+    /// Returns the idempotency digest of an upload. For JSON without settings it is the file's hash, as in `29a42c8`.
     pub(super) fn digest(&self, file: Digest, format: InputFormat) -> Digest {
         let mut given = self.given();
         given.retain(|name, value| name != "filename" && name != "format" && *value != Value::Bool(false));

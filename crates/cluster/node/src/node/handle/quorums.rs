@@ -5,7 +5,7 @@ use tollgate_limiter::Key;
 use super::Node;
 
 impl Node {
-    /// Returns whether a member is known to run version 0.2.0.
+    /// Returns whether a member is known to run release `29a42c8`.
     pub fn has_older_peer(&self) -> bool {
         self.census.has_older_peer()
     }

@@ -63,7 +63,7 @@ pub(super) async fn issue(
 ) -> Result<(), Problem> {
     let (node, present) = (gateway.node(), backup::definitions(gateway)?);
 
-    // Version 0.2.0 gave a restored token a new ID, and kept its name and creation time.
+    // Release `29a42c8` gave a restored token a new ID, and kept its name and creation time.
     let ids: BTreeSet<_> = wanted.iter().map(|new| new.id.as_str()).collect();
     let others = present.tokens.iter().filter(|(id, _)| !ids.contains(id));
     let others: BTreeSet<_> = others.map(|(_, token)| (token.name.clone(), token.created_ms)).collect();
