@@ -10,7 +10,6 @@ use serde::{Deserialize, Serialize};
 use tollgate_kv::{Store, StoreError};
 use tollgate_limiter::{Applied, ArrivalWitness, ClockReading, Command, ShardClock, ShardId, ShardTime, State};
 use tollgate_metadata::state::ClusterState;
-use tollgate_raft::codec::{DecodeError, decode};
 use tollgate_raft::{Arrival, Group, Machine, Replica, StoredGroup, StoredMachine};
 use tollgate_storage::GroupId;
 
@@ -44,11 +43,6 @@ impl Machine for ShardState {
 
     /// A follower's state serves only the local fallback and a new leader's clock recovery, which tolerate this lag.
     const FOLLOWER_LAG: Duration = Duration::from_millis(20);
-
-    // Repeats the default to compile it here, with full optimization: decisions wait for these commands.
-    fn decode_command(bytes: &[u8]) -> Result<Command, DecodeError> {
-        decode(bytes)
-    }
 
     fn apply(&mut self, command: &Command) -> Applied {
         self.0.apply(command)

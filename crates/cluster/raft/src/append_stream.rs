@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures::stream::{Stream, StreamExt, unfold};
 use openraft::entry::RaftEntry;
-use openraft::raft::{AppendEntriesResponse, StreamAppendResult};
+use openraft::raft::AppendResult;
 use tokio::time::{Instant, sleep_until};
 
 use crate::types::{AppendEntries, TypeConfig};
@@ -19,12 +19,12 @@ use crate::types::{AppendEntries, TypeConfig};
 ///
 /// A superseded request yields nothing. Openraft matches results by log position, so it could take that result for a
 /// confirmation of the later request, which would extend leases.
-pub(crate) fn append_stream<E, F: Future<Output = Result<AppendEntriesResponse<TypeConfig>, E>>>(
+pub(crate) fn append_stream<E, F: Future<Output = Result<AppendResult<TypeConfig>, E>>>(
     requests: impl Stream<Item = AppendEntries> + Unpin,
     send: impl Fn(AppendEntries) -> F + Copy,
     follower_lag: Duration,
     spans_regions: impl Fn() -> bool + Copy,
-) -> impl Stream<Item = Result<StreamAppendResult<TypeConfig>, E>> {
+) -> impl Stream<Item = Result<AppendResult<TypeConfig>, E>> {
     unfold(Some((requests.fuse(), Activity::default())), move |stream| async move {
         let (mut requests, mut activity) = stream?;
         let mut request = requests.next().await?;
@@ -40,12 +40,11 @@ pub(crate) fn append_stream<E, F: Future<Output = Result<AppendEntriesResponse<T
             });
             tokio::select! {
                 biased;
-                response = sending => {
+                result = sending => {
                     if last.is_some() {
                         activity.note_entries(Instant::now(), follower_lag);
                     }
                     let last = last.or(previous);
-                    let result = response.map(|response| response.into_stream_result(previous, last));
                     let is_accepted = matches!(result, Ok(Ok(matching)) if matching == last);
                     return Some((result, is_accepted.then_some((requests, activity))));
                 }
@@ -100,11 +99,7 @@ mod tests {
         let send = |request: AppendEntries| async move {
             sleep(4 * LAG).await;
             let fits = request.entries.iter().all(|entry| entry.index() <= 5);
-            Ok::<_, ()>(if fits {
-                AppendEntriesResponse::Success
-            } else {
-                AppendEntriesResponse::PartialSuccess(Some(id(5)))
-            })
+            Ok::<_, ()>(Ok(if fits { request.last_log_id() } else { Some(id(5)) }))
         };
         let results = append_stream(futures::stream::iter(requests), send, LAG, || spans_regions);
         results.map(|result| result.expect("sent").expect("accepted").expect("a position").index).collect().await
@@ -120,9 +115,9 @@ mod tests {
         });
         let send = |request: AppendEntries| {
             sent.lock()[usize::from(request.entries.is_empty())].push(start.elapsed().as_millis());
-            async {
+            async move {
                 sleep(Duration::from_millis(1)).await;
-                Ok::<_, ()>(AppendEntriesResponse::Success)
+                Ok::<_, ()>(Ok(request.last_log_id()))
             }
         };
         let results = append_stream(Box::pin(requests.flatten()), send, follower_lag, || false).count().await;

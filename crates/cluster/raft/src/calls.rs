@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use openraft::raft::{TransferLeaderRequest, VoteRequest};
+use openraft::raft::TransferLeaderRequest;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use crate::NodeId;
 use crate::types::{AppendEntries, SnapshotMeta, TypeConfig, Vote};
+use crate::wire::Candidacy;
 
 /// Timeout for sending one part of a snapshot.
 pub(crate) const SNAPSHOT_PART_DEADLINE: Duration = Duration::from_secs(5);
@@ -66,9 +67,9 @@ pub(crate) enum RaftRequest {
     /// From a leader: append entries. A heartbeat has none.
     Append(AppendEntries),
     /// From a candidate: request a vote.
-    Vote(VoteRequest<TypeConfig>),
+    Vote(Candidacy),
     /// From a prospective candidate: check whether the receiver would grant its vote.
-    PreVote(VoteRequest<TypeConfig>),
+    PreVote(Candidacy),
     /// From a leader that is stepping down: transfer leadership to the named node.
     TransferLeader(TransferLeaderRequest<TypeConfig>),
     /// From a leader: a part of a snapshot.

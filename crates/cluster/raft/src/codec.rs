@@ -8,7 +8,7 @@ use tollgate_storage::Progress;
 /// The current encoding version. Every incompatible change requires a new number.
 pub const VERSION: u8 = 11;
 
-/// The number of sets of enum variants added to this encoding since 0.2.0. A node writes these variants only while
+/// The number of sets of enum variants added to this encoding since `29a42c8`. A node writes these variants only while
 /// every node can read them.
 pub const EXTENSIONS: u32 = 7;
 
@@ -59,28 +59,30 @@ pub fn encode(value: &impl Serialize) -> Vec<u8> {
 }
 
 /// Encodes a value into `bytes`, an empty preallocated buffer.
-pub fn encode_into(value: &impl Serialize, mut bytes: Vec<u8>) -> Vec<u8> {
-    bytes.push(VERSION);
-    bincode::serde::encode_into_std_write(value, &mut bytes, configuration())
-        .expect("encoding internal types into memory cannot fail");
-    bytes
+pub fn encode_into(value: &impl Serialize, bytes: Vec<u8>) -> Vec<u8> {
+    encode_with(value, bytes, &mut |_| {})
 }
 
 /// Encodes a state of about `size_hint` bytes like [`encode`], and reports its progress.
 pub(crate) fn encode_state(state: &impl Serialize, size_hint: usize, progress: Progress<'_>) -> Vec<u8> {
-    let mut writer = StateWriter { bytes: Vec::with_capacity(size_hint), reported: 0, progress };
+    encode_with(state, Vec::with_capacity(size_hint), progress)
+}
+
+fn encode_with(value: &impl Serialize, bytes: Vec<u8>, progress: Progress<'_>) -> Vec<u8> {
+    let mut writer = Writer { bytes, reported: 0, progress };
     writer.bytes.push(VERSION);
-    bincode::serde::encode_into_writer(state, &mut writer, configuration()).expect("internal types are encodable");
+    bincode::serde::encode_into_writer(value, &mut writer, configuration()).expect("internal types are encodable");
     writer.bytes
 }
 
-struct StateWriter<'a> {
+/// The writer of all encodings. A second type would compile every encoder twice.
+struct Writer<'a> {
     bytes: Vec<u8>,
     reported: usize,
     progress: Progress<'a>,
 }
 
-impl bincode::enc::write::Writer for StateWriter<'_> {
+impl bincode::enc::write::Writer for Writer<'_> {
     #[inline]
     fn write(&mut self, bytes: &[u8]) -> Result<(), bincode::error::EncodeError> {
         /// Bytes between progress reports. Most writes are one integer, so reporting each would dominate the cost.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
 use openraft::alias::SnapshotOf;
-use openraft::raft::{AppendEntriesResponse, SnapshotResponse};
+use openraft::raft::SnapshotResponse;
 use parking_lot::Mutex;
 use serde::Serialize;
 
@@ -17,6 +17,7 @@ use crate::plausible::{is_append_plausible, is_plausible};
 use crate::receiving::{self, Turns};
 use crate::replica::Replica;
 use crate::types::{AppendEntries, LogId, NodeId, SnapshotData, TypeConfig};
+use crate::wire::AppendResponse;
 
 /// The replicas hosted by this node, indexed by group number.
 #[derive(Default)]
@@ -78,7 +79,7 @@ impl HostedGroups {
     }
 }
 
-/// Handles an append request or heartbeat, and records the contact if the sender is the current leader.
+/// Handles an append request or heartbeat, and records the commit position if the sender is the current leader.
 async fn append(group: &Replica, request: AppendEntries) -> HeartbeatAnswer {
     // Retried requests would otherwise accumulate in Raft while it waits for disk space.
     if group.takes_nothing() {
@@ -94,9 +95,8 @@ async fn append(group: &Replica, request: AppendEntries) -> HeartbeatAnswer {
     let _no_installation = if request.entries.is_empty() { None } else { Some(incoming.read().await) };
     let committed = request.leader_commit;
     let appended = group.raft().append_entries(request).await;
-    let answer = appended.map_err(stopped)?;
-    if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
-        group.leader_heard();
+    let answer = AppendResponse::of(&appended.map_err(stopped)?);
+    if answer.higher_vote().is_none() {
         group.note_commit(committed);
         group.check_fence().await;
     }
@@ -124,8 +124,8 @@ async fn answer(replica: &Replica, from: NodeId, request: RaftRequest, turns: &T
     let raft = replica.raft();
     match request {
         RaftRequest::Append(request) => encode(&append(replica, request).await),
-        RaftRequest::Vote(request) => encoded(raft.vote(request).await),
-        RaftRequest::PreVote(request) => encoded(raft.pre_vote(request).await),
+        RaftRequest::Vote(request) => encoded(raft.vote(request.into_request(replica.vote())).await),
+        RaftRequest::PreVote(request) => encoded(raft.pre_vote(request.into_request(replica.vote())).await),
         RaftRequest::TransferLeader(request) => encoded(raft.handle_transfer_leader(request).await),
         RaftRequest::Snapshot(part) => encode(&receive(replica, part, turns).await),
     }
@@ -169,9 +169,9 @@ async fn receive(
     {
         let commit = AppendEntries { vote, prev_log_id: Some(last), entries: Vec::new(), leader_commit: Some(last) };
         match append(group, commit).await? {
-            AppendEntriesResponse::Success => SnapshotResponse::new(vote),
-            AppendEntriesResponse::HigherVote(higher) => SnapshotResponse::new(higher),
-            AppendEntriesResponse::Conflict | AppendEntriesResponse::PartialSuccess(_) => {
+            AppendResponse::Success => SnapshotResponse::new(vote),
+            AppendResponse::HigherVote(higher) => SnapshotResponse::new(higher),
+            AppendResponse::Conflict | AppendResponse::PartialSuccess(_) => {
                 return Err(RaftRefusal::PartMissing);
             }
         }
@@ -203,7 +203,7 @@ mod tests {
 
     use openraft::Membership;
     use openraft::entry::RaftEntry;
-    use openraft::raft::{VoteRequest, VoteResponse};
+    use openraft::raft::VoteResponse;
     use tollgate_storage::{GroupId, MemoryStorage};
 
     use super::*;
@@ -211,6 +211,7 @@ mod tests {
     use crate::machine::Nothing;
     use crate::test_storage::Unheard;
     use crate::types::{Entry, SnapshotMeta, StoredMembership, Vote, leadership};
+    use crate::wire::Candidacy;
     use crate::{CallFailure, Calls, Founding, Host, HostOptions};
 
     struct Nobody;
@@ -244,7 +245,7 @@ mod tests {
     async fn append_until(group: &Replica, last: u64) {
         let entries = (0..=last).map(|index| Entry::new_blank(log_id(index))).collect();
         let request = AppendEntries { vote: vote(), prev_log_id: None, entries, leader_commit: None };
-        assert_eq!(append(group, request).await, Ok(AppendEntriesResponse::Success));
+        assert_eq!(append(group, request).await, Ok(AppendResponse::Success));
     }
 
     #[tokio::test]
@@ -272,7 +273,11 @@ mod tests {
         let open =
             async || host.open::<Nothing>(GroupId(1), Founding::Joined, Arc::new(|| ())).await.expect("it opens");
         let grants_vote = async |group: &Replica, last| {
-            let request = RaftRequest::Vote(VoteRequest::new(Vote::new(9, 3), Some(log_id(last))));
+            let request = RaftRequest::Vote(Candidacy {
+                vote: Vote::new(9, 3),
+                last_log_id: Some(log_id(last)),
+                is_transfer: false,
+            });
             let response: Result<VoteResponse<TypeConfig>, RaftRefusal> =
                 decode(&answer(group, 3, request, &Turns::default()).await).expect("it decodes");
             response.is_ok_and(|response| response.vote_granted)
@@ -283,7 +288,7 @@ mod tests {
         // The first of 500 entries says that this node's number is the only voter.
         let entries = vec![Entry::new_membership(log_id(0), Membership::new_with_defaults(vec![[2].into()], []))];
         let request = AppendEntries { vote: vote(), prev_log_id: None, entries, leader_commit: Some(log_id(500)) };
-        assert_eq!(append(&group, request).await, Ok(AppendEntriesResponse::Success));
+        assert_eq!(append(&group, request).await, Ok(AppendResponse::Success));
         for _start in 0..2 {
             tokio::time::sleep(Duration::from_secs(10)).await;
             assert_eq!((group.leadership(), group.term()), (None, 1));

@@ -4,19 +4,19 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::raft::AppendEntriesResponse;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use crate::calls::{Call, CallFailure, Calls, RaftCall, RaftRefusal};
 use crate::codec::decode;
-use crate::types::{AppendEntries, NodeId, TypeConfig};
+use crate::types::{AppendEntries, NodeId};
+use crate::wire::AppendResponse;
 
 /// How long the first heartbeat of a batch waits for the others.
 const GATHER: Duration = Duration::from_millis(1);
 
 /// The response to a heartbeat.
-pub(crate) type HeartbeatAnswer = Result<AppendEntriesResponse<TypeConfig>, RaftRefusal>;
+pub(crate) type HeartbeatAnswer = Result<AppendResponse, RaftRefusal>;
 
 /// Batches the heartbeats of all groups.
 pub(crate) struct Heartbeats {
@@ -43,7 +43,7 @@ impl Heartbeats {
         group: u32,
         request: AppendEntries,
         deadline: Duration,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, CallFailure> {
+    ) -> Result<AppendResponse, CallFailure> {
         let (answer, answered) = oneshot::channel();
         let is_first = {
             let mut waiting = self.waiting.lock();

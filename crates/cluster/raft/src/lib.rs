@@ -7,9 +7,7 @@
 //!
 //! Commands and their results reach openraft as bytes, so openraft is compiled once for all state machines.
 //!
-//! Correct operation depends on two openraft settings and one rule:
-//! - `enable_leader_restore: false`. Otherwise, a leader resumes its term after a power loss without its in-memory
-//!   state, and reuses log positions that a follower may already hold.
+//! Correct operation depends on one openraft setting and one rule:
 //! - `enable_pre_vote: true`. Otherwise, a partitioned node deposes a healthy leader when it reconnects.
 //! - Every proposal names its leadership, so it cannot be appended under a different one.
 
@@ -42,6 +40,7 @@ mod test_storage;
 #[cfg(test)]
 mod tests;
 mod types;
+mod wire;
 
 pub use arrivals::{Arrival, ReadClock};
 pub use calls::{CallFailure, Calls, RaftCall, RaftRefusal};

@@ -7,7 +7,6 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tollgate_kv::{Store, StoreError};
 
-use crate::codec::{DecodeError, decode};
 
 /// A deterministic state machine. The same commands must produce a byte-identical state on every replica.
 pub trait Machine: Clone + Default + DeserializeOwned + Send + Serialize + Sync + 'static {
@@ -25,15 +24,6 @@ pub trait Machine: Clone + Default + DeserializeOwned + Send + Serialize + Sync 
     /// How much later the followers of a busy group may apply a command. The leader uses this time to announce the commit
     /// with its next entry, which saves a round trip.
     const FOLLOWER_LAG: Duration = Duration::ZERO;
-
-    /// Decodes a command. The default is compiled in the crate that opens the group.
-    ///
-    /// # Errors
-    /// Fails if the bytes are not a valid command.
-    #[inline]
-    fn decode_command(bytes: &[u8]) -> Result<Self::Command, DecodeError> {
-        decode(bytes)
-    }
 
     /// Applies the next command of the log.
     fn apply(&mut self, command: &Self::Command) -> Self::Applied;

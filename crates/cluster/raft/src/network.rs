@@ -7,13 +7,12 @@ use futures::future::BoxFuture;
 use futures::stream::{BoxStream, FuturesUnordered, Stream};
 use futures::{FutureExt, StreamExt};
 use openraft::BasicNode;
-use openraft::alias::{LogIdOf, SnapshotOf, VoteOf};
-use openraft::entry::RaftEntry;
+use openraft::alias::{SnapshotOf, VoteOf};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest,
+    VoteResponse,
 };
 use openraft::vote::RaftLeaderId;
 use serde::de::DeserializeOwned;
@@ -30,6 +29,7 @@ use crate::heartbeats::Heartbeats;
 use crate::plausible::is_term;
 use crate::snapshot_parts::SnapshotParts;
 use crate::types::{NodeId, SnapshotData, TypeConfig, Vote};
+use crate::wire::{AppendResponse, Candidacy};
 
 /// The backoff for an unreachable node. It is short so that a healed partition is detected quickly, and a retry costs
 /// only one frame.
@@ -77,15 +77,6 @@ fn believe<A>(answer: A, own: &Vote, told: impl FnOnce(&A) -> Option<&Vote>) -> 
     if is_believed { Ok(answer) } else { Err(CallFailure::Refused(RaftRefusal::Implausible)) }
 }
 
-fn higher_vote(answer: &AppendEntriesResponse<TypeConfig>) -> Option<&Vote> {
-    match answer {
-        AppendEntriesResponse::HigherVote(vote) => Some(vote),
-        AppendEntriesResponse::Success | AppendEntriesResponse::PartialSuccess(_) | AppendEntriesResponse::Conflict => {
-            None
-        }
-    }
-}
-
 impl Remote {
     /// Returns whether this leader may be stale enough to mistake the target for the previous holder of its number.
     ///
@@ -117,7 +108,7 @@ impl RaftNetworkV2<TypeConfig> for Remote {
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
         self.append(request, option.soft_ttl()).await
     }
 
@@ -127,7 +118,7 @@ impl RaftNetworkV2<TypeConfig> for Remote {
         option: RPCOption,
     ) -> BoxFuture<
         's,
-        Result<BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>>, RPCError<TypeConfig>>,
+        Result<BoxStream<'s, Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>>, RPCError<TypeConfig>>,
     >
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
@@ -144,7 +135,7 @@ impl RaftNetworkV2<TypeConfig> for Remote {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.ask_for_vote(request.vote, RaftRequest::Vote(request), &option).await
+        self.ask_for_vote(request.vote, RaftRequest::Vote(Candidacy::of(&request)), &option).await
     }
 
     async fn pre_vote(
@@ -152,7 +143,7 @@ impl RaftNetworkV2<TypeConfig> for Remote {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.ask_for_vote(request.vote, RaftRequest::PreVote(request), &option).await
+        self.ask_for_vote(request.vote, RaftRequest::PreVote(Candidacy::of(&request)), &option).await
     }
 
     async fn full_snapshot(
@@ -193,38 +184,34 @@ impl Remote {
         &self,
         mut request: AppendEntriesRequest<TypeConfig>,
         deadline: Duration,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
         if self.network.check_quorum.is_silent() || self.may_mean_predecessor() {
             return Err(unreachable(&CallFailure::CheckQuorum).into());
         }
 
-        let own = request.vote;
-        if request.entries.is_empty() {
-            let Network { group, heartbeats, .. } = &self.network;
-            let answer = heartbeats.send(self.target, group.0, request, deadline).await;
-            let answer = answer.and_then(|answer| believe(answer, &own, higher_vote));
-            return answer.map_err(|error| unreachable(&error).into());
-        }
-
-        // Halve the batch until it fits in a frame. Raft sends the remaining entries in a later request.
-        let mut sent: Option<Option<LogIdOf<TypeConfig>>> = None;
-        loop {
-            let again = (request.entries.len() > 1).then(|| request.clone());
-            let answer = self.call(RaftRequest::Append(request), deadline).await;
-            match answer.and_then(|answer| believe(answer, &own, higher_vote)) {
-                Ok(AppendEntriesResponse::Success) => {
-                    return Ok(sent.map_or(AppendEntriesResponse::Success, AppendEntriesResponse::PartialSuccess));
-                }
-                Ok(answer) => return Ok(answer),
-                Err(CallFailure::TooLarge) if again.is_some() => {
-                    request = again.expect("checked by the match guard");
-                    request.entries.truncate(request.entries.len() / 2);
-                    debug_assert!(!request.entries.is_empty(), "half of several entries is at least one");
-                    sent = Some(request.entries.last().map(RaftEntry::log_id));
-                }
-                Err(error) => return Err(unreachable(&error).into()),
+        let (own, previous) = (request.vote, request.prev_log_id);
+        let (response, last) = loop {
+            let last = request.last_log_id();
+            if request.entries.is_empty() {
+                let Network { group, heartbeats, .. } = &self.network;
+                break (heartbeats.send(self.target, group.0, request, deadline).await, last);
             }
-        }
+
+            // Halve the batch until it fits in a frame. Raft sends the remaining entries in a later request.
+            let divisible = (request.entries.len() > 1).then(|| request.clone());
+            match (self.call(RaftRequest::Append(request), deadline).await, divisible) {
+                (Err(CallFailure::TooLarge), Some(whole)) => {
+                    request = whole;
+                    request.entries.truncate(request.entries.len() / 2);
+                }
+                (response, _) => break (response, last),
+            }
+        };
+        let result = response.and_then(|response| {
+            let response = believe(response, &own, AppendResponse::higher_vote)?;
+            response.into_result(previous, last).ok_or(RaftRefusal::Implausible.into())
+        });
+        result.map_err(|error| unreachable(&error).into())
     }
 
     async fn ask_for_vote(

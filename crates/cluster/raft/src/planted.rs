@@ -7,8 +7,6 @@ tollgate_planted_bugs::planted! {
     LogNotSynced = "log-not-synced",
     /// Entries are acknowledged before their sync completes.
     AcknowledgedBeforeSync = "acknowledged-before-sync",
-    /// A restarted leader resumes its term, which is openraft's default.
-    LeaderRestored = "leader-restored",
     /// Log writes do not wait for capacity in the write queue.
     FullDiskIsFatal = "full-disk-is-fatal",
     /// The log is purged before the corresponding records are durable.

@@ -51,10 +51,10 @@ fn is_log_of(vote: &Vote, log: Option<LogId>) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use openraft::raft::VoteRequest;
 
     use super::*;
     use crate::types::leadership;
+    use crate::wire::Candidacy;
 
     fn vote(term: u64, node: NodeId) -> Vote {
         Vote::new(term, node)
@@ -66,7 +66,9 @@ mod tests {
 
     #[test]
     fn what_no_replica_sends_is_refused() {
-        let ask = |term, node, last| RaftRequest::Vote(VoteRequest::new(vote(term, node), last));
+        let ask = |term, node, last| {
+            RaftRequest::Vote(Candidacy { vote: vote(term, node), last_log_id: last, is_transfer: false })
+        };
         let append = |prev_log_id, leader_commit| {
             let vote = vote(5, 2);
             RaftRequest::Append(AppendEntries { vote, prev_log_id, entries: Vec::new(), leader_commit })

@@ -17,8 +17,6 @@ use openraft::errors::{ClientWriteError, Fatal};
 use openraft::impls::ProgressResponder;
 use openraft::vote::RaftLeaderId;
 use openraft::{BasicNode, Config, ServerState, SnapshotPolicy, WatchChangeHandle};
-use parking_lot::Mutex;
-use tokio::time::Instant;
 use tollgate_storage::{GroupId, Storage};
 
 use crate::calls::Calls;
@@ -32,7 +30,7 @@ use crate::planted::Planted;
 use crate::receiving::{Receiving, drop_abandoned};
 use crate::replicated::GroupState;
 use crate::state_machine::{State, StateMachine};
-use crate::types::{LeaderId, LogId, NodeId, Payload, TypeConfig};
+use crate::types::{LeaderId, LogId, NodeId, Payload, TypeConfig, Vote};
 
 /// The log growth that triggers a snapshot. If the state is larger, its size is the threshold instead. This keeps
 /// restarts fast without writing more bytes for snapshots than for the log.
@@ -92,8 +90,6 @@ pub struct Replica {
     calls: Arc<dyn Calls>,
     /// The replica's start time, on openraft's clock.
     started: InstantOf<TypeConfig>,
-    /// The time of the last contact with the leader.
-    heard: Mutex<Option<Instant>>,
     /// The first commit index that a leader reported after the start.
     first_commit: OnceLock<u64>,
     /// Held while the members are being changed.
@@ -153,7 +149,6 @@ impl Replica {
                 check_quorum,
                 calls,
                 started: openraft::Instant::now(),
-                heard: Mutex::default(),
                 first_commit: OnceLock::new(),
                 changing: tokio::sync::Mutex::default(),
                 may_campaign: AtomicBool::new(fence.is_none()),
@@ -192,7 +187,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Returns whether this replica joined an existing group. False for data that version 0.2.0 created.
+    /// Returns whether this replica joined an existing group. False for data that `29a42c8` created.
     pub fn has_joined(&self) -> bool {
         self.fence.is_some()
     }
@@ -242,6 +237,11 @@ impl Replica {
     /// Returns the current term.
     pub fn term(&self) -> u64 {
         self.raft.metrics().borrow_watched().current_term
+    }
+
+    /// Returns the latest vote that this replica has stored.
+    pub(crate) fn vote(&self) -> Vote {
+        self.raft.metrics().borrow_watched().vote
     }
 
     /// Returns the index of the last applied log entry, or 0 if there is none.
@@ -452,15 +452,15 @@ fn check_complete(group: GroupId, storage: &dyn Storage, state: &dyn GroupState)
 fn config() -> Config {
     Config {
         cluster_name: "tollgate".to_owned(),
-        // `Replica::beat` sends the heartbeats, at a higher rate. `heartbeat_interval` sets only their timeout and, at
-        // a fifth of its value, the interval between timeout checks.
+        // `Replica::beat` sends the heartbeats, at a higher rate. `heartbeat_interval` sets only their timeout.
         enable_heartbeat: false,
         heartbeat_interval: 290,
         election_timeout_min: 300,
         election_timeout_max: 600,
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: KEPT_ENTRIES,
-        enable_leader_restore: Some(Planted::LeaderRestored.is_made()),
+        // A restarted leader would otherwise campaign without a pre-vote, and could depose its successor.
+        enable_leader_restore: Some(false),
         enable_pre_vote: Some(true),
         // Statistics that are never read. The default takes 800 KiB for each group.
         log_stage_capacity: Some(1),

@@ -216,7 +216,7 @@ pub(crate) trait ReplicatedState: GroupState {
     fn apply(
         &self,
         log_id: LogId,
-        payload: &EntryPayload<Payload, NodeId, openraft::BasicNode>,
+        payload: &EntryPayload<Payload, openraft::Membership<NodeId, openraft::BasicNode>>,
         is_wanted: bool,
     ) -> io::Result<Payload>;
 
@@ -251,7 +251,7 @@ impl<M: Machine> ReplicatedState for Replicated<M> {
     fn apply(
         &self,
         log_id: LogId,
-        payload: &EntryPayload<Payload, NodeId, openraft::BasicNode>,
+        payload: &EntryPayload<Payload, openraft::Membership<NodeId, openraft::BasicNode>>,
         is_wanted: bool,
     ) -> io::Result<Payload> {
         // Decode before taking the lock, which blocks readers.
@@ -259,7 +259,7 @@ impl<M: Machine> ReplicatedState for Replicated<M> {
             (EntryPayload::Normal(command), Some(old_state)) if encoding_3::is_old(&command.0) => {
                 (None, Some((command, old_state)))
             }
-            (EntryPayload::Normal(command), _) => (Some(M::decode_command(&command.0)?), None),
+            (EntryPayload::Normal(command), _) => (Some(decode(&command.0)?), None),
             (EntryPayload::Blank | EntryPayload::Membership(_), _) => (None, None),
         };
 

@@ -10,9 +10,6 @@ use super::Replica;
 use crate::planted::Planted;
 use crate::types::{LeaderId, TypeConfig};
 
-/// The time without leader contact after which the election timer is enabled. The election timeout is longer.
-const UNHEARD: Duration = Duration::from_millis(250);
-
 impl Replica {
     /// Returns when a quorum last confirmed this node as leader. Returns `None` if it is not the leader, is
     /// unconfirmed, or has not applied its predecessors' entries.
@@ -21,19 +18,7 @@ impl Replica {
         self.quorum_acked().filter(|_| self.knows_all(leadership) || Planted::ConfirmedBeforeCatchUp.is_made())
     }
 
-    /// Records contact with the leader.
-    pub(crate) fn leader_heard(&self) {
-        *self.heard.lock() = Some(Instant::now());
-    }
-
-    fn is_leader_heard(&self) -> bool {
-        let heard = *self.heard.lock();
-        heard.is_some_and(|heard| heard.elapsed() < UNHEARD)
-    }
-
-    /// Sends heartbeats if this node is the leader. Enables the election timer if no leader has made contact recently.
-    ///
-    /// The timer fires many times a second for each group, so it is disabled while the group has a leader.
+    /// Sends heartbeats if this node is the leader.
     ///
     /// A leader that has lost its quorum suspends heartbeats, except for periodic probes. Otherwise, its followers
     /// would never start an election and the group could not commit (Ongaro's dissertation, 6.2).
@@ -45,7 +30,6 @@ impl Replica {
             }
 
             let leadership = self.leadership();
-            self.raft.runtime_config().tick(leadership.is_none() && !self.is_leader_heard());
             let acked = leadership.and_then(|_| self.quorum_acked());
             let is_silent = self.check_quorum.is_due(leadership, acked, Instant::now());
 

@@ -3,16 +3,17 @@
 use futures::FutureExt;
 use openraft::Membership;
 use openraft::entry::RaftEntry;
-use openraft::raft::{AppendEntriesResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest};
+use openraft::raft::{TransferLeaderRequest, TransferLeaderResponse};
 use tokio::time::timeout;
 
 use super::harness::{GROUP, Node, entries, log_id, ms, run, vote};
 use crate::calls::{Call, RaftRequest, SnapshotPart};
 use crate::types::{AppendEntries, Entry, LogId, SnapshotMeta, TypeConfig, Vote};
+use crate::wire::{AppendResponse, Candidacy};
 use crate::{Founding, RaftCall, RaftRefusal, leadership};
 
-fn candidacy(term: u64) -> VoteRequest<TypeConfig> {
-    VoteRequest::new(Vote::new(term, 2), None)
+fn candidacy(term: u64) -> Candidacy {
+    Candidacy { vote: Vote::new(term, 2), last_log_id: None, is_transfer: false }
 }
 
 /// A snapshot up to entry 1 without data, for replicas that do not install it.
@@ -32,7 +33,7 @@ async fn votes_entries_and_snapshots_are_acknowledged_only_after_their_sync() {
     let node = Node::new();
     let group = node.open(Founding::LateFounder).await;
     node.append(entries(0..1)).await.expect("the group runs");
-    let candidacy = VoteRequest { last_log_id: Some(log_id(9)), ..candidacy(6) };
+    let candidacy = Candidacy { last_log_id: Some(log_id(9)), ..candidacy(6) };
 
     for request in [RaftRequest::Append(entries(1..3)), snapshot(), RaftRequest::Vote(candidacy)] {
         run(&group, 2_000).await;
@@ -56,7 +57,7 @@ async fn a_full_disk_rejects_requests_until_it_has_room() {
     assert_eq!(node.receive::<()>(RaftRequest::Vote(candidacy(6))).await, Err(RaftRefusal::DiskFull));
 
     node.storage.room.open(&Ok(()));
-    assert_eq!(appending.await, Ok(AppendEntriesResponse::Success));
+    assert_eq!(appending.await, Ok(AppendResponse::Success));
     assert!(!group.takes_nothing());
 }
 

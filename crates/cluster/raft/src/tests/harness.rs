@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use openraft::entry::RaftEntry;
-use openraft::raft::{AppendEntriesResponse, SnapshotResponse, VoteResponse};
+use openraft::raft::{SnapshotResponse, VoteResponse};
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -21,6 +21,7 @@ use crate::codec::{decode, encode};
 use crate::heartbeats::HeartbeatAnswer;
 use crate::test_storage::TestStorage;
 use crate::types::{AppendEntries, Entry, LogId, Payload, TypeConfig, Vote};
+use crate::wire::AppendResponse;
 use crate::{
     CallFailure, Calls, Events, Founding, Group, GroupEvent, GroupStartError, Host, HostOptions, HostedGroups, Machine,
     NodeId, RaftCall, RaftRefusal, Replica, StoredMachine, leadership,
@@ -75,9 +76,8 @@ pub(super) struct Script {
 
 impl Script {
     fn respond(&self, call: &Call) -> Result<Vec<u8>, CallFailure> {
-        let appended = || -> HeartbeatAnswer {
-            Ok(self.higher_vote.map_or(AppendEntriesResponse::Success, AppendEntriesResponse::HigherVote))
-        };
+        let appended =
+            || -> HeartbeatAnswer { Ok(self.higher_vote.map_or(AppendResponse::Success, AppendResponse::HigherVote)) };
         Ok(match call {
             Call::Heartbeats(heartbeats) => encode(&heartbeats.iter().map(|_| appended()).collect::<Vec<_>>()),
             Call::Group(_, RaftRequest::Append(request))

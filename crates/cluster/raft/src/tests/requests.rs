@@ -7,8 +7,7 @@ use openraft::BasicNode;
 use openraft::alias::SnapshotOf;
 use openraft::errors::ReplicationClosed;
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
-use openraft::raft::AppendEntriesResponse::{HigherVote, PartialSuccess, Success};
-use openraft::raft::VoteRequest;
+use openraft::raft::{AppendError, VoteRequest};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -19,6 +18,7 @@ use crate::heartbeats::Heartbeats;
 use crate::leadership;
 use crate::network::{Network, Remote};
 use crate::types::{SnapshotData, SnapshotMeta, TypeConfig, Vote};
+use crate::wire::AppendResponse::Success;
 
 async fn connect(script: Script) -> (Remote, Arc<Mutex<Script>>, Arc<CheckQuorum>) {
     let (peers, check_quorum) = (Arc::new(Mutex::new(script)), Arc::default());
@@ -47,12 +47,9 @@ fn snapshot() -> SnapshotOf<TypeConfig, SnapshotData> {
 
 #[tokio::test(start_paused = true)]
 async fn an_oversized_append_is_halved_and_reports_only_the_entries_sent() {
-    for (most, expected) in [
-        (8, Some(Success)),
-        (7, Some(PartialSuccess(Some(log_id(3))))),
-        (1, Some(PartialSuccess(Some(log_id(0))))),
-        (0, None),
-    ] {
+    for (most, expected) in
+        [(8, Some(Ok(Some(log_id(7))))), (7, Some(Ok(Some(log_id(3))))), (1, Some(Ok(Some(log_id(0))))), (0, None)]
+    {
         let (mut remote, ..) = connect(Script { max_entries: Some(most), ..Script::default() }).await;
         assert_eq!(remote.append_entries(entries(0..8), option()).await.ok(), expected, "{most} entries fit");
     }
@@ -68,7 +65,10 @@ async fn a_higher_vote_is_reported_but_silence_and_an_implausible_vote_are_error
         let (expected, candidacy) = (higher_vote.filter(|_| is_reported), || VoteRequest::new(vote(), None));
 
         for count in [0, 1] {
-            assert_eq!(remote.append_entries(entries(0..count), option()).await.ok(), expected.map(HigherVote));
+            assert_eq!(
+                remote.append_entries(entries(0..count), option()).await.ok(),
+                expected.map(|vote| Err(AppendError::HigherVote(vote)))
+            );
         }
         assert_eq!(remote.vote(candidacy(), option()).await.ok().map(|response| response.vote), expected);
         assert_eq!(remote.pre_vote(candidacy(), option()).await.ok().map(|response| response.vote), expected);
