@@ -46,19 +46,9 @@ if [ "$cpu" != "$(uname -m)" ]; then
     rustup target add "$target"
 fi
 
-# The image has a size bound, so the largest crates that the release profile leaves unoptimized are built for size.
-# This is not part of the profile, which also builds the client for the benchmarks.
 set --
-for package in tollgate-client tollgate-daemon tollgate-demo tollgate-config tollgate-example-provider \
-    tollgate-notify tollgate-replay clap_builder lettre minijinja rust_xlsxwriter serde-saphyr; do
-    set -- "$@" --config "profile.dist.package.$package.opt-level='z'"
-done
-
-# Link-time optimization runs at the level of the binary's own crate, which therefore stays at 3.
 if [ -n "$guidance" ]; then
-    set -- "$@" --config "profile.dist.lto='thin'"
-else
-    set -- "$@" --config "profile.dist.package.tollgate.opt-level='z'"
+    set -- --config "profile.dist.lto='thin'"
 fi
 
 # The toolchain's LLD merges identical functions. Packed relocations require glibc 2.36.

@@ -1,24 +1,15 @@
-//! Checks the settings that keep the first build short and the `dist` profile fully optimized.
-
-use std::collections::BTreeSet;
+//! Checks the settings that keep the first build short and its binary small.
 
 use crate::cargo;
 
 const MANIFEST: &str = include_str!("../../Cargo.toml");
 
-/// The packages that a profile overrides, with their optimization levels.
-fn levels(profile: &str) -> BTreeSet<(&'static str, &'static str)> {
-    let header = format!("[profile.{profile}.package]");
-    let table = MANIFEST.lines().skip_while(|line| *line != header).skip(1).take_while(|line| !line.starts_with('['));
-    table.filter_map(|line| line.split_once(".opt-level = ")).collect()
-}
-
+/// Cargo resets `strip` for a package with an override, and crates at levels 2 and 3 share no generic functions.
 #[test]
-fn dist_undoes_every_lower_level_of_release() {
-    let lowered = levels("release").into_iter().filter(|(_, level)| *level != "3");
-    let expected: BTreeSet<_> = lowered.map(|(package, _)| (package, "3")).collect();
-    assert!(!expected.is_empty());
-    assert_eq!(levels("dist"), expected);
+fn the_release_profiles_treat_all_packages_alike() {
+    let overrides = ["profile.release.package", "profile.dist.package"];
+    assert!(MANIFEST.contains("[profile.release]"));
+    assert!(!overrides.iter().any(|table| MANIFEST.contains(table)), "remove the overrides for single packages");
 }
 
 #[test]

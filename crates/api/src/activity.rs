@@ -82,7 +82,6 @@ pub struct DecisionCounts {
 
 impl DecisionCounts {
     /// Adds `other` to these counts.
-    #[inline]
     pub fn include(&mut self, other: Self) {
         self.allowed += other.allowed;
         self.denied += other.denied;

@@ -77,8 +77,6 @@ impl Backup {
     ///
     /// # Errors
     /// Fails if the format version is unsupported or the backup is malformed.
-    // Inline, so that this large and rarely used parser is not compiled with full optimization.
-    #[inline]
     pub fn parse(text: &[u8]) -> Result<Self, Problem> {
         let Versioned { format } = parse_json(text)?;
         if format != BACKUP_FORMAT {

@@ -36,10 +36,7 @@ pub enum BodyError {
 /// # Errors
 /// Returns a [`BodyError`] that identifies the invalid field, if any. Long messages are truncated.
 pub fn parse_json<'de, T: Deserialize<'de>>(body: &'de [u8]) -> Result<T, BodyError> {
-    match serde_json::from_slice(body) {
-        Ok(Object(value)) => Ok(value),
-        Err(error) => Err(locate::<T>(body).unwrap_or_else(|| describe(None, &error))),
-    }
+    parse(body).map(|Object(value)| value).map_err(|(path, error)| describe(path, &error))
 }
 
 /// Parses a JSON value located at the path `place` in a body, such as `messages[3]`.
@@ -47,19 +44,23 @@ pub fn parse_json<'de, T: Deserialize<'de>>(body: &'de [u8]) -> Result<T, BodyEr
 /// # Errors
 /// See [`parse_json`]. The field path starts with `place`.
 pub fn parse_value<'de, T: Deserialize<'de>>(value: &'de [u8], place: &str) -> Result<T, BodyError> {
-    serde_json::from_slice(value).map_err(|error| {
-        let mut deserializer = serde_json::Deserializer::from_slice(value);
-        let located = serde_path_to_error::deserialize::<_, T>(&mut deserializer).err();
-        let path = located.and_then(|located| known_path(located.path()));
+    parse(value).map_err(|(path, error)| {
         describe(Some(path.map_or_else(|| place.to_owned(), |path| format!("{place}.{path}"))), &error)
     })
 }
 
-/// Parses `body` again with path tracking and returns the error. `None` if the error comes after the object.
-fn locate<'de, T: Deserialize<'de>>(body: &'de [u8]) -> Option<BodyError> {
-    let mut deserializer = serde_json::Deserializer::from_slice(body);
-    let error = serde_path_to_error::deserialize::<_, Object<T>>(&mut deserializer).err()?;
-    Some(describe(known_path(error.path()), error.inner()))
+/// Parses a whole document. An error comes with the path of its field, if it has one.
+///
+/// The path is always tracked, because a second parser without it would double the code for every type.
+fn parse<'de, T: Deserialize<'de>>(json: &'de [u8]) -> Result<T, (Option<String>, serde_json::Error)> {
+    let mut deserializer = serde_json::Deserializer::from_slice(json);
+    let value = serde_path_to_error::deserialize(&mut deserializer).map_err(with_known_path)?;
+    deserializer.end().map_err(|error| (None, error))?;
+    Ok(value)
+}
+
+fn with_known_path(error: serde_path_to_error::Error<serde_json::Error>) -> (Option<String>, serde_json::Error) {
+    (known_path(error.path()), error.into_inner())
 }
 
 /// Returns the path without the `?` that marks an unreadable key, or `None` for the root.

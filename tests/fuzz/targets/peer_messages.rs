@@ -1,17 +1,17 @@
 //! Fuzzes the decoding of peer messages.
 #![no_main]
 
-use tollgate_peers::peers::decoding::{decode_notice, decode_request};
-use tollgate_raft::codec::encode;
+use tollgate_peers::peers::wire::{Notice, Request};
+use tollgate_raft::codec::{decode, encode};
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
     // Sets may come in any order. Encoded once, a request stays as it is.
-    if let Ok(request) = decode_request(bytes) {
+    if let Ok(request) = decode::<Request>(bytes) {
         let encoded = encode(&request);
-        let again = decode_request(&encoded).expect("what was encoded decodes");
+        let again = decode::<Request>(&encoded).expect("what was encoded decodes");
         assert_eq!(encode(&again), encoded);
     }
-    if let Ok(notice) = decode_notice(bytes) {
+    if let Ok(notice) = decode::<Notice>(bytes) {
         drop(encode(&notice));
     }
 });

@@ -305,12 +305,14 @@ impl Router {
 
     /// Decides deferred requests, and returns the results in order. Requests with one limit also keep their order at its
     /// bucket.
-    pub async fn route_many(&self, requests: &[Deferred<'_>]) -> Vec<Result<Verdict, AcquireError>> {
-        if requests.len() == 1 && self.may_batch(requests) {
-            self.batch(requests).verdicts().await
-        } else {
-            self.route_in_runs(requests).await
-        }
+    pub fn route_many<'a>(&'a self, requests: &'a [Deferred<'_>]) -> BoxFuture<'a, Vec<Result<Verdict, AcquireError>>> {
+        Box::pin(async move {
+            if requests.len() == 1 && self.may_batch(requests) {
+                self.batch(requests).verdicts().await
+            } else {
+                self.route_in_runs(requests).await
+            }
+        })
     }
 
     /// Sends consecutive immediate requests as one batch, and each other request by itself.
@@ -623,7 +625,8 @@ fn check_capacity(matched: &[Matched]) -> Result<(), AcquireError> {
     }
 }
 
-/// Counts a single unnamed inline limit where version 0.2.0 does, so that all nodes use one bucket during a rolling upgrade.
+/// Counts a single unnamed inline limit where commit `29a42c8` does, so that all nodes use one bucket during a rolling
+/// upgrade.
 fn use_base_key(request: &Request<'_>, matched: &mut [Matched]) {
     if matches!(request.inline, [only] if only.name == LimitName::inline())
         && let Some(last) = matched.last_mut()

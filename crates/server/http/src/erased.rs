@@ -30,15 +30,15 @@ macro_rules! erased {
     };
 }
 
-/// Defines a table of routes that are part of the OpenAPI document. The attributes apply to its function `add_to`.
+/// Defines a table of routes that are part of the OpenAPI document.
 ///
 /// Each handler needs a `utoipa::path` attribute with the same method and path. Only tests compile those attributes.
 macro_rules! documented {
     ($(#[$attribute:meta])* $table:ident { $($method:ident $path:literal => $module:ident::$handler:ident,)+ }) => {
+        $(#[$attribute])*
         pub(crate) struct $table;
 
         impl $table {
-            $(#[$attribute])*
             fn add_to(router: Router<Arc<Gateway>>) -> Router<Arc<Gateway>> {
                 router$(.route($path, axum::routing::$method($crate::erased::erased!($module::$handler))))+
             }

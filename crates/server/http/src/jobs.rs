@@ -37,21 +37,18 @@ pub(crate) fn compression() -> CompressionLayer<impl Predicate> {
 }
 
 /// The batch APIs of OpenAI and Anthropic.
-#[inline]
 pub(crate) fn provider_protocols() -> Router<Arc<Gateway>> {
     let router = openai::router().merge(anthropic::router());
     router.layer(compression())
 }
 
 /// The native API of the batch service.
-#[inline]
 pub(crate) fn router() -> Router<Arc<Gateway>> {
     Jobs::add_to(Router::new()).layer(compression())
 }
 
 documented! {
     /// The routes of queues, batches, messages and workers.
-    #[inline]
     Jobs {
         post "/v1/queues" => queues::create,
         get "/v1/queues" => queues::list,

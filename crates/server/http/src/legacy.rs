@@ -29,7 +29,6 @@ const ROOT: &str = "/api/v1";
 const MAX_PROBLEM_BYTES: usize = 1 << 20;
 
 /// Returns the routes of the legacy API.
-#[inline]
 pub(super) fn router() -> Router<Arc<Gateway>> {
     let calls = Router::new()
         .route("/message/batch", post(erased!(messages::submit_batch)))

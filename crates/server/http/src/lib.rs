@@ -67,8 +67,6 @@ pub struct Api {
 impl Api {
     /// Builds the full API. `llm` serves LLM calls and `jobs` serves batch jobs. `pages` restricts browser requests,
     /// and `proxies` determines client addresses. `labels` describes forward auth requests.
-    // Inlined to reduce build time: see the `routes` module.
-    #[inline]
     pub fn new(llm: Arc<LlmProxy>, jobs: JobDesk, pages: Pages, proxies: TrustedProxies, labels: &ForwardAuth) -> Self {
         Self::guarding(routes::router(Arc::clone(llm.gateway())), llm, jobs, pages, proxies, labels)
     }

@@ -1,9 +1,4 @@
 //! The route tables of the HTTP API.
-//!
-//! A handler is compiled in the crate that compiles the function that routes it, and an `#[inline]` function is compiled
-//! in its caller's crate. So the routes of [`Decisions`] get this crate's optimization. All others are routed by
-//! `#[inline]` functions and compile in `tollgate-daemon`, whose lower level shortens the first build. The largest
-//! helpers of their handlers are `#[inline]` for the same reason.
 
 use std::sync::Arc;
 
@@ -44,7 +39,6 @@ documented! {
 
 documented! {
     /// The routes that configure and observe a cluster.
-    #[inline]
     Management {
         post "/v1/explain" => explain::post,
         get "/v1/limits" => definitions::list,
@@ -129,7 +123,6 @@ documented! {
 }
 
 /// All routes but those of LLM calls in the providers' own formats.
-#[inline]
 pub(crate) fn router(gateway: Arc<Gateway>) -> Router {
     Management::add_to(Decisions::add_to(jobs::router()))
         .route("/openapi.json", axum::routing::get(erased!(index::document)))

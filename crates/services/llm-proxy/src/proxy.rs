@@ -96,7 +96,7 @@ impl LlmProxy {
     /// # Errors
     /// Fails if the call is invalid, a limit denies it, or no provider returns a usable response.
     pub fn call<'a>(&'a self, call: &'a Call<'a>) -> BoxFuture<'a, Result<Answer, CallError>> {
-        Box::pin(async move { self.call_within(call, None).await.answer })
+        Box::pin(async move { self.call_and_record(call, None).await.answer })
     }
 
     /// Returns a provider's last transient error on this node, if it is recent.
@@ -105,7 +105,15 @@ impl LlmProxy {
     }
 
     /// Like [`LlmProxy::call`], but reserves every request from `cost_limit`.
-    pub async fn call_within(&self, call: &Call<'_>, cost_limit: Option<&dyn CostLimit>) -> CallOutcome {
+    pub fn call_within<'a>(
+        &'a self,
+        call: &'a Call<'a>,
+        cost_limit: Option<&'a dyn CostLimit>,
+    ) -> BoxFuture<'a, CallOutcome> {
+        Box::pin(self.call_and_record(call, cost_limit))
+    }
+
+    async fn call_and_record(&self, call: &Call<'_>, cost_limit: Option<&dyn CostLimit>) -> CallOutcome {
         let record = CallRecord {
             at_ms: self.caller.now_ms(),
             tenant: call.tenant.clone(),

@@ -49,7 +49,7 @@ enum Task {
         #[arg(long, value_name = "FILE")]
         binary: Option<PathBuf>,
     },
-    /// Upgrade a cluster under load from the oldest compatible release, built from its commit, and roll it back.
+    /// Upgrade a cluster under load from each older release, built from its commit, and roll it back.
     Upgrade(upgrade::UpgradeArgs),
     /// Run whole clusters in simulation, and shrink a failing run to the faults that matter.
     Sim(sim::SimArgs),
@@ -87,8 +87,7 @@ fn main() -> Result<()> {
         Task::Fuzz(args) => fuzz::fuzz(&args),
         Task::Sbom => components::list(),
         Task::Bench { arguments } => {
-            // Fully optimized: the program holds the load generators and the Rust client.
-            run(cargo(["run", "--locked", "--profile", "dist", "-p", "tollgate-bench", "--"]).args(arguments))
+            run(cargo(["run", "--locked", "--release", "-p", "tollgate-bench", "--"]).args(arguments))
         }
     }
 }

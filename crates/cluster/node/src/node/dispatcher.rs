@@ -18,7 +18,6 @@ use tollgate_metadata::view::View;
 use tollgate_peers::census::Census;
 use tollgate_peers::environment::Clock;
 use tollgate_peers::groups::{ShardGroup, seen_time};
-use tollgate_peers::peers::decoding::{decode_notice, decode_request};
 use tollgate_peers::peers::dedup_window::DedupWindow;
 use tollgate_peers::peers::heard_invalidations::HeardInvalidations;
 use tollgate_peers::peers::outbox::{Outbox, Outboxes};
@@ -29,7 +28,7 @@ use tollgate_peers::peers::wire::{
 };
 use tollgate_peers::quorum_watch::QuorumWatch;
 use tollgate_peers::shard::inbox::Inbox;
-use tollgate_raft::codec::encode;
+use tollgate_raft::codec::{decode, encode};
 use tollgate_raft::{HostedGroups, NodeId};
 use tollgate_router::denial_cache::DenialCache;
 use tollgate_router::node_slices::NodeSlices;
@@ -296,7 +295,7 @@ impl Handler for RpcHandler {
         from: tollgate_transport::NodeId,
         request: Bytes,
     ) -> impl Future<Output = Bytes> + Send + 'static {
-        let answer = match decode_request(&request) {
+        let answer = match decode::<Request>(&request) {
             Ok(request) => self.0.request(from.0, request),
             Err(error) => {
                 tracing::warn!(%from, %error, "failed to decode peer request");
@@ -307,7 +306,7 @@ impl Handler for RpcHandler {
     }
 
     fn notice(&self, from: tollgate_transport::NodeId, notice: Bytes) {
-        match decode_notice(&notice) {
+        match decode::<Notice>(&notice) {
             Ok(Notice::Batch(batch)) => self.0.batch(from.0, batch),
             Ok(Notice::Status { status, quorums, invalidations }) => {
                 self.0.status(from.0, status, &quorums);

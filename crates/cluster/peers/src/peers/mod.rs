@@ -1,7 +1,6 @@
 //! Peer messages, outgoing queues and the shard routing table.
 
 pub mod client;
-pub mod decoding;
 pub mod dedup_window;
 pub mod heard_invalidations;
 pub mod outbox;

@@ -40,7 +40,6 @@ pub(crate) async fn list(State(gateway): State<Arc<Gateway>>) -> axum::Json<Aler
     axum::Json(gateway.node().read_alerts(|ledger| answer(ledger, &options, evaluator, now_ms)))
 }
 
-#[inline]
 fn answer(ledger: &Ledger, options: &AlertOptions, evaluator: Option<u64>, now_ms: i64) -> AlertsAnswer {
     let hidden = ledger.suppressions_at(now_ms);
     let firing = |(subject, standing)| firing(subject, standing, options, &hidden);

@@ -19,7 +19,6 @@ const MAX_ENTRIES: usize = 1_000;
 const DEFAULT_ENTRIES: usize = 100;
 
 /// Converts an audit entry to the format of the API and the audit file.
-#[inline]
 pub fn audit_entry(entry: &AuditEntry) -> AuditEntryAnswer {
     let (action, subject, before, after) = event(&entry.event);
     AuditEntryAnswer {

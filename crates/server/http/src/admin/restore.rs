@@ -107,7 +107,6 @@ fn each<D, T>(
     Ok(values)
 }
 
-#[inline]
 fn read_provider(gateway: &Gateway, entry: &BackupProvider) -> Result<ConfiguredProvider, FieldError> {
     let (id, provider) = provider_from_document(&entry.provider).map_err(|error| error.within("provider"))?;
     let api_key = unseal("sealed_key", entry.sealed_key.as_deref(), |key| gateway.import_key(&id, &provider, key))?;

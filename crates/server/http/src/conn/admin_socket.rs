@@ -48,8 +48,6 @@ impl AdminSocket {
     }
 
     /// Serves requests until the future is dropped. Each connection uses the API that is current when it opens.
-    // Inlined to reduce build time: see the `routes` module.
-    #[inline]
     pub fn serve(self, mut apis: watch::Receiver<Api>) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let for_operator = |api: &Api| api.router.clone().layer(Extension(Origin::Operator));

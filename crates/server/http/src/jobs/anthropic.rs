@@ -39,7 +39,6 @@ const MAX_LISTED: usize = 1_000;
 const USUAL_LIMIT: usize = 20;
 
 /// Returns the routes of the Message Batches API.
-#[inline]
 pub(super) fn router() -> Router<Arc<Gateway>> {
     Router::new()
         .route("/anthropic/v1/messages/batches", post(erased!(create)).get(erased!(list)))

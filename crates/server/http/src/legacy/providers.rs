@@ -84,7 +84,6 @@ impl OlderProvider {
 
     /// Converts to a native provider document. `model` is the queue's model name, which becomes an alias for this
     /// provider's model.
-    #[inline]
     fn document(&self, id: String, queue: &str, model: Option<&str>) -> Result<ProviderDocument, ProblemResponse> {
         let endpoint = self.config.endpoint();
         let kind = kind_of(&self.provider_type, endpoint.is_some()).ok_or_else(|| {
@@ -316,7 +315,6 @@ async fn replace(gateway: &Gateway, mut document: ProviderDocument, keeps_key: b
 }
 
 /// Returns the provider with `change` applied. `config` is merged instead of replaced.
-#[inline]
 fn changed(gateway: &Gateway, id: &str, change: &RawObject) -> Result<OlderProvider, ProblemResponse> {
     let before = shown(gateway, id).ok_or_else(|| not_found(format!("provider {id:?} not found")))?;
     let mut fields = before.as_object().cloned().unwrap_or_default();

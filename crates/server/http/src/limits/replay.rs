@@ -65,7 +65,6 @@ pub(crate) async fn post(
     Ok(Json(result.await.map_err(|_| problem(StatusCode::INTERNAL_SERVER_ERROR, "the replay failed"))??))
 }
 
-#[inline]
 fn replay(
     gateway: &Gateway,
     grant: &Grant,
@@ -101,7 +100,6 @@ fn replay(
     Ok(answer)
 }
 
-#[inline]
 fn replay_records(gateway: &Gateway, mut what_if: WhatIf<'_>, mut records: Vec<Record>) -> ReplayAnswer {
     let nodes = gateway.node().cluster_status().nodes;
     records.sort_by_key(|record| record.at_us);

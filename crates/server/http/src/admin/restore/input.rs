@@ -64,8 +64,6 @@ struct Lists {
     bounds: Option<Vec<SizeBoundsAnswer>>,
 }
 
-// Inlined to reduce build time: see the `routes` module.
-#[inline]
 pub(super) fn parse(text: &[u8]) -> Result<(Backup, Vec<Omission>), Problem> {
     let BackupFields { format, taken_ms } = parse_json(text)?;
     if format.or(taken_ms).is_some() {

@@ -22,7 +22,6 @@ const MAX_LISTED: usize = 100;
 const USUAL_LIMIT: usize = 20;
 
 /// Renders a batch in OpenAI's format.
-#[inline]
 fn shown(batch: &Batch, progress: &Progress) -> Value {
     // All APIs share batch IDs, so batches from other APIs are visible too.
     let origin = Origin::of(batch).unwrap_or_default();

@@ -18,7 +18,6 @@ use tollgate_gateway::Gateway;
 use crate::erased::erased;
 
 /// Returns the routes for files and batches.
-#[inline]
 pub(super) fn router() -> Router<Arc<Gateway>> {
     // Azure's clients omit the version.
     below("/openai/v1").merge(below("/openai")).layer(Extension(result_file::Sizes::default()))
