@@ -19,7 +19,7 @@ jobs:
   test:
     if: github.event_name != 'schedule'
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: 90
     container:
       image: rust:1.95.0-bookworm
       # The tests run as root and create network namespaces and mounts. The init process reaps the nodes that they kill.

@@ -6,8 +6,10 @@ use std::process::{Command, ExitStatus, Stdio};
 use anyhow::{Context, Result, ensure};
 
 /// The packages that are tested together. Every command uses this selection: another one would change the features of
-/// dependencies and compile them again. The simulation is built apart, because it plants bugs in the product crates.
-pub(crate) const WORKSPACE: [&str; 4] = ["--workspace", "--exclude", "tollgate-simulations", "--locked"];
+/// dependencies and compile them again.
+///
+/// The simulation is among them, so these builds contain the planted bugs. Only the simulation can enable one.
+pub(crate) const WORKSPACE: [&str; 2] = ["--workspace", "--locked"];
 
 /// A command for the same cargo binary that started this process.
 pub fn cargo<const N: usize>(args: [&str; N]) -> Command {

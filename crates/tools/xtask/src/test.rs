@@ -91,9 +91,8 @@ fn standard(steps: &mut Steps, skips: &SkipLog) -> Result<()> {
     steps.check("console smoke test", || console::smoke_test(&debug_node()));
 
     let simulation = steps.must("build the simulation", Simulation::build)?;
-    steps.check("simulation tests", Simulation::test);
     steps.check("simulation seeds", || simulation.sweep(1..1 + SEEDS));
-    steps.check("planted bugs", || simulation.find_planted_bugs());
+    steps.check("a planted bug for each invariant", || simulation.find_sample_of_planted_bugs());
     Ok(())
 }
 
@@ -111,7 +110,9 @@ fn slow(steps: &mut Steps, skips: &SkipLog) -> Result<()> {
     steps.check("console", || console::test(&debug_node()));
     steps.check("rolling upgrade", || upgrade::upgrade(&UpgradeArgs::default()));
     steps.check("fuzzing", || fuzz::fuzz(&FuzzArgs::BRIEF));
-    steps.check("more simulation seeds", || Simulation::build()?.sweep(1 + SEEDS..1 + ALL_SEEDS));
+    let simulation = steps.must("build the simulation", Simulation::build)?;
+    steps.check("more simulation seeds", || simulation.sweep(1 + SEEDS..1 + ALL_SEEDS));
+    steps.check("all planted bugs", || simulation.find_planted_bugs());
     Ok(())
 }
 

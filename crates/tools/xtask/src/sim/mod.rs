@@ -24,10 +24,8 @@ use clap::{ArgGroup, Args};
 use program::Program;
 use run::Run;
 
-use crate::command::{cargo, run};
-
-/// The targets of the simulation. With the whole workspace and a test selected, dependencies have the same features as
-/// in the other tests, so only the crates with planted bugs and their dependents compile again.
+/// The targets of the simulation. With the whole workspace and a test selected, all crates have the same features as
+/// in the other tests, so none compiles again.
 const BUILD: [&str; 6] = ["--locked", "--workspace", "--bin", "simulate", "--test", "determinism"];
 
 /// Default number of seeds in which a planted bug must be found.
@@ -106,13 +104,12 @@ impl Simulation {
         Program::build(&BUILD).map(Self)
     }
 
-    /// Runs the simulation's own tests, determinism among them.
-    pub(crate) fn test() -> Result<()> {
-        run(cargo(["test"]).args(BUILD))
-    }
-
     pub(crate) fn sweep(&self, seeds: Range<u64>) -> Result<()> {
         sweep::sweep(&self.0, seeds)
+    }
+
+    pub(crate) fn find_sample_of_planted_bugs(&self) -> Result<()> {
+        planted::hunt_sample(&self.0, WITHIN)
     }
 
     pub(crate) fn find_planted_bugs(&self) -> Result<()> {

@@ -33,9 +33,20 @@ pub(super) fn hunt(program: &Program, name: Option<&str>, within: u64) -> Result
             vec![name.to_owned()]
         }
     };
+    find_all(program, names, within, &known)
+}
 
+/// Searches for one bug of each invariant, which shows that every oracle can fail.
+///
+/// # Errors
+/// A bug was not detected.
+pub(super) fn hunt_sample(program: &Program, within: u64) -> Result<()> {
+    find_all(program, first_of_each_invariant(KNOWN), within, &known_seeds(KNOWN)?)
+}
+
+fn find_all(program: &Program, names: Vec<String>, within: u64, known: &BTreeMap<String, u64>) -> Result<()> {
     ensure!(!names.is_empty(), "no bugs are planted");
-    let hunts = Hunts::run(program, names, within, &known)?;
+    let hunts = Hunts::run(program, names, within, known)?;
     print!("{}", hunts.table());
 
     // A planted bug that no seed finds means that the simulation would miss a real one of its kind.
@@ -50,8 +61,25 @@ fn known_seeds(file: &str) -> Result<BTreeMap<String, u64>> {
         let mut words = line.split_whitespace();
         Some((words.next()?.to_owned(), words.next()?.parse().ok()?))
     };
-    let lines = file.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
-    lines.map(|line| entry(line).with_context(|| format!("planted-seeds.txt: expected NAME SEED: {line}"))).collect()
+    entries(file)
+        .map(|line| entry(line).with_context(|| format!("planted-seeds.txt: expected NAME SEED: {line}")))
+        .collect()
+}
+
+/// Returns the bugs that are the first in the file to violate one of their invariants. Semicolons separate invariants.
+fn first_of_each_invariant(file: &str) -> Vec<String> {
+    let mut covered = BTreeSet::new();
+    let name_if_first = |line: &str| {
+        let words: Vec<&str> = line.split_whitespace().collect();
+        let before = covered.len();
+        covered.extend(words.get(2..)?.join(" ").split("; ").map(str::to_owned));
+        (covered.len() > before).then(|| words[0].to_owned())
+    };
+    entries(file).filter_map(name_if_first).collect()
+}
+
+fn entries(file: &str) -> impl Iterator<Item = &str> {
+    file.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'))
 }
 
 /// All hunts.
@@ -243,6 +271,12 @@ mod tests {
         let seeds: Vec<u64> = std::iter::from_fn(|| (!hunt.is_over()).then(|| hunt.next().seed)).collect();
         assert_eq!(seeds, [9, 1, 2]);
         assert!(known_seeds(KNOWN).expect("the file parses").len() > 20, "the file of seeds is read");
+    }
+
+    #[test]
+    fn the_sample_has_one_bug_for_each_invariant() {
+        let file = "# Bugs\na 1 no excess\nb 2 no excess\nc 3 no excess; in order\nd 4 in order\ne 5 one leader\n";
+        assert_eq!(first_of_each_invariant(file), ["a", "c", "e"]);
     }
 
     #[test]
