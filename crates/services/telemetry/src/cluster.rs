@@ -2,26 +2,12 @@
 
 use std::time::Duration;
 
-use metrics::{Counter, Gauge};
-use tollgate_alerts::sample::{Disk, LATENCY_BOUNDS_US};
+use metrics::{Counter, Gauge, Histogram};
+use tollgate_alerts::sample::Disk;
 use tollgate_node::{ClusterStatus, Event, NodeId};
 
-use super::histogram::{Histogram, Scale};
 use super::registry::MetricRegistry;
 use crate::names;
-
-/// The latency scale: recorded in nanoseconds and exported in seconds, with the same bounds as samples.
-pub(super) static SECONDS: Scale = Scale { unit: 1e-9, bounds: &LATENCY_BOUNDS_NS };
-
-const LATENCY_BOUNDS_NS: [u64; LATENCY_BOUNDS_US.len()] = {
-    let mut bounds = LATENCY_BOUNDS_US;
-    let mut class = 0;
-    while class < bounds.len() {
-        bounds[class] *= 1_000;
-        class += 1;
-    }
-    bounds
-};
 
 /// The metrics of the cluster.
 pub(super) struct ClusterMetrics {
@@ -50,8 +36,8 @@ impl ClusterMetrics {
     pub(super) fn new(make: &MetricRegistry) -> Self {
         Self {
             commits: make.counter(&names::COMMITS),
-            commit_seconds: Histogram::new(&SECONDS),
-            store_write_seconds: Histogram::new(&SECONDS),
+            commit_seconds: make.histogram(&names::COMMIT_SECONDS),
+            store_write_seconds: make.histogram(&names::STORE_WRITE_SECONDS),
             forwarded: make.counter(&names::FORWARDED),
             denials_recalled: make.counter(&names::DENIAL_CACHE_HITS),
             takeovers: make.counter(&names::TAKEOVERS),
@@ -76,9 +62,9 @@ impl ClusterMetrics {
         match event {
             Event::Committed { took_ns, .. } => {
                 self.commits.increment(1);
-                self.commit_seconds.record(took_ns.max(0).unsigned_abs());
+                self.commit_seconds.record(took_ns.max(0) as f64 / 1e9);
             }
-            Event::Stored { took_ns, .. } => self.store_write_seconds.record(took_ns.max(0).unsigned_abs()),
+            Event::Stored { took_ns, .. } => self.store_write_seconds.record(took_ns.max(0) as f64 / 1e9),
             Event::Forwarded { .. } => self.forwarded.increment(1),
             Event::DenialRecalled { .. } => self.denials_recalled.increment(1),
             Event::TookOver { .. } => self.takeovers.increment(1),
@@ -124,11 +110,5 @@ impl ClusterMetrics {
     /// Updates the disk usage gauge.
     pub(super) fn show_disk(&self, disk: &Disk) {
         self.disk_fill.set(disk.fill.unwrap_or(0.0));
-    }
-
-    /// Appends the metrics that are not in the registry.
-    pub(super) fn render(&self, text: &mut String) {
-        self.commit_seconds.render(&names::COMMIT_SECONDS, text);
-        self.store_write_seconds.render(&names::STORE_WRITE_SECONDS, text);
     }
 }

@@ -3,12 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use metrics::{Counter, Gauge};
+use metrics::{Counter, Gauge, Histogram};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tollgate_alerts::sample::JobQueue;
 
-use super::histogram::{self, Histogram, Scale};
 use super::registry::MetricRegistry;
 use super::series::OTHER;
 use crate::names;
@@ -18,14 +17,6 @@ const MAX_QUEUES: usize = 200;
 
 /// Grace period for a new queue's workers to start and be counted.
 const WORKERS_START_MS: u64 = 15_000;
-
-/// Durations in milliseconds, from a cached response to a day in the queue.
-const DURATIONS: Scale = Scale {
-    unit: 1e-3,
-    bounds: &[
-        100, 250, 500, 1_000, 2_500, 5_000, 10_000, 30_000, 60_000, 300_000, 900_000, 3_600_000, 21_600_000, 86_400_000,
-    ],
-};
 
 /// Metric series by queue name.
 #[derive(Default)]
@@ -118,8 +109,8 @@ impl Queue {
             paused: registry.gauge_of(&names::JOB_PAUSED, &[("queue", queue)]),
             batches: ["completed", "cancelled", "expired"].map(batches),
             webhooks: ["delivered", "failed", "given_up"].map(webhooks),
-            attempt_durations: Histogram::new(&DURATIONS),
-            message_durations: Histogram::new(&DURATIONS),
+            attempt_durations: registry.histogram_of(&names::JOB_ATTEMPT_SECONDS, &[("queue", queue)]),
+            message_durations: registry.histogram_of(&names::JOB_MESSAGE_SECONDS, &[("queue", queue)]),
             stuck_since: None,
             failed_before: None,
             state: None,
@@ -197,8 +188,8 @@ impl JobMetrics {
         let queue = &queues[name];
         let ([completed, cancelled, expired], [delivered, failed, given_up]) = (&queue.batches, &queue.webhooks);
         match event {
-            JobEvent::AttemptEnded(ms) => queue.attempt_durations.record(ms),
-            JobEvent::MessageEnded(ms) => queue.message_durations.record(ms),
+            JobEvent::AttemptEnded(ms) => queue.attempt_durations.record(ms as f64 / 1e3),
+            JobEvent::MessageEnded(ms) => queue.message_durations.record(ms as f64 / 1e3),
             JobEvent::BatchCompleted => completed.increment(1),
             JobEvent::BatchCancelled => cancelled.increment(1),
             JobEvent::BatchExpired => expired.increment(1),
@@ -206,19 +197,6 @@ impl JobMetrics {
             JobEvent::WebhookFailed => failed.increment(1),
             JobEvent::WebhookGivenUp => given_up.increment(1),
         }
-    }
-
-    /// Appends the histograms in the Prometheus text format.
-    pub(super) fn render(&self, text: &mut String) {
-        let queues = self.0.lock();
-        if queues.is_empty() {
-            return;
-        }
-        let all = |of: fn(&Queue) -> &Histogram| {
-            queues.iter().map(move |(name, queue)| (Some(("queue", name.as_str())), of(queue).counted()))
-        };
-        histogram::render(&names::JOB_ATTEMPT_SECONDS, &DURATIONS, all(|queue| &queue.attempt_durations), text);
-        histogram::render(&names::JOB_MESSAGE_SECONDS, &DURATIONS, all(|queue| &queue.message_durations), text);
     }
 
     pub(super) fn attempted(&self, registry: &MetricRegistry, queue: &str, outcome: JobOutcome) {

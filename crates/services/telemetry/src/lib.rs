@@ -15,7 +15,6 @@ pub mod analytics;
 mod cached;
 mod cluster;
 mod denials;
-mod histogram;
 mod history;
 mod jobs;
 mod key_counts;
@@ -36,7 +35,7 @@ mod space_saving;
 mod stream;
 mod striped;
 mod survey;
-mod text;
+mod totals;
 mod traffic_exchange;
 mod traffic_file;
 
@@ -46,7 +45,7 @@ use std::time::Duration;
 
 use alerts::AlertMetrics;
 use arc_swap::ArcSwap;
-use cluster::{ClusterMetrics, SECONDS};
+use cluster::ClusterMetrics;
 use denials::Denials;
 use jobs::JobMetrics;
 use key_counts::KeyCounts;
@@ -67,7 +66,7 @@ use tollgate_alerts::sample::{BatchItems, Sample};
 use tollgate_alerts::traffic::{DailyTraffic, TrafficSummary};
 use tollgate_alerts::{DeliveryOutcome, Severity};
 use tollgate_limiter::Limits;
-use tollgate_node::{AcquireError, Event, Events, Request, Verdict, VerdictView, same_text};
+use tollgate_node::{AcquireError, Event, Events, Request, Verdict, VerdictView};
 
 pub use alerts::ReceiverKind;
 pub use cached::Cached;
@@ -179,6 +178,11 @@ impl Telemetry {
         }
     }
 
+    /// Starts the task that bounds the histograms' memory between scrapes. Call it once, before the node starts.
+    pub fn start_upkeep(&self) {
+        tokio::spawn(self.registry.upkeep());
+    }
+
     /// Creates series for the tiers and endpoints that the limits name. Returns early if the limits are unchanged.
     pub fn know(&self, limits: &Limits) {
         if self.series.load().knows(limits) {
@@ -220,7 +224,7 @@ impl Telemetry {
             let (endpoint, cost) = (request.endpoint, request.costs.requests());
             let kind = (request.label("tier"), verdict.allowed, verdict.degraded);
             match &mut run {
-                Some((last, last_kind, number, units)) if same_text(last, endpoint) && *last_kind == kind => {
+                Some((last, last_kind, number, units)) if *last == endpoint && *last_kind == kind => {
                     (*number, *units) = (*number + 1, units.wrapping_add(cost))
                 }
                 _ => run.replace((endpoint, kind, 1, cost)).into_iter().for_each(count),
@@ -338,15 +342,15 @@ impl Telemetry {
         self.outcomes.denied.absolute(node.requests.denied);
         self.degraded.absolute(node.requests.degraded);
         let mut text = self.registry.render();
-        histogram::render(&names::DECISION_SECONDS, &SECONDS, [(None, node.latencies())], &mut text);
-        let by_endpoint = endpoints.iter().map(|(name, totals)| (Some(("endpoint", *name)), totals.latencies()));
-        histogram::render(&names::ENDPOINT_DECISION_SECONDS, &SECONDS, by_endpoint, &mut text);
-        self.cluster.render(&mut text);
-        self.parts.render(&mut text);
-        self.jobs.render(&mut text);
-        self.provider_limits.render(&mut text);
-        process::render(&mut text);
-        text
+        totals::write_latencies(&mut text, &names::DECISION_SECONDS, [(None, node)]);
+        let by_endpoint = endpoints.iter().map(|(name, totals)| (Some(*name), *totals));
+        totals::write_latencies(&mut text, &names::ENDPOINT_DECISION_SECONDS, by_endpoint);
+
+        // The exporter cannot remove a series on request, so those that may disappear get a recorder for each scrape.
+        let transient = MetricRegistry::new();
+        self.provider_limits.collect(&transient);
+        process::collect(&transient, &mut text);
+        text + &transient.render()
     }
 }
 

@@ -5,19 +5,15 @@ use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
-use metrics::{Counter, Gauge};
+use metrics::{Counter, Gauge, Histogram};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tollgate_adaptive::{BreakerState, Mode};
 use tollgate_alerts::sample::{BatchItems, Batches, Redis};
 
-use super::histogram::{Histogram, Scale};
 use super::registry::MetricRegistry;
 use crate::names;
 use crate::pending_batches::PendingBatches;
-
-/// Batch size bounds: powers of two, up to the maximum number of items per request.
-static BATCH_SIZES: Scale = Scale { unit: 1.0, bounds: &[1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1_024] };
 
 /// Outcome of a batch. Without a report, granted items count as succeeded.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -131,13 +127,13 @@ impl Parts {
     pub(super) fn new(registry: &MetricRegistry, legacy_names: bool) -> Self {
         Self {
             state: State::default(),
-            batch_size: Histogram::new(&BATCH_SIZES),
+            batch_size: registry.histogram(&names::BATCH_SIZE),
             shown: Shown::new(registry, legacy_names),
         }
     }
 
     pub(super) fn batch(&self, outcome: BatchOutcome, size: u64, utilization: f64) {
-        self.batch_size.record(size);
+        self.batch_size.record(size as f64);
         self.shown.batch_utilization.set(utilization);
         if size == 0 {
             return self.count_batch(outcome);
@@ -264,11 +260,6 @@ impl Parts {
             mode: mode_of(state.mode.load(Ordering::Relaxed)),
             redis: state.redis(),
         }
-    }
-
-    /// Appends the metrics that are not in the registry.
-    pub(super) fn render(&self, text: &mut String) {
-        self.batch_size.render(&names::BATCH_SIZE, text);
     }
 }
 

@@ -10,7 +10,7 @@ use tollgate_limiter::LimitName;
 use tollgate_node::Node;
 
 use crate::names::PROVIDER_LIMIT_UTILIZATION;
-use crate::text::{escaped, header, line};
+use crate::registry::MetricRegistry;
 
 /// Delay between rounds of measurements.
 const ROUND_DELAY: Duration = Duration::from_secs(1);
@@ -48,18 +48,12 @@ impl ProviderLimits {
         *self.0.lock() = measured;
     }
 
-    /// Appends the gauges in the Prometheus text format.
-    pub(super) fn render(&self, text: &mut String) {
-        let (measured, metric) = (self.0.lock(), PROVIDER_LIMIT_UTILIZATION.name);
-        if measured.is_empty() {
-            return;
-        }
-        header(text, &PROVIDER_LIMIT_UTILIZATION, "gauge");
-        for (name, used) in &*measured {
-            let provider = escaped(name.provider().unwrap_or_default());
+    /// Sets a gauge in `registry` for each of the last round's measurements.
+    pub(super) fn collect(&self, registry: &MetricRegistry) {
+        for (name, used) in &*self.0.lock() {
+            let provider = name.provider().unwrap_or_default();
             let limit = name.as_str().rsplit('/').next().unwrap_or_default();
-            line(text, format_args!("{metric}{{provider=\"{provider}\",limit=\"{limit}\"}} {used}"));
+            registry.gauge_of(&PROVIDER_LIMIT_UTILIZATION, &[("provider", provider), ("limit", limit)]).set(*used);
         }
-        text.push('\n');
     }
 }

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use tollgate_alerts::sample::{LATENCY_BOUNDS_US, LATENCY_CLASSES, Latencies, Requests};
 
-use super::histogram::Counted;
 use super::striped::Striped;
 
 /// Request counts since startup. Each decision increments one latency bucket, and exported totals derive from those.
@@ -89,11 +88,6 @@ impl Totals {
             latencies: from_fn(|class| now.latencies[class].saturating_sub(before.latencies[class])),
         }
     }
-
-    /// Returns the decision latency histogram.
-    pub(super) fn latencies(&self) -> Counted {
-        Counted { classes: self.requests.latencies.into(), sum: self.took_ns }
-    }
 }
 
 /// Returns the histogram bucket for a latency. Upper bounds are inclusive.
@@ -157,6 +151,6 @@ mod tests {
         latencies[..2].fill(20);
         let expected = Requests { allowed: 20, denied: 20, failed: 20, degraded: 20, latencies };
         assert_eq!(counts.totals().since(&before), expected);
-        assert_eq!(counts.totals().latencies().sum, 810_000);
+        assert_eq!(counts.totals().took_ns, 810_000);
     }
 }

@@ -62,7 +62,7 @@ mod tests {
     #[tokio::test]
     async fn a_slow_subscriber_loses_the_oldest_and_they_are_counted() {
         let (stream, dropped) = (Stream::new(), Arc::new(AtomicU64::new(0)));
-        let mut samples = stream.subscribe(Counter::from_arc(Arc::clone(&dropped)));
+        let mut samples = stream.subscribe(Counter::from_arc(Arc::<AtomicU64>::clone(&dropped)));
         (0..20).for_each(|mode| stream.tell(sample(mode)));
         assert_eq!(samples.next().await.map(|sample| sample.mode), Some(4));
         assert_eq!(dropped.load(Ordering::Relaxed), 4);

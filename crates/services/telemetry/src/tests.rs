@@ -191,6 +191,36 @@ fn a_subscriber_is_served_by_what_it_loses_from_the_start() {
     check(&telemetry.render(&FIGURES), &[r#"tollgate_samples_dropped_total{subscriber="alerts"} 0"#]);
 }
 
+#[test]
+fn a_provider_limit_that_is_no_longer_measured_has_no_series() {
+    let telemetry = Telemetry::new(true);
+    telemetry.provider_limits.show(vec![(LimitName::of_provider("p", "rpm").expect("a valid name"), 0.5)]);
+    check(&telemetry.render(&FIGURES), &[r#"tollgate_provider_limit_utilization{provider="p",limit="rpm"} 0.5"#]);
+
+    telemetry.provider_limits.show(Vec::new());
+    assert!(!telemetry.render(&FIGURES).contains("tollgate_provider_limit_utilization"));
+}
+
+#[test]
+fn durations_are_exported_in_seconds() {
+    let telemetry = Telemetry::new(true);
+    telemetry.on(Event::Committed { shard: 0, took_ns: 50_000 });
+    telemetry.on(Event::Stored { group: 0, took_ns: 2_000_000_000 });
+    telemetry.job_event("q", JobEvent::AttemptEnded(100));
+    telemetry.job_event("q", JobEvent::MessageEnded(86_400_000));
+    check(
+        &telemetry.render(&FIGURES),
+        &[
+            r#"tollgate_commit_seconds_bucket{le="0.000025"} 0"#,
+            r#"tollgate_commit_seconds_bucket{le="0.00005"} 1"#,
+            "tollgate_store_write_seconds_sum 2",
+            r#"tollgate_jobs_attempt_duration_seconds_bucket{queue="q",le="0.1"} 1"#,
+            r#"tollgate_jobs_message_duration_seconds_bucket{queue="q",le="21600"} 0"#,
+            r#"tollgate_jobs_message_duration_seconds_bucket{queue="q",le="86400"} 1"#,
+        ],
+    );
+}
+
 fn record_requests(telemetry: &Telemetry) {
     let values: Vec<_> = (0..=200).map(|number| number.to_string()).collect();
     telemetry.know_one(&limit("many", "tier", &values.iter().map(String::as_str).collect::<Vec<_>>(), false));
