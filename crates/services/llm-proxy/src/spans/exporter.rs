@@ -144,7 +144,7 @@ impl Collector {
 
     /// Sends a batch, and retries the failures that OTLP defines as transient.
     async fn export(&self, batch: &[Span]) -> Result<(), ExportError> {
-        let body = export_request(&self.service_name, batch)?;
+        let body = export_request(&self.service_name, batch);
         let mut backoff = BACKOFF.into_iter();
         loop {
             let sent = self.client.post(self.url.clone()).body(body.clone()).send().await;

@@ -1,12 +1,17 @@
-//! Encodes spans as an OTLP `ExportTraceServiceRequest`. The field numbers are those of `opentelemetry-proto` v1.
+//! Encodes spans as an OTLP `ExportTraceServiceRequest`.
 
 use std::collections::BTreeMap;
 
-use protobuf::{CodedOutputStream, ProtobufResult};
+use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
+use opentelemetry_proto::tonic::common::v1::any_value::Value;
+use opentelemetry_proto::tonic::common::v1::{AnyValue, ArrayValue, InstrumentationScope, KeyValue};
+use opentelemetry_proto::tonic::resource::v1::Resource;
+use opentelemetry_proto::tonic::trace::v1::span::SpanKind;
+use opentelemetry_proto::tonic::trace::v1::status::StatusCode;
+use opentelemetry_proto::tonic::trace::v1::{self as trace, ResourceSpans, ScopeSpans, Status};
+use prost::Message;
 use tollgate_llm::SpanValue;
 
-const SPAN_KIND_CLIENT: i32 = 3;
-const STATUS_CODE_ERROR: i32 = 2;
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// A finished span. Times are in Unix nanoseconds.
@@ -26,73 +31,42 @@ pub(super) struct SpanIds {
     pub(super) parent: Option<u64>,
 }
 
-type Encoded = ProtobufResult<Vec<u8>>;
-
-pub(super) fn export_request(service_name: &str, spans: &[Span]) -> Encoded {
-    let resource = message(|out| {
-        out.write_bytes(1, &key_value("service.name", &service_name.into())?)?;
-        out.write_bytes(1, &key_value("service.version", &VERSION.into())?)
-    })?;
-    let scope = message(|out| {
-        out.write_string(1, "tollgate")?;
-        out.write_string(2, VERSION)
-    })?;
-    let scope_spans = message(|out| {
-        out.write_bytes(1, &scope)?;
-        spans.iter().try_for_each(|each| out.write_bytes(2, &span(each)?))
-    })?;
-    let resource_spans = message(|out| {
-        out.write_bytes(1, &resource)?;
-        out.write_bytes(2, &scope_spans)
-    })?;
-    message(|out| out.write_bytes(1, &resource_spans))
+pub(super) fn export_request(service_name: &str, spans: &[Span]) -> Vec<u8> {
+    let attributes =
+        vec![key_value("service.name", &service_name.into()), key_value("service.version", &VERSION.into())];
+    let scope = InstrumentationScope { name: "tollgate".to_owned(), version: VERSION.to_owned(), ..Default::default() };
+    let spans = ScopeSpans { scope: Some(scope), spans: spans.iter().map(span).collect(), ..Default::default() };
+    let resource = Some(Resource { attributes, ..Default::default() });
+    let resource_spans = vec![ResourceSpans { resource, scope_spans: vec![spans], ..Default::default() }];
+    ExportTraceServiceRequest { resource_spans }.encode_to_vec()
 }
 
-fn span(span: &Span) -> Encoded {
-    message(|out| {
-        out.write_bytes(1, &span.ids.trace.to_be_bytes())?;
-        out.write_bytes(2, &span.ids.span.to_be_bytes())?;
-        if let Some(parent) = span.ids.parent {
-            out.write_bytes(4, &parent.to_be_bytes())?;
-        }
-        out.write_string(5, &span.name)?;
-        out.write_enum(6, SPAN_KIND_CLIENT)?;
-        out.write_fixed64(7, span.start_ns)?;
-        out.write_fixed64(8, span.end_ns)?;
-        span.attributes.iter().try_for_each(|(key, value)| out.write_bytes(9, &key_value(key, value)?))?;
-        if span.is_error {
-            out.write_bytes(15, &message(|status| status.write_enum(3, STATUS_CODE_ERROR))?)?;
-        }
-        Ok(())
-    })
-}
-
-fn key_value(key: &str, value: &SpanValue) -> Encoded {
-    message(|out| {
-        out.write_string(1, key)?;
-        out.write_bytes(2, &any_value(value)?)
-    })
-}
-
-fn any_value(value: &SpanValue) -> Encoded {
-    message(|out| match value {
-        SpanValue::Text(text) => out.write_string(1, text),
-        SpanValue::Boolean(boolean) => out.write_bool(2, *boolean),
-        SpanValue::Integer(integer) => out.write_int64(3, *integer),
-        SpanValue::Number(number) => out.write_double(4, *number),
-        SpanValue::List(items) => {
-            let array = message(|array| items.iter().try_for_each(|item| array.write_bytes(1, &any_value(item)?)))?;
-            out.write_bytes(5, &array)
-        }
-    })
-}
-
-fn message(write: impl FnOnce(&mut CodedOutputStream<'_>) -> ProtobufResult<()>) -> Encoded {
-    let mut bytes = Vec::new();
-    {
-        let mut out = CodedOutputStream::vec(&mut bytes);
-        write(&mut out)?;
-        out.flush()?;
+fn span(span: &Span) -> trace::Span {
+    trace::Span {
+        trace_id: span.ids.trace.to_be_bytes().into(),
+        span_id: span.ids.span.to_be_bytes().into(),
+        parent_span_id: span.ids.parent.map(|parent| parent.to_be_bytes().into()).unwrap_or_default(),
+        name: span.name.clone(),
+        kind: SpanKind::Client.into(),
+        start_time_unix_nano: span.start_ns,
+        end_time_unix_nano: span.end_ns,
+        attributes: span.attributes.iter().map(|(key, value)| key_value(key, value)).collect(),
+        status: span.is_error.then(|| Status { code: StatusCode::Error.into(), ..Default::default() }),
+        ..Default::default()
     }
-    Ok(bytes)
+}
+
+fn key_value(key: &str, value: &SpanValue) -> KeyValue {
+    KeyValue { key: key.to_owned(), value: Some(any_value(value)), ..Default::default() }
+}
+
+fn any_value(value: &SpanValue) -> AnyValue {
+    let value = match value {
+        SpanValue::Text(text) => Value::StringValue(text.clone()),
+        SpanValue::Boolean(boolean) => Value::BoolValue(*boolean),
+        SpanValue::Integer(integer) => Value::IntValue(*integer),
+        SpanValue::Number(number) => Value::DoubleValue(*number),
+        SpanValue::List(items) => Value::ArrayValue(ArrayValue { values: items.iter().map(any_value).collect() }),
+    };
+    AnyValue { value: Some(value) }
 }
