@@ -166,4 +166,15 @@ pub(crate) mod tests {
             assert!((0..file.len().min(64)).all(|end| audio_seconds(&file[..end]) <= 7), "{format}");
         }
     }
+
+    #[test]
+    fn each_frame_counts_at_its_own_sample_rate() {
+        let mp3 = |header: &[u8], bytes: usize| [header, &vec![0; bytes - 4]].concat();
+        for (format, at_48_khz, at_8_khz, expected) in [
+            ("mp3", mp3(b"\xFF\xFB\x94\0", 384), mp3(b"\xFF\xE3\x18\xC0", 72), 73),
+            ("aac", b"\xFF\xF1\x4C\x40\x01\x1F\xFC\0".to_vec(), b"\xFF\xF1\x6C\x40\x01\x1F\xFC\0".to_vec(), 129),
+        ] {
+            assert_eq!(audio_seconds(&[at_48_khz.repeat(3), at_8_khz.repeat(1_000)].concat()), expected, "{format}");
+        }
+    }
 }
