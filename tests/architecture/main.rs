@@ -5,6 +5,7 @@ mod first_build;
 mod imports;
 mod links;
 mod metrics;
+mod required_packages;
 mod source;
 mod test_targets;
 
@@ -40,6 +41,7 @@ const OWNED: &[(&str, &[&str])] = &[
     ("lettre", &["notify"]),
     ("minijinja", &["notify"]),
     ("metrics", &["telemetry"]),
+    ("metrics-exporter-prometheus", &["telemetry"]),
     ("redis", &["redis"]),
 ];
 
