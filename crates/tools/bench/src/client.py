@@ -1,6 +1,6 @@
 """Measures the single-threaded throughput of Python rate limiters.
 
-    client.py tollgate | tollgate-without-slices | floor URL SECONDS
+    client.py tollgate | tollgate-without-slices URL SECONDS
     client.py limits | slowapi | lua REDIS_URL SECONDS
 
 All but `lua` decide the same request: user 1 calls the endpoint `bench`. Prints a line of JSON.
@@ -10,12 +10,10 @@ from __future__ import annotations
 
 import json
 import os
-import socket
 import subprocess
 import sys
 import time
 from typing import Callable
-from urllib.parse import urlsplit
 
 #: Above the throughput of any limiter, so that no request is denied.
 RATE = "100000000/second"
@@ -37,24 +35,6 @@ def tollgate(url: str, slices: bool = True) -> Callable[[], object]:
 
     client = Client(url, slices=slices)
     return lambda: client.acquire("bench", labels={"user": "1"})
-
-
-def floor(url: str) -> Callable[[], object]:
-    """Sends a prepared request over a socket with a timeout, and parses only the body of the response."""
-    server = urlsplit(url)
-    connection = socket.create_connection((server.hostname, server.port or 80), timeout=5)
-    body = json.dumps({"endpoint": "bench", "labels": {"user": "1"}}, separators=(",", ":"))
-    head = f"POST /v1/acquire HTTP/1.1\r\nhost: {server.netloc}\r\ncontent-type: application/json"
-    request = f"{head}\r\ncontent-length: {len(body)}\r\n\r\n{body}".encode()
-
-    def decide() -> object:
-        connection.sendall(request)
-        response = connection.recv(4096)
-        while not response.endswith(b"}") and (more := connection.recv(4096)):
-            response += more
-        return json.loads(response.partition(b"\r\n\r\n")[2].decode())["allowed"]
-
-    return decide
 
 
 def limits(redis_url: str) -> Callable[[], object]:
@@ -86,7 +66,6 @@ def slowapi(redis_url: str) -> Callable[[], object]:
 LIMITERS = {
     "tollgate": tollgate,
     "tollgate-without-slices": lambda url: tollgate(url, slices=False),
-    "floor": floor,
     "limits": limits,
     "slowapi": slowapi,
 }

@@ -57,7 +57,7 @@ enum Mode {
 }
 
 /// The script that drives the Python clients, relative to the workspace.
-pub(crate) const PYTHON_SCRIPT: &str = "crates/tools/bench/src/client.py";
+const PYTHON_SCRIPT: &str = "crates/tools/bench/src/client.py";
 
 /// Users that pipelined requests are for.
 const USERS: usize = 10_000;
@@ -67,10 +67,10 @@ const STRIDE: usize = 100;
 
 /// Figures that a measured client prints.
 #[derive(Clone, Copy, Debug, Deserialize, Serialize)]
-pub(crate) struct Figures {
-    pub(crate) decisions: usize,
-    pub(crate) seconds: f64,
-    pub(crate) cpu_seconds: f64,
+struct Figures {
+    decisions: usize,
+    seconds: f64,
+    cpu_seconds: f64,
     /// CPU time of the server meanwhile, which the benchmark adds.
     #[serde(skip)]
     server_cpu_micros: u64,
@@ -171,7 +171,7 @@ fn print_table(figures: Vec<Figures>) {
 }
 
 /// Runs a client and parses its report.
-pub(crate) fn figures(command: &mut Command) -> Result<Figures> {
+fn figures(command: &mut Command) -> Result<Figures> {
     let output = command.stderr(Stdio::inherit()).output()?;
     ensure!(output.status.success(), "{command:?} failed");
     serde_json::from_slice(&output.stdout).with_context(|| format!("failed to parse the output of {command:?}"))

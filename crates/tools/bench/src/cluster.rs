@@ -130,10 +130,15 @@ impl Cluster {
 
     /// The same with another binary than the release build.
     pub(crate) fn start_binary(binary: &Path, size: usize, config: &str) -> Result<Self> {
-        let peers = free_ports(size);
+        Self::start_each(binary, &vec![config.to_owned(); size])
+    }
+
+    /// Starts a node for each configuration.
+    pub(crate) fn start_each(binary: &Path, configs: &[String]) -> Result<Self> {
+        let (size, peers) = (configs.len(), free_ports(configs.len()));
         let nodes: Vec<String> =
             peers.iter().enumerate().map(|(id, port)| format!("{}=127.0.0.1:{port}", id + 1)).collect();
-        let starting = (1..=size).map(|id| start_node(binary, id, size, &nodes.join(","), config));
+        let starting = (1..).zip(configs).map(|(id, config)| start_node(binary, id, size, &nodes.join(","), config));
         let starting: Vec<Starting> = starting.collect::<Result<_>>()?;
         let servers: Vec<Server> = starting.into_iter().map(Starting::started).collect::<Result<_>>()?;
         let leaders = spread_leaders(&servers)?;

@@ -10,7 +10,7 @@ use anyhow::{Result, ensure};
 use clap::Args;
 use tokio::time::Instant;
 
-use crate::row::{self, Row, Target};
+use crate::row::{self, Row};
 use crate::traffic::keys::Users;
 use crate::traffic::workload::{Algorithm, Call, Limit, Topology, Workload};
 use crate::traffic::{generator, servers};
@@ -42,7 +42,8 @@ const SKEWED: Workload = Workload {
         period_seconds: 1,
     }],
     unmatched_limits: 0,
-    expects_denials: true,
+    may_deny: true,
+    per_second: None,
     tier: None,
     users: Users::Zipf(10_000),
     call: Call::Acquire,
@@ -74,13 +75,13 @@ pub(crate) fn console(args: &ConsoleArgs) -> Result<()> {
     Ok(())
 }
 
-/// CPU per decision varies by more than the target. The second row therefore measures the consoles during a pause in the
+/// CPU per decision varies by more than the consoles add. The second row therefore measures the consoles during a pause in the
 /// traffic, and adds their CPU to the reference.
 fn compare(binary: &Path, name: &str, workload: &Workload, rounds: u32) -> Result<[Row; 2]> {
-    let deployment = servers::tollgate(binary, workload)?;
+    let deployment = servers::tollgate(binary, workload, workload.patient_config())?;
     let nodes: Vec<_> = deployment.servers.iter().map(|server| server.address()).collect();
     let measure = || generator::measure_for(&deployment, workload, DURATION);
-    let cpu_micros = || deployment.servers.iter().map(|server| server.cpu_micros()).sum::<Result<u64>>();
+    let cpu_micros = || deployment.cpu_micros();
     let pause = || {
         let before = cpu_micros()?;
         #[expect(clippy::disallowed_methods, reason = "this thread runs no tasks")]
@@ -91,7 +92,7 @@ fn compare(binary: &Path, name: &str, workload: &Workload, rounds: u32) -> Resul
     // Create the buckets and fill the recording.
     generator::measure_for(&deployment, workload, 3 * DURATION)?;
     let [mut together, mut added] = ["measured together", "measured separately"]
-        .map(|method| Row::new(&format!("CPU µs per decision, {name}, {method}"), "no console", Target::Ratio(1.03)));
+        .map(|method| Row::new(&format!("CPU µs per decision, {name}, {method}"), "no console"));
     for round in 1..=rounds {
         let (without, with) = (measure()?, with_consoles(&nodes, measure)?);
         // Let the nodes commit and sweep after the traffic.

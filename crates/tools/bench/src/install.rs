@@ -1,15 +1,11 @@
-//! Installs pinned versions of the peers, and the baseline, under `target/peers`.
+//! Installs pinned versions of the peers under `target/peers`.
 
 use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Context, Result};
 use xtask::command::{cargo, run};
-use xtask::history::export;
 use xtask::prepare::target;
-
-/// The commit that progress is measured against.
-pub(crate) const BASELINE: &str = "29a42c8";
 
 /// The benchmark uses `INCREX`, which the Redis of most distributions lacks.
 pub(crate) const REDIS_VERSION: &str = "8.8.0";
@@ -37,28 +33,6 @@ pub(crate) fn throttlecrab() -> Result<PathBuf> {
         run(install.args(["--version", THROTTLECRAB_VERSION, "--root"]).arg(root).env("PROTOC", protoc))?;
     }
     Ok(program)
-}
-
-/// The workspace of the baseline commit.
-pub(crate) fn baseline_sources() -> Result<PathBuf> {
-    let sources = folder("tollgate", BASELINE);
-    if !sources.is_dir() {
-        // An interrupted export must not pass for a complete one.
-        let unfinished = sources.with_extension("new");
-        export(BASELINE, &unfinished).context("failed to export the baseline; fetch it or pass --no-baseline")?;
-        std::fs::rename(unfinished, &sources)?;
-    }
-    Ok(sources)
-}
-
-/// The release build of the baseline commit.
-pub(crate) fn baseline_binary() -> Result<PathBuf> {
-    let sources = baseline_sources()?;
-    let binary = sources.join("target/release/tollgate");
-    if !binary.is_file() {
-        run(cargo(["build", "--release", "--locked", "-p", "tollgate", "--target-dir", "target"]).current_dir(sources))?;
-    }
-    Ok(binary)
 }
 
 fn conda_program(package: &str, version: &str, path: &str) -> Result<PathBuf> {

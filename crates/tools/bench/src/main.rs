@@ -6,7 +6,6 @@ mod binaries;
 mod client;
 mod cluster;
 mod console;
-mod floor;
 mod http;
 mod install;
 mod jobs;
@@ -32,13 +31,11 @@ mod traffic;
 mod train;
 mod upstream;
 
-use std::path::PathBuf;
-
 use anyhow::Result;
 use clap::{Parser, Subcommand};
-// A fast allocator leaves more of the shared cores to the servers.
-use tollgate_allocator as _;
 use xtask::measuring_test::print_table_of;
+
+use crate::traffic::access_log::AccessLog;
 
 /// The test that measures decisions while all receivers of alerts hang.
 const HANGING: &str = "hanging::latencies_are_these_while_all_receivers_hang";
@@ -55,12 +52,14 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Bench {
-    /// Compare CPU per decision with Redis, throttlecrab, `limits` and nginx.
+    /// Compare CPU per decision and latency with Redis, throttlecrab, `limits` and nginx.
     /// A complete run updates docs/reference/benchmarks.md.
     Peers(peers::PeersArgs),
+    /// Describe the visitors that `peers` sends, or those of an access log.
+    Visitors(AccessLog),
     /// Compare the CPU, latency and throughput of TLS, mutual TLS and plain HTTP.
     Tls(tls::TlsArgs),
-    /// Compare RESP with Redis, forward auth with `POST /v1/acquire`, and Envoy's rate limit service with an empty handler.
+    /// Compare RESP with Redis and forward auth with `POST /v1/acquire`, and measure Envoy's rate limit service.
     Protocols(protocols::ProtocolsArgs),
     /// Compare three nodes with one, for warm, cold and hot buckets.
     Cluster(cluster::ClusterArgs),
@@ -94,15 +93,13 @@ enum Bench {
     /// The Rust client that `client` measures.
     #[command(hide = true)]
     RustClient(client::RustClientArgs),
-    /// The server that `peers` measures as the floor.
-    #[command(hide = true)]
-    Floor { config: PathBuf },
 }
 
 fn main() -> Result<()> {
     let cli = Cli::parse();
     match cli.bench.unwrap_or(Bench::Peers(cli.peers)) {
         Bench::Peers(args) => peers::peers(&args),
+        Bench::Visitors(log) => log.visitors().map(|visitors| println!("{visitors}.")),
         Bench::Tls(args) => tls::tls(&args),
         Bench::Protocols(args) => protocols::protocols(&args),
         Bench::Cluster(args) => cluster::cluster(&args),
@@ -120,6 +117,5 @@ fn main() -> Result<()> {
         Bench::Alerts => print_table_of("alerts", HANGING),
         Bench::Train(args) => train::train(&args),
         Bench::RustClient(args) => client::rust_client(&args),
-        Bench::Floor { config } => floor::serve(&config),
     }
 }

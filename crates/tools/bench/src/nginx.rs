@@ -1,4 +1,4 @@
-//! An nginx that only forwards requests: the floor for the cost of a proxy.
+//! An nginx that only forwards requests: the peer of the LLM proxy.
 
 use std::net::SocketAddr;
 use std::process::Command;

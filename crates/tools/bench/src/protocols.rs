@@ -1,4 +1,4 @@
-//! `cargo xtask bench protocols`: the cost of RESP, forward auth and Envoy's rate limit service beside their references.
+//! `cargo xtask bench protocols`: the cost of RESP, forward auth and Envoy's rate limit service.
 
 pub(crate) mod forward_auth;
 mod resp;
@@ -11,8 +11,8 @@ use clap::{Args, ValueEnum, value_parser};
 
 use crate::{binaries, row};
 
-/// Every measurement runs with each of these numbers of keys.
-const KEY_COUNTS: [(u32, &str); 2] = [(1, "one key"), (10_000, "10⁴ keys")];
+/// The keys of every measurement.
+pub(crate) const KEYS: u32 = 10_000;
 
 /// Options of `cargo xtask bench protocols`.
 #[derive(Args)]
@@ -44,12 +44,7 @@ pub(crate) fn protocols(args: &ProtocolsArgs) -> Result<()> {
             Protocol::ForwardAuth => forward_auth::measure,
             Protocol::Rls => rls::measure,
         };
-        let mut rows = Vec::new();
-        for (keys, title) in KEY_COUNTS {
-            let measured = measure(&binary, keys, args.rounds)?.into_iter();
-            rows.extend(measured.map(|row| row::Row { title: format!("{}, {title}", row.title), ..row }));
-        }
-        println!("\n{}", row::table(&rows));
+        println!("\n{}", row::table(&measure(&binary, args.rounds)?));
     }
     Ok(())
 }

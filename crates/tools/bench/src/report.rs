@@ -13,6 +13,14 @@ pub(crate) fn write_plot(file: Option<&Path>, title: &str, figures: &[(String, f
     Ok(file.map_or(Ok(()), |file| std::fs::write(file, plot::bars(title, figures)))?)
 }
 
+/// A Markdown table without the columns whose cells are all empty.
+pub(crate) fn filled_columns<const N: usize>(columns: [Column<'_>; N], rows: &[[String; N]]) -> String {
+    let filled: Vec<usize> = (0..N).filter(|index| rows.iter().any(|cells| !cells[*index].is_empty())).collect();
+    let columns: Vec<_> = filled.iter().map(|index| columns[*index]).collect();
+    let rows = rows.iter().map(|cells| filled.iter().map(|index| cells[*index].clone()).collect());
+    tollgate_table::render_rows(&columns, rows, Style::Markdown)
+}
+
 pub(crate) fn median(mut all: Vec<Measured>) -> Measured {
     all.sort_by(|left, right| left.requests_per_second().total_cmp(&right.requests_per_second()));
     all.swap_remove(all.len() / 2)

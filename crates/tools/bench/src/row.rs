@@ -1,16 +1,18 @@
-//! The rows of a table: each a measurement beside its reference.
+//! The rows of a table: each a measurement, most beside a reference.
 
-use tollgate_table::{Column, Style};
+use tollgate_table::Column;
 
+use crate::report::filled_columns;
 use crate::spread::Spread;
 
+#[derive(Default)]
 pub(crate) struct Row {
     /// Includes the unit.
     pub(crate) title: String,
     /// One value for each round.
     pub(crate) values: Vec<f64>,
     pub(crate) reference_title: String,
-    /// Empty if the reference was skipped.
+    /// Empty if there is no reference.
     pub(crate) reference: Vec<f64>,
     pub(crate) target: Option<Target>,
 }
@@ -20,16 +22,13 @@ pub(crate) enum Target {
     /// The highest acceptable ratio of the median to the reference's.
     Ratio(f64),
     /// The highest acceptable median.
-    Mebibytes(f64),
-    /// The highest acceptable median.
     Milliseconds(f64),
 }
 
 impl Row {
-    /// Creates a row without measurements.
-    pub(crate) fn new(title: &str, reference_title: &str, target: Target) -> Self {
-        let (title, reference_title) = (title.to_owned(), reference_title.to_owned());
-        Self { title, values: Vec::new(), reference_title, reference: Vec::new(), target: Some(target) }
+    /// Creates a row without measurements or a target.
+    pub(crate) fn new(title: &str, reference_title: &str) -> Self {
+        Self { title: title.to_owned(), reference_title: reference_title.to_owned(), ..Self::default() }
     }
 
     /// Adds the results of a round.
@@ -44,7 +43,6 @@ impl Row {
         let verdict = |actual, bound| if actual <= bound { "met" } else { "missed" };
         let target = self.target.and_then(|target| match target {
             Target::Ratio(bound) => Some(format!("≤ {bound:.2}, {}", verdict(ratio?, bound))),
-            Target::Mebibytes(bound) => Some(format!("≤ {bound} MiB, {}", verdict(value?.median, bound))),
             Target::Milliseconds(bound) => Some(format!("≤ {bound} ms, {}", verdict(value?.median, bound))),
         });
         [
@@ -68,7 +66,7 @@ pub(crate) fn table(rows: &[Row]) -> String {
         Column::Number("Ratio"),
         Column::Name("Target"),
     ];
-    tollgate_table::render(columns, rows.iter().map(Row::cells), Style::Markdown)
+    filled_columns(columns, &rows.iter().map(Row::cells).collect::<Vec<_>>())
 }
 
 #[cfg(test)]
@@ -81,10 +79,9 @@ mod tests {
             (Target::Ratio(2.0), vec![25.0], "25.0|2.00|≤ 2.00, met"),
             (Target::Ratio(1.0), vec![25.0], "25.0|2.00|≤ 1.00, missed"),
             (Target::Ratio(1.0), vec![], "||"),
-            (Target::Mebibytes(40.0), vec![], "||≤ 40 MiB, missed"),
+            (Target::Milliseconds(40.0), vec![], "||≤ 40 ms, missed"),
         ] {
-            let (title, reference_title) = Default::default();
-            let row = Row { title, values: vec![50.0], reference_title, reference, target: Some(target) };
+            let row = Row { values: vec![50.0], reference, target: Some(target), ..Row::default() };
             assert_eq!(row.cells()[3..].join("|"), expected);
         }
     }

@@ -7,12 +7,13 @@ pub(crate) mod node;
 mod sampling;
 mod tails;
 
+use std::path::PathBuf;
+
 use anyhow::Result;
 use clap::{Args, ValueEnum};
 use xtask::prepare::workspace;
 
-use crate::binaries::Binaries;
-use crate::{page, row};
+use crate::{binaries, page, row};
 
 /// The fewest rounds whose median ignores an outlier.
 const ROUNDS: u32 = 3;
@@ -20,8 +21,9 @@ const ROUNDS: u32 = 3;
 /// Options of `cargo xtask bench scale`.
 #[derive(Args)]
 pub(crate) struct ScaleArgs {
-    #[command(flatten)]
-    binaries: Binaries,
+    /// Measure this server binary instead of building one.
+    #[arg(long, value_name = "PATH")]
+    binary: Option<PathBuf>,
     /// Run only this part.
     #[arg(long)]
     only: Option<Part>,
@@ -48,21 +50,17 @@ impl Part {
 /// Prints a table for each part, and writes it to the documentation.
 pub(crate) fn scale(args: &ScaleArgs) -> Result<()> {
     let commit = page::commit()?;
-    let (binary, baseline) = args.binaries.prepare()?;
+    let binary = binaries::server(args.binary.as_deref())?;
     for part in Part::value_variants().iter().filter(|part| args.only.is_none_or(|only| only == **part)) {
         let rows = match part {
             Part::Cpu => cpu::measure(&binary)?,
             Part::Tails => tails::measure(&binary)?,
-            Part::Memory => memory::measure(&binary, baseline.as_deref())?,
+            Part::Memory => memory::measure(&binary)?,
         };
         let table = row::table(&rows);
         println!("\n{table}");
-        if *part == Part::Memory && baseline.is_none() {
-            println!("The baseline was skipped, so this table is not published.");
-        } else {
-            let caption = format!("Measured at commit `{commit}` on {}.", page::hardware()?);
-            page::update(&workspace(), part.command(), &format!("\n{table}\n{caption}\n\n"))?;
-        }
+        let caption = format!("Measured at commit `{commit}` on {}.", page::hardware()?);
+        page::update(&workspace(), part.command(), &format!("\n{table}\n{caption}\n\n"))?;
     }
     Ok(())
 }

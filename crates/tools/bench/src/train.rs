@@ -11,21 +11,26 @@ use anyhow::{Context, Result, bail};
 use clap::Args;
 use serde_json::json;
 
-use crate::peers::rows::{ONE, ROWS};
+use crate::peers::rows::{LLM, ONE, ROWS};
 use crate::process::{free_address, shut_down};
-use crate::protocols::{forward_auth, rls};
+use crate::protocols::{KEYS, forward_auth, rls};
 use crate::scale::node::{LIVE, SNAPSHOTS};
 use crate::traffic::grpc::GrpcLoad;
 use crate::traffic::keys::Users;
 use crate::traffic::servers::{self, Deployment};
-use crate::traffic::workload::{Call, Workload};
+use crate::traffic::workload::{Call, Topology, Workload};
 use crate::traffic::{generator, requests};
 use crate::{binaries, http};
 
 /// Steps of equal length get about equal weight.
 const STEP: Duration = Duration::from_millis(1_500);
 
-const KEYS: u32 = 10_000;
+/// Paths that carry traffic, but have no row in the comparison.
+const OTHER_WORKLOADS: [(&str, Workload); 3] = [
+    ("binary frames", Workload { call: Call::Frames, ..ONE }),
+    ("TLS", Workload { topology: Topology::OneNodeWithTls, ..ONE }),
+    ("long prompts", Workload { call: Call::Completion { context_bytes: 100_000 }, ..LLM }),
+];
 
 /// Decisions between two checks for a snapshot, and the maximum number of checks.
 const SNAPSHOT_STEP_DECISIONS: u64 = 200_000;
@@ -42,8 +47,11 @@ pub(crate) struct TrainArgs {
 /// Runs every step on new nodes. They shut down normally, because only then do they write their counts.
 pub(crate) fn train(args: &TrainArgs) -> Result<()> {
     let binary = &binaries::server(Some(&args.binary))?;
-    for row in ROWS.iter().filter(|row| row.workload.call != Call::Python) {
-        step(row.name, || decisions(binary, &row.workload))?;
+    let rows = ROWS.iter().map(|row| (&*row.name, row.workload));
+    // A paced row runs the code of its saturated twin, and the Python row that of `fixed-100`.
+    let rows = rows.filter(|(_, workload)| workload.per_second.is_none() && workload.call != Call::Python);
+    for (name, workload) in rows.chain(OTHER_WORKLOADS) {
+        step(name, || decisions(binary, &workload))?;
     }
     step("forward auth", || forward_auth(binary))?;
     step("Redis protocol", || resp(binary))?;
@@ -59,13 +67,13 @@ fn step(name: &str, run: impl FnOnce() -> Result<()>) -> Result<()> {
 }
 
 fn decisions(binary: &Path, workload: &Workload) -> Result<()> {
-    let (_provider, deployment) = servers::provider_and_tollgate(binary, binary, workload)?;
+    let (_provider, deployment) = servers::provider_and_tollgate(binary, binary, workload, workload.patient_config())?;
     generator::measure_for(&deployment, workload, STEP)?;
     shut_down(deployment.servers)
 }
 
 fn forward_auth(binary: &Path) -> Result<()> {
-    let (mut deployment, workload) = forward_auth::start(binary, KEYS)?;
+    let (mut deployment, workload) = forward_auth::start(binary)?;
     deployment.request = requests::forward_auth();
     generator::measure_for(&deployment, &workload, STEP)?;
     shut_down(deployment.servers)
@@ -93,7 +101,7 @@ fn rate_limit_service(binary: &Path) -> Result<()> {
 /// Spends from many buckets until the node compacts its log.
 fn snapshot(binary: &Path) -> Result<()> {
     let workload = Workload { limits: &[LIVE], users: Users::Distinct, call: Call::Many, ..ONE };
-    let deployment = servers::tollgate(binary, &workload)?;
+    let deployment = servers::tollgate(binary, &workload, workload.patient_config())?;
     for _ in 0..SNAPSHOT_STEPS {
         generator::send(&deployment, &workload, SNAPSHOT_STEP_DECISIONS)?;
         if http::metric(deployment.servers[0].address(), SNAPSHOTS)? > 0.0 {

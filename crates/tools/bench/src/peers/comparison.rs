@@ -1,138 +1,107 @@
-//! Reduces the samples of each row to a line of the table.
+//! Reduces the samples of a row to its result, and checks that they are comparable.
+
+use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, ensure};
-use tollgate_table::{Column, Style};
 
-use super::contender::Samples;
+use super::contender::Contender;
 use super::rows::Row;
-use crate::install::BASELINE;
 use crate::spread::Spread;
 use crate::traffic::sample::Sample;
+
+/// A denial needs no write, so contenders must deny about the same share. Window boundaries and refills still differ.
+const MAX_DENIED_DIFFERENCE_PERCENT: f64 = 3.0;
+
+/// The samples of each contender in a row.
+pub(super) type Samples = BTreeMap<Contender, Vec<Sample>>;
 
 /// The result of a row.
 pub(super) struct Comparison {
     pub(super) row: &'static Row,
-    tollgate: Summary,
-    peer: Summary,
-    baseline: Option<Summary>,
-    floor: Option<Summary>,
+    /// Empty if the row failed.
+    pub(super) summaries: BTreeMap<Contender, Summary>,
+}
+
+/// A contender's results over all rounds.
+pub(super) struct Summary {
+    pub(super) cpu_micros: Spread,
+    pub(super) total: Sample,
 }
 
 impl Comparison {
     /// # Errors
-    /// A sample does not measure the row's workload.
-    pub(super) fn new(row: &'static Row, Samples { tollgate, peer, baseline, floor }: &Samples) -> Result<Self> {
-        let summary = |name: &str, samples: &[Sample]| {
-            for sample in samples {
-                let Sample { decisions, denials, cpu, .. } = *sample;
-                ensure!(decisions > denials && !cpu.is_zero(), "{name} allowed nothing or used no measurable CPU");
-                let is_expected = (denials > 0) == row.workload.expects_denials;
-                ensure!(is_expected, "{name} unexpectedly denied {denials} of {decisions} requests");
-            }
-            Ok(Summary::of(samples))
-        };
+    /// Tollgate and the peer denied different shares of the requests.
+    pub(super) fn new(row: &'static Row, samples: &Samples) -> Result<Self> {
+        let mut summaries = BTreeMap::new();
+        for (contender, samples) in samples {
+            let cpu_micros = Spread::of(samples.iter().map(Sample::cpu_micros_per_decision)).context("no samples")?;
+            summaries.insert(*contender, Summary { cpu_micros, total: Sample::total(samples) });
+        }
 
-        // The floor replays a few of Tollgate's responses, which may all be denials if the row has any.
-        let is_valid = |sample: &Sample| !sample.cpu.is_zero() && (row.workload.expects_denials || sample.denials == 0);
-        ensure!(floor.iter().all(is_valid), "the floor unexpectedly denied requests or used no measurable CPU");
-        Ok(Self {
-            row,
-            tollgate: summary("Tollgate", tollgate)?.context("no samples of Tollgate")?,
-            peer: summary("the peer", peer)?.context("no samples of the peer")?,
-            baseline: summary("the baseline", baseline)?,
-            floor: Summary::of(floor),
-        })
+        let total = |contender| Some(&summaries.get(&contender)?.total);
+        if let Some((tollgate, peer)) = total(Contender::Tollgate).zip(total(Contender::Peer)) {
+            // Failures shift the share. The table must show them, instead of only a failed row.
+            let tolerance = MAX_DENIED_DIFFERENCE_PERCENT + tollgate.failed_percent() + peer.failed_percent();
+            let (tollgate, peer) = (tollgate.denied_percent(), peer.denied_percent());
+            let is_comparable = (tollgate - peer).abs() <= tolerance;
+            ensure!(is_comparable, "Tollgate denied {tollgate:.1}% of the requests, but the peer {peer:.1}%");
+        }
+        Ok(Self { row, summaries })
     }
 
-    /// Tollgate's median CPU divided by the peer's.
-    pub(super) fn ratio(&self) -> f64 {
-        self.tollgate.cpu_micros.median / self.peer.cpu_micros.median
+    pub(super) fn failed(row: &'static Row) -> Self {
+        Self { row, summaries: BTreeMap::new() }
     }
 
-    fn cells(&self) -> [String; 9] {
-        let Self { row, tollgate, peer, baseline, floor } = self;
-        let floor = floor.as_ref().map(|floor| floor.cpu_micros.median / peer.cpu_micros.median);
-        let verdict = |target| format!("≤ {target:.2}, {}", if self.ratio() <= target { "met" } else { "missed" });
-        let contenders = [tollgate, peer].into_iter().chain(baseline);
-        let denied: Vec<String> = contenders.map(|summary| format!("{:.0}", summary.denied_percent)).collect();
-        [
-            format!("{} (`{}`)", row.title, row.name),
-            row.peer.title().to_owned(),
-            tollgate.cpu_micros.to_string(),
-            peer.cpu_micros.to_string(),
-            baseline.as_ref().map(|baseline| baseline.cpu_micros.to_string()).unwrap_or_default(),
-            format!("{:.2}", self.ratio()),
-            floor.map(|ratio| format!("{ratio:.2}")).unwrap_or_default(),
-            row.target.map(verdict).unwrap_or_default(),
-            denied.join(" / "),
-        ]
+    pub(super) fn has_failed(&self) -> bool {
+        self.summaries.is_empty()
+    }
+
+    /// Tollgate's median CPU divided by that of `other`; `None` unless both were measured.
+    pub(super) fn ratio(&self, other: Contender) -> Option<f64> {
+        let median = |contender| Some(self.summaries.get(&contender)?.cpu_micros.median);
+        Some(median(Contender::Tollgate)? / median(other)?)
     }
 }
 
-/// The results in Markdown.
-pub(super) fn table(comparisons: &[Comparison]) -> String {
-    let baseline = format!("`{BASELINE}` µs");
-    let columns = [
-        Column::Name("Workload"),
-        Column::Name("Peer"),
-        Column::Number("Tollgate µs"),
-        Column::Number("Peer µs"),
-        Column::Number(&baseline),
-        Column::Number("Ratio"),
-        Column::Number("Floor"),
-        Column::Name("Target"),
-        Column::Number("Denied %"),
-    ];
-    tollgate_table::render(columns, comparisons.iter().map(Comparison::cells), Style::Markdown)
-}
-
-/// A contender's results over all rounds.
-struct Summary {
-    cpu_micros: Spread,
-    denied_percent: f64,
-}
-
-impl Summary {
-    fn of(samples: &[Sample]) -> Option<Self> {
-        let cpu_micros = Spread::of(samples.iter().map(Sample::cpu_micros_per_decision))?;
-        let denied_percent = samples.iter().map(Sample::denied_percent).sum::<f64>() / samples.len() as f64;
-        Some(Self { cpu_micros, denied_percent })
-    }
+/// Rejects a sample that does not measure the row's workload.
+pub(super) fn plausible(row: &Row, sample: Sample) -> Result<Sample> {
+    ensure!(sample.decisions > sample.denials && !sample.cpu.is_zero(), "allowed nothing or used no CPU: {sample}");
+    ensure!(row.workload.may_deny || sample.denials == 0, "unexpectedly denied {} requests", sample.denials);
+    Ok(sample)
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use std::time::Duration;
 
     use super::super::rows::ROWS;
     use super::*;
 
-    fn compare(name: &str, tollgate: &[u64], peer: &[u64], denials: u64) -> Result<String> {
-        let sample = |micros: &u64| Sample {
-            decisions: 1_000,
-            denials,
-            cpu: Duration::from_millis(*micros),
-            ..Sample::default()
-        };
-        let [tollgate, peer] = [tollgate, peer].map(|micros| micros.iter().map(sample).collect::<Vec<_>>());
-        let floor = vec![Sample { denials: if denials > 0 { 1_000 } else { 0 }, ..sample(&3) }];
-        let samples = Samples { tollgate, peer, baseline: Vec::new(), floor };
-        let row = ROWS.iter().find(|row| row.name == name).unwrap();
-        Ok(Comparison::new(row, &samples)?.cells()[2..].join("|"))
+    pub(in crate::peers) fn row(name: &str) -> &'static Row {
+        ROWS.iter().find(|row| row.name == name).unwrap()
     }
 
-    #[test]
-    fn the_ratio_of_the_medians_is_held_against_the_target() {
-        let met = "6.00 (5.00–9.00)|12.0 (11.0–30.0)||0.50|0.25|≤ 0.75, met|0 / 0";
-        assert_eq!(compare("one", &[9, 5, 6], &[12, 30, 11], 0).unwrap(), met);
-        let missed = "150 (100–200)|50.0 (50.0–50.0)||3.00|0.06|≤ 1.00, missed|43 / 43";
-        assert_eq!(compare("zipf", &[200, 100], &[50, 50], 430).unwrap(), missed);
+    /// A thousand decisions that take `micros` of CPU each, with latencies of 1 to 100 ms.
+    pub(in crate::peers) fn sample(micros: u64, denials: u64) -> Sample {
+        let (cpu, latencies_micros) = (Duration::from_millis(micros), (1..=100).map(|millis| millis * 1_000).collect());
+        Sample { decisions: 1_000, denials, cpu, latencies_micros, ..Sample::default() }
     }
 
     #[test]
     fn implausible_samples_give_no_figure() {
-        for (name, micros, denials) in [("one", 5, 1), ("zipf", 5, 0), ("zipf", 5, 1_000), ("one", 0, 0)] {
-            assert!(compare(name, &[micros], &[5], denials).is_err(), "{name}, {micros}, {denials}");
+        for (name, micros, denials) in [("one", 5, 1), ("zipf", 5, 1_000), ("one", 0, 0)] {
+            assert!(plausible(row(name), sample(micros, denials)).is_err(), "{name}, {micros}, {denials}");
+        }
+    }
+
+    #[test]
+    fn tollgate_and_the_peer_must_deny_about_the_same_share() {
+        for (denials, failures, is_comparable) in [(0, 0, false), (480, 0, true), (540, 0, false), (540, 100, true)] {
+            let mut tollgate = sample(5, denials);
+            tollgate.failures.add("status 503", failures);
+            let samples = [(Contender::Tollgate, vec![tollgate]), (Contender::Peer, vec![sample(5, 500)])];
+            assert_eq!(Comparison::new(row("fixed-5"), &samples.into()).is_ok(), is_comparable, "{denials}");
         }
     }
 }

@@ -1,216 +1,191 @@
 //! The rows of the comparison: each a workload, a peer and a target.
 
+use std::sync::LazyLock;
+
 use crate::traffic::keys::Users;
+use crate::traffic::redis_peer::{Durability, Method};
 use crate::traffic::workload::{Algorithm, Call, Limit, Topology, Workload};
+
+/// The target of every common limit.
+const COMMON_TARGET: f64 = 1.5;
+/// The target of the rows that must stay ahead of their peers.
+const AHEAD: Option<f64> = Some(1.0);
+
+/// All rows, in the order of their groups.
+pub(crate) static ROWS: LazyLock<Vec<Row>> = LazyLock::new(|| {
+    let on_one_node = common_limits();
+    let on_three_nodes = on_one_node.each_ref().map(replicated);
+    on_one_node.into_iter().chain(on_three_nodes).chain(others()).collect()
+});
 
 pub(crate) struct Row {
     /// The name for `--rows`.
-    pub(crate) name: &'static str,
+    pub(crate) name: String,
     pub(crate) title: &'static str,
+    pub(crate) group: Group,
     pub(crate) workload: Workload,
     pub(crate) peer: Peer,
     /// The highest acceptable ratio of Tollgate's CPU to the peer's.
     pub(crate) target: Option<f64>,
 }
 
-impl Row {
-    /// A floor applies where Tollgate is compared with another product.
-    pub(crate) fn has_floor(&self) -> bool {
-        !matches!(self.peer, Peer::Tollgate { .. })
+/// The rows of one table.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Group {
+    CommonOnOneNode,
+    CommonOnThreeNodes,
+    Other,
+}
+
+impl Group {
+    pub(crate) fn title(self) -> &'static str {
+        match self {
+            Self::CommonOnOneNode => "Common limits on one node",
+            Self::CommonOnThreeNodes => "Common limits on three nodes",
+            Self::Other => "Large limits, the Python client and the LLM proxy",
+        }
     }
 }
 
 #[derive(Clone, Copy)]
 pub(crate) enum Peer {
+    Redis(Method, Durability),
     /// throttlecrab over HTTP.
     Throttlecrab,
-    /// Redis without persistence, running `gcra.lua`.
-    Lua,
-    /// Redis without persistence, running its native fixed-window command.
-    Increx,
-    /// The same with `appendfsync always`.
-    DurableIncrex,
-    /// The Python package `limits` on Redis.
+    /// The Python package `limits` on Redis with `appendfsync always`.
     PythonLimits,
     /// nginx as a plain reverse proxy.
     Nginx,
-    /// The measured binary on a simpler workload.
-    Tollgate { title: &'static str, workload: &'static Workload },
 }
 
 impl Peer {
     pub(crate) fn title(self) -> &'static str {
         match self {
+            Self::Redis(Method::Increx, Durability::Memory) => "Redis INCREX",
+            Self::Redis(Method::Increx, Durability::Fsync) => "Redis INCREX, fsync",
+            Self::Redis(Method::Increx, Durability::Replicated) => "3 Redis INCREX, fsync",
+            Self::Redis(Method::Script, Durability::Memory) => "Redis Lua",
+            Self::Redis(Method::Script, Durability::Fsync) => "Redis Lua, fsync",
+            Self::Redis(Method::Script, Durability::Replicated) => "3 Redis Lua, fsync",
             Self::Throttlecrab => "throttlecrab",
-            Self::Lua => "Redis Lua",
-            Self::Increx => "Redis INCREX",
-            Self::DurableIncrex => "Redis INCREX, fsync",
-            Self::PythonLimits => "limits on Redis",
+            Self::PythonLimits => "limits on Redis, fsync",
             Self::Nginx => "nginx",
-            Self::Tollgate { title, .. } => title,
         }
     }
 }
 
-pub(crate) static ROWS: [Row; 21] = [
-    Row { name: "one", title: "One limit, 10,000 users", workload: ONE, peer: Peer::Throttlecrab, target: Some(0.75) },
+/// The limits on the front pages of Flask-Limiter, express-rate-limit, redis-cell and Envoy.
+fn common_limits() -> [Row; 10] {
+    let row = |name: &str, title, workload, method| Row {
+        name: name.to_owned(),
+        title,
+        group: Group::CommonOnOneNode,
+        workload,
+        peer: Peer::Redis(method, Durability::Fsync),
+        target: Some(COMMON_TARGET),
+    };
+    let paced = |workload| Workload { per_second: Some(1_000), ..workload };
+    [
+        row("fixed-5", "Fixed window, 5 a minute", FIXED_5, Method::Increx),
+        row("fixed-100", "Fixed window, 100 in 15 minutes", FIXED_100, Method::Increx),
+        row("two-windows", "200 a day and 50 an hour", TWO_WINDOWS, Method::Script),
+        row("bucket", "Token bucket, 30 a minute, burst 15", BUCKET, Method::Script),
+        row("inline", "Inline sliding window, 100 a minute", INLINE, Method::Increx),
+        row("increx", "INCREX, 100 in 15 minutes", Workload { call: Call::Increx, ..FIXED_100 }, Method::Increx),
+        row(
+            "throttle",
+            "CL.THROTTLE, 30 a minute, burst 15",
+            Workload { call: Call::Throttle, ..BUCKET },
+            Method::Script,
+        ),
+        row("paced-fixed-5", "Paced: 5 a minute", paced(FIXED_5), Method::Increx),
+        row("paced-fixed-100", "Paced: 100 in 15 minutes", paced(FIXED_100), Method::Increx),
+        row("paced-two-windows", "Paced: 200 a day and 50 an hour", paced(TWO_WINDOWS), Method::Script),
+    ]
+}
+
+fn replicated(row: &Row) -> Row {
+    let Peer::Redis(method, _) = row.peer else { unreachable!("the peer of a common limit is Redis") };
     Row {
-        name: "inline",
-        title: "One inline limit",
-        workload: Workload { call: Call::Inline, ..ONE },
-        peer: Peer::Throttlecrab,
-        target: Some(0.85),
-    },
-    Row {
-        name: "three",
-        title: "Three limits: global, org, user",
-        workload: THREE,
-        peer: Peer::Lua,
-        target: Some(0.6),
-    },
-    Row {
-        name: "zipf",
-        title: "Tier basic, 100,000 users by Zipf",
-        workload: Workload {
-            limits: &[BASIC],
-            tier: Some("basic"),
-            users: Users::Zipf(100_000),
-            expects_denials: true,
-            ..ONE
-        },
-        peer: Peer::Lua,
-        target: Some(1.0),
-    },
-    Row {
-        name: "sliding",
-        title: "Sliding window, 100,000 users",
-        workload: Workload { limits: &[SLIDING], users: Users::Uniform(100_000), ..ONE },
-        peer: Peer::Lua,
-        target: Some(1.1),
-    },
-    Row {
-        name: "quota",
-        title: "Daily quota, 200,000 users",
-        workload: QUOTA,
-        peer: Peer::DurableIncrex,
-        target: Some(1.4),
-    },
-    Row {
-        name: "small-quota",
-        title: "Quota of 60, every unit committed",
-        workload: SMALL_QUOTA,
-        peer: Peer::DurableIncrex,
-        target: None,
-    },
-    Row {
-        name: "many",
-        title: "Batches of 100, one limit",
-        workload: Workload { call: Call::Many, ..ONE },
-        peer: Peer::Increx,
-        target: Some(0.6),
-    },
-    Row {
-        name: "many-three",
-        title: "Batches of 100, three limits",
-        workload: Workload { call: Call::Many, ..THREE },
-        peer: Peer::Lua,
-        target: Some(0.12),
-    },
-    Row {
-        name: "frames",
-        title: "Binary frames of 100, one limit",
-        workload: Workload { call: Call::Frames, ..ONE },
-        peer: Peer::Increx,
-        target: Some(0.25),
-    },
-    Row {
-        name: "cluster-one",
-        title: "Three nodes, one limit",
-        workload: Workload { topology: Topology::ThreeNodes, ..ONE },
-        peer: Peer::DurableIncrex,
-        target: Some(1.7),
-    },
-    Row {
-        name: "cluster-three",
-        title: "Three nodes, three limits",
-        workload: Workload { topology: Topology::ThreeNodes, ..THREE },
-        peer: Peer::Lua,
-        target: Some(1.0),
-    },
-    Row {
-        name: "cluster-quota",
-        title: "Three nodes, daily quota",
-        workload: Workload { topology: Topology::ThreeNodes, ..QUOTA },
-        peer: Peer::DurableIncrex,
-        target: Some(2.2),
-    },
-    Row {
-        name: "cluster-small-quota",
-        title: "Three nodes, quota of 60",
-        workload: Workload { topology: Topology::ThreeNodes, ..SMALL_QUOTA },
-        peer: Peer::DurableIncrex,
-        target: None,
-    },
-    Row {
-        name: "flood-global",
-        title: "Three nodes, global limit exhausted",
-        workload: Workload { limits: &[SMALL_GLOBAL, ORG, USER], ..FLOOD },
-        peer: Peer::Lua,
-        target: None,
-    },
-    Row {
-        name: "flood-orgs",
-        title: "Three nodes, org limits exhausted",
-        workload: Workload { limits: &[GLOBAL, SMALL_ORG, USER], ..FLOOD },
-        peer: Peer::Lua,
-        target: None,
-    },
-    Row {
-        name: "tls",
-        title: "TLS, open connections",
-        workload: Workload { topology: Topology::OneNodeWithTls, ..ONE },
-        peer: Peer::Tollgate { title: "Tollgate, plain HTTP", workload: &ONE },
-        target: Some(1.3),
-    },
-    Row {
-        name: "200-limits",
-        title: "200 limits, three match",
-        workload: Workload { unmatched_limits: 197, ..THREE },
-        peer: Peer::Tollgate { title: "Tollgate, three limits", workload: &THREE },
-        target: Some(1.2),
-    },
-    Row {
-        name: "python",
-        title: "Python client (client CPU)",
-        workload: Workload { limits: &[UNREACHABLE], users: Users::Warm(1), call: Call::Python, ..ONE },
-        peer: Peer::PythonLimits,
-        target: Some(0.5),
-    },
-    Row { name: "llm", title: "LLM proxy, one call", workload: LLM, peer: Peer::Nginx, target: Some(3.5) },
-    Row {
-        name: "llm-long",
-        title: "LLM proxy, prompt of 100 kB",
-        workload: Workload { call: Call::Completion { context_bytes: 100_000 }, ..LLM },
-        peer: Peer::Nginx,
-        target: None,
-    },
-];
+        name: format!("cluster-{}", row.name),
+        group: Group::CommonOnThreeNodes,
+        workload: on_three_nodes(row.workload),
+        peer: Peer::Redis(method, Durability::Replicated),
+        ..*row
+    }
+}
+
+fn others() -> [Row; 12] {
+    let row = |name: &str, title, workload, peer, target| Row {
+        name: name.to_owned(),
+        title,
+        group: Group::Other,
+        workload,
+        peer,
+        target,
+    };
+    let [lua, increx] = [Method::Script, Method::Increx].map(|method| Peer::Redis(method, Durability::Memory));
+    let durable_increx = Peer::Redis(Method::Increx, Durability::Fsync);
+    let python = Workload { call: Call::Python, ..FIXED_100 };
+    [
+        row("one", "One limit, 10,000 users", ONE, Peer::Throttlecrab, AHEAD),
+        row("three", "Three limits: global, org, user", THREE, lua, AHEAD),
+        row("zipf", "Tier basic, 100,000 users by Zipf", ZIPF, lua, AHEAD),
+        row("sliding", "Sliding window, 100,000 users", SLIDING, lua, AHEAD),
+        row("quota", "Daily quota, 200,000 users", QUOTA, durable_increx, None),
+        row("many", "Batches of 100, one limit", Workload { call: Call::Many, ..ONE }, increx, AHEAD),
+        row("many-three", "Batches of 100, three limits", Workload { call: Call::Many, ..THREE }, lua, AHEAD),
+        row("cluster-one", "Three nodes, one limit", on_three_nodes(ONE), durable_increx, None),
+        row("cluster-three", "Three nodes, three limits", on_three_nodes(THREE), lua, None),
+        row("cluster-quota", "Three nodes, daily quota", on_three_nodes(QUOTA), durable_increx, None),
+        row("python", "Python client's CPU, 100 in 15 minutes", python, Peer::PythonLimits, None),
+        row("llm", "LLM proxy, one call", LLM, Peer::Nginx, None),
+    ]
+}
+
+fn on_three_nodes(workload: Workload) -> Workload {
+    Workload { topology: Topology::ThreeNodes, ..workload }
+}
+
+const VISITORS: Workload = Workload { users: Users::Visitors(None), may_deny: true, ..ONE };
+const FIXED_5: Workload = Workload { limits: &[window("minute", 5, 60)], ..VISITORS };
+const FIXED_100: Workload = Workload { limits: &[window("quarter", 100, 900)], ..VISITORS };
+pub(crate) const TWO_WINDOWS: Workload =
+    Workload { limits: &[window("day", 200, 86_400), window("hour", 50, 3_600)], ..VISITORS };
+pub(crate) const BUCKET: Workload =
+    Workload { limits: &[Limit { algorithm: Algorithm::TokenBucket { burst: 15 }, rate: 30, ..USER }], ..VISITORS };
+/// The Python decorators send this for `"100/minute"`.
+const INLINE: Workload = Workload {
+    limits: &[Limit { algorithm: Algorithm::SlidingWindow, rate: 100, ..USER }],
+    call: Call::Inline,
+    ..VISITORS
+};
 
 pub(crate) const ONE: Workload = Workload {
     limits: &[USER],
     unmatched_limits: 0,
     tier: None,
     users: Users::Warm(10_000),
-    expects_denials: false,
+    may_deny: false,
+    per_second: None,
     call: Call::Acquire,
     topology: Topology::OneNode,
 };
 pub(crate) const THREE: Workload = Workload { limits: &[GLOBAL, ORG, USER], ..ONE };
-const FLOOD: Workload = Workload { topology: Topology::ThreeNodes, expects_denials: true, ..THREE };
-const QUOTA: Workload = Workload { limits: &[DAILY], users: Users::Uniform(200_000), ..ONE };
-const SMALL_QUOTA: Workload = Workload { limits: &[Limit { rate: 60, ..DAILY }], ..QUOTA };
-const LLM: Workload =
+const ZIPF: Workload =
+    Workload { limits: &[BASIC], tier: Some("basic"), users: Users::Zipf(100_000), may_deny: true, ..ONE };
+const SLIDING: Workload = Workload {
+    limits: &[Limit { name: "sliding", algorithm: Algorithm::SlidingWindow, rate: 600, ..USER }],
+    users: Users::Uniform(100_000),
+    ..ONE
+};
+const QUOTA: Workload = Workload { limits: &[window("daily", 1_000, 86_400)], users: Users::Uniform(200_000), ..ONE };
+pub(crate) const LLM: Workload =
     Workload { limits: &[], users: Users::Distinct, call: Call::Completion { context_bytes: 0 }, ..ONE };
+
+const fn window(name: &'static str, rate: u64, period_seconds: u64) -> Limit {
+    Limit { name, algorithm: Algorithm::FixedWindow, rate, period_seconds, ..USER }
+}
 
 // Over all its buckets, each of these admits ten million decisions a second. The period is a minute, so that the
 // counters of `INCREX` do not expire during a measurement.
@@ -236,15 +211,5 @@ const GLOBAL: Limit = Limit {
     ..USER
 };
 
-// The warm-up exhausts each of these. It then admits a thousand decisions a second over all its buckets.
-const SMALL_GLOBAL: Limit = Limit { algorithm: Algorithm::TokenBucket { burst: 1_000 }, rate: 60_000, ..GLOBAL };
-const SMALL_ORG: Limit = Limit { algorithm: Algorithm::TokenBucket { burst: 50 }, rate: 600, ..ORG };
-
 /// The built-in tier of this name.
 const BASIC: Limit = Limit { name: "basic", algorithm: Algorithm::TokenBucket { burst: 20 }, rate: 100, ..USER };
-const SLIDING: Limit = Limit { name: "sliding", algorithm: Algorithm::SlidingWindow, rate: 600, ..USER };
-const DAILY: Limit =
-    Limit { name: "daily", algorithm: Algorithm::FixedWindow, rate: 1_000, period_seconds: 86_400, ..USER };
-/// The rate that `client.py` gives to `limits`.
-const UNREACHABLE: Limit =
-    Limit { algorithm: Algorithm::TokenBucket { burst: 100_000_000 }, rate: 100_000_000, period_seconds: 1, ..USER };

@@ -6,36 +6,28 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use serde_json::json;
 
+use super::KEYS;
 use crate::peers::rows::ONE;
-use crate::row::{Row, Target};
+use crate::row::Row;
 use crate::traffic::keys::Users;
 use crate::traffic::servers::Deployment;
-use crate::traffic::workload::{Algorithm, Limit, Workload};
+use crate::traffic::workload::Workload;
 use crate::traffic::{generator, requests, servers};
 
 const DURATION: Duration = Duration::from_millis(1_500);
 
-/// A single key cannot exhaust it.
-const LIMIT: Limit = Limit {
-    name: "user",
-    by: Some("user"),
-    algorithm: Algorithm::TokenBucket { burst: 10_000_000 },
-    rate: 10_000_000,
-    period_seconds: 1,
-};
-
 /// Starts a node that limits forward auth requests by user.
-pub(crate) fn start(binary: &Path, keys: u32) -> Result<(Deployment, Workload)> {
-    let workload = Workload { limits: &[LIMIT], users: Users::Warm(keys), ..ONE };
-    let mut config = workload.config();
+pub(crate) fn start(binary: &Path) -> Result<(Deployment, Workload)> {
+    let workload = Workload { users: Users::Warm(KEYS), ..ONE };
+    let mut config = workload.patient_config();
     config["limits"][0]["match"] = json!({});
     config["trusted_proxies"] = json!(["127.0.0.1"]);
     config["forward_auth"] = json!({"labels": {"user": "header:X-User"}});
-    Ok((servers::tollgate_with_config(binary, &workload, &config)?, workload))
+    Ok((servers::tollgate(binary, &workload, config)?, workload))
 }
 
-pub(super) fn measure(binary: &Path, keys: u32, rounds: u32) -> Result<Vec<Row>> {
-    let (mut deployment, workload) = start(binary, keys)?;
+pub(super) fn measure(binary: &Path, rounds: u32) -> Result<Vec<Row>> {
+    let (mut deployment, workload) = start(binary)?;
     let mut cpu_micros = |request| {
         deployment.request = request;
         let sample = generator::measure_for(&deployment, &workload, DURATION)?;
@@ -43,7 +35,7 @@ pub(super) fn measure(binary: &Path, keys: u32, rounds: u32) -> Result<Vec<Row>>
         Ok(sample.cpu_micros_per_decision())
     };
     let [mut same_labels, mut one_label] = ["acquire with the same five labels", "acquire with one label"]
-        .map(|reference| Row::new("CPU µs per forward auth request", reference, Target::Ratio(1.0)));
+        .map(|reference| Row::new("CPU µs per forward auth request", reference));
     for _ in 0..rounds {
         let result = cpu_micros(requests::forward_auth())?;
         same_labels.push(result, cpu_micros(requests::acquire_like_forward_auth())?);

@@ -7,9 +7,11 @@ use std::process::Command;
 use anyhow::{Result, ensure};
 use serde_json::json;
 
+use super::KEYS;
 use crate::install;
 use crate::process::{Server, free_address};
 use crate::row::{Row, Target};
+use crate::traffic::redis_peer::{self, Durability};
 use crate::traffic::servers;
 
 /// No run exhausts these limits.
@@ -20,17 +22,18 @@ const THROTTLE: &str = "CL.THROTTLE user:__rand_int__ 9999999 10000000 1";
 struct Load {
     pipeline: u32,
     commands: u32,
-    keys: u32,
 }
 
-pub(super) fn measure(binary: &Path, keys: u32, rounds: u32) -> Result<Vec<Row>> {
+pub(super) fn measure(binary: &Path, rounds: u32) -> Result<Vec<Row>> {
     let mut rows = Vec::new();
     // The counts take about a second on Redis.
     for (pipeline, commands, ratio) in [(1, 80_000, 1.1), (100, 1_500_000, 0.4)] {
-        let (load, address) = (Load { pipeline, commands, keys }, free_address());
-        let (node, redis) = (servers::ready_node(binary, json!({"resp": address}))?, servers::redis(&[])?);
-        let mut pair = ["INCREX", "CL.THROTTLE"].map(|name| {
-            Row::new(&format!("CPU µs per `{name}`, `-P {pipeline}`"), "Redis `INCREX`", Target::Ratio(ratio))
+        let (load, address) = (Load { pipeline, commands }, free_address());
+        let (node, redis) =
+            (servers::ready_node(binary, json!({"resp": address}))?, redis_peer::start(Durability::Memory)?);
+        let mut pair = ["INCREX", "CL.THROTTLE"].map(|name| Row {
+            target: Some(Target::Ratio(ratio)),
+            ..Row::new(&format!("CPU µs per `{name}`, `-P {pipeline}`"), "Redis `INCREX`")
         });
 
         for _ in 0..rounds {
@@ -48,7 +51,7 @@ impl Load {
     /// Warms the server up, and returns its CPU per command.
     fn cpu_micros(self, server: &Server, address: SocketAddr, command: &str) -> Result<f64> {
         // Random keys need several passes to create nearly all buckets.
-        Self { pipeline: 100, commands: 100_000, ..self }.send(address, command)?;
+        Self { pipeline: 100, commands: 100_000 }.send(address, command)?;
         let before = server.cpu_micros()?;
         self.send(address, command)?;
         Ok((server.cpu_micros()? - before) as f64 / f64::from(self.commands))
@@ -56,8 +59,8 @@ impl Load {
 
     /// Runs `redis-benchmark`, which fails on the first error reply.
     fn send(self, address: SocketAddr, command: &str) -> Result<()> {
-        let Self { pipeline, commands, keys } = self;
-        let options = format!("-q -h {} -p {} -P {pipeline} -n {commands} -r {keys}", address.ip(), address.port());
+        let Self { pipeline, commands } = self;
+        let options = format!("-q -h {} -p {} -P {pipeline} -n {commands} -r {KEYS}", address.ip(), address.port());
         let program = install::redis()?.with_file_name("redis-benchmark");
         let output = Command::new(program).args(options.split(' ')).args(command.split(' ')).output()?;
         ensure!(output.status.success(), "{command} failed: {}", String::from_utf8_lossy(&output.stderr));

@@ -1,4 +1,4 @@
-//! CPU and latency of `ShouldRateLimit`, beside a tonic handler that decides nothing.
+//! CPU and latency of `ShouldRateLimit`.
 
 use std::path::Path;
 
@@ -6,7 +6,7 @@ use anyhow::Result;
 use serde_json::json;
 use tempfile::TempDir;
 
-use crate::floor::Floor;
+use super::KEYS;
 use crate::process::{Server, free_address};
 use crate::row::{Row, Target};
 use crate::traffic::grpc::GrpcLoad;
@@ -28,17 +28,17 @@ pub(crate) fn start(binary: &Path) -> Result<(Server, TempDir)> {
     Ok((node.reached_at(address), rules))
 }
 
-pub(super) fn measure(binary: &Path, keys: u32, rounds: u32) -> Result<Vec<Row>> {
-    let ((node, _rules), floor) = (start(binary)?, Floor::Rls.start()?);
-    let [on_node, on_floor] = [&node, &floor].map(|server| GrpcLoad { address: server.address(), keys });
+pub(super) fn measure(binary: &Path, rounds: u32) -> Result<Vec<Row>> {
+    let (node, _rules) = start(binary)?;
+    let load = GrpcLoad { address: node.address(), keys: KEYS };
 
-    let mut cpu = Row::new("CPU µs per `ShouldRateLimit`", "empty tonic handler", Target::Ratio(1.3));
-    let mut p99 = Row::new("p99 ms at half load", "empty tonic handler", Target::Milliseconds(1.0));
+    let mut cpu = Row::new("CPU µs per `ShouldRateLimit`", "");
+    let mut p99 = Row { target: Some(Target::Milliseconds(1.0)), ..Row::new("p99 ms at half load", "") };
     for _ in 0..rounds {
-        let sample = on_node.saturate(&node)?;
+        let sample = load.saturate(&node)?;
         let per_second = (sample.decisions as f64 / sample.elapsed.as_secs_f64() / 2.0).ceil() as u32;
-        p99.push(on_node.p99_millis(per_second)?, on_floor.p99_millis(per_second)?);
-        cpu.push(sample.cpu_micros_per_decision(), on_floor.saturate(&floor)?.cpu_micros_per_decision());
+        cpu.values.push(sample.cpu_micros_per_decision());
+        p99.values.push(load.p99_millis(per_second)?);
     }
     Ok(vec![cpu, p99])
 }

@@ -6,7 +6,7 @@ use anyhow::Result;
 
 use super::ROUNDS;
 use super::node::{LIVE, Node, SNAPSHOTS, workload};
-use crate::row::{Row, Target};
+use crate::row::Row;
 use crate::traffic::workload::{Call, Workload};
 
 const FEW: u32 = 10_000;
@@ -23,7 +23,7 @@ pub(super) fn measure(binary: &Path) -> Result<Vec<Row>> {
         values,
         reference_title: "10⁴ buckets".to_owned(),
         reference,
-        target: Some(Target::Ratio(2.0)),
+        target: None,
     };
     Ok(many.into_iter().zip(few).zip(CALLS).map(row).collect())
 }

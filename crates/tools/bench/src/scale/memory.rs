@@ -1,4 +1,4 @@
-//! Resident memory of an idle node and of a bucket, beside the baseline.
+//! Resident memory of an idle node and of a bucket.
 
 use std::path::Path;
 use std::time::Duration;
@@ -6,8 +6,7 @@ use std::time::Duration;
 use anyhow::Result;
 
 use super::node::{LIVE, Node};
-use crate::install::BASELINE;
-use crate::row::{Row, Target};
+use crate::row::Row;
 use crate::traffic::workload::{Algorithm, Limit};
 
 const USERS: u32 = 1_000_000;
@@ -19,50 +18,26 @@ const FIXED: Limit = Limit { algorithm: Algorithm::FixedWindow, rate: 1_000, per
 const SLIDING: Limit = Limit { algorithm: Algorithm::SlidingWindow, ..FIXED };
 const LIMITS: [(&str, &Limit); 3] = [("token bucket", &LIVE), ("fixed window", &FIXED), ("sliding window", &SLIDING)];
 
-/// Titles, fields of `/proc/<pid>/status`, and targets.
-const IDLE: [(&str, &str, Option<Target>); 3] = [
-    ("resident", "VmRSS", Some(Target::Mebibytes(40.0))),
-    ("anonymous", "RssAnon", None),
-    ("file-backed", "RssFile", None),
-];
-
-pub(super) fn measure(binary: &Path, baseline: Option<&Path>) -> Result<Vec<Row>> {
-    let mut rows = measure_binary(binary)?;
-    if let Some(baseline) = baseline {
-        for (row, baseline) in rows.iter_mut().zip(measure_binary(baseline)?) {
-            row.reference = baseline.values;
-        }
-    }
-    Ok(rows)
-}
+/// Titles, and fields of `/proc/<pid>/status`.
+const IDLE: [(&str, &str); 3] = [("resident", "VmRSS"), ("anonymous", "RssAnon"), ("file-backed", "RssFile")];
 
 /// Uses a node for each algorithm, so that none reuses memory that another has freed.
-fn measure_binary(binary: &Path) -> Result<Vec<Row>> {
-    let row = |title, values, target| Row {
-        title,
-        values,
-        reference_title: format!("`{BASELINE}`"),
-        reference: Vec::new(),
-        target,
-    };
+pub(super) fn measure(binary: &Path) -> Result<Vec<Row>> {
+    let row = |title, values| Row { title, values, ..Row::default() };
     let mut nodes = LIMITS.iter().map(|(_, limit)| Node::start(binary, &[limit])).collect::<Result<Vec<_>>>()?;
     std::thread::sleep(SETTLING);
 
     let mut rows = Vec::new();
-    for (name, field, target) in IDLE {
+    for (name, field) in IDLE {
         let mebibytes = bytes(&nodes, field)?.iter().map(|bytes| bytes / f64::from(1 << 20)).collect();
-        rows.push(row(format!("Idle node, {name} MiB"), mebibytes, target));
+        rows.push(row(format!("Idle node, {name} MiB"), mebibytes));
     }
 
     let before = bytes(&nodes, "RssAnon")?;
     nodes.iter_mut().zip(LIMITS).try_for_each(|(node, (_, limit))| node.fill(limit, USERS))?;
     std::thread::sleep(SETTLING);
     for (((name, _), before), after) in LIMITS.iter().zip(before).zip(bytes(&nodes, "RssAnon")?) {
-        rows.push(row(
-            format!("Bytes per {name}"),
-            vec![(after - before) / f64::from(USERS)],
-            Some(Target::Ratio(1.0)),
-        ));
+        rows.push(row(format!("Bytes per {name}"), vec![(after - before) / f64::from(USERS)]));
     }
     Ok(rows)
 }

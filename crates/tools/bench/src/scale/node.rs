@@ -35,7 +35,8 @@ pub(super) const fn workload(limit: &'static Limit, users: u32) -> Workload {
     Workload {
         limits: std::slice::from_ref(limit),
         unmatched_limits: 0,
-        expects_denials: false,
+        may_deny: false,
+        per_second: None,
         tier: Some(limit.name),
         users: Users::Uniform(users),
         call: Call::Acquire,
@@ -48,13 +49,13 @@ pub(super) struct Node(Deployment);
 impl Node {
     pub(super) fn start(binary: &Path, limits: &[&'static Limit]) -> Result<Self> {
         let first = workload(limits[0], 1);
-        let mut config = first.config();
+        let mut config = first.patient_config();
         config["limits"] =
             limits.iter().map(|limit| workload(limit, 1).config()["limits"][0].take()).collect::<Value>();
         // A nearly full node sweeps more and rations new buckets.
         config["max_buckets"] = json!(20_000_000);
         config["max_memory"] = json!("8GiB");
-        servers::tollgate_with_config(binary, &first, &config).map(Self)
+        servers::tollgate(binary, &first, config).map(Self)
     }
 
     pub(super) fn server(&self) -> &Server {

@@ -1,43 +1,48 @@
-//! The closed-loop load generator. One implementation drives HTTP and RESP, so all contenders get the same traffic.
+//! The load generator. One implementation drives HTTP and RESP, so all contenders get the same traffic.
 
 use std::cell::{Cell, RefCell};
+use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::sync::Mutex;
 use tokio::task::{JoinSet, LocalSet};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::keys::{Keys, Users};
+use super::phase::Phase;
 use super::requests::Request;
+use super::responses::Outcome;
 use super::sample::Sample;
+use super::schedule::schedule;
 use super::servers::Deployment;
 use super::workload::Workload;
-use crate::load::Stream;
-use crate::process::Server;
+use crate::load::{Stream, Way};
 
-/// Requests for each nominal second of a row with a fixed count: about the rate of a Lua script on a small machine.
-const COUNTED_PER_SECOND: u64 = 25_000;
-
-/// A server that makes no progress for this long has failed.
+/// A request without a response for this long has failed.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Warms the servers up, then measures them over the same connections.
+/// Warms the servers up, then measures them over the same connections. Counts the requests that get no decision.
 pub(crate) fn measure(deployment: &Deployment, workload: &Workload, seconds: u64) -> Result<Sample> {
-    measure_phases(deployment, workload, phases(workload.users, seconds))
+    let phase = Phase::of(workload, seconds);
+    measure_phases(deployment, workload, (phase.warm_up(workload.users), phase))
 }
 
-/// The same for a fixed time, whatever the distribution of users.
+/// Saturates the servers for a fixed time, whatever the workload. Fails unless every request gets a decision.
 pub(crate) fn measure_for(deployment: &Deployment, workload: &Workload, duration: Duration) -> Result<Sample> {
-    let timed = |duration| Phase { decisions: 0, duration };
-    measure_phases(deployment, workload, (timed(duration / 5), timed(duration)))
+    measure_phases(deployment, workload, (Phase::timed(duration / 5), Phase::timed(duration))).and_then(all_decided)
 }
 
-/// Sends a number of decisions as fast as possible.
-pub(crate) fn send(deployment: &Deployment, workload: &Workload, decisions: u64) -> Result<()> {
-    let counted = |decisions| Phase { decisions, duration: Duration::ZERO };
-    measure_phases(deployment, workload, (counted(0), counted(decisions))).map(drop)
+/// Sends a number of requests as fast as possible. Fails unless each gets a decision.
+pub(crate) fn send(deployment: &Deployment, workload: &Workload, requests: u64) -> Result<()> {
+    measure_phases(deployment, workload, (Phase::counted(0), Phase::counted(requests))).and_then(all_decided).map(drop)
+}
+
+fn all_decided(sample: Sample) -> Result<Sample> {
+    ensure!(sample.failures.is_empty(), "requests got no decision: {}", sample.failures);
+    Ok(sample)
 }
 
 fn measure_phases(
@@ -47,33 +52,34 @@ fn measure_phases(
 ) -> Result<Sample> {
     wait_until_ready(deployment)?;
     let traffic = Rc::new(Traffic::new(workload.users));
-    let cpu_micros = || deployment.servers.iter().map(Server::cpu_micros).sum::<Result<u64>>();
 
     block_on(async {
         let mut connections = Vec::new();
         for server in deployment.servers.iter().cycle().take(workload.connections()) {
-            connections.push(Connection::open(deployment, server).await?);
+            connections.push(Connection::open(deployment, server.address()).await?);
         }
         let connections = run(connections, &traffic, warm_up).await.context("warm-up")?;
+        let failures = traffic.sample.take().failures;
+        traffic.sample.replace(Sample { failures, ..Sample::default() });
 
-        let (before, started) = (cpu_micros()?, Instant::now());
-        let connections = run(connections, &traffic, measurement).await?;
-        let (cpu, elapsed) = (Duration::from_micros(cpu_micros()? - before), started.elapsed());
-        let responses = connections.into_iter().map(|connection| connection.received).collect();
-        Ok(Sample { decisions: traffic.sent.get(), denials: traffic.denials.get(), cpu, elapsed, responses })
+        let (before, started) = (deployment.cpu_micros()?, Instant::now());
+        let _still_open = run(connections, &traffic, measurement).await?;
+        let (cpu, elapsed) = (Duration::from_micros(deployment.cpu_micros()? - before), started.elapsed());
+        Ok(Sample { cpu, elapsed, ..traffic.sample.take() })
     })
 }
 
-/// Waits for a valid response from every server. A node can listen before its limits are applied.
+/// Waits for a decision from every server. A node can listen before its limits are applied.
 pub(crate) fn wait_until_ready(deployment: &Deployment) -> Result<()> {
     let (traffic, started) = (Traffic::new(Users::Uniform(1)), Instant::now());
     block_on(async {
         for server in &deployment.servers {
-            let mut connection = Connection::open(deployment, server).await?;
-            while let Err(error) = timeout(TIMEOUT, connection.round_trip(&traffic)).await.context("no response")? {
+            loop {
+                let mut connection = Connection::open(deployment, server.address()).await?;
+                let result = connection.round_trip(&traffic, Instant::now()).await;
+                let Err(error) = result.and_then(|_| all_decided(traffic.sample.take())) else { break };
                 ensure!(started.elapsed() < TIMEOUT, "the server did not become ready: {error:#}");
-                sleep(Duration::from_millis(50)).await;
-                connection = Connection::open(deployment, server).await?;
+                sleep(Duration::from_millis(20)).await;
             }
         }
         Ok(())
@@ -85,90 +91,174 @@ pub(crate) fn block_on<T>(future: impl Future<Output = Result<T>>) -> Result<T> 
     LocalSet::new().block_on(&runtime, future)
 }
 
-/// A phase lasts until both minimums are reached.
-#[derive(Clone, Copy)]
-struct Phase {
-    decisions: u64,
-    duration: Duration,
-}
-
-/// The warm-up and the measurement.
-fn phases(users: Users, seconds: u64) -> (Phase, Phase) {
-    let timed = Phase { decisions: 0, duration: Duration::from_secs(seconds) };
-    let counted = Phase { decisions: seconds * COUNTED_PER_SECOND, duration: Duration::ZERO };
-    match users {
-        Users::Warm(count) => (Phase { decisions: count.into(), duration: timed.duration / 3 }, timed),
-        Users::Distinct => (Phase { duration: timed.duration / 3, ..timed }, timed),
-        // In a fixed time, a faster server would see a smaller share of new keys and a larger share of denials.
-        Users::Uniform(_) | Users::Zipf(_) => (Phase { decisions: counted.decisions / 3, ..counted }, counted),
-    }
-}
-
-/// The state that all connections share. The counters cover the current phase.
+/// The state that all connections share.
 struct Traffic {
     keys: RefCell<Keys>,
+    /// Requests in the current phase. A batch counts as its size.
     sent: Cell<u64>,
-    denials: Cell<u64>,
+    sample: RefCell<Sample>,
 }
 
 impl Traffic {
     fn new(users: Users) -> Self {
-        Self { keys: RefCell::new(Keys::new(users)), sent: Cell::new(0), denials: Cell::new(0) }
+        Self { keys: RefCell::new(Keys::new(users)), sent: Cell::new(0), sample: RefCell::default() }
+    }
+
+    fn record(&self, outcome: &Outcome, latency: Duration) {
+        let mut sample = self.sample.borrow_mut();
+        sample.decisions += outcome.decisions;
+        sample.denials += outcome.denials;
+        sample.failures.merge(&outcome.failures);
+        sample.latencies_micros.push(latency.as_micros().try_into().unwrap_or(u32::MAX));
     }
 }
 
-/// Runs a phase, and returns the connections once every request has its response.
+/// Runs a phase, and returns the connections once no request is in flight.
+///
+/// In a paced phase, the connection that has been idle longest takes each request. If none is idle, the request waits,
+/// and its latency includes the wait.
 async fn run(connections: Vec<Connection>, traffic: &Rc<Traffic>, phase: Phase) -> Result<Vec<Connection>> {
     traffic.sent.set(0);
-    traffic.denials.set(0);
     let (mut tasks, until) = (JoinSet::new(), Instant::now() + phase.duration);
+    let due_times = phase.per_second.map(|per_second| Rc::new(Mutex::new(schedule(per_second, phase.requests as u32))));
     for mut connection in connections {
-        let traffic = Rc::clone(traffic);
+        let (traffic, due_times) = (Rc::clone(traffic), due_times.clone());
         tasks.spawn_local(async move {
-            while traffic.sent.get() < phase.decisions || Instant::now() < until {
-                connection.round_trip(&traffic).await?;
+            loop {
+                let due = match &due_times {
+                    Some(due_times) => due_times.lock().await.recv().await.map(Instant::from_std),
+                    None => Some(Instant::now()).filter(|now| traffic.sent.get() < phase.requests || *now < until),
+                };
+                let Some(due) = due else { break };
+
+                // Stopping after a timeout bounds the phase on a server that hangs.
+                if connection.round_trip(&traffic, due).await? == Completion::TimedOut {
+                    break;
+                }
             }
             anyhow::Ok(connection)
         });
     }
 
-    // One watchdog is cheaper than a timer for each request.
     let mut finished = Vec::new();
-    loop {
-        let sent = traffic.sent.get();
-        match timeout(TIMEOUT, tasks.join_next()).await {
-            Ok(Some(connection)) => finished.push(connection??),
-            Ok(None) => return Ok(finished),
-            Err(_) => ensure!(traffic.sent.get() > sent, "no response within {TIMEOUT:?}"),
-        }
+    while let Some(connection) = tasks.join_next().await {
+        finished.push(connection??);
     }
+    Ok(finished)
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Completion {
+    Responded,
+    Disconnected,
+    TimedOut,
 }
 
 struct Connection {
     stream: Box<dyn Stream>,
+    way: Way,
+    address: SocketAddr,
     request: Request,
     received: Vec<u8>,
 }
 
 impl Connection {
-    async fn open(deployment: &Deployment, server: &Server) -> Result<Self> {
-        let stream = timeout(TIMEOUT, deployment.way.connect(server.address())).await?.context("failed to connect")?;
-        Ok(Self { stream, request: deployment.request.clone(), received: Vec::with_capacity(64 << 10) })
+    async fn open(deployment: &Deployment, address: SocketAddr) -> Result<Self> {
+        let (way, request) = (deployment.way.clone(), deployment.request.clone());
+        Ok(Self {
+            stream: connect(&way, address).await?,
+            way,
+            address,
+            request,
+            received: Vec::with_capacity(64 << 10),
+        })
     }
 
-    async fn round_trip(&mut self, traffic: &Traffic) -> Result<()> {
-        let decisions = self.request.template.decisions();
-        traffic.sent.update(|sent| sent + decisions as u64);
-        self.stream.write_all(self.request.template.fill(|| traffic.keys.borrow_mut().draw())).await?;
-        self.stream.flush().await?;
+    /// Sends the next request and records its outcome. Reconnects if there is no response.
+    async fn round_trip(&mut self, traffic: &Traffic, due: Instant) -> Result<Completion> {
+        let requests = self.request.template.decisions() as u64;
+        traffic.sent.update(|sent| sent + requests);
+        let (outcome, completion) = match timeout(TIMEOUT, self.exchange(traffic)).await.ok().transpose()? {
+            Some(Some(outcome)) => (outcome, Completion::Responded),
+            Some(None) => (Outcome::failed("disconnect", requests), Completion::Disconnected),
+            None => (Outcome::failed("timeout", requests), Completion::TimedOut),
+        };
+        traffic.record(&outcome, due.elapsed());
+
+        if completion != Completion::Responded {
+            self.stream = connect(&self.way, self.address).await?;
+        }
+        Ok(completion)
+    }
+
+    /// Returns `None` if the connection ends before the response is complete.
+    async fn exchange(&mut self, traffic: &Traffic) -> Result<Option<Outcome>> {
+        let requests = self.request.template.decisions() as u64;
+        let bytes = self.request.template.fill(|| traffic.keys.borrow_mut().draw());
+        if self.stream.write_all(bytes).await.is_err() || self.stream.flush().await.is_err() {
+            return Ok(None);
+        }
 
         self.received.clear();
-        loop {
-            ensure!(self.stream.read_buf(&mut self.received).await? > 0, "the server closed the connection");
-            if let Some(denials) = self.request.response.denials(&self.received, decisions)? {
-                traffic.denials.update(|total| total + denials as u64);
-                return Ok(());
+        while self.stream.read_buf(&mut self.received).await.is_ok_and(|length| length > 0) {
+            if let Some(outcome) = self.request.response.outcome(&self.received, requests)? {
+                return Ok(Some(outcome));
             }
         }
+        Ok(None)
+    }
+}
+
+async fn connect(way: &Way, address: SocketAddr) -> Result<Box<dyn Stream>> {
+    timeout(TIMEOUT, way.connect(address)).await?.with_context(|| format!("failed to connect to {address}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{Read, Write};
+    use std::net::TcpListener;
+
+    use super::super::requests;
+    use super::*;
+    use crate::peers::rows::ONE;
+
+    /// Runs a phase over one connection to a server that waits before each reply, and disconnects for an empty one.
+    #[expect(clippy::disallowed_methods, reason = "the mock server has its own thread")]
+    fn run_against(replies: &'static [(u64, &str)], phase: Phase) -> Sample {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let (address, traffic) = (listener.local_addr().unwrap(), Rc::new(Traffic::new(ONE.users)));
+        std::thread::spawn(move || {
+            let mut stream = listener.accept().unwrap().0;
+            for (delay_millis, reply) in replies {
+                assert!(stream.read(&mut [0; 1_000]).unwrap() > 0);
+                std::thread::sleep(Duration::from_millis(*delay_millis));
+                stream.write_all(reply.as_bytes()).unwrap();
+                if reply.is_empty() {
+                    drop(stream);
+                    stream = listener.accept().unwrap().0;
+                }
+            }
+        });
+
+        let deployment = Deployment::plain(Vec::new(), requests::increx(&ONE));
+        block_on(async { run(vec![Connection::open(&deployment, address).await?], &traffic, phase).await }).unwrap();
+        traffic.sample.take()
+    }
+
+    const ALLOWED: &str = "*2\r\n:1\r\n:1\r\n";
+
+    #[test]
+    fn requests_without_a_decision_are_counted_and_the_load_continues() {
+        let sample = run_against(&[(0, "-BUSY later\r\n"), (0, ""), (0, ALLOWED)], Phase::counted(3));
+        assert_eq!((sample.decisions, sample.latencies_micros.len()), (1, 3));
+        assert_eq!(sample.failures.to_string(), "1 × disconnect, 1 × error BUSY");
+    }
+
+    #[test]
+    fn a_stall_counts_for_every_paced_request_that_was_due() {
+        let phase = Phase { per_second: Some(1_000), ..Phase::counted(3) };
+        let sample = run_against(&[(100, ALLOWED), (0, ALLOWED), (0, ALLOWED)], phase);
+        assert_eq!(sample.decisions, 3);
+        assert!(sample.latencies_micros.iter().all(|micros| *micros >= 98_000), "{:?}", sample.latencies_micros);
     }
 }

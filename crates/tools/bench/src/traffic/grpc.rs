@@ -1,5 +1,5 @@
 //! Generates `ShouldRateLimit` calls. Like Envoy's workers, it multiplexes them over a few connections.
-#![expect(clippy::disallowed_types, clippy::disallowed_methods, reason = "a load generator takes real time")]
+#![expect(clippy::disallowed_types, reason = "a load generator takes real time")]
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -12,12 +12,12 @@ use hyper::{Request, Uri};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use prost::Message;
 use tokio::net::TcpStream;
-use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::generator::{TIMEOUT, block_on};
 use super::sample::Sample;
+use super::schedule::schedule;
 use crate::process::Server;
 use crate::rls_messages::{Descriptor, Entry, OK, RateLimitRequest, RateLimitResponse};
 
@@ -62,7 +62,7 @@ impl GrpcLoad {
             let connections = self.connect().await?;
             self.send(&connections, STREAMS).await.context("warm-up")?;
 
-            let (mut schedule, mut calls) = (schedule(per_second), JoinSet::new());
+            let (mut schedule, mut calls) = (schedule(per_second, per_second), JoinSet::new());
             let mut latencies = Vec::with_capacity(per_second as usize);
             for (number, mut connection) in (0..per_second).zip(connections.into_iter().cycle()) {
                 let due = schedule.recv().await.context("the schedule ended early")?;
@@ -103,19 +103,6 @@ impl GrpcLoad {
         }
         streams.join_all().await.into_iter().collect()
     }
-}
-
-/// Yields each instant at which a call is due. It uses a thread, because tokio's timers round to a millisecond.
-fn schedule(per_second: u32) -> mpsc::Receiver<Instant> {
-    let (sender, receiver) = mpsc::channel(per_second as usize);
-    std::thread::spawn(move || {
-        let (start, interval) = (Instant::now(), Duration::from_secs(1) / per_second);
-        (0..per_second).map(|number| start + interval * number).try_for_each(|due| {
-            std::thread::sleep(due.saturating_duration_since(Instant::now()));
-            sender.try_send(due)
-        })
-    });
-    receiver
 }
 
 /// Makes one call, and fails unless a rule has admitted it.

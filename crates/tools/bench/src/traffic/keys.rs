@@ -1,5 +1,7 @@
 //! Reproducible sequences of user numbers.
 
+use super::visitors::Visitors;
+
 /// How requests are distributed over users.
 #[derive(Clone, Copy)]
 pub(crate) enum Users {
@@ -11,6 +13,8 @@ pub(crate) enum Users {
     Zipf(u32),
     /// A new user for each request.
     Distinct,
+    /// The visitors of a web site, in their order. `None` stands for the generated ones.
+    Visitors(Option<&'static Visitors>),
 }
 
 /// The users of successive requests. The seed is fixed, so every contender gets the same sequence.
@@ -37,6 +41,7 @@ impl Keys {
         self.drawn += 1;
         match self.users {
             Users::Distinct => index,
+            Users::Visitors(visitors) => visitors.unwrap_or_else(Visitors::generated).user(index),
             Users::Warm(count) if index < count.into() => index,
             Users::Warm(count) | Users::Uniform(count) => self.random.u32(..count).into(),
             Users::Zipf(count) => {

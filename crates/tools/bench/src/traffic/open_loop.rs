@@ -1,4 +1,4 @@
-//! The open-loop load generator. It sends on a fixed schedule, and counts latency from the time a request was due.
+//! An open-loop load generator for high rates. It counts latency from the time a request was due.
 //!
 //! A thread sends, because tokio's timers would add up to a millisecond to each latency and hide shorter stalls.
 #![expect(clippy::disallowed_types, clippy::disallowed_methods, reason = "a load generator takes real time")]
@@ -85,7 +85,9 @@ async fn receive(
     for due in schedule {
         let length = loop {
             if let Some(message) = Message::first_of(&received) {
-                ensure!(format.http_denials(&message, 1)? == 0, "a request was denied");
+                let outcome = format.http_outcome(&message, 1)?;
+                ensure!(outcome.failures.is_empty(), "a request got no decision: {}", outcome.failures);
+                ensure!(outcome.denials == 0, "a request was denied");
                 break message.head.len() + "\r\n\r\n".len() + message.body.len();
             }
             ensure!(stream.read_buf(&mut received).await? > 0, "the server closed the connection");

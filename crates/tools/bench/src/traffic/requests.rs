@@ -40,6 +40,8 @@ pub(crate) fn tollgate(workload: &Workload) -> Request {
             (0..workload.batch()).for_each(|_| frames::write_request(&mut frame, &request));
             post("/v1/pipeline", frames::MEDIA_TYPE, &frame, Format::Frame { limits })
         }
+        Call::Increx => increx(workload),
+        Call::Throttle => throttle(workload),
         Call::Completion { .. } => completion("/openai/v1/chat/completions", workload),
     }
 }
@@ -78,7 +80,7 @@ pub(super) fn throttlecrab(workload: &Workload) -> Request {
 
 pub(crate) fn increx(workload: &Workload) -> Request {
     let limit = only_limit(workload);
-    let command = format!("INCREX {} BYINT 1 UBOUND {} EX {} ENX", key(limit), limit.rate, limit.period_seconds);
+    let command = format!("INCREX {} UBOUND {} EX {} ENX", key(limit), limit.rate, limit.period_seconds);
     pipeline(&command, workload.batch(), Format::Redis)
 }
 
@@ -91,7 +93,7 @@ pub(crate) fn throttle(workload: &Workload) -> Request {
 }
 
 /// Calls `gcra.lua`, which Redis has loaded as `digest`.
-pub(super) fn lua(workload: &Workload, digest: &str) -> Request {
+pub(super) fn gcra(workload: &Workload, digest: &str) -> Request {
     let parameters = workload.limits.iter().map(|limit| {
         // Rounding up caps a key at a million decisions a second, more than Redis runs scripts.
         let interval_micros = (limit.period_seconds * 1_000_000).div_ceil(limit.rate);
@@ -100,6 +102,21 @@ pub(super) fn lua(workload: &Workload, digest: &str) -> Request {
     let arguments: Vec<String> = workload.limits.iter().map(key).chain(parameters).collect();
     let command = format!("EVALSHA {digest} {} {}", workload.limits.len(), arguments.join(" "));
     pipeline(&command, workload.batch(), Format::Redis)
+}
+
+/// Calls `windows.lua`, which Redis has loaded as `digest`.
+pub(super) fn windows(workload: &Workload, digest: &str) -> Request {
+    let windows: Vec<_> =
+        workload.limits.iter().map(|limit| format!("{} {}", limit.rate, limit.period_seconds)).collect();
+    let command = format!("EVALSHA {digest} 1 {} {}", key(&workload.limits[0]), windows.join(" "));
+    pipeline(&command, workload.batch(), Format::Redis)
+}
+
+/// Makes a command wait until the primary and one replica have synced it. Both commands share one write.
+pub(super) fn with_waitaof(Request { mut template, .. }: Request) -> Request {
+    assert_eq!(template.decisions(), 1, "each command needs its own WAITAOF");
+    template.append(encode("WAITAOF 1 1 0").as_bytes());
+    Request { template, response: Format::ReplicatedRedis }
 }
 
 fn only_limit(workload: &Workload) -> &Limit {
@@ -129,15 +146,18 @@ fn post(path: &str, media_type: &str, body: &[u8], response: Format) -> Request 
 
 /// `count` copies of a command in RESP.
 fn pipeline(command: &str, count: usize, response: Format) -> Request {
+    Request { template: Template::new(encode(command).repeat(count).into_bytes()), response }
+}
+
+fn encode(command: &str) -> String {
     let words: Vec<String> = command.split(' ').map(|word| format!("${}\r\n{word}\r\n", word.len())).collect();
-    let encoded = format!("*{}\r\n{}", words.len(), words.concat());
-    Request { template: Template::new(encoded.repeat(count).into_bytes()), response }
+    format!("*{}\r\n{}", words.len(), words.concat())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::peers::rows::{ONE, ROWS, THREE};
+    use crate::peers::rows::{BUCKET, ONE, ROWS, THREE, TWO_WINDOWS};
 
     fn words(mut request: Request) -> String {
         let text = String::from_utf8_lossy(request.template.fill(|| 1_234));
@@ -147,13 +167,20 @@ mod tests {
     #[test]
     fn peers_get_the_same_keys_and_limits() {
         assert!(words(tollgate(&THREE)).ends_with(r#"{"org":"org34","user":"user00001234"}}"#));
-        assert_eq!(words(increx(&ONE)), "INCREX user00001234 BYINT 1 UBOUND 60000 EX 60 ENX");
-        assert_eq!(words(lua(&THREE, "x")), "EVALSHA x 3 global org34 user00001234 1 10000000 10 1000000 1000 1000000");
+        assert_eq!(words(increx(&ONE)), "INCREX user00001234 UBOUND 60000 EX 60 ENX");
+        assert_eq!(
+            words(gcra(&THREE, "x")),
+            "EVALSHA x 3 global org34 user00001234 1 10000000 10 1000000 1000 1000000"
+        );
+        assert_eq!(words(throttle(&BUCKET)), "CL.THROTTLE user00001234 14 30 60");
+        assert_eq!(words(gcra(&BUCKET, "x")), "EVALSHA x 1 user00001234 2000000 30000000");
+        let replicated = with_waitaof(windows(&TWO_WINDOWS, "x"));
+        assert_eq!(words(replicated), "EVALSHA x 1 user00001234 200 86400 50 3600 WAITAOF 1 1 0");
     }
 
     #[test]
     fn every_request_holds_one_batch() {
-        for row in &ROWS {
+        for row in ROWS.iter() {
             assert_eq!(tollgate(&row.workload).template.decisions(), row.workload.batch(), "{}", row.name);
         }
         assert_eq!(increx(&Workload { call: Call::Many, ..ONE }).template.decisions(), 100);

@@ -1,16 +1,19 @@
-//! Validates responses and counts denials.
+//! Validates responses, and counts their decisions, denials and failures.
 //!
 //! JSON is searched instead of parsed. A slow generator would leave the server idle between requests, which raises its
 //! CPU per decision.
 
 use std::sync::LazyLock;
 
-use anyhow::{Context, Result, anyhow, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use memchr::memmem::Finder;
 use tollgate_api::frames;
 use tollgate_test_support::Message;
 
+use super::failures::Failures;
+
 static NOT_DEGRADED: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new(r#""degraded":false"#));
+static DEGRADED: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new(r#""degraded":true"#));
 static LIMIT_NAME: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new(r#""name":"#));
 static STATUS_429: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new(r#""status":429"#));
 static USAGE: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new(r#""completion_tokens":200"#));
@@ -30,86 +33,145 @@ pub(super) enum Format {
     Throttlecrab,
     /// For each command, an array of two integers. The second is the number of units granted.
     Redis,
+    /// The same, each followed by the reply to `WAITAOF`: the numbers of local and of replica logs that are synced.
+    ReplicatedRedis,
     /// For each command, an array of five integers. The first is 1 for a denial.
     RedisCell,
 }
 
+/// The results of the requests in one round trip.
+#[derive(Default)]
+pub(super) struct Outcome {
+    /// Includes the denials.
+    pub(super) decisions: u64,
+    pub(super) denials: u64,
+    pub(super) failures: Failures,
+}
+
+impl Outcome {
+    pub(super) fn failed(kind: &str, requests: u64) -> Self {
+        let mut outcome = Self::default();
+        outcome.failures.add(kind, requests);
+        outcome
+    }
+
+    fn decided(decisions: u64, denials: u64) -> Self {
+        Self { decisions, denials, ..Self::default() }
+    }
+
+    fn add_decision(&mut self, is_denied: bool) {
+        self.decisions += 1;
+        self.denials += u64::from(is_denied);
+    }
+}
+
 impl Format {
-    /// The number of denials in a response, or `None` while it is incomplete.
+    /// The outcome of a response to `requests` requests, or `None` while it is incomplete.
     ///
     /// # Errors
-    /// The response is anything but `decisions` regular decisions.
-    pub(super) fn denials(self, bytes: &[u8], decisions: usize) -> Result<Option<usize>> {
-        let denials = match self {
-            Self::Redis => redis_denials(bytes, decisions, &GRANTED_UNITS),
-            Self::RedisCell => redis_denials(bytes, decisions, &LIMITED_FLAG),
-            _ => Message::first_of(bytes).map(|message| self.http_denials(&message, decisions)).transpose(),
+    /// The response is malformed, or its decisions are not those of the workload's limits.
+    pub(super) fn outcome(self, bytes: &[u8], requests: u64) -> Result<Option<Outcome>> {
+        let outcome = match self {
+            Self::Redis | Self::ReplicatedRedis | Self::RedisCell => self.redis_outcome(bytes, requests),
+            _ => Message::first_of(bytes).map(|message| self.http_outcome(&message, requests)).transpose(),
         };
-        denials.with_context(|| {
+        outcome.with_context(|| {
             format!("unexpected response {:?}", String::from_utf8_lossy(&bytes[..bytes.len().min(700)]))
         })
     }
 
-    pub(super) fn http_denials(self, message: &Message<'_>, decisions: usize) -> Result<usize> {
-        let body = message.body;
-        match (self, message.status().unwrap_or_default()) {
-            (Self::Json { limits }, "200" | "429") => json_denials(body, decisions, limits),
-            (Self::Frame { limits }, "200") => frame_denials(body, decisions, limits),
-            (Self::ForwardAuth, "200") if message.head.contains("ratelimit-policy:") => Ok(0),
-            (Self::Completion, "200") if USAGE.find(body).is_some() => Ok(0),
-            (Self::Throttlecrab, "200") if body.starts_with(br#"{"allowed":true"#) => Ok(0),
-            (Self::Throttlecrab, "200") if body.starts_with(br#"{"allowed":false"#) => Ok(1),
-            (_, status) => bail!("status {status} without a result"),
+    pub(super) fn http_outcome(self, message: &Message<'_>, requests: u64) -> Result<Outcome> {
+        let (body, decided) = (message.body, |denials| Ok(Outcome::decided(1, denials)));
+        match (self, message.status().context("no status")?) {
+            (Self::Json { limits }, status @ ("200" | "429")) => json_outcome(status, body, requests, limits),
+            (Self::Frame { limits }, "200") => frame_outcome(body, requests, limits),
+            (Self::ForwardAuth, "200") if message.head.contains("ratelimit-policy:") => decided(0),
+            (Self::Completion, "200") if USAGE.find(body).is_some() => decided(0),
+            (Self::Throttlecrab, "200") if body.starts_with(br#"{"allowed":true"#) => decided(0),
+            (Self::Throttlecrab, "200") if body.starts_with(br#"{"allowed":false"#) => decided(1),
+            (_, "200") => bail!("status 200 without a result"),
+            (_, status) => Ok(Outcome::failed(&format!("status {status}"), requests)),
         }
     }
-}
 
-fn json_denials(body: &[u8], decisions: usize, limits: usize) -> Result<usize> {
-    let decided = NOT_DEGRADED.find_iter(body).count();
-    ensure!(decided == decisions, "{decided} of {decisions} requests were decided; the rest failed or are degraded");
-    ensure!(LIMIT_NAME.find_iter(body).count() == decisions * limits, "each request must match {limits} limits");
-    Ok(STATUS_429.find_iter(body).count())
-}
-
-fn frame_denials(body: &[u8], decisions: usize, limits: usize) -> Result<usize> {
-    let results = frames::read_results(body)?;
-    ensure!(results.len() == decisions, "{} results for {decisions} requests", results.len());
-    results.iter().try_fold(0, |denials, result| {
-        let answer = result.as_ref().map_err(|problem| anyhow!("{problem:?}"))?;
-        ensure!(!answer.degraded && answer.limits.len() == limits, "degraded, or not {limits} limits: {answer:?}");
-        Ok(denials + usize::from(!answer.allowed))
-    })
-}
-
-/// A reply that is an array of integers, one of which is the verdict.
-struct Reply {
-    header: &'static [u8],
-    lines: usize,
-    verdict_line: usize,
-    allowed: &'static [u8],
-    denied: &'static [u8],
-}
-
-const GRANTED_UNITS: Reply = Reply { header: b"*2", lines: 3, verdict_line: 2, allowed: b":1", denied: b":0" };
-const LIMITED_FLAG: Reply = Reply { header: b"*5", lines: 6, verdict_line: 1, allowed: b":0", denied: b":1" };
-
-/// Inlined, so that the comparisons are with constants and keep the generator fast.
-#[inline(always)]
-fn redis_denials(bytes: &[u8], decisions: usize, reply: &Reply) -> Result<Option<usize>> {
-    let (mut lines, mut denials) = (0, 0);
-    let received = bytes.split_inclusive(|byte| *byte == b'\n').filter_map(|line| line.strip_suffix(b"\r\n"));
-    for (line, place) in received.zip((0..reply.lines).cycle()) {
-        let is_expected = match place {
-            0 => line == reply.header,
-            _ if place == reply.verdict_line => line == reply.allowed || line == reply.denied,
-            _ => line.starts_with(b":"),
-        };
-        ensure!(is_expected, "Redis replied {}", String::from_utf8_lossy(line));
-        denials += usize::from(place == reply.verdict_line && line == reply.denied);
-        lines += 1;
+    fn redis_outcome(self, mut bytes: &[u8], requests: u64) -> Result<Option<Outcome>> {
+        let mut outcome = Outcome::default();
+        for _ in 0..requests {
+            let is_denied = match self {
+                Self::RedisCell => next_reply(&mut bytes)?.map(|reply| reply.map(|[limited, _, _, _, _]| limited)),
+                _ => next_reply(&mut bytes)?.map(|reply| reply.map(|[_, is_granted]| !is_granted)),
+            };
+            let synced = match self {
+                Self::ReplicatedRedis => next_reply(&mut bytes)?,
+                _ => Some(Ok([true, true])),
+            };
+            match is_denied.zip(synced) {
+                None => return Ok(None),
+                Some((Ok(is_denied), Ok([true, true]))) => outcome.add_decision(is_denied),
+                Some((Ok(_), Ok(_))) => outcome.failures.add("not replicated", 1),
+                Some((Err(code), _) | (_, Err(code))) => outcome.failures.add(&format!("error {code}"), 1),
+            }
+        }
+        ensure!(bytes.is_empty(), "more replies than commands");
+        Ok(Some(outcome))
     }
-    ensure!(lines <= reply.lines * decisions, "more replies than commands");
-    Ok((lines == reply.lines * decisions).then_some(denials))
+}
+
+fn json_outcome(status: &str, body: &[u8], requests: u64, limits: usize) -> Result<Outcome> {
+    let count = |finder: &Finder<'_>| finder.find_iter(body).count() as u64;
+    let decisions = count(&NOT_DEGRADED);
+    let mut outcome = Outcome::decided(decisions, count(&STATUS_429).min(decisions));
+    if decisions == requests {
+        ensure!(count(&LIMIT_NAME) == requests * limits as u64, "each request must match {limits} limits");
+        return Ok(outcome);
+    }
+
+    let degraded = count(&DEGRADED);
+    let errors = requests.checked_sub(decisions + degraded).context("more results than requests")?;
+    outcome.failures.add("degraded", degraded);
+    outcome
+        .failures
+        .add(&if requests > 1 { "error in a batch".to_owned() } else { format!("status {status}") }, errors);
+    Ok(outcome)
+}
+
+fn frame_outcome(body: &[u8], requests: u64, limits: usize) -> Result<Outcome> {
+    let (results, mut outcome) = (frames::read_results(body)?, Outcome::default());
+    ensure!(results.len() as u64 == requests, "{} results for {requests} requests", results.len());
+    for result in results {
+        match result {
+            Err(_) => outcome.failures.add("error in a batch", 1),
+            Ok(response) if response.degraded => outcome.failures.add("degraded", 1),
+            Ok(response) if response.limits.len() == limits => outcome.add_decision(!response.allowed),
+            Ok(_) => bail!("each request must match {limits} limits"),
+        }
+    }
+    Ok(outcome)
+}
+
+/// An array of integers, reduced to whether each is other than 0, or the code of an error reply.
+type Reply<const N: usize> = Result<[bool; N], String>;
+
+/// Consumes a reply. Returns `None` if it is incomplete.
+fn next_reply<const N: usize>(bytes: &mut &[u8]) -> Result<Option<Reply<N>>> {
+    let Some(header) = next_line(bytes) else { return Ok(None) };
+    if let Some(message) = header.strip_prefix(b"-") {
+        return Ok(Some(Err(String::from_utf8_lossy(message).split(' ').next().unwrap_or_default().to_owned())));
+    }
+    ensure!(header == [b'*', b'0' + N as u8], "expected an array of {N} integers");
+
+    let mut flags = [false; N];
+    for flag in &mut flags {
+        let Some(line) = next_line(bytes) else { return Ok(None) };
+        *flag = line.strip_prefix(b":").context("expected an integer")? != b"0";
+    }
+    Ok(Some(Ok(flags)))
+}
+
+fn next_line<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let (line, rest) = bytes.split_at(bytes.iter().position(|byte| *byte == b'\n')? + 1);
+    *bytes = rest;
+    Some(line.trim_ascii_end())
 }
 
 #[cfg(test)]
@@ -124,38 +186,54 @@ mod tests {
         format!("HTTP/1.1 {status} X\r\ncontent-length: {}\r\n\r\n{body}", body.len())
     }
 
-    #[test]
-    fn denials_are_counted_once_the_response_is_complete() {
-        for (format, response, decisions, denials) in [
-            (JSON, http(200, ALLOWED), 1, 0),
-            (JSON, http(429, DENIED), 1, 1),
-            (JSON, http(200, &[DENIED, ALLOWED, DENIED].join(",")), 3, 2),
-            (Format::Throttlecrab, http(200, r#"{"allowed":false}"#), 1, 1),
-            (Format::Redis, "*2\r\n:0\r\n:1\r\n*2\r\n:1\r\n:0\r\n".to_owned(), 2, 1),
-            (Format::RedisCell, "*5\r\n:1\r\n:1\r\n:0\r\n:1\r\n:1\r\n".to_owned(), 1, 1),
-            (Format::RedisCell, "*5\r\n:0\r\n:1\r\n:0\r\n:-1\r\n:1\r\n".to_owned(), 1, 0),
-        ] {
-            for length in 0..=response.len() {
-                let expected = (length == response.len()).then_some(denials);
-                assert_eq!(format.denials(&response.as_bytes()[..length], decisions).unwrap(), expected, "{response}");
-            }
+    fn resp(lines: &str) -> String {
+        lines.split(',').flat_map(|line| [line, "\r\n"]).collect()
+    }
+
+    /// `expected` has the decisions, the denials and the failures.
+    fn check(format: Format, response: &str, requests: u64, expected: (u64, u64, &str)) {
+        for length in 0..response.len() {
+            assert!(format.outcome(&response.as_bytes()[..length], requests).unwrap().is_none(), "{response}");
         }
+        let Outcome { decisions, denials, failures } = format.outcome(response.as_bytes(), requests).unwrap().unwrap();
+        assert_eq!((decisions, denials, &*failures.to_string()), expected, "{response}");
     }
 
     #[test]
-    fn anything_but_a_regular_decision_is_an_error() {
-        for (format, response, decisions) in [
-            (JSON, http(503, ALLOWED), 1),
-            (JSON, http(200, &ALLOWED.replace("false", "true")), 1),
-            (JSON, http(200, r#"{"allowed":true,"degraded":false,"limits":[]}"#), 1),
-            (JSON, http(200, &[ALLOWED, r#"{"status":503}"#].join(",")), 2),
-            (Format::Frame { limits: 1 }, http(200, "\x01"), 1),
-            (Format::ForwardAuth, http(200, ""), 1),
-            (Format::Completion, http(429, DENIED), 1),
-            (Format::Throttlecrab, http(200, "{}"), 1),
-            (Format::Redis, "-ERR unknown command\r\n".to_owned(), 100),
+    fn denials_are_counted_once_the_response_is_complete() {
+        check(JSON, &http(200, ALLOWED), 1, (1, 0, "0"));
+        check(JSON, &http(429, DENIED), 1, (1, 1, "0"));
+        check(JSON, &http(200, &[DENIED, ALLOWED, DENIED].join(",")), 3, (3, 2, "0"));
+        check(Format::Throttlecrab, &http(200, r#"{"allowed":false}"#), 1, (1, 1, "0"));
+        check(Format::Redis, &resp("*2,:0,:1,*2,:1,:0"), 2, (2, 1, "0"));
+        check(Format::ReplicatedRedis, &resp("*2,:5,:0,*2,:1,:2"), 1, (1, 1, "0"));
+        check(Format::RedisCell, &resp("*5,:1,:1,:0,:1,:1"), 1, (1, 1, "0"));
+        check(Format::RedisCell, &resp("*5,:0,:1,:0,:-1,:1"), 1, (1, 0, "0"));
+    }
+
+    #[test]
+    fn responses_without_a_decision_are_counted_by_kind() {
+        check(JSON, &http(503, ALLOWED), 100, (0, 0, "100 × status 503"));
+        check(JSON, &http(429, r#"{"status":429}"#), 1, (0, 0, "1 × status 429"));
+        check(JSON, &http(429, &DENIED.replace(r#"ded":false"#, r#"ded":true"#)), 1, (0, 0, "1 × degraded"));
+        check(JSON, &http(200, &[ALLOWED, r#"{"status":503}"#].join(",")), 2, (1, 0, "1 × error in a batch"));
+        check(Format::Completion, &http(429, DENIED), 1, (0, 0, "1 × status 429"));
+        check(Format::Redis, &resp("-ERR unknown command,*2,:1,:1"), 2, (1, 0, "1 × error ERR"));
+        check(Format::ReplicatedRedis, &resp("*2,:1,:1,*2,:1,:0"), 1, (0, 0, "1 × not replicated"));
+        check(Format::ReplicatedRedis, &resp("*2,:1,:1,-ERR no log"), 1, (0, 0, "1 × error ERR"));
+    }
+
+    #[test]
+    fn a_malformed_response_or_another_limit_is_an_error() {
+        for (format, response) in [
+            (JSON, http(200, r#"{"allowed":true,"degraded":false,"limits":[]}"#)),
+            (Format::Frame { limits: 1 }, http(200, "\x01")),
+            (Format::ForwardAuth, http(200, "")),
+            (Format::Throttlecrab, http(200, "{}")),
+            (Format::Redis, resp("+OK")),
+            (Format::Redis, resp("*2,:1,:1,*2")),
         ] {
-            assert!(format.denials(response.as_bytes(), decisions).is_err(), "{response}");
+            assert!(format.outcome(response.as_bytes(), 1).is_err(), "{response}");
         }
     }
 }

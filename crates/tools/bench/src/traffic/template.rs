@@ -26,9 +26,9 @@ impl Template {
         self.users.len()
     }
 
-    /// The size of every request.
-    pub(super) fn size_bytes(&self) -> usize {
-        self.bytes.len()
+    /// Adds bytes without marks to the end.
+    pub(super) fn append(&mut self, bytes: &[u8]) {
+        self.bytes.extend(bytes);
     }
 
     /// The request for the next users.

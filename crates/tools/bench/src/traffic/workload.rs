@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::keys::Users;
 
-/// The endpoint of all requests. `client.py` uses it too.
+/// The endpoint of all requests.
 pub(crate) const ENDPOINT: &str = "bench";
 
 #[derive(Clone, Copy)]
@@ -16,8 +16,10 @@ pub(crate) struct Workload {
     /// The label `tier` of the requests. If set, the limits match on it instead of the endpoint.
     pub(crate) tier: Option<&'static str>,
     pub(crate) users: Users,
-    /// Whether the traffic is meant to exhaust buckets.
-    pub(crate) expects_denials: bool,
+    /// Whether the traffic can exhaust buckets.
+    pub(crate) may_deny: bool,
+    /// Requests a second in an open loop; `None` saturates the servers.
+    pub(crate) per_second: Option<u32>,
     pub(crate) call: Call,
     pub(crate) topology: Topology,
 }
@@ -50,7 +52,11 @@ pub(crate) enum Call {
     Many,
     /// `POST /v1/pipeline`.
     Frames,
-    /// The Python client's `acquire`, without slices.
+    /// `INCREX` over RESP.
+    Increx,
+    /// `CL.THROTTLE` over RESP.
+    Throttle,
+    /// The Python client's `acquire`.
     Python,
     /// A chat completion through the LLM proxy, with this much prose after its question.
     Completion { context_bytes: usize },
@@ -81,9 +87,10 @@ impl Workload {
         if matches!(self.topology, Topology::ThreeNodes) { 3 } else { 1 }
     }
 
-    /// The configuration of a node.
+    /// The configuration of a node: the defaults, and the limits that the requests do not carry.
     pub(crate) fn config(&self) -> Value {
-        let matched = self.limits.iter().filter(|_| self.call != Call::Inline).map(|limit| {
+        let is_configured = !matches!(self.call, Call::Inline | Call::Increx | Call::Throttle);
+        let matched = self.limits.iter().filter(|_| is_configured).map(|limit| {
             let mut document = limit.parameters();
             document["name"] = json!(limit.name);
             document["by"] = json!(limit.by.as_slice());
@@ -91,9 +98,14 @@ impl Workload {
             document
         });
         let limits: Vec<Value> = matched.chain((0..self.unmatched_limits).map(unmatched_limit)).collect();
+        json!({"rate_limits": {}, "limits": limits, "log": {"filter": "error"}})
+    }
 
-        // The peers have no deadline. With the default, one slow disk sync would shed requests and fail the row.
-        json!({"rate_limits": {}, "limits": limits, "cluster": {"deadline": "5s"}, "log": {"filter": "error"}})
+    /// The same for a measurement in which every request must get a decision, even after a slow disk sync.
+    pub(crate) fn patient_config(&self) -> Value {
+        let mut config = self.config();
+        config["cluster"] = json!({"deadline": "5s"});
+        config
     }
 }
 
