@@ -1,4 +1,4 @@
-//! Requests match buckets that refill so quickly that they need no holds. Another limit denies some of the requests, while
+//! Requests match buckets that refill about as fast as a refund arrives. Another limit denies some of the requests, while
 //! refunds are lost and leaderships move.
 
 use tollgate_limiter::{Algorithm, CalendarUnit, Costs, Pace};

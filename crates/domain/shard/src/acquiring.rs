@@ -154,7 +154,6 @@ impl<W: Waiter> Shard<W> {
     /// outcome.
     fn deny(&mut self, leading: &Leading<'_>, mut pending: Pending<W>, status: BucketStatus) {
         let (now, bucket) = (leading.now, pending.acquire.bucket);
-        self.holds.note_denial(&status, now);
         let uncertain = self.uncertain_units(bucket);
         if pending.is_contended(uncertain) {
             let until = *pending.hold_until.get_or_insert(now.plus(pending.acquire.hold_wait_ns));

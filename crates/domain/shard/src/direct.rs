@@ -1,8 +1,8 @@
 //! Synchronous decisions for a caller with exclusive access to the shard. They need no waiters or effects.
 
 use tollgate_limiter::{
-    AcquireInput, AcquireOrigin, Algorithm, BucketId, BucketStatus, Decision, DecisionMode, LimitId, Planted, Receipt,
-    ShardTime, State, WarmBuckets,
+    AcquireInput, AcquireOrigin, BucketId, BucketStatus, Decision, DecisionMode, LimitId, Planted, Receipt, ShardTime,
+    State, WarmBuckets,
 };
 
 use crate::holds::{HoldId, HoldKind};
@@ -86,11 +86,8 @@ impl<W: Waiter> Shard<W> {
         if buckets > UNSWEPT_BUCKETS {
             self.unswept += leader.buckets() - buckets;
         }
-        if let Decision::Denied(status) = &decision {
-            self.holds.note_denial(status, now);
-            if self.holds.units(ask.bucket) > 0 {
-                decision = Decision::Wait(None);
-            }
+        if matches!(decision, Decision::Denied(_)) && self.holds.units(ask.bucket) > 0 {
+            decision = Decision::Wait(None);
         }
         decision
     }
@@ -138,13 +135,13 @@ impl<W: Waiter> Shard<W> {
         let kind = if is_remote { HoldKind::Expiring } else { HoldKind::Local };
         match request {
             ShardRequest::Acquire(acquire) => {
-                self.acquire_directly(state, now, acquire, AcquireOrigin::default(), kind, 0)
+                self.acquire_directly(state, now, acquire, AcquireOrigin::default(), kind)
             }
-            ShardRequest::AcquireFrom(acquire, origin) => self.acquire_directly(state, now, acquire, *origin, kind, 0),
+            ShardRequest::AcquireFrom(acquire, origin) => self.acquire_directly(state, now, acquire, *origin, kind),
             ShardRequest::AcquirePart(acquire, origin, most) => {
                 let may_last = is_remote && self.holds.may_last(acquire.bucket, acquire.cost, *most, now);
                 let kind = if may_last { HoldKind::Lasting } else { kind };
-                self.acquire_directly(state, now, acquire, *origin, kind, *most)
+                self.acquire_directly(state, now, acquire, *origin, kind)
             }
             ShardRequest::Probe(acquire, origin) if acquire.version <= state.limits_version() => {
                 match self.decide_directly(DecisionMode::Probe, state, now, &acquire.input(), *origin) {
@@ -171,7 +168,6 @@ impl<W: Waiter> Shard<W> {
         self.handover_until.is_some() || self.waiting.for_holds.buckets().next().is_some()
     }
 
-    /// `most` is the number of units that the bucket can afford to lose.
     fn acquire_directly(
         &mut self,
         state: &State,
@@ -179,7 +175,6 @@ impl<W: Waiter> Shard<W> {
         acquire: &Acquire,
         origin: AcquireOrigin,
         kind: HoldKind,
-        most: u64,
     ) -> Option<ShardResponse> {
         if acquire.version > state.limits_version() {
             return None;
@@ -207,14 +202,7 @@ impl<W: Waiter> Shard<W> {
             self.decide_directly(DecisionMode::Immediate, state, now, &ask, origin)
         };
         match decision {
-            Decision::Admitted(status, receipt) => {
-                let algorithm = || acquire.inline.or_else(|| state.algorithm(acquire.bucket.limit));
-                let may_omit = || {
-                    self.holds.may_omit(&status, most, now) && matches!(algorithm(), Some(Algorithm::TokenBucket(_)))
-                };
-                let hold = acquire.hold.filter(|_| !may_omit());
-                Some(self.admit(hold, kind, status, receipt, before).into())
-            }
+            Decision::Admitted(status, receipt) => Some(self.admit(acquire.hold, kind, status, receipt, before).into()),
             Decision::Denied(status) if acquire.patience_ns == 0 => Some(self.denial(ask.bucket, status, kind, now)),
             Decision::Denied(_) | Decision::Wait(_) | Decision::Refused(_) => None,
         }

@@ -11,8 +11,6 @@
 //!
 //! A *lasting* hold saves the round trip of the confirmation: if its router goes silent, its units stay spent. A bucket
 //! therefore grants one only for the few units that its limit can afford to lose.
-//!
-//! A token bucket that refills about as soon as a refund could arrive needs no hold at all: see [`Holds::may_omit`].
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
@@ -20,17 +18,13 @@ use std::collections::{BTreeMap, VecDeque};
 use rustc_hash::FxHashMap;
 use serde::{Deserialize, Serialize};
 
-use tollgate_limiter::{BucketId, BucketStatus, Planted, Receipt, ShardTime};
+use tollgate_limiter::{BucketId, Planted, Receipt, ShardTime};
 
 /// Lifetime of a hold without a confirmation, in nanoseconds: several times the deadline of a decision.
 pub const HOLD_NS: i64 = 1_000_000_000;
 
-/// After a lasting hold has timed out, its shard grants none for this long, and omits no hold. So a fault that goes on loses
-/// no further units.
+/// After a lasting hold has timed out, its shard grants none for this long. So a fault that goes on loses no further units.
 const BACKOFF_NS: i64 = 60 * HOLD_NS;
-
-/// A token bucket that is full again within this many nanoseconds needs no hold.
-const UNHELD_REFILL_NS: i64 = 5_000_000;
 
 /// Entries for which the tables of open holds keep their memory after a burst.
 const IDLE_CAPACITY: usize = 256;
@@ -55,10 +49,6 @@ pub(crate) enum HoldKind {
     Lasting,
 }
 
-fn has_backed_off(since: Option<ShardTime>, now: ShardTime) -> bool {
-    since.is_none_or(|at| now.since(at) >= BACKOFF_NS)
-}
-
 /// The holds of one shard. Open holds are bounded by the requests in flight, because a router resolves its holds before
 /// it responds. Confirmed holds are retained only for [`HOLD_NS`].
 #[derive(Debug, Default)]
@@ -76,8 +66,6 @@ pub(crate) struct Holds {
     confirmed: BTreeMap<HoldId, Receipt>,
     confirmed_until: VecDeque<(ShardTime, HoldId)>,
     lasting_timed_out: Option<ShardTime>,
-    /// The last denial that units without a hold may have caused.
-    denied_when_nearly_full: Option<ShardTime>,
     /// Added to [`HOLD_NS`] between regions, where the other parts of a request take longer.
     pub(crate) extension_ns: i64,
 }
@@ -109,27 +97,8 @@ impl Holds {
 
     /// Returns whether a hold of `cost` units may be a lasting one, if a bucket may lose `most`.
     pub(crate) fn may_last(&self, bucket: BucketId, cost: u64, most: u64, now: ShardTime) -> bool {
-        self.units(bucket).saturating_add(cost) <= most && has_backed_off(self.lasting_timed_out, now)
-    }
-
-    /// Returns whether units of a token bucket need no hold, given its `status` after they were taken and the `most` that
-    /// it may lose.
-    ///
-    /// The bucket then lacks at most [`UNHELD_REFILL_NS`] of refill in total. So however many such units are refunded,
-    /// late or never, a request that they cause to be denied would fit within that time.
-    pub(crate) fn may_omit(&self, status: &BucketStatus, most: u64, now: ShardTime) -> bool {
-        status.reset_after_ns <= UNHELD_REFILL_NS
-            && status.limit.saturating_sub(status.remaining) <= most
-            && has_backed_off(self.lasting_timed_out.max(self.denied_when_nearly_full), now)
-    }
-
-    /// Notes a denial. A request for nearly the whole burst could otherwise be denied at each retry, because of units
-    /// that are about to be refunded.
-    #[inline]
-    pub(crate) fn note_denial(&mut self, status: &BucketStatus, now: ShardTime) {
-        if status.reset_after_ns <= UNHELD_REFILL_NS {
-            self.denied_when_nearly_full = Some(now);
-        }
+        self.units(bucket).saturating_add(cost) <= most
+            && self.lasting_timed_out.is_none_or(|at| now.since(at) >= BACKOFF_NS)
     }
 
     /// Returns whether there are no open holds.

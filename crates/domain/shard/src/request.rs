@@ -37,7 +37,8 @@ pub enum ShardRequest {
     /// Extend a permit to this many nanoseconds from now: [`ShardResponse::Settled`]. Version 0.2.0 cannot decode it.
     Renew(Receipt, i64),
     /// An [`ShardRequest::AcquireFrom`] with a hold, for a bucket that can afford to lose this many units. Within that
-    /// bound, the hold may be a lasting one, or be omitted. This and the following requests need revision 3.
+    /// bound, the hold may be a lasting one. A leader of commit `2aff97bf` may also admit it without a hold, so a router must
+    /// then refund by receipt. This and the following requests need revision 3.
     AcquirePart(Acquire, AcquireOrigin, u64),
     /// End a hold that does not expire, and keep its units spent. It has no response.
     Keep(HoldId),

@@ -54,7 +54,7 @@ const CALLS: &str = "llm-calls";
   tollgate serve --http 0.0.0.0:80 --data /var/lib/tollgate
   tollgate serve --resp 127.0.0.1:6380  # also serve Redis clients
 
-SIGHUP reloads the configuration. SIGTERM stops the node; with a quorum, a bucket loses at most 5 ms of refill.")]
+SIGHUP reloads the configuration. SIGTERM stops the node, and loses no units while the cluster has a quorum.")]
 pub struct ServeArgs {
     #[command(flatten)]
     flags: Flags,

@@ -101,7 +101,8 @@ impl Leaders {
         let spent = if acquire.claim == 0 { SpentAt::Interval { end: 0 } } else { SpentAt::Claim(acquire.claim) };
         let receipt = decode(&encode(&(acquire.bucket, acquire.cost, spent, now, 1_u64, 0_u32))).expect("a receipt");
         let outcome = match kind {
-            "ok" => Outcome::Admitted(status(number.unwrap_or(6), 0), Some(receipt)),
+            // A leader of commit `2aff97bf` may admit a request without the hold that it asks for.
+            "ok" | "unheld" => Outcome::Admitted(status(number.unwrap_or(6), 0), Some(receipt)),
             "deny" => Outcome::Denied(waiting),
             "contended" => Outcome::Contended(waiting),
             "overdue" => Outcome::Overdue,
