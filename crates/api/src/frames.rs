@@ -119,32 +119,10 @@ pub fn write_compact_result<'a>(
     })
 }
 
-/// A faster [`write_compact_result`] for a result that has one limit, and the same status as that limit.
-#[inline]
+/// Calls [`write_compact_result`] for a result that has one limit, and the same status as that limit.
+#[deprecated(since = "0.3.0", note = "use `write_compact_result`")]
 pub fn write_single_result(frame: &mut Vec<u8>, limit: CompactLimit<'_>) -> Option<()> {
-    const HEAD_BYTES: usize = STATUS_BYTES + 3;
-    const TAIL_BYTES: usize = 12 + STATUS_BYTES;
-    /// Six vector stores, with space for a name of 31 bytes.
-    const MAX_BYTES: usize = 96;
-
-    let CompactLimit { name, limit: capacity, shard, status } = limit;
-    if name.len() > MAX_BYTES - HEAD_BYTES - TAIL_BYTES {
-        return write_compact_result(frame, status, [Some(limit)].into_iter());
-    }
-
-    // Growing the frame once, by a constant, leaves no other bounds to check. The first byte stays as the tag.
-    let start = frame.len();
-    frame.extend_from_slice(&[COMPACT; MAX_BYTES]);
-    let (head, rest) = frame.last_chunk_mut::<MAX_BYTES>()?.split_at_mut(HEAD_BYTES);
-    let (text, tail) = rest.split_at_mut(name.len());
-    head[1..=STATUS_BYTES].copy_from_slice(&status.to_bytes());
-    head[STATUS_BYTES + 1..].copy_from_slice(&[1, name.len() as u8]);
-    tail[..8].copy_from_slice(&capacity.to_le_bytes());
-    tail[8..12].copy_from_slice(&shard.to_le_bytes());
-    tail[12..TAIL_BYTES].copy_from_slice(&status.to_bytes());
-    text.copy_from_slice(name.as_bytes());
-    frame.truncate(start + HEAD_BYTES + name.len() + TAIL_BYTES);
-    Some(())
+    write_compact_result(frame, limit.status, [Some(limit)].into_iter())
 }
 
 /// Parses a frame of requests without validating them. The requests borrow their strings from the frame.
@@ -383,6 +361,7 @@ mod tests {
     const REQUEST: &[u8] = b"\x01\x00\x03app\x01e\x02\0\0\0\0\0\0\0\x01\x04user\x0242";
 
     #[test]
+    #[expect(deprecated, reason = "tests a deprecated function")]
     fn a_single_result_equals_the_compact_one_for_a_name_of_any_length() {
         let status = CompactStatus { allowed: true, remaining: 2, retry_after_ms: 3, reset_after_ms: u64::MAX };
         for length in 0..=256 {

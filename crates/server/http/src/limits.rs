@@ -20,4 +20,3 @@ pub(crate) mod settle;
 pub(crate) mod size_bounds;
 pub(crate) mod standing;
 pub(crate) mod stats;
-mod template;

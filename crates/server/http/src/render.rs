@@ -136,7 +136,7 @@ pub(crate) fn write_compact_result(frame: &mut Vec<u8>, verdict: &VerdictView<'_
         let (retry_after_ms, reset_after_ms) = (retry_after_ms(allowed, status)?, millis(status.reset_after_ns));
         Some(CompactStatus { allowed, remaining: status.remaining, retry_after_ms, reset_after_ms })
     };
-    let mut limits = verdict.limits.iter().map(|LimitVerdict { limit, allowed, status, is_undecided, shard }| {
+    let limits = verdict.limits.iter().map(|LimitVerdict { limit, allowed, status, is_undecided, shard }| {
         (limit.unit.is_requests() && !limit.shadow && !is_undecided).then_some(())?;
         Some(CompactLimit {
             name: limit.name.as_str(),
@@ -145,9 +145,6 @@ pub(crate) fn write_compact_result(frame: &mut Vec<u8>, verdict: &VerdictView<'_
             status: compact(*allowed, status)?,
         })
     });
-    if matches!(verdict.limits, [only] if only.allowed == verdict.allowed && !verdict.degraded) {
-        return frames::write_single_result(frame, limits.next()??);
-    }
     let tightest = verdict.most_restrictive().filter(|_| !verdict.degraded)?;
     frames::write_compact_result(frame, compact(verdict.allowed, &tightest.status)?, limits)
 }

@@ -18,7 +18,6 @@ use tollgate_node::{InlineLimit, Label, Request};
 
 use crate::limits::frame_reader::FrameReader;
 use crate::limits::scanner::Scanner;
-use crate::limits::template::{Input, Labels, Template};
 
 /// Approximate minimum size of a request with one label, used for preallocation.
 const REQUEST_BYTES: usize = 32;
@@ -26,12 +25,9 @@ const REQUEST_BYTES: usize = 32;
 /// The requests of a body.
 pub(super) struct PlainRequests<'a> {
     grant: &'a Grant,
-    /// The requests that were parsed in full.
     items: SmallVec<[Item<'a>; 1]>,
-    /// All requests, in their order.
-    runs: SmallVec<[Run; 2]>,
-    request_count: usize,
-    labels: Labels<'a>,
+    /// The labels of all requests.
+    labels: SmallVec<[Label<'a>; 6]>,
     /// Costs in units other than requests.
     costs: SmallVec<[UnitCost<'a>; 2]>,
     /// The JSON of inline limits, without consecutive duplicates, and the converted limits.
@@ -49,21 +45,11 @@ struct Item<'a> {
     inline: Option<usize>,
 }
 
-/// Consecutive requests that differ from an item only in label values. Their labels follow each other.
-struct Run {
-    /// An index in `items`.
-    item: usize,
-    first_label: usize,
-    length: usize,
-}
-
 impl<'a> PlainRequests<'a> {
     pub(super) fn new(grant: &'a Grant) -> Self {
         Self {
             grant,
             items: SmallVec::new(),
-            runs: SmallVec::new(),
-            request_count: 0,
             labels: SmallVec::new(),
             costs: SmallVec::new(),
             inline_texts: SmallVec::new(),
@@ -79,15 +65,11 @@ impl<'a> PlainRequests<'a> {
     /// Reads a body of `POST /v1/acquire_many`.
     pub(super) fn read_list(&mut self, body: &'a [u8]) -> Option<()> {
         self.reserve(body);
-        let (mut lists, mut template) = (0, None);
-        let mut read_item = |scanner: &mut Scanner<'a>| {
-            scanner.peek()?;
-            self.read_listed(scanner, &mut template, Self::read_object)
-        };
+        let mut lists = 0;
         Scanner::read(body, |scanner| {
             scanner.object(|scanner, name| {
                 lists += 1;
-                (name == "requests").then(|| scanner.sequence(*b"[]", &mut read_item))?
+                (name == "requests").then(|| scanner.sequence(*b"[]", |scanner| self.read_object(scanner)))?
             })
         })?;
         (lists == 1).then_some(())
@@ -96,9 +78,9 @@ impl<'a> PlainRequests<'a> {
     /// Reads a frame whose requests all have the compact form: see [`tollgate_api::frames`].
     pub(super) fn read_frame(&mut self, body: &'a [u8]) -> Option<()> {
         self.reserve(body);
-        let (mut reader, mut template) = (FrameReader::new(body)?, None);
-        while !reader.rest().is_empty() {
-            self.read_listed(&mut reader, &mut template, Self::read_compact)?;
+        let mut reader = FrameReader::new(body)?;
+        while !reader.is_empty() {
+            self.read_compact(&mut reader)?;
         }
         Some(())
     }
@@ -112,62 +94,32 @@ impl<'a> PlainRequests<'a> {
             self.inline.push(convert(text)?);
         }
         let tenant = self.grant.tenant();
-        let (items, labels, costs, inline) = (&*self.items, &*self.labels, &*self.costs, &*self.inline);
-        let mut requests = SmallVec::with_capacity(self.request_count);
-        for run in &self.runs {
-            let item = &items[run.item];
-            let shared = Request {
-                prefix: item.prefix,
-                endpoint: item.endpoint,
-                labels: &labels[item.labels.clone()],
-                costs: Costs::new(Some(item.cost), &costs[item.costs.clone()]),
-                inline: item.inline.map_or(&[], |place| &inline[place]),
-                keyed: &[],
-                tenant,
-                patience: Duration::from_millis(item.wait_ms),
-                reserve: None,
-            };
-            let (labels, each) = (&labels[run.first_label..], shared.labels.len());
-            let own_labels = (0..run.length).map(|place| &labels[place * each..][..each]);
-            requests.extend(own_labels.map(|labels| Request { labels, ..shared }));
-        }
-        Some(requests)
+        let requests = self.items.iter().map(|item| Request {
+            prefix: item.prefix,
+            endpoint: item.endpoint,
+            labels: &self.labels[item.labels.clone()],
+            costs: Costs::new(Some(item.cost), &self.costs[item.costs.clone()]),
+            inline: item.inline.map_or(&[], |place| &self.inline[place]),
+            keyed: &[],
+            tenant,
+            patience: Duration::from_millis(item.wait_ms),
+            reserve: None,
+        });
+        Some(requests.collect())
     }
 
     fn reserve(&mut self, body: &[u8]) {
-        self.labels.reserve_exact(MAX_REQUESTS.min(body.len() / REQUEST_BYTES));
-    }
-
-    /// Reads a run that matches the template of the first request. On a mismatch, parses one request with `read`.
-    #[inline]
-    fn read_listed<I: Input<'a>>(
-        &mut self,
-        input: &mut I,
-        template: &mut Option<Template<'a>>,
-        read: impl FnOnce(&mut Self, &mut I) -> Option<()>,
-    ) -> Option<()> {
-        let (start, first) = (input.rest(), self.labels.len());
-        // One request too many is enough to reject the list.
-        let most = MAX_REQUESTS + 1 - self.request_count;
-
-        // Binding depends on the prefix and the label names, which are those of the first request.
-        if let Some(length @ 1..) = template.as_mut().map(|template| template.read_run(input, &mut self.labels, most)) {
-            return self.add_run(Run { item: 0, first_label: first, length });
-        }
-        read(self, input)?;
-        if self.request_count == 1 && self.labels.spilled() {
-            // A list whose labels fit inline is too short to repay the template's allocations.
-            *template = Template::new::<I>(&start[..start.len() - input.rest().len()], &self.labels);
-        }
-        Some(())
+        let requests = MAX_REQUESTS.min(body.len() / REQUEST_BYTES);
+        self.items.reserve_exact(requests);
+        self.labels.reserve_exact(requests);
     }
 
     fn read_compact(&mut self, reader: &mut FrameReader<'a>) -> Option<()> {
-        reader.literal(&[0])?;
+        reader.byte().filter(|form| *form == 0)?;
         let (prefix, endpoint, cost) = (reader.text()?, reader.text()?, reader.number()?);
         let first = self.labels.len();
         for _ in 0..reader.byte()? {
-            self.labels.push((reader.text()?.into(), reader.label_value()?));
+            self.labels.push((reader.text()?.into(), reader.text()?.into()));
         }
         is_ascending(&self.labels[first..]).then_some(())?;
         self.push(Item { prefix, endpoint, labels: first..first, cost, costs: 0..0, wait_ms: 0, inline: None })
@@ -252,16 +204,8 @@ impl<'a> PlainRequests<'a> {
         }
         let is_plain = item.wait_ms <= MAX_WAIT_MS && labels.iter().all(|(name, _)| name != "endpoint");
         is_plain.then_some(())?;
-        self.add_run(Run { item: self.items.len(), first_label: item.labels.start, length: 1 })?;
         self.items.push(item);
-        Some(())
-    }
-
-    #[inline]
-    fn add_run(&mut self, run: Run) -> Option<()> {
-        self.request_count += run.length;
-        self.runs.push(run);
-        (self.request_count <= MAX_REQUESTS).then_some(())
+        (self.items.len() <= MAX_REQUESTS).then_some(())
     }
 }
 
@@ -375,10 +319,6 @@ mod tests {
             let (mut listed, mut framed) = (PlainRequests::new(&grant), PlainRequests::new(&grant));
             let accepted = [listed.read_list(list.as_bytes()), framed.read_frame(&frame)];
             assert_eq!(accepted, [(count == MAX_REQUESTS).then_some(()); 2]);
-            for plain in [listed, framed] {
-                let runs: Vec<_> = plain.runs.iter().map(|run| (run.item, run.length)).collect();
-                assert_eq!(runs, [(0, 1), (0, 499), (1, 1), (0, count - 501)]);
-            }
         }
     }
 
@@ -401,10 +341,6 @@ mod tests {
             let request = AcquireRequest { wait_ms: 0, cost, ..parse_json(ONE.as_bytes()).expect("a valid request") };
             (0..8).for_each(|_| frames::write_request(&mut frame, &request));
             assert_agrees(&frame, |plain, body| plain.read_frame(body), |body| frames::read_requests(body).ok());
-
-            let grant = Grant::default();
-            let mut plain = PlainRequests::new(&grant);
-            assert_eq!(plain.read_frame(&frame).map(|()| plain.runs.len()), Some(2), "the template is unused");
         }
     }
 

@@ -1,9 +1,6 @@
 //! Reads the subset of JSON that clients normally send. `None` leaves the body to the full parser, which explains any error.
 
 use std::borrow::Cow;
-use std::ops::Range;
-
-use crate::limits::template::{Input, starts_with};
 
 /// The unread part of a body.
 #[derive(Clone, Copy)]
@@ -57,6 +54,19 @@ impl<'a> Scanner<'a> {
         (length == 1 || first != b'0' && (2..=19).contains(&length)).then(|| self.take(length))
     }
 
+    /// A string, or an integer as its digits.
+    #[inline]
+    pub(super) fn label_value(&mut self) -> Option<Cow<'a, str>> {
+        if self.peek()? != b'"' {
+            return self.digits().map(Cow::Borrowed);
+        }
+        let start = *self;
+        self.string().map(Cow::Borrowed).or_else(|| {
+            *self = start;
+            self.escaped_string().map(Cow::Owned)
+        })
+    }
+
     /// Any string. Python escapes all non-ASCII characters by default, and PHP escapes slashes.
     #[cold]
     fn escaped_string(&mut self) -> Option<String> {
@@ -91,7 +101,7 @@ impl<'a> Scanner<'a> {
 
     /// Skips whitespace, and returns the next byte.
     #[inline]
-    pub(super) fn peek(&mut self) -> Option<u8> {
+    fn peek(&mut self) -> Option<u8> {
         loop {
             match *self.0.as_bytes().first()? {
                 b' ' | b'\t' | b'\n' | b'\r' => self.0 = &self.0[1..],
@@ -105,42 +115,6 @@ impl<'a> Scanner<'a> {
         let taken;
         (taken, self.0) = self.0.split_at(length);
         taken
-    }
-}
-
-impl<'a> Input<'a> for Scanner<'a> {
-    fn rest(&self) -> &'a [u8] {
-        self.0.as_bytes()
-    }
-
-    #[inline(always)]
-    fn literal(&mut self, literal: &[u8]) -> Option<()> {
-        starts_with(self.rest(), literal).then_some(())?;
-        self.0 = self.0.get(literal.len()..)?;
-        Some(())
-    }
-
-    #[inline(always)]
-    fn label_value(&mut self) -> Option<Cow<'a, str>> {
-        if self.peek()? != b'"' {
-            return self.digits().map(Cow::Borrowed);
-        }
-        let start = *self;
-        self.string().map(Cow::Borrowed).or_else(|| {
-            *self = start;
-            self.escaped_string().map(Cow::Owned)
-        })
-    }
-
-    #[inline]
-    fn next_request(&mut self) -> Option<()> {
-        self.token(b',')?;
-        self.peek().map(drop)
-    }
-
-    fn encoded(request: &[u8], value: Range<usize>) -> Range<usize> {
-        let quote = usize::from(request[..value.start].ends_with(b"\""));
-        value.start - quote..value.end + quote
     }
 }
 
