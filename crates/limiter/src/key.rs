@@ -1,16 +1,11 @@
 //! Identifiers of limits, buckets and shards.
 
-mod columns;
-mod hash;
-
 use std::cmp::Ordering;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use smallvec::SmallVec;
 
-pub use self::columns::LabelColumn;
-pub use self::hash::LANES;
-use self::hash::MAX_BYTES;
 use crate::{Algorithm, LimitName, ShardTime};
 
 /// The id of a limit. Ids are never reused, so a deleted and recreated limit starts with full buckets.
@@ -94,10 +89,16 @@ impl Key {
         limit: &LimitName,
         values: impl IntoIterator<Item = Option<impl AsRef<str>>>,
     ) -> Self {
-        let mut identity = Identity::new(prefix, limit);
-        values.into_iter().for_each(|value| identity.add(value.as_ref().map(AsRef::as_ref)));
+        let mut identity = SmallVec::<[u8; 128]>::new();
+        let mut add = |part: Option<&str>| {
+            identity.extend_from_slice(&part.map_or(u32::MAX, |text| text.len() as u32).to_le_bytes());
+            identity.extend_from_slice(part.unwrap_or("").as_bytes());
+        };
+        add(Some(prefix));
+        add(Some(limit.as_str()));
+        values.into_iter().for_each(|value| add(value.as_ref().map(AsRef::as_ref)));
 
-        let hash = blake3::hash(identity.short.get(..identity.length).unwrap_or(&identity.long));
+        let hash = blake3::hash(&identity);
         let bits = hash.as_bytes().first_chunk().expect("a hash has 32 bytes");
         Self::from_bits(u128::from_le_bytes(*bits))
     }
@@ -153,58 +154,6 @@ impl Key {
     /// The key's position in its segment. [`Key::slot`] is monotonic in this value.
     pub(crate) fn position(self) -> u64 {
         self.0[0]
-    }
-}
-
-/// The bytes from which a key is hashed. Typical ones stay on the stack.
-struct Identity {
-    short: [u8; MAX_BYTES],
-    /// All bytes, once they exceed `short`.
-    long: Vec<u8>,
-    length: usize,
-}
-
-impl Identity {
-    #[inline(always)]
-    fn new(prefix: &str, limit: &LimitName) -> Self {
-        let mut identity = Self { short: [0; _], long: Vec::new(), length: 0 };
-        identity.add(Some(prefix));
-        identity.add(Some(limit.as_str()));
-        identity
-    }
-
-    #[inline(always)]
-    fn add(&mut self, part: Option<&str>) {
-        let end = Self::write(&mut self.short, self.length, part);
-        if end > MAX_BYTES {
-            self.spill(part);
-        }
-        self.length = end;
-    }
-
-    /// Writes a part at `start` if it fits. Returns its end in any case.
-    #[inline(always)]
-    fn write(short: &mut [u8; MAX_BYTES], start: usize, part: Option<&str>) -> usize {
-        let (header, text) = Self::encoded(part);
-        let end = start + header.len() + text.len();
-        if let Some((first, rest)) = short.get_mut(start..end).and_then(<[u8]>::split_first_chunk_mut) {
-            *first = header;
-            rest.copy_from_slice(text);
-        }
-        end
-    }
-
-    #[cold]
-    fn spill(&mut self, part: Option<&str>) {
-        let (header, text) = Self::encoded(part);
-        for bytes in [self.short.get(..self.length).unwrap_or_default(), &header, text] {
-            self.long.extend_from_slice(bytes);
-        }
-    }
-
-    #[inline(always)]
-    fn encoded(part: Option<&str>) -> ([u8; 4], &[u8]) {
-        (part.map_or(u32::MAX, |text| text.len() as u32).to_le_bytes(), part.unwrap_or("").as_bytes())
     }
 }
 
@@ -285,6 +234,12 @@ mod tests {
     #[test]
     fn a_key_is_the_same_in_every_version_and_on_every_machine() {
         assert_eq!(format!("{:?}", key("app", "pro", &[Some("42")])), "Key(4f3b5a183c0d8af397c2938e9954e655)");
+    }
+
+    #[test]
+    fn an_absent_label_is_hashed_as_the_largest_length() {
+        let hash = blake3::hash(b"\x01\0\0\0a\x01\0\0\0b\xff\xff\xff\xff");
+        assert_eq!(key("a", "b", &[None]).bits().to_le_bytes(), hash.as_bytes()[..16]);
     }
 
     #[test]

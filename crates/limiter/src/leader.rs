@@ -31,7 +31,6 @@ pub use budget::Budget;
 pub use context::{AcquireOrigin, DecisionMode};
 pub use credits::Credit;
 pub use options::LeaderOptions;
-pub use warm::WarmBuckets;
 
 use self::allowances::{Allowances, inline_horizons};
 use crate::calendar::Calendar;

@@ -2,7 +2,7 @@
 
 mod index;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -10,9 +10,7 @@ use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
 use self::index::Index;
-use crate::{
-    Algorithm, BucketId, Costs, Grouping, Key, LANES, LabelColumn, Limit, LimitId, LimitName, Planted, Region,
-};
+use crate::{Algorithm, BucketId, Costs, Grouping, Key, Limit, LimitId, LimitName, Planted, Region};
 
 /// Number of changes to retain. A shard that is further behind receives all limits.
 const REMEMBERED_CHANGES: usize = 1_024;
@@ -47,7 +45,6 @@ struct Compiled {
     has_shared: OnceLock<bool>,
     has_budget: OnceLock<bool>,
     has_regional: OnceLock<bool>,
-    selector_labels: OnceLock<BTreeSet<String>>,
     requests: AtomicU32,
     index: OnceLock<Index>,
 }
@@ -256,28 +253,6 @@ impl Limits {
         BucketId::new(listed.id, self.placed(&listed.limit, listed.key(prefix, label)))
     }
 
-    /// Returns [`Limits::bucket`] for each of several requests with one prefix, in less time than single calls take.
-    #[inline]
-    pub fn buckets<'a>(
-        &self,
-        selected: Selected<'_>,
-        prefix: &str,
-        column: impl Fn(&str) -> LabelColumn<'a>,
-    ) -> [BucketId; LANES] {
-        let Listed { id, limit, .. } = selected.listed;
-        if limit.by.is_empty() {
-            return [self.bucket(selected, prefix, |_| None); LANES];
-        }
-        limit.keys(prefix, column).map(|key| BucketId::new(*id, self.placed(limit, key)))
-    }
-
-    /// Returns whether any limit has a condition on this label.
-    pub fn selects_by(&self, label: &str) -> bool {
-        let selectors = || self.iter().flat_map(|(_, limit)| &limit.selectors);
-        let labels = || selectors().map(|selector| selector.label.clone()).collect();
-        self.compiled.selector_labels.get_or_init(labels).contains(label)
-    }
-
     /// Returns the index, or `None` if a request must scan all limits.
     #[inline]
     fn index(&self) -> Option<&Index> {
@@ -317,14 +292,9 @@ impl Limit {
     /// Returns the bucket key for a request's prefix and labels. A regional limit's key must then be
     /// [placed](Limits::placed).
     pub fn key<'a>(&self, prefix: &str, label: impl Fn(&str) -> Option<&'a str>) -> Key {
-        Key::of_bucket(self.key_prefix(prefix), &self.name, self.groupings().map(|by| by.value(&label)))
-    }
-
-    /// The part of a bucket's identity that stands for the request's prefix.
-    #[inline]
-    pub(crate) fn key_prefix<'a>(&self, prefix: &'a str) -> &'a str {
         // No request has an empty prefix.
-        if self.spans_prefixes { "" } else { prefix }
+        let prefix = if self.spans_prefixes { "" } else { prefix };
+        Key::of_bucket(prefix, &self.name, self.groupings().map(|by| by.value(&label)))
     }
 
     /// The entries of `by`.

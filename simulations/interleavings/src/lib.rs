@@ -24,7 +24,6 @@ pub mod router {
     pub mod direct;
     pub mod keyed;
     pub mod locality;
-    pub(crate) mod plan;
     pub mod request;
     pub mod reservation;
     pub mod token;
@@ -40,6 +39,6 @@ mod sync;
 use tollgate_peers::{peers, shard, wake};
 
 use self::leadership::{self as msg, ActorId};
-use self::router::{keyed, locality, plan, request, reservation, token, verdict};
+use self::router::{keyed, locality, request, reservation, token, verdict};
 use self::slot::{Deciding, ShardSlot};
 use self::sync::{MappedRwLockReadGuard, Mutex, MutexGuard};

@@ -9,8 +9,7 @@ use std::time::Duration;
 use parking_lot::{MappedRwLockReadGuard, Mutex, MutexGuard};
 use ractor::ActorId;
 use tollgate_limiter::{
-    AcquireInput, AcquireOrigin, BucketId, BucketStatus, Budget, Decision, DecisionMode, LimitId, Receipt, ShardTime,
-    WarmBuckets,
+    AcquireInput, AcquireOrigin, BucketId, BucketStatus, Budget, Decision, DecisionMode, Receipt, ShardTime,
 };
 use tollgate_peers::environment::Event;
 use tollgate_peers::groups::ShardState;
@@ -262,12 +261,6 @@ impl Deciding<'_> {
         let status = self.shard.admit_warm(mode, &self.state, self.now, bucket, cost)?;
         self.left.decided += usize::from(mode != DecisionMode::Checked);
         Some(status)
-    }
-
-    /// See [`Shard::warm_buckets`]. The caller adds each admission to the returned count of decisions.
-    #[inline]
-    pub fn warm_buckets(&mut self, limit: LimitId, cost: u64) -> Option<(WarmBuckets<'_>, &mut usize)> {
-        Some((self.shard.warm_buckets(&self.state, self.now, limit, cost)?, &mut self.left.decided))
     }
 
     /// See [`Shard::decide_directly`].

@@ -47,7 +47,7 @@ pub use tollgate_raft::{NodeId, SNAPSHOT_LOG_BYTES};
 pub use tollgate_router::direct::{Decisions, Deferred};
 pub use tollgate_router::keyed::KeyedBucket;
 pub use tollgate_router::renewer::RenewError;
-pub use tollgate_router::request::{InlineLimit, Label, Request, ReserveOptions, same_text};
+pub use tollgate_router::request::{InlineLimit, Label, Request, ReserveOptions};
 pub use tollgate_router::reservation::Reservation;
 pub use tollgate_router::settler::{SettleReservationError, Settled, Unrefunded};
 pub use tollgate_router::time_slice::{TimeSlice, join_in_turns};

@@ -17,23 +17,19 @@ use tollgate_limiter::{BucketStatus, Key, Limit, Limits};
 use self::sets::{KeyFilter, ShardSet};
 use self::shards::Shards;
 use crate::locality::Locality;
-use crate::plan::{MAX_GROUP_BUCKETS, Plan};
 use crate::request::{Request, Resolved, rank, ttl_ns};
 use crate::reservation::Part;
 use crate::verdict::{LimitVerdict, Verdict, VerdictView};
 
 /// A run is decided under the same locks. It ends once it has this many requests or buckets.
 const MAX_RUN_REQUESTS: usize = 128;
-const MAX_RUN_BUCKETS: usize = MAX_GROUP_BUCKETS / 2;
+const MAX_RUN_BUCKETS: usize = 512;
 
 /// The limits that each request of a long list may match without reserving memory.
 const UNRESERVED_LIMITS: usize = 16;
 
 /// A request is deferred if it has more limits than this.
 const MAX_LIMITS: usize = 64;
-
-/// A smaller group has too few requests for each shard to repay [`Shards::admit_group`].
-const MIN_GROUP_REQUESTS: usize = 32;
 
 /// Number of limits that a single request can match without allocating.
 const USUAL_LIMITS: usize = 4;
@@ -80,13 +76,6 @@ impl Deferred<'_> {
         }
         count
     }
-}
-
-/// Consecutive requests that are decided under the same locks.
-struct Run {
-    requests: Range<usize>,
-    /// The number of leading requests that have the same limits and costs.
-    alike: usize,
 }
 
 struct Entry {
@@ -170,12 +159,12 @@ impl<'a> Decisions<'a> {
         reserve: &mut ReserveBuckets<'_>,
     ) -> bool {
         let run = self.resolve_run(reserve);
-        let has_next = run.requests.end < self.requests.len();
+        let has_next = run.end < self.requests.len();
         let mut needed = self.add_verdicts(slots.len() as u32);
         if locality.spans_regions() || !needed.clone().all(|shard| slots[shard].is_open()) {
-            needed = self.defer_routed(run.requests.clone(), slots, locality);
+            needed = self.defer_routed(run.clone(), slots, locality);
         }
-        if self.entries[run.requests.clone()].iter().all(|entry| entry.state == EntryState::Deferred) {
+        if self.entries[run.clone()].iter().all(|entry| entry.state == EntryState::Deferred) {
             return has_next;
         }
 
@@ -184,47 +173,40 @@ impl<'a> Decisions<'a> {
         matches!(catch_unwind(decide), Ok(Some(()))) && has_next
     }
 
-    /// Adds the entries and buckets of the next run.
+    /// Adds the entries and buckets of the next run, and returns the range of its requests.
     #[inline]
-    fn resolve_run(&mut self, reserve: &mut ReserveBuckets<'_>) -> Run {
+    fn resolve_run(&mut self, reserve: &mut ReserveBuckets<'_>) -> Range<usize> {
         // Limits that cannot be indexed are scanned for every request, so use shorter runs if there are many limits.
         let length = if self.limits.len() > 1_000 { 8 } else { MAX_RUN_REQUESTS };
         let (start, requests) = (self.entries.len(), self.requests);
         let (end, most_buckets) = (requests.len().min(start + length), self.buckets.len() + MAX_RUN_BUCKETS);
 
-        let (mut plan, mut alike) = (Plan::new(self.limits), None);
         while self.entries.len() < end && self.buckets.len() < most_buckets {
-            let (rest, first) = (&requests[self.entries.len()..end], self.buckets.len());
-            let count = plan.resolve(rest, |bucket| self.buckets.push(bucket));
-            self.add_entries(&rest[0], count, first, reserve);
-            alike.get_or_insert(count);
+            let entry = self.resolve(&requests[self.entries.len()], reserve);
+            self.entries.push(entry);
         }
-        Run { requests: start..self.entries.len(), alike: alike.unwrap_or(0) }
+        start..self.entries.len()
     }
 
-    /// Opens or defers `request` and those that were resolved with it, `count` in all. Their buckets start at `first`.
+    /// Returns an open entry for a request and adds its buckets, or defers it.
     #[inline]
-    fn add_entries(&mut self, request: &Request<'_>, count: usize, first: usize, reserve: &mut ReserveBuckets<'_>) {
-        let all = &mut self.buckets[first..];
-        let each = all.len() / count;
+    fn resolve(&mut self, request: &'a Request<'a>, reserve: &mut ReserveBuckets<'_>) -> Entry {
+        let first = self.buckets.len();
+        request.resolve(self.limits, |bucket| self.buckets.push(bucket));
+        let own = &mut self.buckets[first..];
 
-        // The first request stands for all. Its keys were derived first, and a node's region never becomes unknown again.
-        let is_simple = each <= MAX_LIMITS
-            && (request.reserve.is_none() || self.parts.is_some())
-            && all[..each].iter().all(is_plain);
-        if !is_simple || needs_reservation(self.requests.len(), each) && !reserve(all.len() - count) {
-            self.deferred_keys.insert_all(all);
+        let is_simple =
+            own.len() <= MAX_LIMITS && (request.reserve.is_none() || self.parts.is_some()) && own.iter().all(is_plain);
+        if !is_simple || needs_reservation(self.requests.len(), own.len()) && !reserve(own.len() - 1) {
+            self.deferred_keys.insert_all(own);
             self.buckets.truncate(first);
-            return self
-                .entries
-                .extend((0..count).map(|_| Entry { buckets: first..first, state: EntryState::Deferred }));
+            return Entry { buckets: first..first, state: EntryState::Deferred };
         }
 
         if !request.inline.is_empty() {
-            all[..each].sort_unstable_by_key(|resolved| rank(resolved.limit, resolved.bucket.key));
+            own.sort_unstable_by_key(|resolved| rank(resolved.limit, resolved.bucket.key));
         }
-        let starts = (0..count).map(|place| first + place * each);
-        self.entries.extend(starts.map(|start| Entry { buckets: start..start + each, state: EntryState::Open }));
+        Entry { buckets: first..self.buckets.len(), state: EntryState::Open }
     }
 
     /// Adds a blank verdict for each new bucket, and returns their shards.
@@ -260,7 +242,7 @@ impl<'a> Decisions<'a> {
 
     fn decide_locked(
         &mut self,
-        run: Run,
+        run: Range<usize>,
         needed: ShardSet,
         slots: &[Arc<ShardSlot>],
         valid_time: &dyn Fn(u64) -> Option<i64>,
@@ -280,31 +262,10 @@ impl<'a> Decisions<'a> {
                 shards.insert(*shard, deciding);
             }
         }
-        self.admit_group(&run, &mut shards);
-        if self.decided < self.entries.len() {
-            self.decide_open(run.requests, &mut shards);
-        }
+        self.decide_open(run, &mut shards);
         drop(shards);
         locked.into_iter().for_each(|(_, lock)| lock.finish());
         Some(())
-    }
-
-    /// Admits the warm requests at the start of a run, if many of them match the same single limit.
-    #[inline]
-    fn admit_group(&mut self, run: &Run, shards: &mut Shards<'_>) {
-        let entries = &mut self.entries[run.requests.start..][..run.alike];
-        if entries.len() < MIN_GROUP_REQUESTS || entries[0].buckets.len() != 1 {
-            return;
-        }
-        let group = entries[0].buckets.start..entries[0].buckets.start + entries.len();
-        let verdicts = &mut self.verdicts[group.clone()];
-        shards.admit_group(&self.buckets[group], verdicts, &self.deferred_keys);
-
-        for (entry, _) in entries.iter_mut().zip(verdicts).filter(|(_, verdict)| verdict.allowed) {
-            debug_assert!(entry.state == EntryState::Open, "a deferred request was charged");
-            entry.state = EntryState::Decided { allowed: true };
-            self.decided += 1;
-        }
     }
 
     /// Decides or defers each open request of a run.

@@ -18,7 +18,6 @@ pub mod limit_result;
 pub mod local_fallback;
 pub mod locality;
 pub mod node_slices;
-mod plan;
 pub mod prefetching;
 pub mod recovery;
 pub mod refunds;

@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use smallvec::SmallVec;
 use tollgate_limiter::{
-    Algorithm, BucketId, Costs, Grouping, Key, Limit, LimitId, LimitName, Limits, Matched, Pace, Planted, Selected,
-    TenantId,
+    Algorithm, BucketId, Costs, Grouping, Key, Limit, LimitId, LimitName, Limits, Matched, Pace, Planted, TenantId,
 };
 use tollgate_peers::span::nanos;
 
@@ -121,12 +120,6 @@ impl Resolved<'_> {
     }
 }
 
-/// Compares two strings. The requests of a list usually share them, which saves reading the bytes.
-#[inline]
-pub fn same_text(left: &str, right: &str) -> bool {
-    std::ptr::eq(left, right) || left == right
-}
-
 /// Orders the limits of a request by name. Unnamed inline limits follow each other by the length of their windows.
 pub(crate) fn rank(limit: &Limit, key: Key) -> (&str, i64, Key) {
     (limit.name.as_str(), limit.algorithm.window_ns(), key)
@@ -162,30 +155,13 @@ impl<'a> Request<'a> {
         }
 
         let only = self.reserve.and_then(|reserve| reserve.only);
-        self.select(limits, |selected| {
-            if only.is_none_or(|selects| selects(selected.limit())) {
-                visit(self.resolved(limits, selected));
+        let label = |name: &str| self.label(name);
+        limits.select(self.prefix, self.costs, label, |selected| {
+            let (limit, cost) = (selected.limit(), selected.cost);
+            if only.is_none_or(|selects| selects(limit)) {
+                visit(Resolved { bucket: limits.bucket(selected, self.prefix, label), limit, cost, base: None });
             }
         });
-        self.resolve_inline(visit);
-    }
-
-    /// Visits each configured limit that it matches.
-    #[inline]
-    pub(crate) fn select<'b>(&'b self, limits: &'b Limits, visit: impl FnMut(Selected<'b>)) {
-        limits.select(self.prefix, self.costs, |name| self.label(name), visit);
-    }
-
-    /// Its bucket of a configured limit.
-    #[inline]
-    pub(crate) fn resolved<'b>(&self, limits: &Limits, selected: Selected<'b>) -> Resolved<'b> {
-        let bucket = limits.bucket(selected, self.prefix, |name| self.label(name));
-        Resolved { bucket, limit: selected.limit(), cost: selected.cost, base: None }
-    }
-
-    /// Visits the bucket of each inline limit for which it has a cost.
-    #[inline]
-    pub(crate) fn resolve_inline<'b>(&'b self, visit: impl FnMut(Resolved<'b>)) {
         self.inline.iter().filter_map(|limit| self.match_inline(limit)).for_each(visit);
     }
 

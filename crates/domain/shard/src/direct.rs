@@ -1,8 +1,7 @@
 //! Synchronous decisions for a caller with exclusive access to the shard. They need no waiters or effects.
 
 use tollgate_limiter::{
-    AcquireInput, AcquireOrigin, BucketId, BucketStatus, Decision, DecisionMode, LimitId, Planted, Receipt, ShardTime,
-    State, WarmBuckets,
+    AcquireInput, AcquireOrigin, BucketId, BucketStatus, Decision, DecisionMode, Planted, Receipt, ShardTime, State,
 };
 
 use crate::holds::{HoldId, HoldKind};
@@ -47,21 +46,6 @@ impl<W: Waiter> Shard<W> {
             Phase::Leading(leader) if self.waiting.is_empty_at(bucket) => {
                 leader.admit_warm(mode, state, now, bucket, cost)
             }
-            _ => None,
-        }
-    }
-
-    /// See [`Leader::warm_buckets`](tollgate_limiter::Leader::warm_buckets). Returns `None` while any request waits.
-    #[inline]
-    pub fn warm_buckets(
-        &mut self,
-        state: &State,
-        now: ShardTime,
-        limit: LimitId,
-        cost: u64,
-    ) -> Option<WarmBuckets<'_>> {
-        match &mut self.phase {
-            Phase::Leading(leader) if self.waiting.is_empty() => leader.warm_buckets(state, now, limit, cost),
             _ => None,
         }
     }
@@ -193,15 +177,7 @@ impl<W: Waiter> Shard<W> {
                 Decision::Wait(_) | Decision::Refused(_) => return None,
             }
         };
-        let decision = if let Phase::Leading(leader) = &mut self.phase
-            && self.waiting.is_empty_at(ask.bucket)
-            && let Some((status, receipt)) = leader.charge_warm(state, now, &ask)
-        {
-            Decision::Admitted(status, receipt)
-        } else {
-            self.decide_directly(DecisionMode::Immediate, state, now, &ask, origin)
-        };
-        match decision {
+        match self.decide_directly(DecisionMode::Immediate, state, now, &ask, origin) {
             Decision::Admitted(status, receipt) => Some(self.admit(acquire.hold, kind, status, receipt, before).into()),
             Decision::Denied(status) if acquire.patience_ns == 0 => Some(self.denial(ask.bucket, status, kind, now)),
             Decision::Denied(_) | Decision::Wait(_) | Decision::Refused(_) => None,

@@ -58,12 +58,6 @@ impl<W: Waiter> WaitingRequests<W> {
         self.grants.units_to_hold(bucket).saturating_add(self.for_holds.next_place(bucket).units)
     }
 
-    /// Returns whether no request waits at any bucket.
-    #[inline]
-    pub(crate) fn is_empty(&self) -> bool {
-        !self.awaits_grants() && self.queues.buckets().chain(self.for_holds.buckets()).next().is_none()
-    }
-
     /// Returns whether no request waits at a bucket.
     #[inline]
     pub(crate) fn is_empty_at(&self, bucket: BucketId) -> bool {

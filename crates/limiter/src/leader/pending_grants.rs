@@ -219,11 +219,6 @@ impl PendingGrants {
         self.grants.reset.contains(&bucket) || self.resets_in_flight.contains(&bucket)
     }
 
-    /// Returns whether any bucket has an uncommitted reset.
-    pub(super) fn has_resets(&self) -> bool {
-        !self.grants.reset.is_empty() || !self.resets_in_flight.is_empty()
-    }
-
     /// The spendable part of a ceiling: while a lower ceiling is in flight, no more than the lower one.
     pub(super) fn untrimmed(&self, bucket: BucketId, ceiling: ShardTime) -> ShardTime {
         self.trims_in_flight.get(&bucket).map_or(ceiling, |trimmed| ceiling.min(*trimmed))

@@ -6,11 +6,8 @@ use super::counted::{Counter, Cover, spendable};
 use super::paced::{has_ample_grant, inline_reach, is_far_within, is_renewal_due};
 use super::spending::Spending;
 use super::{DecisionMode, Leader};
-use crate::refunds::Refunds;
 use crate::state::LimitState;
-use crate::{
-    AcquireInput, Algorithm, BucketId, BucketStatus, Calendar, Key, LimitId, Pace, Receipt, ShardTime, SpentAt, State,
-};
+use crate::{Algorithm, BucketId, BucketStatus, Calendar, Key, Pace, ShardTime, State};
 
 impl Leader {
     /// Admits `cost` units as [`Leader::decide_in`] would, but without a receipt. `None` changes nothing, and leaves the
@@ -24,69 +21,48 @@ impl Leader {
         bucket: BucketId,
         cost: u64,
     ) -> Option<BucketStatus> {
-        if cost == 0 || self.reshaping.is_some() || self.wanted.is_resetting(bucket) {
+        if !self.may_admit_warm(bucket, cost) {
             return None;
         }
-        if self.wanted.withheld.contains(bucket) {
-            return None;
+        if !bucket.limit.is_inline() {
+            return self.admit_warm_configured(mode, state.horizon(), now, bucket, cost);
         }
-        if bucket.limit.is_inline() {
-            let granted = state.limit(bucket.limit)?;
-            let status = match granted.algorithm {
-                Algorithm::TokenBucket(_) => self.admit_warm_inline(mode, granted, now, bucket, cost),
-                _ => self.admit_warm_counter(mode, state, now, bucket, cost),
-            }?;
-            // `retry_after_ns` is already 0. Rebuilding the status lets the path below keep its own in registers.
-            return Some(BucketStatus { retry_after_ns: 0, ..status });
+        let granted = state.limit(bucket.limit)?;
+        match granted.algorithm {
+            Algorithm::TokenBucket(_) => self.admit_warm_inline(mode, granted, now, bucket, cost),
+            _ => self.admit_warm_counter(mode, state, now, bucket, cost),
         }
-        self.token_buckets(state, now, bucket.limit, cost)?.decide(bucket.key, mode.takes())
     }
 
-    /// Charges a request like [`Leader::admit_warm`], and returns its receipt too. It handles only configured token
-    /// buckets with an interval of whole nanoseconds, and no slices, queues or durable receipts. `None` changes nothing.
+    /// Returns false for a peek, and while a change, reset or refund awaits its commit.
     #[inline]
-    pub fn charge_warm(
-        &mut self,
-        state: &State,
-        now: ShardTime,
-        ask: &AcquireInput,
-    ) -> Option<(BucketStatus, Receipt)> {
-        let AcquireInput { bucket, cost, ahead: 0, inline: None, usable_ns: 0, .. } = *ask else { return None };
-        let generation = state.limit(bucket.limit).filter(|_| !self.durable.is_durable(bucket.limit))?.generation;
-        let mut buckets = self.warm_buckets(state, now, bucket.limit, cost)?;
-        buckets.pace.whole_interval_ns()?;
-
-        let status = buckets.admit(bucket.key)?;
-        let end = buckets.pace.ticks(now.plus(status.reset_after_ns));
-        let spent = SpentAt::Interval { end: buckets.refunds.end_in_receipt(generation, bucket.key, end) };
-        Some((status, Receipt { bucket, units: cost, spent, taken: now, leadership: self.leadership, generation }))
+    pub(crate) fn may_admit_warm(&self, bucket: BucketId, cost: u64) -> bool {
+        cost > 0
+            && self.reshaping.is_none()
+            && !self.wanted.is_resetting(bucket)
+            && !self.wanted.withheld.contains(bucket)
     }
 
-    /// Prepares [`Leader::admit_warm`] for many requests with the same limit and cost. Returns `None` unless the limit is
-    /// a configured token bucket that the horizon can cover, and no change, reset or refund awaits its commit.
+    /// A configured token bucket is covered by the shard's horizon.
     #[inline]
-    pub fn warm_buckets(
+    pub(crate) fn admit_warm_configured(
         &mut self,
-        state: &State,
+        mode: DecisionMode,
+        horizon: ShardTime,
         now: ShardTime,
-        limit: LimitId,
+        bucket: BucketId,
         cost: u64,
-    ) -> Option<WarmBuckets<'_>> {
-        let is_changing = self.reshaping.is_some() || self.wanted.has_resets() || !self.wanted.withheld.is_empty();
-        if cost == 0 || limit.is_inline() || is_changing {
-            return None;
-        }
-        let buckets = self.token_buckets(state, now, limit, cost)?;
-        is_far_within(buckets.horizon, buckets.pace, now, buckets.commit_ns).then_some(buckets)
-    }
-
-    #[inline(always)]
-    fn token_buckets(&mut self, state: &State, now: ShardTime, limit: LimitId, cost: u64) -> Option<WarmBuckets<'_>> {
-        let Spending::Paced(Algorithm::TokenBucket(pace), arrivals, refunds) = self.limits.get_mut(&limit)? else {
+    ) -> Option<BucketStatus> {
+        let Spending::Paced(Algorithm::TokenBucket(pace), arrivals, _) = self.limits.get_mut(&bucket.limit)? else {
             return None;
         };
-        let (horizon, commit_ns) = (state.horizon(), self.options.commit_ns);
-        Some(WarmBuckets { arrivals, refunds, active: &mut self.active, pace: *pace, now, cost, horizon, commit_ns })
+        let (pace, takes, commit_ns) = (*pace, mode.takes(), self.options.commit_ns);
+        let is_covered = |end| is_far_within(horizon, pace, end, commit_ns);
+        let status = Admission { pace, key: bucket.key, now, cost, takes }.apply(arrivals, is_covered)?;
+
+        // An active leader renews its horizon.
+        self.active |= takes;
+        Some(status)
     }
 
     /// An inline token bucket is covered by its own ceiling, or by its limit's horizon.
@@ -153,42 +129,6 @@ impl Leader {
         let count = if mode.takes() { after } else { before };
         used.set_count(count);
         Some(counter.status(Some(count), now))
-    }
-}
-
-/// One shard's token buckets of a configured limit, for requests of one cost at one instant.
-pub struct WarmBuckets<'a> {
-    arrivals: &'a mut Arrivals,
-    refunds: &'a mut Refunds,
-    /// Set by a charge, so that the leader renews its horizon.
-    active: &'a mut bool,
-    pace: Pace,
-    now: ShardTime,
-    cost: u64,
-    horizon: ShardTime,
-    commit_ns: i64,
-}
-
-impl WarmBuckets<'_> {
-    /// Prefetches a bucket into the CPU cache.
-    #[inline]
-    pub fn prefetch(&self, key: Key) {
-        self.arrivals.prefetch(key);
-    }
-
-    /// Charges a bucket. `None` changes nothing, so every further call for this key returns `None` too.
-    #[inline(always)]
-    pub fn admit(&mut self, key: Key) -> Option<BucketStatus> {
-        self.decide(key, true)
-    }
-
-    #[inline(always)]
-    fn decide(&mut self, key: Key, takes: bool) -> Option<BucketStatus> {
-        let Self { pace, now, cost, horizon, commit_ns, .. } = *self;
-        let admission = Admission { pace, key, now, cost, takes };
-        let status = admission.apply(self.arrivals, |end| is_far_within(horizon, pace, end, commit_ns))?;
-        *self.active |= takes;
-        Some(status)
     }
 }
 

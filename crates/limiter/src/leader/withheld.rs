@@ -35,7 +35,7 @@ impl Withheld {
     }
 
     #[inline]
-    pub(super) fn is_empty(&self) -> bool {
+    fn is_empty(&self) -> bool {
         self.next.is_empty() && self.in_flight.is_empty()
     }
 

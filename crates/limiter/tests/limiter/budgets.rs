@@ -218,7 +218,8 @@ proptest! {
 }
 
 #[test]
-fn the_warm_path_never_issues_a_receipt_that_should_be_durable() {
+#[expect(deprecated, reason = "tests a deprecated function")]
+fn a_warm_receipt_is_durable_if_its_limit_is() {
     let pace = Pace::new(100_000, 1_000_000_000, 1_000).unwrap();
     let Account { mut shard, limits, .. } = Account::new("cost_micros", Algorithm::TokenBucket(pace));
     let input = ask(key(0));
@@ -226,6 +227,7 @@ fn the_warm_path_never_issues_a_receipt_that_should_be_durable() {
     shard.commit();
     for is_durable in [false, true] {
         shard.leader.follow_budgets(&limits, is_durable);
-        assert_eq!(shard.leader.charge_warm(&shard.state, shard.now, &input).is_none(), is_durable);
+        let (_, receipt) = shard.leader.charge_warm(&shard.state, shard.now, &input).expect("the bucket is warm");
+        assert_eq!(receipt.is_durable(), is_durable);
     }
 }

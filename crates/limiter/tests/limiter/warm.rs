@@ -1,4 +1,5 @@
 //! Tests that the fast path for warm token buckets matches the general path.
+#![expect(deprecated, reason = "the deprecated wrappers must match it too")]
 
 use std::ops::Range;
 

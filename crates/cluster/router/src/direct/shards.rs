@@ -2,16 +2,12 @@
 
 use smallvec::SmallVec;
 use tollgate_bucket_actor::Deciding;
-use tollgate_limiter::{AcquireInput, AcquireOrigin, BucketId, Decision, DecisionMode, MAX_SHARDS};
+use tollgate_limiter::{AcquireInput, AcquireOrigin, Decision, DecisionMode, MAX_SHARDS};
 use tollgate_peers::span::nanos;
 
-use super::sets::KeyFilter;
 use super::{BucketVerdict, USUAL_LIMITS};
 use crate::request::{Request, Resolved, ttl_ns};
 use crate::reservation::Part;
-
-/// Number of requests by which prefetching runs ahead. The buckets of a whole group would not stay in the L1 cache.
-const PREFETCH_LEAD: usize = 12;
 
 /// The shards that are ready for decisions.
 pub(super) struct Shards<'a> {
@@ -35,41 +31,6 @@ impl<'a> Shards<'a> {
     #[inline]
     pub(super) fn get(&mut self, shard: u32) -> Option<&mut Deciding<'a>> {
         self.deciding.get_mut(usize::from(self.places[shard as usize]))
-    }
-
-    /// Admits those requests of a group whose token buckets are warm, and looks up the limit once for each shard. The
-    /// requests have one bucket each, of the same limit and at the same cost.
-    ///
-    /// If a request is left undecided, so are all later ones for its bucket, which preserves their order.
-    pub(super) fn admit_group(
-        &mut self,
-        buckets: &[Resolved<'_>],
-        verdicts: &mut [BucketVerdict<'_>],
-        deferred: &KeyFilter,
-    ) {
-        let Resolved { bucket: BucketId { limit, .. }, cost, .. } = buckets[0];
-        let mut warm: Vec<_> = self.deciding.iter_mut().map(|shard| shard.warm_buckets(limit, cost)).collect();
-        if warm.iter().all(Option::is_none) {
-            return;
-        }
-        let place = |verdict: &BucketVerdict<'_>| usize::from(self.places[verdict.shard as usize]);
-
-        for ahead in 0..buckets.len() + PREFETCH_LEAD {
-            if let Some(Some((shard, _))) = verdicts.get(ahead).and_then(|verdict| warm.get(place(verdict))) {
-                shard.prefetch(buckets[ahead].bucket.key);
-            }
-
-            let Some(index) = ahead.checked_sub(PREFETCH_LEAD) else { continue };
-            let (resolved, verdict) = (&buckets[index], &mut verdicts[index]);
-            debug_assert_eq!((resolved.bucket.limit, resolved.cost), (limit, cost), "a group is mixed");
-            if let Some(Some((shard, decided))) = warm.get_mut(place(verdict))
-                && !deferred.may_contain_any(std::slice::from_ref(resolved))
-                && let Some(status) = shard.admit(resolved.bucket.key)
-            {
-                (verdict.allowed, verdict.status) = (true, status);
-                **decided += 1;
-            }
-        }
     }
 
     /// Charges all buckets of a request or none, and returns whether it is allowed. `None` defers the request.
