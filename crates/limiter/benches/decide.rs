@@ -96,7 +96,6 @@ impl Node {
         self.now = self.now.plus(DECISION_NS * batch.len() as i64);
         let now = self.now;
         let Some(shard) = batch.first().map(|key| &mut self.shards[key.shard(SHARDS) as usize]) else { return 0 };
-        shard.leader.fetch(batch.iter().map(|key| BucketId::new(LimitId(0), *key)));
         let mut admitted = |key: &Key| matches!(black_box(shard.decide(*key, now)), Decision::Admitted(..));
         batch.iter().filter(|key| admitted(key)).count()
     }

@@ -33,7 +33,21 @@ impl Limits {
     }
 }
 
+impl State {
+    /// Has no effect.
+    #[deprecated(since = "0.3.0", note = "remove the call")]
+    pub fn fetch(&self, _bucket: BucketId) {}
+}
+
 impl Leader {
+    /// Has no effect.
+    #[deprecated(since = "0.3.0", note = "remove the call")]
+    pub fn fetch(&self, _buckets: impl Iterator<Item = BucketId>) {}
+
+    /// Has no effect.
+    #[deprecated(since = "0.3.0", note = "remove the call")]
+    pub fn fetch_with_grant(&self, _state: &State, _bucket: BucketId) {}
+
     /// Charges a request that [`Leader::admit_warm`] would admit, and returns its receipt too. It handles no inline
     /// limits, slices or queues. `None` changes nothing.
     #[deprecated(since = "0.3.0", note = "use `Leader::decide_in`")]

@@ -36,7 +36,6 @@ use self::allowances::{Allowances, inline_horizons};
 use crate::calendar::Calendar;
 use crate::limits::Limits;
 use crate::state::{Handed, Reset, share_of};
-use crate::table::PREFETCHED_KEYS;
 use crate::window::WindowRule;
 use crate::{
     AcquireInput, Algorithm, BucketId, Command, Consistency, Decision, Grants, LimitId, LimitSpec, PermitId, Planted,
@@ -49,7 +48,7 @@ use context::DecisionContext;
 use counted::Counter;
 use durable_limits::DurableLimits;
 use inline_limits::{InlineLimits, Prepared};
-use pending_grants::{Committed, PendingGrants, Want};
+use pending_grants::{Committed, PendingGrants};
 use resets::{MAX_RESETS, Resets};
 use reshaping::{Reshaping, Spent, spent_beyond_horizon};
 use shares::Owners;
@@ -76,9 +75,6 @@ const SWEEP_PAUSE_NS: i64 = 100_000_000;
 /// Minimum interval between log entries that hold only advance grants, in commit latencies. A bucket that spends at its
 /// refill rate requests a grant ten commit latencies ahead, or later if a tenth of its burst caps the grant.
 const COMMITS_PER_EARLY_ENTRY: i64 = 5;
-
-/// If the horizon covers this many units of a token bucket, few decisions need the bucket's own grant.
-const AMPLE_HORIZON_UNITS: i64 = 32;
 
 /// Up to this many limits are scanned in every step. More are scanned once every `STEPS_PER_LOOK` steps.
 const FEW_LIMITS: usize = 256;
@@ -303,44 +299,6 @@ impl Leader {
         if now.since(self.swept) >= SWEEP_PAUSE_NS && !Planted::SweepOnlyOnApply.is_made() {
             self.swept = now;
             self.wanted.sweep(SWEEP_WHEN_FULL);
-        }
-    }
-
-    /// Prefetches these buckets into the CPU cache.
-    ///
-    /// A decision on a cold bucket spends most of its time on cache misses. Call this before deciding a batch so that
-    /// the misses overlap.
-    pub fn fetch(&self, buckets: impl Iterator<Item = BucketId>) {
-        let mut last: Option<(LimitId, &Spending)> = None;
-        for BucketId { limit, key } in buckets {
-            if last.is_none_or(|(last, _)| last != limit) {
-                last = self.limits.get(&limit).map(|spending| (limit, spending));
-            }
-            let Some((_, spending)) = last else { continue };
-            self.prefetch(spending, BucketId::new(limit, key));
-        }
-    }
-
-    /// Like [`Leader::fetch`] for one bucket, including its grant if a decision is likely to read it.
-    #[inline]
-    pub fn fetch_with_grant(&self, state: &State, bucket: BucketId) {
-        let Some(spending) = self.limits.get(&bucket.limit) else { return };
-        self.prefetch(spending, bucket);
-
-        let is_fast = matches!(spending, Spending::Paced(Algorithm::TokenBucket(pace), ..)
-            if pace.interval_ns() <= self.options.horizon_lead_ns / AMPLE_HORIZON_UNITS);
-        // The shard's horizon does not cover inline limits.
-        if !is_fast || bucket.limit.is_inline() {
-            state.fetch(bucket);
-        }
-    }
-
-    /// Prefetches the leader's own entries for a bucket of `spending`.
-    #[inline]
-    fn prefetch(&self, spending: &Spending, bucket: BucketId) {
-        spending.prefetch(bucket.key);
-        if bucket.limit.is_inline() && matches!(spending, Spending::Paced(..)) {
-            self.inline_limits.prefetch(bucket.key);
         }
     }
 
@@ -674,23 +632,7 @@ impl Leader {
 
     /// Adds the grants that buckets have requested. `covered` is the horizon once the entry has committed.
     fn grant_wanted(&mut self, state: &State, now: ShardTime, covered: ShardTime, grants: &mut Grants) {
-        let wanted = self.wanted.take_buckets();
-        for part in wanted.chunks(PREFETCHED_KEYS) {
-            self.fetch(part.iter().map(|(bucket, _)| *bucket));
-            part.iter().for_each(|(bucket, _)| state.fetch(*bucket));
-            self.grant_each(part, state, now, covered, grants);
-        }
-    }
-
-    fn grant_each(
-        &mut self,
-        wanted: &[(BucketId, Want)],
-        state: &State,
-        now: ShardTime,
-        covered: ShardTime,
-        grants: &mut Grants,
-    ) {
-        for &(id, want) in wanted {
+        for (id, want) in self.wanted.take_buckets() {
             let (Some(granted), Some(spending)) = (state.limit(id.limit), self.limits.get_mut(&id.limit)) else {
                 continue;
             };
@@ -754,7 +696,7 @@ impl Leader {
         self.inline_limits.note_proposal(&Grants::default());
         let Committed { released, spare } = self.wanted.grants_committed();
         if self.reshaping.is_none() {
-            spare.chunks(PREFETCHED_KEYS).for_each(|part| self.forget_if_spare(part, state, now));
+            self.forget_if_spare(&spare, state, now);
         }
         self.settling.retain(|id, record| !state.is_settled(*id) && record.until > now);
         released
@@ -762,8 +704,6 @@ impl Leader {
 
     /// Evicts those of the buckets that the replicated state describes exactly.
     fn forget_if_spare(&mut self, buckets: &[BucketId], state: &State, now: ShardTime) {
-        self.fetch(buckets.iter().copied());
-        buckets.iter().for_each(|bucket| state.fetch(*bucket));
         for id in buckets.iter().filter(|bucket| !self.wanted.pins(**bucket)) {
             if let (Some(granted), Some(spending)) = (state.limit(id.limit), self.limits.get_mut(&id.limit)) {
                 spending.forget_if_spare(granted, id.key, now);

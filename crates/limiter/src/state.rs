@@ -11,7 +11,6 @@ pub use command::{Applied, Command, Grants, LimitSpec};
 pub(crate) use command::{Handed, Reset};
 pub(crate) use limit_state::{Allowance, KEPT_NS, LimitState};
 
-use crate::table::PREFETCHED_KEYS;
 use crate::{Algorithm, BucketId, Key, LimitId, Planted, SettlementId, SettlementRecord, ShardTime, Stamp, Table};
 
 /// Approximate number of buckets that each log entry sweeps for expired grants, in the largest limit and in one other.
@@ -163,14 +162,6 @@ impl State {
     pub fn spent_inline(&self, key: Key, now: ShardTime) -> u64 {
         let inline = self.limits.iter().filter(|(id, _)| id.is_inline());
         inline.map(|(_, limit)| limit.units_spent(key, now)).max().unwrap_or(0)
-    }
-
-    /// Prefetches the grant of a bucket. Calling it for a whole batch first overlaps the cache misses.
-    #[inline]
-    pub fn fetch(&self, bucket: BucketId) {
-        if let Some(limit) = self.limit(bucket.limit) {
-            limit.prefetch(bucket.key);
-        }
     }
 
     /// Number of buckets that hold a grant.
@@ -353,13 +344,10 @@ impl State {
         }
     }
 
-    /// Like [`State::with_limit`] for each grant, with prefetching.
+    /// Like [`State::with_limit`] for each grant.
     fn with_buckets<T: Copy>(&mut self, grants: &[(BucketId, T)], then: impl Fn(&mut LimitState, BucketId, T)) {
-        for part in grants.chunks(PREFETCHED_KEYS) {
-            part.iter().for_each(|(bucket, _)| self.fetch(*bucket));
-            for &(bucket, grant) in part {
-                self.with_limit(bucket.limit, |limit| then(limit, bucket, grant));
-            }
+        for &(bucket, grant) in grants {
+            self.with_limit(bucket.limit, |limit| then(limit, bucket, grant));
         }
     }
 

@@ -1,8 +1,5 @@
 //! A compact hash table for buckets that resizes incrementally to avoid long pauses.
 
-use std::hint::select_unpredictable;
-
-use prefetch_index::prefetch_index;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::Key;
@@ -15,16 +12,8 @@ const SEGMENTS: usize = 64;
 /// Minimum number of slots in a non-empty segment.
 const MIN_SLOTS: usize = 8;
 
-const CACHE_LINE_BYTES: usize = 64;
-
-/// Number of slots by which a sweep's prefetching runs ahead. Segments are too short for the CPU to predict the reads.
-const SWEEP_LEAD_SLOTS: usize = 24;
-
-/// Number of keys to prefetch before their lookups. Thousands would displace each other from the cache and the TLB.
-pub(crate) const PREFETCHED_KEYS: usize = 64;
-
 /// A map from [`Key`] to `V`, in 64 segments with linear probing and no tombstones. Keys are ordered by their home slots
-/// (Robin Hood hashing), so even a lookup of an absent key usually ends within the prefetched slots.
+/// (Robin Hood hashing), so even a lookup of an absent key usually ends within a few slots.
 ///
 /// The contents depend only on the sequence of operations, including sweeps, and never on the slot layout. Replicas
 /// therefore stay equal after one is restored from a snapshot.
@@ -98,24 +87,6 @@ impl<V: Default> Table<V> {
         segment.find(key).map(|slot| &mut segment.slots[slot].1)
     }
 
-    /// Like [`Table::get_mut`], but faster for a key that is probably present and prefetched.
-    #[inline]
-    pub(crate) fn get_prefetched_mut(&mut self, key: Key) -> Option<&mut V> {
-        let segment = self.segments.get_mut(key.segment(SEGMENTS))?;
-        segment.find_near_home(key).or_else(|| segment.find(key)).map(|slot| &mut segment.slots[slot].1)
-    }
-
-    /// Starts loading the slots where `key` would be into the CPU cache, without waiting for them.
-    #[inline]
-    pub(crate) fn prefetch(&self, key: Key) {
-        let Some(Segment { slots, .. }) = self.segments.get(key.segment(SEGMENTS)) else { return };
-        let home = key.slot(slots.len());
-
-        // A lookup typically probes two more slots and rarely more than five. An index beyond the end is harmless.
-        let per_line = (CACHE_LINE_BYTES / size_of::<(Key, V)>()).max(1);
-        (0..3).for_each(|line| prefetch_index(slots, home + line * per_line));
-    }
-
     /// Sets the value of `key` and returns the previous value.
     pub fn insert(&mut self, key: Key, value: V) -> Option<V> {
         debug_assert!(key != Key::VACANT, "a vacant key cannot be stored");
@@ -183,7 +154,6 @@ impl<V: Default> Table<V> {
         while left > 0 && segments_left > 0 && !self.is_empty() {
             let Cursor { segment: index, position: first } = self.cursor;
             let next = (index + 1) % SEGMENTS as u32;
-            self.segments[next as usize].prefetch_from(0);
             let segment = &mut self.segments[index as usize];
             let last = first.saturating_add(arc_of(left, segment.used));
 
@@ -304,18 +274,6 @@ impl<V: Default> Segment<V> {
         self.search(key).ok()
     }
 
-    /// Looks at the four likeliest slots without a branch for each, because the CPU cannot predict where a probe ends.
-    #[inline]
-    fn find_near_home(&self, key: Key) -> Option<usize> {
-        const NEAR: usize = 4;
-        let first = key.slot(self.slots.len()).min(self.slots.len().checked_sub(NEAR)?);
-        let near = self.slots[first..].first_chunk::<NEAR>()?;
-        let choose =
-            |found, place: usize| select_unpredictable(near[place].0.position() == key.position(), place, found);
-        let place = (1..NEAR).fold(0, choose);
-        (near[place].0 == key).then_some(first + place)
-    }
-
     /// Returns the slot of `key`, or as the error the slot where it belongs.
     #[inline]
     fn search(&self, key: Key) -> Result<usize, usize> {
@@ -404,11 +362,9 @@ impl<V: Default> Segment<V> {
         let slots = self.slots.len();
         let (from, to) = (slot_at(first, slots), slot_at(last, slots));
         let mut due = Vec::new();
-        self.prefetch_from(from);
 
         // With linear probing, no vacant slot separates a key from its home slot.
         for place in from..from + slots {
-            prefetch_index(&self.slots, slots.min(place + SWEEP_LEAD_SLOTS));
             let (key, value) = &mut self.slots[if place < slots { place } else { place - slots }];
             if *key == Key::VACANT {
                 if place >= to {
@@ -420,11 +376,6 @@ impl<V: Default> Segment<V> {
         }
 
         due
-    }
-
-    /// Prefetches the slots that a sweep reads first.
-    fn prefetch_from(&self, first: usize) {
-        (first..self.slots.len().min(first + SWEEP_LEAD_SLOTS)).for_each(|slot| prefetch_index(&self.slots, slot));
     }
 
     fn shrink_if_sparse(&mut self) {
@@ -518,19 +469,19 @@ mod tests {
             prop_assert_eq!(&held, &model);
             prop_assert!(model.iter().all(|(key, value)| table.get(*key) == Some(value)));
             for key in (0..600).map(crowded) {
-                prop_assert_eq!(table.get_prefetched_mut(key), model.get_mut(&key));
+                prop_assert_eq!(table.get_mut(key), model.get_mut(&key));
             }
         }
     }
 
     #[test]
-    fn a_prefetched_lookup_distinguishes_keys_of_one_position() {
+    fn a_lookup_distinguishes_keys_of_one_position() {
         let key = |number: u128| Key::from_bits(number << 64);
         let mut table = Table::default();
         for stored in 1..=6 {
             table.insert(key(stored), stored);
             for number in 1..=7 {
-                assert_eq!(table.get_prefetched_mut(key(number)).copied(), (number <= stored).then_some(number));
+                assert_eq!(table.get_mut(key(number)).copied(), (number <= stored).then_some(number));
             }
         }
     }

@@ -64,11 +64,7 @@ impl ShardSlot {
 
     /// Serves a local request immediately if possible. On `None`, the caller must put the request into the inbox.
     pub fn respond(&self, request: &ShardRequest) -> Option<ShardResponse> {
-        let respond = |deciding: &mut Deciding<'_>| {
-            request.acquired().inspect(|bucket| deciding.fetch(*bucket));
-            deciding.respond(request, false)
-        };
-        may_respond(request).then(|| self.decide(respond))??
+        may_respond(request).then(|| self.decide(|deciding| deciding.respond(request, false)))??
     }
 
     /// Serves another node's requests in order, until one must go through the inbox. Returns the number served.
@@ -86,7 +82,6 @@ impl ShardSlot {
             }
             let run = &asks[served..asks.len().min(served + MAX_FORWARDED_RUN)];
             let serve_run = |deciding: &mut Deciding<'_>| {
-                run.iter().filter_map(|ask| ask.request.acquired()).for_each(|bucket| deciding.fetch(bucket));
                 for RemoteAsk { number, request, .. } in run {
                     if !deciding.follow_up(request) {
                         respond(*number, deciding.respond(request, true)?);
@@ -247,12 +242,6 @@ impl Deciding<'_> {
     #[inline]
     pub fn may_check(&self, limits: usize) -> bool {
         self.budget.always_fits(limits)
-    }
-
-    /// See [`Shard::fetch`].
-    #[inline]
-    pub fn fetch(&self, bucket: BucketId) {
-        self.shard.fetch(&self.state, bucket);
     }
 
     /// See [`Shard::admit_warm`].

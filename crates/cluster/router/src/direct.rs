@@ -271,16 +271,6 @@ impl<'a> Decisions<'a> {
     /// Decides or defers each open request of a run.
     fn decide_open(&mut self, run: Range<usize>, shards: &mut Shards<'_>) {
         let (entries, buckets, verdicts) = (&mut self.entries[run.clone()], &*self.buckets, &mut *self.verdicts);
-
-        // Buckets are scattered in memory, so prefetch all of them before the first decision. Even a single bucket can
-        // span several tables.
-        let first = entries[0].buckets.start;
-        for (resolved, verdict) in
-            buckets[first..].iter().zip(&verdicts[first..]).filter(|(_, verdict)| !verdict.allowed)
-        {
-            shards.get(verdict.shard).inspect(|shard| shard.fetch(resolved.bucket));
-        }
-
         for (entry, request) in entries.iter_mut().zip(&self.requests[run]) {
             if entry.state != EntryState::Open {
                 continue;

@@ -24,14 +24,6 @@ impl<W: Waiter> Shard<W> {
         is_ready.then(|| self.clock.now(mono_ns))
     }
 
-    /// Prefetches the memory that a decision on this bucket reads.
-    #[inline]
-    pub fn fetch(&self, state: &State, bucket: BucketId) {
-        if let Phase::Leading(leader) = &self.phase {
-            leader.fetch_with_grant(state, bucket);
-        }
-    }
-
     /// See [`Leader::admit_warm`](tollgate_limiter::Leader::admit_warm).
     #[inline(always)]
     pub fn admit_warm(

@@ -545,9 +545,6 @@ impl<W: Waiter> Shard<W> {
         self.effects.reserve(calls.len());
         self.with_leader(context, |this, leading| {
             let buckets = SWEEP_BUCKETS_PER_REQUEST * calls.len();
-
-            // Buckets are scattered in memory, so prefetch all of them before the first decision.
-            leading.leader.fetch(calls.iter().filter_map(|call| call.request.acquired()));
             calls.into_iter().for_each(|call| this.process(leading, call));
             leading.leader.forget(leading.context.state, leading.now, buckets);
         });

@@ -28,7 +28,7 @@ impl Arrivals {
     #[inline]
     pub(super) fn get_whole_mut(&mut self, key: Key) -> Option<&mut ShardTime> {
         debug_assert!(self.earlier.is_empty(), "an arrival time has a fraction of a nanosecond");
-        self.whole.get_prefetched_mut(key)
+        self.whole.get_mut(key)
     }
 
     /// Sets the bucket's arrival time.
@@ -51,7 +51,7 @@ impl Arrivals {
     /// Applies `next` to the arrival time of a bucket in memory, and returns the new value.
     #[inline]
     pub(super) fn update(&mut self, pace: Pace, key: Key, next: impl FnOnce(Ticks) -> Option<Ticks>) -> Option<Ticks> {
-        let whole = self.whole.get_prefetched_mut(key)?;
+        let whole = self.whole.get_mut(key)?;
         let earlier = if self.earlier.is_empty() { 0 } else { self.earlier.get(key).copied().unwrap_or(0) };
         let before = pace.ticks(*whole) - Ticks::from(earlier);
         let after = next(before)?;
@@ -111,12 +111,6 @@ impl Arrivals {
             rescaled.set(new, key, arrival(key, whole));
         }
         rescaled
-    }
-
-    /// Prefetches the bucket's slot.
-    #[inline]
-    pub(super) fn prefetch(&self, key: Key) {
-        self.whole.prefetch(key);
     }
 
     /// Memory used by the buckets, in bytes.

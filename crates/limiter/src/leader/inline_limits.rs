@@ -65,12 +65,6 @@ impl InlineLimits {
         self.kept_until.entry(limit).and_modify(|kept| *kept = expires.plus(GRACE_NS).max(*kept));
     }
 
-    /// Prefetches the bucket's location.
-    #[inline]
-    pub(super) fn prefetch(&self, key: Key) {
-        self.holders.prefetch(key);
-    }
-
     /// The inline limit whose table holds the bucket with this key.
     pub(super) fn table_of(&self, key: Key) -> Option<LimitId> {
         self.holders.get(key).map(|holder| holder.limit)

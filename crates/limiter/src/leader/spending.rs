@@ -87,16 +87,6 @@ impl Spending {
         }
     }
 
-    /// Prefetches the bucket's slot.
-    #[inline]
-    pub(super) fn prefetch(&self, key: Key) {
-        match self {
-            Self::Paced(_, arrivals, _) => arrivals.prefetch(key),
-            Self::Windowed(_, uses) => uses.prefetch(key),
-            Self::Permitted => {}
-        }
-    }
-
     /// Refunds up to `units`, excluding those that have refilled. Returns the number refunded and the part of the grants
     /// that they free.
     ///

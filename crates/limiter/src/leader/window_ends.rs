@@ -38,11 +38,6 @@ impl WindowEnds {
         self.0.sweep(keys, |key, end| forget(key.mirrored(), *end));
     }
 
-    #[inline]
-    pub(super) fn prefetch(&self, key: Key) {
-        self.0.prefetch(key.mirrored());
-    }
-
     #[cfg(test)]
     pub(super) fn bytes(&self) -> usize {
         self.0.bytes()

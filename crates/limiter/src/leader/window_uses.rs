@@ -126,13 +126,6 @@ impl WindowUses {
         rehomed
     }
 
-    /// Prefetches the bucket's slots.
-    #[inline]
-    pub(super) fn prefetch(&self, key: Key) {
-        self.full.prefetch(key);
-        self.ends.prefetch(key);
-    }
-
     /// Estimate of the bytes that the buckets take outside their tables.
     pub(super) fn heap_bytes(&self) -> usize {
         self.full.estimate_sum(WindowUse::heap_bytes)

@@ -148,16 +148,6 @@ impl LimitState {
         }
     }
 
-    /// Prefetches the slots of a bucket's grant.
-    #[inline]
-    pub(crate) fn prefetch(&self, key: Key) {
-        match &self.granted {
-            Granted::Ceilings(table) => table.prefetch(key),
-            Granted::Slices(table) => table.prefetch(key),
-            Granted::Permits(_) => {}
-        }
-    }
-
     /// The initial arrival time of buckets without a ceiling.
     pub(crate) fn floor(&self) -> ShardTime {
         self.floor

@@ -10,7 +10,6 @@ pub(crate) mod fast_path;
 mod http1;
 mod http2;
 mod output;
-mod prefetched;
 pub(crate) mod protocol;
 mod read_buffer;
 mod routing;

@@ -24,7 +24,6 @@ use crate::conn::fast_calls::FastCall;
 use crate::conn::fast_forward_auth;
 use crate::conn::fast_head::{Call, Head, HeadCache, Received, Rules};
 use crate::conn::output::{Ending, OtherBody, Output, Wire, linger};
-use crate::conn::prefetched::prefetched;
 use crate::conn::read_buffer::reserve;
 use crate::forward_auth::service::ForwardAuthService;
 use crate::llm::call_errors::translate_error;
@@ -64,7 +63,7 @@ impl<'a> FastPath<'a> {
     /// Fails on an I/O error.
     pub(crate) async fn serve(&self, wire: &mut dyn Wire, received: BytesMut) -> io::Result<Option<Unserved<'a>>> {
         let serving = pin!(self.serve_calls(Output::new(wire, self.is_secure), received));
-        unless(pin!(prefetched(serving)), pin!(self.idle_at_stop())).await.unwrap_or(Ok(None))
+        unless(serving, pin!(self.idle_at_stop())).await.unwrap_or(Ok(None))
     }
 
     /// Returns whether these bytes begin with the head of a call.
