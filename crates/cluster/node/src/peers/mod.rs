@@ -3,4 +3,3 @@
 pub(crate) mod actor;
 pub(crate) mod msg;
 mod sender;
-mod traffic;

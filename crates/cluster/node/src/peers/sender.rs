@@ -1,8 +1,6 @@
 //! Sends the contents of an outbox in batches, and times out overdue requests.
 
-use std::future::poll_fn;
 use std::pin::pin;
-use std::task::Poll;
 use std::time::Duration;
 
 use tokio::sync::Notify;
@@ -10,8 +8,6 @@ use tokio::task::yield_now;
 use tokio::time::{Instant, sleep};
 use tollgate_peers::peers::outbox::Outbox;
 use tollgate_peers::peers::wire::PeerBatch;
-
-use crate::peers::traffic::Traffic;
 
 /// Interval between timeout checks. It is a small fraction of a decision's deadline.
 const TICK: Duration = Duration::from_millis(10);
@@ -22,7 +18,6 @@ const MAX_IN_A_BATCH: usize = 8_192;
 /// Runs until it is dropped. `woken` must be notified when the outbox wakes its sender.
 pub(super) async fn run(outbox: &Outbox, woken: &Notify, send: impl Fn(PeerBatch)) {
     let (mut tick, mut is_ticking) = (pin!(sleep(TICK)), false);
-    let mut traffic = Traffic::new(Instant::now());
     loop {
         tokio::select! {
             biased;
@@ -30,11 +25,11 @@ pub(super) async fn run(outbox: &Outbox, woken: &Notify, send: impl Fn(PeerBatch
                 is_ticking = false;
                 outbox.give_up(Instant::now());
             }
-            () = woken.notified() => gather(traffic.is_busy()).await,
+            // Let other ready tasks add to the batch, because a frame costs both nodes more than the requests in it.
+            () = woken.notified() => yield_now().await,
         }
 
         while let Some(batch) = outbox.take(MAX_IN_A_BATCH) {
-            traffic.add(batch.asks.len() + batch.answers.len(), Instant::now());
             send(batch);
         }
         if !is_ticking && outbox.is_waiting() {
@@ -42,23 +37,6 @@ pub(super) async fn run(outbox: &Outbox, woken: &Notify, send: impl Fn(PeerBatch
             tick.as_mut().reset(Instant::now() + TICK);
         }
     }
-}
-
-/// Lets other ready tasks add to the batch, because a frame costs both nodes more than the requests in it.
-async fn gather(is_busy: bool) {
-    // Tokio polls for I/O meanwhile, but may resume this task before those that the poll has woken.
-    yield_now().await;
-
-    // A task that wakes itself goes behind them. That can wake another worker, so only a busy peer is worth the cost.
-    let mut must_requeue = is_busy;
-    poll_fn(|context| {
-        if !std::mem::take(&mut must_requeue) {
-            return Poll::Ready(());
-        }
-        context.waker().wake_by_ref();
-        Poll::Pending
-    })
-    .await;
 }
 
 #[cfg(test)]
@@ -93,20 +71,5 @@ mod tests {
             assert!((within..=within + TICK).contains(&started.elapsed()), "{:?}", started.elapsed());
             assert_eq!((sizes.try_recv(), sizes.is_empty()), (Ok(3), true));
         }
-    }
-
-    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-    async fn a_batch_for_a_busy_peer_waits_for_the_tasks_whose_input_has_arrived() {
-        let gathering = tokio::spawn(async {
-            let (client, server) = tokio::net::UnixStream::pair().unwrap();
-            let reader = tokio::spawn(async move { server.readable().await });
-            client.writable().await.unwrap();
-            // The reader now waits, and this task runs directly after a poll for I/O.
-            yield_now().await;
-            client.try_write(b"request").unwrap();
-            gather(true).await;
-            reader.is_finished()
-        });
-        assert!(gathering.await.unwrap());
     }
 }

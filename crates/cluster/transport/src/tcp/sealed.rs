@@ -6,7 +6,6 @@ use std::sync::Arc;
 use bytes::{Buf, BufMut, BytesMut};
 use snow::StatelessTransportState;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 
 /// The size of the authentication tag added to each chunk.
@@ -30,10 +29,6 @@ pub(super) struct SealedReader {
 impl SealedReader {
     pub(super) fn new(stream: OwnedReadHalf, session: Arc<StatelessTransportState>) -> Self {
         Self { stream, session, sealed: BytesMut::new(), number: 0 }
-    }
-
-    pub(super) fn socket(&self) -> &TcpStream {
-        self.stream.as_ref()
     }
 
     /// Appends decrypted bytes to `buffer`. Returns their count, or 0 at the end of the stream.

@@ -22,16 +22,6 @@ pub(super) fn set_options(stream: &TcpStream, options: &TcpOptions) -> io::Resul
     Ok(())
 }
 
-/// Delays ACKs until the connection is next idle. Linux would otherwise send a packet for each read, because no data
-/// flows back to carry the ACK.
-pub(super) fn delay_acknowledgements(stream: &TcpStream) {
-    // A failure only costs packets.
-    #[cfg(target_os = "linux")]
-    drop(SockRef::from(stream).set_tcp_quickack(false));
-    #[cfg(not(target_os = "linux"))]
-    let _ = stream;
-}
-
 #[cfg(test)]
 mod tests {
     use std::time::Duration;

@@ -10,7 +10,6 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio_rustls::TlsStream;
 
 use super::sealed::{SealedReader, SealedWriter};
-use super::socket::delay_acknowledgements;
 use crate::HelloRefusal;
 use crate::frame::{self, FrameError};
 
@@ -22,9 +21,6 @@ const READ_BYTES: usize = 64 << 10;
 
 /// Initial size of a write. A constant size lets the allocator reuse a block that is still in the CPU cache.
 const WRITE_BYTES: usize = 8 << 10;
-
-/// Linux undoes [`delay_acknowledgements`], so it is repeated after this many reads. That adds under 1% of system calls.
-const READS_PER_ACK_SETTING: u64 = 128;
 
 /// Why a connection ended.
 #[derive(Debug, Error)]
@@ -61,15 +57,6 @@ pub(super) enum ReadEnd {
 }
 
 impl ReadEnd {
-    /// Returns `None` for TLS, whose halves hide their socket.
-    fn socket(&self) -> Option<&TcpStream> {
-        match self {
-            Self::Plain(stream) => Some(stream.as_ref()),
-            Self::Sealed(stream) => Some(stream.socket()),
-            Self::Tls(_) => None,
-        }
-    }
-
     /// Appends received bytes to `buffer`. Returns their count, or 0 at the end of the stream.
     async fn read(&mut self, buffer: &mut BytesMut) -> io::Result<usize> {
         match self {
@@ -129,12 +116,11 @@ pub(super) struct FrameReader {
     stream: ReadEnd,
     buffer: BytesMut,
     max_frame_bytes: usize,
-    reads: u64,
 }
 
 impl FrameReader {
     pub(super) fn new(stream: ReadEnd, max_frame_bytes: usize) -> Self {
-        Self { stream, buffer: BytesMut::new(), max_frame_bytes, reads: 0 }
+        Self { stream, buffer: BytesMut::new(), max_frame_bytes }
     }
 
     /// Reads the next frame. Fails if the connection closes or the frame is invalid.
@@ -153,11 +139,6 @@ impl FrameReader {
             }
             if self.stream.read(&mut self.buffer).await? == 0 {
                 return Err(ConnectionError::ClosedByPeer);
-            }
-
-            self.reads += 1;
-            if self.reads.is_multiple_of(READS_PER_ACK_SETTING) {
-                self.stream.socket().into_iter().for_each(delay_acknowledgements);
             }
         }
     }
@@ -181,29 +162,4 @@ pub(super) async fn write_frames(writer: &mut WriteEnd, frames: impl IntoIterato
     let mut buffer = BytesMut::with_capacity(WRITE_BYTES);
     frames.into_iter().for_each(|payload| frame::encode(&payload, &mut buffer));
     writer.write_all(&buffer).await
-}
-
-#[cfg(all(test, target_os = "linux"))]
-mod tests {
-    use socket2::SockRef;
-    use tokio::net::TcpListener;
-
-    use super::*;
-
-    #[tokio::test]
-    async fn a_connection_that_only_receives_delays_its_acknowledgements() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let mut sender = Ends::plain(TcpStream::connect(listener.local_addr().unwrap()).await.unwrap(), 64);
-        let mut receiver = Ends::plain(listener.accept().await.unwrap().0, 64);
-
-        // A timer of the kernel can undo the setting before it is read, so allow several attempts.
-        for _ in 0..20 * READS_PER_ACK_SETTING {
-            sender.write([Bytes::from_static(b"frame")]).await.unwrap();
-            assert_eq!(receiver.reader.next().await.unwrap(), "frame");
-            if !SockRef::from(receiver.reader.stream.socket().unwrap()).tcp_quickack().unwrap() {
-                return;
-            }
-        }
-        panic!("every read is acknowledged immediately");
-    }
 }
