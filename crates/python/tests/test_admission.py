@@ -10,7 +10,7 @@ from processes import Node
 
 from tollgate import Client, UnexpectedAnswer
 from tollgate._acquire import read_decision
-from tollgate._admission import MAX_CACHED, MAX_CACHED_BYTES, _cache, _constants, read_admission
+from tollgate._admission import _constants, read_admission
 from tollgate._http_response import ResponseParser, usual_reply
 
 USAGE = {"remaining": 1, "retry_after_ms": 0, "reset_after_ms": 5}
@@ -70,38 +70,6 @@ def test_more_capacities_than_its_cache_holds_are_read_correctly() -> None:
         assert admission is not None
         assert admission.limits[0].limit == capacity
         assert len(_constants) <= _constants.MAX_SIZE
-
-
-def test_changing_a_decision_does_not_affect_a_later_equal_response() -> None:
-    _cache.clear()
-    for _ in range(2):
-        admission = read_admission(response())
-        assert admission is not None
-        assert isinstance(admission.headers, dict)
-        vars(admission.limits.pop()).clear()
-        admission.headers.clear()
-    assert list(_cache) == [response()]
-    check(response())
-
-
-def test_only_the_response_of_a_full_bucket_is_parsed_once(monkeypatch: pytest.MonkeyPatch) -> None:
-    full, used = response(), response(limits=[OTHER])
-    first = read_admission(full)
-    assert first
-    assert read_admission(used)
-    monkeypatch.setattr("tollgate._admission._match_start", lambda _: None)
-    assert (read_admission(full), read_admission(used)) == (first, None)
-
-
-def test_the_response_cache_is_bounded() -> None:
-    _cache.clear()
-    check(response(limits=[LIMIT | {"name": "a" * MAX_CACHED_BYTES}]))
-    assert not _cache
-    for shard in range(3 * MAX_CACHED):
-        admission = read_admission(response(limits=[LIMIT | {"shard": shard}]))
-        assert admission is not None
-        assert admission.limits[0].shard == shard
-        assert 0 < len(_cache) <= MAX_CACHED
 
 
 def test_a_decision_is_not_accepted_as_the_response_to_another_call() -> None:

@@ -43,17 +43,9 @@ class _Constants(dict[str, int]):
 
 _constants = _Constants()
 
-#: Bounds on the cache of parsed responses: their number, and the bytes of each.
-MAX_CACHED, MAX_CACHED_BYTES = 64, 2048
-#: Responses with one limit, whose bucket was full. They are equal for a whole shard until the `Date` header changes.
-_cache: dict[bytes, AcquireAnswer] = {}
-
 
 def read_admission(data: bytes) -> Optional[AcquireAnswer]:
     """Returns the decision, or None unless `data` is exactly one response in the expected format."""
-    if _cache and (cached := _cache.get(data)) is not None:
-        return _copy(cached)
-
     match = _match_start(data.decode("latin-1"))
     if match is None:
         return None
@@ -80,24 +72,5 @@ def read_admission(data: bytes) -> Optional[AcquireAnswer]:
     answer, fields = _new(AcquireAnswer), _DEFAULT_ANSWER.copy()
     fields["headers"] = {"ratelimit": quota, "ratelimit-policy": policy}
     fields["remaining"], fields["reset_after_ms"], fields["limits"] = least_units, longest_ms, limits
-    _set(answer, "__dict__", fields)
-
-    if least_units + 1 == _constants[capacity] and len(limits) == 1 and len(data) <= MAX_CACHED_BYTES:
-        _store(data, answer)
-    return answer
-
-
-def _store(data: bytes, answer: AcquireAnswer) -> None:
-    """Caches a copy of a decision. A full cache is emptied first, because most of its dates have passed."""
-    if len(_cache) >= MAX_CACHED:
-        _cache.clear()
-    _cache[data] = _copy(answer)
-
-
-def _copy(original: AcquireAnswer) -> AcquireAnswer:
-    """Returns a deep copy of a decision that has one limit."""
-    answer, limit, fields = _new(AcquireAnswer), _new(LimitAnswer), original.__dict__.copy()
-    _set(limit, "__dict__", fields["limits"][0].__dict__.copy())
-    fields["limits"], fields["headers"] = [limit], fields["headers"].copy()
     _set(answer, "__dict__", fields)
     return answer
