@@ -47,7 +47,7 @@ pub struct AcquireOptions {
     pub reserve: Option<ReserveOptions>,
     /// Lifetime of the reservation; `None` if the request reserves nothing.
     pub ttl_ns: Option<i64>,
-    /// A member runs version 0.2.0, which knows neither base keys nor tenants.
+    /// A member runs commit `29a42c8`, which knows neither base keys nor tenants.
     pub has_older_peer: bool,
     pub tenant: Option<TenantId>,
 }
@@ -347,7 +347,7 @@ impl BucketClient {
         Ok(answer)
     }
 
-    /// Returns false while requests need the extra steps of an outage's charges or of an upgrade from version 0.2.0.
+    /// Returns false while requests need the extra steps of an outage's charges or of an upgrade from commit `29a42c8`.
     pub(crate) fn is_calm(&self, census: &Census) -> bool {
         !self.charges.is_any_owed() && !census.has_older_peer()
     }

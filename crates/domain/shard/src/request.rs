@@ -32,9 +32,9 @@ pub enum ShardRequest {
     Return(Receipt, Option<HoldId>),
     /// Refill a bucket completely, once per request id: [`ShardResponse::Done`].
     Reset(BucketId, u128),
-    /// An [`ShardRequest::Acquire`] for an inline limit or a tenant. Version 0.2.0 cannot decode it.
+    /// An [`ShardRequest::Acquire`] for an inline limit or a tenant. Commit `29a42c8` cannot decode it.
     AcquireFrom(Acquire, AcquireOrigin),
-    /// Extend a permit to this many nanoseconds from now: [`ShardResponse::Settled`]. Version 0.2.0 cannot decode it.
+    /// Extend a permit to this many nanoseconds from now: [`ShardResponse::Settled`]. Commit `29a42c8` cannot decode it.
     Renew(Receipt, i64),
     /// An [`ShardRequest::AcquireFrom`] with a hold, for a bucket that can afford to lose this many units. Within that
     /// bound, the hold may be a lasting one. A leader of commit `2aff97bf` may also admit it without a hold, so a router must

@@ -1,6 +1,6 @@
 //! Converts the `log.filter` setting to `RUST_LOG` directives.
 
-/// Log targets of 0.2.0 and their current names. A filter on the old name also applies to the new one.
+/// Log targets of commit `29a42c8` and their current names. A filter on the old name also applies to the new one.
 const RENAMED_TARGETS: [(&str, &str); 13] = [
     ("tollgate_analytics", "tollgate_telemetry::analytics"),
     ("tollgate_cluster", "tollgate_node"),
