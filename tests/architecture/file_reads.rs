@@ -27,7 +27,6 @@ const EXEMPT: &[&str] = &[
     "llm-proxy::ledger_file",
     "storage",
     "system::environment",
-    "system::workers::batch_scheduling",
     "telemetry::analytics::archive",
     "telemetry::process",
     "telemetry::traffic_file",

@@ -20,6 +20,7 @@ fn config_check_accepts_what_a_node_does_and_names_the_mistake_otherwise() {
             "must authenticate",
         ),
         ("cluster: {nodes: {1: '127.0.0.1:8080', 2: '127.0.0.1:2'}}", "", 2, "also listens on"),
+        ("batch_scheduling: true", "", 0, "warning: batch_scheduling has no effect"),
         ("resp: 0.0.0.0:8080", "", 2, "also listens on"),
         ("cluster: {key_file: /no/such.key}", " --credentials", 2, "/no/such.key"),
         ("cluster: {pod_name: my-gate-11, nodes: {1: 'a:1'}}", "", 0, "node 12,"),
@@ -80,6 +81,12 @@ fn there_is_a_manual_page_for_each_command_that_the_main_one_refers_to() {
     for page in pages {
         assert!(home.data().join(format!("{page}.1")).is_file(), "{page}");
     }
+}
+
+#[test]
+fn a_node_starts_with_batch_scheduling_and_logs_that_it_has_no_effect() {
+    let (code, log, _) = Home::with_config("batch_scheduling: true").start().stop();
+    assert!(code == Some(0) && log.contains("batch_scheduling has no effect"), "{code:?}: {log}");
 }
 
 #[test]

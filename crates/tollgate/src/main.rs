@@ -22,8 +22,7 @@ fn main() -> ExitCode {
         // clap would exit with 0 even if the help or the version could not be written.
         Err(text) => return exit_code(flushed(text.print())),
     };
-    let is_node = matches!(cli.task, Some(Task::Serve(_)) | None);
-    match if is_node { tollgate_daemon::runtime() } else { Runtime::new() } {
+    match Runtime::new() {
         Ok(runtime) => runtime.block_on(run(cli)),
         Err(error) => exit_code(Err(format!("cannot start the runtime: {error}"))),
     }

@@ -5,21 +5,11 @@
 
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::OnceLock;
 use std::task::{Context, Poll};
 
 use futures::channel::oneshot;
 
 use crate::StorageError;
-
-static AFTER_RESOLVE: OnceLock<fn()> = OnceLock::new();
-
-/// Sets a function that runs after each [`Promise::resolve`] in this process. Only the first call has an effect.
-///
-/// It is for a runtime that does not immediately notice a task that a storage thread has woken.
-pub fn call_after_resolve(function: fn()) {
-    AFTER_RESOLVE.get_or_init(|| function);
-}
 
 /// A future that resolves when its storage operation finishes.
 ///
@@ -71,6 +61,5 @@ impl<T> Promise<T> {
     /// Resolves the completion. Does nothing if the completion was dropped.
     pub fn resolve(self, result: Result<T, StorageError>) {
         drop(self.0.send(result));
-        AFTER_RESOLVE.get().inspect(|function| function());
     }
 }

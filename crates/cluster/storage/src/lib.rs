@@ -23,7 +23,7 @@ mod snapshot;
 mod storage;
 
 pub use batch::LogBatch;
-pub use completion::{Completion, Promise, call_after_resolve};
+pub use completion::{Completion, Promise};
 pub use disk::{DiskOptions, DiskStorage, FORMAT_VERSION, Notice, OpenError};
 pub use error::{LogConflict, StorageError};
 pub use group::GroupId;

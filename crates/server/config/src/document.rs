@@ -44,8 +44,7 @@ pub(super) struct Document {
     pub(super) cors: Vec<String>,
     /// Whether the node serves the web console and accepts its session cookies. Default: `true`.
     pub(super) console: bool,
-    /// Whether a busy worker thread that competes for a core may use Linux's `SCHED_BATCH` policy. That saves CPU, but
-    /// can add latency beside CPU-bound processes. If omitted, it is on if `cluster.nodes` or `cluster.join` names a peer.
+    /// Has no effect, and causes a warning. It is accepted so that older configurations stay valid.
     pub(super) batch_scheduling: Option<bool>,
     /// IP addresses or CIDR ranges of proxies whose `X-Forwarded-For` header is trusted, such as `10.0.0.0/8`.
     pub(super) trusted_proxies: Vec<AddressRange>,

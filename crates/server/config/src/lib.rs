@@ -109,8 +109,6 @@ pub struct Config {
     pub cors: Vec<String>,
     /// Whether the node serves the web console.
     pub console: bool,
-    /// Overrides the default of [`Self::uses_batch_scheduling`].
-    pub batch_scheduling: Option<bool>,
     /// Proxies whose `X-Forwarded-For` header is trusted.
     pub trusted_proxies: Vec<AddressRange>,
     /// The endpoint and labels of forward auth requests.
@@ -209,7 +207,6 @@ impl Config {
             ("hosts", self.hosts != new.hosts),
             ("cors", self.cors != new.cors),
             ("console", self.console != new.console),
-            ("batch_scheduling", self.batch_scheduling != new.batch_scheduling),
             ("tls", self.tls.is_some() != new.tls.is_some()),
             ("trusted_proxies", self.trusted_proxies != new.trusted_proxies),
             ("forward_auth", self.forward_auth != new.forward_auth),
@@ -235,11 +232,6 @@ impl Config {
         ];
         let changed = changed.into_iter().filter(|(_, is_changed)| *is_changed).map(|(key, _)| key);
         changed.chain(self.cluster.changed_keys(&new.cluster)).collect()
-    }
-
-    /// Returns whether worker threads may use the batch scheduling policy. A standalone node gains nothing measurable from it.
-    pub fn uses_batch_scheduling(&self) -> bool {
-        self.batch_scheduling.unwrap_or_else(|| self.cluster.names_peer())
     }
 }
 

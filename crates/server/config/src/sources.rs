@@ -106,6 +106,7 @@ impl Sources {
         warnings.extend(document.rls.as_ref().and_then(Rls::warning));
         warnings.extend(document.circuit_breaker.warning());
         warnings.extend(document.alerts.warnings());
+        warnings.extend(document.batch_scheduling.map(|_| "batch_scheduling has no effect; remove it".to_owned()));
         let limits = document.limits().map_err(at_its_place)?;
         let catalog = document.catalog().map_err(at_its_place)?;
         Ok(Config { catalog, ..self.config(document, limits, warnings) })
@@ -146,7 +147,6 @@ impl Sources {
             hosts: document.hosts,
             cors: document.cors,
             console: document.console,
-            batch_scheduling: document.batch_scheduling,
             trusted_proxies: document.trusted_proxies,
             forward_auth: document.forward_auth,
             connections: document.connections,

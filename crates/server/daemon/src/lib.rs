@@ -30,7 +30,6 @@ pub use error::ServeError;
 pub use peering::PeeringError;
 pub use serve::{OnStart, ServeArgs, serve, serve_embedded};
 pub use tollgate_system::output::{guess_output_format, report_fatal};
-pub use tollgate_system::runtime;
 
 /// Versions of the formats that a node reads and writes. Releases with equal versions can run in one cluster, and on each other's data.
 pub const FORMATS: [(&str, u32); 5] = [

@@ -90,9 +90,6 @@ async fn run(config: Config, on_start: Option<OnStart<'_>>) -> Result<(), ServeE
     let _log = logging::start(&config)?;
     running::warn_about_limits(&config);
     forbid_core_dumps();
-    if config.uses_batch_scheduling() {
-        tollgate_system::enable_batch_scheduling();
-    }
 
     // Bind before opening storage, so that a port conflict is reported immediately.
     let credentials = running::watch(&config);
@@ -425,7 +422,6 @@ pub(crate) fn redis_servers(redis: &tollgate_config::Redis) -> Result<Servers, S
 }
 
 fn open_storage(config: &Config) -> Result<DiskStorage, ServeError> {
-    tollgate_storage::call_after_resolve(tollgate_system::wake_worker);
     let (storage, notices) = DiskStorage::open(&config.data, &DiskOptions::default())?;
     if let Err(error) = fs::set_permissions(&config.data, Permissions::from_mode(0o700)) {
         tracing::warn!(%error, "failed to restrict data directory permissions; other users may be able to read it");

@@ -1,4 +1,4 @@
-//! System clocks, entropy, logging and worker threads.
+//! System clocks, entropy and logging.
 //!
 //! Every decision reads the clock and enters a tracing span, so this crate is optimized, unlike the daemon.
 
@@ -8,7 +8,5 @@ mod log_sampling;
 mod log_sink;
 pub mod logging;
 pub mod output;
-mod workers;
 
 pub use environment::{OsEntropy, SystemClock};
-pub use workers::{enable_batch_scheduling, runtime, wake_worker};

@@ -226,17 +226,3 @@ fn a_template_can_use_the_labels_of_job_and_llm_alerts() {
     let loaded = load_yaml(format!("alerts: {{rules: {{error_rate: {{template: '{template}'}}}}}}"));
     assert_eq!(loaded.err(), None);
 }
-
-#[test]
-fn batch_scheduling_defaults_to_whether_the_node_has_peers() {
-    for (yaml, expected) in [
-        ("", false),
-        ("batch_scheduling: true", true),
-        ("cluster: {nodes: {1: '127.0.0.1:9101'}}", false),
-        ("cluster: {nodes: {1: '127.0.0.1:9101', 2: '127.0.0.1:9102'}}", true),
-        ("cluster: {node: 2, join: '127.0.0.1:9102'}", true),
-        ("{batch_scheduling: false, cluster: {node: 2, join: '127.0.0.1:9102'}}", false),
-    ] {
-        assert_eq!(load(yaml).uses_batch_scheduling(), expected, "{yaml}");
-    }
-}

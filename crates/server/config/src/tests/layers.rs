@@ -45,6 +45,17 @@ fn the_rls_address_and_rules_can_come_from_different_layers() {
 }
 
 #[test]
+fn batch_scheduling_is_accepted_with_a_warning() {
+    for (yaml, environment) in [
+        ("batch_scheduling: true", &[][..]),
+        ("batch_scheduling: false", &[]),
+        ("", &[("TOLLGATE_BATCH_SCHEDULING", "true")]),
+    ] {
+        assert_eq!(load(yaml, environment, &[]).warnings, ["batch_scheduling has no effect; remove it"], "{yaml}");
+    }
+}
+
+#[test]
 fn every_flag_sets_its_key() {
     let arguments =
         ["--http", "h:1", "--data", "d", "--node", "2", "--peer", "p:2", "--nodes", "1=a:1,2=b:2", "--nodes", "3=c:3"];
