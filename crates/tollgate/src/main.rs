@@ -1,5 +1,6 @@
 //! The `tollgate` command.
 
+mod allocator;
 mod arguments;
 mod help;
 mod version;
@@ -70,7 +71,7 @@ fn is_node_with_json_log() -> bool {
 }
 
 async fn run_node<E: ToString>(node: impl Future<Output = Result<(), E>>) -> Result<(), String> {
-    tollgate_allocator::release_in_background().map_err(|error| format!("cannot start a thread: {error}"))?;
+    allocator::release_in_background().map_err(|error| format!("cannot start a thread: {error}"))?;
     node.await.map_err(|error| error.to_string())
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use smallvec::SmallVec;
 use tollgate_bucket_actor::ShardSlot;
-use tollgate_peers::peers::outbox::{Outbox, ReturnAddress, batch_buffer};
+use tollgate_peers::peers::outbox::{Outbox, ReturnAddress};
 use tollgate_peers::peers::wire::{RemoteAnswer, RemoteAsk};
 use tollgate_peers::shard::inbox::Inbox;
 use tollgate_raft::NodeId;
@@ -30,7 +30,7 @@ impl RemoteCaller {
         // The sort is stable, so each shard sees its requests in the order in which they were sent.
         let mut by_shard: SmallVec<[_; 32]> = asks.iter().collect();
         by_shard.sort_by_key(|ask| ask.shard);
-        let (mut answers, mut queued) = (batch_buffer(asks.len()), Vec::new());
+        let (mut answers, mut queued) = (Vec::with_capacity(asks.len()), Vec::new());
         for asks in by_shard.chunk_by(|left, right| left.shard == right.shard) {
             let respond = |number, response| answers.push(RemoteAnswer { incarnation, number, response });
             let slot = slots.get(asks[0].shard as usize).filter(|_| is_reachable);

@@ -25,13 +25,6 @@ const MAX_UNDER_WAY: usize = 65_536;
 /// Requests for which the table of awaited responses always keeps its memory.
 const IDLE_CAPACITY: usize = 256;
 
-/// Allocates memory for at least `items` requests or responses of a batch. A constant minimum size lets the allocator reuse
-/// the block of the last batch.
-pub fn batch_buffer<T>(items: usize) -> Vec<T> {
-    const MIN_BYTES: usize = 8 << 10;
-    Vec::with_capacity(items.max(MIN_BYTES / size_of::<T>()))
-}
-
 /// The outgoing queue for one peer. Queued items are sent as a batch.
 pub struct Outbox {
     /// Identifies this run of the node. Responses addressed to an earlier run are dropped.
@@ -100,9 +93,6 @@ impl State {
         let number = self.requests;
         self.requests += 1;
         tracing::debug!(shard, number, "request forwarded");
-        if self.asks.is_empty() {
-            self.asks = batch_buffer(1);
-        }
         self.asks.push(RemoteAsk { number, shard, request });
         if let Some(awaited) = awaited {
             self.awaited.insert(number, awaited);

@@ -19,7 +19,7 @@ pub(super) const MAX_HELLO_BYTES: usize = 1024;
 /// Bytes read at a time, unless a frame is larger.
 const READ_BYTES: usize = 64 << 10;
 
-/// Initial size of a write. A constant size lets the allocator reuse a block that is still in the CPU cache.
+/// Initial size of a write. It fits the usual batch of forwarded requests.
 const WRITE_BYTES: usize = 8 << 10;
 
 /// Why a connection ended.
