@@ -11,13 +11,16 @@ from typing import Any
 
 from archives import pack, write_json
 from processes import Binary, expect
-from settings import CONFIGURATIONS, FOR_VARIABLES, SECRET_FILES, VARIABLES
+from settings import CONFIGURATIONS, FOR_VARIABLES, NAMED_FILES, VARIABLES
 
 #: Resembles no key and no value, so the binary responds with the list of those that it knows.
 UNKNOWN = "zzzzzzzzzzzzzzzzzzzzzzzz"
 
+#: The list of values in the error for an unknown one.
+ENUMERATION = r"(?:must be|expected) one of (`?\w+`?(?:, `?\w+`?)+)"
+
 #: Maps whose keys the user chooses.
-NAMED_ENTRIES = {"rate_limits", "models", "rules"}
+NAMED_ENTRIES = {"rate_limits", "models", "rules", "prices"}
 
 KeyPath = tuple[str | int, ...]
 
@@ -26,7 +29,8 @@ def record(binary: Binary, work: Path, out: Path) -> None:
     """Writes the configurations, the files that they name, and the cases for variables."""
     folder = work / "configuration"
     folder.mkdir()
-    for name, text in SECRET_FILES.items():
+    for name, text in NAMED_FILES.items():
+        (folder / name).parent.mkdir(exist_ok=True)
         (folder / name).write_text(text)
     for name, document in {**CONFIGURATIONS, "for-variables": FOR_VARIABLES}.items():
         (folder / f"{name}.yaml").write_text("".join(yaml_lines(document)))
@@ -42,6 +46,7 @@ def record(binary: Binary, work: Path, out: Path) -> None:
 
     used = {item for document in CONFIGURATIONS.values() for item in used_items(document)}
     known = {item for document in CONFIGURATIONS.values() for item in known_items(binary, folder, document)}
+    expect("cluster.shards" in known, "the binary's errors no longer list the keys")
     expect(known <= used, f"settings.py omits {sorted(known - used)}")
     (folder / "keys.txt").write_text("".join(f"{item}\n" for item in sorted(known)))
     pack(out / "configuration.tar.xz", folder, sorted(folder.iterdir()))
@@ -94,7 +99,7 @@ def known_items(binary: Binary, folder: Path, document: dict[str, Any]) -> Itera
         return binary.run(["config", "check", str(probe)], cwd=folder).stderr
 
     for path, value in walk(document):
-        if isinstance(value, dict) and (keys := re.search("where there are (.*)", error_with((*path, UNKNOWN), 1))):
+        if isinstance(value, dict) and (keys := re.search("expected one of (.*)", error_with((*path, UNKNOWN), 1))):
             yield from (general((*path, key)) for key in keys[1].split(", "))
-        if isinstance(value, str) and (values := re.search("must be one of (`.*, `.*)", error_with(path, UNKNOWN))):
-            yield from (f"{general(path)} = {name}" for name in re.findall("`([^`]+)`", values[1]))
+        if isinstance(value, str) and (values := re.search(ENUMERATION, error_with(path, UNKNOWN))):
+            yield from (f"{general(path)} = {name.strip('`')}" for name in values[1].split(", "))

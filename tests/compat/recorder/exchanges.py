@@ -10,6 +10,7 @@ from typing import Any
 
 from archives import write_compressed
 from processes import Binary, Server, expect, free_address, wait_until
+from settings import RULES
 
 PROVIDER_KEY = "sk-fixture-0123456789"
 MESSAGES = [{"role": "user", "content": "Hello"}]
@@ -48,7 +49,7 @@ def setup() -> list[Request]:
     openai = {"id": "example", "kind": "openai_compatible", "base_url": "<provider>/v1", "api_key": PROVIDER_KEY}
     anthropic = {"id": "claude", "kind": "anthropic", "base_url": "<provider>", "api_key": PROVIDER_KEY}
     return [
-        post("/v1/providers", {**openai, "models": {"example": {"name": "example-small"}}}),
+        post("/v1/providers", {**openai, "models": {"example": {"name": "example-small"}}, "limits": {"rpm": 6000}}),
         post("/v1/providers", {**anthropic, "models": {"claude": {"name": "example-large"}}}),
         post("/v1/acquire", {"endpoint": "search", "labels": {"user": "1", "tier": "basic"}}),
     ]
@@ -72,6 +73,34 @@ def llm_calls() -> list[Request]:
         post("/anthropic/v1/messages", {**CLAUDE, "stream": True}),
         post("/anthropic/v1/messages/count_tokens", {"model": "claude", "messages": MESSAGES}),
         get("/anthropic/v1/models"),
+    ]
+
+
+def gateways() -> list[Request]:
+    """Forward auth and the HTTP routes of Envoy's rate limit service: allowed, denied and invalid."""
+    hit = {"domain": "web", "descriptors": [{"entries": [{"key": "user", "value": "ada"}]}]}
+    return [
+        Request("PUT", "/v1/limits/web", json.dumps({"match": {"endpoint": "web"}, "rate": 1, "per": "30d"})),
+        get("/v1/forward_auth"),
+        get("/v1/forward_auth/login"),
+        get("/healthcheck"),
+        post("/json", hit),
+        post("/json", hit),
+        post("/json", []),
+    ]
+
+
+def later_llm_calls() -> list[Request]:
+    """Azure's paths, and the routes that the example provider lacks, which get an invalid body or an unknown ID."""
+    images = ["images/generations", "images/edits", "images/variations"]
+    audio = ["audio/speech", "audio/transcriptions", "audio/translations"]
+    others = ["responses/compact", "responses/input_tokens", "rerank", "moderations"]
+    stored = ["responses/unknown", "responses/unknown/input_items", "conversations/unknown"]
+    return [
+        post("/openai/deployments/example/chat/completions?api-version=2024-10-21", {"messages": MESSAGES}),
+        *(get(f"/openai/{path}", in_progress=True) for path in ["models", "files", "batches"]),
+        *(post(f"/openai/v1/{path}", []) for path in [*images, *audio, *others]),
+        *(get(f"/openai/v1/{path}") for path in stored),
     ]
 
 
@@ -165,9 +194,9 @@ def legacy(root: str, queue: str) -> list[Request]:
     ]
 
 
-def record(binary: Binary, work: Path, out: Path) -> None:
+def record(binary: Binary, checkout: Path, work: Path, out: Path) -> None:
     """Has the conversation with a new node."""
-    requests = [*setup(), *llm_calls(), *openai_batches(), *anthropic_batches()]
+    requests = [*setup(), *gateways(), *llm_calls(), *openai_batches(), *anthropic_batches(), *later_llm_calls()]
     requests += [*legacy("", "letters"), *legacy("/api/v1", "parcels")]
     environment = {
         "TOLLGATE_CLUSTER__SHARDS": "1",
@@ -177,6 +206,8 @@ def record(binary: Binary, work: Path, out: Path) -> None:
     }
     http, peer = free_address("127.29.44.1"), free_address("127.29.43.1")
     arguments = ["serve", "--http", http, "--peer", peer, "--data", str(work / "exchanges")]
+    (work / "rules.yaml").write_text(RULES)
+    arguments += ["--rls", free_address("127.29.46.1"), "--rls-config", str(work / "rules.yaml")]
 
     with (
         binary.provider(free_address("127.29.42.2"), PROVIDER_KEY) as provider,
@@ -185,12 +216,21 @@ def record(binary: Binary, work: Path, out: Path) -> None:
         wait_until("the node is ready", lambda: node.responds("/ready") and node.responds("/v1/queues"))
         variables = {"provider": provider.url}
         exchanges = [exchange(node, request, variables) for request in requests]
-        conversation = {"environment": environment, "provider_key": PROVIDER_KEY, "exchanges": exchanges}
+        conversation = {
+            "environment": environment,
+            "provider_key": PROVIDER_KEY,
+            "rules": RULES,
+            "exchanges": exchanges,
+        }
         write_compressed(out / "exchanges.json.xz", json.dumps(conversation, indent=1))
         write_compressed(out / "openapi.json.xz", node.send("GET", "/openapi.json").text)
 
         wait_until("queues are measured", lambda: "tollgate_jobs_messages{" in node.send("GET", "/metrics").text)
-        write_compressed(out / "metrics.txt.xz", node.send("GET", "/metrics").text)
+        metrics = node.send("GET", "/metrics").text
+        documented = re.findall(r"^\| `(\w+)`", (checkout / "docs/reference/metrics.md").read_text(), re.MULTILINE)
+        missing = [name for name in documented if not re.search(rf"^{name}(_count)?[ {{]", metrics, re.MULTILINE)]
+        expect(not missing, f"the conversation creates no series of {missing}")
+        write_compressed(out / "metrics.txt.xz", metrics)
 
 
 def exchange(node: Server, request: Request, variables: dict[str, str]) -> dict[str, Any]:

@@ -18,6 +18,8 @@ from pathlib import Path
 
 import configuration
 import exchanges
+import extensions
+import resp
 import stored_data
 from archives import pack, write_compressed
 from processes import Binary, expect
@@ -41,11 +43,15 @@ def main() -> None:
         out.mkdir()
         # The help texts contain the name of the file.
         binary = Binary(Path(shutil.copy(arguments.binary, work / "tollgate")))
-        (out / "version.json").write_text(binary.run(["version", "--json"]).stdout)
+        version = binary.run(["version", "--json"]).stdout
+        written = json.loads(version)["formats"]["extensions"]
+        expect(written == extensions.COVERED, f"extensions.py covers {extensions.COVERED} of {written} extensions")
+        (out / "version.json").write_text(version)
         write_compressed(out / "help.json.xz", json.dumps(help_texts(binary, []), indent=1))
         record_sources(arguments.checkout, out)
         configuration.record(binary, work, out)
-        exchanges.record(binary, work, out)
+        exchanges.record(binary, arguments.checkout, work, out)
+        resp.record(binary, work, out)
         for layout in [stored_data.ONE_NODE, stored_data.THREE_NODES]:
             stored_data.record(binary, layout, work, out)
         shutil.copytree(out, fixture, copy_function=shutil.copyfile)

@@ -6,6 +6,19 @@ from typing import Any
 
 MODEL = {"name": "large", "context_window": 8000, "input_price": 2.5, "cached_input_price": 1.25, "output_price": 10}
 CERTIFICATES = {"cert_file": "node.pem", "key_file": "node.key", "ca_file": "ca.pem"}
+RULES = "domain: web\ndescriptors:\n  - key: user\n    rate_limit: {unit: year, requests_per_unit: 1}\n"
+PROXY = "http://proxy.example:3128"
+CONNECTION = {"ca_file": "ca.pem", "proxy": PROXY}
+PRICES = """
+    input output cache_read cache_write cache_write_1h batch_input batch_output audio_input audio_output image_input
+    image_output characters per_image per_minute per_request per_search
+"""
+ALERT_METRICS = """
+    error_rate queue_full circuit_trips response_time batch_failures redis_latency redis_unavailable breaches
+    key_denials usage_spike degraded leaderless disk_failed disk_full node_down mode provider_slow queue_stuck
+    dead_letters workers_away no_room
+    budget_used queue_paused proxy_rejected
+"""
 SEVERITIES = ["info", "warning", "error", "critical"]
 
 LIMITS: list[dict[str, Any]] = [
@@ -20,6 +33,8 @@ LIMITS: list[dict[str, Any]] = [
         "per": "1s",
         "burst_limit": 10,
         "max_debt": 5,
+        "max_loss": 1,
+        "scope": "global",
         "consistency": "exact",
         "on_unavailable": "local",
         "shadow": False,
@@ -39,6 +54,7 @@ LIMITS: list[dict[str, Any]] = [
     {"name": "smooth", "algorithm": "leaky_bucket", "rate": 9, "per": "1s", "consistency": "eventual"},
     {"name": "permits", "algorithm": "concurrency", "burst_limit": 9, "ttl": "30s", "on_unavailable": "deny"},
     {"name": "open", "requests_per_minute": 9, "on_unavailable": "allow", "source": "provider"},
+    {"name": "regional", "requests_per_minute": 9, "scope": "region"},
 ]
 
 PROVIDERS: list[dict[str, Any]] = [
@@ -53,6 +69,11 @@ PROVIDERS: list[dict[str, Any]] = [
         "headers": {"x-team": "search"},
         "private": True,
         "config": {"region": "eu"},
+        "prices": {"small-*": {**dict.fromkeys(PRICES.split(), 0.5), "context_window": 8000, "max_output_tokens": 900}},
+        "other_models": True,
+        "proxy": PROXY,
+        "stream_usage": True,
+        "idle_timeout_ms": 9000,
     },
     *(
         {"id": kind, "kind": kind, "base_url": "https://llm.example", "limits": {"limit": 100, "time_window": 60}}
@@ -74,7 +95,9 @@ ROUTES: list[dict[str, Any]] = [
         "deduplication": True,
         "larger_model": "larger",
         "hedge": True,
+        "translate": True,
     },
+    {"name": "alias", "providers": [{"id": "main", "model": "large"}]},
     {"name": "a", "providers": [{"id": "main"}], "strategy": "weighted", "on_limit": "fallback"},
     {"name": "b", "providers": [{"id": "main"}], "strategy": "least_loaded", "on_limit": "fail"},
     {"name": "c", "providers": [{"id": "main"}], "strategy": "lowest_cost", "jitter": "decorrelated"},
@@ -90,13 +113,14 @@ ALERTS: dict[str, Any] = {
     "batch_failure_threshold": 10.5,
     "redis_latency_threshold": 100,
     "breaches_threshold": 100,
+    "budget_threshold": 80.5,
     "runbook_url": "https://wiki.example/runbook",
     "receivers": {
-        "slack": {"url": "https://slack.example/hook"},
-        "pagerduty": {"routing_key": "key", "url": "https://pagerduty.example"},
-        "email": {"smtp": "smtps://user:password@mail.example", **EMAIL},
-        "webhook": {"url": "https://hooks.example/alerts", "secret": "secret"},
-        "alertmanager": {"url": "http://alertmanager.example:9093"},
+        "slack": {"url": "https://slack.example/hook", **CONNECTION},
+        "pagerduty": {"routing_key": "key", "url": "https://pagerduty.example", **CONNECTION},
+        "email": {"smtp": "smtps://user:password@mail.example", "ca_file": "ca.pem", **EMAIL},
+        "webhook": {"url": "https://hooks.example/alerts", "secret": "secret", **CONNECTION},
+        "alertmanager": {"url": "https://alertmanager.example:9093", **CONNECTION},
     },
     "rules": {
         f"slow_{severity}": {
@@ -117,6 +141,25 @@ ALERTS: dict[str, Any] = {
 
 EVERY_KEY: dict[str, Any] = {
     "http": "127.0.0.1:8080",
+    "resp": "127.0.0.1:6380",
+    "rls": {
+        "address": "127.0.0.1:8090",
+        "config": "rules",
+        "merge_domains": True,
+        "shadow_mode": True,
+        "response_headers": True,
+        "limit_header": "X-Limit",
+        "remaining_header": "X-Remaining",
+        "reset_header": "X-Reset",
+        "dynamic_metadata": True,
+        "on_unavailable": "deny",
+    },
+    "forward_auth": {
+        "endpoint": "site",
+        "labels": {"user": "header:X-User", "a": "cookie:a", "b": "query:b", "tier": "value:basic", "c": "ip"},
+    },
+    "console": False,
+    "batch_scheduling": True,
     "hosts": ["tollgate.example"],
     "cors": ["https://console.example"],
     "trusted_proxies": ["10.0.0.0/8", "::1"],
@@ -138,6 +181,9 @@ EVERY_KEY: dict[str, Any] = {
         "nodes": {"1": "127.0.0.1:9101", "2": "127.0.0.1:9102", "3": "127.0.0.1:9103"},
         "founded": True,
         "key_file": "cluster.key",
+        "region": "eu-west-1",
+        "zone": "eu-west-1a",
+        "round_trip": "10ms",
         "shards": 16,
         "replication": 3,
         "horizon_lead": "2s",
@@ -147,7 +193,7 @@ EVERY_KEY: dict[str, Any] = {
     "max_buckets": 1000000,
     "max_memory": "512MiB",
     "inline_limits": 100,
-    "rate_limits": {"basic": {"requests_per_minute": 100, "burst_limit": 20}},
+    "rate_limits": {"basic": {"requests_per_minute": 100, "burst_limit": 20, "adaptive": True}},
     "limits": LIMITS,
     "providers": PROVIDERS,
     "routes": ROUTES,
@@ -160,6 +206,11 @@ EVERY_KEY: dict[str, Any] = {
         "deduplication_window": "5s",
         "retries": True,
         "retention": "24h",
+        "cap_output": True,
+        "default_max_tokens": 1000,
+        "finish_abandoned_calls": True,
+        "stream_idle_timeout": "30s",
+        "drain_timeout": "60s",
     },
     "redis": {
         "url": "rediss://redis.example:6379/0",
@@ -196,17 +247,26 @@ EVERY_KEY: dict[str, Any] = {
     "load": {"signal": "response_time", "from": 100.5, "to": 500.5, "least": 20},
     "penalty": {"after": 100, "for": "60s"},
     "alerts": ALERTS,
-    "metrics": {"legacy_names": False, "retention": "7d"},
+    "metrics": {"legacy_names": False, "retention": "7d", "record_decisions": False},
+    "tracing": {
+        "endpoint": "http://collector.example:4318",
+        "headers": {"authorization": "Bearer secret"},
+        "service_name": "limits",
+        "sample_ratio": 0.5,
+    },
     "log": {"filter": "info", "format": "json", "file": "tollgate.log", "keep": 7},
 }
 
-#: Contents of the files that the keys ending in `_file` name.
-SECRET_FILES = {
+#: Contents of the files that the configurations name.
+NAMED_FILES = {
     "url.txt": "https://hooks.example/a\n",
     "redis.txt": "redis://redis.example\n",
     "key.txt": "key-012345678\n",
+    "smtp.txt": "smtps://user:password@mail.example\n",
+    "proxy.txt": f"{PROXY}\n",
+    "sentinel.txt": "redis+sentinel://sentinel.example:26379/main\n",
+    "rules/web.yaml": RULES,
 }
-SECRET_FILES["smtp.txt"] = "smtps://user:password@mail.example\n"
 
 #: `every-key` has all that can be combined. The others have the keys and values that exclude one of its own.
 CONFIGURATIONS: dict[str, dict[str, Any]] = {
@@ -214,20 +274,29 @@ CONFIGURATIONS: dict[str, dict[str, Any]] = {
     "secret-files": {
         "secrets": {"master_key_file": "master.key"},
         "redis": {"url_file": "redis.txt", "failover_urls_file": "redis.txt"},
-        "providers": [{"id": "main", "kind": "openai", "api_key_file": "key.txt"}],
+        "providers": [{"id": "main", "kind": "openai", "api_key_file": "key.txt", "proxy_file": "proxy.txt"}],
         "alerts": {
             "receivers": {
-                "slack": {"url_file": "url.txt"},
-                "pagerduty": {"routing_key_file": "key.txt"},
+                "slack": {"url_file": "url.txt", "proxy_file": "proxy.txt"},
+                "pagerduty": {"routing_key_file": "key.txt", "proxy_file": "proxy.txt"},
                 "email": {"smtp_file": "smtp.txt", **EMAIL},
-                "webhook": {"url_file": "url.txt", "secret_file": "key.txt"},
-                "alertmanager": {"url_file": "url.txt"},
+                "webhook": {"url_file": "url.txt", "secret_file": "key.txt", "proxy_file": "proxy.txt"},
+                "alertmanager": {"url_file": "url.txt", "proxy_file": "proxy.txt"},
             }
         },
     },
+    "sentinel": {"redis": {"url_file": "sentinel.txt", "sentinel": {"username": "limits", "password": "secret"}}},
+    "sentinel-file": {"redis": {"url_file": "sentinel.txt", "sentinel": {"password_file": "key.txt"}}},
+    "alert-metrics": {
+        "alerts": {"rules": {f"own_{metric}": {"metric": metric, "fire": 0.5} for metric in ALERT_METRICS.split()}}
+    },
+    **{
+        f"rls-{policy}": {"rls": {"address": "127.0.0.1:8090", "on_unavailable": policy}}
+        for policy in ["local", "allow"]
+    },
     "join": {"cluster": {"pod_name": "tollgate-3", "join": "127.0.0.1:9101", "join_token_file": "token"}},
     "peer-tls": {"cluster": {"tls": CERTIFICATES}},
-    "short-forms": {"auth": "none", "log": "warn"},
+    "short-forms": {"auth": "none", "log": "warn", "rls": "127.0.0.1:8090"},
     "other-values": {"log": {"format": "text"}, "load": {"signal": "processor", "from": 50, "to": 90}},
     **{f"sizing-{name}": {"queue": {"sizing": name}} for name in ["aimd", "gradient2", "vegas", "bandit", "fixed"]},
 }
@@ -235,6 +304,8 @@ CONFIGURATIONS: dict[str, dict[str, Any]] = {
 #: Variables, each with a valid and an invalid value. The error for the invalid one shows that the variable is read.
 VARIABLES = {
     "TOLLGATE_HTTP": ("127.0.0.1:8081", "no address"),
+    "TOLLGATE_RESP": ("127.0.0.1:6380", "no address"),
+    "TOLLGATE_CLUSTER__REGION": ("eu-west-1", "no name"),
     "TOLLGATE_CLUSTER__SHARDS": ("4", "0"),
     "TOLLGATE_LOG": ("warn", "a=b=c"),
     "RUST_LOG": ("warn", "a=b=c"),

@@ -10,11 +10,16 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+import extensions
+import resp
 from archives import pack, write_json
 from processes import Binary, Server, clock_at, expect, free_address, on_another_boot, wait_until
 
 #: The wall clock of the recording, 2026-01-15T12:00:00Z. No calendar window ends near it.
 RECORDED_AT_S = 1_768_478_400
+
+#: The wall clock of the first start, which ends in a crash under load.
+FIRST_START_S = RECORDED_AT_S - 300
 
 #: The wall clock at which the data is opened. Nothing has expired by then, and no unit has refilled.
 OPENED_AT_S = RECORDED_AT_S + 1_800
@@ -52,6 +57,10 @@ class Layout:
     #: A sealed key is bound to the address of its provider, so the tests start theirs at the same one.
     provider: str
 
+    def locations(self) -> list[dict[str, str]]:
+        """The settings of each node."""
+        return [extensions.location(region) for region in extensions.REGIONS[: self.nodes]]
+
     def environment(self) -> dict[str, str]:
         """The settings that the data depends on."""
         return {
@@ -62,17 +71,32 @@ class Layout:
         }
 
 
-ONE_NODE = Layout("one-node", nodes=1, shards=1, provider="127.29.42.1:19555")
-THREE_NODES = Layout("three-nodes", nodes=3, shards=4, provider="127.29.42.3:19555")
+@dataclass(frozen=True)
+class Node(Server):
+    """A running node."""
+
+    #: The address of its Redis protocol listener.
+    resp: str
+
+
+# Each fixture has its own provider addresses, so that the tests can open several at the same time.
+ONE_NODE = Layout("one-node", nodes=1, shards=1, provider="127.29.42.5:19555")
+THREE_NODES = Layout("three-nodes", nodes=3, shards=4, provider="127.29.42.6:19555")
 
 
 def record(binary: Binary, layout: Layout, work: Path, out: Path) -> None:
     """Records one cluster. A single node has snapshots and stops cleanly; three nodes have only logs and are killed."""
     data = work / layout.name
     with binary.provider(layout.provider, PROVIDER_KEY) as provider:
+        with cluster(binary, layout, data, FIRST_START_S) as nodes:
+            define_limits(nodes[0])
+            extensions.use_regions(nodes[:1], "first")
+            extensions.open_allowances(nodes[0], "first")
+
         with cluster(binary, layout, data, RECORDED_AT_S) as nodes:
-            state = fill(nodes[0], provider, with_snapshots=layout.nodes == 1)
+            state = fill(nodes, provider, with_snapshots=layout.nodes == 1)
             if layout.nodes == 1:
+                extensions.open_allowances(nodes[0], "last")
                 backup = binary.run(["backup", "--url", nodes[0].url, str(out / "backup.json")])
                 expect(backup.returncode == 0, backup.stderr)
                 nodes[0].process.terminate()
@@ -80,6 +104,7 @@ def record(binary: Binary, layout: Layout, work: Path, out: Path) -> None:
             else:
                 # Every replica gets the last entries, so the state does not depend on which one is elected.
                 time.sleep(3)
+                extensions.open_allowances(nodes[0], "last")
 
         # Preallocated log files hold no data.
         for file in [*data.rglob("*.reserved"), *data.rglob("admin.sock")]:
@@ -87,16 +112,18 @@ def record(binary: Binary, layout: Layout, work: Path, out: Path) -> None:
         pack(out / f"{layout.name}.tar.xz", data, sorted(data.iterdir()))
 
         copy = shutil.copytree(data, work / f"{layout.name}-copy")
-        with cluster(binary, layout, copy, OPENED_AT_S) as nodes:
-            state["responses"] = responses(nodes[0], state)
+        with cluster(binary, layout, copy, OPENED_AT_S) as nodes, resp.connect(nodes[0].resp) as connection:
+            names = [spent["name"] for spent in state["rounds"]]
+            state["responses"] = {**responses(nodes[0], state), **extensions.responses(nodes[0], names, layout.nodes)}
+            state["replies"] = extensions.replies(connection, state.pop("reads"))
 
-    setup = {"nodes": layout.nodes, "environment": layout.environment(), "opened_at_s": OPENED_AT_S}
+    setup = {"nodes": layout.nodes, "environment": layout.environment(), "locations": layout.locations()}
     provider_setup = {"provider_address": layout.provider, "provider_key": PROVIDER_KEY}
-    write_json(out / f"{layout.name}.json", {**setup, **provider_setup, **state})
+    write_json(out / f"{layout.name}.json", {**setup, "opened_at_s": OPENED_AT_S, **provider_setup, **state})
 
 
 @contextmanager
-def cluster(binary: Binary, layout: Layout, data: Path, unix_s: int) -> Iterator[list[Server]]:
+def cluster(binary: Binary, layout: Layout, data: Path, unix_s: int) -> Iterator[list[Node]]:
     """Starts the nodes, each on a machine that has just booted."""
     key = data.parent / "cluster.key"
     key.touch(mode=0o600)
@@ -104,31 +131,47 @@ def cluster(binary: Binary, layout: Layout, data: Path, unix_s: int) -> Iterator
     variables = {**layout.environment(), **clock_at(unix_s), "TOLLGATE_CLUSTER__KEY_FILE": str(key)}
     peers = {number: free_address(f"127.29.43.{number}") for number in range(1, layout.nodes + 1)}
     members = ",".join(f"{number}={peer}" for number, peer in peers.items())
+    locations = layout.locations()
+    if unix_s == FIRST_START_S:
+        locations[0] = extensions.location(extensions.FORMER_REGION)
 
     with ExitStack() as stack:
         nodes = []
-        for number in peers:
-            http = free_address(f"127.29.44.{number}")
+        for number, location in zip(peers, locations):
+            http, listener = free_address(f"127.29.44.{number}"), free_address(f"127.29.45.{number}")
             arguments = ["serve", "--http", http, "--data", str(data / str(number)), "--node", str(number)]
-            node = binary.serving(http, [*arguments, "--nodes", members], variables, on_another_boot(data.parent))
-            nodes.append(stack.enter_context(node))
+            arguments += ["--nodes", members, "--resp", listener]
+            serving = binary.serving(http, arguments, {**variables, **location}, on_another_boot(data.parent))
+            server = stack.enter_context(serving)
+            nodes.append(Node(server.url, server.process, listener))
         wait_until("the nodes are ready", lambda: all(node.responds("/ready") for node in nodes))
         wait_until("the batch service is ready", lambda: nodes[0].responds("/v1/queues"))
         yield nodes
 
 
-def fill(node: Server, provider: Server, *, with_snapshots: bool) -> dict[str, Any]:
-    """Creates the state, and returns the handles that clients would hold."""
-    for name, limit in {**LIMITS, **UNUSED_LIMITS}.items():
+def define_limits(node: Server) -> None:
+    """Creates the limits."""
+    for name, limit in {**LIMITS, **UNUSED_LIMITS, **extensions.BUSY_LIMITS, **extensions.REGIONAL_LIMITS}.items():
         node.call("PUT", f"/v1/limits/{name}", {"match": {"endpoint": name}, "by": ["user"], **limit})
+
+
+def fill(nodes: list[Node], provider: Server, *, with_snapshots: bool) -> dict[str, Any]:
+    """Creates the state, and returns the handles that clients would hold."""
+    node, rounds, reads = nodes[0], [], []
     add_provider(node, provider)
 
-    # With snapshots, the first round is in a snapshot and the second is in the log after it.
-    rounds = [spend(node, "early")]
-    if with_snapshots:
-        force_snapshots(node)
-    rounds.append(spend(node, "late"))
-    return {"rounds": rounds, "batch": start_batch(node, provider)}
+    with extensions.responses_provider(node):
+        for name in ["early", "late"]:
+            # With snapshots, the first round is in a snapshot and the second is in the log after it.
+            if with_snapshots and name == "late":
+                force_snapshots(node)
+            extensions.change_among_many_limits(node)
+            extensions.bound_lane(node, name)
+            extensions.use_regions(nodes, name)
+            with resp.connect(node.resp) as connection:
+                reads += extensions.count(connection, name)
+            rounds.append({**spend(node, name), "pin": extensions.spend_and_pin(node, name)})
+    return {"rounds": rounds, "reads": reads, "batch": start_batch(node, provider)}
 
 
 def add_provider(node: Server, provider: Server) -> None:
@@ -141,6 +184,7 @@ def add_provider(node: Server, provider: Server) -> None:
         "models": {"small": {"name": "example-small", "context_window": 8000, "input_price": 0.5, "output_price": 2}},
         "limits": {"rpm": 6000, "tpm": 1_000_000, "concurrency": 50},
         "headers": {"x-team": "fixtures"},
+        **extensions.PROVIDER_FIELDS,
     }
     node.call("POST", "/v1/providers", document)
     node.call("PUT", "/v1/routes/chat", {"providers": [{"id": "example", "weight": 2}], "attempts": 2})
@@ -220,18 +264,21 @@ def force_snapshots(node: Server) -> None:
 
 def start_batch(node: Server, provider: Server) -> dict[str, Any]:
     """Submits a batch, and removes the workers when about half of it is done."""
-    node.call("POST", "/v1/queues", {"name": "mail", "model": "small", "route": "chat", "workers": {"total": 0}})
+    queue = {"name": "mail", "model": "small", "route": "chat", "workers": {"total": 0}}
+    node.call("POST", "/v1/queues", {**queue, **extensions.QUEUE_DEFAULTS})
+    answered_before = provider.call("GET", "/calls")["answered"]
     messages = [{"custom_id": f"m{number}", "prompt": f"message {number}"} for number in range(MESSAGES)]
     for message in messages[MESSAGES // 2 :]:
         message["not_before"] = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(OPENED_AT_S - 60))
-    batch = node.call("POST", "/v1/queues/mail/batches", {"messages": messages, "metadata": {"of": "fixture"}})
+    submission = {"messages": messages, "metadata": {"of": "fixture"}, **extensions.BATCH_OPTIONS}
+    batch = node.call("POST", "/v1/queues/mail/batches", submission)
 
     node.call("PUT", "/v1/queues/mail/workers", {"total": 1})
     path = f"/v1/batches/{batch['id']}"
     wait_until("half of the batch is done", lambda: node.call("GET", path)["succeeded"] == MESSAGES // 2)
     node.call("PUT", "/v1/queues/mail/workers", {"total": 0})
     wait_until("the worker has left", lambda: not node.call("GET", "/v1/queues/mail/workers")["workers"])
-    expect(provider.call("GET", "/calls")["answered"] == MESSAGES // 2, "a message was sent twice")
+    expect(provider.call("GET", "/calls")["answered"] - answered_before == MESSAGES // 2, "a message was sent twice")
     return {"path": path, "messages": MESSAGES, "done": MESSAGES // 2}
 
 
@@ -243,10 +290,12 @@ def responses(node: Server, state: dict[str, Any]) -> dict[str, Any]:
     described = {path: node.call("GET", path) for path in [*paths, "/v1/webhooks/secret", batch, f"{batch}/results"]}
 
     queue = node.call("GET", "/v1/queues/mail")
-    described["/v1/queues/mail"] = {key: queue[key] for key in ["name", "model", "route", "workers", "created_at"]}
+    settings = ["name", "model", "route", "workers", "created_at", *extensions.QUEUE_DEFAULTS]
+    described["/v1/queues/mail"] = {key: queue[key] for key in settings}
+    expect(described[batch]["truncated"] == MESSAGES // 2, f"the finish reasons are missing: {described[batch]}")
     members = node.call("GET", "/v1/cluster")
     described["/v1/cluster"] = {
-        "nodes": [{"id": member["id"]} for member in members["nodes"]],
+        "nodes": [{key: member[key] for key in ["id", "region", "zone"]} for member in members["nodes"]],
         "shards": [{"id": shard["id"]} for shard in members["shards"]],
     }
 
