@@ -158,3 +158,10 @@ fn planted_breaks_are_reported_and_additions_pass() {
         assert_reported(&before.breaks_in(&surface(&changed)), expected);
     }
 }
+
+#[test]
+fn the_loss_of_a_later_command_and_flag_is_reported() {
+    let breaks = surface(&Fixture::EXTENDED.json(HELP)).breaks_in(&surface(&Fixture::BASELINE.json(HELP)));
+    assert_reported(&breaks, "removed or changed: tollgate keys create");
+    assert_reported(&breaks, "removed or changed: tollgate serve --resp");
+}

@@ -88,3 +88,13 @@ fn a_key_a_value_and_a_variable_that_the_binary_lacks_are_reported() {
     let retired = Variable { name: "RETIRED_NAME".to_owned(), valid: "1".to_owned(), invalid: "many".to_owned() };
     assert_eq!(variable_break(folder.path(), &retired).as_deref(), Some("RETIRED_NAME is not read"));
 }
+
+#[test]
+fn a_later_key_that_the_binary_lacks_is_reported() {
+    let folder = Fixture::EXTENDED.unpack(ARCHIVE);
+    let file = folder.path().join("every-key.yaml");
+    let recorded = fs::read_to_string(&file).expect("the file is in the archive");
+    fs::write(&file, replaced(&recorded, "batch_scheduling:", "retired:")).expect("the folder is writable");
+    let errors = rejected_files(folder.path());
+    assert!(matches!(&errors[..], [error] if error.contains("retired")), "{errors:?}");
+}

@@ -1,14 +1,16 @@
-//! The OpenAI, Anthropic and legacy routes, which the OpenAPI document omits.
+//! The OpenAI, Anthropic, gateway and legacy routes, which the OpenAPI document omits.
 //!
 //! A recorded conversation is replayed. Each response must have the recorded status, media type, fields and types.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures::future::join_all;
 use reqwest::header::CONTENT_TYPE;
 use reqwest::{Client, Method};
 use serde::Deserialize;
 use serde_json::Value;
+use tempfile::NamedTempFile;
 use tokio::time::{Instant, sleep};
 use tollgate_test_support::cluster::{Cluster, READY, places};
 use tollgate_test_support::http::client;
@@ -29,6 +31,8 @@ const POLL: Duration = Duration::from_millis(50);
 struct Conversation {
     environment: BTreeMap<String, String>,
     provider_key: String,
+    /// The rules of the Envoy rate limit service, if the release has it.
+    rules: Option<String>,
     exchanges: Vec<Exchange>,
 }
 
@@ -86,17 +90,22 @@ struct Session {
     /// The values of the placeholders in requests.
     variables: BTreeMap<String, String>,
     _provider: Provider,
+    _rules: NamedTempFile,
 }
 
 impl Session {
     async fn start(conversation: &Conversation) -> Self {
         let provider = Provider::start(&["--key", &conversation.provider_key]);
-        let mut places = places(1);
-        places[0].environment.extend(conversation.environment.clone());
-        let cluster = Cluster::of(&places).await;
+        let (mut place, rules) = (places(1).remove(0), NamedTempFile::new().expect("a file can be created"));
+        place.environment.extend(conversation.environment.clone());
+        if let Some(text) = &conversation.rules {
+            std::fs::write(&rules, text).expect("the file is writable");
+            place = place.with_rls(rules.path()).with_resp();
+        }
+        let cluster = Cluster::of(&[place]).await;
         until("the batch service is ready", READY, async || cluster.get(1, "/v1/queues").await.status == 200).await;
         let variables = BTreeMap::from([("provider".to_owned(), provider.url.clone())]);
-        Self { cluster, client: client(), variables, _provider: provider }
+        Self { cluster, client: client(), variables, _provider: provider, _rules: rules }
     }
 
     /// Sends a request until its response is final, and saves its variables.
@@ -147,7 +156,7 @@ impl Session {
 
 #[tokio::test]
 async fn undocumented_routes_and_metrics_are_compatible() {
-    for fixture in Fixture::ALL {
+    let replay = async |fixture: Fixture| {
         let conversation: Conversation = fixture.json(CONVERSATION);
         let mut session = Session::start(&conversation).await;
         for exchange in &conversation.exchanges {
@@ -156,7 +165,8 @@ async fn undocumented_routes_and_metrics_are_compatible() {
             assert_compatible(&subject, fixture.0, &exchange.breaks_in(&response));
         }
         assert_compatible("/metrics", fixture.0, &session.metric_breaks(&fixture.text(METRICS)).await);
-    }
+    };
+    join_all(Fixture::ALL.map(replay)).await;
 }
 
 fn recorded_exchange<'a>(conversation: &'a mut Conversation, path: &str) -> &'a mut Exchange {

@@ -9,15 +9,18 @@ use tempfile::TempDir;
 use tollgate_test_support::repository;
 
 /// A folder in `tests/fixtures`, named after its commit.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq)]
 pub(crate) struct Fixture(pub(crate) &'static str);
 
 impl Fixture {
     /// The oldest commit whose interfaces are promised. The tests of the guards plant their breaks in its files.
     pub(crate) const BASELINE: Self = Self("29a42c8");
 
+    /// The last commit of version 0.2.0. Its data has encoding extensions 1 to 7.
+    pub(crate) const EXTENDED: Self = Self("2aff97bf");
+
     /// Every commit that the current code must be compatible with.
-    pub(crate) const ALL: [Self; 1] = [Self::BASELINE];
+    pub(crate) const ALL: [Self; 2] = [Self::BASELINE, Self::EXTENDED];
 
     pub(crate) fn path(self, file: &str) -> PathBuf {
         repository("tests/fixtures").join(self.0).join(file)

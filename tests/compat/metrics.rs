@@ -1,4 +1,4 @@
-//! Checks that metric names, types and label names stay compatible.
+//! Checks that metric names, types, label names and histogram bounds stay compatible.
 
 use crate::fixture::{Fixture, replaced};
 use crate::surface::{Surface, assert_reported};
@@ -20,8 +20,12 @@ fn surface(text: &str) -> Surface {
         }
         let (name, labels) = line.split_once(['{', ' ']).expect("a sample has a value");
         surface.offer(name);
-        for (label, _) in labels.split("\",").filter_map(|pair| pair.split_once('=')) {
+        for (label, value) in labels.split("\",").filter_map(|pair| pair.split_once('=')) {
             surface.offer(format!("{name} has the label {label}"));
+            if label == "le" {
+                let bound = value.split('"').nth(1).expect("the value is quoted");
+                surface.offer(format!("{name} has the bound {bound}"));
+            }
         }
     }
     surface
@@ -34,9 +38,16 @@ fn planted_breaks_are_reported_and_additions_pass() {
         ("tollgate_redis_available", "tollgate_redis_up", "removed or changed: tollgate_redis_available"),
         ("tollgate_nodes gauge", "tollgate_nodes counter", "removed or changed: tollgate_nodes is a gauge"),
         (",kind=", ",type=", "removed or changed: tollgate_llm_tokens_total has the label kind"),
+        ("le=\"512\"", "le=\"500\"", "removed or changed: tollgate_batch_size_bucket has the bound 512"),
         ("{queue=", "{more=\"a\",queue=", ""),
         ("# TYPE tollgate_nodes gauge", "more 1\n# TYPE tollgate_nodes gauge", ""),
     ] {
         assert_reported(&breaks(&recorded, &replaced(&recorded, from, to)), expected);
     }
+}
+
+#[test]
+fn the_loss_of_a_later_metric_is_reported() {
+    let found = breaks(&Fixture::EXTENDED.text(METRICS), &Fixture::BASELINE.text(METRICS));
+    assert_reported(&found, "removed or changed: tollgate_rls_hits_total has the label rule");
 }

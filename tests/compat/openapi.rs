@@ -201,3 +201,10 @@ fn planted_breaks_are_reported_and_additions_pass() {
     check("/components/schemas/Consistency/enum", json!(["exact", "eventual", "more"]), "");
     check("/paths/~1v1~1more", json!({"post": {"requestBody": {"required": true}}}), "");
 }
+
+#[test]
+fn the_loss_of_a_later_route_and_field_is_reported() {
+    let breaks = breaks(&Fixture::EXTENDED.json(DOCUMENT), &Fixture::BASELINE.json(DOCUMENT));
+    assert_reported(&breaks, "removed or changed: GET /v1/spend");
+    assert_reported(&breaks, "removed or changed: PUT /v1/limits/{name} request application/json $.max_loss");
+}

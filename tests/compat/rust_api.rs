@@ -146,3 +146,9 @@ fn additions_and_private_changes_pass() {
     ]);
     assert_reported(&breaks, "");
 }
+
+#[test]
+fn the_loss_of_a_later_item_is_reported() {
+    let [later, baseline] = [Fixture::EXTENDED, Fixture::BASELINE].map(|fixture| read(fixture.unpack(ARCHIVE).path()));
+    assert_reported(&breaks(&later, &baseline), "removed or changed: tollgate_client::BatchFile");
+}

@@ -3,16 +3,19 @@
 //! The nodes run under libfaketime, half an hour after the recording, and the recorded boot ID matches no machine.
 //! Reservations, permits, tokens, silences and calendar windows therefore have the same age in every run.
 
+mod extensions;
 mod raft_log;
 
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::Path;
 
+use futures::future::join_all;
 use reqwest::Method;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use tollgate_storage::GroupId;
 use tollgate_test_support::binary::tollgate;
 use tollgate_test_support::cluster::{Cluster, Place, READY, places};
 use tollgate_test_support::http::{Answer, client};
@@ -20,6 +23,7 @@ use tollgate_test_support::programs::libfaketime;
 use tollgate_test_support::provider::Provider;
 use tollgate_test_support::wait::until;
 
+use self::extensions::Pin;
 use crate::fixture::{Fixture, output_of};
 use crate::surface::{assert_compatible, assert_reported};
 
@@ -31,6 +35,9 @@ const THREE_NODES: &str = "three-nodes";
 struct Recording {
     nodes: usize,
     environment: BTreeMap<String, String>,
+    /// The variables that give each node its region and zone, if it has them.
+    #[serde(default)]
+    locations: Vec<BTreeMap<String, String>>,
     opened_at_s: i64,
     provider_address: String,
     provider_key: String,
@@ -38,6 +45,9 @@ struct Recording {
     batch: Batch,
     /// The responses of the recorded binary after it had opened the same data, by path.
     responses: BTreeMap<String, Value>,
+    /// The first numbers of its replies to Redis commands that change nothing.
+    #[serde(default)]
+    replies: BTreeMap<String, Vec<i64>>,
 }
 
 /// What clients hold. On one node, the first round is in the snapshots and the second in the log.
@@ -53,6 +63,8 @@ struct Round {
     permit: Reservation,
     token: String,
     revoked_token: String,
+    /// `None` for the baseline, which stores no pins.
+    pin: Option<Pin>,
 }
 
 #[derive(Deserialize)]
@@ -94,7 +106,8 @@ impl Recording {
         let configured = |(number, mut place): (usize, Place)| {
             place.data = Some(folder.path().join(number.to_string()));
             place.environment.extend(self.environment.clone());
-            let place = place.with("LD_PRELOAD", &faketime.display().to_string());
+            place.environment.extend(self.locations.get(number - 1).cloned().unwrap_or_default());
+            let place = place.with_resp().with("LD_PRELOAD", &faketime.display().to_string());
             place.with("FAKETIME", &format!("{offset_s:+}")).with("FAKETIME_DONT_FAKE_MONOTONIC", "1")
         };
         (1..).zip(places(self.nodes)).map(configured).collect()
@@ -209,25 +222,31 @@ async fn check_batch(cluster: &Cluster, batch: &Batch, provider: &Provider) {
     until("the batch completes", READY, async || cluster.get(1, &batch.path).await.body["status"] == "completed").await;
 
     let results = read(cluster, 1, &format!("{}/results", batch.path)).await;
+    let results = results["results"].as_array().expect("it is a list");
     let outcome = |result: &Value| json!([result["custom_id"], result["status"], result["attempts"]]);
-    let outcomes: Vec<_> = results["results"].as_array().expect("it is a list").iter().map(outcome).collect();
+    let outcomes: Vec<_> = results.iter().map(outcome).collect();
     let expected: Vec<_> = (0..batch.messages).map(|number| json!([format!("m{number}"), "succeeded", 1])).collect();
     assert_eq!(outcomes, expected);
+    let has_same_cap = results.iter().all(|result| result["output_tokens"] == results[0]["output_tokens"]);
+    assert!(has_same_cap, "the batch's parameters apply to the waiting messages: {results:?}");
     assert_eq!(provider.counted().await.answered, batch.messages - batch.done, "only the waiting messages are sent");
 }
 
 async fn opens_whole(name: &str) {
     let Some(faketime) = libfaketime() else { return };
-    for fixture in Fixture::ALL {
+    let open = async |fixture: Fixture| {
         let (recording, data) = (Recording::read(fixture, name), fixture.unpack(&format!("{name}.tar.xz")));
         let provider = recording.start_provider();
-        let cluster = Cluster::of(&recording.places(&faketime, &data)).await;
+        let places = recording.places(&faketime, &data);
+        let cluster = Cluster::of(&places).await;
 
         for node in cluster.numbers() {
             assert_compatible(&format!("node {node}"), fixture.0, &recording.differences_at(&cluster, node).await);
             let set_aside = data.path().join(format!("{node}/state.damaged-1"));
             assert!(!set_aside.exists(), "node {node} could not read its snapshots");
         }
+        let found = recording.extension_differences(&cluster, &places[0].resp()).await;
+        assert_compatible("counters and pins", fixture.0, &found);
         for round in &recording.rounds {
             check_usage(&cluster, round).await;
             check_reservations(&cluster, round).await;
@@ -236,7 +255,8 @@ async fn opens_whole(name: &str) {
         }
         check_batch(&cluster, &recording.batch, &provider.process).await;
         check_provider_key(&cluster).await;
-    }
+    };
+    join_all(Fixture::ALL.map(open)).await;
 }
 
 #[tokio::test]
@@ -252,7 +272,7 @@ async fn three_nodes_that_were_killed_open_whole() {
 #[tokio::test]
 async fn a_backup_restores() {
     let Some(faketime) = libfaketime() else { return };
-    for fixture in Fixture::ALL {
+    let restore = async |fixture: Fixture| {
         let (recording, empty) = (Recording::read(fixture, ONE_NODE), TempDir::new().expect("a folder can be created"));
         let _provider = recording.start_provider();
         let cluster = Cluster::of(&recording.places(&faketime, &empty)).await;
@@ -265,20 +285,21 @@ async fn a_backup_restores() {
             *token = json!({"scopes": token["scopes"], "prefixes": token["prefixes"]});
         }
         let mut found = Vec::new();
-        for path in ["/v1/limits", "/v1/providers", "/v1/routes", "/v1/tokens"] {
-            differences(&format!("GET {path} $"), &expected[path], &read(&cluster, 1, path).await, &mut found);
+        for path in ["/v1/limits", "/v1/providers", "/v1/routes", "/v1/tokens", "/v1/sizing/bounds"] {
+            let Some(recorded) = expected.get(path) else { continue };
+            differences(&format!("GET {path} $"), recorded, &read(&cluster, 1, path).await, &mut found);
         }
         assert_compatible("the restored cluster", fixture.0, &found);
         check_provider_key(&cluster).await;
-    }
+    };
+    join_all(Fixture::ALL.map(restore)).await;
 }
 
 /// The differences from the recording of one node, after `plant` has changed the recording or the data.
-async fn planted(faketime: &Path, plant: impl FnOnce(&mut Recording, &Path)) -> Vec<String> {
+async fn planted(faketime: &Path, plant: impl AsyncFnOnce(&mut Recording, &Path)) -> Vec<String> {
     let mut recording = Recording::read(Fixture::BASELINE, ONE_NODE);
     let data = Fixture::BASELINE.unpack(&format!("{ONE_NODE}.tar.xz"));
-    plant(&mut recording, &data.path().join("1"));
-    let _provider = recording.start_provider();
+    plant(&mut recording, &data.path().join("1")).await;
     let cluster = Cluster::of(&recording.places(faketime, &data)).await;
     recording.differences_at(&cluster, 1).await
 }
@@ -290,7 +311,7 @@ async fn a_changed_stored_type_is_reported() {
     // The author and the comment of a silence change places, as if the fields of its type had been reordered.
     let (author, comment) = (&b"\x04\0\0\0\0\0\0\0late"[..], &b"\x05\0\0\0\0\0\0\0known"[..]);
     let (from, to) = ([author, comment].concat(), [comment, author].concat());
-    let found = planted(&faketime, |_, data| raft_log::replace(data, &from, &to)).await;
+    let found = planted(&faketime, async |_, data| raft_log::rewrite(data, &[(&[GroupId(0)], &from, &to)]).await).await;
     assert_reported(&found, r#"GET /v1/silences $.silences[1].author was "late" and is "known""#);
 }
 
@@ -299,7 +320,7 @@ async fn refilled_buckets_are_reported() {
     let Some(faketime) = libfaketime() else { return };
 
     // A day later, the calendar window has ended and the permits have expired.
-    let found = planted(&faketime, |recording, _| recording.opened_at_s += 86_400).await;
+    let found = planted(&faketime, async |recording, _| recording.opened_at_s += 86_400).await;
     for limit in ["calendar", "concurrency"] {
         assert_reported(&found, &format!("GET /v1/buckets/{limit}?user=early-exhausted $.remaining was 0 and is 10"));
     }

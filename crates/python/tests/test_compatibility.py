@@ -14,9 +14,11 @@ import pytest
 SOURCES = Path(__file__).parents[1] / "src"
 FIXTURES = Path(__file__).parents[3] / "tests/fixtures"
 ARCHIVE = "python-sources.tar.xz"
+BASELINE = "29a42c8"
+COMMITS = sorted(archive.parent.name for archive in FIXTURES.glob(f"*/{ARCHIVE}"))
 #: Parameter types, each with a narrower type that it also accepts. `Mapping` is covariant in its values.
 ALSO_ACCEPTS = {"Mapping[str, str | int | bool] | None": "Mapping[str, str] | None"}
-#: The default `algorithm` depends on `burst_limit`, so it is None. Every earlier argument is still accepted.
+#: Since the baseline, the default `algorithm` depends on `burst_limit`, so it is None. It accepts every old value.
 CORRECTED = re.compile(
     r"AggregatorRateLimiter\.__init__: Parameter default|RateLimiter\.__init__\(algorithm: Algorithm\)"
 )
@@ -72,7 +74,7 @@ def breaks(recorded: griffe.Module, current: griffe.Module) -> list[str]:
 
 @pytest.fixture(scope="module")
 def baseline(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return unpack("29a42c8", tmp_path_factory.mktemp("baseline"))
+    return unpack(BASELINE, tmp_path_factory.mktemp("baseline"))
 
 
 def planted(baseline: Path, folder: Path, edits: list[tuple[str, str, str]]) -> list[str]:
@@ -85,14 +87,15 @@ def planted(baseline: Path, folder: Path, edits: list[tuple[str, str, str]]) -> 
     return breaks(load(baseline), load(folder))
 
 
-def test_public_items_are_compatible(tmp_path: Path) -> None:
-    commits = [archive.parent.name for archive in FIXTURES.glob(f"*/{ARCHIVE}")]
-    assert "29a42c8" in commits
-    for commit in commits:
-        (tmp_path / commit).mkdir()
-        found = breaks(load(unpack(commit, tmp_path / commit)), load(SOURCES))
-        found = [change for change in found if not CORRECTED.search(change)]
-        assert not found, "\n".join([f"incompatible changes since {commit}:", *found])
+def test_both_releases_are_recorded() -> None:
+    assert {BASELINE, "2aff97bf"} <= set(COMMITS)
+
+
+@pytest.mark.parametrize("commit", COMMITS)
+def test_public_items_are_compatible(commit: str, tmp_path: Path) -> None:
+    found = breaks(load(unpack(commit, tmp_path)), load(SOURCES))
+    found = [change for change in found if not (commit == BASELINE and CORRECTED.search(change))]
+    assert not found, "\n".join([f"incompatible changes since {commit}:", *found])
 
 
 def test_planted_breaks_are_reported(baseline: Path, tmp_path: Path) -> None:
@@ -123,3 +126,7 @@ def test_additions_and_private_changes_pass(baseline: Path, tmp_path: Path) -> N
         ("_retries.py", "def ", "def renamed_"),
     ]
     assert planted(baseline, tmp_path, edits) == []
+
+
+def test_the_loss_of_a_later_item_is_reported(baseline: Path, tmp_path: Path) -> None:
+    assert "removed or changed: tollgate.Client.spend" in breaks(load(unpack("2aff97bf", tmp_path)), load(baseline))

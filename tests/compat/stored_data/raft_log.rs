@@ -1,44 +1,49 @@
-//! Changes bytes in the entries of a Raft log and keeps the checksum valid, so that only the decoder can notice.
+//! Reads and changes the entries of a Raft log through the storage, so that only the decoder can notice a change.
 
-use std::fs;
-use std::ops::Range;
 use std::path::Path;
 
-use flate2::Crc;
+use tollgate_storage::{DiskOptions, DiskStorage, GroupId, LogBatch, Storage};
 
-/// A batch of raft-engine starts with two big-endian words: its length, and the offset at which its entries end.
-const HEADER_BYTES: usize = 16;
+/// The groups to change, bytes in their entries, and as many other bytes.
+pub(super) type Replacement<'a> = (&'a [GroupId], &'a [u8], &'a [u8]);
 
-/// The entries end with their CRC-32.
-const CHECKSUM_BYTES: usize = 4;
+/// The entries of a group in a data directory.
+pub(super) async fn entries(data: &Path, group: GroupId) -> Vec<Vec<u8>> {
+    read(&open(data), group).await.1
+}
 
-/// Replaces the first `from` in the log of a data directory with as many other bytes.
-pub(super) fn replace(data: &Path, from: &[u8], to: &[u8]) {
-    for file in fs::read_dir(data.join("raft-log")).expect("the log exists") {
-        let path = file.expect("the folder is readable").path();
-        let mut bytes = fs::read(&path).expect("the file is readable");
-        let Some(position) = bytes.windows(from.len()).position(|window| window == from) else { continue };
-
-        let entries = (0..position).rev().find_map(|start| entries_at(&bytes, start));
-        let entries = entries.filter(|entries| entries.contains(&position)).expect("the bytes are in an entry");
-        bytes[position..][..from.len()].copy_from_slice(to);
-        let checksum = checksum(&bytes[entries.clone()]);
-        bytes[entries.end..][..CHECKSUM_BYTES].copy_from_slice(&checksum);
-        return fs::write(path, bytes).expect("the file is writable");
+/// Makes each replacement wherever its bytes occur, which must be somewhere.
+pub(super) async fn rewrite(data: &Path, replacements: &[Replacement<'_>]) {
+    let storage = open(data);
+    for (groups, from, to) in replacements {
+        let (mut batch, mut count) = (LogBatch::new(), 0);
+        for group in groups.iter().copied() {
+            let (first, mut entries) = read(&storage, group).await;
+            count += entries.iter_mut().map(|entry| replace(entry, from, to)).sum::<usize>();
+            batch.truncate_from(group, first).append(group, first, entries);
+        }
+        assert!(count > 0, "{:?} is not in the log", String::from_utf8_lossy(from));
+        storage.write(batch).await.expect("the log is writable");
     }
-    panic!("{from:?} is not in the log");
 }
 
-/// The entries of the batch at `start`, if a batch with a valid checksum starts there.
-fn entries_at(bytes: &[u8], start: usize) -> Option<Range<usize>> {
-    let offset = u64::from_be_bytes(bytes.get(start + 8..start + HEADER_BYTES)?.try_into().ok()?);
-    let end = start.checked_add(usize::try_from(offset).ok()?)?;
-    let (entries, stored) = bytes.get(start + HEADER_BYTES..end)?.split_last_chunk::<CHECKSUM_BYTES>()?;
-    (!entries.is_empty() && checksum(entries) == *stored).then(|| start + HEADER_BYTES..end - CHECKSUM_BYTES)
+fn open(data: &Path) -> DiskStorage {
+    DiskStorage::open(data, &DiskOptions::default()).expect("the directory opens").0
 }
 
-fn checksum(bytes: &[u8]) -> [u8; CHECKSUM_BYTES] {
-    let mut crc = Crc::new();
-    crc.update(bytes);
-    crc.sum().to_le_bytes()
+/// The index of a group's first entry, and its entries.
+async fn read(storage: &DiskStorage, group: GroupId) -> (u64, Vec<Vec<u8>>) {
+    let (first, last) = storage.log_bounds(group).expect("the group has a log").into_inner();
+    let entries = storage.entries(group, first..last + 1).await.expect("the log is readable");
+    (first, entries.into_iter().map(|(_, entry)| entry).collect())
+}
+
+/// Returns the number of replacements.
+fn replace(entry: &mut [u8], from: &[u8], to: &[u8]) -> usize {
+    let mut count = 0;
+    while let Some(position) = entry.windows(from.len()).position(|window| window == from) {
+        entry[position..][..from.len()].copy_from_slice(to);
+        count += 1;
+    }
+    count
 }
