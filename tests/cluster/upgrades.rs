@@ -1,7 +1,7 @@
-//! Compatibility with the baseline release, 0.2.0.
+//! Compatibility with older releases.
 //!
-//! The ordinary tests read fixtures that its binary wrote. The rolling upgrade runs that binary and is ignored: `cargo xtask upgrade` builds
-//! the binary and runs the test.
+//! The ordinary tests read fixtures that the first build of version 0.2.0 wrote. The tests of mixed clusters run an older
+//! binary and are ignored: `cargo xtask upgrade` builds each release and runs them with it.
 
 mod contents;
 mod kept_data;
@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 use tollgate_test_support::cluster::Place;
 
-/// The binary of the baseline release.
+/// The binary of the older release.
 fn baseline() -> PathBuf {
     std::env::var_os("BASELINE_BINARY").expect("`cargo xtask upgrade` builds the binary and runs this test").into()
 }

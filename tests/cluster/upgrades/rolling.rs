@@ -1,21 +1,24 @@
-//! Tests a rolling upgrade from the baseline release and its rollback, under load.
+//! Tests clusters that mix an older release with this one: a rolling upgrade and its rollback under load, and failures.
 
 use std::os::unix::fs::symlink;
 use std::path::Path;
+use std::process::Command;
 
 use reqwest::Method;
-use serde_json::json;
+use serde_json::{Value, json};
 use tollgate_test_support::cluster::{Cluster, READY, places};
 use tollgate_test_support::provider::Provider;
 use tollgate_test_support::wait::until;
 
 use super::contents::{assert_kept, completed, configured, describe, fill, must, submit};
 use super::{baseline, running};
-use crate::load::Load;
+use crate::load::{Load, put_limits};
 use crate::rolling::{CLIENTS_WAIT, check_answers, restart};
 
 /// Users whose buckets are counted to the unit: enough to be in most shards.
 const USERS: usize = 12;
+
+const SNAPSHOTS: &str = "tollgate_snapshots_total";
 
 /// Points the link by which a node is started to a binary.
 fn install(binary: &Path, link: &Path) {
@@ -23,8 +26,22 @@ fn install(binary: &Path, link: &Path) {
     symlink(binary, &draft).and_then(|()| std::fs::rename(draft, link)).expect("the folder is ours");
 }
 
+fn version(binary: &Path) -> Value {
+    let output = Command::new(binary).args(["version", "--json"]).output().expect("the binary starts");
+    serde_json::from_slice(&output.stdout).expect("the version is JSON")
+}
+
+/// The nodes to restart, each with its next binary.
+fn steps<'a>(old: &'a Path, new: &'a Path) -> Vec<(usize, &'a Path)> {
+    if version(old)["formats"] == version(new)["formats"] {
+        return vec![(1, new), (2, new), (3, new), (3, old), (2, old), (1, old)];
+    }
+    // Once all nodes are new, batches write a format extension. So the rollback comes while one is still old.
+    vec![(1, new), (2, new), (2, old), (1, old), (1, new), (2, new), (3, new)]
+}
+
 #[tokio::test]
-#[ignore = "needs the baseline binary: cargo xtask upgrade"]
+#[ignore = "needs an older binary: cargo xtask upgrade"]
 async fn a_rolling_upgrade_and_its_rollback_over_admit_nothing_and_lose_nothing() {
     let (old, new) = (baseline(), tollgate_test_support::binary::path());
     let folder = tempfile::tempdir().expect("a folder can be made");
@@ -44,8 +61,7 @@ async fn a_rolling_upgrade_and_its_rollback_over_admit_nothing_and_lose_nothing(
     cluster.exact().await;
 
     let mut restarts = Vec::new();
-    // Once all nodes are new, batches write a format extension. So the rollback comes while one is still old.
-    for (node, binary) in [(1, &new), (2, &new), (2, &old), (1, &old), (1, &new), (2, &new), (3, &new)] {
+    for (node, binary) in steps(&old, &new) {
         // Work of the release before: a change, units, an open reservation, and a batch under way.
         let step = restarts.len() + 1;
         cluster.put_limit(node, "step", json!({"match": {"endpoint": "step"}, "rate": step, "per": "1h"})).await;
@@ -61,11 +77,12 @@ async fn a_rolling_upgrade_and_its_rollback_over_admit_nothing_and_lose_nothing(
         install(binary, &link(node));
         restarts.push(restart(&mut cluster, node, &load).await);
         until("the node leads again", READY, async || cluster.leads(node).await > 0).await;
-        assert_eq!(cluster.get(node, "/v1/renew").await.status == 404, binary == &old, "the baseline has no renewals");
+        let running = cluster.get(node, "/openapi.json").await.body["info"]["version"].take();
+        assert_eq!(running, version(binary)["version"], "the binary of node {node}");
 
         // The older release may lack fields of the newer.
         let after = describe(&cluster, node).await;
-        let (of_old, of_new) = if binary == &old { (after, before) } else { (before, after) };
+        let (of_old, of_new) = if binary == old { (after, before) } else { (before, after) };
         assert_kept(&of_old, &of_new, &format!("step {step}"));
         for user in 0..USERS {
             assert_eq!(cluster.remaining(node, "saved", &user.to_string()).await, 100 - step, "user {user}");
@@ -76,4 +93,49 @@ async fn a_rolling_upgrade_and_its_rollback_over_admit_nothing_and_lose_nothing(
         completed(&cluster, &batch).await;
     }
     check_answers(load, &restarts).await;
+}
+
+#[tokio::test]
+#[ignore = "needs an older binary: cargo xtask upgrade"]
+async fn snapshots_and_votes_pass_between_releases() {
+    let (old, new) = (baseline(), tollgate_test_support::binary::path());
+    for (majority, minority) in [(&old, &new), (&new, &old)] {
+        let small = |place| configured(place).with("TOLLGATE_CLUSTER__SHARDS", "3").with("TOLLGATE_JOBS__GROUPS", "1");
+        let places = [majority, majority, minority].into_iter().zip(places(3));
+        let mut cluster =
+            Cluster::of(&places.map(|(binary, place)| running(binary, small(place))).collect::<Vec<_>>()).await;
+        let provider = Provider::start(&[]);
+        fill(&cluster, &provider).await;
+        put_limits(&cluster).await;
+
+        cluster.kill(3);
+        outgrow_log(&cluster).await;
+        cluster.start(3);
+        cluster.ready().await;
+        assert!(cluster.metric(3, SNAPSHOTS).await > 0.0, "node 3 has installed a snapshot");
+
+        // Each remaining node now needs the other's vote.
+        cluster.kill(1);
+        cluster.exact().await;
+        let has_quorum = async || cluster.get(3, "/v1/limits").await.status == 200;
+        until("the metadata group has a leader", READY, has_quorum).await;
+        assert_eq!(cluster.get(3, "/v1/providers/example").await.body["config"], json!({"filler": "last"}));
+        assert_eq!(cluster.acquire(3, "token_bucket", "2").await.status, 429, "the usage is still counted");
+        cluster.put_limit(3, "after", json!({"match": {"endpoint": "after"}, "rate": 1, "per": "1h"})).await;
+    }
+}
+
+/// Changes a provider until nodes 1 and 2 have purged the metadata entries that node 3 lacks.
+async fn outgrow_log(cluster: &Cluster) {
+    let change = async |filler: &str| {
+        must(cluster, Method::PATCH, "/v1/providers/example", json!({"config": {"filler": filler}})).await
+    };
+    let has_quorum = async || cluster.get(1, "/v1/limits").await.status == 200;
+    until("the metadata group has a leader", READY, has_quorum).await;
+    while cluster.metric(1, SNAPSHOTS).await == 0.0 || cluster.metric(2, SNAPSHOTS).await == 0.0 {
+        for _ in 0..20 {
+            change(&"x".repeat(16_000)).await;
+        }
+    }
+    change("last").await;
 }

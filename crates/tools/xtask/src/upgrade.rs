@@ -1,56 +1,50 @@
-//! `cargo xtask upgrade`: tests a rolling upgrade from the oldest compatible release.
+//! `cargo xtask upgrade`: tests a rolling upgrade from each older release.
 
 use std::path::PathBuf;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use clap::Args;
 
 use crate::command::{WORKSPACE, cargo, run};
-use crate::history::{export, git};
+use crate::history::export;
 use crate::prepare::target;
 
-/// The oldest version that can run beside this one. Its commit is found by content, so that a rewritten history still has it.
-const BASELINE: &str = "0.2.0";
+/// The commits of the releases that can run beside this one. Both report version 0.2.0.
+const RELEASES: [&str; 2] = ["29a42c8", "2aff97bf"];
 
 /// Options of `cargo xtask upgrade`.
 #[derive(Args, Default)]
 pub struct UpgradeArgs {
-    /// Use this baseline binary instead of building one.
-    #[arg(long, value_name = "FILE")]
-    binary: Option<PathBuf>,
+    /// Upgrade from this binary instead of building the older releases. Can be repeated.
+    #[arg(long = "binary", value_name = "FILE")]
+    binaries: Vec<PathBuf>,
 }
 
-/// Runs a rolling upgrade and its rollback.
+/// Runs a rolling upgrade and its rollback with each older binary.
 pub fn upgrade(args: &UpgradeArgs) -> Result<()> {
-    let binary = std::path::absolute(args.binary.clone().map_or_else(baseline_binary, Ok)?)?;
-    let mut command = cargo(["test", "--test", "cluster"]);
-    run(command.args(WORKSPACE).args(["--", "--ignored", "upgrades::rolling"]).env("BASELINE_BINARY", binary))
+    let binaries = match &args.binaries[..] {
+        [] => RELEASES.into_iter().map(build).collect::<Result<_>>()?,
+        given => given.to_vec(),
+    };
+    for binary in binaries {
+        let mut command = cargo(["test", "--test", "cluster"]);
+        command.args(WORKSPACE).args(["--", "--ignored", "--test-threads=1", "upgrades::rolling"]);
+        run(command.env("BASELINE_BINARY", std::path::absolute(&binary)?))
+            .with_context(|| format!("the upgrade from {} failed", binary.display()))?;
+    }
+    Ok(())
 }
 
-/// Builds the baseline, unless that was done before.
-fn baseline_binary() -> Result<PathBuf> {
-    let commit = baseline_commit()?;
-    let folder = target().canonicalize()?.join("baseline").join(&commit);
+/// Builds a commit, unless that was done before.
+fn build(commit: &str) -> Result<PathBuf> {
+    let folder = target().canonicalize()?.join("baseline").join(commit);
     let binary = folder.join("target/debug/tollgate");
     if binary.exists() {
         return Ok(binary);
     }
-    export(&commit, &folder)?;
+    export(commit, &folder).with_context(|| format!("failed to export {commit}; fetch it or pass --binary"))?;
 
     let mut build = cargo(["build", "--locked", "-p", "tollgate", "--target-dir", "target"]);
     run(build.current_dir(&folder).env("CARGO_INCREMENTAL", "0"))?;
     Ok(binary)
-}
-
-/// The first commit whose workspace has the baseline's version.
-fn baseline_commit() -> Result<String> {
-    // In a shallow clone the oldest commit seems to add every line.
-    let is_whole = git(&["rev-parse", "--is-shallow-repository"])?.trim() == "false";
-    ensure!(is_whole, "this is a shallow clone; run `git fetch --unshallow` or pass --binary");
-    let commits = git(&["log", "--format=%H", &format!("-G^version = \"{BASELINE}\"$"), "--", "Cargo.toml"])?;
-    commits
-        .lines()
-        .last()
-        .map(str::to_owned)
-        .with_context(|| format!("no commit sets version {BASELINE} in Cargo.toml"))
 }
