@@ -288,6 +288,9 @@ def responses(node: Server, state: dict[str, Any]) -> dict[str, Any]:
     paths = ["/v1/limits", "/v1/providers", "/v1/routes", "/v1/tokens", "/v1/silences", "/v1/audit?limit=8"]
     wait_until("the batch is visible", lambda: node.responds(batch))
     described = {path: node.call("GET", path) for path in [*paths, "/v1/webhooks/secret", batch, f"{batch}/results"]}
+    # The delay of the waiting messages ends a moment after the start.
+    for result in described[f"{batch}/results"]["results"]:
+        result.pop("waiting_reason", None)
 
     queue = node.call("GET", "/v1/queues/mail")
     settings = ["name", "model", "route", "workers", "created_at", *extensions.QUEUE_DEFAULTS]

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use reqwest::Method;
 use serde::Deserialize;
-use serde_json::json;
+use serde_json::{Value, json};
 use tollgate_limiter::Command;
 use tollgate_raft::codec::decode;
 use tollgate_storage::GroupId;
@@ -56,8 +56,7 @@ impl Recording {
 impl Pin {
     /// The provider is private and serves every ID, so only the pin can lead to it, and can keep the stranger out.
     async fn differences(&self, cluster: &Cluster) -> Vec<String> {
-        let stored = answer(200, &json!({"id": self.id, "object": "response", "status": "completed"}));
-        let provider = Scripted::start([stored.clone(), stored]).await;
+        let provider = Scripted::start(vec![answer(200, &Value::Null); 2]).await;
         let path = format!("/v1/providers/{}", self.provider);
         let moved = cluster.call(1, Method::PATCH, &path, json!({"base_url": provider.url})).await;
         assert_eq!(moved.status, 200, "{moved:?}");
