@@ -98,8 +98,8 @@ pub enum RaftRefusal {
     /// The group has stopped on the peer, which logs the cause.
     #[error("Raft group has stopped on the peer")]
     Stopped,
-    /// The peer's disk and write queue are full.
-    #[error("peer's disk and write queue are full")]
+    /// The peer's disk and write queue are full, or its disk has stalled.
+    #[error("peer's disk is full or has stalled")]
     DiskFull,
     /// The request has an impossible term or log position, or names another node as its sender.
     #[error("Raft message has an invalid term, log position or sender")]

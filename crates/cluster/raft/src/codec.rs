@@ -8,7 +8,7 @@ use tollgate_storage::Progress;
 /// The current encoding version. Every incompatible change requires a new number.
 pub const VERSION: u8 = 11;
 
-/// The number of sets of enum variants added to this encoding since `29a42c8`. A node writes these variants only while
+/// The number of sets of enum variants added to this encoding since its first release. A node writes these variants only while
 /// every node can read them.
 pub const EXTENSIONS: u32 = 7;
 

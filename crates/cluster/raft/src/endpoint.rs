@@ -91,14 +91,19 @@ async fn append(group: &Replica, request: AppendEntries) -> HeartbeatAnswer {
     }
 
     // A heartbeat must not wait for a snapshot installation, which would delay the other groups in its batch.
-    let (incoming, _) = group.receiving();
-    let _no_installation = if request.entries.is_empty() { None } else { Some(incoming.read().await) };
+    let ((incoming, _), is_heartbeat) = (group.receiving(), request.entries.is_empty());
+    let _no_installation = if is_heartbeat { None } else { Some(incoming.read().await) };
     let committed = request.leader_commit;
     let appended = group.raft().append_entries(request).await;
     let answer = AppendResponse::of(&appended.map_err(stopped)?);
     if answer.higher_vote().is_none() {
         group.note_commit(committed);
         group.check_fence().await;
+    }
+
+    // Openraft acknowledges a heartbeat without the disk, so the leader would keep a quorum that commits nothing.
+    if is_heartbeat && answer == AppendResponse::Success && group.is_stalled() {
+        return Err(RaftRefusal::DiskFull);
     }
     Ok(answer)
 }

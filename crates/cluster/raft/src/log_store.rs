@@ -1,11 +1,12 @@
 //! Implements openraft's log storage interface on top of the node's storage.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
 use futures::FutureExt;
 use openraft::entry::RaftEntry;
@@ -24,6 +25,10 @@ use crate::types::{Entry, LogId, TypeConfig, Vote};
 
 /// The size of the cache of recent decoded entries. Raft reads each entry again as soon as it commits.
 const CACHE_BYTES: usize = 256 << 10;
+
+/// How long an append may wait for its sync before the disk counts as stalled. A slower sync exceeds the timeout of
+/// append requests several times over.
+const STALL: Duration = Duration::from_secs(1);
 
 /// The log of one group. Clones share it.
 #[derive(Clone)]
@@ -54,6 +59,8 @@ struct View {
     recent_bytes: usize,
     /// The last index that is known to be durable.
     durable: u64,
+    /// The start times of the appends that wait for their sync, oldest first.
+    syncing: VecDeque<Instant>,
 }
 
 impl View {
@@ -144,6 +151,11 @@ impl LogStore {
     /// Returns whether writes are blocked because the disk and the write queue are full.
     pub(crate) fn is_waiting(&self) -> bool {
         self.shared.is_waiting.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether an append has waited so long for its sync that this replica cannot help to commit.
+    pub(crate) fn is_stalled(&self) -> bool {
+        self.shared.view.lock().syncing.front().is_some_and(|began| began.elapsed() > STALL)
     }
 
     /// Waits for capacity in the write queue, which blocks this Raft group. Writing to a full queue would stop the
@@ -333,6 +345,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let synced = if Planted::LogNotSynced.is_made() { Completion::ready(Ok(())) } else { self.storage.sync() };
         let log = self.clone();
         let began = Instant::now();
+        self.shared.view.lock().syncing.push_back(began);
         tokio::spawn(async move {
             let result = match written.await {
                 Ok(()) if Planted::AcknowledgedBeforeSync.is_made() => Ok(()),
@@ -340,6 +353,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
                 Err(error) => Err(error),
             };
 
+            log.shared.view.lock().syncing.pop_front();
             let result = Planted::FailedSyncAcknowledged.swallow(result);
             if result.is_ok() {
                 log.note_durable(last);

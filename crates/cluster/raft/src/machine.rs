@@ -7,7 +7,6 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tollgate_kv::{Store, StoreError};
 
-
 /// A deterministic state machine. The same commands must produce a byte-identical state on every replica.
 pub trait Machine: Clone + Default + DeserializeOwned + Send + Serialize + Sync + 'static {
     /// A state change stored in the log.

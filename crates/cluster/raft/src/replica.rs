@@ -125,7 +125,7 @@ impl Replica {
         Box::pin(async move {
             let ReplicaParts { node, founding, snapshot_log_bytes, storage, log, machine, network } = parts;
             let (id, state, check_quorum) = (machine.group, machine.state.clone(), Arc::clone(&network.check_quorum));
-            // Check before starting openraft, which would not detect the missing entries.
+            // Check before starting openraft, so that the error names the lost snapshot.
             check_complete(id, &*storage, &*state.shared())?;
             let failed = |reason: String| GroupStartError::Raft { group: id, reason };
 
@@ -225,7 +225,7 @@ impl Replica {
 
     /// Returns this node's leadership, or `None` if it is not the leader.
     pub fn leadership(&self) -> Option<LeaderId> {
-        // The vote is not sufficient: after a restart, it still names this node as leader.
+        // The metrics lag behind `as_leader`, and callers that learn of a leadership read them next.
         let leads = self.leads();
         self.raft.as_leader().ok().filter(|_| leads).map(|leader| leader.to_committed_leader_id())
     }
@@ -364,6 +364,11 @@ impl Replica {
     /// Returns whether a full disk and write queue prevent the group from accepting entries, votes and commands.
     pub fn takes_nothing(&self) -> bool {
         self.log.is_waiting()
+    }
+
+    /// Returns whether the disk has stopped completing this group's appends.
+    pub(crate) fn is_stalled(&self) -> bool {
+        self.log.is_stalled()
     }
 
     /// Returns the group's Raft metrics as text, for diagnostics.

@@ -69,7 +69,7 @@ impl Candidacy {
     /// Returns the request for a voter whose vote is `current`.
     ///
     /// A transfer overrides only the lease of the leader that ordered it. The message does not name that leader, but
-    /// its term directly precedes the candidate's. A delayed transfer therefore cannot depose a later leader.
+    /// its term directly precedes the candidate's. A delayed transfer therefore cannot depose a leader of a later term.
     pub(crate) fn into_request(self, current: Vote) -> VoteRequest<TypeConfig> {
         let Self { vote, last_log_id, is_transfer } = self;
         let follows_current = current.leader_id.term().checked_add(1) == Some(vote.leader_id.term());

@@ -1,6 +1,6 @@
 //! Sends the heartbeats of all locally led groups from one timer.
 //!
-//! Openraft's per-group timers are disabled. With 17 groups, they would cause 17 wakeups and 17 packets per peer where
+//! Openraft's heartbeat timers are disabled. With 17 groups, they would cause 17 wakeups and 17 packets per peer where
 //! one suffices.
 
 use std::sync::Arc;

@@ -60,8 +60,8 @@ impl Replica {
         self.changing.try_lock().is_err()
     }
 
-    /// Sets the group's voters and learners. New voters catch up first. Until the change commits, decisions need a
-    /// quorum of both the old and the new voters (joint consensus).
+    /// Sets the group's voters and learners. New voters catch up first. If more than one voter changes, decisions need a
+    /// quorum of both the old and the new voters until the change commits (joint consensus).
     pub async fn change_members(
         &self,
         voters: &BTreeSet<NodeId>,

@@ -62,6 +62,24 @@ async fn a_full_disk_rejects_requests_until_it_has_room() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_stalled_disk_confirms_no_leader_until_it_recovers() {
+    let node = Node::new();
+    let _group = node.open(Founding::LateFounder).await;
+    node.append(entries(0..1)).await.expect("the group runs");
+    node.storage.syncs.close();
+    let mut appending = node.append(entries(1..2)).boxed();
+
+    for (waited_ms, expected) in [(500, Ok(AppendResponse::Success)), (1_000, Err(RaftRefusal::DiskFull))] {
+        assert!(timeout(ms(waited_ms), &mut appending).await.is_err());
+        assert_eq!(node.heartbeat(vote()).await, expected, "after {waited_ms} more ms");
+    }
+
+    node.storage.syncs.open(&Ok(()));
+    assert_eq!(appending.await, Ok(AppendResponse::Success));
+    assert_eq!(node.heartbeat(vote()).await, Ok(AppendResponse::Success));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_rejection_names_its_cause() {
     let node = Node::new();
     assert_eq!(node.heartbeat(vote()).await, Err(RaftRefusal::NotHosted));

@@ -53,16 +53,17 @@ async fn a_deposed_leader_stops_waiting_for_its_learner() {
 #[tokio::test(start_paused = true)]
 async fn an_interrupted_change_is_unsettled_until_a_retry_completes_it() {
     let node = Node::new();
-    let (group, voters, none) = (node.found(1).await, [1, 2].into(), BTreeSet::new());
-    group.change_members(&[1].into(), &[2].into()).await.expect("a learner is added");
+    // A change of only one voter needs no joint consensus.
+    let (group, voters, none) = (node.found(1).await, [1, 2, 3].into(), BTreeSet::new());
+    group.change_members(&[1].into(), &[2, 3].into()).await.expect("the learners are added");
     run(&group, 50).await;
-    node.peers.lock().silent = [2].into();
+    node.peers.lock().silent = [2, 3].into();
     assert!(timeout(ms(100), group.change_members(&voters, &none)).await.is_err());
     node.peers.lock().silent.clear();
     run(&group, 500).await;
     assert_eq!((group.is_joint(), group.is_settled()), (true, false));
 
-    group.change_members(&voters, &none).await.expect("both nodes respond");
+    group.change_members(&voters, &none).await.expect("all nodes respond");
     run(&group, 50).await;
     assert_eq!((group.is_joint(), group.is_settled()), (false, true));
 }
