@@ -95,6 +95,7 @@ async fn run(config: Config, on_start: Option<OnStart<'_>>) -> Result<(), ServeE
     let credentials = running::watch(&config);
     let tls = config.tls.as_ref().map(https::read).transpose()?;
     let telemetry = Arc::new(Telemetry::new(config.metrics.legacy_names));
+    telemetry.start_upkeep();
     let (mut ports, listener) = Ports::bind(&config, tls.clone(), Arc::clone(&telemetry)).await?;
     let (addresses, address, drain_timeout) = (ports.addresses, ports.addresses.http, config.llm.drain_timeout);
     let url = format!("{}://{address}", if tls.is_some() { "https" } else { "http" });
