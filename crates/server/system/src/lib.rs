@@ -1,6 +1,4 @@
 //! System clocks, entropy and logging.
-//!
-//! Every decision reads the clock and enters a tracing span, so this crate is optimized, unlike the daemon.
 
 mod environment;
 mod log_filter;

@@ -1,6 +1,7 @@
 //! `cargo xtask bench protocols`: the cost of RESP, forward auth and Envoy's rate limit service.
 
 pub(crate) mod forward_auth;
+pub(crate) mod keys;
 mod resp;
 pub(crate) mod rls;
 
@@ -10,9 +11,6 @@ use anyhow::Result;
 use clap::{Args, ValueEnum, value_parser};
 
 use crate::{binaries, row};
-
-/// The keys of every measurement.
-pub(crate) const KEYS: u32 = 10_000;
 
 /// Options of `cargo xtask bench protocols`.
 #[derive(Args)]

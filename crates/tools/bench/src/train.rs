@@ -13,7 +13,8 @@ use serde_json::json;
 
 use crate::peers::rows::{LLM, ONE, ROWS};
 use crate::process::{free_address, shut_down};
-use crate::protocols::{KEYS, forward_auth, rls};
+use crate::protocols::keys::KEYS;
+use crate::protocols::{forward_auth, rls};
 use crate::scale::node::{LIVE, SNAPSHOTS};
 use crate::traffic::grpc::GrpcLoad;
 use crate::traffic::keys::Users;

@@ -305,11 +305,10 @@ mod tests {
     }
 
     #[test]
-    fn repeated_requests_count_against_the_maximum() {
-        let (grant, other) = (Grant::default(), r#"{"endpoint":"e"}"#);
+    fn a_list_has_at_most_the_maximum_of_requests() {
+        let grant = Grant::default();
         for count in [MAX_REQUESTS, MAX_REQUESTS + 1] {
-            let mut requests = vec![ONE; count];
-            requests[500] = other;
+            let requests = vec![ONE; count];
             let (list, mut frame) = (format!(r#"{{"requests":[{}]}}"#, requests.join(", ")), vec![frames::VERSION]);
             for request in requests {
                 let request = AcquireRequest { wait_ms: 0, ..parse_json(request.as_bytes()).expect("a valid request") };

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use serde_json::json;
 
-use super::KEYS;
+use super::keys::KEYS;
 use crate::peers::rows::ONE;
 use crate::row::Row;
 use crate::traffic::keys::Users;

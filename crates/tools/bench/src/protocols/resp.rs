@@ -7,7 +7,7 @@ use std::process::Command;
 use anyhow::{Result, ensure};
 use serde_json::json;
 
-use super::KEYS;
+use super::keys::KEYS;
 use crate::install;
 use crate::process::{Server, free_address};
 use crate::row::{Row, Target};

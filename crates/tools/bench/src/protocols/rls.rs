@@ -6,7 +6,7 @@ use anyhow::Result;
 use serde_json::json;
 use tempfile::TempDir;
 
-use super::KEYS;
+use super::keys::KEYS;
 use crate::process::{Server, free_address};
 use crate::row::{Row, Target};
 use crate::traffic::grpc::GrpcLoad;
