@@ -3,7 +3,6 @@
 
 // Depending on the crate would build the whole node with instrumentation.
 #[path = "../../../crates/server/resp/src/frames.rs"]
-#[expect(dead_code, reason = "the comparison ignores which frames repeat")]
 mod frames;
 
 use frames::{Frames, Malformed};

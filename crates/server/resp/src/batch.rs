@@ -56,14 +56,6 @@ impl<'a> Batch<'a> {
     /// Parses a frame and adds its command, or returns a command that must run after this batch.
     #[inline]
     pub(crate) fn push(&mut self, buckets: &mut KeyedBuckets, mut words: Words<'a>) -> Result<(), Unbatched<'a>> {
-        // A batch holds consecutive frames, so its last call is the one that this frame repeats.
-        if let Some(key) = words.key_of_repeat()
-            && let Some(&Some((KeyedCall { shape, quantity, .. }, limit))) = self.calls.last()
-        {
-            self.push_keyed(KeyedCall { key, shape, quantity }, limit);
-            return Ok(());
-        }
-
         let call = match Command::parse(&mut words)? {
             Command::Increx => increx::parse(words)?,
             Command::CellThrottle => throttle::parse_redis_cell(words)?,
@@ -107,16 +99,8 @@ impl<'a> Batch<'a> {
     /// Decides the commands and writes their replies.
     pub(crate) async fn decide(&self, buckets: &KeyedBuckets, replies: &mut Replies) {
         let (gateway, count) = (self.gateway, self.calls.len());
-        let mut keyed = SmallVec::<[_; 1]>::with_capacity(count - self.acquires.len());
-        let mut previous = None;
-        for (call, limit) in self.calls.iter().flatten() {
-            // A hot key is hashed once for all its consecutive commands. Other keys usually differ in their last byte.
-            let same = previous
-                .replace(call)
-                .filter(|previous| previous.key.last() == call.key.last() && *previous == call)
-                .and_then(|_| keyed.last().copied());
-            keyed.push(same.unwrap_or_else(|| [buckets.bucket(call, *limit)]));
-        }
+        let keyed: SmallVec<[_; 1]> =
+            self.calls.iter().flatten().map(|(call, limit)| [buckets.bucket(call, *limit)]).collect();
 
         let tenant = if self.acquires.is_empty() { None } else { self.grant.tenant() };
         let (mut keyed, mut acquires) = (keyed.iter(), self.acquires.iter());

@@ -25,29 +25,15 @@ pub(crate) type Malformed = &'static str;
 #[derive(Default)]
 pub(crate) struct Frames {
     words: Vec<Range<usize>>,
-    frames: Vec<Frame>,
-}
-
-struct Frame {
-    /// The range in [`Frames::words`]; never empty.
-    words: Range<usize>,
-    /// The second word, if the others are those of an earlier frame.
-    own_key: Option<Range<usize>>,
-}
-
-/// An array with at least two words, which later frames may repeat with another key.
-struct Template {
-    /// The input before and after the key's bulk string.
-    head: Range<usize>,
-    tail: Range<usize>,
-    words: Range<usize>,
+    /// Each frame's range in `words`; never empty.
+    frames: Vec<Range<usize>>,
 }
 
 /// An iterator over parsed frames.
 pub(crate) struct Pending<'a> {
     input: &'a [u8],
     words: &'a [Range<usize>],
-    frames: std::slice::Iter<'a, Frame>,
+    frames: std::slice::Iter<'a, Range<usize>>,
 }
 
 /// The words of a frame: the command's name, then its arguments.
@@ -55,9 +41,6 @@ pub(crate) struct Pending<'a> {
 pub(crate) struct Words<'a> {
     input: &'a [u8],
     ranges: std::slice::Iter<'a, Range<usize>>,
-    /// Replaces the word that has `after_key` words after it.
-    own_key: Option<&'a [u8]>,
-    after_key: usize,
 }
 
 /// The reason why parsing stopped within a frame.
@@ -73,16 +56,10 @@ impl Frames {
         self.words.clear();
         self.frames.clear();
 
-        let (mut at, mut template) = (0, None);
+        let mut at = 0;
         while at < input.len() && self.frames.len() < BATCH_FRAMES && self.words.len() < BATCH_WORDS {
-            let (start, first) = (at, self.words.len());
-            if let Some(end) = template.as_ref().and_then(|template| self.parse_repeat(input, at, template)) {
-                at = end;
-                continue;
-            }
-
-            let is_array = input[at] == b'*';
-            let parsed = if is_array { self.parse_array(input, at) } else { self.parse_inline(input, at) };
+            let first = self.words.len();
+            let parsed = if input[at] == b'*' { self.parse_array(input, at) } else { self.parse_inline(input, at) };
             match parsed {
                 Ok(end) => at = end,
                 Err(Stop::Incomplete) => break,
@@ -90,14 +67,8 @@ impl Frames {
             }
             // Redis does not reply to an empty line or array.
             if self.words.len() > first {
-                self.frames.push(Frame { words: first..self.words.len(), own_key: None });
+                self.frames.push(first..self.words.len());
             }
-            template = match &self.words[first..] {
-                [name, key, ..] if is_array => {
-                    Some(Template { head: start..name.end + 2, tail: key.end..at, words: first..self.words.len() })
-                }
-                _ => None,
-            };
         }
         (at, None)
     }
@@ -105,21 +76,6 @@ impl Frames {
     /// Iterates over the frames. `input` is the argument of the last call to [`Frames::parse`].
     pub(crate) fn iter<'a>(&'a self, input: &'a [u8]) -> Pending<'a> {
         Pending { input, words: &self.words, frames: self.frames.iter() }
-    }
-
-    /// Parses only the key of a frame that otherwise equals `template`, as most frames of a pipeline do. Its other words
-    /// refer to the template's input. `None` leaves the frame to the full parser.
-    #[inline]
-    fn parse_repeat(&mut self, input: &[u8], start: usize, template: &Template) -> Option<usize> {
-        input[start..].strip_prefix(&input[template.head.clone()])?.strip_prefix(b"$")?;
-        let (bytes, first) = length(input, start + template.head.len() + 1, MAX_FRAME_BYTES, "").ok()?;
-        let end = first + bytes + template.tail.len();
-        if end - start > MAX_FRAME_BYTES || *input.get(first + bytes..end)? != input[template.tail.clone()] {
-            return None;
-        }
-
-        self.frames.push(Frame { words: template.words.clone(), own_key: Some(first..first + bytes) });
-        Some(end)
     }
 
     fn parse_array(&mut self, input: &[u8], start: usize) -> Result<usize, Stop> {
@@ -231,9 +187,7 @@ impl<'a> Iterator for Pending<'a> {
 
     #[inline]
     fn next(&mut self) -> Option<Words<'a>> {
-        let Frame { words, own_key } = self.frames.next()?;
-        let (ranges, own_key) = (self.words[words.clone()].iter(), own_key.clone().map(|key| &self.input[key]));
-        Some(Words { input: self.input, ranges, own_key, after_key: words.len().saturating_sub(2) })
+        Some(Words { input: self.input, ranges: self.words[self.frames.next()?.clone()].iter() })
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {
@@ -243,20 +197,12 @@ impl<'a> Iterator for Pending<'a> {
 
 impl ExactSizeIterator for Pending<'_> {}
 
-impl<'a> Words<'a> {
-    /// Returns the second word, if the frame otherwise equals the previous one.
-    pub(crate) fn key_of_repeat(&self) -> Option<&'a [u8]> {
-        self.own_key
-    }
-}
-
 impl<'a> Iterator for Words<'a> {
     type Item = &'a [u8];
 
     #[inline]
     fn next(&mut self) -> Option<&'a [u8]> {
-        let word = &self.input[self.ranges.next()?.clone()];
-        Some(self.own_key.filter(|_| self.ranges.len() == self.after_key).unwrap_or(word))
+        Some(&self.input[self.ranges.next()?.clone()])
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {
@@ -271,28 +217,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_an_array_that_differs_in_its_key_repeats_the_previous_frame() {
-        let commands = [
-            ("A k 1", false),
-            ("A longer-key 1", true),
-            ("A  1", true),
-            ("A k 2", false),
-            ("B k 2", false),
-            ("B k 2 3", false),
-            ("B", false),
-            ("B k 2 3", false),
-        ];
+    fn every_prefix_of_a_pipeline_yields_its_complete_frames() {
+        let commands = ["A k 1", "A longer-key 1", "A  1", "A k 2", "B k 2", "B k 2 3", "B", "B k 2 3"];
         let encode = |command: &str| {
             let words: Vec<_> = command.split(' ').map(|word| format!("${}\r\n{word}\r\n", word.len())).collect();
             format!("*{}\r\n{}", words.len(), words.concat())
         };
-        let mut input = commands.map(|(command, _)| encode(command)).concat().into_bytes();
+        let mut input = commands.map(encode).concat().into_bytes();
 
         let mut frames = Frames::default();
         for end in 0..=input.len() {
             assert_eq!(frames.parse(&mut input[..end]).1, None);
-            for (words, (command, is_repeat)) in frames.iter(&input[..end]).zip(commands) {
-                assert_eq!(words.key_of_repeat().is_some(), is_repeat, "{command}");
+            for (words, command) in frames.iter(&input[..end]).zip(commands) {
                 assert!(words.eq(command.split(' ').map(str::as_bytes)), "{command}");
             }
         }
