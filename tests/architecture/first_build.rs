@@ -4,12 +4,13 @@ use crate::cargo;
 
 const MANIFEST: &str = include_str!("../../Cargo.toml");
 
-/// Cargo resets `strip` for a package with an override, and crates at levels 2 and 3 share no generic functions.
+/// Cargo resets `strip` for a package with an override.
 #[test]
-fn the_release_profiles_treat_all_packages_alike() {
-    let overrides = ["profile.release.package", "profile.dist.package"];
-    assert!(MANIFEST.contains("[profile.release]"));
-    assert!(!overrides.iter().any(|table| MANIFEST.contains(table)), "remove the overrides for single packages");
+fn the_binary_is_stripped() {
+    let (_, profiles) = MANIFEST.split_once("[profile.release]").expect("the manifest has a release profile");
+    let (release, _) = profiles.split_once("[profile.dist]").expect("the dist profile follows it");
+    assert!(release.contains("\nstrip = true\n"));
+    assert!(!release.contains("\ntollgate.") && !release.contains("\ntollgate "), "remove the override for `tollgate`");
 }
 
 #[test]
