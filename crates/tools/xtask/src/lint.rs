@@ -1,4 +1,4 @@
-//! `cargo xtask lint`: static checks of formatting, licences, lints and documentation.
+//! `cargo xtask lint`: static checks of formatting, licences and lints.
 
 use std::process::Stdio;
 
@@ -20,12 +20,12 @@ pub fn lint(steps: &mut Steps) -> Result<()> {
     })?;
     steps.must("Python scripts", || prepare::machine().and_then(|()| python_package::lint_scripts()))?;
     steps.must("console", console::lint)?;
-    steps.must("clippy", || {
-        run(cargo(["clippy", "--workspace", "--all-targets", "--locked", "--", "-D", "warnings"]))
-    })?;
-    steps.must("rustdoc", || {
-        run(cargo(["doc", "--workspace", "--no-deps", "--locked"]).env("RUSTDOCFLAGS", "-D warnings"))
-    })
+    steps.must("clippy", || run(cargo(["clippy", "--workspace", "--all-targets", "--locked", "--", "-D", "warnings"])))
+}
+
+/// Checks the links and markup of the API documentation. It compiles the workspace again, so only `--all` runs it.
+pub(crate) fn rustdoc() -> Result<()> {
+    run(cargo(["doc", "--workspace", "--no-deps", "--locked"]).env("RUSTDOCFLAGS", "-D warnings"))
 }
 
 /// Runs cargo-deny. It works offline and reads the crates of every platform, so they are fetched first.

@@ -26,7 +26,7 @@ struct Cli {
 enum Task {
     /// Install missing test tools (Debian or Ubuntu), then run the tests.
     Test(test::TestArgs),
-    /// Check formatting, lints, licences and documentation.
+    /// Check formatting, lints and licences.
     Lint,
     /// Run `lint`, then `test`. Changes no source file.
     Verify,

@@ -6,10 +6,15 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 
+/// The highest nice value.
+const LOWEST_PRIORITY: i32 = 19;
+
 /// The steps that have ended, in order.
 #[derive(Default)]
 pub struct Steps {
     ended: Vec<Step>,
+    /// The time in which two steps ran at once.
+    overlap: Duration,
     /// Text for the end of the summary.
     notes: String,
 }
@@ -55,6 +60,25 @@ impl Steps {
         }
     }
 
+    /// Runs steps that mostly wait beside steps that compute. The latter get only the CPU that the former leave.
+    pub(crate) fn overlap(&mut self, waiting: impl FnOnce(&mut Self), computing: impl FnOnce(&mut Self) + Send) {
+        let (mut first, mut second) = (Self::default(), Self::default());
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                // On Linux, this applies to the thread and to the processes that it starts.
+                rustix::process::nice(LOWEST_PRIORITY).expect("lowering a priority needs no privilege");
+                computing(&mut second);
+            });
+            waiting(&mut first);
+        });
+
+        self.overlap += first.total().min(second.total());
+        for steps in [first, second] {
+            self.ended.extend(steps.ended);
+            self.notes += &steps.notes;
+        }
+    }
+
     /// Appends text to the summary.
     pub(crate) fn note(&mut self, text: &str) {
         self.notes += text;
@@ -66,8 +90,11 @@ impl Steps {
             let outcome = if *has_passed { "ok" } else { "FAILED" };
             writeln!(text, "{:>6}  {outcome:<6}  {name}", minutes(*duration)).expect("writing to a string succeeds");
         }
-        let total = self.ended.iter().map(|step| step.duration).sum();
-        format!("{text}{:>6}  total\n{}", minutes(total), self.notes)
+        format!("{text}{:>6}  total\n{}", minutes(self.total()), self.notes)
+    }
+
+    fn total(&self) -> Duration {
+        self.ended.iter().map(|step| step.duration).sum::<Duration>() - self.overlap
     }
 }
 
@@ -94,6 +121,18 @@ mod tests {
         });
         assert!(has_run);
         assert_eq!(outcome.expect_err("a step failed").to_string(), "failed: first");
+    }
+
+    #[test]
+    fn a_failure_on_either_side_of_an_overlap_fails_the_task() {
+        let outcome = Steps::report(|steps| {
+            steps.overlap(
+                |steps| steps.check("waiting", || bail!("broken")),
+                |steps| steps.check("computing", || bail!("broken")),
+            );
+            Ok(())
+        });
+        assert_eq!(outcome.expect_err("both steps failed").to_string(), "failed: waiting, computing");
     }
 
     #[test]

@@ -12,7 +12,7 @@ use crate::sim::Simulation;
 use crate::skipped::SkipLog;
 use crate::steps::Steps;
 use crate::upgrade::{self, UpgradeArgs};
-use crate::{console, prepare, python_package};
+use crate::{console, lint, prepare, python_package};
 
 /// Simulation seeds of `--fast`, of the default run and of `--all`. A seed takes about a second of one core.
 const FAST_SEEDS: u64 = 4;
@@ -26,8 +26,8 @@ pub struct TestArgs {
     /// Run only the library tests and a few simulation seeds. Installs nothing and needs no root.
     #[arg(long)]
     fast: bool,
-    /// Add the slow suites: fuzzing, long sweeps, upgrades, a browser, LiteLLM, llama.cpp, the image and the Debian
-    /// package.
+    /// Add the slow suites: rustdoc, fuzzing, long sweeps, upgrades, a browser, LiteLLM, llama.cpp, the image and the
+    /// Debian package.
     #[arg(long)]
     all: bool,
     /// Run only the suites that --all adds. They need the tools that a default run installs.
@@ -86,13 +86,18 @@ fn standard(steps: &mut Steps, skips: &SkipLog) -> Result<()> {
     })?;
     steps.check("Rust tests", || run(nextest(runner, "default").args(WORKSPACE).arg("--tests").envs(skips.variable())));
     steps.check("doctests", || run(cargo(["test", "--doc", "--no-fail-fast"]).args(WORKSPACE)));
-    // Not beside a build, which can make the nodes of these tests miss their deadlines.
-    steps.check("Python package", || python_package::test(&debug_node(), skips));
-    steps.check("console smoke test", || console::smoke_test(&debug_node()));
 
     let simulation = steps.must("build the simulation", Simulation::build)?;
-    steps.check("simulation seeds", || simulation.sweep(1..1 + SEEDS));
-    steps.check("a planted bug for each invariant", || simulation.find_sample_of_planted_bugs());
+    steps.overlap(
+        |steps| {
+            steps.check("Python package", || python_package::test(&debug_node(), skips));
+            steps.check("console smoke test", || console::smoke_test(&debug_node()));
+        },
+        |steps| {
+            steps.check("simulation seeds", || simulation.sweep(1..1 + SEEDS));
+            steps.check("a planted bug for each invariant", || simulation.find_sample_of_planted_bugs());
+        },
+    );
     Ok(())
 }
 
@@ -107,6 +112,7 @@ fn slow(steps: &mut Steps, skips: &SkipLog) -> Result<()> {
     steps.check("slow Rust tests", || {
         run(nextest(runner, "slow").args(WORKSPACE).args(["--tests", "--run-ignored", "all"]).envs(skips.variable()))
     });
+    steps.check("rustdoc", lint::rustdoc);
     steps.check("console", || console::test(&debug_node()));
     steps.check("rolling upgrade", || upgrade::upgrade(&UpgradeArgs::default()));
     steps.check("fuzzing", || fuzz::fuzz(&FuzzArgs::BRIEF));
