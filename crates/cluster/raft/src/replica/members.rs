@@ -67,7 +67,10 @@ impl Replica {
         voters: &BTreeSet<NodeId>,
         learners: &BTreeSet<NodeId>,
     ) -> Result<(), MembershipError> {
-        let failed = |error: RaftError<TypeConfig, ClientWriteError<TypeConfig>>| MembershipError(error.to_string());
+        let failed = |error: RaftError<TypeConfig, ClientWriteError<TypeConfig>>| match error.forward_to_leader() {
+            Some(_) => lost_leadership(),
+            None => MembershipError(error.to_string()),
+        };
         debug_assert!(!voters.is_empty(), "a group without voters never commits again");
         debug_assert!(voters.is_disjoint(learners), "a node cannot be both voter and learner");
         let _one_at_a_time = self.changing.lock().await;
@@ -107,7 +110,7 @@ impl Replica {
         let waited = self.raft.wait(Some(CATCH_UP)).metrics(is_over, "new voters catch up").await;
         let metrics = waited.map_err(|error| MembershipError(error.to_string()))?;
         let lead_on = metrics.replication.is_some();
-        if lead_on { Ok(()) } else { Err(MembershipError("this node lost leadership".to_owned())) }
+        if lead_on { Ok(()) } else { Err(lost_leadership()) }
     }
 }
 
@@ -115,4 +118,8 @@ impl Replica {
 fn matched(metrics: &RaftMetrics<TypeConfig>, follower: NodeId) -> Option<u64> {
     let matched = metrics.replication.as_ref()?.get(&follower)?.as_ref()?;
     Some(matched.index)
+}
+
+fn lost_leadership() -> MembershipError {
+    MembershipError("this node lost leadership".to_owned())
 }
