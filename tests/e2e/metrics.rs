@@ -49,6 +49,20 @@ async fn acquire_many(node: &Node, endpoint: &str, users: impl Iterator<Item = S
     results.iter().filter(|result| result["status"] == json!(429)).count()
 }
 
+#[tokio::test]
+async fn a_request_that_does_not_parse_counts_as_invalid() {
+    let node = Home::with_config(CONFIG).start();
+    let negative = json!({"endpoint": "search", "cost": -1});
+    for path in ["/v1/acquire", "/v1/acquire_many", "/v1/acquire_batch", "/v1/reserve"] {
+        assert_eq!(node.post(path, negative.clone()).await.status, 400, "{path}");
+    }
+    let requests = json!({"requests": [negative, {"endpoint": "search"}, {}, {"endpoint": "a b"}]});
+    assert_eq!(node.post("/v1/acquire_many", requests).await.status, 200);
+
+    let metrics = node.metrics().await;
+    assert!(metrics.contains("tollgate_requests_total{outcome=\"invalid\"} 7\n"), "{metrics}");
+}
+
 /// Waits until the statistics are as they should be.
 async fn until_stats(node: &Node, path: &str, are_so: impl Fn(&Value) -> bool) -> Value {
     for _ in 0..100 {

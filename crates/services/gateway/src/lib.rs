@@ -261,11 +261,11 @@ impl Gateway {
         }
     }
 
-    /// Counts a failed validation in the metrics, and returns the result unchanged.
+    /// Counts a request that failed parsing or validation in the metrics, and returns the result unchanged.
     ///
     /// # Errors
     /// Returns the error in `validated`.
-    pub fn check<T>(&self, validated: Result<T, FieldError>) -> Result<T, FieldError> {
+    pub fn check<T, E>(&self, validated: Result<T, E>) -> Result<T, E> {
         validated.inspect_err(|_| self.telemetry.invalid())
     }
 }

@@ -123,8 +123,8 @@ impl Series {
 fn named<'a>(limits: &[&'a Limit], label: &'a str) -> BTreeSet<&'a str> {
     let selectors = limits.iter().flat_map(|limit| &limit.selectors);
     let patterns = selectors.filter(|selector| selector.label == label).flat_map(|selector| selector.any_of.iter());
-    // Patterns, and values that would need escaping, count as `other`.
-    let is_plain = |value: &&str| !value.contains(['*', '"', '\\']) && *value != OTHER;
+    // Patterns count as `other`.
+    let is_plain = |value: &&str| !value.contains('*') && *value != OTHER;
     patterns.map(|pattern| pattern.as_str()).filter(is_plain).collect()
 }
 

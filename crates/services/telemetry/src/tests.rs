@@ -96,6 +96,14 @@ fn what_is_known_is_there_from_the_start_with_0() {
 }
 
 #[test]
+fn a_tier_that_needs_escaping_has_its_own_series() {
+    let telemetry = Telemetry::new(false);
+    telemetry.know(&limits([limit("odd", "tier", &[r#"g"2\"#], false)]));
+    decide(&telemetry, "search", r#"g"2\"#, &verdict(&[("odd", false, false)]));
+    check(&telemetry.render(&FIGURES), &[r#"tollgate_breaches_total{tier="g\"2\\"} 1"#]);
+}
+
+#[test]
 fn every_alert_threshold_is_a_bound() {
     let text = Telemetry::new(true).render(&FIGURES);
     for bound in ["0.000025", "0.1", "0.5", "1"] {

@@ -85,7 +85,7 @@ async fn parse_and_decide(exchange: &mut Exchange<'_>, body: &[u8]) -> Result<()
     let bind = |request: &mut AcquireRequest<'_>| gateway.bind(grant, &request.prefix, &mut request.labels);
     match exchange.format {
         Format::Single => {
-            let mut request = parse_json(body).map_err(Problem::from)?;
+            let mut request = gateway.check(parse_json(body)).map_err(Problem::from)?;
             bind(&mut request).map_err(|error| refusal(&error))?;
             let verdict = gateway.acquire(grant, &request, None).await.map_err(acquire_problem)?;
             exchange.describe(&verdict, costs_of(&request));
@@ -94,14 +94,15 @@ async fn parse_and_decide(exchange: &mut Exchange<'_>, body: &[u8]) -> Result<()
         }
         Format::List => {
             // One request that the token does not cover rejects all: the client has the wrong token.
-            let mut requests = parse_list(body)?;
+            let mut requests: Vec<_> =
+                gateway.check(parse_list(body))?.into_iter().map(|parsed| gateway.check(parsed)).collect();
             requests.iter_mut().flatten().try_for_each(bind).map_err(|error| refusal(&error))?;
             exchange.decide_parsed(requests).await;
         }
         Format::Frame => {
             // Unrelated callers share a frame, so a request that the token does not cover is rejected alone.
-            let requests =
-                frames::read_requests(body).map_err(|error| problem(StatusCode::BAD_REQUEST, error.to_string()))?;
+            let parsed = gateway.check(frames::read_requests(body));
+            let requests = parsed.map_err(|error| problem(StatusCode::BAD_REQUEST, error.to_string()))?;
             let bound = |mut request| {
                 bind(&mut request).map(|()| request).map_err(|error| problem(StatusCode::FORBIDDEN, error.to_string()))
             };

@@ -48,7 +48,7 @@ pub(crate) async fn acquire(
     Extension(grant): Extension<Grant>,
     Raw(body): Raw,
 ) -> FullResponse {
-    let BatchBody { mut request, limit, limits } = match parse_json(&body) {
+    let BatchBody { mut request, limit, limits } = match gateway.check(parse_json(&body)) {
         Ok(body) => body,
         Err(error) => return Problem::from(error).into(),
     };

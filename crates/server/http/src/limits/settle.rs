@@ -36,7 +36,7 @@ pub(crate) async fn reserve(
     Extension(grant): Extension<Grant>,
     Raw(body): Raw,
 ) -> Result<FullResponse, ProblemResponse> {
-    let request: ReserveRequest<'_> = parse_json(&body).map_err(Problem::from)?;
+    let request: ReserveRequest<'_> = gateway.check(parse_json(&body)).map_err(Problem::from)?;
     let (mut request, ttl) = gateway.check(request.into_acquire()).map_err(Problem::from)?;
     if let Err(error) = gateway.bind(&grant, &request.prefix, &mut request.labels) {
         return Ok(refusal(&error));

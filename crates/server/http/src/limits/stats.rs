@@ -69,7 +69,7 @@ fn check_known(endpoint: &str, known: &[String]) -> Result<(), ProblemResponse> 
         return Ok(());
     }
     let known = known.join(", ");
-    Err(not_found(format!("no limit names the endpoint {endpoint:?}; endpoints with statistics: {known}")))
+    Err(not_found(format!("the endpoint {endpoint:?} has no statistics of its own; these have: {known}")))
 }
 
 fn stats(node: u64, endpoint: Option<String>, history: &History, parts: &PartsStatus) -> StatsAnswer {
