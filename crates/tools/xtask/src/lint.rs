@@ -18,9 +18,20 @@ pub fn lint(steps: &mut Steps) -> Result<()> {
     steps.must("lock file of the fuzzers", || {
         run(cargo(["metadata", "--format-version=1", "--locked", "--manifest-path", FUZZERS]).stdout(Stdio::null()))
     })?;
-    steps.must("Python scripts", || prepare::machine().and_then(|()| python_package::lint_scripts()))?;
-    steps.must("console", console::lint)?;
-    steps.must("clippy", || run(cargo(["clippy", "--workspace", "--all-targets", "--locked", "--", "-D", "warnings"])))
+    // By itself, because sudo may prompt for a password.
+    steps.must("install system packages", prepare::machine)?;
+    steps.overlap(
+        |steps| {
+            steps.check("Python scripts", python_package::lint_scripts);
+            steps.check("console", console::lint);
+        },
+        |steps| steps.check("clippy", clippy),
+    );
+    Ok(())
+}
+
+fn clippy() -> Result<()> {
+    run(cargo(["clippy", "--workspace", "--all-targets", "--locked", "--", "-D", "warnings"]))
 }
 
 /// Checks the links and markup of the API documentation. It compiles the workspace again, so only `--all` runs it.
