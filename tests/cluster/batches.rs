@@ -17,7 +17,7 @@ const INVALID: usize = 77;
 #[tokio::test]
 async fn batches_to_all_nodes_at_once_admit_just_the_limit_and_answer_in_order() {
     let cluster = Cluster::of(&patient_places(3)).await;
-    let limit = json!({"match": {"endpoint": "batched"}, "by": ["user"], "rate": QUOTA, "per": "1h", "algorithm": "fixed_window"});
+    let limit = json!({"match": {"endpoint": "batched"}, "by": ["user"], "rate": QUOTA, "per": "365d", "algorithm": "fixed_window"});
     cluster.put_limit(1, "batched", limit).await;
 
     let ask = |node| cluster.post(node, "/v1/acquire_many", batch());

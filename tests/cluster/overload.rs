@@ -31,7 +31,7 @@ async fn overload_admits_no_more_than_the_limit_and_nothing_is_decided_without_t
     let cluster = Cluster::of_three().await;
     for policy in POLICIES {
         let window = json!({"match": {"endpoint": [policy, format!("{policy}-cold")]}, "by": ["endpoint", "user"], "rate": QUOTA,
-            "per": "1h", "algorithm": "fixed_window", "on_unavailable": policy});
+            "per": "365d", "algorithm": "fixed_window", "on_unavailable": policy});
         cluster.put_limit(1, policy, window).await;
     }
     let client = Arc::new(client_builder().timeout(PATIENCE).build().expect("a client can be made"));

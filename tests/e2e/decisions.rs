@@ -156,7 +156,7 @@ async fn a_crash_right_after_the_answer_to_a_change_neither_spends_nor_refills_b
 #[tokio::test]
 async fn requests_that_were_denied_cost_a_crash_nothing() {
     for document in [
-        json!({"by": ["user"], "algorithm": "fixed_window", "rate": 30, "per": "1h"}),
+        json!({"by": ["user"], "algorithm": "fixed_window", "rate": 30, "per": "365d"}),
         json!({"by": ["user"], "algorithm": "sliding_window", "rate": 30, "per": "1h"}),
         json!({"by": ["user"], "rate": 30, "per": "1h", "burst_limit": 30}),
     ] {

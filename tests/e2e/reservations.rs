@@ -21,7 +21,7 @@ async fn the_difference_is_given_back_or_charged_once() {
     let algorithms = [
         json!({"by": ["user"], "rate": 100, "per": "1h"}),
         json!({"by": ["user"], "rate": 100, "per": "1h", "algorithm": "sliding_window"}),
-        json!({"by": ["user"], "rate": 100, "per": "1h", "algorithm": "fixed_window"}),
+        json!({"by": ["user"], "rate": 100, "per": "365d", "algorithm": "fixed_window"}),
     ];
     for document in algorithms {
         let node = Node::start();
