@@ -74,7 +74,7 @@ fn parse_delimiter(text: &str) -> Result<char, InputError> {
 
 /// Returns the separator that a first line such as `sep=;` declares for Excel.
 fn declared_delimiter(source: &mut Source<'_>) -> Result<Option<char>, InputError> {
-    let Some((_, line)) = source.lines()?.next().transpose()? else { return Ok(None) };
+    let Some((_, line)) = source.sampled_lines()?.next().transpose()? else { return Ok(None) };
     let declaration = line.trim_matches('"').split_once('=').filter(|(key, _)| key.eq_ignore_ascii_case("sep"));
     Ok(declaration.and_then(|(_, value)| parse_delimiter(value.get(..1)?).ok()))
 }
@@ -111,6 +111,6 @@ fn regular_rows(rows: &[Row]) -> usize {
 fn sample(source: &mut Source<'_>, delimiter: Option<char>, selection: &Selection) -> Result<Vec<Row>, InputError> {
     let mut sample = Sample::default();
     // A wrong separator can cause an error. With the right one, the error recurs when the table is read.
-    drop(sample.fill(&mut Records::new(source.lines()?, delimiter), selection.header_row));
+    drop(sample.fill(&mut Records::sampled(source.sampled_lines()?, delimiter), selection.header_row));
     Ok(sample.rows)
 }

@@ -10,11 +10,16 @@ use crate::error::InputError;
 use crate::row::{Cell, MAX_COLUMNS, Row, Rows, too_many_columns};
 use crate::source::Line;
 
+/// Maximum number of empty cells beyond [`MAX_COLUMNS`]: the width of a spreadsheet.
+const MAX_PADDING: usize = 16_384;
+
 /// The rows of delimited text.
 pub(crate) struct Records<'a> {
     lines: Box<dyn Iterator<Item = Line> + 'a>,
     /// `None` for a single column, whose text may contain any separator.
     delimiter: Option<char>,
+    /// Whether the cells beyond [`MAX_COLUMNS`] are dropped instead of rejected.
+    is_lenient: bool,
     /// Its input holds at most one record.
     parser: csv::Reader<VecDeque<u8>>,
 }
@@ -22,7 +27,13 @@ pub(crate) struct Records<'a> {
 impl<'a> Records<'a> {
     pub(crate) fn new(lines: Box<dyn Iterator<Item = Line> + 'a>, delimiter: Option<char>) -> Self {
         let parser = csv::ReaderBuilder::new().has_headers(false).flexible(true).from_reader(VecDeque::new());
-        Self { lines, delimiter, parser }
+        Self { lines, delimiter, is_lenient: false, parser }
+    }
+
+    /// Like [`Records::new`], for guessing the separator. A table with too many columns is still recognized, and then
+    /// rejected for that bound.
+    pub(crate) fn sampled(lines: Box<dyn Iterator<Item = Line> + 'a>, delimiter: Option<char>) -> Self {
+        Self { is_lenient: true, ..Self::new(lines, delimiter) }
     }
 
     /// Returns the record that starts with the line `text`, with commas between its fields and each field quoted.
@@ -46,8 +57,8 @@ impl<'a> Records<'a> {
             start = end + 1;
         }
         // Spreadsheets export formatted but empty columns as bare separators.
-        let is_padding = text[start..].chars().all(|c| Some(c) == self.delimiter);
-        if is_padding { Ok(record + "\n") } else { Err(too_many_columns(number)) }
+        let is_padding = text.len() - start <= MAX_PADDING && text[start..].chars().all(|c| Some(c) == self.delimiter);
+        if is_padding || self.is_lenient { Ok(record + "\n") } else { Err(too_many_columns(number)) }
     }
 
     fn skip_spaces(&self, text: &str, from: usize) -> usize {

@@ -75,6 +75,12 @@ fn malformed_tables_name_the_cause() {
         rejects("a.csv", file, cause);
     }
     rejects("a.csv", format!("id,prompt\n{}", "a,".repeat(2_000)), "1024 columns");
+    rejects("a.csv", format!("id,prompt\n1,a{}", ",".repeat(20_000)), "1024 columns");
+    let wide = |cell: &str| (0..1_025).map(|number| format!("{cell}{number}")).collect::<Vec<_>>().join(",");
+    for settings in ["a.csv", "a.csv&header_row=1", "a.csv&header_row=0", "a.csv&column=c1"] {
+        rejects(settings, format!("{}\n{}\n", wide("c"), wide("v")), "1024 columns");
+        rejects(settings, format!("{}\n{}\n", wide("c"), wide("v")).replace(',', ";"), "1024 columns");
+    }
     check("a.csv&header_row=1", "prompt,size\nTotal,1\n", &["Total"]);
     check("a.csv", "id,prompt\n1,a,\n2,b,\n", &["a", "b"]);
     check("a.csv", ",prompt,x,x\n0,a\n1,b,,\n", &["a", "b"]);
