@@ -88,13 +88,26 @@ async fn batch_items_are_recorded_and_replayed_one_by_one() {
 }
 
 #[tokio::test]
-async fn the_overview_hides_a_denied_credential() {
+async fn every_output_hides_a_denied_credential() {
     let node = Home::with_config(LIMITS).start();
     until("the key is listed as hidden", Duration::from_secs(60), async || {
         decide(&node, 4, json!({"endpoint": "search", "labels": {"user": "sk-0123456789abcdefghij"}})).await;
         node.get("/v1/overview").await.body["denied_keys"].to_string().contains("(hidden ")
     })
     .await;
+
+    assert_eq!(
+        node.call(Method::DELETE, "/v1/buckets/api?user=sk-0123456789abcdefghij", Value::Null).await.status,
+        204
+    );
+    assert!(node.get("/v1/stats").await.body.to_string().contains("(hidden "));
+    for path in
+        ["stats", "stats?endpoint=other", "overview", "activity?limit=api", "decisions", "alerts", "analytics", "audit"]
+    {
+        let response = node.get(&format!("/v1/{path}")).await;
+        assert!(response.status == 200 && !response.body.to_string().contains("sk-0123"), "{path}: {response:?}");
+    }
+    assert!(!node.metrics().await.contains("sk-0123"));
 }
 
 #[tokio::test]

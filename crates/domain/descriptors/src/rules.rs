@@ -109,6 +109,9 @@ impl Domain {
                 found.add_to_bucket(&[key, value]);
             }
             if is_detailed {
+                let text = String::from_utf8_lossy(value);
+                let shown = tollgate_text::hide_credential(&text);
+                let value = if shown == text { value } else { shown.as_bytes() };
                 found.add_to_metric(if shows_value(descriptor) { (key, value) } else { (configured, b"") });
             }
         }

@@ -149,6 +149,7 @@ fn write_key<'a>(text: &mut String, limit: &Limit, label: impl Fn(&str) -> Optio
     text.clear();
     for (index, by) in limit.groupings().enumerate() {
         let value = by.value(&label);
+        let value = value.as_deref().map(tollgate_text::hide_credential);
         let separator = if index == 0 { "" } else { ", " };
         let characters = separator.chars().chain(value.as_deref().unwrap_or(ABSENT).chars().map(printable));
         for character in characters {

@@ -188,6 +188,7 @@ impl<'a> RequestKey<'a> {
         self.limit.name.as_str().clone_into(&mut slot.limit);
         slot.key.clear();
         for (name, value) in self.labels() {
+            let value = tollgate_text::hide_credential(&value);
             let separator = if slot.key.is_empty() { "" } else { " " };
             for character in [separator, name, "=", &value].into_iter().flat_map(str::chars).map(printable) {
                 if slot.key.len() + character.len_utf8() > MAX_KEY_BYTES {

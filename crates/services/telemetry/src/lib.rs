@@ -95,6 +95,7 @@ pub struct Telemetry {
     keys: KeyCounts,
     recorder: Recorder,
     daily_traffic: Mutex<DailyTraffic>,
+    audit_file_error: Mutex<Option<String>>,
     gauges: Gauges,
     cluster: ClusterMetrics,
     parts: Parts,
@@ -161,6 +162,7 @@ impl Telemetry {
             keys: KeyCounts::new(),
             recorder: Recorder::default(),
             daily_traffic: Mutex::default(),
+            audit_file_error: Mutex::default(),
             gauges: Gauges::new(&registry),
             cluster: ClusterMetrics::new(&registry),
             parts: Parts::new(&registry, legacy_names),
@@ -321,6 +323,16 @@ impl Telemetry {
     /// Returns the status of the node's components.
     pub fn parts(&self) -> PartsStatus {
         self.parts.status()
+    }
+
+    /// Returns why `audit.file` cannot be written, if that is so.
+    pub fn audit_file_error(&self) -> Option<String> {
+        self.audit_file_error.lock().clone()
+    }
+
+    /// Records the outcome of writing `audit.file`.
+    pub fn set_audit_file_error(&self, error: Option<String>) {
+        *self.audit_file_error.lock() = error;
     }
 
     /// Returns the tracked endpoints sorted by name, followed by `other`.

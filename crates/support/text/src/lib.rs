@@ -1,4 +1,5 @@
-//! Decodes text files as people save them, in any common encoding and with any line ending.
+//! Handles the text that users supply: decodes files in any common encoding and with any line ending, recognizes typos,
+//! and hides credentials.
 
 #![warn(missing_docs)]
 
@@ -6,6 +7,8 @@ mod encoding;
 mod error;
 mod file;
 mod lines;
+mod lookalike;
+mod redaction;
 mod signature;
 mod survey;
 #[cfg(test)]
@@ -16,3 +19,5 @@ pub use encoding::{Encoding, UnknownEncoding};
 pub use error::DecodeError;
 pub use file::{decode, decode_lenient, decode_secret, lenient_reader, read, read_lenient};
 pub use lines::{lines, normalize_lines};
+pub use lookalike::is_lookalike;
+pub use redaction::{hide_credential, is_secret, redact};

@@ -3,14 +3,18 @@
 use std::sync::Arc;
 
 use tollgate_alerts::{Labels, Signal};
-use tollgate_limiter::{BucketId, Limit, Limits, Matched, Region};
+use tollgate_limiter::{BucketId, Key, Limit, Limits, Matched, Region};
 use tollgate_metadata::view::View;
+use tollgate_text::hide_credential;
 
 const LIMIT: &str = "limit";
 const PREFIX: &str = "prefix";
 
+/// Identifies a bucket if the value of one of its labels is a credential, and therefore hidden.
+const HIDDEN_KEY: &str = "bucket_key";
+
 /// Alert labels with a meaning of their own. A request's label of such a name gets [`ESCAPE`] in front.
-const RESERVED: [&str; 7] = [LIMIT, PREFIX, Signal::LABEL, "node", "alertname", "severity", "cluster"];
+const RESERVED: [&str; 8] = [LIMIT, PREFIX, HIDDEN_KEY, Signal::LABEL, "node", "alertname", "severity", "cluster"];
 const ESCAPE: &str = "label_";
 
 /// Returns the limit's name, the prefix, the values of `by`, the labels that must match a single value, and the
@@ -32,7 +36,13 @@ pub(super) fn labels_of<'a>(
             labels.insert(escaped(&selector.label), only.as_str().to_owned());
         }
     }
-    labels.extend(limit.groupings().filter_map(|by| Some((escaped(by.label), by.value(&label)?.into_owned()))));
+    for (name, value) in limit.groupings().filter_map(|by| Some((escaped(by.label), by.value(&label)?))) {
+        let shown = hide_credential(&value);
+        if shown != value {
+            labels.insert(HIDDEN_KEY.to_owned(), format!("{:032x}", limit.key(prefix, &label).bits()));
+        }
+        labels.insert(name, shown.into_owned());
+    }
     labels
 }
 
@@ -42,8 +52,10 @@ pub(super) fn bucket_of(labels: &Labels, limits: &Limits, view: &View) -> Option
     let prefix = labels.get(PREFIX).map_or("", String::as_str);
     let label = |name: &str| labels.get(&escaped(name)).map(String::as_str);
     let region = view.region(label(Region::LABEL).filter(|_| limit.is_regional()).unwrap_or_default())?;
-    let bucket = BucketId::new(id, region.place(limit.key(prefix, label)));
-    (labels_of(limit, region.name(), prefix, label) == *labels).then(|| Matched {
+    let hidden = labels.get(HIDDEN_KEY).and_then(|key| u128::from_str_radix(key, 16).ok()).map(Key::from_bits);
+    let bucket = BucketId::new(id, region.place(hidden.unwrap_or_else(|| limit.key(prefix, label))));
+    let current = labels_of(limit, region.name(), prefix, label);
+    current.iter().eq(labels.iter().filter(|(name, _)| *name != HIDDEN_KEY)).then(|| Matched {
         bucket,
         limit: Arc::clone(limit),
         cost: 0,

@@ -1,5 +1,6 @@
 //! Handler for `GET /v1/audit`, and the JSON format of audit entries.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::extract::State;
@@ -48,6 +49,8 @@ fn event(event: &AuditEvent) -> Shown {
             (action, name.to_string(), limit(before.as_deref()), limit(after.as_deref()))
         }
         AuditEvent::Reset(BucketName { limit, prefix, labels }) => {
+            let labels: BTreeMap<_, _> =
+                labels.iter().map(|(name, value)| (name, tollgate_text::hide_credential(value))).collect();
             with_after("bucket_reset", limit.clone(), json!({"prefix": prefix, "labels": labels}))
         }
         AuditEvent::NodeExpected(node, peer) => with_after("node_added", node.to_string(), json!({"peer": peer})),

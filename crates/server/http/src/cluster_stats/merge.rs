@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use tollgate_alerts::sample::{Requests, quantile_ms};
 use tollgate_api::{DecisionRates, KeyDenials, LimitDenials, MemberStatus};
 use tollgate_node::NodeId;
-use tollgate_telemetry::recorder::redact;
 
 use super::node_report::{NodeReport, RECENT_S};
 
@@ -66,7 +65,9 @@ pub(super) fn denied_limits(reports: &Reports) -> Vec<LimitDenials> {
 pub(super) fn denied_keys(reports: &Reports) -> Vec<KeyDenials> {
     let keys = reports.iter().flat_map(|(_, report)| &report.denied_keys);
     let top = top(keys.map(|denied| ((denied.limit.as_str(), denied.key.as_str()), denied.denials)));
-    let shown = |key: &str| key.split(", ").map(|value| redact("", value, true)).collect::<Vec<_>>().join(", ");
+
+    // An older node reports its keys as they are.
+    let shown = |key: &str| key.split(", ").map(tollgate_text::hide_credential).collect::<Vec<_>>().join(", ");
     top.map(|((limit, key), denials)| KeyDenials { limit: limit.to_owned(), key: shown(key), denials }).collect()
 }
 

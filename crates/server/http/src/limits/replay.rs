@@ -13,7 +13,7 @@ use tollgate_api::{FieldError, Problem, RecordingCoverage, ReplayAnswer, ReplayR
 use tollgate_gateway::{Gateway, Grant, TOKEN_LABEL};
 use tollgate_limiter::{Costs, Limit, ShardTime};
 use tollgate_replay::{ReplayedRequest, WhatIf};
-use tollgate_telemetry::recorder::{RETENTION_S, Record, redact};
+use tollgate_telemetry::recorder::{RETENTION_S, Record};
 
 use super::activity::recording;
 use super::definitions::{OmittedScope, resolve};
@@ -95,7 +95,8 @@ fn replay(
     let present = limits.get(limit.name.as_str());
     for (name, value) in answer.keys.iter_mut().flat_map(|key| &mut key.labels) {
         let names_token = name == TOKEN_LABEL && gateway.node().tokens().iter().any(|(_, token)| token.name == *value);
-        *value = redact(name, value, names_token || present.is_some_and(|(_, limit)| limit.counts_by(name)));
+        *value =
+            tollgate_text::redact(name, value, names_token || present.is_some_and(|(_, limit)| limit.counts_by(name)));
     }
     Ok(answer)
 }

@@ -167,7 +167,7 @@ fn report(query: &SpendQuery, by: Vec<String>, mut rows: Vec<SpendRow>) -> Spend
     let rows = rows.into_iter().map(|SpendRow { day, labels, amount }| SpendGroup {
         team: grouped(SpendDimension::Team, labels.team),
         key: grouped(SpendDimension::Key, labels.key),
-        user: grouped(SpendDimension::User, labels.user),
+        user: grouped(SpendDimension::User, tollgate_text::hide_credential(&labels.user).into_owned()),
         model: grouped(SpendDimension::Model, labels.model),
         provider: grouped(SpendDimension::Provider, labels.provider),
         prefix: grouped(SpendDimension::Prefix, labels.prefix),

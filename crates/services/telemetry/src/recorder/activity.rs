@@ -6,9 +6,9 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use serde::{Deserialize, Serialize};
 use tollgate_api::{DecisionCounts, DecisionSeries, KeyActivity, LimitActivity, VerdictRates};
+use tollgate_text::redact;
 
 use super::record::{LimitRecord, Record};
-use super::redaction::redact;
 
 /// Length of a step of a series, in seconds.
 pub(super) const STEP_S: u32 = 5;

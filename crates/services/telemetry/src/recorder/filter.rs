@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use tollgate_text::is_secret;
 
 use super::record::{LimitRecord, Outcome, Record};
-use super::redaction::is_secret;
 
 /// The binding of the caller's token. The default sees all requests.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]

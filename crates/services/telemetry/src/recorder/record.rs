@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 use tollgate_api::{DecisionCounts, MAX_LABEL_VALUE_BYTES, RecordedDecision, RecordedVerdict};
 use tollgate_limiter::{BucketStatus, LimitName, Unit, UnitCost};
 use tollgate_node::{Request, VerdictView};
+use tollgate_text::redact;
 
-use super::redaction::redact;
 use crate::key_counts::RequestKey;
 
 /// Ends each field of a packed text. No valid label contains it.

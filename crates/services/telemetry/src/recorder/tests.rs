@@ -4,10 +4,10 @@ use std::time::Duration;
 use tollgate_api::LimitDocument;
 use tollgate_limiter::{BucketStatus, Costs};
 use tollgate_node::{InlineLimit, KeyedBucket, LimitVerdict, Request, Verdict};
+use tollgate_text::redact;
 
 use super::activity::ActivityQuery;
 use super::record::Record;
-use super::redaction::redact;
 use super::ring::{MAX_BYTES, Ring};
 use super::writer::Recorder;
 

@@ -1,5 +1,6 @@
 //! Hides secrets that clients have sent as label values.
 
+use std::borrow::Cow;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 /// Parts of label names that suggest a secret, without case and punctuation.
@@ -21,20 +22,21 @@ const MIN_SCHEME_VALUE_BYTES: usize = 8;
 /// A recognizable credential is always hidden. A label with the name of a secret is hidden unless it selects a bucket
 /// (`is_key`), because an operator needs such a value to read or reset the bucket.
 pub fn redact(name: &str, value: &str, is_key: bool) -> String {
-    if is_key && has_credential(value) {
-        // A short hash distinguishes the buckets.
-        let mut hasher = DefaultHasher::new();
-        value.hash(&mut hasher);
-        format!("(hidden {:06x})", hasher.finish() >> 40)
-    } else if !is_key && is_secret(name, value) {
-        "(hidden)".to_owned()
-    } else {
-        value.to_owned()
+    if !is_key && is_secret(name, value) { "(hidden)".to_owned() } else { hide_credential(value).into_owned() }
+}
+
+/// Returns a value that selects a bucket, as every output may show it. A short hash distinguishes the hidden values.
+pub fn hide_credential(value: &str) -> Cow<'_, str> {
+    if !has_credential(value) {
+        return value.into();
     }
+    let mut hasher = DefaultHasher::new();
+    value.hash(&mut hasher);
+    format!("(hidden {:06x})", hasher.finish() >> 40).into()
 }
 
 /// Returns whether a label's name or value suggests a secret.
-pub(super) fn is_secret(name: &str, value: &str) -> bool {
+pub fn is_secret(name: &str, value: &str) -> bool {
     names_secret(name) || has_credential(value)
 }
 
