@@ -255,6 +255,12 @@ async fn stalled_bodies_use_up_the_budget_of_large_requests_and_give_it_back() {
     };
     until("the budget is used up", PATIENCE, is_used_up).await;
     assert_eq!(node.acquire("a").await.status, 200);
+
+    // The node does not keep buffers for the rest of a body that it has rejected.
+    let mut rejected = Connection::open(&node);
+    rejected.write(&large[..1_000]);
+    let (status, headers, _) = rejected.response();
+    assert!(status.contains("503") && headers.contains("connection: close"), "{status} {headers:?}");
     let many = node.post("/v1/acquire_many", json!({"requests": vec![json!({"endpoint": "e"}); 900]})).await;
     assert_eq!(many.body["results"][99]["status"], 503);
 

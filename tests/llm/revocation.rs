@@ -8,7 +8,7 @@ use tollgate_test_support::llm::set;
 use tollgate_test_support::wait::until;
 
 use crate::key_setup::{Setup, answer};
-use crate::scripted::{CHAT, Scripted, completion, prompt, reply, status};
+use crate::scripted::{CHAT, Scripted, completion, events, prompt, reply, status};
 
 #[tokio::test]
 async fn a_call_is_retried_after_a_rotation_but_not_after_a_revocation() {
@@ -58,4 +58,33 @@ async fn redriven_messages_fail_once_their_key_and_its_limits_are_deleted() {
     setup.run(&format!("tokens revoke {}", token["id"].as_str().expect("an ID")), 0);
     setup.run("queues resume mail", 0);
     setup.expect("", (&batch, "/succeeded"), 3).await;
+}
+
+#[tokio::test]
+async fn a_stream_ends_with_an_error_when_its_token_is_revoked() {
+    let node = Scripted::start(|_, _| events(vec![json!({"choices": [{"delta": {"content": "a"}}]}); 3_000])).await;
+    node.provider("a", json!({})).await;
+    let token = node.cluster.post(1, "/v1/tokens", json!({"name": "app", "scopes": ["llm"]})).await.body;
+    let request = node.request(CHAT, &prompt("a/m", json!({"stream": true})));
+    let stream = request.bearer_auth(token["token"].as_str().expect("a secret")).send().await.expect("a response");
+    assert_eq!(stream.status(), 200);
+
+    run(&node.url, &format!("tokens revoke {}", token["id"].as_str().expect("an ID")), 0);
+    let text = tokio::time::timeout(HEALED, stream.text()).await.expect("the stream ends").expect("it is text");
+    assert!(text.trim_end().rsplit("\n\n").next().is_some_and(|last| last.contains("authentication_error")), "{text}");
+}
+
+#[tokio::test]
+async fn the_events_of_a_batch_end_with_their_token() {
+    let setup = Setup::start(1).await;
+    setup.run("queues create mail --model gpt-x", 0);
+    setup.run("queues pause mail", 0);
+    let token = setup.cluster.post(1, "/v1/tokens", json!({"name": "ci", "scopes": ["jobs"]})).await.body;
+    let secret = token["token"].as_str().expect("a secret");
+    let path = format!("{}/events", setup.submit(secret, "gpt-x").await);
+    let stream = setup.request(secret, Method::GET, &path).send().await.expect("a response");
+    assert_eq!(stream.status(), 200);
+
+    setup.run(&format!("tokens revoke {}", token["id"].as_str().expect("an ID")), 0);
+    tokio::time::timeout(HEALED, stream.text()).await.expect("the stream ends").expect("it ends cleanly");
 }

@@ -209,3 +209,33 @@ async fn the_page_and_a_session_work_on_every_node_and_without_a_quorum() {
     until("the quorum is lost", READY, async || cluster.get(2, "/v1/mode").await.status == 503).await;
     assert!(name().await == "ops" && may_fail_over(reader.as_str()).await);
 }
+
+#[tokio::test]
+async fn signing_out_ends_that_session_on_every_node_and_for_good() {
+    let places: Vec<_> = patient_places(3).into_iter().map(|place| place.with("TOLLGATE_AUTH", "none")).collect();
+    let mut cluster = Cluster::of(&places).await;
+    let urls = cluster.urls();
+    let token = create_token(&urls[0], json!({"name": "ops", "scopes": ["read"]})).await;
+    let start_session = async || {
+        let response = post_session(&urls[0], &token, &[]).await;
+        response.header("set-cookie").split(';').next().expect("a cookie").to_owned()
+    };
+    let (copied, other) = (start_session().await, start_session().await);
+    let stream = client().get(format!("{}/v1/overview", urls[1])).header("accept", "text/event-stream");
+    let stream = stream.header("cookie", &copied).send().await.expect("the node responds");
+    assert_eq!(stream.status(), 200);
+
+    assert_eq!(send(&urls[0], "DELETE /v1/session", &[("cookie", &copied), CONSOLE]).await.status, 204);
+    tokio::time::timeout(READY, stream.bytes()).await.expect("the stream ends").expect("it ends cleanly");
+    let is_signed_in =
+        async |url, cookie| send(url, "GET /v1/session", &[("cookie", cookie)]).await.json()["signed_in"] == true;
+    for url in &urls {
+        assert_eq!((is_signed_in(url, &copied).await, is_signed_in(url, &other).await), (false, true), "{url}");
+    }
+
+    cluster.kill(3);
+    cluster.start(3);
+    cluster.ready().await;
+    assert_eq!((is_signed_in(&urls[2], &copied).await, is_signed_in(&urls[2], &other).await), (false, true));
+    assert_eq!(cluster.get(3, "/v1/tokens").await.body["tokens"].as_array().map(Vec::len), Some(1));
+}

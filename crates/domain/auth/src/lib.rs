@@ -19,6 +19,6 @@ pub use anonymous::AnonymousAccess;
 pub use credential::{Credential, TokenKey};
 pub use failures::FailedAttempts;
 pub use scope::{Scope, Scopes};
-pub use session::{SESSION_LIFETIME_MS, SessionKey};
+pub use session::{SESSION_LIFETIME_MS, Session, SessionKey};
 pub use token::Token;
-pub use tokens::{MAX_TOKENS, Rejection, Tokens};
+pub use tokens::{ENDED_SESSION, MAX_TOKENS, Rejection, Tokens};

@@ -35,6 +35,21 @@ impl Token {
         Self { name, scopes, prefixes, labels, created_ms, expires_ms: None, last_used_ms: None, hash }
     }
 
+    /// Creates the record of a browser session that has ended before its expiry.
+    pub(crate) fn ended_session(created_ms: i64, expires_ms: i64) -> Self {
+        let (name, prefixes, labels) = ("ended session".to_owned(), Vec::new(), BTreeMap::new());
+        Self {
+            name,
+            scopes: Scopes::NONE,
+            prefixes,
+            labels,
+            created_ms,
+            expires_ms: Some(expires_ms),
+            last_used_ms: None,
+            hash: [0; 32],
+        }
+    }
+
     /// Returns whether the credential's secret matches this token.
     pub(crate) fn is_of(&self, credential: &Credential<'_>, key: &TokenKey) -> bool {
         key.hash(credential) == blake3::Hash::from_bytes(self.hash)

@@ -5,10 +5,18 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Credential, Scope, Token, TokenKey};
+use crate::{Credential, Scope, Session, Token, TokenKey};
 
 /// Maximum number of tokens in a cluster.
 pub const MAX_TOKENS: usize = 10_000;
+
+/// Starts the ID of an entry that records the end of a browser session. No credential can name such an entry, and it
+/// has no scopes. As a token, it reaches every node before the sign-out returns, and every release can store it.
+pub const ENDED_SESSION: &str = "session/";
+
+/// Maximum number of unexpired records of ended sessions, for one token and for all.
+const MAX_ENDED_OF_TOKEN: usize = 100;
+const MAX_ENDED: usize = 2_000;
 
 /// All tokens, by their ids.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
@@ -57,8 +65,24 @@ impl Tokens {
     }
 
     /// All tokens with their ids.
-    pub fn iter(&self) -> impl ExactSizeIterator<Item = (&str, &Token)> {
-        self.by_id.iter().map(|(id, token)| (id.as_str(), &**token))
+    pub fn iter(&self) -> impl Iterator<Item = (&str, &Token)> {
+        self.by_id.iter().filter(|(id, _)| !id.starts_with(ENDED_SESSION)).map(|(id, token)| (id.as_str(), &**token))
+    }
+
+    /// Returns the number of entries that count toward [`MAX_TOKENS`].
+    pub fn entries(&self) -> usize {
+        self.by_id.len()
+    }
+
+    /// Returns the entry that ends a session, or `None` if too many are recorded.
+    pub fn end_of(&self, session: &Session, now_ms: i64) -> Option<Token> {
+        let (of_token, _) = session.id.rsplit_once('/')?;
+        let count = |prefix: &str| {
+            let is_live = |token: &Token| token.expires_ms.is_some_and(|end| end > now_ms);
+            self.by_id.iter().filter(|(id, token)| id.starts_with(prefix) && is_live(token)).count()
+        };
+        (count(of_token) < MAX_ENDED_OF_TOKEN && count(ENDED_SESSION) < MAX_ENDED)
+            .then(|| Token::ended_session(now_ms, session.expires_ms))
     }
 
     /// Returns whether a token with this ID exists.
@@ -157,7 +181,7 @@ mod tests {
         let at = |created_ms| Token::new(String::new(), Scopes::NONE, created_ms, &credential, &key());
         assert!(!tokens.add(credential.id, at(99)));
         assert!(tokens.add(credential.id, at(100)));
-        assert_eq!(tokens.iter().len(), MAX_TOKENS / 2 + 1);
+        assert_eq!(tokens.entries(), MAX_TOKENS / 2 + 1);
     }
 
     #[test]

@@ -361,7 +361,7 @@ impl ClusterState {
 
         /// Estimated size of a provider or route.
         const BYTES_PER_PROVIDER: usize = 2_048;
-        let texts = self.limits.len() + self.tokens.iter().len();
+        let texts = self.limits.len() + self.tokens.entries();
         let providers = self.catalog.providers().len() + self.catalog.routes().len();
         let records = self.audit.encoded_bytes() + self.alerts.encoded_bytes();
         texts * BYTES_PER_LIMIT + providers * BYTES_PER_PROVIDER + records

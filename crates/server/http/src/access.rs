@@ -1,6 +1,7 @@
 //! Middleware that authenticates and authorizes requests.
 
 use std::net::{IpAddr, Ipv4Addr};
+use std::pin::pin;
 use std::sync::Arc;
 
 use crate::confirmation::Confirmation;
@@ -8,11 +9,14 @@ pub(crate) use crate::confirmation::refusal;
 use crate::jobs::paths::{self, has_messages, is_upload};
 use axum::Router;
 use axum::extract::{Request, State};
+use axum::http::Version;
+use axum::http::header::CONNECTION;
 use axum::http::{HeaderMap, Method};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
+use tollgate_api::Problem;
 use tollgate_auth::{Credential, Scope};
-use tollgate_gateway::{AccessError, Caller, Gateway};
+use tollgate_gateway::{AccessError, Caller, Gateway, unless_revoked};
 use tollgate_node::acting_for;
 
 use crate::body;
@@ -164,43 +168,49 @@ async fn answer(
         return Err(AccessError::Bound);
     }
 
-    let path = request.uri().path();
+    let (path, version) = (request.uri().path(), request.version());
     let is_large = calls::is_call(path) || has_messages(path) || matches!(path, "/v1/restore" | "/v1/replay");
     let largest_body = if is_large { body::MAX_CALL_BYTES } else { body::MAX_BYTES };
+
+    let confirmation = Confirmation::new(gateway, &grant, caller, scope, request.extensions().get().cloned());
 
     // The body may take seconds to arrive, and the token may be revoked in that time.
     let (mut request, meter, _held) = if is_upload(request.method(), path) {
         let (mut request, meter) = UploadMeter::attach(request, gateway.in_flight());
-        request.extensions_mut().insert(Confirmation::new(gateway, &grant, caller, scope));
+        request.extensions_mut().insert(confirmation.clone());
         (request, Some(meter), None)
     } else {
         match body::receive(request, largest_body, gateway.in_flight()).await {
             Ok((request, held)) => (request, None, Some(held)),
-            Err(problem) => return Ok(ProblemResponse(problem).into_response()),
+            Err(problem) => return Ok(unread(version, problem)),
         }
     };
-    gateway.confirm(&grant, caller, scope)?;
-
-    // An event stream outlives this check.
-    if request.uri().path() == "/v1/overview" {
-        request.extensions_mut().insert(Confirmation::new(gateway, &grant, caller, scope));
-    }
+    confirmation.confirm()?;
     request.extensions_mut().insert(grant.clone());
     if is_filtered {
         request.extensions_mut().insert(scope);
     }
-    let response = acting_for(grant.author(caller), next.run(request)).await;
+    let handling = pin!(acting_for(grant.author(caller), next.run(request)));
+
+    // A change can revoke its own author, and the LLM proxy checks the token before each attempt.
+    let response = if scope == Scope::Acquire {
+        unless_revoked(|| confirmation.confirm(), handling).await?
+    } else {
+        handling.await
+    };
     if !response.status().is_success()
         && let Some(Err(error)) = meter.as_ref().map(UploadMeter::outcome)
     {
-        return Ok(ProblemResponse(over_budget(error)).into_response());
+        return Ok(unread(version, over_budget(error)));
     }
 
-    // The token may also be revoked while the request is queued. Its units are not refunded.
-    if scope == Scope::Acquire {
-        gateway.confirm(&grant, caller, scope)?;
-    }
-    Ok(response)
+    Ok(confirmation.guard_response(response))
+}
+
+/// Responds to a request whose body could not be received.
+fn unread(version: Version, problem: Problem) -> Response {
+    let close = body::must_close(version, &problem).then_some([(CONNECTION, "close")]);
+    (close, ProblemResponse(problem)).into_response()
 }
 
 #[cfg(test)]

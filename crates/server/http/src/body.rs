@@ -95,8 +95,10 @@ pub(crate) async fn receive(
             problem(StatusCode::REQUEST_TIMEOUT, format!("the body did not arrive within {} s", DEADLINE.as_secs()))
         };
         let held = hold_stream(head.version, budget).map_err(over_budget)?;
-        match timeout(DEADLINE, collect(&mut body, most, held)).await.map_err(late)? {
+        let is_large = announced.is_some_and(|bytes| bytes > FREE_BYTES);
+        match timeout(DEADLINE, collect(&mut body, most, is_large, held)).await.map_err(late)? {
             Ok((bytes, held)) => return Ok((Request::from_parts(head, Body::from(bytes)), held)),
+            Err(problem) if must_close(head.version, &problem) => return Err(problem),
             Err(problem) => problem,
         }
     } else if head.headers.contains_key(EXPECT) {
@@ -110,6 +112,12 @@ pub(crate) async fn receive(
 
 fn hold_stream(version: Version, budget: &ByteBudget) -> Result<HeldBytes<'_>, BudgetExhausted> {
     budget.hold(if version == Version::HTTP_2 { STREAM_BYTES } else { 0 })
+}
+
+/// Returns whether a rejection must close its connection without reading the rest of the body. Reading it would keep
+/// hyper's buffers, for which the budget has no room.
+pub(crate) fn must_close(version: Version, problem: &Problem) -> bool {
+    version < Version::HTTP_2 && problem.status == StatusCode::SERVICE_UNAVAILABLE.as_u16()
 }
 
 fn broken_off(error: &axum::Error) -> Problem {
@@ -126,9 +134,13 @@ fn too_large(max_bytes: usize) -> Problem {
 async fn collect<'a>(
     body: &mut Body,
     max_bytes: usize,
+    is_large: bool,
     mut held: HeldBytes<'a>,
 ) -> Result<(Vec<u8>, HeldBytes<'a>), Problem> {
     let (mut bytes, mut is_slow, slow_at) = (Vec::new(), false, Instant::now() + SLOW_AFTER);
+    if is_large {
+        held.grow_to(OVERHEAD_BYTES).map_err(over_budget)?;
+    }
     loop {
         let frame = if is_slow { Ok(body.frame().await) } else { timeout_at(slow_at, body.frame()).await };
         is_slow |= frame.is_err();
@@ -193,7 +205,8 @@ mod tests {
                 let total = 3 * (capacity + OVERHEAD_BYTES) + STREAM_BYTES;
                 let budget = ByteBudget::new(total);
                 let results = join_all((0..4).map(|_| receive(stalled(sent, version), MAX_BYTES, &budget))).await;
-                let statuses: Vec<_> = results.into_iter().map(|result| result.unwrap_err().status).collect();
+                let mut statuses: Vec<_> = results.into_iter().map(|result| result.unwrap_err().status).collect();
+                statuses.sort_unstable();
                 assert_eq!(statuses, [408, 408, 408, 503], "{sent} bytes over {version:?}");
                 assert!(budget.hold(total).is_ok(), "the budget is released");
             }

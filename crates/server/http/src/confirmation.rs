@@ -1,12 +1,17 @@
-//! Responses to access errors, and reauthorization after slow uploads.
+//! Responses to access errors, and reauthorization of slow uploads, waiting requests and streamed responses.
 
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use axum::body::{Body, Bytes, HttpBody};
 use axum::http::StatusCode;
+use axum::http::header::CONTENT_TYPE;
+use axum::response::Response;
+use futures::future::ready;
+use futures::stream::{BoxStream, Stream, StreamExt, unfold};
 use tollgate_api::headers::retry_after;
-use tollgate_auth::Scope;
-use tollgate_gateway::{AccessError, Caller, Gateway, Grant};
+use tollgate_auth::{Scope, Session};
+use tollgate_gateway::{AccessError, Caller, Gateway, Grant, unless_revoked};
 
 use crate::respond::{FullResponse, RETRY_AFTER, problem};
 
@@ -29,7 +34,7 @@ pub(crate) fn refusal(error: &AccessError) -> FullResponse {
     header.into_iter().fold(response, |response, (name, value)| response.with_header(name, &value))
 }
 
-/// Reauthorizes the caller after its upload has arrived.
+/// Reauthorizes the caller of a request that takes time.
 #[derive(Clone)]
 pub(crate) struct Confirmation {
     gateway: Arc<Gateway>,
@@ -37,16 +42,24 @@ pub(crate) struct Confirmation {
     /// Credential and address; `None` for the operator.
     client: Option<(Option<String>, IpAddr)>,
     scope: Scope,
+    /// The browser session that supplied the credential.
+    session: Option<Session>,
 }
 
 impl Confirmation {
     /// Records the caller of a request.
-    pub(crate) fn new(gateway: &Arc<Gateway>, grant: &Grant, caller: Caller<'_>, scope: Scope) -> Self {
+    pub(crate) fn new(
+        gateway: &Arc<Gateway>,
+        grant: &Grant,
+        caller: Caller<'_>,
+        scope: Scope,
+        session: Option<Session>,
+    ) -> Self {
         let client = match caller {
             Caller::Operator => None,
             Caller::Client { credential, address } => Some((credential.map(str::to_owned), address)),
         };
-        Self { gateway: Arc::clone(gateway), grant: grant.clone(), client, scope }
+        Self { gateway: Arc::clone(gateway), grant: grant.clone(), client, scope, session }
     }
 
     /// Checks that the caller is still authorized.
@@ -55,6 +68,63 @@ impl Confirmation {
             None => Caller::Operator,
             Some((credential, address)) => Caller::Client { credential: credential.as_deref(), address: *address },
         };
+        let has_ended = |session: &Session| {
+            self.gateway.node().tokens().has(&session.id) || session.expires_ms <= self.gateway.wall_ms()
+        };
+        if self.session.as_ref().is_some_and(has_ended) {
+            return Err(AccessError::TokenRequired(self.scope));
+        }
         self.gateway.confirm(&self.grant, caller, self.scope)
     }
+
+    /// Ends a stream with an error once the caller is no longer authorized.
+    fn guard<S: Stream + Unpin>(self, parts: S) -> impl Stream<Item = Result<S::Item, AccessError>> {
+        let next_part = |state: Option<(Self, S)>| async move {
+            let (caller, mut parts) = state?;
+            let part = async {
+                caller.confirm()?;
+                unless_revoked(|| caller.confirm(), parts.next()).await
+            };
+            match part.await {
+                Ok(part) => Some((Ok(part?), Some((caller, parts)))),
+                Err(error) => Some((Err(error), None)),
+            }
+        };
+        unfold(Some((self, parts)), next_part).fuse()
+    }
+
+    /// Makes a streamed response end with the caller's authorization. A download is aborted, so that it does not look
+    /// complete.
+    pub(crate) fn guard_response(self, response: Response) -> Response {
+        if response.body().size_hint().exact().is_some() {
+            return response;
+        }
+        let has_events =
+            response.headers().get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"text/event-stream"));
+        let is_call = self.scope == Scope::Llm;
+        response.map(|body| {
+            Body::from_stream(self.guard(body.into_data_stream()).filter_map(move |part| {
+                ready(match part {
+                    Ok(part) => Some(part),
+                    Err(error) if has_events => is_call.then(|| Ok(error_event(error))),
+                    Err(error) => Some(Err(axum::Error::new(error))),
+                })
+            }))
+        })
+    }
+
+    /// Like [`Confirmation::guard_response`], for the events of an LLM call on the fast path.
+    pub(crate) fn guard_events(
+        self,
+        events: BoxStream<'static, Result<Bytes, Bytes>>,
+    ) -> BoxStream<'static, Result<Bytes, Bytes>> {
+        self.guard(events).map(|part| part.unwrap_or_else(|error| Err(error_event(error)))).boxed()
+    }
+}
+
+/// Returns the last event of an LLM stream. The SDKs of OpenAI and Anthropic both raise it as an error.
+fn error_event(error: AccessError) -> Bytes {
+    let error =
+        serde_json::json!({"type": "error", "error": {"type": "authentication_error", "message": error.to_string()}});
+    format!("event: error\ndata: {error}\n\n").into()
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::Request;
+use axum::http::Version;
 use futures::{StreamExt, stream};
 use parking_lot::Mutex;
 use tollgate_gateway::{BudgetExhausted, ByteBudget, HeldBytes};
@@ -37,7 +38,11 @@ impl UploadMeter {
                     return Ok(Some((chunk, (chunks, meter, budget))));
                 }
             }
-            discard(&mut Body::from_stream(chunks), version, &budget).await;
+
+            // An HTTP/1 connection closes instead: see `body::must_close`.
+            if version >= Version::HTTP_2 {
+                discard(&mut Body::from_stream(chunks), version, &budget).await;
+            }
             Err(axum::Error::new(BudgetExhausted))
         });
         (Request::from_parts(head, Body::from_stream(chunks)), meter)

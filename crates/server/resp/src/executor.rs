@@ -1,11 +1,12 @@
 //! Runs the commands of one connection in order, and sends their replies.
 
 use std::io;
+use std::pin::pin;
 
 use futures::future::BoxFuture;
 use tokio::io::AsyncWriteExt;
 use tokio::time::Instant;
-use tollgate_gateway::{Gateway, Grant};
+use tollgate_gateway::{Gateway, Grant, unless_revoked};
 use tollgate_listener::{ClientIo, SharedStream, attend_decision};
 use tollgate_telemetry::Front;
 
@@ -166,11 +167,15 @@ impl<'a> Executor<'a> {
         self.flush().await.map_err(|error| Failure::Close(Close::Broken(error)))?;
         let mut batch = Batch::new(self.gateway, grant, 1);
         batch.push_acquire(call);
-        let deciding = batch.decide(&self.session.buckets, &mut self.replies);
-        attend_decision(self.socket, deciding).await.ok_or(Failure::Close(Close::Normal))?;
-
-        // The token may have been revoked during the wait. The buffer holds only this reply.
-        self.session.authorize().inspect_err(|_| self.replies.bytes.clear())?;
+        let Self { session, replies, socket, .. } = self;
+        let decided = {
+            let deciding = pin!(batch.decide(&session.buckets, replies));
+            attend_decision(socket, unless_revoked(|| session.confirm(grant), deciding)).await
+        };
+        if let Err(error) = decided.ok_or(Failure::Close(Close::Normal))? {
+            session.authorize()?;
+            return Err(error.into());
+        }
         Ok(())
     }
 

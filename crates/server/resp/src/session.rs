@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use tokio::time::Instant;
 use tollgate_auth::{Credential, Scope};
-use tollgate_gateway::{Caller, Gateway, Grant};
+use tollgate_gateway::{AccessError, Caller, Gateway, Grant};
 use tollgate_telemetry::FrontError;
 
 use crate::arguments::{Keyword, integer, shown, unknown_subcommand};
@@ -54,6 +54,12 @@ impl<'a> Session<'a> {
             Identity::Revoked => {}
         }
         Err(CommandError::new(FrontError::Unauthorized, "NOAUTH", &"the token was revoked or has expired"))
+    }
+
+    /// Checks that `grant` still holds.
+    pub(crate) fn confirm(&self, grant: &Grant) -> Result<(), AccessError> {
+        let credential = if let Identity::Token(credential) = &self.identity { Some(&**credential) } else { None };
+        self.gateway.confirm(grant, Caller::Client { credential, address: self.address }, Scope::Acquire)
     }
 
     fn grant(&self, credential: Option<&str>) -> Result<Grant, CommandError> {

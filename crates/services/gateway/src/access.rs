@@ -1,6 +1,9 @@
 //! Access control: authenticates callers, and authorizes their requests.
 
+mod revocation;
 mod sessions;
+
+pub use revocation::unless_revoked;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -402,14 +405,6 @@ impl Gateway {
             Some(text) => tokens.judge(text, self.node.token_key(), self.access.now_ms()).is_ok(),
             None => self.access.anonymous.scopes(&tokens).allow(scope),
         }
-    }
-
-    /// Reauthorizes a request if tokens were created or revoked since `grant`, such as during an upload or a wait.
-    ///
-    /// # Errors
-    /// See [`authorize`](Self::authorize).
-    pub fn confirm(&self, grant: &Grant, caller: Caller<'_>, scope: Scope) -> Result<(), AccessError> {
-        if grant.version == self.node.tokens().version() { Ok(()) } else { self.authorize(caller, scope).map(drop) }
     }
 
     /// Authorizes a request for `scope`.

@@ -40,7 +40,7 @@ use tracing::Instrument;
 use crate::inline_cache::InlineCache;
 use crate::inline_shapes::InlineShapes;
 
-pub use access::{AccessControl, AccessError, Caller, Grant, TOKEN_LABEL};
+pub use access::{AccessControl, AccessError, Caller, Grant, TOKEN_LABEL, unless_revoked};
 pub use batches::{BatchNotDecided, NotReported};
 pub use byte_budget::{BudgetExhausted, ByteBudget, FREE_BYTES, HeldBytes};
 pub use import::{ImportError, RedisImport};

@@ -1,4 +1,4 @@
-//! Stops the work that outlives a key. Revoking a key deletes its limits, so that work would have no budget.
+//! Stops the work that outlives a token. Revoking a key also deletes its limits, so that work would have no budget.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,19 +22,25 @@ struct Index {
     version: Option<u64>,
     /// The name and team of each key. Rotation preserves both.
     keys: BTreeSet<(String, String)>,
-    /// The fingerprints of the other bound tokens.
-    others: BTreeSet<String>,
+    /// The fingerprint of each token, with its expiry in Unix milliseconds.
+    tokens: BTreeMap<String, Option<i64>>,
 }
 
 impl LiveKeys {
-    /// Checks the key of a client's call.
+    /// Checks the token of a client's call, which may have waited for a limit.
     ///
     /// Call this after reserving. A key's token is deleted before its limits, so they applied if the token exists.
     pub(crate) fn check_call(&self, node: &Node, call: &Call<'_>) -> Result<(), CallError> {
-        let key = call.labels.get(TOKEN_LABEL).zip(call.labels.get(TEAM_LABEL));
-        let Some((name, team)) = key.filter(|_| call.is_bound && !call.is_single()) else { return Ok(()) };
-        let (key, index) = ((name.to_owned(), team.to_owned()), self.index(node));
-        if index.keys.contains(&key) || index.others.contains(&call.owner) { Ok(()) } else { Err(revoked(name)) }
+        let Some(name) = call.labels.get(TOKEN_LABEL).filter(|_| !call.owner.is_empty() && !call.is_single()) else {
+            return Ok(());
+        };
+        let index = self.index(node);
+        let is_rotated = |team: &str| call.is_bound && index.keys.contains(&(name.to_owned(), team.to_owned()));
+        let is_valid = match index.tokens.get(&call.owner) {
+            Some(expires_ms) => expires_ms.is_none_or(|end| end > node.wall_ms()),
+            None => call.labels.get(TEAM_LABEL).is_some_and(is_rotated),
+        };
+        if is_valid { Ok(()) } else { Err(revoked(name)) }
     }
 
     /// Checks the key of a batch message. A revoked key passes while its limits remain.
@@ -61,11 +67,9 @@ impl LiveKeys {
         let (mut index, tokens) = (self.0.lock(), node.tokens());
         if index.version != Some(tokens.version()) {
             *index = Index { version: Some(tokens.version()), ..Index::default() };
-            for (_, token) in tokens.iter().filter(|(_, token)| token.is_bound()) {
-                match key_of(&token.labels) {
-                    Some(key) => index.keys.insert(key),
-                    None => index.others.insert(token.fingerprint()),
-                };
+            for (_, token) in tokens.iter() {
+                index.keys.extend(key_of(&token.labels));
+                index.tokens.insert(token.fingerprint(), token.expires_ms);
             }
         }
         index

@@ -8,6 +8,7 @@ import { button, whileBusy } from "../ui/button.js";
 import { icon } from "../ui/icon.js";
 import { userText } from "../ui/layout.js";
 import { signInHref } from "../ui/states.js";
+import { toast } from "../ui/toast.js";
 import { problemOf } from "./banner.js";
 import { onLive } from "./live.js";
 import { SECTIONS, currentPage, sectionOf } from "./sections.js";
@@ -89,7 +90,11 @@ function connection(state) {
 function account() {
   const isDark = document.documentElement.dataset.theme === "dark";
   const switchTheme = () => dispatchEvent(new Event("console:switch-theme"));
-  const signOut = () => api.delete("/v1/session").then(() => restartAt(href("")));
+  const signOut = () =>
+    api.delete("/v1/session").then(
+      () => restartAt(href("")),
+      (error) => toast(error.message, "bad"),
+    );
   return h(
     "div",
     session.signed_in ? userText(session.name || "Signed in") : h("a.clip", { href: signInHref() }, "Use a token"),

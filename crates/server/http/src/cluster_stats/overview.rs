@@ -15,7 +15,6 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
 use tollgate_alerts::Severity;
 use tollgate_api::{FiringAlert, OverviewAnswer, OverviewMember, ShardMove};
-use tollgate_gateway::Grant;
 use tollgate_node::{Node, NodeStatus, ShardStatus, decode};
 use tollgate_telemetry::Gathered;
 use tollgate_telemetry::analytics::documents;
@@ -25,7 +24,6 @@ use super::node_report::{NodeReport, RECENT_S, TOPIC};
 use super::shared::{ClusterStats, JsonBody, MAX_STREAMS, RenderedOverview};
 use crate::admin::alerts::firing;
 use crate::admin::cluster::node_duty;
-use crate::confirmation::Confirmation;
 use crate::place::Parameters;
 use crate::respond::{ProblemResponse, problem};
 
@@ -48,8 +46,6 @@ const PERIOD: Duration = Duration::from_secs(1);
 ))]
 pub(crate) async fn get(
     Extension(stats): Extension<Arc<ClusterStats>>,
-    Extension(caller): Extension<Confirmation>,
-    Extension(grant): Extension<Grant>,
     parameters: Parameters,
     headers: HeaderMap,
 ) -> Result<Response, ProblemResponse> {
@@ -62,8 +58,7 @@ pub(crate) async fn get(
         let detail = format!("this node already serves {MAX_STREAMS} event streams; poll this route instead");
         problem(StatusCode::SERVICE_UNAVAILABLE, detail)
     })?;
-    let expires_ms = grant.token().and_then(|token| token.expires_ms).unwrap_or(i64::MAX);
-    let subscriber = Subscriber { stats, caller, expires_ms, delay: Duration::ZERO, _permit: permit };
+    let subscriber = Subscriber { stats, delay: Duration::ZERO, _permit: permit };
     // Without the last header, nginx would buffer the events.
     let headers = [("content-type", EVENT_STREAM), ("cache-control", "no-store"), ("x-accel-buffering", "no")];
     Ok((headers, Body::from_stream(unfold(subscriber, Subscriber::next_event).fuse())).into_response())
@@ -72,9 +67,6 @@ pub(crate) async fn get(
 /// An open event stream. It has no queue: an event is produced when the connection can take it.
 struct Subscriber {
     stats: Arc<ClusterStats>,
-    caller: Confirmation,
-    /// When the caller's token expires, which a confirmation does not detect.
-    expires_ms: i64,
     delay: Duration,
     _permit: OwnedSemaphorePermit,
 }
@@ -85,9 +77,6 @@ impl Subscriber {
             return None;
         }
         let JsonBody(json) = current(&self.stats).await.body;
-        if self.caller.confirm().is_err() || self.stats.gateway.node().wall_ms() >= self.expires_ms {
-            return None;
-        }
         Some((Ok([b"data: ", &json[..], b"\n\n"].concat()), Self { delay: PERIOD, ..self }))
     }
 }

@@ -14,11 +14,12 @@ use tokio::io::AsyncReadExt;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 use tollgate_auth::Scope;
-use tollgate_gateway::{Caller, Gateway, HeldBytes};
+use tollgate_gateway::{Caller, Gateway, HeldBytes, unless_revoked};
 use tollgate_listener::{SharedStream, unless};
 use tollgate_llm_proxy::{AnswerBody, LlmProxy};
 
 use crate::access::refusal;
+use crate::confirmation::Confirmation;
 use crate::conn::attended::{attend, attend_decision, given_up};
 use crate::conn::fast_calls::FastCall;
 use crate::conn::fast_forward_auth;
@@ -178,17 +179,20 @@ impl<'a> FastPath<'a> {
             Err(error) => refusal(&error),
             Ok(grant) => {
                 let call = FastCall { llm: self.llm, grant: &grant, caller, head, received };
-                let mut has_waited = false;
-                let awaited = self.await_decision(pin!(call.respond(renderer)), output, || has_waited = true).await?;
-
-                // The token may have been revoked during the wait. An LLM call is already paid for, so return its
-                // response.
-                let may_be_revoked = has_waited && scope != Scope::Llm;
-                let confirmed = if may_be_revoked { self.gateway.confirm(&grant, caller, scope) } else { Ok(()) };
-                match (confirmed, awaited) {
-                    (Ok(()), Some(body)) => return Ok(body),
-                    (Ok(()), None) => given_up().into(),
-                    (Err(error), _) => refusal(&error),
+                // The LLM proxy checks the token before each attempt, and a call that is paid for gets its response.
+                let confirm = || if scope == Scope::Llm { Ok(()) } else { self.gateway.confirm(&grant, caller, scope) };
+                let decided = {
+                    let responding = pin!(call.respond(renderer));
+                    self.await_decision(pin!(unless_revoked(confirm, responding)), output).await?
+                };
+                match decided {
+                    Some(Ok(Some(AnswerBody::Events(events)))) => {
+                        let confirmation = Confirmation::new(self.gateway, &grant, caller, scope, None);
+                        return Ok(Some(AnswerBody::Events(confirmation.guard_events(events))));
+                    }
+                    Some(Ok(body)) => return Ok(body),
+                    Some(Err(error)) => refusal(&error),
+                    None => given_up().into(),
                 }
             }
         };
@@ -204,18 +208,16 @@ impl<'a> FastPath<'a> {
         fast_forward_auth::read(head, &mut subrequest);
         renderer.borrow_buffers();
         let deciding = pin!(self.forward_auth.respond(self.gateway, &subrequest, &mut renderer.response));
-        self.await_decision(deciding, output, || ()).await?.ok_or_else(|| io::ErrorKind::ConnectionAborted.into())
+        self.await_decision(deciding, output).await?.ok_or_else(|| io::ErrorKind::ConnectionAborted.into())
     }
 
-    /// Runs a decision, and calls `on_wait` unless it completes immediately. Returns `None` if the client disconnects first.
+    /// Runs a decision. Returns `None` if the client disconnects first.
     async fn await_decision<T>(
         &self,
         deciding: impl Future<Output = T> + Unpin,
         output: &mut Output<'_>,
-        on_wait: impl FnOnce(),
     ) -> io::Result<Option<T>> {
         let watching = pin!(async {
-            on_wait();
             // Flush concurrently: this request must not delay earlier responses, and a slow reader must not prolong its
             // holds.
             attend_decision(self.socket, output.flush_and_watch()).await.unwrap_or(Ok(()))

@@ -3,7 +3,7 @@
 use axum::extract::Request;
 use axum::http::header::COOKIE;
 use axum::http::{HeaderMap, HeaderValue};
-use tollgate_auth::SESSION_LIFETIME_MS;
+use tollgate_auth::{SESSION_LIFETIME_MS, Session};
 use tollgate_gateway::Gateway;
 
 use crate::pages::{CONSOLE_HEADER, is_same_origin};
@@ -25,8 +25,8 @@ pub(super) fn set(gateway: &Gateway, session: Option<&str>, is_secure: bool) -> 
     HeaderValue::try_from(cookie).expect("a session is hexadecimal")
 }
 
-/// Returns the credential of the request's session, if it has a valid one.
-pub(super) fn credential(gateway: &Gateway, headers: &HeaderMap) -> Option<String> {
+/// Returns the request's session, if it has a valid one.
+pub(super) fn session(gateway: &Gateway, headers: &HeaderMap) -> Option<Session> {
     let name = name(gateway);
     // Other applications' cookies need not be text.
     let pairs = headers.get_all(COOKIE).iter().flat_map(|header| header.as_bytes().split(|byte| *byte == b';'));

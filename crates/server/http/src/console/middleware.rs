@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::{Request, State};
+use axum::http::HeaderValue;
 use axum::http::header::{AUTHORIZATION, CACHE_CONTROL, CONNECTION, X_CONTENT_TYPE_OPTIONS};
-use axum::http::{HeaderMap, HeaderValue};
 use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use tollgate_auth::{Credential, Scope};
@@ -36,7 +36,7 @@ async fn serve(
         return response;
     }
 
-    let is_session = cookie::applies_to(&request) && add_credential(&gateway, request.headers_mut());
+    let is_session = cookie::applies_to(&request) && add_credential(&gateway, &mut request);
     let mut response = next.run(request).await;
     if is_session {
         // A shared cache saw no `Authorization` header, and could serve the response to others (RFC 9111, 3.5).
@@ -52,20 +52,23 @@ async fn serve_at_start(request: Request, next: Next) -> Response {
 }
 
 /// Adds the session's token, unless the request has its own. Returns whether it did.
-fn add_credential(gateway: &Gateway, headers: &mut HeaderMap) -> bool {
+fn add_credential(gateway: &Gateway, request: &mut Request) -> bool {
+    let headers = request.headers_mut();
     if credential_of(headers).is_some_and(Credential::is_claimed) {
         return false;
     }
-    let Some(credential) = cookie::credential(gateway, headers) else { return false };
-    let mut bearer = HeaderValue::try_from(format!("Bearer {credential}")).expect("a valid credential is ASCII");
+    let Some(session) = cookie::session(gateway, headers) else { return false };
+    let mut bearer =
+        HeaderValue::try_from(format!("Bearer {}", session.credential)).expect("a valid credential is ASCII");
     bearer.set_sensitive(true);
     headers.insert(AUTHORIZATION, bearer);
+    request.extensions_mut().insert(session);
     true
 }
 
 /// Returns the origins of the other members, for failover. Empty unless the caller may read `/v1/cluster`.
 fn other_origins(gateway: &Gateway, sessions: &Sessions, request: &Request) -> Vec<String> {
-    let session = cookie::credential(gateway, request.headers());
+    let session = cookie::session(gateway, request.headers()).map(|session| session.credential);
     let credential = session.as_deref().or_else(|| credential_of(request.headers()));
     let caller = caller_of(request, credential, &sessions.proxies);
     if !gateway.authorize(caller, Scope::Read).is_ok_and(|grant| !grant.is_bound()) {

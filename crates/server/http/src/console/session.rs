@@ -9,6 +9,7 @@ use axum::response::{IntoResponse, Response};
 use tollgate_api::{SessionAnswer, SessionRequest};
 use tollgate_auth::{Credential, Scope, Scopes};
 use tollgate_gateway::{Caller, Gateway};
+use tollgate_node::ChangeError;
 
 use crate::access::{caller_of, credential_of, refusal};
 use crate::admin::tokens::written;
@@ -112,9 +113,10 @@ pub(crate) async fn create(
 #[cfg_attr(test, utoipa::path(
     delete, path = "/v1/session",
     responses(
-        (status = 204, description = "The cookie was removed"),
+        (status = 204, description = "The session has ended on every node, and the cookie was removed"),
         (status = 403, description = "The request comes from another origin"),
         (status = 404, description = "The console is disabled"),
+        (status = 503, description = "The cookie was removed, but the cluster could not record the end of the session"),
     )
 ))]
 pub(crate) async fn delete(
@@ -124,7 +126,21 @@ pub(crate) async fn delete(
 ) -> Result<Response, ProblemResponse> {
     sessions.check(&request)?;
     let cookie = cookie::set(&gateway, None, sessions.is_secure(&request));
-    Ok((StatusCode::NO_CONTENT, [(SET_COOKIE, cookie)]).into_response())
+    let ended = match cookie::session(&gateway, request.headers()) {
+        Some(session) => gateway.end_session(&session).await,
+        None => Ok(()),
+    };
+    let outcome = ended.map(|()| StatusCode::NO_CONTENT).map_err(|error| {
+        let reason = if error == ChangeError::TooManyTokens {
+            "too many sessions have ended this week".to_owned()
+        } else {
+            error.to_string()
+        };
+        let detail =
+            format!("this browser is signed out, but a copy of its cookie works until the token is revoked: {reason}");
+        ProblemResponse(problem(StatusCode::SERVICE_UNAVAILABLE, detail))
+    });
+    Ok(([(SET_COOKIE, cookie)], outcome).into_response())
 }
 
 fn describe(gateway: &Gateway, caller: Caller<'_>) -> Result<Response, FullResponse> {

@@ -1,6 +1,7 @@
 //! Starts and resumes browser sessions.
 
-use tollgate_auth::{Scope, SessionKey};
+use tollgate_auth::{Scope, Session, SessionKey};
+use tollgate_node::ChangeError;
 
 use super::{AccessError, Caller, Grant};
 use crate::Gateway;
@@ -25,12 +26,26 @@ impl Gateway {
         SessionKey::new(self.node.token_key()).seal(credential, self.wall_ms(), || self.access.entropy.bits())
     }
 
-    /// Returns the credential of a session, if both are still valid.
+    /// Returns a session if it has not ended and its token is still valid.
     ///
     /// Failures are not throttled: a session cannot be guessed, and an open tab keeps sending one that has ended.
-    pub fn resume_session(&self, session: &str) -> Option<String> {
-        let (key, now_ms) = (self.node.token_key(), self.wall_ms());
-        let credential = SessionKey::new(key).open(session, now_ms)?;
-        self.node.tokens().judge(&credential, key, now_ms).is_ok().then_some(credential)
+    pub fn resume_session(&self, session: &str) -> Option<Session> {
+        let (key, now_ms, tokens) = (self.node.token_key(), self.wall_ms(), self.node.tokens());
+        let session = SessionKey::new(key).open(session, now_ms)?;
+        (!tokens.has(&session.id) && tokens.judge(&session.credential, key, now_ms).is_ok()).then_some(session)
+    }
+
+    /// Ends a session on every node.
+    ///
+    /// # Errors
+    /// Fails if too many ended sessions are recorded, or the change cannot be committed.
+    pub async fn end_session(&self, session: &Session) -> Result<(), ChangeError> {
+        let record = self.node.tokens().end_of(session, self.wall_ms()).ok_or(ChangeError::TooManyTokens)?;
+        let added = self.node.add_token(session.id.clone(), record).await;
+
+        // Another tab may have signed out at the same time.
+        added.or_else(|error| {
+            if error == ChangeError::TooManyTokens && self.node.tokens().has(&session.id) { Ok(()) } else { Err(error) }
+        })
     }
 }

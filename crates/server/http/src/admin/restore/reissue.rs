@@ -41,7 +41,7 @@ impl NewToken {
         match node.add_token(self.id.clone(), self.token.clone()).await {
             Ok(()) => Ok(true),
             Err(ChangeError::TooManyTokens)
-                if node.tokens().has(&self.id) || node.tokens().iter().len() < MAX_TOKENS =>
+                if node.tokens().has(&self.id) || node.tokens().entries() < MAX_TOKENS =>
             {
                 Ok(false)
             }
