@@ -436,6 +436,14 @@ impl<T: Target> Api<T> {
         self.ask_for_cluster(&Call::remove_node(id)).await
     }
 
+    /// Like [`Api::remove_node`], even if the removal costs the quorum or the last redundancy.
+    ///
+    /// # Errors
+    /// See [`Api`].
+    pub async fn force_remove_node(&self, id: u64) -> Result<ClusterAnswer, Error> {
+        self.ask_for_cluster(&Call::force_remove_node(id)).await
+    }
+
     /// Transfers shard leadership away from a node. The node keeps serving requests.
     ///
     /// # Errors
@@ -444,7 +452,7 @@ impl<T: Target> Api<T> {
         self.ask_for_cluster(&Call::drain_node(id)).await
     }
 
-    /// Lets a drained node lead shards again.
+    /// Lets a drained node lead shards again, or cancels its removal.
     ///
     /// # Errors
     /// See [`Api`].

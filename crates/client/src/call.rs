@@ -256,6 +256,10 @@ impl Call {
         Self { is_idempotent: false, is_of_cluster: true, ..remove }
     }
 
+    pub(crate) fn force_remove_node(id: u64) -> Self {
+        Self { query: present([("force", Some("true"))]), ..Self::remove_node(id) }
+    }
+
     pub(crate) fn drain_node(id: u64) -> Self {
         Self { is_of_cluster: true, ..Self::new(Method::POST, ["v1", "cluster", "nodes", &id.to_string(), "drain"]) }
     }

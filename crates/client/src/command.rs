@@ -184,6 +184,11 @@ fn send<'a>(command: &'a Command, connection: &'a Connection) -> BoxFuture<'a, R
             return jobs::send(command, connection).await;
         }
         let client = connection.client(DEADLINE)?;
+        if let Command::Cluster(arguments) = command
+            && let ClusterCommand::Wait { timeout_ms } = arguments.command()
+        {
+            return operations::await_redundancy(&client, *timeout_ms).await;
+        }
         let call = command.to_call()?;
         let reply = client.send(&call).await?;
         operations::follow_up(command, &client, reply).await

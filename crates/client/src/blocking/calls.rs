@@ -95,6 +95,7 @@ impl<T: Target> Api<T> {
         put_route(route: &RouteDocument) -> ();
         remove_route(name: &str) -> ();
         remove_node(id: u64) -> ClusterAnswer;
+        force_remove_node(id: u64) -> ClusterAnswer;
         drain_node(id: u64) -> ClusterAnswer;
         undrain_node(id: u64) -> ClusterAnswer;
         alerts() -> AlertsAnswer;

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::time::Duration;
 
-use clap::{Args, Subcommand, ValueEnum, value_parser};
+use clap::{Arg, ArgAction, ArgMatches, Args, FromArgMatches, Subcommand, ValueEnum, value_parser};
 use tollgate_api::{
     AcquireRequest, DEFAULT_PREFIX, LabelPatterns, ModeRequest, NodeMode, Period, PeriodError, RedisImportRequest,
     Secret, SettleRequest, SilenceRequest, SizingRequest, TokenRequest, TokenScope, UnitCosts,
@@ -610,11 +610,37 @@ impl CreateTokenArguments {
 }
 
 /// Arguments of `cluster`.
-#[derive(Args, Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterArguments {
     /// The subcommand. Defaults to `show`.
-    #[command(subcommand)]
     command: Option<ClusterCommand>,
+    /// The flag of `remove`. A new field in its public variant would break existing patterns.
+    pub(super) force: bool,
+}
+
+impl Args for ClusterArguments {
+    fn augment_args(command: clap::Command) -> clap::Command {
+        let force = Arg::new("force").long("force").alias("yes").action(ArgAction::SetTrue);
+        let force = force.help("Confirm a removal that costs the quorum or the last redundancy");
+        ClusterCommand::augment_subcommands(command).mut_subcommands(|subcommand| {
+            if subcommand.get_name() == "remove" { subcommand.arg(force.clone()) } else { subcommand }
+        })
+    }
+
+    fn augment_args_for_update(command: clap::Command) -> clap::Command {
+        Self::augment_args(command)
+    }
+}
+
+impl FromArgMatches for ClusterArguments {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let command = matches.subcommand().map(|_| ClusterCommand::from_arg_matches(matches)).transpose()?;
+        Ok(Self { command, force: matches.subcommand_matches("remove").is_some_and(|remove| remove.get_flag("force")) })
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        Self::from_arg_matches(matches).map(|arguments| *self = arguments)
+    }
 }
 
 impl ClusterArguments {
@@ -645,7 +671,8 @@ pub enum ClusterCommand {
     Token,
     /// Remove a node from the cluster
     ///
-    /// The node's process exits after its shards have moved to other nodes.
+    /// The node's process exits after its shards have moved to other nodes. Until then, `tollgate cluster undrain`
+    /// cancels the removal.
     Remove {
         /// Node ID
         #[arg(value_parser = value_parser!(u64).range(1..))]
@@ -663,11 +690,19 @@ pub enum ClusterCommand {
         #[arg(value_parser = value_parser!(u64).range(1..))]
         id: u64,
     },
-    /// Let a drained node lead shards again
+    /// Let a drained node lead shards again, or cancel its removal
     Undrain {
         /// Node ID
         #[arg(value_parser = value_parser!(u64).range(1..))]
         id: u64,
+    },
+    /// Wait until every group survives the failure of a node
+    ///
+    /// Covers the shards, the job groups and the metadata group. All nodes must be up, and no move may be pending.
+    Wait {
+        /// Maximum time to wait
+        #[arg(long = "timeout", value_name = "TIME", default_value = "5m", value_parser = milliseconds)]
+        timeout_ms: u64,
     },
 }
 
@@ -680,6 +715,9 @@ pub struct PruneArguments {
     /// Only list the nodes that would be removed
     #[arg(long)]
     pub dry_run: bool,
+    /// Confirm a removal that costs the quorum or the last redundancy
+    #[arg(long, alias = "yes")]
+    pub force: bool,
     /// Maximum time to wait for the shards to move
     #[arg(long = "timeout", value_name = "TIME", default_value = "5m", value_parser = milliseconds)]
     pub timeout_ms: u64,

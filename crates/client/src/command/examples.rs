@@ -50,12 +50,13 @@ Examples:
   (umask 077 && tollgate cluster token > join.token)
   tollgate serve --node 4 --peer 10.0.0.4:9101 --join 10.0.0.1:9101 --join-token-file join.token  # on the new node
   tollgate cluster add 5 10.0.0.5:9101
+  tollgate cluster wait --timeout 10m  # after you add, replace or restart a node
   tollgate cluster drain 2  # before you restart node 2
   tollgate cluster undrain 2  # after the restart
   tollgate cluster remove 3
   tollgate cluster prune --keep 3 --dry-run
 
-Exit code: 0 success, 1 the node at --url is not ready, 2 error";
+Exit code: 0 success, 1 the node at --url is not ready or `wait` has timed out, 2 error";
 
 pub(super) const TOKENS_EXAMPLES: &str = "\
 Examples:

@@ -50,6 +50,16 @@ pub enum Failure {
         /// The value of `--keep`.
         keep: u64,
     },
+    /// `cluster prune` would cost the quorum or the last redundancy.
+    #[error(
+        "--keep {keep} would leave {up} running nodes, and a cluster needs three to survive a failure; start or add nodes first, or confirm with --force"
+    )]
+    Unconfirmed {
+        /// The value of `--keep`.
+        keep: u64,
+        /// The number of remaining nodes that are up.
+        up: usize,
+    },
     /// `cluster prune` has timed out.
     #[error(
         "nodes {nodes:?} are still leaving: moving a shard requires a quorum and a remaining replica that can lead; \

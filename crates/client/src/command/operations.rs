@@ -1,9 +1,9 @@
-//! The steps that follow the first API call of `backup`, `drain` and `cluster prune`.
+//! The steps that follow the first API call of `backup`, `drain`, `cluster prune` and `cluster wait`.
 
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
-use tollgate_api::{Backup, ClusterAnswer, NodeDuty};
+use tollgate_api::{Backup, ClusterAnswer, NodeAnswer, NodeDuty};
 
 use super::arguments::{ClusterCommand, PruneArguments};
 use super::atomic_file;
@@ -13,7 +13,7 @@ use crate::Client;
 use crate::call::Call;
 use crate::reply::Reply;
 
-/// Interval at which `cluster prune` checks whether the nodes have left.
+/// Interval at which `cluster prune` and `cluster wait` check the cluster.
 const POLL: Duration = Duration::from_millis(250);
 
 /// Completes a command after its first `reply`. Returns the reply to display.
@@ -27,14 +27,41 @@ pub(super) async fn follow_up(command: &Command, client: &Client, reply: Reply) 
             let unwritable = |source| Failure::Unwritable { file: file.display().to_string(), source };
             atomic_file::write_private(file, &reply.body).map_err(unwritable)?;
         }
-        Command::Cluster(arguments) => {
-            if let ClusterCommand::Prune(arguments) = arguments.command() {
-                return prune(arguments, client, reply).await;
-            }
+        Command::Cluster(arguments) if let ClusterCommand::Prune(arguments) = arguments.command() => {
+            return prune(arguments, client, reply).await;
         }
         _ => {}
     }
     Ok(reply)
+}
+
+/// Polls the cluster until it is redundant or the time is up, and returns the last reply. The node may still be starting.
+pub(super) async fn await_redundancy(client: &Client, timeout_ms: u64) -> Result<Reply, Failure> {
+    let deadline = Instant::now() + Duration::from_millis(timeout_ms);
+    loop {
+        let reply = client.send(&Call::cluster()).await;
+        let is_final = reply.as_ref().is_ok_and(|reply| {
+            reply.status.is_client_error() || reply.answer().is_ok_and(|cluster| weakness(&cluster).is_none())
+        });
+        if is_final || Instant::now() >= deadline {
+            return Ok(reply?);
+        }
+        sleep(POLL).await;
+    }
+}
+
+/// Returns why the failure of one node could stop a group, or why that may soon be so.
+pub(super) fn weakness(cluster: &ClusterAnswer) -> Option<String> {
+    let Some(survives) = &cluster.survives else { return Some("the node is too old to report all groups".to_owned()) };
+    let is_settled =
+        cluster.nodes.iter().all(|node| node.alive && node.duty != NodeDuty::Leaving) && survives.is_balanced;
+    match (cluster.ready, is_settled && survives.nodes > 0) {
+        (false, _) => Some("the node is not ready".to_owned()),
+        (true, true) => None,
+        (true, false) if !survives.risks.is_empty() => Some(survives.risks.join("; ")),
+        (true, false) if is_settled => Some("that takes three nodes".to_owned()),
+        (true, false) => Some("a node is leaving".to_owned()),
+    }
 }
 
 /// Returns the node IDs above `keep`.
@@ -44,7 +71,7 @@ pub(super) fn surplus(cluster: &ClusterAnswer, keep: u64) -> Vec<u64> {
 
 /// Removes the surplus nodes of the cluster in `reply`, and returns the cluster without them.
 async fn prune(arguments: &PruneArguments, client: &Client, reply: Reply) -> Result<Reply, Failure> {
-    let PruneArguments { keep, dry_run, timeout_ms } = *arguments;
+    let PruneArguments { keep, dry_run, force, timeout_ms } = *arguments;
     let cluster: ClusterAnswer = reply.answer()?;
     if cluster.nodes.iter().all(|node| node.id > keep) {
         return Err(Failure::NothingKept { keep });
@@ -53,9 +80,23 @@ async fn prune(arguments: &PruneArguments, client: &Client, reply: Reply) -> Res
         return Ok(reply);
     }
 
+    // The cluster judges each removal by itself, and would reject only the one that is too many.
+    let staying = cluster.nodes.iter().filter(|node| node.duty != NodeDuty::Leaving);
+    let (mut removed, kept): (Vec<_>, Vec<_>) = staying.partition(|node| node.id > keep);
+    let count_up = |nodes: &[&NodeAnswer]| nodes.iter().filter(|node| node.alive).count();
+    let (up, up_before) = (count_up(&kept), count_up(&kept) + count_up(&removed));
+    if !force && up < up_before && (up < 3 || 2 * up <= kept.len()) {
+        return Err(Failure::Unconfirmed { keep, up });
+    }
+
     // Mark all nodes before waiting, so that no shard moves to a node that is about to leave.
-    for node in cluster.nodes.iter().filter(|node| node.id > keep && node.duty != NodeDuty::Leaving) {
-        client.remove_node(node.id).await?;
+    removed.sort_by_key(|node| node.alive);
+    for node in removed {
+        if force {
+            client.force_remove_node(node.id).await?
+        } else {
+            client.remove_node(node.id).await?
+        };
     }
 
     // Stopping a node while it is still listed would lose a replica.

@@ -15,6 +15,8 @@ mod stats;
 mod survival;
 mod tokens;
 
+use cells::{duration, or_nothing, pairs};
+use rendered::{Rendered, done};
 use reqwest::StatusCode;
 use tollgate_api::{
     AcquireAnswer, Algorithm, BucketAnswer, ClusterAnswer, Consistency, Health, HealthStatus, JoinTokenAnswer,
@@ -30,8 +32,6 @@ use super::subcommands::Command;
 use super::table;
 use crate::Error;
 use crate::reply::Reply;
-use cells::{duration, or_nothing, pairs};
-use rendered::{Rendered, done};
 
 /// Output of `command` for `reply`.
 pub(super) fn render(command: &Command, reply: &Reply, is_terminal: bool) -> Outcome {
@@ -241,6 +241,7 @@ fn cluster(arguments: &ClusterArguments, reply: &Reply, is_terminal: bool) -> Re
             let JoinTokenAnswer { token, .. } = reply.answer()?;
             Ok((format!("{token}\n"), Verdict::Yes))
         }
+        ClusterCommand::Wait { .. } => operations::waited(reply),
         ClusterCommand::Remove { id } => done(reply, &format!("node {id} will leave after its shards have moved")),
         ClusterCommand::Prune(arguments) => operations::pruned(arguments.keep, reply),
         ClusterCommand::Drain { id } => done(reply, &format!("node {id} is draining")),

@@ -10,11 +10,10 @@ use super::arguments::{
     ClusterCommand, LimitsArguments, LimitsCommand, ModeArguments, PeekArguments, RedisCommand, SettleArguments,
     SizingArguments, StatsArguments, TokensArguments, TokensCommand,
 };
-use super::examples;
 use super::failure::Failure;
 use super::job_arguments::{BatchesArguments, QueuesArguments, WorkersArguments};
-use super::limit_file;
 use super::provider_arguments::{ProvidersArguments, RoutesArguments, SecretsCommand};
+use super::{examples, limit_file};
 use crate::call::Call;
 
 /// The commands that call a node.
@@ -193,9 +192,10 @@ impl TokensArguments {
 impl ClusterArguments {
     fn to_call(&self) -> Call {
         match self.command() {
-            ClusterCommand::Show | ClusterCommand::Prune(_) => Call::cluster(),
+            ClusterCommand::Show | ClusterCommand::Prune(_) | ClusterCommand::Wait { .. } => Call::cluster(),
             ClusterCommand::Add { id, peer } => Call::add_node(&AddNodeRequest { id: *id, peer: peer.clone() }),
             ClusterCommand::Token => Call::make_join_token(),
+            ClusterCommand::Remove { id } if self.force => Call::force_remove_node(*id),
             ClusterCommand::Remove { id } => Call::remove_node(*id),
             ClusterCommand::Drain { id } => Call::drain_node(*id),
             ClusterCommand::Undrain { id } => Call::undrain_node(*id),

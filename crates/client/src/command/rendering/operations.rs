@@ -1,4 +1,4 @@
-//! Renders the output of `tollgate health --ready`, `backup`, `restore`, `limits put` and `cluster prune`.
+//! Renders the output of `tollgate health --ready`, `backup`, `restore`, `limits put`, `cluster prune` and `cluster wait`.
 
 use std::path::Path;
 
@@ -7,7 +7,7 @@ use tollgate_api::{Backup, RestoreAnswer};
 
 use super::rendered::{Rendered, done};
 use crate::Error;
-use crate::command::operations::surplus;
+use crate::command::operations::{surplus, weakness};
 use crate::command::outcome::Verdict;
 use crate::command::table;
 use crate::reply::Reply;
@@ -70,4 +70,11 @@ pub(super) fn pruned(keep: u64, reply: &Reply) -> Result<Rendered, Error> {
         [] => done(reply, &format!("no node above {keep} is left")),
         nodes => done(reply, &format!("would remove nodes {nodes:?}")),
     }
+}
+
+pub(super) fn waited(reply: &Reply) -> Result<Rendered, Error> {
+    Ok(match weakness(&reply.answer()?) {
+        None => ("every group survives the failure of a node\n".to_owned(), Verdict::Yes),
+        Some(weakness) => (format!("not redundant: {weakness}\n"), Verdict::No),
+    })
 }
