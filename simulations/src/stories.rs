@@ -3,6 +3,8 @@
 mod budget_failover;
 mod busy_inline;
 mod busy_quota;
+mod cancelled_removal;
+mod changing_limits;
 mod clean_restarts;
 mod counters;
 mod crashed_grants;
@@ -59,6 +61,7 @@ pub(crate) enum Story {
     InterruptedMoves,
     StaleLeases,
     QueuesAndClocks,
+    ChangingLimits,
     TwoTenants,
     SizeBounds,
     CleanRestarts,
@@ -102,6 +105,7 @@ impl Story {
             33 => Some(Self::InterruptedMoves),
             34 => Some(Self::StaleLeases),
             35 => Some(Self::QueuesAndClocks),
+            36 => Some(Self::ChangingLimits),
             29 => Some(Self::BusyQuota),
             39 => Some(Self::FloodedLimits),
             38 if seed / INTERVAL % 2 == 1 => Some(Self::Counters),
@@ -129,6 +133,9 @@ impl Story {
             Self::StaleLeases => (Layout::local(3), stale_leases::run),
             Self::QueuesAndClocks => (Layout::local(3), |stage, random| {
                 late_clocks::run(stage, random).and_then(|()| queue_order::run(stage, random))
+            }),
+            Self::ChangingLimits => (Layout::local(3), |stage, random| {
+                changing_limits::run(stage, random).and_then(|()| cancelled_removal::run(stage, random))
             }),
             Self::MixedLimits => (Layout::local(3), mixed_limits::run),
             Self::TwoTenants => (Layout::local(3), two_tenants::run),

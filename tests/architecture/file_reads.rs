@@ -21,7 +21,9 @@ const EXEMPT: &[&str] = &[
     // These read only files that Tollgate or the kernel wrote.
     "client::command::atomic_file",
     "daemon::audit_file",
+    "daemon::config_review",
     "daemon::copied_data",
+    "daemon::lost_member",
     "daemon::memory",
     "daemon::trust",
     "llm-proxy::ledger_file",

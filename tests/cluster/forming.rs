@@ -141,7 +141,7 @@ async fn nodes_that_all_come_back_at_new_addresses_are_ready_and_refill_nothing(
 async fn a_node_waits_for_the_number_of_one_that_was_just_removed() {
     let places = patient_places(4);
     let mut cluster = Cluster::of(&places[..3]).await;
-    let removal = cluster.call(1, reqwest::Method::DELETE, "/v1/cluster/nodes/3", json!(null)).await;
+    let removal = cluster.call(1, reqwest::Method::DELETE, "/v1/cluster/nodes/3?force=true", json!(null)).await;
     assert!(removal.status < 300, "{removal:?}");
     assert_eq!(cluster.ended(3, READY).await, Some(0));
 

@@ -93,6 +93,8 @@ fn a_new_configuration_restarts_the_pods_and_scaling_does_not() {
     let pod = |values| Manifests::render(&values).map(|manifests| manifests.pod_template().clone());
     let Some(before) = pod(json!({})) else { return };
     assert_eq!(pod(json!({"replicas": 5, "cluster": {"founded": true}})).as_ref(), Some(&before));
+    let forced = pod(json!({"force": true})).expect("helm is there");
+    assert_eq!([&before, &forced].map(|pod| pod.to_string().contains("--force")), [false, true]);
     let changed = pod(json!({"config": {"max_buckets": 5}})).expect("helm is there");
     assert_ne!(changed["spec"]["volumes"][0]["configMap"], before["spec"]["volumes"][0]["configMap"]);
 }

@@ -211,3 +211,26 @@ async fn size_bounds_are_restored_and_appear_in_a_backup_only_if_set() {
     assert_eq!(new.post("/v1/restore?replace=true", backup).await.status, 200);
     assert_eq!(new.get("/v1/sizing/bounds").await.body, old.get("/v1/sizing/bounds").await.body);
 }
+
+#[tokio::test]
+async fn a_restored_cluster_stays_closed_although_its_admin_token_has_expired_or_was_revoked() {
+    for is_revoked in [false, true] {
+        let (old, new) = (Node::start(), Node::start());
+        let admin = old.post("/v1/tokens", json!({"name": "root", "scopes": ["admin"]})).await.body;
+        if is_revoked {
+            run(&socket(&old), &format!("tokens revoke {}", admin["id"].as_str().expect("it has an ID")), 0);
+        }
+        let mut backup: Value = serde_json::from_str(&run(&socket(&old), "backup -", 0)).expect("it is JSON");
+        if !is_revoked {
+            backup["tokens"][0]["expires_ms"] = json!(admin["created_ms"]);
+        }
+        let file = old.home.path().join("backup.json");
+        std::fs::write(&file, backup.to_string()).expect("the folder is writable");
+
+        let restored = run(&new.url, &format!("restore {}", file.display()), 0);
+        assert!(restored.contains("tollgate tokens create") && !restored.contains("nothing to restore"), "{restored}");
+        assert_eq!(new.acquire("a").await.status, 401);
+        let token = run(&socket(&new), "tokens create --name admin --scope admin", 0);
+        run(&new.url, &format!("limits --token {}", token.trim()), 0);
+    }
+}

@@ -26,7 +26,7 @@ fn config_check_accepts_what_a_node_does_and_names_the_mistake_otherwise() {
         ("cluster: {pod_name: my-gate-11, nodes: {1: 'a:1'}}", "", 0, "node 12,"),
         ("cluster: {pod_name: gate-7f9c}", "", 2, "cluster.pod_name: must end in the pod's ordinal"),
         ("cluster: {pod_name: gate-0, node: 1}", "", 2, "cluster.pod_name: conflicts with `node`"),
-        ("cluster: {founded: true}", "", 2, "cluster.founded: requires another node"),
+        ("cluster: {founded: true}", "", 0, "node 1,"),
         ("cluster: {advertise: 'a:0'}", "", 2, "cluster.advertise: must have a port"),
         ("alerts: {runbook_url: wiki}", "", 2, "alerts.runbook_url: must be a URL"),
     ] {

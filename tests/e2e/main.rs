@@ -40,3 +40,5 @@ mod shards;
 mod size_bounds;
 mod stopping;
 mod text_files;
+mod waiting_requests;
+mod wrong_files;

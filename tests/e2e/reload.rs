@@ -109,7 +109,8 @@ async fn an_older_file_is_ignored_with_a_warning_unless_it_is_forced_and_limits_
 
 #[tokio::test]
 async fn an_older_file_does_not_set_providers_back() {
-    let file = |id| format!("providers: [{{id: {id}, kind: openai_compatible, base_url: 'http://127.0.0.1:1/v1'}}]");
+    let provider = |id| format!("{{id: {id}, kind: openai_compatible, base_url: 'http://127.0.0.1:1/v1'}}");
+    let file = |id| format!("providers: [{}, {}]", provider("both"), provider(id));
     let mut node = Home::with_config(&file("later")).start();
     node.until_logged("applied configured providers and routes");
     node.home.write_config(&file("earlier"));

@@ -34,6 +34,11 @@ fn listening(place: &Place) -> usize {
 #[tokio::test]
 async fn a_node_that_is_alone_opens_its_port_with_the_first_token() {
     let (mut cluster, places) = alone().await;
+
+    // Only the process that founds a cluster listens for the calls of an earlier one.
+    cluster.kill(1);
+    cluster.start(1);
+    cluster.ready().await;
     assert_eq!(listening(&places[0]), 1, "HTTP only");
     cluster.put_limit(1, "only", json!({"match": {"endpoint": "only"}, "rate": 3, "per": "1h"})).await;
     assert_eq!(cluster.acquire(1, "only", "a").await.status, 200);

@@ -317,6 +317,51 @@ async fn a_request_that_takes_long_is_refused_if_its_token_is_revoked_meanwhile(
 }
 
 #[tokio::test]
+async fn a_waiting_request_whose_token_is_revoked_or_expires_is_not_charged() {
+    let cluster = Cluster::of(&places(1)).await;
+    let url = &cluster.urls()[0];
+    cluster.put_limit(1, "slow", json!({"match": {"endpoint": "e"}, "rate": 1, "per": "20s"})).await;
+    cluster.put_limit(1, "daily", json!({"match": {"endpoint": "e"}, "rate": 10, "per": "1d"})).await;
+    let ask = async |path, token: &str, body| {
+        send(url, &[("authorization", &format!("Bearer {token}"))], Method::POST, path, body).await
+    };
+    assert_eq!(ask("/v1/acquire", "none", one()).await.status, 200);
+
+    let waiting = json!({"endpoint": "e", "wait_ms": 30_000});
+    let list = json!({"requests": [waiting]});
+    for (path, body) in [("/v1/acquire", &waiting), ("/v1/reserve", &waiting), ("/v1/acquire_many", &list)] {
+        let token = create(url, "", &["--name", "app", "--scope", "acquire"]);
+        let revoke = async {
+            tokio::time::sleep(Duration::from_millis(300)).await;
+            cluster.call(1, Method::DELETE, &format!("/v1/tokens/{}", id_of(&token)), Value::Null).await.status
+        };
+        let (response, revoked) = tokio::join!(ask(path, &token, body.clone()), revoke);
+        assert_eq!((response.status, revoked), (401, 204), "{path}");
+    }
+    let brief = cluster.post(1, "/v1/tokens", json!({"name": "brief", "scopes": ["acquire"], "ttl_ms": 1_000})).await;
+    assert_eq!(ask("/v1/acquire", brief.body["token"].as_str().expect("a secret"), waiting).await.status, 401);
+    let is_whole = async || cluster.get(1, "/v1/buckets/daily").await.body["remaining"] == 9;
+    until("only the first request counts", Duration::from_secs(10), is_whole).await;
+}
+
+#[tokio::test]
+async fn an_audit_file_that_cannot_be_written_shows_in_health_and_doctor_until_it_is_repaired() {
+    let folder = tempfile::tempdir().expect("a folder can be created");
+    let file = folder.path().join("unmounted/audit.jsonl");
+    let place = places(1).remove(0).with("TOLLGATE_AUDIT__FILE", file.to_str().expect("it is text"));
+    let cluster = Cluster::of(&[place]).await;
+    cluster.put_limit(1, "recorded", json!({"rate": 1, "per": "1s"})).await;
+    let audit = async || cluster.get(1, "/health").await.body["components"]["audit"].to_string();
+    until("health names the file", Duration::from_secs(30), async || audit().await.contains("audit.jsonl")).await;
+    let doctor = tollgate().args(["doctor", "--url", &cluster.urls()[0]]).output().expect("the binary starts");
+    assert!(String::from_utf8_lossy(&doctor.stdout).contains("audit.jsonl"), "{doctor:?}");
+
+    fs::create_dir(folder.path().join("unmounted")).expect("the folder is writable");
+    until("the node has recovered", Duration::from_secs(30), async || audit().await == "null").await;
+    assert!(fs::read_to_string(file).expect("it was written").contains("recorded"));
+}
+
+#[tokio::test]
 async fn a_token_for_one_prefix_changes_no_mode() {
     let cluster = Cluster::of(&places(1)).await;
     let url = &cluster.urls()[0];

@@ -77,7 +77,7 @@ pub use labels::{Grouping, Pattern, Patterns, Selector};
 pub use leader::{AcquireOrigin, Budget, Credit, DecisionMode, Leader, LeaderOptions};
 pub use limit::{Algorithm, BUDGET_UNITS, COST_UNIT, Consistency, Limit, LimitName, OnUnavailable, Scope};
 pub use limit_error::LimitError;
-pub use limits::{Limits, Matched, Selected};
+pub use limits::{Limits, MAX_LIMITS, Matched, Selected};
 pub use permits::PermitId;
 pub use planted::Planted;
 pub use region::Region;

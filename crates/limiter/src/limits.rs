@@ -12,6 +12,9 @@ use smallvec::SmallVec;
 use self::index::Index;
 use crate::{Algorithm, BucketId, Costs, Grouping, Key, Limit, LimitId, LimitName, Planted, Region};
 
+/// Maximum number of limits in a cluster.
+pub const MAX_LIMITS: usize = 10_000;
+
 /// Number of changes to retain. A shard that is further behind receives all limits.
 const REMEMBERED_CHANGES: usize = 1_024;
 

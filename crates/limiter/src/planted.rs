@@ -187,4 +187,14 @@ tollgate_planted_bugs::planted! {
     HomeShardsIgnored = "home-shards-ignored",
     /// Every request is admitted. The simulation plants this only for seeds divisible by 100.
     Canary = "canary",
+    /// A request that waits is judged by the limits that it matched when it arrived.
+    WaitersKeepOldLimits = "waiters-keep-old-limits",
+    /// A permit expires while the rest of its list waits.
+    PermitAgesInList = "permit-ages-in-list",
+    /// Cached denials stay valid after other parameters have moved an inline bucket.
+    DenialsOutliveMove = "denials-outlive-move",
+    /// A ban of another kind of algorithm resets the buckets.
+    BanRefills = "ban-refills",
+    /// A node leaves although its removal was cancelled.
+    CancelledNodeLeaves = "cancelled-node-leaves",
 }

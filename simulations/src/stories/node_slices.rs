@@ -36,7 +36,7 @@ fn lasting(random: &mut Random, units: u64) -> Algorithm {
 }
 
 pub(super) fn run(stage: &mut Stage, random: &mut Random) -> Result<(), Violation> {
-    let total = sliced("total", &["warm", "narrow"], lasting(random, LARGE_QUOTA));
+    let total = sliced("total", &["warm", "narrow", "own"], lasting(random, LARGE_QUOTA));
     for limit in [
         total.clone(),
         sliced("fast", &["warm"], per_second(1_000)),
@@ -44,11 +44,13 @@ pub(super) fn run(stage: &mut Stage, random: &mut Random) -> Result<(), Violatio
         sliced("quota", &["quota"], lasting(random, QUOTA)),
         Limit { scope: Scope::Region, ..limit("wide", &["warm"], per_second(100)) },
         Limit { scope: Scope::Region, ..limit("narrow", &["narrow"], per_second(2)) },
+        limit("own", &["own"], per_second(10)),
     ] {
         stage.put_limit(&limit)?;
     }
     until_led_at_home(stage)?;
     decide_locally(stage, random)?;
+    deny_across_regions(stage)?;
     ban(stage, total)?;
     lose_region(stage, random)
 }
@@ -60,14 +62,28 @@ fn decide_locally(stage: &mut Stage, random: &mut Random) -> Result<(), Violatio
     narrow.send(stage, &NODES, 40, 6_000);
     stage.pass(9_000);
 
-    let status = stage.call(1, async |node| node.bucket("total", "app", &BTreeMap::new()).await);
-    let charged = status.and_then(Result::ok).flatten().map_or(0, |status| LARGE_QUOTA - status.remaining);
+    let charged = charged(stage);
     let admitted = warm.admitted(&NODES) + narrow.admitted(&NODES);
     at_most("total, of the units that it was charged,", admitted, charged)?;
     exactly("unused units are returned", "charged units", charged, admitted)?;
     warm.check_warm(started + 2_000)?;
     [warm, narrow].into_iter().for_each(|load| load.finish(stage));
     Ok(())
+}
+
+/// Sends requests that a global limit denies a round trip after they have drawn from a slice, which may end meanwhile.
+fn deny_across_regions(stage: &mut Stage) -> Result<(), Violation> {
+    let (own, before) = (SteadyLoad::new("own"), charged(stage));
+    own.send(stage, &NODES, 10, 3_000);
+    stage.pass(8_000);
+    exactly("unused units are returned", "charged units", charged(stage) - before, own.admitted(&NODES))?;
+    own.finish(stage);
+    Ok(())
+}
+
+fn charged(stage: &mut Stage) -> u64 {
+    let status = stage.call(1, async |node| node.bucket("total", "app", &BTreeMap::new()).await);
+    status.and_then(Result::ok).flatten().map_or(0, |status| LARGE_QUOTA - status.remaining)
 }
 
 /// Checks that no node uses a slice after a change of its limit has returned.

@@ -18,21 +18,26 @@ pub use ledger::client::LedgerError;
 pub use ledger::writer::LedgerWriter;
 pub use node::author::acting_for;
 pub use node::dispatcher::PeerService;
+pub use node::fixed_settings::FixedSettings;
 pub use node::handle::{Definitions, Node, Slice};
 pub use node::identity::{IdentityError, NodeIdentity, cluster_of};
 pub use node::migration::is_unmigrated_cluster;
 pub use node::options::{Bootstrap, Link, MAX_JOB_GROUPS, NodeOptions, NotReady, StartError};
 pub use node::peer_calls::{PeerCalls, PeerMessage};
-pub use node::startup::{Startup, StartupWait};
+pub use node::startup::{AppliedConfig, FileReview, Startup, StartupWait};
 pub use node::status::{ClusterStatus, Fingerprint, NodeStatus, ShardStatus};
+pub use node::stored::StoredCluster;
 pub use tollgate_ledger::LedgerBatch;
 pub use tollgate_metadata::audit::{AuditEntry, AuditEvent, Author, BucketName};
 pub use tollgate_metadata::change::{ChangeError, ChangeFailure};
+pub use tollgate_metadata::condition::Unchanged;
+pub use tollgate_metadata::file_review;
 pub use tollgate_metadata::guard::{
     BreakerRecord, Guard, GuardChange, GuardEntry, GuardSubject, MAX_BREAKERS, ModeChoice, ModeRecord,
 };
 pub use tollgate_metadata::limit_files::LimitFile;
 pub use tollgate_metadata::location::Location;
+pub use tollgate_metadata::removal::RemovalRisk;
 pub use tollgate_metadata::size_overrides::{MAX_BOUNDED_LANES, SizeBounds};
 pub use tollgate_metadata::state::{Duty, MAX_LIMITS, MAX_NODES};
 pub use tollgate_metadata::survival::Survival;

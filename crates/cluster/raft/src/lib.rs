@@ -27,6 +27,7 @@ mod host;
 mod log_store;
 mod machine;
 mod network;
+pub mod offline;
 mod planted;
 mod plausible;
 mod receiving;

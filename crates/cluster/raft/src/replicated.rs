@@ -1,9 +1,8 @@
 //! A group's in-memory state. Openraft applies entries to it, and the rest of the node reads it.
 
-use std::io;
-use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
+use std::{io, mem};
 
 use bytes::Bytes;
 use openraft::EntryPayload;
@@ -31,6 +30,12 @@ struct Position<M: Machine> {
     arrival: Option<Arrival<M::Reading>>,
     #[serde(skip)]
     migration: Migration<M>,
+}
+
+/// Returns the machine in a snapshot, and the index of the first entry that it lacks.
+pub(crate) fn decode_snapshot<M: Machine>(snapshot: &[u8]) -> Result<(M, u64), DecodeError> {
+    let Position { machine, applied, .. } = Position::<M>::decode(snapshot, None)?;
+    Ok((machine, applied.map_or(0, |applied| applied.index + 1)))
 }
 
 /// The progress of a state's migration from [`encoding_3`].

@@ -6,8 +6,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use futures::future::BoxFuture;
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tollgate_limiter::{Matched, Planted, ShardId};
@@ -126,7 +125,7 @@ impl AllOrNone {
     }
 
     /// Refunds the units of an undelivered verdict.
-    async fn refund_verdict(&self, verdict: &Verdict) {
+    pub(crate) async fn refund_verdict(&self, verdict: &Verdict) {
         let refund = |part: &Part| Refund { receipt: part.receipt, hold: None };
         Box::pin(self.refunds.refund_parts(verdict.parts.iter().map(refund))).await;
     }

@@ -247,7 +247,7 @@ impl<'a> Batch<'a> {
         let mut judged = Vec::with_capacity(results.len());
         for result in results {
             match self.services.buckets.judge(result.matched.clone(), options, result.answer) {
-                Ok(next) => judged.push(LimitResult { drawn: result.drawn, ..next }),
+                Ok(next) => judged.push(LimitResult { drawn: result.drawn.clone(), ..next }),
                 Err(error) => {
                     self.services.degraded.refund_shares(&judged);
                     self.refund(results);

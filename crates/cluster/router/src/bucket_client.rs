@@ -265,7 +265,7 @@ impl BucketClient {
     /// Returns the units of a request that was not admitted to this node's slices.
     pub(crate) fn put_back(&self, results: &[LimitResult]) {
         for result in results {
-            result.drawn.inspect(|drawn| self.slices.put_back(result.matched.bucket, *drawn));
+            result.drawn.iter().for_each(|drawn| self.slices.put_back(result.matched.bucket, drawn));
         }
     }
 

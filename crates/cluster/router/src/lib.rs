@@ -21,6 +21,7 @@ pub mod node_slices;
 pub mod prefetching;
 pub mod recovery;
 pub mod refunds;
+pub mod rematching;
 pub mod remote_caller;
 pub mod renewer;
 pub mod request;

@@ -86,7 +86,7 @@ impl LimitResult {
         let status = match self.answer.outcome {
             Outcome::Admitted(status, _) => self.answer.held.and_then(|held| held.before).unwrap_or_else(|| {
                 let of_share = self.share.map(|receipt| receipt.units());
-                let of_slice = self.drawn.map(|_| self.matched.cost);
+                let of_slice = self.drawn.as_ref().map(|_| self.matched.cost);
                 let units = self.receipt().map(|receipt| receipt.units).or(of_share).or(of_slice).unwrap_or(0);
                 let remaining = status.remaining.saturating_add(units).min(status.limit);
                 let refill_ns = match (self.matched.limit.algorithm, self.receipt()) {

@@ -39,7 +39,7 @@ struct Entry {
 }
 
 /// Units that a request has taken from a slice.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct Drawn {
     entry: u64,
     draw: Draw,
@@ -106,9 +106,9 @@ impl NodeSlices {
     }
 
     /// Undoes the draw of a request that was not admitted.
-    pub(crate) fn put_back(&self, bucket: BucketId, drawn: Drawn) {
+    pub(crate) fn put_back(&self, bucket: BucketId, drawn: &Drawn) {
         if let Some(entry) = self.stripe(bucket).get_mut(&bucket).filter(|entry| entry.number == drawn.entry) {
-            entry.stock.put_back(drawn.draw);
+            entry.stock.put_back(&drawn.draw);
         }
     }
 
@@ -144,11 +144,15 @@ impl NodeSlices {
         for stripe in &self.stripes {
             stripe.lock().retain(|_, entry| {
                 let stays = is_open && !entry.is_revoked && !entry.stock.is_idle(now_ns) && is_wanted(&entry.matched);
-                entry.expire(if stays { now_ns } else { i64::MAX }, &mut due.refunds);
+                if !stays {
+                    entry.stock.end(now_ns);
+                }
+                entry.expire(if is_open { now_ns } else { i64::MAX }, &mut due.refunds);
                 if stays {
                     due.requests.extend(entry.request(now_ns, round_trip_ns));
                 }
-                stays
+                entry.is_revoked = !stays;
+                stays || !entry.stock.is_empty()
             });
         }
         due

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tollgate_bucket_actor::ShardSlot;
 use tollgate_limiter::{
-    BucketStatus, Costs, Key, LimitName, Limits, Matched, OnUnavailable, Receipt, Region, ShardId, Unit,
+    BucketStatus, Costs, Key, LimitName, Limits, Matched, OnUnavailable, Planted, Receipt, Region, ShardId, Unit,
 };
 use tollgate_peers::census::Census;
 use tollgate_peers::environment::Environment;
@@ -42,6 +42,7 @@ use crate::node_slices::NodeSlices;
 use crate::prefetching::Prefetching;
 use crate::recovery::Recovery;
 use crate::refunds::Refunds;
+use crate::rematching::LimitChanges;
 use crate::renewer::{RenewError, Renewer};
 use crate::request::{Request, ReserveOptions, ttl_ns};
 use crate::reservation::{Part, Reservation, UnitsSpent};
@@ -62,12 +63,16 @@ const TAKE_AWAY_ATTEMPTS: u32 = 10;
 /// A batch ends at about this many buckets, because it is sent without yielding.
 const MAX_BATCH_BUCKETS: usize = 1_024;
 
+/// Age up to which a permit needs no renewal before its response. It is no more than a network adds.
+const FRESH_PERMIT: Duration = Duration::from_millis(20);
+
 /// Dependencies of the router.
 pub struct RouterArgs {
     pub me: NodeId,
     /// Unique id of this node's current process.
     pub incarnation: u64,
     pub limits: Arc<ArcSwap<Limits>>,
+    pub limit_changes: Arc<LimitChanges>,
     /// One inbox per shard. Only those of shards that this node leads are served.
     pub inboxes: Arc<[Arc<Inbox>]>,
     pub slots: Arc<[Arc<ShardSlot>]>,
@@ -94,6 +99,7 @@ pub struct RouterArgs {
 /// Routes each request to the shards of its matching limits.
 pub struct Router {
     limits: Arc<ArcSwap<Limits>>,
+    limit_changes: Arc<LimitChanges>,
     denials: Arc<DenialCache>,
     shards: Arc<ShardClient>,
     refunds: Arc<Refunds>,
@@ -169,6 +175,7 @@ impl Router {
         let stopping = watch::Sender::new(false);
         Self {
             limits,
+            limit_changes: args.limit_changes,
             denials,
             shards,
 
@@ -325,7 +332,37 @@ impl Router {
             joins
         });
         let runs: Vec<_> = runs.map(|run| self.route_run(run)).collect();
-        Box::pin(async { join_in_turns(runs).await.into_iter().flatten().collect() })
+        Box::pin(async {
+            let started = Instant::now();
+            let mut verdicts: Vec<_> = join_in_turns(runs).await.into_iter().flatten().collect();
+            self.refresh_permits(requests, verdicts.iter_mut().collect(), started.elapsed()).await;
+            verdicts
+        })
+    }
+
+    /// Renews the permits of a list that has `waited` for one of its requests, because their lifetimes must count from
+    /// the response. A request whose permit has expired meanwhile is refunded and decided again.
+    pub async fn refresh_permits(
+        &self,
+        requests: &[Deferred<'_>],
+        verdicts: Vec<&mut Result<Verdict, AcquireError>>,
+        waited: Duration,
+    ) {
+        let may_wait = requests.len() > 1 && requests.iter().any(|deferred| !deferred.request.patience.is_zero());
+        if !may_wait || waited < FRESH_PERMIT || Planted::PermitAgesInList.is_made() {
+            return;
+        }
+        let refreshes =
+            requests.iter().zip(verdicts).map(|(deferred, verdict)| self.refresh(deferred.request, verdict));
+        join_all(refreshes.collect::<Vec<_>>()).await;
+    }
+
+    async fn refresh(&self, request: &Request<'_>, decided: &mut Result<Verdict, AcquireError>) {
+        let Some(verdict) = decided.as_ref().ok().filter(|verdict| verdict.permit_ttl().is_some()) else { return };
+        if self.renew(&verdict.reservation(0, request.costs)).await.is_err() {
+            self.all_or_none.refund_verdict(verdict).await;
+            *decided = self.acquire(&Request { patience: Duration::ZERO, ..*request }).await;
+        }
     }
 
     async fn route_run(&self, run: &[Deferred<'_>]) -> Vec<Result<Verdict, AcquireError>> {
@@ -353,7 +390,13 @@ impl Router {
     }
 
     async fn decide_request(&self, request: &Request<'_>, foreign: Option<&Region>) -> Result<Verdict, AcquireError> {
-        let mut decided = self.decide_matched(request, foreign).await;
+        let mut decided = if request.patience.is_zero() {
+            self.decide_matched(request, foreign).await
+        } else {
+            let attempt =
+                |patience| async move { self.decide_matched(&Request { patience, ..*request }, foreign).await };
+            self.limit_changes.follow(&self.limits, request, attempt).await
+        };
         self.degraded.persist(std::slice::from_mut(&mut decided)).await;
         Ok(self.completed(request, decided?).await)
     }

@@ -13,11 +13,6 @@ const MAGIC: [u8; 8] = *b"tollkey?";
 /// Length of a claim in this version of the protocol.
 pub(crate) const CLAIM_BYTES: usize = MAGIC.len() + 4 + 8 + 1 + 16 + 8;
 
-/// Returns whether a connection's first bytes start a handshake that uses a cluster key or join token.
-pub fn begins_handshake(bytes: &[u8]) -> bool {
-    bytes.windows(MAGIC.len()).any(Claim::is_begun)
-}
-
 /// Identifies the credential that a node claims to hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Claim {

@@ -21,7 +21,6 @@ mod transport;
 
 pub use address::AddressError;
 pub use calls::{CallError, Calls, CallsOptions, Handler};
-pub use claim::begins_handshake;
 pub use cluster_key::{ClusterKey, ClusterKeys, JoinToken, KeyError};
 pub use hello::PROTOCOL_VERSION;
 pub use memory::{MemoryNetwork, MemoryTransport};
@@ -29,7 +28,8 @@ pub use node::{ClusterId, Instance, Introduction, NodeId};
 pub use question::Introduced;
 pub use refusal::HelloRefusal;
 pub use tcp::{
-    BindError, Gatekeeper, PeerCertificates, PeerTrust, ProbeError, TcpOptions, TcpTransport, Welcome, join, probe,
+    BindError, CallerPort, ForeignCaller, Gatekeeper, PeerCertificates, PeerTrust, ProbeError, TcpOptions,
+    TcpTransport, Welcome, join, probe,
 };
 pub use transport::{Inbound, PeerAddress, Received, Transport};
 

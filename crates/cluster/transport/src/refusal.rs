@@ -77,11 +77,14 @@ pub enum HelloRefusal {
     /// The join token has expired or was used by another node.
     #[error("the join token has expired or was already used: create a new one with `tollgate cluster token`")]
     TokenSpent,
+    /// The peer has neither data nor a key, and asks which cluster is calling.
+    #[error("peer has started on an empty data directory: remove it from the cluster, and start it with --join")]
+    NoData,
 }
 
 impl HelloRefusal {
     #[cfg(test)]
-    const ALL: [Self; 16] = [
+    const ALL: [Self; 17] = [
         Self::NotANode,
         Self::OtherProtocol { theirs: PROTOCOL_VERSION },
         Self::OtherCluster,
@@ -98,6 +101,7 @@ impl HelloRefusal {
         Self::NoCertificates,
         Self::OtherCertificate,
         Self::TokenSpent,
+        Self::NoData,
     ];
 
     /// Returns the wire code. Never change or reuse a code.
@@ -119,6 +123,7 @@ impl HelloRefusal {
             Self::NoCertificates => 14,
             Self::OtherCertificate => 15,
             Self::TokenSpent => 16,
+            Self::NoData => 17,
         }
     }
 
@@ -140,6 +145,7 @@ impl HelloRefusal {
             14 => Self::NoCertificates,
             15 => Self::OtherCertificate,
             16 => Self::TokenSpent,
+            17 => Self::NoData,
             _ => Self::NotANode,
         }
     }

@@ -31,6 +31,12 @@ pub trait Transport: Send + Sync + 'static {
 
     /// Returns why the peer rejected the last connection attempt, or `None` if it accepted or was unreachable.
     fn refusal(&self, peer: NodeId) -> Option<HelloRefusal>;
+
+    /// Returns whether the peer has accepted this node's connection, but has not connected back. A transport without
+    /// connections never knows that.
+    fn is_one_way(&self, _peer: NodeId) -> bool {
+        false
+    }
 }
 
 /// A peer's address and expected identity.

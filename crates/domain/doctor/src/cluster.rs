@@ -23,7 +23,7 @@ pub(crate) fn nodes(facts: &Facts) -> DoctorCheck {
             ),
             MissingReason::Timeout => (
                 "did not respond in time, and not checked",
-                "Retry if the node is starting. Otherwise check its log, CPU load and disk.",
+                "Retry if the node is starting. Otherwise check its log, CPU load and disk, and that its peer address in `tollgate cluster` is reachable.",
             ),
             MissingReason::OlderVersion => continue,
         };
@@ -32,6 +32,9 @@ pub(crate) fn nodes(facts: &Facts) -> DoctorCheck {
     for (id, node) in &facts.nodes {
         for (component, detail) in &node.impaired {
             findings.add(Error, Some(*id), &format!("{component}: {detail}"), component_advice(component));
+        }
+        for problem in &node.ignored_settings {
+            findings.add(Warning, Some(*id), problem, "Correct the node's configuration, then reload or restart it.");
         }
     }
     for node in facts.cluster.nodes.iter().filter(|node| node.duty == NodeDuty::Draining) {
@@ -48,6 +51,7 @@ fn component_advice(component: &str) -> &'static str {
         "memory" => "Raise `max_buckets` or `max_memory`, or add nodes. See `no_room` in the runbook.",
         "redis" => "Check the `redis` settings and the server. See `redis_unavailable` in the runbook.",
         "jobs" => "Restore the nodes that are down, and check `tollgate workers`.",
+        "audit" => "Make `audit.file` writable. The node then adds the entries that the cluster still has.",
         _ => "Run `tollgate health` against the node, and read its log.",
     }
 }

@@ -51,6 +51,9 @@ pub struct NodeFacts {
     pub access: Access,
     /// The result of connecting to each alert receiver.
     pub receivers: BTreeMap<String, Result<(), String>>,
+    /// The parts of the node's configuration that are not in effect, each with its reason.
+    #[serde(default)]
+    pub ignored_settings: Vec<String>,
 }
 
 /// A file system's kind and space.

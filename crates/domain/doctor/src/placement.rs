@@ -79,9 +79,8 @@ fn advice(nodes: &[NodeAnswer], survives: &SurvivalAnswer) -> &'static str {
     }
 }
 
-/// Returns two names that differ only in case or punctuation.
+/// Returns two names that are probably meant to be one.
 fn lookalikes<'a>(names: &BTreeSet<&'a str>) -> Option<(&'a str, &'a str)> {
-    let plain = |name: &str| name.replace(['-', '_', '.'], "").to_lowercase();
     let mut pairs = names.iter().flat_map(|first| names.iter().map(move |second| (*first, *second)));
-    pairs.find(|(first, second)| first < second && plain(first) == plain(second))
+    pairs.find(|(first, second)| first < second && tollgate_text::is_lookalike(first, second))
 }

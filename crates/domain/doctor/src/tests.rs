@@ -18,6 +18,7 @@ fn healthy() -> Facts {
     let node = NodeFacts {
         version: "1.0.0".to_owned(),
         impaired: BTreeMap::new(),
+        ignored_settings: Vec::new(),
         disk: disk(FileSystem::Persistent, 79),
         sync: Ok(10 * MS),
         deadline: 100 * MS,

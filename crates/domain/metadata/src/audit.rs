@@ -66,7 +66,7 @@ pub enum AuditEvent {
     NodeExpected(NodeId, String),
     /// A node's removal started.
     NodeRemoved(NodeId),
-    /// A node's drain started (`true`) or ended (`false`).
+    /// A node's drain started (`true`), or its drain or removal was ended (`false`).
     NodeDrained(NodeId, bool),
     /// A single-use join token was created.
     JoinTokenMade(u128),
@@ -178,6 +178,7 @@ impl Before {
             Change::UseJoinToken(used) => AuditEvent::NodeJoined(used.token, used.instance),
             Change::AddNode(node, peer) => AuditEvent::NodeExpected(*node, peer.clone()),
             Change::RemoveNode(node) => AuditEvent::NodeRemoved(*node),
+            Change::CancelRemoval(node) => AuditEvent::NodeDrained(*node, false),
             Change::SetDraining(node, draining) => AuditEvent::NodeDrained(*node, *draining),
             Change::AddToken(id, token) => AuditEvent::TokenMade(id.clone(), token.name.clone(), token.scopes),
             Change::RevokeToken(id) => {

@@ -110,6 +110,9 @@ pub enum ChangeFailure {
     /// A member may not be able to decode a regional limit. This is never sent to another node.
     #[error("`scope: region` requires every node to run a version that supports it")]
     OlderRegionPeer,
+    /// A member may not be able to decode the cancellation of a removal. This is never sent to another node.
+    #[error("the node is leaving, and cancelling that requires every node to run a version that supports it")]
+    OlderRemovalPeer,
 }
 
 /// Converts the result of a rejected change into an error.

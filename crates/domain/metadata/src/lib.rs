@@ -5,6 +5,8 @@
 
 pub mod audit;
 pub mod change;
+pub mod condition;
+pub mod file_review;
 pub mod guard;
 pub mod handovers;
 mod header;
@@ -12,11 +14,13 @@ pub mod home_shards;
 mod identity;
 pub mod inline_limits;
 pub mod join_tokens;
+mod keep_buckets;
 pub mod limit_files;
 pub mod location;
 pub mod moves;
 pub mod placement;
 pub mod provider_change;
+pub mod removal;
 pub mod revocations;
 pub mod size_overrides;
 mod spread;

@@ -104,7 +104,7 @@ impl LimitFiles {
 }
 
 /// True if `held` equals `written`, ignoring load scaling and the parameters that a ban preserves.
-fn holds_as(written: &Limit, held: &Limit) -> bool {
+pub(crate) fn holds_as(written: &Limit, held: &Limit) -> bool {
     let uncut = held.clone().at_load(1_000);
     written.clone().in_place_of(&uncut) == uncut
 }

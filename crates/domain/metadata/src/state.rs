@@ -6,6 +6,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use tollgate_alerts::{Applied as Ledgered, Entry, Ledger, Silence};
 use tollgate_auth::{Token, Tokens};
+pub use tollgate_limiter::MAX_LIMITS;
 use tollgate_limiter::{Limit, LimitName, Limits, Planted, ShardId};
 use tollgate_llm::Catalog;
 
@@ -17,13 +18,10 @@ use crate::header::Header;
 pub use crate::identity::Identity;
 use crate::inline_limits::{InlineLimitUse, InlineLimits};
 use crate::join_tokens::{JoinTokenUse, UsedJoinTokens};
-use crate::limit_files::{LimitFile, LimitFiles};
+use crate::limit_files::{LimitFile, LimitFiles, holds_as};
 use crate::location::Location;
 use crate::provider_change::{ProviderChange, Refusal};
 use crate::topology::Topology;
-
-/// Maximum number of limits in a cluster. Every request is matched against all of them.
-pub const MAX_LIMITS: usize = 10_000;
 
 /// Maximum number of nodes in a cluster. Each node connects to all others.
 pub const MAX_NODES: usize = 64;
@@ -112,6 +110,8 @@ pub enum Change {
     Signed(Box<Signed>),
     /// Announces the location of the member with this data directory. This is part of encoding extension 7.
     Locate { node: NodeId, instance: u128, location: Location },
+    /// Makes a leaving node serve again. This is encoding extension 8.
+    CancelRemoval(NodeId),
 }
 
 impl Change {
@@ -128,6 +128,7 @@ impl Change {
             | Self::Locate { .. }
             | Self::AddNode(..)
             | Self::RemoveNode(_)
+            | Self::CancelRemoval(_)
             | Self::SetDraining(..)
             | Self::PutSilence(..)
             | Self::EndSilence(..)
@@ -228,6 +229,7 @@ impl ClusterState {
             | Change::Locate { .. }
             | Change::AddNode(..)
             | Change::RemoveNode(_)
+            | Change::CancelRemoval(_)
             | Change::SetDraining(..)
             | Change::PutSilence(..)
             | Change::EndSilence(..)
@@ -239,32 +241,6 @@ impl ClusterState {
             | Change::NoteReset(_)
             | Change::NoteJoinToken(_)
             | Change::Guard(GuardEntry::Breaker { .. } | GuardEntry::Sizes { .. } | GuardEntry::Bounds { .. }) => false,
-        }
-    }
-
-    /// Preserves the order of each limit's `by` if its labels are unchanged, because bucket keys depend on that order.
-    /// The leader calls this before it proposes the change, so that all versions apply the entry identically.
-    pub fn keep_label_order(&self, change: &mut Change) {
-        let keep = |limit: &mut Limit| {
-            if let Some((_, present)) = self.limits.get(limit.name.as_str()) {
-                order_labels_like(limit, present);
-            }
-        };
-        if let Change::Signed(signed) = change {
-            self.keep_label_order(&mut signed.change);
-        } else if let Change::PutLimit(limit) = change {
-            keep(limit);
-        } else if let Change::ApplyFile(node, file) = change {
-            for limit in &mut file.limits {
-                // An unedited limit must match its recorded form, or it would undo later changes made through the API.
-                let recorded = self.files.recorded(*node, &limit.name);
-                if let Some(recorded) = recorded {
-                    order_labels_like(limit, recorded);
-                }
-                if recorded != Some(limit) {
-                    keep(limit);
-                }
-            }
         }
     }
 
@@ -322,6 +298,23 @@ impl ClusterState {
     /// Returns whether a node has applied its configuration file before.
     pub fn has_file_of(&self, node: NodeId) -> bool {
         self.files.has(node)
+    }
+
+    /// Returns a limit of a node's last applied configuration file.
+    pub(crate) fn in_file(&self, node: NodeId, name: &LimitName) -> Option<&Limit> {
+        self.files.recorded(node, name)
+    }
+
+    /// Returns the limits of a node's last applied configuration file that still exist.
+    pub fn limits_of_file(&self, node: NodeId) -> impl Iterator<Item = &Limit> {
+        let existing = self.files.names(node).filter(|name| self.limits.get(name.as_str()).is_some());
+        existing.filter_map(move |name| self.files.recorded(node, name))
+    }
+
+    /// Returns whether a limit is as a node's last applied configuration file defines it.
+    pub fn enforces_file(&self, node: NodeId, name: &LimitName) -> bool {
+        let both = self.in_file(node, name).zip(self.limits.get(name.as_str()));
+        both.is_some_and(|(written, (_, held))| holds_as(written, held))
     }
 
     /// Returns the limit names in a node's last applied configuration file.
@@ -406,6 +399,7 @@ impl ClusterState {
             Change::Locate { node, instance, location } => self.locate(*node, *instance, location),
             Change::AddNode(node, peer) => self.add_node(*node, peer),
             Change::RemoveNode(node) => self.set_duty(*node, Duty::Leaving),
+            Change::CancelRemoval(node) => self.cancel_removal(*node),
             Change::SetDraining(node, true) => self.set_duty(*node, Duty::Draining),
             Change::SetDraining(node, false) => self.set_duty(*node, Duty::Serving),
             Change::Guard(entry) => {
@@ -549,7 +543,19 @@ impl ClusterState {
         }
     }
 
+    fn cancel_removal(&mut self, node: NodeId) -> Applied {
+        let Some(member) = self.nodes.get_mut(&node) else { return Applied::UnknownNode };
+        if !Planted::CancelledNodeLeaves.is_made() {
+            member.duty = Duty::Serving;
+        }
+        Applied::Done
+    }
+
     fn forget(&mut self, node: NodeId) -> Applied {
+        // The removal was cancelled after the leader had planned this entry.
+        if self.staying().contains(&node) {
+            return Applied::Superseded;
+        }
         self.files.forget(node);
         self.header.topology.forget(node);
         if self.nodes.remove(&node).is_some() { Applied::Done } else { Applied::UnknownNode }
@@ -599,13 +605,6 @@ impl ClusterState {
     }
 }
 
-/// Reorders `by` to match `model`, if both have the same labels.
-fn order_labels_like(limit: &mut Limit, model: &Limit) {
-    if limit.by.len() == model.by.len() && model.by.iter().all(|label| limit.by.contains(label)) {
-        limit.by.clone_from(&model.by);
-    }
-}
-
 impl fmt::Display for Command {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -627,6 +626,7 @@ impl fmt::Display for Change {
             Self::Locate { node, location, .. } => write!(f, "set the location of node {node} to {location}"),
             Self::AddNode(node, _) => write!(f, "add node {node}"),
             Self::RemoveNode(node) => write!(f, "remove node {node}"),
+            Self::CancelRemoval(node) => write!(f, "cancel the removal of node {node}"),
             Self::SetDraining(node, true) => write!(f, "drain node {node}"),
             Self::SetDraining(node, false) => write!(f, "end the drain of node {node}"),
             Self::PutSilence(..) => f.write_str("put a silence"),
@@ -758,7 +758,7 @@ mod tests {
             let mut state = ClusterState::default();
             state.apply(&file(1, &[by(&["org", "user"])]));
             let before = key(&state);
-            state.keep_label_order(&mut change);
+            state.keep_buckets(&mut change);
             state.apply(&new(change.clone()));
             let (_, held) = state.limits().get("a").expect("it is there");
             assert_eq!((key(&state) == before, state.is_from_file(held)), (keeps_buckets, is_from_file), "{change:?}");
@@ -769,7 +769,7 @@ mod tests {
     fn a_file_with_reordered_labels_that_is_applied_again_undoes_no_call() {
         let apply_reordered = |state: &mut ClusterState| {
             let mut change = Change::ApplyFile(1, vec![by(&["user", "org"])].into());
-            state.keep_label_order(&mut change);
+            state.keep_buckets(&mut change);
             state.apply(&new(change));
         };
         for (call, held) in [(delete("a"), None), (put(by(&["user"])), Some(by(&["user"])))] {
@@ -905,6 +905,42 @@ mod tests {
             assert_eq!(state.apply(&command), expected, "step {step}: {command}");
         }
         assert_eq!(state.staying(), BTreeSet::from([1]));
+    }
+
+    #[test]
+    fn a_cancelled_removal_keeps_the_node_even_if_its_last_step_was_planned() {
+        let mut state = founded([1, 2]);
+        for (command, expected) in [
+            (new(Change::RemoveNode(2)), Applied::Done),
+            (new(Change::CancelRemoval(2)), Applied::Done),
+            (Command::Forget(2), Applied::Superseded),
+            (new(Change::CancelRemoval(3)), Applied::UnknownNode),
+        ] {
+            assert_eq!(state.apply(&command), expected, "{command}");
+        }
+        assert_eq!(state.staying(), BTreeSet::from([1, 2]));
+    }
+
+    #[test]
+    fn a_ban_keeps_the_algorithm_and_an_unedited_one_undoes_no_call() {
+        let quota = tollgate_limiter::Quota::new(3, 1_000).expect("a legal quota");
+        let window = Limit { algorithm: Algorithm::SlidingWindow(quota), ..limit("a", 1) };
+        let ban = Limit { is_ban: true, ..limit("a", 1) };
+        let ban_by_file = Change::ApplyFile(1, vec![ban.clone()].into());
+        let mut state = ClusterState::default();
+        state.apply(&file(1, std::slice::from_ref(&window)));
+        for (mut change, expected) in [
+            (Change::PutLimit(ban), (true, window.algorithm)),
+            (Change::PutLimit(window.clone()), (false, window.algorithm)),
+            (ban_by_file.clone(), (true, window.algorithm)),
+            (Change::PutLimit(limit("a", 7)), (false, limit("a", 7).algorithm)),
+            (ban_by_file, (false, limit("a", 7).algorithm)),
+        ] {
+            state.keep_buckets(&mut change);
+            state.apply(&new(change.clone()));
+            let (_, held) = state.limits().get("a").expect("it is there");
+            assert_eq!((held.is_ban, held.algorithm), expected, "{change}");
+        }
     }
 
     #[test]

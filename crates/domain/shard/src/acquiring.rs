@@ -2,14 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use crate::Shard;
+use tollgate_limiter::{Algorithm, BucketId, BucketStatus, Decision, DecisionMode, Planted, Receipt, ShardTime};
+
 use crate::holds::{HoldId, HoldKind};
 use crate::leading::{Context, Leading};
 use crate::pending::Pending;
 use crate::queues::{Place, Queues, Turn};
 use crate::request::{Acquire, Answer, Held, Outcome};
 use crate::waiter::Waiter;
-use tollgate_limiter::{Algorithm, BucketId, BucketStatus, Decision, DecisionMode, Planted, Receipt, ShardTime};
+use crate::{Effect, Shard};
 
 impl<W: Waiter> Shard<W> {
     /// Returns a bucket's units that count as taken but may become free: current and future holds, and the units
@@ -61,7 +62,7 @@ impl<W: Waiter> Shard<W> {
         }
 
         let before = pending.acquire.hold.and_then(|_| pending.status_before(leading, place));
-        let decision = leading.decide(pending.mode, &pending.ask(place.units), pending.origin);
+        let decision = self.decide_and_invalidate(leading, &pending, place);
         if matches!(decision, Decision::Denied(_)) && pending.acquire.patience_ns > 0 {
             self.longest_queue = self.longest_queue.max(place.requests + 1);
         }
@@ -112,6 +113,18 @@ impl<W: Waiter> Shard<W> {
                 self.deny(leading, Pending { permit: None, ..pending }, status);
             }
         }
+    }
+
+    /// Decides a request. If its parameters move an inline bucket, the denials that other nodes have cached under the
+    /// old parameters become invalid.
+    fn decide_and_invalidate(&mut self, leading: &mut Leading<'_>, pending: &Pending<W>, place: Place) -> Decision {
+        let from = leading.leader.location(pending.acquire.bucket);
+        let decision = leading.decide(pending.mode, &pending.ask(place.units), pending.origin);
+        let has_moved = leading.leader.location(pending.acquire.bucket) != from;
+        if has_moved && !Planted::DenialsOutliveMove.is_made() && self.remotely_cached.came_back(from, leading.now) {
+            self.effects.push(Effect::InvalidateDenials(from));
+        }
+        decision
     }
 
     /// True if a request is denied only because earlier ones wait for a grant. It must not overtake them, so it waits

@@ -57,6 +57,11 @@ impl<W: Waiter> Shard<W> {
             Phase::Leading(leader) if self.waiting.is_empty_at(ask.bucket) => leader,
             _ => return Decision::Wait(None),
         };
+        // Only a step can invalidate the denials of an inline bucket that moves.
+        if self.remotely_cached.is_any(now) && leader.location(ask.bucket) != ask.bucket {
+            return Decision::Wait(None);
+        }
+
         let buckets = leader.buckets();
         let mut decision = leader.decide_in(mode, state, now, ask, origin);
         if buckets > UNSWEPT_BUCKETS {

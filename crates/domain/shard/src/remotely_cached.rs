@@ -36,6 +36,12 @@ impl RemotelyCachedDenials {
         self.until.get(&(bucket.key, bucket.limit)).copied().max(self.others_until) > Some(now)
     }
 
+    /// Returns whether another node may have a valid denial of any bucket.
+    #[inline]
+    pub(crate) fn is_any(&self, now: ShardTime) -> bool {
+        !self.until.is_empty() || self.others_until > Some(now)
+    }
+
     /// Returns the tracked buckets with this key. An inline key has one for each set of parameters.
     pub(crate) fn with_key(&self, key: Key) -> impl Iterator<Item = BucketId> {
         let denials = self.until.range((key, LimitId(0))..=(key, LimitId(u64::MAX)));

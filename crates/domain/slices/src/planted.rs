@@ -7,4 +7,6 @@ tollgate_planted_bugs::planted! {
     ReturnsUsedUnits = "returns-used-units",
     /// A node requests the next slice only after the last one has ended.
     NoPrefetch = "no-prefetch",
+    /// A slice is refunded without the units of requests that another limit denies afterwards.
+    IgnoresOpenDraws = "ignores-open-draws",
 }

@@ -1,5 +1,7 @@
 //! A node's slices of one bucket. They overlap in time, so that no request waits for the next one.
 
+use std::sync::Arc;
+
 use crate::{LEAST_REQUESTS, PERIOD_NS, PROBE_INTERVAL_NS, Planted, Settlement, expiry, scaled};
 
 /// Number of requests after which a bucket gets slices.
@@ -16,6 +18,9 @@ const MIN_LEAD_NS: i64 = 50_000_000;
 
 /// Number of consecutive slices that may expire in transit before orders pause. A window's end can cause two.
 const MAX_EXPIRED: u32 = 3;
+
+/// Maximum time that an ended slice waits for its open draws, in nanoseconds. Its refund must still arrive in time.
+const MAX_OPEN_NS: i64 = 5_000_000_000;
 
 /// The slices of one bucket, and the demand for them. `T` is the receipt that refunds a slice.
 #[derive(Debug)]
@@ -44,13 +49,16 @@ struct Slice<T> {
     left: u64,
     ends: i64,
     receipt: T,
+    /// Shared with each open [`Draw`].
+    draws: Arc<()>,
 }
 
-/// Units taken from a [`Stock`].
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+/// Units taken from a [`Stock`]. The draw is open, and can be undone, until it is dropped.
+#[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Draw {
     slice: u64,
     units: u64,
+    _open: Arc<()>,
 }
 
 /// The need for another slice.
@@ -108,11 +116,11 @@ impl<T> Stock<T> {
 
         let slice = self.slices.iter_mut().find(|slice| now < slice.ends && cost <= slice.left)?;
         slice.left -= cost;
-        Some(Draw { slice: slice.number, units: cost })
+        Some(Draw { slice: slice.number, units: cost, _open: Arc::clone(&slice.draws) })
     }
 
-    /// Undoes the draw of a request that was not admitted. If its slice has ended, the units stay spent.
-    pub fn put_back(&mut self, draw: Draw) {
+    /// Undoes the draw of a request that was not admitted. If its slice has ended, the units join that slice's refund.
+    pub fn put_back(&mut self, draw: &Draw) {
         if let Some(slice) = self.slices.iter_mut().find(|slice| slice.number == draw.slice) {
             slice.left += draw.units;
             debug_assert!(slice.left <= slice.units, "a draw was undone twice");
@@ -136,7 +144,7 @@ impl<T> Stock<T> {
         let margin_ns = self.latency_ns.max(round_trip_ns.saturating_mul(2));
         let lead_ns = self.latency_ns.saturating_add(margin_ns).saturating_add(MIN_LEAD_NS);
         let order = Order { cost: self.last_cost, lead_ns, rate: self.demand.max(self.demand_before) };
-        let usable = || self.slices.iter().filter(|slice| slice.left >= order.cost);
+        let usable = || self.slices.iter().filter(|slice| slice.left >= order.cost && now < slice.ends);
         let lasting = usable().filter(|slice| slice.ends.saturating_sub(now) > lead_ns);
         let lasting = lasting.fold(0_u64, |sum, slice| sum.saturating_add(slice.left));
         let most = if Planted::NoPrefetch.is_made() { 1 } else { MAX_SLICES };
@@ -158,7 +166,7 @@ impl<T> Stock<T> {
         let Delivery { units, ttl_ns, receipt } = delivery;
         let ends = expiry(sent, ttl_ns);
         self.deliveries += 1;
-        self.slices.push(Slice { number: self.deliveries, units, left: units, ends, receipt });
+        self.slices.push(Slice { number: self.deliveries, units, left: units, ends, receipt, draws: Arc::default() });
 
         self.probed(sent, now);
         self.expired_in_transit = if ends <= now { self.expired_in_transit.saturating_add(1) } else { 0 };
@@ -172,9 +180,25 @@ impl<T> Stock<T> {
         self.orders_from = Some(now.saturating_add(PERIOD_NS));
     }
 
-    /// Removes the slices that have expired at `now`, and returns those with unused units.
+    /// Ends all slices at `now`.
+    pub fn end(&mut self, now: i64) {
+        self.slices.iter_mut().for_each(|slice| slice.ends = slice.ends.min(now));
+    }
+
+    /// Returns whether no slice is left, not even an ended one.
+    pub fn is_empty(&self) -> bool {
+        self.slices.is_empty()
+    }
+
+    /// Removes the slices that have ended at `now`, and returns those with unused units.
+    ///
+    /// A slice is refunded only once, so it stays while another limit may still deny a request that has drawn from it.
     pub fn expire(&mut self, now: i64) -> Vec<Settlement<T>> {
-        let expired = self.slices.extract_if(.., |slice| slice.ends <= now).filter(|slice| slice.left > 0);
+        let is_due = |slice: &mut Slice<T>| {
+            let is_open = Arc::strong_count(&slice.draws) > 1 && !Planted::IgnoresOpenDraws.is_made();
+            slice.ends.saturating_add(if is_open { MAX_OPEN_NS } else { 0 }) <= now
+        };
+        let expired = self.slices.extract_if(.., is_due).filter(|slice| slice.left > 0);
         let settlement = |Slice { units, left, receipt, .. }| {
             let used = if Planted::ReturnsUsedUnits.is_made() { 0 } else { units - left };
             Settlement { reservation: receipt, used }
@@ -264,13 +288,25 @@ mod tests {
         let mut stock = holding(5);
         let [first, second] = [2, 3].map(|cost| stock.draw(100 * MS, cost).expect("the slice has five units"));
         assert_eq!(stock.draw(100 * MS, 1), None);
-        stock.put_back(first);
+        stock.put_back(&first);
+        drop(first);
         assert_eq!(stock.units(), 2);
 
         stock.delivered(300 * MS, 380 * MS, Delivery { units: 7, ttl_ns: 400 * MS, receipt: () });
-        stock.expire(400 * MS);
-        stock.put_back(second);
+        assert_eq!(stock.expire(400 * MS), [], "the second request is undecided");
+        stock.put_back(&second);
+        drop(second);
+        assert_eq!(stock.expire(400 * MS), [Settlement { reservation: (), used: 0 }]);
         assert_eq!(stock.units(), 7);
+    }
+
+    #[test]
+    fn an_open_draw_delays_a_refund_only_for_a_bounded_time() {
+        let mut stock = holding(5);
+        let _open = stock.draw(100 * MS, 2);
+        stock.end(200 * MS);
+        assert_eq!((stock.draw(200 * MS, 1), stock.expire(200 * MS + MAX_OPEN_NS - 1)), (None, Vec::new()));
+        assert_eq!(stock.expire(200 * MS + MAX_OPEN_NS), [Settlement { reservation: (), used: 2 }]);
     }
 
     #[test]

@@ -924,13 +924,14 @@ def add_node(id: int, peer: str) -> Call[ClusterAnswer]:
     return Call("POST", "/v1/cluster/nodes", ClusterAnswer, body=present({"id": id, "peer": peer}), idempotent=True)
 
 
-def remove_node(id: int) -> Call[ClusterAnswer]:
+def remove_node(id: int, *, force: Optional[bool] = None) -> Call[ClusterAnswer]:
     """Removes a node.
 
     Args:
         id: ID of the node
+        force: Confirms a removal that costs the quorum or the last redundancy
     """
-    return Call("DELETE", path("/v1/cluster/nodes/{}", id), ClusterAnswer)
+    return Call("DELETE", path("/v1/cluster/nodes/{}", id), ClusterAnswer, query=present({"force": force}))
 
 
 def drain_node(id: int) -> Call[ClusterAnswer]:
@@ -943,7 +944,7 @@ def drain_node(id: int) -> Call[ClusterAnswer]:
 
 
 def undrain_node(id: int) -> Call[ClusterAnswer]:
-    """Stops draining a node.
+    """Stops draining a node, or cancels its removal.
 
     Args:
         id: ID of the node

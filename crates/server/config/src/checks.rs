@@ -42,6 +42,15 @@ pub(super) fn in_range<T: Bound>(field: &str, value: &T, range: &RangeInclusive<
     }
 }
 
+/// Checks the number of entries in a list or map.
+pub(super) fn at_most(field: &str, entries: usize, most: usize) -> Result<(), FieldError> {
+    if entries <= most {
+        Ok(())
+    } else {
+        Err(FieldError::new(field, format!("must have at most {most} entries, not {entries}")))
+    }
+}
+
 /// Checks that `secret` is a URL with one of `schemes`.
 pub(super) fn secret_url(field: &str, secret: &Secret, schemes: &[&str]) -> Result<(), FieldError> {
     validate_url(field, secret.expose(), schemes)

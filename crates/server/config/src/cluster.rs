@@ -7,8 +7,9 @@ use std::time::Duration;
 use serde::Deserialize;
 use tollgate_api::FieldError;
 use tollgate_limiter::MAX_SHARDS;
+use tollgate_metadata::state::MAX_NODES;
 
-use super::checks::in_range;
+use super::checks::{at_most, in_range};
 use super::{Address, duration};
 
 /// Default listen address for peer connections.
@@ -21,6 +22,10 @@ const MAX_LABEL_BYTES: usize = 63;
 #[derive(Clone, Debug, Deserialize, PartialEq)]
 #[serde(deny_unknown_fields, default, expecting = "a map of cluster settings")]
 pub struct Cluster {
+    /// Name of the cluster, such as `production`, in the same format as `region`. A node rejects a configuration with
+    /// another name than its last one or its peers. If omitted, nothing identifies another cluster's file.
+    #[serde(deserialize_with = "label")]
+    pub name: Option<String>,
     /// ID of this node, at least 1. It must be unique in the cluster, and is fixed for the life of the data directory.
     /// Default: `1`.
     pub node: u64,
@@ -36,8 +41,8 @@ pub struct Cluster {
     /// Peer addresses of the founding nodes, by node ID. Use the same map on all of them. Omit it for a standalone
     /// node, or when you set `join`.
     pub nodes: BTreeMap<u64, Address>,
-    /// Forbids this node to create the cluster in `nodes`: with an empty data directory, it waits until it can join.
-    /// Founders detect a running cluster without it. Never set it for a new cluster. Default: `false`.
+    /// Forbids this node to create a cluster: with an empty data directory, it waits until it can join, or exits if it has
+    /// neither `nodes` nor `join`. Founders detect a running cluster without it. Never set it for a new cluster. Default: `false`.
     pub founded: bool,
     /// Peer address of any node of a running cluster to join. Cannot be combined with `nodes`. If both are omitted, a
     /// new node starts standalone.
@@ -62,7 +67,8 @@ pub struct Cluster {
     pub zone: Option<String>,
     /// Number of shards that buckets are distributed over, 1 to 256. Fixed when the cluster is created. Default: `16`.
     pub shards: u32,
-    /// Number of replicas of each shard, 1 to 7. A cluster with fewer nodes has a replica on every node. Default: `3`.
+    /// Number of replicas of each shard, 1 to 7. A cluster with fewer nodes has a replica on every node. Fixed when the
+    /// cluster is created. Default: `3`.
     pub replication: u32,
     /// How far ahead a shard leader may spend refill without another commit, `100ms` to `60s`. A failover loses at most
     /// this much refill. Default: `2s`.
@@ -99,6 +105,7 @@ pub struct PeerTls {
 impl Default for Cluster {
     fn default() -> Self {
         Self {
+            name: None,
             node: 1,
             pod_name: None,
             peer: None,
@@ -149,6 +156,7 @@ impl Cluster {
         if self.node == 0 {
             return Err(FieldError::new("node", "must be at least 1"));
         }
+        check_label("name", self.name.as_deref())?;
         check_label("region", self.region.as_deref())?;
         check_label("zone", self.zone.as_deref())?;
         in_range("shards", &self.shards, &(1..=MAX_SHARDS))?;
@@ -158,12 +166,6 @@ impl Cluster {
         in_range("quorum_timeout", &self.quorum_timeout, &(Duration::from_secs(1)..=Duration::from_secs(60)))?;
         self.join.as_ref().map_or(Ok(()), |address| check_reachable("join", address))?;
         self.advertise.as_ref().map_or(Ok(()), |address| check_reachable("advertise", address))?;
-        if self.founded && self.contacts().is_empty() {
-            return Err(FieldError::new(
-                "founded",
-                "requires another node to join through: set one in `nodes` or `join`",
-            ));
-        }
         self.check_proofs()?;
         self.check_nodes()
     }
@@ -207,6 +209,8 @@ impl Cluster {
                 "conflicts with `nodes`: use `nodes` to create a cluster, or `join` to join one",
             ));
         }
+
+        at_most("nodes", self.nodes.len(), MAX_NODES)?;
 
         // Two IDs with one address would give one node two votes.
         let mut taken = BTreeSet::new();

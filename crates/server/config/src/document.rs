@@ -6,11 +6,11 @@ use std::path::PathBuf;
 use bytesize::ByteSize;
 use serde::Deserialize;
 use tollgate_api::{FieldError, LimitDocument, ProviderDocument, RouteDocument};
-use tollgate_limit_spec::DEFAULT_INLINE_LIMITS;
-use tollgate_limit_spec::limit_from_document;
+use tollgate_limit_spec::{DEFAULT_INLINE_LIMITS, limit_from_document};
 use tollgate_limiter::{Limit, LimitName};
+use tollgate_llm::{MAX_PROVIDERS, MAX_ROUTES};
 
-use super::checks::in_range;
+use super::checks::{at_most, in_range};
 use super::tier::Tier;
 use super::{
     Address, AddressRange, Alerts, Audit, Auth, CircuitBreaker, Cluster, Connections, ForwardAuth, HttpTls, Jobs, Llm,
@@ -77,7 +77,8 @@ pub(super) struct Document {
     /// `basic` (100 requests per minute, burst 20), `pro` (500, burst 100) and `enterprise` (1,000, burst 200). Use
     /// `{}` for no tiers.
     rate_limits: BTreeMap<String, Tier>,
-    /// Limits to enforce. Names must be unique across limits and tiers.
+    /// Limits to enforce, up to 10,000 including the tiers and the limits of providers. Names must be unique across
+    /// limits and tiers. To remove the last one, write `limits: []`. That needs `--force` unless the file keeps a tier.
     limits: Vec<LimitDocument>,
     /// Upstream LLM APIs, each with a unique ID. A node applies only the entries that changed since it last applied its
     /// configuration, so changes made through the API survive a restart.
@@ -261,6 +262,8 @@ impl Document {
     /// # Errors
     /// Reports the first invalid value.
     pub(super) fn catalog(&self) -> Result<ConfiguredCatalog, FieldError> {
+        at_most("providers", self.providers.len(), MAX_PROVIDERS)?;
+        at_most("routes", self.routes.len(), MAX_ROUTES)?;
         read_catalog(&self.providers, &self.routes)
     }
 }

@@ -53,7 +53,7 @@ pub struct Flags {
     /// Configuration file, such as tollgate.yaml [default: none; also TOLLGATE_CONFIG]
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
-    /// Apply the limits of the configuration file even if the cluster has applied a newer file
+    /// Confirm what looks like a mistake: an older file, the removal of every limit, a new region or a second cluster
     #[arg(long)]
     pub force: bool,
 }

@@ -39,6 +39,7 @@ mod optimiser_names;
 mod outbound_proxy;
 mod penalty;
 mod prices;
+mod provenance;
 mod providers;
 mod proxies;
 mod queue;
@@ -78,6 +79,7 @@ pub use modes::{ModeBounds, Modes};
 pub use outbound_proxy::proxy_credentials;
 pub use penalty::Penalty;
 pub use prices::document_from_price;
+pub use provenance::{Lines, Provenance};
 pub use providers::{
     ConfiguredCatalog, ConfiguredProvider, check_route_models, document_from_provider, document_from_route,
     document_kind, provider_from_document, route_from_document,
@@ -135,6 +137,8 @@ pub struct Config {
     pub limits: Vec<Limit>,
     /// Modification time of the file in Unix milliseconds; `None` without a file, and with `--force`.
     pub modified_ms: Option<i64>,
+    /// The file, and the settings that are not defaults.
+    pub provenance: Provenance,
     /// LLM providers and routes.
     pub catalog: ConfiguredCatalog,
     /// Master key settings.

@@ -133,6 +133,13 @@ pub struct ConfiguredCatalog {
     pub routes: Vec<(String, Route)>,
 }
 
+impl ConfiguredCatalog {
+    /// Returns the number of limits that the providers define.
+    pub(crate) fn limit_count(&self) -> usize {
+        self.providers.iter().map(|entry| entry.provider.limits(&entry.id).map_or(0, |limits| limits.len())).sum()
+    }
+}
+
 /// Validates and converts the configured providers and routes.
 ///
 /// # Errors

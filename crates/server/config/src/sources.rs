@@ -5,15 +5,15 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use tollgate_api::FieldError;
-use tollgate_limiter::Limit;
+use tollgate_limiter::{Limit, MAX_LIMITS};
 
 use super::document::Document;
 use super::environment::Environment;
 use super::error::{ConfigError, Place};
 use super::node::{Node, Value};
 use super::{
-    Config, ConfiguredCatalog, Flags, LogFormat, Rls, deserializer, older_names, optimiser_names, secret_file,
-    text_file, yaml,
+    Config, ConfiguredCatalog, Flags, Lines, LogFormat, Provenance, Rls, deserializer, older_names, optimiser_names,
+    secret_file, text_file, yaml,
 };
 
 /// Maximum size of the configuration file. It bounds memory use and is far above any realistic size.
@@ -67,7 +67,7 @@ impl Sources {
         let text = self.file_text()?;
         match (&self.file, &text) {
             (Some(file), Some(text)) if text.trim_ascii().is_empty() => {
-                let problem = "is empty: to reload with the defaults, add at least a comment";
+                let problem = "is empty: to use the defaults, add at least a comment";
                 Err(ConfigError::new(Place::File(Arc::clone(file)), problem))
             }
             _ => self.parse(text.as_deref()),
@@ -98,6 +98,7 @@ impl Sources {
 
     fn parse(self, text: Option<&str>) -> Result<Config, ConfigError> {
         let (tree, mut warnings) = self.tree(text)?;
+        let provenance = self.provenance(&tree, text);
         let at_its_place = |error: FieldError| ConfigError::of_key(tree.place_of(&error.field).clone(), error);
         let mut document: Document = deserializer::read(&tree).map_err(at_its_place)?;
         let has_number = tree.at(&["cluster", "node"]).is_some();
@@ -109,7 +110,14 @@ impl Sources {
         warnings.extend(document.batch_scheduling.map(|_| "batch_scheduling has no effect; remove it".to_owned()));
         let limits = document.limits().map_err(at_its_place)?;
         let catalog = document.catalog().map_err(at_its_place)?;
-        Ok(Config { catalog, ..self.config(document, limits, warnings) })
+        let total = limits.len() + catalog.limit_count();
+        if total > MAX_LIMITS {
+            let problem = format!(
+                "a cluster can have at most {MAX_LIMITS} limits, but these make {total} with the tiers and the providers' limits"
+            );
+            return Err(at_its_place(FieldError::new("limits", problem)));
+        }
+        Ok(Config { catalog, provenance, ..self.config(document, limits, warnings) })
     }
 
     /// Returns the merged tree, and a warning for each setting that has no effect.
@@ -131,6 +139,21 @@ impl Sources {
         self.flags.apply(&mut tree)?;
         secret_file::read_all(&mut tree)?;
         Ok((tree, warnings))
+    }
+
+    fn provenance(&self, tree: &Node, text: Option<&str>) -> Provenance {
+        let is_stated = |key: &&str| tree.at(&key.split('.').collect::<Vec<_>>()).is_some_and(is_stated);
+        let mut defaults = Node::empty(Place::Default);
+        let built_in = set_default_tiers(&mut defaults)
+            .ok()
+            .and_then(|()| deserializer::read::<Document>(&defaults).ok()?.limits().ok());
+        Provenance {
+            file: self.file.as_deref().cloned(),
+            lines: Lines::of(text.unwrap_or_default()),
+            is_forced: self.flags.force,
+            built_in: built_in.expect("the built-in tiers are valid"),
+            stated: Provenance::KEYS.into_iter().filter(is_stated).collect(),
+        }
     }
 
     fn modified_ms(&self) -> Option<i64> {
@@ -160,6 +183,7 @@ impl Sources {
             inline_limits: document.inline_limits,
             limits,
             modified_ms: self.modified_ms(),
+            provenance: Provenance::default(),
             catalog: ConfiguredCatalog::default(),
             secrets: document.secrets,
             llm: document.llm,
@@ -178,6 +202,15 @@ impl Sources {
             warnings,
             sources: self,
         }
+    }
+}
+
+/// Returns whether a value, or a part of it, comes from the user. A key without a value may be the end of a cut-off file.
+fn is_stated(node: &Node) -> bool {
+    match &node.value {
+        Value::Null => false,
+        Value::Map(entries) if entries.iter().any(|(_, node)| is_stated(node)) => true,
+        _ => !matches!(node.place, Place::Default),
     }
 }
 

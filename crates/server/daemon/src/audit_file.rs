@@ -11,6 +11,7 @@ use tokio::fs::{self, OpenOptions};
 use tokio::io::AsyncWriteExt;
 use tokio::time::interval;
 use tollgate_api::AuditEntryAnswer;
+use tollgate_gateway::Gateway;
 use tollgate_http::audit_entry;
 use tollgate_node::Node;
 
@@ -27,25 +28,45 @@ struct Line<'a> {
 }
 
 /// Appends each audit entry of the cluster once, until aborted. After a restart, resumes at the file's last entry.
-pub(crate) async fn write(path: PathBuf, node: Arc<Node>) {
-    let cluster = format!("{:032x}", node.cluster());
-    let mut written = match last_number(&path, &cluster).await {
-        Ok(written) => written,
-        Err(error) => return tracing::error!(path = %path.display(), %error, "failed to write audit file"),
-    };
-    let mut ticks = interval(PERIOD);
+///
+/// Failures show in the node's health, and are retried.
+pub(crate) async fn write(path: PathBuf, gateway: Arc<Gateway>) {
+    let (mut written, mut ticks) = (None, interval(PERIOD));
     loop {
         ticks.tick().await;
-        let new: Vec<AuditEntryAnswer> = node.audited(|entries| {
-            let mut new: Vec<_> = entries.rev().take_while(|entry| entry.number > written).map(audit_entry).collect();
-            new.reverse();
-            new
-        });
-        match append(&path, &cluster, &new).await {
-            Ok(()) => written = new.last().map_or(written, |entry| entry.number),
-            Err(error) => tracing::error!(path = %path.display(), %error, "failed to write audit file"),
+        let result = catch_up(&path, gateway.node(), written).await;
+        let error = result.as_ref().err().map(|error| format!("cannot write {}: {error}", path.display()));
+        if let Some(error) = error.as_ref().filter(|_| error != gateway.telemetry().audit_file_error()) {
+            tracing::error!(%error, "failed to write audit file");
         }
+        gateway.telemetry().set_audit_file_error(error);
+
+        // A failed write may have left part of a line, which a restart from the file's end removes.
+        written = result.ok();
     }
+}
+
+/// Appends the entries after number `written`, or after the file's last one. Returns the last number written.
+async fn catch_up(path: &Path, node: &Node, written: Option<u64>) -> io::Result<u64> {
+    let cluster = format!("{:032x}", node.cluster());
+    let written = match written {
+        Some(written) => written,
+        None => {
+            open(path).await?;
+            last_number(path, &cluster).await?
+        }
+    };
+    let new: Vec<AuditEntryAnswer> = node.audited(|entries| {
+        let mut new: Vec<_> = entries.rev().take_while(|entry| entry.number > written).map(audit_entry).collect();
+        new.reverse();
+        new
+    });
+    append(path, &cluster, &new).await?;
+    Ok(new.last().map_or(written, |entry| entry.number))
+}
+
+async fn open(path: &Path) -> io::Result<fs::File> {
+    OpenOptions::new().create(true).append(true).mode(0o600).open(path).await
 }
 
 async fn append(path: &Path, cluster: &str, entries: &[AuditEntryAnswer]) -> io::Result<()> {
@@ -57,7 +78,7 @@ async fn append(path: &Path, cluster: &str, entries: &[AuditEntryAnswer]) -> io:
         serde_json::to_writer(&mut lines, &Line { cluster: cluster.into(), entry: Cow::Borrowed(entry) })?;
         lines.push(b'\n');
     }
-    let mut file = OpenOptions::new().create(true).append(true).mode(0o600).open(path).await?;
+    let mut file = open(path).await?;
     file.write_all(&lines).await?;
     file.flush().await?;
 
@@ -82,6 +103,10 @@ async fn sync(file: &fs::File, path: &Path, appended_bytes: usize) -> io::Result
 
 /// Returns the number of this cluster's last entry in the file, or 0. Truncates a partial last line.
 async fn last_number(path: &Path, cluster: &str) -> io::Result<u64> {
+    // A device or a pipe cannot be read back.
+    if fs::metadata(path).await.is_ok_and(|metadata| !metadata.is_file()) {
+        return Ok(0);
+    }
     let text = match fs::read(path).await {
         Ok(text) => text,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(0),

@@ -10,6 +10,7 @@ use tollgate_config::{Config, Flags};
 use tollgate_system::SystemClock;
 
 use self::machine::MachineCheck;
+use crate::config_review::LastConfig;
 use crate::error::ServeError;
 use crate::rls_rules::LoadedRules;
 use crate::serve::spans;
@@ -46,9 +47,15 @@ pub fn check(args: &CheckArgs) -> Result<String, ServeError> {
     let machine_warnings = MachineCheck::run(&config, args.credentials)?;
 
     let rule_warnings = rls.as_ref().map(LoadedRules::warnings).unwrap_or_default();
-    let warnings =
-        [config.warnings.clone(), tollgate_http::forward_auth_warnings(&config), rule_warnings, machine_warnings]
-            .concat();
+    let file_warnings = args.file.as_ref().map(|_| review(&config)).transpose()?.unwrap_or_default();
+    let warnings = [
+        config.warnings.clone(),
+        file_warnings,
+        tollgate_http::forward_auth_warnings(&config),
+        rule_warnings,
+        machine_warnings,
+    ]
+    .concat();
     let warnings: String = warnings.iter().map(|warning| format!("warning: {warning}\n")).collect();
 
     let mut summary = Vec::new();
@@ -58,6 +65,20 @@ pub fn check(args: &CheckArgs) -> Result<String, ServeError> {
     summary.extend(rls.map(|loaded| format!("rls limits: {}", loaded.rules.limits())));
     let path = args.file.clone().or(config.rls.and_then(|rls| rls.config)).unwrap_or_default();
     Ok(format!("{warnings}{} is valid: {}\n", path.display(), summary.join(", ")))
+}
+
+/// Judges the file as a reload would, as far as the data directory on this machine tells.
+fn review(config: &Config) -> Result<Vec<String>, ServeError> {
+    if config.provenance.lines.is_blank() {
+        return Err(ServeError::BlankFile(config.provenance.file.clone().unwrap_or_default()));
+    }
+    let last = LastConfig::read(&config.data);
+    last.check(config)?;
+    let no_limits = config
+        .limits
+        .is_empty()
+        .then(|| "the file defines no limits; in place of one that does, it needs --force".to_owned());
+    Ok(last.offline_doubt(config).or(no_limits).into_iter().collect())
 }
 
 fn load(args: &CheckArgs) -> Result<Config, ServeError> {

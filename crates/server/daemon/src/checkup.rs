@@ -10,12 +10,15 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
+use tokio::sync::watch;
 use tokio::time::Instant;
 use tollgate_auth::AnonymousAccess;
 use tollgate_config::Config;
 use tollgate_doctor::{Access, CLOCK_TOPIC, FACTS_TOPIC, NodeFacts};
 use tollgate_gateway::Gateway;
 use tollgate_node::Node;
+
+use crate::config_review::ConfigStatus;
 
 /// How long probes are cached, so that repeated requests burden neither the disk nor the receivers.
 const PROBE_TTL: Duration = Duration::from_secs(10);
@@ -26,6 +29,7 @@ pub(crate) struct Checkup {
     data: PathBuf,
     anonymous: AnonymousAccess,
     is_exposed: bool,
+    config_status: watch::Receiver<ConfigStatus>,
     files: Mutex<certificates::Files>,
     probes: Mutex<Option<Probes>>,
 }
@@ -43,6 +47,7 @@ impl Checkup {
         config: &Config,
         anonymous: AnonymousAccess,
         is_exposed: bool,
+        config_status: watch::Receiver<ConfigStatus>,
     ) -> Arc<Self> {
         let (data, files) = (config.data.clone(), Mutex::new(certificates::Files::of(config)));
         let checkup = Arc::new(Self {
@@ -50,6 +55,7 @@ impl Checkup {
             data,
             anonymous,
             is_exposed,
+            config_status,
             files,
             probes: Mutex::default(),
         });
@@ -72,7 +78,12 @@ impl Checkup {
         let Probes { sync, receivers, .. } = self.probes(node);
         let files = self.files.lock().clone();
         let components = tollgate_http::node_health(&self.gateway).components.into_iter();
+        let mut ignored_settings = node.ignored_settings();
+        if let ConfigStatus::Rejected(reason) = &*self.config_status.borrow() {
+            ignored_settings.push(reason.clone());
+        }
         NodeFacts {
+            ignored_settings,
             version: env!("CARGO_PKG_VERSION").to_owned(),
             impaired: components.filter_map(|(name, health)| Some((name, health.detail?))).collect(),
             disk: disk::inspect(&self.data).map_err(|error| error.to_string()),

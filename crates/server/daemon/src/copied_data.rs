@@ -2,17 +2,11 @@
 //!
 //! A copy taken before other nodes joined lists no peers. The node would elect itself and serve requests independently
 //! of the real cluster. Its peers keep reconnecting, so the node briefly listens for them first.
-#![expect(clippy::disallowed_types, reason = "a node without a key has no transport that could listen")]
 
 use std::fs;
-use std::net::SocketAddr;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Duration;
-
-use tokio::io::AsyncReadExt;
-use tokio::net::TcpListener;
-use tokio::time::timeout;
 
 /// Maximum time that a peer needs to reconnect and check in.
 pub(crate) const PEERS_CALL_WITHIN: Duration = Duration::from_secs(2);
@@ -38,20 +32,4 @@ pub(crate) fn adopt(data: &Path) {
     if let Some(Err(error)) = origin(data).map(|origin| fs::write(data.join(ORIGIN_FILE), origin)) {
         tracing::debug!(%error, "failed to write origin file in data directory");
     }
-}
-
-/// Listens briefly, and returns the address of the first peer that starts a handshake. Sends no response.
-pub(crate) async fn caller(listen: SocketAddr) -> Option<SocketAddr> {
-    let listener = TcpListener::bind(listen).await.ok()?;
-    let called = async {
-        loop {
-            let (mut stream, address) = listener.accept().await.ok()?;
-            let mut first = [0; 32];
-            let read = timeout(PEERS_CALL_WITHIN / 10, stream.read_exact(&mut first)).await;
-            if read.is_ok() && tollgate_transport::begins_handshake(&first) {
-                return Some(address);
-            }
-        }
-    };
-    timeout(PEERS_CALL_WITHIN, called).await.ok().flatten()
 }

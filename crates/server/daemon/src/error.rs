@@ -20,6 +20,40 @@ pub enum ServeError {
     /// The path to check seems to hold rules instead of a configuration.
     #[error("{0}\nhint: to check rules of the Envoy rate limit service, run `tollgate config check --rls-config PATH`")]
     RulesAsConfig(ConfigError),
+    /// The file to check has only white space.
+    #[error("{}: is empty: to use the defaults, add at least a comment", .0.display())]
+    BlankFile(std::path::PathBuf),
+    /// The configuration names another cluster than the data directory.
+    #[error(
+        "cluster.name is `{configured}`, but the data directory belongs to `{stored}`: use that cluster's configuration, or start with --force to rename it"
+    )]
+    OtherName {
+        /// The name in the last accepted configuration.
+        stored: String,
+        /// The name in this one.
+        configured: String,
+    },
+    /// The rules of the Envoy rate limit service have vanished since the last start.
+    #[error(
+        "rls.config is missing or has no files, unlike at the last start, so the service would allow every request: restore the rules, or start with --force"
+    )]
+    RulesMissing,
+    /// A standalone node is configured to join others, and has data that it would lose.
+    #[error(
+        "{setting} names other nodes, but {directory} holds a standalone cluster with {holdings}: to keep it, remove {setting} and \
+         let the other nodes join this one; to discard it, run `tollgate backup` first if needed, and empty the directory"
+    )]
+    Standalone {
+        /// `--join` or `--nodes`.
+        setting: &'static str,
+        /// The data directory.
+        directory: String,
+        /// What would be lost.
+        holdings: &'static str,
+    },
+    /// Another cluster has called a node that had just founded its own.
+    #[error("{0}")]
+    Called(String),
     /// An alert receiver cannot be initialized.
     #[error(transparent)]
     Receivers(#[from] ReceiversError),

@@ -13,6 +13,7 @@ use tollgate_gateway::{JoinTokenError, JoinTokens};
 use tollgate_node::{Clock, Entropy, Node};
 use tollgate_transport::{ClusterKey, ClusterKeys, Gatekeeper, HelloRefusal, Instance, PeerTrust, TcpTransport};
 
+use crate::lost_member::CallerWatch;
 use crate::trust;
 
 /// How long a join token is valid.
@@ -21,6 +22,8 @@ const LIFETIME: Duration = Duration::from_secs(3_600);
 /// Issues join tokens.
 pub(crate) struct Invitations {
     pub(crate) transport: Arc<TcpTransport>,
+    /// May hold the peer port of a new standalone node.
+    pub(crate) callers: Arc<CallerWatch>,
     /// The peer address to bind if the node is still standalone.
     pub(crate) listens_at: Address,
     /// The address that peers connect to.
@@ -65,6 +68,7 @@ impl Invitations {
 
             // Set the key first, so that the port is never open without authentication.
             self.transport.set_trust(PeerTrust::Keys(keys.clone()));
+            self.callers.close().await;
             self.transport.listen(listen).await.map_err(|error| failed(error.to_string()))?;
             tracing::info!(peer = self.advertised, "listening for peers");
         }

@@ -6,19 +6,21 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::credentials::{CredentialError, read_private};
 use futures::stream::{FuturesUnordered, StreamExt};
-use tollgate_config::{Address, Cluster};
+use tollgate_config::{Address, Cluster, Config};
 use tollgate_node::{
-    Bootstrap, Entropy, FoundingQuorum, IdentityError, NodeIdentity, Startup, cluster_of, is_unmigrated_cluster,
+    Bootstrap, Entropy, FixedSettings, FoundingQuorum, IdentityError, NodeIdentity, Startup, StoredCluster, cluster_of,
+    is_unmigrated_cluster,
 };
 use tollgate_storage::Storage;
 use tollgate_transport::{
-    BindError, ClusterId, ClusterKeys, Inbound, Instance, Introduced, Introduction, JoinToken, KeyError, NodeId,
-    PeerTrust, ProbeError, TcpOptions, TcpTransport, join, probe,
+    BindError, CallerPort, ClusterId, ClusterKeys, ForeignCaller, HelloRefusal, Inbound, Instance, Introduced,
+    Introduction, JoinToken, KeyError, NodeId, PeerTrust, ProbeError, TcpOptions, TcpTransport, join, probe,
 };
 
-use crate::{copied_data, trust};
+use crate::credentials::{CredentialError, read_private};
+use crate::lost_member::{self, CallerWatch};
+use crate::{copied_data, other_cluster, trust};
 
 /// Timeout of one attempt to probe the cluster.
 const ASK_TIMEOUT: Duration = Duration::from_secs(2);
@@ -93,11 +95,26 @@ pub enum PeeringError {
     Members(std::io::Error),
     /// A peer connected to a node whose copied data directory lists no peers.
     #[error(
-        "a peer connected from {0}, but this node's data lists no peers: if the data directory is an old copy, \
+        "a peer connected ({0}), but this node's data lists no peers: if the data directory is an old copy, \
          remove this node from the cluster and rejoin with an empty directory; if the peer belongs to another \
          cluster, keep the data, and stop that peer or change cluster.peer"
     )]
-    NoLongerAlone(std::net::IpAddr),
+    NoLongerAlone(ForeignCaller),
+    /// A configured address belongs to another cluster than the data directory.
+    #[error(
+        "cluster: the node at {0} belongs to another cluster than this data directory, or has another key: correct --join or \
+         --nodes, or remove this node from its cluster and start it on an empty directory"
+    )]
+    OtherCluster(String),
+    /// The node must not found a cluster, has no data, and knows no other node.
+    #[error(
+        "cluster.founded forbids a new cluster, but the data directory is empty: mount the right volume, or remove this node \
+         from its cluster and start it with --join"
+    )]
+    NothingToJoin,
+    /// Most members reject this node's key or certificate.
+    #[error("cluster: most members reject this node; {0}")]
+    Rejected(ProbeError),
     /// The key received with a join token cannot be persisted.
     #[error("failed to store the cluster key in the data directory: {0}")]
     KeyNotKept(std::io::Error),
@@ -113,41 +130,56 @@ pub(crate) struct Peering {
     pub(crate) advertised: String,
     pub(crate) transport: Arc<TcpTransport>,
     pub(crate) inbound: Inbound,
+    /// Closed unless this process founds a standalone cluster.
+    pub(crate) callers: CallerWatch,
 }
 
 /// Returns the startup settings. Pods get empty volumes and restart without an operator, so a majority of them without
 /// data does not show that the cluster is new.
-pub(crate) fn startup(config: &Cluster) -> Startup {
-    let quorum = if config.pod_name.is_some() { FoundingQuorum::All } else { FoundingQuorum::Majority };
-    Startup { quorum, ..Startup::default() }
+pub(crate) fn startup(config: &Config) -> Startup {
+    let quorum = if config.cluster.pod_name.is_some() { FoundingQuorum::All } else { FoundingQuorum::Majority };
+    let stated = |key, value| config.provenance.states(key).then_some(value);
+    let fixed = FixedSettings {
+        shards: stated("cluster.shards", config.cluster.shards),
+        job_groups: stated("jobs.groups", config.jobs.groups),
+        replication: stated("cluster.replication", config.cluster.replication),
+    };
+    Startup { quorum, fixed, checks_region: !config.provenance.is_forced, ..Startup::default() }
 }
 
-/// Loads the node's identity and listens for peers. A standalone node without peer credentials opens no port.
+/// Loads the node's identity and listens for peers. A standalone node without peer credentials admits none.
 ///
 /// # Errors
 /// See [`PeeringError`].
 pub(crate) async fn meet(
-    config: &Cluster,
-    data: &Path,
+    whole: &Config,
+    stored: Option<&StoredCluster>,
     storage: &dyn Storage,
     entropy: &dyn Entropy,
     startup: &Startup,
 ) -> Result<Peering, PeeringError> {
+    let (config, data) = (&whole.cluster, &*whole.data);
     let identity = NodeIdentity::of_data(storage, config.node, entropy).await?;
+    lost_member::wait_if_called(whole, startup).await;
+    let members: Vec<Address> = stored
+        .iter()
+        .filter(|stored| stored.members.len() > 1)
+        .flat_map(|stored| stored.members.values())
+        .filter_map(|address| address.parse().ok())
+        .collect();
     let trust = match trust::read(config, data)? {
         Some(trust) => trust,
-        None => first_trust(config, data, &identity, startup).await?,
+        None => first_trust(config, data, &identity, &members, startup).await?,
     };
+    if let Some(stored) = stored {
+        other_cluster::check(config, stored, &trust).await?;
+    }
     let (forming, cluster) = forming(config, &identity, &trust, entropy, startup).await?;
     let cluster = identity.cluster.unwrap_or(cluster);
-    let listens_at = config.listens_at();
-    let advertised = config.advertised();
+    let (listens_at, advertised) = (config.listens_at(), config.advertised());
     let advertised = advertised.as_str();
-    if let Some(contact) = config.contacts().first().filter(|_| identity.cluster.is_none() && is_local(advertised))
-        && contact.resolve().await.is_ok_and(|contact| !contact.ip().is_loopback())
-    {
-        let (contact, advertised) = (contact.to_string(), advertised.to_owned());
-        return Err(PeeringError::Unreachable { contact, advertised });
+    if identity.cluster.is_none() {
+        check_reachable(config, advertised).await?;
     }
 
     let introduction = Introduction {
@@ -158,7 +190,7 @@ pub(crate) async fn meet(
         address: advertised.to_owned(),
     };
 
-    let is_alone = forming == Bootstrap::Alone && matches!(trust, PeerTrust::Everybody);
+    let is_alone = forming == Bootstrap::Alone && members.is_empty() && matches!(trust, PeerTrust::Everybody);
     if is_alone && is_unmigrated_cluster(storage).await.map_err(PeeringError::Members)? {
         return Err(PeeringError::KeyRequired);
     }
@@ -173,6 +205,19 @@ pub(crate) async fn meet(
         wait_for_callers(&transport, &listens_at).await?;
     }
     copied_data::adopt(data);
+    let is_new = forming == Bootstrap::Alone && identity.cluster.is_none();
+    let callers = match if is_new { listens_at.resolve().await.ok() } else { None } {
+        Some(listen) => lost_member::before_founding(whole, &transport, listen).await,
+        None => Ok(CallerWatch::closed()),
+    };
+    let callers = match callers {
+        Ok(callers) => callers,
+        Err(cause) => {
+            // Its old peers must not find a node of another cluster at this address.
+            drop((transport, inbound));
+            return lost_member::wait_for_operator(&cause, startup).await;
+        }
+    };
 
     // If the OS chose the port, advertise the bound port.
     let advertised = match (advertised.rsplit_once(':'), transport.local_address()) {
@@ -180,7 +225,17 @@ pub(crate) async fn meet(
         _ => advertised.to_owned(),
     };
 
-    Ok(Peering { identity, forming, cluster, advertised, transport: Arc::new(transport), inbound })
+    Ok(Peering { identity, forming, cluster, advertised, transport: Arc::new(transport), inbound, callers })
+}
+
+/// Fails if a joining node advertises an address that a remote cluster cannot reach.
+async fn check_reachable(config: &Cluster, advertised: &str) -> Result<(), PeeringError> {
+    if let Some(contact) = config.contacts().first().filter(|_| is_local(advertised))
+        && contact.resolve().await.is_ok_and(|contact| !contact.ip().is_loopback())
+    {
+        return Err(PeeringError::Unreachable { contact: contact.to_string(), advertised: advertised.to_owned() });
+    }
+    Ok(())
 }
 
 /// Waits briefly for connections from nodes that joined after the data was copied.
@@ -190,9 +245,10 @@ async fn wait_for_callers(transport: &TcpTransport, listens_at: &Address) -> Res
         // Peer check-ins are queued until the node starts.
         tokio::time::sleep(copied_data::PEERS_CALL_WITHIN).await;
     } else if let Ok(listen) = listens_at.resolve().await
-        && let Some(caller) = copied_data::caller(listen).await
+        && let Ok(port) = CallerPort::bind(listen).await
+        && let Ok(caller) = tokio::time::timeout(copied_data::PEERS_CALL_WITHIN, port.caller()).await
     {
-        return Err(PeeringError::NoLongerAlone(caller.ip()));
+        return Err(PeeringError::NoLongerAlone(caller));
     }
     Ok(())
 }
@@ -203,6 +259,7 @@ async fn first_trust(
     config: &Cluster,
     data: &Path,
     identity: &NodeIdentity,
+    members: &[Address],
     startup: &Startup,
 ) -> Result<PeerTrust, PeeringError> {
     if let (Some(contact), Some(file), None) = (&config.join, &config.join_token_file, identity.cluster) {
@@ -211,12 +268,13 @@ async fn first_trust(
         return Ok(PeerTrust::Keys(keys));
     }
 
-    // A standalone node opens no peer port.
-    if !config.names_peer() {
+    // A standalone node admits no peers.
+    if !config.names_peer() && members.is_empty() {
         return Ok(PeerTrust::Everybody);
     }
     let own = config.listens_at();
-    for address in config.nodes.values().chain(&config.join).chain([&own]) {
+    let stored = members.iter().filter(|_| !config.names_peer());
+    for address in config.nodes.values().chain(&config.join).chain(stored).chain([&own]) {
         if !address.resolve().await.is_ok_and(|address| address.ip().is_loopback()) {
             return Err(PeeringError::Unprotected(address.to_string()));
         }
@@ -271,6 +329,9 @@ async fn forming(
         return Ok((Bootstrap::Founders(founders), cluster));
     }
 
+    if config.founded && identity.cluster.is_none() {
+        return Err(PeeringError::NothingToJoin);
+    }
     Ok((Bootstrap::Alone, entropy.bits()))
 }
 
@@ -314,6 +375,7 @@ async fn until_answered<T>(
 
 fn is_permanent(error: &ProbeError) -> bool {
     match error {
+        ProbeError::Refused { refusal: HelloRefusal::NoData, .. } => false,
         ProbeError::NotANode { .. } | ProbeError::OtherProtocol { .. } | ProbeError::Refused { .. } => true,
         ProbeError::CannotConnect { .. } | ProbeError::Timeout { .. } | ProbeError::Failed { .. } => false,
     }

@@ -8,11 +8,16 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
+use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 use tollgate_config::{Config, ConfiguredCatalog, ConfiguredProvider};
 use tollgate_gateway::{Gateway, ProviderError, ProviderSecrets};
 use tollgate_llm::{Catalog, Configured, Route};
-use tollgate_node::{Author, ChangeError, ChangeFailure, acting_for};
+use tollgate_node::file_review::{Entry, Section};
+use tollgate_node::{AppliedConfig, Author, ChangeError, ChangeFailure, acting_for};
+
+use crate::config_review::{ConfigState, ConfigStatus};
 
 /// Initial and maximum retry backoff. The delay doubles after each attempt.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -29,13 +34,51 @@ enum Step {
     Note(Configured),
 }
 
-/// Spawns a task that applies the configuration. Dropping the handle cancels it.
-pub(crate) fn follow(gateway: &Arc<Gateway>, config: &Config, now_ms: i64) -> AbortOnDropHandle<()> {
+/// Returns the providers and routes of a node's last applied configuration that still exist.
+pub(crate) fn applied_entries(AppliedConfig { node, joined_as, catalog, .. }: &AppliedConfig) -> Vec<Entry> {
+    let record = catalog.configured_by(*node).filter(|record| record.get(INSTANCE).copied() == *joined_as);
+    let entry = |(key, _): (&String, _)| match key.strip_prefix(ROUTE) {
+        Some(name) => catalog.routes().contains_key(name).then(|| (Section::Routes, name.to_owned())),
+        None => key
+            .strip_prefix(PROVIDER)
+            .filter(|id| catalog.provider(id).is_some())
+            .map(|id| (Section::Providers, id.to_owned())),
+    };
+    record.into_iter().flat_map(entries).filter_map(entry).collect()
+}
+
+/// The task that applies a node's latest accepted configuration.
+pub(crate) struct Provisioning {
+    task: Mutex<AbortOnDropHandle<()>>,
+    pub(crate) state: ConfigState,
+}
+
+impl Provisioning {
+    /// Applies the startup configuration once `state` reports it as accepted.
+    pub(crate) fn start(gateway: &Arc<Gateway>, config: &Config, state: ConfigState) -> Self {
+        Self { task: Mutex::new(follow(gateway, config, state.status.subscribe())), state }
+    }
+
+    /// Applies a reloaded configuration.
+    pub(crate) fn accept(&self, gateway: &Arc<Gateway>, config: &Config) {
+        // The task of an earlier, rejected configuration must be gone before the status changes.
+        *self.task.lock() = follow(gateway, config, self.state.status.subscribe());
+        self.state.accept(config);
+    }
+}
+
+/// Spawns a task that applies the configuration once it is accepted. Dropping the handle cancels it.
+fn follow(gateway: &Arc<Gateway>, config: &Config, mut status: watch::Receiver<ConfigStatus>) -> AbortOnDropHandle<()> {
+    let now_ms = gateway.wall_ms();
     let (gateway, wanted) = (Arc::clone(gateway), config.catalog.clone());
     let age = config.modified_ms.map(|modified_ms| modified_ms.min(now_ms)..=now_ms);
     let me = gateway.node().number();
     let author = Author { name: format!("configuration of node {me}"), address: None, token: None };
     AbortOnDropHandle::new(tokio::spawn(acting_for(author, async move {
+        if status.wait_for(|status| *status == ConfigStatus::Accepted).await.is_err() {
+            return;
+        }
+
         // The last applied configuration is in the metadata, which is current only under a lease.
         while !gateway.node().has_lease() {
             tokio::time::sleep(PAUSE).await;

@@ -3,12 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::credentials::{FileWatch, check_validity};
-use parking_lot::Mutex;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::oneshot;
 use tokio::time::{interval, timeout};
-use tokio_util::task::AbortOnDropHandle;
 use tollgate_config::Config;
 use tollgate_gateway::{Gateway, SecretStore};
 use tollgate_listener::Tls;
@@ -19,9 +16,12 @@ use tollgate_transport::TcpTransport;
 
 use crate::alerting::Alerting;
 use crate::checkup::Checkup;
+use crate::config_review;
+use crate::credentials::{FileWatch, check_validity};
 use crate::error::ServeError;
+use crate::provisioning::Provisioning;
 use crate::rls_rules::RuleWatch;
-use crate::{https, master_keys, provisioning, service_manager, trust};
+use crate::{https, master_keys, service_manager, trust};
 
 /// Logs the limits that do not fit the labels of forward auth.
 pub(crate) fn warn_about_limits(config: &Config) {
@@ -71,7 +71,7 @@ pub(crate) struct Running {
     /// Certificates of the client ports, if they use TLS.
     pub(crate) tls: Option<Tls>,
     /// The task that applies the configured providers and routes.
-    pub(crate) provisioning: Mutex<AbortOnDropHandle<()>>,
+    pub(crate) provisioning: Provisioning,
     /// Reloads the rules of the Envoy rate limit service, if it is enabled.
     pub(crate) rules: Option<RuleWatch>,
 }
@@ -93,11 +93,12 @@ impl Running {
         signals: &mut Signals,
         mut config: Config,
         mut credentials: FileWatch,
+        called: impl Future<Output = String>,
     ) -> Result<(), ServeError> {
         let at_start = config.clone();
         let left = self.gateway.node().left();
         let ready = service_manager::report_when_ready(self.gateway.node());
-        tokio::pin!(left, ready);
+        tokio::pin!(left, ready, called);
         let mut has_started = false;
         let (mut renewal, mut validity) = (interval(RENEWAL), interval(VALIDITY));
         loop {
@@ -130,6 +131,7 @@ impl Running {
                     let now = self.clock.read().since_epoch();
                     read_in_time(&config, move |config| warn_of_certificates(config, now)).await;
                 }
+                caller = &mut called => return Err(ServeError::Called(caller)),
                 () = self.gateway.node().failed() => return Err(ServeError::Failed),
                 outdated = self.gateway.node().outdated() => return Err(ServeError::Node(outdated.into())),
                 // Removed by an operator: exit with success, or a service manager would start it again.
@@ -178,6 +180,11 @@ impl Running {
                 return old;
             }
         };
+        if let Some(doubt) = config_review::doubt(&new, &at_start.data, &self.gateway.node().applied_config().await) {
+            tracing::error!("keeping the current configuration; {doubt}");
+            self.provisioning.state.reject(doubt);
+            return old;
+        }
 
         warn(&new);
         warn_about_limits(&new);
@@ -196,7 +203,7 @@ impl Running {
             return old;
         }
 
-        *self.provisioning.lock() = provisioning::follow(&self.gateway, &new, self.clock.wall_ms());
+        self.provisioning.accept(&self.gateway, &new);
         self.telemetry.know(&self.gateway.node().limits());
         tracing::info!(limits = self.gateway.node().limits().len(), "reloaded configuration");
         new

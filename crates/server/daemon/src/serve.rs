@@ -1,13 +1,10 @@
 //! `tollgate serve`: starts a node, runs it and shuts it down.
 
-use std::fs::{self, Permissions};
 use std::net::SocketAddr;
-use std::os::unix::fs::PermissionsExt;
 use std::sync::Arc;
 
 use clap::Args;
 use futures::future::LocalBoxFuture;
-use parking_lot::Mutex;
 use rustix::fs::Mode;
 use rustix::process::{Resource, Rlimit, setrlimit, umask};
 use tokio::sync::watch;
@@ -18,10 +15,10 @@ use tollgate_gateway::{AccessControl, Gateway, SecretError, SecretStore};
 use tollgate_http::{AdminSocket, Api, Console, Http, Pages, TrustedProxies};
 use tollgate_job_service::{JobDesk, start_workers};
 use tollgate_llm_proxy::{LlmProxy, ProxyOptions, RecordOptions, SpanOptions, Spans};
-use tollgate_node::{Clock, Environment, Link, Node, NodeOptions, SNAPSHOT_LOG_BYTES};
+use tollgate_node::{Clock, Environment, Link, Node, NodeOptions, SNAPSHOT_LOG_BYTES, Startup, StoredCluster};
 use tollgate_notify::BatchNotifier;
 use tollgate_redis::{Certificates, RedisAdapter, Servers};
-use tollgate_storage::{DiskOptions, DiskStorage, Notice};
+use tollgate_storage::DiskStorage;
 use tollgate_system::{OsEntropy, SystemClock, logging, output};
 use tollgate_telemetry::analytics::Analytics;
 use tollgate_telemetry::{MetricsActor, Telemetry};
@@ -31,14 +28,17 @@ use tollgate_upstreams::Lanes;
 use crate::alerting::{Alerting, CountingNotifier};
 use crate::batching::{self, lane_options};
 use crate::checkup::Checkup;
+use crate::config_review::{ConfigState, ConfigStatus, StartupReview};
 use crate::credentials::certificates;
 use crate::error::ServeError;
 use crate::greeting::{announce_console, greet, tell_what_is_open};
 use crate::invitations::{Gate, Invitations};
+use crate::lost_member::{self, CallerWatch};
 use crate::peering::{self, Peering};
 use crate::ports::{Addresses, Ports};
+use crate::provisioning::Provisioning;
 use crate::running::{Asked, Running, Signals};
-use crate::{audit_file, https, master_keys, memory, provisioning, running, service_manager, shutdown};
+use crate::{audit_file, data_directory, https, master_keys, memory, running, service_manager, shutdown};
 
 /// Name of the admin socket in the data directory.
 const ADMIN_SOCKET: &str = "admin.sock";
@@ -106,15 +106,16 @@ async fn run(config: Config, on_start: Option<OnStart<'_>>) -> Result<(), ServeE
     let alerting = Arc::new(alerting);
     let redis = config.redis.as_ref().map(redis_servers).transpose()?;
     let secrets = secret_store(&config)?;
-    let environment = environment(&config, &clock, &telemetry, &alerting)?;
+    let (storage, stored) = data_directory::open(&config).await?;
+    let environment = environment(storage, &clock, &telemetry, &alerting);
+    let config_state = ConfigState::new(&config.data);
     let entropy = Arc::clone(&environment.entropy);
 
     let (api, apis) = watch::channel(Api::starting_with(console(&config), "loading its data"));
     let _admin_socket = serve_operator(&config, apis.clone());
     ports.serve(listener, Arc::new(Http::new(apis)));
-    let Some((node, peering)) = start_node(&config, environment, address, &api, &mut signals).await? else {
-        return Ok(());
-    };
+    let started = start_node(&config, &config_state, environment, stored, address, &api, &mut signals).await?;
+    let Some((node, peering)) = started else { return Ok(()) };
     peering.transport.set_gatekeeper(Gate(Arc::downgrade(&node)));
     telemetry.know(&node.limits());
     MetricsActor::spawn(Arc::clone(&telemetry), &node, config.data.clone());
@@ -135,18 +136,18 @@ async fn run(config: Config, on_start: Option<OnStart<'_>>) -> Result<(), ServeE
     let gateway = Gateway::new(Arc::clone(&node), access, lanes, Arc::clone(&telemetry), Arc::clone(&analytics));
     let gateway = gateway.joined_by(Arc::new(invitations)).with_inline_limits(config.inline_limits);
     let (answers, llm) = answers(&config, gateway, redis.as_ref(), &clock)?;
-    let checkup = start_checkup(llm.gateway(), &config, addresses);
+    let checkup = start_checkup(llm.gateway(), &config, addresses, &config_state.status);
     let (answers, rules) = ports.open(llm.gateway(), answers.with_cluster_stats(&llm, tls.is_some()))?;
     let workers = start_workers(&llm, &clock, Arc::new(OsEntropy), batch_notifier(&config)?, config.jobs.max_in_flight);
-    let _audit_file = write_audit_file(&config, &node);
+    let _audit_file = write_audit_file(&config, llm.gateway());
     drop(api.send_replace(answers));
     on_start.map_or_else(|| welcome(&config, &url, addresses, &node), |notify| notify(&url, Arc::clone(&llm)));
-    let provisioning = Mutex::new(provisioning::follow(llm.gateway(), &config, clock.wall_ms()));
-    let gateway = Arc::clone(llm.gateway());
-    let transport = peering.transport;
+    let provisioning = Provisioning::start(llm.gateway(), &config, config_state);
+    let (gateway, Peers { transport, callers, .. }) = (Arc::clone(llm.gateway()), peering);
+    let called = lost_member::after_founding(callers, Arc::clone(&transport), Arc::clone(&node), config.data.clone());
     let running =
         Running { gateway, clock, telemetry, alerting, checkup, transport, secrets, tls, provisioning, rules };
-    running.until_told(&mut signals, config, credentials).await?;
+    running.until_told(&mut signals, config, credentials, called).await?;
 
     // Other nodes take over this node's job messages and leaderships. It keeps serving requests in the meantime.
     workers.drain();
@@ -160,22 +161,22 @@ async fn run(config: Config, on_start: Option<OnStart<'_>>) -> Result<(), ServeE
     Ok(())
 }
 
-/// Opens the storage, and bundles it with the node's other dependencies.
+/// Bundles the storage with the node's other dependencies.
 fn environment(
-    config: &Config,
+    storage: DiskStorage,
     clock: &Arc<dyn Clock>,
     telemetry: &Arc<Telemetry>,
     alerting: &Arc<Alerting>,
-) -> Result<Environment, ServeError> {
-    let storage = Arc::new(open_storage(config)?);
-    Ok(Environment {
+) -> Environment {
+    let storage = Arc::new(storage);
+    Environment {
         clock: Arc::clone(clock),
         entropy: Arc::new(OsEntropy),
         events: Arc::clone(telemetry) as Arc<_>,
         storage: Arc::clone(&storage) as Arc<_>,
         records: storage,
         notifier: Arc::new(CountingNotifier(Arc::clone(alerting))),
-    })
+    }
 }
 
 /// The keys of AI providers, with the master key that the configuration names.
@@ -188,8 +189,19 @@ pub(crate) fn secret_store(config: &Config) -> Result<Arc<SecretStore>, ServeErr
     Ok(Arc::new(SecretStore::new(master_keys, Arc::new(OsEntropy))))
 }
 
-fn start_checkup(gateway: &Arc<Gateway>, config: &Config, addresses: Addresses) -> Arc<Checkup> {
-    Checkup::start(gateway, config, anonymous_access(config, addresses), !addresses.exposed().is_empty())
+fn start_checkup(
+    gateway: &Arc<Gateway>,
+    config: &Config,
+    addresses: Addresses,
+    status: &watch::Sender<ConfigStatus>,
+) -> Arc<Checkup> {
+    Checkup::start(
+        gateway,
+        config,
+        anonymous_access(config, addresses),
+        !addresses.exposed().is_empty(),
+        status.subscribe(),
+    )
 }
 
 fn start_redis(
@@ -265,6 +277,7 @@ fn welcome(config: &Config, url: &str, addresses: Addresses, node: &Node) {
 /// The peer transport and its address.
 struct Peers {
     transport: Arc<TcpTransport>,
+    callers: Arc<CallerWatch>,
     /// The address that peers connect to.
     advertised: String,
 }
@@ -274,6 +287,7 @@ impl Peers {
     fn invitations(&self, config: &Config, clock: Arc<dyn Clock>) -> Invitations {
         Invitations {
             transport: Arc::clone(&self.transport),
+            callers: Arc::clone(&self.callers),
             listens_at: config.cluster.listens_at(),
             advertised: self.advertised.clone(),
             data: config.data.clone(),
@@ -286,9 +300,9 @@ impl Peers {
 }
 
 /// Writes the audit file, if one is configured, until the returned handle is dropped.
-fn write_audit_file(config: &Config, node: &Arc<Node>) -> Option<AbortOnDropHandle<()>> {
+fn write_audit_file(config: &Config, gateway: &Arc<Gateway>) -> Option<AbortOnDropHandle<()>> {
     let file = config.audit.file.clone()?;
-    Some(AbortOnDropHandle::new(tokio::spawn(audit_file::write(file, Arc::clone(node)))))
+    Some(AbortOnDropHandle::new(tokio::spawn(audit_file::write(file, Arc::clone(gateway)))))
 }
 
 /// Serves the admin socket until the returned handle is dropped. The caller must have locked the data directory.
@@ -304,17 +318,21 @@ fn serve_operator(config: &Config, apis: watch::Receiver<Api>) -> Option<AbortOn
 /// Starts the node, which may wait for peers. Returns `None` if a stop signal arrives first.
 async fn start_node(
     config: &Config,
+    config_state: &ConfigState,
     environment: Environment,
+    stored: Option<StoredCluster>,
     http: SocketAddr,
     api: &watch::Sender<Api>,
     signals: &mut Signals,
 ) -> Result<Option<(Arc<Node>, Peers)>, ServeError> {
-    let startup = peering::startup(&config.cluster);
+    let review = StartupReview { config: config.clone(), state: config_state.clone() };
+    let cluster_name = config_state.cluster_name.clone();
+    let startup = Startup { review: Some(Arc::new(review)), cluster_name, ..peering::startup(config) };
     let mut causes = startup.cause.subscribe();
     let starting = async {
         let Environment { storage, entropy, .. } = &environment;
-        let peering = peering::meet(&config.cluster, &config.data, &**storage, &**entropy, &startup).await?;
-        let Peering { identity, forming, cluster, advertised, transport, inbound } = peering;
+        let peering = peering::meet(config, stored.as_ref(), &**storage, &**entropy, &startup).await?;
+        let Peering { identity, forming, cluster, advertised, transport, inbound, callers } = peering;
         let link = Link { transport: Arc::clone(&transport) as _, inbound };
         let http = reachable(http, &advertised);
         let options = NodeOptions {
@@ -345,7 +363,7 @@ async fn start_node(
         };
 
         let node = Node::start(options, environment, link).await?;
-        Ok::<_, ServeError>((node, Peers { transport, advertised }))
+        Ok::<_, ServeError>((node, Peers { transport, callers: Arc::new(callers), advertised }))
     };
 
     // Waiting for peers can take long, so keep handling signals.
@@ -420,24 +438,6 @@ pub(crate) fn redis_servers(redis: &tollgate_config::Redis) -> Result<Servers, S
         servers.set_sentinel_credentials(sentinel.username.as_deref(), &sentinel.password);
     }
     Ok(servers)
-}
-
-fn open_storage(config: &Config) -> Result<DiskStorage, ServeError> {
-    let (storage, notices) = DiskStorage::open(&config.data, &DiskOptions::default())?;
-    if let Err(error) = fs::set_permissions(&config.data, Permissions::from_mode(0o700)) {
-        tracing::warn!(%error, "failed to restrict data directory permissions; other users may be able to read it");
-    }
-    notices.iter().for_each(|notice| tracing::warn!("{notice}"));
-    let lost = notices.iter().filter_map(|notice| match notice {
-        Notice::SnapshotLost { group } => Some(group.0),
-        Notice::UnfinishedWrite { .. } | Notice::SnapshotsMovedAside { .. } => None,
-    });
-    let groups: Vec<u32> = lost.collect();
-    if groups.is_empty() {
-        Ok(storage)
-    } else {
-        Err(ServeError::SnapshotLost { directory: config.data.display().to_string(), groups })
-    }
 }
 
 /// Permissions of clients without a token.

@@ -5,9 +5,10 @@ use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use crate::credentials::{CredentialError, authorities, certified_key, read_private};
 use tollgate_config::{Cluster, PeerTls};
 use tollgate_transport::{ClusterKeys, PeerCertificates, PeerTrust};
+
+use crate::credentials::{CredentialError, authorities, certified_key, read_private};
 
 /// File in the data directory that stores the cluster key after the node creates or uses a join token.
 const KEY_FILE: &str = "cluster.key";
@@ -54,6 +55,11 @@ fn certificates(tls: &PeerTls) -> Result<PeerCertificates, CredentialError> {
 /// True if the data directory holds keys.
 pub(crate) fn is_kept(data: &Path) -> bool {
     data.join(KEY_FILE).exists()
+}
+
+/// Deletes the keys in the data directory.
+pub(crate) fn discard(data: &Path) -> io::Result<()> {
+    if is_kept(data) { fs::remove_file(data.join(KEY_FILE)) } else { Ok(()) }
 }
 
 /// Writes the keys to the data directory atomically and durably.

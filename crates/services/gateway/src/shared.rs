@@ -142,7 +142,10 @@ impl Gateway {
         let is_any_shared = self.node.limits().has_shared();
         let decided: Vec<Counted> = if is_any_shared {
             let decisions: Vec<_> = requests.iter().map(|deferred| self.decide(deferred.request)).collect();
-            tollgate_node::join_in_turns(decisions).await
+            let mut decided = tollgate_node::join_in_turns(decisions).await;
+            let verdicts = decided.iter_mut().map(|(verdict, _)| verdict).collect();
+            self.node.router().refresh_permits(requests, verdicts, started.elapsed()).await;
+            decided
         } else {
             self.node.router().route_many(requests).await.into_iter().map(|decided| (decided, None)).collect()
         };

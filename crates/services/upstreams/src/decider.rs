@@ -161,6 +161,11 @@ impl Decider {
                 Err(_) => break,
             };
 
+            // A permit would expire while its request waits for more items.
+            if !items.permits.is_empty() {
+                break;
+            }
+
             // Wait only if the retry falls within the deadline.
             match decided.pass.retry_after.and_then(|wait| self.table.now().checked_add(wait)) {
                 Some(later) if items.left() > 0 && later <= until && kind == CallKind::Usual => {

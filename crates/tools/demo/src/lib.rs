@@ -18,7 +18,9 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
 
+use api::Api;
 use clap::Args;
+pub use error::DemoError;
 use rustix::process::{Signal, getpid, kill_process};
 use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};
@@ -29,9 +31,6 @@ use tollgate_daemon::{ServeError, serve_embedded};
 use tollgate_llm_proxy::LlmProxy;
 use tollgate_node::Entropy;
 use tollgate_system::OsEntropy;
-
-use api::Api;
-pub use error::DemoError;
 
 /// The port that the other commands connect to by default.
 const DEFAULT_ADDRESS: &str = "127.0.0.1:8080";
@@ -115,6 +114,7 @@ fn configure(address: &str, folder: &Path) -> Result<Config, ServeError> {
         http: Some(address.to_owned()),
         data: Some(folder.join("data").display().to_string()),
         config: Some(file),
+        peer: Some("127.0.0.1:0".to_owned()),
         ..Flags::default()
     };
     let master_key = format!("{:032x}{:032x}", OsEntropy.bits(), OsEntropy.bits());

@@ -15,6 +15,7 @@ use tollgate_auth::Tokens;
 use tollgate_limiter::{Limits, Planted};
 use tollgate_llm::Catalog;
 use tollgate_metadata::change::ChangeFailure;
+use tollgate_metadata::condition::Unchanged;
 use tollgate_metadata::moves::{Step, StepRotation};
 use tollgate_metadata::state::{Applied, Change, Command};
 use tollgate_metadata::view::View;
@@ -27,11 +28,12 @@ use tollgate_peers::suspend::SuspendWatch;
 use tollgate_raft::NodeId;
 use tollgate_router::denial_cache::DenialCache;
 use tollgate_router::locality::Locality;
+use tollgate_router::rematching::LimitChanges;
 
 use crate::alerts::attempts::Attempts;
 use crate::meta::given_leases::GivenLeases;
 use crate::meta::mover;
-use crate::meta::msg::{ChangeReply, MetaMsg};
+use crate::meta::msg::{ChangeReply, MetaMsg, Proposal};
 use crate::meta::propose::{CHANGE_DEADLINE, propose};
 use crate::node::msg::SupervisorMsg;
 
@@ -73,6 +75,8 @@ pub(crate) struct LimitPublisher {
     pub(crate) shards: watch::Sender<Arc<Limits>>,
     /// The router's limits. Updated once each locally led shard has committed them, or timed out and stopped deciding.
     pub(crate) router: Arc<ArcSwap<Limits>>,
+    /// Notified of every limit change.
+    pub(crate) changes: Arc<LimitChanges>,
     /// Cleared on every limit change.
     pub(crate) denials: Arc<DenialCache>,
     /// Membership and shard placement.
@@ -107,7 +111,7 @@ pub(crate) struct MetaState {
     asking: bool,
     /// Whether a change is in progress. Others queue behind it, so they take effect in arrival order.
     changing: bool,
-    waiting: VecDeque<(u128, Change, ChangeReply)>,
+    waiting: VecDeque<(Proposal, ChangeReply)>,
     /// Whether a rebalancing step is in progress.
     moving: bool,
     steps: StepRotation,
@@ -147,7 +151,7 @@ impl Actor for MetaActor {
         state: &mut MetaState,
     ) -> Result<(), ActorProcessingErr> {
         match message {
-            MetaMsg::Change(id, change, reply) => state.change(id, *change, reply),
+            MetaMsg::Change(proposal, reply) => state.change(*proposal, reply),
             MetaMsg::Changed => state.changed(),
             MetaMsg::Applied => state.applied(),
             MetaMsg::InForce(version) => state.took_effect(version),
@@ -305,6 +309,7 @@ impl MetaState {
             if !Planted::DenialsOutliveChange.is_made() {
                 publisher.denials.clear();
             }
+            publisher.changes.announce();
 
             drop(myself.cast(MetaMsg::InForce(version)));
         });
@@ -322,21 +327,21 @@ impl MetaState {
 
 /// Committing metadata changes.
 impl MetaState {
-    fn change(&mut self, id: u128, change: Change, reply: ChangeReply) {
+    fn change(&mut self, proposal: Proposal, reply: ChangeReply) {
         let Some(leadership) = self.group.leadership() else {
             drop(reply.send(Err(ChangeFailure::NotLeader)));
             return;
         };
 
         self.given.given().lead(leadership, Instant::now());
-        if !change.is_of_rules() {
+        if !proposal.change.is_of_rules() {
             // Do not queue membership changes: a limit change ahead of them may be waiting for those nodes.
-            let group = Arc::clone(&self.group);
+            let (group, Proposal { id, change, .. }) = (Arc::clone(&self.group), proposal);
             tokio::spawn(async move { drop(reply.send(propose(&group, Command::Change(id, change)).await)) });
         } else if self.waiting.len() >= MAX_WAITING {
             drop(reply.send(Err(ChangeFailure::TooManyWaiting)));
         } else {
-            self.waiting.push_back((id, change, reply));
+            self.waiting.push_back((proposal, reply));
             self.start_next();
         }
     }
@@ -352,13 +357,18 @@ impl MetaState {
             return;
         }
 
-        let Some((id, change, reply)) = self.waiting.pop_front() else { return };
+        let Some((Proposal { id, change, condition }, reply)) = self.waiting.pop_front() else { return };
         self.changing = true;
         let (group, given, myself) = (Arc::clone(&self.group), Arc::clone(&self.given), self.myself.clone());
         let (routes, peers) = (Arc::clone(&self.routes), Arc::clone(&self.peers));
         tokio::spawn(async move {
             let done = async {
                 let command = Command::Change(id, prepare(&group, &routes, &peers, change).await?);
+                let is_outdated =
+                    |condition: &Unchanged| group.state().read(|state| !state.has_made(id) && !condition.holds(state));
+                if condition.as_deref().is_some_and(is_outdated) {
+                    return Ok(Applied::Superseded);
+                }
                 let made = tokio::time::timeout(CHANGE_DEADLINE, make(&group, &given, command)).await;
                 made.unwrap_or(Err(ChangeFailure::NotEverywhere))
             };
@@ -378,7 +388,7 @@ async fn prepare(
     // A leader that was just elected may not have applied the last change of its predecessor.
     let caught_up = group.caught_up(group.leadership().ok_or(ChangeFailure::NotLeader)?);
     tokio::time::timeout(CHANGE_DEADLINE, caught_up).await.map_err(|_| ChangeFailure::NotLeader)?;
-    group.state().read(|state| state.keep_label_order(&mut change));
+    group.state().read(|state| state.keep_buckets(&mut change));
 
     // Delay an algorithm change until shards have recovered from failover. Otherwise bucket state would be lost, and a
     // slower rate would magnify the failover loss. The timeout keeps a leaderless shard from blocking changes.

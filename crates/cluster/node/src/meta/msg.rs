@@ -2,6 +2,7 @@
 
 use tokio::sync::oneshot;
 use tollgate_metadata::change::ChangeFailure;
+use tollgate_metadata::condition::Unchanged;
 use tollgate_metadata::moves::Step;
 use tollgate_metadata::state::{Applied, Change};
 use tollgate_peers::peers::wire::LeaseGrant;
@@ -10,10 +11,20 @@ use tollgate_raft::NodeId;
 /// The reply channel of a change.
 pub(crate) type ChangeReply = oneshot::Sender<Result<Applied, ChangeFailure>>;
 
+/// A requested change.
+#[derive(Clone, Debug)]
+pub(crate) struct Proposal {
+    /// Deduplicates retries.
+    pub(crate) id: u128,
+    pub(crate) change: Change,
+    /// Only a change of the limits may have one, because those are made one at a time.
+    pub(crate) condition: Option<Box<Unchanged>>,
+}
+
 #[derive(Debug)]
 pub(crate) enum MetaMsg {
-    /// From any node to the metadata leader: apply the change with this ID. Replies once it is in effect on every node.
-    Change(u128, Box<Change>, ChangeReply),
+    /// From any node to the metadata leader: apply a change. Replies once it is in effect on every node.
+    Change(Box<Proposal>, ChangeReply),
     /// From a task of this actor: the current change has succeeded or failed.
     Changed,
     /// From a task of this actor: the local metadata replica has changed.

@@ -17,11 +17,11 @@ use tollgate_transport::{HelloRefusal, Instance, PeerAddress};
 
 use crate::Bootstrap;
 use crate::meta::propose::{CHANGE_DEADLINE, propose};
+use crate::node::fixed_settings::FixedSettings;
 use crate::node::hosting::GroupHost;
 use crate::node::identity::{IdentityError, NodeIdentity};
 use crate::node::migration;
 use crate::node::options::{NodeOptions, START_DEADLINE, StartError};
-use crate::node::startup::Startup;
 
 /// Timeout of a peer request during bootstrap. No round trip is measured yet, so it exceeds the longest supported one.
 const ANSWER: Duration = Duration::from_millis(300);
@@ -49,7 +49,7 @@ async fn begin(me: NodeId, options: &NodeOptions, peers: &Peers) -> Result<Found
         }
         Bootstrap::Founders(founders) => {
             founders.iter().for_each(|(node, address)| connect(peers, *node, address));
-            wait_for_quorum(me, founders, peers, &options.startup).await
+            wait_for_quorum(me, founders, peers, options).await
         }
     }
 }
@@ -58,12 +58,19 @@ fn connect(peers: &Peers, node: NodeId, address: &str) {
     peers.connect(node, PeerAddress { address: address.to_owned(), instance: None });
 }
 
+/// Describes a peer that cannot connect to this node's `advertised` address.
+fn one_way(node: NodeId, advertised: &str) -> String {
+    format!(
+        "node {node} cannot reach this node at {advertised}; check --advertise (cluster.advertise), --peer and the firewall"
+    )
+}
+
 /// Waits until a quorum of founders is reachable.
 async fn wait_for_quorum(
     me: NodeId,
     founders: &BTreeMap<NodeId, String>,
     peers: &Peers,
-    startup: &Startup,
+    NodeOptions { startup, peer, .. }: &NodeOptions,
 ) -> Result<Founding, StartError> {
     let all: BTreeSet<NodeId> = founders.keys().copied().collect();
     let others: Vec<NodeId> = all.iter().copied().filter(|node| *node != me).collect();
@@ -96,6 +103,7 @@ async fn wait_for_quorum(
 
         let missing = others.iter().filter(|node| !answers.contains_key(node)).map(|node| match refusals.get(node) {
             Some(refusal) => format!("; rejected by node {node}: {refusal}"),
+            None if peers.is_one_way(*node) => format!("; {}", one_way(*node, peer)),
             None => format!("; no response from node {node} at {}", founders[node]),
         });
         let required = if startup.quorum == FoundingQuorum::All { "all" } else { "a quorum of" };
@@ -151,7 +159,7 @@ struct Joiner<'a> {
 
 impl Joiner<'_> {
     async fn take_part(&self) -> Result<Identity, StartError> {
-        let NodeOptions { identity: known, forming, shards, .. } = self.options;
+        let NodeOptions { identity: known, forming, startup, .. } = self.options;
         let joins = matches!(forming, Bootstrap::Join { .. });
 
         // A joining node, or a founder's replacement, must register before it can receive the cluster's identity.
@@ -160,8 +168,8 @@ impl Joiner<'_> {
         }
 
         let identity = self.identity().await?;
-        if identity.shards != *shards && !joins {
-            return Err(StartError::OtherShards { asked: *shards, created: identity.shards });
+        if !self.meta.state().is_in_encoding_3() {
+            startup.fixed.check(FixedSettings::of(&identity))?;
         }
 
         // Bind the data directory to this cluster.
@@ -281,6 +289,7 @@ impl Joiner<'_> {
                     checked(applied)?;
                     continue;
                 }
+                Err(IntroductionFailure::Settings(error)) => return Err(error),
                 Err(_) if self.is_introduced() => return Ok(()),
                 Err(_) if self.is_rejected_as_removed() => IntroductionFailure::NotMember,
                 Err(problem) => problem,
@@ -302,9 +311,20 @@ impl Joiner<'_> {
             }
 
             let advice = if self.has_been_member() { IF_REMOVED } else { "" };
-            wait.report(&format!("waiting for the cluster to register this node: {problem}{advice}"));
+            let problem = self
+                .unreachable_from()
+                .map_or_else(|| format!("{problem}{advice}"), |node| one_way(node, &self.options.peer));
+            wait.report(&format!("waiting for the cluster to register this node: {problem}"));
             sleep(PAUSE).await;
         }
+    }
+
+    /// Returns a node that this one reaches, but that does not reach this one.
+    fn unreachable_from(&self) -> Option<NodeId> {
+        let contact = if let Bootstrap::Join { contact, .. } = self.options.forming { Some(contact) } else { None };
+        let members: Vec<NodeId> = self.meta.state().read(|state| state.nodes().keys().copied().collect());
+        let mut known = contact.into_iter().chain(members).chain(self.options.addresses.keys().copied());
+        known.find(|node| self.hosting.peers.is_one_way(*node))
     }
 
     /// Looks up the metadata leader through the contact node or, for a founder's replacement, the other founders.
@@ -355,6 +375,17 @@ impl Joiner<'_> {
             return Err(IntroductionFailure::NotMember);
         }
 
+        // A node that cannot stay must not register. An older leader does not know the request.
+        if !self.has_been_member()
+            && leader != self.hosting.me
+            && self.options.startup.fixed != FixedSettings::default()
+        {
+            match peers.call::<Option<[u32; 3]>>(leader, &Request::FixedSettings, ANSWER).await {
+                Err(PeerError::Garbled(_)) => {}
+                created => self.options.startup.fixed.check(created?.ok_or(ChangeFailure::NotRunning)?)?,
+            }
+        }
+
         // This node may be the metadata leader itself.
         if leader == self.hosting.me {
             return Ok(propose(self.meta, Command::Change(id, change)).await?);
@@ -372,6 +403,8 @@ enum IntroductionFailure {
     Change(#[from] ChangeFailure),
     #[error(transparent)]
     Peer(#[from] PeerError),
+    #[error(transparent)]
+    Settings(#[from] StartError),
     #[error("no response within {INTRODUCTION:?}")]
     Late,
     #[error("node number belongs to another data directory; a removed node's number becomes free within seconds")]

@@ -35,6 +35,7 @@ use crate::alerts::samples::Samples;
 use crate::jobs::leader::JobLeaders;
 use crate::meta::actor::{LimitPublisher, MetaArgs};
 use crate::node::dispatcher::LocalServices;
+use crate::node::fixed_settings::FixedSettings;
 use crate::node::hosting::GroupHost;
 use crate::node::leaderships::LeadershipArgs;
 use crate::node::msg::SupervisorMsg;
@@ -87,6 +88,7 @@ impl Components {
                 shards: watch::Sender::new(Arc::clone(&limits)),
                 router: Arc::new(ArcSwap::new(limits)),
                 denials: Arc::default(),
+                changes: Arc::default(),
                 locality: Arc::new(Locality::new(options.location.region.clone())),
                 view,
                 tokens: Arc::default(),
@@ -176,8 +178,16 @@ impl Components {
     }
 
     /// Services for other nodes.
-    pub(crate) fn services(&self, me: NodeId, relay: RelayService) -> LocalServices {
+    pub(crate) fn services(
+        &self,
+        me: NodeId,
+        identity: &Identity,
+        options: &NodeOptions,
+        relay: RelayService,
+    ) -> LocalServices {
         LocalServices {
+            cluster_name: options.startup.cluster_name.subscribe(),
+            fixed_settings: FixedSettings::of(identity),
             relay,
             me,
             view: Arc::clone(&self.publisher.view),
@@ -207,6 +217,7 @@ impl Components {
         meta.state().read(|state| local_fallback.restore(state.limits(), records));
 
         Ok(Router::new(RouterArgs {
+            limit_changes: Arc::clone(&self.publisher.changes),
             me: hosting.me,
             incarnation: hosting.peers.incarnation(),
             limits: Arc::clone(&self.publisher.router),

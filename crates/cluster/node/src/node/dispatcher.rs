@@ -41,7 +41,7 @@ use crate::alerts::budget_holds::BudgetHolds;
 use crate::alerts::relay::RelayService;
 use crate::alerts::samples::Samples;
 use crate::jobs::leader::JobLeaders;
-use crate::meta::msg::MetaMsg;
+use crate::meta::msg::{MetaMsg, Proposal};
 use crate::node::msg::SupervisorMsg;
 
 /// A higher-level service that exchanges messages with its counterpart on other nodes.
@@ -73,6 +73,10 @@ pub(crate) struct RpcDispatcher {
 /// The services that become available once the node has joined its cluster.
 pub(crate) struct LocalServices {
     pub(crate) me: NodeId,
+    /// The response to [`Request::FixedSettings`].
+    pub(crate) fixed_settings: [u32; 3],
+    /// The response to [`Request::ClusterName`].
+    pub(crate) cluster_name: tokio::sync::watch::Receiver<Option<String>>,
     /// One inbox per shard. Only those of locally led shards have an actor.
     pub(crate) inboxes: Arc<[Arc<Inbox>]>,
     pub(crate) slots: Arc<[Arc<ShardSlot>]>,
@@ -175,11 +179,14 @@ impl RpcDispatcher {
             }
             Request::Leader => ask_actor(&self.meta, MetaMsg::Leader, || None::<(NodeId, String)>),
             Request::Lease { version } => self.lease(from, version),
-            Request::Change(id, change) => ask_actor(
-                &self.meta,
-                |reply| MetaMsg::Change(id, Box::new(change), reply),
-                || Err(ChangeFailure::NotRunning),
-            ),
+            Request::Change(id, change) => self.change(Proposal { id, change, condition: None }),
+            Request::ChangeIf(id, change, condition) => {
+                self.change(Proposal { id, change: *change, condition: Some(condition) })
+            }
+            Request::ClusterName => {
+                ready(&self.services.get().and_then(|services| services.cluster_name.borrow().clone()))
+            }
+            Request::FixedSettings => ready(&self.services.get().map(|services| services.fixed_settings)),
 
             // Any replica that has observed the shard's clock can respond.
             Request::ShardTime(shard) => {
@@ -194,6 +201,10 @@ impl RpcDispatcher {
                 ready(&())
             }
         }
+    }
+
+    fn change(&self, proposal: Proposal) -> BoxFuture<'static, Vec<u8>> {
+        ask_actor(&self.meta, |reply| MetaMsg::Change(Box::new(proposal), reply), || Err(ChangeFailure::NotRunning))
     }
 
     fn jobs(&self, group: ShardId, request: JobRequest) -> BoxFuture<'static, Vec<u8>> {

@@ -5,12 +5,14 @@ mod buckets;
 mod census;
 mod definitions;
 mod ending;
+mod files;
 mod first_file;
 mod guard;
 mod joining;
 mod membership;
 mod providers;
 mod quorums;
+mod region_check;
 mod registration;
 mod slices;
 mod tokens;
@@ -21,8 +23,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use futures::future::BoxFuture;
-use futures::future::select_all;
+use futures::future::{BoxFuture, select_all};
 use ractor::ActorRef;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -101,6 +102,10 @@ pub struct Node {
     left: watch::Receiver<bool>,
     failed: watch::Receiver<bool>,
     file_applied: AtomicBool,
+    /// Whether the cluster has ignored the last file because of its age.
+    is_file_stale: AtomicBool,
+    /// See [`Startup::checks_region`](crate::Startup::checks_region).
+    checks_region: bool,
     /// Set once the replicas have caught up, so that shards which move here later do not affect readiness.
     has_recovered: AtomicBool,
     heartbeat: Heartbeat,
@@ -161,13 +166,17 @@ impl Node {
             until("every shard", || node.reporter.serves().is_ok()).await?;
             node.update_http(&options.http).await?;
             node.update_location().await?;
-            node.apply_file(options.limits).await?;
+            if node.accepts_file(&options.startup).await {
+                node.apply_file(options.limits).await?;
+            }
         } else {
             // The address comes first, so that clients can find every node that is ready.
             let weak = Arc::downgrade(&node);
             tokio::spawn(async move {
                 Self::announce_http(weak.clone(), options.http).await;
-                first_file::apply(weak, options.limits).await;
+                if first_file::review(&weak, &options.startup, options.identity.cluster.is_some()).await {
+                    first_file::apply(weak, options.limits).await;
+                }
             });
         }
         tokio::spawn(Self::maintain_location(Arc::downgrade(&node)));
@@ -191,7 +200,7 @@ impl Node {
         let tasks = (Charging::start(router.charges()), Returning::start(router.refunds()), router.start_prefetching());
         let alerts = watch::Sender::new(options.alerts.clone());
         let relay = RelayService { options: alerts.subscribe(), notifier: Arc::clone(&environment.notifier) };
-        dispatcher.open_services(parts.services(me, relay));
+        dispatcher.open_services(parts.services(me, &identity, options, relay));
 
         let alert_args = parts.alerts(&identity, &meta, &hosting, &alerts, &router);
         let reporter = parts.reporter(&meta, &hosting, &open);
@@ -210,9 +219,12 @@ impl Node {
             meta: Arc::clone(&meta),
             actor: meta_actor.clone(),
             peers: Arc::clone(&peers),
+            census: Arc::clone(&census),
             environment: environment.clone(),
         };
 
+        // Founders register in any order, so the first of two similar names may be the wrong one.
+        let checks_region = options.startup.checks_region && (options.identity.cluster.is_some() || meta.has_joined());
         let Components { inboxes, publisher, budget, samples, attempts, jobs, quorums, .. } = parts;
         Ok(Self {
             me,
@@ -232,6 +244,8 @@ impl Node {
             left,
             failed: failure_of([supervisor_end, meta_end]),
             file_applied: AtomicBool::new(false),
+            is_file_stale: AtomicBool::new(false),
+            checks_region,
             has_recovered: AtomicBool::new(false),
             heartbeat,
             quorums,
@@ -389,6 +403,16 @@ impl Node {
     pub fn job_status(&self) -> Vec<ShardStatus> {
         let groups = self.reporter.kept_groups().into_iter();
         groups.filter(|group| group.id >= self.identity.shards).collect()
+    }
+
+    /// Returns the shards that no reachable node leads, or whose local replica has stopped.
+    pub fn unserved_shards(&self) -> Vec<ShardId> {
+        (0..self.identity.shards).filter(|shard| !self.reporter.is_served(*shard)).collect()
+    }
+
+    /// Like [`Node::unserved_shards`], but counts the job groups.
+    pub fn unserved_job_groups(&self) -> usize {
+        (0..self.identity.job_groups).filter(|group| !self.reporter.is_served(self.identity.shards + group)).count()
     }
 
     /// Returns this node's view of the cluster.

@@ -51,17 +51,21 @@ impl NodeIdentity {
     /// # Errors
     /// Fails if the data belongs to another node or a removed node, or on a storage error.
     pub async fn of_data(storage: &dyn Storage, node: NodeId, entropy: &dyn Entropy) -> Result<Self, IdentityError> {
-        let Some(bytes) = storage.metadata(KEY.0, KEY.1) else {
+        let Some(stored) = Self::stored(storage) else {
             let identity = Self { node, instance: entropy.bits(), cluster: None, left: false };
             identity.save(storage).await?;
             return Ok(identity);
         };
-        let identity: Self = decode(&encoding_3::upgrade_value(&bytes))?;
-        match identity {
+        match stored? {
             Self { node: found, .. } if found != node => Err(IdentityError::OtherNode { found, asked: node }),
             Self { left: true, .. } => Err(IdentityError::Left(node)),
             identity => Ok(identity),
         }
+    }
+
+    /// Returns the stored identity, if there is one.
+    pub(crate) fn stored(storage: &dyn Storage) -> Option<Result<Self, DecodeError>> {
+        storage.metadata(KEY.0, KEY.1).map(|bytes| decode(&encoding_3::upgrade_value(&bytes)))
     }
 
     /// Returns whether the stored identity is in encoding 3, which means that the migration has not begun.

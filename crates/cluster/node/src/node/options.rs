@@ -55,7 +55,7 @@ pub struct NodeOptions {
     pub identity: NodeIdentity,
     /// How the node enters a cluster, if it is not yet a member.
     pub forming: Bootstrap,
-    /// The founding rule, and the channel for the startup status.
+    /// The founding rule, the checks of the configuration, and the channel for the startup status.
     pub startup: Startup,
     /// The ID for a new cluster: see [`cluster_of`](crate::cluster_of).
     pub cluster: u128,
@@ -118,12 +118,16 @@ pub enum StartError {
     /// A group did not elect a leader in time.
     #[error("timed out after {START_DEADLINE:?} waiting for {0} to elect a leader")]
     NoLeader(&'static str),
-    /// The configured shard count differs from the cluster's.
-    #[error("cluster.shards is {asked}, but this cluster was created with {created}, which cannot be changed")]
-    OtherShards {
-        /// The configured count.
+    /// A setting that is fixed at the cluster's creation has another value.
+    #[error(
+        "{key} is {asked}, but this cluster was created with {created}, which cannot be changed: set it to {created}, or omit it"
+    )]
+    OtherSetting {
+        /// The setting.
+        key: &'static str,
+        /// The configured value.
         asked: u32,
-        /// The cluster's count.
+        /// The cluster's value.
         created: u32,
     },
     /// The contact node, or too many founders, rejected this node.

@@ -61,6 +61,12 @@ impl Reporter {
         self.open.load().iter().map(status).collect()
     }
 
+    /// Returns whether a group has a reachable leader, wherever it is hosted, and no local replica of it has stopped.
+    pub(crate) fn is_served(&self, group: ShardId) -> bool {
+        let ShardStatus { leader, running, .. } = self.shard(group);
+        running && leader.is_some() && self.routes.leader(group).is_some()
+    }
+
     /// Returns the cluster status, with `is_ready` as this node's readiness.
     pub(crate) fn cluster(&self, is_ready: bool) -> ClusterStatus {
         // Read the replica, not the published view, which may lag: callers expect to read their own writes.

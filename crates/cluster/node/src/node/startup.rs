@@ -1,10 +1,17 @@
-//! The rule by which a starting node founds a cluster, and its report of what it waits for.
+//! The rule by which a starting node founds a cluster, its checks of the configuration, and its report of what it waits for.
 
+use std::fmt::Debug;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::Instant;
+use tollgate_limiter::{Limit, Limits};
+use tollgate_llm::Catalog;
 use tollgate_peers::founding::FoundingQuorum;
+use tollgate_raft::NodeId;
+
+use crate::node::fixed_settings::FixedSettings;
 
 /// Delay of the first log message while startup is blocked, which a normal election stays below, and of later ones.
 const LOG_AFTER: Duration = Duration::from_secs(2);
@@ -17,6 +24,37 @@ pub struct Startup {
     pub quorum: FoundingQuorum,
     /// What the node waits for. Empty until it first waits.
     pub cause: watch::Sender<String>,
+    /// The stated settings that must match the cluster's.
+    pub fixed: FixedSettings,
+    /// The name that the node reports to its peers: that of its last accepted configuration.
+    pub cluster_name: watch::Sender<Option<String>>,
+    /// Whether the node holds back a region that is probably a mistake.
+    pub checks_region: bool,
+    /// Decides whether the configured limits are applied. Without it, they always are.
+    pub review: Option<Arc<dyn FileReview>>,
+}
+
+/// Decides whether a starting node applies its configuration.
+pub trait FileReview: Debug + Send + Sync {
+    /// Called once. If the node has applied a configuration before, its metadata is current by then.
+    fn accepts(&self, applied: &AppliedConfig) -> bool;
+}
+
+/// The cluster's definitions, and what a node's last configuration has contributed to them.
+#[derive(Debug)]
+pub struct AppliedConfig {
+    /// The node's ID.
+    pub node: NodeId,
+    /// Its data directory, if it has joined a running cluster.
+    pub joined_as: Option<u128>,
+    /// All limits.
+    pub limits: Arc<Limits>,
+    /// The limits of the node's last applied file that still exist.
+    pub limits_of_file: Vec<Limit>,
+    /// All providers and routes, with the record of each node's configuration.
+    pub catalog: Arc<Catalog>,
+    /// The `cluster.name` of each other member that has one and responds.
+    pub peer_names: Vec<String>,
 }
 
 impl Startup {

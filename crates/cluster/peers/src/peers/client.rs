@@ -146,6 +146,11 @@ impl Peers {
         self.transport.refusal(tollgate_transport::NodeId(peer))
     }
 
+    /// Returns whether a peer accepts this node's connection, but does not connect back.
+    pub fn is_one_way(&self, peer: NodeId) -> bool {
+        self.transport.is_one_way(tollgate_transport::NodeId(peer))
+    }
+
     /// Sends a request and waits for the response, for up to `deadline` and one round trip.
     pub async fn call<A: DeserializeOwned>(
         &self,

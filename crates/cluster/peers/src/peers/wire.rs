@@ -10,12 +10,13 @@ use tollgate_jobs::query::{Found, Query};
 use tollgate_jobs::{Applied, Change, LeaseRequest};
 use tollgate_kv::Extended;
 use tollgate_limiter::{BucketId, ShardId, ShardTime};
+use tollgate_metadata::condition::Unchanged;
 use tollgate_metadata::state::Change as ClusterChange;
 use tollgate_raft::{NodeId, RaftCall};
 use tollgate_shard::{ShardRequest, ShardResponse};
 
 /// The protocol revision: the number of message sets added since release `29a42c8`.
-pub const REVISION: u32 = Feature::Probes as u32;
+pub const REVISION: u32 = Feature::Safeguards as u32;
 
 /// A capability that older releases lack. Its value is the first [`REVISION`] that has it.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -42,6 +43,9 @@ pub enum Feature {
     Regions = 10,
     /// [`ShardRequest::Probe`].
     Probes = 11,
+    /// [`Request::ChangeIf`], [`Request::FixedSettings`], [`Request::ClusterName`], and encoding extension 8, which
+    /// cancels a node's removal.
+    Safeguards = 12,
 }
 
 impl Feature {
@@ -101,6 +105,14 @@ pub enum Request {
     /// From such a leader: make one delivery attempt. Returns `Option<Attempt>`, which is `None` while the node starts.
     /// Requires [`Feature::Regions`].
     Notify(Box<Delivery>),
+    /// A [`Request::Change`] that is `Superseded` unless the condition holds. Requires [`Feature::Safeguards`].
+    ChangeIf(u128, Box<ClusterChange>, Box<Unchanged>),
+    /// From a joining node. Returns `Option<[u32; 3]>`: the numbers of shards, job groups and replicas, which are `None`
+    /// while the receiver starts. Requires [`Feature::Safeguards`].
+    FixedSettings,
+    /// Returns `Option<String>`: the `cluster.name` of the receiver's last accepted configuration. Requires
+    /// [`Feature::Safeguards`].
+    ClusterName,
 }
 
 /// A node's periodic report to one peer: see [`crate::census`].

@@ -56,7 +56,7 @@ fn the_status_counts_unused_units_as_remaining() {
     let draw = || table.draw(&matched, None, 200 * MS).expect("the slice has units");
     let (drawn, status) = draw();
     assert_eq!(status, BucketStatus { limit: 1_000, remaining: 499, retry_after_ns: 0, reset_after_ns: 860 * MS });
-    table.put_back(matched.bucket, drawn);
+    table.put_back(matched.bucket, &drawn);
     assert_eq!([draw().1.remaining, draw().1.remaining], [499, 498]);
 }
 

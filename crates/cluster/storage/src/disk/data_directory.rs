@@ -17,6 +17,8 @@ pub(super) struct DataDirectory {
 
 const LOCK_FILE: &str = "lock";
 const FORMAT_FILE: &str = "format";
+/// Exists while the directory is being erased.
+const ERASING_FILE: &str = "erasing";
 const FORMAT_NAME: &str = "tollgate-storage";
 /// Version of the layout of a data directory.
 pub const FORMAT_VERSION: u32 = 1;
@@ -34,7 +36,28 @@ impl DataDirectory {
             durable::sync_ancestors(path).map_err(|error| OpenError::from_io(path, error))?;
             write_format(path).map_err(|error| OpenError::from_io(&path.join(FORMAT_FILE), error))?;
         }
-        Ok(Self { path: path.to_owned(), lock })
+        let directory = Self { path: path.to_owned(), lock };
+        if path.join(ERASING_FILE).exists() {
+            directory.erase().map_err(|error| OpenError::from_io(path, error))?;
+        }
+        Ok(directory)
+    }
+
+    /// Deletes the log, the snapshots and the records. After a crash, the next opening completes this.
+    pub(super) fn erase(&self) -> io::Result<()> {
+        let (marker, sync) = (self.path.join(ERASING_FILE), || File::open(&self.path)?.sync_all());
+        File::create(&marker)?;
+        sync()?;
+        for path in [self.sync_mark(), self.log(), self.state(), self.records()] {
+            if path.is_dir() {
+                fs::remove_dir_all(path)?;
+            } else if path.exists() {
+                fs::remove_file(path)?;
+            }
+        }
+        sync()?;
+        fs::remove_file(marker)?;
+        sync()
     }
 
     /// Returns the lock file's path if that file has been deleted or replaced.

@@ -13,7 +13,6 @@ use futures::future::BoxFuture;
 
 use super::backlog::{self, Backlog};
 use super::data_directory::DataDirectory;
-use super::directory_watch;
 use super::log_engine::{LogEngine, RecoveredLog, guarded};
 use super::log_reader::{self, ReadRequest};
 use super::log_writer::{self, LogRequest, LogWriter};
@@ -21,7 +20,7 @@ use super::record_keeper::DiskRecords;
 use super::shared::{Part, Shared};
 use super::snapshot_keeper::{self, OpenedSnapshots, SnapshotKeeper, SnapshotRequest};
 use super::worker::Worker;
-use super::{DiskOptions, Notice, OpenError};
+use super::{DiskOptions, Notice, OpenError, directory_watch};
 use crate::log_view::{GroupView, LogView};
 use crate::{
     Completion, GroupId, LogBatch, MetadataKey, RecordStorage, RecordStorages, Snapshot, SnapshotEncoder, Storage,
@@ -54,6 +53,14 @@ struct LogQueue {
 }
 
 impl DiskStorage {
+    /// Deletes all stored state in the data directory at `path`, which must not be open. Other files stay.
+    ///
+    /// # Errors
+    /// Fails if the directory is in use or cannot be written.
+    pub fn erase(path: &Path) -> Result<(), OpenError> {
+        DataDirectory::open(path)?.erase().map_err(|error| OpenError::from_io(path, error))
+    }
+
     /// Opens the data directory at `path`, and initializes it if it is missing or empty. Blocks for a few milliseconds
     /// on an empty directory, and otherwise until it has read the log (see [`DiskOptions`] for its size).
     ///

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -12,11 +13,12 @@ use super::TcpOptions;
 use super::failures::Failures;
 use super::peer_queue::PeerQueue;
 use super::socket::set_options;
-use super::stream::{ConnectionError, Ends, write_frames};
+use super::stream::{ConnectionError, Ends, MAX_HELLO_BYTES, write_frames};
 use super::trust::PeerTrust;
 use crate::address::host_and_port;
 use crate::hello::Hello;
 use crate::refusal::decode_verdict;
+use crate::{HelloRefusal, Instance};
 
 /// Maintains a connection to one peer and sends its queued frames.
 pub(super) struct Connector {
@@ -25,6 +27,8 @@ pub(super) struct Connector {
     pub(super) address: String,
     pub(super) queue: Arc<PeerQueue>,
     pub(super) failures: Failures,
+    /// Set while the peer has accepted the connection.
+    pub(super) is_connected: Arc<AtomicBool>,
     /// Notified when the peer is known to be up, to skip the backoff.
     pub(super) hurry: Arc<Notify>,
     pub(super) options: TcpOptions,
@@ -42,10 +46,17 @@ impl Connector {
                     self.failures.end();
                     tracing::info!(peer = %self.hello.to, address = self.address, "connected to a peer");
                     delay = self.options.reconnect_first;
+                    self.is_connected.store(true, Ordering::Relaxed);
                     let error = self.send_all(connection).await;
+                    self.is_connected.store(false, Ordering::Relaxed);
                     tracing::info!(peer = %self.hello.to, address = self.address, %error, "lost the connection to a peer");
                 }
-                Err(error) => self.failures.add(self.hello.to, &self.address, &error),
+                Err(error) => {
+                    self.failures.add(self.hello.to, &self.address, &error);
+                    if matches!(error, ConnectionError::RefusedThere(HelloRefusal::NoData)) {
+                        drop(tokio::time::timeout(self.options.handshake_timeout, self.name_cluster()).await);
+                    }
+                }
             }
 
             tokio::select! {
@@ -71,6 +82,12 @@ impl Connector {
         ends.write([self.hello.encode()]).await?;
         decode_verdict(&ends.reader.next().await?).map_err(ConnectionError::RefusedThere)?;
         Ok(ends)
+    }
+
+    /// Tells a peer that has lost its data and its key who is calling. The IDs of the data and the process stay private.
+    async fn name_cluster(&self) -> io::Result<()> {
+        let hello = Hello { instance: Instance(0), incarnation: 0, ..self.hello.clone() };
+        Ends::plain(TcpStream::connect(&self.address).await?, MAX_HELLO_BYTES).write([hello.encode()]).await
     }
 
     /// Sends queued frames until the connection is lost, and returns the cause.

@@ -7,6 +7,7 @@
 #![expect(clippy::disallowed_types, reason = "this is the crate that owns the sockets between nodes")]
 
 mod accept;
+mod callers;
 mod certificates;
 mod connect;
 mod failures;
@@ -26,6 +27,7 @@ mod tcp_transport;
 mod trust;
 mod who;
 
+pub use callers::{CallerPort, ForeignCaller};
 pub use certificates::PeerCertificates;
 pub use joining::{Gatekeeper, Welcome, join};
 pub use options::TcpOptions;

@@ -3,15 +3,17 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::runtime::Handle;
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::{Notify, oneshot, watch};
 use tokio::task::AbortHandle;
 
 use super::TcpOptions;
+use super::callers::ForeignCaller;
 use super::connect::Connector;
 use super::failures::{Failures, LastRefusal};
 use super::joining::Gatekeeper;
@@ -34,6 +36,9 @@ pub(super) struct Peers {
     /// Allows spawning connectors from any thread.
     runtime: Handle,
     state: Mutex<State>,
+    /// The first authenticated node of another cluster that has called this node's number, or else the first caller with
+    /// other credentials.
+    foreign: watch::Sender<Option<ForeignCaller>>,
 }
 
 #[derive(Debug)]
@@ -48,6 +53,7 @@ struct State {
 struct Outbound {
     queue: Arc<PeerQueue>,
     last_refusal: LastRefusal,
+    is_connected: Arc<AtomicBool>,
     /// Notified when the peer is known to be up, to skip the backoff.
     hurry: Arc<Notify>,
     connecting: AbortHandle,
@@ -65,7 +71,8 @@ impl Peers {
         let roster = Roster::new(own.clone(), options.known_nodes);
         let state = State { roster, ways: BTreeMap::new(), refusals: RefusalLog::default() };
         let (trust, gatekeeper) = (Arc::new(ArcSwap::from_pointee(trust)), ArcSwapOption::empty());
-        Self { own, options, trust, gatekeeper, runtime: Handle::current(), state: Mutex::new(state) }
+        let (runtime, foreign) = (Handle::current(), watch::Sender::new(None));
+        Self { own, options, trust, gatekeeper, runtime, state: Mutex::new(state), foreign }
     }
 
     pub(super) fn own(&self) -> &Introduction {
@@ -128,6 +135,22 @@ impl Peers {
         self.state().ways.get(&peer)?.last_refusal.get()
     }
 
+    pub(super) fn is_one_way(&self, peer: NodeId) -> bool {
+        let state = self.state();
+        state.ways.get(&peer).is_some_and(|way| way.is_connected.load(Ordering::Relaxed))
+            && !state.roster.is_visiting(peer)
+    }
+
+    pub(super) async fn foreign_caller(&self, is_wanted: fn(&ForeignCaller) -> bool) -> ForeignCaller {
+        let mut callers = self.foreign.subscribe();
+        let caller = callers
+            .wait_for(|caller| caller.as_ref().is_some_and(is_wanted))
+            .await
+            .ok()
+            .and_then(|caller| caller.clone());
+        caller.expect("`self` holds the sender")
+    }
+
     pub(super) fn connect(&self, peer: NodeId, peer_address: PeerAddress) {
         if peer == self.own.node {
             return;
@@ -154,6 +177,12 @@ impl Peers {
 
     /// Validates a hello and admits its sender.
     pub(super) fn admit(self: &Arc<Self>, hello: &Hello) -> Result<InboundSession, HelloRefusal> {
+        if hello.cluster != self.own.cluster
+            && hello.to == self.own.node
+            && !self.foreign.borrow().as_ref().is_some_and(ForeignCaller::is_named)
+        {
+            self.foreign.send_replace(Some(ForeignCaller::of(hello)));
+        }
         let mut state = self.state();
         let admitted = state.roster.admit(hello)?;
         if admitted.has_moved {
@@ -169,6 +198,11 @@ impl Peers {
     /// Logs a rejection. Repeats are logged at debug level.
     pub(super) fn log_refusal(&self, caller: Caller, refusal: HelloRefusal) {
         let (address, node) = (caller.0, caller.1.map(|node| node.0));
+        let has_other_credentials =
+            matches!(refusal, HelloRefusal::OtherKey | HelloRefusal::OtherCertificate | HelloRefusal::KeyRequired);
+        if has_other_credentials && self.foreign.borrow().is_none() {
+            self.foreign.send_replace(Some(ForeignCaller::Unnamed(address)));
+        }
         if self.state().refusals.is_news(caller, refusal) {
             tracing::error!(%address, node, told = %refusal, "rejected peer connection");
         } else {
@@ -196,7 +230,9 @@ impl Peers {
     fn lead(&self, ways: &mut BTreeMap<NodeId, Outbound>, peer: NodeId, address: String) {
         let queue = ways.get(&peer).map_or_else(|| Arc::new(self.new_queue()), |way| Arc::clone(&way.queue));
         let (last_refusal, hurry) = (LastRefusal::default(), Arc::new(Notify::new()));
+        let is_connected = Arc::default();
         let connector = Connector {
+            is_connected: Arc::clone(&is_connected),
             hello: Hello::new(&self.own, peer),
             address,
             queue: Arc::clone(&queue),
@@ -206,7 +242,7 @@ impl Peers {
             trust: Arc::clone(&self.trust),
         };
         let connecting = self.runtime.spawn(connector.run()).abort_handle();
-        ways.insert(peer, Outbound { queue, last_refusal, hurry, connecting });
+        ways.insert(peer, Outbound { queue, last_refusal, is_connected, hurry, connecting });
     }
 
     fn new_queue(&self) -> PeerQueue {

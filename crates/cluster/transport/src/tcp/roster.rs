@@ -101,6 +101,11 @@ impl Roster {
         }
     }
 
+    /// Returns whether a node has an open connection to this one.
+    pub(super) fn is_visiting(&self, node: NodeId) -> bool {
+        self.visits.get(&node).is_some_and(|visits| !visits.is_empty())
+    }
+
     /// Forgets a node and closes its connections.
     pub(super) fn forget(&mut self, node: NodeId) {
         let instance = match self.standings.get(&node) {

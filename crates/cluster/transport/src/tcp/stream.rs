@@ -105,6 +105,13 @@ impl Ends {
         Self { reader: FrameReader::new(ReadEnd::Tls(reader), max_frame_bytes), writer: WriteEnd::Tls(writer) }
     }
 
+    /// Drops a plaintext connection without first shutting down its write half.
+    pub(super) fn abort(self) {
+        if let WriteEnd::Plain(writer) = self.writer {
+            writer.forget();
+        }
+    }
+
     /// Sends all frames in a single write.
     pub(super) async fn write(&mut self, frames: impl IntoIterator<Item = Bytes>) -> io::Result<()> {
         write_frames(&mut self.writer, frames).await

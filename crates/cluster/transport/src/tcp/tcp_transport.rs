@@ -13,6 +13,7 @@ use tokio::task::AbortHandle;
 
 use super::TcpOptions;
 use super::accept::Acceptor;
+use super::callers::ForeignCaller;
 use super::joining::Gatekeeper;
 use super::peers::Peers;
 use super::trust::PeerTrust;
@@ -110,6 +111,11 @@ impl TcpTransport {
         self.listening.get().map(|(address, _)| *address)
     }
 
+    /// Waits until an authenticated node of another cluster calls this node as one of its members.
+    pub async fn foreign_caller(&self, is_wanted: fn(&ForeignCaller) -> bool) -> ForeignCaller {
+        self.peers.foreign_caller(is_wanted).await
+    }
+
     /// Returns the current authentication settings.
     pub fn trust(&self) -> PeerTrust {
         PeerTrust::clone(&self.peers.trust().load())
@@ -175,6 +181,10 @@ impl Transport for TcpTransport {
 
     fn refusal(&self, peer: NodeId) -> Option<HelloRefusal> {
         self.peers.refusal(peer)
+    }
+
+    fn is_one_way(&self, peer: NodeId) -> bool {
+        self.peers.is_one_way(peer)
     }
 }
 

@@ -67,7 +67,9 @@ fn setting_a_documented_default_changes_nothing() {
     let files = Files::new();
     let load = |document: &Value| {
         let flags = Flags { config: Some(files.write("t.yaml", document.to_string())), ..Flags::default() };
-        Config::load(&flags, []).map(|config| format!("{:?}", Config { modified_ms: None, ..config }))
+        Config::load(&flags, []).map(|config| {
+            format!("{:?}", Config { modified_ms: None, provenance: crate::Provenance::default(), ..config })
+        })
     };
 
     let root = keys::root();

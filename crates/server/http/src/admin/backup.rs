@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::http::StatusCode;
-use tollgate_api::{BACKUP_FORMAT, Backup, BackupProvider, Problem};
+use serde_json::json;
+use tollgate_api::{BACKUP_FORMAT, Backup, BackupProvider, Problem, TokenAnswer};
+use tollgate_auth::{Scope, Tokens};
 use tollgate_config::{document_from_limit, document_from_provider, document_from_route};
 use tollgate_gateway::{Gateway, SecretError};
 use tollgate_llm::{Provider, StoredKey};
@@ -13,6 +15,9 @@ use tollgate_node::Definitions;
 use crate::admin::tokens;
 use crate::limits::size_bounds;
 use crate::respond::{ProblemResponse, problem};
+
+/// The ID of the token that stands for the revoked admin tokens.
+pub(crate) const CLOSED_ID: &str = "000000000000";
 
 /// Exports a backup of limits, providers, routes, tokens and size bounds.
 ///
@@ -39,9 +44,16 @@ pub(crate) async fn get(State(gateway): State<Arc<Gateway>>) -> Result<axum::Jso
         limits: limits.map(|(_, limit)| document_from_limit(limit)).collect(),
         providers: providers.collect::<Result<_, _>>()?,
         routes: routes.map(|(name, route)| document_from_route(name, route)).collect(),
-        tokens: tokens.iter().map(|(id, token)| tokens::answer(id, token)).collect(),
+        tokens: tokens.iter().map(|(id, token)| tokens::answer(id, token)).chain(closed_marker(&tokens)).collect(),
         size_bounds: size_bounds::all(&gateway),
     }))
+}
+
+/// Returns an expired admin token if the cluster has revoked all its own, so that a restored cluster requires tokens too.
+fn closed_marker(tokens: &Tokens) -> Option<TokenAnswer> {
+    let has_admin = tokens.iter().any(|(_, token)| token.scopes.allow(Scope::Admin));
+    let marker = json!({"id": CLOSED_ID, "name": "revoked-admin", "scopes": ["admin"], "prefixes": [], "labels": {}, "created_ms": 0, "expires_ms": 0});
+    (tokens.is_closed() && !has_admin).then(|| serde_json::from_value(marker).expect("the marker is a token"))
 }
 
 /// The cluster's current definitions.

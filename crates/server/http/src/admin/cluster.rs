@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use axum::extract::State;
-use axum::http::StatusCode;
+use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use tollgate_api::{AddNodeRequest, ClusterAnswer, NodeAnswer, NodeDuty, Problem, ShardAnswer, SurvivalAnswer};
+use tollgate_gateway::{Gateway, JoinTokenError};
 use tollgate_node::{ChangeError, ClusterStatus, Duty, NodeId, NodeStatus, ShardStatus, Survival};
 
 use crate::body::Json;
 use crate::place::Name;
 use crate::respond::{ProblemResponse, bad_field, change_problem, not_found, problem};
-use tollgate_gateway::{Gateway, JoinTokenError};
 
 pub(super) fn cluster_answer(status: ClusterStatus, survival: Survival) -> ClusterAnswer {
     let Survival { tolerance, is_balanced, risks } = survival;
@@ -106,19 +106,36 @@ pub(crate) async fn add(
 
 /// Removes a node.
 ///
-/// Its shards move to other nodes first. The node then leaves the cluster and its process exits.
+/// Its shards move to other nodes first. The node then leaves the cluster and its process exits. Until then,
+/// `DELETE /v1/cluster/nodes/{id}/drain` cancels the removal.
 #[cfg_attr(test, utoipa::path(
-    delete, path = "/v1/cluster/nodes/{id}", params(("id" = u64, Path, description = "ID of the node", minimum = 1)),
+    delete, path = "/v1/cluster/nodes/{id}",
+    params(
+        ("id" = u64, Path, description = "ID of the node", minimum = 1),
+        ("force" = Option<bool>, Query, description = "Confirms a removal that costs the quorum or the last redundancy"),
+    ),
     responses(
         (status = 202, description = "The removal has started", body = ClusterAnswer),
         (status = 400, description = "The node ID is invalid"),
         (status = 404, description = "The node does not exist"),
-        (status = 409, description = "The node is the last serving node"),
+        (status = 409, description = "The node is the last serving node, or the removal needs `force`"),
         (status = 503, description = "The change could not be committed"),
     )
 ))]
-pub(crate) async fn remove(State(gateway): State<Arc<Gateway>>, name: Name) -> Result<Response, ProblemResponse> {
+pub(crate) async fn remove(
+    State(gateway): State<Arc<Gateway>>,
+    name: Name,
+    uri: Uri,
+) -> Result<Response, ProblemResponse> {
     let id = node_id(&name)?;
+
+    // For compatibility, this route accepts unknown query parameters.
+    let is_forced = uri.query().unwrap_or_default().split('&').any(|pair| pair == "force=true");
+    if !is_forced && let Some(risk) = gateway.node().removal_risk(id).await {
+        let detail =
+            format!("without node {id}, {risk}; start or add a node first, or confirm with --force (`?force=true`)");
+        return Err(problem(StatusCode::CONFLICT, detail).into());
+    }
     gateway.node().remove_node(id).await.map_err(|error| refused(id, &error))?;
     Ok((StatusCode::ACCEPTED, now(&gateway)).into_response())
 }
@@ -141,12 +158,14 @@ pub(crate) async fn drain(
     State(gateway): State<Arc<Gateway>>,
     name: Name,
 ) -> Result<axum::Json<ClusterAnswer>, ProblemResponse> {
-    set_draining(&gateway, &name, true).await
+    let id = node_id(&name)?;
+    gateway.node().set_draining(id, true).await.map_err(|error| refused(id, &error))?;
+    Ok(now(&gateway))
 }
 
-/// Stops draining a node.
+/// Stops draining a node, or cancels its removal.
 ///
-/// The node leads its share of the shards again. This does not cancel a removal.
+/// The node hosts and leads its share of the shards again.
 #[cfg_attr(test, utoipa::path(
     delete, path = "/v1/cluster/nodes/{id}/drain",
     params(("id" = u64, Path, description = "ID of the node", minimum = 1)),
@@ -161,7 +180,9 @@ pub(crate) async fn undrain(
     State(gateway): State<Arc<Gateway>>,
     name: Name,
 ) -> Result<axum::Json<ClusterAnswer>, ProblemResponse> {
-    set_draining(&gateway, &name, false).await
+    let id = node_id(&name)?;
+    gateway.node().resume_node(id).await.map_err(|error| refused(id, &error))?;
+    Ok(now(&gateway))
 }
 
 /// Drains this node until its process exits.
@@ -197,16 +218,6 @@ pub(crate) async fn make_token(State(gateway): State<Arc<Gateway>>) -> Result<Re
         problem(status, error.to_string())
     });
     Ok((StatusCode::CREATED, axum::Json(made?)).into_response())
-}
-
-async fn set_draining(
-    gateway: &Gateway,
-    name: &Name,
-    draining: bool,
-) -> Result<axum::Json<ClusterAnswer>, ProblemResponse> {
-    let id = node_id(name)?;
-    gateway.node().set_draining(id, draining).await.map_err(|error| refused(id, &error))?;
-    Ok(now(gateway))
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use axum::response::{IntoResponse, Response};
 use tollgate_alerts::sample::Redis;
 use tollgate_api::{ComponentHealth, Health, HealthStatus, Problem};
 use tollgate_gateway::Gateway;
-use tollgate_node::{Node, NotReady, ShardStatus};
+use tollgate_node::{Node, NotReady};
 use tollgate_storage::StorageHealth;
 use tollgate_telemetry::Figures;
 
@@ -53,7 +53,8 @@ pub fn node_health(gateway: &Gateway) -> Health {
     let jobs = (node.job_groups() > 0).then(|| ("jobs", job_health(gateway)));
     // A full node still serves its existing buckets.
     let memory = node.is_full().then(|| ("memory", no_room(node)));
-    let beside: Vec<_> = redis.into_iter().chain(jobs).chain(memory).collect();
+    let audit = gateway.telemetry().audit_file_error().map(|error| ("audit", component(Some(error))));
+    let beside: Vec<_> = redis.into_iter().chain(jobs).chain(memory).chain(audit).collect();
     let misses_one = beside.iter().any(|(_, component)| component.status != HealthStatus::Ok);
     let status = match (can_serve, misses_one) {
         (false, _) => HealthStatus::Unavailable,
@@ -81,13 +82,8 @@ fn component(wrong: Option<String>) -> ComponentHealth {
     ComponentHealth { status, detail: wrong }
 }
 
-/// Returns the Raft groups that have stopped or have no known leader.
-fn silent(groups: &[ShardStatus]) -> Vec<u32> {
-    groups.iter().filter(|group| group.leader.is_none() || !group.running).map(|group| group.id).collect()
-}
-
 fn job_health(gateway: &Gateway) -> ComponentHealth {
-    let silent = silent(&gateway.node().job_status()).len();
+    let silent = gateway.node().unserved_job_groups();
     let wrong = if silent > 0 {
         Some(format!("{silent} job groups have no leader that can commit"))
     } else {
@@ -98,7 +94,7 @@ fn job_health(gateway: &Gateway) -> ComponentHealth {
 }
 
 fn raft_health(node: &Node) -> ComponentHealth {
-    let silent = silent(&node.shard_status());
+    let silent = node.unserved_shards();
     if !node.holds_limits() {
         return component(Some("the metadata group, which stores the limits, has stopped".to_owned()));
     }
@@ -131,7 +127,10 @@ fn store_health(node: &Node) -> ComponentHealth {
 ))]
 pub(crate) async fn ready(State(gateway): State<Arc<Gateway>>) -> Result<&'static str, ProblemResponse> {
     let status = StatusCode::SERVICE_UNAVAILABLE.as_u16();
-    let not_ready = |reason: NotReady| Problem::new(status, "Not ready", reason.to_string());
+    let not_ready = |reason: NotReady| {
+        let doubt = gateway.node().region_doubt().filter(|_| reason == NotReady::RegionPending);
+        Problem::new(status, "Not ready", doubt.unwrap_or_else(|| reason.to_string()))
+    };
     Ok(gateway.node().readiness().map(|()| "ready\n").map_err(not_ready)?)
 }
 

@@ -9,23 +9,24 @@ mod reissue;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::llm::provider_changes::refused;
 use axum::extract::State;
 use axum::http::StatusCode;
 use tollgate_api::{BackupProvider, FieldError, Problem, RestoreAnswer, Secret};
+use tollgate_auth::ENDED_SESSION;
 use tollgate_config::{
     ConfiguredProvider, document_from_limit, document_from_provider, limit_from_document, provider_from_document,
     proxy_credentials, route_from_document,
 };
 use tollgate_gateway::{Gateway, ProviderSecrets, SecretError};
 use tollgate_limiter::Limit;
-use tollgate_llm::{Route, StoredKey};
-use tollgate_node::{Definitions, SizeBounds};
+use tollgate_llm::{MAX_PROVIDERS, MAX_ROUTES, Route, StoredKey};
+use tollgate_node::{ChangeError, Definitions, MAX_LIMITS, SizeBounds};
 
 use self::reissue::NewToken;
 use super::backup;
 use crate::body::Raw;
 use crate::limits::size_bounds;
+use crate::llm::provider_changes::refused;
 use crate::place::Parameters;
 use crate::respond::{ProblemResponse, bad_field, change_problem, problem};
 
@@ -63,7 +64,10 @@ pub(crate) async fn post(
 
     // Validate everything first, so that a damaged file changes nothing.
     let text = tollgate_text::decode(&body).map_err(|error| problem(StatusCode::BAD_REQUEST, error.to_string()))?;
-    let (backup, omissions) = input::parse(text.as_bytes())?;
+    let (mut backup, omissions) = input::parse(text.as_bytes())?;
+
+    // An older node of the same cluster exports ended sessions as tokens.
+    backup.tokens.retain(|token| !token.id.starts_with(ENDED_SESSION));
     let limits = each("limits", &backup.limits, |limit| &limit.name, limit_from_document)?;
     let providers =
         each("providers", &backup.providers, |entry| &entry.provider.id, |entry| read_provider(&gateway, entry))?;
@@ -73,6 +77,17 @@ pub(crate) async fn post(
 
     // Routes need their providers. Tokens come last: their secrets are lost if a later step fails.
     let present = backup::definitions(&gateway)?;
+    let catalog = &present.catalog;
+    let new_limits = limits.iter().filter(|limit| present.limits.get(limit.name.as_str()).is_none()).count();
+    let new_providers = providers.iter().filter(|entry| catalog.provider(&entry.id).is_none()).count();
+    let new_routes = routes.iter().filter(|(name, _)| !catalog.routes().contains_key(name)).count();
+    if present.limits.len() + new_limits > MAX_LIMITS {
+        return Err(change_problem(&ChangeError::TooManyLimits).into());
+    }
+    if catalog.providers().len() + new_providers > MAX_PROVIDERS || catalog.routes().len() + new_routes > MAX_ROUTES {
+        return Err(change_problem(&ChangeError::TooManyProviders).into());
+    }
+
     let mut restore = Restore { gateway: &gateway, present, replaces, answer: RestoreAnswer::default() };
     restore.limits(limits).await?;
     restore.providers(providers).await?;

@@ -8,16 +8,16 @@ use axum::http::header::ETAG;
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use tollgate_api::{FieldError, LimitDocument, LimitList, Problem};
+use tollgate_config::{document_from_limit, limit_from_document};
+use tollgate_gateway::{Gateway, Grant};
 use tollgate_limiter::{Limit, LimitName, Limits};
 use tollgate_node::ChangeError;
 
-use super::preconditions::{self, entity_tag};
+use super::preconditions::{conditionally, entity_tag};
 use super::search::listed;
 use crate::body::Json;
 use crate::place::{Name, Parameters};
 use crate::respond::{ProblemResponse, bad_field, change_problem, not_found};
-use tollgate_config::{document_from_limit, limit_from_document};
-use tollgate_gateway::{Gateway, Grant};
 
 /// Lists limits.
 ///
@@ -132,7 +132,7 @@ pub(crate) async fn check(
 /// existing limit keeps them, and also an omitted `scope`.
 ///
 /// `If-Match` with the limit's `ETag` rejects an edit of an outdated definition, and `If-None-Match: *` only creates.
-/// Each node checks its own copy, so simultaneous changes through different nodes can both succeed.
+/// Of several simultaneous edits of one definition, only the first succeeds.
 #[cfg_attr(test, utoipa::path(
     put, path = "/v1/limits/{name}",
     params(
@@ -160,11 +160,11 @@ pub(crate) async fn put(
     // For compatibility, this route accepts unknown query parameters.
     let replace = uri.query().unwrap_or_default().split('&').find_map(|pair| pair.strip_prefix("replace="));
     let (scope, document) = (OmittedScope::parse(replace)?, named(document, &name)?);
-    let _turn = preconditions::check(gateway.node(), &name, &headers).await?;
-
     let limit = resolve(&gateway.node().limits(), document, scope).map_err(Problem::from)?;
     let mut document = document_from_limit(&limit);
-    let created = gateway.node().put_limit(limit.clone()).await.map_err(|error| change_problem(&error))?;
+    let put = |condition| gateway.node().put_limit_if(limit.clone(), condition);
+    let created =
+        conditionally(gateway.node(), &limit.name, &headers, put).await?.map_err(|error| change_problem(&error))?;
 
     // If the set of `by` labels is unchanged, the stored limit keeps their original order.
     let mut tag = entity_tag(&document);
@@ -196,9 +196,9 @@ pub(crate) async fn delete(
     Name(name): Name,
     headers: HeaderMap,
 ) -> Result<StatusCode, ProblemResponse> {
-    let _turn = preconditions::check(gateway.node(), &name, &headers).await?;
     let known = LimitName::new(name.as_str()).map_err(|_| unknown(&name))?;
-    let deleted = gateway.node().delete_limit(known).await;
+    let delete = |condition| gateway.node().delete_limit_if(known.clone(), condition);
+    let deleted = conditionally(gateway.node(), &known, &headers, delete).await?;
     deleted.map_err(|error| match error {
         ChangeError::UnknownLimit => unknown(&name),
         error => change_problem(&error).into(),

@@ -2,15 +2,20 @@
 
 use axum::http::header::{IF_MATCH, IF_NONE_MATCH};
 use axum::http::{HeaderMap, HeaderName, StatusCode};
-use tokio::sync::{Mutex, MutexGuard};
+use tokio::sync::Mutex;
 use tollgate_api::{LimitDocument, Problem};
 use tollgate_config::document_from_limit;
-use tollgate_node::Node;
+use tollgate_limiter::{Limit, LimitName};
+use tollgate_node::{ChangeError, Node, Unchanged};
 
 use crate::respond::problem;
 
-/// Serializes this node's conditional changes. The bound on requests in flight also bounds those that wait.
+/// Serializes this node's conditional changes, because a metadata leader of an older release checks no condition. The
+/// bound on requests in flight also bounds those that wait.
 static TURN: Mutex<()> = Mutex::const_new(());
+
+/// Attempts of a change whose limit another change has replaced, while its conditions still hold.
+const ATTEMPTS: u32 = 8;
 
 /// Returns the entity tag of a definition, which is the same on every node.
 pub(super) fn entity_tag(document: &LimitDocument) -> String {
@@ -18,24 +23,39 @@ pub(super) fn entity_tag(document: &LimitDocument) -> String {
     format!("\"{}\"", &hash.to_hex()[..16])
 }
 
-/// Checks a request's conditions against this node's copy of a limit. Hold the guard until the change has committed.
-pub(super) async fn check(
+/// Runs `change` if the request's conditions hold. It must pass its argument on to the metadata leader, which rejects
+/// the change if another one has come first.
+pub(super) async fn conditionally<T, F: Future<Output = Result<T, ChangeError>>>(
     node: &Node,
-    name: &str,
+    name: &LimitName,
     headers: &HeaderMap,
-) -> Result<Option<MutexGuard<'static, ()>>, Problem> {
+    change: impl Fn(Option<Unchanged>) -> F,
+) -> Result<Result<T, ChangeError>, Problem> {
     if !headers.contains_key(IF_MATCH) && !headers.contains_key(IF_NONE_MATCH) {
-        return Ok(None);
+        return Ok(change(None).await);
     }
-    let turn = TURN.lock().await;
-    let tag = node.limits().get(name).map(|(_, limit)| entity_tag(&document_from_limit(limit)));
+    let _turn = TURN.lock().await;
+    for _ in 0..ATTEMPTS {
+        let limit = node.limits().get(name.as_str()).map(|(_, limit)| Limit::clone(limit));
+        check(name.as_str(), limit.as_ref(), headers)?;
+        match change(Some(Unchanged { name: name.clone(), limit })).await {
+            Err(ChangeError::Superseded) => {}
+            changed => return Ok(changed),
+        }
+    }
+    Err(problem(StatusCode::PRECONDITION_FAILED, format!("limit {:?} has changed since it was read", name.as_str())))
+}
+
+/// Checks a request's conditions against a limit.
+fn check(name: &str, limit: Option<&Limit>, headers: &HeaderMap) -> Result<(), Problem> {
+    let tag = limit.map(|limit| entity_tag(&document_from_limit(limit)));
     let failure = match tag {
         None if headers.contains_key(IF_MATCH) => "does not exist",
         Some(tag) if headers.contains_key(IF_MATCH) && !lists(headers, IF_MATCH, &tag) => {
             "has changed since it was read"
         }
         Some(tag) if lists(headers, IF_NONE_MATCH, &tag) => "already exists",
-        _ => return Ok(Some(turn)),
+        _ => return Ok(()),
     };
     Err(problem(StatusCode::PRECONDITION_FAILED, format!("limit {name:?} {failure}")))
 }

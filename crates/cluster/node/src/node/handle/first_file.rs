@@ -11,14 +11,30 @@ use tollgate_metadata::limit_files::LimitFile;
 use tollgate_peers::peers::wire::Feature;
 
 use super::Node;
+use crate::Startup;
 use crate::node::changes::LEADER_DEADLINE;
 
 /// Initial backoff after a failure to apply the configured limits. It doubles, up to [`LEADER_DEADLINE`].
 const APPLY_AGAIN: Duration = Duration::from_millis(100);
 
+/// Polling interval for the first lease. It is short because readiness waits for the review.
+const LEASE_POLL: Duration = Duration::from_millis(10);
+
 /// Polling interval and maximum polls while waiting for all members to support an encoding extension.
 pub(super) const POLL: Duration = Duration::from_millis(100);
 pub(super) const POLLS: u32 = 20;
+
+/// Returns whether to apply the file. A node that restarts compares it with its last one, which needs current metadata.
+pub(super) async fn review(weak: &Weak<Node>, startup: &Startup, is_restart: bool) -> bool {
+    let must_wait = is_restart && startup.review.is_some();
+    while must_wait && weak.upgrade().is_some_and(|node| !node.has_lease()) {
+        sleep(LEASE_POLL).await;
+    }
+
+    // A file that was applied in the meantime takes precedence.
+    let Some(node) = weak.upgrade().filter(|node| !node.file_applied.load(Ordering::Relaxed)) else { return false };
+    node.accepts_file(startup).await
+}
 
 /// Retries until the file is applied. A missing or older member delays only newer fields, never the limits themselves.
 pub(super) async fn apply(weak: Weak<Node>, file: LimitFile) {
@@ -65,6 +81,14 @@ pub(super) async fn apply(weak: Weak<Node>, file: LimitFile) {
 }
 
 impl Node {
+    /// Reviews the configuration. A node that must not apply it enforces the cluster's limits as they are.
+    pub(super) async fn accepts_file(&self, startup: &Startup) -> bool {
+        let Some(review) = &startup.review else { return true };
+        let accepts = review.accepts(&self.applied_config().await);
+        self.file_applied.fetch_or(!accepts, Ordering::Relaxed);
+        accepts
+    }
+
     /// Rejects limits that a member could not decode. Nodes that have just started get a moment to check in.
     pub(super) async fn check_readable(&self, limits: &[Limit]) -> Result<(), ChangeError> {
         for _ in 0..POLLS {

@@ -1,13 +1,15 @@
 //! The node's API for changing limits and cluster membership.
 
-use std::sync::atomic::Ordering;
-
+use futures::future::join_all;
 use tollgate_limiter::{Limit, LimitName};
 use tollgate_metadata::audit::{AuditEntry, Author};
-use tollgate_metadata::change::ChangeError;
+use tollgate_metadata::change::{ChangeError, ChangeFailure};
+use tollgate_metadata::condition::Unchanged;
 use tollgate_metadata::join_tokens::JoinTokenUse;
-use tollgate_metadata::limit_files::LimitFile;
-use tollgate_metadata::state::{Applied, Change};
+use tollgate_metadata::removal::{self, RemovalRisk};
+use tollgate_metadata::state::{Applied, Change, Duty};
+use tollgate_peers::peers::wire::{Feature, Pong, Request};
+use tollgate_peers::timeouts::MAX_ROUND_TRIP;
 use tollgate_raft::NodeId;
 
 use super::Node;
@@ -19,8 +21,16 @@ impl Node {
     /// # Errors
     /// Fails if there are too many limits, or the metadata group cannot commit.
     pub async fn put_limit(&self, limit: Limit) -> Result<bool, ChangeError> {
+        self.put_limit_if(limit, None).await
+    }
+
+    /// Like [`Node::put_limit`], under a condition that the metadata leader checks.
+    ///
+    /// # Errors
+    /// Also fails with [`ChangeError::Superseded`] if the condition does not hold.
+    pub async fn put_limit_if(&self, limit: Limit, condition: Option<Unchanged>) -> Result<bool, ChangeError> {
         self.check_readable(std::slice::from_ref(&limit)).await?;
-        Ok(self.changes.change(Change::PutLimit(limit)).await? == Applied::Created)
+        Ok(self.changes.change_if(Change::PutLimit(limit), condition).await? == Applied::Created)
     }
 
     /// Removes a limit, with its buckets.
@@ -28,40 +38,15 @@ impl Node {
     /// # Errors
     /// Fails if the limit is unknown, or the metadata group cannot commit.
     pub async fn delete_limit(&self, name: LimitName) -> Result<(), ChangeError> {
-        self.changes.change(Change::DeleteLimit(name)).await.map(drop)
+        self.delete_limit_if(name, None).await
     }
 
-    /// Returns whether any node's configuration file matches the limit's current definition.
-    pub fn is_from_file(&self, limit: &Limit) -> bool {
-        self.meta.state().read(|state| state.is_from_file(limit))
-    }
-
-    /// Applies the configured limits that changed since this node last applied its file. Logs and skips an outdated
-    /// file.
+    /// Like [`Node::delete_limit`], under a condition that the metadata leader checks.
     ///
     /// # Errors
-    /// Fails if there are too many limits, or the metadata group cannot commit.
-    pub async fn apply_file(&self, mut file: LimitFile) -> Result<(), ChangeError> {
-        self.omit_ignored(&mut file).await?;
-        self.check_readable(&file.limits).await?;
-
-        // A file dated in the future would make all later edits look old.
-        file.modified_ms = file.modified_ms.map(|modified_ms| modified_ms.min(self.environment.clock.wall_ms()));
-        let author = Author { name: format!("configuration of node {}", self.me), address: None, token: None };
-        let applied = acting_for(author, self.changes.change(Change::ApplyFile(self.me, file))).await;
-        if applied == Err(ChangeError::Superseded) {
-            tracing::warn!(
-                "the configuration file is older than one that the cluster has applied, so its limits are ignored: update or touch it, or start with --force"
-            );
-            self.file_applied.store(true, Ordering::Relaxed);
-            return Ok(());
-        }
-
-        applied?;
-        if !self.file_applied.swap(true, Ordering::Relaxed) {
-            tracing::info!(node = self.me, limits = self.limits().len(), "applied configured limits");
-        }
-        Ok(())
+    /// Also fails with [`ChangeError::Superseded`] if the condition does not hold.
+    pub async fn delete_limit_if(&self, name: LimitName, condition: Option<Unchanged>) -> Result<(), ChangeError> {
+        self.changes.change_if(Change::DeleteLimit(name), condition).await.map(drop)
     }
 
     /// Registers the address of a node that will join. Returns `true` if the node is new.
@@ -78,6 +63,41 @@ impl Node {
     /// Fails if the node is unknown or the last one serving, or the metadata group cannot commit.
     pub async fn remove_node(&self, node: NodeId) -> Result<(), ChangeError> {
         self.changes.change(Change::RemoveNode(node)).await.map(drop)
+    }
+
+    /// Returns what the removal of a node would cost, given the nodes that respond now. One that has just failed still
+    /// counts as alive in the cluster's status.
+    pub async fn removal_risk(&self, node: NodeId) -> Option<RemovalRisk> {
+        let responds = |member: NodeId| async move {
+            let is_up =
+                member == self.me || self.peers.call::<Pong>(member, &Request::Ping, MAX_ROUND_TRIP * 2).await.is_ok();
+            is_up.then_some(member)
+        };
+        let alive = self.cluster_status().nodes.into_iter().filter(|node| node.alive);
+        let up = join_all(alive.map(|node| responds(node.id))).await.into_iter().flatten().collect();
+        self.meta.state().read(|state| removal::risk(state, node, &up))
+    }
+
+    /// Makes a node serve again: ends its drain, or cancels its removal.
+    ///
+    /// # Errors
+    /// Fails if the node is unknown or has already left, or the metadata group cannot commit.
+    pub async fn resume_node(&self, node: NodeId) -> Result<(), ChangeError> {
+        let is_leaving = || {
+            self.meta.state().read(|state| state.nodes().get(&node).is_some_and(|member| member.duty == Duty::Leaving))
+        };
+        if !is_leaving() {
+            self.set_draining(node, false).await?;
+        }
+
+        // This node may have learned of the removal only with that change.
+        if is_leaving() {
+            if !self.await_support(Feature::Safeguards).await {
+                return Err(ChangeError::Unavailable(ChangeFailure::OlderRemovalPeer));
+            }
+            self.changes.change(Change::CancelRemoval(node)).await?;
+        }
+        Ok(())
     }
 
     /// Starts or stops draining a node. A draining node transfers its leaderships.

@@ -35,7 +35,14 @@ impl Node {
     /// Keeps the committed location equal to the configured one. A change from the previous process may still commit late.
     pub(super) async fn maintain_location(weak: Weak<Self>) {
         let Some(mut changes) = weak.upgrade().map(|node| node.meta.state().changes()) else { return };
+        let mut reported = None;
         while let Some(node) = weak.upgrade() {
+            let warning = node.region_doubt().or_else(|| node.similar_region());
+            if let Some(warning) = warning.as_ref().filter(|_| warning != reported) {
+                tracing::warn!("{warning}");
+            }
+            reported = warning;
+
             match node.update_location().await {
                 Ok(()) => {}
                 Err(ChangeError::Superseded) => {
@@ -77,10 +84,9 @@ impl Node {
         let mut survival = self.reporter.survival();
         if self.is_location_pending() {
             survival.is_balanced = false;
-            survival.risks.push(format!(
-                "the location of node {} is not registered yet; that needs a quorum, and a version with regions on every node",
-                self.me
-            ));
+            let reason = self.region_doubt();
+            let reason = reason.as_deref().unwrap_or("that needs a quorum, and a version with regions on every node");
+            survival.risks.push(format!("the location of node {} is not registered yet; {reason}", self.me));
         }
         survival
     }
@@ -100,6 +106,11 @@ impl Node {
     /// Commits the configured location if it has changed and the cluster is ready for it.
     pub(super) async fn update_location(&self) -> Result<(), ChangeError> {
         if !self.is_location_pending() || !self.are_groups_founded() {
+            return Ok(());
+        }
+
+        // Only current metadata shows whether the region is a mistake.
+        if self.checks_region && !self.has_lease() || self.region_doubt().is_some() {
             return Ok(());
         }
         let is_extended = self.meta.state().read(|state| state.topology().is_used() || state.limits().has_regional());

@@ -118,8 +118,9 @@ async fn a_joiner_finds_the_leader_through_a_follower_and_adopts_the_shard_count
     assert_eq!((connections, status.shards.len(), status.nodes.len()), ([1, 1, 0], 4, 4));
 
     cluster.kill(other).await;
+    cluster.configure = |options| options.startup.fixed.shards = Some(9);
     let restarted = cluster.try_start(other, cluster.as_founder()).await;
-    assert!(matches!(restarted, Err(StartError::OtherShards { asked: 9, created: 4 })));
+    assert!(matches!(restarted, Err(StartError::OtherSetting { key: "cluster.shards", asked: 9, created: 4 })));
     assert!(!is_unmigrated_cluster(cluster.storage(other)).await.expect("memory does not fail"));
 }
 

@@ -241,6 +241,7 @@ async fn router_args(peers: Arc<Peers>, storage: &StickyStorage) -> RouterArgs {
         lease: Arc::default(),
         census: Census::open(1, 1, true, &environment).await.expect("memory does not fail"),
         denials: Arc::default(),
+        limit_changes: Arc::default(),
         local_fallback: LocalFallback::new(Arc::clone(&environment.clock), fallback),
         journal: Journal::open(Arc::clone(&environment.storage)).await.expect("memory does not fail").0,
         // Tenants share six reservations.

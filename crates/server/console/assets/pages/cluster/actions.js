@@ -8,9 +8,9 @@ export function nodeActions(node, overview) {
   const blocked = !overview.quorum ? "Changes need a quorum." : node.duty === "leaving" ? "The node is leaving." : "";
   const disabled = blocked || (others.length ? "" : "This is the only node.");
   return [
-    node.duty === "draining"
-      ? { label: "Resume", scope: "admin", disabled: blocked, run: () => resume(node.id) }
-      : { label: "Drain", scope: "admin", disabled, run: () => drain(node.id) },
+    node.duty === "serving"
+      ? { label: "Drain", scope: "admin", disabled, run: () => drain(node.id) }
+      : { label: "Resume", scope: "admin", disabled: overview.quorum ? "" : blocked, run: () => resume(node.id) },
     { label: "Remove", scope: "admin", danger: true, disabled, run: () => remove(node.id, others) },
   ];
 }
@@ -30,7 +30,7 @@ const drain = (id) =>
 const resume = (id) =>
   actionDialog({
     title: `Resume node ${id}`,
-    text: "The node leads its share of the shards again.",
+    text: "The node stays in the cluster, and leads its share of the shards again.",
     submit: "Resume",
     command: () => command("cluster", "undrain", id),
     run: () => api.delete(`/v1/cluster/nodes/${id}/drain`),
@@ -40,22 +40,23 @@ const resume = (id) =>
 /** @param {number} id @param {any[]} others The members that stay. */
 function remove(id, others) {
   const running = others.filter((node) => node.alive).length;
+  const force = running < 3 || running < others.length;
   return actionDialog({
     title: `Remove node ${id}`,
-    text: "Its shards move to the other nodes, and then its process exits. This cannot be undone, and its data directory cannot be reused.",
+    text: "Its shards move to the other nodes, and then its process exits. Until then, Resume cancels the removal. Its data directory cannot be reused.",
     fields: [
-      running < 3 &&
+      force &&
         notice(
           "warn",
           `This leaves ${fmt.count(running, "running node")}`,
-          "A cluster needs three to survive a failure.",
+          "Every group needs three running replicas to survive a failure.",
         ),
     ],
     submit: "Remove",
     danger: true,
     confirm: `node ${id}`,
-    command: () => command("cluster", "remove", id),
-    run: () => api.delete(`/v1/cluster/nodes/${id}`),
+    command: () => command("cluster", "remove", id, ...(force ? ["--force"] : [])),
+    run: () => api.delete(`/v1/cluster/nodes/${id}${force ? "?force=true" : ""}`),
     done: `Removing node ${id}`,
   });
 }

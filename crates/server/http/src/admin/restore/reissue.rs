@@ -5,13 +5,16 @@
 
 use std::collections::BTreeSet;
 
-use tollgate_api::{FieldError, Problem, RestoreAnswer, TokenAnswer, TokenRequest};
+use tollgate_api::{FieldError, Problem, RestoreAnswer, TokenAnswer, TokenRequest, TokenScope};
 use tollgate_auth::{Credential, MAX_TOKENS, Scope, Token};
 use tollgate_gateway::Gateway;
 use tollgate_node::{ChangeError, Node};
 
+use crate::admin::backup::CLOSED_ID;
 use crate::admin::{backup, tokens};
 use crate::respond::change_problem;
+
+const NO_ADMIN: &str = "admin access: the cluster requires tokens, and has no valid admin token; to create one, run `tollgate tokens create --name admin --scope admin --url unix:<data directory>/admin.sock` on a node's machine";
 
 /// A token of a backup, with a new secret.
 pub(super) struct NewToken {
@@ -40,9 +43,7 @@ impl NewToken {
     async fn add(&self, node: &Node) -> Result<bool, Problem> {
         match node.add_token(self.id.clone(), self.token.clone()).await {
             Ok(()) => Ok(true),
-            Err(ChangeError::TooManyTokens)
-                if node.tokens().has(&self.id) || node.tokens().entries() < MAX_TOKENS =>
-            {
+            Err(ChangeError::TooManyTokens) if node.tokens().has(&self.id) || node.tokens().entries() < MAX_TOKENS => {
                 Ok(false)
             }
             Err(error) => Err(change_problem(&error)),
@@ -63,14 +64,17 @@ pub(super) async fn issue(
 ) -> Result<(), Problem> {
     let (node, present) = (gateway.node(), backup::definitions(gateway)?);
 
+    let is_live = |token: &Token| token.expires_ms.is_none_or(|end| end > present.at_ms);
+    let was_closed = wanted.iter().any(|new| new.token.scopes.allow(Scope::Admin));
+
     // Release `29a42c8` gave a restored token a new ID, and kept its name and creation time.
     let ids: BTreeSet<_> = wanted.iter().map(|new| new.id.as_str()).collect();
     let others = present.tokens.iter().filter(|(id, _)| !ids.contains(id));
     let others: BTreeSet<_> = others.map(|(_, token)| (token.name.clone(), token.created_ms)).collect();
     wanted.retain(|NewToken { id, token, .. }| {
-        let exists = present.tokens.has(id) || others.contains(&(token.name.clone(), token.created_ms));
-        !exists && token.expires_ms.is_none_or(|end| end > present.at_ms)
+        !present.tokens.has(id) && !others.contains(&(token.name.clone(), token.created_ms))
     });
+    let expired: Vec<NewToken> = wanted.extract_if(.., |new| !is_live(&new.token)).collect();
 
     // Restore admin tokens last: the first one disables anonymous access, which would block a retry.
     wanted.sort_by_key(|new| new.token.scopes.allow(Scope::Admin));
@@ -95,6 +99,19 @@ pub(super) async fn issue(
         } else {
             answer.tokens.push(TokenAnswer { token: Some(new.credential), ..tokens::answer(&new.id, &new.token) });
         }
+    }
+
+    // Only an admin token ends anonymous access, even an expired one. Its secret is never disclosed.
+    if let Some(admin) = expired.iter().find(|new| new.token.scopes.allow(Scope::Admin))
+        && !node.tokens().is_closed()
+    {
+        admin.add(node).await?;
+    }
+    answer.skipped.extend(expired.iter().filter(|new| new.id != CLOSED_ID).map(|new| new.skipped("it has expired")));
+    let has_admin = answer.tokens.iter().any(|token| token.scopes.contains(&TokenScope::Admin))
+        || present.tokens.iter().any(|(_, token)| token.scopes.allow(Scope::Admin) && is_live(token));
+    if was_closed && !has_admin {
+        answer.skipped.push(NO_ADMIN.to_owned());
     }
     Ok(())
 }

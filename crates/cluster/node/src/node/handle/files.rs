@@ -1,0 +1,95 @@
+//! The node's API for applying the limits of its configuration file.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
+
+use futures::future::join_all;
+use tollgate_limiter::Limit;
+use tollgate_metadata::audit::Author;
+use tollgate_metadata::change::ChangeError;
+use tollgate_metadata::limit_files::LimitFile;
+use tollgate_metadata::state::Change;
+use tollgate_peers::peers::wire::{Feature, Request};
+use tollgate_peers::timeouts::MAX_ROUND_TRIP;
+
+use super::Node;
+use crate::node::author::acting_for;
+use crate::node::startup::AppliedConfig;
+
+const STALE_FILE: &str = "the configuration file is older than one that the cluster has applied, so its limits are ignored: update or touch it, or start with --force";
+
+impl Node {
+    /// Returns whether any node's configuration file matches the limit's current definition.
+    pub fn is_from_file(&self, limit: &Limit) -> bool {
+        self.meta.state().read(|state| state.is_from_file(limit))
+    }
+
+    /// Returns what a new configuration of this node would replace.
+    pub async fn applied_config(&self) -> AppliedConfig {
+        let peers = self.peers.alive(self.meta.members()).into_iter();
+        let peers = peers.filter(|peer| *peer != self.me && !self.peer_lacks(*peer, Feature::Safeguards));
+        let name_at = |peer| self.peers.call::<Option<String>>(peer, &Request::ClusterName, MAX_ROUND_TRIP * 2);
+        let peer_names = join_all(peers.map(name_at)).await.into_iter().flatten().flatten().collect();
+        AppliedConfig {
+            peer_names,
+            node: self.me,
+            joined_as: self.joined_as(),
+            limits: self.limits(),
+            limits_of_file: self.meta.state().read(|state| state.limits_of_file(self.me).cloned().collect()),
+            catalog: self.catalog(),
+        }
+    }
+
+    /// Describes the parts of this node's configuration that the cluster has not accepted.
+    pub fn ignored_settings(&self) -> Vec<String> {
+        let stale = self.is_file_stale.load(Ordering::Relaxed).then(|| STALE_FILE.to_owned());
+        stale.into_iter().chain(self.region_doubt()).collect()
+    }
+
+    /// Applies the configured limits that changed since this node last applied its file. Logs and skips an outdated
+    /// file.
+    ///
+    /// # Errors
+    /// Fails if there are too many limits, or the metadata group cannot commit.
+    pub async fn apply_file(&self, mut file: LimitFile) -> Result<(), ChangeError> {
+        self.omit_ignored(&mut file).await?;
+        self.check_readable(&file.limits).await?;
+        let is_first = !self.meta.state().read(|state| state.has_file_of(self.me));
+        let kept: BTreeSet<_> = file.limits.iter().map(|limit| &limit.name).collect();
+        let removed: Vec<_> = self.meta.state().read(|state| {
+            state
+                .limits_of_file(self.me)
+                .filter(|limit| !kept.contains(&limit.name))
+                .map(|limit| limit.name.clone())
+                .collect()
+        });
+        let first_limits = if is_first { file.limits.clone() } else { Vec::new() };
+
+        // A file dated in the future would make all later edits look old.
+        file.modified_ms = file.modified_ms.map(|modified_ms| modified_ms.min(self.environment.clock.wall_ms()));
+        let author = Author { name: format!("configuration of node {}", self.me), address: None, token: None };
+        let applied = acting_for(author, self.changes.change(Change::ApplyFile(self.me, file))).await;
+        let is_stale = applied == Err(ChangeError::Superseded);
+        self.is_file_stale.store(is_stale, Ordering::Relaxed);
+        if is_stale {
+            tracing::warn!("{STALE_FILE}");
+            self.file_applied.store(true, Ordering::Relaxed);
+            return Ok(());
+        }
+
+        applied?;
+        for limit in removed.iter().filter(|name| self.limits().get(name.as_str()).is_none()) {
+            tracing::info!(%limit, "removed a limit that the configuration no longer has");
+        }
+        for limit in first_limits
+            .iter()
+            .filter(|limit| !self.meta.state().read(|state| state.enforces_file(self.me, &limit.name)))
+        {
+            tracing::warn!(limit = %limit.name, "the cluster keeps its own definition of a configured limit; to replace it, use `tollgate limits put`");
+        }
+        if !self.file_applied.swap(true, Ordering::Relaxed) {
+            tracing::info!(node = self.me, limits = self.limits().len(), "applied configured limits");
+        }
+        Ok(())
+    }
+}

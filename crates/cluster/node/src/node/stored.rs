@@ -1,0 +1,83 @@
+//! What a data directory says about its cluster, read before the node starts.
+
+use std::collections::BTreeMap;
+
+use tollgate_jobs::Change;
+use tollgate_metadata::audit::AuditEvent;
+use tollgate_metadata::state::Identity;
+use tollgate_peers::groups::{MetaState, ShardState, group_of};
+use tollgate_raft::{NodeId, encoding_3, offline};
+use tollgate_storage::{GroupId, Storage};
+
+use crate::node::identity::NodeIdentity;
+
+/// The cluster that a data directory belongs to.
+pub struct StoredCluster {
+    /// The node that the directory belongs to.
+    pub node: NodeId,
+    /// The cluster's ID.
+    pub cluster: u128,
+    /// The peer address of each member. Data in encoding 3 yields empty addresses.
+    pub members: BTreeMap<NodeId, String>,
+    /// `None` for data in encoding 3.
+    state: Option<MetaState>,
+}
+
+impl StoredCluster {
+    /// Returns `None` unless the directory belongs to a cluster and is readable. The node's start reports any damage.
+    pub async fn read(storage: &dyn Storage) -> Option<Self> {
+        let NodeIdentity { node, cluster, .. } = NodeIdentity::stored(storage)?.ok().filter(|own| !own.left)?;
+        let state = offline::state::<MetaState>(storage, GroupId(0)).await.ok();
+        let members = match &state {
+            Some(state) => state.nodes().iter().map(|(node, member)| (*node, member.peer.clone())).collect(),
+            None => {
+                let members = encoding_3::stored_members(storage, GroupId(0)).await.ok()?;
+                members.into_iter().map(|node| (node, String::new())).collect()
+            }
+        };
+        Some(Self { node, cluster: cluster?, members, state })
+    }
+
+    fn identity(&self) -> Option<&Identity> {
+        self.state.as_ref()?.identity()
+    }
+
+    /// Returns whether the node founded its cluster alone, and is still its only member.
+    pub fn is_standalone(&self) -> bool {
+        self.members.keys().eq([&self.node])
+            && self.identity().is_none_or(|identity| identity.founders.keys().eq([&self.node]))
+    }
+
+    /// Names something that a standalone node would lose with its data. Its configuration can be applied again.
+    pub async fn holdings(&self, storage: &dyn Storage) -> Option<&'static str> {
+        let (Some(state), Some(identity)) = (&self.state, self.identity()) else {
+            return Some("data of an older release");
+        };
+        let is_configured = |name: &str| name == format!("configuration of node {}", self.node);
+        let mut audited = state.audit().entries();
+        if state.audit().latest() > audited.len() as u64
+            || audited
+                .any(|entry| !is_configured(&entry.author.name) && !matches!(entry.event, AuditEvent::JoinTokenMade(_)))
+        {
+            return Some("limits, tokens or other changes made through the API");
+        }
+
+        for shard in 0..identity.shards {
+            let state = offline::state::<ShardState>(storage, group_of(shard)).await;
+            if !state.is_ok_and(|state| state.granted_buckets() == 0) {
+                return Some("the usage of its limits");
+            }
+        }
+
+        for group in (0..identity.job_groups).map(|group| group_of(identity.shards + group)) {
+            let is_whole = storage.log_bounds(group).is_some_and(|bounds| *bounds.start() == 0);
+            let commands = offline::commands::<tollgate_jobs::Command>(storage, group, 0).await;
+            if !is_whole
+                || !commands.is_ok_and(|commands| commands.iter().all(|command| matches!(command.change, Change::Tick)))
+            {
+                return Some("batch jobs or LLM spend");
+            }
+        }
+        None
+    }
+}

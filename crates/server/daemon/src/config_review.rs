@@ -1,0 +1,231 @@
+//! Keeps a missing, cut-off or foreign configuration from changing the cluster's limits, providers and routes.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
+use tollgate_config::{Config, Lines};
+use tollgate_limiter::{Limit, MAX_LIMITS};
+use tollgate_node::file_review::{Entry, Outline, Section};
+use tollgate_node::{AppliedConfig, FileReview};
+
+use crate::error::ServeError;
+use crate::provisioning;
+
+/// Holds the [`LastConfig`] in the data directory.
+const RECORD_FILE: &str = "last-config.json";
+
+/// What a node remembers of its last accepted configuration. It holds no values, and a node can do without it.
+#[derive(Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+pub(crate) struct LastConfig {
+    file: Option<PathBuf>,
+    lines: Lines,
+    cluster_name: Option<String>,
+    /// For `config check`, which cannot ask the cluster.
+    entries: BTreeSet<Entry>,
+    has_rule_files: bool,
+}
+
+impl LastConfig {
+    pub(crate) fn read(data: &Path) -> Self {
+        fs::read(data.join(RECORD_FILE)).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default()
+    }
+
+    /// Records an accepted configuration.
+    fn write(config: &Config, data: &Path) {
+        let record = Self {
+            file: config.provenance.file.clone(),
+            lines: config.provenance.lines.clone(),
+            cluster_name: config.cluster.name.clone(),
+            entries: outline(config).entries.into_iter().map(|entry| as_applied(entry, config)).collect(),
+            has_rule_files: has_rule_files(config),
+        };
+        let (file, new) = (data.join(RECORD_FILE), data.join(format!("{RECORD_FILE}.new")));
+        let written = serde_json::to_vec(&record).map_err(io::Error::from).and_then(|bytes| fs::write(&new, bytes));
+        if let Err(error) = written.and_then(|()| fs::rename(new, file)) {
+            tracing::warn!(%error, "failed to record the configuration in the data directory");
+        }
+    }
+
+    pub(crate) fn erase(data: &Path) {
+        fs::remove_file(data.join(RECORD_FILE)).ok();
+    }
+
+    /// Rejects a configuration with which the node must not serve at all.
+    pub(crate) fn check(&self, config: &Config) -> Result<(), ServeError> {
+        if config.provenance.is_forced {
+            return Ok(());
+        }
+        if let Some((stored, configured)) = self.cluster_name.clone().zip(config.cluster.name.clone())
+            && stored != configured
+        {
+            return Err(ServeError::OtherName { stored, configured });
+        }
+        if self.has_rule_files && config.rls.is_some() && !has_rule_files(config) {
+            Err(ServeError::RulesMissing)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Returns a peer's name for the cluster, if a node without a recorded name has a file with another name or none.
+    fn contradicting_name<'a>(&self, config: &Config, peer_names: &'a [String]) -> Option<&'a String> {
+        let is_judged = self.cluster_name.is_none() && config.provenance.file.is_some() && !config.provenance.is_forced;
+        let is_shared = config.cluster.name.as_ref().is_some_and(|name| peer_names.contains(name));
+        peer_names.first().filter(|_| is_judged && !is_shared)
+    }
+
+    /// Returns why `config` must not be applied, judged by this record alone.
+    pub(crate) fn offline_doubt(&self, config: &Config) -> Option<String> {
+        self.doubt(config, &self.entries)
+    }
+
+    /// Returns why `config` must not be applied in place of one with these entries.
+    fn doubt(&self, config: &Config, before: &BTreeSet<Entry>) -> Option<String> {
+        let source = &config.provenance;
+        let reason = if source.is_forced {
+            return None;
+        } else if let Some(line) = source.lines.cut_off_from(&self.lines) {
+            format!(
+                "it ends in the middle of line {line}, so it seems cut off; if it is complete, end it with a line break"
+            )
+        } else if let Err(slip) = outline(config).review(before) {
+            slip.to_string()
+        } else {
+            let name = self.cluster_name.as_ref().filter(|name| config.cluster.name.as_ref() != Some(name))?;
+            format!("it lacks `cluster.name: {name}`; to drop or change the name, start with --force")
+        };
+        Some(match (&source.file, &self.file) {
+            (Some(file), _) => format!("the configuration file {} is not applied: {reason}", file.display()),
+            (None, Some(last)) => format!(
+                "the node has no --config, unlike before ({}), and its defaults are not applied: {reason}",
+                last.display()
+            ),
+            (None, None) => format!("the node has no configuration file, and its defaults are not applied: {reason}"),
+        })
+    }
+}
+
+/// Returns why a running node must not apply `config`.
+pub(crate) fn doubt(config: &Config, data: &Path, applied: &AppliedConfig) -> Option<String> {
+    let last = LastConfig::read(data);
+    if let Some(name) = last.contradicting_name(config, &applied.peer_names) {
+        return Some(format!(
+            "the configuration is not applied: it lacks `cluster.name: {name}`, which other nodes have; to drop or change the name, start with --force"
+        ));
+    }
+
+    let (present, recorded) = (&applied.limits, &applied.limits_of_file);
+    let mut names: BTreeSet<_> = present.iter().map(|(_, limit)| &limit.name).collect();
+    for limit in recorded {
+        names.remove(&limit.name);
+    }
+    let others = names.len();
+    names.extend(config.limits.iter().map(|limit| &limit.name));
+
+    // The cluster would add limits until it is full, and leave out the rest.
+    let adds = |limit: &Limit| present.get(limit.name.as_str()).is_none();
+    if names.len() > MAX_LIMITS && config.limits.iter().any(adds) {
+        return Some(format!(
+            "the configuration is not applied: with the cluster's {others} other limits, it exceeds the maximum of {MAX_LIMITS}"
+        ));
+    }
+
+    let limits = recorded.iter().map(|limit| (Section::of(limit, &config.provenance.built_in), limit.name.to_string()));
+    last.doubt(config, &limits.chain(provisioning::applied_entries(applied)).collect())
+}
+
+fn outline(config: &Config) -> Outline {
+    let source = &config.provenance;
+    let sections = [
+        ("rate_limits", Section::Tiers),
+        ("limits", Section::Limits),
+        ("providers", Section::Providers),
+        ("routes", Section::Routes),
+    ];
+    let built_in = if source.states("rate_limits") { &[][..] } else { &source.built_in };
+    let limits = config.limits.iter().map(|limit| (Section::of(limit, built_in), limit.name.to_string()));
+    let providers = config.catalog.providers.iter().map(|provider| (Section::Providers, provider.id.clone()));
+    let routes = config.catalog.routes.iter().map(|(name, _)| (Section::Routes, name.clone()));
+    Outline {
+        entries: limits.chain(providers).chain(routes).collect(),
+        sections: sections.into_iter().filter(|(key, _)| source.states(key)).map(|(_, section)| section).collect(),
+    }
+}
+
+/// The cluster does not record whether a file has spelled out a built-in tier.
+fn as_applied((section, name): Entry, config: &Config) -> Entry {
+    let is_built_in = |limit: &Limit| limit.name.as_str() == name && config.limits.contains(limit);
+    (
+        if section == Section::Tiers && config.provenance.built_in.iter().any(is_built_in) {
+            Section::BuiltIn
+        } else {
+            section
+        },
+        name,
+    )
+}
+
+fn has_rule_files(config: &Config) -> bool {
+    let path = config.rls.as_ref().and_then(|rls| rls.config.as_ref());
+    path.is_some_and(|path| tollgate_rls::read(path).is_ok_and(|files| !files.is_empty()))
+}
+
+/// Whether the node's latest configuration is in effect.
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+pub(crate) enum ConfigStatus {
+    /// The node has not compared it with the cluster yet.
+    #[default]
+    Pending,
+    Accepted,
+    /// It changes nothing, for this reason.
+    Rejected(String),
+}
+
+/// What the rest of the node knows about its configuration. Clones share it.
+#[derive(Clone, Debug)]
+pub(crate) struct ConfigState {
+    pub(crate) status: watch::Sender<ConfigStatus>,
+    /// The name in the last accepted configuration.
+    pub(crate) cluster_name: watch::Sender<Option<String>>,
+    data: PathBuf,
+}
+
+impl ConfigState {
+    pub(crate) fn new(data: &Path) -> Self {
+        let cluster_name = watch::Sender::new(LastConfig::read(data).cluster_name);
+        Self { status: watch::Sender::default(), cluster_name, data: data.to_owned() }
+    }
+
+    pub(crate) fn accept(&self, config: &Config) {
+        LastConfig::write(config, &self.data);
+        self.cluster_name.send_replace(config.cluster.name.clone());
+        self.status.send_replace(ConfigStatus::Accepted);
+    }
+
+    pub(crate) fn reject(&self, reason: String) {
+        self.status.send_replace(ConfigStatus::Rejected(reason));
+    }
+}
+
+/// Reviews the configuration with which a node starts.
+#[derive(Debug)]
+pub(crate) struct StartupReview {
+    pub(crate) config: Config,
+    pub(crate) state: ConfigState,
+}
+
+impl FileReview for StartupReview {
+    fn accepts(&self, applied: &AppliedConfig) -> bool {
+        let Some(doubt) = doubt(&self.config, &self.config.data, applied) else {
+            self.state.accept(&self.config);
+            return true;
+        };
+        tracing::warn!("the cluster keeps its limits, providers and routes; {doubt}");
+        self.state.reject(doubt);
+        false
+    }
+}
