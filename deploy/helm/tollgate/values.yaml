@@ -34,6 +34,10 @@ config:
   # limits:
   #   - {name: search, match: {endpoint: search}, by: [user], rate: 5, per: 1s, burst_limit: 10}
 
+# Starts the pods with --force, which confirms a change that looks like a mistake, such as the removal of every limit or a
+# new region. Set it for one upgrade only.
+force: false
+
 # A hook that runs `tollgate config check` with the new image, `config` and rules before anything changes.
 configCheck:
   # Disable it for an upgrade that also creates a Secret or ConfigMap which the pods use: hooks run first.

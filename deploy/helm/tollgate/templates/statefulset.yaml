@@ -60,6 +60,9 @@ spec:
             - --config=/etc/tollgate/config/tollgate.yaml
             - --advertise=$(TOLLGATE_CLUSTER__POD_NAME).{{ include "tollgate.podDomain" . }}:9101
             - --nodes={{ include "tollgate.founders" . }}
+            {{- if .Values.force }}
+            - --force
+            {{- end }}
             {{- if hasPrefix "[" (include "tollgate.addresses" . | fromYaml).http }}
             # The image's TOLLGATE_HTTP would override the file.
             - --http=[::]:8080
