@@ -65,16 +65,16 @@ impl Node {
         self.changes.change(Change::RemoveNode(node)).await.map(drop)
     }
 
-    /// Returns what the removal of a node would cost, given the nodes that respond now. One that has just failed still
-    /// counts as alive in the cluster's status.
+    /// Returns what the removal of a node would cost, given the nodes that respond now. The cluster's status lags behind a
+    /// node that has just failed or started.
     pub async fn removal_risk(&self, node: NodeId) -> Option<RemovalRisk> {
         let responds = |member: NodeId| async move {
             let is_up =
                 member == self.me || self.peers.call::<Pong>(member, &Request::Ping, MAX_ROUND_TRIP * 2).await.is_ok();
             is_up.then_some(member)
         };
-        let alive = self.cluster_status().nodes.into_iter().filter(|node| node.alive);
-        let up = join_all(alive.map(|node| responds(node.id))).await.into_iter().flatten().collect();
+        let members = self.cluster_status().nodes;
+        let up = join_all(members.iter().map(|member| responds(member.id))).await.into_iter().flatten().collect();
         self.meta.state().read(|state| removal::risk(state, node, &up))
     }
 
