@@ -18,11 +18,18 @@ BINARY = os.environ.get("TOLLGATE_BIN", "tollgate")
 #: How long anything may take to start. Only a broken build comes near it.
 PATIENCE = 60.0
 
+_returned_ports: set[int] = set()
+
 
 def free_port() -> int:
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return int(probe.getsockname()[1])
+    """Returns a different port each time. The kernel may repeat one as soon as its probe is closed."""
+    while True:
+        with socket.socket() as probe:
+            probe.bind(("127.0.0.1", 0))
+            port = int(probe.getsockname()[1])
+        if port not in _returned_ports:
+            _returned_ports.add(port)
+            return port
 
 
 def wait_until(what: str, is_so: object, patience: float = PATIENCE) -> None:
