@@ -39,6 +39,11 @@ async fn until_not_ready(cluster: &Cluster, node: usize, reason: &str) {
     until(reason, READY, says_why).await;
 }
 
+/// Waits for a finding. A node that has just started counts as down until its first heartbeats have arrived.
+async fn until_doctor_reports(cluster: &Cluster, finding: &str) {
+    until(finding, READY, async || cluster.get(1, "/v1/doctor").await.body.to_string().contains(finding)).await;
+}
+
 async fn members(cluster: &Cluster, node: usize) -> usize {
     cluster.get(node, "/v1/cluster").await.body["nodes"].as_array().map_or(0, Vec::len)
 }
@@ -58,7 +63,7 @@ async fn a_node_without_its_file_leaves_the_limits_of_the_cluster() {
     let slipped = launch(&mut cluster, &on(&home.data(), &bare[2]), &["--node", "3", "--nodes", &list(&bare)]);
     cluster.ready().await;
     assert!(cluster.log(slipped).contains("the node has no --config, unlike before"), "{}", cluster.log(slipped));
-    assert!(cluster.get(1, "/v1/doctor").await.body.to_string().contains("no --config"));
+    until_doctor_reports(&cluster, "no --config").await;
     cluster.stop(slipped, READY).await;
     cluster.start(3);
     cluster.ready().await;
@@ -196,7 +201,7 @@ async fn a_misspelled_or_missing_region_gets_no_buckets_of_its_own() {
     let typo = launch(&mut cluster, &place, &in_region("eu-wset-1"));
     until_not_ready(&cluster, typo, "`eu-wset-1` resembles the cluster's region `eu-west-1`").await;
     assert_eq!(cluster.acquire(typo, "e", "a").await.status, 503);
-    assert!(cluster.get(1, "/v1/doctor").await.body.to_string().contains("resembles"));
+    until_doctor_reports(&cluster, "resembles").await;
     cluster.kill(typo);
 
     let distant = launch(&mut cluster, &place, &in_region("us-east-1"));
@@ -208,7 +213,7 @@ async fn a_misspelled_or_missing_region_gets_no_buckets_of_its_own() {
 
     launch(&mut cluster, &place, &[in_region("eu-wset-1"), vec!["--force"]].concat());
     cluster.ready().await;
-    assert!(cluster.get(1, "/v1/doctor").await.body.to_string().contains("count as two regions"));
+    until_doctor_reports(&cluster, "count as two regions").await;
 }
 
 #[tokio::test]
