@@ -39,14 +39,14 @@ impl Connection {
         line.trim_end().to_owned()
     }
 
-    /// Begins a request, and returns once the node waits for its body of so many bytes.
-    fn stalled(node: &Node, bytes: usize) -> Self {
+    /// Begins a request, and returns once the node waits for its body of so many bytes. Fails with the head of a rejection.
+    fn stalled(node: &Node, bytes: usize) -> Result<Self, Vec<String>> {
         let mut connection = Self::open(node);
         connection.write(&format!(
             "POST /v1/acquire HTTP/1.1\r\nhost: localhost\r\nexpect: 100-continue\r\ncontent-length: {bytes}\r\n\r\n"
         ));
-        assert_eq!([connection.line(), connection.line()], ["HTTP/1.1 100 Continue", ""]);
-        connection
+        let head: Vec<_> = std::iter::repeat_with(|| connection.line()).take_while(|line| !line.is_empty()).collect();
+        if head == ["HTTP/1.1 100 Continue"] { Ok(connection) } else { Err(head) }
     }
 
     /// Sends a request, and returns the status of its response.
@@ -200,7 +200,7 @@ fn get(path: &str) -> String {
 async fn beyond_the_bound_of_connections_only_probes_are_answered_until_one_is_idle() {
     for (bound, status_of_others) in [("max: 2", 503), ("max_per_address: 2", 200)] {
         let node = Home::with_config(&format!("connections: {{{bound}}}")).start();
-        let [mut busy, mut idle] = [(); 2].map(|()| Connection::stalled(&node, ACQUIRE.len()));
+        let [mut busy, mut idle] = [(); 2].map(|()| Connection::stalled(&node, ACQUIRE.len()).expect("it has room"));
         let _flood: Vec<_> = (0..100).map(|_| Connection::open(&node)).collect();
         let requests = [get("/health"), get("/ready"), get("/metrics"), post("/v1/acquire", ACQUIRE)];
         assert_eq!(requests.each_ref().map(|request| Connection::open(&node).ask(request)), [200, 200, 200, 503]);
@@ -241,28 +241,29 @@ fn a_client_that_reads_nothing_is_cut_off() {
 #[tokio::test]
 async fn stalled_bodies_use_up_the_budget_of_large_requests_and_give_it_back() {
     let node = Home::with_config("connections: {max_in_flight_mb: 32}").start();
-    let mut stalled: Vec<_> = (0..32).map(|_| Connection::stalled(&node, 1 << 20)).collect();
+    let mut stalled: Vec<_> = (0..32).map(|_| Connection::stalled(&node, 1 << 20).expect("it has room")).collect();
     let large = post("/v1/acquire", &(" ".repeat(100_000) + ACQUIRE));
-    assert_eq!(Connection::open(&node).ask(&large), 200, "heads alone hold nothing");
+    assert_eq!(Connection::open(&node).ask(&large), 200, "heads alone hold little");
 
-    // A probe may take the room of a body that is still being read, so others follow.
-    let nearly_all = " ".repeat((1 << 20) - 1);
-    stalled.iter_mut().for_each(|connection| connection.write(&nearly_all));
+    // The node closes the connection of a body that does not fit. That frees room, which further heads then take.
+    let nearly_all = vec![b' '; (1 << 20) - 1];
+    stalled.iter_mut().for_each(|connection| drop(connection.0.get_mut().write_all(&nearly_all)));
     let is_used_up = async || {
-        stalled.push(Connection::stalled(&node, 1 << 20));
-        stalled.last_mut().expect("it was just added").write(&nearly_all[..50_000]);
-        Connection::open(&node).ask(&large) == 503
+        let rejection = loop {
+            match Connection::stalled(&node, 1 << 20) {
+                Ok(connection) => stalled.push(connection),
+                Err(head) => break head,
+            }
+        };
+        assert!(
+            rejection[0].contains("503") && rejection.iter().any(|line| line == "connection: close"),
+            "{rejection:?}"
+        );
+        let many = node.post("/v1/acquire_many", json!({"requests": vec![json!({"endpoint": "e"}); 900]})).await;
+        many.body["results"][99]["status"] == 503
     };
     until("the budget is used up", PATIENCE, is_used_up).await;
     assert_eq!(node.acquire("a").await.status, 200);
-
-    // The node does not keep buffers for the rest of a body that it has rejected.
-    let mut rejected = Connection::open(&node);
-    rejected.write(&large[..1_000]);
-    let (status, headers, _) = rejected.response();
-    assert!(status.contains("503") && headers.contains("connection: close"), "{status} {headers:?}");
-    let many = node.post("/v1/acquire_many", json!({"requests": vec![json!({"endpoint": "e"}); 900]})).await;
-    assert_eq!(many.body["results"][99]["status"], 503);
 
     drop(stalled);
     until("the budget is back", PATIENCE, async || Connection::open(&node).ask(&large) == 200).await;
