@@ -16,7 +16,7 @@ pub use alerts::receiver_tests::TestedAlready;
 pub use jobs::client::JobError;
 pub use ledger::client::LedgerError;
 pub use ledger::writer::LedgerWriter;
-pub use node::author::acting_for;
+pub use node::author::{acting_for, configuration_author};
 pub use node::dispatcher::PeerService;
 pub use node::fixed_settings::FixedSettings;
 pub use node::handle::{Definitions, Node, Slice};

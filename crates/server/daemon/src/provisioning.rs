@@ -15,7 +15,7 @@ use tollgate_config::{Config, ConfiguredCatalog, ConfiguredProvider};
 use tollgate_gateway::{Gateway, ProviderError, ProviderSecrets};
 use tollgate_llm::{Catalog, Configured, Route};
 use tollgate_node::file_review::{Entry, Section};
-use tollgate_node::{AppliedConfig, Author, ChangeError, ChangeFailure, acting_for};
+use tollgate_node::{AppliedConfig, ChangeError, ChangeFailure, acting_for, configuration_author};
 
 use crate::config_review::{ConfigState, ConfigStatus};
 
@@ -73,7 +73,7 @@ fn follow(gateway: &Arc<Gateway>, config: &Config, mut status: watch::Receiver<C
     let (gateway, wanted) = (Arc::clone(gateway), config.catalog.clone());
     let age = config.modified_ms.map(|modified_ms| modified_ms.min(now_ms)..=now_ms);
     let me = gateway.node().number();
-    let author = Author { name: format!("configuration of node {me}"), address: None, token: None };
+    let author = configuration_author(me);
     AbortOnDropHandle::new(tokio::spawn(acting_for(author, async move {
         if status.wait_for(|status| *status == ConfigStatus::Accepted).await.is_err() {
             return;

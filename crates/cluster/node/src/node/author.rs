@@ -1,6 +1,7 @@
 //! Attributes cluster changes to their author, for the audit trail.
 
 use tollgate_metadata::audit::Author;
+use tollgate_raft::NodeId;
 
 tokio::task_local! {
     static AUTHOR: Author;
@@ -14,4 +15,9 @@ pub async fn acting_for<T>(author: Author, task: impl Future<Output = T>) -> T {
 /// Returns the current task's author, or `None` for the cluster's internal changes.
 pub(crate) fn author() -> Option<Author> {
     AUTHOR.try_with(Clone::clone).ok()
+}
+
+/// Returns the author of the changes that a node's configuration makes. Stored audit entries are recognized by its name.
+pub fn configuration_author(node: NodeId) -> Author {
+    Author { name: format!("configuration of node {node}"), address: None, token: None }
 }

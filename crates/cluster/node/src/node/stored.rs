@@ -9,6 +9,7 @@ use tollgate_peers::groups::{MetaState, ShardState, group_of};
 use tollgate_raft::{NodeId, encoding_3, offline};
 use tollgate_storage::{GroupId, Storage};
 
+use crate::node::author::configuration_author;
 use crate::node::identity::NodeIdentity;
 
 /// The cluster that a data directory belongs to.
@@ -53,11 +54,11 @@ impl StoredCluster {
         let (Some(state), Some(identity)) = (&self.state, self.identity()) else {
             return Some("data of an older release");
         };
-        let is_configured = |name: &str| name == format!("configuration of node {}", self.node);
+        let configured = configuration_author(self.node).name;
         let mut audited = state.audit().entries();
         if state.audit().latest() > audited.len() as u64
             || audited
-                .any(|entry| !is_configured(&entry.author.name) && !matches!(entry.event, AuditEvent::JoinTokenMade(_)))
+                .any(|entry| entry.author.name != configured && !matches!(entry.event, AuditEvent::JoinTokenMade(_)))
         {
             return Some("limits, tokens or other changes made through the API");
         }

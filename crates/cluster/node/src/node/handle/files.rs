@@ -5,7 +5,6 @@ use std::sync::atomic::Ordering;
 
 use futures::future::join_all;
 use tollgate_limiter::Limit;
-use tollgate_metadata::audit::Author;
 use tollgate_metadata::change::ChangeError;
 use tollgate_metadata::limit_files::LimitFile;
 use tollgate_metadata::state::Change;
@@ -13,7 +12,7 @@ use tollgate_peers::peers::wire::{Feature, Request};
 use tollgate_peers::timeouts::MAX_ROUND_TRIP;
 
 use super::Node;
-use crate::node::author::acting_for;
+use crate::node::author::{acting_for, configuration_author};
 use crate::node::startup::AppliedConfig;
 
 const STALE_FILE: &str = "the configuration file is older than one that the cluster has applied, so its limits are ignored: update or touch it, or start with --force";
@@ -67,7 +66,7 @@ impl Node {
 
         // A file dated in the future would make all later edits look old.
         file.modified_ms = file.modified_ms.map(|modified_ms| modified_ms.min(self.environment.clock.wall_ms()));
-        let author = Author { name: format!("configuration of node {}", self.me), address: None, token: None };
+        let author = configuration_author(self.me);
         let applied = acting_for(author, self.changes.change(Change::ApplyFile(self.me, file))).await;
         let is_stale = applied == Err(ChangeError::Superseded);
         self.is_file_stale.store(is_stale, Ordering::Relaxed);
