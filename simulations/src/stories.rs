@@ -16,11 +16,12 @@ mod interrupted_batches;
 mod interrupted_moves;
 mod job_driver;
 mod large_cluster;
-mod lasting_holds;
 mod late_clocks;
 mod lost_messages;
+mod lost_releases;
 mod mixed_limits;
 mod node_slices;
+mod paused_disks;
 mod queue_order;
 mod rebalancing;
 mod regional_limits;
@@ -58,6 +59,7 @@ pub(crate) enum Story {
     MixedLimits,
     LostMessages,
     StalledCommits,
+    PausedDisks,
     InterruptedMoves,
     StaleLeases,
     QueuesAndClocks,
@@ -68,7 +70,7 @@ pub(crate) enum Story {
     BusyQuota,
     BusyInline,
     Counters,
-    LastingHolds,
+    LostReleases,
     FastBuckets,
     FloodedLimits,
     BudgetFailover,
@@ -101,6 +103,7 @@ impl Story {
             24 => Some(Self::NodeSlices),
             28 => Some(Self::CleanRestarts),
             31 => Some(Self::LostMessages),
+            32 if seed / INTERVAL % 2 == 1 => Some(Self::PausedDisks),
             32 => Some(Self::StalledCommits),
             33 => Some(Self::InterruptedMoves),
             34 => Some(Self::StaleLeases),
@@ -114,7 +117,7 @@ impl Story {
             42 if seed / INTERVAL % 2 == 1 => Some(Self::InterruptedHandovers),
             42 => Some(Self::InterruptedBatches),
             48 if seed / INTERVAL % 2 == 1 => Some(Self::BudgetFailover),
-            48 => Some(Self::LastingHolds),
+            48 => Some(Self::LostReleases),
             _ => None,
         }
     }
@@ -129,6 +132,7 @@ impl Story {
             Self::TotalPartition => (Layout::local(3), total_partition::run),
             Self::LostMessages => (Layout::local(3), lost_messages::run),
             Self::StalledCommits => (Layout::local(3), stalled_commits::run),
+            Self::PausedDisks => (Layout { shards: Some(4), ..Layout::local(3) }, paused_disks::run),
             Self::InterruptedMoves => (Layout::local(1), interrupted_moves::run),
             Self::StaleLeases => (Layout::local(3), stale_leases::run),
             Self::QueuesAndClocks => (Layout::local(3), |stage, random| {
@@ -144,7 +148,7 @@ impl Story {
             Self::BusyQuota => (Layout::local(3), busy_quota::run),
             Self::Counters => (Layout::local(3), counters::run),
             Self::BusyInline => (Layout::local(3), busy_inline::run),
-            Self::LastingHolds => (Layout::local(3), lasting_holds::run),
+            Self::LostReleases => (Layout::local(3), lost_releases::run),
             Self::FastBuckets => (Layout::local(3), fast_buckets::run),
             Self::FloodedLimits => (Layout { shards: Some(4), ..Layout::local(3) }, flooded_limits::run),
             Self::BudgetFailover => (Layout::local(3), budget_failover::run),

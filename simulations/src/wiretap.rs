@@ -179,10 +179,17 @@ fn forwarded(notice: &[u8]) -> Vec<Message> {
         ShardRequest::GiveBack(_) | ShardRequest::Release(_) | ShardRequest::Cancel(..) => Some(Topic::Refund),
         ShardRequest::Settle(_) | ShardRequest::Renew(..) => Some(Topic::Settle),
         ShardRequest::Return(..) | ShardRequest::Reset(..) => Some(Topic::Return),
-        request => request.acquired().map(|_| Topic::Acquire),
+        ShardRequest::Acquire(_)
+        | ShardRequest::AcquireFrom(..)
+        | ShardRequest::AcquirePart(..)
+        | ShardRequest::AcquireAll(_)
+        | ShardRequest::Check(..) => Some(Topic::Acquire),
+        ShardRequest::Departed(..) | ShardRequest::StillWaits(_) | ShardRequest::Keep(_) | ShardRequest::Credit(_) => {
+            None
+        }
     });
     let responses = batch.answers.iter().filter_map(|answer| match answer.response {
-        ShardResponse::Acquired(_) => Some(Topic::Acquire),
+        ShardResponse::Acquired(_) | ShardResponse::AcquiredAll(_) => Some(Topic::Acquire),
         ShardResponse::Confirmed(_) => Some(Topic::Confirm),
         ShardResponse::Settled(_) => Some(Topic::Settle),
         ShardResponse::Done(_) => Some(Topic::Return),

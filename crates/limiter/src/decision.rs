@@ -68,3 +68,20 @@ impl Decision {
         }
     }
 }
+
+/// The result of [`Leader::charge`](crate::Leader::charge).
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub struct Charge {
+    /// The decision. [`Decision::Wait`] means that the bucket is about to change: decide again after the next commit.
+    pub decision: Decision,
+    /// True if the admission exceeds the committed grants. It must not be reported until the next
+    /// [`Leader::proposal`](crate::Leader::proposal) has committed.
+    pub awaits_commit: bool,
+}
+
+impl From<Decision> for Charge {
+    /// Wraps a decision that can be reported immediately.
+    fn from(decision: Decision) -> Self {
+        Self { decision, awaits_commit: false }
+    }
+}

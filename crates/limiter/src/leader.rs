@@ -7,6 +7,7 @@ mod budget;
 mod context;
 mod counted;
 mod credits;
+mod deciding;
 mod durable_limits;
 mod inline_limits;
 mod options;
@@ -33,21 +34,17 @@ pub use credits::Credit;
 pub use options::LeaderOptions;
 
 use self::allowances::{Allowances, inline_horizons};
-use crate::calendar::Calendar;
 use crate::limits::Limits;
 use crate::state::{Handed, Reset, share_of};
 use crate::window::WindowRule;
 use crate::{
-    AcquireInput, Algorithm, BucketId, Command, Consistency, Decision, Grants, LimitId, LimitSpec, PermitId, Planted,
-    Receipt, Refusal, SettleError, Settled, Settlement, SettlementId, SettlementRecord, ShardTime, SpentAt, Stamp,
-    State,
+    Algorithm, BucketId, Command, Grants, LimitId, LimitSpec, PermitId, Planted, Receipt, SettleError, Settled,
+    Settlement, SettlementId, SettlementRecord, ShardTime, SpentAt, Stamp, State,
 };
 use bucket::Bucket;
 use budget::Holding;
-use context::DecisionContext;
-use counted::Counter;
 use durable_limits::DurableLimits;
-use inline_limits::{InlineLimits, Prepared};
+use inline_limits::InlineLimits;
 use pending_grants::{Committed, PendingGrants};
 use resets::{MAX_RESETS, Resets};
 use reshaping::{Reshaping, Spent, spent_beyond_horizon};
@@ -224,76 +221,6 @@ impl Leader {
         self.resets = Resets::adopted(handed);
     }
 
-    /// Decides one request at `now`.
-    pub fn decide(&mut self, state: &State, now: ShardTime, ask: &AcquireInput) -> Decision {
-        self.decide_in(DecisionMode::MayWait, state, now, ask, AcquireOrigin::default())
-    }
-
-    /// Like [`Leader::decide`], in any mode and with a base key or a tenant. Permits are decided only in
-    /// [`DecisionMode::MayWait`].
-    pub fn decide_in(
-        &mut self,
-        mode: DecisionMode,
-        state: &State,
-        now: ShardTime,
-        ask: &AcquireInput,
-        origin: AcquireOrigin,
-    ) -> Decision {
-        let mut looked_at = None;
-        if let Some(algorithm) = ask.inline {
-            match self.prepare_inline(state, now, ask, algorithm, origin.base) {
-                Prepared::Ready => {}
-                Prepared::Wait => return Decision::Wait(None),
-                Prepared::Deny(status) => return Decision::Denied(status),
-                Prepared::Look(spending) => looked_at = Some(spending),
-            }
-        }
-
-        let is_in_between = self.is_in_between(ask);
-        let spending = looked_at.as_mut().or_else(|| self.limits.get_mut(&ask.bucket.limit));
-        let (Some(granted), Some(spending)) = (state.limit(ask.bucket.limit), spending) else {
-            return Decision::Refused(Refusal::UnknownLimit);
-        };
-
-        // Waiting cannot help a cost that exceeds the capacity.
-        let algorithm = ask.inline.unwrap_or(granted.algorithm);
-        let capacity = algorithm.capacity();
-        if ask.cost > capacity {
-            return Decision::Refused(Refusal::NeverFits { capacity });
-        }
-
-        if is_in_between || mode != DecisionMode::MayWait && algorithm.is_of_permits() {
-            return Decision::Wait(None);
-        }
-
-        let needs_sweep = |decision: &Decision| matches!(decision, Decision::Refused(Refusal::NoRoom));
-        let mut context = DecisionContext {
-            now,
-            ask,
-            origin,
-            mode,
-            owners: &mut self.owners,
-            horizon: ask.bucket.limit.covered(state.horizon()),
-            leadership: self.leadership,
-            options: &self.options,
-            granted,
-            wanted: &mut self.wanted,
-            holding: &mut self.holding,
-            allowances: &mut self.allowances,
-            durable: &self.durable,
-        };
-
-        let decision = decide_by_algorithm(&mut context, state, &algorithm, spending);
-        debug_assert!(!mode.takes() || is_sound(&decision, ask), "invalid decision {decision:?} for {ask:?}");
-        let is_under_horizon = ask.inline.is_none() && algorithm.pace().is_some();
-        self.active |= is_under_horizon && decision.spends() || Planted::DenialsAreCommitted.is_made();
-        if mode == DecisionMode::MayWait && needs_sweep(&decision) {
-            self.ask_for_sweep(now);
-        }
-
-        decision
-    }
-
     /// Requests a sweep in the next log entry, unless one was requested recently.
     fn ask_for_sweep(&mut self, now: ShardTime) {
         if now.since(self.swept) >= SWEEP_PAUSE_NS && !Planted::SweepOnlyOnApply.is_made() {
@@ -305,14 +232,6 @@ impl Leader {
     /// Returns whether a reset of the bucket is not committed yet.
     pub fn is_resetting(&self, bucket: BucketId) -> bool {
         self.wanted.is_resetting(bucket)
-    }
-
-    /// Returns whether the request must wait for a pending limit change or bucket reset. Units spent meanwhile would
-    /// count neither before nor after the change.
-    fn is_in_between(&self, ask: &AcquireInput) -> bool {
-        let spends_exactly = ask.cost > 0 && ask.consistency == Consistency::Exact;
-        let is_changing = || self.reshaping.as_ref().is_some_and(|change| change.changes(ask.bucket.limit));
-        spends_exactly && (is_changing() || self.wanted.is_resetting(ask.bucket))
     }
 
     /// Returns whether a receipt may refer to an outstanding permit, whose release needs a commit. This stays true
@@ -385,7 +304,7 @@ impl Leader {
         back
     }
 
-    /// Adds `units` to the bucket's next grant, for a request queued behind those that got [`Decision::Wait`] from
+    /// Adds `units` to the bucket's next grant, for a request queued behind those that got [`Decision::Wait`](crate::Decision::Wait) from
     /// [`Leader::decide`].
     pub fn expect(&mut self, bucket: BucketId, units: u64) {
         if self.stands_here(bucket) {
@@ -604,6 +523,8 @@ impl Leader {
 
         // Usage within the horizon needs no ceiling.
         let covered = state.horizon().max(horizon.unwrap_or(ShardTime::MIN));
+        // An entry is needed even if the charged units have refilled: it shows that no other leader has spent them.
+        let is_awaited = self.wanted.has_charges();
         let mut grants = self.wanted.take();
         grants.horizon = horizon;
         self.grant_wanted(state, stamp.at, covered, &mut grants);
@@ -620,7 +541,7 @@ impl Leader {
             }
         }
 
-        if grants.is_empty() {
+        if grants.is_empty() && !is_awaited {
             self.wanted.propose_nothing();
             return None;
         }
@@ -924,55 +845,10 @@ impl Drop for Leader {
     }
 }
 
-/// Returns whether a decision is valid for its request. An admission must charge the requested cost, and a denial must
-/// have a retry delay.
-fn is_sound(decision: &Decision, ask: &AcquireInput) -> bool {
-    match decision {
-        Decision::Admitted(status, receipt) => receipt.units == ask.cost && status.remaining <= status.limit,
-        Decision::Denied(status) => status.retry_after_ns > 0,
-        Decision::Wait(_) => ask.cost > 0 || ask.inline.is_some(),
-        Decision::Refused(_) => true,
-    }
-}
-
-/// Decides by the algorithm of the limit.
-fn decide_by_algorithm(
-    context: &mut DecisionContext<'_>,
-    state: &State,
-    algorithm: &Algorithm,
-    spending: &mut Spending,
-) -> Decision {
-    // The leader and the state use the same algorithm, except while a change is being applied.
-    match (algorithm, spending) {
-        (Algorithm::TokenBucket(pace), Spending::Paced(_, arrivals, refunds)) => {
-            context.decide_paced(*pace, paced::Passing::WithinBurst, arrivals, refunds)
-        }
-        (Algorithm::LeakyBucket(pace), Spending::Paced(_, arrivals, refunds)) => {
-            let passing = if Planted::LeakyBucketBursts.is_made() {
-                paced::Passing::WithinBurst
-            } else {
-                paced::Passing::OneByOne
-            };
-            context.decide_paced(*pace, passing, arrivals, refunds)
-        }
-        (Algorithm::SlidingWindow(quota), Spending::Windowed(_, uses)) => {
-            context.decide_windowed(WindowRule::Sliding(*quota), uses)
-        }
-        (&Algorithm::FixedWindow(quota, Some(Calendar { expiry: Some(expiry), .. })), Spending::Windowed(_, uses)) => {
-            context.decide_counted(Counter { quota, expiry }, uses, state.has_deposed(context.now))
-        }
-        (Algorithm::FixedWindow(quota, calendar), Spending::Windowed(_, uses)) => {
-            context.decide_windowed(WindowRule::Fixed(*quota, *calendar), uses)
-        }
-        (Algorithm::Concurrency { permits, ttl_ns }, Spending::Permitted) => context.decide_permit(*permits, *ttl_ns),
-        _ => Decision::Refused(Refusal::UnknownLimit),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Applied, ClockReading, Key, LimitName, Pace, Quota};
+    use crate::{AcquireInput, Applied, ClockReading, Consistency, Decision, Key, LimitName, Pace, Quota};
 
     const SECOND: i64 = 1_000_000_000;
     const BUCKETS: usize = 62_500;

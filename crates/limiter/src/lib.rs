@@ -13,8 +13,8 @@
 //!
 //! # Why limits hold after a crash
 //!
-//! A leader spends only committed *grants*, and the next leader counts all of them as spent. A bucket's usage is a
-//! point on a time axis, its **arrival time** (the virtual scheduling of GCRA, ITU-T I.371 annex A). Spending advances
+//! A leader reports an admission only within committed *grants*, and the next leader counts all of them as spent. A
+//! bucket's usage is a point on a time axis, its **arrival time** (the virtual scheduling of GCRA, ITU-T I.371 annex A). Spending advances
 //! that point, and the bucket refills as the clock catches up. A grant is a point up to which an arrival time may
 //! advance:
 //!
@@ -22,7 +22,8 @@
 //!   spent.
 //! - A **ceiling** applies to one bucket that must advance further, for a burst or for the next units of a slow bucket.
 //!
-//! A bucket may advance to the later of the two. A request that would exceed both waits until a new grant commits.
+//! A bucket may advance to the later of the two. A request that exceeds both is charged too, but its response waits
+//! until a ceiling for that usage commits.
 //!
 //! # Terms
 //!
@@ -68,7 +69,7 @@ pub use client_slices::{ClientSlices, SliceSize};
 pub use clock::{ArrivalWitness, ClockReading, ShardClock, Stamp};
 pub use costs::{Costs, Unit, UnitCost};
 pub use counter::Expiry;
-pub use decision::{AcquireInput, Decision, Refusal};
+pub use decision::{AcquireInput, Charge, Decision, Refusal};
 #[expect(deprecated, reason = "exports deprecated items")]
 pub use deprecated::{LANES, LabelColumn, WarmBuckets};
 pub use gcra::Pace;

@@ -5,7 +5,7 @@ tollgate_planted_bugs::planted! {
     TakeoverIgnoresHorizon = "takeover-ignores-horizon",
     /// A takeover does not count the previous leader's ceilings as spent.
     TakeoverIgnoresCeilings = "takeover-ignores-ceilings",
-    /// Units are spent before their grant commits.
+    /// An admission is reported before its grant commits.
     SpendsBeforeCommit = "spends-before-commit",
     /// A restarted leader continues without a takeover.
     LeadsOnAfterRestart = "leads-on-after-restart",
@@ -123,10 +123,6 @@ tollgate_planted_bugs::planted! {
     ShadowSkipsHolds = "shadow-skips-holds",
     /// A request on the direct path overtakes its bucket's queue.
     DirectOvertakes = "direct-overtakes",
-    /// A request is admitted because its probes found capacity, without charging its buckets.
-    ProbeAdmits = "probe-admits",
-    /// A lasting hold is refunded when its time is over, although its request may have been admitted.
-    LastingHoldRefunded = "lasting-hold-refunded",
     /// A new leader does not count an open allowance as spent.
     AllowanceForgotten = "allowance-forgotten",
     /// A bucket's allowance is renewed when its usage is proposed, before the commit.
@@ -197,4 +193,8 @@ tollgate_planted_bugs::planted! {
     BanRefills = "ban-refills",
     /// A node leaves although its removal was cancelled.
     CancelledNodeLeaves = "cancelled-node-leaves",
+    /// An admission is reported when the entry in flight commits, which was proposed before its charge.
+    ReportedWithEarlierEntry = "reported-with-earlier-entry",
+    /// A request whose commit times out stays charged.
+    OverdueChargeKept = "overdue-charge-kept",
 }

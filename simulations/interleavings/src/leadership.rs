@@ -10,7 +10,7 @@ use tollgate_peers::groups::ShardState;
 use tollgate_peers::shard::reply::Reply;
 use tollgate_shard::{Agreement, Context, Effect, Input, Shard, ShardOptions};
 
-use crate::inbox::Inbox;
+pub(crate) use crate::inbox::Inbox;
 use crate::lease::Lease;
 use crate::sync::RwLock;
 

@@ -139,3 +139,20 @@ fn an_allowance_is_exact_and_each_deviation_is_not() {
         }
     }
 }
+
+#[test]
+fn responding_after_the_commit_is_exact_and_each_deviation_is_not() {
+    use tollgate_model::ChargeBug::{
+        CoveredWhileLowering, DepartedChargeKept, ReportedAfterWindow, ReportedAtProposal, ReportedWithEarlierEntry,
+    };
+
+    for has_permits in [false, true] {
+        let violation = |bug| tollgate_model::ChargeModel { quota: 2, has_permits, bug }.violation();
+        assert_eq!(violation(None), None, "permits: {has_permits}");
+        assert_eq!(violation(Some(DepartedChargeKept)), Some("lossless without a crash"));
+        let bugs = [ReportedAtProposal, ReportedWithEarlierEntry, ReportedAfterWindow, CoveredWhileLowering];
+        for bug in &bugs[..if has_permits { 2 } else { 4 }] {
+            assert_eq!(violation(Some(*bug)), Some("exact"), "{bug:?}, permits: {has_permits}");
+        }
+    }
+}

@@ -46,8 +46,7 @@ pub(super) fn judge(world: &World, history: &History, chaos: &Chaos) -> Vec<Viol
         late.filter(|(index, operation)| !chaos.may_be_removed(operation.node) && !is_held_up(history, *index));
     let scenario = &world.settings.scenario;
     let is_excused = |operation: &Operation| {
-        is_outwaited(scenario, history, operation)
-            || is_answered_as_if_full(scenario, operation) && may_be_full(scenario, history, operation.sent)
+        is_answered_as_if_full(scenario, operation) && may_be_full(scenario, history, operation.sent)
     };
     for (index, operation) in judged.filter(|(_, operation)| !is_excused(operation)) {
         let problem =
@@ -67,20 +66,6 @@ fn is_held_up(history: &History, index: usize) -> bool {
     };
 
     history.operations[index].answered.is_none() && history.of_call(index).iter().any(may_wait)
-}
-
-/// True if a request was refused as contended while one of several limits took longer than half the deadline, which is all that a hold is
-/// waited for. That happens with the shortest deadline, also when all is well.
-fn is_outwaited(scenario: &Scenario, history: &History, operation: &Operation) -> bool {
-    let Some((refused, Answer::Failed(reason))) = &operation.answered else { return false };
-    let holds_long = |other: &Operation| match (&other.ask, other.verdict()) {
-        (Ask::Acquire { endpoint, .. }, Some((received, _))) => {
-            let overlap = received.min(*refused).saturating_sub(other.sent.max(operation.sent));
-            scenario.limits_of(endpoint).count() > 1 && u128::from(overlap) >= scenario.deadline.as_millis() / 2
-        }
-        _ => false,
-    };
-    reason.starts_with("contended") && history.operations.iter().any(holds_long)
 }
 
 /// True for the answers of a full node: a verdict by a limit that denies or allows without its group, or the refusal that says so.

@@ -45,15 +45,17 @@ enum Expected {
 
 type Case = (Shape, &'static [Rule], Expected);
 
-const CASES: [Case; 15] = [
+const CASES: [Case; 17] = [
     (Shape::Single, &[Rule::request(Acquire, Drop)], Expected::Free),
-    (Shape::Single, &[Rule::request(Acquire, Delay(400))], Expected::Free),
+    (Shape::Single, &[Rule::request(Acquire, Delay(1_400))], Expected::Free),
     (Shape::Single, &[Rule::response(Acquire, Drop)], Expected::Charged),
     (Shape::Single, &[Rule::response(Acquire, Drop), Rule::request(Return, Drop)], Expected::Charged),
-    (Shape::Single, &[Rule::response(Acquire, Delay(400))], Expected::Free),
+    (Shape::Single, &[Rule::response(Acquire, Delay(400))], Expected::Admitted),
+    (Shape::Single, &[Rule::response(Acquire, Delay(1_400))], Expected::Free),
     (Shape::Single, &[Rule::request(Acquire, Repeat(20)), Rule::response(Acquire, Repeat(400))], Expected::Admitted),
-    (Shape::Open, &[Rule::response(Acquire, Drop)], Expected::Free),
-    (Shape::Open, &[Rule::response(Acquire, Delay(400))], Expected::Free),
+    (Shape::Open, &[Rule::response(Acquire, Drop)], Expected::Charged),
+    (Shape::Open, &[Rule::response(Acquire, Delay(400))], Expected::Admitted),
+    (Shape::Open, &[Rule::response(Acquire, Delay(1_400))], Expected::Free),
     (Shape::Open, &[Rule::request(Confirm, Drop)], Expected::Free),
     (Shape::Open, &[Rule::request(Confirm, Delay(1_200)), Rule::request(Refund, Drop)], Expected::Free),
     (Shape::Open, &[Rule::response(Confirm, Drop)], Expected::Free),
@@ -107,7 +109,7 @@ fn check(
         // Each request gets its own frames.
         stage.pass(random.within(15..=20));
     }
-    stage.pass(500);
+    stage.pass(1_500);
     stage.lift_rules()?;
     stage.pass(1_000);
 

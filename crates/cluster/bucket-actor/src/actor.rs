@@ -38,10 +38,14 @@ impl BucketActor {
         Box::pin(async { Ok(Self::spawn_linked(None, Self, (args, slot), supervisor).await?.0) })
     }
 
-    /// Returns a callback that wakes the actor to drain its inbox.
-    pub fn wake(actor: &ActorRef<BucketMsg>) -> Wake {
-        let actor = actor.clone();
-        Box::new(move || drop(actor.cast(BucketMsg::Drain)))
+    /// Returns a callback that drains the inbox on the calling thread, or wakes the actor if the shard is busy.
+    pub fn wake(actor: &ActorRef<BucketMsg>, slot: &Arc<ShardSlot>) -> Wake {
+        let (actor, slot) = (actor.clone(), Arc::downgrade(slot));
+        Box::new(move || {
+            if !slot.upgrade().is_some_and(|slot| slot.try_drain()) {
+                drop(actor.cast(BucketMsg::Drain));
+            }
+        })
     }
 }
 

@@ -16,12 +16,14 @@ use tollgate_peers::groups::{ShardGroup, seen};
 use tollgate_peers::lease::Lease;
 use tollgate_peers::peers::client::Peers;
 use tollgate_peers::peers::wire::Notice;
-use tollgate_peers::shard::inbox::Inbox;
+pub(crate) use tollgate_peers::shard::inbox::Inbox;
 use tollgate_peers::shard::reply::Reply;
 use tollgate_peers::span::{duration, nanos};
 use tollgate_peers::timeouts::DEADLINE_ROUND_TRIPS;
 use tollgate_raft::{LeaderId, NodeId, ProposeError, term_of};
-use tollgate_shard::{Context, Effect, Input, Milestone, Shard, ShardCall, ShardOptions, ShardTiming};
+use tollgate_shard::{
+    Answer, Context, Effect, Input, Milestone, Shard, ShardCall, ShardOptions, ShardResponse, ShardTiming,
+};
 use tracing::Span;
 
 use crate::clock_recovery;
@@ -132,7 +134,7 @@ impl Leadership {
     pub(crate) fn handle(&mut self, message: BucketMsg) {
         let span = self.span.clone();
         let _entered = span.enter();
-        self.follow_round_trip();
+        self.follow_timeouts(matches!(message, BucketMsg::Wake));
         match message {
             BucketMsg::Drain => self.drain(),
             BucketMsg::Completed(result) => self.completed(result),
@@ -171,11 +173,15 @@ impl Leadership {
         }
     }
 
-    fn follow_round_trip(&mut self) {
-        let timeouts = self.args.peers.timeouts();
+    /// Updates the shard's timeouts. If they are about to be checked, a lost quorum shortens the wait for commits.
+    fn follow_timeouts(&mut self, is_check: bool) {
+        let BucketArgs { peers, group, .. } = &self.args;
+        let timeouts = peers.timeouts();
         let (round_trip_ns, deadline_ns) = (nanos(timeouts.round_trip()), nanos(timeouts.deadline()));
+        let has_quorum = !is_check || peers.is_majority_responsive(&group.voters());
+        let commit_timeout_ns = if has_quorum { nanos(timeouts.commit_timeout()) } else { deadline_ns };
         let hold_extension_ns = round_trip_ns * i64::from(DEADLINE_ROUND_TRIPS);
-        self.shard.set_timing(ShardTiming { round_trip_ns, deadline_ns, hold_extension_ns });
+        self.shard.set_timing(ShardTiming { round_trip_ns, deadline_ns, commit_timeout_ns, hold_extension_ns });
     }
 
     /// Passes an input to the shard and executes the resulting effects.
@@ -192,8 +198,12 @@ impl Leadership {
                 .read(|state| shard.step(&Context { state, clocks, limits: &limits, has_lease, agreement }, input));
 
             // Outside the state's lock, so that the group never waits for responses.
-            let unwanted: Vec<_> = effects.into_iter().filter_map(|effect| self.carry_out(effect)).collect();
-            next = (!unwanted.is_empty()).then_some(Input::Requests(unwanted));
+            let mut refunds = Vec::new();
+            for undelivered in effects.into_iter().filter_map(|effect| self.carry_out(effect)) {
+                let requests = undelivered.answers().iter().filter_map(Answer::undo);
+                refunds.extend(requests.map(|request| ShardCall { request, waiter: None }));
+            }
+            next = (!refunds.is_empty()).then_some(Input::Requests(refunds));
         }
 
         self.args.inbox.note_queue(self.shard.take_longest_queue());
@@ -203,14 +213,10 @@ impl Leadership {
         }
     }
 
-    /// Executes an effect. Returns a refund request if a response with units could not be delivered.
-    fn carry_out(&mut self, effect: Effect<Reply>) -> Option<ShardCall<Reply>> {
+    /// Executes an effect. Returns a response that could not be delivered.
+    fn carry_out(&mut self, effect: Effect<Reply>) -> Option<ShardResponse> {
         match effect {
-            Effect::Reply(reply, response) => {
-                // Refund the units of an undeliverable response.
-                let request = reply.deliver(response)?.undo()?;
-                return Some(ShardCall { request, waiter: None });
-            }
+            Effect::Reply(reply, response) => return reply.deliver(response),
             Effect::Propose(command) => self.propose(command),
             Effect::AskReplicas { stamp, is_witnessed } => {
                 let BucketArgs { shard, group, peers, .. } = &self.args;

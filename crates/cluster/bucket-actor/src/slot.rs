@@ -8,23 +8,20 @@ use std::time::Duration;
 
 use parking_lot::{MappedRwLockReadGuard, Mutex, MutexGuard};
 use ractor::ActorId;
+use tokio::sync::oneshot;
 use tollgate_limiter::{
-    AcquireInput, AcquireOrigin, BucketId, BucketStatus, Budget, Decision, DecisionMode, Receipt, ShardTime,
+    AcquireInput, AcquireOrigin, BucketId, BucketStatus, Budget, Charge, Decision, DecisionMode, Receipt, ShardTime,
 };
 use tollgate_peers::environment::Event;
 use tollgate_peers::groups::ShardState;
-use tollgate_peers::peers::wire::RemoteAsk;
 use tollgate_peers::shard::reply::Reply;
-use tollgate_shard::{HoldId, Shard, ShardRequest, ShardResponse};
+use tollgate_shard::{Shard, ShardResponse};
 
-use crate::leadership::Leadership;
+use crate::leadership::{BucketArgs, Inbox, Leadership};
 use crate::msg::BucketMsg;
 
 /// Maximum time that a request thread waits for a lock. It then defers the request to the actor and serves others.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(1);
-
-/// Maximum forwarded requests that share one lock and one clock reading. They take far less than [`LOCK_TIMEOUT`].
-const MAX_FORWARDED_RUN: usize = 64;
 
 /// Holds a shard's leadership while this node leads the shard.
 #[derive(Default)]
@@ -62,55 +59,10 @@ impl ShardSlot {
         Some(locked)
     }
 
-    /// Serves a local request immediately if possible. On `None`, the caller must put the request into the inbox.
-    pub fn respond(&self, request: &ShardRequest) -> Option<ShardResponse> {
-        may_respond(request).then(|| self.decide(|deciding| deciding.respond(request, false)))??
-    }
-
-    /// Serves another node's requests in order, until one must go through the inbox. Returns the number served.
-    /// `respond` runs under the lock.
-    pub fn serve_forwarded(&self, asks: &[&RemoteAsk], mut respond: impl FnMut(u64, ShardResponse)) -> usize {
-        let mut served = 0;
-        while let Some(first) = asks.get(served) {
-            // Unlike a run, a single `Keep` needs neither the lease nor the replicated state.
-            if self.follow_up(&first.request) {
-                served += 1;
-                continue;
-            }
-            if !may_respond(&first.request) {
-                break;
-            }
-            let run = &asks[served..asks.len().min(served + MAX_FORWARDED_RUN)];
-            let serve_run = |deciding: &mut Deciding<'_>| {
-                for RemoteAsk { number, request, .. } in run {
-                    if !deciding.follow_up(request) {
-                        respond(*number, deciding.respond(request, true)?);
-                    }
-                    served += 1;
-                }
-                Some(())
-            };
-            if self.decide(serve_run).flatten().is_none() {
-                break;
-            }
-        }
-        served
-    }
-
-    /// Ends a hold or refunds a receipt immediately if possible. On `false`, nothing has changed.
-    pub fn follow_up(&self, request: &ShardRequest) -> bool {
-        match request {
-            ShardRequest::Keep(hold) => self.keep(*hold),
-            ShardRequest::GiveBack(_) | ShardRequest::Cancel(..) | ShardRequest::Release(_) => {
-                self.decide(|deciding| deciding.follow_up(request)) == Some(true)
-            }
-            _ => false,
-        }
-    }
-
-    fn keep(&self, hold: HoldId) -> bool {
-        let keep = AssertUnwindSafe(|| Some(self.try_lock()?.leadership()?.shard.keep_directly(hold)));
-        self.is_open() && matches!(catch_unwind(keep), Ok(Some(true)))
+    /// Serves the inbox on this thread. Returns `false` if the actor must do that.
+    pub fn try_drain(&self) -> bool {
+        // After a panic the shard restarts.
+        self.is_open() && matches!(catch_unwind(AssertUnwindSafe(|| self.try_lock().is_some())), Ok(true))
     }
 
     /// Refunds `units` of a receipt immediately if possible. On `false`, nothing has changed. See
@@ -159,11 +111,6 @@ impl ShardSlot {
     }
 }
 
-/// Returns whether a request of this kind can get its response without the actor.
-fn may_respond(request: &ShardRequest) -> bool {
-    request.acquired().is_some() || matches!(request, ShardRequest::Confirm(_))
-}
-
 /// A locked shard. A panic under the lock fails the shard's actor, which restarts from committed state.
 pub struct LockedShard<'a> {
     guard: MutexGuard<'a, Option<Leadership>>,
@@ -175,6 +122,8 @@ pub struct LockedShard<'a> {
 struct Leftover {
     decided: usize,
     needs_step: bool,
+    /// Set once an admission awaits a commit.
+    commit: Option<oneshot::Receiver<ShardResponse>>,
 }
 
 impl LockedShard<'_> {
@@ -184,20 +133,31 @@ impl LockedShard<'_> {
         let Leadership { args, shard, .. } = self.guard.as_mut()?;
         let state = args.group.state().try_read_for(LOCK_TIMEOUT)?;
         let now = shard.direct_time(&state, mono_ns, version)?;
-        Some(Deciding { shard, state, budget: &args.settings.leader.budget, now, left: &mut self.left })
+        Some(Deciding {
+            shard,
+            state,
+            inbox: &args.inbox,
+            budget: &args.settings.leader.budget,
+            now,
+            left: &mut self.left,
+        })
     }
 
-    /// Proposes any command that the decisions have made due, and unlocks the shard.
+    /// Proposes any command that the decisions have made due, and unlocks the shard. If an admission awaits a commit,
+    /// returns the response of [`Shard::await_commit`].
     #[inline]
-    pub fn finish(mut self) {
-        let Leftover { decided, needs_step } = self.left;
-        let Some(leadership) = self.leadership() else { return };
-        if decided > 0 {
-            leadership.args.environment.events.on(Event::Deciding { shard: leadership.args.shard, requests: decided });
+    pub fn finish(mut self) -> Option<oneshot::Receiver<ShardResponse>> {
+        let Leftover { decided, needs_step, commit } = std::mem::take(&mut self.left);
+        if let Some(leadership) = self.leadership() {
+            if decided > 0 {
+                let BucketArgs { environment, shard, .. } = &leadership.args;
+                environment.events.on(Event::Deciding { shard: *shard, requests: decided });
+            }
+            if needs_step {
+                leadership.handle(BucketMsg::Decided);
+            }
         }
-        if needs_step {
-            leadership.handle(BucketMsg::Decided);
-        }
+        commit
     }
 
     pub(crate) fn leadership(&mut self) -> Option<&mut Leadership> {
@@ -220,23 +180,13 @@ impl Drop for LockedShard<'_> {
 pub struct Deciding<'a> {
     shard: &'a mut Shard<Reply>,
     state: MappedRwLockReadGuard<'a, ShardState>,
+    inbox: &'a Inbox,
     budget: &'a Budget,
     now: ShardTime,
     left: &'a mut Leftover,
 }
 
 impl Deciding<'_> {
-    fn respond(&mut self, request: &ShardRequest, is_remote: bool) -> Option<ShardResponse> {
-        self.shard.respond_directly(&self.state, self.now, request, is_remote).inspect(|_| self.left.decided += 1)
-    }
-
-    fn follow_up(&mut self, request: &ShardRequest) -> bool {
-        match request {
-            ShardRequest::Keep(hold) => self.shard.keep_directly(*hold),
-            _ => self.shard.undo_directly(&self.state, self.now, request),
-        }
-    }
-
     /// Returns whether the buckets of a request with this many limits fit within `max_buckets` after one check. Other
     /// threads may create buckets meanwhile, so a very small maximum can still be exceeded.
     #[inline]
@@ -254,12 +204,17 @@ impl Deciding<'_> {
 
     /// See [`Shard::decide_directly`].
     #[inline]
-    pub fn decide(&mut self, mode: DecisionMode, ask: &AcquireInput, origin: AcquireOrigin) -> Decision {
-        let decision = self.shard.decide_directly(mode, &self.state, self.now, ask, origin);
+    pub fn decide(&mut self, mode: DecisionMode, ask: &AcquireInput, origin: AcquireOrigin) -> Charge {
+        let charge = self.shard.decide_directly(mode, &self.state, self.now, ask, origin);
         self.left.decided += usize::from(
-            mode != DecisionMode::Checked && matches!(decision, Decision::Admitted(..) | Decision::Denied(_)),
+            mode != DecisionMode::Checked && matches!(charge.decision, Decision::Admitted(..) | Decision::Denied(_)),
         );
-        decision
+        if charge.awaits_commit && mode != DecisionMode::Check && self.left.commit.is_none() {
+            let (reply, commit) = self.inbox.reply_handle();
+            self.shard.await_commit(self.now, reply);
+            self.left.commit = Some(commit);
+        }
+        charge
     }
 }
 

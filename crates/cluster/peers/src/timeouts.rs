@@ -20,6 +20,9 @@ const LOCAL_ROUND_TRIP: Duration = Duration::from_millis(5);
 /// The deadline of a decision on a local network.
 const LOCAL_DEADLINE: Duration = Duration::from_millis(100);
 
+/// How long a request waits for a slow commit on a local network. Cloud disks pause for several hundred milliseconds.
+const LOCAL_COMMIT_TIMEOUT: Duration = Duration::from_millis(1_000);
+
 /// Round trips that the deadline allows for. The longest wait without a fault is a handover: open holds end (3), usage
 /// commits (2), the successor is elected (2), catches up (2), recovers the clock (1), takes over and announces it (2).
 pub const DEADLINE_ROUND_TRIPS: u32 = 12;
@@ -72,9 +75,15 @@ impl Timeouts {
         local.saturating_add(self.round_trip() * round_trips)
     }
 
-    /// Returns the maximum time that a request waits for its shard.
+    /// Returns the maximum time that a request waits for a shard without a reachable leader or quorum.
     pub fn deadline(&self) -> Duration {
         self.settings.deadline.unwrap_or_else(|| self.extend(LOCAL_DEADLINE, DEADLINE_ROUND_TRIPS))
+    }
+
+    /// Returns the maximum time that a request waits for the commit of a leader that can reach its quorum. A configured
+    /// deadline is never exceeded.
+    pub fn commit_timeout(&self) -> Duration {
+        self.settings.deadline.unwrap_or_else(|| self.extend(LOCAL_COMMIT_TIMEOUT, DEADLINE_ROUND_TRIPS))
     }
 
     /// Returns the deadline of a request to several shards. It can meet one handover after another.

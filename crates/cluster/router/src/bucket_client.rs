@@ -5,9 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use tokio::time::Instant;
-use tollgate_limiter::{
-    AcquireOrigin, Algorithm, BucketId, BucketStatus, Limit, Matched, Planted, Receipt, Refusal, ShardTime, TenantId,
-};
+use tollgate_limiter::{AcquireOrigin, BucketStatus, Matched, Planted, Refusal, ShardTime, TenantId};
 use tollgate_peers::census::Census;
 use tollgate_peers::environment::Event;
 use tollgate_peers::shard::reply::Overloaded;
@@ -15,14 +13,26 @@ use tollgate_peers::span::{duration, nanos};
 use tollgate_shard::{Acquire, Answer, HOLD_NS, HoldId, Outcome, ShardRequest};
 
 use crate::charging::Charges;
+use crate::claim::Claim;
 use crate::degraded::DegradedMode;
 use crate::denial_cache::{DenialCache, RoundTrip};
 use crate::limit_result::LimitResult;
 use crate::node_slices::NodeSlices;
-use crate::request::{ReserveOptions, Resolved};
+use crate::request::ReserveOptions;
 use crate::shard_client::ShardClient;
 use crate::unreturned::Unreturned;
 use crate::verdict::AcquireError;
+
+/// What a bucket does with the units of a request that fits.
+#[derive(Clone, Copy, Eq, PartialEq)]
+pub enum Take {
+    /// It spends them.
+    Spend,
+    /// It holds them until they are confirmed.
+    Hold,
+    /// It leaves them, because another limit has denied the request.
+    Nothing,
+}
 
 /// Options of a request for units.
 #[derive(Clone, Copy)]
@@ -32,16 +42,11 @@ pub struct AcquireOptions {
     pub hold_wait: Duration,
     /// The request also matches other limits.
     pub is_part: bool,
-    /// The bucket holds the acquired units until they are confirmed.
-    pub is_held: bool,
-    /// The bucket only reports whether it would deny the request.
-    pub is_probe: bool,
-    /// The hold may be a lasting one.
-    pub may_last: bool,
+    /// The caller retries if the shard has no leader.
+    pub is_asked_once: bool,
+    pub take: Take,
     /// The request is never settled, so it may use this node's slices.
     pub may_draw: bool,
-    /// The verdict lists the limits in the order of the request, instead of by name.
-    pub keeps_order: bool,
     /// Version of the limits that the request was matched with.
     pub version: u64,
     pub reserve: Option<ReserveOptions>,
@@ -60,11 +65,9 @@ impl AcquireOptions {
             patience,
             hold_wait,
             is_part: false,
-            is_held: false,
-            is_probe: false,
-            may_last: false,
+            is_asked_once: false,
+            take: Take::Spend,
             may_draw: false,
-            keeps_order: false,
             version,
             reserve: None,
             ttl_ns: None,
@@ -75,20 +78,26 @@ impl AcquireOptions {
 
     /// Builds the shard request for one limit. If `hold` is set, the bucket holds the units under that id.
     pub fn acquire(&self, matched: &Matched, patience_ns: i64, claim: u128, hold: Option<HoldId>) -> ShardRequest {
-        let Matched { bucket, ref limit, cost } = *matched;
-        self.acquire_resolved(&Resolved { bucket, limit, cost, base: matched.base_key() }, patience_ns, claim, hold)
+        let (acquire, origin) = self.parameters(matched, patience_ns, claim, hold);
+        if self.take == Take::Nothing {
+            ShardRequest::Check(acquire, origin)
+        } else if self.has_older_peer || origin == AcquireOrigin::default() {
+            ShardRequest::Acquire(acquire)
+        } else {
+            ShardRequest::AcquireFrom(acquire, origin)
+        }
     }
 
-    pub(crate) fn acquire_resolved(
+    pub(crate) fn parameters(
         &self,
-        resolved: &Resolved<'_>,
+        matched: &Matched,
         patience_ns: i64,
         claim: u128,
         hold: Option<HoldId>,
-    ) -> ShardRequest {
+    ) -> (Acquire, AcquireOrigin) {
         let Self { hold_wait, is_part, version, ttl_ns, reserve, .. } = *self;
         let usable_ns = reserve.map_or(0, |reserve| nanos(reserve.usable));
-        let Resolved { bucket, limit, cost, base } = *resolved;
+        let (&Matched { bucket, ref limit, cost }, base) = (matched, matched.base_key());
         let (consistency, hold_wait_ns, inline) = (limit.consistency, nanos(hold_wait), base.map(|_| limit.algorithm));
         let acquire = Acquire {
             bucket,
@@ -104,32 +113,7 @@ impl AcquireOptions {
             inline,
             usable_ns,
         };
-        let origin = AcquireOrigin { base, tenant: self.tenant };
-        if self.is_probe {
-            ShardRequest::Probe(acquire, origin)
-        } else if self.may_last && hold.is_some() {
-            ShardRequest::AcquirePart(acquire, origin, lasting_units(limit))
-        } else if self.has_older_peer || origin == AcquireOrigin::default() {
-            ShardRequest::Acquire(acquire)
-        } else {
-            ShardRequest::AcquireFrom(acquire, origin)
-        }
-    }
-
-    /// True for a part of an immediate multi-limit request. Such parts are retried together if one has no leader.
-    fn is_asked_once(&self) -> bool {
-        self.is_part && self.patience.is_zero()
-    }
-}
-
-/// Maximum units of a bucket that lasting holds may put at risk: `max_loss`, by default at least the refill during one
-/// hold (up to a tenth of the burst).
-fn lasting_units(limit: &Limit) -> u64 {
-    match limit.algorithm {
-        Algorithm::TokenBucket(pace) if limit.max_loss.is_none() && limit.unit.is_requests() => {
-            limit.max_loss().max((HOLD_NS / pace.interval_ns()).unsigned_abs().min(pace.burst() / 10))
-        }
-        _ => limit.max_loss(),
+        (acquire, AcquireOrigin { base, tenant: self.tenant })
     }
 }
 
@@ -138,61 +122,7 @@ fn lasting_units(limit: &Limit) -> u64 {
 pub struct AskedAt {
     /// Epoch of the cached denials.
     epoch: u64,
-    pub(crate) mono_ns: i64,
-}
-
-/// A permit request in flight. If a timeout or disconnect drops it undecided, the permit is released by its claim id.
-/// The shard may have committed the permit anyway, and it would otherwise stay taken until it expires.
-///
-/// Each attempt has its own claim id, and thus its own permit. Undoing a late response therefore cannot release the
-/// permit in use.
-struct Claim<'a> {
-    buckets: &'a BucketClient,
-    /// `None` if the request needs no permit.
-    bucket: Option<BucketId>,
-    /// Lower half of the last attempt's claim id; 0 before the first attempt.
-    attempt: AtomicU64,
-    is_resolved: bool,
-}
-
-impl<'a> Claim<'a> {
-    fn of(buckets: &'a BucketClient, matched: &Matched) -> Self {
-        let asks_for_permit = matched.cost > 0 && matched.limit.algorithm.is_of_permits();
-        Self {
-            buckets,
-            bucket: asks_for_permit.then_some(matched.bucket),
-            attempt: AtomicU64::new(0),
-            is_resolved: false,
-        }
-    }
-
-    /// Starts an attempt and returns its claim id, or 0 if the request needs no permit.
-    fn next_attempt(&self) -> u128 {
-        if self.bucket.is_none() {
-            return 0;
-        }
-        let attempt = self.buckets.new_hold().number | 1 << 63;
-        self.attempt.store(attempt, Ordering::Relaxed);
-        self.name(attempt)
-    }
-
-    /// The permit that the last attempt may have been given.
-    fn unconfirmed(&self) -> Option<Receipt> {
-        let (bucket, attempt) = (self.bucket?, self.attempt.load(Ordering::Relaxed));
-        (attempt != 0).then(|| Receipt::of_claim(bucket, self.name(attempt)))
-    }
-
-    fn name(&self, attempt: u64) -> u128 {
-        u128::from(self.buckets.incarnation) << 64 | u128::from(attempt)
-    }
-}
-
-impl Drop for Claim<'_> {
-    fn drop(&mut self) {
-        if let Some(permit) = self.unconfirmed().filter(|_| !self.is_resolved) {
-            self.buckets.unreturned.add(permit);
-        }
-    }
+    mono_ns: i64,
 }
 
 /// Sends requests to individual buckets.
@@ -226,19 +156,8 @@ impl BucketClient {
             Ok(Answer::UNAVAILABLE)
         };
 
-        let answer = match decided {
-            // A shadow limit never denies a request, even if its shard does not respond.
-            Ok(answer) if never_fits => return Ok(LimitResult::of(matched, answer.denied())),
-            Ok(answer) if matched.limit.shadow => {
-                return Ok(LimitResult::of(matched, answer));
-            }
-            Err(_) if matched.limit.shadow => {
-                return Ok(LimitResult::of(matched, Answer::UNAVAILABLE));
-            }
-            answer => answer?,
-        };
-
-        self.judge(matched, options, answer)
+        let answer = decided.unwrap_or(Answer::OVERLOADED);
+        self.judge(matched, options, if never_fits { answer.denied() } else { answer })
     }
 
     /// Admits a request from this node's slices, if it holds enough units of the bucket.
@@ -263,10 +182,8 @@ impl BucketClient {
     }
 
     /// Returns the units of a request that was not admitted to this node's slices.
-    pub(crate) fn put_back(&self, results: &[LimitResult]) {
-        for result in results {
-            result.drawn.iter().for_each(|drawn| self.slices.put_back(result.matched.bucket, drawn));
-        }
+    pub(crate) fn put_back(&self, result: &LimitResult) {
+        result.drawn.iter().for_each(|drawn| self.slices.put_back(result.matched.bucket, drawn));
     }
 
     /// Converts a bucket's response into the limit's result.
@@ -277,9 +194,13 @@ impl BucketClient {
         answer: Answer,
     ) -> Result<LimitResult, AcquireError> {
         match answer.outcome {
-            // The caller retries all parts together.
-            Outcome::Unavailable if options.is_asked_once() => Ok(LimitResult::of(matched, answer)),
-            Outcome::Contended(_) if !options.is_part => Err(AcquireError::Contended),
+            // A shadow limit never denies a request, even if its shard does not respond.
+            _ if matched.limit.shadow => Ok(LimitResult::of(matched, answer)),
+            Outcome::Unavailable if options.is_asked_once => Ok(LimitResult::of(matched, answer)),
+            // A leader of commit `2aff97bf` responds like this after the wait for holds.
+            Outcome::Contended(status) if !options.hold_wait.is_zero() => {
+                Ok(LimitResult::of(matched, Answer { outcome: Outcome::Denied(status), ..answer }))
+            }
             Outcome::Unavailable | Outcome::Unknown | Outcome::Overdue => {
                 self.degraded.undecided(matched, options.tenant)
             }
@@ -301,7 +222,7 @@ impl BucketClient {
             return Ok(Answer::decided(Outcome::Denied(status), ShardTime::MIN));
         }
 
-        let AcquireOptions { patience, hold_wait, .. } = options;
+        let patience = options.patience;
 
         // Avoid reading the clock on the hot path, where this node leads the shard.
         let may_be_known = matched.cost > 0 && patience.is_zero() && !self.shards.is_led_here(matched.bucket.key);
@@ -317,7 +238,7 @@ impl BucketClient {
             let patience_ns = until.map_or(0, |until| nanos(until.saturating_duration_since(Instant::now())));
 
             // An attempt without a response may still hold units, so each attempt gets a new hold id.
-            let hold = options.is_held.then(|| self.new_hold());
+            let hold = (options.take == Take::Hold).then(|| self.new_hold());
             options.acquire(matched, patience_ns, claim.next_attempt(), hold)
         };
 
@@ -325,20 +246,18 @@ impl BucketClient {
             matches!(answer.outcome, Outcome::Unavailable)
                 || Planted::TimedOutAcquireRetried.is_made() && matches!(answer.outcome, Outcome::Unknown)
         };
-        let asked = if options.is_asked_once() {
-            let asked = self
-                .shards
-                .ask_once(self.shards.shard(matched.bucket.key), hold_wait, Some(matched.bucket), &request)
-                .await;
-
-            asked.map(|asked| asked.answer)
+        let asked = if options.is_asked_once {
+            let shard = self.shards.shard(matched.bucket.key);
+            self.shards.ask_once(shard, patience, Some(matched.bucket), &request).await.map(|asked| asked.answer)
         } else {
             let (bucket, unconfirmed) = (matched.bucket, || claim.unconfirmed());
             self.shards.ask_patiently(bucket.key, patience, Some(bucket), &request, nobody, unconfirmed).await
         };
 
         // Without a decision, the shard may still have issued the permit.
-        claim.is_resolved = asked.as_ref().map_or(true, |answer| answer.is_some_and(|answer| answer.is_decision()));
+        if asked.as_ref().map_or(true, |answer| answer.is_some_and(|answer| answer.is_decision())) {
+            claim.resolve();
+        }
         let answer = asked?.unwrap_or(Answer::UNAVAILABLE);
         if let Some(asked_at) = asked_at {
             self.remember_denial(matched, &answer, asked_at);
@@ -355,6 +274,12 @@ impl BucketClient {
     /// Returns the current time and denial cache epoch.
     pub fn asked_now(&self) -> AskedAt {
         AskedAt { epoch: self.denials.epoch(), mono_ns: self.shards.environment.clock.mono_ns() }
+    }
+
+    /// Returns whether the request would be denied without asking its shard.
+    pub(crate) fn is_known_to_deny(&self, matched: &Matched) -> bool {
+        let is_cached = || self.denials.recall(matched.bucket, matched.cost, self.asked_now().mono_ns).is_some();
+        matched.limit.is_ban || matched.cost > 0 && !self.shards.is_led_here(matched.bucket.key) && is_cached()
     }
 
     /// Returns the cached denial of a remote bucket, or `None` if the request must go to the leader.
@@ -408,10 +333,9 @@ impl BucketClient {
         HoldId { incarnation: self.incarnation, number: self.next_hold.fetch_add(1, Ordering::Relaxed) }
     }
 
-    /// Maximum time that a request without holds waits for other requests' holds. It lets the shard respond within the
-    /// request's maximum wait, or before the deadline at which it would count as unreachable. No remote hold stays open
-    /// longer than [`HOLD_NS`].
+    /// Maximum time that a request waits for other requests' holds, which may themselves wait for a slow commit. It lets
+    /// the shard respond before the request times out. No hold stays open much longer than [`HOLD_NS`].
     pub fn hold_wait(&self, patience: Duration) -> Duration {
-        patience.min(duration(HOLD_NS)).max(self.shards.deadline() / 2)
+        patience.min(duration(HOLD_NS)).max(self.shards.peers.timeouts().commit_timeout() * 3 / 5)
     }
 }

@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 use tollgate_limiter::{BucketId, ShardId};
 use tollgate_peers::peers::outbox::Outbox;
 use tollgate_peers::shard::inbox::Inbox;
-use tollgate_shard::{Requester, ShardRequest, ShardResponse};
+use tollgate_shard::{Answer, Requester, ShardRequest, ShardResponse};
 
 /// The pending response to a shard request.
 ///
@@ -85,22 +85,10 @@ impl<T: TryFrom<ShardResponse>> Drop for AwaitedAnswer<'_, T> {
 
         // After this, delivery fails and the sender must undo the response.
         self.receiver.close();
-        let unnoticed = self.receiver.try_recv().ok();
-        let request = match (unnoticed, self.waits_at) {
-            (Some(ShardResponse::Acquired(answer)), _) => answer.undo(),
-            (None, Some(bucket)) => Some(ShardRequest::Departed(bucket, self.asked.asker())),
-            (
-                Some(
-                    ShardResponse::Confirmed(_)
-                    | ShardResponse::Settled(_)
-                    | ShardResponse::Done(_)
-                    | ShardResponse::Credited { .. },
-                ),
-                _,
-            )
-            | (None, None) => None,
-        };
-
-        request.into_iter().for_each(|request| self.asked.tell(request));
+        match (self.receiver.try_recv(), self.waits_at) {
+            (Ok(unread), _) => unread.answers().iter().filter_map(Answer::undo).for_each(|undo| self.asked.tell(undo)),
+            (Err(_), Some(bucket)) => self.asked.tell(ShardRequest::Departed(bucket, self.asked.asker())),
+            (Err(_), None) => {}
+        }
     }
 }

@@ -1,8 +1,10 @@
-//! Decides requests on the thread that has read them, if this node leads all their shards and they need not wait.
+//! Decides requests on the thread that has read them, if this node leads all their shards and they need not queue.
 //!
 //! The shards of a run of requests are locked together. A request with several limits checks all and then charges all, so it
-//! needs no holds. Any other request is deferred: nothing is taken for it here, and the router sends it to the bucket actors.
+//! needs no holds. If it exceeds a grant, its verdict waits for the commit. Any other request is deferred: nothing is taken
+//! for it here, and the router sends it to the leaders of its shards.
 
+mod commits;
 mod sets;
 mod shards;
 
@@ -11,8 +13,10 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use smallvec::SmallVec;
+use tokio::sync::oneshot;
 use tollgate_bucket_actor::ShardSlot;
-use tollgate_limiter::{BucketStatus, Key, Limit, Limits};
+use tollgate_limiter::{BucketStatus, Key, Limit, Limits, ShardId};
+use tollgate_shard::ShardResponse;
 
 use self::sets::{KeyFilter, ShardSet};
 use self::shards::Shards;
@@ -52,8 +56,14 @@ pub struct Decisions<'a> {
     verdicts: SmallVec<[BucketVerdict<'a>; USUAL_LIMITS]>,
     /// Keeps other requests of the list from overtaking a deferred one at its buckets.
     deferred_keys: KeyFilter,
-    /// The acquired parts, if a single request needs them for a reservation.
-    parts: Option<Vec<Part>>,
+    /// The acquired units of the requests that need them, and of those that wait for a commit.
+    parts: Vec<Part>,
+    /// True for a single request whose verdict includes its parts. It can be a reservation or take permits.
+    needs_parts: bool,
+    /// The awaited commits, each with its shard.
+    commits: SmallVec<[(ShardId, oneshot::Receiver<ShardResponse>); 2]>,
+    /// The shards whose commits have timed out.
+    overdue: ShardSet,
 }
 
 /// A request that was not decided directly.
@@ -65,6 +75,8 @@ pub struct Deferred<'a> {
     pub(crate) limits: &'a Limits,
     /// Its buckets in the order of its verdict, if they alone decide it. Otherwise empty.
     pub(crate) buckets: &'a [Resolved<'a>],
+    /// The shards whose commits have timed out, if the request has waited for one in vain.
+    pub(crate) overdue: Option<&'a ShardSet>,
 }
 
 impl Deferred<'_> {
@@ -80,6 +92,7 @@ impl Deferred<'_> {
 
 struct Entry {
     buckets: Range<usize>,
+    parts: Range<usize>,
     state: EntryState,
 }
 
@@ -87,7 +100,13 @@ struct Entry {
 enum EntryState {
     Open,
     Deferred,
-    Decided { allowed: bool },
+    /// Admitted, unless a commit fails.
+    Charged,
+    /// Deferred after a failed commit.
+    Failed,
+    Decided {
+        allowed: bool,
+    },
 }
 
 impl Entry {
@@ -110,7 +129,10 @@ impl<'a> Decisions<'a> {
             buckets: SmallVec::with_capacity(requests.len()),
             verdicts: SmallVec::with_capacity(requests.len()),
             deferred_keys: KeyFilter::for_list(requests.len()),
-            parts: None,
+            parts: Vec::new(),
+            needs_parts: false,
+            commits: SmallVec::new(),
+            overdue: ShardSet::default(),
         }
     }
 
@@ -124,26 +146,38 @@ impl<'a> Decisions<'a> {
     pub fn deferred(&self) -> impl Iterator<Item = Deferred<'_>> {
         let mut entries = self.entries.iter();
         let deferred = self.requests.iter().filter_map(move |request| {
-            let buckets = match entries.next() {
+            let (buckets, has_failed) = match entries.next() {
                 Some(Entry { state: EntryState::Decided { .. }, .. }) => return None,
-                Some(entry) => &self.buckets[entry.buckets.clone()],
-                None => &[],
+                Some(entry) => (&self.buckets[entry.buckets.clone()], entry.state == EntryState::Failed),
+                None => (&[][..], false),
             };
             let has_memory = needs_reservation(self.requests.len(), buckets.len());
-            Some(Deferred { request, has_memory, limits: self.limits, buckets })
+            Some(Deferred {
+                request,
+                has_memory,
+                limits: self.limits,
+                buckets,
+                overdue: has_failed.then_some(&self.overdue),
+            })
         });
         deferred.take(self.requests.len() - self.decided)
     }
 
     /// Creates a list of one request, and records the parts needed to settle it.
     pub(crate) fn with_parts(limits: &'a Limits, request: &'a Request<'a>) -> Self {
-        Self { parts: Some(Vec::new()), ..Self::new(limits, std::slice::from_ref(request)) }
+        Self { needs_parts: true, ..Self::new(limits, std::slice::from_ref(request)) }
     }
 
     /// The verdict of [`Decisions::with_parts`].
     pub(crate) fn take_verdict(&mut self) -> Option<Verdict> {
-        let (parts, ttl_ns) =
-            (self.parts.take()?, ttl_ns(self.buckets.iter().map(|bucket| &**bucket.limit), self.requests[0].reserve));
+        let mut parts = std::mem::take(&mut self.parts);
+
+        // The last bucket was charged first.
+        if parts.first().zip(self.buckets.last()).is_some_and(|(part, last)| part.receipt.bucket.key == last.bucket.key)
+        {
+            parts.rotate_left(1);
+        }
+        let ttl_ns = ttl_ns(self.buckets.iter().map(|bucket| &**bucket.limit), self.requests[0].reserve);
         Some(Verdict { ttl_ns, parts, ..self.entries.first()?.verdict(&self.verdicts)?.to_verdict() })
     }
 
@@ -170,7 +204,11 @@ impl<'a> Decisions<'a> {
 
         // After a panic the shards restart, and the requests that are still open are deferred.
         let decide = AssertUnwindSafe(|| self.decide_locked(run, needed, slots, valid_time));
-        matches!(catch_unwind(decide), Ok(Some(()))) && has_next
+        let decided = catch_unwind(decide);
+        if decided.is_err() {
+            self.fail_charged();
+        }
+        matches!(decided, Ok(Some(()))) && has_next
     }
 
     /// Adds the entries and buckets of the next run, and returns the range of its requests.
@@ -195,18 +233,20 @@ impl<'a> Decisions<'a> {
         request.resolve(self.limits, |bucket| self.buckets.push(bucket));
         let own = &mut self.buckets[first..];
 
+        let is_settled_later =
+            || request.reserve.is_some() || own.iter().any(|one| one.limit.algorithm.is_of_permits());
         let is_simple =
-            own.len() <= MAX_LIMITS && (request.reserve.is_none() || self.parts.is_some()) && own.iter().all(is_plain);
+            own.len() <= MAX_LIMITS && own.iter().all(is_plain) && (self.needs_parts || !is_settled_later());
         if !is_simple || needs_reservation(self.requests.len(), own.len()) && !reserve(own.len() - 1) {
             self.deferred_keys.insert_all(own);
             self.buckets.truncate(first);
-            return Entry { buckets: first..first, state: EntryState::Deferred };
+            return Entry { buckets: first..first, parts: 0..0, state: EntryState::Deferred };
         }
 
         if !request.inline.is_empty() {
             own.sort_unstable_by_key(|resolved| rank(resolved.limit, resolved.bucket.key));
         }
-        Entry { buckets: first..self.buckets.len(), state: EntryState::Open }
+        Entry { buckets: first..self.buckets.len(), parts: 0..0, state: EntryState::Open }
     }
 
     /// Adds a blank verdict for each new bucket, and returns their shards.
@@ -264,7 +304,7 @@ impl<'a> Decisions<'a> {
         }
         self.decide_open(run, &mut shards);
         drop(shards);
-        locked.into_iter().for_each(|(_, lock)| lock.finish());
+        self.commits.extend(locked.into_iter().filter_map(|(shard, lock)| Some((shard as ShardId, lock.finish()?))));
         Some(())
     }
 
@@ -276,11 +316,12 @@ impl<'a> Decisions<'a> {
                 continue;
             }
             let (own, verdicts) = (&buckets[entry.buckets.clone()], &mut verdicts[entry.buckets.clone()]);
+            let first_part = self.parts.len();
             if !self.deferred_keys.may_contain_any(own)
-                && let Some(allowed) = shards.decide(request, own, verdicts, self.parts.as_mut())
+                && let Some(state) = shards.decide(request, own, verdicts, (&mut self.parts, self.needs_parts))
             {
-                entry.state = EntryState::Decided { allowed };
-                self.decided += 1;
+                (entry.state, entry.parts) = (state, first_part..self.parts.len());
+                self.decided += usize::from(state != EntryState::Charged);
             } else {
                 self.deferred_keys.insert_all(own);
             }
@@ -295,9 +336,5 @@ fn needs_reservation(requests: usize, limits: usize) -> bool {
 
 /// Returns whether the bucket alone decides for its limit.
 fn is_plain(Resolved { bucket, limit, cost, .. }: &Resolved<'_>) -> bool {
-    !limit.is_ban
-        && !limit.is_shared
-        && !limit.algorithm.is_of_permits()
-        && *cost <= limit.algorithm.capacity()
-        && bucket.key != Key::UNPLACED
+    !limit.is_ban && !limit.is_shared && *cost <= limit.algorithm.capacity() && bucket.key != Key::UNPLACED
 }

@@ -3,11 +3,11 @@
 //! The [`Router`](router::Router) matches a request to its limits and sends it to the leader of each bucket's shard. It
 //! charges all matching limits or none. If a shard has no quorum, the limit's `on_unavailable` applies.
 
-pub mod all_or_none;
-mod batch;
-mod bottlenecks;
+mod all_or_none;
+mod attempt;
 pub mod bucket_client;
 pub mod charging;
+mod claim;
 pub mod credits;
 pub mod degraded;
 pub mod denial_cache;
@@ -36,5 +36,6 @@ pub mod time_slice;
 pub mod token;
 pub mod unreturned;
 pub mod verdict;
+mod whole_request;
 
 use tollgate_peers::sync;

@@ -7,7 +7,7 @@ use tollgate_shard::{Answer, Held, Outcome};
 
 use crate::local_fallback::LocalReceipt;
 use crate::node_slices::Drawn;
-use crate::request::{ReserveOptions, rank, ttl_ns};
+use crate::request::{ReserveOptions, ttl_ns};
 use crate::reservation::Part;
 use crate::verdict::{LimitVerdict, Verdict};
 
@@ -31,19 +31,16 @@ pub struct Refund {
     pub hold: Option<Held>,
 }
 
+impl From<&Part> for Refund {
+    fn from(part: &Part) -> Self {
+        Self { receipt: part.receipt, hold: None }
+    }
+}
+
 impl LimitResult {
     /// Wraps a response that took no units from a fallback share.
     pub fn of(matched: Matched, answer: Answer) -> Self {
         Self { matched, answer, hold: answer.held, share: None, drawn: None }
-    }
-
-    pub(crate) fn set_answer(&mut self, answer: &Answer) {
-        (self.answer, self.hold) = (*answer, answer.held);
-    }
-
-    /// Returns the key that orders the results of a request.
-    pub fn rank(&self) -> (&str, i64, Key) {
-        rank(&self.matched.limit, self.matched.bucket.key)
     }
 
     /// True if the request may not pass because of this limit.
@@ -59,11 +56,6 @@ impl LimitResult {
     /// True if the request may pass as far as this limit is concerned.
     pub fn lets_pass(&self) -> bool {
         !(self.denies() || self.is_contended() || self.is_unreached())
-    }
-
-    /// True if the bucket has admitted the request, and its units need no confirmation.
-    pub(crate) fn is_secured(&self) -> bool {
-        matches!(self.answer.outcome, Outcome::Admitted(..)) && self.hold.is_none_or(|hold| !hold.expires)
     }
 
     /// True if the limit is enforced and its shard has no reachable leader.
@@ -155,11 +147,6 @@ pub fn verdict(all: &[LimitResult], reserve: Option<ReserveOptions>, shard_of: i
     });
 
     Verdict { allowed, degraded, limits: limits.collect(), ttl_ns, parts }
-}
-
-/// True if other requests' holds leave a request neither admitted nor denied.
-pub fn rests_on_holds(taken: &[LimitResult]) -> bool {
-    taken.iter().any(LimitResult::is_contended) && !taken.iter().any(LimitResult::denies)
 }
 
 /// Replaces one limit's result with the denial that ended the wait in its queue.

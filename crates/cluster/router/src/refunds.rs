@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures::future::join_all;
 use tollgate_limiter::{Planted, Receipt};
-use tollgate_shard::{HoldId, ShardRequest, Unavailable};
+use tollgate_shard::{ShardRequest, Unavailable};
 
 use crate::limit_result::Refund;
 use crate::shard_client::ShardClient;
@@ -22,31 +22,31 @@ impl Refunds {
     ///
     /// Permits are released at the shard's current leader, which is idempotent. A failed release is retried later,
     /// because the permit would otherwise stay taken until it expires.
-    pub async fn refund_parts(&self, refunds: impl Iterator<Item = Refund>) {
-        let (permits, others): (Vec<_>, Vec<_>) = refunds.partition(|refund| refund.receipt.is_of_permit());
-        others.iter().for_each(|refund| self.tell_refund(refund));
+    pub async fn refund_parts(&self, refunds: &[Refund]) {
+        refunds.iter().for_each(|refund| self.tell_refund(refund));
+        let mut releases = Vec::new();
+        for Refund { receipt, .. } in refunds.iter().filter(|refund| refund.receipt.is_of_permit()) {
+            releases.push(async move {
+                if !self.return_permit(*receipt).await {
+                    self.unreturned.add(*receipt);
+                }
+            });
+        }
+        join_all(releases).await;
+    }
 
-        // A failed release is queued for a retry.
-        let returned = permits.into_iter().map(|refund| async move {
-            let leader = || self.shards.leader(self.shards.shard(refund.receipt.bucket.key));
-            let is_held_by_leader = refund.hold.is_none_or(|hold| leader() == Some(hold.holder));
-            if !is_held_by_leader {
-                self.tell_refund(&refund);
-            }
-
-            let hold = refund.hold.filter(|_| is_held_by_leader).map(|hold| hold.id);
-            if !self.return_permit(refund.receipt, hold).await {
-                self.unreturned.add(refund.receipt);
-            }
-        });
-
-        join_all(returned).await;
+    /// Like [`Refunds::refund_parts`], but releases a permit in the background.
+    pub fn abandon(&self, refund: &Refund) {
+        self.tell_refund(refund);
+        if refund.receipt.is_of_permit() {
+            self.unreturned.add(refund.receipt);
+        }
     }
 
     /// Releases a permit at its shard's leader. Returns `false` if no leader confirmed the release.
-    pub async fn return_permit(&self, receipt: Receipt, hold: Option<HoldId>) -> bool {
+    pub async fn return_permit(&self, receipt: Receipt) -> bool {
         let again = |returned: &Result<(), Unavailable>| returned.is_err();
-        let returned = self.shards.ask(receipt.bucket.key, || ShardRequest::Return(receipt, hold), again).await;
+        let returned = self.shards.ask(receipt.bucket.key, || ShardRequest::Return(receipt, None), again).await;
         matches!(returned, Ok(Some(Ok(())))) || Planted::SilenceReleasesPermit.is_made()
     }
 
@@ -56,7 +56,7 @@ impl Refunds {
         let Refund { receipt, hold } = *refund;
         let shard = self.shards.shard(receipt.bucket.key);
         let (node, request) = match hold {
-            Some(hold) => (Some(hold.holder), hold.release(receipt)),
+            Some(hold) => (Some(hold.holder), ShardRequest::Release(hold.id)),
             // Only the leadership that spent the units can refund them.
             None => (self.shards.leader(shard), ShardRequest::GiveBack(receipt)),
         };

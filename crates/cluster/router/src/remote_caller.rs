@@ -2,10 +2,8 @@
 
 use std::sync::Arc;
 
-use smallvec::SmallVec;
-use tollgate_bucket_actor::ShardSlot;
 use tollgate_peers::peers::outbox::{Outbox, ReturnAddress};
-use tollgate_peers::peers::wire::{RemoteAnswer, RemoteAsk};
+use tollgate_peers::peers::wire::RemoteAsk;
 use tollgate_peers::shard::inbox::Inbox;
 use tollgate_raft::NodeId;
 
@@ -17,32 +15,19 @@ pub struct RemoteCaller {
 }
 
 impl RemoteCaller {
-    /// Decides requests on this thread where possible, and queues the rest for the bucket actors.
-    pub fn serve(&self, asks: &[RemoteAsk], slots: &[Arc<ShardSlot>], inboxes: &[Arc<Inbox>]) {
-        if asks.is_empty() {
-            return;
-        }
-        let (incarnation, is_reachable) = (self.incarnation, self.outbox.is_served());
-        for RemoteAsk { number, shard, .. } in asks {
-            tracing::debug!(target: "tollgate_node::node::dispatcher", from = self.node, shard, number, "received forwarded request");
-        }
-
-        // The sort is stable, so each shard sees its requests in the order in which they were sent.
-        let mut by_shard: SmallVec<[_; 32]> = asks.iter().collect();
-        by_shard.sort_by_key(|ask| ask.shard);
-        let (mut answers, mut queued) = (Vec::with_capacity(asks.len()), Vec::new());
-        for asks in by_shard.chunk_by(|left, right| left.shard == right.shard) {
-            let respond = |number, response| answers.push(RemoteAnswer { incarnation, number, response });
-            let slot = slots.get(asks[0].shard as usize).filter(|_| is_reachable);
-            let served = slot.map_or(0, |slot| slot.serve_forwarded(asks, respond));
-            queued.extend(Some(&asks[served..]).filter(|rest| !rest.is_empty()));
-        }
-
-        self.outbox.respond(answers);
-        for asks in queued {
-            let address = |number| ReturnAddress { outbox: Arc::clone(&self.outbox), incarnation, number };
-            let requests: Vec<_> = asks.iter().map(|ask| (address(ask.number), ask.request)).collect();
-            match inboxes.get(asks[0].shard as usize) {
+    /// Passes each shard its requests, in the order in which they were sent.
+    pub fn serve(&self, mut asks: Vec<RemoteAsk>, inboxes: &[Arc<Inbox>]) {
+        let address =
+            |number| ReturnAddress { outbox: Arc::clone(&self.outbox), incarnation: self.incarnation, number };
+        asks.sort_by_key(|ask| ask.shard);
+        let mut asks = asks.into_iter().peekable();
+        while let Some(shard) = asks.peek().map(|ask| ask.shard) {
+            let mut requests = Vec::new();
+            while let Some(RemoteAsk { number, request, .. }) = asks.next_if(|ask| ask.shard == shard) {
+                tracing::debug!(target: "tollgate_node::node::dispatcher", from = self.node, shard, number, "received forwarded request");
+                requests.push((address(number), request));
+            }
+            match inboxes.get(shard as usize) {
                 Some(inbox) => inbox.ask_all_for(requests),
                 // An inbox without an actor responds that the shard is unavailable.
                 None => Inbox::default().ask_all_for(requests),

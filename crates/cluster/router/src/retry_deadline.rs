@@ -1,4 +1,4 @@
-//! The deadline for the retries of a request with several limits.
+//! The deadline for the retries of a list, or of a request with several limits.
 
 use tokio::time::Instant;
 use tollgate_limiter::ShardId;
@@ -16,11 +16,6 @@ pub(crate) struct RetryDeadline {
 }
 
 impl RetryDeadline {
-    /// Returns the deadline, or `None` before the first undecided attempt.
-    pub(crate) fn until(&self) -> Option<Instant> {
-        self.until
-    }
-
     /// Records an undecided attempt with the shards that it did not reach, and returns the deadline.
     pub(crate) fn after_attempt(&mut self, unreached: &[ShardId], timeouts: &Timeouts, now: Instant) -> Instant {
         let until = self.until.get_or_insert_with(|| now + timeouts.deadline_of_several());

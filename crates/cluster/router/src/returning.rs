@@ -43,7 +43,7 @@ async fn return_all(unreturned: Arc<Unreturned>, refunds: Weak<Refunds>) {
         let Some(refunds) = refunds.upgrade() else { return };
         let refund = async |(receipt, until): (Receipt, Instant)| {
             // Releasing a permit is idempotent.
-            if !refunds.return_permit(receipt, None).await {
+            if !refunds.return_permit(receipt).await {
                 unreturned.add_until(receipt, until);
             }
         };

@@ -1,18 +1,20 @@
-//! The entry point of the acquire path: matches a request to its limits and chooses how to decide it.
+//! The router's components, and its operations other than acquiring.
+
+mod acquiring;
+mod forwarding;
+mod permits;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use futures::future::{BoxFuture, join_all};
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tollgate_bucket_actor::ShardSlot;
-use tollgate_limiter::{
-    BucketStatus, Costs, Key, LimitName, Limits, Matched, OnUnavailable, Planted, Receipt, Region, ShardId, Unit,
-};
+use tollgate_limiter::{BucketStatus, Costs, Key, LimitName, Limits, Matched, Region, ShardId};
 use tollgate_peers::census::Census;
 use tollgate_peers::environment::Environment;
 use tollgate_peers::groups::OpenGroups;
@@ -26,15 +28,11 @@ use tollgate_raft::NodeId;
 use tollgate_shard::{ShardRequest, Unavailable};
 
 use crate::all_or_none::AllOrNone;
-use crate::batch::Batch;
-use crate::bottlenecks::Bottlenecks;
 use crate::bucket_client::{AcquireOptions, BucketClient};
 use crate::charging::Charges;
 use crate::credits::{self, Credited};
 use crate::degraded::DegradedMode;
 use crate::denial_cache::DenialCache;
-use crate::direct::{Decisions, Deferred, ReserveBuckets};
-use crate::limit_result::{LimitResult, verdict};
 use crate::local_fallback::LocalFallback;
 use crate::local_fallback::journal::Journal;
 use crate::locality::Locality;
@@ -44,27 +42,19 @@ use crate::recovery::Recovery;
 use crate::refunds::Refunds;
 use crate::rematching::LimitChanges;
 use crate::renewer::{RenewError, Renewer};
-use crate::request::{Request, ReserveOptions, ttl_ns};
-use crate::reservation::{Part, Reservation, UnitsSpent};
+use crate::request::Request;
+use crate::reservation::{Reservation, UnitsSpent};
 use crate::reservation_shares::ReservationShares;
 use crate::settler::{SettleReservationError, Settled, Settler, Unrefunded};
 use crate::shard_client::ShardClient;
-use crate::time_slice::{TimeSlice, join_in_turns};
-use crate::token::MAX_MATCHED;
 use crate::unreturned::Unreturned;
-use crate::verdict::{AcquireError, Verdict, VerdictView};
+use crate::verdict::AcquireError;
 
 /// Timeout of a reset. It exceeds the time for which a deposed leader may still spend its grants.
 const RESET_DEADLINE: Duration = Duration::from_secs(3);
 
 /// Maximum attempts to charge external usage against a bucket's remaining units.
 const TAKE_AWAY_ATTEMPTS: u32 = 10;
-
-/// A batch ends at about this many buckets, because it is sent without yielding.
-const MAX_BATCH_BUCKETS: usize = 1_024;
-
-/// Age up to which a permit needs no renewal before its response. It is no more than a network adds.
-const FRESH_PERMIT: Duration = Duration::from_millis(20);
 
 /// Dependencies of the router.
 pub struct RouterArgs {
@@ -107,7 +97,7 @@ pub struct Router {
     degraded: Arc<DegradedMode>,
     charges: Arc<Charges>,
     buckets: Arc<BucketClient>,
-    all_or_none: Arc<AllOrNone>,
+    all_or_none: AllOrNone,
     renewer: Renewer,
     reservation_shares: Mutex<ReservationShares>,
     census: Arc<Census>,
@@ -163,13 +153,13 @@ impl Router {
             next_hold: AtomicU64::new(0),
         });
 
-        let all_or_none = Arc::new(AllOrNone {
-            bottlenecks: Bottlenecks::default(),
+        let all_or_none = AllOrNone {
+            census: Arc::clone(&census),
             shards: Arc::clone(&shards),
             buckets: Arc::clone(&buckets),
             degraded: Arc::clone(&degraded),
             refunds: Arc::clone(&refunds),
-        });
+        };
 
         let renewer = Renewer { shards: Arc::clone(&shards), census: Arc::clone(&census) };
         let stopping = watch::Sender::new(false);
@@ -227,283 +217,9 @@ impl Router {
         self.shards.routes.leader(shard).is_some_and(|leader| self.degraded.locality.is_distant(leader))
     }
 
-    /// Decides an immediate request that a node in `region` has received. `None` stands for this node.
-    pub fn acquire_in<'a>(
-        &'a self,
-        region: Option<&'a Region>,
-        request: &'a Request<'_>,
-    ) -> BoxFuture<'a, Result<Verdict, AcquireError>> {
-        if region.is_none() || region == self.region() {
-            return self.acquire(request);
-        }
-        Box::pin(self.decide_request(request, region))
-    }
-
-    /// Decides a request.
-    ///
-    /// The future is boxed: it is compiled once, and the futures that await it stay small and cheap to move.
-    pub fn acquire<'a>(&'a self, request: &'a Request<'_>) -> BoxFuture<'a, Result<Verdict, AcquireError>> {
-        Box::pin(async move {
-            // A caller that never has to wait must not keep its thread forever.
-            tokio::task::coop::consume_budget().await;
-            let limits = self.limits();
-            let mut decisions = Decisions::with_parts(&limits, request);
-            if request.reserve.is_none() || self.census.may_reserve() {
-                self.decide_run(&mut decisions, &mut |_| false);
-            }
-            let deferred = decisions.deferred().next();
-            let verdict = match deferred {
-                None => decisions.take_verdict().map(Ok),
-                Some(deferred) if self.may_batch(&[deferred]) => self.batch(&[deferred]).verdicts().await.pop(),
-                Some(_) => return self.route(request).await,
-            };
-            Ok(self.completed(request, verdict.expect("each request has a verdict")?).await)
-        })
-    }
-
-    /// Decides as many requests as possible on this thread. It never waits, but yields during a long list.
-    pub async fn decide_directly(&self, decisions: &mut Decisions<'_>, reserve: &mut ReserveBuckets<'_>) {
-        let mut slice = TimeSlice::default();
-        while self.decide_run(decisions, reserve) {
-            slice.yield_if_used_up().await;
-        }
-    }
-
-    fn decide_run(&self, decisions: &mut Decisions<'_>, reserve: &mut ReserveBuckets<'_>) -> bool {
-        let valid_time = |version| self.valid_time(version);
-        self.buckets.is_calm(&self.census)
-            && decisions.decide_run(&self.shards.slots, &self.degraded.locality, &valid_time, reserve)
-    }
-
-    /// The monotonic time, if the node may decide by this version of the limits.
-    fn valid_time(&self, version: u64) -> Option<i64> {
-        // A lease is given for the latest limits, so their version is read after it.
-        let mono_ns = self.shards.environment.clock.mono_ns();
-        (self.shards.lease.is_valid(mono_ns) && self.limits.load().version() == version).then_some(mono_ns)
-    }
-
-    /// Decides requests that are independent of each other. The results are in their order.
-    pub async fn acquire_many(&self, requests: &[Request<'_>]) -> Vec<Result<Verdict, AcquireError>> {
-        let limits = self.limits();
-        let mut decisions = Decisions::new(&limits, requests);
-        self.decide_directly(&mut decisions, &mut |_| false).await;
-        let deferred: Vec<_> = decisions.deferred().collect();
-        let mut routed = self.route_many(&deferred).await.into_iter();
-        decisions
-            .iter()
-            .filter_map(|(_, verdict)| verdict.map(VerdictView::to_verdict).map(Ok).or_else(|| routed.next()))
-            .collect()
-    }
-
-    /// Sends a request to the bucket actors of its limits, on this node or others.
-    fn route<'a>(&'a self, request: &'a Request<'_>) -> BoxFuture<'a, Result<Verdict, AcquireError>> {
-        Box::pin(async move {
-            if request.patience.is_zero() {
-                return self.decide_request(request, None).await;
-            }
-            let mut stopping = self.stopping.subscribe();
-            tokio::select! {
-                biased;
-                verdict = Box::pin(self.decide_request(request, None)) => verdict,
-                _ = stopping.wait_for(|stopping| *stopping) => Err(AcquireError::Stopping),
-            }
-        })
-    }
-
-    /// Decides deferred requests, and returns the results in order. Requests with one limit also keep their order at its
-    /// bucket.
-    pub fn route_many<'a>(&'a self, requests: &'a [Deferred<'_>]) -> BoxFuture<'a, Vec<Result<Verdict, AcquireError>>> {
-        Box::pin(async move {
-            if requests.len() == 1 && self.may_batch(requests) {
-                self.batch(requests).verdicts().await
-            } else {
-                self.route_in_runs(requests).await
-            }
-        })
-    }
-
-    /// Sends consecutive immediate requests as one batch, and each other request by itself.
-    fn route_in_runs<'a>(&'a self, requests: &'a [Deferred<'_>]) -> BoxFuture<'a, Vec<Result<Verdict, AcquireError>>> {
-        let mut buckets = 0;
-        let is_current = requests.first().is_some_and(|first| self.valid_time(first.limits.version()).is_some());
-        let runs = requests.chunk_by(|last, next| {
-            let joins = is_current && Batch::takes(last) && Batch::takes(next) && buckets < MAX_BATCH_BUCKETS;
-            buckets = if joins { buckets + next.buckets.len() } else { 0 };
-            joins
-        });
-        let runs: Vec<_> = runs.map(|run| self.route_run(run)).collect();
-        Box::pin(async {
-            let started = Instant::now();
-            let mut verdicts: Vec<_> = join_in_turns(runs).await.into_iter().flatten().collect();
-            self.refresh_permits(requests, verdicts.iter_mut().collect(), started.elapsed()).await;
-            verdicts
-        })
-    }
-
-    /// Renews the permits of a list that has `waited` for one of its requests, because their lifetimes must count from
-    /// the response. A request whose permit has expired meanwhile is refunded and decided again.
-    pub async fn refresh_permits(
-        &self,
-        requests: &[Deferred<'_>],
-        verdicts: Vec<&mut Result<Verdict, AcquireError>>,
-        waited: Duration,
-    ) {
-        let may_wait = requests.len() > 1 && requests.iter().any(|deferred| !deferred.request.patience.is_zero());
-        if !may_wait || waited < FRESH_PERMIT || Planted::PermitAgesInList.is_made() {
-            return;
-        }
-        let refreshes =
-            requests.iter().zip(verdicts).map(|(deferred, verdict)| self.refresh(deferred.request, verdict));
-        join_all(refreshes.collect::<Vec<_>>()).await;
-    }
-
-    async fn refresh(&self, request: &Request<'_>, decided: &mut Result<Verdict, AcquireError>) {
-        let Some(verdict) = decided.as_ref().ok().filter(|verdict| verdict.permit_ttl().is_some()) else { return };
-        if self.renew(&verdict.reservation(0, request.costs)).await.is_err() {
-            self.all_or_none.refund_verdict(verdict).await;
-            *decided = self.acquire(&Request { patience: Duration::ZERO, ..*request }).await;
-        }
-    }
-
-    async fn route_run(&self, run: &[Deferred<'_>]) -> Vec<Result<Verdict, AcquireError>> {
-        if self.may_batch(run) {
-            return self.batch(run).verdicts().await;
-        }
-        // No time slices here: during a pause the next run would begin, and overtake the rest of this one.
-        join_all(run.iter().map(|deferred| self.route(deferred.request)).collect::<Vec<_>>()).await
-    }
-
-    /// Returns whether a run can go out as a batch now. Its first request stands for all.
-    fn may_batch(&self, run: &[Deferred<'_>]) -> bool {
-        Batch::takes(&run[0])
-            && self.buckets.is_calm(&self.census)
-            && self.valid_time(run[0].limits.version()).is_some()
-    }
-
-    fn batch<'a>(&'a self, run: &'a [Deferred<'a>]) -> Batch<'a> {
-        Batch::send(&self.all_or_none, &self.census, run)
-    }
-
     /// Rejects all queued requests, and later requests that may queue, because the node is stopping.
     pub fn shed_waiting(&self) {
         self.stopping.send_replace(true);
-    }
-
-    async fn decide_request(&self, request: &Request<'_>, foreign: Option<&Region>) -> Result<Verdict, AcquireError> {
-        let mut decided = if request.patience.is_zero() {
-            self.decide_matched(request, foreign).await
-        } else {
-            let attempt =
-                |patience| async move { self.decide_matched(&Request { patience, ..*request }, foreign).await };
-            self.limit_changes.follow(&self.limits, request, attempt).await
-        };
-        self.degraded.persist(std::slice::from_mut(&mut decided)).await;
-        Ok(self.completed(request, decided?).await)
-    }
-
-    /// Makes a reservation settleable, and counts it against its tenant's share.
-    async fn completed(&self, request: &Request<'_>, mut verdict: Verdict) -> Verdict {
-        debug_assert!(verdict.allowed || verdict.parts.is_empty(), "a denied request has taken units");
-        if request.reserve.is_some() && verdict.allowed && verdict.parts.is_empty() {
-            verdict.parts.push(Box::pin(self.part_of_nothing(verdict.ttl_ns)).await);
-        }
-        let is_settled_later = || request.reserve.is_some() || verdict.permit_ttl().is_some();
-        if let Some(tenant) =
-            request.tenant.filter(|_| !self.census.may_reserve() && verdict.allowed && is_settled_later())
-        {
-            let expires_ns = self.shards.environment.clock.mono_ns().saturating_add(verdict.ttl_ns);
-            self.reservation_shares.lock().add(tenant, verdict.parts.len() as u64, expires_ns);
-        }
-        verdict
-    }
-
-    /// Returns whether there is memory to settle a reservation with this many limits.
-    fn may_reserve(&self, request: &Request<'_>, limits: usize) -> bool {
-        let clock = &self.shards.environment.clock;
-        let has_share = |tenant| self.reservation_shares.lock().has_room(tenant, limits as u64, clock.mono_ns());
-        self.census.may_reserve() || request.tenant.is_some_and(has_share)
-    }
-
-    /// Decides a request against its matching limits. `foreign` is its region, unless that is this node's.
-    async fn decide_matched(&self, request: &Request<'_>, foreign: Option<&Region>) -> Result<Verdict, AcquireError> {
-        let has_lease = self.shards.await_lease().await;
-        let limits = self.limits.load();
-        let mut matched = request.matching(&limits);
-        let version = limits.version();
-        drop(limits);
-
-        if let Some(region) = foreign {
-            use_region(region, request, &mut matched);
-        }
-        matched.retain(|matched| !matched.limit.shadow || check_placed(matched).is_ok());
-        matched.iter().try_for_each(check_placed)?;
-
-        let has_older_peer = self.census.has_older_peer();
-        if has_older_peer {
-            use_base_key(request, &mut matched);
-        }
-
-        let reserve = request.reserve;
-        if matched.len() > MAX_MATCHED {
-            return Err(AcquireError::TooManyMatches(matched.len()));
-        }
-        check_capacity(&matched)?;
-        let takes_permit =
-            |matched: &Matched| matched.cost > 0 && matched.limit.algorithm.is_of_permits() && !matched.limit.shadow;
-        let is_settled_later = reserve.is_some() || matched.iter().any(takes_permit);
-        if is_settled_later && !self.may_reserve(request, matched.len()) {
-            return Err(AcquireError::NoRoom);
-        }
-
-        // Without a lease, this node's limits may be stale.
-        if !has_lease && !self.degraded.quorums.is_meta_absent() {
-            return Err(AcquireError::Overdue);
-        }
-
-        if !has_lease {
-            let alone = self.degraded.decide_all(matched, request.tenant)?;
-            return Ok(Verdict { degraded: true, ..self.verdict(&alone, reserve) });
-        }
-
-        debug_assert!(
-            matched
-                .iter()
-                .enumerate()
-                .all(|(index, one)| matched[..index].iter().all(|other| other.bucket != one.bucket)),
-            "a request matches one bucket twice"
-        );
-        let ttl_ns = Some(ttl_ns(matched.iter().map(|matched| &*matched.limit), reserve));
-        let (may_draw, tenant) = (!is_settled_later && foreign.is_none(), request.tenant);
-        let options =
-            AcquireOptions { reserve, ttl_ns, has_older_peer, may_draw, tenant, ..AcquireOptions::new(version) };
-        match matched.pop() {
-            None => Ok(self.verdict(&[], reserve)),
-            Some(only) if matched.is_empty() => {
-                // A shadow limit never makes a request wait.
-                let patience = Some(request.patience).filter(|_| !only.limit.shadow);
-                let hold_wait = patience.map_or(Duration::ZERO, |patience| self.buckets.hold_wait(patience));
-                let options = AcquireOptions { patience: patience.unwrap_or_default(), hold_wait, ..options };
-                Ok(self.verdict(&[self.buckets.acquire_one(only, options).await?], reserve))
-            }
-            Some(last) => {
-                matched.push(last);
-                let until = Instant::now() + request.patience;
-                let options = AcquireOptions { is_part: true, keeps_order: !request.keyed.is_empty(), ..options };
-                self.all_or_none.decide(matched, options, until).await
-            }
-        }
-    }
-
-    /// Creates an empty part, so that a reservation without units is settled only once. Its bucket belongs to no limit
-    /// and lies in a random shard.
-    async fn part_of_nothing(&self, ttl_ns: i64) -> Part {
-        let receipt = Receipt::of_nothing(Key::from_bits(self.shards.environment.entropy.bits()));
-        let at = self.shards.shard_time(receipt.bucket.key).await;
-        Part { receipt, unit: Unit::default(), expires: at.map(|at| at.plus(ttl_ns)), inline: None }
-    }
-
-    fn verdict(&self, results: &[LimitResult], reserve: Option<ReserveOptions>) -> Verdict {
-        verdict(results, reserve, |key| self.shards.shard(key))
     }
 
     /// Settles a reservation, once.
@@ -579,7 +295,8 @@ impl Router {
                 return Ok(());
             }
             let taken = Matched { cost, ..matched.clone() };
-            let taken = self.buckets.acquire_one(taken, self.immediate()).await?;
+            let options = AcquireOptions { hold_wait: self.buckets.hold_wait(Duration::ZERO), ..self.immediate() };
+            let taken = self.buckets.acquire_one(taken, options).await?;
             if taken.answer.degraded && taken.share.is_none() {
                 return Err(AcquireError::Unavailable);
             }
@@ -587,7 +304,7 @@ impl Router {
                 return Ok(());
             }
         }
-        Err(AcquireError::Contended)
+        Err(AcquireError::Overdue)
     }
 
     /// Returns the options of a peek or a charge, whose bucket may belong to an inline limit.
@@ -644,28 +361,6 @@ impl Router {
 
 fn check_placed(matched: &Matched) -> Result<(), AcquireError> {
     if matched.bucket.key == Key::UNPLACED { Err(AcquireError::RegionPending) } else { Ok(()) }
-}
-
-/// Replaces the buckets of regional limits with those of another region.
-fn use_region(region: &Region, request: &Request<'_>, matched: &mut [Matched]) {
-    for Matched { bucket, limit, .. } in matched.iter_mut().filter(|matched| matched.limit.is_regional()) {
-        bucket.key = region.place(limit.key(request.prefix, |name| request.label(name)));
-
-        // Only that region's nodes have a share of the bucket.
-        if limit.on_unavailable == OnUnavailable::Local {
-            Arc::make_mut(limit).on_unavailable = OnUnavailable::Deny;
-        }
-    }
-}
-
-/// Rejects a cost that exceeds any limit's capacity, before any limit is charged.
-fn check_capacity(matched: &[Matched]) -> Result<(), AcquireError> {
-    // A ban denies whatever the cost.
-    let enforced = matched.iter().filter(|matched| !matched.limit.shadow && !matched.limit.is_ban);
-    match enforced.into_iter().find(|matched| matched.cost > matched.limit.full_capacity()) {
-        None => Ok(()),
-        Some(Matched { limit, .. }) => Err(AcquireError::never_fits(limit, limit.full_capacity())),
-    }
 }
 
 /// Counts a single unnamed inline limit where commit `29a42c8` does, so that all nodes use one bucket during a rolling

@@ -14,7 +14,7 @@ use tollgate_peers::peers::routes::Routes;
 use tollgate_peers::shard::inbox::Inbox;
 use tollgate_peers::shard::reply::Overloaded;
 use tollgate_raft::NodeId;
-use tollgate_shard::{Acquire, Answer, Held, Outcome, ShardRequest, ShardResponse};
+use tollgate_shard::{Acquire, Answer, Outcome, ShardRequest, ShardResponse};
 
 use crate::departures::{AskedOf, AwaitedAnswer};
 
@@ -150,13 +150,7 @@ impl ShardClient {
     ) -> Result<Asked<T>, Overloaded> {
         Ok(match self.locate(shard) {
             Some(ShardLocation::Here(inbox)) => {
-                let answer = {
-                    let request = request();
-                    if let Some(response) = self.slots[shard as usize].respond(&request) {
-                        return Ok(Asked { answer: response.try_into().ok(), of: None });
-                    }
-                    AwaitedAnswer::new(inbox.ask(request)?, AskedOf::Here(inbox), waits_at)
-                };
+                let answer = AwaitedAnswer::new(inbox.ask(request())?, AskedOf::Here(inbox), waits_at);
                 Asked { answer: answer.await, of: None }
             }
             Some(ShardLocation::There(node)) => {
@@ -168,8 +162,22 @@ impl ShardClient {
         })
     }
 
+    /// Sends a request to a shard on a particular node. Returns `None` if it does not respond.
+    pub(crate) async fn ask_node<T: TryFrom<ShardResponse>>(
+        &self,
+        node: NodeId,
+        shard: ShardId,
+        request: ShardRequest,
+    ) -> Option<T> {
+        if node != self.me {
+            return self.ask_there(node, shard, Duration::ZERO, None, request).await.ok()?;
+        }
+        let inbox = &self.inboxes[shard as usize];
+        AwaitedAnswer::new(inbox.ask(request).ok()?, AskedOf::Here(inbox), None).await
+    }
+
     /// Sends a request to the bucket actor of another node. Returns `None` if no response will arrive.
-    pub async fn ask_there<T: TryFrom<ShardResponse>>(
+    async fn ask_there<T: TryFrom<ShardResponse>>(
         &self,
         node: NodeId,
         shard: ShardId,
@@ -227,11 +235,6 @@ impl ShardClient {
             self.lease.want();
             return None;
         }
-        self.locate_leased(shard)
-    }
-
-    /// Like [`ShardClient::locate`], for a caller that has just checked the lease.
-    pub(crate) fn locate_leased(&self, shard: ShardId) -> Option<ShardLocation<'_>> {
         let inbox = self.inboxes.get(shard as usize)?;
         if inbox.is_served() {
             return Some(ShardLocation::Here(inbox));
@@ -260,15 +263,9 @@ impl ShardClient {
     pub fn tell(&self, node: NodeId, shard: ShardId, request: ShardRequest) {
         if node != self.me {
             self.outboxes.to(node).tell(shard, request);
-        } else if !self.slots[shard as usize].follow_up(&request) {
+        } else {
             self.inboxes[shard as usize].tell(request);
         }
-    }
-
-    /// Ends a hold that does not expire. If the message is lost or the leader has changed, its units count as spent anyway.
-    pub(crate) fn keep(&self, key: Key, hold: Held) {
-        debug_assert!(!hold.expires, "{hold:?} needs a confirmation");
-        self.tell(hold.holder, self.shard(key), ShardRequest::Keep(hold.id));
     }
 
     /// Waits for a valid lease until the request deadline, and returns whether the node has one.

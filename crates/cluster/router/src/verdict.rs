@@ -150,9 +150,6 @@ pub enum AcquireError {
     /// A node has reached `max_buckets` or `max_memory`.
     #[error("a node has reached max_buckets or max_memory and cannot store more buckets or settlements")]
     NoRoom,
-    /// Other requests hold the requested units and were not decided in time.
-    #[error("contended: other requests hold the requested units and were not decided in time")]
-    Contended,
     /// Too many requests are in flight.
     #[error("overloaded: {0}")]
     Overloaded(#[from] Overloaded),

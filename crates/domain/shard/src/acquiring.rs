@@ -1,317 +1,246 @@
-//! Decides acquire requests in the order of their arrival, including those that have waited.
+//! Serves acquire requests in the order of their arrival, including those that wait at their bucket.
 
-use std::collections::BTreeMap;
+use tollgate_limiter::{Algorithm, BucketId, BucketStatus, Charge, Decision, DecisionMode, Planted, ShardTime};
 
-use tollgate_limiter::{Algorithm, BucketId, BucketStatus, Decision, DecisionMode, Planted, Receipt, ShardTime};
-
-use crate::holds::{HoldId, HoldKind};
+use crate::Shard;
+use crate::commit_wait::CommitWait;
+use crate::deciding::charge_all_or_none;
+use crate::deferred::Deferred;
 use crate::leading::{Context, Leading};
 use crate::pending::Pending;
 use crate::queues::{Place, Queues, Turn};
-use crate::request::{Acquire, Answer, Held, Outcome};
+use crate::request::{Acquire, Answer, Held, Outcome, RequestPart};
 use crate::waiter::Waiter;
-use crate::{Effect, Shard};
+
+/// Why a request is still undecided after an attempt.
+enum Blocked<W> {
+    /// It has to queue until this time.
+    UntilTurn(Pending<W>, ShardTime),
+    /// Its limit or bucket is about to change.
+    ByChange(Pending<W>),
+}
 
 impl<W: Waiter> Shard<W> {
-    /// Returns a bucket's units that count as taken but may become free: current and future holds, and the units
-    /// requested by hold waiters.
-    fn uncertain_units(&self, bucket: BucketId) -> u64 {
-        self.holds.units(bucket).saturating_add(self.waiting.uncertain_units(bucket))
+    /// Decides all buckets of a request in one step. The response is empty if one of them has to wait.
+    pub(crate) fn acquire_all(&mut self, leading: &mut Leading<'_>, parts: &[RequestPart], waiter: W) {
+        let now = leading.now;
+        if !leading.context.has_lease {
+            return self.reply(waiter, vec![Answer::UNAVAILABLE; parts.len()]);
+        }
+        if parts.iter().any(|part| awaits_change(leading.context, &part.acquire))
+            || !self.options.leader.budget.always_fits(parts.len())
+        {
+            return self.reply(waiter, Vec::new());
+        }
+
+        let (mut answers, mut awaits_commit) = (vec![Answer::UNAVAILABLE; parts.len()], false);
+        let is_admitted = charge_all_or_none(parts.len(), |index, mode| {
+            let RequestPart { acquire, origin, is_shadow } = &parts[index];
+            let charge = self.decide_without_waiting(leading.deciding(), mode, &acquire.input(), *origin);
+            let outcome = match charge.decision {
+                Decision::Admitted(status, receipt) => Outcome::Admitted(status, Some(receipt)),
+                Decision::Denied(status) => Outcome::Denied(status),
+                Decision::Wait(_) | Decision::Refused(_) => return None,
+            };
+            answers[index] = Answer::decided(outcome, now);
+            awaits_commit |= charge.awaits_commit;
+            Some(*is_shadow || matches!(outcome, Outcome::Admitted(..)))
+        });
+        let Some(is_admitted) = is_admitted else { return self.reply(waiter, Vec::new()) };
+
+        for (part, answer) in parts.iter().zip(&answers) {
+            if let Outcome::Denied(status) = &answer.outcome {
+                self.note_denial(&waiter, part.acquire.bucket, status, now);
+            }
+        }
+        if is_admitted && awaits_commit {
+            self.reply_on_commit(now, waiter, Deferred::AcquiredAll(answers));
+        } else {
+            self.reply(waiter, answers);
+        }
     }
 
-    /// Decides a request that has just arrived.
-    pub(crate) fn decide_new(&mut self, leading: &mut Leading<'_>, pending: Pending<W>) {
-        // Only a concurrency limit admits a request that fits behind a queue, so that queue takes its permits first.
+    /// Serves a request for one bucket that has just arrived.
+    pub(crate) fn acquire(&mut self, leading: &mut Leading<'_>, pending: Pending<W>) {
+        // Refunded units and permits go to the earlier requests first.
         let bucket = pending.acquire.bucket;
+        self.serve_hold_waiters(leading);
         if self.waiting.queues.next_place(bucket) != Place::HEAD
             && matches!(leading.state().algorithm(bucket.limit), Some(Algorithm::Concurrency { .. }))
         {
             self.waiting.queues.wake(bucket, leading.now);
-            self.decide_queued(leading);
+            self.serve_queues(leading);
         }
-        self.decide(leading, pending);
+        self.serve_last(leading, pending);
     }
 
-    /// Decides a request behind all that wait at its bucket.
-    pub(crate) fn decide(&mut self, leading: &mut Leading<'_>, mut pending: Pending<W>) {
-        let place = self.waiting.next_place(&pending);
-        pending.is_behind_queue = self.waiting.has_queue_ahead_of(&pending);
-        let enqueue = if Planted::QueueIsAStack.is_made() { Queues::rejoin } else { Queues::join };
-        self.decide_at(leading, pending, place, enqueue);
+    /// Serves a request behind all that wait at its bucket.
+    pub(crate) fn serve_last(&mut self, leading: &mut Leading<'_>, pending: Pending<W>) {
+        let (bucket, now) = (pending.acquire.bucket, leading.now);
+        let blocked = if self.waiting.is_changing(bucket) && pending.acquire.cost > 0 && leading.context.has_lease {
+            Some(Blocked::ByChange(pending))
+        } else {
+            self.serve_at(leading, pending, self.waiting.queues.next_place(bucket))
+        };
+        match blocked {
+            None => {}
+            Some(Blocked::UntilTurn(pending, turn)) => {
+                let join = if Planted::QueueIsAStack.is_made() { Queues::rejoin } else { Queues::join };
+                join(&mut self.waiting.queues, pending.into_turn(), turn);
+            }
+            Some(Blocked::ByChange(mut pending)) => {
+                pending.change_wait.get_or_insert(CommitWait::new(now, pending.patient_until));
+                self.waiting.wait_for_change(pending);
+            }
+        }
     }
 
-    /// Decides a request in its `place` at the bucket; `enqueue` puts it into the queue if it has to wait for its turn.
-    fn decide_at(
-        &mut self,
-        leading: &mut Leading<'_>,
-        pending: Pending<W>,
-        place: Place,
-        enqueue: impl FnOnce(&mut Queues<Pending<W>>, Turn<Pending<W>>, ShardTime),
-    ) {
+    /// Decides a request in its `place` in the bucket's queue, and responds unless it is blocked.
+    fn serve_at(&mut self, leading: &mut Leading<'_>, pending: Pending<W>, place: Place) -> Option<Blocked<W>> {
         let now = leading.now;
 
-        // During a handover, a multi-limit request must go to the next leader, because it may need a refund.
+        // The next leader could not release a new hold.
         let is_too_late = self.handover_until.is_some() && pending.acquire.is_part;
         if !leading.context.has_lease || is_too_late {
-            pending.release_permit(leading);
-            return self.answer(pending, Outcome::Unavailable, now);
+            self.answer(pending, Outcome::Unavailable, now);
+            return None;
         }
-
         if awaits_change(leading.context, &pending.acquire) {
-            return self.wait_for_grant(pending, now);
+            return Some(Blocked::ByChange(pending));
         }
 
-        let before = pending.acquire.hold.and_then(|_| pending.status_before(leading, place));
-        let decision = self.decide_and_invalidate(leading, &pending, place);
-        if matches!(decision, Decision::Denied(_)) && pending.acquire.patience_ns > 0 {
-            self.longest_queue = self.longest_queue.max(place.requests + 1);
-        }
-
+        let ask = pending.ask(place.units);
+        let mut decide = |mode| self.decide(leading.deciding(), mode, &ask, pending.origin);
+        let before = match pending.acquire.hold.map(|_| decide(DecisionMode::Probe).decision) {
+            Some(Decision::Admitted(status, _)) => Some(status),
+            _ => None,
+        };
+        let Charge { decision, awaits_commit } = decide(pending.mode);
         match decision {
             Decision::Admitted(status, receipt) => {
-                let kind = if pending.waiter.is_remote() { HoldKind::Expiring } else { HoldKind::Local };
-                let answer = self.admit(pending.acquire.hold, kind, status, receipt, before);
-                self.reply(pending.waiter, answer);
-            }
-            Decision::Refused(refusal) => {
-                pending.release_permit(leading);
-                self.answer(pending, Outcome::Refused(refusal), now);
-            }
-            Decision::Wait(permit) => self.wait_for_grant(Pending { permit, ..pending }, now),
-            Decision::Denied(status) if pending.may_queue(leading, &status, place) => {
-                let Acquire { bucket, cost: units, .. } = pending.acquire;
-                let turn = now.plus(status.retry_after_ns).min(pending.patient_until);
-                let until = pending.patient_until;
-
-                // If it needs a grant when its turn comes, that wait gets a new deadline.
-                let pending = Pending { grant_until: None, is_behind_queue: false, ..pending };
-                enqueue(&mut self.waiting.queues, Turn { bucket, units, until, request: pending }, turn);
-            }
-            Decision::Denied(status) if self.fits_behind_grants(&pending, &status) => {
-                let Acquire { bucket, cost, .. } = pending.acquire;
-
-                // Request no grant for a request that will be denied, because a crash could lose those units.
-                if cost <= status.remaining {
-                    leading.leader.expect(bucket, cost);
+                let hold = pending.acquire.hold.filter(|_| receipt.units > 0);
+                hold.inspect(|id| self.holds.open(*id, receipt));
+                let held = hold.map(|id| Held { id, holder: self.options.node, expires: true, before });
+                let answer = Answer { held, ..Answer::decided(Outcome::Admitted(status, Some(receipt)), now) };
+                if awaits_commit {
+                    let wait = CommitWait::new(now, pending.patient_until);
+                    self.deferred.defer(pending.waiter, Deferred::Acquired(answer), wait);
+                } else {
+                    self.report(pending.waiter, Deferred::Acquired(answer), now);
                 }
-
-                self.wait_for_grant(pending, now);
-            }
-            Decision::Denied(status)
-                if pending.mode == DecisionMode::Probe && self.waiting.grants.is_waiting(pending.acquire.bucket) =>
-            {
-                // Requests that wait for a grant cannot deny a probe, but they count in the status of its denial.
-                let ahead = self.waiting.grants.next_place(pending.acquire.bucket).behind_all(place).units;
-                let status = match leading.decide(pending.mode, &pending.ask(ahead), pending.origin) {
-                    Decision::Denied(behind) => behind,
-                    _ => status,
-                };
-                self.deny(leading, pending, status);
             }
             Decision::Denied(status) => {
-                pending.release_permit(leading);
-                self.deny(leading, Pending { permit: None, ..pending }, status);
+                if pending.acquire.patience_ns > 0 {
+                    self.longest_queue = self.longest_queue.max(place.requests + 1);
+                }
+                if pending.may_queue(leading, &status, place) {
+                    let turn = now.plus(status.retry_after_ns).min(pending.patient_until);
+                    return Some(Blocked::UntilTurn(pending, turn));
+                }
+                self.deny(pending, status, now);
             }
+            Decision::Refused(refusal) => self.answer(pending, Outcome::Refused(refusal), now),
+            Decision::Wait(_) => return Some(Blocked::ByChange(pending)),
         }
+        None
     }
 
-    /// Decides a request. If its parameters move an inline bucket, the denials that other nodes have cached under the
-    /// old parameters become invalid.
-    fn decide_and_invalidate(&mut self, leading: &mut Leading<'_>, pending: &Pending<W>, place: Place) -> Decision {
-        let from = leading.leader.location(pending.acquire.bucket);
-        let decision = leading.decide(pending.mode, &pending.ask(place.units), pending.origin);
-        let has_moved = leading.leader.location(pending.acquire.bucket) != from;
-        if has_moved && !Planted::DenialsOutliveMove.is_made() && self.remotely_cached.came_back(from, leading.now) {
-            self.effects.push(Effect::InvalidateDenials(from));
-        }
-        decision
-    }
-
-    /// True if a request is denied only because earlier ones wait for a grant. It must not overtake them, so it waits
-    /// too.
-    fn fits_behind_grants(&self, pending: &Pending<W>, status: &BucketStatus) -> bool {
-        let (waiting, bucket) = (&self.waiting, pending.acquire.bucket);
-        let is_next = !waiting.has_queue_ahead_of(pending);
-
-        // The leader reports a 1 ns wait for a request that fits but is not first.
-        !pending.is_look() && waiting.grants.is_waiting(bucket) && is_next && status.retry_after_ns <= 1
-    }
-
-    /// Builds the response for acquired units, and opens a hold if one was requested.
-    pub(crate) fn admit(
-        &mut self,
-        hold: Option<HoldId>,
-        kind: HoldKind,
-        status: BucketStatus,
-        receipt: Receipt,
-        before: Option<BucketStatus>,
-    ) -> Answer {
-        let (holder, at) = (self.options.node, receipt.taken());
-        let held = hold.filter(|_| receipt.units > 0).map(|id| Held {
-            id,
-            holder,
-            expires: kind == HoldKind::Expiring,
-            before,
-        });
-
-        // Units that are taken for a part of a request are held until its other parts are decided.
-        if let Some(held) = held {
-            self.holds.hold(held.id, receipt, kind, at);
-        }
-
-        let answer = Answer::decided(Outcome::Admitted(status, Some(receipt)), at);
-        Answer { held, ..answer }
-    }
-
-    /// Denies a request. If the denial depends on units that may still be refunded, the request waits for their
-    /// outcome.
-    fn deny(&mut self, leading: &Leading<'_>, mut pending: Pending<W>, status: BucketStatus) {
-        let (now, bucket) = (leading.now, pending.acquire.bucket);
-        let uncertain = self.uncertain_units(bucket);
-        if pending.is_contended(uncertain) {
-            let until = *pending.hold_until.get_or_insert(now.plus(pending.acquire.hold_wait_ns));
-            if until > now && self.waiting.for_holds.has_room(bucket) {
-                return self.waiting.for_holds.join(Pending { grant_until: None, ..pending });
-            }
-
-            // After its wait, deny a request that cannot fit however the holds end. Its status shows the worst case.
-            let has_waited = pending.acquire.hold_wait_ns > 0;
-            if !has_waited || pending.may_fit(leading, &status, uncertain) {
+    /// Denies a request. If the denial depends on open holds, the request waits for their outcome first.
+    fn deny(&mut self, mut pending: Pending<W>, status: BucketStatus, now: ShardTime) {
+        let Acquire { bucket, cost, hold_wait_ns, .. } = pending.acquire;
+        if self.is_held(bucket) {
+            if hold_wait_ns == 0 && cost > 0 {
                 return self.answer(pending, Outcome::Contended(status), now);
             }
+            let until = *pending.hold_until.get_or_insert(now.plus(hold_wait_ns));
+            if until > now && self.waiting.for_holds.has_room(bucket) {
+                return self.waiting.for_holds.join(Pending { change_wait: None, ..pending }, &self.holds);
+            }
         }
-
-        if pending.waiter.is_remote() {
-            self.remotely_cached.note(bucket, now.plus(status.retry_after_ns));
-        }
-
+        self.note_denial(&pending.waiter, bucket, &status, now);
         self.answer(pending, Outcome::Denied(status), now);
     }
 
-    fn wait_for_grant(&mut self, mut pending: Pending<W>, now: ShardTime) {
-        pending.grant_until.get_or_insert_with(|| now.plus(self.options.deadline_ns));
-        self.waiting.wait_for_grant(pending);
-    }
-
-    /// Decides the requests that waited for the committed grant. Those that must wait again keep their order.
-    pub(crate) fn decide_granted(&mut self, leading: &mut Leading<'_>) {
-        // Requests that must queue again, or wait for holds, keep their positions, ahead of later ones.
-        let mut turned_away = Vec::new();
-        let mut places: BTreeMap<BucketId, Place> = BTreeMap::new();
-        let mut behind_queues: BTreeMap<BucketId, Vec<Pending<W>>> = BTreeMap::new();
-        for pending in self.waiting.take_for_grant() {
-            let bucket = pending.acquire.bucket;
-            if pending.waiter.is_gone() {
-                pending.release_permit(leading);
-                self.came_back(bucket, leading.now);
-                continue;
-            }
-
-            // A request that arrived after queued ones waits for a grant only after a reset or a limit change.
-            if pending.is_behind_queue || behind_queues.contains_key(&bucket) {
-                behind_queues.entry(bucket).or_default().push(pending);
-                continue;
-            }
-
-            let turned = places.get(&bucket).copied().unwrap_or(Place::HEAD);
-            let place = turned.behind_all(self.waiting.grants.place_of(&pending));
-            let (units, for_holds) = (pending.units(), self.waiting.for_holds.next_place(bucket).units);
-            self.decide_at(leading, pending, place, |_, turn, at| {
-                places.insert(bucket, turned.behind(turn.units));
-                turned_away.push((turn, at));
-            });
-            if self.waiting.for_holds.next_place(bucket).units > for_holds {
-                places.insert(bucket, turned.behind(units));
-            }
-
-            self.waiting.wake_behind(bucket, leading.now);
-        }
-
-        turned_away.into_iter().rev().for_each(|(turn, at)| self.waiting.queues.rejoin(turn, at));
-        for (bucket, mut later) in behind_queues {
-            self.waiting.wake(bucket, leading.now);
-            self.decide_queued(leading);
-            self.decide_after_holds(leading);
-
-            // A former hold waiter arrived before the reset or the change, even if it began this wait last.
-            later.sort_by_key(|pending| pending.hold_until.is_none());
-            later.into_iter().for_each(|pending| self.decide(leading, pending));
+    /// Records a denial that another node will cache.
+    fn note_denial(&mut self, waiter: &W, bucket: BucketId, status: &BucketStatus, now: ShardTime) {
+        if waiter.is_remote() {
+            self.remotely_cached.note(bucket, now.plus(status.retry_after_ns));
         }
     }
 
-    /// Takes a bucket's cancelled requests, and releases the permits requested for them.
+    /// Serves the requests that waited for a change. Those that must wait again keep their order.
+    pub(crate) fn serve_changed(&mut self, leading: &mut Leading<'_>) {
+        if !self.waiting.is_any_changing() {
+            return;
+        }
+        let mut waiting = self.waiting.take_for_change(leading.now);
+
+        // Requests that have waited for holds arrived before the others.
+        waiting.sort_by_key(|pending| pending.hold_until.is_none());
+        self.serve_queues(leading);
+        self.serve_hold_waiters(leading);
+        for pending in waiting.into_iter().filter(|pending| !pending.waiter.is_gone()) {
+            self.serve_last(leading, pending);
+        }
+    }
+
+    /// Takes a bucket's cancelled requests.
     pub(crate) fn take_departed(
         &mut self,
-        leading: &mut Leading<'_>,
+        now: ShardTime,
         bucket: BucketId,
         has_departed: impl Fn(&Pending<W>) -> bool,
     ) -> Vec<Pending<W>> {
         let departed = self.waiting.take_departed(bucket, has_departed);
-        departed.iter().for_each(|pending| pending.release_permit(leading));
         if !departed.is_empty() {
             // Other requests' `retry_after` included the cancelled units.
-            self.came_back(bucket, leading.now);
+            self.came_back(bucket, now);
         }
         departed
     }
 
-    /// Decides the queued requests whose turn has come.
-    pub(crate) fn decide_queued(&mut self, leading: &mut Leading<'_>) {
+    /// Serves the queued requests whose turn has come.
+    pub(crate) fn serve_queues(&mut self, leading: &mut Leading<'_>) {
         let now = leading.now;
-        while let Some(mut turn) = self.waiting.queues.take_due(now) {
-            if turn.request.waiter.is_gone() {
-                turn.request.release_permit(leading);
-                self.came_back(turn.bucket, now);
+        while let Some(Turn { bucket, request, .. }) = self.waiting.queues.take_due(now) {
+            if request.waiter.is_gone() {
+                self.came_back(bucket, now);
                 continue;
             }
 
-            if self.waiting.grants.blocks_queue(turn.bucket) {
-                // An earlier request waits for a grant. Its decision wakes this queue again.
-                self.waiting.queues.rejoin(turn, now.plus(self.options.deadline_ns));
-                continue;
-            }
-
-            if self.waiting.grants.is_waiting(turn.bucket) {
-                // It follows a pending permit. One slow commit must not fail the whole queue.
-                turn.request.grant_until = Some(turn.until.max(now.plus(self.options.deadline_ns)));
-            }
-
-            self.decide_at(leading, turn.request, Place::HEAD, |queues, turn, at| {
-                if Planted::HeadLosesPlace.is_made()
-                    && let Some(next) = queues.take_due(now)
-                {
-                    queues.rejoin(turn, at);
-                    return queues.rejoin(next, at);
+            let (head, turn) = match self.serve_at(leading, request, Place::HEAD) {
+                None => continue,
+                Some(Blocked::UntilTurn(head, turn)) => (head, turn),
+                Some(Blocked::ByChange(head)) => {
+                    // The commit of the change wakes the queue.
+                    self.waiting.note_changing(bucket);
+                    (head, ShardTime::MAX)
                 }
-                queues.rejoin(turn, at);
-            });
+            };
+            let next = Planted::HeadLosesPlace.is_made().then(|| self.waiting.queues.take_due(now)).flatten();
+            [head.into_turn()].into_iter().chain(next).for_each(|first| self.waiting.queues.rejoin(first, turn));
         }
 
         while let Some(ended) = self.waiting.queues.take_ended(now) {
-            // Its maximum wait has ended, so it is decided like a new request that cannot queue.
-            self.decide(leading, ended.request);
+            // Its maximum wait has ended, so it is served like a new request that cannot queue.
+            self.serve_last(leading, ended.request);
             self.came_back(ended.bucket, now);
         }
     }
 
-    /// Decides the waiters of each bucket where a hold has ended, until one must wait again for units. Queued requests
-    /// whose turn has come go first.
-    pub(crate) fn decide_after_holds(&mut self, leading: &mut Leading<'_>) {
-        if self.waiting.for_holds.is_due() {
-            self.decide_queued(leading);
+    /// Serves the hold waiters of each bucket that may have regained units. Queued requests whose turn has come go first.
+    pub(crate) fn serve_hold_waiters(&mut self, leading: &mut Leading<'_>) {
+        if self.waiting.for_holds.is_any_woken() {
+            self.serve_queues(leading);
+            self.waiting.for_holds.take_woken().into_iter().for_each(|pending| self.serve_last(leading, pending));
         }
-        while let Some((bucket, mut due)) = self.waiting.for_holds.take_due() {
-            while let Some(pending) = due.pop_front() {
-                if pending.is_look() && self.waiting.for_holds.ends_with_cost_within(bucket, pending.acquire.cost) {
-                    // It would have to wait again too.
-                    self.waiting.for_holds.join(pending);
-                    continue;
-                }
-                self.decide(leading, pending);
-                if self.waiting.for_holds.wait_behind(bucket, &mut due) {
-                    break;
-                }
-            }
+    }
+
+    /// Serves the waiters of a bucket whose denials a confirmed hold has made final.
+    pub(crate) fn hold_confirmed(&mut self, leading: &mut Leading<'_>, bucket: BucketId) {
+        self.serve_hold_waiters(leading);
+        for pending in self.waiting.for_holds.take_confirmed(bucket, &self.holds) {
+            self.serve_last(leading, Pending { hold_until: Some(leading.now), ..pending });
         }
     }
 }

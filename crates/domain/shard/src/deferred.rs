@@ -1,7 +1,10 @@
 //! Delays responses until the changes that they report have committed.
 
-use crate::request::{SettleFailure, ShardResponse, Unavailable, settled_by};
-use tollgate_limiter::{Settled, SettlementId, SettlementRecord, ShardTime, State};
+use tollgate_limiter::{Planted, Settled, SettlementId, SettlementRecord, ShardTime, State};
+
+use crate::commit_wait::{CommitWait, Timeouts};
+use crate::request::{Answer, Requester, SettleFailure, ShardResponse, Unavailable, settled_by};
+use crate::waiter::{Waiter, has_departed};
 
 /// Responses that wait for the entry in flight or the next entry to commit.
 #[derive(Debug)]
@@ -13,15 +16,21 @@ pub(crate) struct DeferredReplies<W> {
 /// A response that waits for a commit.
 #[derive(Debug)]
 pub(crate) struct DeferredReply<W> {
-    /// Deadline of the wait. The entry may still commit later, but the caller is not notified.
-    until: ShardTime,
-    waiter: W,
-    deferred: Deferred,
+    /// After a timeout the entry may still commit, but the caller is not notified.
+    wait: CommitWait,
+    pub(crate) waiter: W,
+    pub(crate) deferred: Deferred,
 }
 
 /// The change that a response waits for.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) enum Deferred {
+    /// An admission at one bucket.
+    Acquired(Answer),
+    /// The admission of a whole request.
+    AcquiredAll(Vec<Answer>),
+    /// The admissions of a local thread, which has their receipts.
+    Charges,
     /// A settlement in the next entry, and its effect.
     Settled(Settled),
     /// A duplicate of an uncommitted settlement, with the duplicate's request id. It may be a retry or a competing
@@ -37,10 +46,11 @@ impl<W> Default for DeferredReplies<W> {
     }
 }
 
-impl<W> DeferredReplies<W> {
-    /// Defers a response until the next entry has committed, at most until `until`.
-    pub(crate) fn defer(&mut self, waiter: W, deferred: Deferred, until: ShardTime) {
-        self.next.push(DeferredReply { until, waiter, deferred });
+impl<W: Waiter> DeferredReplies<W> {
+    /// Defers a response until the next entry has committed.
+    pub(crate) fn defer(&mut self, waiter: W, deferred: Deferred, wait: CommitWait) {
+        let is_early = Planted::ReportedWithEarlierEntry.is_made() && self.is_any_in_flight() && deferred.is_charge();
+        if is_early { &mut self.in_flight } else { &mut self.next }.push(DeferredReply { wait, waiter, deferred });
     }
 
     /// True if a response waits for the entry in flight.
@@ -48,78 +58,99 @@ impl<W> DeferredReplies<W> {
         !self.in_flight.is_empty()
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.in_flight.is_empty() && self.next.is_empty()
+    }
+
+    /// True if an admission waits for the next entry.
+    pub(crate) fn has_next_charge(&self) -> bool {
+        self.next.iter().any(|reply| reply.deferred.is_charge())
+    }
+
+    /// Returns whether a response to this requester is deferred.
+    pub(crate) fn contains(&self, requester: Requester) -> bool {
+        self.in_flight.iter().chain(&self.next).any(|reply| reply.waiter.requester() == requester)
+    }
+
     /// Marks the responses of the next entry as in flight.
     pub(crate) fn propose(&mut self) {
         debug_assert!(self.in_flight.is_empty(), "responses wait for an entry that is not in flight any more");
-        self.in_flight.append(&mut self.next);
+        std::mem::swap(&mut self.in_flight, &mut self.next);
     }
 
-    /// Takes the responses of the entry in flight, once it has committed.
-    pub(crate) fn take_in_flight(&mut self) -> Vec<DeferredReply<W>> {
-        std::mem::take(&mut self.in_flight)
+    /// Takes the responses that a commit confirms: those of its entry, and later ones whose settlement it contained.
+    pub(crate) fn take_committed(&mut self, state: &State) -> Vec<DeferredReply<W>> {
+        let mut due = std::mem::take(&mut self.in_flight);
+        self.next.extend(due.extract_if(.., |reply| reply.is_settled(state) == Some(false)));
+        due.extend(self.next.extract_if(.., |reply| reply.is_settled(state) == Some(true)));
+        due
     }
 
-    /// Returns the responses that `state` confirms: those in `committed`, and later ones whose settlement this entry
-    /// already contained. Unconfirmed responses wait for the next entry.
-    pub(crate) fn committed(&mut self, committed: Vec<DeferredReply<W>>, state: &State) -> Vec<(W, ShardResponse)> {
-        let (late, mut due): (Vec<_>, Vec<_>) = committed.into_iter().partition(|reply| reply.waits_for_another(state));
-        self.next.extend(late);
-        due.extend(self.next.extract_if(.., |reply| reply.is_true(state)));
-        due.into_iter().map(|reply| (reply.waiter, reply.deferred.committed())).collect()
+    /// Applies [`CommitWait::restart`] after a commit.
+    pub(crate) fn restart_waits(&mut self, timeouts: Timeouts) {
+        self.next.iter_mut().for_each(|reply| reply.wait.restart(timeouts));
     }
 
-    /// Takes the responses past their deadline, as failures.
-    pub(crate) fn take_overdue(&mut self, now: ShardTime) -> Vec<(W, ShardResponse)> {
-        let is_overdue = |reply: &mut DeferredReply<W>| reply.until <= now;
-        let overdue = self.in_flight.extract_if(.., is_overdue).chain(self.next.extract_if(.., is_overdue));
-        overdue.map(|reply| (reply.waiter, reply.deferred.lost())).collect()
+    /// Takes the responses that have timed out.
+    pub(crate) fn take_overdue(&mut self, timeouts: Timeouts) -> Vec<DeferredReply<W>> {
+        let is_overdue = |reply: &mut DeferredReply<W>| reply.wait.is_overdue(timeouts);
+        self.in_flight.extract_if(.., is_overdue).chain(self.next.extract_if(.., is_overdue)).collect()
     }
 
-    /// Takes all responses, once their entries have committed.
-    pub(crate) fn take_committed(&mut self) -> Vec<(W, ShardResponse)> {
-        self.take_all().map(|reply| (reply.waiter, reply.deferred.committed())).collect()
+    /// Takes the admission of a requester that has cancelled.
+    pub(crate) fn take_departed(&mut self, departed: Requester) -> Vec<DeferredReply<W>> {
+        let is_taken =
+            |reply: &mut DeferredReply<W>| reply.deferred.is_charge() && has_departed(&reply.waiter, departed);
+        self.in_flight.extract_if(.., is_taken).chain(self.next.extract_if(.., is_taken)).collect()
     }
 
-    /// Takes all responses as failures, because their entries may never commit.
-    pub(crate) fn take_lost(&mut self) -> Vec<(W, ShardResponse)> {
-        self.take_all().map(|reply| (reply.waiter, reply.deferred.lost())).collect()
+    /// When to check for timeouts next.
+    pub(crate) fn next_check(&self, timeouts: Timeouts) -> Option<ShardTime> {
+        self.in_flight.iter().chain(&self.next).map(|reply| reply.wait.next_check(timeouts)).min()
     }
 
-    /// The first deadline.
-    pub(crate) fn next_end(&self) -> Option<ShardTime> {
-        self.in_flight.iter().chain(&self.next).map(|reply| reply.until).min()
-    }
-
-    fn take_all(&mut self) -> impl Iterator<Item = DeferredReply<W>> {
-        self.in_flight.drain(..).chain(self.next.drain(..))
+    pub(crate) fn take_all(&mut self) -> Vec<DeferredReply<W>> {
+        self.in_flight.drain(..).chain(self.next.drain(..)).collect()
     }
 }
 
 impl<W> DeferredReply<W> {
-    /// True if the awaited settlement has not committed yet.
-    fn waits_for_another(&self, state: &State) -> bool {
-        matches!(self.deferred, Deferred::UnderWay(id, ..) if !state.is_settled(id))
-    }
-
-    /// True if the awaited settlement committed in an earlier entry than expected.
-    fn is_true(&self, state: &State) -> bool {
-        matches!(self.deferred, Deferred::UnderWay(id, ..) if state.is_settled(id))
+    /// Returns whether the settlement that a duplicate waits for has committed; `None` for other responses.
+    fn is_settled(&self, state: &State) -> Option<bool> {
+        if let Deferred::UnderWay(id, ..) = self.deferred { Some(state.is_settled(id)) } else { None }
     }
 }
 
 impl Deferred {
-    /// The response once the change has committed.
-    fn committed(self) -> ShardResponse {
+    fn is_charge(&self) -> bool {
+        matches!(self, Self::Acquired(_) | Self::AcquiredAll(_) | Self::Charges)
+    }
+
+    /// The admissions in the response.
+    pub(crate) fn answers(&self) -> &[Answer] {
         match self {
-            Self::Settled(settled) => Ok::<_, SettleFailure>(settled).into(),
-            Self::UnderWay(_, request, record) => settled_by(request, record).into(),
-            Self::Done => Ok::<(), Unavailable>(()).into(),
+            Self::Acquired(answer) => std::slice::from_ref(answer),
+            Self::AcquiredAll(answers) => answers,
+            Self::Charges | Self::Settled(_) | Self::UnderWay(..) | Self::Done => &[],
         }
     }
 
-    /// The response if the change may never commit.
-    fn lost(self) -> ShardResponse {
+    /// The response once the change has committed.
+    pub(crate) fn committed(self) -> ShardResponse {
         match self {
+            Self::Acquired(answer) => answer.into(),
+            Self::AcquiredAll(answers) => answers.into(),
+            Self::Settled(settled) => Ok::<_, SettleFailure>(settled).into(),
+            Self::UnderWay(_, request, record) => settled_by(request, record).into(),
+            Self::Charges | Self::Done => Ok::<(), Unavailable>(()).into(),
+        }
+    }
+
+    /// The response if the change may never commit. `failure` replaces each admission.
+    pub(crate) fn failed(&self, failure: Answer) -> ShardResponse {
+        match self {
+            Self::Acquired(_) | Self::Charges => failure.into(),
+            Self::AcquiredAll(answers) => vec![failure; answers.len()].into(),
             Self::Settled(_) | Self::UnderWay(..) => Err::<Settled, SettleFailure>(Unavailable.into()).into(),
             Self::Done => Err::<(), _>(Unavailable).into(),
         }

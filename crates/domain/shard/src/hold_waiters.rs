@@ -1,143 +1,82 @@
-//! Queues requests whose denial depends on held units, which may still be refunded.
+//! Queues requests whose denial depends on open holds.
+//!
+//! A request waits only for the holds that were open when it was denied. If all of those are confirmed, the denial was
+//! right. Later holds therefore cannot keep it waiting, even if a flood always leaves one open.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use crate::holds::{Holds, Serial};
 use crate::pending::Pending;
-use crate::queues::Place;
-use crate::waiter::Waiter;
 use tollgate_limiter::{BucketId, ShardTime};
 
-/// Maximum number of hold waiters per bucket. Further requests get an immediate response. Waiters count toward the
-/// shard's in-flight limit, so this keeps one bucket from exhausting it.
+/// Maximum number of hold waiters per bucket. Further requests are denied immediately. Waiters count toward the shard's
+/// in-flight limit, so this keeps one bucket from exhausting it.
 const MAX_WAITING: usize = 1_024;
 
 /// Per-bucket FIFO queues of requests that wait for holds to end.
-///
-/// They are decided again, in order, whenever a hold on their bucket ends, and a final time at their deadline.
 #[derive(Debug)]
 pub(crate) struct HoldWaiters<W> {
-    by_bucket: BTreeMap<BucketId, Line<W>>,
-    /// Buckets where a hold may have ended since their first waiter was last decided.
-    due: BTreeSet<BucketId>,
-}
-
-/// The requests that wait at one bucket.
-#[derive(Debug)]
-struct Line<W> {
-    waiting: VecDeque<Pending<W>>,
-    /// Total units that the requests would take.
-    units: u64,
+    /// Each request with the serial of the last hold that it waits for.
+    by_bucket: BTreeMap<BucketId, VecDeque<(Serial, Pending<W>)>>,
+    /// Buckets that may have regained units since their waiters were denied.
+    refunded: BTreeSet<BucketId>,
 }
 
 impl<W> Default for HoldWaiters<W> {
     fn default() -> Self {
-        Self { by_bucket: BTreeMap::new(), due: BTreeSet::new() }
+        Self { by_bucket: BTreeMap::new(), refunded: BTreeSet::new() }
     }
 }
 
-impl<W> Default for Line<W> {
-    fn default() -> Self {
-        Self { waiting: VecDeque::new(), units: 0 }
-    }
-}
-
-impl<W: Waiter> Line<W> {
-    fn of(waiting: VecDeque<Pending<W>>) -> Self {
-        let units = waiting.iter().fold(0, |sum: u64, pending| sum.saturating_add(pending.units()));
-        Self { waiting, units }
-    }
-
-    fn take_if(&mut self, is_taken: impl Fn(&Pending<W>) -> bool) -> VecDeque<Pending<W>> {
-        let (taken, others) = std::mem::take(&mut self.waiting).into_iter().partition(is_taken);
-        *self = Self::of(others);
-        taken
-    }
-}
-
-impl<W: Waiter> HoldWaiters<W> {
+impl<W> HoldWaiters<W> {
     /// Returns whether the bucket's wait queue has capacity.
     pub(crate) fn has_room(&self, bucket: BucketId) -> bool {
-        self.next_place(bucket).requests < MAX_WAITING
+        self.by_bucket.get(&bucket).is_none_or(|line| line.len() < MAX_WAITING)
     }
 
-    /// Puts a request behind all others of its bucket.
-    pub(crate) fn join(&mut self, pending: Pending<W>) {
-        let line = self.by_bucket.entry(pending.acquire.bucket).or_default();
-        line.units = line.units.saturating_add(pending.units());
-        line.waiting.push_back(pending);
-        debug_assert!(line.waiting.len() <= MAX_WAITING, "a request joined a full wait queue");
+    /// Makes a request wait for the holds that are open now.
+    pub(crate) fn join(&mut self, pending: Pending<W>, holds: &Holds) {
+        self.by_bucket.entry(pending.acquire.bucket).or_default().push_back((holds.latest(), pending));
     }
 
-    /// Returns the position behind a bucket's last waiter.
-    pub(crate) fn next_place(&self, bucket: BucketId) -> Place {
-        let line = self.by_bucket.get(&bucket);
-        line.map_or(Place::HEAD, |line| Place { units: line.units, requests: line.waiting.len() })
-    }
-
-    /// Returns whether the bucket's wait queue is empty.
-    pub(crate) fn is_empty_at(&self, bucket: BucketId) -> bool {
-        !self.by_bucket.contains_key(&bucket)
-    }
-
-    /// Returns whether the bucket's last waiter costs at most `cost`.
-    pub(crate) fn ends_with_cost_within(&self, bucket: BucketId, cost: u64) -> bool {
-        self.by_bucket.get(&bucket).and_then(|line| line.waiting.back()).is_some_and(|last| last.acquire.cost <= cost)
-    }
-
-    /// Marks a bucket's waiters as due after a hold has ended.
+    /// Records that a bucket may have regained units.
     pub(crate) fn wake(&mut self, bucket: BucketId) {
         if self.by_bucket.contains_key(&bucket) {
-            self.due.insert(bucket);
+            self.refunded.insert(bucket);
         }
     }
 
-    /// Marks all waiters as due after the limits have changed.
+    /// Records that the limits have changed.
     pub(crate) fn wake_all(&mut self) {
-        self.due.extend(self.by_bucket.keys());
+        self.refunded.extend(self.by_bucket.keys());
     }
 
-    /// True if any waiter is due for another decision.
-    pub(crate) fn is_due(&self) -> bool {
-        !self.due.is_empty()
+    /// Returns whether [`HoldWaiters::take_woken`] has a result.
+    pub(crate) fn is_any_woken(&self) -> bool {
+        !self.refunded.is_empty()
     }
 
-    /// Takes all waiters of the next due bucket.
-    pub(crate) fn take_due(&mut self) -> Option<(BucketId, VecDeque<Pending<W>>)> {
-        let bucket = self.due.pop_first()?;
-        Some((bucket, self.by_bucket.remove(&bucket).unwrap_or_default().waiting))
+    /// Takes the waiters of all buckets that may have regained units.
+    pub(crate) fn take_woken(&mut self) -> Vec<Pending<W>> {
+        let lines = std::mem::take(&mut self.refunded).into_iter().filter_map(|bucket| self.by_bucket.remove(&bucket));
+        lines.flatten().map(|(_, pending)| pending).collect()
     }
 
-    /// If a request still waits for units of the bucket, appends `behind` to its queue and returns `true`.
-    pub(crate) fn wait_behind(&mut self, bucket: BucketId, behind: &mut VecDeque<Pending<W>>) -> bool {
-        let Some(line) = self.by_bucket.get_mut(&bucket).filter(|line| line.units > 0) else { return false };
-        let mut waiting = std::mem::take(&mut line.waiting);
-        waiting.append(behind);
-        *line = Line::of(waiting);
-        true
-    }
-
-    /// Takes the waiters that have reached their deadline.
-    pub(crate) fn take_ended(&mut self, now: ShardTime) -> Vec<Pending<W>> {
-        self.take_if(|pending| pending.hold_until() <= now)
+    /// Takes a bucket's waiters whose holds have all been confirmed.
+    pub(crate) fn take_confirmed(&mut self, bucket: BucketId, holds: &Holds) -> Vec<Pending<W>> {
+        let Some(line) = self.by_bucket.get_mut(&bucket) else { return Vec::new() };
+        let oldest = holds.oldest(bucket).unwrap_or(Serial::MAX);
+        let count = line.partition_point(|(latest, _)| *latest < oldest);
+        let taken = line.drain(..count).map(|(_, pending)| pending).collect();
+        if line.is_empty() {
+            self.by_bucket.remove(&bucket);
+        }
+        taken
     }
 
     /// The earliest deadline of all waiters.
     pub(crate) fn next_end(&self) -> Option<ShardTime> {
-        self.by_bucket.values().flat_map(|line| &line.waiting).map(Pending::hold_until).min()
-    }
-
-    /// Takes a bucket's cancelled requests.
-    pub(crate) fn take_departed(
-        &mut self,
-        bucket: BucketId,
-        has_departed: impl Fn(&Pending<W>) -> bool,
-    ) -> VecDeque<Pending<W>> {
-        let Some(line) = self.by_bucket.get_mut(&bucket) else { return VecDeque::new() };
-        let departed = line.take_if(has_departed);
-        if line.waiting.is_empty() {
-            self.by_bucket.remove(&bucket);
-        }
-        departed
+        self.by_bucket.values().flatten().filter_map(|(_, pending)| pending.hold_until).min()
     }
 
     /// Buckets that have waiters.
@@ -147,17 +86,22 @@ impl<W: Waiter> HoldWaiters<W> {
 
     /// A bucket's waiters, in order.
     pub(crate) fn requests_mut(&mut self, bucket: BucketId) -> impl Iterator<Item = &mut Pending<W>> {
-        self.by_bucket.get_mut(&bucket).into_iter().flat_map(|line| line.waiting.iter_mut())
+        self.by_bucket.get_mut(&bucket).into_iter().flatten().map(|(_, pending)| pending)
     }
 
-    /// Takes all waiters.
-    pub(crate) fn take_all(&mut self) -> Vec<Pending<W>> {
-        self.take_if(|_| true)
+    /// Takes the selected waiters of one bucket.
+    pub(crate) fn take_at(&mut self, bucket: BucketId, is_taken: impl Fn(&Pending<W>) -> bool) -> Vec<Pending<W>> {
+        let line = self.by_bucket.remove(&bucket).unwrap_or_default();
+        let (taken, others): (VecDeque<_>, _) = line.into_iter().partition(|(_, pending)| is_taken(pending));
+        if !others.is_empty() {
+            self.by_bucket.insert(bucket, others);
+        }
+        taken.into_iter().map(|(_, pending)| pending).collect()
     }
 
-    fn take_if(&mut self, is_taken: impl Fn(&Pending<W>) -> bool) -> Vec<Pending<W>> {
-        let taken = self.by_bucket.values_mut().flat_map(|line| line.take_if(&is_taken)).collect();
-        self.by_bucket.retain(|_, line| !line.waiting.is_empty());
-        taken
+    /// Takes the selected waiters of all buckets.
+    pub(crate) fn take_if(&mut self, is_taken: impl Fn(&Pending<W>) -> bool) -> Vec<Pending<W>> {
+        let buckets: Vec<_> = self.buckets().collect();
+        buckets.into_iter().flat_map(|bucket| self.take_at(bucket, &is_taken)).collect()
     }
 }

@@ -1,8 +1,8 @@
 //! The context that a shard's leader reads during one step.
 
-use tollgate_limiter::{
-    AcquireInput, AcquireOrigin, ClockReading, Decision, DecisionMode, Leader, Limits, ShardTime, State,
-};
+use tollgate_limiter::{ClockReading, Leader, Limits, ShardTime, State};
+
+use crate::deciding::Deciding;
 
 /// All external state that a shard reads during a step.
 #[derive(Clone, Copy, Debug)]
@@ -46,8 +46,7 @@ impl<'a> Leading<'a> {
         self.context.state
     }
 
-    /// Decides a request within the committed grants.
-    pub(crate) fn decide(&mut self, mode: DecisionMode, ask: &AcquireInput, origin: AcquireOrigin) -> Decision {
-        self.leader.decide_in(mode, self.context.state, self.now, ask, origin)
+    pub(crate) fn deciding(&mut self) -> Deciding<'_> {
+        Deciding { leader: self.leader, state: self.context.state, now: self.now }
     }
 }

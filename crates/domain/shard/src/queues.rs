@@ -57,18 +57,6 @@ pub(crate) struct Place {
 impl Place {
     /// The front of the queue.
     pub(crate) const HEAD: Self = Self { units: 0, requests: 0 };
-
-    /// Returns this position moved back by one request of `units`.
-    #[must_use]
-    pub(crate) fn behind(self, units: u64) -> Self {
-        self.behind_all(Self { units, requests: 1 })
-    }
-
-    /// Returns this position moved back by the requests and units in `others`.
-    #[must_use]
-    pub(crate) fn behind_all(self, others: Self) -> Self {
-        Self { units: self.units.saturating_add(others.units), requests: self.requests + others.requests }
-    }
 }
 
 /// A request at the head of its queue whose turn has come.

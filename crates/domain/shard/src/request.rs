@@ -9,7 +9,7 @@ use tollgate_limiter::{
 };
 
 /// A request to the leader of a shard.
-#[derive(Clone, Copy, Debug, Deserialize, Serialize)]
+#[derive(Clone, Debug, Deserialize, Serialize)]
 pub enum ShardRequest {
     /// Acquire units from a bucket: [`ShardResponse::Acquired`].
     Acquire(Acquire),
@@ -20,9 +20,9 @@ pub enum ShardRequest {
     StillWaits(BucketId),
     /// Refund the units just acquired for a request that was cancelled or denied by another limit. It has no response.
     GiveBack(Receipt),
-    /// Refund an expiring hold or a held permit. It has no response.
+    /// Refund a hold. It has no response.
     Release(HoldId),
-    /// Spend the units of an expiring hold. [`ShardResponse::Confirmed`] says whether it was still open.
+    /// Spend the units of a hold. [`ShardResponse::Confirmed`] says whether it was still open.
     Confirm(HoldId),
     /// Settle one bucket's part of a reservation: [`ShardResponse::Settled`].
     Settle(Settlement),
@@ -36,25 +36,36 @@ pub enum ShardRequest {
     AcquireFrom(Acquire, AcquireOrigin),
     /// Extend a permit to this many nanoseconds from now: [`ShardResponse::Settled`]. Commit `29a42c8` cannot decode it.
     Renew(Receipt, i64),
-    /// An [`ShardRequest::AcquireFrom`] with a hold, for a bucket that can afford to lose this many units. Within that
-    /// bound, the hold may be a lasting one. A leader of commit `2aff97bf` may also admit it without a hold, so a router must
-    /// then refund by receipt. This and the following requests need revision 3.
+    /// From a node of commit `2aff97bf`: an [`ShardRequest::AcquireFrom`]. The number is unused.
     AcquirePart(Acquire, AcquireOrigin, u64),
-    /// End a hold that does not expire, and keep its units spent. It has no response.
+    /// From a node of commit `2aff97bf`, about a hold of a leader of that commit. It has no effect and no response.
     Keep(HoldId),
-    /// End a hold that does not expire, and refund its units even if it has ended. It has no response, and must be sent only once.
+    /// From a node of commit `2aff97bf`: a [`ShardRequest::GiveBack`].
     Cancel(HoldId, Receipt),
     /// Refund units without a receipt: [`ShardResponse::Credited`], or an undecided [`ShardResponse::Acquired`] on
     /// failure. It may be retried only after [`Outcome::Unavailable`]. It needs revision 8.
     Credit(Credit),
-    /// Decide like [`ShardRequest::AcquireFrom`], but take nothing. Only a denial is binding. It applies a change of
-    /// an inline limit, which can take a commit. It must not name a hold, a maximum wait or a concurrency limit. It
-    /// needs revision 11.
-    Probe(Acquire, AcquireOrigin),
+    /// Decide like [`ShardRequest::AcquireFrom`], but take nothing, for a request that another limit has denied. It must
+    /// not name a hold or a maximum wait. It needs revision 11, or 13 for a concurrency limit.
+    Check(Acquire, AcquireOrigin),
+    /// Acquire from all of these buckets or none: [`ShardResponse::AcquiredAll`]. They must not name a hold or a maximum
+    /// wait. It needs revision 13.
+    AcquireAll(Vec<RequestPart>),
+}
+
+/// One bucket of a [`ShardRequest::AcquireAll`].
+#[derive(Clone, Copy, Debug, Deserialize, Serialize)]
+pub struct RequestPart {
+    /// The request for its units.
+    pub acquire: Acquire,
+    /// Its base key and tenant.
+    pub origin: AcquireOrigin,
+    /// True if its denial does not deny the request.
+    pub is_shadow: bool,
 }
 
 /// The response to a [`ShardRequest`].
-#[derive(Clone, Copy, Debug, Deserialize, Serialize)]
+#[derive(Clone, Debug, Deserialize, Serialize)]
 pub enum ShardResponse {
     /// The decision on a request for units.
     Acquired(Answer),
@@ -71,31 +82,23 @@ pub enum ShardResponse {
         /// True if other nodes may have cached a denial of the bucket. Its invalidation may still be in flight.
         has_stale_denials: bool,
     },
+    /// The decision of each bucket. The list is empty if one of them has to wait: nothing was charged, and the buckets
+    /// must be acquired separately.
+    AcquiredAll(Vec<Answer>),
+}
+
+impl ShardResponse {
+    /// Returns the decisions in the response, whose units must be refunded if it is not delivered.
+    pub fn answers(&self) -> &[Answer] {
+        match self {
+            Self::Acquired(answer) => std::slice::from_ref(answer),
+            Self::AcquiredAll(answers) => answers,
+            Self::Confirmed(_) | Self::Settled(_) | Self::Done(_) | Self::Credited { .. } => &[],
+        }
+    }
 }
 
 impl ShardRequest {
-    /// Returns the target bucket if this is an acquire or a probe.
-    pub fn acquired(&self) -> Option<BucketId> {
-        match self {
-            Self::Acquire(acquire)
-            | Self::AcquireFrom(acquire, _)
-            | Self::AcquirePart(acquire, ..)
-            | Self::Probe(acquire, _) => Some(acquire.bucket),
-            Self::Departed(..)
-            | Self::StillWaits(_)
-            | Self::GiveBack(_)
-            | Self::Release(_)
-            | Self::Confirm(_)
-            | Self::Settle(_)
-            | Self::Return(..)
-            | Self::Renew(..)
-            | Self::Keep(_)
-            | Self::Cancel(..)
-            | Self::Credit(_)
-            | Self::Reset(..) => None,
-        }
-    }
-
     /// Returns the response for a request that no leader processed, using `answer` for an acquire or a credit. Returns
     /// `None` if the request has no response.
     pub fn unprocessed(&self, answer: Answer) -> Option<ShardResponse> {
@@ -103,9 +106,10 @@ impl ShardRequest {
             Self::Acquire(_)
             | Self::AcquirePart(..)
             | Self::AcquireFrom(..)
-            | Self::Probe(..)
+            | Self::Check(..)
             | Self::StillWaits(_)
             | Self::Credit(_) => Some(ShardResponse::Acquired(answer)),
+            Self::AcquireAll(parts) => Some(vec![answer; parts.len()].into()),
             Self::Departed(..) | Self::GiveBack(_) | Self::Keep(_) | Self::Cancel(..) | Self::Release(_) => None,
             Self::Confirm(_) => Some(ShardResponse::Confirmed(false)),
             Self::Renew(..) | Self::Settle(_) => Some(ShardResponse::Settled(Err(Unavailable.into()))),
@@ -134,6 +138,7 @@ macro_rules! response {
 }
 
 response!(Acquired, Answer);
+response!(AcquiredAll, Vec<Answer>);
 response!(Confirmed, bool);
 response!(Settled, Result<Settled, SettleFailure>);
 response!(Done, Result<(), Unavailable>);
@@ -196,21 +201,10 @@ pub struct Held {
     pub id: HoldId,
     /// The node that holds the units. Only that node can confirm or release the hold, even during a handover.
     pub holder: u64,
-    /// Its units are refunded unless it is confirmed in time.
+    /// Always true: its units are refunded unless it is confirmed in time. Commit `2aff97bf` reads this field.
     pub expires: bool,
     /// The bucket's status before the hold, which a release restores; `None` if unknown.
     pub before: Option<BucketStatus>,
-}
-
-impl Held {
-    /// The request that refunds its units.
-    pub fn release(&self, receipt: Receipt) -> ShardRequest {
-        if self.expires || receipt.is_of_permit() {
-            ShardRequest::Release(self.id)
-        } else {
-            ShardRequest::Cancel(self.id, receipt)
-        }
-    }
 }
 
 impl Answer {
@@ -219,6 +213,9 @@ impl Answer {
 
     /// No response arrived in time.
     pub const UNKNOWN: Self = Self::undecided(Outcome::Unknown);
+
+    /// The commit timed out.
+    pub const OVERDUE: Self = Self::undecided(Outcome::Overdue);
 
     /// Too many requests are in flight.
     pub const OVERLOADED: Self = Self::undecided(Outcome::Overloaded);
@@ -243,7 +240,7 @@ impl Answer {
     /// Returns the request that refunds the acquired units, if any.
     pub fn undo(&self) -> Option<ShardRequest> {
         let receipt = self.receipt()?;
-        Some(self.held.map_or(ShardRequest::GiveBack(receipt), |held| held.release(receipt)))
+        Some(self.held.map_or(ShardRequest::GiveBack(receipt), |held| ShardRequest::Release(held.id)))
     }
 
     /// Returns the receipt for the acquired units, if any.
@@ -281,17 +278,18 @@ pub enum Outcome {
     /// Admitted, with a receipt. The receipt is `None` if `on_unavailable` admitted the request without charging the
     /// bucket.
     Admitted(BucketStatus, Option<Receipt>),
-    /// A final denial: the request would not fit even if all holds were refunded.
+    /// A final denial.
     Denied(BucketStatus),
     /// The request does not fit now, but might if other requests' holds are refunded. Nothing was charged.
     Contended(BucketStatus),
     /// The limiter rejected the request as impossible to decide.
     Refused(Refusal),
-    /// This node does not lead the shard. Nothing was charged, so the router can retry elsewhere.
+    /// This node does not lead the shard, so the router can retry elsewhere. If the leadership ended during a commit,
+    /// the units may count as spent, like any grant.
     Unavailable,
     /// The leader did not respond in time. It may have charged the units, so the request is not retried.
     Unknown,
-    /// The shard did not commit a grant in time. Nothing was charged.
+    /// The shard did not commit in time. Any units were refunded.
     Overdue,
     /// Too many requests are in flight. Nothing was charged.
     Overloaded,

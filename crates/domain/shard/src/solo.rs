@@ -12,7 +12,7 @@ use crate::request::{Acquire, Answer, Outcome, Requester, ShardCall, ShardReques
 use crate::step::{Effect, Input, ShardOptions};
 use crate::waiter::Waiter;
 
-/// Deadline of a request that waits for a grant, in nanoseconds. Commits are instant, so it is never reached.
+/// Deadline of a request that waits for a commit, in nanoseconds. Commits are instant, so it is never reached.
 const DEADLINE_NS: i64 = 100_000_000;
 
 /// Maximum number of commits per input once no request waits. Every algorithm needs only one or two.
@@ -121,7 +121,7 @@ impl SoloShard {
     fn step(&mut self, limits: &Limits, clocks: ClockReading, input: Input<Place>, answers: &mut [Answer]) {
         self.take(limits, clocks, input, answers);
         for commits in 0..MOST_AWAITED_COMMITS {
-            if commits >= MOST_COMMITS && !self.shard.waiting.awaits_grants() {
+            if commits >= MOST_COMMITS && self.shard.deferred.is_empty() && !self.shard.waiting.is_any_changing() {
                 return;
             }
             let Some(command) = self.in_flight.take() else { return };

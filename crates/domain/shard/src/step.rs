@@ -15,13 +15,15 @@ pub struct ShardOptions {
     pub deadline_ns: i64,
 }
 
-/// The settings of a shard that follow the distance between nodes, in nanoseconds.
+/// The settings of a shard that follow the distance to its replicas and their liveness, in nanoseconds.
 #[derive(Clone, Copy, Debug)]
 pub struct ShardTiming {
     /// The longest round trip to a peer; 0 on a local network.
     pub round_trip_ns: i64,
     /// Replaces [`ShardOptions::deadline_ns`].
     pub deadline_ns: i64,
+    /// How long a commit may take before its requests fail, if that is longer than their deadline.
+    pub commit_timeout_ns: i64,
     /// Added to the lifetime of a hold.
     pub hold_extension_ns: i64,
 }

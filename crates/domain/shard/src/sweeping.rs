@@ -6,8 +6,14 @@ use crate::Shard;
 use crate::leading::Leading;
 use crate::waiter::Waiter;
 
-/// Buckets swept per request. Two per decision keep up with any rate of new buckets.
-pub(crate) const SWEEP_BUCKETS_PER_REQUEST: usize = 2;
+/// Buckets swept for each new one. Two keep up with any rate of new buckets.
+const SWEPT_PER_NEW_BUCKET: usize = 2;
+
+/// New buckets after which a sweep is due.
+const BUCKETS_PER_SWEEP: u64 = 128;
+
+/// Up to this many buckets, only the tick sweeps. Warm buckets would otherwise be dropped and created again all the time.
+const UNSWEPT_BUCKETS: u64 = 4_096;
 
 /// Buckets swept per second regardless of load. A million buckets on 16 shards take eight seconds.
 const SWEEP_BUCKETS_PER_TICK: usize = 8_192;
@@ -40,8 +46,25 @@ impl<W: Waiter> Shard<W> {
         leading.leader.forget(leading.context.state, leading.now, buckets);
     }
 
+    /// Counts the buckets that a decision has created, given their number before and after it.
+    pub(crate) fn note_new_buckets(&mut self, before: u64, after: u64) {
+        if after > before && self.options.leader.budget.is_nearly_full() {
+            self.unswept += after - before;
+            self.is_short_of_room = true;
+        } else if before > UNSWEPT_BUCKETS {
+            self.unswept += after - before;
+        }
+    }
+
+    pub(crate) fn is_sweep_due(&self) -> bool {
+        self.unswept >= BUCKETS_PER_SWEEP || self.is_short_of_room
+    }
+
     pub(crate) fn sweep_after_decisions(&mut self, leading: &mut Leading<'_>) {
-        let buckets = SWEEP_BUCKETS_PER_REQUEST * std::mem::take(&mut self.unswept) as usize;
-        leading.leader.forget(leading.context.state, leading.now, buckets);
+        if self.is_sweep_due() {
+            let buckets = SWEPT_PER_NEW_BUCKET * std::mem::take(&mut self.unswept) as usize;
+            self.is_short_of_room = false;
+            leading.leader.forget(leading.context.state, leading.now, buckets);
+        }
     }
 }

@@ -19,8 +19,9 @@ use parking_lot::Mutex;
 
 use super::*;
 use tollgate_limiter::{
-    AcquireOrigin, Algorithm, BucketStatus, Budget, Calendar, CalendarUnit, ClockReading, Consistency, Key,
-    LeaderOptions, Limit, LimitId, LimitName, Limits, OnUnavailable, Pace, Quota, SettlementId, TenantId,
+    AcquireOrigin, Algorithm, ArrivalWitness, BucketId, BucketStatus, Budget, Calendar, CalendarUnit, ClockReading,
+    Consistency, Credit, Key, LeaderOptions, Limit, LimitId, LimitName, Limits, OnUnavailable, Pace, Quota, Receipt,
+    Settled, Settlement, SettlementId, TenantId,
 };
 
 type Output = Result<String, Box<dyn Error>>;
@@ -176,7 +177,9 @@ impl Script {
             usable_ns: 0,
         };
         let origin = AcquireOrigin { base: None, tenant: arguments.take_key("tenant").map(TenantId::of) };
-        let lasting = arguments.take_key("lasting").map(str::parse).transpose()?;
+        let also =
+            arguments.take_key("also").map(|name| self.limits.get(name).map(|(id, _)| id).ok_or("no such limit"));
+        let also = also.transpose()?;
         let times = arguments.take_key("times").unwrap_or("1").parse()?;
         arguments.reject_next()?;
 
@@ -185,9 +188,13 @@ impl Script {
         for number in 0..times {
             let key = if flags.contains(&"spread") { spread(bucket.key.bits() + number) } else { bucket.key };
             let acquire = Acquire { bucket: BucketId::new(bucket.limit, key), ..acquire };
-            let request = match lasting {
-                Some(most) => ShardRequest::AcquirePart(acquire, origin, most),
-                None if flags.contains(&"probe") => ShardRequest::Probe(acquire, origin),
+            let part = |limit| {
+                let acquire = Acquire { bucket: BucketId::new(limit, key), ..acquire };
+                RequestPart { acquire, origin, is_shadow: flags.contains(&"shadow") && Some(limit) == also }
+            };
+            let request = match also {
+                Some(second) => ShardRequest::AcquireAll(vec![part(bucket.limit), part(second)]),
+                None if flags.contains(&"check") => ShardRequest::Check(acquire, origin),
                 None if origin.tenant.is_some() => ShardRequest::AcquireFrom(acquire, origin),
                 None => ShardRequest::Acquire(acquire),
             };
@@ -476,6 +483,9 @@ fn span(span_ns: i64) -> String {
 
 fn response_text(response: &ShardResponse) -> String {
     match response {
+        ShardResponse::AcquiredAll(answers) => {
+            format!("[{}]", answers.iter().map(|answer| outcome_text(&answer.outcome)).collect::<Vec<_>>().join("; "))
+        }
         ShardResponse::Acquired(answer) => {
             let text = outcome_text(&answer.outcome);
             answer.held.map_or(text.clone(), |held| format!("{text}, held as {}", held.id.number))

@@ -15,3 +15,8 @@ pub trait Waiter {
         matches!(self.requester(), Requester::Remote { .. })
     }
 }
+
+/// Returns whether a waiter belongs to the requester that has cancelled.
+pub(crate) fn has_departed(waiter: &impl Waiter, departed: Requester) -> bool {
+    waiter.requester() == departed && (waiter.is_remote() || waiter.is_gone())
+}

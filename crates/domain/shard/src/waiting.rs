@@ -1,8 +1,8 @@
-//! Tracks all acquire requests that wait in a shard.
+//! Tracks the acquire requests of a shard that are not decided yet.
 
 use std::collections::BTreeSet;
 
-use crate::awaited_grants::AwaitedGrants;
+use crate::commit_wait::Timeouts;
 use crate::hold_waiters::HoldWaiters;
 use crate::pending::Pending;
 use crate::queues::{Place, Queues};
@@ -10,95 +10,70 @@ use crate::request::Requester;
 use crate::waiter::Waiter;
 use tollgate_limiter::{BucketId, Planted, ShardTime};
 
-/// Debug builds verify the totals of awaited grants for up to this many requests.
-const MAX_COMPARED: usize = 64;
-
-/// The requests of a shard that wait: for a grant, for their turn, or for the outcome of holds.
+/// The undecided requests of a shard. They wait for their turn, for the outcome of holds, or for a change to commit.
 #[derive(Debug)]
 pub(crate) struct WaitingRequests<W> {
-    /// Requests that wait for a grant, in arrival order.
-    for_grant: Vec<Pending<W>>,
-    /// The sums of `for_grant`, by bucket.
-    pub(crate) grants: AwaitedGrants,
     pub(crate) queues: Queues<Pending<W>>,
     pub(crate) for_holds: HoldWaiters<W>,
+    /// Requests whose limit or bucket is about to change, in arrival order. They are behind their bucket's queue.
+    for_change: Vec<Pending<W>>,
+    /// The buckets of `for_change`, and those whose queue waits for a change.
+    changing: BTreeSet<BucketId>,
 }
 
 impl<W> Default for WaitingRequests<W> {
     fn default() -> Self {
-        Self {
-            for_grant: Vec::new(),
-            grants: AwaitedGrants::default(),
-            queues: Queues::default(),
-            for_holds: HoldWaiters::default(),
-        }
+        let (queues, for_holds) = (Queues::default(), HoldWaiters::default());
+        Self { queues, for_holds, for_change: Vec::new(), changing: BTreeSet::new() }
     }
 }
 
 impl<W: Waiter> WaitingRequests<W> {
-    /// Returns a new request's position, behind all requests that wait at its bucket for a turn, a grant or holds.
-    pub(crate) fn next_place(&self, pending: &Pending<W>) -> Place {
-        let bucket = pending.acquire.bucket;
-        let queued = self.queues.next_place(bucket);
-        if pending.is_look() {
-            return queued;
-        }
-        self.grants.place_of(pending).behind_all(queued).behind_all(self.for_holds.next_place(bucket))
-    }
-
-    /// Returns whether a new request is behind others that wait for their turn or for holds.
-    pub(crate) fn has_queue_ahead_of(&self, pending: &Pending<W>) -> bool {
-        let bucket = pending.acquire.bucket;
-        self.queues.next_place(bucket) != Place::HEAD
-            || !pending.is_look() && self.for_holds.next_place(bucket).units > 0
-    }
-
-    /// Units that will be held once their grant commits, plus the units requested by hold waiters.
-    pub(crate) fn uncertain_units(&self, bucket: BucketId) -> u64 {
-        self.grants.units_to_hold(bucket).saturating_add(self.for_holds.next_place(bucket).units)
-    }
-
-    /// Returns whether no request waits at a bucket.
+    /// Returns whether a new request at a bucket would overtake no other.
     #[inline]
     pub(crate) fn is_empty_at(&self, bucket: BucketId) -> bool {
         let is_queued = self.queues.next_place(bucket) != Place::HEAD && !Planted::DirectOvertakes.is_made();
-        !is_queued && !self.grants.is_waiting(bucket) && self.for_holds.is_empty_at(bucket)
+        !is_queued && !self.is_changing(bucket)
     }
 
-    /// Queues a request for the next grant.
-    pub(crate) fn wait_for_grant(&mut self, pending: Pending<W>) {
-        debug_assert!(pending.grant_until.is_some(), "the wait for a grant has a deadline");
-        self.grants.add(&pending);
-        self.for_grant.push(pending);
+    /// Returns whether requests wait for a change of the bucket.
+    #[inline]
+    pub(crate) fn is_changing(&self, bucket: BucketId) -> bool {
+        self.changing.contains(&bucket)
     }
 
-    /// True if a request waits for a grant.
-    pub(crate) fn awaits_grants(&self) -> bool {
-        !self.for_grant.is_empty()
+    /// Returns whether requests wait for a change of any bucket.
+    pub(crate) fn is_any_changing(&self) -> bool {
+        !self.changing.is_empty()
     }
 
-    /// Applies [`Pending::extend_grant_wait`] after a commit.
-    pub(crate) fn extend_grant_waits(&mut self, until: ShardTime) {
-        self.for_grant.iter_mut().for_each(|pending| pending.extend_grant_wait(until));
+    /// Makes later requests at a bucket wait until [`WaitingRequests::take_for_change`].
+    pub(crate) fn note_changing(&mut self, bucket: BucketId) {
+        self.changing.insert(bucket);
     }
 
-    /// Takes all requests that wait for a grant, in order.
-    pub(crate) fn take_for_grant(&mut self) -> Vec<Pending<W>> {
-        self.grants = AwaitedGrants::default();
-        std::mem::take(&mut self.for_grant)
+    /// Queues a request until the next commit.
+    pub(crate) fn wait_for_change(&mut self, pending: Pending<W>) {
+        debug_assert!(pending.change_wait.is_some(), "the wait for a change has a timeout");
+        self.note_changing(pending.acquire.bucket);
+        self.for_change.push(pending);
     }
 
-    /// Takes the requests whose wait for a grant has timed out.
-    pub(crate) fn take_overdue(&mut self, now: ShardTime) -> Vec<Pending<W>> {
-        self.take_of_grants(|pending| pending.grant_until.is_some_and(|until| until <= now))
+    /// Takes all requests that wait for a change, in order, and wakes the queues ahead of them.
+    pub(crate) fn take_for_change(&mut self, now: ShardTime) -> Vec<Pending<W>> {
+        std::mem::take(&mut self.changing).into_iter().for_each(|bucket| self.queues.wake(bucket, now));
+        std::mem::take(&mut self.for_change)
     }
 
-    fn take_of_grants(&mut self, mut is_taken: impl FnMut(&Pending<W>) -> bool) -> Vec<Pending<W>> {
-        let taken: Vec<_> = self.for_grant.extract_if(.., |pending| is_taken(pending)).collect();
-        if !taken.is_empty() {
-            self.grants = AwaitedGrants::of(&self.for_grant);
-        }
-        taken
+    /// Applies [`CommitWait::restart`](crate::commit_wait::CommitWait::restart) after a commit.
+    pub(crate) fn restart_waits(&mut self, timeouts: Timeouts) {
+        self.for_change.iter_mut().flat_map(|pending| &mut pending.change_wait).for_each(|wait| wait.restart(timeouts));
+    }
+
+    /// Takes the requests whose wait for a change has timed out.
+    pub(crate) fn take_overdue(&mut self, timeouts: Timeouts) -> Vec<Pending<W>> {
+        let is_overdue = |pending: &mut Pending<W>| pending.change_wait.is_some_and(|wait| wait.is_overdue(timeouts));
+        self.for_change.extract_if(.., is_overdue).collect()
     }
 
     /// Takes a bucket's cancelled requests.
@@ -108,9 +83,10 @@ impl<W: Waiter> WaitingRequests<W> {
         has_departed: impl Fn(&Pending<W>) -> bool,
     ) -> Vec<Pending<W>> {
         let mut departed = self.queues.take_departed(bucket, &has_departed);
-        departed.extend(self.for_holds.take_departed(bucket, &has_departed));
-        if self.grants.is_waiting(bucket) {
-            departed.extend(self.take_of_grants(|pending| pending.acquire.bucket == bucket && has_departed(pending)));
+        departed.extend(self.for_holds.take_at(bucket, &has_departed));
+        if self.is_changing(bucket) {
+            let is_taken = |pending: &mut Pending<W>| pending.acquire.bucket == bucket && has_departed(pending);
+            departed.extend(self.for_change.extract_if(.., is_taken));
         }
         departed
     }
@@ -118,14 +94,14 @@ impl<W: Waiter> WaitingRequests<W> {
     /// The request of this requester that waits at a bucket.
     pub(crate) fn find(&mut self, bucket: BucketId, requester: Requester) -> Option<&mut Pending<W>> {
         let queued = self.queues.requests_mut(bucket).chain(self.for_holds.requests_mut(bucket));
-        queued.chain(&mut self.for_grant).find(|pending| pending.waiter.requester() == requester)
+        queued.chain(&mut self.for_change).find(|pending| pending.waiter.requester() == requester)
     }
 
     /// Counts a tick for every request, and returns the buckets that have waiters.
     pub(crate) fn tick(&mut self) -> BTreeSet<BucketId> {
-        let for_grant = self.for_grant.iter().map(|pending| pending.acquire.bucket);
-        let buckets: BTreeSet<_> = for_grant.chain(self.queues.buckets()).chain(self.for_holds.buckets()).collect();
-        self.for_grant.iter_mut().for_each(Pending::tick);
+        let changing = self.changing.iter().copied();
+        let buckets: BTreeSet<_> = changing.chain(self.queues.buckets()).chain(self.for_holds.buckets()).collect();
+        self.for_change.iter_mut().for_each(Pending::tick);
         for bucket in &buckets {
             self.queues.requests_mut(*bucket).chain(self.for_holds.requests_mut(*bucket)).for_each(Pending::tick);
         }
@@ -144,41 +120,24 @@ impl<W: Waiter> WaitingRequests<W> {
         self.for_holds.wake_all();
     }
 
-    /// Wakes a bucket's waiters after a request ahead of them was decided.
-    pub(crate) fn wake_behind(&mut self, bucket: BucketId, now: ShardTime) {
-        self.for_holds.wake(bucket);
-
-        // While nothing can be proposed, each step decides the grant waiters again, so waking their queue would spin.
-        if !self.grants.is_waiting(bucket) {
-            self.queues.wake(bucket, now);
-        }
-    }
-
     /// The earliest deadline or turn.
-    pub(crate) fn next_wake(&self) -> Option<ShardTime> {
-        let grants = self.for_grant.iter().filter_map(|pending| pending.grant_until);
-        grants.chain(self.for_holds.next_end()).chain(self.queues.next_turn()).min()
+    pub(crate) fn next_wake(&self, timeouts: Timeouts) -> Option<ShardTime> {
+        let changes = self.for_change.iter().filter_map(|pending| Some(pending.change_wait?.next_check(timeouts)));
+        changes.chain(self.for_holds.next_end()).chain(self.queues.next_turn()).min()
     }
 
-    /// Takes all requests that wait for a grant or for holds to end.
-    pub(crate) fn take_undecided(&mut self) -> Vec<Pending<W>> {
-        let mut undecided = self.take_for_grant();
-        undecided.extend(self.for_holds.take_all());
-        undecided
+    /// Takes all requests that wait for a change or for holds to end.
+    pub(crate) fn take_unqueued(&mut self) -> Vec<Pending<W>> {
+        self.changing.clear();
+        let mut unqueued = std::mem::take(&mut self.for_change);
+        unqueued.extend(self.for_holds.take_if(|_| true));
+        unqueued
     }
 
     /// Takes all waiting requests.
     pub(crate) fn take_all(&mut self) -> Vec<Pending<W>> {
-        let mut all = self.take_undecided();
+        let mut all = self.take_unqueued();
         all.extend(std::mem::take(&mut self.queues).into_requests());
         all
-    }
-
-    /// Asserts in debug builds that the totals match the waiting requests.
-    pub(crate) fn assert_consistent(&self) {
-        debug_assert!(
-            self.for_grant.len() > MAX_COMPARED || self.grants == AwaitedGrants::of(&self.for_grant),
-            "the totals of awaited grants do not match the waiting requests"
-        );
     }
 }

@@ -24,6 +24,11 @@ impl Arrivals {
         self.whole.get(key).copied()
     }
 
+    /// Returns whether the bucket's arrival time has a fraction of a nanosecond.
+    pub(super) fn is_rounded(&self, key: Key) -> bool {
+        !self.earlier.is_empty() && self.earlier.get(key).is_some()
+    }
+
     /// Returns the bucket's exact arrival time, for a pace whose interval is a whole number of nanoseconds.
     #[inline]
     pub(super) fn get_whole_mut(&mut self, key: Key) -> Option<&mut ShardTime> {
@@ -87,12 +92,14 @@ impl Arrivals {
         self.whole.iter().map(|(key, whole)| (key, *whole))
     }
 
-    /// Scans about `keys` buckets and evicts those for which `forget` returns true, given the rounded-up arrival time.
-    pub(super) fn sweep(&mut self, keys: usize, mut forget: impl FnMut(Key, ShardTime) -> bool) {
+    /// Scans about `keys` buckets and evicts those for which `forget` returns true, given the rounded-up arrival time
+    /// and whether it was rounded.
+    pub(super) fn sweep(&mut self, keys: usize, mut forget: impl FnMut(Key, ShardTime, bool) -> bool) {
         let earlier = &mut self.earlier;
         self.whole.sweep(keys, |key, whole| {
-            let is_forgotten = forget(key, *whole);
-            if is_forgotten && !earlier.is_empty() {
+            let is_rounded = !earlier.is_empty() && earlier.get(key).is_some();
+            let is_forgotten = forget(key, *whole, is_rounded);
+            if is_forgotten && is_rounded {
                 earlier.remove(key);
             }
             is_forgotten

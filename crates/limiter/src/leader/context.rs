@@ -21,7 +21,7 @@ pub struct AcquireOrigin {
     pub tenant: Option<TenantId>,
 }
 
-/// Selects the side effects of a decision.
+/// Selects the side effects of a decision. [`Leader::charge`](crate::Leader::charge) needs no grant in any mode.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum DecisionMode {
     /// Takes the units. If they are not granted yet, requests the grant.
@@ -44,12 +44,24 @@ impl DecisionMode {
     }
 }
 
+/// What happens to a request that fits its limit but exceeds the committed grants.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) enum Shortfall {
+    /// It is charged, and its response waits for the commit.
+    Charge,
+    /// It gets [`Decision::Wait`]. Only [`Leader::decide_in`](crate::Leader::decide_in) offers this.
+    Wait,
+}
+
 /// The request and the leader state that one decision uses.
 pub(super) struct DecisionContext<'a> {
     pub(super) now: ShardTime,
     pub(super) ask: &'a AcquireInput,
     pub(super) origin: AcquireOrigin,
     pub(super) mode: DecisionMode,
+    pub(super) shortfall: Shortfall,
+    /// Set if the admission exceeds the committed grants.
+    pub(super) awaits_commit: bool,
     pub(super) owners: &'a mut Owners,
     pub(super) horizon: ShardTime,
     pub(super) leadership: u64,
@@ -139,6 +151,17 @@ impl DecisionContext<'_> {
         true
     }
 
+    /// Lets a request spend beyond the committed grants, if the next entry has capacity for its usage.
+    pub(super) fn draw_on_next_entry(&mut self, is_new: bool) -> bool {
+        let has_room = self.wanted.has_room() || self.mode == DecisionMode::Checked;
+        self.awaits_commit = self.shortfall == Shortfall::Charge && has_room;
+        if self.awaits_commit && self.takes() {
+            self.note_load();
+            self.wanted.commit_charge(self.ask.bucket, is_new);
+        }
+        self.awaits_commit
+    }
+
     /// Counts a new bucket against the budget.
     pub(super) fn claim_room(&mut self) {
         let budget = &self.options.budget;
@@ -155,7 +178,7 @@ impl DecisionContext<'_> {
     /// waits for its turn, but adds no units to the grant.
     pub(super) fn wait_for_grant(&mut self, is_new: bool, fits: impl Fn(u64) -> bool) -> Decision {
         debug_assert!(self.needs_grant() && self.ask.cost > 0, "{:?} needs no grant", self.ask);
-        if self.mode != DecisionMode::MayWait {
+        if self.mode != DecisionMode::MayWait || self.shortfall == Shortfall::Charge {
             return Decision::Wait(None);
         }
         let bucket = self.ask.bucket;

@@ -90,7 +90,8 @@ impl Counter {
         let Some(Count { until, .. }) = next else { return present.map(|grant| SliceGrant { units: 0, ..grant }) };
 
         let spent = count.map_or(0, |count| count.units);
-        let spare = self.spare(spent, commit_ns).min(bucket.headroom.most);
+        let earlier = spent.saturating_sub(want.is_some_and(|want| want.is_charged).into());
+        let spare = self.spare(earlier, commit_ns).min(bucket.headroom.most);
         let units = spent + demand.saturating_add(spare).min(self.free(spent));
         if want.is_none() {
             return present.filter(|grant| units < grant.units).map(|grant| SliceGrant { units, ..grant });
@@ -161,7 +162,7 @@ impl DecisionContext<'_> {
         }
 
         let after = counter.hit(before, cost, now, has_deposed);
-        if !self.draw_on_counter(counter, after) {
+        if !self.draw_on_counter(counter, after) && !self.draw_on_next_entry(is_new) {
             return self.wait_for_grant(is_new, |units| units <= status.remaining);
         }
         if !self.takes() {

@@ -49,7 +49,6 @@ impl DecisionContext<'_> {
             return self.admitted(self.paced_status(pace, passing, arrival, 0), 0, SpentAt::Nothing);
         }
 
-        // Units must be granted before they are spent.
         let end = pace.end(arrival, self.last_use(pace), self.ask.cost);
         let ceiling = *ceiling;
         let is_new = known.is_none() && ceiling.is_none();
@@ -62,7 +61,8 @@ impl DecisionContext<'_> {
 
         // The request must also fit if the withheld refunds never commit.
         let withheld = self.withheld(None).filter(|ticks| *ticks == 0 || pace.wait_ns(end + ticks, now) == 0);
-        if !withheld.is_some_and(|ticks| self.draw_on_grant(pace, pace.at(end + ticks), ceiling, is_new)) {
+        let is_granted = withheld.is_some_and(|ticks| self.draw_on_grant(pace, pace.at(end + ticks), ceiling, is_new));
+        if !is_granted && !self.draw_on_next_entry(is_new) {
             let last_use = self.last_use(pace);
             let fits = |units| pace.wait_ns(pace.end(arrival, last_use, units), now) == 0;
             return self.wait_for_grant(is_new, fits);
@@ -210,8 +210,10 @@ impl DecisionContext<'_> {
 }
 
 /// Returns whether a bucket can be evicted without loss, because it is full or has spent exactly its grants.
-pub(super) fn is_spare(arrival: ShardTime, start: ShardTime, now: ShardTime) -> bool {
-    arrival.max(start) <= now || arrival == start
+///
+/// Grants are whole nanoseconds, so they cannot describe an arrival time that `is_rounded`.
+pub(super) fn is_spare(arrival: ShardTime, is_rounded: bool, start: ShardTime, now: ShardTime) -> bool {
+    arrival.max(start) <= now || arrival == start && !is_rounded
 }
 
 /// Returns whether a bucket that has spent up to `end` needs no grant yet: the horizon covers its next unit, and half of the
@@ -252,7 +254,7 @@ fn units_a_grant(pace: Pace, arrival: Ticks, options: &LeaderOptions, now: Shard
 
 /// Returns whether a unit refills within the horizon's lead. For slower buckets, saving memory outweighs saving a
 /// commit.
-fn uses_horizon(pace: Pace, options: &LeaderOptions) -> bool {
+pub(super) fn uses_horizon(pace: Pace, options: &LeaderOptions) -> bool {
     pace.interval_ns() <= options.horizon_lead_ns
 }
 

@@ -37,6 +37,8 @@ pub(super) struct PendingGrants {
     buckets: FxHashMap<BucketId, Want>,
     /// True if a request waits for a grant in `buckets`.
     is_request_waiting: bool,
+    /// True if a response waits for the next entry, because its request was charged beyond the grants.
+    has_charges: bool,
     /// True if a settlement waits for a debt in `buckets` to commit.
     is_debt_waiting: bool,
     /// Nanoseconds after the last log entry at which the most urgent grant is due.
@@ -53,7 +55,7 @@ pub(super) struct PendingGrants {
     take_next: BucketId,
     /// Buckets with a grant in flight, sorted.
     buckets_in_flight: Vec<BucketId>,
-    /// In-flight buckets whose grant covers only their usage. The commit makes them evictable.
+    /// In-flight buckets whose grant may cover only their usage. The commit makes them evictable.
     usage_in_flight: Vec<BucketId>,
     /// Buckets with a reset in flight.
     resets_in_flight: Vec<BucketId>,
@@ -73,7 +75,7 @@ pub(super) struct PendingGrants {
     /// Number of new buckets per limit with a requested grant, and with a grant in flight.
     new_buckets: BTreeMap<LimitId, usize>,
     new_buckets_in_flight: BTreeMap<LimitId, usize>,
-    /// Number of new buckets that have spent from an allowance. Like those in flight, they are in the leader's table.
+    /// Number of new buckets that have spent beyond their grants. Like those in flight, they are in the leader's table.
     new_buckets_behind: BTreeMap<LimitId, usize>,
 }
 
@@ -96,7 +98,9 @@ pub(super) struct Want {
     pub(super) next_slice: bool,
     /// True if a settlement overdrew the bucket or refunded a durable receipt. Its log entry must carry the usage.
     pub(super) is_in_debt: bool,
-    /// True if the bucket has spent from an allowance, so the next log entry must carry its usage.
+    /// True if a response waits for the bucket's usage to commit.
+    pub(super) is_charged: bool,
+    /// True if the bucket has spent beyond its grants, so the next log entry must carry its usage.
     pub(super) is_behind: bool,
     /// True if the grant needs to cover only the usage from the allowance.
     pub(super) is_only_behind: bool,
@@ -109,6 +113,7 @@ impl PendingGrants {
             serial: 0,
             buckets: FxHashMap::default(),
             is_request_waiting: false,
+            has_charges: false,
             is_debt_waiting: false,
             patience_ns: i64::MAX,
             is_jittered: false,
@@ -163,6 +168,21 @@ impl PendingGrants {
         }
     }
 
+    /// Queues the usage of a request whose response waits for the next entry. `is_new` marks a newly created bucket.
+    pub(super) fn commit_charge(&mut self, bucket: BucketId, is_new: bool) {
+        let want = self.want(bucket, 0);
+        (want.is_behind, want.is_charged) = (true, true);
+        self.has_charges = true;
+        if is_new {
+            *self.new_buckets_behind.entry(bucket.limit).or_default() += 1;
+        }
+    }
+
+    /// Returns whether a response waits for the next entry.
+    pub(super) fn has_charges(&self) -> bool {
+        self.has_charges
+    }
+
     /// Requests an advance grant that can be delayed by up to `patience_ns`.
     pub(super) fn ask_within(&mut self, bucket: BucketId, patience_ns: i64) {
         self.want(bucket, patience_ns);
@@ -173,6 +193,8 @@ impl PendingGrants {
     pub(super) fn is_urgent(&self) -> bool {
         let is_trimming = self.trims.len() >= TRIMS_WORTH_AN_ENTRY;
         self.is_request_waiting
+            || self.has_charges
+            || !self.has_room()
             || self.is_debt_waiting
             || is_trimming
             || !self.unused.is_empty()
@@ -181,7 +203,10 @@ impl PendingGrants {
 
     /// True if the next entry holds settlements, and nothing that a request waits for.
     pub(super) fn is_for_settlements(&self) -> bool {
-        !self.grants.settled.is_empty() && !self.is_request_waiting && self.grants.holds_only_settlements()
+        !self.grants.settled.is_empty()
+            && !self.is_request_waiting
+            && !self.has_charges
+            && self.grants.holds_only_settlements()
     }
 
     /// Returns whether a grant for the bucket is queued.
@@ -393,8 +418,16 @@ impl PendingGrants {
             Some(permit.id) <= newest
                 && known.iter().any(|known| known.id == permit.id && (known.expires > now || known == permit))
         };
-        let unknown = pending.iter().filter(|permit| !stands(permit));
+        let released = self.released(bucket);
+        let unknown = pending.iter().filter(|permit| !stands(permit) && !released.contains(&permit.id));
         unknown.fold(0, |sum, permit| sum.saturating_add(permit.units))
+    }
+
+    /// Returns the bucket's permits whose release is not committed yet. They count as free, because no permit that
+    /// takes their place can commit before the release.
+    pub(super) fn released(&self, bucket: BucketId) -> BTreeSet<PermitId> {
+        let all = self.grants.released.iter().chain(&self.releases_in_flight);
+        all.filter(|(other, _)| *other == bucket).map(|(_, permit)| *permit).collect()
     }
 
     /// Returns the units of an outstanding or pending permit, or 0 if it has expired or was released.
@@ -478,12 +511,15 @@ impl PendingGrants {
             *self.new_buckets_in_flight.entry(limit).or_default() += count;
         }
         self.patience_ns = if self.buckets.is_empty() { i64::MAX } else { 0 };
-        self.is_jittered = false;
+        (self.is_jittered, self.has_charges) = (false, false);
         self.is_request_waiting &= !self.buckets.is_empty();
         self.is_debt_waiting &= !self.buckets.is_empty();
         self.buckets_in_flight = taken.iter().map(|(bucket, _)| *bucket).collect();
-        self.usage_in_flight =
-            taken.iter().filter(|(_, want)| want.is_only_behind).map(|(bucket, _)| *bucket).collect();
+        self.usage_in_flight = taken
+            .iter()
+            .filter(|(_, want)| want.is_only_behind || want.is_charged)
+            .map(|(bucket, _)| *bucket)
+            .collect();
         taken
     }
 

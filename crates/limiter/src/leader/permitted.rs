@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use super::Leader;
-use super::context::DecisionContext;
+use super::context::{DecisionContext, Shortfall};
 use crate::permits::{Permit, reset_ns, units_out, wait_ns};
 use crate::{BucketStatus, Decision, PermitId, Planted, Receipt, Refusal, ShardTime, SpentAt, State};
 
@@ -26,31 +26,43 @@ impl DecisionContext<'_> {
             return Decision::Denied(self.permit_standing(capacity, ttl_ns, wait_ns));
         }
 
-        if self.ask.cost == 0 {
+        if self.only_reads() {
             return self.admitted(self.permit_standing(capacity, ttl_ns, 0), 0, SpentAt::Nothing);
         }
 
-        if taken == 0 {
-            if !self.options.budget.has_room(self.origin.tenant) {
-                return Decision::Refused(Refusal::NoRoom);
-            }
+        let is_new = taken == 0 && self.granted.permits(self.ask.bucket.key).is_empty();
+        if !self.has_room(is_new) {
+            return Decision::Refused(Refusal::NoRoom);
+        }
 
+        self.awaits_commit = self.needs_grant() && self.shortfall == Shortfall::Charge;
+        if !self.takes() {
+            return self.admitted(self.permit_standing(capacity, ttl_ns, 0), 0, SpentAt::Nothing);
+        }
+
+        if is_new {
             self.claim_room();
             self.wanted.count_new_bucket(self.ask.bucket.limit);
         }
 
         let lasts_ns = self.ask.ttl_ns.map_or(ttl_ns, |asked_ns| asked_ns.min(ttl_ns));
         let permit = self.wanted.permit(self.ask.bucket, units, self.now.plus(lasts_ns), self.ask.claim);
-        if self.needs_grant() { Decision::Wait(Some(permit)) } else { self.permitted(capacity, ttl_ns, permit) }
+        if self.needs_grant() && !self.awaits_commit {
+            Decision::Wait(Some(permit))
+        } else {
+            self.permitted(capacity, ttl_ns, permit)
+        }
     }
 
-    /// The committed permits of the bucket, and those from before an upgrade.
+    /// The committed permits of the bucket that are not released, and those from before an upgrade.
     fn counted_permits(&self) -> Cow<'_, [Permit]> {
         let own = self.granted.permits(self.ask.bucket.key);
-        match self.origin.base.map(|base| self.granted.permits(base)) {
-            None | Some([]) => own.into(),
-            Some(inherited) => [own, inherited].concat().into(),
+        let inherited = self.origin.base.map_or(&[][..], |base| self.granted.permits(base));
+        let released = self.wanted.released(self.ask.bucket);
+        if inherited.is_empty() && released.is_empty() {
+            return own.into();
         }
+        own.iter().filter(|permit| !released.contains(&permit.id)).chain(inherited).copied().collect()
     }
 
     fn is_out(&self, permit: PermitId) -> bool {

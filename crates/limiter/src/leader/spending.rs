@@ -264,11 +264,11 @@ impl Spending {
                 let Some(pace) = algorithm.pace() else { return trimmable };
 
                 // A bucket that has spent exactly its grants needs no table entry.
-                arrivals.sweep(keys, |key, arrival| {
+                arrivals.sweep(keys, |key, arrival, is_rounded| {
                     if is_pinned(key) {
                         return false;
                     }
-                    let is_spare = paced::is_spare(arrival, granted.start(key), now);
+                    let is_spare = paced::is_spare(arrival, is_rounded, granted.start(key), now);
                     if !is_spare && is_trimmable(pace, arrival, granted, key, options) {
                         trimmable.push(key);
                     }
@@ -336,7 +336,8 @@ impl Spending {
         match self {
             Self::Paced(_, arrivals, _) => {
                 // The replicated state implies the usage of a bucket that has spent all its grants.
-                if arrivals.rounded_up(key).is_some_and(|arrival| paced::is_spare(arrival, granted.start(key), now)) {
+                let is_spare = |arrival| paced::is_spare(arrival, arrivals.is_rounded(key), granted.start(key), now);
+                if arrivals.rounded_up(key).is_some_and(is_spare) {
                     arrivals.remove(key);
                 }
             }
@@ -367,7 +368,9 @@ impl Spending {
                 let known = arrivals.get(pace, id.key);
                 let arrival = known.unwrap_or_else(|| pace.ticks(granted.start(id.key)));
                 let right = bucket.ceiling().unwrap_or(ShardTime::MIN).max(covered);
-                let ceiling = if want.is_only_behind {
+                // A slow bucket that has spent exactly its grant needs no entry in the leader's memory.
+                let is_slow = want.is_charged && want.units == 0 && !paced::uses_horizon(pace, options);
+                let ceiling = if want.is_only_behind || is_slow {
                     pace.at(arrival)
                 } else {
                     paced::with_headroom(pace, arrival, (want.units, want.usable_ns), bucket.headroom, options, now)

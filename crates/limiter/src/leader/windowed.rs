@@ -58,7 +58,7 @@ impl DecisionContext<'_> {
 
         // Units come from the current slice's grant, and must be used before that slice ends.
         let slice = rule.slice(now);
-        if !self.draw_on_slice(rule, slice, used, is_new) {
+        if !self.draw_on_slice(rule, slice, used, is_new) && !self.draw_on_next_entry(is_new) {
             return self.wait_for_grant(is_new, |units| used.units().saturating_add(units) <= rule.quota().units());
         }
 
@@ -218,7 +218,7 @@ pub(super) fn slices_for(
         WindowRule::Sliding(_) => units_granted(granted, present.end).max(early).max(demand_from(present.end)),
         WindowRule::Fixed(..) | WindowRule::Counter(..) => 0,
     };
-    let spare = (chunk - u64::from(want.units > 0)).min(most.saturating_sub(in_next));
+    let spare = (chunk - u64::from(want.units > 0 || want.is_charged)).min(most.saturating_sub(in_next));
 
     // Past slices get their exact usage. Future slices get the units that may be decided in them.
     let past = exact_slices(rule, used, granted).into_iter().filter(|slice| slice.start < present.start);

@@ -134,7 +134,9 @@ fn a_crash_costs_at_most_a_tenth_of_the_bound_and_the_slack() {
 #[test]
 fn a_deposed_leader_and_its_successor_share_one_bound() {
     for expiry in EXPIRIES {
-        let (mut shard, algorithm) = (shard(), counter(100, 1, expiry));
+        // One window must span the whole test.
+        let seconds = if expiry == Expiry::FromFirstHit { 3 } else { 1 };
+        let (mut shard, algorithm) = (shard(), counter(100, seconds, expiry));
         let mut admitted = hit(&mut shard, algorithm, 20).0 + hit(&mut shard, algorithm, 20).0;
         let mut deposed = std::mem::replace(&mut shard.leader, Leader::new(0, shard.options.clone()));
         let stale = shard.state.clone();

@@ -35,7 +35,11 @@ fn a_handover_that_is_cut_short_never_keeps_a_settlement_without_its_debt() {
         let mut shard = Shard::of(algorithm, at(SECOND));
         let settlement = settlement(&mut shard, 2, 9);
         for bucket in 1..20 {
-            assert!(shard.acquire(key(bucket), 1).is_ok());
+            // The refund leaves a grant for the handover to lower.
+            let (Decision::Admitted(_, receipt), _) = shard.decide(AcquireInput { cost: 2, ..ask(key(bucket)) }) else {
+                panic!("the bucket is whole")
+            };
+            assert_eq!(shard.leader.give_back(&shard.state, shard.now, &receipt, 1), 1);
         }
         let settled = shard.leader.settle(&shard.state, shard.now, &settlement);
         assert_eq!(settled, Ok(Settled { returned: 0, charged: 7 }));

@@ -3,8 +3,8 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tollgate_limiter::{
-    AcquireInput, Algorithm, Applied, BucketId, BucketStatus, Budget, ClockReading, Command, Consistency, Decision,
-    Key, Leader, LeaderOptions, LimitId, LimitSpec, ShardTime, Stamp, State,
+    AcquireInput, AcquireOrigin, Algorithm, Applied, BucketId, BucketStatus, Budget, ClockReading, Command,
+    Consistency, Decision, DecisionMode, Key, Leader, LeaderOptions, LimitId, LimitSpec, ShardTime, Stamp, State,
 };
 
 fn encoding() -> impl bincode::config::Config {
@@ -124,14 +124,15 @@ impl Shard {
     }
 
     /// Decides, waiting for as many commits as it takes; returns the number of commits, too.
-    pub(crate) fn decide(&mut self, mut ask: AcquireInput) -> (Decision, usize) {
+    pub(crate) fn decide(&mut self, ask: AcquireInput) -> (Decision, usize) {
         for commits in 0..10 {
-            match self.leader.decide(&self.state, self.now, &ask) {
-                Decision::Wait(permit) => {
-                    ask.permit = permit.or(ask.permit);
-                    self.commit();
-                }
-                decision => return (decision, commits),
+            let charge =
+                self.leader.charge(DecisionMode::MayWait, &self.state, self.now, &ask, AcquireOrigin::default());
+            if matches!(charge.decision, Decision::Wait(_)) {
+                self.commit();
+            } else {
+                assert!(!charge.awaits_commit || self.commit(), "no entry follows the charge of {ask:?}");
+                return (charge.decision, commits + usize::from(charge.awaits_commit));
             }
         }
         panic!("{ask:?} still waits after ten commits");

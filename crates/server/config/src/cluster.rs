@@ -75,8 +75,8 @@ pub struct Cluster {
     #[serde(deserialize_with = "duration::deserialize")]
     pub horizon_lead: Duration,
     /// Maximum time that a request waits for its shard's decision, `1ms` to `10s`. The request then gets 503, or
-    /// follows the limit's `on_unavailable` policy if the shard has lost its quorum. Default: 100 ms, plus 12 round trips
-    /// between regions.
+    /// follows the limit's `on_unavailable` policy if the shard has lost its quorum. Default: 100 ms, or 1 s while
+    /// a reachable quorum is slow to commit. Both grow by 12 round trips between regions.
     #[serde(deserialize_with = "duration::deserialize_some")]
     pub deadline: Option<Duration>,
     /// Longest round trip between two nodes, `0ms` to `250ms`. Timeouts and the default `deadline` grow with it.

@@ -145,7 +145,6 @@ pub(crate) fn refusal(error: &AcquireError) -> Problem {
         }
         AcquireError::TooManyMatches(_) => problem(StatusCode::UNPROCESSABLE_ENTITY, detail),
         AcquireError::NoRoom
-        | AcquireError::Contended
         | AcquireError::Overloaded(_)
         | AcquireError::Overdue
         | AcquireError::Unavailable

@@ -72,7 +72,6 @@ impl From<NotDecided> for CommandError {
             }
             NotDecided::Refused(
                 AcquireError::NoRoom
-                | AcquireError::Contended
                 | AcquireError::Overloaded(_)
                 | AcquireError::Overdue
                 | AcquireError::Unavailable

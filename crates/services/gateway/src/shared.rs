@@ -144,7 +144,7 @@ impl Gateway {
             let decisions: Vec<_> = requests.iter().map(|deferred| self.decide(deferred.request)).collect();
             let mut decided = tollgate_node::join_in_turns(decisions).await;
             let verdicts = decided.iter_mut().map(|(verdict, _)| verdict).collect();
-            self.node.router().refresh_permits(requests, verdicts, started.elapsed()).await;
+            self.node.router().refresh_permits(requests, verdicts, started).await;
             decided
         } else {
             self.node.router().route_many(requests).await.into_iter().map(|decided| (decided, None)).collect()

@@ -270,9 +270,7 @@ impl Caller {
         loop {
             match self.gateway.node().acquire(request).await {
                 Ok(verdict) => return Ok(verdict),
-                Err(AcquireError::Overdue | AcquireError::Contended | AcquireError::Unavailable)
-                    if Instant::now() < until =>
-                {
+                Err(AcquireError::Overdue | AcquireError::Unavailable) if Instant::now() < until => {
                     tokio::time::sleep(DECISION_PAUSE.mul_f64(self.entropy.chance())).await;
                 }
                 Err(error) => {

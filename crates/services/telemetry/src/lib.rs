@@ -263,9 +263,7 @@ impl Telemetry {
         let (outcome, is_failure) = match error {
             AcquireError::NeverFits { .. } | AcquireError::TooManyMatches(_) => (&self.outcomes.never_fits, false),
             AcquireError::NoRoom => (&self.outcomes.no_room, true),
-            AcquireError::Overloaded(_) | AcquireError::Overdue | AcquireError::Contended => {
-                (&self.outcomes.overloaded, true)
-            }
+            AcquireError::Overloaded(_) | AcquireError::Overdue => (&self.outcomes.overloaded, true),
             AcquireError::Unavailable | AcquireError::RegionPending | AcquireError::Stopping => {
                 (&self.outcomes.unavailable, true)
             }

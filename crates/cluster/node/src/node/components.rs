@@ -191,7 +191,6 @@ impl Components {
             relay,
             me,
             view: Arc::clone(&self.publisher.view),
-            slots: Arc::clone(&self.slots),
             inboxes: Arc::clone(&self.inboxes),
             routes: Arc::clone(&self.routes),
             quorums: Arc::clone(&self.quorums),

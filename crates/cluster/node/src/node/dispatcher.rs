@@ -11,7 +11,6 @@ use parking_lot::Mutex;
 use ractor::ActorRef;
 use serde::Serialize;
 use tokio::sync::oneshot;
-use tollgate_bucket_actor::ShardSlot;
 use tollgate_limiter::{BucketId, ShardId};
 use tollgate_metadata::change::ChangeFailure;
 use tollgate_metadata::view::View;
@@ -34,7 +33,7 @@ use tollgate_router::denial_cache::DenialCache;
 use tollgate_router::node_slices::NodeSlices;
 use tollgate_router::remote_caller::RemoteCaller;
 use tollgate_router::unreturned::Unreturned;
-use tollgate_shard::Answer;
+use tollgate_shard::{Answer, ShardResponse};
 use tollgate_transport::Handler;
 
 use crate::alerts::budget_holds::BudgetHolds;
@@ -79,7 +78,6 @@ pub(crate) struct LocalServices {
     pub(crate) cluster_name: tokio::sync::watch::Receiver<Option<String>>,
     /// One inbox per shard. Only those of locally led shards have an actor.
     pub(crate) inboxes: Arc<[Arc<Inbox>]>,
-    pub(crate) slots: Arc<[Arc<ShardSlot>]>,
     pub(crate) routes: Arc<Routes>,
     pub(crate) view: Arc<ArcSwap<View>>,
     pub(crate) quorums: Arc<QuorumWatch>,
@@ -290,10 +288,14 @@ impl RpcDispatcher {
         let (outbox, services) = (self.outboxes.to(from), self.services.get());
         if !answers.is_empty() {
             services.inspect(|services| services.quorums.answered(from));
-            outbox.answered(answers).iter().for_each(|unwanted| self.give_back(&outbox, unwanted));
+            outbox
+                .answered(answers)
+                .iter()
+                .flat_map(ShardResponse::answers)
+                .for_each(|unwanted| self.give_back(&outbox, unwanted));
         }
-        let (slots, inboxes) = services.map(|services| (&*services.slots, &*services.inboxes)).unwrap_or_default();
-        RemoteCaller { node: from, incarnation, outbox }.serve(&asks, slots, inboxes);
+        let inboxes = services.map(|services| &*services.inboxes).unwrap_or_default();
+        RemoteCaller { node: from, incarnation, outbox }.serve(asks, inboxes);
     }
 }
 

@@ -186,9 +186,9 @@ impl Leaderships {
             environment: hosting.environment.clone(),
         };
 
-        let actor =
-            BucketActor::spawn(args, Arc::clone(&self.args.slots[shard as usize]), self.supervisor.clone()).await?;
-        inbox.serve(Some(BucketActor::wake(&actor)));
+        let slot = &self.args.slots[shard as usize];
+        let actor = BucketActor::spawn(args, Arc::clone(slot), self.supervisor.clone()).await?;
+        inbox.serve(Some(BucketActor::wake(&actor, slot)));
         Ok(Some(LeaderActor::Shard(actor)))
     }
 
@@ -253,6 +253,8 @@ impl Leaderships {
         let inbox = self.args.inboxes.get(shard as usize).cloned();
         inbox.iter().for_each(|inbox| inbox.serve(None));
         if failed {
+            // Its callers must not depend on the restart, which may fail too.
+            inbox.iter().for_each(|inbox| inbox.refuse());
             self.args.hosting.environment.events.on(Event::ActorRestarted { shard });
         }
 

@@ -51,7 +51,8 @@ impl Actor for PeerActor {
         let waking = Arc::clone(&woken);
         let wake = outbox.serve(Box::new(move || waking.notify_one()));
         let sender = tokio::spawn(async move {
-            let sending = sender::run(&args.outbox, &woken, |batch| args.peers.tell(args.peer, &Notice::Batch(batch)));
+            let send = |batch| args.peers.tell(args.peer, &Notice::Batch(batch));
+            let sending = sender::run(&args.outbox, &woken, send, |next| args.peers.grace(args.peer, next));
             drop(AssertUnwindSafe(sending).catch_unwind().await);
             drop(myself.cast(PeerMsg::SenderFailed));
         });

@@ -15,15 +15,22 @@ const TICK: Duration = Duration::from_millis(10);
 /// Maximum requests, and maximum responses, per batch: a megabyte or two, far below the maximum frame size.
 const MAX_IN_A_BATCH: usize = 8_192;
 
-/// Runs until it is dropped. `woken` must be notified when the outbox wakes its sender.
-pub(super) async fn run(outbox: &Outbox, woken: &Notify, send: impl Fn(PeerBatch)) {
+/// Runs until it is dropped. `woken` must be notified when the outbox wakes its sender. `grace` returns how long
+/// requests may wait beyond their deadlines, given the first of those.
+pub(super) async fn run(
+    outbox: &Outbox,
+    woken: &Notify,
+    send: impl Fn(PeerBatch),
+    grace: impl Fn(Instant) -> Duration,
+) {
     let (mut tick, mut is_ticking) = (pin!(sleep(TICK)), false);
     loop {
         tokio::select! {
             biased;
             () = &mut tick, if is_ticking => {
                 is_ticking = false;
-                outbox.give_up(Instant::now());
+                let grace = outbox.next_deadline().map_or(Duration::ZERO, &grace);
+                Instant::now().checked_sub(grace).into_iter().for_each(|latest| outbox.give_up(latest));
             }
             // Let other ready tasks add to the batch, because a frame costs both nodes more than the requests in it.
             () = woken.notified() => yield_now().await,
@@ -55,20 +62,22 @@ mod tests {
         let (sending, waking) = (Arc::clone(&outbox), Arc::clone(&woken));
         outbox.serve(Box::new(move || waking.notify_one()));
         let (sent, mut sizes) = mpsc::unbounded_channel();
-        tokio::spawn(async move { run(&sending, &woken, |batch| sent.send(batch.asks.len()).unwrap()).await });
+        tokio::spawn(
+            async move { run(&sending, &woken, |batch| sent.send(batch.asks.len()).unwrap(), |_| 2 * TICK).await },
+        );
 
         for within in [3 * TICK, 30 * TICK] {
             sleep(100 * TICK).await;
             let (started, confirm) = (Instant::now(), ShardRequest::Confirm(HoldId { incarnation: 1, number: 1 }));
             let asking = [(); 3].map(|()| {
-                let outbox = Arc::clone(&outbox);
+                let (outbox, confirm) = (Arc::clone(&outbox), confirm.clone());
                 tokio::spawn(async move { outbox.ask(0, confirm, within).unwrap().0.await })
             });
             for response in asking {
                 let response = timeout(1_000 * TICK, response).await;
                 assert!(matches!(response, Ok(Ok(Ok(ShardResponse::Confirmed(false))))), "{response:?}");
             }
-            assert!((within..=within + TICK).contains(&started.elapsed()), "{:?}", started.elapsed());
+            assert!((within + 2 * TICK..=within + 3 * TICK).contains(&started.elapsed()), "{:?}", started.elapsed());
             assert_eq!((sizes.try_recv(), sizes.is_empty()), (Ok(3), true));
         }
     }

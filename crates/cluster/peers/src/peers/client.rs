@@ -22,6 +22,9 @@ use crate::timeouts::{MAX_ROUND_TRIP, MIN_SAMPLES, TimeoutSettings, Timeouts};
 /// A peer that is silent for this long is considered down. Nodes send their status four times a second.
 const ALIVE: Duration = Duration::from_millis(1_000);
 
+/// A replica that is silent for this long has missed several heartbeats, so no commit can count on it.
+const RESPONSIVE: Duration = Duration::from_millis(300);
+
 /// Round trips that a Raft call may take. After an idle period, TCP's slow start needs this many for a large entry.
 const RAFT_ROUND_TRIPS: u32 = 6;
 
@@ -183,8 +186,35 @@ impl Peers {
 
     /// Returns whether the node has sent a message recently. Always true for this node.
     pub fn is_alive(&self, peer: NodeId) -> bool {
-        let heard = || self.calls.last_heard(tollgate_transport::NodeId(peer));
-        peer == self.me || heard().is_some_and(|at| at + ALIVE > Instant::now())
+        self.silence(peer) < ALIVE
+    }
+
+    /// Returns whether a majority of `voters` responds to this node's heartbeats, even if their disks do not.
+    pub fn is_majority_responsive(&self, voters: &BTreeSet<NodeId>) -> bool {
+        let longest = self.timeouts.extend(RESPONSIVE, 1);
+        2 * voters.iter().filter(|voter| self.silence(**voter) < longest).count() > voters.len()
+    }
+
+    /// Returns how long the requests forwarded to a peer may wait beyond their deadline, of which the first is `next`.
+    ///
+    /// A running leader may wait for a slow commit, whereas a lost one must be reported at the deadline. A quiet peer is
+    /// therefore pinged shortly before it.
+    pub fn grace(&self, peer: NodeId, next: Instant) -> Duration {
+        let (deadline, silence) = (self.timeouts.deadline(), self.silence(peer));
+        let grace =
+            if self.timeouts.commit_timeout() > deadline { self.timeouts.commit_timeout() } else { Duration::ZERO };
+        if !grace.is_zero() && silence > deadline / 4 && next < Instant::now() + deadline * 3 / 4 {
+            self.calls.ping(tollgate_transport::NodeId(peer), encode_request(&Request::Ping));
+        }
+        if silence < deadline { grace } else { Duration::ZERO }
+    }
+
+    /// Returns the time since the node's last message.
+    fn silence(&self, peer: NodeId) -> Duration {
+        if peer == self.me {
+            return Duration::ZERO;
+        }
+        self.calls.last_heard(tollgate_transport::NodeId(peer)).map_or(Duration::MAX, |at| at.elapsed())
     }
 
     /// Returns the subset of `nodes` that is alive.

@@ -15,7 +15,6 @@ use tollgate_shard::{Answer, Requester, ShardRequest, ShardResponse};
 
 use crate::peers::queue_fill::QueueFill;
 use crate::peers::wire::{PeerBatch, RemoteAnswer, RemoteAsk};
-use crate::shard::batch_reply::BatchSlot;
 use crate::shard::reply::{Admission, Overloaded, Reply};
 use crate::wake::Wake;
 
@@ -75,15 +74,15 @@ struct State {
 #[derive(Debug)]
 struct Awaited {
     reply: Reply,
-    /// The response to use on timeout. `None` means [`Answer::UNKNOWN`], which is too large to store inline.
-    unanswered: Option<Box<ShardResponse>>,
+    /// The response to use on timeout.
+    unanswered: ShardResponse,
     until: Instant,
 }
 
 /// Times out requests by their numbers, so that a simulation does not depend on the order of a hash table.
 fn give_up_in_order(requests: BTreeMap<u64, Awaited>) {
     for Awaited { reply, unanswered, .. } in requests.into_values() {
-        reply.send(unanswered.map_or(Answer::UNKNOWN.into(), |response| *response));
+        reply.send(unanswered);
     }
 }
 
@@ -127,23 +126,10 @@ impl Outbox {
         let (reply, receiver) = self.under_way.here(MAX_UNDER_WAY)?;
         let awaited = request.unprocessed(Answer::UNKNOWN).map(|response| Awaited {
             reply,
-            unanswered: Some(Box::new(response)),
+            unanswered: response,
             until: Instant::now() + within,
         });
         Ok((receiver, self.add(|state| state.push(shard, request, awaited)).unwrap_or(u64::MAX)))
-    }
-
-    /// Queues an acquire request of a batch. If no response arrives by `until`, the request times out.
-    pub fn ask_in(&self, shard: ShardId, request: ShardRequest, slot: BatchSlot, until: Instant) {
-        let Some(reply) = self.under_way.batch(slot, MAX_UNDER_WAY) else { return };
-        self.add(|state| state.push(shard, request, Some(Awaited { reply, unanswered: None, until })));
-    }
-
-    /// Queues responses to the peer's requests.
-    pub fn respond(&self, mut answers: Vec<RemoteAnswer>) {
-        self.add(
-            |state| if state.answers.is_empty() { state.answers = answers } else { state.answers.append(&mut answers) },
-        );
     }
 
     /// Returns the identity under which the peer tracks request `number`.
@@ -199,21 +185,26 @@ impl Outbox {
     }
 
     /// Delivers the peer's responses. Returns those of cancelled or timed-out requests, which may need a refund.
-    pub fn answered(&self, responses: Vec<RemoteAnswer>) -> Vec<Answer> {
+    pub fn answered(&self, responses: Vec<RemoteAnswer>) -> Vec<ShardResponse> {
         let mut state = self.state.lock();
         let ours = responses.into_iter().filter(|response| response.incarnation == self.incarnation);
         let unwanted = ours.filter_map(|RemoteAnswer { number, response, .. }| match state.awaited.remove(&number) {
             Some(awaited) => awaited.reply.deliver(response),
             None if Planted::LateAdmissionKept.is_made() => None,
-            None => response.try_into().ok(),
+            None => Some(response),
         });
         unwanted.collect()
     }
 
-    /// Times out the overdue requests.
-    pub fn give_up(&self, now: Instant) {
+    /// Returns the earliest deadline of the requests that wait for a response.
+    pub fn next_deadline(&self) -> Option<Instant> {
+        self.state.lock().awaited.values().map(|awaited| awaited.until).min()
+    }
+
+    /// Times out the requests whose deadline is `latest` or earlier.
+    pub fn give_up(&self, latest: Instant) {
         let mut state = self.state.lock();
-        give_up_in_order(state.awaited.extract_if(|_, awaited| awaited.until <= now).collect());
+        give_up_in_order(state.awaited.extract_if(|_, awaited| awaited.until <= latest).collect());
 
         // This scan takes time in proportion to the capacity, which a burst may have left large.
         let needed = IDLE_CAPACITY.max(4 * state.awaited.len());
@@ -302,7 +293,11 @@ mod tests {
         let mut asked = Vec::new();
         for number in 0..2 {
             let (reply, receiver) = outbox.under_way.here(MAX_UNDER_WAY).expect("there is room");
-            outbox.state.lock().awaited.insert(number, Awaited { reply, unanswered: None, until: late });
+            outbox
+                .state
+                .lock()
+                .awaited
+                .insert(number, Awaited { reply, unanswered: Answer::UNKNOWN.into(), until: late });
             asked.push(receiver);
         }
 
@@ -312,7 +307,8 @@ mod tests {
         assert!(asked.pop().is_some_and(|mut receiver| receiver.try_recv().is_ok()));
         assert_eq!(outbox.answered(vec![given(1)]).len(), 1, "who asked has departed");
         assert_eq!(outbox.answered(vec![given(2)]).len(), 1, "it was given up");
-        assert_eq!(outbox.answered(vec![answer(INCARNATION, 3, true)]).len(), 0, "it gives nothing");
+        let confirmed = outbox.answered(vec![answer(INCARNATION, 3, true)]);
+        assert!(confirmed.iter().all(|response| response.answers().is_empty()), "it gives nothing");
         assert_eq!(outbox.answered(vec![answer(8, 4, Answer::OVERLOADED)]).len(), 0, "it is of an earlier incarnation");
     }
 }

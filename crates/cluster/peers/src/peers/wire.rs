@@ -16,7 +16,7 @@ use tollgate_raft::{NodeId, RaftCall};
 use tollgate_shard::{ShardRequest, ShardResponse};
 
 /// The protocol revision: the number of message sets added since release `29a42c8`.
-pub const REVISION: u32 = Feature::Safeguards as u32;
+pub const REVISION: u32 = Feature::WholeRequests as u32;
 
 /// A capability that older releases lack. Its value is the first [`REVISION`] that has it.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -25,8 +25,6 @@ pub enum Feature {
     Renewals = 1,
     /// Allowances and `max_loss`.
     Allowances = 2,
-    /// [`ShardRequest::AcquirePart`].
-    LastingHolds = 3,
     /// Reports of LLM programs, and lanes that accept inline limits, isolating reports, outcomes and denial counts.
     ServiceExtensions = 4,
     /// Budget holds, and encoding extension 3, which includes the spend ledger.
@@ -41,11 +39,11 @@ pub enum Feature {
     Surveys = 9,
     /// Encoding extension 7, which includes node locations and regional limits.
     Regions = 10,
-    /// [`ShardRequest::Probe`].
-    Probes = 11,
     /// [`Request::ChangeIf`], [`Request::FixedSettings`], [`Request::ClusterName`], and encoding extension 8, which
     /// cancels a node's removal.
     Safeguards = 12,
+    /// [`ShardRequest::AcquireAll`], and [`ShardRequest::Check`] for every algorithm.
+    WholeRequests = 13,
 }
 
 impl Feature {

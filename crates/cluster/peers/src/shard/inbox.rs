@@ -7,7 +7,6 @@ use tollgate_shard::{Answer, MAX_QUEUED, ShardCall, ShardRequest, ShardResponse}
 
 use crate::peers::outbox::ReturnAddress;
 use crate::peers::queue_fill::QueueFill;
-use crate::shard::batch_reply::BatchSlot;
 use crate::shard::reply::{Admission, Overloaded, Reply};
 use crate::sync::{ArcSwapOption, AtomicBool, AtomicU64, AtomicUsize, Mutex, Ordering};
 use crate::wake::Wake;
@@ -21,7 +20,7 @@ const MAX_UNDER_WAY: usize = 16_384;
 /// request.
 const MAX_WAITING: usize = 4 * MAX_UNDER_WAY;
 
-/// The request queue of one shard's bucket actor, which drains it in batches.
+/// The request queue of one shard's bucket actor, which drains it unless the sending thread does.
 #[derive(Default)]
 pub struct Inbox {
     queue: Mutex<Vec<ShardCall<Reply>>>,
@@ -48,11 +47,9 @@ impl Inbox {
         Ok(receiver)
     }
 
-    /// Queues a request that belongs to a batch.
-    pub fn ask_in(&self, request: ShardRequest, slot: BatchSlot) {
-        if let Some(waiter) = self.under_way.batch(slot, MAX_UNDER_WAY) {
-            self.push(ShardCall { request, waiter: Some(waiter) });
-        }
+    /// Returns a reply handle for a thread that has decided requests itself, and counts it as in flight.
+    pub fn reply_handle(&self) -> (Reply, oneshot::Receiver<ShardResponse>) {
+        self.under_way.here(usize::MAX).expect("the count is below the maximum")
     }
 
     /// Queues forwarded requests. Those over the limit are rejected immediately.
@@ -135,7 +132,7 @@ impl Inbox {
         self.length.load(Ordering::Acquire) == 0
     }
 
-    /// Sets the actor to wake when a request arrives, or `None` if the shard has no actor.
+    /// Sets the callback that has the queue drained when a request arrives, or `None` if the shard has no actor.
     pub fn serve(&self, actor: Option<Wake>) {
         let is_served = actor.is_some();
         self.actor.store(actor.map(Arc::new));

@@ -4,10 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tokio::sync::oneshot;
-use tollgate_shard::{Answer, Requester, ShardResponse, Waiter};
+use tollgate_shard::{Requester, ShardResponse, Waiter};
 
 use crate::peers::outbox::ReturnAddress;
-use crate::shard::batch_reply::BatchSlot;
 
 /// The reply handle of a request. The request counts as in flight until the handle is used or dropped.
 #[derive(Debug)]
@@ -22,8 +21,6 @@ pub struct Reply {
 enum Destination {
     /// A local task.
     Here(oneshot::Sender<ShardResponse>),
-    /// A local task that awaits a batch.
-    Batch(BatchSlot),
     /// Another node.
     There(ReturnAddress),
 }
@@ -39,29 +36,16 @@ impl Reply {
         self.deliver(response);
     }
 
-    /// Sends the response. Returns an undeliverable acquire result, so that the caller can refund its units. A peer
+    /// Sends the response. Returns it if it is undeliverable, so that the caller can refund its units. A peer
     /// refunds its own cancelled requests, so its results are returned only if it is unreachable.
-    pub fn deliver(self, response: impl Into<ShardResponse>) -> Option<Answer> {
-        let unwanted = match self.to {
+    pub fn deliver(self, response: impl Into<ShardResponse>) -> Option<ShardResponse> {
+        match self.to {
             Destination::Here(sender) => sender.send(response.into()).err(),
-            Destination::Batch(slot) => slot.fill(response.into()),
             Destination::There(address) if address.is_reachable() => {
                 address.send(response.into());
                 None
             }
             Destination::There(_) => Some(response.into()),
-        };
-
-        // Only an acquire result can carry units to refund.
-        match unwanted {
-            Some(ShardResponse::Acquired(answer)) => Some(answer),
-            Some(
-                ShardResponse::Confirmed(_)
-                | ShardResponse::Settled(_)
-                | ShardResponse::Done(_)
-                | ShardResponse::Credited { .. },
-            )
-            | None => None,
         }
     }
 }
@@ -69,7 +53,7 @@ impl Reply {
 impl Waiter for Reply {
     fn requester(&self) -> Requester {
         match &self.to {
-            Destination::Here(_) | Destination::Batch(_) => Requester::Local,
+            Destination::Here(_) => Requester::Local,
             Destination::There(address) => {
                 Requester::Remote { incarnation: address.incarnation, number: address.number }
             }
@@ -79,7 +63,6 @@ impl Waiter for Reply {
     fn is_gone(&self) -> bool {
         match &self.to {
             Destination::Here(sender) => sender.is_closed(),
-            Destination::Batch(slot) => slot.is_abandoned(),
             Destination::There(_) => false,
         }
     }
@@ -120,17 +103,6 @@ impl Admission {
         let under_way = self.admit(most).ok_or(Overloaded)?;
         let (sender, receiver) = oneshot::channel();
         Ok((Reply { to: Destination::Here(sender), _under_way: Some(under_way) }, receiver))
-    }
-
-    /// Admits a request of a local batch. If `most` are in flight, marks the slot as overloaded and returns `None`.
-    pub fn batch(&self, slot: BatchSlot, most: usize) -> Option<Reply> {
-        match self.admit(most) {
-            Some(under_way) => Some(Reply { to: Destination::Batch(slot), _under_way: Some(under_way) }),
-            None => {
-                slot.fill(Answer::OVERLOADED.into());
-                None
-            }
-        }
     }
 }
 

@@ -6,11 +6,15 @@ use crate::request::Resolved;
 
 /// A set of shards, which iterates in ascending order.
 #[derive(Clone, Default)]
-pub(super) struct ShardSet([u64; MAX_SHARDS as usize / 64]);
+pub(crate) struct ShardSet([u64; MAX_SHARDS as usize / 64]);
 
 impl ShardSet {
     pub(super) fn insert(&mut self, shard: u32) {
         self.0[shard as usize / 64] |= 1 << (shard % 64);
+    }
+
+    pub(crate) fn contains(&self, shard: u32) -> bool {
+        self.0[shard as usize / 64] & 1 << (shard % 64) != 0
     }
 }
 

@@ -4,8 +4,9 @@ use smallvec::SmallVec;
 use tollgate_bucket_actor::Deciding;
 use tollgate_limiter::{AcquireInput, AcquireOrigin, Decision, DecisionMode, MAX_SHARDS};
 use tollgate_peers::span::nanos;
+use tollgate_shard::charge_all_or_none;
 
-use super::{BucketVerdict, USUAL_LIMITS};
+use super::{BucketVerdict, EntryState, USUAL_LIMITS};
 use crate::request::{Request, Resolved, ttl_ns};
 use crate::reservation::Part;
 
@@ -33,40 +34,26 @@ impl<'a> Shards<'a> {
         self.deciding.get_mut(usize::from(self.places[shard as usize]))
     }
 
-    /// Charges all buckets of a request or none, and returns whether it is allowed. `None` defers the request.
+    /// Charges all buckets of a request or none. `None` defers the request.
     ///
-    /// Adds the acquired units to `parts`, if the caller needs them for a reservation.
+    /// Adds the acquired units to `parts` if the caller `needs_parts`, or if they may have to be refunded.
     #[inline]
     pub(super) fn decide(
         &mut self,
         request: &Request<'_>,
         buckets: &[Resolved<'_>],
         verdicts: &mut [BucketVerdict<'_>],
-        parts: Option<&mut Vec<Part>>,
-    ) -> Option<bool> {
-        let mut acquisition = Acquisition { request, buckets, parts, ttl_ns: None };
-        let ([others @ .., last], [other_verdicts @ .., last_verdict]) = (buckets, verdicts) else { return Some(true) };
-        let denied = || request.patience.is_zero().then_some(false);
-        if others.is_empty() {
-            let allowed = acquisition.decide(self, DecisionMode::Immediate, last, last_verdict)?;
-            return if allowed { Some(true) } else { denied() };
+        (parts, needs_parts): (&mut Vec<Part>, bool),
+    ) -> Option<EntryState> {
+        if buckets.len() > 1 {
+            self.get(verdicts[0].shard)?.may_check(buckets.len()).then_some(())?;
         }
-        self.get(other_verdicts[0].shard)?.may_check(buckets.len()).then_some(())?;
-
-        // The last limit needs no separate check: if the others have capacity, its decision is final.
-        let mut allowed = true;
-        for (resolved, verdict) in others.iter().zip(&mut *other_verdicts) {
-            allowed &= acquisition.decide(self, DecisionMode::Check, resolved, verdict)?;
+        let mut acquisition = Acquisition { request, buckets, parts, needs_parts, awaits_commit: false, ttl_ns: None };
+        let decide = |index: usize, mode| acquisition.decide(self, mode, &buckets[index], &mut verdicts[index]);
+        match charge_all_or_none(buckets.len(), decide)? {
+            true if acquisition.awaits_commit => Some(EntryState::Charged),
+            allowed => (allowed || request.patience.is_zero()).then_some(EntryState::Decided { allowed }),
         }
-        let mode = if allowed { DecisionMode::Immediate } else { DecisionMode::Check };
-        if !(acquisition.decide(self, mode, last, last_verdict)? && allowed) {
-            return denied();
-        }
-        for (resolved, verdict) in others.iter().zip(other_verdicts).filter(|(_, verdict)| verdict.allowed) {
-            let charged = acquisition.decide(self, DecisionMode::Checked, resolved, verdict);
-            assert!(charged == Some(true), "a bucket has changed under its lock");
-        }
-        Some(true)
     }
 }
 
@@ -74,7 +61,10 @@ impl<'a> Shards<'a> {
 struct Acquisition<'a> {
     request: &'a Request<'a>,
     buckets: &'a [Resolved<'a>],
-    parts: Option<&'a mut Vec<Part>>,
+    parts: &'a mut Vec<Part>,
+    needs_parts: bool,
+    /// Set if a bucket needs a commit. That is known before the first bucket is charged, or with it.
+    awaits_commit: bool,
     /// Computed for the first bucket that is not warm.
     ttl_ns: Option<i64>,
 }
@@ -90,7 +80,8 @@ impl Acquisition<'_> {
         verdict: &mut BucketVerdict<'_>,
     ) -> Option<bool> {
         let shard = shards.get(verdict.shard)?;
-        if self.parts.is_none()
+        if !self.needs_parts
+            && !self.awaits_commit
             && let Some(status) = shard.admit_warm(mode, resolved.bucket, resolved.cost)
         {
             (verdict.allowed, verdict.status) = (true, status);
@@ -108,14 +99,16 @@ impl Acquisition<'_> {
     ) -> Option<bool> {
         // A keyed request cannot be settled, so its limits need not outlive their buckets.
         let (request, limits) = (self.request, self.buckets.iter().map(|bucket| &**bucket.limit));
-        let needs_ttl = self.parts.is_some() || !request.inline.is_empty();
+        let needs_ttl = self.needs_parts || !request.inline.is_empty();
         let ttl_ns = if needs_ttl { *self.ttl_ns.get_or_insert_with(|| ttl_ns(limits, request.reserve)) } else { 0 };
 
         let origin = AcquireOrigin { base: resolved.base, tenant: request.tenant };
-        (verdict.allowed, verdict.status) = match &shard.decide(mode, &input(request, resolved, ttl_ns), origin) {
+        let charge = shard.decide(mode, &input(request, resolved, ttl_ns), origin);
+        self.awaits_commit |= charge.awaits_commit;
+        (verdict.allowed, verdict.status) = match &charge.decision {
             Decision::Admitted(status, receipt) => {
-                if let Some(parts) = self.parts.as_mut().filter(|_| receipt.units > 0) {
-                    parts.push(Part::new(*receipt, resolved.limit, receipt.taken(), ttl_ns));
+                if receipt.units > 0 && (self.needs_parts || self.awaits_commit) {
+                    self.parts.push(Part::new(*receipt, resolved.limit, receipt.taken(), ttl_ns));
                 }
                 (true, *status)
             }

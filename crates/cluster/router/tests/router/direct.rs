@@ -7,14 +7,14 @@ use std::time::Duration;
 use futures::FutureExt;
 use tollgate_limiter::{Algorithm, Costs, Limit, Limits, Unit};
 use tollgate_peers::peers::outbox::Outbox;
-use tollgate_peers::peers::wire::RemoteAsk;
+use tollgate_peers::peers::wire::{RemoteAnswer, RemoteAsk};
 use tollgate_router::bucket_client::AcquireOptions;
 use tollgate_router::direct::Decisions;
 use tollgate_router::remote_caller::RemoteCaller;
 use tollgate_router::request::{InlineLimit, Request, ReserveOptions};
 use tollgate_router::reservation::Reservation;
 use tollgate_router::verdict::AcquireError;
-use tollgate_shard::{Answer, HoldId, Outcome, ShardRequest, ShardResponse};
+use tollgate_shard::{Answer, Outcome, ShardRequest, ShardResponse};
 
 use crate::harness::{Fixture, SECOND, limit, pause, quota, request, token_bucket, user};
 
@@ -41,6 +41,14 @@ async fn directly(fixture: &Fixture, requests: &[Request<'_>]) -> Vec<Option<boo
         decisions.deferred().all(|deferred| deferred.limit_count() == limits.len() + deferred.request.inline.len())
     );
     decisions.iter().map(|(_, verdict)| verdict.map(|verdict| verdict.allowed)).collect()
+}
+
+/// Returns the immediate responses to a frame of another node.
+fn forward(fixture: &Fixture, asks: Vec<RemoteAsk>) -> Vec<RemoteAnswer> {
+    let caller = RemoteCaller { node: 2, incarnation: 1, outbox: Arc::new(Outbox::new(1)) };
+    caller.outbox.serve(Box::new(|| ()));
+    caller.serve(asks, &fixture.node.router().charges().shards.inboxes);
+    caller.outbox.take(usize::MAX).unwrap_or_default().answers
 }
 
 async fn remaining(fixture: &Fixture, name: &str) -> Vec<u64> {
@@ -231,7 +239,7 @@ async fn an_own_refund_is_left_to_the_settlement_while_another_node_caches_a_den
     let matched = request(&ann, 1).matching(&limits).remove(0);
     let acquire = AcquireOptions::new(limits.version()).acquire(&matched, 0, 0, None);
     let forwarded = RemoteAsk { number: 0, shard: shards.shard(matched.bucket.key), request: acquire };
-    assert_eq!(shards.slots[forwarded.shard as usize].serve_forwarded(&[&forwarded], |_, _| ()), 1);
+    assert_eq!(forward(&fixture, vec![forwarded]).len(), 1);
 
     fixture.node.router().refund_own(&mut reservation, Costs::of_requests(0));
     assert_eq!(reservation.parts.len(), 1);
@@ -305,27 +313,14 @@ async fn a_request_matches_at_most_a_thousand_limits() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn forwarded_requests_are_decided_immediately_until_one_of_their_shard_must_wait() {
+async fn an_unreachable_caller_is_not_charged() {
     let (fixture, ann) = (warm(vec![fast("a", 5)]).await, user("ann"));
     let (limits, shards) = (fixture.node.limits(), &fixture.node.router().charges().shards);
     let matched = request(&ann, 1).matching(&limits).remove(0);
     let acquire = AcquireOptions::new(limits.version()).acquire(&matched, 0, 0, None);
-    let (hold, shard) = (HoldId { incarnation: 1, number: 1 }, shards.shard(matched.bucket.key));
-    let requests = [acquire, ShardRequest::Keep(hold), ShardRequest::Release(hold), acquire];
-    let asks: Vec<_> = (0..).zip(requests).map(|(number, request)| RemoteAsk { number, shard, request }).collect();
-
-    let caller = RemoteCaller { node: 2, incarnation: 1, outbox: Arc::new(Outbox::new(1)) };
-    caller.serve(&asks, &shards.slots, &shards.inboxes);
-    pause(1).await;
-    assert_eq!(remaining(&fixture, "ann").await, [5], "an unreachable caller is not charged");
-
-    caller.outbox.serve(Box::new(|| ()));
-    let answered =
-        || caller.outbox.take(9).unwrap_or_default().answers.iter().map(|answer| answer.number).collect::<Vec<_>>();
-    caller.serve(&asks, &shards.slots, &shards.inboxes);
-    assert_eq!(answered(), [0]);
-    pause(1).await;
-    assert_eq!(answered(), [3]);
+    let asks = vec![RemoteAsk { number: 0, shard: shards.shard(matched.bucket.key), request: acquire }];
+    RemoteCaller { node: 2, incarnation: 1, outbox: Arc::new(Outbox::new(1)) }.serve(asks, &shards.inboxes);
+    assert_eq!(remaining(&fixture, "ann").await, [5]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -338,22 +333,7 @@ async fn a_long_frame_for_several_shards_keeps_the_order_at_each_bucket() {
         let request = AcquireOptions::new(limits.version()).acquire(&matched, 0, 0, None);
         RemoteAsk { number, shard: shards.shard(matched.bucket.key), request }
     };
-    let mut asks: Vec<_> = (0..100 * USERS).map(ask).collect();
-
-    // The release of an unknown hold needs the actor, and so do the later requests of that shard alone.
-    let (shard, request) = (asks[0].shard, ShardRequest::Release(HoldId { incarnation: 1, number: 1 }));
-    let waiting = asks[540..].iter().filter(|ask| ask.shard == shard).count();
-    assert!(waiting < asks[540..].len(), "all users share a shard");
-    asks.insert(540, RemoteAsk { number: u64::MAX, shard, request });
-
-    let caller = RemoteCaller { node: 2, incarnation: 1, outbox: Arc::new(Outbox::new(1)) };
-    caller.outbox.serve(Box::new(|| ()));
-    caller.serve(&asks, &shards.slots, &shards.inboxes);
-    let mut answers = caller.outbox.take(asks.len()).unwrap().answers;
-    assert_eq!(answers.len() + waiting, 800);
-    pause(1).await;
-    answers.extend(caller.outbox.take(asks.len()).unwrap().answers);
-
+    let mut answers = forward(&fixture, (0..100 * USERS).map(ask).collect());
     answers.sort_by_key(|answer| answer.number);
     let is_admitted = |response| matches!(response, ShardResponse::Acquired(answer) if answer.receipt().is_some());
     let decided: Vec<_> = answers.into_iter().map(|answer| (answer.number, is_admitted(answer.response))).collect();
@@ -367,14 +347,11 @@ async fn a_refund_in_a_frame_serves_only_the_requests_after_it() {
     let matched = request(&ann, 2).matching(&limits).remove(0);
     let acquire = AcquireOptions::new(limits.version()).acquire(&matched, 0, 0, None);
     let (receipt, shard) = (fixture.acquire("ann", 2).await.parts[0].receipt, shards.shard(matched.bucket.key));
-    let asks =
-        [acquire, ShardRequest::GiveBack(receipt), acquire].map(|request| RemoteAsk { number: 0, shard, request });
-
-    let mut left = Vec::new();
-    let served = shards.slots[shard as usize].serve_forwarded(&asks.each_ref(), |_, response| {
-        if let ShardResponse::Acquired(Answer { outcome: Outcome::Admitted(status, _), .. }) = response {
-            left.push(status.remaining);
-        }
-    });
-    assert_eq!((served, left), (3, vec![1, 1]));
+    let requests = [acquire.clone(), ShardRequest::GiveBack(receipt), acquire];
+    let left = |answer: RemoteAnswer| match answer.response {
+        ShardResponse::Acquired(Answer { outcome: Outcome::Admitted(status, _), .. }) => Some(status.remaining),
+        _ => None,
+    };
+    let answers = forward(&fixture, requests.map(|request| RemoteAsk { number: 0, shard, request }).into());
+    assert_eq!(answers.into_iter().map(left).collect::<Vec<_>>(), [Some(1); 2]);
 }

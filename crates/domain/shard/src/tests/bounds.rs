@@ -36,13 +36,3 @@ fn requests_that_rejoin_a_queue_keep_their_own_deadlines() {
     let ended: Vec<_> = std::iter::from_fn(|| queues.take_ended(at(6))).map(|turn| turn.request).collect();
     assert_eq!(ended, [1, 2, 3, 4, 5, 6]);
 }
-
-#[test]
-fn a_late_release_refunds_only_units_that_cannot_have_been_refunded() {
-    let (units, permit) = (Receipt::of_nothing(bucket(1).key), Receipt::of_claim(bucket(1), 1));
-    let cancels = |(expires, receipt)| {
-        let held = Held { id: HoldId { incarnation: 1, number: 1 }, holder: 1, expires, before: None };
-        matches!(held.release(receipt), ShardRequest::Cancel(..))
-    };
-    assert_eq!([(false, units), (true, units), (false, permit)].map(cancels), [true, false, false]);
-}

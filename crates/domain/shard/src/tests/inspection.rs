@@ -1,6 +1,6 @@
 //! Script commands for the direct path, for follow-ups to a response, and for the shard's gauges.
 
-use tollgate_limiter::DecisionMode;
+use tollgate_limiter::{Decision, DecisionMode};
 
 use super::*;
 
@@ -9,19 +9,23 @@ impl Script {
     pub(super) fn ask_directly(&mut self, request: &ShardRequest, client: Option<Client>) -> Output {
         let client = client.unwrap_or_else(|| self.client("router", true));
         let shard = self.shard.as_mut().ok_or("no leader")?;
-        if let ShardRequest::Keep(hold) = request {
-            return Ok(if shard.keep_directly(*hold) { "router: kept" } else { "router: deferred" }.to_owned());
-        }
         let Some(now) = shard.direct_time(&self.state, self.clocks.mono_ns, self.limits.version()) else {
             return Ok("not ready".to_owned());
         };
-        if shard.undo_directly(&self.state, now, request) {
-            return Ok("router: refunded".to_owned());
+        let ShardRequest::Acquire(acquire) = request else { return Err("only an acquire can be direct".into()) };
+        let (ask, origin) = (acquire.input(), AcquireOrigin::default());
+        let charge = shard.decide_directly(DecisionMode::MayWait, &self.state, now, &ask, origin);
+        let outcome = match charge.decision {
+            Decision::Admitted(status, receipt) => Outcome::Admitted(status, Some(receipt)),
+            Decision::Denied(status) => Outcome::Denied(status),
+            Decision::Wait(_) | Decision::Refused(_) => return Ok(format!("{}: deferred", client.name)),
+        };
+        if charge.awaits_commit {
+            let charged = format!("{}: {}, once committed", client.name, outcome_text(&outcome));
+            shard.await_commit(now, client);
+            return Ok(charged);
         }
-        match shard.respond_directly(&self.state, now, request, client.is_remote) {
-            Some(response) => self.tell(vec![Effect::Reply(client, response)]),
-            None => Ok(format!("{}: deferred", client.name)),
-        }
+        self.tell(vec![Effect::Reply(client, Answer::decided(outcome, now).into())])
     }
 
     pub(super) fn run_inspection(&mut self, line: &Line) -> Output {
@@ -40,8 +44,13 @@ impl Script {
                 shard.set_timing(ShardTiming {
                     round_trip_ns,
                     deadline_ns: DEADLINE_NS + round_trip_ns,
+                    commit_timeout_ns: DEADLINE_NS + round_trip_ns,
                     hold_extension_ns: round_trip_ns,
                 });
+                String::new()
+            }
+            "commit_timeout" => {
+                shard.commit_timeout_ns = nanos(arguments.next_pos())?;
                 String::new()
             }
             "decided" => self.step(Input::Decided)?,
@@ -67,14 +76,13 @@ impl Script {
         let name = arguments.next_pos().ok_or("missing client")?;
         let answer = *self.answers.get(name).ok_or("the client has no response")?;
         match command {
-            "keep" => self.ask(ShardRequest::Keep(answer.held.ok_or("no hold")?.id), None),
             "undo" => answer.undo().map_or(Ok("nothing to undo".to_owned()), |request| self.ask(request, None)),
             "renew" => {
                 let request = ShardRequest::Renew(self.receipt(name)?, nanos(arguments.next_pos())?);
                 self.ask(request, Some(self.client(name, false)))
             }
             "describe" => {
-                let hold = answer.held.map(|held| format!(", expires: {}, before: {:?}", held.expires, held.before));
+                let hold = answer.held.map(|held| format!(", before: {:?}", held.before));
                 let (is_decision, denied) = (answer.is_decision(), outcome_text(&answer.denied().outcome));
                 Ok(format!("{name}: decided: {is_decision}, as a denial: {denied}{}", hold.unwrap_or_default()))
             }

@@ -21,7 +21,9 @@ fn a_solo_shard_decides_in_order_refunds_and_evicts() -> Result<(), Box<dyn Erro
 
     assert_eq!(budget.held(), 1);
     (0..3).for_each(|tick| shard.tick(&limits, at(86_400 + tick)));
-    assert_eq!(budget.held(), 0);
+    let other = SoloAcquire { bucket: BucketId::new(bucket.limit, spread(2)), cost: 1, inline: None };
+    assert!(shard.acquire(&limits, at(86_403), [other])[0].receipt().is_some());
+    assert_eq!(budget.held(), 1, "the next entry has evicted the first bucket");
     Ok(())
 }
 

@@ -9,16 +9,16 @@ use smallvec::SmallVec;
 use tollgate_api::Problem;
 use tollgate_auth::Scope;
 use tollgate_config::{ForwardAuth, LabelSource};
-use tollgate_gateway::{AccessError, BudgetExhausted, Caller, Gateway, Grant, NotDecided, Outcome};
+use tollgate_gateway::{AccessError, BudgetExhausted, Caller, Gateway, Grant, Outcome};
 use tollgate_limiter::Costs;
 use tollgate_listener::Warning;
-use tollgate_node::{AcquireError, Label, Request, VerdictView};
+use tollgate_node::{Label, Request, VerdictView};
 use tollgate_telemetry::{Front, FrontError};
 
 use crate::forward_auth::subrequest::{Ambiguous, Subrequest};
 use crate::proxies::TrustedProxies;
 use crate::render::write_visitor_headers;
-use crate::respond::{FullResponse, RETRY_AFTER, acquire_problem, over_budget, problem};
+use crate::respond::{FullResponse, acquire_problem, over_budget, problem};
 
 /// The body of a 429. Unlike that of `POST /v1/acquire`, it reveals nothing about the cluster.
 const DENIAL: &[u8] =
@@ -179,11 +179,6 @@ impl ForwardAuthService {
                     tracing::warn!("forward auth matched a concurrency limit; each permit is held for its whole ttl");
                 }
                 verdict.view(|verdict| write_verdict(verdict, response));
-            }
-            // Visitors can cause contention for the last units of a limit, so it must not fail open.
-            Outcome::Routed(Err(NotDecided::Refused(AcquireError::Contended))) => {
-                write_denial(response);
-                response.header(RETRY_AFTER).push('1');
             }
             Outcome::Routed(Err(error)) => *response = acquire_problem(error).into(),
             Outcome::OverBudget => *response = over_budget(BudgetExhausted).into(),

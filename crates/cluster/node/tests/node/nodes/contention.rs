@@ -1,8 +1,8 @@
 //! Tests that units held temporarily through one node do not cause denials on another.
 
 use futures::future::join_all;
-use tollgate_limiter::{Algorithm, Limit};
-use tollgate_node::Verdict;
+use tollgate_limiter::{Algorithm, Costs, Key, Limit, LimitName};
+use tollgate_node::{InlineLimit, Request, Verdict};
 
 use super::cluster::Cluster;
 use crate::harness::{SECOND, limit, quota, request, token_bucket};
@@ -54,5 +54,81 @@ async fn all_that_fits_is_admitted_however_many_ask_at_once_at_all_nodes() {
         assert!(verdicts.iter().all(|verdict| !verdict.degraded), "{org}: all nodes are there");
         let admitted = verdicts.iter().filter(|verdict| verdict.allowed).count();
         assert_eq!(admitted, 3, "{org}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn equal_requests_of_a_list_are_admitted_in_their_order() {
+    for nodes in [1, 3] {
+        let mut limits = user_and_org(Algorithm::FixedWindow(quota(5, 1_000 * HOUR), None));
+        limits[0].algorithm = token_bucket(1, HOUR, 20);
+        let cluster = Cluster::start(nodes, limits).await;
+        cluster.until_led().await;
+        for number in 0..30 {
+            // A third limit is inline, so its first use waits for a commit.
+            let inline = [InlineLimit::from(limit("inline", token_bucket(1, HOUR, 6 + number)))];
+            let labels = [("org".into(), format!("o{number}").into()), ("user".into(), format!("u{number}").into())];
+            let requests = [Request { inline: &inline[..number as usize % 2], ..request(&labels, 1) }; 30];
+            let verdicts = cluster.nodes[&(1 + number % nodes)].acquire_many(&requests).await;
+            let allowed: Vec<_> = verdicts.into_iter().map(|verdict| verdict.unwrap().allowed).collect();
+            assert_eq!(allowed, (0..30).map(|place| place < 5).collect::<Vec<_>>(), "list {number} on {nodes} nodes");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_later_request_of_a_list_gets_the_units_that_a_denied_one_has_released() {
+    let cluster = Cluster::start(3, user_and_org(token_bucket(1, HOUR, 10))).await;
+    cluster.until_led().await;
+    for number in 0..30 {
+        let labels =
+            |user| [("org".into(), format!("o{number}").into()), ("user".into(), format!("{user}{number}").into())];
+        assert!(acquire(&cluster, 1, &format!("other{number}"), &format!("a{number}"), 10).await.allowed);
+        let [a, b, c] = ["a", "b", "c"].map(labels);
+        let requests = [request(&a, 6), request(&b, 8), request(&c, 3), request(&c, 2)];
+        let verdicts = cluster.nodes[&(1 + number % 3)].acquire_many(&requests).await;
+        let allowed: Vec<_> = verdicts.into_iter().map(|verdict| verdict.unwrap().allowed).collect();
+        assert_eq!(allowed, [false, true, false, true], "list {number}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_flood_of_denied_requests_takes_no_permit_from_the_others() {
+    for nodes in [1, 3] {
+        let permits = Limit { by: vec![], ..limit("permits", Algorithm::Concurrency { permits: 4, ttl_ns: HOUR }) };
+        let cluster = Cluster::start(nodes, vec![permits, limit("user", token_bucket(1, HOUR, 100))]).await;
+        cluster.until_led().await;
+        let settled = async |number: u64, user: &str, cost| {
+            let (node, verdict) = (1 + number % nodes, acquire(&cluster, 1 + number % nodes, "", user, cost).await);
+            assert!(verdict.allowed, "{user} on {nodes} nodes: {verdict:?}");
+            let reservation = verdict.reservation(
+                Key::of_bucket(user, &LimitName::inline(), [Some(number.to_string())]).bits(),
+                Costs::of_requests(cost),
+            );
+            cluster.nodes[&node]
+                .router()
+                .settle(&reservation, &reservation.spent(Costs::of_requests(cost)))
+                .await
+                .unwrap();
+        };
+        for number in 0..25 {
+            settled(number, "flooder", 4).await;
+        }
+
+        let client = async |user| {
+            for number in 0..60 {
+                settled(number, user, 1).await;
+            }
+        };
+        let flood = async |node: u64| {
+            loop {
+                assert!(!acquire(&cluster, 1 + node % nodes, "", "flooder", 1).await.allowed);
+                tokio::task::yield_now().await;
+            }
+        };
+        tokio::select! {
+            _ = join_all(["a", "b", "c", "d"].map(client)) => {}
+            _ = join_all((0..6).map(flood)) => {}
+        }
     }
 }

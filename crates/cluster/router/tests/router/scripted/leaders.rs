@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tollgate_limiter::{BucketId, BucketStatus, Refusal, SettleError, Settled, SettlementRecord, ShardTime, SpentAt};
 use tollgate_raft::codec::{decode, encode};
-use tollgate_shard::{Acquire, Answer, Held, HoldId, Outcome, ShardRequest, ShardResponse};
+use tollgate_shard::{Acquire, Answer, Held, HoldId, Outcome, RequestPart, ShardRequest, ShardResponse};
 
 use super::arguments::MS;
 use super::text;
@@ -55,16 +55,21 @@ impl Leaders {
         let response = match (split_number(scripted, '/'), request) {
             (("silent", _), _) => return None,
             (("unavailable", _), _) => failure,
+            (("split", _), _) => Vec::new().into(),
+            (scripted, ShardRequest::AcquireAll(parts)) => {
+                // The scripted response is that of the first limit. The others have capacity.
+                let cost = |part: &RequestPart| if scripted.0 == "ok" { part.acquire.cost } else { 0 };
+                let kinds = [scripted].into_iter().chain(std::iter::repeat(("ok", None)));
+                let decide = |(part, kind)| self.decide(kind, &Acquire { cost: cost(part), ..part.acquire }, node);
+                parts.iter().zip(kinds).map(decide).collect::<Vec<_>>().into()
+            }
             (("lost", _), _) => Answer::UNAVAILABLE.into(),
             (("overloaded", _), _) => Answer::OVERLOADED.into(),
             (scripted, ShardRequest::Acquire(acquire) | ShardRequest::AcquireFrom(acquire, _)) => {
-                self.decide(scripted, acquire, node, node != 1)
+                self.decide(scripted, acquire, node).into()
             }
-            (scripted, ShardRequest::AcquirePart(acquire, _, most)) => {
-                self.decide(scripted, acquire, node, node != 1 && acquire.cost > *most)
-            }
-            (scripted, ShardRequest::Probe(acquire, _)) => {
-                self.decide(scripted, &Acquire { cost: 0, ..*acquire }, node, false)
+            (scripted, ShardRequest::Check(acquire, _)) => {
+                self.decide(scripted, &Acquire { cost: 0, ..*acquire }, node).into()
             }
             (scripted, _) => complete(scripted, request),
         };
@@ -85,24 +90,21 @@ impl Leaders {
             }
             ShardRequest::Settle(settlement) => Some(settlement.receipt.bucket),
             ShardRequest::Credit(credit) => Some(credit.bucket()),
-            _ => request.acquired(),
+            ShardRequest::AcquireAll(parts) => Some(parts[0].acquire.bucket),
+            ShardRequest::Acquire(acquire)
+            | ShardRequest::AcquireFrom(acquire, _)
+            | ShardRequest::AcquirePart(acquire, ..)
+            | ShardRequest::Check(acquire, _) => Some(acquire.bucket),
         }
     }
 
     /// The number is the remaining units of an admission, or the wait of a denial.
-    fn decide(
-        &mut self,
-        (kind, number): (&str, Option<u64>),
-        acquire: &Acquire,
-        holder: u64,
-        expires: bool,
-    ) -> ShardResponse {
+    fn decide(&mut self, (kind, number): (&str, Option<u64>), acquire: &Acquire, holder: u64) -> Answer {
         let (now, waiting) = (ShardTime::from_nanos(0), status(0, number.unwrap_or(1_000)));
         let spent = if acquire.claim == 0 { SpentAt::Interval { end: 0 } } else { SpentAt::Claim(acquire.claim) };
         let receipt = decode(&encode(&(acquire.bucket, acquire.cost, spent, now, 1_u64, 0_u32))).expect("a receipt");
         let outcome = match kind {
-            // A leader of commit `2aff97bf` may admit a request without the hold that it asks for.
-            "ok" | "unheld" => Outcome::Admitted(status(number.unwrap_or(6), 0), Some(receipt)),
+            "ok" => Outcome::Admitted(status(number.unwrap_or(6), 0), Some(receipt)),
             "deny" => Outcome::Denied(waiting),
             "contended" => Outcome::Contended(waiting),
             "overdue" => Outcome::Overdue,
@@ -114,11 +116,11 @@ impl Leaders {
         let held = acquire.hold.filter(|_| kind == "ok" && acquire.cost > 0).map(|id| Held {
             id,
             holder,
-            expires,
+            expires: true,
             before: None,
         });
         self.holds.extend(held.map(|held| (held.id, acquire.bucket)));
-        Answer { held, ..Answer::decided(outcome, now) }.into()
+        Answer { held, ..Answer::decided(outcome, now) }
     }
 }
 

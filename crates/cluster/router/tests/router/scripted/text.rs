@@ -10,8 +10,10 @@ pub(super) fn request(request: &ShardRequest) -> String {
     match request {
         ShardRequest::Acquire(plain) => acquire(plain),
         ShardRequest::AcquireFrom(plain, from) => format!("{} extended{}", acquire(plain), origin(from)),
-        ShardRequest::AcquirePart(plain, from, most) => format!("{} lasting={most}{}", acquire(plain), origin(from)),
-        ShardRequest::Probe(plain, from) => acquire(plain).replacen("acquire", "probe", 1) + &origin(from),
+        ShardRequest::Check(plain, from) => acquire(plain).replacen("acquire", "check", 1) + &origin(from),
+        ShardRequest::AcquireAll(parts) => {
+            format!("all of [{}]", parts.iter().map(|part| acquire(&part.acquire)).collect::<Vec<_>>().join(", "))
+        }
         ShardRequest::Settle(Settlement { receipt, actual, expires, request, follows, max_debt, .. }) => words(&[
             (true, &format!("settle {actual} of {}", receipt.units)),
             (true, &format!("expires={:?}", expires.map(|at| duration(at.since(ShardTime::from_nanos(0)))))),

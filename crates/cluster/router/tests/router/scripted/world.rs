@@ -183,12 +183,15 @@ impl World {
         };
         let (inboxes, outboxes) =
             (&self.shards().inboxes[..2], [2, 3].map(|node| (node, self.shards().outboxes.to(node))));
-        inboxes.iter().for_each(|inbox| inbox.serve(Some(wake())));
+        for (shard, inbox) in inboxes.iter().enumerate() {
+            let (world, arrived) = (Arc::downgrade(&self), Arc::clone(&arrived));
+            inbox.serve(Some(Box::new(move || {
+                world.upgrade().inspect(|world| world.drain(shard));
+                arrived.notify_one();
+            })));
+        }
         outboxes.iter().for_each(|(_, outbox)| drop(outbox.serve(wake())));
         loop {
-            for ShardCall { request, waiter } in inboxes.iter().flat_map(|inbox| inbox.drain()) {
-                self.respond(1, &request, move |response| waiter.into_iter().for_each(|waiter| waiter.send(response)));
-            }
             for (node, outbox) in &outboxes {
                 outbox.give_up(Instant::now());
                 for RemoteAsk { number, request, .. } in outbox.take(usize::MAX).unwrap_or_default().asks {
@@ -200,6 +203,12 @@ impl World {
             }
             let is_waiting = outboxes.iter().any(|(_, outbox)| outbox.is_waiting());
             timeout(Duration::from_millis(if is_waiting { 1 } else { 1_000 }), arrived.notified()).await.ok();
+        }
+    }
+
+    fn drain(&self, shard: usize) {
+        for ShardCall { request, waiter } in self.shards().inboxes[shard].drain() {
+            self.respond(1, &request, move |response| waiter.map_or((), |waiter| waiter.send(response)));
         }
     }
 

@@ -1,0 +1,253 @@
+//! One attempt to charge all limits of a request, whose buckets may have different leaders.
+//!
+//! The attempt *holds* units at all buckets concurrently. It confirms the holds if every limit admits the request, and
+//! releases them otherwise. Buckets of a single shard need no holds, because their leader decides them in one step.
+//!
+//! A bucket is *contended* if its denial depends on other requests' holds. The attempt then waits for those to end. It
+//! holds only lower buckets meanwhile, and all nodes order buckets identically, so waits cannot form a cycle.
+
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::time::Duration;
+
+use futures::future::join_all;
+use tollgate_limiter::{Key, Matched, Planted, ShardId};
+use tollgate_peers::peers::wire::Feature;
+use tollgate_shard::{Answer, Outcome, ShardRequest};
+
+use crate::all_or_none::AllOrNone;
+use crate::bucket_client::{AcquireOptions, Take};
+use crate::limit_result::LimitResult;
+use crate::verdict::AcquireError;
+
+/// A request in flight. Dropping it refunds its units.
+pub(crate) struct Attempt<'a> {
+    services: &'a AllOrNone,
+    options: AcquireOptions,
+    /// In the order of the verdict.
+    parts: Vec<Part>,
+    /// False once a leader could not decide the request in one step.
+    may_go_whole: bool,
+    /// Set once the request has its verdict or its error.
+    end: Option<Result<(), AcquireError>>,
+}
+
+/// One limit of the request.
+struct Part {
+    matched: Matched,
+    result: Option<Result<LimitResult, AcquireError>>,
+}
+
+impl<'a> Attempt<'a> {
+    pub(crate) fn new(services: &'a AllOrNone, matched: Vec<Matched>, options: AcquireOptions) -> Self {
+        let options = AcquireOptions { is_part: matched.len() > 1, is_asked_once: true, ..options };
+        let parts = matched.into_iter().map(|matched| Part { matched, result: None }).collect();
+        Self { services, options, parts, may_go_whole: true, end: None }
+    }
+
+    /// Adds a result that the request has obtained before the attempt.
+    pub(crate) fn include(&mut self, known: LimitResult) {
+        if let Some(part) = self.parts.iter_mut().find(|part| part.matched.bucket == known.matched.bucket) {
+            part.result = Some(Ok(known));
+        }
+    }
+
+    /// Treats the buckets of some shards as timed out, because the request has already waited for their commit.
+    pub(crate) fn include_overdue(&mut self, is_overdue: impl Fn(ShardId) -> bool) {
+        let AllOrNone { shards, buckets, .. } = self.services;
+        for part in self.parts.iter_mut().filter(|part| is_overdue(shards.shard(part.matched.bucket.key))) {
+            part.result = Some(buckets.judge(part.matched.clone(), self.options, Answer::OVERDUE));
+        }
+    }
+
+    pub(crate) fn keys(&self) -> impl Iterator<Item = Key> {
+        self.parts.iter().map(|part| part.matched.bucket.key)
+    }
+
+    /// The shards that had no reachable leader.
+    pub(crate) fn unreached(&self) -> impl Iterator<Item = ShardId> {
+        let unreached = self.results().filter(|result| result.is_unreached());
+        unreached.map(|result| self.services.shards.shard(result.matched.bucket.key))
+    }
+
+    /// Returns whether [`Attempt::finish`] needs no further decision of any bucket.
+    pub(crate) fn is_decided(&self, may_retry: bool) -> bool {
+        self.error().is_some() || !self.needs_retry(may_retry) && self.first_contended().is_none()
+    }
+
+    pub(crate) fn has_ended(&self) -> bool {
+        self.end.is_some()
+    }
+
+    /// Returns the results of a request that has ended. Its units then stay spent.
+    pub(crate) fn into_results(mut self) -> Result<Vec<LimitResult>, AcquireError> {
+        self.end.take().expect("the request has ended")?;
+        std::mem::take(&mut self.parts).into_iter().filter_map(|part| part.result).collect()
+    }
+
+    /// Asks every bucket that has no result, without waiting for other requests.
+    pub(crate) async fn ask(&mut self) {
+        let AllOrNone { shards, buckets, census, .. } = self.services;
+        let count = self.parts.len();
+        if self.may_go_whole && count > 1 && self.parts.iter().all(|part| part.result.is_none()) {
+            let matched = || self.parts.iter().map(|part| &part.matched);
+            if buckets.may_acquire_whole(matched(), census) {
+                let results = buckets.acquire_whole(matched().collect(), self.options).await;
+                self.may_go_whole = !results.is_empty();
+                return self.parts.iter_mut().zip(results).for_each(|(part, result)| part.result = Some(result));
+            }
+        }
+
+        // Results that need no round trip come first, and decide what the other buckets take.
+        let passed = AtomicUsize::new(self.results().filter(|result| result.lets_pass()).count());
+        let is_denied = AtomicBool::new(self.results().any(LimitResult::denies));
+        let (options, may_check) = (self.options, census.all_support(Feature::WholeRequests));
+        let mut open: Vec<_> = self.parts.iter_mut().filter(|part| part.result.is_none()).collect();
+        open.sort_by_cached_key(|part| {
+            (!buckets.is_known_to_deny(&part.matched), !shards.is_led_here(part.matched.bucket.key))
+        });
+        let ask = async |part: &mut Part| {
+            let take = match is_denied.load(Relaxed) {
+                true if may_check => Take::Nothing,
+                // The response of the last bucket is final.
+                false if passed.load(Relaxed) == count - 1 => Take::Spend,
+                true | false => Take::Hold,
+            };
+            let result = buckets.acquire_one(part.matched.clone(), AcquireOptions { take, ..options }).await;
+            passed.fetch_add(result.as_ref().is_ok_and(LimitResult::lets_pass).into(), Relaxed);
+            is_denied.fetch_or(result.as_ref().is_ok_and(LimitResult::denies), Relaxed);
+            part.result = Some(result);
+        };
+        let mut asking = Vec::with_capacity(open.len());
+        for part in open {
+            asking.push(ask(part));
+        }
+        join_all(asking).await;
+    }
+
+    /// Ends the request after [`Attempt::ask`]. If it needs a retry instead, it is left without results.
+    pub(crate) async fn finish(&mut self, may_retry: bool) {
+        loop {
+            if let Some(error) = self.error() {
+                return self.fail(error).await;
+            }
+            if self.needs_retry(may_retry) {
+                return self.undo(|_| true).await;
+            }
+            let Some(contended) = self.first_contended() else { break };
+            Box::pin(self.wait_at(contended)).await;
+        }
+
+        if let Err(error) = self.decide_unreached() {
+            return self.fail(error).await;
+        }
+        if self.results().any(LimitResult::denies) {
+            self.services.refund(self.results()).await;
+        } else if !self.confirm().await {
+            return Box::pin(self.end_unconfirmed()).await;
+        } else if !Planted::ShadowSkipsHolds.is_made() {
+            self.retry_shadows().await;
+        }
+        self.end = Some(Ok(()));
+    }
+
+    /// Refunds the selected limits, and discards their results.
+    pub(crate) async fn undo(&mut self, is_undone: impl Fn(&Matched) -> bool) {
+        let undone = self.parts.iter_mut().filter(|part| is_undone(&part.matched));
+        let results: Vec<_> = undone.filter_map(|part| part.result.take()?.ok()).collect();
+        self.services.refund(results.iter()).await;
+    }
+
+    fn results(&self) -> impl Iterator<Item = &LimitResult> + Clone {
+        self.parts.iter().filter_map(|part| part.result.as_ref()?.as_ref().ok())
+    }
+
+    fn error(&self) -> Option<AcquireError> {
+        self.parts.iter().find_map(|part| part.result.as_ref()?.as_ref().err().cloned())
+    }
+
+    fn needs_retry(&self, may_retry: bool) -> bool {
+        self.parts.iter().any(|part| part.result.is_none()) || may_retry && self.unreached().next().is_some()
+    }
+
+    /// Returns the index of the lowest contended bucket, unless another limit denies the request anyway.
+    fn first_contended(&self) -> Option<usize> {
+        let is_contended = |part: &Part| matches!(&part.result, Some(Ok(result)) if result.is_contended());
+        let contended = (0..self.parts.len()).filter(|index| is_contended(&self.parts[*index]));
+        let first = contended.min_by_key(|index| self.parts[*index].matched.bucket);
+        first.filter(|_| !self.results().any(LimitResult::denies))
+    }
+
+    /// Waits for the holds at a contended bucket, and then asks the higher buckets again.
+    async fn wait_at(&mut self, index: usize) {
+        let (buckets, matched) = (&self.services.buckets, self.parts[index].matched.clone());
+        self.undo(|other| other.bucket >= matched.bucket).await;
+        let take = if self.options.is_part { Take::Hold } else { Take::Spend };
+        let options = AcquireOptions { take, hold_wait: buckets.hold_wait(Duration::ZERO), ..self.options };
+        self.parts[index].result = Some(buckets.acquire_one(matched, options).await);
+        self.ask().await;
+    }
+
+    /// Applies `on_unavailable` to the limits that still have no leader.
+    fn decide_unreached(&mut self) -> Result<(), AcquireError> {
+        let results = self.parts.iter_mut().filter_map(|part| part.result.as_mut()?.as_mut().ok());
+        for result in results.filter(|result| result.is_unreached()) {
+            *result = self.services.degraded.undecided(result.matched.clone(), self.options.tenant)?;
+        }
+        Ok(())
+    }
+
+    async fn fail(&mut self, error: AcquireError) {
+        self.undo(|_| true).await;
+        self.end = Some(Err(error));
+    }
+
+    /// Confirms all holds, so that their units stay spent. Returns `false` if one has expired or its node does not
+    /// respond.
+    async fn confirm(&mut self) -> bool {
+        let shards = &self.services.shards;
+        let results = self.parts.iter_mut().filter_map(|part| part.result.as_mut()?.as_mut().ok());
+        let mut confirming = Vec::new();
+        for result in results {
+            let (Some(hold), shard) = (result.hold, shards.shard(result.matched.bucket.key)) else { continue };
+            confirming.push(async move {
+                let request = ShardRequest::Confirm(hold.id);
+                let is_confirmed = shards.has_lease()
+                    && shards.ask_node(hold.holder, shard, request).await == Some(true)
+                    || Planted::SilenceConfirmsHold.is_made();
+                result.hold.take_if(|_| is_confirmed).is_some()
+            });
+        }
+        join_all(confirming).await.into_iter().all(|is_confirmed| is_confirmed)
+    }
+
+    /// Ends a request whose holds are not all confirmed. `on_unavailable` applies if a shard has lost its quorum.
+    async fn end_unconfirmed(&mut self) {
+        let degraded = &self.services.degraded;
+        self.fail(AcquireError::Overdue).await;
+        if self.parts.iter().any(|part| degraded.is_absent(&part.matched)) {
+            let alone = degraded.decide_all(self.parts.iter().map(|part| part.matched.clone()), self.options.tenant);
+            self.end = Some(alone.map(|results| results.into_iter().for_each(|result| self.include(result))));
+        }
+    }
+
+    /// Retries the contended shadow limits of an admitted request. Its own holds have ended, so it can wait for those
+    /// of other requests. Otherwise a shadow limit would count and report differently from an enforced one.
+    async fn retry_shadows(&mut self) {
+        let buckets = &self.services.buckets;
+        for Part { matched, result } in &mut self.parts {
+            if matches!(result, Some(Ok(result)) if matches!(result.answer.outcome, Outcome::Contended(_))) {
+                let options = AcquireOptions { hold_wait: buckets.hold_wait(Duration::ZERO), ..self.options };
+                *result = Some(Box::pin(buckets.acquire_one(matched.clone(), options)).await);
+            }
+        }
+    }
+}
+
+impl Drop for Attempt<'_> {
+    fn drop(&mut self) {
+        let is_refunded = self.has_ended() && self.results().any(LimitResult::denies);
+        if !is_refunded {
+            self.services.abandon(self.results());
+        }
+    }
+}

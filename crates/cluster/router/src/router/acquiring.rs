@@ -1,0 +1,147 @@
+//! The entry points of the acquire path. A request is decided on this thread if possible, and deferred otherwise.
+
+use futures::future::BoxFuture;
+use tokio::time::Instant;
+use tollgate_limiter::{Key, Receipt, Region, Unit};
+
+use super::Router;
+use crate::direct::{Decisions, ReserveBuckets};
+use crate::limit_result::Refund;
+use crate::refunds::Refunds;
+use crate::request::Request;
+use crate::reservation::Part;
+use crate::time_slice::TimeSlice;
+use crate::verdict::{AcquireError, Verdict, VerdictView};
+
+/// Direct decisions in progress. Dropping it refunds the admissions that still wait for a commit.
+struct Uncommitted<'a, 'b> {
+    decisions: &'a mut Decisions<'b>,
+    refunds: &'a Refunds,
+}
+
+impl Drop for Uncommitted<'_, '_> {
+    #[inline]
+    fn drop(&mut self) {
+        if self.decisions.awaits_commits() {
+            self.decisions.uncommitted_parts().for_each(|part| self.refunds.abandon(&part.into()));
+        }
+    }
+}
+
+impl Router {
+    /// Decides an immediate request that a node in `region` has received. `None` stands for this node.
+    pub fn acquire_in<'a>(
+        &'a self,
+        region: Option<&'a Region>,
+        request: &'a Request<'_>,
+    ) -> BoxFuture<'a, Result<Verdict, AcquireError>> {
+        if region.is_none() || region == self.region() {
+            return self.acquire(request);
+        }
+        Box::pin(self.forward(request, None, region))
+    }
+
+    /// Decides a request.
+    ///
+    /// The future is boxed: it is compiled once, and the futures that await it stay small and cheap to move.
+    pub fn acquire<'a>(&'a self, request: &'a Request<'_>) -> BoxFuture<'a, Result<Verdict, AcquireError>> {
+        Box::pin(async move {
+            // A caller that never has to wait must not keep its thread forever.
+            tokio::task::coop::consume_budget().await;
+            self.decide_with_fresh_permits(request).await
+        })
+    }
+
+    pub(super) async fn decide_with_fresh_permits(&self, request: &Request<'_>) -> Result<Verdict, AcquireError> {
+        let started = Instant::now();
+        let mut decided = self.decide(request).await;
+        if self.has_aged_permit(&decided, started) {
+            Box::pin(self.refresh(request, &mut decided)).await;
+        }
+        decided
+    }
+
+    pub(super) async fn decide(&self, request: &Request<'_>) -> Result<Verdict, AcquireError> {
+        let limits = self.limits();
+        let mut decisions = Decisions::with_parts(&limits, request);
+        if self.census.may_reserve() {
+            self.decide_directly(&mut decisions, &mut |_| false).await;
+        }
+        let Some(deferred) = decisions.deferred().next() else {
+            return Ok(self.completed(request, decisions.take_verdict().expect("the request is decided")).await);
+        };
+        Box::pin(self.forward(request, Some(&deferred), None)).await
+    }
+
+    /// Decides as many requests as possible on this thread, and waits for the commits that their admissions need. It
+    /// yields during a long list.
+    pub async fn decide_directly(&self, decisions: &mut Decisions<'_>, reserve: &mut ReserveBuckets<'_>) {
+        let (mut slice, uncommitted) = (TimeSlice::default(), Uncommitted { decisions, refunds: &self.refunds });
+        while self.decide_run(uncommitted.decisions, reserve) {
+            slice.yield_if_used_up().await;
+        }
+        if uncommitted.decisions.awaits_commits() {
+            let failed: Vec<_> = uncommitted.decisions.await_commits().await.iter().map(Refund::from).collect();
+            if !failed.is_empty() {
+                Box::pin(self.refunds.refund_parts(&failed)).await;
+            }
+        }
+    }
+
+    fn decide_run(&self, decisions: &mut Decisions<'_>, reserve: &mut ReserveBuckets<'_>) -> bool {
+        let valid_time = |version| self.valid_time(version);
+        self.buckets.is_calm(&self.census)
+            && decisions.decide_run(&self.shards.slots, &self.degraded.locality, &valid_time, reserve)
+    }
+
+    /// The monotonic time, if the node may decide by this version of the limits.
+    fn valid_time(&self, version: u64) -> Option<i64> {
+        // A lease is given for the latest limits, so their version is read after it.
+        let mono_ns = self.shards.environment.clock.mono_ns();
+        (self.shards.lease.is_valid(mono_ns) && self.limits.load().version() == version).then_some(mono_ns)
+    }
+
+    /// Decides a list of requests, each after the earlier ones. The results are in their order.
+    pub async fn acquire_many(&self, requests: &[Request<'_>]) -> Vec<Result<Verdict, AcquireError>> {
+        let limits = self.limits();
+        let mut decisions = Decisions::new(&limits, requests);
+        self.decide_directly(&mut decisions, &mut |_| false).await;
+        let deferred: Vec<_> = decisions.deferred().collect();
+        let mut routed = self.route_many(&deferred).await.into_iter();
+        decisions
+            .iter()
+            .filter_map(|(_, verdict)| verdict.map(VerdictView::to_verdict).map(Ok).or_else(|| routed.next()))
+            .collect()
+    }
+
+    /// Makes a reservation settleable, and counts it against its tenant's share.
+    pub(super) async fn completed(&self, request: &Request<'_>, mut verdict: Verdict) -> Verdict {
+        debug_assert!(verdict.allowed || verdict.parts.is_empty(), "a denied request has taken units");
+        if request.reserve.is_some() && verdict.allowed && verdict.parts.is_empty() {
+            verdict.parts.push(Box::pin(self.part_of_nothing(verdict.ttl_ns)).await);
+        }
+        let is_settled_later = || request.reserve.is_some() || verdict.permit_ttl().is_some();
+        if let Some(tenant) =
+            request.tenant.filter(|_| !self.census.may_reserve() && verdict.allowed && is_settled_later())
+        {
+            let expires_ns = self.shards.environment.clock.mono_ns().saturating_add(verdict.ttl_ns);
+            self.reservation_shares.lock().add(tenant, verdict.parts.len() as u64, expires_ns);
+        }
+        verdict
+    }
+
+    /// Returns whether there is memory to settle a reservation with this many limits.
+    pub(super) fn may_reserve(&self, request: &Request<'_>, limits: usize) -> bool {
+        let clock = &self.shards.environment.clock;
+        let has_share = |tenant| self.reservation_shares.lock().has_room(tenant, limits as u64, clock.mono_ns());
+        self.census.may_reserve() || request.tenant.is_some_and(has_share)
+    }
+
+    /// Creates an empty part, so that a reservation without units is settled only once. Its bucket belongs to no limit
+    /// and lies in a random shard.
+    async fn part_of_nothing(&self, ttl_ns: i64) -> Part {
+        let receipt = Receipt::of_nothing(Key::from_bits(self.shards.environment.entropy.bits()));
+        let at = self.shards.shard_time(receipt.bucket.key).await;
+        Part { receipt, unit: Unit::default(), expires: at.map(|at| at.plus(ttl_ns)), inline: None }
+    }
+}

@@ -1,0 +1,62 @@
+//! Forwards a request whose buckets are all in one shard. Its leader charges all or none in one step.
+
+use std::time::Duration;
+
+use tollgate_limiter::Matched;
+use tollgate_peers::census::Census;
+use tollgate_peers::peers::wire::Feature;
+use tollgate_shard::{Answer, RequestPart, ShardRequest};
+
+use crate::bucket_client::{AcquireOptions, BucketClient};
+use crate::claim::Claim;
+use crate::limit_result::LimitResult;
+use crate::verdict::AcquireError;
+
+impl BucketClient {
+    /// Returns whether one leader alone decides all of these limits.
+    pub(crate) fn may_acquire_whole<'a>(
+        &self,
+        mut matched: impl Iterator<Item = &'a Matched>,
+        census: &Census,
+    ) -> bool {
+        let mut first_shard = None;
+        let is_plain = |matched: &Matched| {
+            let shard = self.shards.shard(matched.bucket.key);
+            *first_shard.get_or_insert(shard) == shard
+                && matched.cost <= matched.limit.algorithm.capacity()
+                && !self.degraded.locality.takes_slices(&matched.limit)
+                && !self.is_known_to_deny(matched)
+        };
+        matched.all(is_plain) && self.is_calm(census) && census.all_support(Feature::WholeRequests)
+    }
+
+    /// Makes one attempt, and returns each limit's result. Returns none if the limits must be acquired separately.
+    pub(crate) async fn acquire_whole(
+        &self,
+        matched: Vec<&Matched>,
+        options: AcquireOptions,
+    ) -> Vec<Result<LimitResult, AcquireError>> {
+        let (shard, asked_at) = (self.shards.shard(matched[0].bucket.key), self.asked_now());
+        let mut claims: Vec<_> = matched.iter().map(|matched| Claim::of(self, matched)).collect();
+        let request = || {
+            let part = |(matched, claim): (&&Matched, &Claim<'_>)| {
+                let (acquire, origin) = options.parameters(matched, 0, claim.next_attempt(), None);
+                RequestPart { acquire, origin, is_shadow: matched.limit.shadow }
+            };
+            ShardRequest::AcquireAll(matched.iter().zip(&claims).map(part).collect())
+        };
+        let answers = match self.shards.ask_once(shard, Duration::ZERO, None, &request).await {
+            Ok(asked) => asked.answer.unwrap_or_else(|| vec![Answer::UNAVAILABLE; matched.len()]),
+            Err(_) => vec![Answer::OVERLOADED; matched.len()],
+        };
+        if answers.iter().all(Answer::is_decision) {
+            claims.iter_mut().for_each(Claim::resolve);
+        }
+
+        let result = |(matched, answer): (&Matched, Answer)| {
+            self.remember_denial(matched, &answer, asked_at);
+            self.judge(matched.clone(), options, answer)
+        };
+        matched.into_iter().zip(answers).map(result).collect()
+    }
+}

@@ -1,0 +1,82 @@
+//! Ends a leadership without losing units.
+
+use tollgate_limiter::{ClockReading, ShardTime};
+
+use crate::deferred::DeferredReply;
+use crate::{Context, Effect, HOLD_NS, Milestone, Outcome, Phase, Shard, Waiter};
+
+/// Maximum number of buckets whose exact state goes into one handover entry.
+const HANDOVER_CHUNK: usize = 4_096;
+
+impl<W: Waiter> Shard<W> {
+    /// Stops proposing, and starts the handover once the entry in flight has committed.
+    pub(crate) fn hand_over(&mut self, context: &Context<'_>) {
+        if self.handover_until.is_some() {
+            return;
+        }
+
+        let now = self.clock.now(context.clocks.mono_ns);
+        self.handover_until = Some(now.plus(HOLD_NS + self.holds.extension_ns));
+        if self.proposed.is_some() {
+            return;
+        }
+
+        if self.is_leading() {
+            self.set_timer(now);
+            self.hand_over_if_ready(context);
+        } else {
+            // It has not even taken over, so there is nothing to lose.
+            self.handed_over();
+        }
+    }
+
+    /// True while a handover waits for open holds. The shard keeps committing meanwhile, because their responses may
+    /// wait for a commit.
+    pub(crate) fn is_draining_holds(&self, now: ShardTime) -> bool {
+        !self.holds.is_empty() && self.handover_until.is_some_and(|until| until > now)
+    }
+
+    /// Starts a requested handover once no entry is in flight and all holds have ended or timed out. Stops spending,
+    /// commits grants equal to the exact usage, and then ends the leadership.
+    pub(crate) fn hand_over_if_ready(&mut self, context: &Context<'_>) {
+        let Some(holds_until) = self.handover_until.filter(|_| self.proposed.is_none()) else { return };
+        let stamp = self.stamp(context.clocks);
+        if !self.holds.is_empty() && holds_until > stamp.at {
+            return;
+        }
+
+        let Some(mut leader) = self.take_leader() else { return };
+
+        // Routers retry these requests at the next leader.
+        for pending in self.waiting.take_unqueued() {
+            self.answer(pending, Outcome::Unavailable, stamp.at);
+        }
+
+        if !leader.sync_with(context.state) {
+            // Stop without a handover: the pending changes have not committed.
+            return self.effects.push(Effect::Stop("another leader has taken over"));
+        }
+
+        let commands = leader.hand_over(context.state, stamp, HANDOVER_CHUNK);
+        self.phase = Phase::HandingOver(commands.into_iter());
+        self.effects.push(Effect::Report(Milestone::HandingOver));
+        self.go_on_handing_over(context.clocks);
+    }
+
+    pub(crate) fn go_on_handing_over(&mut self, clocks: ClockReading) {
+        let Phase::HandingOver(commands) = &mut self.phase else { return };
+        match commands.next() {
+            Some(command) => self.propose(command, clocks),
+            None => self.handed_over(),
+        }
+    }
+
+    pub(crate) fn handed_over(&mut self) {
+        self.phase = Phase::Ended;
+        self.effects.push(Effect::Report(Milestone::HandedOver));
+        for DeferredReply { waiter, deferred, .. } in self.deferred.take_all() {
+            self.reply(waiter, deferred.committed());
+        }
+        self.effects.push(Effect::HandedOver);
+    }
+}

@@ -1,0 +1,114 @@
+//! Disks pause while requests wait for their commits. A short pause fails none, a long one charges nothing, and a lost
+//! leader is still reported at the deadline.
+
+use std::sync::{Arc, OnceLock};
+
+use tollgate_limiter::{Algorithm, CalendarUnit, Quota};
+use tollgate_node::{NodeId, Request};
+
+use super::stage::{Stage, at_most, exactly, request};
+use super::targeting::ensure;
+use crate::disk::{Condition, Stall};
+use crate::oracles::Violation;
+use crate::random::Random;
+use crate::scenario::limit;
+
+const QUOTA: u64 = 5;
+const NODES: [NodeId; 3] = [1, 2, 3];
+
+/// Whether a request is admitted, or `None` if it has failed. It is empty while the request waits.
+type Call = Arc<OnceLock<Option<bool>>>;
+
+pub(super) fn run(stage: &mut Stage, random: &mut Random) -> Result<(), Violation> {
+    let quota = Quota::new(QUOTA, CalendarUnit::Day.longest_ns()).expect("a valid quota");
+    stage.put_limit(&limit("first", &["one", "two"], Algorithm::SlidingWindow(quota)))?;
+    stage.put_limit(&limit("second", &["two"], Algorithm::SlidingWindow(quota)))?;
+    stage.until_balanced()?;
+
+    for (paused, span) in [(&NODES[..], 500), (&[1], 3_000), (&[2], 3_000), (&[3], 3_000)] {
+        stall(stage, paused, Some(Stall::Syncs));
+        let mut calls = Vec::new();
+        for _ in 0..span / 100 {
+            calls.extend(begin_everywhere(stage, random).into_iter().map(|(_, call)| call));
+            stage.pass(100);
+        }
+        stall(stage, paused, None);
+        stage.pass(500);
+        let admitted = calls.iter().filter(|call| call.get() == Some(&Some(true))).count();
+        let what = format!("admissions while the disks of {paused:?} pause for {span} ms");
+        exactly("a healthy cluster decides every request", &what, admitted as u64, calls.len() as u64)?;
+    }
+
+    time_out(stage, random)?;
+    crash_after_two_entries(stage, random)?;
+    lose_leader(stage, random)
+}
+
+/// Requests that outlast the commit timeout fail, and are refunded.
+fn time_out(stage: &mut Stage, random: &mut Random) -> Result<(), Violation> {
+    stall(stage, &NODES, Some(Stall::Syncs));
+    let calls = begin_everywhere(stage, random);
+    stage.pass(1_050);
+    stall(stage, &NODES, None);
+    for (user, call) in calls {
+        ensure(call.get() == Some(&None), "a request ends at its timeout", || format!("{call:?}"))?;
+        stage.pass(100);
+        exactly("a failed request takes nothing", "later admissions", admit_all(stage, user), QUOTA)?;
+    }
+    Ok(())
+}
+
+/// A request is charged while another entry is in flight, and all machines lose power right after its response.
+fn crash_after_two_entries(stage: &mut Stage, random: &mut Random) -> Result<(), Violation> {
+    NODES.iter().for_each(|id| stage.world.machines[id].disk.set_condition(Condition::Slow(20)));
+    let (id, user) = (random.within(1..=3), random.bits());
+    let mut calls = Vec::new();
+    for _ in 0..2 {
+        calls.push(begin(stage, id, "one", user));
+        stage.pass(2);
+    }
+    for _ in 0..1_000 {
+        if calls.iter().any(|call| call.get().is_none()) {
+            stage.pass(1);
+        }
+    }
+    let admitted = calls.iter().filter(|call| call.get() == Some(&Some(true))).count() as u64;
+    NODES.into_iter().for_each(|id| stage.reboot(id));
+    stage.until_ready()?;
+    stage.until_balanced()?;
+    at_most("the quota", admitted + admit_all(stage, user), QUOTA)
+}
+
+fn lose_leader(stage: &mut Stage, random: &mut Random) -> Result<(), Violation> {
+    let lost = random.within(1..=3);
+    stage.isolate(lost);
+    let calls: Vec<_> = (0..20).map(|_| begin(stage, lost % 3 + 1, "one", random.bits())).collect();
+    stage.pass(150);
+    ensure(calls.iter().all(|call| call.get().is_some()), "a lost leader is reported promptly", || format!("{calls:?}"))
+}
+
+fn stall(stage: &Stage, ids: &[NodeId], stall: Option<Stall>) {
+    ids.iter().for_each(|id| stage.world.machines[id].disk.stall(stall));
+}
+
+/// Sends each node a request with one limit and another with two, all for new users.
+fn begin_everywhere(stage: &mut Stage, random: &mut Random) -> Vec<(u64, Call)> {
+    let targets = NODES.into_iter().flat_map(|id| [(id, "one"), (id, "two")]);
+    let begin = |(id, endpoint)| {
+        let user = random.bits();
+        (user, begin(stage, id, endpoint, user))
+    };
+    targets.map(begin).collect()
+}
+
+fn begin(stage: &mut Stage, id: NodeId, endpoint: &'static str, user: u64) -> Call {
+    stage.begin(id, move |node| async move {
+        let labels = [("user".into(), user.to_string().into())];
+        node.acquire(&Request { labels: &labels, ..request(endpoint) }).await.ok().map(|verdict| verdict.allowed)
+    })
+}
+
+fn admit_all(stage: &mut Stage, user: u64) -> u64 {
+    let verdicts = stage.decide_for(1, request("two"), vec![user; 2 * QUOTA as usize]);
+    verdicts.iter().filter(|(_, verdict)| verdict.allowed).count() as u64
+}
