@@ -14,7 +14,7 @@ use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{LogState, OptionalSend, RaftLogReader};
 use parking_lot::Mutex;
 use tokio::time::Instant;
-use tollgate_storage::{Completion, GroupId, LogBatch, MetadataKey, Storage, StorageError};
+use tollgate_storage::{GroupId, LogBatch, MetadataKey, Storage, StorageError};
 
 use crate::arrivals::NoteArrivals;
 use crate::codec::{decode, encode};
@@ -61,9 +61,19 @@ struct View {
     durable: u64,
     /// The start times of the appends that wait for their sync, oldest first.
     syncing: VecDeque<Instant>,
+    /// The commit position, until a write carries it.
+    unsaved_commit: Option<LogId>,
 }
 
 impl View {
+    /// Marks the log as durable up to `last`. Does nothing if that entry was removed, because its index may be reused.
+    fn note_durable(&mut self, last: LogId) {
+        if self.recent.get(&last.index).is_some_and(|(entry, _)| entry.log_id() == last) {
+            self.durable = self.durable.max(last.index);
+            self.trim();
+        }
+    }
+
     fn push(&mut self, entry: Entry, bytes: usize) {
         debug_assert!(
             self.last.is_none_or(|last| entry.index() == last.index + 1),
@@ -185,12 +195,14 @@ impl LogStore {
         self.storage.sync().await.map_err(io::Error::other)
     }
 
-    /// Marks the log as durable up to `last`. Does nothing if that entry was removed, because its index may be reused.
-    fn note_durable(&self, last: LogId) {
-        let mut view = self.shared.view.lock();
-        if view.recent.get(&last.index).is_some_and(|(entry, _)| entry.log_id() == last) {
-            view.durable = view.durable.max(last.index);
-            view.trim();
+    /// Writes the commit position if no append has carried it. Losing it only lengthens the replay, so the write is not
+    /// awaited, and is skipped if the queue is full.
+    pub(crate) fn save_commit_position(&self) {
+        let Some(committed) = self.shared.view.lock().unsaved_commit.take() else { return };
+        if self.storage.room().now_or_never().is_some() {
+            drop(self.storage.write(self.batch(|batch, group| {
+                batch.put_metadata(group, MetadataKey::Committed, encode(&committed));
+            })));
         }
     }
 
@@ -294,19 +306,16 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
-        let Some(committed) = committed else { return Ok(()) };
-        let batch = self.batch(|batch, group| {
-            batch.put_metadata(group, MetadataKey::Committed, encode(&committed));
-        });
-
-        // Losing this value only lengthens the replay, so the write is not awaited and is skipped if the queue is full.
-        if self.storage.room().now_or_never().is_some() {
-            drop(self.storage.write(batch));
-        }
+        // A write for each commit would wake the log's thread twice for each entry.
+        let mut view = self.shared.view.lock();
+        view.unsaved_commit = committed.or(view.unsaved_commit);
         Ok(())
     }
 
     async fn read_committed(&mut self) -> Result<Option<LogId>, io::Error> {
+        if let Some(committed) = self.shared.view.lock().unsaved_commit {
+            return Ok(Some(committed));
+        }
         let bytes = self.storage.metadata(self.group, MetadataKey::Committed);
         Ok(bytes.map(|bytes| decode(&upgrade_value(&bytes))).transpose()?)
     }
@@ -326,7 +335,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let encoded: Vec<Vec<u8>> = entries.iter().map(encode).collect();
         let bytes: usize = encoded.iter().map(Vec::len).sum();
         self.shared.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
-        {
+        let began = Instant::now();
+        let committed = {
             // Openraft reads entries back before they are durable, so cache them immediately. The callback acknowledges
             // them after the sync.
             let mut view = self.shared.view.lock();
@@ -335,30 +345,32 @@ impl RaftLogStorage<TypeConfig> for LogStore {
                 entries.iter().map(|entry| (entry.index(), Some(entry.log_id().leader_id) == leader)).collect();
             self.shared.arrivals.arrived(&arrived);
             entries.into_iter().zip(&encoded).for_each(|(entry, encoded)| view.push(entry, encoded.len()));
-        }
+            view.syncing.push_back(began);
+            view.unsaved_commit.take()
+        };
 
         let batch = self.batch(|batch, group| {
             batch.append(group, first, encoded);
+            if let Some(committed) = committed {
+                batch.put_metadata(group, MetadataKey::Committed, encode(&committed));
+            }
         });
 
-        let written = self.storage.write(batch);
-        let synced = if Planted::LogNotSynced.is_made() { Completion::ready(Ok(())) } else { self.storage.sync() };
-        let log = self.clone();
-        let began = Instant::now();
-        self.shared.view.lock().syncing.push_back(began);
-        tokio::spawn(async move {
-            let result = match written.await {
-                Ok(()) if Planted::AcknowledgedBeforeSync.is_made() => Ok(()),
-                Ok(()) => synced.await,
-                Err(error) => Err(error),
-            };
-
-            log.shared.view.lock().syncing.pop_front();
+        let synced = if Planted::LogNotSynced.is_made() {
+            self.storage.write(batch)
+        } else if Planted::AcknowledgedBeforeSync.is_made() {
+            (self.storage.write(batch), self.storage.sync()).0
+        } else {
+            self.storage.write_synced(batch)
+        };
+        let (group, shared, events) = (self.group, Arc::clone(&self.shared), Arc::clone(&self.events));
+        synced.on_resolved(move |result| {
+            shared.view.lock().syncing.pop_front();
             let result = Planted::FailedSyncAcknowledged.swallow(result);
             if result.is_ok() {
-                log.note_durable(last);
+                shared.view.lock().note_durable(last);
                 let took_ns = i64::try_from(began.elapsed().as_nanos()).unwrap_or(i64::MAX);
-                log.events.on(log.group.0, GroupEvent::Stored { took_ns });
+                events.on(group.0, GroupEvent::Stored { took_ns });
             }
 
             callback.io_completed(result.map_err(|error: StorageError| io::Error::other(error)));
@@ -444,6 +456,24 @@ mod tests {
         log.save_vote(&Vote::new(3, 2)).await.expect("memory does not fail");
         let mut restarted = open(Arc::new(storage.after_power_loss())).await;
         assert_eq!(restarted.read_vote().await.expect("memory does not fail"), Some(Vote::new(3, 2)));
+    }
+
+    #[tokio::test]
+    async fn the_commit_position_is_written_with_the_next_append_or_on_request() {
+        let storage = Arc::new(TestStorage::default());
+        let mut log = open(Arc::clone(&storage) as _).await;
+        let saved =
+            async || open(Arc::clone(&storage) as _).await.read_committed().await.expect("memory does not fail");
+        append(&mut log, 1, 0..2).await;
+        log.save_committed(Some(log_id(1, 1))).await.expect("memory does not fail");
+        assert_eq!(log.read_committed().await.expect("memory does not fail"), Some(log_id(1, 1)));
+        assert_eq!(saved().await, None);
+
+        append(&mut log, 1, 2..3).await;
+        log.save_committed(Some(log_id(1, 2))).await.expect("memory does not fail");
+        assert_eq!(saved().await, Some(log_id(1, 1)));
+        log.save_commit_position();
+        assert_eq!(saved().await, Some(log_id(1, 2)));
     }
 
     #[tokio::test]

@@ -437,6 +437,7 @@ impl Replica {
         if let Ok(Err(error)) | Err(error) = stopping.await {
             tracing::warn!(group = %self.id, %error, "failed to stop Raft group cleanly");
         }
+        self.log.save_commit_position();
     }
 }
 

@@ -241,10 +241,13 @@ async fn a_batch_may_truncate_append_and_purge_at_once<S: Storage>(storage: &S, 
 async fn metadata_keeps_its_latest_value<S: Storage>(storage: &S, group: GroupId) {
     for key in MetadataKey::ALL {
         assert_eq!(storage.metadata(group, key), None);
-        for value in [b"first".to_vec(), Vec::new(), format!("{key:?}").into_bytes()] {
+        for value in [b"first".to_vec(), Vec::new()] {
             write(storage, |batch| batch.put_metadata(group, key, value.clone())).await;
             assert_eq!(storage.metadata(group, key), Some(value));
         }
+        let mut batch = LogBatch::new();
+        batch.put_metadata(group, key, format!("{key:?}").into_bytes());
+        done(storage.write_synced(batch)).await;
     }
     let values = MetadataKey::ALL.map(|key| storage.metadata(group, key));
     assert_eq!(values, MetadataKey::ALL.map(|key| Some(format!("{key:?}").into_bytes())));

@@ -31,6 +31,16 @@ pub trait Storage: Send + Sync + 'static {
     /// After [`StorageError::Failed`] or [`StorageError::Overloaded`], writes since the last sync may not be durable.
     fn sync(&self) -> Completion;
 
+    /// Does a [`write`](Self::write) and a [`sync`](Self::sync) as one operation.
+    ///
+    /// # Errors
+    /// Those of either.
+    fn write_synced(&self, batch: LogBatch) -> Completion {
+        let (written, synced, (promise, completion)) = (self.write(batch), self.sync(), Completion::pending());
+        written.on_resolved(|written| synced.on_resolved(|synced| promise.resolve(written.and(synced))));
+        completion
+    }
+
     /// Resolves when the write queue has capacity, which may take a long time on a full disk. A caller that awaits this
     /// before each write, and writes sequentially, never gets [`StorageError::Overloaded`].
     ///

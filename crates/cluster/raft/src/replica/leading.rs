@@ -18,7 +18,7 @@ impl Replica {
         self.quorum_acked().filter(|_| self.knows_all(leadership) || Planted::ConfirmedBeforeCatchUp.is_made())
     }
 
-    /// Sends heartbeats if this node is the leader.
+    /// Saves the commit position, and sends heartbeats if this node is the leader.
     ///
     /// A leader that has lost its quorum suspends heartbeats, except for periodic probes. Otherwise, its followers
     /// would never start an election and the group could not commit (Ongaro's dissertation, 6.2).
@@ -28,6 +28,7 @@ impl Replica {
             if self.takes_nothing() {
                 return;
             }
+            self.log.save_commit_position();
 
             let leadership = self.leadership();
             let acked = leadership.and_then(|_| self.quorum_acked());

@@ -103,8 +103,10 @@ async fn every_range_returns_its_entries_from_the_disk_and_the_cache() {
 async fn the_commit_position_is_stored_unless_the_disk_is_full() {
     let mut log = Log::open(Arc::default()).await;
     log.store.save_committed(Some(log_id(3))).await.expect("the log is writable");
+    log.store.save_commit_position();
     log.storage.room.close();
     log.store.save_committed(Some(log_id(4))).await.expect("the write is skipped");
+    log.store.save_commit_position();
 
     assert_eq!(
         Log::open(log.storage).await.store.read_committed().await.expect("the log is readable"),

@@ -169,7 +169,7 @@ fn start_keeper(
 ) -> io::Result<Worker<SnapshotRequest>> {
     let log = Arc::clone(log);
     // Do not wait for this write. Losing it only prevents the detection of a lost snapshot.
-    let note_saved = move |group, generation| drop(log.write(LogBatch::snapshot_saved(group, generation)));
+    let note_saved = move |group, generation| drop(log.write(LogBatch::snapshot_saved(group, generation), false));
     let keeper = SnapshotKeeper {
         store: opened.store,
         shared: Arc::clone(shared),
@@ -182,14 +182,14 @@ fn start_keeper(
 }
 
 impl LogQueue {
-    fn write(&self, batch: LogBatch) -> Completion {
+    fn write(&self, batch: LogBatch, needs_sync: bool) -> Completion {
         let bytes = batch.approximate_bytes();
         if bytes > log_writer::BATCH_LIMIT_BYTES {
             let limit_bytes = log_writer::BATCH_LIMIT_BYTES;
             return Completion::ready(Err(StorageError::TooLarge { bytes, limit_bytes }));
         }
         let (promise, completion) = Completion::pending();
-        self.send(LogRequest::Write { batch, promise });
+        self.send(LogRequest::Write { batch, needs_sync, promise });
         completion
     }
 
@@ -213,7 +213,11 @@ impl LogQueue {
 
 impl Storage for DiskStorage {
     fn write(&self, batch: LogBatch) -> Completion {
-        self.log.write(batch)
+        self.log.write(batch, false)
+    }
+
+    fn write_synced(&self, batch: LogBatch) -> Completion {
+        self.log.write(batch, true)
     }
 
     fn sync(&self) -> Completion {

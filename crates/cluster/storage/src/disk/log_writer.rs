@@ -4,7 +4,7 @@
 //! starting the next, even if no caller requested a sync. Only the last record can then be unfinished, which makes
 //! damage detectable (see `log_scan`).
 //!
-//! Raft saves its commit position after every commit, which would double the number of records. Writes without entries
+//! Raft also saves its commit position, which needs no record of its own. Writes without entries
 //! or a following sync are therefore buffered. They are visible and acknowledged immediately, as unsynced writes may
 //! be, and reach the disk with the next record or after an idle period.
 
@@ -32,7 +32,7 @@ const LINGER_LIMIT: usize = 256;
 /// Requests to the writer.
 #[derive(Debug)]
 pub(super) enum LogRequest {
-    Write { batch: LogBatch, promise: Promise },
+    Write { batch: LogBatch, needs_sync: bool, promise: Promise },
     Sync { promise: Promise },
 }
 
@@ -76,8 +76,8 @@ impl Round {
     fn add(&mut self, request: LogRequest) {
         self.bytes += request.bytes();
         match request {
-            LogRequest::Write { batch, promise } => {
-                self.is_urgent |= batch.carries_entries();
+            LogRequest::Write { batch, needs_sync, promise } => {
+                self.is_urgent |= needs_sync || batch.carries_entries();
                 self.writes.push((batch, promise));
             }
             LogRequest::Sync { promise } => {

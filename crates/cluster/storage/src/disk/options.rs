@@ -24,7 +24,7 @@ pub struct DiskOptions {
     pub retry_interval: Duration,
 
     /// How long a write without entries stays buffered while the writer is idle. An append or sync flushes it earlier.
-    /// This avoids a separate disk write each time Raft saves its commit position.
+    /// This avoids a separate disk write when Raft saves its commit position.
     pub linger: Duration,
 }
 
