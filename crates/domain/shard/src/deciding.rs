@@ -2,8 +2,9 @@
 //!
 //! A request is decided and charged once. If its units exceed the committed grants, only its response waits.
 
-use tollgate_limiter::{AcquireInput, AcquireOrigin, BucketId, Charge, Decision, DecisionMode, Leader, Planted};
-use tollgate_limiter::{ShardTime, State};
+use tollgate_limiter::{
+    AcquireInput, AcquireOrigin, BucketId, Charge, Decision, DecisionMode, Leader, Planted, ShardTime, State,
+};
 
 use crate::waiter::Waiter;
 use crate::{Effect, Shard};

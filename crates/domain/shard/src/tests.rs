@@ -16,13 +16,13 @@ use std::time::Duration;
 
 use goldenscript::{ArgumentConsumer, Command as Line, Context as LineContext, Runner};
 use parking_lot::Mutex;
-
-use super::*;
 use tollgate_limiter::{
     AcquireOrigin, Algorithm, ArrivalWitness, BucketId, BucketStatus, Budget, Calendar, CalendarUnit, ClockReading,
     Consistency, Credit, Key, LeaderOptions, Limit, LimitId, LimitName, Limits, OnUnavailable, Pace, Quota, Receipt,
     Settled, Settlement, SettlementId, TenantId,
 };
+
+use super::*;
 
 type Output = Result<String, Box<dyn Error>>;
 
