@@ -11,7 +11,8 @@ const HANDOVER_CHUNK: usize = 4_096;
 impl<W: Waiter> Shard<W> {
     /// Stops proposing, and starts the handover once the entry in flight has committed.
     pub(crate) fn hand_over(&mut self, context: &Context<'_>) {
-        if self.handover_until.is_some() {
+        // The deferred responses of an ended leadership have not committed, and never will.
+        if self.handover_until.is_some() || matches!(self.phase, Phase::Ended) {
             return;
         }
 
