@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::{join, join_all};
 use tokio::time::Instant;
 use tollgate_limiter::Matched;
 use tollgate_peers::census::Census;
@@ -122,17 +122,21 @@ impl AllOrNone {
 /// Finishes the attempts of a round, except those that share a bucket with an earlier one that is not decided yet. Those
 /// are undone. Returns the number of the others.
 async fn finish_in_order(round: Vec<&mut Attempt<'_>>, may_retry: bool) -> usize {
-    let (mut undecided, mut finishing, mut unblocked) = (BTreeSet::new(), Vec::with_capacity(round.len()), 0);
+    let (mut undecided, mut undoing, mut finishing) = (BTreeSet::new(), Vec::new(), Vec::with_capacity(round.len()));
     for attempt in round {
         let is_blocked = attempt.keys().any(|key| undecided.contains(&key));
         if is_blocked || !attempt.is_decided(may_retry) {
             undecided.extend(attempt.keys());
         }
-        unblocked += usize::from(!is_blocked);
-        finishing.push(async move {
-            if is_blocked { attempt.undo(|_| true).await } else { attempt.finish(may_retry).await }
-        });
+        if is_blocked {
+            undoing.push(attempt.undo(|_| true));
+        } else {
+            finishing.push(attempt.finish(may_retry));
+        }
     }
-    join_all(finishing).await;
+
+    // The refunds are sent first, so that no earlier request is denied for the units of a later one.
+    let unblocked = finishing.len();
+    join(join_all(undoing), join_all(finishing)).await;
     unblocked
 }
