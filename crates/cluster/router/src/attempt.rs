@@ -141,7 +141,9 @@ impl<'a> Attempt<'a> {
             return self.fail(error).await;
         }
         if self.results().any(LimitResult::denies) {
-            self.services.refund(self.results()).await;
+            // A cancellation during the refund must not repeat it.
+            self.end = Some(Ok(()));
+            return self.services.refund(self.results()).await;
         } else if !self.confirm().await {
             return Box::pin(self.end_unconfirmed()).await;
         } else if !Planted::ShadowSkipsHolds.is_made() {

@@ -26,11 +26,7 @@ impl Refunds {
         refunds.iter().for_each(|refund| self.tell_refund(refund));
         let mut releases = Vec::new();
         for Refund { receipt, .. } in refunds.iter().filter(|refund| refund.receipt.is_of_permit()) {
-            releases.push(async move {
-                if !self.return_permit(*receipt).await {
-                    self.unreturned.add(*receipt);
-                }
-            });
+            releases.push(Release { refunds: self, unconfirmed: Some(*receipt) }.run());
         }
         join_all(releases).await;
     }
@@ -50,18 +46,42 @@ impl Refunds {
         matches!(returned, Ok(Some(Ok(())))) || Planted::SilenceReleasesPermit.is_made()
     }
 
-    /// Sends one refund without waiting for a response. A hold is released even without a valid lease, because no other
-    /// router would release it.
+    /// Sends one refund without waiting for a response. It needs no valid lease if the units are held or were taken
+    /// on this node.
     pub fn tell_refund(&self, refund: &Refund) {
         let Refund { receipt, hold } = *refund;
         let shard = self.shards.shard(receipt.bucket.key);
         let (node, request) = match hold {
             Some(hold) => (Some(hold.holder), ShardRequest::Release(hold.id)),
             // Only the leadership that spent the units can refund them.
-            None => (self.shards.leader(shard), ShardRequest::GiveBack(receipt)),
+            None => (self.shards.here(shard).or_else(|| self.shards.leader(shard)), ShardRequest::GiveBack(receipt)),
         };
         if let Some(node) = node {
             self.shards.tell(node, shard, request);
+        }
+    }
+}
+
+/// The release of a permit. It continues in the background if it fails or is cancelled.
+struct Release<'a> {
+    refunds: &'a Refunds,
+    unconfirmed: Option<Receipt>,
+}
+
+impl Release<'_> {
+    async fn run(mut self) {
+        if let Some(receipt) = self.unconfirmed
+            && self.refunds.return_permit(receipt).await
+        {
+            self.unconfirmed = None;
+        }
+    }
+}
+
+impl Drop for Release<'_> {
+    fn drop(&mut self) {
+        if let Some(receipt) = self.unconfirmed {
+            self.refunds.unreturned.add(receipt);
         }
     }
 }
