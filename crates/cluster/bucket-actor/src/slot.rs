@@ -210,9 +210,14 @@ impl Deciding<'_> {
             mode != DecisionMode::Checked && matches!(charge.decision, Decision::Admitted(..) | Decision::Denied(_)),
         );
         if charge.awaits_commit && mode != DecisionMode::Check && self.left.commit.is_none() {
-            let (reply, commit) = self.inbox.reply_handle();
-            self.shard.await_commit(self.now, reply);
-            self.left.commit = Some(commit);
+            self.left.commit = Some(match self.inbox.reply_handle() {
+                Ok((reply, commit)) => {
+                    self.shard.await_commit(self.now, reply);
+                    commit
+                }
+                // Too many requests wait. A closed channel fails the commit, so the caller refunds the request.
+                Err(_) => oneshot::channel().1,
+            });
         }
         charge
     }

@@ -75,7 +75,7 @@ pub struct Deferred<'a> {
     pub(crate) limits: &'a Limits,
     /// Its buckets in the order of its verdict, if they alone decide it. Otherwise empty.
     pub(crate) buckets: &'a [Resolved<'a>],
-    /// The shards whose commits have timed out, if the request has waited for one in vain.
+    /// The shards whose commits have timed out, if the request has waited for one of them.
     pub(crate) overdue: Option<&'a ShardSet>,
 }
 

@@ -48,8 +48,8 @@ impl Inbox {
     }
 
     /// Returns a reply handle for a thread that has decided requests itself, and counts it as in flight.
-    pub fn reply_handle(&self) -> (Reply, oneshot::Receiver<ShardResponse>) {
-        self.under_way.here(usize::MAX).expect("the count is below the maximum")
+    pub fn reply_handle(&self) -> Result<(Reply, oneshot::Receiver<ShardResponse>), Overloaded> {
+        self.under_way.here(MAX_UNDER_WAY)
     }
 
     /// Queues forwarded requests. Those over the limit are rejected immediately.

@@ -38,7 +38,7 @@ impl Router {
         if region.is_none() || region == self.region() {
             return self.acquire(request);
         }
-        Box::pin(self.forward(request, None, region))
+        Box::pin(self.decide_with_fresh_permits(request, region))
     }
 
     /// Decides a request.
@@ -48,20 +48,32 @@ impl Router {
         Box::pin(async move {
             // A caller that never has to wait must not keep its thread forever.
             tokio::task::coop::consume_budget().await;
-            self.decide_with_fresh_permits(request).await
+            self.decide_with_fresh_permits(request, None).await
         })
     }
 
-    pub(super) async fn decide_with_fresh_permits(&self, request: &Request<'_>) -> Result<Verdict, AcquireError> {
+    pub(super) async fn decide_with_fresh_permits(
+        &self,
+        request: &Request<'_>,
+        foreign: Option<&Region>,
+    ) -> Result<Verdict, AcquireError> {
         let started = Instant::now();
-        let mut decided = self.decide(request).await;
+        let mut decided = self.decide(request, foreign).await;
         if self.has_aged_permit(&decided, started) {
-            Box::pin(self.refresh(request, &mut decided)).await;
+            Box::pin(self.refresh(request, foreign, &mut decided)).await;
         }
         decided
     }
 
-    pub(super) async fn decide(&self, request: &Request<'_>) -> Result<Verdict, AcquireError> {
+    /// Decides a request of this node's region, or of a `foreign` one.
+    pub(super) async fn decide(
+        &self,
+        request: &Request<'_>,
+        foreign: Option<&Region>,
+    ) -> Result<Verdict, AcquireError> {
+        if foreign.is_some() {
+            return Box::pin(self.forward(request, None, foreign)).await;
+        }
         let limits = self.limits();
         let mut decisions = Decisions::with_parts(&limits, request);
         if self.census.may_reserve() {

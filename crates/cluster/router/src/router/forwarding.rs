@@ -53,7 +53,7 @@ impl Router {
 
     async fn route(&self, deferred: &Deferred<'_>) -> Decided {
         if deferred.buckets.is_empty() {
-            Box::pin(self.decide_with_fresh_permits(deferred.request)).await
+            Box::pin(self.decide_with_fresh_permits(deferred.request, None)).await
         } else {
             self.forward(deferred.request, Some(deferred), None).await
         }
@@ -149,8 +149,10 @@ impl Router {
             Plan::Decided(results) => return Ok(self.verdict(request, &results, !has_lease)),
         };
 
-        let is_overdue =
-            deferred.and_then(|deferred| deferred.overdue).is_some_and(|shards| shards.clone().next().is_some());
+        // A request with a longer maximum wait tries again, because each commit then restarts its timeout.
+        let overdue = deferred.and_then(|deferred| deferred.overdue);
+        let is_overdue = overdue.is_some_and(|shards| shards.clone().next().is_some())
+            && request.patience <= self.shards.peers.timeouts().commit_timeout();
         let results = if matched.len() == 1 && !is_overdue {
             // A shadow limit never makes a request wait.
             let only = matched.remove(0);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use tokio::time::Instant;
-use tollgate_limiter::Planted;
+use tollgate_limiter::{Planted, Region};
 
 use super::Router;
 use crate::direct::Deferred;
@@ -39,14 +39,19 @@ impl Router {
         let mut refreshes = Vec::new();
         for (deferred, verdict) in requests.iter().zip(verdicts).filter(|_| !Planted::PermitAgesInList.is_made()) {
             if has_queued || self.has_aged_permit(verdict, started) {
-                refreshes.push(self.refresh(deferred.request, verdict));
+                refreshes.push(self.refresh(deferred.request, None, verdict));
             }
         }
         join_all(refreshes).await;
     }
 
     /// Renews the permits of a verdict. If one has expired, the request is refunded and decided again.
-    pub(super) async fn refresh(&self, request: &Request<'_>, decided: &mut Result<Verdict, AcquireError>) {
+    pub(super) async fn refresh(
+        &self,
+        request: &Request<'_>,
+        foreign: Option<&Region>,
+        decided: &mut Result<Verdict, AcquireError>,
+    ) {
         let Some(verdict) = decided.as_ref().ok().filter(|verdict| verdict.permit_ttl().is_some()) else { return };
         if self.renew(&verdict.reservation(0, request.costs)).await.is_ok() {
             return;
@@ -54,7 +59,7 @@ impl Router {
         self.refund_verdict(verdict).await;
 
         let started = Instant::now();
-        *decided = self.decide(&Request { patience: Duration::ZERO, ..*request }).await;
+        *decided = self.decide(&Request { patience: Duration::ZERO, ..*request }, foreign).await;
         if let Ok(verdict) = &decided
             && verdict.permit_ttl().is_some_and(|ttl| started.elapsed() >= ttl)
         {
