@@ -164,7 +164,7 @@ impl Leader {
     }
 
     /// Sets whether the next [`Leader::proposal`] may open allowances, and the limits whose `max_loss` bounds them.
-    /// Without allowances, a leader commits every unit before spending it.
+    /// Without allowances, a leader commits every unit before reporting it.
     pub fn permit_allowances(&mut self, limits: &Limits, is_permitted: bool) {
         self.allowances.govern(limits, is_permitted, self.options.horizon_lead_ns);
     }
@@ -304,15 +304,15 @@ impl Leader {
         back
     }
 
-    /// Adds `units` to the bucket's next grant, for a request queued behind those that got [`Decision::Wait`](crate::Decision::Wait) from
-    /// [`Leader::decide`].
+    /// Adds `units` to the bucket's next grant, for a request queued behind those that got
+    /// [`Decision::Wait`](crate::Decision::Wait) from [`Leader::decide`]. Callers of [`Leader::charge`] do not need it.
     pub fn expect(&mut self, bucket: BucketId, units: u64) {
         if self.stands_here(bucket) {
             self.wanted.wait_for(bucket, units, 0);
         }
     }
 
-    /// Releases the permit of a cancelled request.
+    /// Releases the permit that [`Leader::decide`] has requested for a cancelled request.
     pub fn release(&mut self, bucket: BucketId, permit: PermitId) {
         self.wanted.release(bucket, permit);
     }
@@ -610,7 +610,8 @@ impl Leader {
 
     /// Records that the last [`Leader::proposal`] is committed and applied. Returns the buckets with released permits.
     ///
-    /// Decide all waiting requests again afterwards, including those that arrived after the proposal.
+    /// The charges from before the proposal can then be reported. Decide all requests that got
+    /// [`Decision::Wait`](crate::Decision::Wait) again, including those that arrived after the proposal.
     pub fn grants_committed(&mut self, state: &State) -> Vec<BucketId> {
         let now = state.stamp().map_or(ShardTime::MIN, |stamp| stamp.at);
         self.allowances.committed();

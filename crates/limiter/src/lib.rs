@@ -14,9 +14,9 @@
 //! # Why limits hold after a crash
 //!
 //! A leader reports an admission only within committed *grants*, and the next leader counts all of them as spent. A
-//! bucket's usage is a point on a time axis, its **arrival time** (the virtual scheduling of GCRA, ITU-T I.371 annex A). Spending advances
-//! that point, and the bucket refills as the clock catches up. A grant is a point up to which an arrival time may
-//! advance:
+//! bucket's usage is a point on a time axis, its **arrival time** (the virtual scheduling of GCRA, ITU-T I.371 annex
+//! A). Spending advances that point, and the bucket refills as the clock catches up. A grant is a point up to which an
+//! arrival time may advance:
 //!
 //! - The **horizon** applies to all buckets of a shard. It lies a few seconds ahead, and is renewed while units are
 //!   spent.

@@ -193,6 +193,10 @@ tollgate_planted_bugs::planted! {
     BanRefills = "ban-refills",
     /// A node leaves although its removal was cancelled.
     CancelledNodeLeaves = "cancelled-node-leaves",
+    /// A request is admitted because its checks found capacity, without charging all of its buckets.
+    ProbeAdmits = "probe-admits",
+    /// A confirmed hold is refunded, although its request was admitted.
+    LastingHoldRefunded = "lasting-hold-refunded",
     /// An admission is reported when the entry in flight commits, which was proposed before its charge.
     ReportedWithEarlierEntry = "reported-with-earlier-entry",
     /// A request whose commit times out stays charged.

@@ -289,7 +289,7 @@ pub enum Outcome {
     Unavailable,
     /// The leader did not respond in time. It may have charged the units, so the request is not retried.
     Unknown,
-    /// The shard did not commit in time. Any units were refunded.
+    /// The shard did not commit in time. It has refunded any units, except those of a thread that decided itself.
     Overdue,
     /// Too many requests are in flight. Nothing was charged.
     Overloaded,

@@ -74,6 +74,9 @@ impl<W: Waiter> Shard<W> {
                 let confirmed = self.holds.confirm(hold, now);
                 waiter.into_iter().for_each(|waiter| self.reply(waiter, confirmed.is_some()));
                 confirmed.into_iter().for_each(|bucket| self.hold_confirmed(leading, bucket));
+                if Planted::LastingHoldRefunded.is_made() {
+                    self.process(leading, ShardCall { request: ShardRequest::Release(hold), waiter: None });
+                }
             }
             (ShardRequest::Settle(settlement), Some(waiter)) => self.settle(leading, &settlement, waiter),
             (ShardRequest::Renew(receipt, ttl_ns), Some(waiter)) => self.renew(leading, &receipt, ttl_ns, waiter),

@@ -5,8 +5,8 @@
 //! and rescales it as a limit change would. Permits never move: all concurrency limits share one table, and each
 //! request compares the outstanding permits with its own capacity.
 //!
-//! The shard's horizon does not cover inline limits. Each bucket gets its own grant before it spends, so a new leader
-//! can locate every bucket from the replicated state.
+//! The shard's horizon does not cover inline limits. Each bucket gets its own grant before an admission is reported, so
+//! a new leader can locate every bucket from the replicated state.
 
 use std::collections::BTreeMap;
 

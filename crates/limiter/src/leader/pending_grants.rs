@@ -545,8 +545,8 @@ impl PendingGrants {
         self.usage_in_flight.clear();
     }
 
-    /// Records that the log entry in flight has committed. Waiting requests register their units again when they are
-    /// decided.
+    /// Records that the log entry in flight has committed. Requests that wait uncharged register their units again
+    /// when they are decided.
     pub(super) fn grants_committed(&mut self) -> Committed {
         // The entry's permits are now in the replicated state.
         let mut next: Vec<_> = self.grants.permits.iter().map(|(_, permit)| permit.id).collect();
