@@ -189,7 +189,7 @@ impl ShardClient {
         let (receiver, number) = outbox.ask(shard, request, patience + self.deadline())?;
         self.environment.events.on(Event::Forwarded { shard });
         let answer = AwaitedAnswer::new(receiver, AskedOf::There { outbox, shard, number }, waits_at);
-        Ok(if patience.is_zero() { answer.await } else { self.answer_of_leader(shard, node, answer).await })
+        Ok(if patience.is_zero() { answer.await } else { self.answer_of_leader(shard, node, patience, answer).await })
     }
 
     /// Waits up to `pause` for any shard's leader to change.
@@ -206,9 +206,10 @@ impl ShardClient {
         &self,
         shard: ShardId,
         node: NodeId,
+        patience: Duration,
         mut answer: AwaitedAnswer<'_, T>,
     ) -> Option<T> {
-        let mut told = Instant::now();
+        let (mut told, queued_until) = (Instant::now(), Instant::now() + patience + self.deadline());
         loop {
             tokio::select! {
                 answered = &mut answer => return answered,
@@ -219,8 +220,8 @@ impl ShardClient {
                         return if grace.is_zero() { None } else { tokio::time::timeout(grace, answer).await.ok()? };
                     }
 
-                    // The leader drops waiting requests whose heartbeats stop.
-                    if told.elapsed() >= STILL_WAITS_EVERY {
+                    // The leader drops queued requests whose heartbeats stop. A wait for a commit needs none.
+                    if told.elapsed() >= STILL_WAITS_EVERY && Instant::now() < queued_until {
                         told = Instant::now();
                         answer.keep_waiting();
                     }

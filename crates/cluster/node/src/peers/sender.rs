@@ -30,7 +30,7 @@ pub(super) async fn run(
             () = &mut tick, if is_ticking => {
                 is_ticking = false;
                 let grace = outbox.next_deadline().map_or(Duration::ZERO, &grace);
-                Instant::now().checked_sub(grace).into_iter().for_each(|latest| outbox.give_up(latest));
+                outbox.give_up(Instant::now(), grace);
             }
             // Let other ready tasks add to the batch, because a frame costs both nodes more than the requests in it.
             () = woken.notified() => yield_now().await,

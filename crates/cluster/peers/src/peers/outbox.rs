@@ -77,6 +77,8 @@ struct Awaited {
     /// The response to use on timeout.
     unanswered: ShardResponse,
     until: Instant,
+    /// False for a confirmation. It needs no commit, and must fail while its hold can still be released.
+    has_grace: bool,
 }
 
 /// Times out requests by their numbers, so that a simulation does not depend on the order of a hash table.
@@ -128,6 +130,7 @@ impl Outbox {
             reply,
             unanswered: response,
             until: Instant::now() + within,
+            has_grace: !matches!(request, ShardRequest::Confirm(_)),
         });
         Ok((receiver, self.add(|state| state.push(shard, request, awaited)).unwrap_or(u64::MAX)))
     }
@@ -201,10 +204,11 @@ impl Outbox {
         self.state.lock().awaited.values().map(|awaited| awaited.until).min()
     }
 
-    /// Times out the requests whose deadline is `latest` or earlier.
-    pub fn give_up(&self, latest: Instant) {
+    /// Times out the requests whose deadline has passed. Those that may wait for a commit get `grace` more.
+    pub fn give_up(&self, now: Instant, grace: Duration) {
+        let is_due = |awaited: &Awaited| awaited.until + if awaited.has_grace { grace } else { Duration::ZERO } <= now;
         let mut state = self.state.lock();
-        give_up_in_order(state.awaited.extract_if(|_, awaited| awaited.until <= latest).collect());
+        give_up_in_order(state.awaited.extract_if(|_, awaited| is_due(awaited)).collect());
 
         // This scan takes time in proportion to the capacity, which a burst may have left large.
         let needed = IDLE_CAPACITY.max(4 * state.awaited.len());
@@ -297,7 +301,7 @@ mod tests {
                 .state
                 .lock()
                 .awaited
-                .insert(number, Awaited { reply, unanswered: Answer::UNKNOWN.into(), until: late });
+                .insert(number, Awaited { reply, unanswered: Answer::UNKNOWN.into(), until: late, has_grace: true });
             asked.push(receiver);
         }
 

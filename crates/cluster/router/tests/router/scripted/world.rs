@@ -193,7 +193,7 @@ impl World {
         outboxes.iter().for_each(|(_, outbox)| drop(outbox.serve(wake())));
         loop {
             for (node, outbox) in &outboxes {
-                outbox.give_up(Instant::now());
+                outbox.give_up(Instant::now(), Duration::ZERO);
                 for RemoteAsk { number, request, .. } in outbox.take(usize::MAX).unwrap_or_default().asks {
                     let outbox = Arc::clone(outbox);
                     self.respond(*node, &request, move |response| {
