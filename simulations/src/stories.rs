@@ -130,7 +130,9 @@ impl Story {
             Self::ZonesAdded => (rebalancing::layout(), rebalancing::over_zones),
             Self::RegionsAdded => (rebalancing::layout(), rebalancing::over_regions),
             Self::TotalPartition => (Layout::local(3), total_partition::run),
-            Self::LostMessages => (Layout::local(3), lost_messages::run),
+            Self::LostMessages => {
+                (Layout { shards: Some(lost_messages::SHARDS), ..Layout::local(3) }, lost_messages::run)
+            }
             Self::StalledCommits => (Layout::local(3), stalled_commits::run),
             Self::PausedDisks => (Layout { shards: Some(4), ..Layout::local(3) }, paused_disks::run),
             Self::InterruptedMoves => (Layout::local(1), interrupted_moves::run),

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use tollgate_limiter::{Algorithm, CalendarUnit, Limit, Pace, Quota};
+use tollgate_limiter::{Algorithm, CalendarUnit, Key, Limit, LimitName, Pace, Quota};
 use tollgate_node::Request;
 
 use super::stage::{Stage, at_most, exactly, request};
@@ -15,6 +15,7 @@ use crate::wiretap::Effect::{Delay, Drop, Repeat};
 use crate::wiretap::Rule;
 use crate::wiretap::Topic::{Acquire, Confirm, Refund, Return};
 
+pub(super) const SHARDS: u32 = 2;
 const CAPACITY: u64 = 4;
 /// The endpoints of each limit, by [`Shape`]. The first is also the limit's name.
 const ENDPOINTS: [[&str; 3]; 4] = [
@@ -28,10 +29,37 @@ const ENDPOINTS: [[&str; 3]; 4] = [
 #[derive(Clone, Copy, Debug)]
 enum Shape {
     Single,
-    /// A second limit has capacity.
+    /// A second limit in the other shard has capacity.
     Open,
-    /// A second limit is exhausted.
+    /// A second limit in the other shard is exhausted.
     Closed,
+    /// A second limit in the same shard has capacity.
+    Whole,
+}
+
+impl Shape {
+    /// The index into a limit's [`ENDPOINTS`].
+    fn endpoint(self) -> usize {
+        match self {
+            Self::Single => 0,
+            Self::Open | Self::Whole => 1,
+            Self::Closed => 2,
+        }
+    }
+
+    /// Returns whether a user's buckets lie in the shards that this shape needs.
+    fn fits(self, user: u64) -> bool {
+        let shard = |name| {
+            let name = LimitName::new(name).expect("a valid name");
+            Key::of_bucket("app", &name, [Some(user.to_string())]).shard(SHARDS)
+        };
+        ENDPOINTS.iter().all(|endpoints| match self {
+            Self::Single => true,
+            Self::Open => shard(endpoints[0]) != shard("open"),
+            Self::Closed => shard(endpoints[0]) != shard("closed"),
+            Self::Whole => shard(endpoints[0]) == shard("open"),
+        })
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -45,7 +73,7 @@ enum Expected {
 
 type Case = (Shape, &'static [Rule], Expected);
 
-const CASES: [Case; 17] = [
+const CASES: [Case; 20] = [
     (Shape::Single, &[Rule::request(Acquire, Drop)], Expected::Free),
     (Shape::Single, &[Rule::request(Acquire, Delay(1_400))], Expected::Free),
     (Shape::Single, &[Rule::response(Acquire, Drop)], Expected::Charged),
@@ -53,11 +81,14 @@ const CASES: [Case; 17] = [
     (Shape::Single, &[Rule::response(Acquire, Delay(400))], Expected::Admitted),
     (Shape::Single, &[Rule::response(Acquire, Delay(1_400))], Expected::Free),
     (Shape::Single, &[Rule::request(Acquire, Repeat(20)), Rule::response(Acquire, Repeat(400))], Expected::Admitted),
-    (Shape::Open, &[Rule::response(Acquire, Drop)], Expected::Charged),
+    (Shape::Whole, &[Rule::response(Acquire, Drop)], Expected::Charged),
+    (Shape::Whole, &[Rule::response(Acquire, Delay(1_400))], Expected::Free),
+    (Shape::Whole, &[Rule::request(Acquire, Repeat(20)), Rule::response(Acquire, Repeat(400))], Expected::Admitted),
+    (Shape::Open, &[Rule::response(Acquire, Drop)], Expected::Free),
     (Shape::Open, &[Rule::response(Acquire, Delay(400))], Expected::Admitted),
     (Shape::Open, &[Rule::response(Acquire, Delay(1_400))], Expected::Free),
     (Shape::Open, &[Rule::request(Confirm, Drop)], Expected::Free),
-    (Shape::Open, &[Rule::request(Confirm, Delay(1_200)), Rule::request(Refund, Drop)], Expected::Free),
+    (Shape::Open, &[Rule::request(Confirm, Delay(1_400)), Rule::request(Refund, Drop)], Expected::Free),
     (Shape::Open, &[Rule::response(Confirm, Drop)], Expected::Free),
     (Shape::Open, &[Rule::request(Confirm, Repeat(400))], Expected::Admitted),
     (Shape::Closed, &[Rule::request(Refund, Drop), Rule::request(Return, Drop)], Expected::Free),
@@ -78,7 +109,7 @@ pub(super) fn run(stage: &mut Stage, random: &mut Random) -> Result<(), Violatio
         stage.put_limit(&Limit { max_loss: Some(0), ..limit(endpoints[0], endpoints, algorithm) })?;
     }
     for (name, shape, units) in [("open", Shape::Open, 100), ("closed", Shape::Closed, 1)] {
-        let endpoints: Vec<_> = ENDPOINTS.iter().map(|endpoints| endpoints[shape as usize]).chain([name]).collect();
+        let endpoints: Vec<_> = ENDPOINTS.iter().map(|endpoints| endpoints[shape.endpoint()]).chain([name]).collect();
         stage.put_limit(&Limit {
             max_loss: Some(0),
             ..limit(name, &endpoints, Algorithm::FixedWindow(quota(units), None))
@@ -88,7 +119,11 @@ pub(super) fn run(stage: &mut Stage, random: &mut Random) -> Result<(), Violatio
 
     let mut cases = CASES;
     random.shuffle(&mut cases);
-    (0..).zip(cases).try_for_each(|(number, case)| check(stage, random, [2 * number, 2 * number + 1], case))
+    let mut unused = 0..;
+    cases.into_iter().try_for_each(|case| {
+        let users = [0, 1].map(|parity| unused.find(|user| user % 2 == parity && case.0.fits(*user)));
+        check(stage, random, users.map(|user| user.expect("the range is endless")), case)
+    })
 }
 
 fn check(
@@ -105,7 +140,7 @@ fn check(
     stage.intercept(rules);
     let mut calls = Vec::new();
     for (endpoints, user) in ENDPOINTS.iter().flat_map(|endpoints| users.map(|user| (endpoints, user))) {
-        calls.push((endpoints[0], user, acquire(stage, endpoints[shape as usize], user)));
+        calls.push((endpoints[0], user, acquire(stage, endpoints[shape.endpoint()], user)));
         // Each request gets its own frames.
         stage.pass(random.within(15..=20));
     }
@@ -132,8 +167,7 @@ fn check(
     Ok(())
 }
 
-/// Starts a forwarded request, whose result is whether it was admitted. Odd users may queue, so the router does not
-/// batch their requests.
+/// Starts a forwarded request, whose result is whether it was admitted. Odd users may queue.
 fn acquire(stage: &Stage, endpoint: &'static str, user: u64) -> Pending<bool> {
     stage.begin(stage.forwarder(), async move |node| {
         let labels = [("user".into(), user.to_string().into())];

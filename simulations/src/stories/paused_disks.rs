@@ -25,23 +25,34 @@ pub(super) fn run(stage: &mut Stage, random: &mut Random) -> Result<(), Violatio
     stage.put_limit(&limit("second", &["two"], Algorithm::SlidingWindow(quota)))?;
     stage.until_balanced()?;
 
-    for (paused, span) in [(&NODES[..], 500), (&[1], 3_000), (&[2], 3_000), (&[3], 3_000)] {
-        stall(stage, paused, Some(Stall::Syncs));
-        let mut calls = Vec::new();
-        for _ in 0..span / 100 {
-            calls.extend(begin_everywhere(stage, random).into_iter().map(|(_, call)| call));
-            stage.pass(100);
-        }
-        stall(stage, paused, None);
+    stall(stage, &NODES, Some(Stall::Syncs));
+    let mut calls = Vec::new();
+    for _ in 0..5 {
+        calls.extend(begin_everywhere(stage, random));
+        stage.pass(100);
+    }
+    stall(stage, &NODES, None);
+    stage.pass(500);
+    all_admitted("admissions after all disks have paused for 500 ms", &calls)?;
+
+    // The other two replicas commit, even for a leader whose own disk does not sync.
+    for paused in NODES {
+        stall(stage, &[paused], Some(Stall::Syncs));
+        let calls = begin_everywhere(stage, random);
+        stage.pass(100);
+        all_admitted(&format!("admissions while the disk of node {paused} pauses"), &calls)?;
+        stall(stage, &[paused], None);
         stage.pass(500);
-        let admitted = calls.iter().filter(|call| call.get() == Some(&Some(true))).count();
-        let what = format!("admissions while the disks of {paused:?} pause for {span} ms");
-        exactly("a healthy cluster decides every request", &what, admitted as u64, calls.len() as u64)?;
     }
 
     time_out(stage, random)?;
     crash_after_two_entries(stage, random)?;
     lose_leader(stage, random)
+}
+
+fn all_admitted(what: &str, calls: &[(u64, Call)]) -> Result<(), Violation> {
+    let admitted = calls.iter().filter(|(_, call)| call.get() == Some(&Some(true))).count();
+    exactly("a healthy cluster decides every request", what, admitted as u64, calls.len() as u64)
 }
 
 /// Requests that outlast the commit timeout fail, and are refunded.
