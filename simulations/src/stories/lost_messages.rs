@@ -77,7 +77,11 @@ const CASES: [Case; 20] = [
     (Shape::Single, &[Rule::request(Acquire, Drop)], Expected::Free),
     (Shape::Single, &[Rule::request(Acquire, Delay(1_400))], Expected::Free),
     (Shape::Single, &[Rule::response(Acquire, Drop)], Expected::Charged),
-    (Shape::Single, &[Rule::response(Acquire, Drop), Rule::request(Return, Drop)], Expected::Charged),
+    (
+        Shape::Single,
+        &[Rule::response(Acquire, Drop), Rule::request(Refund, Drop), Rule::request(Return, Drop)],
+        Expected::Charged,
+    ),
     (Shape::Single, &[Rule::response(Acquire, Delay(400))], Expected::Admitted),
     (Shape::Single, &[Rule::response(Acquire, Delay(1_400))], Expected::Free),
     (Shape::Single, &[Rule::request(Acquire, Repeat(20)), Rule::response(Acquire, Repeat(400))], Expected::Admitted),
@@ -144,9 +148,9 @@ fn check(
         // Each request gets its own frames.
         stage.pass(random.within(15..=20));
     }
-    stage.pass(1_500);
+    stage.pass(2_500);
     stage.lift_rules()?;
-    stage.pass(1_000);
+    stage.pass(2_500);
 
     for (name, user, call) in calls {
         let what = format!("{name} of user {user} after {shape:?} with {rules:?}");
