@@ -52,6 +52,7 @@ mod tests {
 
     use tokio::sync::mpsc;
     use tokio::time::timeout;
+    use tollgate_limiter::{Key, Receipt};
     use tollgate_shard::{HoldId, ShardRequest, ShardResponse};
 
     use super::*;
@@ -66,18 +67,26 @@ mod tests {
             async move { run(&sending, &woken, |batch| sent.send(batch.asks.len()).unwrap(), |_| 2 * TICK).await },
         );
 
-        for within in [3 * TICK, 30 * TICK] {
+        let confirm = ShardRequest::Confirm(HoldId { incarnation: 1, number: 1 });
+        let release = ShardRequest::Return(Receipt::of_nothing(Key::from_bits(1)), None);
+        for (request, within, grace) in [(confirm, 3 * TICK, Duration::ZERO), (release, 30 * TICK, 2 * TICK)] {
             sleep(100 * TICK).await;
-            let (started, confirm) = (Instant::now(), ShardRequest::Confirm(HoldId { incarnation: 1, number: 1 }));
+            let started = Instant::now();
             let asking = [(); 3].map(|()| {
-                let (outbox, confirm) = (Arc::clone(&outbox), confirm.clone());
-                tokio::spawn(async move { outbox.ask(0, confirm, within).unwrap().0.await })
+                let (outbox, request) = (Arc::clone(&outbox), request.clone());
+                tokio::spawn(async move { outbox.ask(0, request, within).unwrap().0.await })
             });
             for response in asking {
-                let response = timeout(1_000 * TICK, response).await;
-                assert!(matches!(response, Ok(Ok(Ok(ShardResponse::Confirmed(false))))), "{response:?}");
+                let response = timeout(1_000 * TICK, response).await.unwrap().unwrap().unwrap();
+                assert!(
+                    matches!(
+                        response,
+                        ShardResponse::Confirmed(false) | ShardResponse::Acquired(_) | ShardResponse::Done(Err(_))
+                    ),
+                    "{response:?}"
+                );
             }
-            assert!((within + 2 * TICK..=within + 3 * TICK).contains(&started.elapsed()), "{:?}", started.elapsed());
+            assert!((within + grace..=within + grace + TICK).contains(&started.elapsed()), "{:?}", started.elapsed());
             assert_eq!((sizes.try_recv(), sizes.is_empty()), (Ok(3), true));
         }
     }
