@@ -112,7 +112,7 @@ async fn snapshots_and_votes_pass_between_releases() {
         outgrow_log(&cluster).await;
         cluster.start(3);
         cluster.ready().await;
-        assert!(cluster.metric(3, SNAPSHOTS).await > 0.0, "node 3 has installed a snapshot");
+        until("node 3 has installed a snapshot", READY, async || cluster.metric(3, SNAPSHOTS).await > 0.0).await;
 
         // Each remaining node now needs the other's vote.
         cluster.kill(1);
