@@ -156,3 +156,22 @@ fn responding_after_the_commit_is_exact_and_each_deviation_is_not() {
         }
     }
 }
+
+#[test]
+fn a_move_forgets_and_loses_nothing_and_each_deviation_does() {
+    use tollgate_model::{MoveBug, MoveModel};
+
+    MoveModel { bug: None }.verify();
+    for (bug, invariant) in [
+        (MoveBug::CopiedBeforeSeal, "exact"),
+        (MoveBug::CommandsAfterSeal, "exact"),
+        (MoveBug::SealLifted, "exact"),
+        (MoveBug::TargetNotSealed, "exact"),
+        (MoveBug::ImportedTwice, "exact"),
+        (MoveBug::SealedWhileServing, "lossless without a crash"),
+        (MoveBug::DroppedBeforeOpen, "stored in a group"),
+        (MoveBug::DropOfEarlierStay, "stored in a group"),
+    ] {
+        assert!(MoveModel { bug: Some(bug) }.violates(invariant), "{bug:?}");
+    }
+}
