@@ -491,7 +491,7 @@ impl Leader {
     }
 
     /// Returns until when [`Leader::proposal`] can be delayed to batch more settlements. Returns `None` if no
-    /// settlement is pending, or if a request waits for the next log entry.
+    /// settlement is pending, or if a request waits for the next log entry. Tollgate's own shards do not delay them.
     pub fn next_settlements(&self) -> Option<ShardTime> {
         let pause_ns = self.options.commit_ns.saturating_mul(COMMITS_PER_EARLY_ENTRY).min(SETTLEMENT_PAUSE_NS);
         self.wanted.is_for_settlements().then(|| self.proposed.plus(pause_ns))

@@ -16,6 +16,10 @@ use crate::{Algorithm, BucketId, Key, LimitId, Planted, SettlementId, Settlement
 /// Approximate number of buckets that each log entry sweeps for expired grants, in the largest limit and in one other.
 const SWEEP_KEYS: usize = 512;
 
+/// In a shared log, a command sweeps this many buckets for each of its grants, and one for each millisecond since the
+/// last command.
+const SWEEP_KEYS_PER_GRANT: usize = 8;
+
 /// How long after a takeover a partitioned leader may still spend its grants, in nanoseconds. This is the metadata
 /// lease of `tollgate-node` plus a margin for clock drift.
 pub const DEPOSED_SPENDS_NS: i64 = 2_600_000_000;
@@ -184,17 +188,40 @@ impl State {
         self.limits.iter().map(|(id, limit)| (*id, limit))
     }
 
+    /// Returns whether the state holds the exact usage and no leader can spend from it, as after a handover.
+    pub fn is_at_rest(&self) -> bool {
+        self.is_handed_over || self.leadership == 0
+    }
+
+    /// Continues the clock from `stamp` after the state has moved to another log.
+    pub fn continue_from(&mut self, stamp: Stamp) {
+        self.advance(stamp);
+    }
+
     /// Applies the next command of the log.
     pub fn apply(&mut self, command: &Command) -> Applied {
+        self.apply_sweeping(command, SWEEP_KEYS)
+    }
+
+    /// Like [`State::apply`], for a log whose entries carry small commands of many shards. The sweep is in proportion to
+    /// the command and to the elapsed time, so its cost does not depend on how often the shard commits.
+    pub fn apply_shared(&mut self, command: &Command) -> Applied {
+        let Command::Grant { stamp, grants, .. } = command else { return self.apply(command) };
+        let added = grants.ceilings.len() + grants.slices.len() + grants.permits.len() + grants.settled.len();
+        let elapsed_ms = (stamp.at.since(self.stamp.at) / 1_000_000).clamp(0, SWEEP_KEYS as i64) as usize;
+        self.apply_sweeping(command, SWEEP_KEYS.min(SWEEP_KEYS_PER_GRANT * added + elapsed_ms))
+    }
+
+    fn apply_sweeping(&mut self, command: &Command, keys: usize) -> Applied {
         // Every command except a takeover is ignored if its leadership has ended.
         match command {
             Command::TakeOver { stamp, node } => self.take_over(*stamp, *node),
-            Command::Grant { leadership, stamp, grants } => self.guarded(*leadership, *stamp, |state| {
+            Command::Grant { leadership, stamp, grants } => self.guarded(*leadership, *stamp, keys, |state| {
                 state.grant(grants);
                 Applied::Granted
             }),
             Command::Reshape { leadership, stamp, version, shapes, ceilings } => {
-                self.guarded(*leadership, *stamp, |state| {
+                self.guarded(*leadership, *stamp, keys, |state| {
                     state.amend(*version, shapes, &state.missing_from(shapes), ceilings)
                 })
             }
@@ -204,7 +231,7 @@ impl State {
                 self.advance(*stamp);
                 self.amend(*version, shapes, removed, ceilings)
             }
-            Command::HandOver { leadership, stamp } => self.guarded(*leadership, *stamp, Self::hand_over),
+            Command::HandOver { leadership, stamp } => self.guarded(*leadership, *stamp, keys, Self::hand_over),
         }
     }
 
@@ -251,7 +278,13 @@ impl State {
         Applied::HandedOver
     }
 
-    fn guarded(&mut self, leadership: u64, stamp: Stamp, then: impl FnOnce(&mut Self) -> Applied) -> Applied {
+    fn guarded(
+        &mut self,
+        leadership: u64,
+        stamp: Stamp,
+        keys: usize,
+        then: impl FnOnce(&mut Self) -> Applied,
+    ) -> Applied {
         if leadership != self.leadership {
             return Applied::Stale;
         }
@@ -261,7 +294,7 @@ impl State {
             self.handed = Handed::default();
         }
         let applied = then(self);
-        self.sweep();
+        self.sweep(keys);
         self.assert_consistent();
         applied
     }
@@ -387,16 +420,16 @@ impl State {
 
     /// Drops some expired records and grants. Sweeps the largest limit, which dominates memory use, and one more in
     /// rotation.
-    fn sweep(&mut self) {
+    fn sweep(&mut self, keys: usize) {
         let now = self.stamp.at;
-        self.settled.sweep(SWEEP_KEYS, |_, record| record.until <= now);
-        self.sweep_largest(SWEEP_KEYS);
+        self.settled.sweep(keys, |_, record| record.until <= now);
+        self.sweep_largest(keys);
         let next = self.limits.range(self.sweep_next..).next().or_else(|| self.limits.iter().next());
         let next = next.map(|(id, _)| *id);
         #[cfg(feature = "planted")]
         let next = if Planted::HashMapOrder.is_made() { any_limit(self.limits.keys().copied()) } else { next };
         if let Some(id) = next {
-            self.with_limit(id, |limit| limit.sweep(now, SWEEP_KEYS));
+            self.with_limit(id, |limit| limit.sweep(now, keys));
             self.sweep_next = LimitId(id.0.wrapping_add(1));
         }
     }
