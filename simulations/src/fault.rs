@@ -127,6 +127,8 @@ pub(crate) enum Point {
     TookOver,
     HandingOver,
     HandedOver,
+    ShardSealed,
+    ShardMoved,
     SnapshotSaved,
     Voting,
     Alerting,
@@ -137,12 +139,14 @@ pub(crate) enum Point {
 }
 
 impl Point {
-    pub(crate) const ALL: [Self; 7] = [
+    pub(crate) const ALL: [Self; 9] = [
         Self::Proposed,
         Self::Committed,
         Self::TookOver,
         Self::HandingOver,
         Self::HandedOver,
+        Self::ShardSealed,
+        Self::ShardMoved,
         Self::SnapshotSaved,
         Self::Voting,
     ];
@@ -164,6 +168,8 @@ impl Point {
                 | (Self::TookOver, Event::TookOver { .. })
                 | (Self::HandingOver, Event::HandingOver { .. })
                 | (Self::HandedOver, Event::HandedOver { .. })
+                | (Self::ShardSealed, Event::ShardSealed { .. })
+                | (Self::ShardMoved, Event::ShardMoved { .. })
                 | (Self::SnapshotSaved, Event::SnapshotSaved { .. })
                 | (Self::Voting, Event::Voting { .. })
                 | (Self::Alerting, Event::Alerting)

@@ -1,7 +1,7 @@
 //! A simulated machine: a node process, and the disk and clocks that outlive it.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -24,7 +24,7 @@ use crate::kernel::{MS_NS, Ms};
 use crate::network::Network;
 use crate::random::Random;
 use crate::receivers::{NodeCourier, Receivers};
-use crate::scenario::Scenario;
+use crate::scenario::{Groups, Scenario};
 use crate::{batches, interposer, log, troubles};
 
 /// For how long nodes wait for a quorum before they decide alone: the default, which is longer than an election.
@@ -362,6 +362,10 @@ impl NodeProcess {
                     *self.workers.lock() = Some(workers);
                 }
 
+                if let Groups::FinalizedAfter(after) = self.settings.scenario.groups {
+                    tokio::spawn(finalize(Arc::downgrade(&node), Duration::from_millis(after)));
+                }
+
                 self.set(Start::Running(Arc::clone(&node)));
                 tokio::select! {
                     biased;
@@ -386,7 +390,7 @@ impl NodeProcess {
         let options = NodeOptions {
             identity,
             forming: self.forming.clone(),
-            startup: tollgate_node::Startup::default(),
+            startup: tollgate_node::Startup { has_own_groups: scenario.groups != Groups::Shared, ..Default::default() },
             cluster: tollgate_node::cluster_of(&founders),
             peer: address(self.id),
             addresses: founders,
@@ -417,6 +421,17 @@ impl NodeProcess {
         };
 
         Node::start(options, environment, link).await
+    }
+}
+
+/// Finalizes the upgrade, as soon after the delay as every node is up.
+async fn finalize(node: Weak<Node>, after: Duration) {
+    sleep(after).await;
+    while let Some(node) = node.upgrade()
+        && node.finalize_upgrade().await.is_err()
+    {
+        drop(node);
+        sleep(Duration::from_millis(200)).await;
     }
 }
 

@@ -77,6 +77,17 @@ pub(crate) enum Profile {
     Breakdowns,
 }
 
+/// How a cluster's shards are assigned to Raft groups.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum Groups {
+    /// As in a new cluster.
+    Shared,
+    /// One shard in each group, as after an upgrade.
+    Own,
+    /// Like `Own`, until a node has run for this long and finalizes the upgrade.
+    FinalizedAfter(Ms),
+}
+
 /// The scenario of a run.
 #[derive(Clone, Debug)]
 pub(crate) struct Scenario {
@@ -85,6 +96,7 @@ pub(crate) struct Scenario {
     pub(crate) nodes: u64,
     /// Shards of the cluster.
     pub(crate) shards: u32,
+    pub(crate) groups: Groups,
     /// All limits, as they are in the beginning.
     pub(crate) limits: Vec<Limit>,
     /// Further limits that nobody asks. Of many limits, shards commit only the changes.
@@ -173,8 +185,17 @@ impl Scenario {
             general.endpoints.push(INLINE);
         }
         general.limits.extend(sliced_limit(seed).filter(|_| !general.is_short_of_room()));
+        let general = general.with_groups(&mut Random::new(seed, "groups"));
         let profile = if random.happens(400_000) { Profile::General } else { *random.one_of(&PROFILES) };
         general.focused(profile, &mut random)
+    }
+
+    /// Shards share a group only if they outnumber the nodes, so some runs get more of them.
+    fn with_groups(self, random: &mut Random) -> Self {
+        let finalized = Groups::FinalizedAfter(random.within(1_000..=FAULTS_UNTIL / 2));
+        let groups = *random.one_of(&[Groups::Shared, Groups::Shared, Groups::Own, finalized]);
+        let needs_more = !self.is_short_of_room() && (groups == finalized || random.happens(300_000));
+        Self { groups, shards: if needs_more { self.shards.max(6) } else { self.shards }, ..self }
     }
 
     /// The general scenario, changed so that the faults of a profile hurt.
@@ -253,6 +274,7 @@ impl Scenario {
             profile: Profile::General,
             nodes: *random.one_of(&[3, 3, 3, 3, 3, 5]),
             shards: *random.one_of(&[1, 2, 2, 2, 3, 4, 4, 8]),
+            groups: Groups::Shared,
             limits: limits(random),
             idle_limits: if random.happens(150_000) { 60 } else { 0 },
             max_buckets: ENOUGH_BUCKETS,

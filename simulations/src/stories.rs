@@ -26,6 +26,7 @@ mod queue_order;
 mod rebalancing;
 mod regional_limits;
 mod replaced_node;
+mod shard_moves;
 mod size_bounds;
 mod spend_ledger;
 mod stage;
@@ -41,6 +42,7 @@ use self::stage::{Layout, Stage};
 use crate::oracles::Violation;
 use crate::random::Random;
 use crate::run::Outcome;
+use crate::scenario::Groups;
 use crate::trace::Trace;
 
 /// The stories repeat at this interval of seeds.
@@ -61,6 +63,7 @@ pub(crate) enum Story {
     StalledCommits,
     PausedDisks,
     InterruptedMoves,
+    ShardMoves,
     StaleLeases,
     QueuesAndClocks,
     ChangingLimits,
@@ -113,6 +116,7 @@ impl Story {
             39 => Some(Self::FloodedLimits),
             38 if seed / INTERVAL % 2 == 1 => Some(Self::Counters),
             38 => Some(Self::BusyInline),
+            43 => Some(Self::ShardMoves),
             41 => Some(Self::SpendLedger),
             42 if seed / INTERVAL % 2 == 1 => Some(Self::InterruptedHandovers),
             42 => Some(Self::InterruptedBatches),
@@ -125,7 +129,7 @@ impl Story {
     pub(crate) fn run(self, seed: u64, trace: &Trace) -> Outcome {
         type Steps = fn(&mut Stage, &mut Random) -> Result<(), Violation>;
         let (layout, steps): (Layout, Steps) = match self {
-            Self::ReplacedNode => (Layout::local(1), replaced_node::run),
+            Self::ReplacedNode => (Layout { groups: Groups::Own, ..Layout::local(1) }, replaced_node::run),
             Self::CrashedGrants => (Layout::local(1), crashed_grants::run),
             Self::ZonesAdded => (rebalancing::layout(), rebalancing::over_zones),
             Self::RegionsAdded => (rebalancing::layout(), rebalancing::over_regions),
@@ -136,6 +140,7 @@ impl Story {
             Self::StalledCommits => (Layout::local(3), stalled_commits::run),
             Self::PausedDisks => (Layout { shards: Some(4), ..Layout::local(3) }, paused_disks::run),
             Self::InterruptedMoves => (Layout::local(1), interrupted_moves::run),
+            Self::ShardMoves => (shard_moves::layout(seed / INTERVAL), shard_moves::run),
             Self::StaleLeases => (Layout::local(3), stale_leases::run),
             Self::QueuesAndClocks => (Layout::local(3), |stage, random| {
                 late_clocks::run(stage, random).and_then(|()| queue_order::run(stage, random))

@@ -17,6 +17,7 @@ mod resp;
 mod rust_api;
 mod scope_encoding;
 mod shape;
+mod sharing_encoding;
 mod sizing_encoding;
 mod stored_data;
 mod surface;

@@ -232,13 +232,23 @@ async fn check_batch(cluster: &Cluster, batch: &Batch, provider: &Provider) {
     assert_eq!(provider.counted().await.answered, batch.messages - batch.done, "only the waiting messages are sent");
 }
 
-async fn opens_whole(name: &str) {
+/// Finalizes the upgrade, and restarts the cluster once its shards have moved.
+async fn finalize(cluster: &mut Cluster) {
+    let finalized = async || cluster.post(1, "/v1/cluster/finalize", json!({})).await.status == 202;
+    until("the upgrade is finalized", READY, finalized).await;
+    cluster.balanced().await;
+    cluster.numbers().for_each(|node| cluster.kill(node));
+    cluster.start_all().await;
+}
+
+async fn opens_whole(name: &str, fixtures: &[Fixture], prepare: impl AsyncFn(&mut Cluster)) {
     let Some(faketime) = libfaketime() else { return };
     let open = async |fixture: Fixture| {
         let (recording, data) = (Recording::read(fixture, name), fixture.unpack(&format!("{name}.tar.xz")));
         let provider = recording.start_provider();
         let places = recording.places(&faketime, &data);
-        let cluster = Cluster::of(&places).await;
+        let mut cluster = Cluster::of(&places).await;
+        prepare(&mut cluster).await;
 
         for node in cluster.numbers() {
             assert_compatible(&format!("node {node}"), fixture.0, &recording.differences_at(&cluster, node).await);
@@ -256,17 +266,24 @@ async fn opens_whole(name: &str) {
         check_batch(&cluster, &recording.batch, &provider.process).await;
         check_provider_key(&cluster).await;
     };
-    join_all(Fixture::ALL.map(open)).await;
+    join_all(fixtures.iter().copied().map(open)).await;
 }
 
 #[tokio::test]
 async fn one_node_that_stopped_cleanly_opens_whole() {
-    opens_whole(ONE_NODE).await;
+    opens_whole(ONE_NODE, &Fixture::ALL, async |_| ()).await;
 }
 
 #[tokio::test]
 async fn three_nodes_that_were_killed_open_whole() {
-    opens_whole(THREE_NODES).await;
+    opens_whole(THREE_NODES, &Fixture::ALL, async |_| ()).await;
+}
+
+#[tokio::test]
+async fn a_finalized_upgrade_keeps_everything() {
+    for name in [ONE_NODE, THREE_NODES] {
+        opens_whole(name, &[Fixture::EXTENDED], finalize).await;
+    }
 }
 
 #[tokio::test]

@@ -77,6 +77,7 @@ const PATHS: &[&str] = &[
     "/v1/buckets/{limit}",
     "/v1/budget",
     "/v1/cluster",
+    "/v1/cluster/finalize",
     "/v1/cluster/nodes",
     "/v1/cluster/nodes/{id}",
     "/v1/cluster/nodes/{id}/drain",

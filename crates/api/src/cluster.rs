@@ -30,7 +30,7 @@ pub struct SurvivalAnswer {
     pub zones: u32,
     /// Number of regions that can fail at once.
     pub regions: u32,
-    /// Whether every replica is on its assigned node, so that no move is pending.
+    /// Whether every replica is on its assigned node and every shard in its group, so that no move is pending.
     pub is_balanced: bool,
     /// One sentence for each weakness of the placement. The wording may change.
     pub risks: Vec<String>,

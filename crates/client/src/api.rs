@@ -460,6 +460,14 @@ impl<T: Target> Api<T> {
         self.ask_for_cluster(&Call::undrain_node(id)).await
     }
 
+    /// Finalizes an upgrade, which makes commits cheaper. The cluster can then no longer roll back.
+    ///
+    /// # Errors
+    /// See [`Api`].
+    pub async fn finalize_upgrade(&self) -> Result<ClusterAnswer, Error> {
+        self.ask_for_cluster(&Call::finalize_upgrade()).await
+    }
+
     /// Returns the cluster's alerts, as seen by the responding node.
     ///
     /// # Errors

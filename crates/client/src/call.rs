@@ -268,6 +268,10 @@ impl Call {
         Self { method: Method::DELETE, ..Self::drain_node(id) }
     }
 
+    pub(crate) fn finalize_upgrade() -> Self {
+        Self { is_of_cluster: true, ..Self::new(Method::POST, ["v1", "cluster", "finalize"]) }
+    }
+
     pub(crate) fn stats(endpoint: Option<&str>) -> Self {
         let query = endpoint.map(|endpoint| ("endpoint".to_owned(), endpoint.to_owned())).into_iter().collect();
         Self { query, ..Self::new(Method::GET, ["v1", "stats"]) }

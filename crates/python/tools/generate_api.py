@@ -85,6 +85,7 @@ OPERATIONS = [
     Operation("DELETE", "/v1/cluster/nodes/{id}", "remove_node"),
     Operation("POST", "/v1/cluster/nodes/{id}/drain", "drain_node", idempotent=True),
     Operation("DELETE", "/v1/cluster/nodes/{id}/drain", "undrain_node", idempotent=True),
+    Operation("POST", "/v1/cluster/finalize", "finalize_upgrade", idempotent=True),
     Operation("POST", "/v1/cluster/tokens", "create_join_token"),
     Operation("POST", "/v1/drain", "drain", idempotent=True, takes_ms=10_000),
     Operation("GET", "/v1/backup", "backup"),

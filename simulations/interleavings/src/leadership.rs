@@ -18,7 +18,7 @@ pub(crate) const NOW: ClockReading = ClockReading { mono_ns: 0, wall_ns: 0, boot
 const SECOND_NS: i64 = 1_000_000_000;
 
 #[derive(Clone, Copy)]
-pub(crate) enum BucketMsg {
+pub enum BucketMsg {
     Drain,
     Decided,
 }
@@ -37,7 +37,7 @@ impl Leadership {
         let options = ShardOptions { node: 1, leader: leader.clone(), deadline_ns: SECOND_NS };
         let args = BucketArgs {
             shard,
-            group: Arc::default(),
+            state: Arc::default(),
             inbox,
             limits: watch::channel(limits).1,
             settings: Settings { leader },
@@ -60,7 +60,7 @@ impl Leadership {
 
     pub(crate) fn step(&mut self, input: Input<Reply>) {
         let limits = &Arc::clone(&self.args.limits.borrow());
-        let state = &self.args.group.state().read();
+        let state = &self.args.state.read();
         let context = Context { state, clocks: NOW, limits, has_lease: true, agreement: Agreement::default() };
         for effect in self.shard.step(&context, input) {
             match effect {
@@ -75,21 +75,12 @@ impl Leadership {
 
 pub(crate) struct BucketArgs {
     pub(crate) shard: ShardId,
-    pub(crate) group: Arc<Group>,
+    pub(crate) state: Arc<RwLock<ShardState>>,
     pub(crate) inbox: Arc<Inbox>,
     pub(crate) limits: watch::Receiver<Arc<Limits>>,
     pub(crate) settings: Settings,
     pub(crate) lease: Lease,
     pub(crate) environment: Environment,
-}
-
-#[derive(Default)]
-pub(crate) struct Group(RwLock<ShardState>);
-
-impl Group {
-    pub(crate) fn state(&self) -> &RwLock<ShardState> {
-        &self.0
-    }
 }
 
 pub(crate) struct Settings {
@@ -115,7 +106,7 @@ impl Events for Inert {
 
 /// Also serves as the actor's reference.
 #[derive(Clone, Copy, PartialEq)]
-pub(crate) struct ActorId(pub(crate) ShardId);
+pub struct ActorId(pub(crate) ShardId);
 
 impl ActorId {
     pub(crate) fn get_id(self) -> Self {

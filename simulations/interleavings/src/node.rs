@@ -57,10 +57,10 @@ impl Node {
     /// Applies the proposals without their shards' locks, as Raft does, and then reports them to the shards.
     pub fn commit(&self) {
         let take =
-            |leadership: &mut Leadership| Some((leadership.proposed.take()?, Arc::clone(&leadership.args.group)));
+            |leadership: &mut Leadership| Some((leadership.proposed.take()?, Arc::clone(&leadership.args.state)));
         for slot in &self.slots {
-            for (command, group) in std::iter::from_fn(|| slot.lock().leadership().and_then(take)) {
-                let applied = group.state().write().apply(&command);
+            for (command, state) in std::iter::from_fn(|| slot.lock().leadership().and_then(take)) {
+                let applied = state.write().apply(&command);
                 slot.lock().leadership().expect("the node leads the shard").step(Input::Committed(applied));
             }
         }

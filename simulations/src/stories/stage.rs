@@ -13,7 +13,7 @@ use crate::machine::Start;
 use crate::network::Link;
 use crate::oracles::Violation;
 use crate::run::Outcome;
-use crate::scenario::Scenario;
+use crate::scenario::{Groups, Scenario};
 use crate::trace::Trace;
 
 /// Longest time for one step of a story.
@@ -30,12 +30,18 @@ pub(super) struct Layout {
     pub(super) round_trip: Ms,
     /// `None` lets the seed choose one shard or two.
     pub(super) shards: Option<u32>,
+    pub(super) groups: Groups,
 }
 
 impl Layout {
     /// Founders without labels on one network.
     pub(super) fn local(founders: u64) -> Self {
-        Self { founders: (0..founders).map(|_| Location::default()).collect(), round_trip: 0, shards: None }
+        Self {
+            founders: (0..founders).map(|_| Location::default()).collect(),
+            round_trip: 0,
+            shards: None,
+            groups: Groups::Shared,
+        }
     }
 
     /// Founders that take turns among [`REGIONS`], so nodes 1 and 4 share a region. Each region has up to three zones.
@@ -44,7 +50,12 @@ impl Layout {
             let region = REGIONS[index % REGIONS.len()];
             Location { region: Some(region.to_owned()), zone: Some(format!("{region}-{}", index / REGIONS.len() % 3)) }
         };
-        Self { founders: (0..founders as usize).map(location).collect(), round_trip, shards: Some(shards) }
+        Self {
+            founders: (0..founders as usize).map(location).collect(),
+            round_trip,
+            shards: Some(shards),
+            groups: Groups::Shared,
+        }
     }
 }
 
@@ -64,7 +75,7 @@ impl Stage {
         let shards = layout.shards.unwrap_or(scenario.shards.min(2));
         (scenario.nodes, scenario.shards, scenario.job_groups) = (layout.founders.len() as u64, shards, 1);
         (scenario.max_buckets, scenario.snapshot_log_bytes) = (max_buckets, 1 << 30);
-        (scenario.limits, scenario.power_fails) = (Vec::new(), true);
+        (scenario.limits, scenario.power_fails, scenario.groups) = (Vec::new(), true, layout.groups);
         if layout.round_trip > 0 {
             scenario.horizon_lead = Duration::from_secs(2);
         }

@@ -1,4 +1,4 @@
-//! Tests clusters that mix an older release with this one: a rolling upgrade and its rollback under load, and failures.
+//! Tests clusters that mix an older release with this one: an upgrade, its rollback or finalization, and failures.
 
 use std::os::unix::fs::symlink;
 use std::path::Path;
@@ -19,6 +19,7 @@ use crate::rolling::{CLIENTS_WAIT, check_answers, restart};
 const USERS: usize = 12;
 
 const SNAPSHOTS: &str = "tollgate_snapshots_total";
+const MOVES: &str = "tollgate_shard_moves_total";
 
 /// Points the link by which a node is started to a binary.
 fn install(binary: &Path, link: &Path) {
@@ -97,13 +98,62 @@ async fn a_rolling_upgrade_and_its_rollback_over_admit_nothing_and_lose_nothing(
 
 #[tokio::test]
 #[ignore = "needs an older binary: cargo xtask upgrade"]
+async fn a_finalized_upgrade_loses_nothing_and_continues_after_kills() {
+    let (old, new) = (baseline(), tollgate_test_support::binary::path());
+    for killed in [&[][..], &[2], &[1, 2, 3]] {
+        let folder = tempfile::tempdir().expect("a folder can be made");
+        let link = |node: usize| folder.path().join(node.to_string());
+        (1..=3).for_each(|node| install(&old, &link(node)));
+        let place = |(node, place)| running(&link(node), configured(place).with("TOLLGATE_JOBS__GROUPS", "1"));
+        let mut cluster = Cluster::of(&(1..).zip(places(3)).map(place).collect::<Vec<_>>()).await;
+        let saved = json!({"match": {"endpoint": "saved"}, "by": ["user"], "rate": 1, "per": "24h", "burst_limit": 9});
+        cluster.put_limit(1, "saved", saved).await;
+        let load = Load::of_patience(&cluster, CLIENTS_WAIT).await;
+        for user in 0..4 * USERS {
+            assert_eq!(cluster.acquire(user % 3 + 1, "saved", &user.to_string()).await.status, 200);
+        }
+
+        let finalize = async |cluster: &Cluster| cluster.post(1, "/v1/cluster/finalize", json!({})).await.status;
+        let mut restarts = Vec::new();
+        for node in cluster.numbers() {
+            assert!(node == 1 || finalize(&cluster).await == 503, "node {node} is still old");
+            install(&new, &link(node));
+            restarts.push(restart(&mut cluster, node, &load).await);
+        }
+        cluster.balanced().await;
+        assert_eq!((finalize(&cluster).await, finalize(&cluster).await), (202, 200));
+
+        until("a shard has moved", READY, async || cluster.metric(2, MOVES).await > 0.0).await;
+        killed.iter().for_each(|node| cluster.kill(*node));
+        killed.iter().for_each(|node| cluster.start(*node));
+        cluster.ready().await;
+        cluster.balanced().await;
+        load.answers_resume(&[1, 2, 3]).await;
+        for user in 0..4 * USERS {
+            assert_eq!(cluster.remaining(1, "saved", &user.to_string()).await, 8, "user {user}, {killed:?} killed");
+        }
+        if killed.is_empty() {
+            check_answers(load, &restarts).await;
+        } else {
+            load.checked().await;
+        }
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs an older binary: cargo xtask upgrade"]
 async fn snapshots_and_votes_pass_between_releases() {
     let (old, new) = (baseline(), tollgate_test_support::binary::path());
     for (majority, minority) in [(&old, &new), (&new, &old)] {
         let small = |place| configured(place).with("TOLLGATE_CLUSTER__SHARDS", "3").with("TOLLGATE_JOBS__GROUPS", "1");
         let places = [majority, majority, minority].into_iter().zip(places(3));
-        let mut cluster =
-            Cluster::of(&places.map(|(binary, place)| running(binary, small(place))).collect::<Vec<_>>()).await;
+        let mut cluster = Cluster::at(&places.map(|(binary, place)| running(binary, small(place))).collect::<Vec<_>>());
+
+        // Without an older founder, a cluster would begin finalized.
+        [1, 3].into_iter().for_each(|node| cluster.start(node));
+        cluster.ready().await;
+        cluster.start(2);
+        cluster.ready().await;
         let provider = Provider::start(&[]);
         fill(&cluster, &provider).await;
         put_limits(&cluster).await;

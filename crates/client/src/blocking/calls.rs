@@ -98,6 +98,7 @@ impl<T: Target> Api<T> {
         force_remove_node(id: u64) -> ClusterAnswer;
         drain_node(id: u64) -> ClusterAnswer;
         undrain_node(id: u64) -> ClusterAnswer;
+        finalize_upgrade() -> ClusterAnswer;
         alerts() -> AlertsAnswer;
         test_alert(request: &TestAlertRequest) -> TestAlertAnswer;
         explain_alert(rule: &str, labels: &BTreeMap<String, String>) -> ExplainAnswer;

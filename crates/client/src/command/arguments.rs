@@ -696,6 +696,11 @@ pub enum ClusterCommand {
         #[arg(value_parser = value_parser!(u64).range(1..))]
         id: u64,
     },
+    /// Finalize an upgrade, and give up the rollback
+    ///
+    /// The shards that each node leads move into one Raft group, which makes commits cheaper. Afterwards the cluster cannot
+    /// roll back to 0.2.0. All nodes must be up and upgraded. A new cluster does not need this command.
+    Finalize,
     /// Wait until every group survives the failure of a node
     ///
     /// Covers the shards, the job groups and the metadata group. All nodes must be up, and no move may be pending.

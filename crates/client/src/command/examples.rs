@@ -53,6 +53,7 @@ Examples:
   tollgate cluster wait --timeout 10m  # after you add, replace or restart a node
   tollgate cluster drain 2  # before you restart node 2
   tollgate cluster undrain 2  # after the restart
+  tollgate cluster finalize  # after an upgrade that you will not roll back
   tollgate cluster remove 3
   tollgate cluster prune --keep 3 --dry-run
 

@@ -199,6 +199,7 @@ impl ClusterArguments {
             ClusterCommand::Remove { id } => Call::remove_node(*id),
             ClusterCommand::Drain { id } => Call::drain_node(*id),
             ClusterCommand::Undrain { id } => Call::undrain_node(*id),
+            ClusterCommand::Finalize => Call::finalize_upgrade(),
         }
     }
 }

@@ -60,7 +60,7 @@ impl Actor for BucketActor {
         (args, slot): Self::Arguments,
     ) -> Result<BucketState, ActorProcessingErr> {
         let actor = myself.get_id();
-        slot.occupy(Leadership::new(myself, args));
+        slot.occupy(Leadership::new(myself, args, Arc::downgrade(&slot)));
         Ok(BucketState { slot, actor })
     }
 

@@ -12,18 +12,18 @@
 //! those units too early. Replicas are therefore queried only before the takeover. A response counts only if the
 //! replica has applied the last stamp, because an earlier stamp may come from a leader whose clock was less late.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::future::join_all;
 use tokio::time::sleep;
-use tollgate_limiter::{Planted, ShardId, Stamp};
-use tollgate_peers::groups::ShardGroup;
+use tollgate_limiter::{Planted, ShardClock, ShardId, Stamp};
+use tollgate_peers::environment::Clock;
+use tollgate_peers::groups::{ShardCell, ShardGroup, seen};
 use tollgate_peers::peers::client::Peers;
 use tollgate_peers::peers::wire::{Request, SeenTime};
 use tollgate_raft::NodeId;
-use tollgate_shard::RecoveredTime;
+use tollgate_shard::{ClockRecovery, RecoveredTime};
 
 /// Query timeout, followed by the attempts and retry delay for unresponsive or lagging replicas. They add up to one
 /// second without a leader, but only after machines have rebooted. Most replicas respond to the first attempt.
@@ -36,43 +36,57 @@ const PAUSE: Duration = Duration::from_millis(50);
 const CATCH_UP_QUERIES: u32 = 3;
 const CATCH_UP_PAUSE: Duration = Duration::from_millis(3);
 
-/// Queries the other replicas for the time elapsed since `stamp`, and calls `tell` once with the result. A node that is
-/// itself a witness still makes one attempt, because another replica may have observed more time.
-pub(crate) fn ask(
+/// Recovers the clock of a shard that has no leader. Returns `None` if the clock has not started.
+pub async fn recover_clock(
+    shard: ShardId,
+    state: &ShardCell,
+    group: &ShardGroup,
+    peers: &Peers,
+    clock: &dyn Clock,
+) -> Option<ShardClock> {
+    let (stamp, arrival) = state.read_arrival(|state| state.stamp());
+    let (stamp, clocks) = (stamp?, clock.read());
+    if stamp.reading.boot == clocks.boot {
+        return Some(ShardClock::resume(stamp, clocks));
+    }
+    let recovery = ClockRecovery::begin(stamp, seen(arrival), clocks);
+    let time = ask(shard, stamp, group.voters(), peers, recovery.is_witnessed()).await;
+    Some(recovery.clock(time, clock.read()))
+}
+
+/// Queries the other `voters` for the time elapsed since `stamp`. A node that is itself a witness still makes one
+/// attempt, because another replica may have observed more time.
+pub(crate) async fn ask(
     shard: ShardId,
     stamp: Stamp,
-    group: &ShardGroup,
-    peers: &Arc<Peers>,
+    voters: BTreeSet<NodeId>,
+    peers: &Peers,
     is_witnessed: bool,
-    tell: impl FnOnce(RecoveredTime) + Send + 'static,
-) {
+) -> RecoveredTime {
     // A node that is itself a witness need not wait for slow replicas.
     let tries = if is_witnessed || Planted::ClockQueryNotRetried.is_made() { 1 } else { TRIES };
-    let mut silent = group.voters();
+    let mut silent = voters;
     silent.remove(&peers.me());
-    let peers = Arc::clone(peers);
-    tokio::spawn(async move {
-        for attempt in 0..tries {
-            if attempt > 0 {
-                sleep(PAUSE).await;
-            }
-            let asked: Vec<NodeId> = silent.iter().copied().collect();
-            let answers = ask_all(shard, stamp, &asked, &peers).await;
-            silent.retain(|node| !answers.contains_key(node));
+    for attempt in 0..tries {
+        if attempt > 0 {
+            sleep(PAUSE).await;
+        }
+        let asked: Vec<NodeId> = silent.iter().copied().collect();
+        let answers = ask_all(shard, stamp, &asked, peers).await;
+        silent.retain(|node| !answers.contains_key(node));
 
-            let times = answers.values().filter_map(|seen| seen.now);
-            let latest = if Planted::LeastClockWins.is_made() { times.min() } else { times.max() };
-            if let Some(at) = latest {
-                return tell(RecoveredTime::Seen(at));
-            }
-
-            if silent.is_empty() {
-                return tell(RecoveredTime::NoWitness);
-            }
+        let times = answers.values().filter_map(|seen| seen.now);
+        let latest = if Planted::LeastClockWins.is_made() { times.min() } else { times.max() };
+        if let Some(at) = latest {
+            return RecoveredTime::Seen(at);
         }
 
-        tell(if Planted::SilenceTrustsWallClock.is_made() { RecoveredTime::NoWitness } else { RecoveredTime::Unknown });
-    });
+        if silent.is_empty() {
+            return RecoveredTime::NoWitness;
+        }
+    }
+
+    if Planted::SilenceTrustsWallClock.is_made() { RecoveredTime::NoWitness } else { RecoveredTime::Unknown }
 }
 
 /// Returns the reports of those replicas that have applied `stamp`.

@@ -1,7 +1,7 @@
 //! Drives the [`Shard`] state machine for one leadership: supplies its inputs and executes its effects.
 
-use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -12,7 +12,7 @@ use tollgate_limiter::{Applied, BucketId, Command, LeaderOptions, Limits, ShardI
 use tollgate_metadata::view::View;
 use tollgate_peers::census::Census;
 use tollgate_peers::environment::{Environment, Event};
-use tollgate_peers::groups::{ShardGroup, seen};
+use tollgate_peers::groups::{ShardCell, ShardProposer, seen};
 use tollgate_peers::lease::Lease;
 use tollgate_peers::peers::client::Peers;
 use tollgate_peers::peers::wire::Notice;
@@ -20,7 +20,7 @@ pub(crate) use tollgate_peers::shard::inbox::Inbox;
 use tollgate_peers::shard::reply::Reply;
 use tollgate_peers::span::{duration, nanos};
 use tollgate_peers::timeouts::DEADLINE_ROUND_TRIPS;
-use tollgate_raft::{LeaderId, NodeId, ProposeError, term_of};
+use tollgate_raft::{Item, Operation, Outcome, ProposeError, term_of};
 use tollgate_shard::{
     Answer, Context, Effect, Input, Milestone, Shard, ShardCall, ShardOptions, ShardResponse, ShardTiming,
 };
@@ -28,6 +28,7 @@ use tracing::Span;
 
 use crate::clock_recovery;
 use crate::msg::BucketMsg;
+use crate::slot::ShardSlot;
 
 /// Log filters select this actor as a part of the node.
 const LOG_TARGET: &str = "tollgate_node::shard::actor";
@@ -47,9 +48,11 @@ pub struct BucketSettings {
 
 pub struct BucketArgs {
     pub shard: ShardId,
-    pub group: Arc<ShardGroup>,
-    /// The leadership that this actor serves. The actor stops when it ends.
-    pub leadership: LeaderId,
+    /// How often the shard had moved when it came to its group.
+    pub moves: u32,
+    pub state: Arc<ShardCell>,
+    /// The leadership of the shard's group. The actor stops when it ends.
+    pub proposer: Arc<ShardProposer>,
     pub inbox: Arc<Inbox>,
     /// The limits that the shard must enforce.
     pub limits: watch::Receiver<Arc<Limits>>,
@@ -67,6 +70,7 @@ pub(crate) struct Leadership {
     /// Context of the log lines of this leadership.
     span: Span,
     pub(crate) myself: ActorRef<BucketMsg>,
+    slot: Weak<ShardSlot>,
     pub(crate) shard: Shard<Reply>,
     /// The task that waits until all entries committed by earlier leaders are applied.
     catching_up: AbortHandle,
@@ -78,27 +82,13 @@ pub(crate) struct Leadership {
     is_refusing: bool,
     /// Callers that wait until the shard enforces the latest limits.
     awaiting_reshape: Vec<oneshot::Sender<()>>,
-    /// Set once a handover is requested.
-    handover: Option<Handover>,
-}
-
-/// A requested leadership transfer.
-struct Handover {
-    /// The next leader.
-    to: Option<NodeId>,
     /// Callers that wait for the handover to complete.
-    done: Vec<oneshot::Sender<()>>,
-}
-
-impl Handover {
-    fn done(self) {
-        self.done.into_iter().for_each(|done| done.send(()).unwrap_or_default());
-    }
+    awaiting_handover: Vec<oneshot::Sender<()>>,
 }
 
 impl Leadership {
     /// Creates the leadership, and starts waiting for the entries of earlier leaders to be applied.
-    pub(crate) fn new(myself: ActorRef<BucketMsg>, args: BucketArgs) -> Self {
+    pub(crate) fn new(myself: ActorRef<BucketMsg>, args: BucketArgs, slot: Weak<ShardSlot>) -> Self {
         let options = ShardOptions {
             node: args.peers.me(),
             leader: args.settings.leader.clone(),
@@ -106,28 +96,30 @@ impl Leadership {
         };
 
         let clocks = args.environment.clock.read();
-        let shard = args.group.state().read(|state| Shard::new(options, state, clocks));
+        let shard = args.state.read(|state| Shard::new(options, state, clocks));
 
         // It must not lead before it has applied everything that earlier leaders committed.
-        let (group, leadership, actor) = (Arc::clone(&args.group), args.leadership, myself.clone());
+        let (group, leadership, actor) =
+            (Arc::clone(args.proposer.group()), args.proposer.leadership(), myself.clone());
         let catching_up = tokio::spawn(async move {
             group.caught_up(leadership).await;
             drop(actor.cast(BucketMsg::CaughtUp));
         });
 
         let catching_up = catching_up.abort_handle();
-        let span = tracing::info_span!(target: LOG_TARGET, "shard", node = args.peers.me(), shard = args.shard, term = term_of(args.leadership));
+        let span = tracing::info_span!(target: LOG_TARGET, "shard", node = args.peers.me(), shard = args.shard, term = term_of(leadership));
         Self {
             args,
             span,
             myself,
+            slot,
             shard,
             catching_up,
             wake: None,
             sweep: None,
             is_refusing: false,
             awaiting_reshape: Vec::new(),
-            handover: None,
+            awaiting_handover: Vec::new(),
         }
     }
 
@@ -153,7 +145,7 @@ impl Leadership {
 
             // All entries committed by earlier leaders are applied.
             BucketMsg::CaughtUp => {
-                let (_, arrival) = self.args.group.state().read_arrival(|_| ());
+                let (_, arrival) = self.args.state.read_arrival(|_| ());
                 self.step(Input::CaughtUp(seen(arrival)));
             }
             BucketMsg::Recovered(time) => self.step(Input::Recovered(time)),
@@ -161,7 +153,10 @@ impl Leadership {
                 self.awaiting_reshape.push(reply);
                 self.step(Input::LimitsChanged);
             }
-            BucketMsg::HandOver(to, reply) => self.hand_over(to, reply),
+            BucketMsg::HandOver(reply) => {
+                self.awaiting_handover.push(reply);
+                self.step(Input::HandOver);
+            }
         }
     }
 
@@ -175,10 +170,10 @@ impl Leadership {
 
     /// Updates the shard's timeouts. If they are about to be checked, a lost quorum shortens the wait for commits.
     fn follow_timeouts(&mut self, is_check: bool) {
-        let BucketArgs { peers, group, .. } = &self.args;
+        let BucketArgs { peers, proposer, .. } = &self.args;
         let timeouts = peers.timeouts();
         let (round_trip_ns, deadline_ns) = (nanos(timeouts.round_trip()), nanos(timeouts.deadline()));
-        let has_quorum = !is_check || peers.is_majority_responsive(&group.voters());
+        let has_quorum = !is_check || peers.is_majority_responsive(&proposer.group().voters());
         let commit_timeout_ns = if has_quorum { nanos(timeouts.commit_timeout()) } else { deadline_ns };
         let hold_extension_ns = round_trip_ns * i64::from(DEADLINE_ROUND_TRIPS);
         self.shard.set_timing(ShardTiming { round_trip_ns, deadline_ns, commit_timeout_ns, hold_extension_ns });
@@ -189,12 +184,11 @@ impl Leadership {
         let was_leading = self.shard.is_leading();
         let mut next = Some(input);
         while let Some(input) = next {
-            let BucketArgs { group, environment, limits, lease, census, .. } = &self.args;
+            let BucketArgs { state, environment, limits, lease, census, .. } = &self.args;
             let (clocks, limits) = (environment.clock.read(), Arc::clone(&limits.borrow()));
             let (has_lease, agreement) = (lease.is_valid(clocks.mono_ns), census.agreement());
             let shard = &mut self.shard;
-            let effects = group
-                .state()
+            let effects = state
                 .read(|state| shard.step(&Context { state, clocks, limits: &limits, has_lease, agreement }, input));
 
             // Outside the state's lock, so that the group never waits for responses.
@@ -219,10 +213,13 @@ impl Leadership {
             Effect::Reply(reply, response) => return reply.deliver(response),
             Effect::Propose(command) => self.propose(command),
             Effect::AskReplicas { stamp, is_witnessed } => {
-                let BucketArgs { shard, group, peers, .. } = &self.args;
+                let BucketArgs { shard, proposer, peers, .. } = &self.args;
+                let (shard, voters, peers) = (*shard, proposer.group().voters(), Arc::clone(peers));
                 let myself = self.myself.clone();
-                let tell = move |time| drop(myself.cast(BucketMsg::Recovered(time)));
-                clock_recovery::ask(*shard, stamp, group, peers, is_witnessed, tell);
+                tokio::spawn(async move {
+                    let time = clock_recovery::ask(shard, stamp, voters, &peers, is_witnessed).await;
+                    drop(myself.cast(BucketMsg::Recovered(time)));
+                });
             }
             Effect::WakeAfter(span_ns) => {
                 let wake = self.myself.send_after(duration(span_ns), || BucketMsg::Wake).abort_handle();
@@ -230,7 +227,10 @@ impl Leadership {
             }
             Effect::InvalidateDenials(bucket) => self.invalidate_denials(bucket),
             Effect::Report(milestone) => self.report(milestone),
-            Effect::HandedOver => self.handed_over(),
+            Effect::HandedOver => {
+                reply_to_all(&mut self.awaiting_handover);
+                self.myself.stop(Some("handed over".to_owned()));
+            }
             Effect::Stop(reason) => self.myself.stop(Some(reason.to_owned())),
         }
 
@@ -265,10 +265,18 @@ impl Leadership {
     fn propose(&mut self, command: Command) {
         tracing::trace!(target: LOG_TARGET, %command, "proposing command");
         self.args.environment.events.on(Event::Proposed { shard: self.args.shard });
-        let (group, leadership, myself) = (Arc::clone(&self.args.group), self.args.leadership, self.myself.clone());
-        tokio::spawn(async move {
-            let result = group.propose(leadership, &command).await;
-            drop(myself.cast(BucketMsg::Completed(result)));
+        let item = Item { shard: self.args.shard, moves: self.args.moves, operation: Operation::Command(command) };
+        let (myself, slot) = (self.myself.clone(), Weak::clone(&self.slot));
+        self.args.proposer.submit(item, move |outcome| {
+            let message = BucketMsg::Completed(outcome.map(|outcome| match outcome {
+                Outcome::Applied(applied) => applied,
+                // The shard has left the group.
+                Outcome::Resides(_) => Applied::Stale,
+            }));
+
+            // Handled here, the commit releases its responses and the shard's next command joins the next entry.
+            let left = slot.upgrade().and_then(|slot| slot.try_handle(myself.get_id(), message));
+            left.into_iter().for_each(|message| drop(myself.cast(message)));
         });
     }
 
@@ -308,33 +316,11 @@ impl Leadership {
     }
 
     fn tell_if_reshaped(&mut self) {
-        let BucketArgs { group, limits, .. } = &self.args;
-        if !self.awaiting_reshape.is_empty()
-            && group.state().read(|state| state.limits_version()) >= limits.borrow().version()
+        let BucketArgs { state, limits, .. } = &self.args;
+        if !self.awaiting_reshape.is_empty() && state.read(|state| state.limits_version()) >= limits.borrow().version()
         {
-            self.awaiting_reshape.drain(..).for_each(|reply| reply.send(()).unwrap_or_default());
+            reply_to_all(&mut self.awaiting_reshape);
         }
-    }
-
-    fn hand_over(&mut self, to: Option<NodeId>, done: oneshot::Sender<()>) {
-        if let Some(handover) = &mut self.handover {
-            return handover.done.push(done);
-        }
-        self.handover = Some(Handover { to, done: vec![done] });
-        self.step(Input::HandOver);
-    }
-
-    fn handed_over(&mut self) {
-        if let Some(handover) = self.handover.take() {
-            let group = Arc::clone(&self.args.group);
-            tokio::spawn(async move {
-                if let Some(to) = handover.to {
-                    group.transfer(to).await;
-                }
-                handover.done();
-            });
-        }
-        self.myself.stop(Some("handed over".to_owned()));
     }
 
     /// Cancels pending tasks and responds to all waiting callers.
@@ -344,8 +330,12 @@ impl Leadership {
         for effect in self.shard.fail_waiters(self.args.environment.clock.read()) {
             self.carry_out(effect);
         }
-        self.handover.take().into_iter().for_each(Handover::done);
+        reply_to_all(&mut self.awaiting_handover);
         self.args.inbox.set_standing_queue(0);
         self.args.inbox.refuse();
     }
+}
+
+fn reply_to_all(waiting: &mut Vec<oneshot::Sender<()>>) {
+    waiting.drain(..).for_each(|reply| reply.send(()).unwrap_or_default());
 }

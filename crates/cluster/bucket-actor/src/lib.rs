@@ -7,6 +7,7 @@ mod msg;
 mod slot;
 
 pub use actor::BucketActor;
+pub use clock_recovery::recover_clock;
 pub use leadership::{BucketArgs, BucketSettings};
 pub use msg::BucketMsg;
 pub use slot::{Deciding, LockedShard, ShardSlot};

@@ -2,7 +2,7 @@
 
 use tokio::sync::oneshot;
 use tollgate_limiter::Applied;
-use tollgate_raft::{NodeId, ProposeError};
+use tollgate_raft::ProposeError;
 use tollgate_shard::RecoveredTime;
 
 #[derive(Debug)]
@@ -11,7 +11,7 @@ pub enum BucketMsg {
     Drain,
     /// From a thread that has decided requests itself.
     Decided,
-    /// From a proposal task: the proposal was committed and applied, or has failed.
+    /// From the group's proposer: the proposal was committed and applied, or has failed.
     Completed(Result<Applied, ProposeError>),
     /// From a timer: a request has reached its turn or its deadline.
     Wake,
@@ -28,7 +28,7 @@ pub enum BucketMsg {
     /// From the meta actor: the limits have changed, and no further decision uses the old ones. The actor replies once
     /// the shard enforces the new limits.
     Reshape(oneshot::Sender<()>),
-    /// From the supervisor: end the leadership without losing units, and transfer it to the given node, if any. The
-    /// actor replies once the handover has committed or failed.
-    HandOver(Option<NodeId>, oneshot::Sender<()>),
+    /// From the supervisor: end the leadership without losing units. The actor replies once the handover has committed
+    /// or failed.
+    HandOver(oneshot::Sender<()>),
 }

@@ -53,7 +53,7 @@ impl ShardSlot {
         let leadership = locked.leadership()?;
         if !leadership.args.inbox.is_empty() {
             // The caller may hold other shards, so it must not wait for a large entry of this one.
-            drop(leadership.args.group.state().try_read_for(LOCK_TIMEOUT)?);
+            drop(leadership.args.state.try_read_for(LOCK_TIMEOUT)?);
             leadership.handle(BucketMsg::Drain);
         }
         Some(locked)
@@ -63,6 +63,26 @@ impl ShardSlot {
     pub fn try_drain(&self) -> bool {
         // After a panic the shard restarts.
         self.is_open() && matches!(catch_unwind(AssertUnwindSafe(|| self.try_lock().is_some())), Ok(true))
+    }
+
+    /// Handles a message for `actor` on this thread. Returns the message if the actor must handle it.
+    pub fn try_handle(&self, actor: ActorId, message: BucketMsg) -> Option<BucketMsg> {
+        let mut message = Some(message);
+        let handle = AssertUnwindSafe(|| {
+            let mut locked = self.try_lock()?;
+            locked.leadership().filter(|leadership| leadership.myself.get_id() == actor)?.handle(message.take()?);
+            Some(())
+        });
+        if self.is_open() {
+            // After a panic the shard restarts.
+            drop(catch_unwind(handle));
+        }
+        message
+    }
+
+    /// Returns whether the shard has taken over and decides requests.
+    pub fn is_leading(&self) -> bool {
+        self.leadership.lock().as_ref().is_some_and(|leadership| leadership.shard.is_leading())
     }
 
     /// Refunds `units` of a receipt immediately if possible. On `false`, nothing has changed. See
@@ -131,7 +151,7 @@ impl LockedShard<'_> {
     #[inline]
     pub fn begin(&mut self, mono_ns: i64, version: u64) -> Option<Deciding<'_>> {
         let Leadership { args, shard, .. } = self.guard.as_mut()?;
-        let state = args.group.state().try_read_for(LOCK_TIMEOUT)?;
+        let state = args.state.try_read_for(LOCK_TIMEOUT)?;
         let now = shard.direct_time(&state, mono_ns, version)?;
         Some(Deciding {
             shard,

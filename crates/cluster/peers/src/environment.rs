@@ -87,6 +87,16 @@ pub enum Event {
         /// The shard.
         shard: ShardId,
     },
+    /// A shard is sealed in its group, and about to be copied to another.
+    ShardSealed {
+        /// The shard.
+        shard: ShardId,
+    },
+    /// A shard is open in its next group, and about to be dropped from the previous one.
+    ShardMoved {
+        /// The shard.
+        shard: ShardId,
+    },
     /// A request was decided without a quorum, according to the limit's `on_unavailable`.
     Degraded {
         /// The shard.
@@ -109,7 +119,7 @@ pub enum Event {
     },
     /// A Raft group stopped after a disk failure. Recovery requires a node restart.
     GroupFailed {
-        /// The group ID: 0 is the metadata group, and shard `n` is group `n + 1`.
+        /// The group ID: 0 is the metadata group, and the groups of shards and jobs follow.
         group: u32,
     },
     /// A vote is about to be persisted. It has not been sent yet.

@@ -8,20 +8,30 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use serde::{Deserialize, Serialize};
 use tollgate_kv::{Store, StoreError};
-use tollgate_limiter::{Applied, ArrivalWitness, ClockReading, Command, ShardClock, ShardId, ShardTime, State};
+use tollgate_limiter::{Applied, ArrivalWitness, ClockReading, Command, ShardClock, ShardId, ShardTime, Stamp, State};
+use tollgate_metadata::GroupNumber;
 use tollgate_metadata::state::ClusterState;
-use tollgate_raft::{Arrival, Group, Machine, Replica, StoredGroup, StoredMachine};
+use tollgate_raft::{
+    Arrival, Group, HostedShard, Machine, MachineCell, Proposer, Replica, ShardMachine, ShardedGroup, StoredGroup,
+    StoredMachine,
+};
 use tollgate_storage::GroupId;
 
 use crate::environment::Clock;
 use crate::peers::wire::SeenTime;
 
-/// The group of one shard.
-pub type ShardGroup = Group<ShardState>;
+/// A group of shards.
+pub type ShardGroup = ShardedGroup<ShardState>;
 
-/// Returns the Raft group ID of a shard or job group. ID 0 is the metadata group.
-pub fn group_of(shard: ShardId) -> GroupId {
-    GroupId(shard + 1)
+/// Proposes the commands of a group's shards.
+pub type ShardProposer = Proposer<ShardState>;
+
+/// The local replica of one shard's state.
+pub type ShardCell = MachineCell<ShardState>;
+
+/// Returns the Raft group ID of a group of shards or jobs. ID 0 is the metadata group.
+pub fn group_of(group: GroupNumber) -> GroupId {
+    GroupId(group + 1)
 }
 
 /// The state of a shard, as its group replicates it.
@@ -55,6 +65,32 @@ impl Machine for ShardState {
     }
 }
 
+impl ShardMachine for ShardState {
+    /// `None` if the shard's clock has not started.
+    type Departure = Option<Stamp>;
+
+    fn apply_shared(&mut self, command: &Command) -> Applied {
+        self.0.apply_shared(command)
+    }
+
+    fn may_move(&self) -> bool {
+        self.0.is_at_rest()
+    }
+
+    /// The new replicas have not observed the time since the last stamp, so the source group passes it on.
+    fn arrive(&mut self, departure: &Option<Stamp>) {
+        departure.iter().for_each(|stamp| self.0.continue_from(*stamp));
+    }
+}
+
+/// Returns the latest state of a shard that any of `groups` has.
+pub fn find_shard<'a>(
+    groups: impl Iterator<Item = &'a Arc<ShardGroup>>,
+    shard: ShardId,
+) -> Option<HostedShard<ShardState>> {
+    groups.filter_map(|group| group.state().shard(shard)).max_by_key(|hosted| hosted.residence.moves)
+}
+
 /// Converts the arrival of a shard's last stamp to the form that the shard clock uses.
 pub fn seen(arrival: Option<Arrival<ClockReading>>) -> Option<ArrivalWitness> {
     arrival.map(|Arrival { at, is_from_proposer, opened }| ArrivalWitness {
@@ -66,16 +102,16 @@ pub fn seen(arrival: Option<Arrival<ClockReading>>) -> Option<ArrivalWitness> {
 
 /// Returns a shard's time according to the local replica, or `None` before the first stamp. It lags if this node did
 /// not observe the clock running.
-pub fn known_time(group: &ShardGroup, clock: &dyn Clock) -> Option<ShardTime> {
-    let (stamp, arrival) = group.state().read_arrival(|state| state.stamp());
+pub fn known_time(shard: &ShardCell, clock: &dyn Clock) -> Option<ShardTime> {
+    let (stamp, arrival) = shard.read_arrival(|state| state.stamp());
     let (stamp, reading) = (stamp?, clock.read());
     let clock = ShardClock::witnessed(stamp, seen(arrival), reading);
     Some(clock.unwrap_or_else(|| ShardClock::seen(stamp, reading.mono_ns)).now(reading.mono_ns))
 }
 
 /// Returns a shard's last stamp, and its current time if this node observed the clock running.
-pub fn seen_time(group: &ShardGroup, clock: &dyn Clock) -> SeenTime {
-    let (stamp, arrival) = group.state().read_arrival(|state| state.stamp());
+pub fn seen_time(shard: &ShardCell, clock: &dyn Clock) -> SeenTime {
+    let (stamp, arrival) = shard.read_arrival(|state| state.stamp());
     let reading = clock.read();
     let clock = stamp.and_then(|stamp| ShardClock::witnessed(stamp, seen(arrival), reading));
     SeenTime { stamped: stamp.map(|stamp| stamp.at), now: clock.map(|mut clock| clock.now(reading.mono_ns)) }
@@ -131,14 +167,14 @@ impl StoredMachine for JobState {
 /// A hosted group other than the metadata group.
 #[derive(Clone, Debug)]
 pub enum KeptGroup {
-    /// A shard's group.
+    /// A group of shards.
     Shard(Arc<ShardGroup>),
     /// A job group.
     Jobs(Arc<JobGroup>),
 }
 
 impl KeptGroup {
-    /// Returns the shard's group, or `None` for a job group.
+    /// Returns the group of shards, or `None` for a job group.
     pub fn shard(&self) -> Option<&Arc<ShardGroup>> {
         match self {
             Self::Shard(group) => Some(group),
@@ -146,7 +182,7 @@ impl KeptGroup {
         }
     }
 
-    /// Returns the job group, or `None` for a shard.
+    /// Returns the job group, or `None` for a group of shards.
     pub fn jobs(&self) -> Option<&Arc<JobGroup>> {
         match self {
             Self::Shard(_) => None,
@@ -174,5 +210,5 @@ impl Deref for KeptGroup {
     }
 }
 
-/// The hosted groups. Job groups are numbered after the shards.
-pub type OpenGroups = Arc<ArcSwap<BTreeMap<ShardId, KeptGroup>>>;
+/// The hosted groups.
+pub type OpenGroups = Arc<ArcSwap<BTreeMap<GroupNumber, KeptGroup>>>;

@@ -18,7 +18,8 @@ use tollgate_metadata::view::View;
 use tollgate_raft::{LeaderId, NodeId};
 
 use crate::groups::{MetaGroup, OpenGroups, group_of};
-use crate::peers::wire::QuorumAge;
+use crate::peers::routes::Routes;
+use crate::peers::wire::{GroupNumber, QuorumAge};
 
 /// Interval between checks for quorum acknowledgements. It equals the heartbeat interval.
 const TICK: Duration = Duration::from_millis(100);
@@ -34,6 +35,7 @@ const TIMEOUTS_OF_A_MAJORITY: u32 = 5;
 pub struct QuorumWatch {
     timeout: Duration,
     view: Arc<ArcSwap<View>>,
+    routes: Arc<Routes>,
     /// The observed running time of the process, in milliseconds.
     running_ms: AtomicU64,
     /// The running time of the last quorum contact, indexed by group ID.
@@ -45,15 +47,22 @@ pub struct QuorumWatch {
 impl QuorumWatch {
     /// Watches the metadata group and `shards` other groups. Timeouts start now, so a starting node waits for its
     /// quorums.
-    pub fn new(shards: u32, timeout: Duration, view: Arc<ArcSwap<View>>) -> Self {
+    pub fn new(shards: u32, timeout: Duration, view: Arc<ArcSwap<View>>, routes: Arc<Routes>) -> Self {
         debug_assert!(!timeout.is_zero(), "quorum timeout must be positive");
         let heard_ms = (0..=shards).map(|_| AtomicU64::new(0)).collect();
-        Self { timeout, view, running_ms: AtomicU64::new(0), heard_ms, talked_ms: Mutex::default() }
+        Self { timeout, view, routes, running_ms: AtomicU64::new(0), heard_ms, talked_ms: Mutex::default() }
     }
 
-    /// Returns whether the shard's quorum has timed out.
+    /// Returns whether the quorum of the shard's group has timed out. A shard without a leader may be moving, and then
+    /// needs its next group too.
     pub fn is_shard_absent(&self, shard: ShardId) -> bool {
-        self.is_absent(group_of(shard).0, || self.view.load().placement.replicas(shard).to_vec())
+        let route = self.routes.route(shard);
+        let next = route.leader.is_none().then(|| self.view.load().group_of(shard));
+        route.group.into_iter().chain(next).any(|group| self.is_group_absent(group))
+    }
+
+    fn is_group_absent(&self, group: GroupNumber) -> bool {
+        self.is_absent(group_of(group).0, || self.view.load().placement.replicas(group).to_vec())
     }
 
     /// Returns whether the metadata group's quorum has timed out.
@@ -221,7 +230,7 @@ mod tests {
     fn watch_of(shards: u32) -> QuorumWatch {
         let placement = Placement::new(&BTreeSet::from([1, 2, 3]), shards, 3);
         let view = View { placement, ..View::default() };
-        QuorumWatch::new(shards, TIMEOUT, Arc::new(ArcSwap::from_pointee(view)))
+        QuorumWatch::new(shards, TIMEOUT, Arc::new(ArcSwap::from_pointee(view)), Arc::new(Routes::new(shards)))
     }
 
     #[track_caller]

@@ -47,6 +47,12 @@ impl CheckQuorum {
         is_silent
     }
 
+    /// Forgets the time without a quorum, because the leader has sent no heartbeats that one could acknowledge.
+    pub(crate) fn reset(&self) {
+        *self.since.lock() = None;
+        self.is_silent.store(false, Ordering::Relaxed);
+    }
+
     /// Returns whether a quorum has elected or acknowledged this leader since `instant`.
     pub(crate) fn is_confirmed_since(&self, instant: Instant) -> bool {
         *self.confirmed.lock() >= Some(instant)

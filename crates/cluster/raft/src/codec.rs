@@ -10,7 +10,7 @@ pub const VERSION: u8 = 11;
 
 /// The number of sets of enum variants added to this encoding since its first release. A node writes these variants only while
 /// every node can read them.
-pub const EXTENSIONS: u32 = 8;
+pub const EXTENSIONS: u32 = 9;
 
 /// The maximum decoder allocation, regardless of the length that a frame or entry declares.
 const MAX_DECODED_BYTES: usize = 1 << 30;
@@ -58,7 +58,7 @@ pub fn encode(value: &impl Serialize) -> Vec<u8> {
     encode_into(value, Vec::new())
 }
 
-/// Encodes a value into `bytes`, an empty preallocated buffer.
+/// Appends the encoding of a value to `bytes`.
 pub fn encode_into(value: &impl Serialize, bytes: Vec<u8>) -> Vec<u8> {
     encode_with(value, bytes, &mut |_| {})
 }
@@ -68,8 +68,9 @@ pub(crate) fn encode_state(state: &impl Serialize, size_hint: usize, progress: P
     encode_with(state, Vec::with_capacity(size_hint), progress)
 }
 
-fn encode_with(value: &impl Serialize, bytes: Vec<u8>, progress: Progress<'_>) -> Vec<u8> {
-    let mut writer = Writer { bytes, reported: 0, progress };
+/// Like [`encode_into`], and reports its progress.
+pub(crate) fn encode_with(value: &impl Serialize, bytes: Vec<u8>, progress: Progress<'_>) -> Vec<u8> {
+    let mut writer = Writer { reported: bytes.len(), bytes, progress };
     writer.bytes.push(VERSION);
     bincode::serde::encode_into_writer(value, &mut writer, configuration()).expect("internal types are encodable");
     writer.bytes
@@ -102,25 +103,39 @@ impl bincode::enc::write::Writer for Writer<'_> {
 ///
 /// # Errors
 /// Fails if the input is malformed or uses another encoding version.
-pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
-    decode_by(bytes, configuration())
+pub fn decode<T: DeserializeOwned>(mut bytes: &[u8]) -> Result<T, DecodeError> {
+    let value = decode_by(&mut bytes, configuration())?;
+    if bytes.is_empty() { Ok(value) } else { Err(DecodeError::Trailing { extra: bytes.len() }) }
 }
 
 /// Decodes the state of a group, which may be of any size.
-pub(crate) fn decode_state<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
-    if bytes.len() > LARGE_STATE_BYTES { decode_by(bytes, configuration().with_no_limit()) } else { decode(bytes) }
+pub(crate) fn decode_state<T: DeserializeOwned>(mut bytes: &[u8]) -> Result<T, DecodeError> {
+    let state = decode_next(&mut bytes)?;
+    if bytes.is_empty() { Ok(state) } else { Err(DecodeError::Trailing { extra: bytes.len() }) }
 }
 
-fn decode_by<T: DeserializeOwned>(bytes: &[u8], configuration: impl Config) -> Result<T, DecodeError> {
+/// Decodes the first of several values, which may be of any size, and advances `bytes` past it.
+pub(crate) fn decode_next<T: DeserializeOwned>(bytes: &mut &[u8]) -> Result<T, DecodeError> {
+    if bytes.len() > LARGE_STATE_BYTES {
+        decode_by(bytes, configuration().with_no_limit())
+    } else {
+        decode_by(bytes, configuration())
+    }
+}
+
+fn decode_by<T: DeserializeOwned>(bytes: &mut &[u8], configuration: impl Config) -> Result<T, DecodeError> {
     let (version, body) = bytes.split_first().ok_or(DecodeError::Empty)?;
     if *version != VERSION {
         return Err(DecodeError::Version { found: *version });
     }
     let (value, read) = bincode::serde::decode_from_slice(body, configuration)?;
-    match body.len() - read {
-        0 => Ok(value),
-        extra => Err(DecodeError::Trailing { extra }),
-    }
+    *bytes = &body[read..];
+    Ok(value)
+}
+
+/// Returns 128 bits of a hash of an encoding.
+pub(crate) fn fingerprint(encoded: &[u8]) -> u128 {
+    u128::from_le_bytes(blake3::hash(encoded).as_bytes()[..16].try_into().expect("a hash has 32 bytes"))
 }
 
 #[cfg(test)]

@@ -34,7 +34,7 @@ pub enum GroupStartError {
 }
 
 /// An error from a proposal. The command may still have been committed.
-#[derive(Debug, thiserror::Error)]
+#[derive(Clone, Debug, thiserror::Error)]
 pub enum ProposeError {
     /// The leadership under which the command was proposed has ended.
     #[error("this node is not the group's leader, or its term has changed")]

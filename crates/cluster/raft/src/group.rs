@@ -10,9 +10,10 @@ use serde::de::DeserializeOwned;
 
 use crate::codec::{decode, encode};
 use crate::errors::ProposeError;
-use crate::machine::{Machine, StoredMachine};
+use crate::machine::{Machine, ShardMachine, StoredMachine};
 use crate::replica::Replica;
 use crate::replicated::Replicated;
+use crate::sharded::Sharded;
 use crate::stored::Stored;
 use crate::types::{LeaderId, Payload};
 
@@ -59,6 +60,38 @@ impl<M: Machine> fmt::Debug for Group<M> {
 }
 
 impl<M: Machine> Deref for Group<M> {
+    type Target = Replica;
+
+    fn deref(&self) -> &Replica {
+        &self.replica
+    }
+}
+
+/// This node's replica of a group that replicates several shards. Its leader proposes through a
+/// [`Proposer`](crate::Proposer).
+pub struct ShardedGroup<M: ShardMachine> {
+    replica: Arc<Replica>,
+    state: Arc<Sharded<M>>,
+}
+
+impl<M: ShardMachine> ShardedGroup<M> {
+    pub(crate) fn new(replica: Arc<Replica>, state: Arc<Sharded<M>>) -> Self {
+        Self { replica, state }
+    }
+
+    /// The replicated state.
+    pub fn state(&self) -> &Sharded<M> {
+        &self.state
+    }
+}
+
+impl<M: ShardMachine> fmt::Debug for ShardedGroup<M> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(&self.replica, f)
+    }
+}
+
+impl<M: ShardMachine> Deref for ShardedGroup<M> {
     type Target = Replica;
 
     fn deref(&self) -> &Replica {

@@ -13,14 +13,15 @@ use crate::encoding_3::NewOldState;
 use crate::endpoint::HostedGroups;
 use crate::errors::GroupStartError;
 use crate::events::Events;
-use crate::group::{Group, StoredGroup};
+use crate::group::{Group, ShardedGroup, StoredGroup};
 use crate::heartbeats::Heartbeats;
 use crate::log_store::LogStore;
-use crate::machine::{Machine, StoredMachine};
+use crate::machine::{Machine, ShardMachine, StoredMachine};
 use crate::network::Network;
 use crate::planted::Planted;
 use crate::replica::{Founding, Replica, ReplicaParts};
 use crate::replicated::{Replicated, ReplicatedState};
+use crate::sharded::{FirstShards, Sharded};
 use crate::snapshot_parts::part_bytes;
 use crate::state_machine::{SnapshottedState, State, StateMachine};
 use crate::stored::Stored;
@@ -91,24 +92,51 @@ impl Host {
         clock: ReadClock<M::Reading>,
         old_state: Option<NewOldState>,
     ) -> Result<Arc<Group<M>>, GroupStartError> {
+        let restore = |snapshot: Option<&[u8]>, arrivals| Replicated::<M>::open(snapshot, arrivals, old_state);
+        let (replica, state) = self.open_in_memory::<M, _>(id, founding, clock, restore).await?;
+        state.write().refresh().map_err(|error| unreadable(id, error.into()))?;
+        Ok(Arc::new(Group::new(replica, state)))
+    }
+
+    /// Like [`Host::open_migrating`], for a group of shards.
+    ///
+    /// # Errors
+    /// Fails if the stored data cannot be read.
+    pub async fn open_sharded<M: ShardMachine>(
+        &self,
+        id: GroupId,
+        founding: Founding,
+        first: &FirstShards,
+        clock: ReadClock<M::Reading>,
+        old_state: Option<NewOldState>,
+    ) -> Result<Arc<ShardedGroup<M>>, GroupStartError> {
+        let restore = |snapshot: Option<&[u8]>, arrivals| Sharded::<M>::open(first, snapshot, arrivals, old_state);
+        let (replica, state) = self.open_in_memory::<M, _>(id, founding, clock, restore).await?;
+        state.refresh().map_err(|error| unreadable(id, error))?;
+        Ok(Arc::new(ShardedGroup::new(replica, state)))
+    }
+
+    async fn open_in_memory<M: Machine, S: ReplicatedState>(
+        &self,
+        id: GroupId,
+        founding: Founding,
+        clock: ReadClock<M::Reading>,
+        restore: impl FnOnce(Option<&[u8]>, Arc<Arrivals<M::Reading>>) -> std::io::Result<S>,
+    ) -> Result<(Arc<Replica>, Arc<S>), GroupStartError> {
         // Opening reads a log and a snapshot, so limit concurrency to bound memory use at startup.
         let _turn = self.0.opening.acquire().await;
         let storage = &self.0.options.storage;
         let arrivals = Arc::new(Arrivals::new(clock));
         let snapshot = Planted::UnreadableSnapshotIsNone.swallow(storage.load_snapshot(id).await);
         let snapshot = snapshot.map_err(|error| unreadable(id, std::io::Error::other(error)))?;
-        let snapshot = snapshot.as_ref().map(|snapshot| &*snapshot.data);
-        let state = Replicated::<M>::open(snapshot, Arc::clone(&arrivals), old_state);
+        let state = restore(snapshot.as_ref().map(|snapshot| &*snapshot.data), Arc::clone(&arrivals));
         let state = Arc::new(state.map_err(|error| unreadable(id, error))?);
+        drop(snapshot);
 
-        let kept = SnapshottedState {
-            state: Arc::clone(&state) as Arc<dyn ReplicatedState>,
-            storage: Arc::clone(storage),
-            saving: Arc::default(),
-        };
+        let kept =
+            SnapshottedState { state: Arc::clone(&state) as _, storage: Arc::clone(storage), saving: Arc::default() };
         let replica = self.start(id, founding, arrivals, State::InMemory(kept), M::FOLLOWER_LAG).await?;
-        state.refresh().map_err(|error| unreadable(id, error))?;
-        Ok(Arc::new(Group::new(replica, state)))
+        Ok((replica, state))
     }
 
     /// Like [`Host::open`], for a group that stores its state in `records`.

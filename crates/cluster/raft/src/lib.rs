@@ -1,9 +1,9 @@
-//! Raft groups, each of which replicates one state machine across nodes. This is the only crate that uses openraft.
+//! Raft groups, which replicate state machines across nodes. This is the only crate that uses openraft.
 //!
 //! A state machine implements [`Machine`]. [`Host::open`] opens the local replica as a [`Group`], which is always
-//! readable and accepts proposals while it is the leader. A state that is too large for memory uses [`StoredMachine`]
-//! and [`StoredGroup`] instead. Replicas communicate through [`Calls`] and persist logs and snapshots through
-//! [`tollgate_storage::Storage`].
+//! readable and accepts proposals while it is the leader. A [`ShardedGroup`] replicates several machines in one log. A
+//! state that is too large for memory uses [`StoredMachine`] and [`StoredGroup`]. Replicas communicate through [`Calls`]
+//! and persist logs and snapshots through [`tollgate_storage::Storage`].
 //!
 //! Commands and their results reach openraft as bytes, so openraft is compiled once for all state machines.
 //!
@@ -26,13 +26,16 @@ mod heartbeats;
 mod host;
 mod log_store;
 mod machine;
+mod machine_cell;
 mod network;
 pub mod offline;
 mod planted;
 mod plausible;
+mod position;
 mod receiving;
 mod replica;
 mod replicated;
+mod sharded;
 mod snapshot_parts;
 mod state_machine;
 mod stored;
@@ -48,11 +51,15 @@ pub use calls::{CallFailure, Calls, RaftCall, RaftRefusal};
 pub use endpoint::HostedGroups;
 pub use errors::{GroupStartError, MembershipError, ProposeError};
 pub use events::{Events, GroupEvent};
-pub use group::{Group, StoredGroup};
+pub use group::{Group, ShardedGroup, StoredGroup};
 pub use host::{Host, HostOptions};
-pub use machine::{Machine, StoredMachine};
+pub use machine::{Machine, ShardMachine, StoredMachine};
+pub use machine_cell::MachineCell;
 pub use planted::Planted;
 pub use replica::{Founding, LeadershipWatch, Replica, SNAPSHOT_LOG_BYTES};
 pub use replicated::Replicated;
+pub use sharded::{
+    Export, FirstShards, HostedShard, Item, Operation, Outcome, Piece, Proposer, Residence, Sharded, Stage,
+};
 pub use stored::Stored;
 pub use types::{LeaderId, NodeId, leadership, term_of};

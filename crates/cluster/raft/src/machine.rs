@@ -15,9 +15,9 @@ pub trait Machine: Clone + Default + DeserializeOwned + Send + Serialize + Sync 
     /// The result returned to a command's proposer.
     type Applied: Debug + DeserializeOwned + Send + Serialize + 'static;
 
-    /// Reading of a node's clock. It is taken when a command arrives, and kept with the state: see [`Replicated::read_arrival`].
+    /// Reading of a node's clock. It is taken when a command arrives, and kept with the state: see [`MachineCell::read_arrival`].
     ///
-    /// [`Replicated::read_arrival`]: crate::Replicated::read_arrival
+    /// [`MachineCell::read_arrival`]: crate::MachineCell::read_arrival
     type Reading: Copy + Debug + Send + Sync + 'static;
 
     /// How much later the followers of a busy group may apply a command. The leader uses this time to announce the commit
@@ -29,6 +29,21 @@ pub trait Machine: Clone + Default + DeserializeOwned + Send + Serialize + Sync 
 
     /// Returns the approximate snapshot size in bytes.
     fn encoded_bytes(&self) -> usize;
+}
+
+/// A [`Machine`] that shares a group with others of its kind, and can move to another group.
+pub trait ShardMachine: Machine {
+    /// The time at which a moving machine leaves its group.
+    type Departure: Clone + Debug + DeserializeOwned + Send + Serialize + Sync + 'static;
+
+    /// Applies a command from an entry that may carry the commands of several machines.
+    fn apply_shared(&mut self, command: &Self::Command) -> Self::Applied;
+
+    /// Returns whether the machine can move now without losing anything.
+    fn may_move(&self) -> bool;
+
+    /// Prepares a machine that has moved for its first command in the new group.
+    fn arrive(&mut self, departure: &Self::Departure);
 }
 
 /// A deterministic state machine that is too large for memory. The same commands must produce the same records on every

@@ -35,6 +35,12 @@ tollgate_planted_bugs::planted! {
     LearnerNeverPromoted = "learner-never-promoted",
     /// A new leader counts as confirmed before it has applied its predecessors' entries.
     ConfirmedBeforeCatchUp = "confirmed-before-catch-up",
+    /// A moved shard starts without its state.
+    ShardArrivesEmpty = "shard-arrives-empty",
+    /// A repeated import replaces a shard that is already open.
+    ShardImportedTwice = "shard-imported-twice",
+    /// The time between a shard's handover and its arrival in the next group is lost.
+    ShardClockStandsInMove = "shard-clock-stands-in-move",
 }
 
 impl Planted {

@@ -97,6 +97,8 @@ pub struct Replica {
     fence: Option<Fence>,
     /// False until the log has reached the fence.
     may_campaign: AtomicBool,
+    /// See [`Replica::set_dormant`].
+    is_dormant: AtomicBool,
     /// Set by [`Replica::watch_failure`] once openraft's task has ended.
     has_ended: Arc<AtomicBool>,
 }
@@ -152,6 +154,7 @@ impl Replica {
                 first_commit: OnceLock::new(),
                 changing: tokio::sync::Mutex::default(),
                 may_campaign: AtomicBool::new(fence.is_none()),
+                is_dormant: AtomicBool::new(false),
                 has_ended: Arc::default(),
                 fence,
             };
@@ -209,7 +212,7 @@ impl Replica {
             && self.may_elect(last)
         {
             self.may_campaign.store(true, Ordering::Relaxed);
-            self.raft.runtime_config().elect(true);
+            self.raft.runtime_config().elect(!self.is_dormant());
         }
     }
 

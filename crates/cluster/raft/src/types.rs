@@ -33,6 +33,7 @@ pub fn leadership(term: u64, node: NodeId) -> LeaderId {
 
 pub(crate) type LogId = openraft::alias::LogIdOf<TypeConfig>;
 pub(crate) type Entry = openraft::alias::EntryOf<TypeConfig>;
+pub(crate) type EntryContent = openraft::EntryPayload<Payload, openraft::Membership<NodeId, openraft::BasicNode>>;
 pub(crate) type Vote = openraft::alias::VoteOf<TypeConfig>;
 pub(crate) type StoredMembership = openraft::alias::StoredMembershipOf<TypeConfig>;
 pub(crate) type SnapshotMeta = openraft::alias::SnapshotMetaOf<TypeConfig>;

@@ -52,6 +52,11 @@ impl AllOrNone {
             let unreached: Vec<_> = round.iter().flat_map(|attempt| attempt.unreached()).collect();
             let may_retry = unreached.is_empty() || {
                 let now = Instant::now();
+                let begun = deadline.begun(now);
+                unreached
+                    .iter()
+                    .filter_map(|shard| self.shards.deadline_of_move(*shard, begun))
+                    .for_each(|until| deadline.extend_to(until));
                 now < deadline.after_attempt(&unreached, self.shards.peers.timeouts(), now)
             };
 

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use arc_swap::ArcSwap;
 use tollgate_limiter::{BucketStatus, Limits, Matched, OnUnavailable, Planted, Refusal, ShardTime, TenantId};
 use tollgate_peers::environment::Event;
-use tollgate_peers::groups::{KeptGroup, OpenGroups, known_time};
+use tollgate_peers::groups::{KeptGroup, OpenGroups, find_shard, known_time};
 use tollgate_peers::quorum_watch::QuorumWatch;
 use tollgate_shard::{Answer, Outcome};
 
@@ -104,14 +104,15 @@ impl DegradedMode {
     /// replica, uses the leader's last response.
     fn known_left(&self, matched: &Matched) -> Option<u64> {
         let open = self.open.load();
-        let Some(group) = open.get(&self.shards.shard(matched.bucket.key)).and_then(KeptGroup::shard) else {
+        let groups = open.values().filter_map(KeptGroup::shard);
+        let Some(hosted) = find_shard(groups, self.shards.shard(matched.bucket.key)) else {
             return self.denials.known_left(matched.bucket, self.shards.environment.clock.mono_ns());
         };
 
         // A late clock can only underestimate the remaining units.
-        let now = known_time(group, &*self.shards.environment.clock)?;
+        let now = known_time(&hosted.state, &*self.shards.environment.clock)?;
         let Matched { bucket, limit, .. } = matched;
-        group.state().read(|state| match matched.base_key() {
+        hosted.state.read(|state| match matched.base_key() {
             Some(base) => {
                 let spent = state.spent_inline(bucket.key, now).max(state.spent_inline(base, now));
                 Some(limit.algorithm.capacity().saturating_sub(spent))

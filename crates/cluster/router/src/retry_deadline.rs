@@ -10,12 +10,24 @@ const MAX_EXTENSIONS: u8 = 2;
 /// because shards are handed over one after another. A shard that stays unreachable extends nothing.
 #[derive(Default)]
 pub(crate) struct RetryDeadline {
+    begun: Option<Instant>,
     until: Option<Instant>,
+    /// The latest deadline that a moving shard has allowed.
+    for_moves: Option<Instant>,
     awaited: Vec<ShardId>,
     extensions: u8,
 }
 
 impl RetryDeadline {
+    /// Returns the time of the first undecided attempt.
+    pub(crate) fn begun(&mut self, now: Instant) -> Instant {
+        *self.begun.get_or_insert(now)
+    }
+
+    pub(crate) fn extend_to(&mut self, until: Instant) {
+        self.for_moves = self.for_moves.max(Some(until));
+    }
+
     /// Records an undecided attempt with the shards that it did not reach, and returns the deadline.
     pub(crate) fn after_attempt(&mut self, unreached: &[ShardId], timeouts: &Timeouts, now: Instant) -> Instant {
         let until = self.until.get_or_insert_with(|| now + timeouts.deadline_of_several());
@@ -27,7 +39,7 @@ impl RetryDeadline {
             }
             self.awaited = unreached.to_vec();
         }
-        *until
+        self.for_moves.map_or(*until, |for_moves| for_moves.max(*until))
     }
 }
 

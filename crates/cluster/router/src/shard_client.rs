@@ -101,8 +101,10 @@ impl ShardClient {
         again: impl Fn(&T) -> bool,
         unconfirmed: impl Fn() -> Option<Receipt>,
     ) -> Result<Option<T>, Overloaded> {
-        let mut until = Instant::now() + self.deadline();
+        let begun = Instant::now();
+        let mut until = begun + self.deadline();
         while Instant::now() < until {
+            until = until.max(self.deadline_of_move(shard, begun).unwrap_or(until));
             self.look_again(LOOK_AGAIN).await;
             let asked = Instant::now();
             let returned = self.return_unconfirmed(shard, patience, waits_at, unconfirmed()).await;
@@ -125,6 +127,13 @@ impl ShardClient {
         }
 
         Ok(None)
+    }
+
+    /// Returns the deadline of a request that has been retried since `begun`, while its shard moves to another group. A
+    /// move may take as long as a slow commit.
+    pub(crate) fn deadline_of_move(&self, shard: ShardId, begun: Instant) -> Option<Instant> {
+        let latest = begun + self.peers.timeouts().commit_timeout();
+        self.routes.route(shard).is_moving.then(|| latest.min(Instant::now() + self.deadline()))
     }
 
     /// Releases the permit, if any, at the current leader. The response `Done(Ok(()))` confirms that it is free.

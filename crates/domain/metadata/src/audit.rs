@@ -96,6 +96,8 @@ pub enum AuditEvent {
     SizesFrozen(bool),
     /// A lane's size bounds were set or removed. This variant is part of encoding extension 6.
     SizesBounded(String, Option<SizeBounds>),
+    /// An upgrade was finalized, so shards share groups. This variant is part of encoding extension 9.
+    UpgradeFinalized,
 }
 
 /// The human-readable identity of a bucket.
@@ -179,6 +181,7 @@ impl Before {
             Change::AddNode(node, peer) => AuditEvent::NodeExpected(*node, peer.clone()),
             Change::RemoveNode(node) => AuditEvent::NodeRemoved(*node),
             Change::CancelRemoval(node) => AuditEvent::NodeDrained(*node, false),
+            Change::ShareGroups => AuditEvent::UpgradeFinalized,
             Change::SetDraining(node, draining) => AuditEvent::NodeDrained(*node, *draining),
             Change::AddToken(id, token) => AuditEvent::TokenMade(id.clone(), token.name.clone(), token.scopes),
             Change::RevokeToken(id) => {

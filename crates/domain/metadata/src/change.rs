@@ -113,6 +113,9 @@ pub enum ChangeFailure {
     /// A member may not be able to decode the cancellation of a removal. This is never sent to another node.
     #[error("the node is leaving, and cancelling that requires every node to run a version that supports it")]
     OlderRemovalPeer,
+    /// A member may not be able to read shared groups. This is never sent to another node.
+    #[error("the upgrade can be finalized only while every node is up and runs a version that supports it")]
+    OlderSharingPeer,
 }
 
 /// Converts the result of a rejected change into an error.

@@ -1,4 +1,4 @@
-//! The first field of a metadata snapshot: the cluster's identity and topology.
+//! The first field of a metadata snapshot: the cluster's identity, topology and sharing of groups.
 
 use std::fmt;
 
@@ -6,6 +6,7 @@ use serde::de::{Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::identity::Identity;
+use crate::sharing::Sharing;
 use crate::topology::Topology;
 
 /// The first byte of the encoding. The first two values are the tags of the `Option` that release `29a42c8` stores.
@@ -13,18 +14,24 @@ const EMPTY: u8 = 0;
 const FOUNDED: u8 = 1;
 /// The topology follows the identity. This is part of encoding extension 7.
 const WITH_TOPOLOGY: u8 = 2;
+/// The sharing follows the topology. This is part of encoding extension 9.
+const WITH_SHARING: u8 = 3;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Header {
     pub(crate) identity: Option<Identity>,
     /// Unused until there is an identity.
     pub(crate) topology: Topology,
+    pub(crate) sharing: Sharing,
 }
 
 impl Serialize for Header {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match &self.identity {
             None => (EMPTY,).serialize(serializer),
+            Some(identity) if self.sharing != Sharing::Off => {
+                (WITH_SHARING, identity, &self.topology, self.sharing).serialize(serializer)
+            }
             Some(identity) if self.topology.is_used() => {
                 (WITH_TOPOLOGY, identity, &self.topology).serialize(serializer)
             }
@@ -35,7 +42,7 @@ impl Serialize for Header {
 
 impl<'de> Deserialize<'de> for Header {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_tuple(3, HeaderVisitor)
+        deserializer.deserialize_tuple(4, HeaderVisitor)
     }
 }
 
@@ -45,16 +52,19 @@ impl<'de> Visitor<'de> for HeaderVisitor {
     type Value = Header;
 
     fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str("a cluster identity and an optional topology")
+        formatter.write_str("a cluster identity and its optional settings")
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut fields: A) -> Result<Header, A::Error> {
-        match next(&mut fields)? {
-            EMPTY => Ok(Header::default()),
-            FOUNDED => Ok(Header { identity: Some(next(&mut fields)?), topology: Topology::default() }),
-            WITH_TOPOLOGY => Ok(Header { identity: Some(next(&mut fields)?), topology: next(&mut fields)? }),
-            _ => Err(A::Error::custom("unknown metadata header")),
+        let tag: u8 = next(&mut fields)?;
+        if tag > WITH_SHARING {
+            return Err(A::Error::custom("unknown metadata header"));
         }
+        Ok(Header {
+            identity: if tag >= FOUNDED { Some(next(&mut fields)?) } else { None },
+            topology: if tag >= WITH_TOPOLOGY { next(&mut fields)? } else { Topology::default() },
+            sharing: if tag >= WITH_SHARING { next(&mut fields)? } else { Sharing::Off },
+        })
     }
 }
 

@@ -22,6 +22,7 @@ pub mod placement;
 pub mod provider_change;
 pub mod removal;
 pub mod revocations;
+pub mod sharing;
 pub mod size_overrides;
 mod spread;
 pub mod state;
@@ -32,3 +33,7 @@ pub mod view;
 
 /// Number of a node in its cluster.
 pub type NodeId = u64;
+
+/// Number of a Raft group other than the metadata group. A cluster has as many groups for shards as it has shards, and
+/// the job groups follow them.
+pub type GroupNumber = u32;

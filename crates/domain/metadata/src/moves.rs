@@ -1,14 +1,12 @@
-//! Plans the steps that move shards and the metadata group to their assigned nodes, one step at a time.
+//! Plans the steps that move the metadata group and the other groups to their assigned nodes, one step at a time.
 
 use std::collections::BTreeSet;
 use std::fmt;
 
-use tollgate_limiter::ShardId;
-
-use crate::NodeId;
 use crate::state::Duty;
 use crate::tolerance::spare_votes;
 use crate::view::View;
+use crate::{GroupNumber, NodeId};
 
 /// One step toward the target placement.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -25,11 +23,11 @@ pub enum Step {
         /// The next leader.
         to: NodeId,
     },
-    /// Change a shard's replicas through its leader.
-    MoveShard {
-        /// The shard.
-        shard: ShardId,
-        /// The shard's leader.
+    /// Change a group's replicas through its leader.
+    MoveGroup {
+        /// The group.
+        group: GroupNumber,
+        /// The group's leader.
         leader: NodeId,
         /// The target replicas.
         replicas: BTreeSet<NodeId>,
@@ -45,8 +43,8 @@ impl fmt::Display for Step {
                 write!(f, "replicate cluster metadata to voting nodes {voters:?} and non-voting nodes {learners:?}")
             }
             Self::LeaveMeta { to } => write!(f, "transfer metadata leadership to node {to}"),
-            Self::MoveShard { shard, leader, replicas } => {
-                write!(f, "node {leader} moves shard {shard} to {replicas:?}")
+            Self::MoveGroup { group, leader, replicas } => {
+                write!(f, "node {leader} moves group {group} to {replicas:?}")
             }
             Self::Forget(node) => write!(f, "node {node} has left"),
         }
@@ -89,10 +87,10 @@ pub struct MetaMembers {
     pub successors: Vec<NodeId>,
 }
 
-/// A shard's membership, as reported by its leader.
+/// A group's membership, as reported by its leader.
 #[derive(Clone, Debug)]
-pub struct KeptShard {
-    /// The shard's leader.
+pub struct GroupMembers {
+    /// The group's leader.
     pub leader: NodeId,
     /// The voters, and any learners that must be removed.
     pub members: BTreeSet<NodeId>,
@@ -100,16 +98,16 @@ pub struct KeptShard {
     pub is_settled: bool,
 }
 
-/// Returns the steps that can run now, most urgent first. A shard without a leader is `None` in `shards`, and moves
-/// later. Only nodes in `fit` may lead a shard.
+/// Returns the steps that can run now, most urgent first. A group without a leader is `None` in `groups`, and moves
+/// later. Only nodes in `fit` may lead a group.
 pub fn due_steps(
     view: &View,
     meta: &MetaMembers,
-    shards: &[Option<KeptShard>],
+    groups: &[Option<GroupMembers>],
     alive: &BTreeSet<NodeId>,
     fit: &BTreeSet<NodeId>,
 ) -> Vec<Step> {
-    debug_assert_eq!(shards.len(), view.placement.shards() as usize, "the placement must cover every shard");
+    debug_assert_eq!(groups.len(), view.placement.groups() as usize, "the placement must cover every group");
     let voters = view.meta_voters();
     let leaving: BTreeSet<NodeId> =
         view.nodes.iter().filter(|(_, member)| member.duty == Duty::Leaving).map(|(node, _)| *node).collect();
@@ -128,23 +126,23 @@ pub fn due_steps(
     let is_learner = |node: &NodeId| !voters.contains(node) && (meta.all.contains(node) || alive.contains(node));
     let learners: BTreeSet<NodeId> = view.nodes.keys().copied().filter(is_learner).collect();
     if meta.voters != voters || meta.all != &voters | &learners {
-        // A node opens no shard until it has joined the metadata group.
+        // A node opens no group until it has joined the metadata group.
         let started = alive & &meta.all;
         return [Step::MoveMeta { voters, learners }]
             .into_iter()
-            .chain(shard_moves(view, shards, &started, fit))
+            .chain(group_moves(view, groups, &started, fit))
             .collect();
     }
 
-    // The membership of a shard without a leader is unknown.
+    // The membership of a group without a leader is unknown.
     let keeps_any = |node: NodeId| {
-        let keeps = |shard: &KeptShard| shard.members.contains(&node) || !shard.is_settled;
-        shards.iter().any(|shard| shard.as_ref().is_none_or(keeps))
+        let keeps = |group: &GroupMembers| group.members.contains(&node) || !group.is_settled;
+        groups.iter().any(|group| group.as_ref().is_none_or(keeps))
     };
 
     let forgotten =
         leaving.into_iter().filter(|node| !keeps_any(*node) && !meta.voters.contains(node)).map(Step::Forget);
-    shard_moves(view, shards, alive, fit).chain(forgotten).collect()
+    group_moves(view, groups, alive, fit).chain(forgotten).collect()
 }
 
 /// Returns whether a group can change its voters now. New voters must be up, and so must a majority. While a remaining
@@ -160,25 +158,25 @@ fn may_change_voters(
     (to - from).is_subset(alive) && spare(to).is_some() && is_affordable
 }
 
-fn shard_moves(
+fn group_moves(
     view: &View,
-    shards: &[Option<KeptShard>],
+    groups: &[Option<GroupMembers>],
     alive: &BTreeSet<NodeId>,
     fit: &BTreeSet<NodeId>,
 ) -> impl Iterator<Item = Step> {
-    (0..).zip(shards).filter_map(move |(shard, kept)| {
-        let KeptShard { leader, members, .. } = kept.as_ref()?;
-        let planned = view.placement.replicas(shard);
+    (0..).zip(groups).filter_map(move |(group, kept)| {
+        let GroupMembers { leader, members, .. } = kept.as_ref()?;
+        let planned = view.placement.replicas(group);
 
         // A replica is deferred only if another one can lead until it has joined.
         let has_interim = |deferred: &NodeId| planned.iter().any(|node| node != deferred && fit.contains(node));
-        let deferred = view.deferred_replica(shard, *leader, members).filter(has_interim);
+        let deferred = view.deferred_replica(group, *leader, members).filter(has_interim);
         let wanted = planned.iter().copied().filter(|node| Some(*node) != deferred);
 
         // An outgoing leader stays a member until it has handed over, so that no units are lost.
         let replicas: BTreeSet<NodeId> = wanted.chain([*leader]).collect();
         let is_due = replicas != *members && may_change_voters(members, &replicas, &view.staying, alive);
-        (is_due && alive.contains(leader)).then_some(Step::MoveShard { shard, leader: *leader, replicas })
+        (is_due && alive.contains(leader)).then_some(Step::MoveGroup { group, leader: *leader, replicas })
     })
 }
 
@@ -192,7 +190,7 @@ mod tests {
         nodes.iter().copied().collect()
     }
 
-    /// A cluster of two shards, each on two nodes, of which some are leaving.
+    /// A cluster of two groups, each on two nodes, of which some are leaving.
     fn view(nodes: &[NodeId], leaving: &[NodeId]) -> View {
         let duty = |node| if leaving.contains(&node) { Duty::Leaving } else { Duty::Serving };
         let members = nodes.iter().map(|node| (*node, Member { duty: duty(*node), ..Member::default() }));
@@ -211,22 +209,22 @@ mod tests {
         MetaMembers { leader, voters: set(voters), all: set(all), successors }
     }
 
-    fn kept(leader: NodeId, members: &[NodeId]) -> Option<KeptShard> {
-        Some(KeptShard { leader, members: set(members), is_settled: true })
+    fn kept(leader: NodeId, members: &[NodeId]) -> Option<GroupMembers> {
+        Some(GroupMembers { leader, members: set(members), is_settled: true })
     }
 
     /// Shards that are where they should be.
-    fn in_place(view: &View) -> Vec<Option<KeptShard>> {
-        (0..2).map(|shard| kept(view.placement.replicas(shard)[0], view.placement.replicas(shard))).collect()
+    fn in_place(view: &View) -> Vec<Option<GroupMembers>> {
+        (0..2).map(|group| kept(view.placement.replicas(group)[0], view.placement.replicas(group))).collect()
     }
 
     fn next_step(
         view: &View,
         meta: &MetaMembers,
-        shards: &[Option<KeptShard>],
+        groups: &[Option<GroupMembers>],
         alive: &BTreeSet<NodeId>,
     ) -> Option<Step> {
-        StepRotation::default().choose(due_steps(view, meta, shards, alive, alive))
+        StepRotation::default().choose(due_steps(view, meta, groups, alive, alive))
     }
 
     #[test]
@@ -286,24 +284,24 @@ mod tests {
         let step = |leader, voters: &[NodeId]| next_step(&view, &meta(leader, voters, &[1, 2, 3]), &[None, None], &all);
         assert_eq!(step(1, &[1, 2, 3]), Some(Step::LeaveMeta { to: 2 }));
         assert_eq!(step(2, &[1, 2, 3]), Some(Step::MoveMeta { voters: set(&[2, 3]), learners: set(&[1]) }));
-        assert_eq!(step(2, &[2, 3]), None, "its shards have no leader");
+        assert_eq!(step(2, &[2, 3]), None, "its groups have no leader");
     }
 
     #[test]
-    fn a_shard_moves_with_its_leader_in_it_and_a_node_without_shards_is_forgotten() {
+    fn a_group_moves_with_its_leader_in_it_and_a_node_without_shards_is_forgotten() {
         let view = view(&[1, 2, 3], &[1]);
         let (meta, all) = (meta(2, &[2, 3], &[1, 2, 3]), set(&[1, 2, 3]));
-        let step = |shards: &[Option<KeptShard>], alive: &BTreeSet<NodeId>| next_step(&view, &meta, shards, alive);
+        let step = |groups: &[Option<GroupMembers>], alive: &BTreeSet<NodeId>| next_step(&view, &meta, groups, alive);
 
         let led_by_the_leaving = [kept(1, &[1, 2]), kept(2, &[2, 3])];
-        let moved = Step::MoveShard { shard: 0, leader: 1, replicas: all.clone() };
+        let moved = Step::MoveGroup { group: 0, leader: 1, replicas: all.clone() };
         assert_eq!(step(&led_by_the_leaving, &all), Some(moved));
         assert_eq!(step(&led_by_the_leaving, &set(&[1, 2])), None, "who is to keep it does not answer");
         assert_eq!(step(&led_by_the_leaving, &set(&[2, 3])), None, "its leader does not answer");
 
         let handed_over = [kept(2, &[1, 2, 3]), kept(2, &[2, 3])];
-        assert_eq!(step(&handed_over, &all), Some(Step::MoveShard { shard: 0, leader: 2, replicas: set(&[2, 3]) }));
+        assert_eq!(step(&handed_over, &all), Some(Step::MoveGroup { group: 0, leader: 2, replicas: set(&[2, 3]) }));
         assert_eq!(step(&[kept(2, &[2, 3]), kept(2, &[2, 3])], &all), Some(Step::Forget(1)));
-        assert_eq!(step(&[kept(2, &[2, 3]), None], &all), None, "nobody knows who keeps a shard without a leader");
+        assert_eq!(step(&[kept(2, &[2, 3]), None], &all), None, "nobody knows who keeps a group without a leader");
     }
 }

@@ -1,71 +1,101 @@
-//! Computes each shard's replicas and preferred leader from the cluster's membership.
+//! Computes each group's replicas and preferred leader from the cluster's membership.
 //!
-//! Founders and clusters without locations use rendezvous hashing (Thaler and Ravishankar, 1998): each shard ranks the
-//! nodes by a hash of node and shard, and the top nodes host it. Adding or removing a node therefore moves only the
-//! shards that it gains or loses.
+//! Founders and clusters without locations use rendezvous hashing (Thaler and Ravishankar, 1998): each group ranks the
+//! nodes by a hash of node and group, and the top nodes host it. Adding or removing a node therefore moves only the
+//! groups that it gains or loses.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tollgate_limiter::ShardId;
-
-use crate::NodeId;
+use crate::{GroupNumber, NodeId};
 
 /// Maximum number of metadata voters. More would make each change wait for more disks. Other nodes are learners.
 pub(crate) const META_VOTERS: usize = 5;
 
-/// The hash input that ranks nodes as metadata voters. No shard has this id.
-const META_RANK: ShardId = ShardId::MAX;
+/// The hash input that ranks nodes as metadata voters. No group has this id.
+const META_RANK: GroupNumber = GroupNumber::MAX;
 
-/// The replicas of every shard.
+/// The replicas of every group.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Placement {
-    /// Indexed by shard. Each list is in rank order.
+    /// Indexed by group. Each list is in rank order.
     replicas: Vec<Vec<NodeId>>,
-    /// The replicas that are in their shard's home region.
-    at_home: BTreeSet<(ShardId, NodeId)>,
+    /// The replicas that are in their group's home region.
+    at_home: BTreeSet<(GroupNumber, NodeId)>,
+    /// The number of shards in each of the shards' groups. Empty unless shards share groups.
+    shard_counts: Vec<usize>,
 }
 
 impl Placement {
-    /// Assigns each shard to `replication` of the `nodes`, or to all of them if there are fewer.
-    pub fn new(nodes: &BTreeSet<NodeId>, shards: u32, replication: usize) -> Self {
-        Self::from_replicas((0..shards).map(|shard| ranked(nodes, shard, replication)).collect())
+    /// Assigns each group to `replication` of the `nodes`, or to all of them if there are fewer.
+    pub fn new(nodes: &BTreeSet<NodeId>, groups: u32, replication: usize) -> Self {
+        Self::from_replicas((0..groups).map(|group| ranked(nodes, group, replication)).collect())
     }
 
     pub(crate) fn from_replicas(replicas: Vec<Vec<NodeId>>) -> Self {
-        Self { replicas, at_home: BTreeSet::new() }
+        Self { replicas, at_home: BTreeSet::new(), shard_counts: Vec::new() }
     }
 
-    /// Marks the replicas that are in their shard's home region, which lead it if they can.
-    pub(crate) fn with_homes(mut self, is_home: impl Fn(ShardId, NodeId) -> bool) -> Self {
+    /// Marks the replicas that are in their group's home region, which lead it if they can.
+    pub(crate) fn with_homes(mut self, is_home: impl Fn(GroupNumber, NodeId) -> bool) -> Self {
         let replicas =
-            (0..).zip(&self.replicas).flat_map(|(shard, nodes)| nodes.iter().map(move |node| (shard, *node)));
-        self.at_home = replicas.filter(|(shard, node)| is_home(*shard, *node)).collect();
+            (0..).zip(&self.replicas).flat_map(|(group, nodes)| nodes.iter().map(move |node| (group, *node)));
+        self.at_home = replicas.filter(|(group, node)| is_home(*group, *node)).collect();
         self
     }
 
-    /// Number of shards.
-    pub fn shards(&self) -> ShardId {
-        self.replicas.len() as ShardId
+    /// Records the group of each shard, so that leaders are balanced by their shards.
+    pub(crate) fn with_shards(mut self, groups: &[GroupNumber]) -> Self {
+        self.shard_counts = vec![0; groups.len()];
+        groups.iter().for_each(|group| self.shard_counts[*group as usize] += 1);
+        self
     }
 
-    /// Returns the nodes that host `shard`, in rank order; empty for an unknown shard.
-    pub fn replicas(&self, shard: ShardId) -> &[NodeId] {
-        self.replicas.get(shard as usize).map_or(&[], Vec::as_slice)
+    /// Number of groups.
+    pub fn groups(&self) -> GroupNumber {
+        self.replicas.len() as GroupNumber
     }
 
-    /// Returns each shard's preferred leader, balanced across the nodes that `may` lead; `None` if no replica may.
+    /// Returns the nodes that host `group`, in rank order; empty for an unknown group.
+    pub fn replicas(&self, group: GroupNumber) -> &[NodeId] {
+        self.replicas.get(group as usize).map_or(&[], Vec::as_slice)
+    }
+
+    /// Returns whether `members` are exactly the nodes that should host a group.
+    pub fn has_replicas(&self, group: GroupNumber, members: &[NodeId]) -> bool {
+        BTreeSet::from_iter(members) == BTreeSet::from_iter(self.replicas(group))
+    }
+
+    /// Returns each group's preferred leader, balanced across the nodes that `may` lead; `None` if no replica may.
     pub fn leaders(&self, may: impl Fn(NodeId) -> bool) -> Vec<Option<NodeId>> {
-        let mut led: BTreeMap<NodeId, usize> = BTreeMap::new();
-        let pick = |(shard, replicas): (ShardId, &Vec<NodeId>)| {
-            let is_remote = |node: NodeId| !self.at_home.contains(&(shard, node));
-            let candidates = replicas.iter().enumerate().filter(|(_, node)| may(**node));
-            let least =
-                candidates.min_by_key(|(rank, node)| (is_remote(**node), led.get(node).copied().unwrap_or(0), *rank));
-            let leader = least.map(|(_, node)| *node)?;
-            *led.entry(leader).or_default() += 1;
-            Some(leader)
-        };
-        (0..).zip(&self.replicas).map(pick).collect()
+        let unassigned = vec![None; self.replicas.len()];
+        if self.shard_counts.is_empty() {
+            return self.complete(unassigned, &may, |_| 1);
+        }
+
+        // Shards are grouped by their usual leaders, so only the groups of the absent nodes need others.
+        let usual = self.complete(unassigned, &|_| true, |_| 1);
+        let kept = usual.into_iter().map(|leader| leader.filter(|leader| may(*leader))).collect();
+        self.complete(kept, &may, |group| self.shard_counts.get(group).copied().unwrap_or(1))
+    }
+
+    /// Gives each group without a leader the least loaded replica that `may` lead, preferably in its home region.
+    fn complete(
+        &self,
+        mut leaders: Vec<Option<NodeId>>,
+        may: &dyn Fn(NodeId) -> bool,
+        load_of: impl Fn(usize) -> usize,
+    ) -> Vec<Option<NodeId>> {
+        let mut loads: BTreeMap<NodeId, usize> = BTreeMap::new();
+        for (group, leader) in leaders.iter().enumerate().filter_map(|(group, leader)| Some((group, (*leader)?))) {
+            *loads.entry(leader).or_default() += load_of(group);
+        }
+        for (group, leader) in leaders.iter_mut().enumerate().filter(|(_, leader)| leader.is_none()) {
+            let is_remote = |node: NodeId| !self.at_home.contains(&(group as GroupNumber, node));
+            let candidates = self.replicas[group].iter().copied().filter(|node| may(*node));
+            *leader = candidates.min_by_key(|node| (is_remote(*node), loads.get(node).copied().unwrap_or(0)));
+            leader.iter().for_each(|leader| *loads.entry(*leader).or_default() += load_of(group));
+        }
+        leaders
     }
 }
 
@@ -74,18 +104,18 @@ pub fn meta_voters(nodes: &BTreeSet<NodeId>) -> Vec<NodeId> {
     ranked(nodes, META_RANK, META_VOTERS)
 }
 
-/// Returns the `replication` highest-ranked nodes for `shard`.
-pub fn ranked(nodes: &BTreeSet<NodeId>, shard: ShardId, replication: usize) -> Vec<NodeId> {
+/// Returns the `replication` highest-ranked nodes for `group`.
+pub fn ranked(nodes: &BTreeSet<NodeId>, group: GroupNumber, replication: usize) -> Vec<NodeId> {
     let mut ranked: Vec<NodeId> = nodes.iter().copied().collect();
-    ranked.sort_by_cached_key(|node| std::cmp::Reverse((weight(*node, shard), *node)));
+    ranked.sort_by_cached_key(|node| std::cmp::Reverse((weight(*node, group), *node)));
     ranked.truncate(replication);
     ranked
 }
 
-fn weight(node: NodeId, shard: ShardId) -> u64 {
+fn weight(node: NodeId, group: GroupNumber) -> u64 {
     let mut bytes = [0; 12];
     bytes[..8].copy_from_slice(&node.to_le_bytes());
-    bytes[8..].copy_from_slice(&shard.to_le_bytes());
+    bytes[8..].copy_from_slice(&group.to_le_bytes());
     let hash = blake3::hash(&bytes);
     hash.as_bytes()[..8].iter().fold(0, |weight, byte| (weight << 8) | u64::from(*byte))
 }

@@ -31,7 +31,7 @@ pub fn risk(state: &ClusterState, node: NodeId, up: &BTreeSet<NodeId>) -> Option
             topology.replan(identity, members);
         }
         let (placement, meta) = (topology.placement(identity, members), topology.meta_voters(members));
-        let groups = (0..placement.shards()).map(|group| placement.replicas(group)).chain([&meta[..]]);
+        let groups = (0..placement.groups()).map(|group| placement.replicas(group)).chain([&meta[..]]);
         groups.map(|voters| spare_votes(voters, |voter| up.contains(&voter))).min().flatten()
     };
     if rest.is_empty() || rest == staying {

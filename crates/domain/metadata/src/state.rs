@@ -21,6 +21,7 @@ use crate::join_tokens::{JoinTokenUse, UsedJoinTokens};
 use crate::limit_files::{LimitFile, LimitFiles, holds_as};
 use crate::location::Location;
 use crate::provider_change::{ProviderChange, Refusal};
+use crate::sharing::Sharing;
 use crate::topology::Topology;
 
 /// Maximum number of nodes in a cluster. Each node connects to all others.
@@ -65,6 +66,8 @@ pub enum Command {
     Forget(NodeId),
     /// Updates the alert ledger.
     Alerts(Box<Entry>),
+    /// Like [`Command::Found`], with shards that share groups from the start. This is part of encoding extension 9.
+    FoundShared(Identity),
 }
 
 /// A change that a caller can request.
@@ -112,6 +115,8 @@ pub enum Change {
     Locate { node: NodeId, instance: u128, location: Location },
     /// Makes a leaving node serve again. This is encoding extension 8.
     CancelRemoval(NodeId),
+    /// Lets shards share groups, for good. This is part of encoding extension 9.
+    ShareGroups,
 }
 
 impl Change {
@@ -129,6 +134,7 @@ impl Change {
             | Self::AddNode(..)
             | Self::RemoveNode(_)
             | Self::CancelRemoval(_)
+            | Self::ShareGroups
             | Self::SetDraining(..)
             | Self::PutSilence(..)
             | Self::EndSilence(..)
@@ -230,6 +236,7 @@ impl ClusterState {
             | Change::AddNode(..)
             | Change::RemoveNode(_)
             | Change::CancelRemoval(_)
+            | Change::ShareGroups
             | Change::SetDraining(..)
             | Change::PutSilence(..)
             | Change::EndSilence(..)
@@ -252,6 +259,11 @@ impl ClusterState {
     /// The nodes' locations, and the placement that follows from them.
     pub fn topology(&self) -> &Topology {
         &self.header.topology
+    }
+
+    /// Whether shards share groups.
+    pub fn sharing(&self) -> Sharing {
+        self.header.sharing
     }
 
     /// Returns the shards of a region's buckets. The list is empty until a node registers there, and then never changes.
@@ -364,7 +376,8 @@ impl ClusterState {
     pub fn apply(&mut self, command: &Command) -> Applied {
         let staying = self.topology().is_used().then(|| self.staying());
         let applied = match command {
-            Command::Found(identity) => self.found(identity),
+            Command::Found(identity) => self.found(identity, Sharing::Off),
+            Command::FoundShared(identity) => self.found(identity, Sharing::SinceFounding),
             Command::Change(id, change) => self.change_once(*id, change),
             Command::Forget(node) => self.forget(*node),
             Command::Alerts(entry) => Applied::Alerts(self.alerts.apply(entry)),
@@ -400,6 +413,11 @@ impl ClusterState {
             Change::AddNode(node, peer) => self.add_node(*node, peer),
             Change::RemoveNode(node) => self.set_duty(*node, Duty::Leaving),
             Change::CancelRemoval(node) => self.cancel_removal(*node),
+            Change::ShareGroups if self.header.sharing == Sharing::Off => {
+                self.header.sharing = Sharing::Converted;
+                Applied::Created
+            }
+            Change::ShareGroups => Applied::Done,
             Change::SetDraining(node, true) => self.set_duty(*node, Duty::Draining),
             Change::SetDraining(node, false) => self.set_duty(*node, Duty::Serving),
             Change::Guard(entry) => {
@@ -459,9 +477,9 @@ impl ClusterState {
         applied
     }
 
-    fn found(&mut self, identity: &Identity) -> Applied {
+    fn found(&mut self, identity: &Identity, sharing: Sharing) -> Applied {
         if self.header.identity.is_none() {
-            self.header.identity = Some(identity.clone());
+            (self.header.identity, self.header.sharing) = (Some(identity.clone()), sharing);
             for (node, peer) in &identity.founders {
                 self.nodes.insert(*node, Member { peer: peer.clone(), ..Member::default() });
             }
@@ -608,7 +626,7 @@ impl ClusterState {
 impl fmt::Display for Command {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Found(_) => f.write_str("bootstrap the cluster"),
+            Self::Found(_) | Self::FoundShared(_) => f.write_str("bootstrap the cluster"),
             Self::Change(_, change) => write!(f, "{change}"),
             Self::Forget(node) => write!(f, "forget node {node}"),
             Self::Alerts(_) => f.write_str("update the alert ledger"),
@@ -626,6 +644,7 @@ impl fmt::Display for Change {
             Self::Locate { node, location, .. } => write!(f, "set the location of node {node} to {location}"),
             Self::AddNode(node, _) => write!(f, "add node {node}"),
             Self::RemoveNode(node) => write!(f, "remove node {node}"),
+            Self::ShareGroups => f.write_str("let shards share groups"),
             Self::CancelRemoval(node) => write!(f, "cancel the removal of node {node}"),
             Self::SetDraining(node, true) => write!(f, "drain node {node}"),
             Self::SetDraining(node, false) => write!(f, "end the drain of node {node}"),

@@ -111,13 +111,15 @@ fn stopped_by(view: &View, observed: &Observed, is_lost: impl Fn(NodeId) -> bool
     name_groups(view, stops(&observed.meta), observed.groups.iter().map(stops))
 }
 
-/// Returns a phrase such as "the metadata group and 3 shards", given one flag for each shard and job group.
+/// Returns a phrase such as "the metadata group and 3 shards", given one flag for each group of shards or jobs.
 fn name_groups(view: &View, has_meta: bool, mut flags: impl Iterator<Item = bool>) -> Option<String> {
-    let shards = flags.by_ref().take(view.shards as usize).filter(|flag| *flag).count();
+    let groups: Vec<bool> = flags.by_ref().take(view.shards as usize).collect();
+    let shards = (0..view.shards).filter(|shard| groups[view.group_of(*shard) as usize]).count();
+    let empty = if shards == 0 { groups.iter().filter(|flag| **flag).count() } else { 0 };
     let jobs = flags.filter(|flag| *flag).count();
     let counted = |count: usize, noun: &str| (count > 0).then(|| format!("{count} {noun}{}", plural(count)));
-    let parts =
-        [has_meta.then(|| "the metadata group".to_owned()), counted(shards, "shard"), counted(jobs, "job group")];
+    let meta = has_meta.then(|| "the metadata group".to_owned());
+    let parts = [meta, counted(shards, "shard"), counted(empty, "empty group"), counted(jobs, "job group")];
     list(parts.into_iter().flatten().collect())
 }
 

@@ -4,13 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tollgate_limiter::{Region, ShardId};
 
-use crate::NodeId;
 use crate::location::{Location, missing_labels};
 use crate::placement::Placement;
 pub use crate::placement::meta_voters;
+use crate::sharing::{Sharing, shared_groups};
 use crate::state::{ClusterState, Duty, Member};
 use crate::tolerance::Tolerance;
 use crate::topology::Topology;
+use crate::{GroupNumber, NodeId};
 
 /// Membership and placement at one version of the metadata.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -18,8 +19,10 @@ pub struct View {
     pub nodes: BTreeMap<NodeId, Member>,
     /// Number of shards.
     pub shards: ShardId,
-    /// Placement of the shards, followed by the job groups.
+    /// Placement of the shards' groups, followed by the job groups.
     pub placement: Placement,
+    /// The group to which each shard belongs. Empty unless shards share groups.
+    pub shared_groups: Vec<GroupNumber>,
     /// The nodes that are not leaving.
     pub staying: BTreeSet<NodeId>,
     /// The nodes' locations and the regions' home shards.
@@ -31,7 +34,25 @@ impl View {
         let (staying, topology) = (state.staying(), state.topology().clone());
         let placed = state.identity().map(|identity| (identity.shards, topology.placement(identity, &staying)));
         let (shards, placement) = placed.unwrap_or_default();
-        Self { nodes: state.nodes().clone(), shards, placement, staying, topology }
+        let active = topology.regions_of(&staying);
+        let shared_groups = match state.sharing() {
+            Sharing::Off => Vec::new(),
+            Sharing::Converted | Sharing::SinceFounding => {
+                shared_groups(&placement, shards, |shard| topology.homes().owner(shard, &active))
+            }
+        };
+        let placement = placement.with_shards(&shared_groups);
+        Self { nodes: state.nodes().clone(), shards, placement, shared_groups, staying, topology }
+    }
+
+    /// Returns the group to which a shard belongs. The shard may still have to move there.
+    pub fn group_of(&self, shard: ShardId) -> GroupNumber {
+        self.shared_groups.get(shard as usize).copied().unwrap_or(shard)
+    }
+
+    /// Returns whether any shard belongs to a group.
+    pub fn has_shards(&self, group: GroupNumber) -> bool {
+        (0..self.shards).any(|shard| self.group_of(shard) == group)
     }
 
     /// Returns a node's committed location.

@@ -9,7 +9,7 @@ const TOLERATED_LAG_NS: i64 = 2_000_000_000;
 
 /// A clock recovery that waits for the other replicas' reports.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct ClockRecovery {
+pub struct ClockRecovery {
     /// The last stamp.
     stamp: Stamp,
     /// The clock according to the time observed on this node, if any.
@@ -18,13 +18,13 @@ pub(crate) struct ClockRecovery {
 
 impl ClockRecovery {
     /// Starts a recovery. `seen` records the last stamp's arrival on this node.
-    pub(crate) fn begin(stamp: Stamp, seen: Option<ArrivalWitness>, clocks: ClockReading) -> Self {
+    pub fn begin(stamp: Stamp, seen: Option<ArrivalWitness>, clocks: ClockReading) -> Self {
         debug_assert!(stamp.reading.boot != clocks.boot, "a stamp from this boot needs no clock recovery");
         Self { stamp, witnessed: ShardClock::witnessed(stamp, seen, clocks) }
     }
 
     /// True if this node observed time passing since the stamp.
-    pub(crate) fn is_witnessed(&self) -> bool {
+    pub fn is_witnessed(&self) -> bool {
         self.witnessed.is_some()
     }
 
@@ -32,7 +32,7 @@ impl ClockRecovery {
     ///
     /// A replica that first receives the stamp from this leader has observed almost none of that time. The wall clock
     /// reveals this, but is not trusted to correct it.
-    pub(crate) fn is_late(&self, time: RecoveredTime, clocks: ClockReading) -> bool {
+    pub fn is_late(&self, time: RecoveredTime, clocks: ClockReading) -> bool {
         let by_wall_clock = ShardClock::resume(self.stamp, clocks).now(clocks.mono_ns);
         self.witnessed.is_none()
             && match time {
@@ -43,7 +43,7 @@ impl ClockRecovery {
     }
 
     /// Returns the recovered clock. The longest observed time wins.
-    pub(crate) fn clock(self, time: RecoveredTime, clocks: ClockReading) -> ShardClock {
+    pub fn clock(self, time: RecoveredTime, clocks: ClockReading) -> ShardClock {
         match (self.witnessed, time) {
             (Some(mut clock), RecoveredTime::Seen(at)) => {
                 clock.follow(Stamp { at, reading: clocks }, clocks.mono_ns);

@@ -62,11 +62,6 @@ impl<W: Waiter> DeferredReplies<W> {
         self.in_flight.is_empty() && self.next.is_empty()
     }
 
-    /// True if an admission waits for the next entry.
-    pub(crate) fn has_next_charge(&self) -> bool {
-        self.next.iter().any(|reply| reply.deferred.is_charge())
-    }
-
     /// Returns whether a response to this requester is deferred.
     pub(crate) fn contains(&self, requester: Requester) -> bool {
         self.in_flight.iter().chain(&self.next).any(|reply| reply.waiter.requester() == requester)

@@ -82,7 +82,7 @@ impl<W: Waiter> Shard<W> {
         !self.effects.is_empty()
             || self.is_sweep_due()
             || needs_timer((!self.deferred.is_empty()).then(|| now.plus(self.options.deadline_ns)))
-            || self.may_propose(now)
+            || self.proposed.is_none()
                 && (leader.is_proposal_due(state, now) || needs_timer(leader.next_early_proposal()))
     }
 }

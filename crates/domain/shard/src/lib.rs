@@ -26,7 +26,6 @@ mod handover;
 mod hold_waiters;
 mod holds;
 mod leading;
-mod linger;
 mod pending;
 mod proposing;
 mod queues;
@@ -41,6 +40,7 @@ mod takeover;
 mod waiter;
 mod waiting;
 
+pub use clock_recovery::ClockRecovery;
 pub use deciding::charge_all_or_none;
 pub use holds::{HOLD_NS, HoldId};
 pub use leading::{Agreement, Context};
@@ -53,10 +53,8 @@ pub use solo::{SoloAcquire, SoloShard};
 pub use step::{Effect, Input, Milestone, RecoveredTime, ShardOptions, ShardTiming};
 pub use waiter::Waiter;
 
-use clock_recovery::ClockRecovery;
 use deferred::{Deferred, DeferredReplies, DeferredReply};
 use holds::Holds;
-use linger::Linger;
 use pending::Pending;
 use remotely_cached::RemotelyCachedDenials;
 use tollgate_limiter::{ClockReading, Command, Leader, ShardClock, ShardTime, Stamp, State};
@@ -78,9 +76,6 @@ pub struct Shard<W> {
     deferred: DeferredReplies<W>,
     /// When the entry in flight was proposed; one at a time.
     proposed: Option<ShardTime>,
-    /// True once the timer has fired, which ends the delay that batches settlements.
-    have_settlements_waited: bool,
-    linger: Linger,
     commit_ns: i64,
     /// See [`ShardTiming::commit_timeout_ns`].
     commit_timeout_ns: i64,
@@ -144,8 +139,6 @@ impl<W: Waiter> Shard<W> {
             remotely_cached: RemotelyCachedDenials::default(),
             deferred: DeferredReplies::default(),
             proposed: None,
-            have_settlements_waited: false,
-            linger: Linger::default(),
             commit_ns: FIRST_COMMIT_NS,
             round_trip_ns: 0,
             handover_until: None,
@@ -191,7 +184,7 @@ impl<W: Waiter> Shard<W> {
             Input::Decided => self.with_leader(context, Self::sweep_after_decisions),
             Input::Committed(applied) => self.committed(context, applied),
             Input::Wake => {
-                (self.wake_at, self.have_settlements_waited) = (None, true);
+                self.wake_at = None;
                 self.with_leader(context, Self::wake);
             }
             Input::Tick => self.with_leader(context, Self::tick),

@@ -51,9 +51,9 @@ impl<W: Waiter> Shard<W> {
         }
     }
 
-    /// Returns the next command to propose, unless one is in flight, the shard lingers, or a handover is pending.
+    /// Returns the next command to propose, unless one is in flight or a handover is pending.
     fn due_unless_busy(&mut self, leading: &mut Leading<'_>, stamp: Stamp) -> Option<Command> {
-        if !self.may_propose(stamp.at) || self.handover_until.is_some() && !self.is_draining_holds(stamp.at) {
+        if self.proposed.is_some() || self.handover_until.is_some() && !self.is_draining_holds(stamp.at) {
             return None;
         }
         let command = self.due(leading, stamp);
@@ -64,10 +64,6 @@ impl<W: Waiter> Shard<W> {
         // No commit will wake the requests that wait for a change, which may have become unnecessary.
         self.serve_changed(leading);
         self.due(leading, stamp)
-    }
-
-    pub(crate) fn may_propose(&self, now: ShardTime) -> bool {
-        self.proposed.is_none() && self.linger.until(now).is_none()
     }
 
     /// The command that is due.
@@ -88,12 +84,6 @@ impl<W: Waiter> Shard<W> {
             }
         }
 
-        // Each entry costs a write on every replica, so settlements are batched under load.
-        let have_waited = std::mem::take(&mut self.have_settlements_waited);
-        if !have_waited && leading.leader.next_settlements().is_some_and(|next| stamp.at < next) {
-            return None;
-        }
-
         let command = leading.leader.proposal(state, stamp)?;
         self.deferred.propose();
         Some(command)
@@ -101,8 +91,7 @@ impl<W: Waiter> Shard<W> {
 
     pub(crate) fn committed(&mut self, context: &Context<'_>, applied: Applied) {
         let now = self.clock.now(context.clocks.mono_ns);
-        let took_ns = self.proposed.take().map(|proposed| now.since(proposed).max(0));
-        if let Some(took_ns) = took_ns {
+        if let Some(took_ns) = self.proposed.take().map(|proposed| now.since(proposed).max(0)) {
             self.commit_ns += (took_ns - self.commit_ns) / COMMITS_AVERAGED;
             self.effects.push(Effect::Report(Milestone::Committed(took_ns)));
         }
@@ -113,11 +102,7 @@ impl<W: Waiter> Shard<W> {
 
         match applied {
             Applied::TookOver(leadership) => self.took_over(context, leadership),
-            Applied::Granted if self.is_leading() => self.with_leader(context, |this, leading| {
-                this.grants_committed(leading);
-                let has_waiters = this.deferred.has_next_charge();
-                this.linger.committed(leading.now, took_ns.unwrap_or(0), this.options.deadline_ns, has_waiters);
-            }),
+            Applied::Granted if self.is_leading() => self.with_leader(context, Self::grants_committed),
 
             // One of the last grants before the handover.
             Applied::Granted => self.go_on_handing_over(context.clocks),
@@ -195,12 +180,11 @@ impl<W: Waiter> Shard<W> {
 
         // Skip proposals that are already due: a timer would not unblock them.
         let early = match &self.phase {
-            Phase::Leading(leader) if self.may_propose(now) => {
-                [leader.next_early_proposal(), leader.next_settlements()]
+            Phase::Leading(leader) if self.proposed.is_none() => {
+                leader.next_early_proposal().filter(|next| *next > now)
             }
-            _ => [self.linger.until(now), None],
+            _ => None,
         };
-        let early = early.into_iter().flatten().filter(|next| *next > now);
 
         // A new response times out no sooner than a deadline from now, so an earlier timer covers all of them.
         let timeouts = self.timeouts(now);

@@ -7,7 +7,6 @@ use tollgate_limiter::{
 
 use crate::Shard;
 use crate::leading::Context;
-use crate::linger::Linger;
 use crate::request::{Acquire, Answer, Outcome, Requester, ShardCall, ShardRequest, ShardResponse};
 use crate::step::{Effect, Input, ShardOptions};
 use crate::waiter::Waiter;
@@ -126,8 +125,6 @@ impl SoloShard {
             }
             let Some(command) = self.in_flight.take() else { return };
             let applied = self.state.apply(&command);
-            // There is no timer to end a pause.
-            self.shard.linger = Linger::default();
             self.take(limits, clocks, Input::Committed(applied), answers);
         }
     }

@@ -180,6 +180,7 @@ class Client(BaseClient):
     remove_node = _method(calls.remove_node)
     drain_node = _method(calls.drain_node)
     undrain_node = _method(calls.undrain_node)
+    finalize_upgrade = _method(calls.finalize_upgrade)
     drain = _method(calls.drain)
     backup = _method(calls.backup)
     restore = _method(calls.restore)

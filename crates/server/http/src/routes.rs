@@ -58,6 +58,7 @@ documented! {
         delete "/v1/cluster/nodes/{id}" => cluster::remove,
         post "/v1/cluster/nodes/{id}/drain" => cluster::drain,
         delete "/v1/cluster/nodes/{id}/drain" => cluster::undrain,
+        post "/v1/cluster/finalize" => cluster::finalize,
         post "/v1/cluster/tokens" => cluster::make_token,
         post "/v1/drain" => cluster::drain_process,
         get "/v1/backup" => backup::get,

@@ -17,6 +17,7 @@ pub(super) struct ClusterMetrics {
     forwarded: Counter,
     denials_recalled: Counter,
     takeovers: Counter,
+    shard_moves: Counter,
     late: Counter,
     restarts: Counter,
     failed: Counter,
@@ -41,6 +42,7 @@ impl ClusterMetrics {
             forwarded: make.counter(&names::FORWARDED),
             denials_recalled: make.counter(&names::DENIAL_CACHE_HITS),
             takeovers: make.counter(&names::TAKEOVERS),
+            shard_moves: make.counter(&names::SHARD_MOVES),
             late: make.counter(&names::CLOCKS_LATE),
             restarts: make.counter(&names::ACTOR_RESTARTS),
             failed: make.counter(&names::GROUPS_FAILED),
@@ -68,6 +70,7 @@ impl ClusterMetrics {
             Event::Forwarded { .. } => self.forwarded.increment(1),
             Event::DenialRecalled { .. } => self.denials_recalled.increment(1),
             Event::TookOver { .. } => self.takeovers.increment(1),
+            Event::ShardMoved { .. } => self.shard_moves.increment(1),
             Event::ClockLate { .. } => self.late.increment(1),
             Event::ActorRestarted { .. } => self.restarts.increment(1),
             Event::GroupFailed { .. } => self.failed.increment(1),
@@ -81,6 +84,7 @@ impl ClusterMetrics {
             | Event::Voted { .. }
             | Event::HandingOver { .. }
             | Event::HandedOver { .. }
+            | Event::ShardSealed { .. }
             | Event::Degraded { .. }
             | Event::Overlooked { .. }
             | Event::Alerting

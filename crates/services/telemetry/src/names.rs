@@ -75,8 +75,10 @@ pub(crate) const DENIAL_CACHE_HITS: Metric = metric(
     "tollgate_denial_cache_hits_total",
     "Requests denied from this node's denial cache, without contacting the shard leader.",
 );
-pub(crate) const COMMITS: Metric =
-    metric("tollgate_commits_total", "Raft log entries that this node committed as a shard leader.");
+pub(crate) const COMMITS: Metric = metric(
+    "tollgate_commits_total",
+    "Commands that this node committed as a shard leader. Shards of one group share log entries.",
+);
 pub(crate) const COMMIT_SECONDS: Metric =
     metric("tollgate_commit_seconds", "Time from proposing a shard's Raft log entry to committing it.");
 pub(crate) const BUCKETS: Metric =
@@ -89,6 +91,8 @@ pub(crate) const LIMITS: Metric = metric("tollgate_limits", "Number of active li
 pub(crate) const SHARDS_LED: Metric = metric("tollgate_shards_led", "Shards that this node leads.");
 pub(crate) const TAKEOVERS: Metric =
     metric("tollgate_takeovers_total", "Times that this node became the leader of a shard.");
+pub(crate) const SHARD_MOVES: Metric =
+    metric("tollgate_shard_moves_total", "Shards that this node moved to another Raft group.");
 pub(crate) const CLOCKS_LATE: Metric = metric(
     "tollgate_clocks_late_total",
     "Shard takeovers where the new leader could not determine the elapsed time. Buckets do not refill for that gap.",

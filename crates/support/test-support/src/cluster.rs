@@ -301,6 +301,14 @@ impl Cluster {
         until("all nodes are ready", READY, all_are_ready).await
     }
 
+    /// Waits until no shard, replica or leadership is about to move, according to every started node.
+    pub async fn balanced(&self) {
+        for node in self.started() {
+            let is_balanced = async || self.get(node, "/v1/cluster").await.body["survives"]["is_balanced"] == true;
+            until("the cluster is balanced", READY, is_balanced).await;
+        }
+    }
+
     /// Sends a request that may fail.
     pub async fn ask(&self, node: usize, method: Method, path: &str, body: Value) -> reqwest::Result<Answer> {
         let body = if body.is_null() { String::new() } else { body.to_string() };

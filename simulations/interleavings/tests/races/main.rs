@@ -90,7 +90,7 @@ fn of_two_leaders_that_are_heard_at_once_the_later_is_the_route() {
     let test = || {
         let routes = Routes::new(1);
         let leads = |node, term| {
-            let led = LeadershipInfo { shard: 0, term, members: Vec::new(), settled: true, recovering: false };
+            let led = LeadershipInfo { group: 0, term, members: Vec::new(), settled: true, recovering: false };
             routes.heard(node, Status { leads: vec![led], ..Status::default() });
         };
         race(|| leads(1, 6), || leads(2, 5));

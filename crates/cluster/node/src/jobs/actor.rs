@@ -4,11 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef};
-use tokio::sync::oneshot;
 use tollgate_limiter::ShardId;
 use tollgate_peers::environment::Clock;
 use tollgate_peers::groups::JobGroup;
-use tollgate_raft::{LeaderId, NodeId};
+use tollgate_raft::LeaderId;
 
 use crate::jobs::leader::{JobLeader, JobLeaders};
 use crate::jobs::msg::JobMsg;
@@ -62,28 +61,19 @@ impl Actor for JobActor {
 
     async fn handle(
         &self,
-        _myself: ActorRef<JobMsg>,
+        myself: ActorRef<JobMsg>,
         message: JobMsg,
         state: &mut JobActorState,
     ) -> Result<(), ActorProcessingErr> {
         match message {
             JobMsg::Tick => state.leader.begin_tick(),
-            JobMsg::HandOver(to, done) => state.hand_over(to, done),
+            // No state is lost, because the Raft group stores all of it.
+            JobMsg::HandOver(done) => {
+                state.leaders.end(state.number, &state.leader);
+                done.send(()).ok();
+                myself.stop(Some("handed over".to_owned()));
+            }
         }
         Ok(())
-    }
-}
-
-impl JobActorState {
-    /// Steps down. No state is lost, because the Raft group stores all of it.
-    fn hand_over(&self, to: Option<NodeId>, done: oneshot::Sender<()>) {
-        self.leaders.end(self.number, &self.leader);
-        let leader = Arc::clone(&self.leader);
-        tokio::spawn(async move {
-            if let Some(to) = to {
-                leader.transfer(to).await;
-            }
-            done.send(()).ok();
-        });
     }
 }

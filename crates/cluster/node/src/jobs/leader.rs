@@ -15,7 +15,7 @@ use tollgate_limiter::ShardId;
 use tollgate_peers::environment::Clock;
 use tollgate_peers::groups::JobGroup;
 use tollgate_peers::peers::wire::{JobFailure, JobRequest, JobResponse};
-use tollgate_raft::{LeaderId, NodeId, ProposeError};
+use tollgate_raft::{LeaderId, ProposeError};
 use tollgate_storage::RecordView;
 
 /// Maximum time that a worker waits for messages, so that it soon notices a leader change.
@@ -215,11 +215,6 @@ impl JobLeader {
             self.propose(Change::Tick).await?;
         }
         Ok(())
-    }
-
-    /// Transfers leadership to the given node.
-    pub(crate) async fn transfer(&self, to: NodeId) {
-        self.group.transfer(to).await;
     }
 }
 

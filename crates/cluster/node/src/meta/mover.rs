@@ -1,12 +1,12 @@
-//! Moves shards to their assigned nodes. The metadata leader runs one step at a time.
+//! Moves groups to their assigned nodes. The metadata leader runs one step at a time.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use ractor::ActorRef;
-use tollgate_limiter::ShardId;
+use tollgate_metadata::GroupNumber;
 use tollgate_metadata::change::ChangeFailure;
-use tollgate_metadata::moves::{self, KeptShard, MetaMembers, Step};
+use tollgate_metadata::moves::{self, GroupMembers, MetaMembers, Step};
 use tollgate_metadata::state::{Command, Duty};
 use tollgate_metadata::view::View;
 use tollgate_peers::groups::MetaGroup;
@@ -19,10 +19,10 @@ use crate::alerts::attempts::Attempts;
 use crate::meta::propose::propose;
 use crate::node::msg::SupervisorMsg;
 
-/// Timeout of a step. It allows for sending a large shard's state to a new replica.
+/// Timeout of a step. It allows for sending a large group's state to a new replica.
 const STEP_DEADLINE: Duration = Duration::from_secs(60);
 
-/// Timeout for the shard leader's response, which may be lost. The step is then planned again. A retry during a move
+/// Timeout for the group leader's response, which may be lost. The step is then planned again. A retry during a move
 /// returns when that move completes.
 const ANSWER: Duration = Duration::from_secs(5);
 
@@ -42,14 +42,14 @@ pub(crate) fn due_steps(view: &View, group: &MetaGroup, routes: &Routes, peers: 
         return vec![Step::MoveMeta { learners: &meta.all - &meta.voters, voters: meta.voters }];
     }
 
-    let kept = |shard: ShardId| {
-        let (led, leader) = routes.led(shard)?;
-        Some(KeptShard { leader, members: led.members.iter().copied().collect(), is_settled: led.settled })
+    let kept = |group: GroupNumber| {
+        let (led, leader) = routes.led(group)?;
+        Some(GroupMembers { leader, members: led.members.iter().copied().collect(), is_settled: led.settled })
     };
-    let shards: Vec<_> = (0..view.placement.shards()).map(kept).collect();
+    let groups: Vec<_> = (0..view.placement.groups()).map(kept).collect();
     let alive = peers.alive(view.nodes.keys().copied());
     let may_lead = |node: &NodeId| view.duty(*node) == Some(Duty::Serving) && !routes.is_draining(*node);
-    moves::due_steps(view, &meta, &shards, &alive, &alive.iter().copied().filter(may_lead).collect())
+    moves::due_steps(view, &meta, &groups, &alive, &alive.iter().copied().filter(may_lead).collect())
 }
 
 /// An error from a rebalancing step.
@@ -63,7 +63,7 @@ enum StepFailure {
     Move(#[from] MoveFailure),
     #[error(transparent)]
     Peer(#[from] PeerError),
-    #[error("node {0}, which leads the shard, is down")]
+    #[error("node {0}, which leads the group, is down")]
     LeaderDown(NodeId),
 }
 
@@ -82,8 +82,8 @@ pub(crate) async fn take(
                 let _paused = attempts.pause().await;
                 group.transfer(to).await;
             }
-            Step::MoveShard { shard, leader, replicas } => {
-                move_shard(shard, leader, replicas, peers, supervisor).await?;
+            Step::MoveGroup { group, leader, replicas } => {
+                move_group(group, leader, replicas, peers, supervisor).await?;
             }
             Step::Forget(node) => drop(propose(group, Command::Forget(node)).await?),
         }
@@ -100,21 +100,21 @@ pub(crate) async fn take(
     false
 }
 
-async fn move_shard(
-    shard: ShardId,
+async fn move_group(
+    group: GroupNumber,
     leader: NodeId,
     replicas: BTreeSet<NodeId>,
     peers: &Peers,
     supervisor: &ActorRef<SupervisorMsg>,
 ) -> Result<(), StepFailure> {
-    // A locally led shard needs no peer request.
+    // A locally led group needs no peer request.
     if leader == peers.me() {
         let (reply, moved) = tokio::sync::oneshot::channel();
-        drop(supervisor.cast(SupervisorMsg::Move(shard, replicas, reply)));
+        drop(supervisor.cast(SupervisorMsg::Move(group, replicas, reply)));
         return Ok(moved.await.unwrap_or(Err(MoveFailure::NotRunning))?);
     }
 
-    let request = Request::Move(shard, replicas);
+    let request = Request::Move(group, replicas);
     tokio::select! {
         moved = peers.call::<Result<(), MoveFailure>>(leader, &request, ANSWER) => Ok(moved??),
         () = wait_until_down(peers, leader) => Err(StepFailure::LeaderDown(leader)),

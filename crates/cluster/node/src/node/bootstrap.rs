@@ -194,7 +194,7 @@ impl Joiner<'_> {
             // The founder that wins the election creates the cluster's identity.
             if let Some(founders) = founders(self.options)
                 && self.meta.leadership().is_some()
-                && let Err(failure) = propose(self.meta, Command::Found(self.new_identity(founders))).await
+                && let Err(failure) = propose(self.meta, self.founding(founders).await).await
                 && failure != ChangeFailure::NotLeader
             {
                 return Err(StartError::Founding(failure));
@@ -209,13 +209,25 @@ impl Joiner<'_> {
         }
     }
 
-    fn new_identity(&self, founders: BTreeMap<NodeId, String>) -> Identity {
+    /// Returns the command that creates the cluster. Its shards share groups unless a founder runs an older release.
+    async fn founding(&self, founders: BTreeMap<NodeId, String>) -> Command {
+        let GroupHost { me, peers, .. } = self.hosting;
+        let others = founders.keys().filter(|node| *node != me && peers.is_alive(**node));
+        let revisions = others.map(|node| peers.call::<u32>(*node, &Request::Revision, ANSWER));
+        let revisions = futures::future::join_all(revisions).await;
+        let has_older = revisions.iter().any(|revision| matches!(revision, Err(PeerError::Garbled(_))));
+
         let bits = || self.hosting.environment.entropy.bits().to_le_bytes();
         let mut secret = [0; 32];
         secret[..16].copy_from_slice(&bits());
         secret[16..].copy_from_slice(&bits());
         let NodeOptions { cluster, shards, job_groups, replication, .. } = *self.options;
-        Identity { cluster, secret, shards, job_groups, replication, founders }
+        let identity = Identity { cluster, secret, shards, job_groups, replication, founders };
+        if has_older || self.options.startup.has_own_groups {
+            Command::Found(identity)
+        } else {
+            Command::FoundShared(identity)
+        }
     }
 
     /// Returns the change that registers this node.

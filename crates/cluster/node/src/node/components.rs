@@ -36,8 +36,8 @@ use crate::jobs::leader::JobLeaders;
 use crate::meta::actor::{LimitPublisher, MetaArgs};
 use crate::node::dispatcher::LocalServices;
 use crate::node::fixed_settings::FixedSettings;
-use crate::node::hosting::GroupHost;
-use crate::node::leaderships::LeadershipArgs;
+use crate::node::hosting::{GroupHost, Layout};
+use crate::node::leader_actor::LeadershipArgs;
 use crate::node::msg::SupervisorMsg;
 use crate::node::options::NodeOptions;
 use crate::node::report::Reporter;
@@ -47,6 +47,7 @@ pub(crate) struct Components {
     pub(crate) inboxes: Arc<[Arc<Inbox>]>,
     slots: Arc<[Arc<ShardSlot>]>,
     slices: Arc<NodeSlices>,
+    layout: Layout,
     pub(crate) routes: Arc<Routes>,
     pub(crate) quorums: Arc<QuorumWatch>,
     pub(crate) lease: Arc<Lease>,
@@ -69,7 +70,9 @@ impl Components {
         // Wait at least until a partitioned leader's horizon has passed: the remaining capacity does not account for
         // it.
         let timeout = options.quorum_timeout.max(options.horizon_lead);
-        let quorums = QuorumWatch::new(identity.shards + identity.job_groups, timeout, Arc::clone(&view));
+        let groups = identity.shards + identity.job_groups;
+        let routes = Arc::new(Routes::new(groups));
+        let quorums = QuorumWatch::new(groups, timeout, Arc::clone(&view), Arc::clone(&routes));
         let budget = Budget::with_bytes(options.max_buckets, options.max_memory);
         let leader = LeaderOptions {
             horizon_lead_ns: nanos(options.horizon_lead),
@@ -80,7 +83,8 @@ impl Components {
         Self {
             inboxes: (0..identity.shards).map(|_| Arc::default()).collect(),
             slots: (0..identity.shards).map(|_| Arc::default()).collect(),
-            routes: Arc::new(Routes::new(identity.shards + identity.job_groups)),
+            routes,
+            layout: Layout::new(identity, meta.state().read(|state| state.sharing())),
             quorums: Arc::new(quorums),
             lease: Arc::default(),
             slices: Arc::default(),
@@ -120,6 +124,7 @@ impl Components {
     pub(crate) fn leaderships(&self, hosting: &GroupHost, open: &OpenGroups) -> LeadershipArgs {
         LeadershipArgs {
             hosting: hosting.clone(),
+            layout: self.layout.clone(),
             open: Arc::clone(open),
             inboxes: Arc::clone(&self.inboxes),
             slots: Arc::clone(&self.slots),

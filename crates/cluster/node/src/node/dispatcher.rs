@@ -12,18 +12,19 @@ use ractor::ActorRef;
 use serde::Serialize;
 use tokio::sync::oneshot;
 use tollgate_limiter::{BucketId, ShardId};
+use tollgate_metadata::GroupNumber;
 use tollgate_metadata::change::ChangeFailure;
 use tollgate_metadata::view::View;
 use tollgate_peers::census::Census;
 use tollgate_peers::environment::Clock;
-use tollgate_peers::groups::{ShardGroup, seen_time};
+use tollgate_peers::groups::{ShardGroup, find_shard, seen_time};
 use tollgate_peers::peers::dedup_window::DedupWindow;
 use tollgate_peers::peers::heard_invalidations::HeardInvalidations;
 use tollgate_peers::peers::outbox::{Outbox, Outboxes};
 use tollgate_peers::peers::routes::Routes;
 use tollgate_peers::peers::wire::{
     Invalidations, JobFailure, JobRequest, JobResponse, LeaseGrant, MoveFailure, Notice, PeerBatch, PeerPart, Pong,
-    QuorumAge, REVISION, Request, Status,
+    QuorumAge, REVISION, Request, ShardClaim, Status,
 };
 use tollgate_peers::quorum_watch::QuorumWatch;
 use tollgate_peers::shard::inbox::Inbox;
@@ -56,8 +57,8 @@ pub(crate) struct RpcDispatcher {
     clock: Arc<dyn Clock>,
     census: Arc<Census>,
     groups: Arc<HostedGroups>,
-    /// The hosted shards, whose clocks peers can query.
-    shards: Mutex<BTreeMap<ShardId, Arc<ShardGroup>>>,
+    /// The hosted groups of shards, whose clocks peers can query.
+    shard_groups: Mutex<BTreeMap<GroupNumber, Arc<ShardGroup>>>,
     outboxes: Arc<Outboxes>,
     seen: Mutex<BTreeMap<NodeId, DedupWindow>>,
     invalidations: Mutex<HeardInvalidations>,
@@ -98,7 +99,7 @@ impl RpcDispatcher {
             clock,
             census,
             groups: Arc::default(),
-            shards: Mutex::default(),
+            shard_groups: Mutex::default(),
             outboxes: Arc::new(Outboxes::new(incarnation)),
             seen: Mutex::default(),
             invalidations: Mutex::default(),
@@ -115,15 +116,15 @@ impl RpcDispatcher {
         &self.groups
     }
 
-    /// Registers a shard, so that peers can query its clock.
-    pub(crate) fn open_shard(&self, shard: ShardId, group: Arc<ShardGroup>) {
-        let other = self.shards.lock().insert(shard, group);
-        debug_assert!(other.is_none(), "shard {shard} is open twice");
+    /// Registers a group, so that peers can query the clocks of its shards.
+    pub(crate) fn open_group(&self, number: GroupNumber, group: Arc<ShardGroup>) {
+        let other = self.shard_groups.lock().insert(number, group);
+        debug_assert!(other.is_none(), "group {number} is open twice");
     }
 
-    /// Unregisters a shard that has moved away.
-    pub(crate) fn close_shard(&self, shard: ShardId) {
-        self.shards.lock().remove(&shard);
+    /// Unregisters a group that has moved away.
+    pub(crate) fn close_group(&self, number: GroupNumber) {
+        self.shard_groups.lock().remove(&number);
     }
 
     /// Registers the local services. Call once, after joining the cluster.
@@ -161,6 +162,7 @@ impl RpcDispatcher {
                 ready(&(self.census.answer(from, &check_in), REVISION))
             }
             Request::Ping => ready(&Pong { formed: self.is_known || self.services.get().is_some() }),
+            Request::Revision => ready(&REVISION),
             Request::Revisions => ready(&self.census.revisions()),
             Request::OwedShards => ready(&self.census.owed_shards()),
             Request::BudgetHolds => {
@@ -188,10 +190,13 @@ impl RpcDispatcher {
 
             // Any replica that has observed the shard's clock can respond.
             Request::ShardTime(shard) => {
-                let shards = self.shards.lock();
-                ready(&shards.get(&shard).map(|group| seen_time(group, &*self.clock)))
+                let hosted = find_shard(self.shard_groups.lock().values(), shard);
+                ready(&hosted.map(|hosted| seen_time(&hosted.state, &*self.clock)))
             }
-            Request::Move(shard, replicas) => self.move_shard(shard, replicas),
+            Request::Import(import) => {
+                ask_actor(&self.supervisor, |reply| SupervisorMsg::Import(import, reply), || None)
+            }
+            Request::Move(group, replicas) => self.move_group(group, replicas),
             Request::Jobs(group, request) => self.jobs(group, *request),
             Request::InvalidateDenial(bucket) => {
                 self.services.get().inspect(|services| services.slices.revoke(bucket));
@@ -212,9 +217,9 @@ impl RpcDispatcher {
         async move { encode(&jobs.answer(group, request).await) }.boxed()
     }
 
-    fn move_shard(&self, shard: ShardId, replicas: BTreeSet<NodeId>) -> BoxFuture<'static, Vec<u8>> {
+    fn move_group(&self, group: GroupNumber, replicas: BTreeSet<NodeId>) -> BoxFuture<'static, Vec<u8>> {
         let unable = || Err::<(), _>(MoveFailure::NotRunning);
-        ask_actor(&self.supervisor, |reply| SupervisorMsg::Move(shard, replicas, reply), unable)
+        ask_actor(&self.supervisor, |reply| SupervisorMsg::Move(group, replicas, reply), unable)
     }
 
     fn lease(&self, from: NodeId, version: u64) -> BoxFuture<'static, Vec<u8>> {
@@ -252,7 +257,7 @@ impl RpcDispatcher {
 
     /// Records a peer's status. Its quorums count only if this node can reach it, because requests would fail
     /// otherwise.
-    fn status(&self, from: NodeId, status: Status, quorums: &[QuorumAge]) {
+    fn status(&self, from: NodeId, status: Status, quorums: &[QuorumAge], claims: Option<Vec<ShardClaim>>) {
         let Some(services) = self.services.get() else { return };
         if status.reachable.contains(&services.me) {
             services.quorums.talked(from, !status.draining);
@@ -261,7 +266,10 @@ impl RpcDispatcher {
         if quorums.iter().any(QuorumAge::leads_meta) {
             services.routes.leads_meta(from);
         }
-        services.routes.heard(from, status);
+        match claims {
+            Some(claims) => services.routes.heard_claims(from, status, claims),
+            None => services.routes.heard(from, status),
+        }
     }
 
     /// Refunds the units of a cancelled or timed-out request. If the peer has lost leadership, the units stay spent,
@@ -322,9 +330,11 @@ impl Handler for RpcHandler {
         match decode::<Notice>(&notice) {
             Ok(Notice::Batch(batch)) => self.0.batch(from.0, batch),
             Ok(Notice::Status { status, quorums, invalidations }) => {
-                self.0.status(from.0, status, &quorums);
-
-                // Invalidations are numbered, so a gap reveals a lost message.
+                self.0.status(from.0, status, &quorums, None);
+                self.0.count_invalidations(from.0, &invalidations);
+            }
+            Ok(Notice::SharedStatus { status, quorums, invalidations, claims }) => {
+                self.0.status(from.0, status, &quorums, Some(claims));
                 self.0.count_invalidations(from.0, &invalidations);
             }
             Ok(Notice::InvalidateDenial { shard, number, bucket }) => {

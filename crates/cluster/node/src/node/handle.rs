@@ -422,7 +422,8 @@ impl Node {
 
     /// Returns the nodes that should host a shard. They differ from its replicas during a move.
     pub fn placement_of(&self, shard: ShardId) -> BTreeSet<NodeId> {
-        self.view.load().placement.replicas(shard).iter().copied().collect()
+        let view = self.view.load();
+        view.placement.replicas(view.group_of(shard)).iter().copied().collect()
     }
 
     /// Returns the last applied log index of each hosted group, by group ID.

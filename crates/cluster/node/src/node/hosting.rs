@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, try_join_all};
 use tokio::time::Instant;
-use tollgate_limiter::ShardId;
+use tollgate_metadata::GroupNumber;
 use tollgate_metadata::placement::Placement;
+use tollgate_metadata::sharing::{Sharing, founding_groups};
 use tollgate_metadata::state::Identity;
 use tollgate_metadata::view::View;
 use tollgate_migration::{first_members, job_founders, metadata_state, shard_state};
@@ -17,7 +18,9 @@ use tollgate_peers::founding::SECOND_CHANCE;
 use tollgate_peers::groups::{JobGroup, KeptGroup, MetaGroup, ShardGroup, group_of};
 use tollgate_peers::peers::client::Peers;
 use tollgate_peers::timeouts::TimeoutSettings;
-use tollgate_raft::{CallFailure, Calls, Founding, GroupEvent, GroupStartError, Host, HostOptions, NodeId, RaftCall};
+use tollgate_raft::{
+    CallFailure, Calls, FirstShards, Founding, GroupEvent, GroupStartError, Host, HostOptions, NodeId, RaftCall,
+};
 use tollgate_storage::GroupId;
 
 use crate::node::dispatcher::{RpcDispatcher, RpcHandler};
@@ -69,17 +72,20 @@ impl GroupHost {
         self.raft.open_migrating(GroupId(0), founding, Arc::new(|| ()), Some(metadata_state)).await
     }
 
-    async fn open_shard(&self, shard: ShardId, founding: Founding) -> Result<Arc<ShardGroup>, GroupStartError> {
+    async fn open_shards(
+        &self,
+        number: GroupNumber,
+        first: &FirstShards,
+        founding: Founding,
+    ) -> Result<Arc<ShardGroup>, GroupStartError> {
         let clock = Arc::clone(&self.environment.clock);
-        let opening =
-            self.raft.open_migrating(group_of(shard), founding, Arc::new(move || clock.read()), Some(shard_state));
-        let group: Arc<ShardGroup> = opening.await?;
-        self.dispatcher.open_shard(shard, Arc::clone(&group));
+        let clock = Arc::new(move || clock.read());
+        let group = self.raft.open_sharded(group_of(number), founding, first, clock, Some(shard_state)).await?;
+        self.dispatcher.open_group(number, Arc::clone(&group));
         Ok(group)
     }
 
-    /// Opens a job group. Job groups are numbered after the shards.
-    async fn open_jobs(&self, number: ShardId, founding: Founding) -> Result<Arc<JobGroup>, GroupStartError> {
+    async fn open_jobs(&self, number: GroupNumber, founding: Founding) -> Result<Arc<JobGroup>, GroupStartError> {
         let (id, clock) = (group_of(number), Arc::clone(&self.environment.clock));
         let records = self.environment.records.open_records(id).await;
         let records =
@@ -87,24 +93,46 @@ impl GroupHost {
         self.raft.open_stored(id, founding, Arc::new(move || clock.read()), records).await
     }
 
-    /// Opens a shard if `number` is below `shards`, and a job group otherwise.
+    /// Opens a group of shards or jobs.
     pub(crate) async fn open_group(
         &self,
-        number: ShardId,
-        shards: ShardId,
+        number: GroupNumber,
+        layout: &Layout,
         founding: Founding,
     ) -> Result<KeptGroup, GroupStartError> {
-        if number < shards {
-            self.open_shard(number, founding).await.map(KeptGroup::Shard)
-        } else {
-            self.open_jobs(number, founding).await.map(KeptGroup::Jobs)
+        match layout.first_shards(number) {
+            Some(first) => self.open_shards(number, &first, founding).await.map(KeptGroup::Shard),
+            None => self.open_jobs(number, founding).await.map(KeptGroup::Jobs),
         }
     }
 
     /// Closes a group that has moved to other nodes.
-    pub(crate) async fn close_group(&self, shard: ShardId, group: &KeptGroup) {
-        self.dispatcher.close_shard(shard);
+    pub(crate) async fn close_group(&self, number: GroupNumber, group: &KeptGroup) {
+        self.dispatcher.close_group(number);
         self.raft.close(group).await;
+    }
+}
+
+/// What each group held when the cluster was created.
+#[derive(Clone)]
+pub(crate) struct Layout {
+    shards: u32,
+    /// The first group of each shard, if the cluster began with shared groups.
+    shared: Option<Arc<[GroupNumber]>>,
+}
+
+impl Layout {
+    pub(crate) fn new(identity: &Identity, sharing: Sharing) -> Self {
+        let shared = (sharing == Sharing::SinceFounding).then(|| founding_groups(identity).into());
+        Self { shards: identity.shards, shared }
+    }
+
+    /// Returns `None` for a job group.
+    pub(crate) fn first_shards(&self, number: GroupNumber) -> Option<FirstShards> {
+        let shards_of = |groups: &[GroupNumber]| {
+            FirstShards::Shared((0..).zip(groups).filter(|(_, group)| **group == number).map(|(n, _)| n).collect())
+        };
+        (number < self.shards).then(|| self.shared.as_deref().map_or(FirstShards::Own(number), shards_of))
     }
 }
 
@@ -150,7 +178,7 @@ pub(crate) async fn open_groups(
     identity: &Identity,
     meta: &MetaGroup,
     hosting: &GroupHost,
-) -> Result<BTreeMap<ShardId, KeptGroup>, StartError> {
+) -> Result<BTreeMap<GroupNumber, KeptGroup>, StartError> {
     // A joiner may restart without `--join`, and may have a founder's number.
     let may_found = !matches!(options.forming, Bootstrap::Join { .. }) && !meta.has_joined();
     let mut foundings = plan_foundings(identity, &first_members(identity), hosting.me, may_found);
@@ -165,17 +193,19 @@ pub(crate) async fn open_groups(
         foundings.extend(jobs.into_iter().skip(identity.shards as usize));
     }
 
-    // Open a shard that has local data even if it was reassigned: the move may need this replica. Also open the job
+    // Open a group that has local data even if it was reassigned: the move may need this replica. Also open the job
     // groups that this node must found after a migration.
-    let view = meta.state().read(|state| View::of(state));
-    let is_ours = |(shard, founding): &(ShardId, Founding)| {
-        let has_data = hosting.environment.storage.log_bounds(group_of(*shard)).is_some();
-        let founds_late = late_founders.is_some() && *shard >= identity.shards && !matches!(founding, Founding::Joined);
-        view.placement.replicas(*shard).contains(&hosting.me) || has_data || founds_late
+    let (view, layout) = meta.state().read(|state| (View::of(state), Layout::new(identity, state.sharing())));
+    let is_ours = |(number, founding): &(GroupNumber, Founding)| {
+        let has_data = hosting.environment.storage.log_bounds(group_of(*number)).is_some();
+        let founds_late =
+            late_founders.is_some() && *number >= identity.shards && !matches!(founding, Founding::Joined);
+        view.placement.replicas(*number).contains(&hosting.me) || has_data || founds_late
     };
 
-    let open = |(shard, founding): (ShardId, Founding)| async move {
-        hosting.open_group(shard, identity.shards, founding).await.map(|group| (shard, group))
+    let layout = &layout;
+    let open = |(number, founding): (GroupNumber, Founding)| async move {
+        hosting.open_group(number, layout, founding).await.map(|group| (number, group))
     };
 
     let opened = try_join_all((0..).zip(foundings).filter(is_ours).map(open)).await?;
@@ -185,7 +215,7 @@ pub(crate) async fn open_groups(
 /// Returns how node `me` initializes each group for which it has no data, given the groups' `founders`.
 fn plan_foundings(identity: &Identity, founders: &BTreeSet<NodeId>, me: NodeId, may_found: bool) -> Vec<Founding> {
     let first = Placement::new(founders, identity.shards + identity.job_groups, identity.replication as usize);
-    let plan = |(group, leader): (ShardId, Option<NodeId>)| {
+    let plan = |(group, leader): (GroupNumber, Option<NodeId>)| {
         let voters: BTreeSet<NodeId> = first.replicas(group).iter().copied().collect();
         let after = if leader == Some(me) { Duration::ZERO } else { SECOND_CHANCE };
         if may_found && voters.contains(&me) { Founding::Voters { voters, after } } else { Founding::Joined }

@@ -44,7 +44,7 @@ pub enum NotReady {
     #[error("waiting for the cluster to commit this node's region")]
     RegionPending,
     /// A replica still lacks entries that were committed before this node started.
-    #[error("the replica of shard {0} is catching up with its leader")]
+    #[error("the replica of group {0} is catching up with its leader")]
     CatchingUp(ShardId),
 }
 

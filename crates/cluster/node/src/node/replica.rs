@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use ractor::{Actor, ActorProcessingErr, ActorRef};
-use tollgate_limiter::ShardId;
+use tollgate_metadata::GroupNumber;
 use tollgate_peers::environment::Environment;
 use tollgate_peers::groups::KeptGroup;
 use tollgate_raft::LeadershipWatch;
@@ -20,7 +20,7 @@ pub(crate) enum ReplicaMsg {
 }
 
 pub(crate) struct ReplicaArgs {
-    pub(crate) shard: ShardId,
+    pub(crate) number: GroupNumber,
     pub(crate) group: KeptGroup,
     pub(crate) supervisor: ActorRef<SupervisorMsg>,
     pub(crate) environment: Environment,
@@ -53,11 +53,11 @@ impl Actor for ReplicaActor {
         _myself: ActorRef<ReplicaMsg>,
         args: ReplicaArgs,
     ) -> Result<ReplicaState, ActorProcessingErr> {
-        let ReplicaArgs { shard, group, supervisor, environment } = args;
+        let ReplicaArgs { number, group, supervisor, environment } = args;
         let follow = supervisor.clone();
         let watch = group.watch_leadership(
-            move |leadership| drop(supervisor.cast(SupervisorMsg::Lead(shard, leadership))),
-            move || drop(follow.cast(SupervisorMsg::Follow(shard))),
+            move |leadership| drop(supervisor.cast(SupervisorMsg::Lead(number, leadership))),
+            move || drop(follow.cast(SupervisorMsg::Follow(number))),
         );
         Ok(ReplicaState { group, environment, _watch: watch })
     }

@@ -1,13 +1,15 @@
 //! Builds node and cluster status reports.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tollgate_limiter::ShardId;
+use tollgate_metadata::GroupNumber;
 use tollgate_metadata::state::Member;
 use tollgate_metadata::survival::{Observed, Survival};
 use tollgate_metadata::view::View;
 use tollgate_peers::environment::Clock;
-use tollgate_peers::groups::{KeptGroup, MetaGroup, OpenGroups, group_of};
+use tollgate_peers::groups::{KeptGroup, MetaGroup, OpenGroups, ShardGroup, group_of};
 use tollgate_peers::lease::Lease;
 use tollgate_peers::peers::client::Peers;
 use tollgate_peers::peers::routes::Routes;
@@ -32,18 +34,36 @@ impl Reporter {
         if !self.has_lease() {
             return Err(NotReady::NoLease);
         }
-        let has_leader =
-            |(shard, group): (&ShardId, &KeptGroup)| group.is_running() && self.routes.leader(*shard).is_some();
-        let open = self.open.load();
-        open.iter().find(|shard| !has_leader(*shard)).map_or(Ok(()), |(shard, _)| Err(NotReady::NoLeader(*shard)))
+        let has_leader = |(shard, group): &(ShardId, KeptGroup)| {
+            let route = self.routes.route(*shard);
+            group.is_running() && (route.leader.is_some() || route.is_moving)
+        };
+        let hosted = self.hosted();
+        hosted.iter().find(|shard| !has_leader(shard)).map_or(Ok(()), |(shard, _)| Err(NotReady::NoLeader(*shard)))
+    }
+
+    /// Returns the hosted shards and job groups in order, each with its group.
+    fn hosted(&self) -> Vec<(ShardId, KeptGroup)> {
+        let mut hosted = BTreeMap::new();
+        for (number, group) in self.open.load().iter() {
+            let shards = |group: &Arc<ShardGroup>| group.state().shards().iter().map(|hosted| hosted.shard).collect();
+            let shards: Vec<ShardId> = group.shard().map_or_else(|| vec![*number], shards);
+            hosted.extend(shards.into_iter().map(|shard| (shard, group.clone())));
+        }
+        hosted.into_iter().collect()
     }
 
     /// Checks that the replicas have caught up since the start. A replica that was moved away receives no entries.
     pub(crate) fn has_recovered(&self) -> Result<(), NotReady> {
-        let is_member = |shard| self.routes.led(shard).is_none_or(|(led, _)| led.members.contains(&self.peers.me()));
+        let is_member = |group| self.routes.led(group).is_none_or(|(led, _)| led.members.contains(&self.peers.me()));
         let open = self.open.load();
-        let lagging = open.iter().find(|(shard, group)| !group.has_recovered() && is_member(**shard));
-        lagging.map_or(Ok(()), |(shard, _)| Err(NotReady::CatchingUp(*shard)))
+        let view = self.meta.state().read(|state| View::of(state));
+
+        // The leader of an empty group sends nothing by which a replica could tell.
+        let is_used = |number: GroupNumber| number >= view.shards || view.has_shards(number);
+        let lagging =
+            open.iter().find(|(number, group)| is_used(**number) && !group.has_recovered() && is_member(**number));
+        lagging.map_or(Ok(()), |(number, _)| Err(NotReady::CatchingUp(*number)))
     }
 
     /// Returns whether the node holds a metadata lease.
@@ -51,20 +71,21 @@ impl Reporter {
         self.lease.is_valid(self.clock.mono_ns())
     }
 
-    /// Returns the status of each hosted group except the metadata group.
+    /// Returns the status of each hosted shard and job group.
     pub(crate) fn kept_groups(&self) -> Vec<ShardStatus> {
-        let status = |(shard, group): (&ShardId, &KeptGroup)| {
+        let status = |(shard, group): &(ShardId, KeptGroup)| {
             let leader = self.routes.leader(*shard);
             let (leads, replicas) = (leader == Some(self.peers.me()), Vec::new());
             ShardStatus { id: *shard, leader, leads, replicas, term: group.term(), running: group.is_running() }
         };
-        self.open.load().iter().map(status).collect()
+        self.hosted().iter().map(status).collect()
     }
 
-    /// Returns whether a group has a reachable leader, wherever it is hosted, and no local replica of it has stopped.
-    pub(crate) fn is_served(&self, group: ShardId) -> bool {
-        let ShardStatus { leader, running, .. } = self.shard(group);
-        running && leader.is_some() && self.routes.leader(group).is_some()
+    /// Returns whether a shard or job group has a reachable leader, wherever it is hosted, and no local replica of it has
+    /// stopped.
+    pub(crate) fn is_served(&self, shard: ShardId) -> bool {
+        let ShardStatus { leader, running, .. } = self.shard(shard);
+        running && leader.is_some()
     }
 
     /// Returns the cluster status, with `is_ready` as this node's readiness.
@@ -93,11 +114,17 @@ impl Reporter {
         let view = self.meta.state().read(|state| View::of(state));
         let observed = Observed {
             meta: self.meta.voters().into_iter().collect(),
-            groups: (0..view.placement.shards()).map(|group| self.routes.members(group)).collect(),
+            groups: (0..view.placement.groups()).map(|group| self.routes.members(group)).collect(),
             leaders: (0..view.shards).map(|shard| self.routes.leader(shard)).collect(),
             up: view.nodes.keys().copied().filter(|node| self.is_connected(*node)).collect(),
         };
-        Survival::of(&view, &observed)
+        let is_placed = |shard| self.routes.route(shard).group == Some(view.group_of(shard));
+        let mut survival = Survival::of(&view, &observed);
+        if survival.is_balanced && !(0..view.shards).all(is_placed) {
+            survival.is_balanced = false;
+            survival.risks.push("shards have yet to move between groups".to_owned());
+        }
+        survival
     }
 
     /// Returns whether `node` is this node, or has recently exchanged messages with it in both directions.
@@ -107,8 +134,11 @@ impl Reporter {
     }
 
     fn shard(&self, id: ShardId) -> ShardStatus {
-        let led = self.routes.led(id).filter(|(_, leader)| self.peers.is_alive(*leader));
-        let running = self.open.load().get(&id).is_none_or(|group| group.is_running());
+        let route = self.routes.route(id);
+        let group: GroupNumber = route.group.unwrap_or(id);
+        let is_claimed = route.leader.is_some() || route.is_moving;
+        let led = self.routes.led(group).filter(|(_, leader)| is_claimed && self.peers.is_alive(*leader));
+        let running = self.open.load().get(&group).is_none_or(|group| group.is_running());
         let leader = led.as_ref().map(|(_, leader)| *leader);
         let (replicas, term) = led.map_or((Vec::new(), 0), |(led, _)| (led.members, led.term));
         ShardStatus { id, leader, leads: leader == Some(self.peers.me()), replicas, term, running }

@@ -28,6 +28,8 @@ pub struct Startup {
     pub fixed: FixedSettings,
     /// The name that the node reports to its peers: that of its last accepted configuration.
     pub cluster_name: watch::Sender<Option<String>>,
+    /// Whether a new cluster gives each shard its own group, like an upgraded one that is not finalized.
+    pub has_own_groups: bool,
     /// Whether the node holds back a region that is probably a mistake.
     pub checks_region: bool,
     /// Decides whether the configured limits are applied. Without it, they always are.

@@ -25,7 +25,7 @@ pub struct ClusterStatus {
 /// A hash of a replica's state at one log index. Replicas at the same index must have equal fingerprints.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Fingerprint {
-    /// The group ID: 0 is the metadata group, and shard `n` is group `n + 1`.
+    /// The group ID: 0 is the metadata group, and the groups of shards and jobs follow.
     pub group: u32,
     /// The index of the last applied entry.
     pub index: u64,

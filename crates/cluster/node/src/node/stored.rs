@@ -1,15 +1,18 @@
 //! What a data directory says about its cluster, read before the node starts.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use tollgate_jobs::Change;
+use tollgate_limiter::ClockReading;
 use tollgate_metadata::audit::AuditEvent;
 use tollgate_metadata::state::Identity;
 use tollgate_peers::groups::{MetaState, ShardState, group_of};
-use tollgate_raft::{NodeId, encoding_3, offline};
+use tollgate_raft::{HostedShard, NodeId, encoding_3, offline};
 use tollgate_storage::{GroupId, Storage};
 
 use crate::node::author::configuration_author;
+use crate::node::hosting::Layout;
 use crate::node::identity::NodeIdentity;
 
 /// The cluster that a data directory belongs to.
@@ -63,9 +66,11 @@ impl StoredCluster {
             return Some("limits, tokens or other changes made through the API");
         }
 
-        for shard in 0..identity.shards {
-            let state = offline::state::<ShardState>(storage, group_of(shard)).await;
-            if !state.is_ok_and(|state| state.granted_buckets() == 0) {
+        let layout = Layout::new(identity, state.sharing());
+        for (group, first) in (0..).map_while(|group| Some((group_of(group), layout.first_shards(group)?))) {
+            let shards = offline::shards::<ShardState>(storage, group, &first, Arc::new(ClockReading::default)).await;
+            let is_unused = |hosted: &HostedShard<ShardState>| hosted.state.read(|state| state.granted_buckets() == 0);
+            if !shards.is_ok_and(|shards| shards.shards().iter().all(is_unused)) {
                 return Some("the usage of its limits");
             }
         }

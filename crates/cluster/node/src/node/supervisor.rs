@@ -11,7 +11,7 @@ use ractor::{Actor, ActorCell, ActorId, ActorProcessingErr, ActorRef, Supervisio
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
-use tollgate_limiter::ShardId;
+use tollgate_metadata::GroupNumber;
 use tollgate_metadata::handovers::{handovers, interim_handovers};
 use tollgate_metadata::state::Duty;
 use tollgate_metadata::view::View;
@@ -23,7 +23,8 @@ use tollgate_transport::{HelloRefusal, Instance, PeerAddress};
 
 use crate::alerts::actor::{AlertActor, AlertArgs, AlertMsg};
 use crate::node::lasting::Lasting;
-use crate::node::leaderships::{LeaderRequest, LeadershipArgs, Leaderships};
+use crate::node::leader_actor::{LeaderRequest, LeadershipArgs};
+use crate::node::leaderships::{Announcement, Leaderships};
 use crate::node::msg::SupervisorMsg;
 use crate::node::replicas::Replicas;
 use crate::peers::actor::{PeerActor, PeerArgs};
@@ -38,7 +39,7 @@ const MIN_UPTIME: Duration = Duration::from_secs(2);
 /// Time without traffic in one direction after which a peer is reconnected.
 const SILENT: Duration = Duration::from_secs(2);
 
-/// Time without a leader after which a shard is logged. It spans several elections.
+/// Time without a leader after which a group is logged. It spans several elections.
 const LEADERLESS: Duration = Duration::from_secs(5);
 
 /// How long a removed node stays connected, so that it learns of its removal.
@@ -70,8 +71,8 @@ pub(crate) struct SupervisorState {
     cut: Lasting<NodeId>,
     /// Removed nodes that are still connected.
     departed: Lasting<NodeId>,
-    /// Shards without a leader.
-    leaderless: Lasting<ShardId>,
+    /// Groups without a leader.
+    leaderless: Lasting<GroupNumber>,
     /// Whether the node transfers every leadership that has a successor.
     is_draining: bool,
 }
@@ -98,8 +99,8 @@ impl Actor for SupervisorActor {
         args: SupervisorArgs,
     ) -> Result<SupervisorState, ActorProcessingErr> {
         let SupervisorArgs { leaderships: args, quorums, alerts: alert_args, left } = args;
-        let replicas = Replicas::new(args.hosting.clone(), Arc::clone(&args.open), myself.clone());
-        let leaderships = Leaderships::new(args.clone(), myself.get_cell());
+        let replicas = Replicas::new(args.hosting.clone(), args.layout.clone(), Arc::clone(&args.open), myself.clone());
+        let leaderships = Leaderships::new(args.clone(), myself.clone());
         Ok(SupervisorState {
             args,
             quorums,
@@ -139,24 +140,29 @@ impl Actor for SupervisorActor {
         state: &mut SupervisorState,
     ) -> Result<(), ActorProcessingErr> {
         match message {
-            SupervisorMsg::Lead(shard, leadership) => {
-                state.leaderships.lead(shard, leadership).await?;
+            SupervisorMsg::Lead(group, leadership) => {
+                state.leaderships.lead(group, leadership).await?;
                 state.announce();
             }
-            SupervisorMsg::Follow(shard) => state.leaderships.follow(shard),
+            SupervisorMsg::Follow(group) => state.leaderships.follow(group).await?,
+            SupervisorMsg::ShardsChanged => {
+                state.leaderships.sync().await?;
+                state.announce();
+            }
+            SupervisorMsg::Import(import, reply) => state.leaderships.import(*import, reply),
             SupervisorMsg::Reshape(done) => answer_when_all(state.leaderships.ask_all(LeaderRequest::Reshape), done),
             SupervisorMsg::PlacementChanged => state.follow_placement().await?,
-            SupervisorMsg::Opened(shard, opened) => {
-                state.replicas.opened(shard, opened, &state.args.view.load_full()).await?
+            SupervisorMsg::Opened(group, opened) => {
+                state.replicas.opened(group, opened, &state.args.view.load_full()).await?
             }
 
-            // The shard may have been assigned to this node again while it was closing.
-            SupervisorMsg::Closed(shard) => {
-                state.replicas.closed(shard);
+            // The group may have been assigned to this node again while it was closing.
+            SupervisorMsg::Closed(group) => {
+                state.replicas.closed(group);
                 state.follow_placement().await?;
             }
-            SupervisorMsg::Move(shard, replicas, reply) => {
-                state.replicas.move_shard(shard, replicas, &state.args.view.load(), reply);
+            SupervisorMsg::Move(group, replicas, reply) => {
+                state.replicas.move_group(group, replicas, &state.args.view.load(), reply);
             }
             SupervisorMsg::Drain(done) => state.drain(done),
             SupervisorMsg::HandOver(done) => answer_when_all(state.leaderships.stop(), done),
@@ -210,6 +216,7 @@ impl SupervisorState {
         }
 
         self.replicas.open_new(&view);
+        self.replicas.update_dormancy(&view, &self.args.routes);
         Ok(())
     }
 
@@ -260,12 +267,12 @@ impl SupervisorState {
         self.note_alive(now);
         self.note_leaderless(now);
         self.note_room();
-        self.leaderships.end_superseded();
-        self.leaderships.adopt(now).await?;
+        self.leaderships.tick(now).await?;
         self.announce();
         self.spread_leaderships(now);
         self.replicas.resume_moves(&self.args.view.load());
         self.replicas.close_moved(&self.args.view.load(), &self.args.routes);
+        self.replicas.update_dormancy(&self.args.view.load(), &self.args.routes);
         self.disconnect_departed(now);
         if self.has_missed_removal() {
             self.left.send_replace(true);
@@ -298,7 +305,8 @@ impl SupervisorState {
         let (budget, census) = (&self.args.settings.leader.budget, &self.args.hosting.census);
 
         // Taking over from a failed or drained node adds no replicas: this node already hosted those shards.
-        let hosted = self.args.open.load().values().filter_map(KeptGroup::shard).count();
+        let open = self.args.open.load();
+        let hosted = open.values().filter_map(KeptGroup::shard).map(|group| group.state().shards().len()).sum();
         let led = self.args.inboxes.iter().filter(|inbox| inbox.is_served()).count();
         budget.set_replicas(replicas_per_leadership(hosted, led, self.args.view.load().placement.replicas(0).len()));
 
@@ -316,25 +324,32 @@ impl SupervisorState {
         }
     }
 
-    /// Logs shards that stay leaderless.
+    /// Logs groups that stay leaderless.
     fn note_leaderless(&mut self, now: Instant) {
         let open = self.args.open.load();
-        let leaderless = open.keys().copied().filter(|shard| self.args.routes.leader(*shard).is_none()).collect();
-        for shard in self.leaderless.take_due(&leaderless, LEADERLESS, now) {
-            let group = open.get(&shard).map(|group| group.describe());
-            tracing::warn!(shard, group, "shard has had no leader for {LEADERLESS:?}");
+        let leaderless = open.keys().copied().filter(|group| self.args.routes.group_leader(*group).is_none()).collect();
+        for group in self.leaderless.take_due(&leaderless, LEADERLESS, now) {
+            let raft = open.get(&group).map(|group| group.describe());
+            tracing::warn!(group, raft, "group has had no leader for {LEADERLESS:?}");
         }
     }
 
     /// Announces this node's leaderships to all nodes, including itself.
     fn announce(&self) {
-        let (leads, invalidations) = self.leaderships.announced();
+        let announced = self.leaderships.announced();
+        let is_plain = announced.has_only_own_shards();
+        let Announcement { leads, claims, invalidations } = announced;
         let draining = self.is_draining || self.leaderships.is_stopping() || self.takes_no_writes();
         let status = Status { leads, draining, reachable: self.reachable.clone() };
         self.quorums.talked(self.me(), !draining);
-        self.args.routes.heard(self.me(), status.clone());
+        self.args.routes.heard_claims(self.me(), status.clone(), claims.clone());
 
-        let notice = Notice::Status { status, quorums: self.led_quorums(), invalidations };
+        let quorums = self.led_quorums();
+        let notice = if is_plain {
+            Notice::Status { status, quorums, invalidations }
+        } else {
+            Notice::SharedStatus { status, quorums, invalidations, claims }
+        };
         for peer in self.peers.keys() {
             self.args.hosting.peers.tell(*peer, &notice);
         }
@@ -372,10 +387,10 @@ impl SupervisorState {
         let may_lead_here = !self.is_draining && !self.takes_no_writes();
         let is_ready = |node| if node == me { may_lead_here } else { self.alive.has_lasted(node, MIN_UPTIME, now) };
         let fit = self.fit_to_lead(&view, is_ready);
-        let led = self.leaderships.led();
+        let led = self.leaderships.staying();
         let due =
             handovers(&view.placement, me, &fit, &led).into_iter().chain(interim_handovers(&view, me, &fit, &led));
-        let due = due.filter(|(shard, _)| !may_lead_here || !self.leaderships.is_recent(*shard)).collect();
+        let due = due.filter(|(group, _)| !may_lead_here || !self.leaderships.is_recent(*group)).collect();
         drop(self.leaderships.hand_over(due));
     }
 
@@ -385,7 +400,7 @@ impl SupervisorState {
         self.announce();
         let (view, me) = (self.args.view.load_full(), self.me());
         let fit = self.fit_to_lead(&view, |node| node != me && self.args.hosting.peers.is_alive(node));
-        let due = handovers(&view.placement, me, &fit, &self.leaderships.led());
+        let due = handovers(&view.placement, me, &fit, &self.leaderships.staying());
         answer_when_all(self.leaderships.hand_over(due), done);
     }
 

@@ -8,67 +8,102 @@ use tokio::sync::watch;
 use tollgate_limiter::ShardId;
 use tollgate_raft::NodeId;
 
-use crate::peers::wire::{LeadershipInfo, Status};
+use crate::peers::wire::{GroupNumber, LeadershipInfo, ShardClaim, Status};
 use crate::sync::{ArcSwap, ArcSwapOption, Mutex};
 
 /// Polling interval while waiting for recovery. Liveness changes trigger no notification.
 const RECOVERY_POLL: Duration = Duration::from_millis(20);
 
-/// The leader of each shard. Every forwarded request reads it.
+/// The leader of each shard and each group.
 pub struct Routes {
-    leaders: ArcSwap<Vec<Option<NodeId>>>,
+    /// The shards, followed by the job groups. Every forwarded request reads this.
+    shards: ArcSwap<Vec<Route>>,
     told: Mutex<Told>,
     /// The last node to announce that it leads the metadata group with a quorum.
     meta_leader: ArcSwapOption<NodeId>,
     changed: watch::Sender<u64>,
 }
 
+/// Where a shard is.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub struct Route {
+    /// The node that takes the shard's requests.
+    pub leader: Option<NodeId>,
+    /// The latest group in which the shard was announced, even if it has no leader now.
+    pub group: Option<GroupNumber>,
+    /// The shard's moves up to that group.
+    pub moves: u32,
+    /// Whether that group's leader is moving the shard to another group.
+    pub is_moving: bool,
+}
+
 #[derive(Default)]
 struct Told {
-    /// Each shard's latest leadership, if that leader's last status still claims it.
-    leaders: BTreeMap<ShardId, (LeadershipInfo, NodeId)>,
-    /// The highest term and leader ever announced for each shard. Lower claims are stale.
-    latest: BTreeMap<ShardId, (u64, NodeId)>,
-    /// The members that each shard's latest leader announced. They outlast its claim.
-    members: BTreeMap<ShardId, Vec<NodeId>>,
+    /// Each group's latest leadership, if that leader's last status still claims it.
+    leaders: BTreeMap<GroupNumber, (LeadershipInfo, NodeId)>,
+    /// The highest term and leader ever announced for each group. Lower claims are stale.
+    latest: BTreeMap<GroupNumber, (u64, NodeId)>,
+    /// The members that each group's latest leader announced. They outlast its claim.
+    members: BTreeMap<GroupNumber, Vec<NodeId>>,
     /// The last status of each node.
     nodes: BTreeMap<NodeId, Status>,
+    /// The shards in that status.
+    claims: BTreeMap<NodeId, Vec<ShardClaim>>,
 }
 
 impl Told {
     /// Records a node's status. Within one term, the leader with the higher node ID wins.
-    fn take(&mut self, node: NodeId, status: Status) {
+    fn take(&mut self, node: NodeId, status: Status, claims: Vec<ShardClaim>) {
         for led in &status.leads {
-            let latest = self.latest.entry(led.shard).or_default();
+            let latest = self.latest.entry(led.group).or_default();
             *latest = (*latest).max((led.term, node));
             if *latest == (led.term, node) {
-                self.members.entry(led.shard).or_default().clone_from(&led.members);
+                self.members.entry(led.group).or_default().clone_from(&led.members);
             }
         }
+
         self.nodes.insert(node, status);
-        debug_assert!(
-            self.nodes.values().flat_map(|status| &status.leads).all(|led| self.latest.contains_key(&led.shard)),
-            "an announced shard has no latest leadership"
-        );
-        let claims = self.nodes.iter().flat_map(|(node, status)| status.leads.iter().map(|led| (led, *node)));
-        let latest = claims.filter(|(led, node)| self.latest[&led.shard] == (led.term, *node));
-        self.leaders = latest.map(|(led, node)| (led.shard, (led.clone(), node))).collect();
+        self.claims.insert(node, claims);
+        let leads = self.nodes.iter().flat_map(|(node, status)| status.leads.iter().map(|led| (led, *node)));
+        let latest = leads.filter(|(led, node)| self.latest[&led.group] == (led.term, *node));
+        self.leaders = latest.map(|(led, node)| (led.group, (led.clone(), node))).collect();
+    }
+
+    /// Returns the routes that follow from the claims. A shard never returns to an earlier count of moves.
+    fn routes(&self, before: &[Route]) -> Vec<Route> {
+        let mut routes: Vec<Route> =
+            before.iter().map(|route| Route { leader: None, is_moving: false, ..*route }).collect();
+        for (node, claims) in &self.claims {
+            for ShardClaim { shard, group, moves, is_moving } in claims.iter().copied() {
+                let is_led = self.leaders.get(&group).is_some_and(|(_, leader)| leader == node);
+                if let Some(route) = routes.get_mut(shard as usize).filter(|route| is_led && moves >= route.moves) {
+                    *route = Route { leader: (!is_moving).then_some(*node), group: Some(group), moves, is_moving };
+                }
+            }
+        }
+        routes
     }
 }
 
 impl Routes {
+    /// Creates a table for this many shards and job groups.
     pub fn new(shards: u32) -> Self {
         Self {
-            leaders: ArcSwap::from_pointee(vec![None; shards as usize]),
+            shards: ArcSwap::from_pointee(vec![Route::default(); shards as usize]),
             told: Mutex::default(),
             meta_leader: ArcSwapOption::empty(),
             changed: watch::Sender::new(0),
         }
     }
 
-    /// Returns the shard's leader, if known.
+    /// Returns the leader of a shard or job group, if known.
     pub fn leader(&self, shard: ShardId) -> Option<NodeId> {
-        self.leaders.load().get(shard as usize).copied().flatten()
+        self.route(shard).leader
+    }
+
+    /// Returns what is known of a shard or job group.
+    pub fn route(&self, shard: ShardId) -> Route {
+        self.shards.load().get(shard as usize).copied().unwrap_or_default()
     }
 
     /// Subscribes to routing changes.
@@ -76,24 +111,23 @@ impl Routes {
         self.changed.subscribe()
     }
 
-    /// Updates the table from a node's status.
+    /// Updates the table from the status of a node whose groups each hold their own shard.
     pub fn heard(&self, node: NodeId, status: Status) {
+        let claims = status.leads.iter().map(|led| ShardClaim::own(led.group)).collect();
+        self.heard_claims(node, status, claims);
+    }
+
+    /// Updates the table from a node's status and shards.
+    pub fn heard_claims(&self, node: NodeId, status: Status, claims: Vec<ShardClaim>) {
         let mut told = self.told.lock();
-        if told.nodes.get(&node) == Some(&status) {
+        if told.nodes.get(&node) == Some(&status) && told.claims.get(&node) == Some(&claims) {
             return;
         }
-
-        told.take(node, status);
+        told.take(node, status, claims);
 
         // Swap the whole list, so that readers need no lock.
-        let mut leaders = vec![None; self.leaders.load().len()];
-        for (shard, (_, leader)) in &told.leaders {
-            if let Some(place) = leaders.get_mut(*shard as usize) {
-                *place = Some(*leader);
-            }
-        }
-
-        self.leaders.store(Arc::new(leaders));
+        let routes = told.routes(&self.shards.load());
+        self.shards.store(Arc::new(routes));
         drop(told);
         self.changed.send_modify(|version| *version += 1);
     }
@@ -107,25 +141,31 @@ impl Routes {
 
     fn have_recovered(&self, is_alive: impl Fn(NodeId) -> bool) -> bool {
         let told = self.told.lock();
-        let has_recovered =
-            |shard: ShardId| told.leaders.get(&shard).is_some_and(|(led, leader)| !led.recovering && is_alive(*leader));
-        (0..self.leaders.load().len() as ShardId).all(has_recovered)
+        self.shards.load().iter().all(|route| {
+            let led = route.leader.and(route.group).and_then(|group| told.leaders.get(&group));
+            led.is_some_and(|(led, leader)| !led.recovering && is_alive(*leader))
+        })
     }
 
-    /// Returns the shard's last announced leadership.
-    pub fn led(&self, shard: ShardId) -> Option<(LeadershipInfo, NodeId)> {
-        self.told.lock().leaders.get(&shard).cloned()
+    /// Returns the group's last announced leadership.
+    pub fn led(&self, group: GroupNumber) -> Option<(LeadershipInfo, NodeId)> {
+        self.told.lock().leaders.get(&group).cloned()
     }
 
-    /// Returns the shard's last announced members, even while it has no leader; empty if none were announced.
-    pub fn members(&self, shard: ShardId) -> Vec<NodeId> {
-        self.told.lock().members.get(&shard).cloned().unwrap_or_default()
+    /// Returns the group's leader, if known.
+    pub fn group_leader(&self, group: GroupNumber) -> Option<NodeId> {
+        self.told.lock().leaders.get(&group).map(|(_, leader)| *leader)
+    }
+
+    /// Returns the group's last announced members, even while it has no leader; empty if none were announced.
+    pub fn members(&self, group: GroupNumber) -> Vec<NodeId> {
+        self.told.lock().members.get(&group).cloned().unwrap_or_default()
     }
 
     /// Returns whether a later leadership than `(term, leader)` was announced. The old leader's replica may not know,
     /// because it misses later terms while its disk is unwritable.
-    pub fn is_superseded(&self, shard: ShardId, (term, leader): (u64, NodeId)) -> bool {
-        self.told.lock().latest.get(&shard).is_some_and(|latest| *latest > (term, leader))
+    pub fn is_superseded(&self, group: GroupNumber, (term, leader): (u64, NodeId)) -> bool {
+        self.told.lock().latest.get(&group).is_some_and(|latest| *latest > (term, leader))
     }
 
     /// Records that `node` leads the metadata group with a quorum.
@@ -160,7 +200,7 @@ mod tests {
 
     fn status(leads: &[(ShardId, u64)]) -> Status {
         let led = |(shard, term): &(ShardId, u64)| LeadershipInfo {
-            shard: *shard,
+            group: *shard,
             term: *term,
             members: vec![],
             settled: true,

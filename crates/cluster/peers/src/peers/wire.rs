@@ -9,14 +9,15 @@ use tollgate_alerts::sample::Sample;
 use tollgate_jobs::query::{Found, Query};
 use tollgate_jobs::{Applied, Change, LeaseRequest};
 use tollgate_kv::Extended;
-use tollgate_limiter::{BucketId, ShardId, ShardTime};
+use tollgate_limiter::{BucketId, ShardId, ShardTime, Stamp};
+pub use tollgate_metadata::GroupNumber;
 use tollgate_metadata::condition::Unchanged;
 use tollgate_metadata::state::Change as ClusterChange;
-use tollgate_raft::{NodeId, RaftCall};
+use tollgate_raft::{NodeId, Piece, RaftCall};
 use tollgate_shard::{ShardRequest, ShardResponse};
 
 /// The protocol revision: the number of message sets added since release `29a42c8`.
-pub const REVISION: u32 = Feature::WholeRequests as u32;
+pub const REVISION: u32 = Feature::SharedGroups as u32;
 
 /// A capability that older releases lack. Its value is the first [`REVISION`] that has it.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -44,6 +45,8 @@ pub enum Feature {
     Safeguards = 12,
     /// [`ShardRequest::AcquireAll`], and [`ShardRequest::Check`] for every algorithm.
     WholeRequests = 13,
+    /// [`Request::Import`], [`Notice::SharedStatus`], and encoding extension 9, with which shards share groups.
+    SharedGroups = 14,
 }
 
 impl Feature {
@@ -69,9 +72,9 @@ pub enum Request {
     /// From a new shard leader that has not observed the shard's clock. Returns `Option<SeenTime>`, which is `None` if
     /// the receiver does not host the shard.
     ShardTime(ShardId),
-    /// From the metadata leader to a shard's leader: move the shard to these nodes. Returns `Result<(), MoveFailure>`
+    /// From the metadata leader to a group's leader: move the group to these nodes. Returns `Result<(), MoveFailure>`
     /// on completion.
-    Move(ShardId, BTreeSet<NodeId>),
+    Move(GroupNumber, BTreeSet<NodeId>),
     /// To the leader of a job group. Returns `Result<JobResponse, JobFailure>`.
     Jobs(ShardId, Box<JobRequest>),
     /// Invalidates a cached denial after a bucket reset. Returns `()`.
@@ -111,6 +114,23 @@ pub enum Request {
     /// Returns `Option<String>`: the `cluster.name` of the receiver's last accepted configuration. Requires
     /// [`Feature::Safeguards`].
     ClusterName,
+    /// To the leader of the group to which a shard moves. Returns `Option<Residence>`, which is `None` if the piece may
+    /// not have been committed. Requires [`Feature::SharedGroups`].
+    Import(Box<ShardImport>),
+    /// From the founder that is about to create the cluster. Returns the receiver's [`REVISION`], or `()` from a release
+    /// without [`Feature::SharedGroups`].
+    Revision,
+}
+
+/// A piece of a moving shard.
+#[derive(Debug, Deserialize, Serialize)]
+pub struct ShardImport {
+    /// The target group.
+    pub group: GroupNumber,
+    pub shard: ShardId,
+    /// The shard's moves, including this one.
+    pub moves: u32,
+    pub piece: Piece<Option<Stamp>>,
 }
 
 /// A node's periodic report to one peer: see [`crate::census`].
@@ -289,6 +309,14 @@ pub enum Notice {
         sample: Box<Sample>,
         proxy_rejections: u64,
     },
+    /// Like [`Notice::Status`], from a node that leads a shared group. Requires [`Feature::SharedGroups`].
+    SharedStatus {
+        status: Status,
+        quorums: Vec<QuorumAge>,
+        invalidations: Vec<Invalidations>,
+        /// What the sender serves in the groups of its status.
+        claims: Vec<ShardClaim>,
+    },
 }
 
 /// A batch of requests forwarded to a peer, and of responses to that peer's requests.
@@ -322,7 +350,7 @@ pub struct RemoteAnswer {
 /// A node's status. It is broadcast several times a second, and immediately after a leadership change.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub struct Status {
-    /// The shards that the node leads and serves.
+    /// The groups that the node leads.
     pub leads: Vec<LeadershipInfo>,
     /// Whether the node is stopping, is draining, or cannot write to its disk.
     pub draining: bool,
@@ -334,7 +362,7 @@ pub struct Status {
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
 pub struct Invalidations {
     pub shard: ShardId,
-    /// The leader's term.
+    /// The shard's moves in the upper half, and its leader's term in the lower half. It never decreases.
     pub term: u64,
     /// The count since the node started.
     pub sent: u64,
@@ -359,18 +387,36 @@ impl QuorumAge {
     }
 }
 
-/// An announced shard leadership.
+/// An announced leadership of a group.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub struct LeadershipInfo {
-    pub shard: ShardId,
+    pub group: GroupNumber,
     /// The leader's term. The highest term wins.
     pub term: u64,
-    /// The shard's voters, and any learners that must be removed. Before revision 10, it includes all learners.
+    /// The group's voters, and any learners that must be removed. Before revision 10, it includes all learners.
     pub members: Vec<NodeId>,
     /// Whether every member knows this final membership.
     pub settled: bool,
     /// Whether buckets still count the previous leader's grants as spent. Limit changes should wait for recovery.
     pub recovering: bool,
+}
+
+/// A shard in a group that the sender leads. A job group claims its own number.
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
+pub struct ShardClaim {
+    pub shard: ShardId,
+    pub group: GroupNumber,
+    /// How often the shard has moved between groups. The highest count wins.
+    pub moves: u32,
+    /// Whether the shard is on its way to another group, and takes no requests here.
+    pub is_moving: bool,
+}
+
+impl ShardClaim {
+    /// The claim that a [`Notice::Status`] implies for each of its groups.
+    pub fn own(group: GroupNumber) -> Self {
+        Self { shard: group, group, moves: 0, is_moving: false }
+    }
 }
 
 /// A replica's view of its shard's clock.

@@ -1,5 +1,6 @@
 //! Sends leader heartbeats and tracks quorum acknowledgements.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -18,6 +19,21 @@ impl Replica {
         self.quorum_acked().filter(|_| self.knows_all(leadership) || Planted::ConfirmedBeforeCatchUp.is_made())
     }
 
+    /// Stops or resumes heartbeats and elections. A dormant group costs no CPU, but the caller must wake its followers
+    /// when the leader fails.
+    pub fn set_dormant(&self, is_dormant: bool) {
+        self.is_dormant.store(is_dormant, Ordering::Relaxed);
+        let may_campaign = !is_dormant && self.may_campaign.load(Ordering::Relaxed);
+        if self.raft.runtime_config().is_elect_enabled() != may_campaign {
+            self.raft.runtime_config().elect(may_campaign);
+        }
+    }
+
+    /// See [`Replica::set_dormant`].
+    pub fn is_dormant(&self) -> bool {
+        self.is_dormant.load(Ordering::Relaxed)
+    }
+
     /// Saves the commit position, and sends heartbeats if this node is the leader.
     ///
     /// A leader that has lost its quorum suspends heartbeats, except for periodic probes. Otherwise, its followers
@@ -29,6 +45,9 @@ impl Replica {
                 return;
             }
             self.log.save_commit_position();
+            if self.is_dormant() {
+                return self.check_quorum.reset();
+            }
 
             let leadership = self.leadership();
             let acked = leadership.and_then(|_| self.quorum_acked());

@@ -1,6 +1,8 @@
-//! Pins the locations of encoding extension 7, and the placement that their entries produce. Never rewrite the fixture.
+//! Pins the locations of encoding extension 7 with the placement that they produce, and the sharing of extension 9. Never
+//! rewrite the fixtures.
 
 use crate::location::Location;
+use crate::sharing::Sharing;
 use crate::state::{Change, ClusterState, Command, Identity};
 use crate::view::View;
 use bincode::config::legacy;
@@ -32,4 +34,25 @@ fn stored_locations_decode_and_replay_to_the_same_placement() {
     let ((_, stored), _): ((Vec<Command>, ClusterState), _) =
         decode_from_slice(&fixture, legacy()).expect("it decodes");
     assert_eq!(View::of(&stored), View::of(&state));
+}
+
+#[test]
+fn stored_sharing_decodes_and_replays_to_the_same_state() {
+    let founders = (1..=3).map(|node| (node, node.to_string())).collect();
+    let identity = Identity { cluster: 1, secret: [0; 32], shards: 16, job_groups: 2, replication: 3, founders };
+    let converted = vec![Command::Found(identity.clone()), Command::Change(1, Change::ShareGroups)];
+    let replay = |log: Vec<Command>| {
+        let mut state = ClusterState::default();
+        for command in &log {
+            state.apply(command);
+        }
+        (log, state)
+    };
+    let encoded = encode_to_vec([converted, vec![Command::FoundShared(identity)]].map(replay), legacy());
+    let fixture = std::fs::read("fixtures/sharing-extensions-9.bin").expect("the fixture exists");
+    assert_eq!(encoded.expect("the states encode"), fixture);
+
+    let (stored, _): ([(Vec<Command>, ClusterState); 2], _) =
+        decode_from_slice(&fixture, legacy()).expect("it decodes");
+    assert_eq!(stored.map(|(_, state)| state.sharing()), [Sharing::Converted, Sharing::SinceFounding]);
 }

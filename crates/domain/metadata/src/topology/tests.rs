@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use crate::NodeId;
-use crate::handovers::{LedShard, handovers, interim_handovers};
+use crate::handovers::{Leadership, handovers, interim_handovers};
 use crate::home_shards::MAX_REGIONS;
 use crate::location::Location;
-use crate::moves::{KeptShard, MetaMembers, Step, due_steps};
+use crate::moves::{GroupMembers, MetaMembers, Step, due_steps};
 use crate::placement::Placement;
 use crate::state::{Applied, Change, ClusterState, Command, Identity};
 use crate::survival::{Observed, Survival};
@@ -98,19 +98,23 @@ fn groups_survive_what_the_layout_allows() {
 }
 
 /// Applies one due move or handover. Moves go first, because handovers can be slow. Returns `false` if none is due.
-fn advance(view: &View, groups: &mut [KeptShard], down: &[NodeId], drained: &[NodeId]) -> bool {
+fn advance(view: &View, groups: &mut [GroupMembers], down: &[NodeId], drained: &[NodeId]) -> bool {
     let (all, voters) = (view.nodes.keys().copied().collect::<BTreeSet<_>>(), view.meta_voters());
     let meta = MetaMembers { voters, all: all.clone(), ..MetaMembers::default() };
     let alive: BTreeSet<_> = all.into_iter().filter(|node| !down.contains(node)).collect();
     let fit = &alive.intersection(&view.staying).copied().filter(|node| !drained.contains(node)).collect();
     let steps = due_steps(view, &meta, &Vec::from_iter(groups.iter().cloned().map(Some)), &alive, fit);
-    if let Some(Step::MoveShard { shard, replicas, .. }) = steps.into_iter().next() {
-        groups[shard as usize].members = replicas;
+    if let Some(Step::MoveGroup { group, replicas, .. }) = steps.into_iter().next() {
+        groups[group as usize].members = replicas;
         return true;
     }
     for (shard, group) in (0..).zip(groups) {
         let (me, voters) = (group.leader, group.members.clone());
-        let led = [LedShard { shard, successors: voters.iter().copied().filter(|node| *node != me).collect(), voters }];
+        let led = [Leadership {
+            group: shard,
+            successors: voters.iter().copied().filter(|node| *node != me).collect(),
+            voters,
+        }];
         let due = [handovers(&view.placement, me, fit, &led), interim_handovers(view, me, fit, &led)].concat();
         assert!(due.len() <= 1, "{due:?}");
         if let [(_, to)] = due[..] {
@@ -140,7 +144,7 @@ fn every_step_of_a_rebalancing_survives_a_lost_zone_or_region() {
         }
         (1..=leaving).for_each(|node| assert_eq!(cluster.change(Change::RemoveNode(node)), Applied::Done));
 
-        let kept = |(members, leader)| KeptShard { leader, members: BTreeSet::from_iter(members), is_settled: true };
+        let kept = |(members, leader)| GroupMembers { leader, members: BTreeSet::from_iter(members), is_settled: true };
         let mut groups: Vec<_> =
             before.groups.into_iter().zip(before.leaders.into_iter().flatten()).map(kept).collect();
         let view = View::of(&cluster.0);
@@ -161,7 +165,7 @@ fn a_home_shard_stays_led_at_home_while_other_replicas_are_down_or_drained() {
     let mut view = View::of(&Cluster::new("eu/a us/a ap/a eu/a ap/a", 3).0);
     view.placement = Placement::from_replicas(vec![vec![4, 2, 5]]).with_homes(|_, node| node == 4);
     for (down, drained, leader, members) in [(&[5][..], &[][..], 1, [1, 2, 3]), (&[], &[2, 5], 4, [2, 4, 5])] {
-        let mut groups = [KeptShard { leader: 1, members: [1, 2, 3].into(), is_settled: true }];
+        let mut groups = [GroupMembers { leader: 1, members: [1, 2, 3].into(), is_settled: true }];
         assert!((0..10).any(|_| !advance(&view, &mut groups, down, drained)));
         assert_eq!((groups[0].leader, &groups[0].members), (leader, &members.into()));
     }

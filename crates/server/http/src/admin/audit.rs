@@ -61,6 +61,7 @@ fn event(event: &AuditEvent) -> Shown {
         AuditEvent::NodeRemoved(node) => says_all("node_removed", node.to_string()),
         AuditEvent::NodeDrained(node, true) => says_all("node_drained", node.to_string()),
         AuditEvent::NodeDrained(node, false) => says_all("node_undrained", node.to_string()),
+        AuditEvent::UpgradeFinalized => says_all("upgrade_finalized", String::new()),
         AuditEvent::TokenMade(id, name, scopes) => {
             let scopes: Vec<&str> = scopes.iter().map(|scope| scope.name()).collect();
             with_after("token_created", id.clone(), json!({"name": name, "scopes": scopes}))

@@ -185,6 +185,23 @@ pub(crate) async fn undrain(
     Ok(now(&gateway))
 }
 
+/// Finalizes an upgrade.
+///
+/// The shards that each node leads then move into one Raft group, which makes commits cheaper. Afterwards the cluster
+/// cannot roll back to 0.2.0. A cluster that this release created is already finalized.
+#[cfg_attr(test, utoipa::path(
+    post, path = "/v1/cluster/finalize",
+    responses(
+        (status = 200, description = "The cluster was already finalized", body = ClusterAnswer),
+        (status = 202, description = "The shards have started to move", body = ClusterAnswer),
+        (status = 503, description = "A node is down or runs an older release, or the change could not be committed"),
+    )
+))]
+pub(crate) async fn finalize(State(gateway): State<Arc<Gateway>>) -> Result<Response, ProblemResponse> {
+    let is_new = gateway.node().finalize_upgrade().await.map_err(|error| change_problem(&error))?;
+    Ok((if is_new { StatusCode::ACCEPTED } else { StatusCode::OK }, now(&gateway)).into_response())
+}
+
 /// Drains this node until its process exits.
 ///
 /// The node transfers all leadership and accepts none. The drain is not persisted, so a restart ends it.

@@ -129,7 +129,7 @@ impl Node {
     async fn outlast_stopping_leaders(&self) {
         let routes = &self.reporter.routes;
         let is_stopping = |node: NodeId| node != self.me && routes.is_draining(node) && self.peers.is_alive(node);
-        let is_needed = || self.open.load().keys().any(|shard| routes.leader(*shard).is_some_and(is_stopping));
+        let is_needed = || self.open.load().keys().any(|group| routes.group_leader(*group).is_some_and(is_stopping));
         let released = async {
             while is_needed() {
                 sleep(PAUSE).await;

@@ -7,6 +7,7 @@ use tollgate_metadata::change::{ChangeError, ChangeFailure};
 use tollgate_metadata::condition::Unchanged;
 use tollgate_metadata::join_tokens::JoinTokenUse;
 use tollgate_metadata::removal::{self, RemovalRisk};
+use tollgate_metadata::sharing::Sharing;
 use tollgate_metadata::state::{Applied, Change, Duty};
 use tollgate_peers::peers::wire::{Feature, Pong, Request};
 use tollgate_peers::timeouts::MAX_ROUND_TRIP;
@@ -98,6 +99,28 @@ impl Node {
             self.changes.change(Change::CancelRemoval(node)).await?;
         }
         Ok(())
+    }
+
+    /// Ends the possibility of a rollback, and lets shards share groups. Returns `false` if that was already done.
+    ///
+    /// # Errors
+    /// Fails unless every node is up and supports shared groups, or if the metadata group cannot commit.
+    pub async fn finalize_upgrade(&self) -> Result<bool, ChangeError> {
+        if self.is_finalized() {
+            return Ok(false);
+        }
+
+        // A node that is down may be in the middle of a rollback.
+        let are_all_up = self.cluster_status().nodes.iter().all(|node| node.alive);
+        if !are_all_up || !self.await_support(Feature::SharedGroups).await {
+            return Err(ChangeError::Unavailable(ChangeFailure::OlderSharingPeer));
+        }
+        Ok(self.changes.change(Change::ShareGroups).await? == Applied::Created)
+    }
+
+    /// Returns whether shards share groups, as they do in a new cluster and after [`Node::finalize_upgrade`].
+    pub fn is_finalized(&self) -> bool {
+        self.meta.state().read(|state| state.sharing() != Sharing::Off)
     }
 
     /// Starts or stops draining a node. A draining node transfers its leaderships.

@@ -131,7 +131,7 @@ impl Node {
     /// Returns whether every hosted group exists. Locations reassign groups, and a founder that restarts does not open a
     /// reassigned group unless it has data.
     fn are_groups_founded(&self) -> bool {
-        let has_data = |shard: ShardId| self.environment.storage.log_bounds(group_of(shard)).is_some();
-        self.open.load().keys().all(|shard| has_data(*shard) || self.routes().leader(*shard).is_some())
+        let has_data = |group| self.environment.storage.log_bounds(group_of(group)).is_some();
+        self.open.load().keys().all(|group| has_data(*group) || self.routes().group_leader(*group).is_some())
     }
 }

@@ -84,7 +84,8 @@ async fn nodes_that_fail_while_shards_move_stop_no_move_for_ever() {
     cluster.stop(4).await;
     cluster.start_nodes(&[4]).await;
     cluster.nodes[&1].remove_node(2).await.expect("it may leave");
-    cluster.until("node 2 keeps nothing", |cluster| replicas_hold(cluster, 2, false)).await;
+    let is_empty = |cluster: &Cluster| replicas_hold(cluster, 2, false) && cluster.nodes[&1].survival().is_balanced;
+    cluster.until("node 2 keeps nothing", is_empty).await;
     cluster.kill(2).await;
     cluster.kill(3).await;
     cluster.until_led().await;

@@ -44,7 +44,9 @@ async fn a_shard_that_moves_away_is_closed_and_can_return() {
     cluster.join(4).await;
     cluster.run(10_000).await;
     check_placement(&cluster).await;
-    assert_eq!(logs.take("shard moved"), hosted(&cluster.nodes[&4]).len());
+
+    // Each replica on the new node replaces one elsewhere. The metadata group is never closed.
+    assert_eq!(logs.take("group moved"), cluster.nodes[&4].applied_indexes().len() - 1);
 
     let leaving = cluster.nodes.remove(&4).expect("it runs");
     assert_eq!(leaving.remove_node(4).await, Ok(()));

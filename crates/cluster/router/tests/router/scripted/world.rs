@@ -155,7 +155,7 @@ impl World {
         let routes = &self.shards().routes;
         let term = routes.led(2).map_or(1, |(led, _)| led.term + 1);
         let leads =
-            [2, 3].map(|shard| LeadershipInfo { shard, term, members: vec![], settled: true, recovering: false });
+            [2, 3].map(|group| LeadershipInfo { group, term, members: vec![], settled: true, recovering: false });
         routes.heard(node, Status { leads: leads.into(), ..Status::default() });
     }
 
@@ -236,14 +236,15 @@ async fn router_args(peers: Arc<Peers>, storage: &StickyStorage) -> RouterArgs {
     let locality = Arc::new(Locality::new(Some("east".to_owned())));
     let view = Arc::new(ArcSwap::from_pointee(View::of(&ClusterState::default())));
     let fallback = LeaderOptions { horizon_lead_ns: 2_000 * MS, commit_ns: MS, budget: Budget::new(4) };
+    let routes = Arc::new(tollgate_peers::peers::routes::Routes::new(SHARDS));
     RouterArgs {
         me: 1,
         incarnation: INCARNATION,
         limits: Arc::new(ArcSwap::from_pointee(locality.bind(Limits::default()))),
         inboxes: (0..SHARDS).map(|_| Arc::default()).collect(),
         slots: (0..SHARDS).map(|_| Arc::default()).collect(),
-        routes: Arc::new(tollgate_peers::peers::routes::Routes::new(SHARDS)),
-        quorums: Arc::new(QuorumWatch::new(SHARDS, QUORUM_TIMEOUT, view)),
+        routes: Arc::clone(&routes),
+        quorums: Arc::new(QuorumWatch::new(SHARDS, QUORUM_TIMEOUT, view, Arc::clone(&routes))),
         open: Arc::default(),
         peers,
         outboxes: Arc::new(tollgate_peers::peers::outbox::Outboxes::new(INCARNATION)),

@@ -6,6 +6,7 @@ const TITLES = new Map([
   ["answers_invalidated", "Response cache cleared"],
   ["mode_chosen", "Mode overridden"],
   ["node_undrained", "Node resumed"],
+  ["upgrade_finalized", "Upgrade finalized"],
   ["sizes_adapt", "Batch sizes unfrozen"],
   ["sizes_frozen", "Batch sizes frozen"],
 ]);

@@ -1,0 +1,64 @@
+//! The snapshot of a shared log: its position, followed by each shard.
+//!
+//! Shards are copied one at a time while the log advances, so no entry waits for more than one copy. Each shard records
+//! how far it is, and skips the entries that it already has when the log is replayed from the snapshot's position.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use tollgate_storage::Progress;
+
+use super::entry::SHARED;
+use super::residence::{Residence, Resident};
+use crate::codec::{DecodeError, decode_next, encode_into, encode_with};
+use crate::machine::ShardMachine;
+use crate::machine_cell::Copied;
+use crate::position::Position;
+
+/// A copy of one shard.
+#[derive(Deserialize, Serialize)]
+pub(super) struct SavedShard<M> {
+    pub(super) shard: u32,
+    /// The index of the first entry that the copy lacks.
+    pub(super) until: u64,
+    pub(super) residence: Residence,
+    pub(super) pieces: Vec<Bytes>,
+    pub(super) machine: M,
+}
+
+impl<M: ShardMachine> SavedShard<M> {
+    pub(super) fn of(shard: u32, resident: &Resident<M>, position: &Position) -> Self {
+        let Copied::Current(machine) = resident.cell.copy() else {
+            unreachable!("the first entry of a shared log converts the state")
+        };
+        let until = position.next_index().max(resident.restored_until);
+        Self { shard, until, residence: resident.residence, pieces: resident.pieces.clone(), machine }
+    }
+}
+
+/// Encodes a snapshot of about `size_hint` bytes. Only one of the `shards` is in memory at a time.
+pub(super) fn encode<M: ShardMachine>(
+    position: &Position,
+    shards: impl Iterator<Item = SavedShard<M>>,
+    size_hint: usize,
+    progress: Progress<'_>,
+) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(size_hint);
+    bytes.push(SHARED);
+    shards.fold(encode_into(position, bytes), |bytes, shard| encode_with(&shard, bytes, progress))
+}
+
+/// The content of a snapshot.
+pub(super) type Decoded<M> = (Position, BTreeMap<u32, SavedShard<M>>);
+
+/// Returns `None` if the snapshot is not of a shared log.
+pub(super) fn decode<M: ShardMachine>(snapshot: &[u8]) -> Result<Option<Decoded<M>>, DecodeError> {
+    let Some(mut rest) = snapshot.strip_prefix(&[SHARED]) else { return Ok(None) };
+    let (position, mut shards) = (decode_next(&mut rest)?, BTreeMap::new());
+    while !rest.is_empty() {
+        let saved: SavedShard<M> = decode_next(&mut rest)?;
+        shards.insert(saved.shard, saved);
+    }
+    Ok(Some((position, shards)))
+}

@@ -1,0 +1,216 @@
+//! Moves and snapshots of shards, applied directly to the states of their groups.
+
+use serde::{Deserialize, Serialize};
+
+use super::*;
+use crate::machine::Machine;
+use crate::types::leadership;
+
+/// Concatenates its commands. It may move unless it ends in `!`.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+struct Text(String);
+
+impl Machine for Text {
+    type Command = String;
+    type Applied = ();
+    type Reading = ();
+
+    fn apply(&mut self, command: &String) {
+        self.0.push_str(command);
+    }
+
+    fn encoded_bytes(&self) -> usize {
+        self.0.len()
+    }
+}
+
+impl ShardMachine for Text {
+    type Departure = String;
+
+    fn apply_shared(&mut self, command: &String) {
+        self.apply(command);
+    }
+
+    fn may_move(&self) -> bool {
+        !self.0.ends_with('!')
+    }
+
+    fn arrive(&mut self, departure: &String) {
+        self.apply(departure);
+    }
+}
+
+type State = Sharded<Text>;
+
+fn open(first: &FirstShards, snapshot: Option<&[u8]>) -> State {
+    Sharded::open(first, snapshot, Arc::new(Arrivals::new(Arc::new(|| ()))), None).expect("the snapshot decodes")
+}
+
+fn apply_entry(state: &State, entry: Vec<u8>) -> Vec<Outcome<Text>> {
+    let index = state.applied().0.map_or(0, |applied| applied.index + 1);
+    let content = EntryPayload::Normal(Payload(entry.into()));
+    let outcomes = state.apply(LogId::new(leadership(1, 1), index), &content, true).expect("the entry decodes");
+    decode(&outcomes.0).expect("the outcomes decode")
+}
+
+/// Returns `None` for a command that was applied.
+fn apply(state: &State, shard: u32, moves: u32, operation: Operation<Text>) -> Option<Residence> {
+    match apply_entry(state, entry::append(entry::begin(), &Item { shard, moves, operation }))[..] {
+        [Outcome::Resides(residence)] => Some(residence),
+        _ => None,
+    }
+}
+
+fn command(text: &str) -> Operation<Text> {
+    Operation::Command(text.to_owned())
+}
+
+fn text(state: &State, shard: u32) -> Option<String> {
+    Some(state.shard(shard)?.state.read(|text| text.0.clone()))
+}
+
+/// Seals a shard, and returns all its pieces.
+fn seal(source: &State, shard: u32, moves: u32) -> Vec<Piece<String>> {
+    apply(source, shard, moves, Operation::Seal { to: 9 });
+    let export = source.export(shard, moves).expect("the shard is sealed");
+    let next = |last: &Piece<String>| {
+        last.end.is_none().then(|| export.piece(last.offset + last.bytes.len() as u64, ">".to_owned()))
+    };
+    std::iter::successors(Some(export.piece(0, ">".to_owned())), next).collect()
+}
+
+fn import(target: &State, shard: u32, moves: u32, pieces: &[Piece<String>]) -> Option<Residence> {
+    pieces.iter().filter_map(|piece| apply(target, shard, moves, Operation::Import(piece.clone()))).last()
+}
+
+#[test]
+fn a_shard_takes_commands_in_one_group_at_a_time_however_often_a_step_is_repeated() {
+    let (first, second) = (open(&FirstShards::Own(3), None), open(&FirstShards::Own(4), None));
+    apply_entry(&first, encode(&"a"));
+    let outward = seal(&first, 3, 0);
+
+    // Neither a bare command nor an item changes a sealed shard, and the target does not have it yet.
+    apply_entry(&first, encode(&"x"));
+    assert!(apply(&first, 3, 0, command("x")).is_some() && apply(&second, 3, 1, command("x")).is_some());
+    import(&second, 3, 1, &outward);
+    assert_eq!(apply(&second, 3, 1, command("b")), None);
+    import(&second, 3, 1, &outward);
+    assert_eq!([text(&first, 3), text(&second, 3)], [Some("a".to_owned()), Some("a>b".to_owned())]);
+
+    // The shard returns before its first copy was dropped. Every late step of the first move then arrives.
+    let back = seal(&second, 3, 1);
+    import(&first, 3, 2, &back);
+    apply(&second, 3, 1, Operation::Drop);
+    for operation in [Operation::Drop, Operation::Seal { to: 9 }, command("x")] {
+        apply(&first, 3, 0, operation);
+    }
+    assert!(import(&second, 3, 1, &outward).is_some_and(|residence| residence.has_opened(1)));
+    assert_eq!(apply(&first, 3, 2, command("c")), None);
+    assert_eq!([text(&first, 3), text(&second, 3)], [Some("a>b>c".to_owned()), None]);
+}
+
+#[test]
+fn a_shard_that_could_lose_something_is_not_sealed_and_an_open_one_is_not_dropped() {
+    let state = open(&FirstShards::Shared(vec![1]), None);
+    apply(&state, 1, 0, command("!"));
+    for operation in [Operation::Seal { to: 9 }, Operation::Drop] {
+        assert_eq!(apply(&state, 1, 0, operation), Some(Residence::FIRST));
+    }
+    assert!(state.export(1, 0).is_none());
+}
+
+#[test]
+fn a_copy_continues_after_lost_and_repeated_pieces_and_a_restart_and_rejects_foreign_pieces() {
+    let (source, first) = (open(&FirstShards::Shared(vec![1, 2]), None), FirstShards::Shared(Vec::new()));
+    let large = "a".repeat(600_000);
+    apply(&source, 1, 0, command(&large));
+    apply(&source, 2, 0, command(&"b".repeat(600_000)));
+    let ([a, b, c], foreign) = (seal(&source, 1, 0).try_into().expect("three pieces"), seal(&source, 2, 0));
+    let arriving = |received| Some(Residence { moves: 1, stage: Stage::Arriving { received } });
+
+    let target = open(&first, None);
+    assert_eq!(import(&target, 1, 1, &[a.clone(), foreign[1].clone(), c.clone()]), arriving(0));
+    assert_eq!(import(&target, 1, 1, &[a.clone(), a, c.clone()]), arriving(b.offset));
+    assert!(!target.is_empty() && target.shards().is_empty());
+
+    let restarted = open(&first, Some(&target.snapshot(&mut |_| ()).1));
+    import(&restarted, 1, 1, &[b, c]);
+    assert_eq!(text(&restarted, 1), Some(large + ">"));
+}
+
+#[test]
+fn entries_that_are_applied_during_a_snapshot_take_effect_once() {
+    let first = FirstShards::Shared(vec![1, 2]);
+    let both = || {
+        let items = [1, 2].map(|shard| Item { shard, moves: 0, operation: command("b") });
+        items.iter().fold(entry::begin(), entry::append)
+    };
+    let state = open(&first, None);
+    apply(&state, 1, 0, command(&"a".repeat(10_000)));
+
+    // The first shard reports progress while it is encoded, before the second is copied.
+    let (meta, snapshot) = state.snapshot(&mut |_| drop(apply_entry(&state, both())));
+    assert_eq!((meta.last_log_id.map(|id| id.index), text(&state, 2).as_deref()), (Some(0), Some("b")));
+
+    let installed = Arc::new(open(&first, None));
+    Arc::clone(&installed).decode(&snapshot).expect("the snapshot decodes")();
+    let restored = open(&first, Some(&snapshot));
+    let saved_again = open(&first, Some(&restored.snapshot(&mut |_| ()).1));
+    for replica in [&*installed, &restored, &saved_again] {
+        assert_eq!(replica.fingerprint(|_| true), None);
+        apply_entry(replica, both());
+        assert_eq!(replica.fingerprint(|_| true), state.fingerprint(|_| true));
+    }
+}
+
+#[test]
+fn a_group_keeps_the_old_snapshot_until_a_shard_moves() {
+    let state = open(&FirstShards::Own(3), None);
+    apply_entry(&state, encode(&"a"));
+    let old = state.snapshot(&mut |_| ()).1;
+    assert_eq!(old, encode(&("a", state.applied())));
+    assert_eq!(text(&open(&FirstShards::Own(3), Some(&old)), 3).as_deref(), Some("a"));
+
+    seal(&state, 3, 0);
+    apply(&state, 3, 0, Operation::Drop);
+    let restored = open(&FirstShards::Own(3), Some(&state.snapshot(&mut |_| ()).1));
+    assert!(restored.is_shared() && restored.is_empty());
+}
+
+#[test]
+fn the_encoding_of_entries_is_stable() {
+    let piece = Piece { offset: 2, bytes: Bytes::from_static(b"p"), end: Some((3, "d".to_owned())) };
+    let operations = [command("c"), Operation::Seal { to: 1 }, Operation::Import(piece), Operation::Drop];
+    let items = operations.map(|operation| Item { shard: 5, moves: 6, operation });
+    let expected = [
+        "ff",
+        "0b 05000000 06000000 00000000 010000000000000063",
+        "0b 05000000 06000000 01000000 01000000",
+        "0b 05000000 06000000 02000000 0200000000000000 010000000000000070 01 03000000000000000000000000000000 010000000000000064",
+        "0b 05000000 06000000 03000000",
+    ];
+    assert_eq!(hex(&items.iter().fold(entry::begin(), entry::append)), expected.concat().replace(' ', ""));
+}
+
+#[test]
+fn the_encoding_of_snapshots_is_stable() {
+    let state = open(&FirstShards::Shared(vec![1, 2, 3]), None);
+    apply(&state, 1, 0, command("a"));
+    seal(&state, 2, 0);
+    seal(&state, 3, 0);
+    apply(&state, 3, 0, Operation::Drop);
+    import(&state, 4, 1, &[Piece { offset: 0, bytes: Bytes::from_static(b"p"), end: None }]);
+    let expected = [
+        "ff",
+        "0b 01 0100000000000000 0100000000000000 0400000000000000 00 0000000000000000 0000000000000000",
+        "0b 01000000 0500000000000000 00000000 02000000 0000000000000000 010000000000000061",
+        "0b 02000000 0500000000000000 00000000 03000000 09000000 0000000000000000 0000000000000000",
+        "0b 03000000 0500000000000000 00000000 00000000 0000000000000000 0000000000000000",
+        "0b 04000000 0500000000000000 01000000 01000000 0100000000000000 0100000000000000 010000000000000070 0000000000000000",
+    ];
+    assert_eq!(hex(&state.snapshot(&mut |_| ()).1), expected.concat().replace(' ', ""));
+}
+
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
