@@ -61,6 +61,11 @@ impl QuorumWatch {
         route.group.into_iter().chain(next).any(|group| self.is_group_absent(group))
     }
 
+    /// Returns whether a quorum has acknowledged the group's leader within half the timeout.
+    pub fn is_group_present(&self, group: GroupNumber) -> bool {
+        Duration::from_millis(self.age_ms(group_of(group).0)) < self.timeout / 2
+    }
+
     fn is_group_absent(&self, group: GroupNumber) -> bool {
         self.is_absent(group_of(group).0, || self.view.load().placement.replicas(group).to_vec())
     }

@@ -132,6 +132,7 @@ impl Components {
             settings: self.settings.clone(),
             lease: Arc::clone(&self.lease),
             routes: Arc::clone(&self.routes),
+            quorums: Arc::clone(&self.quorums),
             view: Arc::clone(&self.publisher.view),
             jobs: Arc::clone(&self.jobs),
         }

@@ -211,7 +211,7 @@ impl Node {
         // The supervisor starts the shard actors, and the metadata actor notifies it of changes.
         open.store(Arc::new(hosted));
         let (left_sender, left) = watch::channel(false);
-        let args = SupervisorArgs { leaderships, quorums, alerts: alert_args, left: left_sender };
+        let args = SupervisorArgs { leaderships, alerts: alert_args, left: left_sender };
         let (supervisor, supervisor_end) = SupervisorActor::spawn(args).await?;
         let (meta_actor, meta_end) = MetaActor::spawn(parts.meta(&meta, &hosting, &supervisor)).await?;
         dispatcher.open_actors(meta_actor.clone(), supervisor.clone());

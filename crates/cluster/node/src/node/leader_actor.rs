@@ -12,6 +12,7 @@ use tollgate_metadata::view::View;
 use tollgate_peers::groups::{JobGroup, OpenGroups, ShardProposer, ShardState};
 use tollgate_peers::lease::Lease;
 use tollgate_peers::peers::routes::Routes;
+use tollgate_peers::quorum_watch::QuorumWatch;
 use tollgate_peers::shard::inbox::Inbox;
 use tollgate_raft::{HostedShard, LeaderId};
 
@@ -32,6 +33,7 @@ pub(crate) struct LeadershipArgs {
     pub(crate) settings: BucketSettings,
     pub(crate) lease: Arc<Lease>,
     pub(crate) routes: Arc<Routes>,
+    pub(crate) quorums: Arc<QuorumWatch>,
     pub(crate) view: Arc<ArcSwap<View>>,
     /// The job groups that this node leads.
     pub(crate) jobs: Arc<JobLeaders>,

@@ -148,10 +148,14 @@ impl Replicas {
     /// leader's status instead of its heartbeats.
     pub(crate) fn update_dormancy(&self, view: &View, routes: &Routes) {
         let GroupHost { me, peers, .. } = &self.hosting;
+
+        // A sealed shard must arrive in its target, even if the placement has changed since.
+        let may_receive = (0..view.shards).any(|shard| routes.route(shard).is_moving);
         for (number, group) in self.open.load().iter().filter_map(|(number, group)| Some((*number, group.shard()?))) {
             let may_sleep = |(led, leader): (LeadershipInfo, NodeId)| {
                 if leader == *me {
-                    led.settled && view.placement.has_replicas(number, &led.members) && !view.has_shards(number)
+                    let is_placed = led.settled && view.placement.has_replicas(number, &led.members);
+                    is_placed && !may_receive && !view.has_shards(number)
                 } else {
                     group.leader() == Some(leader) && peers.is_alive(leader) && !routes.is_draining(leader)
                 }

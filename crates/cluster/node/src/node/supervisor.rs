@@ -17,7 +17,6 @@ use tollgate_metadata::state::Duty;
 use tollgate_metadata::view::View;
 use tollgate_peers::groups::{KeptGroup, group_of};
 use tollgate_peers::peers::wire::{Fill, Notice, QuorumAge, Status};
-use tollgate_peers::quorum_watch::QuorumWatch;
 use tollgate_raft::NodeId;
 use tollgate_transport::{HelloRefusal, Instance, PeerAddress};
 
@@ -47,7 +46,6 @@ const FAREWELL: Duration = Duration::from_secs(5);
 
 pub(crate) struct SupervisorArgs {
     pub(crate) leaderships: LeadershipArgs,
-    pub(crate) quorums: Arc<QuorumWatch>,
     /// Dependencies of the alert actor.
     pub(crate) alerts: AlertArgs,
     /// Set when this node is removed from the cluster.
@@ -56,7 +54,6 @@ pub(crate) struct SupervisorArgs {
 
 pub(crate) struct SupervisorState {
     args: LeadershipArgs,
-    quorums: Arc<QuorumWatch>,
     alert_args: AlertArgs,
     left: watch::Sender<bool>,
     myself: ActorRef<SupervisorMsg>,
@@ -98,12 +95,11 @@ impl Actor for SupervisorActor {
         myself: ActorRef<SupervisorMsg>,
         args: SupervisorArgs,
     ) -> Result<SupervisorState, ActorProcessingErr> {
-        let SupervisorArgs { leaderships: args, quorums, alerts: alert_args, left } = args;
+        let SupervisorArgs { leaderships: args, alerts: alert_args, left } = args;
         let replicas = Replicas::new(args.hosting.clone(), args.layout.clone(), Arc::clone(&args.open), myself.clone());
         let leaderships = Leaderships::new(args.clone(), myself.clone());
         Ok(SupervisorState {
             args,
-            quorums,
             alert_args,
             left,
             myself,
@@ -341,7 +337,7 @@ impl SupervisorState {
         let Announcement { leads, claims, invalidations } = announced;
         let draining = self.is_draining || self.leaderships.is_stopping() || self.takes_no_writes();
         let status = Status { leads, draining, reachable: self.reachable.clone() };
-        self.quorums.talked(self.me(), !draining);
+        self.args.quorums.talked(self.me(), !draining);
         self.args.routes.heard_claims(self.me(), status.clone(), claims.clone());
 
         let quorums = self.led_quorums();
@@ -361,7 +357,7 @@ impl SupervisorState {
         let shards = open.iter().filter(|(_, group)| group.leadership().is_some());
         let shards = shards.map(|(shard, _)| group_of(*shard).0);
         let meta = self.alert_args.group.leadership().map(|_| 0);
-        self.quorums.ages(shards.chain(meta))
+        self.args.quorums.ages(shards.chain(meta))
     }
 
     /// Returns whether the disk is full or has failed, so that other nodes should lead. An idle group would not detect

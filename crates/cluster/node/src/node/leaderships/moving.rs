@@ -49,9 +49,10 @@ impl Leaderships {
         }
     }
 
-    /// Returns whether a group has a live leader and exactly its planned replicas.
+    /// Returns whether a group has a live leader, a quorum and exactly its planned replicas.
     fn is_ready(&self, group: GroupNumber, view: &View) -> bool {
-        self.args.routes.led(group).is_some_and(|(led, leader)| {
+        let has_quorum = self.args.quorums.is_group_present(group);
+        self.args.routes.led(group).filter(|_| has_quorum).is_some_and(|(led, leader)| {
             let is_alive = leader == self.args.hosting.me || self.args.hosting.peers.is_alive(leader);
             view.placement.has_replicas(group, &led.members) && is_alive && !self.args.routes.is_draining(leader)
         })
