@@ -316,7 +316,8 @@ impl BucketClient {
             Outcome::Denied(status) => Some((matched.cost, *status)),
             Outcome::Admitted(status, _) => {
                 // A local replica already knows the remaining units.
-                let is_kept_here = || self.degraded.open.load().contains_key(&self.shards.shard(matched.bucket.key));
+                let group = || self.shards.routes.route(self.shards.shard(matched.bucket.key)).group;
+                let is_kept_here = || group().is_some_and(|group| self.degraded.open.load().contains_key(&group));
                 (status.remaining < status.limit && !is_kept_here()).then_some((0, *status))
             }
             Outcome::Contended(_)

@@ -60,7 +60,8 @@ impl Reporter {
         let view = self.meta.state().read(|state| View::of(state));
 
         // The leader of an empty group sends nothing by which a replica could tell.
-        let is_used = |number: GroupNumber| number >= view.shards || view.has_shards(number);
+        let holds = |number| (0..view.shards).any(|shard| self.routes.route(shard).group == Some(number));
+        let is_used = |number: GroupNumber| number >= view.shards || view.has_shards(number) || holds(number);
         let lagging =
             open.iter().find(|(number, group)| is_used(**number) && !group.has_recovered() && is_member(**number));
         lagging.map_or(Ok(()), |(number, _)| Err(NotReady::CatchingUp(*number)))
