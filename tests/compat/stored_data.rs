@@ -241,14 +241,19 @@ async fn finalize(cluster: &mut Cluster) {
     cluster.start_all().await;
 }
 
-async fn opens_whole(name: &str, fixtures: &[Fixture], prepare: impl AsyncFn(&mut Cluster)) {
+async fn opens_whole(name: &str, fixtures: &[Fixture], is_finalized: bool) {
     let Some(faketime) = libfaketime() else { return };
     let open = async |fixture: Fixture| {
-        let (recording, data) = (Recording::read(fixture, name), fixture.unpack(&format!("{name}.tar.xz")));
+        let (mut recording, data) = (Recording::read(fixture, name), fixture.unpack(&format!("{name}.tar.xz")));
         let provider = recording.start_provider();
         let places = recording.places(&faketime, &data);
         let mut cluster = Cluster::of(&places).await;
-        prepare(&mut cluster).await;
+        if is_finalized {
+            finalize(&mut cluster).await;
+
+            // The audit log has gained an entry.
+            recording.responses.retain(|path, _| !path.starts_with("/v1/audit"));
+        }
 
         for node in cluster.numbers() {
             assert_compatible(&format!("node {node}"), fixture.0, &recording.differences_at(&cluster, node).await);
@@ -271,18 +276,18 @@ async fn opens_whole(name: &str, fixtures: &[Fixture], prepare: impl AsyncFn(&mu
 
 #[tokio::test]
 async fn one_node_that_stopped_cleanly_opens_whole() {
-    opens_whole(ONE_NODE, &Fixture::ALL, async |_| ()).await;
+    opens_whole(ONE_NODE, &Fixture::ALL, false).await;
 }
 
 #[tokio::test]
 async fn three_nodes_that_were_killed_open_whole() {
-    opens_whole(THREE_NODES, &Fixture::ALL, async |_| ()).await;
+    opens_whole(THREE_NODES, &Fixture::ALL, false).await;
 }
 
 #[tokio::test]
 async fn a_finalized_upgrade_keeps_everything() {
     for name in [ONE_NODE, THREE_NODES] {
-        opens_whole(name, &[Fixture::EXTENDED], finalize).await;
+        opens_whole(name, &[Fixture::EXTENDED], true).await;
     }
 }
 

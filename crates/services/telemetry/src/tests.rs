@@ -268,6 +268,7 @@ fn record_cluster(telemetry: &Telemetry) {
     for event in [
         Event::Committed { shard: 0, took_ns: 1 },
         Event::Stored { group: 0, took_ns: 1 },
+        Event::ShardMoved { shard: 0 },
         Event::Forwarded { shard: 0 },
         Event::DenialRecalled { shard: 0 },
         Event::TookOver { shard: 0, leadership: 1 },

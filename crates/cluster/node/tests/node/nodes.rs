@@ -22,6 +22,7 @@ mod older_peers;
 mod peer_calls;
 mod restarts;
 mod settlements;
+mod sharing;
 mod starting;
 mod status;
 mod wires;

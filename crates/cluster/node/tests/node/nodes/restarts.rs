@@ -18,12 +18,17 @@ async fn a_restarted_node_is_ready_only_with_what_was_committed_in_its_absence()
     for user in 0..2_000 {
         assert!(cluster.acquire(1, &format!("user{user}"), 2).await.allowed);
     }
-    let committed = cluster.nodes[&1].applied_indexes();
+
+    // Appends that were sent earlier time out. An empty group has only its first entries, and is not awaited.
+    cluster.run(3_000).await;
+    let mut committed = cluster.nodes[&1].applied_indexes();
+    committed.retain(|group, index| *group > 0 && *index > 100);
+    assert_eq!(committed.len(), 3);
 
     cluster.set_delay(3, Duration::from_millis(80));
     cluster.start_nodes(&[3]).await;
     let applied = cluster.nodes[&3].applied_indexes();
-    assert!(committed.iter().skip(1).all(|(group, index)| applied[group] >= *index), "{applied:?}, {committed:?}");
+    assert!(committed.iter().all(|(group, index)| applied[group] >= *index), "{applied:?}, {committed:?}");
 }
 
 #[tokio::test(start_paused = true)]

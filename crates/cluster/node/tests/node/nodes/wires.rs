@@ -79,6 +79,7 @@ fn kind_of(frame: &[u8]) -> Option<&'static str> {
             Request::Lease { .. } => "Lease",
             Request::Change(..) => "Change",
             Request::Move(..) => "Move",
+            Request::Import(_) => "Import",
             Request::Jobs(..) => "Jobs",
             Request::CheckInAt(..) => "CheckIn",
             Request::InvalidateDenial(_) => "Invalidate",
@@ -88,7 +89,7 @@ fn kind_of(frame: &[u8]) -> Option<&'static str> {
             _ => return None,
         },
         NOTICE => match decode(&frame[HEADER_BYTES..]).ok()? {
-            Notice::Status { .. } => "Status",
+            Notice::Status { .. } | Notice::SharedStatus { .. } => "Status",
             Notice::InvalidateDenial { .. } => "Refunded",
             Notice::Sample { .. } => "Sample",
             _ => return None,

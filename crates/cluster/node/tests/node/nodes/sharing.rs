@@ -1,0 +1,85 @@
+//! Tests shards that share groups: finalizing an upgrade, and moves that meet other changes.
+
+use tollgate_node::{ChangeError, ChangeFailure, Event};
+
+use super::cluster::{Cluster, slow};
+use crate::harness::{SECOND, limit, token_bucket};
+
+const USERS: usize = 12;
+
+async fn spend(cluster: &Cluster) {
+    for user in 0..USERS {
+        assert!(cluster.acquire(1, &format!("user{user}"), 1).await.allowed);
+    }
+}
+
+/// Waits until nothing moves, and expects that every user has spent one unit.
+async fn check_spent(cluster: &Cluster) {
+    let is_settled = |cluster: &Cluster| cluster.nodes[&1].is_ready() && cluster.nodes[&1].survival().is_balanced;
+    cluster.timed(cluster.until("nothing moves", is_settled)).await;
+    let all = cluster.admitted_at(1, "unused").await;
+    for user in 0..USERS {
+        assert_eq!(cluster.admitted_at(1, &format!("user{user}")).await, all - 1, "user {user}");
+    }
+}
+
+fn has_sealed(cluster: &Cluster) -> bool {
+    cluster.recorder.rare.lock().iter().any(|event| matches!(event, Event::ShardSealed { .. }))
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_upgrade_is_finalized_only_while_every_node_is_up_and_upgraded() {
+    let mut cluster = Cluster::settled(3, vec![slow("a")], |options| options.startup.has_own_groups = true).await;
+    let finalize = async |cluster: &Cluster| cluster.timed(cluster.nodes[&1].finalize_upgrade()).await.0;
+    let rejected = Err(ChangeError::Unavailable(ChangeFailure::OlderSharingPeer));
+    spend(&cluster).await;
+
+    cluster.wires.state().revision = Some(13);
+    cluster.run(2_000).await;
+    assert_eq!(finalize(&cluster).await, rejected);
+    cluster.wires.state().revision = None;
+    cluster.run(2_000).await;
+    cluster.stop(3).await;
+    cluster.run(3_000).await;
+    assert_eq!(finalize(&cluster).await, rejected);
+
+    cluster.start_nodes(&[3]).await;
+    cluster.run(4_000).await;
+    assert!(!has_sealed(&cluster));
+    assert_eq!([finalize(&cluster).await, finalize(&cluster).await], [Ok(true), Ok(false)]);
+    check_spent(&cluster).await;
+    assert!(has_sealed(&cluster));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_sealed_shard_arrives_although_its_target_is_no_longer_wanted() {
+    let mut cluster = Cluster::settled(3, vec![slow("a")], |_| ()).await;
+    spend(&cluster).await;
+    cluster.wires.lose(&["Import"]);
+    cluster.join(4).await;
+    cluster.timed(cluster.until("a shard is sealed", has_sealed)).await;
+    assert_eq!(cluster.nodes[&1].remove_node(4).await, Ok(()));
+    cluster.run(10_000).await;
+    cluster.wires.lose(&[]);
+    check_spent(&cluster).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_hosts_only_an_empty_group_falls_back_on_the_last_response() {
+    let limits = vec![limit("slow", token_bucket(1, 3_600 * SECOND, 50))];
+    let cluster = Cluster::settled(5, limits.clone(), |options| options.shards = 16).await;
+
+    // The node hosts the group with the shard's number, but not the shard.
+    let users = (0..100).map(|number| format!("user{number}"));
+    let mut pairs = users.flat_map(|user| (1..=5).map(move |id| (user.clone(), id)));
+    let (user, id) = pairs
+        .find(|(user, id)| {
+            let (node, shard) = (&cluster.nodes[id], limits[0].key("app", |_| Some(user.as_str())).shard(16));
+            !node.placement_of(shard).contains(id) && node.applied_indexes().contains_key(&(shard + 1))
+        })
+        .expect("such a node exists");
+    assert!(cluster.acquire(id, &user, 49).await.allowed);
+    cluster.cut_off(id);
+    cluster.until_alone(id).await;
+    assert!(!cluster.acquire(id, &user, 1).await.allowed, "a fifth of one unit is left");
+}
