@@ -87,6 +87,6 @@ pub struct ShardAnswer {
     pub leader: Option<u64>,
     /// IDs of the nodes that host a replica, as reported by the leader.
     pub replicas: Vec<u64>,
-    /// The shard's Raft term, which increases with every election.
+    /// The Raft term of the shard's group. It increases with every election, and changes when the shard moves.
     pub term: u64,
 }

@@ -952,6 +952,11 @@ def undrain_node(id: int) -> Call[ClusterAnswer]:
     return Call("DELETE", path("/v1/cluster/nodes/{}/drain", id), ClusterAnswer, idempotent=True)
 
 
+def finalize_upgrade() -> Call[ClusterAnswer]:
+    """Finalizes an upgrade."""
+    return Call("POST", "/v1/cluster/finalize", ClusterAnswer, idempotent=True)
+
+
 def create_join_token() -> Call[JoinTokenAnswer]:
     """Creates a join token."""
     return Call("POST", "/v1/cluster/tokens", JoinTokenAnswer)

@@ -2914,7 +2914,7 @@ class ShardAnswer:
     leader: Optional[int]
     #: IDs of the nodes that host a replica, as reported by the leader.
     replicas: list[int]
-    #: The shard's Raft term, which increases with every election.
+    #: The Raft term of the shard's group. It increases with every election, and changes when the shard moves.
     term: int
 
 
@@ -3137,7 +3137,7 @@ class SurvivalAnswer:
     that are down count as already lost. The three numbers are alternatives and do not add up.
     """
 
-    #: Whether every replica is on its assigned node, so that no move is pending.
+    #: Whether every replica is on its assigned node and every shard in its group, so that no move is pending.
     is_balanced: bool
     #: Number of nodes that can fail at once, whichever they are.
     nodes: int
