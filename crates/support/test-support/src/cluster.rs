@@ -301,7 +301,7 @@ impl Cluster {
         until("all nodes are ready", READY, all_are_ready).await
     }
 
-    /// Waits until no shard, replica or leadership is about to move, according to every started node.
+    /// Waits until no shard or replica is about to move, according to every started node.
     pub async fn balanced(&self) {
         for node in self.started() {
             let is_balanced = async || self.get(node, "/v1/cluster").await.body["survives"]["is_balanced"] == true;
