@@ -44,13 +44,12 @@ pub async fn shards<M: ShardMachine>(
     let snapshot = storage.load_snapshot(group).await.map_err(io::Error::other)?;
     let snapshot = snapshot.as_ref().map(|snapshot| &*snapshot.data);
     let state = Sharded::open(first, snapshot, Arc::new(Arrivals::new(clock)), None)?;
-    let mut next = state.applied().0.map_or(0, |applied| applied.index + 1);
-    for entry in entries(storage, group, next).await? {
-        if entry.log_id.index != next {
+    let from = state.applied().0.map_or(0, |applied| applied.index + 1);
+    for (index, entry) in (from..).zip(entries(storage, group, from).await?) {
+        if entry.log_id.index != index {
             return Err(io::Error::other("the log does not continue the snapshot"));
         }
         state.apply(entry.log_id, &entry.payload, false)?;
-        next += 1;
     }
     Ok(state)
 }
