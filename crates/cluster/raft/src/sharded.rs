@@ -3,7 +3,7 @@
 //! An entry carries one [`Item`] for each shard that has something to commit, so the shards share the cost of a commit.
 //!
 //! A group that older releases can read holds exactly one shard. Its entries are bare commands, and its snapshots are
-//! those of a single machine. The first entry with items makes the log *shared* for good.
+//! those of a single machine. The first entry with items permanently converts the log to the *shared* format.
 
 mod entry;
 mod export;

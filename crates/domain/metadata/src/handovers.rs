@@ -99,7 +99,7 @@ mod tests {
         assert_eq!(all.len(), 12);
         assert!(all.iter().all(|(group, to)| preferred(&others)[*group as usize] == Some(*to)), "{all:?}");
         let to_3 = handovers(&placement, 1, &others, &led(&[3]));
-        assert_eq!(to_3, (0..12).map(|group| (group, 3)).collect::<Vec<_>>(), "whoever there is");
+        assert_eq!(to_3, (0..12).map(|group| (group, 3)).collect::<Vec<_>>(), "uses any available successor");
         assert!(handovers(&placement, 1, &set(&[]), &led(&[2, 3])).is_empty(), "nobody may lead");
     }
 }

@@ -115,7 +115,7 @@ pub enum Change {
     Locate { node: NodeId, instance: u128, location: Location },
     /// Makes a leaving node serve again. This is encoding extension 8.
     CancelRemoval(NodeId),
-    /// Lets shards share groups, for good. This is part of encoding extension 9.
+    /// Enables shared groups, and cannot be undone. This is part of encoding extension 9.
     ShareGroups,
 }
 

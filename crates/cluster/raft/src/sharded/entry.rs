@@ -29,7 +29,7 @@ pub struct Item<M: ShardMachine> {
 pub enum Operation<M: ShardMachine> {
     /// Changes the shard's machine.
     Command(M::Command),
-    /// In the source group: freezes the machine for good, and commits to its next group.
+    /// In the source group: makes the machine permanently read-only, and records the target group.
     Seal {
         /// The target group.
         to: u32,

@@ -30,7 +30,7 @@ impl Leaderships {
         sealed.into_iter().for_each(|(number, shard, moves)| self.run_move(number, shard, moves, None));
     }
 
-    /// Starts to move one misplaced shard, unless another is under way. Its requests wait until it has arrived.
+    /// Starts moving one misplaced shard if no move is in progress. The shard's requests wait until the move completes.
     pub(super) fn start_move(&mut self) {
         let view = self.args.view.load_full();
         let is_busy = self.groups.values().flat_map(|led| led.moves.values()).any(|running| !running.has_ended());
