@@ -134,7 +134,7 @@ async fn finish_in_order(round: Vec<&mut Attempt<'_>>, may_retry: bool) -> usize
             undecided.extend(attempt.keys());
         }
         if is_blocked {
-            undoing.push(attempt.undo(|_| true));
+            undoing.push(attempt.postpone());
         } else {
             finishing.push(attempt.finish(may_retry));
         }

@@ -152,8 +152,17 @@ impl<'a> Attempt<'a> {
         self.end = Some(Ok(()));
     }
 
+    /// Undoes the attempt, so that it can be repeated after an earlier request of its list.
+    pub(crate) async fn postpone(&mut self) {
+        // A denial may rest on the units of other postponed requests. The leader's invalidation could arrive too late.
+        for denied in self.results().filter(|result| matches!(result.answer.outcome, Outcome::Denied(_))) {
+            self.services.buckets.denials.end_denial(denied.matched.bucket);
+        }
+        self.undo(|_| true).await;
+    }
+
     /// Refunds the selected limits, and discards their results.
-    pub(crate) async fn undo(&mut self, is_undone: impl Fn(&Matched) -> bool) {
+    async fn undo(&mut self, is_undone: impl Fn(&Matched) -> bool) {
         let undone = self.parts.iter_mut().filter(|part| is_undone(&part.matched));
         let results: Vec<_> = undone.filter_map(|part| part.result.take()?.ok()).collect();
         self.services.refund(results.iter()).await;

@@ -110,6 +110,15 @@ impl DenialCache {
         }
     }
 
+    /// Stops repeating a bucket's denial, but keeps its status for [`DenialCache::known_left`].
+    pub(crate) fn end_denial(&self, bucket: BucketId) {
+        self.epoch.fetch_add(1, Ordering::SeqCst);
+        let (mut places, place) = self.place(bucket.key);
+        if let Some(known) = places.get_mut(place).and_then(Option::as_mut).filter(|known| known.bucket == bucket) {
+            known.cost = 0;
+        }
+    }
+
     /// Invalidates all entries after the limits have changed.
     pub fn clear(&self) {
         self.epoch.fetch_add(1, Ordering::SeqCst);
@@ -221,5 +230,14 @@ mod tests {
         denials.clear();
         remember(before, 7);
         assert!((0..100).all(|bits| denials.recall(BucketId::new(LimitId(1), Key::from_bits(bits)), 1, 0).is_none()));
+    }
+
+    #[test]
+    fn the_fallback_still_knows_a_bucket_whose_denial_has_ended() {
+        let (denials, bucket) = (DenialCache::default(), BucketId::new(LimitId(1), Key::from_bits(7)));
+        let status = BucketStatus { limit: 10, remaining: 2, retry_after_ns: 100, reset_after_ns: 900 };
+        denials.remember(denials.epoch(), bucket, 3, status, RoundTrip { asked_mono_ns: 0, heard_mono_ns: 0 });
+        denials.end_denial(bucket);
+        assert_eq!((denials.recall(bucket, 3, 1), denials.known_left(bucket, 1)), (None, Some(2)));
     }
 }
