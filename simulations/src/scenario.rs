@@ -414,6 +414,12 @@ pub(crate) fn limit(name: &str, endpoints: &[&str], algorithm: Algorithm) -> Lim
     }
 }
 
+/// Moves a limit's buckets out of their users' shards, by adding `labels` to `by` that no request has.
+pub(crate) fn apart(labels: usize, mut limit: Limit) -> Limit {
+    limit.by.extend((0..labels).map(|number| format!("unset{number}")));
+    limit
+}
+
 /// Units that a request takes of a limit, by its cost in requests.
 pub(crate) fn units(limit: &Limit, cost: u64) -> u64 {
     if limit.unit == Unit::default() { cost } else { cost * TOKENS_PER_REQUEST }

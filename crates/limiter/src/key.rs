@@ -15,7 +15,10 @@ use crate::{Algorithm, LimitName, ShardTime};
 pub struct LimitId(pub u64);
 
 impl LimitId {
-    /// The lowest id of an inline limit. Configured limits are numbered from 0.
+    /// The lowest id of a [colocated](LimitId::is_colocated) limit. Other configured limits are numbered from 0.
+    pub(crate) const FIRST_COLOCATED: u64 = 1 << 31;
+
+    /// The lowest id of an inline limit.
     const FIRST_INLINE: u64 = 1 << 63;
 
     /// Returns the id of an inline limit: 63 bits of the BLAKE3 hash of its algorithm and parameters.
@@ -30,6 +33,11 @@ impl LimitId {
         self.0 >= Self::FIRST_INLINE
     }
 
+    /// Returns whether the limit, if it has `by` labels, keeps each bucket in the shard of [`Key::of_caller`].
+    pub const fn is_colocated(self) -> bool {
+        self.0 >= Self::FIRST_COLOCATED && !self.is_inline()
+    }
+
     /// Returns the shard's `horizon` if it covers this limit. It does not cover inline limits, which need per-bucket
     /// grants.
     pub(crate) const fn covered(self, horizon: ShardTime) -> ShardTime {
@@ -37,7 +45,8 @@ impl LimitId {
     }
 }
 
-/// Identity of a bucket: 128 bits of the BLAKE3 hash over `(prefix, limit, label values)`.
+/// Identity of a bucket: 128 bits of the BLAKE3 hash over `(prefix, limit, label values)`. A
+/// [colocated](LimitId::is_colocated) limit mixes in its id instead of hashing its name.
 ///
 /// Each part is hashed with its length in front, so `a_b` + `c` and `a` + `b_c` differ, and a label that is absent differs
 /// from one that is empty. BLAKE3 is collision-resistant: two buckets share a key by chance with probability `n² / 2¹²⁹`
@@ -70,7 +79,7 @@ impl BucketId {
 /// Number of a shard, from 0.
 pub type ShardId = u32;
 
-/// Maximum number of shards in a cluster. Each is a Raft group with its own replication rounds.
+/// Maximum number of shards in a cluster.
 pub const MAX_SHARDS: u32 = 256;
 
 impl Key {
@@ -89,13 +98,29 @@ impl Key {
         limit: &LimitName,
         values: impl IntoIterator<Item = Option<impl AsRef<str>>>,
     ) -> Self {
+        Self::hash(prefix, Some(limit.as_str()), values)
+    }
+
+    /// The key from which all [colocated](LimitId::is_colocated) limits derive their buckets for these label values. It
+    /// selects their shard.
+    pub fn of_caller(prefix: &str, values: impl IntoIterator<Item = Option<impl AsRef<str>>>) -> Self {
+        Self::hash(prefix, None, values)
+    }
+
+    /// Derives a limit's key from that of a caller. Each limit gets another key in the same shard.
+    pub(crate) fn for_limit(self, limit: LimitId) -> Self {
+        // Multiplying by an odd number is a bijection. Only the second word selects the shard.
+        Self::from_bits(self.bits() ^ u128::from(limit.0.wrapping_mul(0x9e37_79b9_7f4a_7c15)))
+    }
+
+    fn hash(prefix: &str, name: Option<&str>, values: impl IntoIterator<Item = Option<impl AsRef<str>>>) -> Self {
         let mut identity = SmallVec::<[u8; 128]>::new();
         let mut add = |part: Option<&str>| {
             identity.extend_from_slice(&part.map_or(u32::MAX, |text| text.len() as u32).to_le_bytes());
             identity.extend_from_slice(part.unwrap_or("").as_bytes());
         };
         add(Some(prefix));
-        add(Some(limit.as_str()));
+        add(name);
         values.into_iter().for_each(|value| add(value.as_ref().map(AsRef::as_ref)));
 
         let hash = blake3::hash(&identity);
@@ -234,6 +259,14 @@ mod tests {
     #[test]
     fn a_key_is_the_same_in_every_version_and_on_every_machine() {
         assert_eq!(format!("{:?}", key("app", "pro", &[Some("42")])), "Key(4f3b5a183c0d8af397c2938e9954e655)");
+    }
+
+    #[test]
+    fn a_colocated_key_is_the_hash_without_a_name_mixed_with_the_id() {
+        let hash = blake3::hash(b"\x01\0\0\0a\xff\xff\xff\xff\x02\0\0\x0042");
+        let caller = Key::of_caller("a", [Some("42")]);
+        assert_eq!(caller.bits().to_le_bytes(), hash.as_bytes()[..16]);
+        assert_eq!(caller.for_limit(LimitId(1 << 31)).bits() ^ caller.bits(), 0xbfa5_3e0a_8000_0000);
     }
 
     #[test]

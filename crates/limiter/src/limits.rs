@@ -63,13 +63,14 @@ struct Listed {
 impl Listed {
     #[inline]
     fn key<'a>(&self, prefix: &str, label: impl Fn(&str) -> Option<&'a str> + Copy) -> Key {
-        if self.limit.by.is_empty() {
-            let (known, key) = self.only_key.get_or_init(|| (prefix.to_owned(), self.limit.key(prefix, |_| None)));
+        let Self { id, limit, only_key } = self;
+        if limit.by.is_empty() {
+            let (known, key) = only_key.get_or_init(|| (prefix.to_owned(), limit.key_with_id(*id, prefix, |_| None)));
             if known == prefix {
                 return *key;
             }
         }
-        self.limit.key(prefix, label)
+        limit.key_with_id(*id, prefix, label)
     }
 }
 
@@ -124,7 +125,7 @@ impl Limits {
         Self { region: Some(region), ..self }
     }
 
-    /// Converts the result of [`Limit::key`] to the key that requests match.
+    /// Converts the result of [`Limit::key_with_id`] to the key that requests match.
     #[inline]
     pub fn placed(&self, limit: &Limit, key: Key) -> Key {
         if limit.is_regional() { self.regional_key(key) } else { key }
@@ -178,6 +179,12 @@ impl Limits {
         debug_assert!(id.0 < self.next_id, "{id:?} was never assigned");
         let (id, limit) = (*id, Arc::clone(present));
         self.note_change(id, Some(limit));
+    }
+
+    /// Makes the limits that are created from now on [colocated](LimitId::is_colocated). Existing limits keep their keys,
+    /// even if they are replaced.
+    pub fn colocate_new_limits(&mut self) {
+        self.next_id = self.next_id.max(LimitId::FIRST_COLOCATED);
     }
 
     /// Removes a limit. Returns `false` if it does not exist.
@@ -292,12 +299,26 @@ impl Limit {
             && self.selectors.iter().all(|selector| label(&selector.label).is_some_and(|value| selector.takes(value)))
     }
 
-    /// Returns the bucket key for a request's prefix and labels. A regional limit's key must then be
-    /// [placed](Limits::placed).
+    /// Returns the bucket key for a request's prefix and labels, if the limit has this `id`. A regional limit's key must
+    /// then be [placed](Limits::placed).
+    pub fn key_with_id<'a>(&self, id: LimitId, prefix: &str, label: impl Fn(&str) -> Option<&'a str>) -> Key {
+        // Limits without `by` have no caller. Together in one shard, they would all load one leader.
+        if id.is_colocated() && !self.by.is_empty() {
+            Key::of_caller(self.key_prefix(prefix), self.groupings().map(|by| by.value(&label))).for_limit(id)
+        } else {
+            self.key(prefix, label)
+        }
+    }
+
+    /// Returns the key that hashes the limit's name too. A cluster's buckets have [`Limit::key_with_id`], which differs
+    /// for a [colocated](LimitId::is_colocated) limit.
     pub fn key<'a>(&self, prefix: &str, label: impl Fn(&str) -> Option<&'a str>) -> Key {
+        Key::of_bucket(self.key_prefix(prefix), &self.name, self.groupings().map(|by| by.value(&label)))
+    }
+
+    fn key_prefix<'a>(&self, prefix: &'a str) -> &'a str {
         // No request has an empty prefix.
-        let prefix = if self.spans_prefixes { "" } else { prefix };
-        Key::of_bucket(prefix, &self.name, self.groupings().map(|by| by.value(&label)))
+        if self.spans_prefixes { "" } else { prefix }
     }
 
     /// The entries of `by`.
@@ -472,5 +493,40 @@ mod tests {
             assert_eq!(limits.compiled.index.get().is_some(), limits.len() > MAX_UNINDEXED);
         }
         assert!(matches > 10_000, "{matches}");
+    }
+
+    #[test]
+    fn new_limits_share_the_shard_of_their_caller_and_older_ones_keep_their_keys() {
+        let mut limits = Limits::default();
+        limits.put(limit("old", &[], &["user"]));
+        limits.colocate_new_limits();
+        for name in ["day", "hour", "old"] {
+            limits.put(Limit { shadow: true, ..limit(name, &[], &["user"]) });
+            limits.colocate_new_limits();
+        }
+
+        let mut shards = BTreeMap::new();
+        for user in (0..1_600).map(|number| number.to_string()) {
+            let label = |_: &str| Some(user.as_str());
+            let keys: Vec<_> = limits.matching("app", Costs::of_requests(1), label).map(|one| one.bucket.key).collect();
+            let [day, hour, old] = keys[..] else { panic!("three limits match: {keys:?}") };
+            assert_eq!(old, limit("old", &[], &["user"]).key("app", label));
+            assert!(day != hour && [3, 16, 256].iter().all(|shards| day.shard(*shards) == hour.shard(*shards)));
+
+            let region = Region::new("eu", &[1, 4, 7], 16).expect("a region");
+            assert_eq!(region.place(day).shard(16), region.place(hour).shard(16));
+            *shards.entry(day.shard(16)).or_insert(0) += 1;
+        }
+        assert!(shards.len() == 16 && shards.values().all(|users| (60..140).contains(users)), "{shards:?}");
+    }
+
+    #[test]
+    fn limits_without_a_caller_are_spread_over_the_shards() {
+        let mut limits = Limits::default();
+        limits.colocate_new_limits();
+        (0..200).for_each(|number| limits.put(limit(&format!("total{number}"), &[], &[])));
+        let matched = limits.matching("app", Costs::of_requests(1), |_| None);
+        let shards: std::collections::BTreeSet<_> = matched.map(|one| one.bucket.key.shard(16)).collect();
+        assert_eq!(shards.len(), 16);
     }
 }

@@ -8,7 +8,7 @@ use super::stage::{Stage, at_most, exactly, request};
 use crate::kernel::{MS_NS, Ms};
 use crate::oracles::Violation;
 use crate::random::Random;
-use crate::scenario::limit;
+use crate::scenario::{apart, limit};
 
 const BURST: u64 = 100;
 
@@ -18,7 +18,7 @@ pub(super) fn run(stage: &mut Stage, random: &mut Random) -> Result<(), Violatio
     for name in ["fast", "also-fast"] {
         stage.put_limit(&limit(name, &["passing", "denied"], pace(MS_NS, BURST)))?;
     }
-    stage.put_limit(&limit("spent", &["denied"], pace(CalendarUnit::Day.longest_ns(), 1)))?;
+    stage.put_limit(&apart(1, limit("spent", &["denied"], pace(CalendarUnit::Day.longest_ns(), 1))))?;
     stage.pass(5_000);
     stage.until("the slow limit is spent", |stage| {
         stage.decide_for(1, request("denied"), vec![0]).iter().any(|(_, verdict)| verdict.allowed)

@@ -3,14 +3,14 @@
 
 use std::time::Duration;
 
-use tollgate_limiter::{Algorithm, CalendarUnit, Key, Limit, LimitName, Pace, Quota};
+use tollgate_limiter::{Algorithm, CalendarUnit, Key, Limit, Pace, Quota};
 use tollgate_node::Request;
 
 use super::stage::{Stage, at_most, exactly, request};
 use super::targeting::{Pending, ensure};
 use crate::oracles::Violation;
 use crate::random::Random;
-use crate::scenario::limit;
+use crate::scenario::{apart, limit};
 use crate::wiretap::Effect::{Delay, Drop, Repeat};
 use crate::wiretap::Rule;
 use crate::wiretap::Topic::{Acquire, Confirm, Refund, Return};
@@ -49,16 +49,13 @@ impl Shape {
 
     /// Returns whether a user's buckets lie in the shards that this shape needs.
     fn fits(self, user: u64) -> bool {
-        let shard = |name| {
-            let name = LimitName::new(name).expect("a valid name");
-            Key::of_bucket("app", &name, [Some(user.to_string())]).shard(SHARDS)
-        };
-        ENDPOINTS.iter().all(|endpoints| match self {
+        let values = [Some(user.to_string()), None];
+        let [first, second] = [1, 2].map(|labels| Key::of_caller("app", values[..labels].to_vec()).shard(SHARDS));
+        match self {
             Self::Single => true,
-            Self::Open => shard(endpoints[0]) != shard("open"),
-            Self::Closed => shard(endpoints[0]) != shard("closed"),
-            Self::Whole => shard(endpoints[0]) == shard("open"),
-        })
+            Self::Open | Self::Closed => first != second,
+            Self::Whole => first == second,
+        }
     }
 }
 
@@ -116,7 +113,7 @@ pub(super) fn run(stage: &mut Stage, random: &mut Random) -> Result<(), Violatio
         let endpoints: Vec<_> = ENDPOINTS.iter().map(|endpoints| endpoints[shape.endpoint()]).chain([name]).collect();
         stage.put_limit(&Limit {
             max_loss: Some(0),
-            ..limit(name, &endpoints, Algorithm::FixedWindow(quota(units), None))
+            ..apart(1, limit(name, &endpoints, Algorithm::FixedWindow(quota(units), None)))
         })?;
     }
     stage.until_balanced()?;

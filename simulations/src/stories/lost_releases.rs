@@ -7,7 +7,7 @@ use super::stage::{Stage, at_most, request};
 use crate::network::Weather;
 use crate::oracles::Violation;
 use crate::random::Random;
-use crate::scenario::limit;
+use crate::scenario::{apart, limit};
 
 const QUOTA: u64 = 300;
 
@@ -15,8 +15,8 @@ pub(super) fn run(stage: &mut Stage, random: &mut Random) -> Result<(), Violatio
     let quota =
         |units| Algorithm::TokenBucket(Pace::new(1, CalendarUnit::Day.longest_ns(), units).expect("a legal pace"));
     stage.put_limit(&limit("large", &["open", "closed"], quota(2 * QUOTA)))?;
-    stage.put_limit(&limit("quota", &["open", "closed"], quota(QUOTA)))?;
-    stage.put_limit(&limit("single", &["closed"], quota(1)))?;
+    stage.put_limit(&apart(1, limit("quota", &["open", "closed"], quota(QUOTA))))?;
+    stage.put_limit(&apart(2, limit("single", &["closed"], quota(1))))?;
     stage.world.network.set_weather(Weather { latency: (2, 2), ..Weather::FAIR });
     stage.pass(5_000);
 

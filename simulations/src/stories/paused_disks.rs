@@ -11,7 +11,7 @@ use super::targeting::ensure;
 use crate::disk::{Condition, Stall};
 use crate::oracles::Violation;
 use crate::random::Random;
-use crate::scenario::limit;
+use crate::scenario::{apart, limit};
 
 const QUOTA: u64 = 5;
 const NODES: [NodeId; 3] = [1, 2, 3];
@@ -22,7 +22,7 @@ type Call = Arc<OnceLock<Option<bool>>>;
 pub(super) fn run(stage: &mut Stage, random: &mut Random) -> Result<(), Violation> {
     let quota = Quota::new(QUOTA, CalendarUnit::Day.longest_ns()).expect("a valid quota");
     stage.put_limit(&limit("first", &["one", "two"], Algorithm::SlidingWindow(quota)))?;
-    stage.put_limit(&limit("second", &["two"], Algorithm::SlidingWindow(quota)))?;
+    stage.put_limit(&apart(1, limit("second", &["two"], Algorithm::SlidingWindow(quota))))?;
     stage.until_balanced()?;
 
     stall(stage, &NODES, Some(Stall::Syncs));

@@ -115,7 +115,7 @@ pub enum Change {
     Locate { node: NodeId, instance: u128, location: Location },
     /// Makes a leaving node serve again. This is encoding extension 8.
     CancelRemoval(NodeId),
-    /// Enables shared groups, and cannot be undone. This is part of encoding extension 9.
+    /// Enables shared groups and colocated limits, and cannot be undone. This is part of encoding extension 9.
     ShareGroups,
 }
 
@@ -414,7 +414,7 @@ impl ClusterState {
             Change::RemoveNode(node) => self.set_duty(*node, Duty::Leaving),
             Change::CancelRemoval(node) => self.cancel_removal(*node),
             Change::ShareGroups if self.header.sharing == Sharing::Off => {
-                self.header.sharing = Sharing::Converted;
+                self.set_sharing(Sharing::Converted);
                 Applied::Created
             }
             Change::ShareGroups => Applied::Done,
@@ -479,12 +479,21 @@ impl ClusterState {
 
     fn found(&mut self, identity: &Identity, sharing: Sharing) -> Applied {
         if self.header.identity.is_none() {
-            (self.header.identity, self.header.sharing) = (Some(identity.clone()), sharing);
+            self.header.identity = Some(identity.clone());
+            self.set_sharing(sharing);
             for (node, peer) in &identity.founders {
                 self.nodes.insert(*node, Member { peer: peer.clone(), ..Member::default() });
             }
         }
         Applied::Done
+    }
+
+    /// Older releases know neither shared groups nor colocated limits, so both start together.
+    fn set_sharing(&mut self, sharing: Sharing) {
+        self.header.sharing = sharing;
+        if sharing != Sharing::Off {
+            self.limits.colocate_new_limits();
+        }
     }
 
     fn introduce(&mut self, node: NodeId, peer: &str, http: &str, instance: u128) -> Applied {

@@ -40,7 +40,7 @@ impl Bucket {
     pub(super) fn reported(state: &LimitAnswer, request: &AcquireRequest<'_>, limits: &Limits) -> Self {
         let listed = || {
             let (id, limit) = limits.get(&state.name)?;
-            let bucket = BucketId::new(id, limit.key(&request.prefix, |name| label(request, name)));
+            let bucket = BucketId::new(id, limit.key_with_id(id, &request.prefix, |name| label(request, name)));
             Some(Matched { bucket, limit: Arc::clone(limit), cost: request.cost })
         };
         let inline = |name: &str| {

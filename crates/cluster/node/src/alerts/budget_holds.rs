@@ -57,7 +57,7 @@ impl BudgetHolds {
     ) -> BudgetHold {
         let add = |Matched { bucket, limit, .. }: &Matched| {
             let (labels, units) = (
-                labels_of(limit, &self.region, request.prefix, |name| request.label(name)),
+                labels_of(bucket.limit, limit, &self.region, request.prefix, |name| request.label(name)),
                 reserved(limit.unit.as_str()),
             );
             let mut all = self.buckets.lock();

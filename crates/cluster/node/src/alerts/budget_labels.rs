@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use tollgate_alerts::{Labels, Signal};
-use tollgate_limiter::{BucketId, Key, Limit, Limits, Matched, Region};
+use tollgate_limiter::{BucketId, Key, Limit, LimitId, Limits, Matched, Region};
 use tollgate_metadata::view::View;
 use tollgate_text::hide_credential;
 
@@ -20,6 +20,7 @@ const ESCAPE: &str = "label_";
 /// Returns the limit's name, the prefix, the values of `by`, the labels that must match a single value, and the
 /// `region` of a regional limit.
 pub(super) fn labels_of<'a>(
+    id: LimitId,
     limit: &Limit,
     region: &str,
     prefix: &str,
@@ -39,7 +40,7 @@ pub(super) fn labels_of<'a>(
     for (name, value) in limit.groupings().filter_map(|by| Some((escaped(by.label), by.value(&label)?))) {
         let shown = hide_credential(&value);
         if shown != value {
-            labels.insert(HIDDEN_KEY.to_owned(), format!("{:032x}", limit.key(prefix, &label).bits()));
+            labels.insert(HIDDEN_KEY.to_owned(), format!("{:032x}", limit.key_with_id(id, prefix, &label).bits()));
         }
         labels.insert(name, shown.into_owned());
     }
@@ -53,8 +54,8 @@ pub(super) fn bucket_of(labels: &Labels, limits: &Limits, view: &View) -> Option
     let label = |name: &str| labels.get(&escaped(name)).map(String::as_str);
     let region = view.region(label(Region::LABEL).filter(|_| limit.is_regional()).unwrap_or_default())?;
     let hidden = labels.get(HIDDEN_KEY).and_then(|key| u128::from_str_radix(key, 16).ok()).map(Key::from_bits);
-    let bucket = BucketId::new(id, region.place(hidden.unwrap_or_else(|| limit.key(prefix, label))));
-    let current = labels_of(limit, region.name(), prefix, label);
+    let bucket = BucketId::new(id, region.place(hidden.unwrap_or_else(|| limit.key_with_id(id, prefix, label))));
+    let current = labels_of(id, limit, region.name(), prefix, label);
     current.iter().eq(labels.iter().filter(|(name, _)| *name != HIDDEN_KEY)).then(|| Matched {
         bucket,
         limit: Arc::clone(limit),
@@ -92,17 +93,19 @@ mod tests {
             ..Limit::new(LimitName::new("monthly").expect("a name"), algorithm)
         };
         let label = |name: &str| (name == "limit").then_some("high");
-        let labels = labels_of(&limit, "eu", "app", label);
+        let mut limits = Limits::default();
+        limits.colocate_new_limits();
+        limits.put(limit.clone());
+        let (id, _) = limits.get("monthly").expect("the limit exists");
+        let labels = labels_of(id, &limit, "eu", "app", label);
         assert_eq!(
             format!("{labels:?}"),
             r#"{"label_limit": "high", "limit": "monthly", "prefix": "app", "team": "search"}"#
         );
 
-        let mut limits = Limits::default();
-        limits.put(limit.clone());
         assert_eq!(
             bucket_of(&labels, &limits, &View::default()).map(|found| found.bucket.key),
-            Some(limit.key("app", label))
+            Some(limit.key_with_id(id, "app", label))
         );
         limits.put(Limit { by: Vec::new(), ..limit });
         assert!(bucket_of(&labels, &limits, &View::default()).is_none());

@@ -203,7 +203,7 @@ impl Node {
     ) -> Option<Matched> {
         let limits = self.limits();
         let (id, limit) = limits.get(limit)?;
-        let key = limit.key(prefix, |name| labels.get(name).map(String::as_str));
+        let key = limit.key_with_id(id, prefix, |name| labels.get(name).map(String::as_str));
         let key = match region.filter(|_| limit.is_regional()) {
             Some(region) => region.place(key),
             None => limits.placed(limit, key),

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use tokio::time::{Instant, sleep};
 use tollgate_alerts::AlertOptions;
-use tollgate_limiter::Limit;
+use tollgate_limiter::{Key, Limit};
 use tollgate_node::{
     AcquireError, Bootstrap, Clock, Entropy, Environment, Events, Link, Node, NodeId, NodeIdentity, NodeOptions,
     SNAPSHOT_LOG_BYTES, StartError, Verdict,
@@ -162,10 +162,16 @@ impl Cluster {
         [ids[0], ids[1], ids[2]]
     }
 
+    /// Returns the key of a user's bucket of the first limit.
+    pub(crate) fn key_of(&self, user: &str) -> Key {
+        let (limit, mut nodes) = (&self.limits[0], self.nodes.values());
+        let id = nodes.find_map(|node| Some(node.limits().get(limit.name.as_str())?.0)).expect("the limit exists");
+        limit.key_with_id(id, "app", |_| Some(user))
+    }
+
     /// Returns a user whose bucket of the first limit is led by this node.
     pub(crate) fn user_led_by(&self, id: NodeId) -> String {
-        let is_led =
-            |user: &String| self.nodes[&id].leader_of(self.limits[0].key("app", |_| Some(user.as_str()))) == Some(id);
+        let is_led = |user: &String| self.nodes[&id].leader_of(self.key_of(user)) == Some(id);
         (0..100).map(|number| format!("user{number}")).find(is_led).expect("the node leads a shard")
     }
 

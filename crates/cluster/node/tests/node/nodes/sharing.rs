@@ -1,5 +1,8 @@
 //! Tests shards that share groups: finalizing an upgrade, and moves that meet other changes.
 
+use std::collections::BTreeSet;
+
+use tollgate_limiter::Limit;
 use tollgate_node::{ChangeError, ChangeFailure, Event};
 
 use super::cluster::{Cluster, slow};
@@ -51,6 +54,49 @@ async fn an_upgrade_is_finalized_only_while_every_node_is_up_and_upgraded() {
     assert!(has_sealed(&cluster));
 }
 
+/// Returns the shards of a user's buckets, and their remaining units, after spending one unit of each.
+async fn spend_everywhere(cluster: &Cluster, user: usize) -> Vec<(u32, u64)> {
+    let verdict = cluster.timed(cluster.acquire(1 + user as u64 % 3, &format!("user{user}"), 1)).await.0;
+    verdict.limits.iter().map(|limit| (limit.shard, limit.status.remaining)).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_limits_of_a_user_share_a_shard_in_a_new_cluster() {
+    let cluster = Cluster::settled(3, vec![slow("a"), slow("b"), slow("c")], |options| options.shards = 16).await;
+    let mut shards = BTreeSet::new();
+    for user in 0..USERS {
+        let buckets = spend_everywhere(&cluster, user).await;
+        assert_eq!(buckets, [buckets[0]; 3], "user {user}");
+        shards.insert(buckets[0].0);
+    }
+    assert!(shards.len() > 4, "{shards:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_limits_created_after_finalizing_share_a_shard_and_all_keep_their_usage() {
+    let mut cluster = Cluster::settled(3, vec![slow("a")], |options| options.startup.has_own_groups = true).await;
+    cluster.timed(cluster.nodes[&1].put_limit(slow("b"))).await.0.unwrap();
+    spend(&cluster).await;
+    cluster.timed(cluster.nodes[&1].finalize_upgrade()).await.0.unwrap();
+    for limit in [Limit { max_debt: Some(1), ..slow("b") }, slow("c"), slow("d")] {
+        cluster.timed(cluster.nodes[&2].put_limit(limit)).await.0.unwrap();
+    }
+
+    let (full, mut is_any_apart) = (slow("a").algorithm.capacity(), false);
+    for spent in 1..=2 {
+        cluster.run(8_000).await;
+        for user in 0..USERS {
+            let [a, b, c, d] = spend_everywhere(&cluster, user).await[..] else { panic!("four limits match") };
+            assert_eq!([a.1, b.1, c.1], [full - spent - 1, full - spent - 1, full - spent], "user {user}");
+            assert_eq!(c, d, "user {user}");
+            is_any_apart |= a.0 != b.0;
+        }
+        cluster.stop(3).await;
+        cluster.start_nodes(&[3]).await;
+    }
+    assert!(is_any_apart);
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_sealed_shard_arrives_although_its_target_is_no_longer_wanted() {
     let mut cluster = Cluster::settled(3, vec![slow("a")], |_| ()).await;
@@ -67,14 +113,14 @@ async fn a_sealed_shard_arrives_although_its_target_is_no_longer_wanted() {
 #[tokio::test(start_paused = true)]
 async fn a_node_that_hosts_only_an_empty_group_falls_back_on_the_last_response() {
     let limits = vec![limit("slow", token_bucket(1, 3_600 * SECOND, 50))];
-    let cluster = Cluster::settled(5, limits.clone(), |options| options.shards = 16).await;
+    let cluster = Cluster::settled(5, limits, |options| options.shards = 16).await;
 
     // The node hosts the group with the shard's number, but not the shard.
     let users = (0..100).map(|number| format!("user{number}"));
     let mut pairs = users.flat_map(|user| (1..=5).map(move |id| (user.clone(), id)));
     let (user, id) = pairs
         .find(|(user, id)| {
-            let (node, shard) = (&cluster.nodes[id], limits[0].key("app", |_| Some(user.as_str())).shard(16));
+            let (node, shard) = (&cluster.nodes[id], cluster.key_of(user).shard(16));
             !node.placement_of(shard).contains(id) && node.applied_indexes().contains_key(&(shard + 1))
         })
         .expect("such a node exists");

@@ -96,7 +96,7 @@ async fn a_link_that_fails_in_one_direction_is_reconnected_from_both_ends() {
 async fn one_shard_can_lack_its_quorum_while_the_others_serve() {
     let mut cluster =
         Cluster::settled(3, vec![slow("a")], |options| (options.replication, options.shards) = (1, 12)).await;
-    let keys = [2, 3].map(|id| cluster.user_led_by(id)).map(|user| slow("a").key("app", |_| Some(user.as_str())));
+    let keys = [2, 3].map(|id| cluster.key_of(&cluster.user_led_by(id)));
     cluster.kill(3).await;
     cluster.run(12_000).await;
     let node = &cluster.nodes[&1];
