@@ -74,6 +74,18 @@ fn a_long_pipeline_is_decided_in_order_beside_a_client_that_does_not_read() {
 }
 
 #[test]
+fn pipelined_requests_with_two_limits_are_admitted_in_their_order() {
+    let (_node, mut client) = start(
+        "limits: [{name: org, by: [org], rate: 1, per: 1d, burst_limit: 5}, {name: user, by: [user], rate: 1, per: 1d, burst_limit: 20}]",
+    );
+    for number in 0..10 {
+        let command = format!("TG.ACQUIRE e LABEL org o{number} LABEL user u{number}");
+        let admitted: Vec<_> = client.pipeline(&[command.as_str(); 30]).iter().map(|reply| reply[0] == 1).collect();
+        assert_eq!(admitted, (0..30).map(|place| place < 5).collect::<Vec<_>>(), "pipeline {number}");
+    }
+}
+
+#[test]
 fn a_partial_command_times_out_but_an_unused_connection_stays_open_until_shutdown() {
     let (node, mut unused) = start("");
     let mut slow = RespClient::connect(&node.resp());

@@ -54,7 +54,10 @@ impl Refunds {
         let (node, request) = match hold {
             Some(hold) => (Some(hold.holder), ShardRequest::Release(hold.id)),
             // Only the leadership that spent the units can refund them.
-            None => (self.shards.here(shard).or_else(|| self.shards.leader(shard)), ShardRequest::GiveBack(receipt)),
+            None if self.shards.is_led_here(receipt.bucket.key) => {
+                (Some(self.shards.me), ShardRequest::GiveBack(receipt))
+            }
+            None => (self.shards.leader(shard), ShardRequest::GiveBack(receipt)),
         };
         if let Some(node) = node {
             self.shards.tell(node, shard, request);

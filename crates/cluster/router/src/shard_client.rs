@@ -269,11 +269,6 @@ impl ShardClient {
         })
     }
 
-    /// Returns this node if it leads the shard, with or without a valid lease.
-    pub(crate) fn here(&self, shard: ShardId) -> Option<NodeId> {
-        self.inboxes.get(shard as usize).filter(|inbox| inbox.is_served()).map(|_| self.me)
-    }
-
     /// Sends a request to a node's bucket actor without waiting for a response.
     pub fn tell(&self, node: NodeId, shard: ShardId, request: ShardRequest) {
         if node != self.me {

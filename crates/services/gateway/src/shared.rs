@@ -136,10 +136,10 @@ impl Gateway {
         }
     }
 
-    /// Decides several requests together, or individually if the cluster has any shared limit.
+    /// Decides several requests together, or individually if one of them has a shared limit.
     pub(crate) async fn decide_many(&self, requests: &[Deferred<'_>]) -> (Vec<Counted>, Duration) {
         let started = Instant::now();
-        let is_any_shared = self.node.limits().has_shared();
+        let is_any_shared = requests.iter().any(|deferred| self.shared_limit(deferred.request).is_some());
         let decided: Vec<Counted> = if is_any_shared {
             let decisions: Vec<_> = requests.iter().map(|deferred| self.decide(deferred.request)).collect();
             let mut decided = tollgate_node::join_in_turns(decisions).await;

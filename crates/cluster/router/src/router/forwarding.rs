@@ -32,6 +32,8 @@ enum Plan {
 
 impl Router {
     /// Decides deferred requests, each after the earlier ones. The results are in their order.
+    ///
+    /// A request that may queue splits the list into runs. They start in order, but do not wait for each other.
     pub fn route_many<'a>(&'a self, requests: &'a [Deferred<'_>]) -> BoxFuture<'a, Vec<Decided>> {
         if let [only] = requests {
             return Box::pin(async move { vec![self.route(only).await] });
@@ -39,7 +41,7 @@ impl Router {
         Box::pin(async move {
             let started = Instant::now();
             let mut runs = Vec::new();
-            let joins = |deferred: &Deferred<'_>| deferred.request.patience.is_zero() && !self.may_be_direct(deferred);
+            let joins = |deferred: &Deferred<'_>| deferred.request.patience.is_zero();
             for run in requests.chunk_by(|last, next| joins(last) && joins(next)) {
                 runs.push(async move {
                     if let [only] = run { vec![self.route(only).await] } else { self.forward_in_order(run).await }
@@ -57,15 +59,6 @@ impl Router {
         } else {
             self.forward(deferred.request, Some(deferred), None).await
         }
-    }
-
-    /// Returns whether a request may have been deferred only because a list keeps no parts to settle.
-    fn may_be_direct(&self, deferred: &Deferred<'_>) -> bool {
-        let mut is_here = deferred.buckets.is_empty();
-        if is_here {
-            deferred.request.resolve(deferred.limits, |one| is_here &= self.shards.is_led_here(one.bucket.key));
-        }
-        is_here
     }
 
     /// Decides requests that do not queue.

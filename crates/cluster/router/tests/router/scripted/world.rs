@@ -18,8 +18,7 @@ use tollgate_peers::environment::{Clock, Environment};
 use tollgate_peers::groups::MetaGroup;
 use tollgate_peers::peers::client::Peers;
 use tollgate_peers::peers::wire::{
-    CheckIn, Feature, Fill, LeadershipInfo, Notice, PeerBatch, QuorumAge, REVISION, RemoteAnswer, RemoteAsk, Request,
-    Status,
+    CheckIn, Fill, LeadershipInfo, Notice, PeerBatch, QuorumAge, REVISION, RemoteAnswer, RemoteAsk, Request, Status,
 };
 use tollgate_peers::quorum_watch::{QuorumTicker, QuorumWatch};
 use tollgate_peers::span::nanos;
@@ -70,8 +69,7 @@ impl Handler for Faults {
             _ if self.has("dead_peer") || self.has("silent_peer") => None,
             Ok(Request::CheckInAt(check_in, _)) => {
                 let fill = Fill { is_full: false, is_full_of_settlements: self.has("full_peer") };
-                let older = [("old_peer", 0), ("peer_without_probes", Feature::Regions as u32)];
-                let revision = older.iter().find(|(fault, _)| self.has(fault)).map_or(REVISION, |(_, older)| *older);
+                let revision = if self.has("old_peer") { 0 } else { REVISION };
                 Some(encode(&(CheckIn { yours: None, fill, ..check_in }, revision)))
             }
             Ok(Request::OwedShards) => Some(encode(&Vec::from_iter(self.has("owing_peer").then_some(2_u32)))),
