@@ -48,6 +48,12 @@ impl Leader {
     #[deprecated(since = "0.3.0", note = "remove the call")]
     pub fn fetch_with_grant(&self, _state: &State, _bucket: BucketId) {}
 
+    /// Returns `None`, because no entry is delayed to batch settlements.
+    #[deprecated(since = "0.3.0", note = "call `Leader::proposal` without a delay")]
+    pub fn next_settlements(&self) -> Option<ShardTime> {
+        None
+    }
+
     /// Charges a request that [`Leader::admit_warm`] would admit, and returns its receipt too. It handles no inline
     /// limits, slices or queues. `None` changes nothing.
     #[deprecated(since = "0.3.0", note = "use `Leader::decide_in`")]

@@ -90,9 +90,6 @@ impl Steps {
     }
 }
 
-/// Maximum delay between log entries that hold only settlements, whose clients are waiting for a response.
-const SETTLEMENT_PAUSE_NS: i64 = 5_000_000;
-
 /// Decides a shard's requests and tracks their usage in memory, for one leadership.
 #[derive(Debug)]
 pub struct Leader {
@@ -488,13 +485,6 @@ impl Leader {
     pub fn next_early_proposal(&self) -> Option<ShardTime> {
         let pause_ns = self.options.commit_ns.saturating_mul(COMMITS_PER_EARLY_ENTRY);
         self.wanted.patience_ns().map(|patience_ns| self.proposed.plus(pause_ns.max(patience_ns)))
-    }
-
-    /// Returns until when [`Leader::proposal`] can be delayed to batch more settlements. Returns `None` if no
-    /// settlement is pending, or if a request waits for the next log entry. Tollgate's own shards do not delay them.
-    pub fn next_settlements(&self) -> Option<ShardTime> {
-        let pause_ns = self.options.commit_ns.saturating_mul(COMMITS_PER_EARLY_ENTRY).min(SETTLEMENT_PAUSE_NS);
-        self.wanted.is_for_settlements().then(|| self.proposed.plus(pause_ns))
     }
 
     /// Returns one command with everything that is due. Call [`Leader::grants_committed`] before proposing again.

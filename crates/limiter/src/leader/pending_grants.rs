@@ -201,14 +201,6 @@ impl PendingGrants {
             || !self.grants.is_empty()
     }
 
-    /// True if the next entry holds settlements, and nothing that a request waits for.
-    pub(super) fn is_for_settlements(&self) -> bool {
-        !self.grants.settled.is_empty()
-            && !self.is_request_waiting
-            && !self.has_charges
-            && self.grants.holds_only_settlements()
-    }
-
     /// Returns whether a grant for the bucket is queued.
     pub(super) fn is_wanted(&self, bucket: BucketId) -> bool {
         self.buckets.contains_key(&bucket)

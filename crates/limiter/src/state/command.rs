@@ -232,21 +232,20 @@ impl Handed {
 }
 
 impl Grants {
-    /// Returns whether there are no changes other than settlement records.
-    pub(crate) fn holds_only_settlements(&self) -> bool {
-        let Self { horizon, inline_limits, ceilings, slices, permits, released, settled: _, reset, handed, sweep } =
-            self;
+    /// Returns whether there are no changes.
+    pub fn is_empty(&self) -> bool {
+        let Self { horizon, inline_limits, ceilings, slices, permits, released, settled, reset, handed, sweep } = self;
         let grants_nothing = horizon.is_none()
             && inline_limits.is_empty()
             && ceilings.is_empty()
             && slices.is_empty()
             && permits.is_empty();
-        grants_nothing && released.is_empty() && reset.is_empty() && handed.is_empty() && *sweep == 0
-    }
-
-    /// Returns whether there are no changes.
-    pub fn is_empty(&self) -> bool {
-        self.settled.is_empty() && self.holds_only_settlements()
+        grants_nothing
+            && released.is_empty()
+            && settled.is_empty()
+            && reset.is_empty()
+            && handed.is_empty()
+            && *sweep == 0
     }
 
     /// Splits ceilings and slices into parts of at most `most` buckets each.
