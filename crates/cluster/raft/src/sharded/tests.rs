@@ -1,29 +1,11 @@
 //! Moves and snapshots of shards, applied directly to the states of their groups.
 
-use serde::{Deserialize, Serialize};
-
 use super::*;
 use crate::machine::Machine;
+use crate::tests::harness::Text;
 use crate::types::leadership;
 
-/// Concatenates its commands. It may move unless it ends in `!`.
-#[derive(Clone, Debug, Default, Deserialize, Serialize)]
-struct Text(String);
-
-impl Machine for Text {
-    type Command = String;
-    type Applied = ();
-    type Reading = ();
-
-    fn apply(&mut self, command: &String) {
-        self.0.push_str(command);
-    }
-
-    fn encoded_bytes(&self) -> usize {
-        self.0.len()
-    }
-}
-
+/// A text may move unless it ends in `!`.
 impl ShardMachine for Text {
     type Departure = String;
 

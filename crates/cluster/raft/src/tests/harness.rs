@@ -33,8 +33,8 @@ pub(super) const SNAPSHOT_LOG_BYTES: usize = 100_000;
 pub(super) const ENTRY_BYTES: usize = 46;
 
 /// Concatenates its commands in memory, or stores each as a record.
-#[derive(Clone, Default, Deserialize, Serialize)]
-pub(super) struct Text(pub(super) String);
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+pub(crate) struct Text(pub(crate) String);
 
 impl Machine for Text {
     type Command = String;

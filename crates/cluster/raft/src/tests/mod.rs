@@ -2,7 +2,7 @@
 
 mod encodings;
 mod following;
-mod harness;
+pub(crate) mod harness;
 mod leading;
 mod log;
 mod members;
