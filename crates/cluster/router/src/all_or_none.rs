@@ -55,7 +55,7 @@ impl AllOrNone {
                 let begun = deadline.begun(now);
                 unreached
                     .iter()
-                    .filter_map(|shard| self.shards.deadline_of_move(*shard, begun))
+                    .filter_map(|shard| self.shards.deadline_of_handover(*shard, begun))
                     .for_each(|until| deadline.extend_to(until));
                 now < deadline.after_attempt(&unreached, self.shards.peers.timeouts(), now)
             };

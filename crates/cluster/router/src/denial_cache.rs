@@ -111,7 +111,7 @@ impl DenialCache {
     }
 
     /// Stops repeating a bucket's denial, but keeps its status for [`DenialCache::known_left`].
-    pub(crate) fn end_denial(&self, bucket: BucketId) {
+    pub fn end_denial(&self, bucket: BucketId) {
         self.epoch.fetch_add(1, Ordering::SeqCst);
         let (mut places, place) = self.place(bucket.key);
         if let Some(known) = places.get_mut(place).and_then(Option::as_mut).filter(|known| known.bucket == bucket) {

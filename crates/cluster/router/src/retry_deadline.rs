@@ -12,8 +12,8 @@ const MAX_EXTENSIONS: u8 = 2;
 pub(crate) struct RetryDeadline {
     begun: Option<Instant>,
     until: Option<Instant>,
-    /// The latest deadline that a moving shard has allowed.
-    for_moves: Option<Instant>,
+    /// The latest deadline that the handover of a shard has allowed.
+    for_handovers: Option<Instant>,
     awaited: Vec<ShardId>,
     extensions: u8,
 }
@@ -25,7 +25,7 @@ impl RetryDeadline {
     }
 
     pub(crate) fn extend_to(&mut self, until: Instant) {
-        self.for_moves = self.for_moves.max(Some(until));
+        self.for_handovers = self.for_handovers.max(Some(until));
     }
 
     /// Records an undecided attempt with the shards that it did not reach, and returns the deadline.
@@ -39,7 +39,7 @@ impl RetryDeadline {
             }
             self.awaited = unreached.to_vec();
         }
-        self.for_moves.map_or(*until, |for_moves| for_moves.max(*until))
+        self.for_handovers.map_or(*until, |for_handovers| for_handovers.max(*until))
     }
 }
 

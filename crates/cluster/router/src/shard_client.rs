@@ -104,7 +104,7 @@ impl ShardClient {
         let begun = Instant::now();
         let mut until = begun + self.deadline();
         while Instant::now() < until {
-            until = until.max(self.deadline_of_move(shard, begun).unwrap_or(until));
+            until = until.max(self.deadline_of_handover(shard, begun).unwrap_or(until));
             self.look_again(LOOK_AGAIN).await;
             let asked = Instant::now();
             let returned = self.return_unconfirmed(shard, patience, waits_at, unconfirmed()).await;
@@ -129,11 +129,15 @@ impl ShardClient {
         Ok(None)
     }
 
-    /// Returns the deadline of a request that has been retried since `begun`, while its shard moves to another group. A
-    /// move may take as long as a slow commit.
-    pub(crate) fn deadline_of_move(&self, shard: ShardId, begun: Instant) -> Option<Instant> {
+    /// Returns the deadline of a request that has been retried since `begun`, while its shard is handed to another group
+    /// or leader. That takes commits, so it may take as long as a slow one.
+    pub(crate) fn deadline_of_handover(&self, shard: ShardId, begun: Instant) -> Option<Instant> {
+        // A lost leader stays in the route. Only a running one withdraws its claim.
+        let route = self.routes.route(shard);
+        let has_quorum = |group| self.peers.is_majority_responsive(&self.routes.members(group).into_iter().collect());
+        let is_handed_over = route.is_moving || route.leader.is_none() && route.group.is_some_and(has_quorum);
         let latest = begun + self.peers.timeouts().commit_timeout();
-        self.routes.route(shard).is_moving.then(|| latest.min(Instant::now() + self.deadline()))
+        is_handed_over.then(|| latest.min(Instant::now() + self.deadline()))
     }
 
     /// Releases the permit, if any, at the current leader. The response `Done(Ok(()))` confirms that it is free.
