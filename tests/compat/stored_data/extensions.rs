@@ -114,6 +114,9 @@ async fn a_change_in_the_state_of_each_extension_is_reported() {
 
     // A counter's key is a hash, so its window is made to end instead.
     recording.opened_at_s += 43_200;
+
+    // Without its pin, a response is looked up at this provider.
+    let _provider = recording.start_provider();
     let places = recording.places(&faketime, &data);
     let cluster = Cluster::of(&places).await;
     let mut found = recording.differences_at(&cluster, 1).await;
