@@ -1,6 +1,7 @@
 //! `cargo xtask bench`: measures a release build beside its peers, in one run.
 #![expect(clippy::print_stdout, reason = "a command for people prints")]
 
+mod availability;
 mod batching;
 mod binaries;
 mod client;
@@ -82,6 +83,8 @@ enum Bench {
     Console(console::ConsoleArgs),
     /// Track the memory, disk, file descriptors and threads of three nodes under steady load.
     Soak(soak::SoakArgs),
+    /// Check that three nodes with a million buckets decide every request, through snapshots and disk pauses.
+    Availability(availability::AvailabilityArgs),
     /// Measure the latency and disk writes of updating one limit among 10 and among 10,000.
     Limits,
     /// Measure the CPU, memory and disk usage of three nodes for capacity planning.
@@ -112,6 +115,7 @@ fn main() -> Result<()> {
         Bench::Scale(args) => scale::scale(&args),
         Bench::Console(args) => console::console(&args),
         Bench::Soak(args) => soak::soak(&args),
+        Bench::Availability(args) => availability::availability(&args),
         Bench::Sizing(args) => sizing::sizing(&args),
         Bench::Limits => limits::limits(),
         Bench::Alerts => print_table_of("alerts", HANGING),

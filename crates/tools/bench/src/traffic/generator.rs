@@ -30,6 +30,11 @@ pub(crate) fn measure(deployment: &Deployment, workload: &Workload, seconds: u64
     measure_phases(deployment, workload, (phase.warm_up(workload.users), phase))
 }
 
+/// Like [`measure`], without a warm-up.
+pub(crate) fn measure_cold(deployment: &Deployment, workload: &Workload, seconds: u64) -> Result<Sample> {
+    measure_phases(deployment, workload, (Phase::counted(0), Phase::of(workload, seconds)))
+}
+
 /// Saturates the servers for a fixed time, whatever the workload. Fails unless every request gets a decision.
 pub(crate) fn measure_for(deployment: &Deployment, workload: &Workload, duration: Duration) -> Result<Sample> {
     measure_phases(deployment, workload, (Phase::timed(duration / 5), Phase::timed(duration))).and_then(all_decided)
