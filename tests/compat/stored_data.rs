@@ -234,6 +234,9 @@ async fn check_batch(cluster: &Cluster, batch: &Batch, provider: &Provider) {
 
 /// Finalizes the upgrade, and restarts the cluster once its shards have moved.
 async fn finalize(cluster: &mut Cluster) {
+    for (query, body) in [("?dry_run=true", json!({})), ("", json!({"dry_run": true}))] {
+        assert_eq!(cluster.post(1, &format!("/v1/cluster/finalize{query}"), body).await.status, 400);
+    }
     let finalized = async || cluster.post(1, "/v1/cluster/finalize", json!({})).await.status == 202;
     until("the upgrade is finalized", READY, finalized).await;
     cluster.balanced().await;

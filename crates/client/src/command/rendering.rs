@@ -247,7 +247,7 @@ fn cluster(arguments: &ClusterArguments, reply: &Reply, is_terminal: bool) -> Re
         ClusterCommand::Drain { id } => done(reply, &format!("node {id} is draining")),
         ClusterCommand::Undrain { id } => done(reply, &format!("node {id} can lead shards again")),
         ClusterCommand::Finalize if reply.status == StatusCode::ACCEPTED => {
-            done(reply, "finalized the upgrade; `tollgate cluster wait` returns once the shards have moved")
+            done(reply, "finalized the upgrade; the shards now move into shared groups")
         }
         ClusterCommand::Finalize => done(reply, "the cluster is already finalized"),
     }

@@ -68,5 +68,6 @@ pub(crate) fn versions(facts: &Facts) -> DoctorCheck {
     for older in facts.missing.iter().filter(|missing| missing.reason == MissingReason::OlderVersion) {
         findings.add(Warning, Some(older.node), "an older version, which cannot be checked", ADVICE);
     }
-    findings.finish("versions", &Vec::from_iter(versions).join(", "))
+    let note = if facts.is_finalized { "" } else { "; the upgrade is not finalized" };
+    findings.finish("versions", &format!("{}{note}", Vec::from_iter(versions).join(", ")))
 }

@@ -10,6 +10,8 @@ use tollgate_api::{ClusterAnswer, MissingNode};
 pub struct Facts {
     /// Membership and placement.
     pub cluster: ClusterAnswer,
+    /// False from an upgrade until `tollgate cluster finalize`.
+    pub is_finalized: bool,
     /// The reports of the nodes that responded.
     pub nodes: Vec<(u64, NodeFacts)>,
     /// The other nodes.

@@ -29,6 +29,7 @@ fn healthy() -> Facts {
         receivers: [("slack".to_owned(), Ok(()))].into(),
     };
     Facts {
+        is_finalized: true,
         cluster: serde_json::from_value(cluster).expect("the cluster is valid"),
         nodes: (1..=3).map(|id| (id, node.clone())).collect(),
         missing: Vec::new(),
@@ -66,6 +67,13 @@ fn finds(expected: &str, change: impl FnOnce(&mut Facts)) {
 #[track_caller]
 fn finds_at_node(expected: &str, change: impl FnOnce(&mut NodeFacts)) {
     finds(expected, |facts| change(&mut facts.nodes[1].1));
+}
+
+#[test]
+fn an_upgrade_that_is_not_finalized_is_named_without_a_warning() {
+    let report = diagnose(&Facts { is_finalized: false, ..healthy() });
+    let versions = report.checks.iter().find(|check| check.name == "versions").expect("the check exists");
+    assert_eq!((&*versions.summary, versions.findings.len()), ("1.0.0; the upgrade is not finalized", 0));
 }
 
 #[test]

@@ -114,8 +114,8 @@ pub enum ChangeFailure {
     #[error("the node is leaving, and cancelling that requires every node to run a version that supports it")]
     OlderRemovalPeer,
     /// A member may not be able to read shared groups. This is never sent to another node.
-    #[error("the upgrade can be finalized only while every node is up and runs a version that supports it")]
-    OlderSharingPeer,
+    #[error("node {0} is down or runs an older version; start or upgrade it, then finalize again")]
+    OlderSharingPeer(crate::NodeId),
 }
 
 /// Converts the result of a rejected change into an error.

@@ -117,8 +117,8 @@ pub enum Request {
     /// To the leader of the group to which a shard moves. Returns `Option<Residence>`, which is `None` if the piece may
     /// not have been committed. Requires [`Feature::SharedGroups`].
     Import(Box<ShardImport>),
-    /// From the founder that is about to create the cluster. Returns the receiver's [`REVISION`], or `()` from a release
-    /// without [`Feature::SharedGroups`].
+    /// From a node that is about to create or finalize the cluster. Returns the receiver's [`REVISION`], or `()` from a
+    /// release without [`Feature::SharedGroups`].
     Revision,
 }
 

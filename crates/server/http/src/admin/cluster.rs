@@ -9,8 +9,8 @@ use tollgate_api::{AddNodeRequest, ClusterAnswer, NodeAnswer, NodeDuty, Problem,
 use tollgate_gateway::{Gateway, JoinTokenError};
 use tollgate_node::{ChangeError, ClusterStatus, Duty, NodeId, NodeStatus, ShardStatus, Survival};
 
-use crate::body::Json;
-use crate::place::Name;
+use crate::body::{Json, OptionalJson};
+use crate::place::{Name, Parameters};
 use crate::respond::{ProblemResponse, bad_field, change_problem, not_found, problem};
 
 pub(super) fn cluster_answer(status: ClusterStatus, survival: Survival) -> ClusterAnswer {
@@ -185,6 +185,11 @@ pub(crate) async fn undrain(
     Ok(now(&gateway))
 }
 
+/// The body of a request that cannot be undone, so that an option such as `dry_run` is not ignored.
+#[derive(Default, serde::Deserialize)]
+#[serde(deny_unknown_fields, expecting = "an empty object")]
+pub(crate) struct NoOptions {}
+
 /// Finalizes an upgrade.
 ///
 /// The shards that each node leads then move into one Raft group, which makes commits cheaper. Afterwards the cluster
@@ -194,10 +199,16 @@ pub(crate) async fn undrain(
     responses(
         (status = 200, description = "The cluster was already finalized", body = ClusterAnswer),
         (status = 202, description = "The shards have started to move", body = ClusterAnswer),
+        (status = 400, description = "The request has a query parameter or a field"),
         (status = 503, description = "A node is down or runs an older release, or the change could not be committed"),
     )
 ))]
-pub(crate) async fn finalize(State(gateway): State<Arc<Gateway>>) -> Result<Response, ProblemResponse> {
+pub(crate) async fn finalize(
+    State(gateway): State<Arc<Gateway>>,
+    parameters: Parameters,
+    OptionalJson(NoOptions {}): OptionalJson<NoOptions>,
+) -> Result<Response, ProblemResponse> {
+    let [] = parameters.only([])?;
     let is_new = gateway.node().finalize_upgrade().await.map_err(|error| change_problem(&error))?;
     Ok((if is_new { StatusCode::ACCEPTED } else { StatusCode::OK }, now(&gateway)).into_response())
 }

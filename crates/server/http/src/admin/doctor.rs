@@ -46,6 +46,7 @@ async fn gather(stats: &ClusterStats) -> Facts {
     let clocks = std::cmp::min_by_key(clocks(stats).await, clocks(stats).await, |clocks| clocks.uncertainty);
     Facts {
         cluster: cluster_answer(node.cluster_status(), node.survival()),
+        is_finalized: node.is_finalized(),
         nodes,
         missing,
         clocks,

@@ -1,5 +1,7 @@
 //! The node's API for changing limits and cluster membership.
 
+use std::time::Duration;
+
 use futures::future::join_all;
 use tollgate_limiter::{Limit, LimitName};
 use tollgate_metadata::audit::{AuditEntry, Author};
@@ -15,6 +17,9 @@ use tollgate_raft::NodeId;
 
 use super::Node;
 use crate::node::author::acting_for;
+
+/// A node that does not report its revision within this time counts as down.
+const REVISION_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Node {
     /// Creates or replaces a limit, and waits until every node enforces it. Returns `true` if it is new.
@@ -110,10 +115,16 @@ impl Node {
             return Ok(false);
         }
 
-        // A node that is down may be in the middle of a rollback.
-        let are_all_up = self.cluster_status().nodes.iter().all(|node| node.alive);
-        if !are_all_up || !self.await_support(Feature::SharedGroups).await {
-            return Err(ChangeError::Unavailable(ChangeFailure::OlderSharingPeer));
+        // A node that has just stopped may be in the middle of a rollback, so earlier reports do not count.
+        let (me, nodes) =
+            (self.peers.me(), self.meta.state().read(|state| Vec::from_iter(state.nodes().keys().copied())));
+        let unless_upgraded = async |node| {
+            let has_responded = self.peers.call::<u32>(node, &Request::Revision, REVISION_TIMEOUT).await.is_ok();
+            (!has_responded || self.peer_lacks(node, Feature::SharedGroups)).then_some(node)
+        };
+        let others = nodes.into_iter().filter(|node| *node != me);
+        if let Some(node) = join_all(others.map(unless_upgraded)).await.into_iter().flatten().next() {
+            return Err(ChangeError::Unavailable(ChangeFailure::OlderSharingPeer(node)));
         }
         Ok(self.changes.change(Change::ShareGroups).await? == Applied::Created)
     }

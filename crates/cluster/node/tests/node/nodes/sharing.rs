@@ -1,7 +1,10 @@
 //! Tests shards that share groups: finalizing an upgrade, and moves that meet other changes.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
+use futures::future::join;
+use tokio::time::{Instant, sleep};
 use tollgate_limiter::Limit;
 use tollgate_node::{ChangeError, ChangeFailure, Event};
 
@@ -34,17 +37,16 @@ fn has_sealed(cluster: &Cluster) -> bool {
 async fn an_upgrade_is_finalized_only_while_every_node_is_up_and_upgraded() {
     let mut cluster = Cluster::settled(3, vec![slow("a")], |options| options.startup.has_own_groups = true).await;
     let finalize = async |cluster: &Cluster| cluster.timed(cluster.nodes[&1].finalize_upgrade()).await.0;
-    let rejected = Err(ChangeError::Unavailable(ChangeFailure::OlderSharingPeer));
+    let rejected = |node| Err(ChangeError::Unavailable(ChangeFailure::OlderSharingPeer(node)));
     spend(&cluster).await;
 
     cluster.wires.state().revision = Some(13);
     cluster.run(2_000).await;
-    assert_eq!(finalize(&cluster).await, rejected);
+    assert_eq!(finalize(&cluster).await, rejected(2));
     cluster.wires.state().revision = None;
     cluster.run(2_000).await;
     cluster.stop(3).await;
-    cluster.run(3_000).await;
-    assert_eq!(finalize(&cluster).await, rejected);
+    assert_eq!(finalize(&cluster).await, rejected(3));
 
     cluster.start_nodes(&[3]).await;
     cluster.run(4_000).await;
@@ -52,6 +54,34 @@ async fn an_upgrade_is_finalized_only_while_every_node_is_up_and_upgraded() {
     assert_eq!([finalize(&cluster).await, finalize(&cluster).await], [Ok(true), Ok(false)]);
     check_spent(&cluster).await;
     assert!(has_sealed(&cluster));
+}
+
+#[tokio::test(start_paused = true)]
+async fn requests_wait_for_a_slow_handover_but_not_for_a_lost_leader() {
+    let mut cluster = Cluster::settled(3, vec![slow("a"), slow("b")], |options| options.deadline = None).await;
+    let user = cluster.user_led_by(3);
+    assert!(cluster.timed(cluster.acquire(1, &user, 1)).await.0.allowed);
+
+    // The handover needs several round trips, which together exceed the deadline.
+    (1..=3).for_each(|node| cluster.set_delay(node, Duration::from_millis(20)));
+    let ask = async {
+        let mut slowest_ms = 0;
+        for _ in 0..40 {
+            let started = Instant::now();
+            assert!(cluster.acquire(1, &user, 0).await.allowed);
+            slowest_ms = slowest_ms.max(started.elapsed().as_millis());
+            sleep(Duration::from_millis(10)).await;
+        }
+        slowest_ms
+    };
+    let ((drained, slowest_ms), _) = cluster.timed(join(cluster.nodes[&1].set_draining(3, true), ask)).await;
+    assert!(drained.is_ok() && slowest_ms > 100, "{drained:?}, {slowest_ms} ms");
+
+    let leader = cluster.nodes[&1].leader_of(cluster.key_of(&user)).expect("the shard has a new leader");
+    assert_ne!(leader, 3);
+    cluster.kill(leader).await;
+    let (result, ms) = cluster.timed(cluster.try_acquire(3, &user, 1)).await;
+    assert!(result.is_err() && ms < 400, "{result:?} after {ms} ms");
 }
 
 /// Returns the shards of a user's buckets, and their remaining units, after spending one unit of each.
