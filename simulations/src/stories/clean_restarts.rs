@@ -6,7 +6,7 @@ use tollgate_node::{InlineLimit, Request, ReserveOptions};
 use super::stage::{Stage, exactly, request};
 use crate::oracles::Violation;
 use crate::random::Random;
-use crate::scenario::limit;
+use crate::scenario::{apart, limit};
 
 const PROMISE: &str = "no state is lost or wrong";
 const QUOTA: u64 = 100;
@@ -15,7 +15,7 @@ pub(super) fn run(stage: &mut Stage, random: &mut Random) -> Result<(), Violatio
     let daily =
         |units| Algorithm::SlidingWindow(Quota::new(units, CalendarUnit::Day.longest_ns()).expect("a legal quota"));
     stage.put_limit(&limit("daily", &["reserved", "watched"], daily(QUOTA)))?;
-    stage.put_limit(&Limit { shadow: true, ..limit("shadow", &["watched"], daily(1)) })?;
+    stage.put_limit(&Limit { shadow: true, ..apart(1, limit("shadow", &["watched"], daily(1))) })?;
     stage.pass(5_000);
 
     let (reserved, inline) = (random.within(2..=QUOTA), [InlineLimit::from(limit("inline", &[], daily(QUOTA)))]);

@@ -34,7 +34,7 @@ pub(super) fn run(stage: &mut Stage, random: &mut Random) -> Result<(), Violatio
             stage.pass(1_100);
         }
         stage.pass(20);
-        is_open && allowed == 0 && verdicts.len() as u64 == count
+        admitted > QUOTA || is_open && allowed == 0 && verdicts.len() as u64 == count
     })?;
 
     at_most("the quota", admitted, QUOTA)?;
