@@ -20,7 +20,7 @@ use crate::{binaries, http};
 
 const BUCKETS: u32 = 1_000_000;
 
-/// The quota is too small for an allowance, so every request waits for a commit.
+/// The quota is too small for an allowance, so its usage must be committed.
 const WORKLOAD: Workload = Workload {
     limits: &[Limit {
         name: "daily",

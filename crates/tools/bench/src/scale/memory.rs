@@ -11,8 +11,8 @@ use crate::traffic::workload::{Algorithm, Limit};
 
 const USERS: u32 = 1_000_000;
 
-/// Time for the last commits, and for the allocator to release free memory.
-const SETTLING: Duration = Duration::from_secs(3);
+/// Time for a snapshot to finish, and for the node to release free memory, which it does every 5 s.
+const SETTLING: Duration = Duration::from_secs(15);
 
 const FIXED: Limit = Limit { algorithm: Algorithm::FixedWindow, rate: 1_000, period_seconds: 86_400, ..LIVE };
 const SLIDING: Limit = Limit { algorithm: Algorithm::SlidingWindow, ..FIXED };
