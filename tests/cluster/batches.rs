@@ -35,6 +35,39 @@ async fn batches_to_all_nodes_at_once_admit_just_the_limit_and_answer_in_order()
     assert_eq!(admitted, [QUOTA; USERS], "three batches ask each user for more than there is");
 }
 
+#[tokio::test]
+async fn a_list_with_two_limits_keeps_its_order_beside_permits_and_an_unrelated_shared_limit() {
+    let cluster = Cluster::of(&patient_places(3)).await;
+    let limits = [
+        ("user", json!({"match": {"endpoint": ["rate", "permits"]}, "by": ["user"], "rate": QUOTA, "per": "365d"})),
+        ("rate", json!({"match": {"endpoint": "rate"}, "by": ["org"], "rate": 5, "per": "365d"})),
+        (
+            "permits",
+            json!({"match": {"endpoint": "permits"}, "by": ["org"], "algorithm": "concurrency", "burst_limit": 5, "ttl": "1h"}),
+        ),
+        (
+            "shared",
+            json!({"match": {"endpoint": "other"}, "algorithm": "sliding_window", "requests_per_minute": 5, "shared_strict": true}),
+        ),
+    ];
+    for (name, limit) in limits {
+        cluster.put_limit(1, name, limit).await;
+    }
+
+    // Enough callers that each node leads both, one or neither of some caller's buckets.
+    let expected = [[200; 5].as_slice(), &[429; 25]].concat();
+    for endpoint in ["rate", "permits"] {
+        for caller in 0..48 {
+            let labels = json!({"org": format!("o{caller}"), "user": format!("u{caller}")});
+            let requests = vec![json!({"endpoint": endpoint, "labels": labels}); expected.len()];
+            let response = cluster.post(1 + caller % 3, "/v1/acquire_many", json!({"requests": requests})).await;
+            let results = response.body["results"].as_array().expect("one result for each request");
+            let statuses: Vec<_> = results.iter().map(|result| result["status"].clone()).collect();
+            assert_eq!(statuses, expected, "{endpoint}, caller {caller}");
+        }
+    }
+}
+
 fn batch() -> Value {
     let request = |index: usize| {
         let cost = if index == INVALID { json!(-1) } else { json!(1) };
