@@ -14,7 +14,7 @@ use crate::steps::Steps;
 use crate::upgrade::{self, UpgradeArgs};
 use crate::{console, lint, prepare, python_package};
 
-/// Simulation seeds of `--fast`, of the default run and of `--all`. A seed takes about a second of one core.
+/// Simulation seeds of `--fast`, of the default run and of `--all`. A seed takes about three seconds of one core.
 const FAST_SEEDS: u64 = 4;
 const SEEDS: u64 = 40;
 const ALL_SEEDS: u64 = 500;
