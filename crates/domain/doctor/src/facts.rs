@@ -43,6 +43,9 @@ pub struct NodeFacts {
     pub sync: Result<Duration, String>,
     /// The request deadline in effect.
     pub deadline: Duration,
+    /// How long a request waits for a slow commit. `None` from a release that waits only until the deadline.
+    #[serde(default)]
+    pub commit_timeout: Option<Duration>,
     /// The longest round trip to a peer.
     pub round_trip: Option<Duration>,
     /// The members with which the node has no contact.

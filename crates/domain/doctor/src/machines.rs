@@ -90,16 +90,17 @@ pub(crate) fn sync(facts: &Facts) -> DoctorCheck {
     let mut findings = Findings::default();
     for (id, node) in &facts.nodes {
         let mut add = |status, problem: String, advice| findings.add(status, Some(*id), &problem, advice);
+        let timeout = node.commit_timeout.unwrap_or(node.deadline);
         match &node.sync {
             Err(error) => add(
                 Error,
                 format!("cannot write to the data directory: {error}"),
                 "Check the volume's free space and permissions, and the kernel log.",
             ),
-            Ok(time) if *time > node.deadline / SYNCS_PER_REQUEST => add(
+            Ok(time) if *time > timeout / SYNCS_PER_REQUEST => add(
                 Error,
-                format!("a sync takes {}, too long for the deadline of {}", span(*time), span(node.deadline)),
-                "Use a faster disk, or raise `cluster.deadline`.",
+                format!("a sync takes {}, too long for the commit timeout of {}", span(*time), span(timeout)),
+                "Use a faster disk, or set `cluster.deadline` to a longer timeout.",
             ),
             Ok(time) if *time > SLOW_SYNC => add(
                 Warning,

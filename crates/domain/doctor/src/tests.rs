@@ -22,6 +22,7 @@ fn healthy() -> Facts {
         disk: disk(FileSystem::Persistent, 79),
         sync: Ok(10 * MS),
         deadline: 100 * MS,
+        commit_timeout: Some(1_000 * MS),
         round_trip: Some(33 * MS),
         unreachable: Vec::new(),
         certificates: certificate(80, 10),
@@ -100,8 +101,18 @@ fn the_worst_finding_sets_the_status() {
     let mut facts = healthy();
     facts.nodes[0].1.sync = Ok(11 * MS);
     assert_eq!(diagnose(&facts).status, DoctorStatus::Warning);
-    facts.nodes[2].1.sync = Ok(51 * MS);
+    facts.nodes[2].1.sync = Ok(501 * MS);
     assert_eq!(diagnose(&facts).status, DoctorStatus::Error);
+}
+
+#[test]
+fn a_slow_sync_is_an_error_only_if_requests_would_time_out() {
+    finds_at_node("sync Warning [2] a sync takes 500 ms", |node| node.sync = Ok(500 * MS));
+    for commit_timeout in [Some(100 * MS), None] {
+        finds_at_node("sync Error [2] a sync takes 51 ms, too long for the commit timeout of 100 ms", |node| {
+            (node.sync, node.commit_timeout) = (Ok(51 * MS), commit_timeout);
+        });
+    }
 }
 
 #[test]

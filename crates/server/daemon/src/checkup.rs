@@ -89,6 +89,7 @@ impl Checkup {
             disk: disk::inspect(&self.data).map_err(|error| error.to_string()),
             sync,
             deadline: node.deadline(),
+            commit_timeout: Some(node.commit_timeout()),
             round_trip: node.round_trips().into_values().max(),
             unreachable: node.cluster_status().nodes.iter().filter(|peer| !peer.alive).map(|peer| peer.id).collect(),
             certificates: files.inspect(node.wall_ms() / 1_000),

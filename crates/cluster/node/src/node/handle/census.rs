@@ -37,9 +37,14 @@ impl Node {
         self.peers.timeouts().measured()
     }
 
-    /// Returns the maximum time that a request currently waits for its shard.
+    /// Returns the maximum time that a request currently waits for a shard without a reachable leader or quorum.
     pub fn deadline(&self) -> Duration {
         self.peers.timeouts().deadline()
+    }
+
+    /// Returns the maximum time that a request currently waits for a slow commit or a handover.
+    pub fn commit_timeout(&self) -> Duration {
+        self.peers.timeouts().commit_timeout()
     }
 
     /// Returns the timeout of an operation that takes `round_trips` between nodes, given its timeout on a `local` network.
