@@ -1,5 +1,5 @@
-//! Disks pause while requests wait for their commits. A short pause fails none, a long one charges nothing, and a lost
-//! leader is still reported at the deadline.
+//! Disks pause while requests wait for their commits. A short pause or a slow handover fails none, a long pause
+//! charges nothing, and a lost leader is still reported at the deadline.
 
 use std::sync::{Arc, OnceLock};
 
@@ -46,6 +46,7 @@ pub(super) fn run(stage: &mut Stage, random: &mut Random) -> Result<(), Violatio
     }
 
     time_out(stage, random)?;
+    restart_on_slow_disks(stage, random)?;
     crash_after_two_entries(stage, random)?;
     lose_leader(stage, random)
 }
@@ -67,6 +68,24 @@ fn time_out(stage: &mut Stage, random: &mut Random) -> Result<(), Violation> {
         exactly("a failed request takes nothing", "later admissions", admit_all(stage, user), QUOTA)?;
     }
     Ok(())
+}
+
+/// The handover and the successor's takeover each outlast the deadline.
+fn restart_on_slow_disks(stage: &mut Stage, random: &mut Random) -> Result<(), Violation> {
+    NODES.iter().for_each(|id| stage.world.machines[id].disk.set_condition(Condition::Slow(80)));
+    let stopped = random.within(1..=3);
+    stage.world.machines[&stopped].stop();
+    let mut calls = Vec::new();
+    for _ in 0..50 {
+        calls.extend(begin_at(stage, NODES.into_iter().filter(|id| *id != stopped), random));
+        stage.pass(20);
+    }
+    stage.pass(1_000);
+    all_admitted("admissions at the other nodes during a clean restart", &calls)?;
+
+    NODES.iter().for_each(|id| stage.world.machines[id].disk.set_condition(Condition::Well));
+    stage.restart(stopped)?;
+    stage.until_balanced()
 }
 
 /// A request is charged while another entry is in flight, and all machines lose power right after its response.
@@ -102,9 +121,13 @@ fn stall(stage: &Stage, ids: &[NodeId], stall: Option<Stall>) {
     ids.iter().for_each(|id| stage.world.machines[id].disk.stall(stall));
 }
 
-/// Sends each node a request with one limit and another with two, all for new users.
 fn begin_everywhere(stage: &mut Stage, random: &mut Random) -> Vec<(u64, Call)> {
-    let targets = NODES.into_iter().flat_map(|id| [(id, "one"), (id, "two")]);
+    begin_at(stage, NODES.into_iter(), random)
+}
+
+/// Sends each node a request with one limit and another with two, all for new users.
+fn begin_at(stage: &mut Stage, ids: impl Iterator<Item = NodeId>, random: &mut Random) -> Vec<(u64, Call)> {
+    let targets = ids.flat_map(|id| [(id, "one"), (id, "two")]);
     let begin = |(id, endpoint)| {
         let user = random.bits();
         (user, begin(stage, id, endpoint, user))

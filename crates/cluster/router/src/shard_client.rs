@@ -103,8 +103,11 @@ impl ShardClient {
     ) -> Result<Option<T>, Overloaded> {
         let begun = Instant::now();
         let mut until = begun + self.deadline();
-        while Instant::now() < until {
+        loop {
             until = until.max(self.deadline_of_handover(shard, begun).unwrap_or(until));
+            if Instant::now() >= until {
+                return Ok(None);
+            }
             self.look_again(LOOK_AGAIN).await;
             let asked = Instant::now();
             let returned = self.return_unconfirmed(shard, patience, waits_at, unconfirmed()).await;
@@ -125,17 +128,16 @@ impl ShardClient {
                 until = Instant::now() + self.deadline();
             }
         }
-
-        Ok(None)
     }
 
-    /// Returns the deadline of a request that has been retried since `begun`, while its shard is handed to another group
-    /// or leader. That takes commits, so it may take as long as a slow one.
+    /// Returns the deadline of a request that has been retried since `begun`, while its shard is handed over or taken
+    /// over. That takes commits, so it may take as long as a slow one.
     pub(crate) fn deadline_of_handover(&self, shard: ShardId, begun: Instant) -> Option<Instant> {
-        // A lost leader stays in the route. Only a running one withdraws its claim.
+        // A lost leader stays in the route, and is silent. A running one rejects requests, or withdraws its claim.
         let route = self.routes.route(shard);
+        let is_lost = route.leader.is_some_and(|leader| !self.peers.is_responsive(leader));
         let has_quorum = |group| self.peers.is_majority_responsive(&self.routes.members(group).into_iter().collect());
-        let is_handed_over = route.is_moving || route.leader.is_none() && route.group.is_some_and(has_quorum);
+        let is_handed_over = route.is_moving || !is_lost && route.group.is_some_and(has_quorum);
         let latest = begun + self.peers.timeouts().commit_timeout();
         is_handed_over.then(|| latest.min(Instant::now() + self.deadline()))
     }

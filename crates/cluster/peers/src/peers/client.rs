@@ -189,6 +189,11 @@ impl Peers {
         self.silence(peer) < ALIVE
     }
 
+    /// Returns whether the node has sent a message within a request's deadline. Always true for this node.
+    pub fn is_responsive(&self, peer: NodeId) -> bool {
+        self.silence(peer) < self.timeouts.deadline()
+    }
+
     /// Returns whether a majority of `voters` responds to this node's heartbeats, even if their disks do not.
     pub fn is_majority_responsive(&self, voters: &BTreeSet<NodeId>) -> bool {
         let longest = self.timeouts.extend(RESPONSIVE, 1);
