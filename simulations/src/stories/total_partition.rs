@@ -7,6 +7,7 @@ use super::stage::{Stage, at_most};
 use crate::oracles::Violation;
 use crate::random::Random;
 use crate::scenario::limit;
+use crate::wiretap::{Effect, Rule, Topic};
 
 const BURST: u64 = 30;
 
@@ -43,9 +44,16 @@ pub(super) fn run(stage: &mut Stage, random: &mut Random) -> Result<(), Violatio
     // Node 1 sends requests while the quorum returns. Node 3 stays cut off, so only its share may be admitted twice.
     stage.pass(4_000);
     stage.world.network.mend(&(&links[0] - &links[2]));
-    let (mut admitted, until) = (spent + shares[0] + shares[1], stage.world.now + 8_000);
-    while stage.world.now < until {
-        admitted += stage.admitted(1, "local", 1);
+    let mut admitted = spent + shares[0] + shares[1];
+
+    // Node 2's charges are lost at first, so that node 1 asks before they arrive.
+    let lost_charges = Rule { from: Some(2), ..Rule::request(Topic::Settle, Effect::Drop) };
+    for (rules, span) in [(&[lost_charges][..], 3_000), (&[], 5_000)] {
+        stage.intercept(rules);
+        let until = stage.world.now + span;
+        while stage.world.now < until {
+            admitted += stage.admitted(1, "local", 1);
+        }
     }
     at_most("local, while the quorum returns", admitted, BURST)?;
 
