@@ -20,11 +20,13 @@ const EXEMPT: &[&str] = &[
     "client::command::jobs::input",
     // These read only files that Tollgate or the kernel wrote.
     "client::command::atomic_file",
+    "client::command::full_backup::destination",
     "daemon::audit_file",
     "daemon::config_review",
     "daemon::copied_data",
     "daemon::lost_member",
     "daemon::memory",
+    "daemon::offline::owner",
     "daemon::trust",
     "llm-proxy::ledger_file",
     "storage",

@@ -88,3 +88,23 @@ impl Backup {
         Ok(parse_json(text)?)
     }
 }
+
+/// The body of `POST /v1/backup/full`. Its values are in the manifest at the start of the backup.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields, expecting = "an object with `cluster` and `taken_ms`")]
+pub struct FullBackupReport {
+    /// The ID of the cluster, in hexadecimal.
+    pub cluster: String,
+    /// When the backup began, in Unix milliseconds.
+    pub taken_ms: i64,
+}
+
+/// The response to `POST /v1/backup/full`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(expecting = "an object with `is_recorded`")]
+pub struct FullBackupAnswer {
+    /// False until an upgrade is finalized, because the record would prevent a rollback.
+    pub is_recorded: bool,
+}

@@ -10,11 +10,12 @@ use reqwest::header::{HeaderMap, HeaderName};
 use tollgate_api::headers::{RATE_LIMIT, RATE_LIMIT_POLICY};
 use tollgate_api::{
     AcquireAnswer, AcquireBatchAnswer, AcquireBatchRequest, AcquireManyAnswer, AcquireManyRequest, AcquireRequest,
-    AddNodeRequest, AlertsAnswer, BucketAnswer, BudgetAnswer, ClusterAnswer, ExplainAnswer, Explanation,
-    JoinTokenAnswer, KeyAnswer, KeyChange, KeyList, KeyRequest, KeyRevocation, KeyRotation, LimitDocument, LimitList,
-    ModeAnswer, ModeRequest, OutcomesAnswer, OutcomesRequest, PriceList, ProviderAnswer, ProviderDocument,
-    ProviderList, RenewAnswer, RenewRequest, ReportAnswer, ReportRequest, ResetAnswer, RouteDocument, RouteList,
-    SettleAnswer, SettleRequest, SilenceAnswer, SilenceList, SilenceRequest, SizingRequest, SpendAnswer, SpendRequest,
+    AddNodeRequest, AlertsAnswer, BucketAnswer, BudgetAnswer, ClusterAnswer, CorrectionAnswer, CorrectionRequest,
+    ExplainAnswer, Explanation, JoinTokenAnswer, KeyAnswer, KeyChange, KeyList, KeyRequest, KeyRevocation, KeyRotation,
+    LimitDocument, LimitList, ModeAnswer, ModeRequest, OutcomesAnswer, OutcomesRequest, PriceList, ProviderAnswer,
+    ProviderDocument, ProviderList, ReconcileAnswer, ReconcileRequest, RenewAnswer, RenewRequest, ReplicationAnswer,
+    ReplicationRequest, ReportAnswer, ReportRequest, ResetAnswer, RouteDocument, RouteList, SettleAnswer,
+    SettleRequest, SilenceAnswer, SilenceList, SilenceRequest, SizingRequest, SpendAnswer, SpendRequest,
     TestAlertAnswer, TestAlertRequest, TokenAnswer, TokenList, TokenRequest,
 };
 
@@ -255,6 +256,46 @@ impl<T: Target> Api<T> {
     /// See [`Api`]; [`Error::InvalidName`].
     pub async fn reset_bucket(&self, bucket: &BucketQuery) -> Result<(), Error> {
         self.send(&Call::reset_bucket(bucket)).await?.succeeded()
+    }
+
+    /// Sets or adjusts the usage of a bucket.
+    ///
+    /// # Errors
+    /// See [`Api`]. After the status 504, the correction may have been applied.
+    pub async fn correct_bucket(
+        &self,
+        bucket: &BucketQuery,
+        request: &CorrectionRequest,
+    ) -> Result<CorrectionAnswer, Error> {
+        self.send(&Call::correct_bucket(bucket, request)).await?.answer()
+    }
+
+    /// Reconciles a budget's bucket with the spend ledger.
+    ///
+    /// # Errors
+    /// See [`Api`].
+    pub async fn reconcile_bucket(
+        &self,
+        bucket: &BucketQuery,
+        request: &ReconcileRequest,
+    ) -> Result<ReconcileAnswer, Error> {
+        self.send(&Call::reconcile_bucket(bucket, request)).await?.answer()
+    }
+
+    /// Returns the cluster's replication factor.
+    ///
+    /// # Errors
+    /// See [`Api`].
+    pub async fn replication(&self) -> Result<ReplicationAnswer, Error> {
+        self.send(&Call::replication()).await?.answer()
+    }
+
+    /// Changes the replication factor. The replicas move afterwards.
+    ///
+    /// # Errors
+    /// See [`Api`].
+    pub async fn set_replication(&self, request: &ReplicationRequest) -> Result<ReplicationAnswer, Error> {
+        self.send(&Call::set_replication(request)).await?.answer()
     }
 
     /// Returns the cluster's nodes and shards, as seen by the responding node.

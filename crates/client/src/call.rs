@@ -11,9 +11,10 @@ use bytes::Bytes;
 use reqwest::Method;
 use serde::Serialize;
 use tollgate_api::{
-    AcquireBatchRequest, AcquireManyRequest, AcquireRequest, AddNodeRequest, KeyChange, KeyRequest, KeyRotation,
-    LimitDocument, ModeRequest, OutcomesRequest, ProviderDocument, RenewRequest, ReportRequest, ResumeRequest,
-    RouteDocument, SettleRequest, SilenceRequest, SizingRequest, SpendRequest, TestAlertRequest, TokenRequest, frames,
+    AcquireBatchRequest, AcquireManyRequest, AcquireRequest, AddNodeRequest, CorrectionRequest, KeyChange, KeyRequest,
+    KeyRotation, LimitDocument, ModeRequest, OutcomesRequest, ProviderDocument, ReconcileRequest, RenewRequest,
+    ReplicationRequest, ReportRequest, ResumeRequest, RouteDocument, SettleRequest, SilenceRequest, SizingRequest,
+    SpendRequest, TestAlertRequest, TokenRequest, frames,
 };
 
 use crate::BucketQuery;
@@ -26,6 +27,9 @@ const RESTORE_MS: u64 = 3_600_000;
 
 /// Time allowed for changing a key, in milliseconds. Its commits queue behind those of concurrent changes.
 const KEY_CHANGE_MS: u64 = 100_000;
+
+/// Time allowed for correcting a bucket, in milliseconds. It waits for a failover, the ledger and the audit log.
+const CORRECTION_MS: u64 = 40_000;
 
 /// An HTTP request and the rules for retrying it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -143,6 +147,24 @@ impl Call {
     /// Not idempotent: a retry would erase the usage since the first attempt.
     pub(crate) fn reset_bucket(bucket: &BucketQuery) -> Self {
         Self { method: Method::DELETE, is_idempotent: false, ..Self::bucket(bucket) }
+    }
+
+    /// Not idempotent: a retry would adjust the usage again, or erase the usage since the first attempt.
+    pub(crate) fn correct_bucket(bucket: &BucketQuery, request: &CorrectionRequest) -> Self {
+        Self { method: Method::PATCH, body: Some(json(request)), wait_ms: CORRECTION_MS, ..Self::reset_bucket(bucket) }
+    }
+
+    pub(crate) fn reconcile_bucket(bucket: &BucketQuery, request: &ReconcileRequest) -> Self {
+        let call = Self::new(Method::POST, ["v1", "buckets", &bucket.limit, "reconcile"]);
+        Self { query: query(bucket), body: Some(json(request)), wait_ms: CORRECTION_MS, ..call }
+    }
+
+    pub(crate) fn replication() -> Self {
+        Self::new(Method::GET, ["v1", "cluster", "replication"])
+    }
+
+    pub(crate) fn set_replication(request: &ReplicationRequest) -> Self {
+        Self { method: Method::PUT, body: Some(json(request)), ..Self::replication() }
     }
 
     pub(crate) fn cluster() -> Self {

@@ -26,6 +26,14 @@ pub struct Node {
     sender: Sender,
 }
 
+impl Node {
+    /// See [`Sender::open`].
+    #[cfg(feature = "cli")]
+    pub(crate) async fn open(&self, call: &Call) -> Result<reqwest::Response, Error> {
+        self.sender.open(&self.base, call).await
+    }
+}
+
 impl Target for Node {
     async fn send(&self, call: &Call, _request: Option<&AcquireRequest<'_>>) -> Result<Reply, Error> {
         self.sender.send(call, &mut OneNode(Arc::clone(&self.base))).await

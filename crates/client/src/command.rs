@@ -11,6 +11,7 @@ mod doctor;
 mod examples;
 mod explain;
 mod failure;
+mod full_backup;
 mod job_arguments;
 mod job_flags;
 mod jobs;
@@ -38,6 +39,7 @@ pub use arguments::{
 };
 pub use doctor::DoctorArguments;
 pub use failure::Failure;
+pub use full_backup::FullBackupArguments;
 pub use job_arguments::{
     BatchesArguments, BatchesCommand, CreateQueueArguments, QueuesArguments, QueuesCommand, SubmitArguments,
     WorkersArguments,
@@ -70,6 +72,11 @@ pub async fn run(command: Command, connection: &Connection) -> ExitCode {
 /// Runs `tollgate analytics`. Prints the output and returns the exit code, like [`run`].
 pub async fn run_analytics(arguments: &AnalyticsArguments, connection: &Connection) -> ExitCode {
     print(analytics::execute(arguments, connection, io::stdout().is_terminal()).await)
+}
+
+/// Runs `tollgate backup --full`. Prints the output and returns the exit code, like [`run`].
+pub async fn run_full_backup(arguments: &FullBackupArguments, connection: &Connection) -> ExitCode {
+    print(full_backup::execute(arguments, connection).await.unwrap_or_else(Outcome::failed))
 }
 
 /// Runs `tollgate doctor`. Prints the output and returns the exit code, like [`run`].

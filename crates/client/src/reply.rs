@@ -52,7 +52,7 @@ impl Reply {
         if self.status.is_success() { Ok(()) } else { Err(self.refusal()) }
     }
 
-    fn refusal(&self) -> Error {
+    pub(crate) fn refusal(&self) -> Error {
         self.read().map_or_else(|garbled| garbled, Error::Refused)
     }
 

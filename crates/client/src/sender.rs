@@ -146,6 +146,21 @@ impl Sender {
         read(response).await.map_err(|error| failure(node, &error))
     }
 
+    /// Sends `call` once, and returns a successful response before its body has arrived.
+    #[cfg(feature = "cli")]
+    pub(crate) async fn open(&self, node: &Url, call: &Call) -> Result<Response, Error> {
+        let opening = async {
+            let request = self.http.request(call.method.clone(), url(node, call)?);
+            let response = request.send().await.map_err(|error| failure(node, &error))?;
+            if response.status().is_success() {
+                return Ok(response);
+            }
+            Err(read(response).await.map_err(|error| failure(node, &error))?.refusal())
+        };
+        let late = |_| Error::Deadline { url: address(node), deadline_ms: self.deadline.as_millis() };
+        tokio::time::timeout(self.deadline, opening).await.map_err(late)?
+    }
+
     /// Returns the delay before the next attempt, or `None` if the outcome is final.
     fn pause(&self, call: &Call, attempt: u32, outcome: &Result<Reply, Error>, route: &impl Route) -> Option<Duration> {
         let asked = least_pause(call, outcome)?;

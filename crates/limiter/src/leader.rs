@@ -5,6 +5,7 @@ mod arrivals;
 mod bucket;
 mod budget;
 mod context;
+mod corrections;
 mod counted;
 mod credits;
 mod deciding;
@@ -30,6 +31,7 @@ use std::collections::BTreeMap;
 
 pub use budget::Budget;
 pub use context::{AcquireOrigin, DecisionMode};
+pub use corrections::Correction;
 pub use credits::Credit;
 pub use options::LeaderOptions;
 

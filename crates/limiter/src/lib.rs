@@ -75,7 +75,7 @@ pub use deprecated::{LANES, LabelColumn, WarmBuckets};
 pub use gcra::Pace;
 pub use key::{BucketId, Key, LimitId, MAX_SHARDS, ShardId};
 pub use labels::{Grouping, Pattern, Patterns, Selector};
-pub use leader::{AcquireOrigin, Budget, Credit, DecisionMode, Leader, LeaderOptions};
+pub use leader::{AcquireOrigin, Budget, Correction, Credit, DecisionMode, Leader, LeaderOptions};
 pub use limit::{Algorithm, BUDGET_UNITS, COST_UNIT, Consistency, Limit, LimitName, OnUnavailable, Scope};
 pub use limit_error::LimitError;
 pub use limits::{Limits, MAX_LIMITS, Matched, Selected};

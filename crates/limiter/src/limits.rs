@@ -187,6 +187,12 @@ impl Limits {
         self.next_id = self.next_id.max(LimitId::FIRST_COLOCATED);
     }
 
+    /// Raises the version above `version`, so that a shard which has applied that one loads all limits again.
+    pub fn supersede(&mut self, version: u64) {
+        self.version = self.version.max(version) + 1;
+        self.changes.clear();
+    }
+
     /// Removes a limit. Returns `false` if it does not exist.
     pub fn remove(&mut self, name: &LimitName) -> bool {
         let Some((id, _)) = self.by_name.remove(name) else { return false };

@@ -137,6 +137,16 @@ tollgate_planted_bugs::planted! {
     CrashVoidsBudgetRefunds = "crash-voids-budget-refunds",
     /// A refund without a receipt is sent again after a lost response.
     CreditRetried = "credit-retried",
+    /// A correction is applied again when its request is retried after a failover.
+    CorrectionRepeated = "correction-repeated",
+    /// A recovered cluster keeps the version of its limits, although a shard has applied a later one.
+    RecoveredLimitsLag = "recovered-limits-lag",
+    /// A recovery takes each shard from the first survivor that has it, instead of the latest.
+    StaleSurvivorWins = "stale-survivor-wins",
+    /// A recovered cluster accepts the reservations of its predecessor.
+    OldReservationsHonoured = "old-reservations-honoured",
+    /// The placement ignores a change of the replication factor.
+    ReplicationIgnored = "replication-ignored",
     /// Denials cached on other nodes survive a refund without a receipt.
     DenialsOutliveCredit = "denials-outlive-credit",
     /// A hit prolongs a counter's window beyond its committed grant.

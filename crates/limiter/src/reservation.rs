@@ -176,7 +176,7 @@ const REMEMBERED_NS: i64 = 600_000_000_000;
 const REMEMBERED_WITHOUT_END_NS: i64 = 86_400_000_000_000;
 
 impl SettlementRecord {
-    /// The record of a request that has reset a bucket.
+    /// The record of a request that has reset or corrected a bucket.
     pub(crate) fn of_reset(request: u128, now: ShardTime) -> Self {
         Self { request, until: now.plus(REMEMBERED_NS), ..Self::default() }
     }

@@ -6,12 +6,12 @@ use clap::error::ErrorKind;
 use clap::{Arg, ArgAction, Command, CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::Shell;
 use tollgate_client::command::{self, AcquireArguments, AnalyticsArguments, Connection, PeekArguments};
-use tollgate_daemon::{CheckArgs, ServeArgs};
+use tollgate_daemon::{BackupArgs, CheckArgs, RecoverArgs, ServeArgs};
 use tollgate_demo::DemoArgs;
 use tollgate_example_provider::ExampleProviderArgs;
 use tollgate_replay::ReplayArgs;
 
-use crate::help;
+use crate::{backup_flags, help};
 
 const EXPLAIN: &str = "explain";
 const REISSUE: &str = "reissue-revoked";
@@ -86,8 +86,16 @@ pub(crate) enum Task {
     Analytics(AnalyticsArguments),
     /// List or override the prices of LLM models
     Prices(command::PricesArguments),
+    /// Make a new cluster from the data directories that have survived
+    Recover(RecoverArgs),
     #[command(flatten)]
     Client(command::Command),
+    #[command(skip)]
+    FullBackup(command::FullBackupArguments),
+    #[command(skip)]
+    VerifyBackup(Box<BackupArgs>),
+    #[command(skip)]
+    RestoreFullBackup(Box<BackupArgs>),
 }
 
 #[derive(Subcommand)]
@@ -102,6 +110,9 @@ impl Cli {
         let matches = parser().try_get_matches()?;
         let mut cli = Self::from_arg_matches(&matches)?;
         cli.reissue = matches.subcommand_matches("restore").is_some_and(|flags| flags.get_flag(REISSUE));
+        if let (Some(Task::Client(task)), Some((_, flags))) = (&cli.task, matches.subcommand()) {
+            cli.task = backup_flags::task_of(task, flags)?.or(cli.task);
+        }
         let Some((_, flags)) = matches.subcommand().filter(|(name, _)| decides(name)) else { return Ok(cli) };
         cli.explain = flags.get_flag(EXPLAIN);
 
@@ -140,7 +151,12 @@ pub(crate) fn parser() -> Command {
         name if decides(name) => command.arg(&explain),
         _ => command,
     };
-    help::arrange(Cli::command().mut_subcommand("peek", |peek| peek.arg(unit)).mut_subcommands(add_flag))
+    help::arrange(
+        Cli::command()
+            .mut_subcommand("peek", |peek| peek.arg(unit))
+            .mut_subcommands(add_flag)
+            .mut_subcommands(backup_flags::add_to),
+    )
 }
 
 fn decides(command: &str) -> bool {

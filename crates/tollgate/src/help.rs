@@ -12,7 +12,7 @@ const TOPICS: [(&str, &[&str]); 9] = [
     ("Limit commands", &["limits", "buckets", "what-if", "replay", "redis"]),
     ("LLM proxy commands", &["providers", "routes", "prices", "keys", "budget", "spend", "example-provider"]),
     ("Batch job commands", &["queues", "batches", "workers"]),
-    ("Cluster commands", &["cluster", "doctor", "backup", "restore", "mode", "sizing"]),
+    ("Cluster commands", &["cluster", "doctor", "backup", "restore", "recover", "mode", "sizing"]),
     ("Monitoring commands", &["stats", "analytics", "alerts"]),
     ("Security commands", &["tokens", "secrets", "audit"]),
     ("Other commands", &["completions", "man", "version"]),

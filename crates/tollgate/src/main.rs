@@ -2,6 +2,7 @@
 
 mod allocator;
 mod arguments;
+mod backup_flags;
 mod help;
 mod version;
 
@@ -41,6 +42,17 @@ async fn run(cli: Cli) -> ExitCode {
         Some(Task::Budget(arguments)) => return command::run_budget(&arguments, &cli.connection).await,
         Some(Task::WhatIf(arguments)) => return command::run_what_if(&arguments, &cli.connection).await,
         Some(Task::Spend(arguments)) => return command::run_spend(&arguments, &cli.connection).await,
+        Some(Task::FullBackup(arguments)) => return command::run_full_backup(&arguments, &cli.connection).await,
+        Some(Task::VerifyBackup(args)) => {
+            tollgate_daemon::verify(&args, cli.connection.json).map_err(|error| error.to_string()).and_then(print)
+        }
+        Some(Task::RestoreFullBackup(args)) => tollgate_daemon::restore(&args, cli.connection.json)
+            .await
+            .map_err(|error| error.to_string())
+            .and_then(print),
+        Some(Task::Recover(args)) => {
+            tollgate_daemon::recover(&args, cli.connection.json).await.map_err(|error| error.to_string())
+        }
         Some(Task::Completions { shell }) => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut parser(), "tollgate", &mut script);

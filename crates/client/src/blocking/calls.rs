@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use reqwest::header::HeaderMap;
 use tollgate_api::{
     AcquireAnswer, AcquireBatchAnswer, AcquireBatchRequest, AcquireManyAnswer, AcquireManyRequest, AcquireRequest,
-    AddNodeRequest, AlertsAnswer, BatchAnswer, BatchEstimate, BucketAnswer, BudgetAnswer, ClusterAnswer, ExplainAnswer,
-    Explanation, Health, JoinTokenAnswer, KeyAnswer, KeyChange, KeyList, KeyRequest, KeyRevocation, KeyRotation,
-    LimitDocument, LimitList, ModeAnswer, ModeRequest, OutcomesAnswer, OutcomesRequest, PriceList, ProviderAnswer,
-    ProviderDocument, ProviderList, RenewAnswer, RenewRequest, ReportAnswer, ReportRequest, ResetAnswer, ResultList,
-    ResumeRequest, RouteDocument, RouteList, SettleAnswer, SettleRequest, SilenceAnswer, SilenceList, SilenceRequest,
-    SizingRequest, SpendAnswer, SpendRequest, StatsAnswer, TestAlertAnswer, TestAlertRequest, TokenAnswer, TokenList,
-    TokenRequest,
+    AddNodeRequest, AlertsAnswer, BatchAnswer, BatchEstimate, BucketAnswer, BudgetAnswer, ClusterAnswer,
+    CorrectionAnswer, CorrectionRequest, ExplainAnswer, Explanation, Health, JoinTokenAnswer, KeyAnswer, KeyChange,
+    KeyList, KeyRequest, KeyRevocation, KeyRotation, LimitDocument, LimitList, ModeAnswer, ModeRequest, OutcomesAnswer,
+    OutcomesRequest, PriceList, ProviderAnswer, ProviderDocument, ProviderList, ReconcileAnswer, ReconcileRequest,
+    RenewAnswer, RenewRequest, ReplicationAnswer, ReplicationRequest, ReportAnswer, ReportRequest, ResetAnswer,
+    ResultList, ResumeRequest, RouteDocument, RouteList, SettleAnswer, SettleRequest, SilenceAnswer, SilenceList,
+    SilenceRequest, SizingRequest, SpendAnswer, SpendRequest, StatsAnswer, TestAlertAnswer, TestAlertRequest,
+    TokenAnswer, TokenList, TokenRequest,
 };
 
 use super::{Api, Client};
@@ -99,6 +100,10 @@ impl<T: Target> Api<T> {
         drain_node(id: u64) -> ClusterAnswer;
         undrain_node(id: u64) -> ClusterAnswer;
         finalize_upgrade() -> ClusterAnswer;
+        replication() -> ReplicationAnswer;
+        set_replication(request: &ReplicationRequest) -> ReplicationAnswer;
+        correct_bucket(bucket: &BucketQuery, request: &CorrectionRequest) -> CorrectionAnswer;
+        reconcile_bucket(bucket: &BucketQuery, request: &ReconcileRequest) -> ReconcileAnswer;
         alerts() -> AlertsAnswer;
         test_alert(request: &TestAlertRequest) -> TestAlertAnswer;
         explain_alert(rule: &str, labels: &BTreeMap<String, String>) -> ExplainAnswer;

@@ -1,7 +1,7 @@
 //! The calls that only the command line makes.
 
 use reqwest::Method;
-use tollgate_api::{QueueChange, RedisImportRequest, ReplayRequest, WorkerCount};
+use tollgate_api::{FullBackupReport, QueueChange, RedisImportRequest, ReplayRequest, WorkerCount};
 
 use super::{Call, CallBody, RESTORE_MS, json, present};
 
@@ -22,6 +22,14 @@ impl Call {
 
     pub(crate) fn rotate_secrets() -> Self {
         Self::new(Method::POST, ["v1", "secrets", "rotate"])
+    }
+
+    pub(crate) fn full_backup() -> Self {
+        Self::new(Method::GET, ["v1", "backup", "full"])
+    }
+
+    pub(crate) fn report_full_backup(report: &FullBackupReport) -> Self {
+        Self { method: Method::POST, body: Some(json(report)), ..Self::full_backup() }
     }
 
     pub(crate) fn doctor() -> Self {

@@ -233,6 +233,36 @@ pub enum BucketsCommand {
     Get(BucketArguments),
     /// Reset a bucket to full capacity
     Reset(BucketArguments),
+    /// Set a bucket's usage
+    ///
+    /// Open reservations can then no longer be refunded.
+    Set {
+        /// The bucket.
+        #[command(flatten)]
+        bucket: BucketArguments,
+        /// New usage, in the limit's unit; a dollar is 1000000 cost_micros
+        used: u64,
+    },
+    /// Add units to a bucket's usage, or free some
+    Adjust {
+        /// The bucket.
+        #[command(flatten)]
+        bucket: BucketArguments,
+        /// Units to add, or to free if negative; a dollar is 1000000 cost_micros
+        #[arg(allow_negative_numbers = true)]
+        units: i64,
+    },
+    /// Make a budget's usage agree with the spend report
+    ///
+    /// Frees the reservations of calls that were lost in a crash, and keeps those of calls in flight. All nodes must be up.
+    Reconcile {
+        /// The bucket.
+        #[command(flatten)]
+        bucket: BucketArguments,
+        /// Only show the difference
+        #[arg(long)]
+        dry_run: bool,
+    },
 }
 
 /// Arguments that identify a bucket.
@@ -701,6 +731,17 @@ pub enum ClusterCommand {
     /// The shards that each node leads move into one Raft group, which makes commits cheaper. Afterwards the cluster cannot
     /// roll back to 0.2.0. All nodes must be up and upgraded. A new cluster does not need this command.
     Finalize,
+    /// Show or change the number of replicas of each shard and job group
+    ///
+    /// Three replicas survive the failure of one node, and five that of two. Requests continue while the replicas move.
+    Replication {
+        /// New replication factor, 1 to 7
+        #[arg(value_name = "N", value_parser = value_parser!(u32).range(1..=7))]
+        replication: Option<u32>,
+        /// Confirm a reduction below 3
+        #[arg(long, requires = "replication")]
+        force: bool,
+    },
     /// Wait until every group survives the failure of a node
     ///
     /// Covers the shards, the job groups and the metadata group. All nodes must be up, and no move may be pending.

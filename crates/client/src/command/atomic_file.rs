@@ -48,6 +48,6 @@ fn commit(mut draft: NamedTempFile, file: &Path, content: &[u8]) -> io::Result<(
     File::open(folder(file))?.sync_all()
 }
 
-fn folder(file: &Path) -> &Path {
+pub(super) fn folder(file: &Path) -> &Path {
     file.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }

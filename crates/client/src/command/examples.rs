@@ -42,7 +42,10 @@ Examples:
 pub(super) const BUCKETS_EXAMPLES: &str = "\
 Examples:
   tollgate buckets get search --label user=42
-  tollgate buckets reset search --label user=42 --prefix shop";
+  tollgate buckets reset search --label user=42 --prefix shop
+  tollgate buckets set search 100 --label user=42
+  tollgate buckets adjust search-cost -2500000  # free $2.50
+  tollgate buckets reconcile search-cost --dry-run";
 
 pub(super) const CLUSTER_EXAMPLES: &str = "\
 Examples:
@@ -54,6 +57,7 @@ Examples:
   tollgate cluster drain 2  # before you restart node 2
   tollgate cluster undrain 2  # after the restart
   tollgate cluster finalize  # after an upgrade that you will not roll back
+  tollgate cluster replication 5
   tollgate cluster remove 3
   tollgate cluster prune --keep 3 --dry-run
 
@@ -211,16 +215,20 @@ The node keeps serving requests, and leads shards again after a restart.
 
 pub(super) const BACKUP_EXAMPLES: &str = "\
 Examples:
-  tollgate backup tollgate.backup.json
+  tollgate backup --full tollgate.backup
+  tollgate backup --full --keep 7 /var/backups/tollgate  # a directory: name the file by its time
+  tollgate backup --verify tollgate.backup --config tollgate.yaml
+  tollgate backup tollgate.backup.json  # definitions only
   tollgate backup --url unix:/var/lib/tollgate/admin.sock | gzip > tollgate.backup.json.gz
 
-A backup recovers definitions after the loss of a cluster or an accidental deletion. It has no buckets or jobs.
+A full backup also has usage, spend and batch jobs. It is encrypted with the master key.
 If one node loses its disk, remove the node and join it again instead.
 Never restore an old copy of a data directory: the node would forget its votes and recent usage.";
 
 pub(super) const RESTORE_EXAMPLES: &str = "\
 Examples:
+  tollgate restore tollgate.backup --data /var/lib/tollgate --config tollgate.yaml  # a full backup
   tollgate restore tollgate.backup.json
   tollgate restore --replace tollgate.backup.json  # also overwrites the default tiers of a new cluster
 
-A restore deletes nothing and is safe to retry. Provider keys need the original master key.";
+A restore deletes nothing and is safe to retry. A full backup and provider keys need the original master key.";

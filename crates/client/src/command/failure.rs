@@ -69,6 +69,12 @@ pub enum Failure {
         /// IDs of the nodes that have not left.
         nodes: Vec<u64>,
     },
+    /// A full backup was not completed.
+    #[error("{problem}; no backup was stored")]
+    IncompleteBackup {
+        /// The cause.
+        problem: String,
+    },
     /// The file is not a valid limit definition.
     #[error("{file}: {problem}")]
     NotALimit {

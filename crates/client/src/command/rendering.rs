@@ -2,6 +2,7 @@
 
 mod alerts;
 pub(super) mod cells;
+mod corrections;
 pub(super) mod jobs;
 pub(super) mod keys;
 mod llm_stats;
@@ -44,6 +45,8 @@ pub(super) fn render(command: &Command, reply: &Reply, is_terminal: bool) -> Out
         Command::Buckets(BucketsCommand::Reset(bucket)) => {
             done(reply, &format!("reset the bucket of limit {}", bucket.limit))
         }
+        Command::Buckets(BucketsCommand::Set { .. } | BucketsCommand::Adjust { .. }) => corrections::corrected(reply),
+        Command::Buckets(BucketsCommand::Reconcile { dry_run, .. }) => corrections::reconciled(reply, *dry_run),
         Command::Cluster(arguments) => cluster(arguments, reply, is_terminal),
         Command::Audit(_) => tokens::audit(reply, is_terminal),
         Command::Tokens(arguments) => tokens::tokens(arguments, reply, is_terminal),
@@ -250,6 +253,7 @@ fn cluster(arguments: &ClusterArguments, reply: &Reply, is_terminal: bool) -> Re
             done(reply, "finalized the upgrade; the shards now move into shared groups")
         }
         ClusterCommand::Finalize => done(reply, "the cluster is already finalized"),
+        ClusterCommand::Replication { .. } => operations::replication(reply),
     }
 }
 

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Subcommand;
-use tollgate_api::{AddNodeRequest, TestAlertRequest};
+use tollgate_api::{AddNodeRequest, CorrectionRequest, ReconcileRequest, ReplicationRequest, TestAlertRequest};
 
 use super::arguments::{
     self, AcquireArguments, AlertsArguments, AlertsCommand, AuditArguments, BucketsCommand, ClusterArguments,
@@ -36,7 +36,7 @@ pub enum Command {
     /// Manage limits
     #[command(after_help = examples::LIMITS_EXAMPLES)]
     Limits(LimitsArguments),
-    /// Show or reset a bucket
+    /// Show, reset or correct a bucket
     #[command(subcommand, after_help = examples::BUCKETS_EXAMPLES)]
     Buckets(BucketsCommand),
     /// Show cluster status and manage nodes
@@ -97,15 +97,16 @@ pub enum Command {
         #[arg(long = "linger", value_name = "TIME", default_value = "0s", value_parser = arguments::milliseconds_or_none)]
         linger_ms: u64,
     },
-    /// Back up limits, providers, routes and tokens
+    /// Back up the definitions, or with --full everything that the cluster stores
     #[command(after_help = examples::BACKUP_EXAMPLES)]
     Backup {
         /// File to write [default: -, standard output]
         file: Option<PathBuf>,
     },
-    /// Restore limits, providers, routes and tokens from a backup
+    /// Restore definitions into a cluster, or a full backup into a data directory
     ///
-    /// Adds the entries that are missing from the cluster. Restored tokens get new secrets.
+    /// Without --data, adds the limits, providers, routes and tokens that are missing from the cluster. Those tokens get
+    /// new secrets. With --data, creates a new cluster from a full backup, in which the old tokens work.
     #[command(after_help = examples::RESTORE_EXAMPLES)]
     Restore {
         /// File written by `tollgate backup`, the --json output of `limits`, `providers`, `routes` or `tokens`, or -
@@ -126,8 +127,7 @@ impl Command {
             Self::Reserve(arguments) => Call::reserve(&arguments.to_request()?),
             Self::Settle(arguments) => Call::settle(&arguments.to_request()?),
             Self::Limits(arguments) => arguments.to_call()?,
-            Self::Buckets(BucketsCommand::Get(bucket)) => Call::bucket(&bucket.to_query()?),
-            Self::Buckets(BucketsCommand::Reset(bucket)) => Call::reset_bucket(&bucket.to_query()?),
+            Self::Buckets(command) => command.to_call()?,
             Self::Cluster(arguments) => arguments.to_call(),
             Self::Tokens(arguments) => arguments.to_call()?,
             Self::Providers(arguments) => arguments.to_call()?,
@@ -150,6 +150,24 @@ impl Command {
             Self::Restore { file, replace } => {
                 let unreadable = |source| Failure::Unreadable { file: file.clone(), source };
                 Call::restore(limit_file::read_text(file).map_err(unreadable)?, *replace)
+            }
+        })
+    }
+}
+
+impl BucketsCommand {
+    fn to_call(&self) -> Result<Call, Failure> {
+        Ok(match *self {
+            Self::Get(ref bucket) => Call::bucket(&bucket.to_query()?),
+            Self::Reset(ref bucket) => Call::reset_bucket(&bucket.to_query()?),
+            Self::Set { ref bucket, used } => {
+                Call::correct_bucket(&bucket.to_query()?, &CorrectionRequest { used: Some(used), adjust: None })
+            }
+            Self::Adjust { ref bucket, units } => {
+                Call::correct_bucket(&bucket.to_query()?, &CorrectionRequest { used: None, adjust: Some(units) })
+            }
+            Self::Reconcile { ref bucket, dry_run } => {
+                Call::reconcile_bucket(&bucket.to_query()?, &ReconcileRequest { dry_run })
             }
         })
     }
@@ -200,6 +218,10 @@ impl ClusterArguments {
             ClusterCommand::Drain { id } => Call::drain_node(*id),
             ClusterCommand::Undrain { id } => Call::undrain_node(*id),
             ClusterCommand::Finalize => Call::finalize_upgrade(),
+            ClusterCommand::Replication { replication: None, .. } => Call::replication(),
+            &ClusterCommand::Replication { replication: Some(replication), force } => {
+                Call::set_replication(&ReplicationRequest { replication, force })
+            }
         }
     }
 }

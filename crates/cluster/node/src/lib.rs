@@ -5,6 +5,7 @@
 //! Clocks, randomness, storage and observers are injected as an [`Environment`], and the network as a [`Link`].
 
 mod alerts;
+mod backup;
 mod jobs;
 mod ledger;
 mod meta;
@@ -13,13 +14,15 @@ mod peers;
 
 pub use alerts::budget_holds::{BudgetHold, BudgetHolds};
 pub use alerts::receiver_tests::TestedAlready;
+pub use backup::stream::{BackupError, FullBackup};
 pub use jobs::client::JobError;
 pub use ledger::client::LedgerError;
 pub use ledger::writer::LedgerWriter;
 pub use node::author::{acting_for, configuration_author};
 pub use node::dispatcher::PeerService;
 pub use node::fixed_settings::FixedSettings;
-pub use node::handle::{Definitions, Node, Slice};
+pub use node::handle::{BudgetUsage, CorrectionError, Definitions, Node, Slice};
+pub use node::hosting::Layout;
 pub use node::identity::{IdentityError, NodeIdentity, cluster_of};
 pub use node::migration::is_unmigrated_cluster;
 pub use node::options::{Bootstrap, Link, MAX_JOB_GROUPS, NodeOptions, NotReady, StartError};
@@ -27,14 +30,15 @@ pub use node::peer_calls::{PeerCalls, PeerMessage};
 pub use node::startup::{AppliedConfig, FileReview, Startup, StartupWait};
 pub use node::status::{ClusterStatus, Fingerprint, NodeStatus, ShardStatus};
 pub use node::stored::StoredCluster;
-pub use tollgate_ledger::LedgerBatch;
-pub use tollgate_metadata::audit::{AuditEntry, AuditEvent, Author, BucketName};
+pub use tollgate_ledger::{LedgerBatch, OTHER as FOLDED_LABEL};
+pub use tollgate_metadata::audit::{AuditEntry, AuditEvent, Author, BucketCorrection, BucketName};
 pub use tollgate_metadata::change::{ChangeError, ChangeFailure};
 pub use tollgate_metadata::condition::Unchanged;
 pub use tollgate_metadata::file_review;
 pub use tollgate_metadata::guard::{
     BreakerRecord, Guard, GuardChange, GuardEntry, GuardSubject, MAX_BREAKERS, ModeChoice, ModeRecord,
 };
+pub use tollgate_metadata::history::{History, MAX_REPLICATION};
 pub use tollgate_metadata::limit_files::LimitFile;
 pub use tollgate_metadata::location::Location;
 pub use tollgate_metadata::removal::RemovalRisk;
@@ -51,6 +55,7 @@ pub use tollgate_raft::codec::{EXTENSIONS as ENCODING_EXTENSIONS, VERSION as ENC
 pub use tollgate_raft::{NodeId, SNAPSHOT_LOG_BYTES};
 pub use tollgate_router::direct::{Decisions, Deferred};
 pub use tollgate_router::keyed::KeyedBucket;
+pub use tollgate_router::local_fallback::journal::LOG as FALLBACK_JOURNAL;
 pub use tollgate_router::renewer::RenewError;
 pub use tollgate_router::request::{InlineLimit, Label, Request, ReserveOptions};
 pub use tollgate_router::reservation::Reservation;

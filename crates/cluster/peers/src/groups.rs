@@ -132,6 +132,12 @@ impl Deref for MetaState {
     }
 }
 
+impl From<ClusterState> for MetaState {
+    fn from(state: ClusterState) -> Self {
+        Self(state)
+    }
+}
+
 impl Machine for MetaState {
     type Command = tollgate_metadata::state::Command;
     type Applied = tollgate_metadata::state::Applied;

@@ -35,8 +35,10 @@ mod position;
 mod receiving;
 mod replica;
 mod replicated;
+mod seed;
 mod sharded;
 mod snapshot_parts;
+mod state_copy;
 mod state_machine;
 mod stored;
 #[cfg(test)]
@@ -58,8 +60,10 @@ pub use machine_cell::MachineCell;
 pub use planted::Planted;
 pub use replica::{Founding, LeadershipWatch, Replica, SNAPSHOT_LOG_BYTES};
 pub use replicated::Replicated;
+pub use seed::Seed;
 pub use sharded::{
     Export, FirstShards, HostedShard, Item, Operation, Outcome, Piece, Proposer, Residence, Sharded, Stage,
 };
+pub use state_copy::StateCopy;
 pub use stored::Stored;
 pub use types::{LeaderId, NodeId, leadership, term_of};

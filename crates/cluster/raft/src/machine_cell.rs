@@ -161,6 +161,17 @@ impl<M: Machine> MachineCell<M> {
         Copied::Current(RwLockWriteGuard::downgrade(current).machine.clone())
     }
 
+    /// Encodes a copy of the machine. Only the copying blocks its group.
+    pub fn encode(&self, progress: Progress<'_>) -> Bytes {
+        let copy = self.read(M::clone);
+        encode_state(&copy, copy.encoded_bytes(), progress).into()
+    }
+
+    /// Removes the machine of a group that is [not open](crate::offline).
+    pub fn take(&self) -> M {
+        mem::take(&mut self.0.write().machine)
+    }
+
     /// Locks the content, with its machine up to date.
     fn current(&self) -> RwLockReadGuard<'_, Content<M>> {
         let content = self.0.read();

@@ -1,34 +1,67 @@
-//! Reads a group's data without opening the group, so that a node can check its settings before it takes part.
+//! Reads a group's data without opening the group, so that a node can check its settings before it takes part, or a lost
+//! cluster can be recovered.
 //!
-//! The log may end in uncommitted entries, so the result is exact only for a group with a single member.
+//! Every stored entry counts, because a replica does not know which of its last entries have committed. The result is
+//! therefore exact only for a group with a single member.
 
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 
 use openraft::EntryPayload;
 use serde::de::DeserializeOwned;
-use tollgate_storage::{GroupId, Storage};
+use tollgate_storage::{GroupId, MetadataKey, RecordStorage, Storage};
 
 use crate::arrivals::{Arrivals, ReadClock};
 use crate::codec::decode;
-use crate::machine::{Machine, ShardMachine};
-use crate::machine_cell::Content;
-use crate::replicated::{GroupState, ReplicatedState};
+use crate::encoding_3::{NewOldState, upgrade_entry, upgrade_value};
+use crate::machine::{Machine, ShardMachine, StoredMachine};
+use crate::replicated::{GroupState, Replicated, ReplicatedState};
 use crate::sharded::{FirstShards, Sharded};
-use crate::types::Entry;
+use crate::stored::{Stored, StoredState};
+use crate::types::{Entry, LogId, term_of};
 
-/// Returns a group's state after its last stored entry.
+/// The number of entries that are in memory at a time.
+const ENTRIES_AT_ONCE: u64 = 64;
+
+/// The position of a replica's last entry. Of two replicas of a group, the greater one is more up to date.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub struct LogEnd {
+    /// The entry's term.
+    pub term: u64,
+    /// The entry's index.
+    pub index: u64,
+}
+
+impl LogEnd {
+    fn of(log_id: LogId) -> Self {
+        Self { term: term_of(log_id.leader_id), index: log_id.index }
+    }
+}
+
+/// A state after the last stored entry of its group.
+pub struct Replayed<S> {
+    /// The state.
+    pub state: S,
+    /// `None` if the node has no data of the group.
+    pub end: Option<LogEnd>,
+}
+
+/// Returns a group's state. With `old_state`, its data may be in [encoding 3](crate::encoding_3).
 ///
 /// # Errors
-/// Fails if the data cannot be read, or is in encoding 3.
-pub async fn state<M: Machine>(storage: &dyn Storage, group: GroupId) -> io::Result<M> {
+/// Fails if the data cannot be read, or is incomplete.
+pub async fn state<M: Machine<Reading = ()>>(
+    storage: &dyn Storage,
+    group: GroupId,
+    old_state: Option<NewOldState>,
+) -> io::Result<Replayed<M>> {
     let snapshot = storage.load_snapshot(group).await.map_err(io::Error::other)?;
-    let (Content { mut machine, .. }, position) =
-        snapshot.map(|snapshot| Content::<M>::decode(&snapshot.data, None)).transpose()?.unwrap_or_default();
-    for command in commands(storage, group, position.next_index()).await? {
-        machine.apply(&command);
-    }
-    Ok(machine)
+    let arrivals = Arc::new(Arrivals::new(Arc::new(|| ())));
+    let state = Replicated::<M>::open(snapshot.as_ref().map(|snapshot| &*snapshot.data), arrivals, old_state)?;
+    let end = replay(storage, group, &state).await?;
+    state.write().refresh()?;
+    Ok(Replayed { state: state.take(), end })
 }
 
 /// Like [`state`], for a group of shards.
@@ -38,39 +71,96 @@ pub async fn state<M: Machine>(storage: &dyn Storage, group: GroupId) -> io::Res
 pub async fn shards<M: ShardMachine>(
     storage: &dyn Storage,
     group: GroupId,
-    first: &FirstShards,
-    clock: ReadClock<M::Reading>,
-) -> io::Result<Sharded<M>> {
+    (first, clock): (&FirstShards, ReadClock<M::Reading>),
+    old_state: Option<NewOldState>,
+) -> io::Result<Replayed<Sharded<M>>> {
     let snapshot = storage.load_snapshot(group).await.map_err(io::Error::other)?;
-    let snapshot = snapshot.as_ref().map(|snapshot| &*snapshot.data);
-    let state = Sharded::open(first, snapshot, Arc::new(Arrivals::new(clock)), None)?;
-    let from = state.applied().0.map_or(0, |applied| applied.index + 1);
-    for (index, entry) in (from..).zip(entries(storage, group, from).await?) {
-        if entry.log_id.index != index {
-            return Err(io::Error::other("the log does not continue the snapshot"));
-        }
-        state.apply(entry.log_id, &entry.payload, false)?;
-    }
-    Ok(state)
+    let arrivals = Arc::new(Arrivals::new(clock));
+    let state = Sharded::open(first, snapshot.as_ref().map(|snapshot| &*snapshot.data), arrivals, old_state)?;
+    drop(snapshot);
+    let end = replay(storage, group, &state).await?;
+    state.refresh()?;
+    Ok(Replayed { state, end })
 }
 
-/// Returns the commands that a group's log holds from index `from` on.
+async fn replay(storage: &dyn Storage, group: GroupId, state: &dyn ReplicatedState) -> io::Result<Option<LogEnd>> {
+    for range in unapplied(storage, group, state.applied().0)? {
+        for entry in entries(storage, group, range).await? {
+            state.apply(entry.log_id, &entry.payload, false)?;
+        }
+    }
+    Ok(state.applied().0.map(LogEnd::of))
+}
+
+/// Returns the end of a stored group's log, and the last command that its `records` lack. Changes nothing.
 ///
 /// # Errors
 /// Fails like [`state`].
-pub async fn commands<C: DeserializeOwned>(storage: &dyn Storage, group: GroupId, from: u64) -> io::Result<Vec<C>> {
+pub async fn records<M: StoredMachine>(
+    storage: &dyn Storage,
+    group: GroupId,
+    (records, clock): (Arc<dyn RecordStorage>, ReadClock<M::Reading>),
+) -> io::Result<Replayed<Option<M::Command>>> {
+    let applied = Stored::<M>::open(records, Arc::new(Arrivals::new(clock)))?.applied().0;
+    let mut replayed = Replayed { state: None, end: applied.map(LogEnd::of) };
+    for range in unapplied(storage, group, applied)? {
+        for entry in entries(storage, group, range).await? {
+            replayed.end = Some(LogEnd::of(entry.log_id));
+            if let EntryPayload::Normal(command) = entry.payload {
+                replayed.state = Some(decode(&command.0)?);
+            }
+        }
+    }
+    Ok(replayed)
+}
+
+/// Applies the rest of a group's log to `records`, which are a copy of that group's.
+///
+/// # Errors
+/// Fails like [`state`], or if the records cannot be written.
+pub async fn catch_up<M: StoredMachine>(
+    storage: &dyn Storage,
+    group: GroupId,
+    (records, clock): (Arc<dyn RecordStorage>, ReadClock<M::Reading>),
+) -> io::Result<()> {
+    let state = Arc::new(Stored::<M>::open(records, Arc::new(Arrivals::new(clock)))?);
+    for range in unapplied(storage, group, state.applied().0)? {
+        let entries = entries(storage, group, range).await?.into_iter().map(|entry| (entry, false));
+        Arc::clone(&state).apply(entries.collect()).await?;
+    }
+    Ok(())
+}
+
+/// Returns the commands of a group whose log is complete.
+///
+/// # Errors
+/// Fails like [`state`], or if entries were purged.
+pub async fn commands<C: DeserializeOwned>(storage: &dyn Storage, group: GroupId) -> io::Result<Vec<C>> {
     let mut commands = Vec::new();
-    for entry in entries(storage, group, from).await? {
-        if let EntryPayload::Normal(command) = entry.payload {
-            commands.push(decode(&command.0)?);
+    for range in unapplied(storage, group, None)? {
+        for entry in entries(storage, group, range).await? {
+            if let EntryPayload::Normal(command) = entry.payload {
+                commands.push(decode(&command.0)?);
+            }
         }
     }
     Ok(commands)
 }
 
-async fn entries(storage: &dyn Storage, group: GroupId, from: u64) -> io::Result<Vec<Entry>> {
-    let Some(bounds) = storage.log_bounds(group).filter(|bounds| from <= *bounds.end()) else { return Ok(Vec::new()) };
-    let entries =
-        storage.entries(group, from.max(*bounds.start())..bounds.end() + 1).await.map_err(io::Error::other)?;
-    entries.iter().map(|(_, bytes)| Ok(decode(bytes)?)).collect()
+/// Returns the indexes of the entries after `applied`, in pieces.
+fn unapplied(storage: &dyn Storage, group: GroupId, applied: Option<LogId>) -> io::Result<Vec<Range<u64>>> {
+    let purged = storage.metadata(group, MetadataKey::Purged).map(|bytes| decode(&upgrade_value(&bytes)));
+    let next = |log_id: Option<LogId>| log_id.map_or(0, |log_id| log_id.index + 1);
+    let (from, after_purge) = (next(applied), next(purged.transpose()?));
+    let log = storage.log_bounds(group).map_or(after_purge..after_purge, |log| *log.start()..log.end() + 1);
+    if log.start > from {
+        return Err(io::Error::other("its snapshot is lost, and its log was compacted"));
+    }
+    let starts = (from..log.end).step_by(ENTRIES_AT_ONCE as usize);
+    Ok(starts.map(|start| start..log.end.min(start + ENTRIES_AT_ONCE)).collect())
+}
+
+async fn entries(storage: &dyn Storage, group: GroupId, range: Range<u64>) -> io::Result<Vec<Entry>> {
+    let entries = storage.entries(group, range).await.map_err(io::Error::other)?;
+    entries.iter().map(|(_, bytes)| Ok(decode(&upgrade_entry(bytes))?)).collect()
 }

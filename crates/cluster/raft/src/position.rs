@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::types::{EntryContent, LogId, SnapshotMeta, StoredMembership};
 
 /// The last applied entry, and the membership at that entry.
-#[derive(Clone, Default, Deserialize, Serialize)]
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
 pub(crate) struct Position {
     pub(crate) applied: Option<LogId>,
     pub(crate) membership: StoredMembership,

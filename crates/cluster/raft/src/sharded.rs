@@ -242,6 +242,14 @@ impl<M: ShardMachine> Sharded<M> {
     }
 }
 
+/// Encodes the snapshot of a new group that begins with these shards.
+pub(crate) fn first_snapshot<M: ShardMachine>(position: &Position, shards: BTreeMap<u32, M>) -> Bytes {
+    let (until, size_hint) = (position.next_index(), shards.values().map(M::encoded_bytes).sum());
+    let saved =
+        |(shard, machine)| SavedShard { shard, until, residence: Residence::FIRST, pieces: Vec::new(), machine };
+    snapshot::encode(position, shards.into_iter().map(saved), size_hint, &mut |_| ()).into()
+}
+
 /// A decoded snapshot.
 enum Restored<M: ShardMachine> {
     Own(Position, u32, Content<M>),

@@ -10,7 +10,7 @@ use crate::codec::encode;
 use crate::types::SnapshotData;
 
 /// The maximum size of a snapshot part. It is far below the frame limit, so that parts do not delay heartbeats.
-const MAX_PART_BYTES: u64 = 1 << 20;
+pub(crate) const MAX_PART_BYTES: u64 = 1 << 20;
 
 /// Returns the part size in bytes. It shrinks with the snapshot threshold, so that simulations split small snapshots
 /// too.

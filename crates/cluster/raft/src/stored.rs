@@ -11,7 +11,6 @@ use futures::channel::oneshot;
 use futures::future::BoxFuture;
 use openraft::EntryPayload;
 use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tollgate_kv::{Read, Store, StoreError};
 use tollgate_storage::{IncomingRecords, RecordStorage, RecordView, StorageError};
@@ -20,24 +19,31 @@ use crate::arrivals::{Arrival, Arrivals};
 use crate::codec::{decode, encode};
 use crate::machine::StoredMachine;
 use crate::planted::Planted;
+use crate::position::Position;
 use crate::replicated::GroupState;
 use crate::types::{Entry, LogId, Payload, SnapshotMeta, StoredMembership};
 
 /// The key of the applied log position. All other keys are longer.
 const POSITION: &[u8] = &[0];
 
-/// The log position and membership that the records reflect.
-#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
-struct Position {
-    applied: Option<LogId>,
-    membership: StoredMembership,
+/// Returns the log position and membership that the records reflect.
+fn read_position(records: &dyn Read) -> io::Result<Position> {
+    let position = records.get(POSITION).map_err(io::Error::other)?;
+    Ok(position.as_deref().map(decode).transpose()?.unwrap_or_default())
 }
 
-impl Position {
-    fn read(records: &dyn Read) -> io::Result<Self> {
-        let position = records.get(POSITION).map_err(io::Error::other)?;
-        Ok(position.as_deref().map(decode).transpose()?.unwrap_or_default())
-    }
+/// Returns the index of the last entry that the records reflect, or 0 if there is none.
+pub(crate) fn applied_index(records: &dyn RecordStorage) -> io::Result<u64> {
+    let position = read_position(&*records.view().map_err(io::Error::other)?)?;
+    Ok(position.applied.map_or(0, |applied| applied.index))
+}
+
+/// Durably assigns the records to another log.
+pub(crate) async fn replace_position(records: &dyn RecordStorage, position: &Position) -> io::Result<()> {
+    let encoded = encode(position);
+    let change = move |store: &mut dyn Store| store.put(POSITION, &encoded);
+    records.change(Box::new(change)).await.map_err(io::Error::other)?;
+    records.sync().await.map_err(io::Error::other)
 }
 
 /// The replicated state of a group, stored as records on disk.
@@ -55,7 +61,7 @@ impl<M: StoredMachine> Stored<M> {
     /// Opens the state stored in `records`.
     pub(crate) fn open(records: Arc<dyn RecordStorage>, arrivals: Arc<Arrivals<M::Reading>>) -> io::Result<Self> {
         let view = records.view().map_err(io::Error::other)?;
-        let position = Mutex::new((Position::read(&*view)?, None));
+        let position = Mutex::new((read_position(&*view)?, None));
         Ok(Self { records, position, arrivals, changes: watch::Sender::new(0), machine: PhantomData })
     }
 
@@ -75,7 +81,7 @@ impl<M: StoredMachine> Stored<M> {
     /// Returns the applied log index and a hash of the records, if `is_wanted` accepts that index.
     pub fn fingerprint(&self, is_wanted: impl FnOnce(u64) -> bool) -> Option<(u64, u128)> {
         let view = self.records.view().ok()?;
-        let index = Position::read(&*view).ok()?.applied?.index;
+        let index = read_position(&*view).ok()?.applied?.index;
         if !is_wanted(index) {
             return None;
         }
@@ -170,7 +176,7 @@ impl<M: StoredMachine> StoredState for Stored<M> {
             if !Planted::RecordsNotSynced.is_made() {
                 self.records.sync().await.map_err(io::Error::other)?;
             }
-            let Position { applied, membership } = Position::read(&*view)?;
+            let Position { applied, membership } = read_position(&*view)?;
             Ok((SnapshotMeta { last_log_id: applied, last_membership: membership }, view))
         }
         .boxed()
@@ -184,7 +190,7 @@ impl<M: StoredMachine> StoredState for Stored<M> {
     fn install(self: Arc<Self>) -> BoxFuture<'static, io::Result<()>> {
         async move {
             self.records.install().await.map_err(io::Error::other)?;
-            let position = Position::read(&*self.records.view().map_err(io::Error::other)?)?;
+            let position = read_position(&*self.records.view().map_err(io::Error::other)?)?;
             self.advance(position, Some(self.arrivals.now(false)));
             Ok(())
         }

@@ -1,6 +1,7 @@
 //! The router's components, and its operations other than acquiring.
 
 mod acquiring;
+mod corrections;
 mod forwarding;
 mod permits;
 
@@ -12,7 +13,6 @@ use arc_swap::ArcSwap;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use tokio::time::Instant;
 use tollgate_bucket_actor::ShardSlot;
 use tollgate_limiter::{BucketStatus, Costs, Key, LimitName, Limits, Matched, Region, ShardId};
 use tollgate_peers::census::Census;
@@ -25,7 +25,6 @@ use tollgate_peers::peers::routes::Routes;
 use tollgate_peers::quorum_watch::QuorumWatch;
 use tollgate_peers::shard::inbox::Inbox;
 use tollgate_raft::NodeId;
-use tollgate_shard::{ShardRequest, Unavailable};
 
 use crate::all_or_none::AllOrNone;
 use crate::bucket_client::{AcquireOptions, BucketClient};
@@ -334,28 +333,6 @@ impl Router {
     /// Refunds up to `matched.cost` units to an inline bucket, at most once. All nodes must support credits.
     pub fn credit<'a>(&'a self, matched: &'a Matched) -> BoxFuture<'a, Result<Credited, AcquireError>> {
         Box::pin(credits::send(&self.buckets, matched))
-    }
-
-    /// Refills one bucket completely. Waits up to `RESET_DEADLINE` while a deposed leader may still spend from it.
-    pub fn reset<'a>(&'a self, matched: &'a Matched) -> BoxFuture<'a, Result<(), AcquireError>> {
-        Box::pin(async move {
-            check_placed(matched)?;
-            let bucket = matched.bucket;
-
-            // The id deduplicates retries and late attempts. A second reset would erase the usage since the first.
-            let request = self.shards.environment.entropy.bits();
-            let late = Instant::now() + self.shards.peers.timeouts().extend(RESET_DEADLINE, 4);
-            let nobody = |reset: &Result<(), Unavailable>| reset.is_err();
-            while self.shards.ask(bucket.key, || ShardRequest::Reset(bucket, request), nobody).await? != Some(Ok(())) {
-                if Instant::now() >= late {
-                    return Err(AcquireError::Unavailable);
-                }
-            }
-
-            self.denials.forget(bucket);
-            self.buckets.slices.revoke(bucket);
-            Ok(())
-        })
     }
 }
 

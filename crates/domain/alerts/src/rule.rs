@@ -124,6 +124,8 @@ impl Rule {
                 ..after(2 * SECOND_MS, rule("budget_used", Signal::BudgetUsed, thresholds.budget, Warning, SLACK))
             },
             rule("proxy_rejected", Signal::ProxyRejected, 0.0, Error, SLACK),
+            // A daily backup may start late, and take a while.
+            Self { keep_firing_for_ms: 0, ..rule("backup_age", Signal::BackupAge, 26.0, Error, SLACK) },
         ]
     }
 }

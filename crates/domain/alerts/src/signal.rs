@@ -95,6 +95,9 @@ pub enum Signal {
     /// Forward auth and rate limit service requests per minute that were not authorized. This variant is part of
     /// encoding extension 5.
     ProxyRejected,
+    /// Hours since the latest full backup began. It has no value until there is one. This variant is part of encoding
+    /// extension 10.
+    BackupAge,
 }
 
 impl Signal {
@@ -102,7 +105,7 @@ impl Signal {
     pub const LABEL: &str = "signal";
 
     /// All signals.
-    pub const ALL: [Self; 24] = [
+    pub const ALL: [Self; 25] = [
         Self::ErrorRate,
         Self::QueueFull,
         Self::CircuitTrips,
@@ -127,6 +130,7 @@ impl Signal {
         Self::BudgetUsed,
         Self::QueuePaused,
         Self::ProxyRejected,
+        Self::BackupAge,
     ];
 
     /// Returns the signal's name in the configuration.
@@ -157,6 +161,7 @@ impl Signal {
             Self::BudgetUsed => "budget_used",
             Self::QueuePaused => "queue_paused",
             Self::ProxyRejected => "proxy_rejected",
+            Self::BackupAge => "backup_age",
         }
     }
 
@@ -190,7 +195,8 @@ impl Signal {
             | Self::Leaderless
             | Self::QueueStuck
             | Self::DeadLetters
-            | Self::ProxyRejected => None,
+            | Self::ProxyRejected
+            | Self::BackupAge => None,
         }
     }
 
@@ -204,6 +210,7 @@ impl Signal {
             }
             Self::ResponseTime | Self::RedisLatency => " ms",
             Self::Leaderless | Self::RedisUnavailable | Self::QueueStuck => " s",
+            Self::BackupAge => " h",
             Self::Degraded => " s of the last minute",
             Self::UsageSpike => " standard deviations in excess",
             Self::DiskFailed

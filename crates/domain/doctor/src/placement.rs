@@ -67,7 +67,7 @@ fn advice(nodes: &[NodeAnswer], survives: &SurvivalAnswer) -> &'static str {
     } else if !survives.is_balanced {
         "Wait until `tollgate cluster` shows that the replicas have moved."
     } else if survives.nodes == 0 {
-        "Restore a backup into a new cluster with `cluster.replication` of at least 3."
+        "Run `tollgate cluster replication 3`."
     } else if regions.len() > 1 && survives.regions == 0 {
         "Add nodes in another region. Surviving the loss of one takes at least three."
     } else if survives.zones == 0 {

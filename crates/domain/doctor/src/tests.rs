@@ -164,7 +164,7 @@ fn placement_advice_fits_the_cause() {
     fragile("Run at least three", |facts| facts.cluster.nodes.truncate(2));
     fragile("Set `cluster.region`", |facts| facts.cluster.nodes[0].region = Some("eu".into()));
     fragile("Set `cluster.zone`", |facts| facts.cluster.nodes[0].zone = None);
-    fragile("Restore a backup", |_| ());
+    fragile("Run `tollgate cluster replication 3`", |_| ());
     finds("placement Warning [] the nodes are not known", |facts| {
         facts.cluster.survives.as_mut().expect("it is known").zones = 0;
     });

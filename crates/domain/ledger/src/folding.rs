@@ -4,7 +4,8 @@
 
 use crate::spend::SpendLabels;
 
-const OTHER: &str = "(other)";
+/// The value of a label that the ledger has dropped to bound its size.
+pub const OTHER: &str = "(other)";
 
 /// A level of detail.
 pub(crate) struct Level {

@@ -19,6 +19,7 @@ mod spend;
 mod tests;
 
 pub use batch::{LedgerBatch, apply};
+pub use folding::OTHER;
 pub use outbox::{Outbox, Ticket};
 pub use pins::{PinId, ResponsePin};
 pub use planted::Planted;

@@ -119,6 +119,12 @@ impl Catalog {
         self.version += 1;
     }
 
+    /// Drops the records of all nodes' configurations. Their providers and routes stay.
+    pub fn forget_configurations(&mut self) {
+        self.configured.clear();
+        self.version += 1;
+    }
+
     /// Returns all providers, keyed by ID.
     pub fn providers(&self) -> &BTreeMap<String, Arc<Provider>> {
         &self.providers

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use tollgate_adaptive::Mode;
 use tollgate_alerts::Silence;
 use tollgate_auth::Scopes;
-use tollgate_limiter::{Limit, LimitName};
+use tollgate_limiter::{Correction, Limit, LimitName, Settled};
 use tollgate_llm::CacheScope;
 
 use crate::NodeId;
@@ -98,6 +98,24 @@ pub enum AuditEvent {
     SizesBounded(String, Option<SizeBounds>),
     /// An upgrade was finalized, so shards share groups. This variant is part of encoding extension 9.
     UpgradeFinalized,
+    /// The replication factor changed. This variant and the following ones are part of encoding extension 10.
+    ReplicationChanged { before: u32, after: u32 },
+    /// A full backup that began at this Unix millisecond was completed.
+    FullBackup(i64),
+    /// A bucket's usage was corrected.
+    Corrected(Box<BucketCorrection>),
+    /// The cluster was created from the data directories of another one, or from its backup of this Unix millisecond.
+    Recovered { predecessor: u128, backup_ms: Option<i64> },
+}
+
+/// A correction of a bucket, and its effect.
+#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
+pub struct BucketCorrection {
+    pub bucket: BucketName,
+    pub correction: Correction,
+    pub effect: Settled,
+    /// The spend in the ledger, if the correction reconciled a budget with it.
+    pub ledger: Option<u64>,
 }
 
 /// The human-readable identity of a bucket.
@@ -182,6 +200,12 @@ impl Before {
             Change::RemoveNode(node) => AuditEvent::NodeRemoved(*node),
             Change::CancelRemoval(node) => AuditEvent::NodeDrained(*node, false),
             Change::ShareGroups => AuditEvent::UpgradeFinalized,
+            Change::SetReplication(after) if *after == state.replication() => return Self::Event(None),
+            Change::SetReplication(after) => {
+                AuditEvent::ReplicationChanged { before: state.replication(), after: *after }
+            }
+            Change::NoteBackup(taken_ms) => AuditEvent::FullBackup(*taken_ms),
+            Change::NoteCorrection(noted) => AuditEvent::Corrected(noted.clone()),
             Change::SetDraining(node, draining) => AuditEvent::NodeDrained(*node, *draining),
             Change::AddToken(id, token) => AuditEvent::TokenMade(id.clone(), token.name.clone(), token.scopes),
             Change::RevokeToken(id) => {

@@ -116,6 +116,9 @@ pub enum ChangeFailure {
     /// A member may not be able to read shared groups. This is never sent to another node.
     #[error("node {0} is down or runs an older version; start or upgrade it, then finalize again")]
     OlderSharingPeer(crate::NodeId),
+    /// A member may not be able to read encoding extension 10. This is never sent to another node.
+    #[error("this operation requires every node to run a version that supports it; upgrade or remove the others")]
+    OlderRecoveryPeer,
 }
 
 /// Converts the result of a rejected change into an error.

@@ -1,10 +1,11 @@
-//! The first field of a metadata snapshot: the cluster's identity, topology and sharing of groups.
+//! The first field of a metadata snapshot: the cluster's identity, topology, sharing of groups and history.
 
 use std::fmt;
 
 use serde::de::{Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use crate::history::History;
 use crate::identity::Identity;
 use crate::sharing::Sharing;
 use crate::topology::Topology;
@@ -16,6 +17,8 @@ const FOUNDED: u8 = 1;
 const WITH_TOPOLOGY: u8 = 2;
 /// The sharing follows the topology. This is part of encoding extension 9.
 const WITH_SHARING: u8 = 3;
+/// The history follows the sharing. This is part of encoding extension 10.
+const WITH_HISTORY: u8 = 4;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Header {
@@ -23,12 +26,16 @@ pub(crate) struct Header {
     /// Unused until there is an identity.
     pub(crate) topology: Topology,
     pub(crate) sharing: Sharing,
+    pub(crate) history: History,
 }
 
 impl Serialize for Header {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match &self.identity {
             None => (EMPTY,).serialize(serializer),
+            Some(identity) if self.history != History::default() => {
+                (WITH_HISTORY, identity, &self.topology, self.sharing, self.history).serialize(serializer)
+            }
             Some(identity) if self.sharing != Sharing::Off => {
                 (WITH_SHARING, identity, &self.topology, self.sharing).serialize(serializer)
             }
@@ -42,7 +49,7 @@ impl Serialize for Header {
 
 impl<'de> Deserialize<'de> for Header {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_tuple(4, HeaderVisitor)
+        deserializer.deserialize_tuple(5, HeaderVisitor)
     }
 }
 
@@ -57,13 +64,14 @@ impl<'de> Visitor<'de> for HeaderVisitor {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut fields: A) -> Result<Header, A::Error> {
         let tag: u8 = next(&mut fields)?;
-        if tag > WITH_SHARING {
+        if tag > WITH_HISTORY {
             return Err(A::Error::custom("unknown metadata header"));
         }
         Ok(Header {
             identity: if tag >= FOUNDED { Some(next(&mut fields)?) } else { None },
             topology: if tag >= WITH_TOPOLOGY { next(&mut fields)? } else { Topology::default() },
             sharing: if tag >= WITH_SHARING { next(&mut fields)? } else { Sharing::Off },
+            history: if tag >= WITH_HISTORY { next(&mut fields)? } else { History::default() },
         })
     }
 }

@@ -17,7 +17,7 @@ pub struct Identity {
     pub shards: u32,
     /// Number of job groups. It never changes.
     pub job_groups: u32,
-    /// Number of replicas of each shard and job group.
+    /// Number of replicas with which each shard and job group began. Stored logs depend on it.
     pub replication: u32,
     /// The founding nodes. Each derives the same initial members of every group from this list.
     pub founders: BTreeMap<NodeId, String>,

@@ -10,6 +10,7 @@ pub mod file_review;
 pub mod guard;
 pub mod handovers;
 mod header;
+pub mod history;
 pub mod home_shards;
 mod identity;
 pub mod inline_limits;

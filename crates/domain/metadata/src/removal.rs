@@ -23,14 +23,14 @@ pub enum RemovalRisk {
 /// Returns the risk of removing `node`. If it is down, a loss that the cluster has already suffered is no risk, so a
 /// failed node can be replaced.
 pub fn risk(state: &ClusterState, node: NodeId, up: &BTreeSet<NodeId>) -> Option<RemovalRisk> {
-    let (identity, staying) = (state.identity()?, state.staying());
+    let (replicas, staying) = (state.identity().map(|_| state.replicas())?, state.staying());
     let rest = &staying - &BTreeSet::from([node]);
     let spare = |members: &BTreeSet<NodeId>| {
         let mut topology = state.topology().clone();
         if topology.is_used() && *members != staying {
-            topology.replan(identity, members);
+            topology.replan(replicas, members);
         }
-        let (placement, meta) = (topology.placement(identity, members), topology.meta_voters(members));
+        let (placement, meta) = (topology.placement(replicas, members), topology.meta_voters(members));
         let groups = (0..placement.groups()).map(|group| placement.replicas(group)).chain([&meta[..]]);
         groups.map(|voters| spare_votes(voters, |voter| up.contains(&voter))).min().flatten()
     };

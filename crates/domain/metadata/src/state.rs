@@ -1,5 +1,7 @@
 //! The state machine of the metadata group: the cluster's identity, nodes and limits.
 
+mod succession;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 
@@ -10,11 +12,13 @@ pub use tollgate_limiter::MAX_LIMITS;
 use tollgate_limiter::{Limit, LimitName, Limits, Planted, ShardId};
 use tollgate_llm::Catalog;
 
+pub use self::succession::Successor;
 use crate::NodeId;
-use crate::audit::{Audit, Before, BucketName, Signed};
+use crate::audit::{Audit, Before, BucketCorrection, BucketName, Signed};
 use crate::change::checked;
 use crate::guard::{Guard, GuardEntry};
 use crate::header::Header;
+use crate::history::History;
 pub use crate::identity::Identity;
 use crate::inline_limits::{InlineLimitUse, InlineLimits};
 use crate::join_tokens::{JoinTokenUse, UsedJoinTokens};
@@ -22,7 +26,7 @@ use crate::limit_files::{LimitFile, LimitFiles, holds_as};
 use crate::location::Location;
 use crate::provider_change::{ProviderChange, Refusal};
 use crate::sharing::Sharing;
-use crate::topology::Topology;
+use crate::topology::{Replicas, Topology};
 
 /// Maximum number of nodes in a cluster. Each node connects to all others.
 pub const MAX_NODES: usize = 64;
@@ -117,6 +121,12 @@ pub enum Change {
     CancelRemoval(NodeId),
     /// Enables shared groups and colocated limits, and cannot be undone. This is part of encoding extension 9.
     ShareGroups,
+    /// Changes the number of replicas of each shard and job group. This is part of encoding extension 10.
+    SetReplication(u32),
+    /// Records a complete full backup that began at this Unix millisecond. This is part of encoding extension 10.
+    NoteBackup(i64),
+    /// Records a correction in the audit log, and changes nothing else. This is part of encoding extension 10.
+    NoteCorrection(Box<BucketCorrection>),
 }
 
 impl Change {
@@ -135,6 +145,9 @@ impl Change {
             | Self::RemoveNode(_)
             | Self::CancelRemoval(_)
             | Self::ShareGroups
+            | Self::SetReplication(_)
+            | Self::NoteBackup(_)
+            | Self::NoteCorrection(_)
             | Self::SetDraining(..)
             | Self::PutSilence(..)
             | Self::EndSilence(..)
@@ -237,6 +250,9 @@ impl ClusterState {
             | Change::RemoveNode(_)
             | Change::CancelRemoval(_)
             | Change::ShareGroups
+            | Change::SetReplication(_)
+            | Change::NoteBackup(_)
+            | Change::NoteCorrection(_)
             | Change::SetDraining(..)
             | Change::PutSilence(..)
             | Change::EndSilence(..)
@@ -264,6 +280,23 @@ impl ClusterState {
     /// Whether shards share groups.
     pub fn sharing(&self) -> Sharing {
         self.header.sharing
+    }
+
+    /// What has happened to the cluster since its creation.
+    pub fn history(&self) -> History {
+        self.header.history
+    }
+
+    /// The number of replicas that each shard and job group has once there are as many nodes; 0 until the cluster is
+    /// founded.
+    pub fn replication(&self) -> u32 {
+        self.header.history.replication.or(self.identity().map(|identity| identity.replication)).unwrap_or(0)
+    }
+
+    pub(crate) fn replicas(&self) -> Replicas {
+        let Some(identity) = self.identity() else { return Replicas::default() };
+        let replication = if Planted::ReplicationIgnored.is_made() { identity.replication } else { self.replication() };
+        Replicas { groups: identity.shards + identity.job_groups, replication: replication as usize }
     }
 
     /// Returns the shards of a region's buckets. The list is empty until a node registers there, and then never changes.
@@ -418,6 +451,11 @@ impl ClusterState {
                 Applied::Created
             }
             Change::ShareGroups => Applied::Done,
+            Change::SetReplication(replication) => self.set_replication(*replication),
+            Change::NoteBackup(taken_ms) => {
+                self.header.history.last_backup_ms = Some(*taken_ms);
+                Applied::Done
+            }
             Change::SetDraining(node, true) => self.set_duty(*node, Duty::Draining),
             Change::SetDraining(node, false) => self.set_duty(*node, Duty::Serving),
             Change::Guard(entry) => {
@@ -435,7 +473,7 @@ impl ClusterState {
             Change::AddToken(..) => Applied::TooManyTokens,
             Change::RevokeToken(id) if self.tokens.revoke(id) => Applied::Done,
             Change::RevokeToken(_) => Applied::UnknownToken,
-            Change::NoteReset(_) | Change::NoteJoinToken(_) => Applied::Done,
+            Change::NoteReset(_) | Change::NoteCorrection(_) | Change::NoteJoinToken(_) => Applied::Done,
             Change::Signed(signed) => self.change_signed(signed),
             Change::Provider(change) => match change.apply(&mut self.catalog, &mut self.limits, MAX_LIMITS) {
                 Ok(true) => Applied::Created,
@@ -525,10 +563,17 @@ impl ClusterState {
     }
 
     fn replan(&mut self) {
-        let staying = self.staying();
-        if let Some(identity) = &self.header.identity {
-            self.header.topology.replan(identity, &staying);
+        let (replicas, staying) = (self.replicas(), self.staying());
+        self.header.topology.replan(replicas, &staying);
+    }
+
+    fn set_replication(&mut self, replication: u32) -> Applied {
+        if replication == self.replication() {
+            return Applied::Done;
         }
+        self.header.history.replication = Some(replication);
+        self.replan();
+        Applied::Created
     }
 
     /// Registers an expected node, or updates its address if it has not introduced itself yet.
@@ -654,6 +699,9 @@ impl fmt::Display for Change {
             Self::AddNode(node, _) => write!(f, "add node {node}"),
             Self::RemoveNode(node) => write!(f, "remove node {node}"),
             Self::ShareGroups => f.write_str("let shards share groups"),
+            Self::SetReplication(replication) => write!(f, "set the replication factor to {replication}"),
+            Self::NoteBackup(_) => f.write_str("record a full backup"),
+            Self::NoteCorrection(noted) => write!(f, "record bucket correction for limit {}", noted.bucket.limit),
             Self::CancelRemoval(node) => write!(f, "cancel the removal of node {node}"),
             Self::SetDraining(node, true) => write!(f, "drain node {node}"),
             Self::SetDraining(node, false) => write!(f, "end the drain of node {node}"),

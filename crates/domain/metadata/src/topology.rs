@@ -7,7 +7,6 @@ use tollgate_limiter::{Planted, ShardId};
 
 use crate::NodeId;
 use crate::home_shards::HomeShards;
-use crate::identity::Identity;
 use crate::location::{Location, missing_labels};
 use crate::placement::{META_VOTERS, Placement, meta_voters, ranked};
 use crate::spread::Spread;
@@ -15,6 +14,15 @@ use crate::tolerance::Tolerance;
 
 /// The smallest number of voters that survives a failure.
 const MIN_META_VOTERS: usize = 3;
+
+/// The replicas to place.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Replicas {
+    /// The number of groups for shards and jobs.
+    pub(crate) groups: u32,
+    /// The number of replicas of each.
+    pub(crate) replication: usize,
+}
 
 /// Locations, home shards and the target placement. This is part of encoding extension 7.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
@@ -73,8 +81,13 @@ impl Topology {
         self.locations.remove(&node);
     }
 
-    /// Adapts the plan to a change of the `staying` nodes or their locations.
-    pub(crate) fn replan(&mut self, identity: &Identity, staying: &BTreeSet<NodeId>) {
+    /// Drops all locations and the plan. The home shards stay, because the keys of regional buckets depend on them.
+    pub(crate) fn forget_nodes(&mut self) {
+        (self.locations, self.plan) = (BTreeMap::new(), None);
+    }
+
+    /// Adapts the plan to a change of the `staying` nodes, their locations or the replication factor.
+    pub(crate) fn replan(&mut self, Replicas { groups, replication }: Replicas, staying: &BTreeSet<NodeId>) {
         let previous = self.plan.take();
         let mut nodes = self.locations_of(staying);
         let vague = missing_labels(&nodes);
@@ -83,12 +96,9 @@ impl Topology {
             return;
         }
 
-        let replication = identity.replication as usize;
         let previous = previous.unwrap_or_else(|| Plan {
             meta: meta_voters(staying),
-            groups: (0..identity.shards + identity.job_groups)
-                .map(|group| ranked(staying, group, replication))
-                .collect(),
+            groups: (0..groups).map(|group| ranked(staying, group, replication)).collect(),
         });
 
         // A joining node registers before it reports its labels. It gets no replicas until then, if the others suffice.
@@ -127,10 +137,10 @@ impl Topology {
     }
 
     /// Returns the target placement of the shards and job groups.
-    pub(crate) fn placement(&self, identity: &Identity, staying: &BTreeSet<NodeId>) -> Placement {
+    pub(crate) fn placement(&self, replicas: Replicas, staying: &BTreeSet<NodeId>) -> Placement {
         let placement = match &self.plan {
             Some(plan) => Placement::from_replicas(plan.groups.clone()),
-            None => Placement::new(staying, identity.shards + identity.job_groups, identity.replication as usize),
+            None => Placement::new(staying, replicas.groups, replicas.replication),
         };
         let active = self.regions_of(staying);
         placement.with_homes(|shard, node| {

@@ -32,7 +32,7 @@ pub struct View {
 impl View {
     pub fn of(state: &ClusterState) -> Self {
         let (staying, topology) = (state.staying(), state.topology().clone());
-        let placed = state.identity().map(|identity| (identity.shards, topology.placement(identity, &staying)));
+        let placed = state.identity().map(|identity| (identity.shards, topology.placement(state.replicas(), &staying)));
         let (shards, placement) = placed.unwrap_or_default();
         let active = topology.regions_of(&staying);
         let shared_groups = match state.sharing() {

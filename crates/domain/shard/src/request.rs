@@ -4,8 +4,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::holds::HoldId;
 use tollgate_limiter::{
-    AcquireInput, AcquireOrigin, Algorithm, BucketId, BucketStatus, Consistency, Credit, Receipt, Refusal, SettleError,
-    Settled, Settlement, SettlementRecord, ShardTime,
+    AcquireInput, AcquireOrigin, Algorithm, BucketId, BucketStatus, Consistency, Correction, Credit, Receipt, Refusal,
+    SettleError, Settled, Settlement, SettlementRecord, ShardTime,
 };
 
 /// A request to the leader of a shard.
@@ -51,6 +51,8 @@ pub enum ShardRequest {
     /// Acquire from all of these buckets or none: [`ShardResponse::AcquiredAll`]. They must not name a hold or a maximum
     /// wait. It needs revision 13.
     AcquireAll(Vec<RequestPart>),
+    /// Change a bucket's usage, once per request id: [`ShardResponse::Settled`]. It needs revision 15.
+    Correct(BucketId, u128, Correction),
 }
 
 /// One bucket of a [`ShardRequest::AcquireAll`].
@@ -112,7 +114,9 @@ impl ShardRequest {
             Self::AcquireAll(parts) => Some(vec![answer; parts.len()].into()),
             Self::Departed(..) | Self::GiveBack(_) | Self::Keep(_) | Self::Cancel(..) | Self::Release(_) => None,
             Self::Confirm(_) => Some(ShardResponse::Confirmed(false)),
-            Self::Renew(..) | Self::Settle(_) => Some(ShardResponse::Settled(Err(Unavailable.into()))),
+            Self::Renew(..) | Self::Settle(_) | Self::Correct(..) => {
+                Some(ShardResponse::Settled(Err(Unavailable.into())))
+            }
             Self::Return(..) | Self::Reset(..) => Some(ShardResponse::Done(Err(Unavailable))),
         }
     }

@@ -1,10 +1,10 @@
-//! Dispatches the requests to a shard, and serves refunds, settlements, renewals and resets.
+//! Dispatches the requests to a shard, and serves refunds, settlements, renewals, resets and corrections.
 
 use std::collections::BTreeSet;
 
 use tollgate_limiter::{
-    AcquireOrigin, BucketId, Credit, DecisionMode, Planted, Receipt, SettleError, Settled, Settlement, ShardTime,
-    SpentAt,
+    AcquireOrigin, BucketId, Correction, Credit, DecisionMode, Planted, Receipt, SettleError, Settled, Settlement,
+    SettlementId, ShardTime, SpentAt,
 };
 
 use crate::commit_wait::CommitWait;
@@ -85,21 +85,11 @@ impl<W: Waiter> Shard<W> {
                 self.take_back(leading, &receipt, waiter);
             }
             (ShardRequest::Reset(bucket, request), Some(waiter)) => self.reset(leading, bucket, request, waiter),
+            (ShardRequest::Correct(bucket, request, correction), Some(waiter)) => {
+                self.correct(leading, (bucket, request), correction, waiter);
+            }
             (ShardRequest::Credit(credit), Some(waiter)) => self.credit(leading, &credit, waiter),
-            (
-                request @ (ShardRequest::Acquire(_)
-                | ShardRequest::AcquireFrom(..)
-                | ShardRequest::AcquirePart(..)
-                | ShardRequest::Check(..)
-                | ShardRequest::AcquireAll(_)
-                | ShardRequest::Renew(..)
-                | ShardRequest::StillWaits(_)
-                | ShardRequest::Settle(_)
-                | ShardRequest::Return(..)
-                | ShardRequest::Credit(_)
-                | ShardRequest::Reset(..)),
-                None,
-            ) => debug_assert!(false, "{request:?} needs a response but has no waiter"),
+            (request, None) => debug_assert!(false, "{request:?} needs a response but has no waiter"),
         }
     }
 
@@ -132,15 +122,37 @@ impl<W: Waiter> Shard<W> {
             return self.reply(waiter, Err::<Settled, SettleFailure>(Unavailable.into()));
         }
 
-        match leading.leader.settle(leading.context.state, leading.now, settlement) {
+        let result = leading.leader.settle(leading.context.state, leading.now, settlement);
+        self.reply_settled(leading.now, (receipt.bucket, *id, *request), result, waiter);
+    }
+
+    /// Changes a bucket's usage for an operator, and responds after the commit.
+    fn correct(&mut self, leading: &mut Leading<'_>, ids: (BucketId, u128), correction: Correction, waiter: W) {
+        let (state, (bucket, request)) = (leading.context.state, ids);
+        if !leading.leader.may_correct(state, leading.now, bucket) {
+            return self.reply(waiter, Err::<Settled, SettleFailure>(Unavailable.into()));
+        }
+        let result = leading.leader.correct(state, leading.now, ids, correction);
+        self.reply_settled(leading.now, (bucket, SettlementId::new(request, bucket.key), request), result, waiter);
+    }
+
+    /// Responds to a settlement or a correction once its record is committed.
+    fn reply_settled(
+        &mut self,
+        now: ShardTime,
+        (bucket, id, request): (BucketId, SettlementId, u128),
+        result: Result<Settled, SettleError>,
+        waiter: W,
+    ) {
+        match result {
             Ok(settled) => {
-                self.came_back(receipt.bucket, leading.now);
-                self.reply_on_commit(leading.now, waiter, Deferred::Settled(settled));
+                self.came_back(bucket, now);
+                self.reply_on_commit(now, waiter, Deferred::Settled(settled));
             }
             Err(SettleError::UnderWay(record)) => {
-                self.reply_on_commit(leading.now, waiter, Deferred::UnderWay(*id, *request, record));
+                self.reply_on_commit(now, waiter, Deferred::UnderWay(id, request, record));
             }
-            Err(SettleError::AlreadySettled(record)) => self.reply(waiter, settled_by(*request, record)),
+            Err(SettleError::AlreadySettled(record)) => self.reply(waiter, settled_by(request, record)),
             Err(error @ SettleError::Expired) => self.reply(waiter, Err::<Settled, SettleFailure>(error.into())),
         }
     }

@@ -8,11 +8,15 @@ use std::cmp::Reverse;
 use serde::{Deserialize, Serialize};
 
 use super::Leader;
+use super::arrivals::Arrivals;
 use super::spending::Spending;
-use crate::refunds::Refund;
+use crate::gcra::Ticks;
+use crate::refunds::{Refund, Refunds};
 use crate::state::LimitState;
 use crate::window::{WindowRule, WindowUse};
-use crate::{AcquireInput, Algorithm, BucketId, BucketStatus, Consistency, Decision, Key, LimitId, ShardTime, State};
+use crate::{
+    AcquireInput, Algorithm, BucketId, BucketStatus, Consistency, Decision, Key, LimitId, Pace, ShardTime, State,
+};
 
 /// A refund without a receipt, to the bucket of an inline limit.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
@@ -77,15 +81,7 @@ fn lower_usage(spending: &mut Spending, granted: &LimitState, credit: &Credit, n
     match spending {
         Spending::Paced(algorithm, arrivals, refunds) => {
             let Some(pace) = algorithm.pace() else { return false };
-            let (generation, now) = (granted.generation, pace.ticks(now));
-            let arrival = arrivals.get(pace, key).unwrap_or_else(|| pace.ticks(granted.start(key)));
-            let back = pace.span(units).min(arrival - refunds.refundable_from(generation, key, now, now));
-            if back > 0 {
-                // The credit has no interval of its own, so it shifts those of all open receipts.
-                refunds.note(generation, key, Refund { end: now, arrival, back }, now);
-                arrivals.set(pace, key, arrival - back);
-            }
-            back > 0
+            lower_arrival((pace, arrivals, refunds), granted, (key, units), now) > 0
         }
         Spending::Windowed(algorithm, uses) => {
             let Some(rule) = WindowRule::of(algorithm) else { return false };
@@ -98,6 +94,24 @@ fn lower_usage(spending: &mut Spending, granted: &LimitState, credit: &Credit, n
         }
         Spending::Permitted => false,
     }
+}
+
+/// Refunds up to `units` of a paced bucket without a receipt. Returns the ticks refunded.
+pub(super) fn lower_arrival(
+    (pace, arrivals, refunds): (Pace, &mut Arrivals, &mut Refunds),
+    granted: &LimitState,
+    (key, units): (Key, u64),
+    now: ShardTime,
+) -> Ticks {
+    let (generation, now) = (granted.generation, pace.ticks(now));
+    let arrival = arrivals.get(pace, key).unwrap_or_else(|| pace.ticks(granted.start(key)));
+    let back = pace.span(units).min(arrival - refunds.refundable_from(generation, key, now, now)).max(0);
+    if back > 0 {
+        // The units have no interval of their own, so they shift those of all open receipts.
+        refunds.note(generation, key, Refund { end: now, arrival, back }, now);
+        arrivals.set(pace, key, arrival - back);
+    }
+    back
 }
 
 /// Refunds up to `units` of a window, the most recent first. Returns the number refunded.

@@ -67,8 +67,8 @@ pub struct Cluster {
     pub zone: Option<String>,
     /// Number of shards that buckets are distributed over, 1 to 256. Fixed when the cluster is created. Default: `16`.
     pub shards: u32,
-    /// Number of replicas of each shard, 1 to 7. A cluster with fewer nodes has a replica on every node. Fixed when the
-    /// cluster is created. Default: `3`.
+    /// Number of replicas of each shard, 1 to 7. A cluster with fewer nodes has a replica on every node. It applies to a
+    /// new cluster. `tollgate cluster replication` changes that of an existing one. Default: `3`.
     pub replication: u32,
     /// How far ahead a shard leader may spend refill without another commit, `100ms` to `60s`. A failover loses at most
     /// this much refill. Default: `2s`.
@@ -258,7 +258,6 @@ impl Cluster {
             ("cluster.region", self.region != new.region),
             ("cluster.zone", self.zone != new.zone),
             ("cluster.shards", self.shards != new.shards),
-            ("cluster.replication", self.replication != new.replication),
             ("cluster.horizon_lead", self.horizon_lead != new.horizon_lead),
             ("cluster.deadline", self.deadline != new.deadline),
             ("cluster.round_trip", self.round_trip != new.round_trip),

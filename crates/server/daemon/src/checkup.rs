@@ -31,6 +31,8 @@ pub(crate) struct Checkup {
     is_exposed: bool,
     config_status: watch::Receiver<ConfigStatus>,
     files: Mutex<certificates::Files>,
+    /// `cluster.replication`, if the configuration states it.
+    replication: Mutex<Option<u32>>,
     probes: Mutex<Option<Probes>>,
 }
 
@@ -57,6 +59,7 @@ impl Checkup {
             is_exposed,
             config_status,
             files,
+            replication: Mutex::new(stated_replication(config)),
             probes: Mutex::default(),
         });
         let (weak, node) = (Arc::downgrade(&checkup), Arc::downgrade(gateway.node()));
@@ -70,6 +73,22 @@ impl Checkup {
     pub(crate) fn reconfigure(&self, config: &Config) {
         self.files.lock().reload(config);
         *self.probes.lock() = None;
+        *self.replication.lock() = stated_replication(config);
+        self.warn_about_replication();
+    }
+
+    /// Logs a `cluster.replication` that differs from the cluster's. It does not stop the node, because the files and
+    /// the cluster cannot change at the same moment.
+    pub(crate) fn warn_about_replication(&self) {
+        self.other_replication().inspect(|difference| tracing::warn!("{difference}"));
+    }
+
+    fn other_replication(&self) -> Option<String> {
+        let actual = self.gateway.node().replication();
+        let stated = self.replication.lock().filter(|stated| *stated != actual)?;
+        Some(format!(
+            "cluster.replication is {stated}, but the cluster's is {actual}: the setting applies only to a new cluster, so run `tollgate cluster replication {stated}`, or set it to {actual}"
+        ))
     }
 
     /// Blocks for up to a few seconds.
@@ -79,6 +98,7 @@ impl Checkup {
         let files = self.files.lock().clone();
         let components = tollgate_http::node_health(&self.gateway).components.into_iter();
         let mut ignored_settings = node.ignored_settings();
+        ignored_settings.extend(self.other_replication());
         if let ConfigStatus::Rejected(reason) = &*self.config_status.borrow() {
             ignored_settings.push(reason.clone());
         }
@@ -120,4 +140,8 @@ impl Checkup {
             self.probes.lock().insert(Probes { at: Instant::now(), sync, receivers }).clone()
         })
     }
+}
+
+fn stated_replication(config: &Config) -> Option<u32> {
+    config.provenance.states("cluster.replication").then_some(config.cluster.replication)
 }

@@ -69,8 +69,8 @@ pub enum ServeError {
     /// A snapshot is damaged, and the log entries needed to rebuild it have been compacted.
     #[error(
         "the state in {directory} is lost for Raft groups {groups:?}, and their compacted logs cannot rebuild it; \
-         remove this node from its cluster and join it again with an empty directory (standalone node: start empty \
-         and run `tollgate restore`); never use an older copy of the directory"
+         remove this node from its cluster and join it again with an empty directory (standalone node: run \
+         `tollgate recover`, or restore a backup); never use an older copy of the directory"
     )]
     SnapshotLost {
         /// The data directory.

@@ -16,6 +16,7 @@ mod invitations;
 mod lost_member;
 mod master_keys;
 mod memory;
+mod offline;
 mod other_cluster;
 mod peering;
 mod ports;
@@ -31,15 +32,17 @@ mod unrecorded_alerts;
 pub use check::{CheckArgs, check};
 pub use credentials::CredentialError;
 pub use error::ServeError;
+pub use offline::{BackupArgs, OfflineError, RecoverArgs, is_full_backup, recover, restore, verify};
 pub use peering::PeeringError;
 pub use serve::{OnStart, ServeArgs, serve, serve_embedded};
 pub use tollgate_system::output::{guess_output_format, report_fatal};
 
 /// Versions of the formats that a node reads and writes. Releases with equal versions can run in one cluster, and on each other's data.
-pub const FORMATS: [(&str, u32); 5] = [
+pub const FORMATS: [(&str, u32); 6] = [
     ("backup", tollgate_api::BACKUP_FORMAT),
     ("data_directory", tollgate_storage::FORMAT_VERSION),
     ("encoding", tollgate_node::ENCODING_VERSION as u32),
     ("extensions", tollgate_node::ENCODING_EXTENSIONS),
+    ("full_backup", tollgate_backup::FORMAT),
     ("peer_protocol", tollgate_transport::PROTOCOL_VERSION),
 ];

@@ -17,7 +17,7 @@ use tollgate_node::{Node, Startup};
 use tollgate_transport::{CallerPort, ForeignCaller, TcpOptions, TcpTransport};
 
 /// Holds the description of the caller. The calls stop once an operator removes the node, but the doubt must not.
-const CALLED_FILE: &str = "called-by";
+pub(crate) const CALLED_FILE: &str = "called-by";
 
 /// Time for a call to arrive and be read.
 const MARGIN: Duration = Duration::from_millis(150);

@@ -32,6 +32,9 @@ pub(crate) async fn check(config: &Cluster, stored: &StoredCluster, trust: &Peer
     );
     for (address, probed) in new {
         match probed {
+            Ok(there) if Some(there.cluster.0) == stored.predecessor() => {
+                tracing::warn!(%address, "a node of the cluster that this one was recovered from is running; stop it, or clients can be admitted by both");
+            }
             Ok(there) if there.cluster.0 != stored.cluster => return Err(PeeringError::OtherCluster(address)),
             Err(ProbeError::Refused { refusal: HelloRefusal::OtherKey, .. }) => {
                 return Err(PeeringError::OtherCluster(address));

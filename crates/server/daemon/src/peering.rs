@@ -142,7 +142,6 @@ pub(crate) fn startup(config: &Config) -> Startup {
     let fixed = FixedSettings {
         shards: stated("cluster.shards", config.cluster.shards),
         job_groups: stated("jobs.groups", config.jobs.groups),
-        replication: stated("cluster.replication", config.cluster.replication),
     };
     Startup { quorum, fixed, checks_region: !config.provenance.is_forced, ..Startup::default() }
 }
@@ -202,7 +201,7 @@ pub(crate) async fn meet(
     };
 
     if forming == Bootstrap::Alone && identity.cluster.is_some() && copied_data::is_copy(data) {
-        wait_for_callers(&transport, &listens_at).await?;
+        wait_for_callers(&transport, &listens_at, stored).await?;
     }
     copied_data::adopt(data);
     let is_new = forming == Bootstrap::Alone && identity.cluster.is_none();
@@ -239,7 +238,16 @@ async fn check_reachable(config: &Cluster, advertised: &str) -> Result<(), Peeri
 }
 
 /// Waits briefly for connections from nodes that joined after the data was copied.
-async fn wait_for_callers(transport: &TcpTransport, listens_at: &Address) -> Result<(), PeeringError> {
+async fn wait_for_callers(
+    transport: &TcpTransport,
+    listens_at: &Address,
+    stored: Option<&StoredCluster>,
+) -> Result<(), PeeringError> {
+    // The lost nodes of a recovered cluster may return, and must not stop it.
+    let is_suspect = |caller: &ForeignCaller| match stored.filter(|stored| stored.predecessor().is_some()) {
+        Some(stored) => matches!(caller, ForeignCaller::Named { cluster, .. } if cluster.0 == stored.cluster),
+        None => true,
+    };
     tracing::info!("data directory may be a copy; waiting briefly in case a peer has newer state");
     if transport.local_address().is_some() {
         // Peer check-ins are queued until the node starts.
@@ -247,6 +255,7 @@ async fn wait_for_callers(transport: &TcpTransport, listens_at: &Address) -> Res
     } else if let Ok(listen) = listens_at.resolve().await
         && let Ok(port) = CallerPort::bind(listen).await
         && let Ok(caller) = tokio::time::timeout(copied_data::PEERS_CALL_WITHIN, port.caller()).await
+        && is_suspect(&caller)
     {
         return Err(PeeringError::NoLongerAlone(caller));
     }

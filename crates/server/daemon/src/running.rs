@@ -103,7 +103,10 @@ impl Running {
         let (mut renewal, mut validity) = (interval(RENEWAL), interval(VALIDITY));
         loop {
             tokio::select! {
-                () = &mut ready, if !has_started => has_started = true,
+                () = &mut ready, if !has_started => {
+                    has_started = true;
+                    self.checkup.warn_about_replication();
+                }
                 asked = signals.next() => match asked {
                     Asked::Reload => {
                         service_manager::reloading();

@@ -44,7 +44,7 @@ use crate::{audit_file, data_directory, https, master_keys, memory, running, ser
 const ADMIN_SOCKET: &str = "admin.sock";
 
 /// Subdirectory of the data directory for LLM call records.
-const CALLS: &str = "llm-calls";
+pub(crate) const CALLS: &str = "llm-calls";
 
 /// Runs a node.
 #[derive(Args, Debug, Default)]

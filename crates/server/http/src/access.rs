@@ -83,7 +83,9 @@ pub(crate) fn scope_of(method: &Method, path: &str) -> Option<Scope> {
         (&Method::GET | &Method::HEAD, "/v1/budget") => Some(Scope::Llm),
         // These routes expose identities or secrets.
         _ if path == "/v1/keys" || path.starts_with("/v1/keys/") => Some(Scope::Admin),
-        (_, "/v1/tokens" | "/v1/audit" | "/v1/backup" | "/v1/webhooks/secret") => Some(Scope::Admin),
+        (_, "/v1/tokens" | "/v1/audit" | "/v1/backup" | "/v1/backup/full" | "/v1/webhooks/secret") => {
+            Some(Scope::Admin)
+        }
         (&Method::GET | &Method::HEAD, _) => Some(Scope::Read),
         _ => Some(Scope::Admin),
     }
@@ -249,6 +251,7 @@ mod tests {
             (Method::GET, "/v1/acquire", Some(Scope::Read)),
             (Method::POST, "/v1/tokens", Some(Scope::Admin)),
             (Method::GET, "/v1/audit", Some(Scope::Admin)),
+            (Method::GET, "/v1/backup/full", Some(Scope::Admin)),
             (Method::POST, "/openai/v1/chat/completions", Some(Scope::Llm)),
             (Method::GET, "/anthropic/v1/models", Some(Scope::Llm)),
             (Method::GET, "/v1/queues", Some(Scope::Jobs)),

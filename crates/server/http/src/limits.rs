@@ -5,6 +5,7 @@ pub(crate) mod activity;
 mod batch_body;
 pub(crate) mod batches;
 pub(crate) mod buckets;
+pub(crate) mod corrections;
 pub(crate) mod deciding;
 pub(crate) mod definitions;
 pub(crate) mod explain;

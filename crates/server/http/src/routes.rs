@@ -8,13 +8,16 @@ use axum::response::{IntoResponse, Response};
 use tollgate_api::Problem;
 use tollgate_gateway::Gateway;
 
-use crate::admin::{alerts, analytics, audit, backup, cluster, doctor, observe, redis, restore, silences, tokens};
+use crate::admin::{
+    alerts, analytics, audit, backup, cluster, doctor, full_backup, observe, redis, replication, restore, silences,
+    tokens,
+};
 use crate::cluster_stats::{history, lanes, overview};
 use crate::console::session;
 use crate::erased::{documented, erased};
 use crate::limits::{
-    acquire, activity, batches, buckets, definitions, explain, mode, pipeline, replay, search, settle, size_bounds,
-    standing, stats,
+    acquire, activity, batches, buckets, corrections, definitions, explain, mode, pipeline, replay, search, settle,
+    size_bounds, standing, stats,
 };
 use crate::llm::{budget, keys, neutral_call, prices, programs, providers, spend, stats as llm_stats};
 use crate::respond::{self, ProblemResponse};
@@ -53,15 +56,21 @@ documented! {
         get "/v1/buckets" => standing::list,
         get "/v1/buckets/{limit}" => buckets::get,
         delete "/v1/buckets/{limit}" => buckets::reset,
+        patch "/v1/buckets/{limit}" => corrections::correct,
+        post "/v1/buckets/{limit}/reconcile" => corrections::reconcile,
         get "/v1/cluster" => cluster::get,
         post "/v1/cluster/nodes" => cluster::add,
         delete "/v1/cluster/nodes/{id}" => cluster::remove,
         post "/v1/cluster/nodes/{id}/drain" => cluster::drain,
         delete "/v1/cluster/nodes/{id}/drain" => cluster::undrain,
         post "/v1/cluster/finalize" => cluster::finalize,
+        get "/v1/cluster/replication" => replication::get,
+        put "/v1/cluster/replication" => replication::put,
         post "/v1/cluster/tokens" => cluster::make_token,
         post "/v1/drain" => cluster::drain_process,
         get "/v1/backup" => backup::get,
+        get "/v1/backup/full" => full_backup::get,
+        post "/v1/backup/full" => full_backup::report,
         post "/v1/restore" => restore::post,
         post "/v1/tokens" => tokens::create,
         get "/v1/tokens" => tokens::list,

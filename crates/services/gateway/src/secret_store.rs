@@ -42,6 +42,11 @@ impl SecretStore {
         self.keys.store(keys.map(Arc::new));
     }
 
+    /// Returns the current master keys.
+    pub fn keys(&self) -> Option<Arc<MasterKeys>> {
+        self.keys.load_full()
+    }
+
     /// Encrypts the key of a provider.
     ///
     /// # Errors

@@ -13,6 +13,9 @@ use tollgate_node::{Clock, Entropy, LedgerWriter, Node};
 use crate::ledger_file::LedgerFile;
 use crate::settlements::{BUDGET_GRACE, BudgetSettlement};
 
+/// The file beside the call records in which a stopping node saves its pending budget settlements.
+pub const SETTLEMENTS_FILE: &str = "uncommitted-settlements.bin";
+
 /// A node whose clock differs from the majority's by more than this dates spend by the majority's clock.
 const MAX_SKEW_MS: u64 = 5_000;
 
@@ -33,7 +36,7 @@ impl Ledger {
     /// Starts committing entries, beginning with those that the previous process saved in `folder`.
     pub fn start(node: Arc<Node>, clock: Arc<dyn Clock>, entropy: &dyn Entropy, folder: PathBuf) -> Arc<Self> {
         let file = LedgerFile::new(folder.clone(), "uncommitted-spend.bin");
-        let settlements_file = LedgerFile::new(folder, "uncommitted-settlements.bin");
+        let settlements_file = LedgerFile::new(folder, SETTLEMENTS_FILE);
         let writer = LedgerWriter::start(Arc::clone(&node), entropy.bits(), file.load());
         let ledger = Arc::new(Self { node, clock, writer, file, settlements: Mutex::default(), settlements_file });
         for settlement in ledger.settlements_file.take() {

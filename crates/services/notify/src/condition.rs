@@ -32,6 +32,7 @@ pub(super) fn condition(alerts: &Alerts, alert: &Named, value: &dyn Display) -> 
         Signal::BudgetUsed => format!("{value} % of the budget spent"),
         Signal::QueuePaused => "paused by a problem with a provider's account, key or configuration".to_owned(),
         Signal::ProxyRejected => format!("{value} unauthorized gateway request{s} per minute"),
+        Signal::BackupAge => format!("without a full backup for {value} hour{s}"),
     }
 }
 

@@ -136,6 +136,8 @@ pub struct Figures {
     pub shards_led: usize,
     /// True if the disk is writable.
     pub store_healthy: bool,
+    /// When the latest full backup began, in Unix milliseconds.
+    pub last_backup_ms: Option<i64>,
 }
 
 struct Gauges {
@@ -145,6 +147,7 @@ struct Gauges {
     limits: Gauge,
     shards_led: Gauge,
     store_healthy: Gauge,
+    last_backup: Gauge,
 }
 
 impl Telemetry {
@@ -544,6 +547,7 @@ impl Gauges {
             limits: registry.gauge(&names::LIMITS),
             shards_led: registry.gauge(&names::SHARDS_LED),
             store_healthy: registry.gauge(&names::STORE_HEALTHY),
+            last_backup: registry.gauge(&names::LAST_BACKUP),
         }
     }
 
@@ -554,6 +558,7 @@ impl Gauges {
         self.limits.set(figures.limits as f64);
         self.shards_led.set(figures.shards_led as f64);
         self.store_healthy.set(f64::from(u8::from(figures.store_healthy)));
+        self.last_backup.set((figures.last_backup_ms.unwrap_or(0) / 1_000) as f64);
     }
 }
 

@@ -87,6 +87,10 @@ pub(crate) const BUCKET_BYTES: Metric =
     metric("tollgate_bucket_bytes", "Estimated memory usage that counts against `max_memory`.");
 pub(crate) const NO_ROOM: Metric =
     metric("tollgate_no_room", "1 while this node is at `max_buckets` or `max_memory`, otherwise 0.");
+pub(crate) const LAST_BACKUP: Metric = metric(
+    "tollgate_last_backup_timestamp_seconds",
+    "Unix time at which the cluster's latest full backup began, or 0 if it has none.",
+);
 pub(crate) const LIMITS: Metric = metric("tollgate_limits", "Number of active limits.");
 pub(crate) const SHARDS_LED: Metric = metric("tollgate_shards_led", "Shards that this node leads.");
 pub(crate) const TAKEOVERS: Metric =

@@ -7,8 +7,15 @@ use tollgate_node::LimitVerdict;
 use super::*;
 use tollgate_config::limit_from_tier;
 
-const FIGURES: Figures =
-    Figures { buckets: 1, bucket_bytes: 60, is_full: false, limits: 2, shards_led: 3, store_healthy: true };
+const FIGURES: Figures = Figures {
+    buckets: 1,
+    bucket_bytes: 60,
+    is_full: false,
+    limits: 2,
+    shards_led: 3,
+    store_healthy: true,
+    last_backup_ms: None,
+};
 
 /// A limit on the requests of which a label has one of these values.
 fn limit(name: &str, label: &str, values: &[&str], shadow: bool) -> Limit {
@@ -350,7 +357,7 @@ async fn all_metrics() -> String {
     record_services(&telemetry).await;
     let _connection = record_protocols(&telemetry);
 
-    telemetry.render(&Figures { is_full: true, ..FIGURES })
+    telemetry.render(&Figures { is_full: true, last_backup_ms: Some(1_000), ..FIGURES })
 }
 
 /// `tests/architecture/metrics.rs` checks that the server calls these recorders.

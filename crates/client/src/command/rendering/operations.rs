@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use reqwest::StatusCode;
-use tollgate_api::{Backup, RestoreAnswer};
+use tollgate_api::{Backup, ReplicationAnswer, RestoreAnswer};
 
 use super::rendered::{Rendered, done};
 use crate::Error;
@@ -28,7 +28,7 @@ pub(super) fn backup(file: Option<&Path>, reply: &Reply) -> Result<Rendered, Err
     };
     let [limits, providers, routes, tokens] = [limits.len(), providers.len(), routes.len(), tokens.len()];
     let counts = format!("limits: {limits}, providers: {providers}, routes: {routes}, tokens: {tokens}");
-    done(reply, &format!("wrote {} ({counts}); buckets and jobs are not in a backup", file.display()))
+    done(reply, &format!("wrote {} ({counts}); for usage and jobs, add --full", file.display()))
 }
 
 pub(in crate::command) fn restored(reply: &Reply, is_terminal: bool) -> Result<Rendered, Error> {
@@ -77,4 +77,11 @@ pub(super) fn waited(reply: &Reply) -> Result<Rendered, Error> {
         None => ("every group survives the failure of a node\n".to_owned(), Verdict::Yes),
         Some(weakness) => (format!("not redundant: {weakness}\n"), Verdict::No),
     })
+}
+
+pub(super) fn replication(reply: &Reply) -> Result<Rendered, Error> {
+    let ReplicationAnswer { replication, is_balanced } = reply.answer()?;
+    let moves =
+        if is_balanced { "" } else { "; replicas have yet to move, and `tollgate cluster wait` waits for them" };
+    Ok((format!("the replication factor is {replication}{moves}\n"), Verdict::Yes))
 }

@@ -18,8 +18,8 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 use tollgate_adaptive::BreakerState;
 use tollgate_alerts::{
-    AlertOptions, Applied as Ledgered, Content, Delivery, Entry, Evaluator, InheritedAttempts, Message, RecentTrips,
-    Refreshes, Signal, Subject, Transition, Trip, Values, Watch, Window,
+    AlertOptions, Applied as Ledgered, Content, Delivery, Entry, Evaluator, InheritedAttempts, Labels, Message,
+    RecentTrips, Refreshes, Signal, Subject, Transition, Trip, Values, Watch, Window,
 };
 use tollgate_metadata::guard::{GuardChange, GuardSubject};
 use tollgate_metadata::view::View;
@@ -517,6 +517,10 @@ impl Evaluation {
         }
         readings.values.extend(self.budgets.take().map(|values| (Signal::BudgetUsed, values)));
         readings.values.extend(samples.paused_queues.lock().take().map(|values| (Signal::QueuePaused, values)));
+        if let Some(taken_ms) = group.state().read(|state| state.history().last_backup_ms) {
+            let hours = self.clock.now_ms().saturating_sub(taken_ms).max(0) as f64 / 3_600_000.0;
+            readings.values.insert(Signal::BackupAge, [(Labels::default(), Some(hours))].into());
+        }
         let before = self.evaluator.overlooked;
         self.changes.extend(self.evaluator.evaluate(self.clock.now_ms(), &readings));
         self.evaluator.overlooked - before

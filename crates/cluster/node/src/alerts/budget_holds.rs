@@ -1,5 +1,7 @@
 //! Tracks the budget buckets that this node's calls use, and the units that they have reserved but not settled.
 
+mod watches;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -8,6 +10,8 @@ use tollgate_alerts::Labels;
 use tollgate_limiter::{Key, Matched};
 use tollgate_router::request::Request;
 
+use self::watches::Watches;
+pub(crate) use self::watches::{QueuedSpend, WATCH_LIFETIME};
 use super::budget_labels::labels_of;
 
 /// Beyond this many buckets, one is tracked only while it has calls in flight.
@@ -22,6 +26,8 @@ pub struct BudgetHolds {
     /// The node's region; empty if it has none.
     region: String,
     buckets: Mutex<BTreeMap<Key, Held>>,
+    /// Locked after the buckets.
+    watches: Mutex<Watches>,
 }
 
 #[derive(Debug, Default)]
@@ -44,7 +50,7 @@ pub struct BudgetHold {
 
 impl BudgetHolds {
     pub(crate) fn new(region: String) -> Self {
-        Self { region, buckets: Mutex::default() }
+        Self { region, ..Self::default() }
     }
 
     /// Submits a request's `budgets` for alerting. `reserved` returns its amount of a unit, which is 0 after a denial.
@@ -64,6 +70,7 @@ impl BudgetHolds {
             let held = all.entry(bucket.key).or_default();
             let total = held.units + u128::from(units);
             *held = Held { labels, units: total, peak: held.peak.max(total), idle_reports: 0 };
+            self.watches.lock().add(bucket.key, units);
             (bucket.key, units)
         };
         BudgetHold { units: budgets.iter().map(add).collect(), all: Arc::clone(self) }

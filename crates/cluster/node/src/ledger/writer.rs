@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
@@ -12,6 +13,7 @@ use tollgate_ledger::{
 };
 
 use crate::Node;
+use crate::alerts::budget_holds::QueuedSpend;
 use crate::ledger::client::{LedgerClient, LedgerError};
 
 /// How long entries accumulate if no caller waits for them.
@@ -49,6 +51,7 @@ struct Progress {
 impl LedgerWriter {
     /// Starts a writer with a unique ID. It first commits `saved`, the result of an earlier [`LedgerWriter::stop`].
     pub fn start(node: Arc<Node>, id: u128, saved: Vec<LedgerBatch>) -> Self {
+        let holds = Arc::clone(node.budget_holds());
         let committer = Arc::new(Committer {
             client: LedgerClient::new(node),
             outbox: Mutex::new(Outbox::new(id, saved)),
@@ -56,6 +59,7 @@ impl LedgerWriter {
             has_entries: Notify::new(),
             has_waiter: Notify::new(),
         });
+        holds.set_ledger(Arc::downgrade(&committer) as _);
         Self { task: tokio::spawn(Arc::clone(&committer).run()), committer }
     }
 
@@ -78,14 +82,14 @@ impl LedgerWriter {
 
     /// Waits up to a second for the queued entries, unless commits are failing. Returns whether they are committed.
     pub async fn flush(&self) -> bool {
-        let ticket = self.request_commit();
-        self.wait(CALL_WAIT, |progress| progress.committed >= ticket || progress.is_stalled).await;
+        let ticket = self.committer.request_commit();
+        self.committer.wait(CALL_WAIT, |progress| progress.committed >= ticket || progress.is_stalled).await;
         self.committer.progress.send_if_modified(|progress| {
             let is_overdue = progress.committed < ticket && !progress.is_stalled;
             progress.is_stalled |= is_overdue;
             is_overdue
         });
-        self.is_committed(ticket)
+        self.committer.is_committed(ticket)
     }
 
     /// Reports all spend that was committed, or queued on this node, before the call. Rows sort by day, then labels.
@@ -94,9 +98,7 @@ impl LedgerWriter {
     /// See [`LedgerError`].
     pub async fn report(&self, query: &SpendQuery) -> Result<Vec<SpendRow>, LedgerError> {
         self.committer.client.check_support().await?;
-        let ticket = self.request_commit();
-        self.wait(REPORT_WAIT, |progress| progress.committed >= ticket).await;
-        if !self.is_committed(ticket) {
+        if !self.committer.commit_queued().await {
             return Err(LedgerError::Unavailable);
         }
         self.committer.client.report(query).await
@@ -116,7 +118,7 @@ impl LedgerWriter {
             }
         };
         let Some((ticket, local)) = self.committer.outbox.lock().pinned(id) else { return stored.await };
-        if !self.is_committed(ticket) || self.committer.progress.borrow().is_stalled {
+        if !self.committer.is_committed(ticket) || self.committer.progress.borrow().is_stalled {
             return Ok(Some(local));
         }
 
@@ -130,23 +132,6 @@ impl LedgerWriter {
         self.committer.progress.send_modify(|progress| progress.is_stalled = true);
         if self.committer.client.is_enabled() { self.committer.outbox.lock().uncommitted() } else { Vec::new() }
     }
-
-    fn is_committed(&self, ticket: Ticket) -> bool {
-        self.committer.progress.borrow().committed >= ticket
-    }
-
-    fn request_commit(&self) -> Ticket {
-        let ticket = self.committer.outbox.lock().recorded();
-        if !self.is_committed(ticket) {
-            self.committer.has_waiter.notify_one();
-        }
-        ticket
-    }
-
-    async fn wait(&self, limit: Duration, is_done: impl FnMut(&Progress) -> bool) {
-        let mut progress = self.committer.progress.subscribe();
-        drop(timeout(limit, progress.wait_for(is_done)).await);
-    }
 }
 
 impl Drop for LedgerWriter {
@@ -155,7 +140,34 @@ impl Drop for LedgerWriter {
     }
 }
 
+impl QueuedSpend for Committer {
+    fn commit_queued(&self) -> BoxFuture<'_, bool> {
+        let ticket = self.request_commit();
+        Box::pin(async move {
+            self.wait(REPORT_WAIT, |progress| progress.committed >= ticket).await;
+            self.is_committed(ticket)
+        })
+    }
+}
+
 impl Committer {
+    fn is_committed(&self, ticket: Ticket) -> bool {
+        self.progress.borrow().committed >= ticket
+    }
+
+    fn request_commit(&self) -> Ticket {
+        let ticket = self.outbox.lock().recorded();
+        if !self.is_committed(ticket) {
+            self.has_waiter.notify_one();
+        }
+        ticket
+    }
+
+    async fn wait(&self, limit: Duration, is_done: impl FnMut(&Progress) -> bool) {
+        let mut progress = self.progress.subscribe();
+        drop(timeout(limit, progress.wait_for(is_done)).await);
+    }
+
     async fn run(self: Arc<Self>) {
         if !self.client.is_enabled() {
             return self.progress.send_modify(|progress| progress.is_stalled = true);

@@ -32,6 +32,7 @@ use crate::alerts::attempts::Attempts;
 use crate::alerts::budget_holds::BudgetHolds;
 use crate::alerts::relay::RelayService;
 use crate::alerts::samples::Samples;
+use crate::backup::exports::Exports;
 use crate::jobs::leader::JobLeaders;
 use crate::meta::actor::{LimitPublisher, MetaArgs};
 use crate::node::dispatcher::LocalServices;
@@ -60,10 +61,11 @@ pub(crate) struct Components {
     pub(crate) unreturned: Arc<Unreturned>,
     /// The job groups that this node leads.
     pub(crate) jobs: Arc<JobLeaders>,
+    pub(crate) exports: Arc<Exports>,
 }
 
 impl Components {
-    pub(crate) fn new(options: &NodeOptions, identity: &Identity, meta: &MetaGroup) -> Self {
+    pub(crate) fn new(options: &NodeOptions, identity: &Identity, meta: &MetaGroup, exports: Exports) -> Self {
         let limits = Arc::new(Limits::default());
         let view = Arc::new(ArcSwap::from_pointee(meta.state().read(|state| View::of(state))));
 
@@ -105,6 +107,7 @@ impl Components {
             attempts: Attempts::default(),
             unreturned: Arc::default(),
             jobs: Arc::default(),
+            exports: Arc::new(exports),
         }
     }
 
@@ -206,6 +209,7 @@ impl Components {
             budget_holds: Arc::clone(&self.budget_holds),
             unreturned: Arc::clone(&self.unreturned),
             jobs: Arc::clone(&self.jobs),
+            exports: Arc::clone(&self.exports),
         }
     }
 

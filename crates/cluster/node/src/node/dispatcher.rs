@@ -40,6 +40,7 @@ use tollgate_transport::Handler;
 use crate::alerts::budget_holds::BudgetHolds;
 use crate::alerts::relay::RelayService;
 use crate::alerts::samples::Samples;
+use crate::backup::exports::Exports;
 use crate::jobs::leader::JobLeaders;
 use crate::meta::msg::{MetaMsg, Proposal};
 use crate::node::msg::SupervisorMsg;
@@ -89,6 +90,7 @@ pub(crate) struct LocalServices {
     pub(crate) budget_holds: Arc<BudgetHolds>,
     pub(crate) unreturned: Arc<Unreturned>,
     pub(crate) jobs: Arc<JobLeaders>,
+    pub(crate) exports: Arc<Exports>,
 }
 
 impl RpcDispatcher {
@@ -198,12 +200,26 @@ impl RpcDispatcher {
             }
             Request::Move(group, replicas) => self.move_group(group, replicas),
             Request::Jobs(group, request) => self.jobs(group, *request),
+            Request::Export(request) => self.serve(|services| Arc::clone(&services.exports).page(request)),
+            Request::WatchBudget(key, id, step) => {
+                self.serve(|services| Arc::clone(&services.budget_holds).watch(key, id, step))
+            }
             Request::InvalidateDenial(bucket) => {
                 self.services.get().inspect(|services| services.slices.revoke(bucket));
                 self.undeny(bucket);
                 ready(&())
             }
         }
+    }
+
+    /// Runs a request in a service. Responds with `None` while the node starts.
+    fn serve<T: Serialize, F: Future<Output = Option<T>> + Send + 'static>(
+        &self,
+        serve: impl FnOnce(&LocalServices) -> F,
+    ) -> BoxFuture<'static, Vec<u8>> {
+        self.services
+            .get()
+            .map_or_else(|| ready(&None::<T>), |services| serve(services).map(|done| encode(&done)).boxed())
     }
 
     fn change(&self, proposal: Proposal) -> BoxFuture<'static, Vec<u8>> {

@@ -11,23 +11,17 @@ pub struct FixedSettings {
     pub shards: Option<u32>,
     /// `jobs.groups`.
     pub job_groups: Option<u32>,
-    /// `cluster.replication`.
-    pub replication: Option<u32>,
 }
 
 impl FixedSettings {
-    /// Returns a cluster's values, in the order of the fields.
+    /// Returns a cluster's values, in the order of the fields, followed by the replication factor that it began with.
     pub(crate) fn of(identity: &Identity) -> [u32; 3] {
         [identity.shards, identity.job_groups, identity.replication]
     }
 
     /// Checks the stated values against a cluster's.
     pub(crate) fn check(self, created: [u32; 3]) -> Result<(), StartError> {
-        let stated = [
-            ("cluster.shards", self.shards),
-            ("jobs.groups", self.job_groups),
-            ("cluster.replication", self.replication),
-        ];
+        let stated = [("cluster.shards", self.shards), ("jobs.groups", self.job_groups)];
         for ((key, asked), created) in stated.into_iter().zip(created) {
             if let Some(asked) = asked.filter(|asked| *asked != created) {
                 return Err(StartError::OtherSetting { key, asked, created });

@@ -3,6 +3,7 @@
 mod alerts;
 mod buckets;
 mod census;
+mod corrections;
 mod definitions;
 mod ending;
 mod files;
@@ -25,13 +26,14 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use futures::future::{BoxFuture, select_all};
 use ractor::ActorRef;
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 use tollgate_alerts::AlertOptions;
 use tollgate_auth::{TokenKey, Tokens};
-use tollgate_limiter::{Budget, Costs, Limits, ShardId};
+use tollgate_limiter::{Budget, Costs, Limits, Planted, ShardId};
 use tollgate_llm::Catalog;
+use tollgate_metadata::history::History;
 use tollgate_metadata::location::Location;
 use tollgate_metadata::state::Identity;
 use tollgate_metadata::view::View;
@@ -55,6 +57,7 @@ use tollgate_router::settler::{SettleReservationError, Settled};
 use tollgate_router::verdict::{AcquireError, Verdict};
 use tollgate_storage::StorageHealth;
 
+pub use corrections::{BudgetUsage, CorrectionError};
 pub use definitions::Definitions;
 pub use slices::Slice;
 
@@ -63,6 +66,7 @@ use crate::alerts::budget_holds::BudgetHolds;
 use crate::alerts::receiver_tests::ReceiverTests;
 use crate::alerts::relay::RelayService;
 use crate::alerts::samples::Samples;
+use crate::backup::exports::{Exports, MAX_BACKUPS};
 use crate::jobs::leader::JobLeaders;
 use crate::meta::actor::MetaActor;
 use crate::meta::msg::MetaMsg;
@@ -97,6 +101,7 @@ pub struct Node {
     tokens: Arc<ArcSwap<Tokens>>,
     catalog: Arc<ArcSwap<Catalog>>,
     token_key: TokenKey,
+    signing_key: [u8; 32],
     peers: Arc<Peers>,
     dispatcher: Arc<RpcDispatcher>,
     left: watch::Receiver<bool>,
@@ -125,6 +130,8 @@ pub struct Node {
     receiver_tests: ReceiverTests,
     environment: Environment,
     jobs: Arc<JobLeaders>,
+    exports: Arc<Exports>,
+    backup_turns: Arc<Semaphore>,
 }
 
 impl Node {
@@ -195,7 +202,8 @@ impl Node {
         let GroupHost { me, peers, dispatcher, environment, census, .. } = hosting.clone();
 
         // Build the router first: peers may send requests as soon as the services are registered.
-        let parts = Components::new(options, &identity, &meta);
+        let exports = Exports::new(Arc::clone(&open), Arc::clone(&environment.storage), identity.shards);
+        let parts = Components::new(options, &identity, &meta, exports);
         let router = Arc::new(parts.router(options, &meta, &hosting, &open).await?);
         let tasks = (Charging::start(router.charges()), Returning::start(router.refunds()), router.start_prefetching());
         let alerts = watch::Sender::new(options.alerts.clone());
@@ -203,10 +211,8 @@ impl Node {
         dispatcher.open_services(parts.services(me, &identity, options, relay));
 
         let alert_args = parts.alerts(&identity, &meta, &hosting, &alerts, &router);
-        let reporter = parts.reporter(&meta, &hosting, &open);
-        let leaderships = parts.leaderships(&hosting, &open);
-        let quorums = Arc::clone(&parts.quorums);
-        let quorum_ticker = QuorumTicker::start(Arc::clone(&quorums), Arc::clone(&meta), Arc::clone(&open));
+        let (reporter, leaderships) = (parts.reporter(&meta, &hosting, &open), parts.leaderships(&hosting, &open));
+        let quorum_ticker = QuorumTicker::start(Arc::clone(&parts.quorums), Arc::clone(&meta), Arc::clone(&open));
 
         // The supervisor starts the shard actors, and the metadata actor notifies it of changes.
         open.store(Arc::new(hosted));
@@ -228,6 +234,7 @@ impl Node {
         let Components { inboxes, publisher, budget, samples, attempts, jobs, quorums, .. } = parts;
         Ok(Self {
             me,
+            signing_key: signing_key(&identity, meta.state().read(|state| state.history())),
             meta,
             open,
             meta_actor,
@@ -264,6 +271,8 @@ impl Node {
             receiver_tests: ReceiverTests::default(),
             environment,
             jobs,
+            exports: parts.exports,
+            backup_turns: Arc::new(Semaphore::new(MAX_BACKUPS)),
         })
     }
 
@@ -299,7 +308,7 @@ impl Node {
     /// Fails if the token is unknown, already settled or expired, or if a shard cannot commit.
     pub async fn settle(&self, token: &str, actuals: Costs<'_>) -> Result<Vec<Settled>, SettleReservationError> {
         let reservation = self.verify::<Reservation>(token).or_else(|| {
-            let converted = tollgate_migration::convert_reservation(token, &self.identity.secret)?;
+            let converted = tollgate_migration::convert_reservation(token, &self.signing_key)?;
             tollgate_raft::codec::decode(&converted).ok()
         });
         let reservation = reservation.ok_or(SettleReservationError::Unknown)?;
@@ -336,6 +345,23 @@ impl Node {
 
     pub(crate) fn job_leaders(&self) -> &JobLeaders {
         &self.jobs
+    }
+
+    pub(crate) fn metadata(&self) -> &MetaGroup {
+        &self.meta
+    }
+
+    pub(crate) fn exports(&self) -> &Arc<Exports> {
+        &self.exports
+    }
+
+    pub(crate) fn backup_turns(&self) -> &Arc<Semaphore> {
+        &self.backup_turns
+    }
+
+    /// Returns what has happened to the cluster since its creation.
+    pub fn history(&self) -> History {
+        self.meta.state().read(|state| state.history())
     }
 
     /// Returns this node's ID.
@@ -479,6 +505,15 @@ impl Node {
     /// Returns whether the node has reached `max_buckets` or `max_memory`. Stays true until an eighth is free again.
     pub fn is_full(&self) -> bool {
         self.budget.is_full() || self.census.fill().is_full
+    }
+}
+
+/// Returns the key of reservations and other signed values. A recovered cluster keeps its predecessor's secret for the
+/// sake of API tokens, but must not refund reservations that it may never have charged.
+fn signing_key(identity: &Identity, history: History) -> [u8; 32] {
+    match history.predecessor.filter(|_| !Planted::OldReservationsHonoured.is_made()) {
+        Some(_) => blake3::keyed_hash(&identity.secret, &identity.cluster.to_le_bytes()).into(),
+        None => identity.secret,
     }
 }
 

@@ -115,20 +115,21 @@ impl GroupHost {
 
 /// What each group held when the cluster was created.
 #[derive(Clone)]
-pub(crate) struct Layout {
+pub struct Layout {
     shards: u32,
     /// The first group of each shard, if the cluster began with shared groups.
     shared: Option<Arc<[GroupNumber]>>,
 }
 
 impl Layout {
-    pub(crate) fn new(identity: &Identity, sharing: Sharing) -> Self {
+    /// Derives the layout of a cluster.
+    pub fn new(identity: &Identity, sharing: Sharing) -> Self {
         let shared = (sharing == Sharing::SinceFounding).then(|| founding_groups(identity).into());
         Self { shards: identity.shards, shared }
     }
 
     /// Returns `None` for a job group.
-    pub(crate) fn first_shards(&self, number: GroupNumber) -> Option<FirstShards> {
+    pub fn first_shards(&self, number: GroupNumber) -> Option<FirstShards> {
         let shards_of = |groups: &[GroupNumber]| {
             FirstShards::Shared((0..).zip(groups).filter(|(_, group)| **group == number).map(|(n, _)| n).collect())
         };

@@ -64,7 +64,7 @@ impl NodeIdentity {
     }
 
     /// Returns the stored identity, if there is one.
-    pub(crate) fn stored(storage: &dyn Storage) -> Option<Result<Self, DecodeError>> {
+    pub fn stored(storage: &dyn Storage) -> Option<Result<Self, DecodeError>> {
         storage.metadata(KEY.0, KEY.1).map(|bytes| decode(&encoding_3::upgrade_value(&bytes)))
     }
 
@@ -73,7 +73,11 @@ impl NodeIdentity {
         storage.metadata(KEY.0, KEY.1).is_some_and(|bytes| encoding_3::is_old(&bytes))
     }
 
-    pub(crate) async fn save(&self, storage: &dyn Storage) -> Result<(), IdentityError> {
+    /// Stores the identity durably.
+    ///
+    /// # Errors
+    /// Fails if the storage does.
+    pub async fn save(&self, storage: &dyn Storage) -> Result<(), IdentityError> {
         debug_assert!(
             !self.left || self.cluster.is_some(),
             "node {} is marked as removed but has no cluster",

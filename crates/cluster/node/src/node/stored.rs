@@ -31,7 +31,7 @@ impl StoredCluster {
     /// Returns `None` unless the directory belongs to a cluster and is readable. The node's start reports any damage.
     pub async fn read(storage: &dyn Storage) -> Option<Self> {
         let NodeIdentity { node, cluster, .. } = NodeIdentity::stored(storage)?.ok().filter(|own| !own.left)?;
-        let state = offline::state::<MetaState>(storage, GroupId(0)).await.ok();
+        let state = offline::state::<MetaState>(storage, GroupId(0), None).await.ok().map(|replayed| replayed.state);
         let members = match &state {
             Some(state) => state.nodes().iter().map(|(node, member)| (*node, member.peer.clone())).collect(),
             None => {
@@ -46,9 +46,21 @@ impl StoredCluster {
         self.state.as_ref()?.identity()
     }
 
-    /// Returns whether the node founded its cluster alone, and is still its only member.
+    /// Returns the ID of the cluster from which this one was recovered.
+    pub fn predecessor(&self) -> Option<u128> {
+        self.state.as_ref()?.history().predecessor
+    }
+
+    /// Returns when the cluster's latest full backup began, in Unix milliseconds. It may be the one it was restored from.
+    pub fn last_backup_ms(&self) -> Option<i64> {
+        self.state.as_ref()?.history().last_backup_ms
+    }
+
+    /// Returns whether the node founded its cluster alone, and is still its only member. A recovered node is expected to
+    /// have the settings of a larger cluster.
     pub fn is_standalone(&self) -> bool {
         self.members.keys().eq([&self.node])
+            && self.predecessor().is_none()
             && self.identity().is_none_or(|identity| identity.founders.keys().eq([&self.node]))
     }
 
@@ -68,16 +80,17 @@ impl StoredCluster {
 
         let layout = Layout::new(identity, state.sharing());
         for (group, first) in (0..).map_while(|group| Some((group_of(group), layout.first_shards(group)?))) {
-            let shards = offline::shards::<ShardState>(storage, group, &first, Arc::new(ClockReading::default)).await;
+            let shards =
+                offline::shards::<ShardState>(storage, group, (&first, Arc::new(ClockReading::default)), None).await;
             let is_unused = |hosted: &HostedShard<ShardState>| hosted.state.read(|state| state.granted_buckets() == 0);
-            if !shards.is_ok_and(|shards| shards.shards().iter().all(is_unused)) {
+            if !shards.is_ok_and(|shards| shards.state.shards().iter().all(is_unused)) {
                 return Some("the usage of its limits");
             }
         }
 
         for group in (0..identity.job_groups).map(|group| group_of(identity.shards + group)) {
             let is_whole = storage.log_bounds(group).is_some_and(|bounds| *bounds.start() == 0);
-            let commands = offline::commands::<tollgate_jobs::Command>(storage, group, 0).await;
+            let commands = offline::commands::<tollgate_jobs::Command>(storage, group).await;
             if !is_whole
                 || !commands.is_ok_and(|commands| commands.iter().all(|command| matches!(command.change, Change::Tick)))
             {

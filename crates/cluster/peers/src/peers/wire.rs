@@ -9,7 +9,7 @@ use tollgate_alerts::sample::Sample;
 use tollgate_jobs::query::{Found, Query};
 use tollgate_jobs::{Applied, Change, LeaseRequest};
 use tollgate_kv::Extended;
-use tollgate_limiter::{BucketId, ShardId, ShardTime, Stamp};
+use tollgate_limiter::{BucketId, Key, ShardId, ShardTime, Stamp};
 pub use tollgate_metadata::GroupNumber;
 use tollgate_metadata::condition::Unchanged;
 use tollgate_metadata::state::Change as ClusterChange;
@@ -17,7 +17,7 @@ use tollgate_raft::{NodeId, Piece, RaftCall};
 use tollgate_shard::{ShardRequest, ShardResponse};
 
 /// The protocol revision: the number of message sets added since release `29a42c8`.
-pub const REVISION: u32 = Feature::SharedGroups as u32;
+pub const REVISION: u32 = Feature::Recovery as u32;
 
 /// A capability that older releases lack. Its value is the first [`REVISION`] that has it.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -47,6 +47,9 @@ pub enum Feature {
     WholeRequests = 13,
     /// [`Request::Import`], [`Notice::SharedStatus`], and encoding extension 9, with which shards share groups.
     SharedGroups = 14,
+    /// [`Request::Export`], [`Request::WatchBudget`], [`ShardRequest::Correct`], and encoding extension 10, which holds
+    /// changes of the replication factor, backups and recoveries.
+    Recovery = 15,
 }
 
 impl Feature {
@@ -120,6 +123,41 @@ pub enum Request {
     /// From a node that is about to create or finalize the cluster. Returns the receiver's [`REVISION`], or `()` from a
     /// release without [`Feature::SharedGroups`].
     Revision,
+    /// From a node that takes a full backup, to the leader of a shard or job group. Returns `Option<ExportedPage>`, which
+    /// is `None` if the copy must start again. Requires [`Feature::Recovery`].
+    Export(ExportRequest),
+    /// From a node that reconciles a budget's bucket, with the ID of that attempt. Returns `Option<u64>`, which is `None`
+    /// if the step failed. Requires [`Feature::Recovery`].
+    WatchBudget(Key, u128, WatchStep),
+}
+
+/// Requests the next page of a state. All pages of a copy show the same log position.
+#[derive(Clone, Copy, Debug, Deserialize, Serialize)]
+pub struct ExportRequest {
+    /// The random ID of the copy.
+    pub copy: u128,
+    /// A shard, or the number of a job group.
+    pub source: GroupNumber,
+    /// The page's number. Page 0 starts the copy.
+    pub page: u64,
+}
+
+/// A part of a state.
+#[derive(Debug, Deserialize, Serialize)]
+pub struct ExportedPage {
+    pub bytes: Bytes,
+    pub is_last: bool,
+}
+
+/// The steps by which a node observes the reservations of its calls in one bucket.
+#[derive(Clone, Copy, Debug, Deserialize, Serialize)]
+pub enum WatchStep {
+    /// Starts to count. Fails while another attempt watches the bucket.
+    Begin,
+    /// Commits the node's spend, and returns the units that its calls have held at any time since the beginning.
+    Read,
+    /// Lets another attempt begin.
+    End,
 }
 
 /// A piece of a moving shard.

@@ -16,7 +16,7 @@ use tollgate_storage::{GroupId, LogBatch, Storage, StorageError};
 use super::LocalFallback;
 
 /// No Raft group has this number.
-const LOG: GroupId = GroupId(u32::MAX);
+pub const LOG: GroupId = GroupId(u32::MAX);
 
 /// The log is compacted when it has grown by this many entries, and by at least its compacted length.
 const COMPACT_AFTER: u64 = 4_096;

@@ -5,7 +5,7 @@ use std::io::{self, Read, Seek, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use super::{OpenError, durable};
+use super::{OpenError, durable, replacement};
 
 /// A data directory, locked for as long as this value lives.
 #[derive(Debug)]
@@ -16,7 +16,13 @@ pub(super) struct DataDirectory {
 }
 
 const LOCK_FILE: &str = "lock";
-const FORMAT_FILE: &str = "format";
+pub(super) const FORMAT_FILE: &str = "format";
+const SYNC_MARK: &str = "synced";
+const LOG: &str = "raft-log";
+const STATE: &str = "state";
+const RECORDS: &str = "records";
+/// The entries that hold the stored state.
+pub(super) const STORES: [&str; 4] = [SYNC_MARK, LOG, STATE, RECORDS];
 /// Exists while the directory is being erased.
 const ERASING_FILE: &str = "erasing";
 const FORMAT_NAME: &str = "tollgate-storage";
@@ -29,6 +35,12 @@ const FORMAT_DRAFT_FILE: &str = "format.new";
 impl DataDirectory {
     /// Opens and locks the directory, and initializes it if it is missing or empty.
     pub(super) fn open(path: &Path) -> Result<Self, OpenError> {
+        let directory = Self::open_to_replace(path)?;
+        replacement::unfinished(path).map_or(Ok(directory), |draft| Err(OpenError::UnfinishedReplacement { draft }))
+    }
+
+    /// Like [`DataDirectory::open`], but accepts the draft of a replacement.
+    pub(super) fn open_to_replace(path: &Path) -> Result<Self, OpenError> {
         fs::create_dir_all(path).map_err(|error| creation_error(path, error))?;
         let known = check_format(path)?;
         let lock = lock(path)?;
@@ -37,6 +49,7 @@ impl DataDirectory {
             write_format(path).map_err(|error| OpenError::from_io(&path.join(FORMAT_FILE), error))?;
         }
         let directory = Self { path: path.to_owned(), lock };
+        replacement::complete(path).map_err(|error| OpenError::from_io(path, error))?;
         if path.join(ERASING_FILE).exists() {
             directory.erase().map_err(|error| OpenError::from_io(path, error))?;
         }
@@ -48,7 +61,7 @@ impl DataDirectory {
         let (marker, sync) = (self.path.join(ERASING_FILE), || File::open(&self.path)?.sync_all());
         File::create(&marker)?;
         sync()?;
-        for path in [self.sync_mark(), self.log(), self.state(), self.records()] {
+        for path in STORES.map(|store| self.path.join(store)) {
             if path.is_dir() {
                 fs::remove_dir_all(path)?;
             } else if path.exists() {
@@ -72,22 +85,22 @@ impl DataDirectory {
 
     /// Returns the path of the file that counts synced log records.
     pub(super) fn sync_mark(&self) -> PathBuf {
-        self.path.join("synced")
+        self.path.join(SYNC_MARK)
     }
 
     /// Returns the log directory.
     pub(super) fn log(&self) -> PathBuf {
-        self.path.join("raft-log")
+        self.path.join(LOG)
     }
 
     /// Returns the snapshot directory.
     pub(super) fn state(&self) -> PathBuf {
-        self.path.join("state")
+        self.path.join(STATE)
     }
 
     /// Returns the records directory.
     pub(super) fn records(&self) -> PathBuf {
-        self.path.join("records")
+        self.path.join(RECORDS)
     }
 
     /// Returns an unused path to which a damaged snapshot directory can be moved.

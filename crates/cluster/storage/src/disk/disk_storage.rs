@@ -69,13 +69,32 @@ impl DiskStorage {
     /// # Errors
     /// See [`OpenError`]. Damage to acknowledged data is an error and is never skipped.
     pub fn open(path: &Path, options: &DiskOptions) -> Result<(Self, Vec<Notice>), OpenError> {
+        Self::open_guarded(path, DataDirectory::open, options)
+    }
+
+    /// Like [`DiskStorage::open`], but also opens a directory whose [`Replacement`](super::Replacement) was interrupted.
+    ///
+    /// # Errors
+    /// Fails like [`DiskStorage::open`].
+    pub fn open_to_replace(path: &Path, options: &DiskOptions) -> Result<(Self, Vec<Notice>), OpenError> {
+        Self::open_guarded(path, DataDirectory::open_to_replace, options)
+    }
+
+    fn open_guarded(
+        path: &Path,
+        open: fn(&Path) -> Result<DataDirectory, OpenError>,
+        options: &DiskOptions,
+    ) -> Result<(Self, Vec<Notice>), OpenError> {
         // An open that fails drops its engines, which then panic if they cannot sync.
-        let opened = guarded(|| Self::open_engines(path, options));
+        let opened = guarded(|| Self::open_engines(path, open(path)?, options));
         opened.unwrap_or_else(|panic| Err(OpenError::from_io(path, io::Error::other(panic))))
     }
 
-    fn open_engines(path: &Path, options: &DiskOptions) -> Result<(Self, Vec<Notice>), OpenError> {
-        let directory = DataDirectory::open(path)?;
+    fn open_engines(
+        path: &Path,
+        directory: DataDirectory,
+        options: &DiskOptions,
+    ) -> Result<(Self, Vec<Notice>), OpenError> {
         let (engine, recovered) = LogEngine::open(&directory, options)?;
         let opened = snapshot_keeper::open(&directory, options)?;
         let mut notices = recovered.notices.clone();

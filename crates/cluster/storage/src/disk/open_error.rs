@@ -43,6 +43,13 @@ pub enum OpenError {
         pid: Option<u32>,
     },
 
+    /// A [`Replacement`](super::Replacement) was neither committed nor discarded.
+    #[error("`tollgate recover` or `tollgate restore` was interrupted: run it again, or delete {} to abandon it", draft.display())]
+    UnfinishedReplacement {
+        /// The replacement's draft.
+        draft: PathBuf,
+    },
+
     /// The path is not writable.
     #[error("{}: cannot be written: {source}", path.display())]
     NotWritable {

@@ -9,6 +9,9 @@ use crate::secrets::MasterKeys;
 
 const NONCE_BYTES: usize = 24;
 
+/// A nonce, a data key and an authentication tag.
+const WRAPPED_KEY_BYTES: usize = NONCE_BYTES + 32 + 16;
+
 /// A secret that only a node with the right master key can read.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct SealedSecret {
@@ -70,6 +73,25 @@ impl SealedSecret {
         let own_key = self.own_key(keys, name)?;
         let wrapped_key = seal(first.bytes(), name, &*own_key, &mut bits);
         Ok(Some(Self { master_key: first.id(), wrapped_key, sealed: self.sealed.clone() }))
+    }
+
+    /// Encodes the secret as the master key's ID, the wrapped data key and the ciphertext.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        [&self.master_key.to_le_bytes()[..], &self.wrapped_key, &self.sealed].concat()
+    }
+
+    /// Decodes [`SealedSecret::to_bytes`].
+    ///
+    /// # Errors
+    /// Fails if the bytes are too few.
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, UnsealError> {
+        let (master_key, rest) = bytes.split_first_chunk().ok_or(UnsealError::Damaged)?;
+        let (wrapped_key, sealed) = rest.split_at_checked(WRAPPED_KEY_BYTES).ok_or(UnsealError::Damaged)?;
+        Ok(Self {
+            master_key: u64::from_le_bytes(*master_key),
+            wrapped_key: wrapped_key.to_vec(),
+            sealed: sealed.to_vec(),
+        })
     }
 
     fn own_key(&self, keys: &MasterKeys, name: &str) -> Result<Zeroizing<[u8; 32]>, UnsealError> {

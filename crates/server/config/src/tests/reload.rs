@@ -33,7 +33,7 @@ fn what_needs_a_restart_is_named() {
         ("alerts: {receivers: {webhook: {url: 'https://a'}}}", &[]),
         ("cluster: {node: 2, peer: 'p:1', shards: 2}", &["cluster.node", "cluster.peer", "cluster.shards"]),
         ("cluster: {region: eu, zone: a}", &["cluster.region", "cluster.zone"]),
-        ("cluster: {nodes: {1: 'a:1'}, replication: 1}", &["cluster.nodes", "cluster.replication"]),
+        ("cluster: {nodes: {1: 'a:1'}, replication: 1}", &["cluster.nodes"]),
         (
             "cluster: {join: 'a:1', horizon_lead: 1s, deadline: 1s, quorum_timeout: 3s}",
             &["cluster.join", "cluster.horizon_lead", "cluster.deadline", "cluster.quorum_timeout"],

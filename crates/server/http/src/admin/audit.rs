@@ -8,9 +8,9 @@ use serde_json::{Value, json};
 use tollgate_api::{AuditEntryAnswer, AuditList};
 use tollgate_config::document_from_limit;
 use tollgate_gateway::Gateway;
-use tollgate_limiter::Limit;
+use tollgate_limiter::{Correction, Limit};
 use tollgate_llm::CacheScope;
-use tollgate_node::{AuditEntry, AuditEvent, BucketName};
+use tollgate_node::{AuditEntry, AuditEvent, BucketCorrection, BucketName};
 
 use crate::place::Parameters;
 use crate::respond::{ProblemResponse, bad_field};
@@ -48,10 +48,20 @@ fn event(event: &AuditEvent) -> Shown {
             };
             (action, name.to_string(), limit(before.as_deref()), limit(after.as_deref()))
         }
-        AuditEvent::Reset(BucketName { limit, prefix, labels }) => {
-            let labels: BTreeMap<_, _> =
-                labels.iter().map(|(name, value)| (name, tollgate_text::hide_credential(value))).collect();
-            with_after("bucket_reset", limit.clone(), json!({"prefix": prefix, "labels": labels}))
+        AuditEvent::Reset(bucket) => with_after("bucket_reset", bucket.limit.clone(), key_of(bucket)),
+        AuditEvent::Corrected(noted) => corrected(noted),
+        AuditEvent::ReplicationChanged { before, after } => {
+            let [before, after] = [before, after].map(|replication| Some(json!({"replication": replication})));
+            ("replication_changed", String::new(), before, after)
+        }
+        AuditEvent::FullBackup(taken_ms) => {
+            with_after("full_backup_stored", String::new(), json!({"taken_ms": taken_ms}))
+        }
+        AuditEvent::Recovered { predecessor, backup_ms: None } => {
+            says_all("cluster_recovered", format!("{predecessor:032x}"))
+        }
+        AuditEvent::Recovered { predecessor, backup_ms: Some(taken_ms) } => {
+            with_after("cluster_restored", format!("{predecessor:032x}"), json!({"taken_ms": taken_ms}))
         }
         AuditEvent::NodeExpected(node, peer) => with_after("node_added", node.to_string(), json!({"peer": peer})),
         AuditEvent::JoinTokenMade(token) => says_all("join_token_created", format!("{token:032x}")),
@@ -93,6 +103,28 @@ fn event(event: &AuditEvent) -> Shown {
         }
         AuditEvent::SizesBounded(lane, None) => says_all("size_bounds_removed", lane.clone()),
     }
+}
+
+fn key_of(BucketName { prefix, labels, .. }: &BucketName) -> Value {
+    let labels: BTreeMap<_, _> =
+        labels.iter().map(|(name, value)| (name, tollgate_text::hide_credential(value))).collect();
+    json!({"prefix": prefix, "labels": labels})
+}
+
+fn corrected(BucketCorrection { bucket, correction, effect, ledger }: &BucketCorrection) -> Shown {
+    let (action, field, value) = match (ledger, *correction) {
+        (Some(ledger), _) => ("bucket_reconciled", "ledger", json!(ledger)),
+        (None, Correction::Set(used) | Correction::RaiseTo(used)) => ("bucket_set", "used", json!(used)),
+        (None, Correction::Add(units)) => ("bucket_adjusted", "adjust", json!(units)),
+        (None, Correction::Subtract { units, .. }) => {
+            ("bucket_adjusted", "adjust", json!(0_i64.saturating_sub_unsigned(units)))
+        }
+    };
+    let mut after = key_of(bucket);
+    after[field] = value;
+    after["freed"] = effect.returned.into();
+    after["charged"] = effect.charged.into();
+    (action, bucket.limit.clone(), None, Some(after))
 }
 
 fn limit(limit: Option<&Limit>) -> Option<Value> {

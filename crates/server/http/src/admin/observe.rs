@@ -149,6 +149,7 @@ pub(crate) async fn metrics(State(gateway): State<Arc<Gateway>>) -> Response {
         limits: gateway.node().limits().len(),
         shards_led: gateway.node().shard_status().iter().filter(|shard| shard.leads).count(),
         store_healthy: gateway.node().storage_health().is_healthy(),
+        last_backup_ms: gateway.node().history().last_backup_ms,
     };
 
     // The sampler sets the gauge too, but up to a second after the first degraded response.

@@ -24,7 +24,7 @@ pub(super) struct BucketName {
 }
 
 impl BucketName {
-    fn from_query(limit: &Limit, mut labels: BTreeMap<String, String>) -> Result<Self, ProblemResponse> {
+    pub(super) fn from_query(limit: &Limit, mut labels: BTreeMap<String, String>) -> Result<Self, ProblemResponse> {
         const PREFIX: &str = "prefix";
 
         // The limit may be keyed by a label named `prefix`.
@@ -49,7 +49,11 @@ impl BucketName {
     }
 
     /// Returns the region that the labels name for a regional limit. If they name none, adds this node's to them.
-    fn resolve_region(&mut self, gateway: &Gateway, limit: &Limit) -> Result<Option<Region>, ProblemResponse> {
+    pub(super) fn resolve_region(
+        &mut self,
+        gateway: &Gateway,
+        limit: &Limit,
+    ) -> Result<Option<Region>, ProblemResponse> {
         if !limit.is_regional() {
             return Ok(None);
         }
@@ -64,7 +68,7 @@ impl BucketName {
     }
 }
 
-fn find(gateway: &Gateway, name: &str) -> Result<Arc<Limit>, ProblemResponse> {
+pub(super) fn find(gateway: &Gateway, name: &str) -> Result<Arc<Limit>, ProblemResponse> {
     let limits = gateway.node().limits();
     let found = limits.get(name).map(|(_, limit)| Arc::clone(limit));
     found.ok_or_else(|| not_found(format!("limit {name:?} not found")))

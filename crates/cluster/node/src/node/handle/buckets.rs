@@ -182,7 +182,7 @@ impl Node {
     }
 
     /// Invalidates the bucket's cached denial on all peers. An unresponsive peer may keep it until it expires.
-    async fn have_forgotten(&self, matched: &Matched) {
+    pub(super) async fn have_forgotten(&self, matched: &Matched) {
         self.invalidate_at(matched, |_| true).await;
     }
 
@@ -194,7 +194,7 @@ impl Node {
         join_all(nodes.into_iter().map(ask)).await;
     }
 
-    fn matched(
+    pub(super) fn matched(
         &self,
         region: Option<&Region>,
         limit: &str,

@@ -79,12 +79,12 @@ impl Node {
 
     /// Encodes a value as a signed token for a client.
     pub fn sign(&self, value: &impl Serialize) -> String {
-        token::sign(value, &self.identity.secret)
+        token::sign(value, &self.signing_key)
     }
 
     /// Decodes a token. Returns `None` if this cluster did not sign it.
     pub fn verify<T: DeserializeOwned>(&self, token: &str) -> Option<T> {
-        token::verify(token, &self.identity.secret)
+        token::verify(token, &self.signing_key)
     }
 
     /// Derives a secret for `purpose`. All nodes derive the same value.

@@ -7,6 +7,7 @@ use tollgate_limiter::{Limit, LimitName};
 use tollgate_metadata::audit::{AuditEntry, Author};
 use tollgate_metadata::change::{ChangeError, ChangeFailure};
 use tollgate_metadata::condition::Unchanged;
+use tollgate_metadata::history::MAX_REPLICATION;
 use tollgate_metadata::join_tokens::JoinTokenUse;
 use tollgate_metadata::removal::{self, RemovalRisk};
 use tollgate_metadata::sharing::Sharing;
@@ -132,6 +133,32 @@ impl Node {
     /// Returns whether shards share groups, as they do in a new cluster and after [`Node::finalize_upgrade`].
     pub fn is_finalized(&self) -> bool {
         self.meta.state().read(|state| state.sharing() != Sharing::Off)
+    }
+
+    /// Returns the number of replicas that each shard and job group has once there are as many nodes.
+    pub fn replication(&self) -> u32 {
+        self.meta.state().read(|state| state.replication())
+    }
+
+    /// Changes the replication factor. The replicas then follow, one group at a time. Returns `false` if it is unchanged.
+    ///
+    /// # Errors
+    /// Fails if a member is too old, or the metadata group cannot commit.
+    pub async fn set_replication(&self, replication: u32) -> Result<bool, ChangeError> {
+        assert!((1..=MAX_REPLICATION).contains(&replication), "invalid replication factor {replication}");
+        if self.has_lease() && replication == self.replication() && self.history().replication.is_none() {
+            // An entry would end the rollback for nothing.
+            return Ok(false);
+        }
+        Ok(self.change_extended(Change::SetReplication(replication)).await? == Applied::Created)
+    }
+
+    /// Commits a change of encoding extension 10.
+    pub(crate) async fn change_extended(&self, change: Change) -> Result<Applied, ChangeError> {
+        if !self.await_support(Feature::Recovery).await {
+            return Err(ChangeError::Unavailable(ChangeFailure::OlderRecoveryPeer));
+        }
+        self.changes.change(change).await
     }
 
     /// Starts or stops draining a node. A draining node transfers its leaderships.

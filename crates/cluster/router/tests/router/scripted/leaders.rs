@@ -78,9 +78,10 @@ impl Leaders {
 
     fn bucket_of(&self, request: &ShardRequest) -> Option<BucketId> {
         match request {
-            ShardRequest::Departed(bucket, _) | ShardRequest::StillWaits(bucket) | ShardRequest::Reset(bucket, _) => {
-                Some(*bucket)
-            }
+            ShardRequest::Departed(bucket, _)
+            | ShardRequest::StillWaits(bucket)
+            | ShardRequest::Reset(bucket, _)
+            | ShardRequest::Correct(bucket, ..) => Some(*bucket),
             ShardRequest::GiveBack(receipt)
             | ShardRequest::Return(receipt, _)
             | ShardRequest::Renew(receipt, _)

@@ -27,6 +27,7 @@ const METRICS = {
   budget_used: ["Budget spent", "%"],
   queue_paused: ["A provider account problem paused a queue"],
   proxy_rejected: ["Unauthorized gateway requests", "/min"],
+  backup_age: ["Time since the last full backup", " h"],
 };
 
 const describe = (/** @type {string} */ metric) => METRICS[metric] ?? [fmt.words(metric), ""];

@@ -1,0 +1,135 @@
+//! Where a full backup is written. A file appears under its name only once it is complete and durable.
+
+use std::ffi::OsString;
+use std::fs::{self, File};
+use std::io::{self, IsTerminal, Write};
+use std::num::NonZeroU32;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+
+use jiff::Timestamp;
+use rustix::fs::OFlags;
+use tollgate_backup::Manifest;
+
+use super::FullBackupArguments;
+use crate::command::{Failure, atomic_file};
+
+/// The name of a backup in a directory. Such names sort by time.
+const NAME_FORMAT: &str = "tollgate-%Y%m%dT%H%M%SZ.backup";
+
+pub(super) enum Destination {
+    StandardOutput,
+    File(Draft),
+}
+
+/// An incomplete file. Its name is fixed, so that the next attempt reuses what a killed one has left.
+pub(super) struct Draft {
+    file: File,
+    /// `None` once it has its final name.
+    path: Option<PathBuf>,
+    /// The path from the command line.
+    target: PathBuf,
+    keep: Option<NonZeroU32>,
+}
+
+impl Destination {
+    pub(super) fn open(FullBackupArguments { file, keep }: &FullBackupArguments) -> Result<Self, Failure> {
+        let target = file.as_deref().filter(|file| *file != "-");
+        let opened = match target {
+            _ if keep.is_some() && !target.is_some_and(Path::is_dir) => {
+                Err(io::Error::other("--keep needs an existing directory"))
+            }
+            Some(target) => Draft::open(target, *keep).map(Self::File),
+            None if io::stdout().is_terminal() => Err(io::Error::other("it is a terminal; name a file")),
+            None => Ok(Self::StandardOutput),
+        };
+        opened.map_err(|source| unwritable(target, source))
+    }
+
+    pub(super) fn write(&mut self, bytes: &[u8]) -> Result<(), Failure> {
+        match self {
+            Self::StandardOutput => io::stdout().write_all(bytes).map_err(|source| unwritable(None, source)),
+            Self::File(draft) => draft.file.write_all(bytes).map_err(|source| unwritable(Some(&draft.target), source)),
+        }
+    }
+
+    /// Completes the output, and returns the file's path.
+    pub(super) fn commit(self, manifest: &Manifest) -> Result<Option<PathBuf>, Failure> {
+        match self {
+            Self::StandardOutput => io::stdout().flush().map(|()| None).map_err(|source| unwritable(None, source)),
+            Self::File(mut draft) => {
+                draft.commit(manifest).map(Some).map_err(|source| unwritable(Some(&draft.target), source))
+            }
+        }
+    }
+}
+
+fn unwritable(file: Option<&Path>, source: io::Error) -> Failure {
+    Failure::Unwritable {
+        file: file.map_or_else(|| "to standard output".to_owned(), |file| file.display().to_string()),
+        source,
+    }
+}
+
+impl Draft {
+    fn open(target: &Path, keep: Option<NonZeroU32>) -> io::Result<Self> {
+        let path = if target.is_dir() {
+            target.join(".tollgate.backup.partial")
+        } else if target.as_os_str().as_encoded_bytes().ends_with(b"/") {
+            return Err(io::Error::other("the directory does not exist"));
+        } else {
+            atomic_file::check(target)?;
+            let name = [".".as_ref(), target.file_name().unwrap_or_default(), ".partial".as_ref()];
+            target.with_file_name(OsString::from_iter(name))
+        };
+
+        let mut options = File::options();
+        options
+            .write(true)
+            .create(true)
+            .truncate(false)
+            .mode(0o600)
+            .custom_flags(OFlags::NOFOLLOW.bits().cast_signed());
+        let file = options.open(&path)?;
+
+        // Another attempt may have renamed the file since it was opened.
+        if file.try_lock().is_err() || path.metadata()?.ino() != file.metadata()?.ino() {
+            return Err(io::Error::other("another backup is being written there"));
+        }
+        file.set_len(0)?;
+        Ok(Self { file, path: Some(path), target: target.to_owned(), keep })
+    }
+
+    fn commit(&mut self, manifest: &Manifest) -> io::Result<PathBuf> {
+        let mut path = self.target.clone();
+        if path.is_dir() {
+            let taken = Timestamp::from_millisecond(manifest.taken_ms).map_err(io::Error::other)?;
+            path.push(taken.strftime(NAME_FORMAT).to_string());
+        }
+        self.file.sync_all()?;
+        self.path.iter().try_for_each(|draft| fs::rename(draft, &path))?;
+        self.path = None;
+        File::open(atomic_file::folder(&path))?.sync_all()?;
+        self.keep.iter().try_for_each(|keep| prune(&self.target, &path, *keep))?;
+        Ok(path)
+    }
+}
+
+impl Drop for Draft {
+    fn drop(&mut self) {
+        // The next attempt reuses a draft that cannot be removed.
+        drop(self.path.as_ref().map(fs::remove_file));
+    }
+}
+
+/// Deletes the oldest backups that this command has named. The `newest` stays even if a clock was wrong.
+fn prune(directory: &Path, newest: &Path, keep: NonZeroU32) -> io::Result<()> {
+    let is_backup = |path: &PathBuf| {
+        let name = path.file_name().unwrap_or_default().as_encoded_bytes();
+        jiff::civil::DateTime::strptime(NAME_FORMAT, name).is_ok() && path != newest
+    };
+    let mut older = fs::read_dir(directory)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
+    older.retain(is_backup);
+    older.sort();
+    older.iter().rev().skip(keep.get() as usize - 1).try_for_each(fs::remove_file)
+}

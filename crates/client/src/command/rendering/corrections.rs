@@ -1,0 +1,43 @@
+//! Renders the results of `buckets set`, `adjust` and `reconcile`.
+
+use tollgate_api::{CorrectionAnswer, ReconcileAnswer};
+
+use super::Rendered;
+use crate::Error;
+use crate::command::outcome::Verdict;
+use crate::reply::Reply;
+
+pub(super) fn corrected(reply: &Reply) -> Result<Rendered, Error> {
+    let CorrectionAnswer { freed, charged, bucket } = reply.answer()?;
+    let effect = match (freed, charged) {
+        (0, 0) => "the usage is unchanged".to_owned(),
+        (0, charged) => format!("charged {charged}"),
+        (freed, _) => format!("freed {freed}"),
+    };
+    let left = bucket.map(|bucket| format!("; {} of {} left", bucket.remaining, bucket.limit)).unwrap_or_default();
+    Ok((format!("{effect}{left}\n"), Verdict::Yes))
+}
+
+pub(super) fn reconciled(reply: &Reply, is_dry_run: bool) -> Result<Rendered, Error> {
+    let ReconcileAnswer { unit, used, ledger, is_exact, in_flight, freed, charged } = reply.answer()?;
+    let amount = |units: u64| match &*unit {
+        "cost_micros" => dollars(units),
+        unit => format!("{units} {unit}"),
+    };
+    let effect = match (freed, charged, is_dry_run) {
+        (0, 0, _) => "nothing to correct".to_owned(),
+        (0, charged, true) => format!("would charge {}", amount(charged)),
+        (0, charged, false) => format!("charged {}", amount(charged)),
+        (freed, _, true) => format!("would free {}", amount(freed)),
+        (freed, _, false) => format!("freed {}", amount(freed)),
+    };
+    let bound = if is_exact { "" } else { " at most, because the ledger is coarser than this budget" };
+    let [used, ledger, in_flight] = [used, ledger, in_flight].map(amount);
+    Ok((format!("bucket:     {used}\nledger:     {ledger}{bound}\nin flight:  {in_flight}\n{effect}\n"), Verdict::Yes))
+}
+
+/// Formats micros exactly, with at least two decimals.
+fn dollars(micros: u64) -> String {
+    let fraction = format!("{:06}", micros % 1_000_000);
+    format!("${}.{:0<2}", micros / 1_000_000, fraction.trim_end_matches('0'))
+}

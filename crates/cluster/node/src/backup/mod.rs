@@ -1,0 +1,4 @@
+//! Full backups: the node that takes one copies each state from its leader.
+
+pub(crate) mod exports;
+pub(crate) mod stream;

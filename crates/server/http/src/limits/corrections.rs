@@ -1,0 +1,146 @@
+//! Handlers that correct the usage of a bucket: `PATCH /v1/buckets/{limit}` and `POST /v1/buckets/{limit}/reconcile`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use axum::extract::{Extension, State};
+use axum::http::StatusCode;
+use tollgate_api::{CorrectionAnswer, CorrectionRequest, Problem, ReconcileAnswer, ReconcileRequest};
+use tollgate_gateway::{Gateway, Grant};
+use tollgate_limiter::{Correction, Limit, Region};
+use tollgate_llm_proxy::{LedgerError, LlmProxy, ReconcileError};
+use tollgate_node::CorrectionError;
+
+use super::buckets::{self, BucketName};
+use crate::body::{Json, OptionalJson};
+use crate::place::{Name, Parameters};
+use crate::respond::{ProblemResponse, bad_field, bad_request, problem, refusal};
+
+/// Sets or adjusts the usage of a bucket.
+///
+/// Pass the limit's `by` labels as query parameters. The response follows the commit, and the audit log records the
+/// change.
+#[cfg_attr(test, utoipa::path(
+    patch, path = "/v1/buckets/{limit}", request_body = CorrectionRequest,
+    params(
+        ("limit" = String, Path, description = "Name of the limit"),
+        ("prefix" = Option<String>, Query, description = "Prefix (namespace) of the bucket. Defaults to `app`"),
+        ("region" = Option<String>, Query, description = "Region of the bucket, if the limit has `scope: region`. Defaults to that of the receiving node"),
+    ),
+    responses(
+        (status = 200, description = "The usage was corrected", body = CorrectionAnswer),
+        (status = 400, description = "The request is invalid, or a label is not in the limit's `by` list"),
+        (status = 404, description = "The limit does not exist"),
+        (status = 413, description = "The request body is too large"),
+        (status = 422, description = "The limit is a concurrency limit or a ban"),
+        (status = 503, description = "The bucket is unavailable, and was not changed"),
+        (status = 504, description = "The change was not confirmed in time, but may have been applied"),
+    )
+))]
+pub(crate) async fn correct(
+    State(gateway): State<Arc<Gateway>>,
+    Extension(grant): Extension<Grant>,
+    Name(name): Name,
+    Parameters(parameters): Parameters,
+    Json(request): Json<CorrectionRequest>,
+) -> Result<axum::Json<CorrectionAnswer>, ProblemResponse> {
+    let (limit, region, bucket) = select(&gateway, &name, parameters)?;
+    let correction = correction_of(&request, limit.algorithm.capacity())?;
+    let effect = gateway.node().correct_bucket((region.as_ref(), &bucket), correction, None).await;
+    let effect = effect.map_err(|error| correction_problem(&error))?;
+
+    // The correction has succeeded even if this read fails.
+    let bucket = buckets::read(&gateway, &grant, &limit, BucketName { prefix: bucket.prefix, labels: bucket.labels });
+    Ok(axum::Json(CorrectionAnswer { freed: effect.returned, charged: effect.charged, bucket: bucket.await.ok() }))
+}
+
+/// Reconciles a budget's bucket with the spend ledger.
+///
+/// Frees the usage that neither the ledger nor a call in flight explains, such as the reservations of a crashed node. If
+/// the ledger has more, raises the usage to it. Pass the limit's `by` labels as query parameters. All nodes must be up.
+#[cfg_attr(test, utoipa::path(
+    post, path = "/v1/buckets/{limit}/reconcile", request_body = ReconcileRequest,
+    params(
+        ("limit" = String, Path, description = "Name of the limit"),
+        ("prefix" = Option<String>, Query, description = "Prefix (namespace) of the bucket. Defaults to `app`"),
+        ("region" = Option<String>, Query, description = "Region of the bucket, if the limit has `scope: region`. Defaults to that of the receiving node"),
+    ),
+    responses(
+        (status = 200, description = "The difference, which was corrected unless this was a dry run", body = ReconcileAnswer),
+        (status = 400, description = "The request is invalid, or a label is not in the limit's `by` list"),
+        (status = 404, description = "The limit does not exist"),
+        (status = 409, description = "A node is down, the bucket is being reconciled or about to reset, or the cluster has no ledger"),
+        (status = 413, description = "The request body is too large"),
+        (status = 422, description = "The limit is not a budget for LLM calls"),
+        (status = 503, description = "The bucket or the ledger is unavailable, and nothing was changed"),
+        (status = 504, description = "The change was not confirmed in time, but may have been applied"),
+    )
+))]
+pub(crate) async fn reconcile(
+    Extension(proxy): Extension<Arc<LlmProxy>>,
+    Name(name): Name,
+    Parameters(parameters): Parameters,
+    OptionalJson(ReconcileRequest { dry_run }): OptionalJson<ReconcileRequest>,
+) -> Result<axum::Json<ReconcileAnswer>, ProblemResponse> {
+    let (limit, region, bucket) = select(proxy.gateway(), &name, parameters)?;
+    let reconciled = tollgate_llm_proxy::reconcile(&proxy, &limit, (region.as_ref(), &bucket), dry_run).await;
+    Ok(axum::Json(reconciled.map_err(|error| reconcile_problem(&error))?))
+}
+
+fn select(
+    gateway: &Gateway,
+    name: &str,
+    parameters: BTreeMap<String, String>,
+) -> Result<(Arc<Limit>, Option<Region>, tollgate_node::BucketName), ProblemResponse> {
+    let limit = buckets::find(gateway, name)?;
+    let mut bucket = BucketName::from_query(&limit, parameters)?;
+    let region = bucket.resolve_region(gateway, &limit)?;
+    if limit.algorithm.is_of_permits() || limit.is_ban {
+        let detail = format!("limit {name} is a concurrency limit or a ban, so its buckets can only be reset");
+        return Err(problem(StatusCode::UNPROCESSABLE_ENTITY, detail).into());
+    }
+    Ok((
+        limit,
+        region,
+        tollgate_node::BucketName { limit: name.to_owned(), prefix: bucket.prefix, labels: bucket.labels },
+    ))
+}
+
+fn correction_of(request: &CorrectionRequest, capacity: u64) -> Result<Correction, ProblemResponse> {
+    match (request.used, request.adjust) {
+        (Some(used), None) if used <= capacity => Ok(Correction::Set(used)),
+        (Some(_), None) => Err(bad_field("used", format!("must be at most the bucket's capacity, {capacity}"))),
+        (None, Some(adjust)) => match adjust.unsigned_abs() {
+            units if units > capacity => Err(bad_field("adjust", format!("must be from -{capacity} to {capacity}"))),
+            units if adjust < 0 => Ok(Correction::Subtract { units, floor: 0 }),
+            units => Ok(Correction::Add(units)),
+        },
+        (Some(_), Some(_)) | (None, None) => Err(bad_request("the body must have either `used` or `adjust`")),
+    }
+}
+
+/// Clients retry a 503, so only a request that has changed nothing may get one.
+fn correction_problem(error: &CorrectionError) -> Problem {
+    let status = match error {
+        CorrectionError::Unavailable(error) => return refusal(error),
+        CorrectionError::UnknownLimit => StatusCode::NOT_FOUND,
+        CorrectionError::Upgrading => StatusCode::SERVICE_UNAVAILABLE,
+        CorrectionError::Unconfirmed => StatusCode::GATEWAY_TIMEOUT,
+        CorrectionError::Unreported(_) | CorrectionError::Busy => StatusCode::CONFLICT,
+    };
+    problem(status, error.to_string())
+}
+
+fn reconcile_problem(error: &ReconcileError) -> Problem {
+    let status = match error {
+        ReconcileError::Bucket(error) => return correction_problem(error),
+        ReconcileError::NotABudget | ReconcileError::Ledger(LedgerError::TooManyRows) => {
+            StatusCode::UNPROCESSABLE_ENTITY
+        }
+        ReconcileError::WindowChanges | ReconcileError::Ledger(LedgerError::Disabled) => StatusCode::CONFLICT,
+        ReconcileError::TooSlow | ReconcileError::Ledger(LedgerError::Unavailable | LedgerError::Upgrading) => {
+            StatusCode::SERVICE_UNAVAILABLE
+        }
+    };
+    problem(status, error.to_string())
+}

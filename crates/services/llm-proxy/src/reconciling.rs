@@ -1,0 +1,106 @@
+//! Reconciles a budget's bucket with the spend ledger.
+//!
+//! A call that crashes leaves its worst case in the bucket, and nothing in the ledger. The bucket is read first, then the
+//! reservations of live calls, and then the ledger. Every call in the first reading is therefore in one of the others,
+//! unless it has crashed. Only that difference is freed, so calls can continue meanwhile.
+
+mod ledger_view;
+
+use tollgate_api::ReconcileAnswer;
+use tollgate_limiter::{Correction, Limit, Region, Settled};
+use tollgate_node::{BucketName, BudgetUsage, CorrectionError, LedgerError};
+
+use self::ledger_view::LedgerView;
+use crate::LlmProxy;
+
+/// Why a budget was not reconciled.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum ReconcileError {
+    /// The ledger says nothing about the limit.
+    #[error(
+        "only a budget that matches nothing but `llm/` endpoints can be reconciled; use `tollgate buckets set` or `adjust`"
+    )]
+    NotABudget,
+    /// The bucket and the ledger might be read in different windows.
+    #[error("the budget resets within a minute, or has just reset; retry after that")]
+    WindowChanges,
+    /// The readings are too old to act on.
+    #[error("reading the ledger took too long; retry")]
+    TooSlow,
+    /// The ledger could not be read.
+    #[error(transparent)]
+    Ledger(#[from] LedgerError),
+    /// The bucket could not be read or corrected.
+    #[error(transparent)]
+    Bucket(#[from] CorrectionError),
+}
+
+/// Compares a bucket of `limit` with the ledger, and corrects it unless this `is_dry_run`.
+///
+/// # Errors
+/// See [`ReconcileError`].
+pub async fn reconcile(
+    proxy: &LlmProxy,
+    limit: &Limit,
+    bucket: (Option<&Region>, &BucketName),
+    is_dry_run: bool,
+) -> Result<ReconcileAnswer, ReconcileError> {
+    let node = proxy.gateway().node();
+    let view = LedgerView::new(limit, bucket.1, node.agreed_wall_ms().unwrap_or_else(|| node.wall_ms()))?;
+    let usage = node.measure_budget(bucket).await?;
+    let reconciling = async {
+        let (ledger, is_exact) = view.total(&proxy.ledger().report(&view.query).await?);
+        let (BudgetUsage { used, held, .. }, capacity) = (usage, limit.algorithm.capacity());
+        let (correction, expected) = plan(used, held, ledger, is_exact.then_some(capacity)).unzip();
+        let effect = match correction.filter(|_| !is_dry_run) {
+            Some(_) if !usage.is_exclusive() => return Err(ReconcileError::TooSlow),
+            Some(correction) => node.correct_bucket(bucket, correction, Some(ledger)).await?,
+            None => expected.unwrap_or_default(),
+        };
+        let (unit, freed, charged) = (limit.unit.to_string(), effect.returned, effect.charged);
+        Ok(ReconcileAnswer { unit, used, ledger, is_exact, in_flight: held, freed, charged })
+    };
+
+    // An unconfirmed correction may still arrive, so the next measurement must wait.
+    let result = reconciling.await;
+    if !matches!(result, Err(ReconcileError::Bucket(CorrectionError::Unconfirmed))) {
+        node.end_measurement(usage).await;
+    }
+    result
+}
+
+/// Returns the correction and its expected effect, or `None` if the usage is plausible. It is raised to at most `ceiling`.
+fn plan(used: u64, held: u64, ledger: u64, ceiling: Option<u64>) -> Option<(Correction, Settled)> {
+    let (most, least) = (ledger.saturating_add(held), ledger.min(ceiling.unwrap_or(0)));
+    if used > most {
+        Some((
+            Correction::Subtract { units: used - most, floor: ledger },
+            Settled { returned: used - most, charged: 0 },
+        ))
+    } else if used.saturating_add(held) < least {
+        Some((Correction::RaiseTo(least), Settled { returned: 0, charged: least - used }))
+    } else {
+        None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_usage_that_neither_the_ledger_nor_a_live_call_explains_is_corrected() {
+        for (claim, (used, held, ledger, ceiling), expected) in [
+            ("crashed calls", (192, 0, 0, Some(200)), Some(Correction::Subtract { units: 192, floor: 0 })),
+            ("beside live ones", (192, 40, 2, Some(200)), Some(Correction::Subtract { units: 150, floor: 2 })),
+            ("only live calls", (42, 40, 2, Some(200)), None),
+            ("a call that ended after the first reading", (2, 40, 5, Some(200)), None),
+            ("lost usage", (0, 0, 50, Some(200)), Some(Correction::RaiseTo(50))),
+            ("spend beyond a lowered budget", (0, 0, 500, Some(200)), Some(Correction::RaiseTo(200))),
+            ("an exhausted budget", (200, 0, 500, Some(200)), None),
+            ("spend of other buckets", (0, 0, 50, None), None),
+        ] {
+            assert_eq!(plan(used, held, ledger, ceiling).map(|(correction, _)| correction), expected, "{claim}");
+        }
+    }
+}
