@@ -99,10 +99,15 @@ impl Disk {
     /// Another disk with what is durable on this one.
     pub(crate) fn copy(&self) -> Self {
         let mut state = self.state();
-        let copy = Self::new(state.random.bits(), 0);
-        copy.state().durable = state.durable.fork();
-        copy.lose_power();
-        copy
+        Self::holding(state.random.bits(), state.durable.fork())
+    }
+
+    /// A disk on which `data` is durable.
+    pub(crate) fn holding(seed: u64, data: MemoryStorage) -> Self {
+        let disk = Self::new(seed, 0);
+        disk.state().durable = data;
+        disk.lose_power();
+        disk
     }
 
     /// Opens the disk for a process; to be called in its runtime.

@@ -59,7 +59,7 @@ pub(crate) struct Machine {
     pub(crate) id: NodeId,
     pub(crate) disk: Disk,
     /// Records of job groups, of which a crash takes back what is not synced.
-    records: MemoryRecords,
+    pub(crate) records: MemoryRecords,
     pub(crate) clock: SharedClock,
     pub(crate) told: Arc<Told>,
     entropy: Arc<MachineEntropy>,

@@ -6,6 +6,7 @@ mod busy_quota;
 mod cancelled_removal;
 mod changing_limits;
 mod clean_restarts;
+mod corrections;
 mod counters;
 mod crashed_grants;
 mod credits;
@@ -17,6 +18,7 @@ mod interrupted_moves;
 mod job_driver;
 mod large_cluster;
 mod late_clocks;
+mod lost_cluster;
 mod lost_messages;
 mod lost_releases;
 mod mixed_limits;
@@ -26,6 +28,7 @@ mod queue_order;
 mod rebalancing;
 mod regional_limits;
 mod replaced_node;
+mod replication;
 mod shard_moves;
 mod size_bounds;
 mod spend_ledger;
@@ -82,6 +85,9 @@ pub(crate) enum Story {
     Credits,
     InterruptedBatches,
     DistantRegions,
+    LostCluster,
+    Replication,
+    Corrections,
     LargeCluster { nodes: u64 },
 }
 
@@ -122,6 +128,9 @@ impl Story {
             42 => Some(Self::InterruptedBatches),
             48 if seed / INTERVAL % 2 == 1 => Some(Self::BudgetFailover),
             48 => Some(Self::LostReleases),
+            46 => Some(Self::LostCluster),
+            47 if seed / INTERVAL % 2 == 1 => Some(Self::Corrections),
+            47 => Some(Self::Replication),
             _ => None,
         }
     }
@@ -167,6 +176,9 @@ impl Story {
             Self::Credits => (Layout::local(3), credits::run),
             Self::SpendLedger => (Layout::local(3), spend_ledger::run),
             Self::InterruptedBatches => (Layout::local(3), interrupted_batches::run),
+            Self::LostCluster => (Layout::local(3), lost_cluster::run),
+            Self::Replication => (Layout::local(5), replication::run),
+            Self::Corrections => (Layout::local(3), corrections::run),
         };
         let max_buckets = if matches!(self, Self::TwoTenants) { two_tenants::MAX_BUCKETS } else { 1_000_000 };
         let mut stage = Stage::new(seed, layout, max_buckets, trace);

@@ -177,7 +177,7 @@ fn forwarded(notice: &[u8]) -> Vec<Message> {
     let requests = batch.asks.iter().filter_map(|ask| match ask.request {
         ShardRequest::Confirm(_) => Some(Topic::Confirm),
         ShardRequest::GiveBack(_) | ShardRequest::Release(_) | ShardRequest::Cancel(..) => Some(Topic::Refund),
-        ShardRequest::Settle(_) | ShardRequest::Renew(..) => Some(Topic::Settle),
+        ShardRequest::Settle(_) | ShardRequest::Renew(..) | ShardRequest::Correct(..) => Some(Topic::Settle),
         ShardRequest::Return(..) | ShardRequest::Reset(..) => Some(Topic::Return),
         ShardRequest::Acquire(_)
         | ShardRequest::AcquireFrom(..)

@@ -29,12 +29,17 @@ pub(super) struct JobDriver<'a> {
 impl<'a> JobDriver<'a> {
     /// Creates the queue.
     pub(super) fn start(stage: &'a mut Stage, random: &'a mut Random) -> Result<Self, Violation> {
-        let queue = QueueName::new("story").expect("a valid name");
-        let mut driver = Self { stage, random, queue: queue.clone(), last_id: 0 };
-        driver.await_nodes()?;
+        let mut driver = Self::resume(stage, random)?;
         let settings = Box::new(QueueSettings { workers: Workers::InCluster(0), ..QueueSettings::default() });
-        driver.change(&Change::PutQueue { queue, settings, exists: None })?;
+        driver.change(&Change::PutQueue { queue: driver.queue.clone(), settings, exists: None })?;
         Ok(driver)
+    }
+
+    /// Continues with the queue that an earlier driver has created.
+    pub(super) fn resume(stage: &'a mut Stage, random: &'a mut Random) -> Result<Self, Violation> {
+        let (queue, last_id) = (QueueName::new("story").expect("a valid name"), stage.world.now);
+        let mut driver = Self { stage, random, queue, last_id };
+        driver.await_nodes().map(|()| driver)
     }
 
     /// Cuts the power of the leader or of all nodes, and checks every replica afterwards.

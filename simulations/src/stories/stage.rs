@@ -172,6 +172,10 @@ impl Stage {
         })
     }
 
+    pub(super) fn until_ready_at(&mut self, id: NodeId) -> Result<(), Violation> {
+        self.until("the node is ready", |stage| stage.node(id).is_some_and(|node| node.is_ready()))
+    }
+
     /// Runs a call at a node; `None` if the node is down.
     pub(super) fn call<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
         &mut self,
