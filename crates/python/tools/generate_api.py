@@ -80,12 +80,16 @@ OPERATIONS = [
     Operation("GET", "/v1/buckets", "buckets", labels=True),
     Operation("GET", "/v1/buckets/{limit}", "bucket", labels=True),
     Operation("DELETE", "/v1/buckets/{limit}", "reset_bucket", labels=True),
+    Operation("PATCH", "/v1/buckets/{limit}", "correct_bucket", labels=True),
+    Operation("POST", "/v1/buckets/{limit}/reconcile", "reconcile_bucket", labels=True, takes_ms=30_000),
     Operation("GET", "/v1/cluster", "cluster"),
     Operation("POST", "/v1/cluster/nodes", "add_node", idempotent=True),
     Operation("DELETE", "/v1/cluster/nodes/{id}", "remove_node"),
     Operation("POST", "/v1/cluster/nodes/{id}/drain", "drain_node", idempotent=True),
     Operation("DELETE", "/v1/cluster/nodes/{id}/drain", "undrain_node", idempotent=True),
     Operation("POST", "/v1/cluster/finalize", "finalize_upgrade", idempotent=True),
+    Operation("GET", "/v1/cluster/replication", "replication"),
+    Operation("PUT", "/v1/cluster/replication", "set_replication"),
     Operation("POST", "/v1/cluster/tokens", "create_join_token"),
     Operation("POST", "/v1/drain", "drain", idempotent=True, takes_ms=10_000),
     Operation("GET", "/v1/backup", "backup"),
@@ -188,9 +192,11 @@ OPERATIONS = [
     Operation("GET", "/metrics", "metrics"),
 ]
 
-#: Operations that are not generated: the event stream in `_streams.py`, the binary form of `acquire_many`, and the
-#: console's session and file preview.
+#: Operations that are not generated: the event stream in `_streams.py`, the binary form of `acquire_many`, full
+#: backups, and the console's session and file preview.
 ELSEWHERE = {
+    ("GET", "/v1/backup/full"),
+    ("POST", "/v1/backup/full"),
     ("GET", "/v1/batches/{batch}/events"),
     ("POST", "/v1/pipeline"),
     ("POST", "/v1/queues/{queue}/batches/preview"),

@@ -33,6 +33,7 @@ from tollgate.models import (
     Cleared,
     ClusterAnswer,
     Consistency,
+    CorrectionAnswer,
     DecisionList,
     DoctorReport,
     ErrorSummary,
@@ -80,11 +81,13 @@ from tollgate.models import (
     QueueAnswer,
     QueueList,
     QueueQuota,
+    ReconcileAnswer,
     RedisImportAnswer,
     RedriveAnswer,
     RenewAnswer,
     ReplayAnswer,
     ReplayLog,
+    ReplicationAnswer,
     ReportAnswer,
     ResetAnswer,
     RestoreAnswer,
@@ -909,6 +912,64 @@ def reset_bucket(
     )
 
 
+def correct_bucket(
+    limit: str,
+    *,
+    prefix: Optional[str] = None,
+    region: Optional[str] = None,
+    labels: Optional[Mapping[str, Union[str, int, bool]]] = None,
+    adjust: Optional[int] = None,
+    used: Optional[int] = None,
+) -> Call[CorrectionAnswer]:
+    """Sets or adjusts the usage of a bucket.
+
+    Args:
+        limit: Name of the limit
+        prefix: Prefix (namespace) of the bucket. Defaults to `app`
+        region: Region of the bucket, if the limit has `scope: region`. Defaults to that of the receiving
+            node
+        labels: Label values by name.
+        adjust: Units to add to the usage, or to free if negative. Its magnitude is at most the capacity.
+        used: The bucket's new usage, at most its capacity. Open reservations can then no longer be
+            refunded.
+    """
+    return Call(
+        "PATCH",
+        path("/v1/buckets/{}", limit),
+        CorrectionAnswer,
+        query=present({"prefix": prefix, "region": region, **(labels or {})}),
+        body=present({"adjust": adjust, "used": used}),
+    )
+
+
+def reconcile_bucket(
+    limit: str,
+    *,
+    prefix: Optional[str] = None,
+    region: Optional[str] = None,
+    labels: Optional[Mapping[str, Union[str, int, bool]]] = None,
+    dry_run: Optional[bool] = None,
+) -> Call[ReconcileAnswer]:
+    """Reconciles a budget's bucket with the spend ledger.
+
+    Args:
+        limit: Name of the limit
+        prefix: Prefix (namespace) of the bucket. Defaults to `app`
+        region: Region of the bucket, if the limit has `scope: region`. Defaults to that of the receiving
+            node
+        labels: Label values by name.
+        dry_run: Report the difference, and change nothing.
+    """
+    return Call(
+        "POST",
+        path("/v1/buckets/{}/reconcile", limit),
+        ReconcileAnswer,
+        query=present({"prefix": prefix, "region": region, **(labels or {})}),
+        body=present({"dry_run": dry_run}),
+        takes_ms=30_000,
+    )
+
+
 def cluster() -> Call[ClusterAnswer]:
     """Returns the cluster's nodes and shards."""
     return Call("GET", "/v1/cluster", ClusterAnswer, idempotent=True)
@@ -955,6 +1016,28 @@ def undrain_node(id: int) -> Call[ClusterAnswer]:
 def finalize_upgrade() -> Call[ClusterAnswer]:
     """Finalizes an upgrade."""
     return Call("POST", "/v1/cluster/finalize", ClusterAnswer, idempotent=True)
+
+
+def replication() -> Call[ReplicationAnswer]:
+    """Returns the replication factor."""
+    return Call("GET", "/v1/cluster/replication", ReplicationAnswer, idempotent=True)
+
+
+def set_replication(replication: int, *, force: Optional[bool] = None) -> Call[ReplicationAnswer]:
+    """Changes the replication factor.
+
+    Args:
+        replication: The number of replicas of each shard and job group, 1 to 7.
+        force: Confirms a reduction below 3, after which the cluster does not survive the failure of a
+            node.
+    """
+    return Call(
+        "PUT",
+        "/v1/cluster/replication",
+        ReplicationAnswer,
+        body=present({"force": force, "replication": replication}),
+        idempotent=True,
+    )
 
 
 def create_join_token() -> Call[JoinTokenAnswer]:

@@ -823,6 +823,28 @@ class ComponentHealth:
 
 
 @dataclass(frozen=True)
+class CorrectionAnswer:
+    """The effect of a correction, in the limit's unit."""
+
+    #: Units by which the usage rose.
+    charged: int
+    #: Units by which the usage fell.
+    freed: int
+    #: The bucket afterwards. Omitted if it could not be read.
+    bucket: Optional[BucketAnswer] = None
+
+
+@dataclass(frozen=True)
+class CorrectionRequest:
+    """The body of `PATCH /v1/buckets/{limit}`. Exactly one field is required."""
+
+    #: Units to add to the usage, or to free if negative. Its magnitude is at most the capacity.
+    adjust: Optional[int] = None
+    #: The bucket's new usage, at most its capacity. Open reservations can then no longer be refunded.
+    used: Optional[int] = None
+
+
+@dataclass(frozen=True)
 class DecisionCounts:
     """Numbers of requests by outcome."""
 
@@ -1030,6 +1052,24 @@ class FiringAlert:
     since_ms: int
     #: The metric's value when the alert last changed state.
     value: float
+
+
+@dataclass(frozen=True)
+class FullBackupAnswer:
+    """The response to `POST /v1/backup/full`."""
+
+    #: False until an upgrade is finalized, because the record would prevent a rollback.
+    is_recorded: bool
+
+
+@dataclass(frozen=True)
+class FullBackupReport:
+    """The body of `POST /v1/backup/full`. Its values are in the manifest at the start of the backup."""
+
+    #: The ID of the cluster, in hexadecimal.
+    cluster: str
+    #: When the backup began, in Unix milliseconds.
+    taken_ms: int
 
 
 @dataclass(frozen=True)
@@ -2408,6 +2448,34 @@ class RecentAlert:
 
 
 @dataclass(frozen=True)
+class ReconcileAnswer:
+    """A budget's usage beside the ledger, in the limit's unit."""
+
+    #: Units by which the usage rose, or would in a dry run.
+    charged: int
+    #: Units by which the usage fell, or would in a dry run.
+    freed: int
+    #: The reservations of the calls that were in flight. They stay charged.
+    in_flight: int
+    #: False if `ledger` may include calls that the bucket does not count. The usage is then never raised.
+    is_exact: bool
+    #: The spend that the ledger has for the bucket.
+    ledger: int
+    #: The limit's unit, such as `cost_micros`.
+    unit: str
+    #: The bucket's usage beforehand, at most its capacity.
+    used: int
+
+
+@dataclass(frozen=True)
+class ReconcileRequest:
+    """The body of `POST /v1/buckets/{limit}/reconcile`."""
+
+    #: Report the difference, and change nothing.
+    dry_run: Optional[bool] = None
+
+
+@dataclass(frozen=True)
 class RecordedDecision:
     """A request and its decision."""
 
@@ -2634,6 +2702,26 @@ class ReplayRequest:
     log: Optional[ReplayLog] = None
     #: Seconds of recorded traffic to replay, 1 to 900. Defaults to 900. Not allowed with `log`.
     seconds: Optional[int] = None
+
+
+@dataclass(frozen=True)
+class ReplicationAnswer:
+    """The cluster's replication factor."""
+
+    #: False while replicas have yet to move.
+    is_balanced: bool
+    #: The number of replicas of each shard and job group. A cluster with fewer nodes has one on every node.
+    replication: int
+
+
+@dataclass(frozen=True)
+class ReplicationRequest:
+    """The body of `PUT /v1/cluster/replication`."""
+
+    #: The number of replicas of each shard and job group, 1 to 7.
+    replication: int
+    #: Confirms a reduction below 3, after which the cluster does not survive the failure of a node.
+    force: Optional[bool] = None
 
 
 @dataclass(frozen=True)
