@@ -54,6 +54,36 @@ test("a reset and its command refill exactly the chosen bucket", async ({ page, 
   }
 });
 
+test("a budget is set, adjusted and reconciled in dollars", async ({ page, node }) => {
+  const budget = { unit: "cost_micros", algorithm: "sliding_window", rate: 20_000_000, per: "1d", by: ["team"] };
+  await node.call("PUT", "/v1/limits/budget", { ...budget, match: { endpoint: "llm/*" } });
+  await page.goto(`${node.url}/console/bucket?limit=budget&label=team%3Dshop`);
+  const row = page.getByRole("row", { name: /budget/ });
+  const choose = async (/** @type {string} */ name) => {
+    await page.getByRole("button", { name: "Actions for budget" }).click();
+    await page.getByRole("menuitem", { name }).click();
+  };
+
+  await choose("Set usage");
+  await page.getByLabel("New usage").fill("21");
+  await page.getByRole("button", { name: "Set usage" }).click();
+  await expect(page.getByText("Enter at most 20.")).toBeVisible();
+  await page.getByLabel("New usage").fill("19.20");
+  await expectAccessible(page);
+  await page.getByRole("button", { name: "Set usage" }).click();
+  await expect(row).toContainText("$19.20 used");
+
+  await choose("Adjust usage");
+  await page.getByLabel("Amount").fill("-1.1");
+  await node.shell(await page.locator("dialog .command code").innerText());
+  await page.getByRole("button", { name: "Adjust usage" }).click();
+  await expect(row).toContainText("$17.00 used");
+
+  await choose("Reconcile with spend");
+  await page.getByRole("button", { name: "Reconcile", exact: true }).click();
+  await expect(page.getByRole("dialog")).toContainText(/Freed\s*\$17\.00/);
+});
+
 test("hostile label values stay text and fit the page", async ({ page, node }) => {
   const long = `<b>${"W".repeat(240)}</b>`;
   for (const user of [...HOSTILE, long, long]) await acquire(node, user);

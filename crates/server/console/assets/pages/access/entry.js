@@ -4,6 +4,7 @@ import { dialog, facts, fmt, h, toJson } from "../../kit.js";
 /** Titles for the actions whose names do not explain them. */
 const TITLES = new Map([
   ["answers_invalidated", "Response cache cleared"],
+  ["bucket_set", "Bucket usage set"],
   ["mode_chosen", "Mode overridden"],
   ["node_undrained", "Node resumed"],
   ["upgrade_finalized", "Upgrade finalized"],
@@ -24,7 +25,7 @@ export function changesOf({ before, after }) {
     (name) => toJson(before?.[name] ?? null) !== toJson(after?.[name] ?? null),
   );
   return names.map((name) => {
-    const isTime = name === "from_ms" || name === "until_ms";
+    const isTime = ["from_ms", "until_ms", "taken_ms"].includes(name);
     const format = isTime ? fmt.dateTime : inWords;
     const field = fmt.words(isTime ? name.replace("_ms", "") : name);
     return { field, before: format(before?.[name]), after: format(after?.[name]) };

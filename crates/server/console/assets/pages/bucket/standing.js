@@ -1,32 +1,13 @@
-// The live state of a key's buckets, and resetting one.
+// The live state of a key's buckets.
 
+import { api, badge, card, commandBlock, curl, fmt, h, labelChips, notice, route, table, update } from "../../kit.js";
 import {
-  actionDialog,
-  api,
-  badge,
-  card,
-  command,
-  commandBlock,
-  curl,
-  fmt,
-  h,
-  labelChips,
-  labelPairs,
-  notice,
-  option,
-  route,
-  table,
-  update,
-} from "../../kit.js";
-import {
-  DEFAULT_PREFIX,
   algorithm,
   allowance,
   badges,
   briefScope,
   isBan,
   isStored,
-  keyText,
   limitLink,
   sharing,
   usage,
@@ -85,7 +66,7 @@ export function standing(page, key, limit) {
     filter: "Filter limits",
     sort: "-used",
     pageSize: 10,
-    actions: ({ bucket }) => [{ label: "Reset", danger: true, scope: "admin", run: () => reset(bucket) }],
+    actions: actionsOf,
     empty: {
       icon: "bucket",
       title: "No stored limit counts this key",
@@ -131,6 +112,22 @@ export function standing(page, key, limit) {
     },
   );
   return { outlook, details };
+}
+
+/** The dialogs load on demand, to keep the page light. @param {Row} row */
+function actionsOf({ bucket, definition }) {
+  const action = (/** @type {string} */ label, /** @type {"setUsage" | "adjust" | "reconcile" | "reset"} */ name) => ({
+    label,
+    scope: "admin",
+    danger: name === "reset",
+    run: async () => (await import("./corrections.js"))[name](bucket, definition.unit),
+  });
+  const hasUsage = !isBan(definition) && definition.algorithm !== "concurrency";
+  return [
+    ...(hasUsage ? [action("Set usage", "setUsage"), action("Adjust usage", "adjust")] : []),
+    ...(hasUsage && definition.unit === "cost_micros" ? [action("Reconcile with spend", "reconcile")] : []),
+    action("Reset", "reset"),
+  ];
 }
 
 /** @param {Key} key @param {string} limit */
@@ -208,20 +205,4 @@ function outlookOf(rows, chosen, isPartial) {
       limits > 1 && `In all, ${limits} limits have no capacity.`,
     ),
   ];
-}
-
-/** @param {Key & {name: string}} bucket */
-function reset(bucket) {
-  const { name, prefix, labels } = bucket;
-  const options = [prefix !== DEFAULT_PREFIX && option("--prefix", prefix), option("--label", labelPairs(labels))];
-  const owner = Object.keys(labels).length ? h("bdi", keyText(bucket)) : "all callers that share this bucket";
-  actionDialog({
-    title: `Reset this bucket of ${name}?`,
-    text: ["This erases the usage of ", owner, ". The full allowance becomes available immediately."],
-    submit: "Reset bucket",
-    danger: true,
-    command: () => command("buckets", "reset", name.startsWith("-") ? [options, "--", name] : [name, options]),
-    run: () => api.delete(bucketPath(bucket, name)),
-    done: "Bucket reset",
-  });
 }

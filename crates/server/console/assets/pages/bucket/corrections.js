@@ -1,0 +1,89 @@
+// The dialogs that change the usage of a bucket.
+
+import { actionDialog, api, command, facts, h, labelPairs, numberField, option } from "../../kit.js";
+import { DEFAULT_PREFIX, amount, keyText } from "../limits/describe.js";
+import { bucketPath } from "./standing.js";
+
+/** @typedef {import("../limits/describe.js").Key & {name: string, limit: number}} Bucket */
+
+/** @param {Bucket} bucket */
+export function reset(bucket) {
+  actionDialog({
+    title: `Reset this bucket of ${bucket.name}?`,
+    text: ["This erases the usage of ", ownerOf(bucket), ". The full allowance becomes available immediately."],
+    submit: "Reset bucket",
+    danger: true,
+    command: () => commandOf("reset", bucket),
+    run: () => api.delete(bucketPath(bucket, bucket.name)),
+    done: "Bucket reset",
+  });
+}
+
+/** @param {Bucket} bucket @param {string} [unit] */
+export function setUsage(bucket, unit) {
+  actionDialog({
+    title: `Set the usage in ${bucket.name}`,
+    text: ["This replaces the usage of ", ownerOf(bucket), ". Open reservations can then no longer be refunded."],
+    fields: [amountField({ name: "used", label: "New usage" }, bucket, unit)],
+    submit: "Set usage",
+    command: ({ used }) => commandOf("set", bucket, unitsOf(used, unit)),
+    run: ({ used }) => api.patch(bucketPath(bucket, bucket.name), { used: unitsOf(used, unit) }),
+    done: "Usage set",
+  });
+}
+
+/** @param {Bucket} bucket @param {string} [unit] */
+export function adjust(bucket, unit) {
+  actionDialog({
+    title: `Adjust the usage in ${bucket.name}`,
+    text: ["This adds to the usage of ", ownerOf(bucket), ". A negative amount frees units."],
+    fields: [amountField({ name: "adjust", label: "Amount" }, bucket, unit)],
+    submit: "Adjust usage",
+    command: (values) => commandOf("adjust", bucket, unitsOf(values.adjust, unit)),
+    run: (values) => api.patch(bucketPath(bucket, bucket.name), { adjust: unitsOf(values.adjust, unit) }),
+    done: "Usage adjusted",
+  });
+}
+
+/** @param {Bucket} bucket @param {string} [unit] */
+export function reconcile(bucket, unit) {
+  actionDialog({
+    title: `Reconcile ${bucket.name} with the spend report?`,
+    text: ["This corrects the usage of ", ownerOf(bucket), " to the recorded spend plus the calls in flight."],
+    submit: "Reconcile",
+    command: () => commandOf("reconcile", bucket),
+    run: () => api.post(bucketPath(bucket, bucket.name).replace("?", "/reconcile?"), {}),
+    result: (found) =>
+      facts([
+        ["Usage before", amount(found.used, unit)],
+        [found.is_exact ? "Spend" : "Spend, at most", amount(found.ledger, unit)],
+        ["In flight", amount(found.in_flight, unit)],
+        found.charged ? ["Charged", amount(found.charged, unit)] : ["Freed", amount(found.freed, unit)],
+      ]),
+  });
+}
+
+/** @param {Bucket} bucket */
+const ownerOf = (bucket) =>
+  Object.keys(bucket.labels).length ? h("bdi", keyText(bucket)) : "all callers that share this bucket";
+
+/** Costs are entered in dollars. @param {{name: string, label: string}} names @param {Bucket} bucket @param {string} [unit] */
+function amountField(names, { limit }, unit = "requests") {
+  const isCost = unit === "cost_micros";
+  const max = isCost ? Number(limit) / 1e6 : limit;
+  const min = names.name === "used" ? 0 : -max;
+  return numberField({ ...names, required: true, min, max, integer: !isCost, suffix: isCost ? "USD" : unit });
+}
+
+/** @param {number} [value] @param {string} [unit] */
+function unitsOf(value, unit) {
+  if (value === undefined) throw new Error("Enter an amount.");
+  return unit === "cost_micros" ? Math.round(Number(value) * 1e6) : value;
+}
+
+/** @param {string} verb @param {Bucket} bucket @param {number} [units] */
+function commandOf(verb, { name, prefix, labels }, units) {
+  const options = [prefix !== DEFAULT_PREFIX && option("--prefix", prefix), option("--label", labelPairs(labels))];
+  const operands = [name, units?.toString()];
+  return command("buckets", verb, name.startsWith("-") ? [options, "--", operands] : [operands, options]);
+}
