@@ -564,3 +564,17 @@ tests:
       - eval_time: 58m
         expr: job_endpoint:tollgate_usage_spike:sum > 0
         exp_samples: []
+
+  - name: a backup that is older than 26 hours fires until the next one, and a cluster without any backup does not
+    interval: 1m
+    input_series:
+      - {series: 'up{job="tollgate",instance="1"}', values: '1x1580'}
+      - {series: 'tollgate_store_healthy{job="tollgate",instance="1"}', values: '1x1580'}
+      - {series: 'tollgate_last_backup_timestamp_seconds{job="tollgate",instance="1"}', values: '_x1549 60x20 94200x10'}
+      - {series: 'tollgate_last_backup_timestamp_seconds{job="new",instance="1"}', values: '_x1549 0x30'}
+    promql_expr_test:
+      - {eval_time: 26h, expr: ALERTS, exp_samples: []}
+      - eval_time: 26h5m
+        expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        exp_samples: [{labels: '{alertname="TollgateBackupAge", job="tollgate"}', value: 1}]
+      - {eval_time: 26h15m, expr: ALERTS, exp_samples: []}

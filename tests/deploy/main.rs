@@ -1,5 +1,6 @@
 //! Tests of `deploy/`: each part is checked by the real tools, and run with the real binary.
 
+mod backup;
 mod chart;
 mod compose;
 mod container;

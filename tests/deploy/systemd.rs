@@ -10,14 +10,17 @@ use crate::tools::{run, scratch, write};
 const UNIT: &str = "systemd/tollgate.service";
 
 #[test]
-fn systemd_verifies_the_unit_without_a_word() {
+fn systemd_verifies_the_units_without_a_word() {
     let Some(mut analyze) = tool("systemd-analyze") else { return };
     let folder = scratch();
-    let unit = folder.path().join("tollgate.service");
-    write(&unit, read(UNIT).replace("/usr/bin/tollgate", &binary::path().to_string_lossy()));
+    let units = ["tollgate.service", "tollgate-backup.service", "tollgate-backup.timer"].map(|name| {
+        let (unit, text) = (folder.path().join(name), read(&format!("systemd/{name}")));
+        write(&unit, text.replace("/usr/bin/tollgate", &binary::path().to_string_lossy()));
+        unit
+    });
 
     // It exits with 0 on a setting that it does not know.
-    let output = analyze.args(["verify", "--man=no"]).arg(unit).output().expect("it starts");
+    let output = analyze.args(["verify", "--man=no"]).args(units).output().expect("it starts");
     assert_eq!(String::from_utf8_lossy(&output.stderr), "");
     assert!(output.status.success());
 }

@@ -99,6 +99,34 @@ persistence:
   # Default: the cluster's default class. Commits wait for fsync, so prefer SSDs.
   storageClass: ""
 
+# A CronJob that takes a full backup. The files are encrypted with `master.key`, so keep a copy of that elsewhere.
+backup:
+  enabled: false
+  # The alert `backup_age` expects at least one backup a day.
+  schedule: "0 3 * * *"
+  # Number of backups to keep.
+  keep: 7
+  # A Secret whose key `token` has the scope `admin`.
+  tokenSecret: ""
+  # With HTTPS and a private CA: a Secret with its `ca.crt`.
+  caSecret: ""
+  # The claim for the files. Default: a new one, which outlives the release. Choose storage that fails separately.
+  existingClaim: ""
+  size: 20Gi
+  storageClass: ""
+  resources:
+    requests: {cpu: 100m, memory: 64Mi}
+    limits: {memory: 256Mi}
+
+# Stops all pods, and runs a Job on the volume of one. See docs/operations/recovery.md.
+recovery:
+  # `report` or `recover` for a surviving volume, `restore` for an empty one. Clear it afterwards.
+  action: ""
+  # The pod's ordinal.
+  pod: 0
+  # For `restore`: the name of a file on the backup claim.
+  file: ""
+
 # No CPU limit: a throttled node misses heartbeats.
 resources:
   requests: {cpu: 500m, memory: 1Gi}

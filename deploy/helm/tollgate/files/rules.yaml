@@ -380,6 +380,15 @@ groups:
           description: The proxy either rejects its visitors or admits them without a limit.
           action: Give the proxy a valid token with the `acquire` scope.
 
+      - alert: TollgateBackupAge
+        expr: (time() - max by (job) (tollgate_last_backup_timestamp_seconds != 0)) / 3600 > 26
+        labels: {severity: error, rule: backup_age, signal: backup_age}
+        annotations:
+          runbook_url: docs/operations/runbook.md#backup_age
+          summary: 'The last full backup of {{ $labels.job }} is more than 26 hours old'
+          description: A restore would lose all usage, spend and results since then.
+          action: Read the log of the scheduled backup, and run `tollgate backup --full`.
+
   # Like the built-in rule, this group computes a cumulative sum (CUSUM) of how far an endpoint's rate exceeds its mean,
   # in standard deviations, minus a slack of two. The sum reads its own previous value, so do not change the interval.
   # Here, the mean and deviation cover the last two hours, whereas the built-in ones have a half-life of an hour. Rates

@@ -1,4 +1,4 @@
-{{/* The parts that the nodes' pods and the configuration check share. */}}
+{{/* The parts that the nodes' pods and those of the Jobs share. */}}
 
 {{- define "tollgate.podSettings" -}}
 automountServiceAccountToken: false
@@ -68,4 +68,37 @@ securityContext:
 {{- with .Values.extraEnv }}
 {{ toYaml . }}
 {{- end }}
+{{- end }}
+
+{{/* The metadata of a Job's pod. Takes (root, name). Another name keeps it out of the Services and the disruption budget. */}}
+{{- define "tollgate.jobPodMetadata" -}}
+{{- $root := index . 0 -}}
+{{- /* A service mesh's sidecar would keep the Job running. */ -}}
+{{- $own := dict "app.kubernetes.io/name" (index . 1) "sidecar.istio.io/inject" "false" -}}
+labels:
+  {{- merge $own (include "tollgate.labels" $root | fromYaml) ($root.Values.podLabels | default dict) | toYaml | nindent 2 }}
+annotations: {linkerd.io/inject: disabled}
+{{- end }}
+
+{{- define "tollgate.backupClaim" -}}
+{{ (.Values.backup).existingClaim | default (printf "%s-backup" (include "tollgate.name" .)) }}
+{{- end }}
+
+{{/* A claim that outlives the release. Takes (root, name, values with size and storageClass). */}}
+{{- define "tollgate.keptClaim" -}}
+{{- $root := index . 0 }}{{ $values := index . 2 -}}
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata:
+  name: {{ index . 1 }}
+  namespace: {{ $root.Release.Namespace | quote }}
+  annotations: {helm.sh/resource-policy: keep}
+spec:
+  accessModes: [ReadWriteOnce]
+  {{- with $values.storageClass }}
+  storageClassName: {{ quote . }}
+  {{- end }}
+  resources:
+    requests:
+      storage: {{ $values.size | default "20Gi" }}
 {{- end }}

@@ -26,6 +26,10 @@ spec:
       {{- with .Values.networkPolicy.clients }}
       from:
         {{- toYaml . | nindent 8 }}
+        {{- if ($.Values.backup).enabled }}
+        - podSelector:
+            matchLabels: {app.kubernetes.io/name: tollgate-backup, app.kubernetes.io/instance: {{ $.Release.Name | quote }}}
+        {{- end }}
       {{- end }}
 {{- end }}
 {{- end }}

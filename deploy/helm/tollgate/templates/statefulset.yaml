@@ -10,7 +10,7 @@ metadata:
   labels:
     {{- include "tollgate.labels" . | nindent 4 }}
 spec:
-  replicas: {{ .Values.replicas }}
+  replicas: {{ (.Values.recovery).action | empty | ternary .Values.replicas 0 }}
   serviceName: {{ $name }}-peers
   # No pod is ready without a quorum, so they must start together. Updates still go one pod at a time.
   podManagementPolicy: Parallel
