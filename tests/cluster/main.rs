@@ -2,6 +2,7 @@
 //! then verifies that no bucket admitted more than `burst + rate × time`.
 
 mod checker;
+mod estate;
 mod history;
 mod load;
 mod machine;
@@ -16,11 +17,13 @@ mod changes;
 mod chaos;
 mod clocks;
 mod conditional_edits;
+mod corrections;
 mod crashes;
 mod disks;
 mod distant_regions;
 mod doctor;
 mod forming;
+mod full_backups;
 mod lanes;
 mod links;
 mod logs;
@@ -31,9 +34,12 @@ mod overview;
 mod partitions;
 mod pauses;
 mod recording;
+mod recovery;
+mod recovery_scale;
 mod redis;
 mod regional_limits;
 mod removals;
+mod replication;
 mod reservations;
 mod resets;
 mod restores;

@@ -110,11 +110,7 @@ async fn settings_that_contradict_the_data_directory_prevent_the_start() {
     cluster.ready().await;
     cluster.stop(joined, READY).await;
 
-    for (variable, reason) in
-        [("CLUSTER__REPLICATION", "cluster.replication is 5"), ("JOBS__GROUPS", "jobs.groups is 5")]
-    {
-        assert_refused(&mut cluster, &member.clone().with(&format!("TOLLGATE_{variable}"), "5"), &join, reason).await;
-    }
+    assert_refused(&mut cluster, &member.clone().with("TOLLGATE_JOBS__GROUPS", "5"), &join, "jobs.groups is 5").await;
     assert_refused(&mut cluster, &member, &["--node", "3", "--join", &places[3].peer], "belongs to another cluster")
         .await;
     assert_refused(&mut cluster, &without_key(&member), &join, "most members reject this node").await;

@@ -12,6 +12,7 @@ mod fixture;
 mod metrics;
 mod openapi;
 mod provider_encoding;
+mod recovery_encoding;
 mod removal_encoding;
 mod resp;
 mod rust_api;

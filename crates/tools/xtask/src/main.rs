@@ -15,6 +15,9 @@ const CHAOS: &str = "chaos::faults_cost_what_this_table_says";
 /// The test that measures latency between regions.
 const REGIONS: &str = "distant_regions::latency_of_each_kind_of_limit";
 
+/// The test that measures backups and recoveries.
+const RECOVERY: &str = "recovery_scale::time_and_memory_of_each_command";
+
 #[derive(Parser)]
 #[command(about = "Verify, fix, test and measure Tollgate", bin_name = "cargo xtask")]
 struct Cli {
@@ -45,6 +48,12 @@ enum Task {
     },
     /// Measure the latency of each kind of limit in three regions that are 80 ms apart. Requires root.
     Regions {
+        /// Measure this binary instead of building one.
+        #[arg(long, value_name = "FILE")]
+        binary: Option<PathBuf>,
+    },
+    /// Measure a full backup, a restore and a recovery with 10⁵ and 10⁶ buckets and results. Requires GNU time.
+    Recovery {
         /// Measure this binary instead of building one.
         #[arg(long, value_name = "FILE")]
         binary: Option<PathBuf>,
@@ -81,6 +90,8 @@ fn main() -> Result<()> {
         Task::Chaos { binary: Some(binary) } => measuring_test::print_table_for(&binary, "cluster", CHAOS),
         Task::Regions { binary: None } => measuring_test::print_table_of("cluster", REGIONS),
         Task::Regions { binary: Some(binary) } => measuring_test::print_table_for(&binary, "cluster", REGIONS),
+        Task::Recovery { binary: None } => measuring_test::print_table_of("cluster", RECOVERY),
+        Task::Recovery { binary: Some(binary) } => measuring_test::print_table_for(&binary, "cluster", RECOVERY),
         Task::Upgrade(args) => upgrade::upgrade(&args),
         Task::Sim(args) => sim::sim(&args),
         Task::Mutants(args) => mutants::mutants(&args),

@@ -1,0 +1,63 @@
+//! Tests full backups of a cluster under load, and their restore.
+
+use std::fs;
+use std::io::{BufRead, BufReader};
+use std::path::Path;
+use std::process::Stdio;
+
+use tollgate_test_support::cluster::{Cluster, READY};
+use tollgate_test_support::wait::until;
+
+use crate::estate::{Estate, PROVIDER_KEY, interrupt_until_done, join, offline, output, places_in};
+use crate::load::Load;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_backup_survives_a_crash_and_restores_into_a_cluster_of_another_size() {
+    let temporary = tempfile::tempdir().unwrap();
+    let folder = temporary.path();
+    let mut old = Cluster::of(&places_in(folder, "old", 3)).await;
+    let (estate, load) = (Estate::build(&old).await, Load::start(&old).await);
+    load.answers_resume(&[1, 2, 3]).await;
+
+    let mut backup = offline(folder, &format!("backup --full full --url {}", old.urls()[0]));
+    let mut backup = backup.stderr(Stdio::piped()).spawn().unwrap();
+    let mut progress = BufReader::new(backup.stderr.take().unwrap()).lines();
+    assert!(progress.next().unwrap().unwrap().starts_with("copying"));
+    old.kill(3);
+    assert!(backup.wait().unwrap().success(), "{:?}", progress.last());
+    let age = "tollgate_last_backup_timestamp_seconds";
+    until("the other node knows of the backup", READY, async || old.metric(2, age).await > 0.0).await;
+    load.checked().await;
+    drop(old);
+
+    let file = fs::read(folder.join("full")).unwrap();
+    for secret in [&estate.key, PROVIDER_KEY, "secret prompt"] {
+        assert!(!file.windows(secret.len()).any(|bytes| bytes == secret.as_bytes()), "{secret}");
+    }
+    assert!(output(&mut offline(folder, "backup --verify full"), 0).contains("providers: 1"));
+    assert_damage_is_rejected(folder, &file);
+
+    interrupt_until_done(&mut offline(folder, "restore full --data new-1"), &folder.join("new-1")).await;
+    assert!(output(&mut offline(folder, "restore full --data old-1"), 2).contains("already holds a cluster"));
+    let places = places_in(folder, "new", 2);
+    let mut new = Cluster::of(&places[..1]).await;
+    let second = join(&mut new, (2, &places[1]), &places[0]).await;
+    new.balanced().await;
+    estate.assert_continues(&new, second).await;
+}
+
+fn assert_damage_is_rejected(folder: &Path, file: &[u8]) {
+    let flipped = |at: usize| [&file[..at], &[!file[at]], &file[at + 1..]].concat();
+    let (middle, last) = (file.len() / 2, file.len() - 1);
+    for damaged in [flipped(30), flipped(middle), flipped(last), file[..middle].to_vec(), file[..last].to_vec(), vec![]]
+    {
+        fs::write(folder.join("damaged"), damaged).unwrap();
+        output(offline(folder, "backup --verify damaged").env_remove("TOLLGATE_SECRETS__MASTER_KEY"), 2);
+        output(&mut offline(folder, "restore damaged --data new-1"), 2);
+    }
+    let mut with_other_key = offline(folder, "restore full --data new-1");
+    assert!(
+        output(with_other_key.env("TOLLGATE_SECRETS__MASTER_KEY", "ab".repeat(32)), 2).contains("another master key")
+    );
+    assert!(!folder.join("new-1").exists());
+}
