@@ -2,12 +2,15 @@
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt, chown};
+use std::time::Duration;
 
+use reqwest::Method;
 use serde_json::{Value, json};
 use tollgate_test_support::cluster::{Cluster, READY};
+use tollgate_test_support::provider::Provider;
 use tollgate_test_support::wait::until;
 
-use crate::estate::{Estate, interrupt_until_done, join, offline, output, places_in};
+use crate::estate::{Estate, chat, interrupt_until_done, join, offline, output, places_in};
 use crate::load::Load;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
@@ -77,6 +80,35 @@ async fn the_latest_of_several_survivors_is_named_and_used() {
     cluster.start(1);
     cluster.ready().await;
     assert_eq!(cluster.acquire(1, "e", "ada").await.status, 429);
+}
+
+#[tokio::test]
+async fn what_each_survivor_admitted_and_spent_without_a_quorum_is_kept() {
+    let temporary = tempfile::tempdir().unwrap();
+    let (folder, provider) = (temporary.path(), Provider::start(&[]));
+    let places = places_in(folder, "old", 5).into_iter().map(|place| place.with("TOLLGATE_CLUSTER__REPLICATION", "5"));
+    let mut cluster = Cluster::of(&Vec::from_iter(places)).await;
+    let quota = json!({"match": {"endpoint": "e"}, "rate": 30, "per": "52w", "max_loss": 0});
+    cluster.put_limit(1, "quota", quota).await;
+    assert!(cluster.post(1, "/v1/providers", provider.document("example", &json!({}))).await.status < 300);
+    (3..=5).for_each(|node| cluster.kill(node));
+
+    for (node, cost) in [(1, 1), (2, 5)] {
+        let url = cluster.urls().remove(node - 1);
+        let acquire = || cluster.ask(node, Method::POST, "/v1/acquire", json!({"endpoint": "e", "cost": cost}));
+        until("the node admits alone", READY, async || acquire().await.is_ok_and(|reply| reply.status == 200)).await;
+        assert_eq!(chat(url, "any".to_owned(), "Hello").await, Some(200));
+        cluster.stop(node, Duration::from_secs(60)).await;
+    }
+
+    output(&mut offline(folder, "recover --data old-1 --data old-2 --confirm"), 0);
+    cluster.start(1);
+    cluster.ready().await;
+
+    // A leader that had not yet noticed the loss may have logged the request too.
+    let remaining = cluster.get(1, "/v1/buckets/quota").await.body["remaining"].as_u64().unwrap();
+    assert!((12..=24).contains(&remaining), "{remaining}");
+    assert_eq!(cluster.get(1, "/v1/spend").await.body["total"]["calls"], 2);
 }
 
 #[tokio::test]

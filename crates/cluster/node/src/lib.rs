@@ -55,7 +55,7 @@ pub use tollgate_raft::codec::{EXTENSIONS as ENCODING_EXTENSIONS, VERSION as ENC
 pub use tollgate_raft::{NodeId, SNAPSHOT_LOG_BYTES};
 pub use tollgate_router::direct::{Decisions, Deferred};
 pub use tollgate_router::keyed::KeyedBucket;
-pub use tollgate_router::local_fallback::journal::LOG as FALLBACK_JOURNAL;
+pub use tollgate_router::local_fallback::journal::Journal as FallbackJournal;
 pub use tollgate_router::renewer::RenewError;
 pub use tollgate_router::request::{InlineLimit, Label, Request, ReserveOptions};
 pub use tollgate_router::reservation::Reservation;

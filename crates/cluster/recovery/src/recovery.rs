@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use tollgate_limiter::{Planted, ShardId};
 use tollgate_metadata::state::ClusterState;
-use tollgate_node::{Layout, NodeIdentity};
+use tollgate_node::{FallbackJournal, Layout, NodeIdentity};
 use tollgate_peers::groups::ShardState;
 use tollgate_storage::RecordStorage;
 
@@ -134,7 +134,10 @@ impl Recovery {
                 self.survivors[origin.survivor].copy_jobs((group, &**records), cluster.records(group).await?).await?;
             }
         }
-        self.survivors[0].copy_journal(&*cluster.stores.storage).await?;
+
+        // The successor is charged for what the survivors admitted without a quorum.
+        let journals = self.survivors.iter().map(|survivor| Arc::clone(&survivor.stores.storage));
+        FallbackJournal::merge(journals.collect(), &*cluster.stores.storage).await?;
         Ok(cluster.create(self.metadata, self.shards).await?)
     }
 }

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use tollgate_limiter::{ClockReading, ShardId};
 use tollgate_metadata::GroupNumber;
 use tollgate_metadata::state::ClusterState;
-use tollgate_node::{FALLBACK_JOURNAL, NodeIdentity};
+use tollgate_node::NodeIdentity;
 use tollgate_peers::groups::{JobState, MetaState, ShardState, group_of};
 use tollgate_raft::offline::{self, LogEnd, Replayed};
 use tollgate_raft::{FirstShards, HostedShard, StateCopy};
-use tollgate_storage::{GroupId, LogBatch, MetadataKey, RecordStorage, Storage};
+use tollgate_storage::{GroupId, MetadataKey, RecordStorage};
 
 use crate::Stores;
 
@@ -28,7 +28,7 @@ pub(crate) struct Replica<S> {
 /// A data directory of the lost cluster.
 pub(crate) struct Survivor {
     pub(crate) identity: NodeIdentity,
-    stores: Stores,
+    pub(crate) stores: Stores,
 }
 
 impl Survivor {
@@ -101,20 +101,5 @@ impl Survivor {
         copy.install().await.map_err(io::Error::other)?;
         offline::catch_up::<JobState>(&*self.stores.storage, group_of(group), (copy, Arc::new(ClockReading::default)))
             .await
-    }
-
-    /// Copies the record of what the node admitted without a quorum, so that the successor is charged for it.
-    pub(crate) async fn copy_journal(&self, to: &dyn Storage) -> io::Result<()> {
-        const ENTRIES_AT_ONCE: u64 = 4_096;
-
-        let Some(bounds) = self.stores.storage.log_bounds(FALLBACK_JOURNAL) else { return Ok(()) };
-        for start in bounds.clone().step_by(ENTRIES_AT_ONCE as usize) {
-            let range = start..(start + ENTRIES_AT_ONCE).min(bounds.end() + 1);
-            let entries = self.stores.storage.entries(FALLBACK_JOURNAL, range).await.map_err(io::Error::other)?;
-            let mut batch = LogBatch::new();
-            batch.append(FALLBACK_JOURNAL, start, entries.into_iter().map(|(_, entry)| entry).collect());
-            to.write_synced(batch).await.map_err(io::Error::other)?;
-        }
-        Ok(())
     }
 }

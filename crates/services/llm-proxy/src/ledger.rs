@@ -1,6 +1,7 @@
 //! The proxy's spend ledger, response pins and pending budget settlements.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -8,13 +9,16 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tollgate_llm::{ResponsePin, SpendAmount, SpendLabels, SpendQuery, SpendRow};
 pub use tollgate_node::LedgerError;
-use tollgate_node::{Clock, Entropy, LedgerWriter, Node};
+use tollgate_node::{Clock, Entropy, LedgerBatch, LedgerWriter, Node};
 
 use crate::ledger_file::LedgerFile;
 use crate::settlements::{BUDGET_GRACE, BudgetSettlement};
 
 /// The file beside the call records in which a stopping node saves its pending budget settlements.
 pub const SETTLEMENTS_FILE: &str = "uncommitted-settlements.bin";
+
+/// The file beside the call records in which a stopping node saves its uncommitted spend.
+const SPEND_FILE: &str = "uncommitted-spend.bin";
 
 /// A node whose clock differs from the majority's by more than this dates spend by the majority's clock.
 const MAX_SKEW_MS: u64 = 5_000;
@@ -35,7 +39,7 @@ pub struct Ledger {
 impl Ledger {
     /// Starts committing entries, beginning with those that the previous process saved in `folder`.
     pub fn start(node: Arc<Node>, clock: Arc<dyn Clock>, entropy: &dyn Entropy, folder: PathBuf) -> Arc<Self> {
-        let file = LedgerFile::new(folder.clone(), "uncommitted-spend.bin");
+        let file = LedgerFile::new(folder.clone(), SPEND_FILE);
         let settlements_file = LedgerFile::new(folder, SETTLEMENTS_FILE);
         let writer = LedgerWriter::start(Arc::clone(&node), entropy.bits(), file.load());
         let ledger = Arc::new(Self { node, clock, writer, file, settlements: Mutex::default(), settlements_file });
@@ -43,6 +47,16 @@ impl Ledger {
             tokio::spawn(ledger.settle(settlement, Instant::now() + BUDGET_GRACE));
         }
         ledger
+    }
+
+    /// Adds the spend that a stopped node saved in `source` to that in `target`. The ledger counts a repeated batch once.
+    ///
+    /// # Errors
+    /// Fails if `target` cannot be written.
+    pub fn copy_saved_spend(source: PathBuf, target: PathBuf) -> io::Result<()> {
+        let [source, target] = [source, target].map(|folder| LedgerFile::new(folder, SPEND_FILE));
+        let batches: Vec<LedgerBatch> = [&target, &source].into_iter().flat_map(LedgerFile::load).collect();
+        target.save(&batches)
     }
 
     /// Returns a future that settles a call's budgets, and records a lost refund as spend. If the ledger stops first,

@@ -16,7 +16,7 @@ use tollgate_storage::{GroupId, LogBatch, Storage, StorageError};
 use super::LocalFallback;
 
 /// No Raft group has this number.
-pub const LOG: GroupId = GroupId(u32::MAX);
+const LOG: GroupId = GroupId(u32::MAX);
 
 /// The log is compacted when it has grown by this many entries, and by at least its compacted length.
 const COMPACT_AFTER: u64 = 4_096;
@@ -41,6 +41,13 @@ pub struct Record {
 impl Record {
     pub(super) fn is_owed(&self) -> bool {
         self.used > 0 || self.charge.is_some()
+    }
+
+    /// Combines the accounts of two nodes, as of the later one. A second charge in flight may be counted twice.
+    fn merge(self, other: Self) -> Self {
+        let (earlier, later) = if self.at.wall_ns <= other.at.wall_ns { (self, other) } else { (other, self) };
+        let uncharged = earlier.used.saturating_add(earlier.charge.map_or(0, |charge| charge.actual));
+        Self { share: later.share.max(earlier.share), used: later.used.saturating_add(uncharged), ..later }
     }
 
     /// When it was written, on the clocks of `now`. The wall clock measures its age only after a reboot.
@@ -82,6 +89,26 @@ impl Journal {
         let records = log.owed.values().copied().collect();
         log.owed.retain(|_, record| record.is_owed());
         Ok((Self { storage, log: Arc::new(Mutex::new(log)) }, records))
+    }
+
+    /// Creates a journal in `target` that owes all that the journals in `sources` owe.
+    ///
+    /// # Errors
+    /// Fails if a source cannot be read, or the target cannot be written.
+    pub async fn merge(sources: Vec<Arc<dyn Storage>>, target: &dyn Storage) -> io::Result<()> {
+        let mut merged: BTreeMap<BucketId, Record> = BTreeMap::new();
+        for source in sources {
+            for record in Self::open(source).await?.1.into_iter().filter(Record::is_owed) {
+                let account = merged.entry(record.bucket.whatever_figures());
+                account.and_modify(|other| *other = other.merge(record)).or_insert(record);
+            }
+        }
+
+        let mut log = Log { compact_at: u64::MAX, ..Log::default() };
+        for records in Vec::from_iter(merged.into_values()).chunks(COMPACT_AFTER as usize) {
+            log.append(target, records).await.map_err(io::Error::other)?;
+        }
+        Ok(())
     }
 
     /// Makes all changes so far durable. Concurrent callers share a write. Returns false if the disk is too slow.
@@ -154,6 +181,22 @@ mod tests {
         assert!(storage.log_bounds(LOG).expect("it has entries").count() as u64 <= COMPACT_AFTER + 2);
         let (_, records) = Journal::open(storage).await.expect("it opens");
         assert_eq!(records, [record(1, 7), record(3, 3 * COMPACT_AFTER)]);
+    }
+
+    #[tokio::test]
+    async fn a_merged_journal_owes_the_sum() {
+        let mut sources: Vec<Arc<dyn Storage>> = Vec::new();
+        for records in [[record(1, 7), record(2, 0), record(3, 1)], [record(1, 2), record(3, 0), record(4, 5)]] {
+            let storage: Arc<dyn Storage> = Arc::new(MemoryStorage::new());
+            let (journal, _) = Journal::open(Arc::clone(&storage)).await.expect("it opens");
+            journal.log.lock().await.append(&*storage, &records).await.expect("it is written");
+            sources.push(storage);
+        }
+
+        let target = Arc::new(MemoryStorage::new());
+        Journal::merge(sources, &*target).await.expect("they merge");
+        let (_, records) = Journal::open(target).await.expect("it opens");
+        assert_eq!(records, [record(1, 9), record(3, 1), record(4, 5)]);
     }
 
     #[test]

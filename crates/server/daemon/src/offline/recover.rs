@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use clap::Args;
 use futures::future::join_all;
+use tollgate_llm_proxy::Ledger;
 use tollgate_metadata::state::Successor;
 use tollgate_node::{Clock, Entropy};
 use tollgate_recovery::{Recovery, RecoveryError};
@@ -15,6 +16,7 @@ use tollgate_transport::{PeerTrust, ProbeError, probe};
 use super::owner::OwnerGuard;
 use super::replacing::{self, Target};
 use super::{OfflineError, next_steps, recovery_report};
+use crate::serve::CALLS;
 
 /// A member that does not respond within this time counts as stopped.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -82,6 +84,10 @@ pub async fn recover(args: &RecoverArgs, is_json: bool) -> Result<(), OfflineErr
         let peer = members.get(&own.node).map(|member| member.peer.clone()).unwrap_or_default();
         let (cluster, at_ms) = (OsEntropy.bits(), SystemClock::detect().wall_ms());
         let successor = Successor { cluster, node: own.node, peer, instance: own.instance, at_ms, backup_ms: None };
+        for other in &args.data[1..] {
+            Ledger::copy_saved_spend(other.join(CALLS), data.join(CALLS))
+                .map_err(|error| OfflineError::Source { path: data.clone(), source: error.into() })?;
+        }
         let target = Target { data, storage: storages.remove(0), keeps_old: true };
         let ((), old) = target.replace((data, successor), async |cluster| recovery.write(cluster).await).await?;
         let old = old.unwrap_or_default().display().to_string();

@@ -52,7 +52,7 @@ pub(super) fn text(recovery: &Recovery, directories: &[PathBuf]) -> String {
 fn losses(recovery: &Recovery) -> Vec<String> {
     let report = recovery.report();
     let mut lines = vec![
-        "Lost: whatever the other nodes committed to a part after its last change above.".to_owned(),
+        "Lost: whatever the missing nodes committed to a part after its last change above.".to_owned(),
         "  So are the usage and spend that they could not commit without a quorum.".to_owned(),
         "  Repeat later changes of limits and revocations of tokens. Messages that finished later run again."
             .to_owned(),
