@@ -46,6 +46,15 @@ fn a_recovery_stops_all_pods_and_mounts_the_volume_of_one() {
 }
 
 #[test]
+fn the_other_pods_find_a_recovered_pod_that_is_no_founder() {
+    let values = json!({"replicas": 5, "recovery": {"pod": 4}, "config": {"cluster": {"founded": true}}});
+    let Some(manifests) = Manifests::render(&values) else { return };
+    let arguments = list(&manifests.pod_template()["spec"]["containers"][0], "args");
+    let nodes = arguments.iter().find_map(|argument| argument.as_str().unwrap().strip_prefix("--nodes=")).unwrap();
+    assert_eq!(Vec::from_iter(nodes.split(',').map(|node| &node[..2])), ["1=", "2=", "3=", "5="]);
+}
+
+#[test]
 fn values_that_cannot_work_are_rejected_by_name() {
     let with_client_ca = json!({"tls": {"client_ca_file": "/ca"}});
     for (values, name) in [

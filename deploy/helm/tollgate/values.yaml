@@ -122,7 +122,7 @@ backup:
 recovery:
   # `report` or `recover` for a surviving volume, `restore` for an empty one. Clear it afterwards.
   action: ""
-  # The pod's ordinal.
+  # The pod's ordinal. Keep it until the other pods have joined.
   pod: 0
   # For `restore`: the name of a file on the backup claim.
   file: ""

@@ -30,9 +30,14 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version | replace "+" "_" }}
 {{- end }}
 
-{{/* The founders, as --nodes takes them. They do not depend on `replicas`, so scaling restarts no pod. */}}
+{{/* The founders, as --nodes takes them. They do not depend on `replicas`, so scaling restarts no pod.
+     After a recovery, the others must also find the recovered pod. */}}
 {{- define "tollgate.founders" -}}
-{{- range $ordinal := until (int .Values.cluster.founders) -}}
+{{- $ordinals := until (int .Values.cluster.founders) -}}
+{{- if dig "cluster" "founded" false .Values.config -}}
+{{- $ordinals = append $ordinals ((.Values.recovery).pod | default 0 | int) | uniq -}}
+{{- end -}}
+{{- range $ordinal := $ordinals -}}
 {{ if $ordinal }},{{ end }}{{ add1 $ordinal }}={{ include "tollgate.name" $ }}-{{ $ordinal }}.{{ include "tollgate.podDomain" $ }}:9101
 {{- end -}}
 {{- end }}
