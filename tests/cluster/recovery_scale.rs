@@ -1,5 +1,6 @@
 //! Measures how the time and memory of backups, restores and recoveries grow with the data. `cargo xtask recovery` runs it.
 
+use std::fs;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
@@ -49,9 +50,21 @@ fn measure(folder: &Path, line: &str) -> [f64; 2] {
     [seconds.parse().unwrap(), kib.parse::<f64>().unwrap() / 1024.0]
 }
 
-async fn measure_all(count: usize) -> [[f64; 2]; 4] {
+/// Returns a field of the node's memory, in MiB.
+fn memory(node: &Node, field: &str) -> f64 {
+    let status = fs::read_to_string(format!("/proc/{}/status", node.pid())).unwrap();
+    let kib = status.lines().find_map(|line| line.strip_prefix(field)?.strip_suffix("kB")).unwrap();
+    kib.trim().parse::<f64>().unwrap() / 1024.0
+}
+
+async fn measure_all(count: usize) -> [[f64; 2]; 5] {
     let node = filled(count).await;
+
+    // This resets the peak.
+    fs::write(format!("/proc/{}/clear_refs", node.pid()), "5").unwrap();
+    let before = memory(&node, "VmRSS:");
     let backup = measure(node.home.path(), &format!("backup --full full --url {}", node.url));
+    let serving = [backup[0], memory(&node, "VmHWM:") - before];
 
     // Without a second member, there is nothing to recover from.
     let absent = &tollgate_test_support::cluster::places(1)[0].peer;
@@ -60,7 +73,7 @@ async fn measure_all(count: usize) -> [[f64; 2]; 4] {
     let recover = format!("recover --data {} --confirm", home.data().display());
     let [verify, restore, recover] =
         ["backup --verify full", "restore full --data new", &recover].map(|line| measure(home.path(), line));
-    [backup, verify, restore, recover]
+    [backup, serving, verify, restore, recover]
 }
 
 #[tokio::test]
@@ -70,9 +83,10 @@ async fn time_and_memory_of_each_command() {
     let (small, large) = (measure_all(100_000).await, measure_all(1_000_000).await);
     println!("| Command | s at 10⁵ | s at 10⁶ | Ratio | MiB at 10⁵ | MiB at 10⁶ | Ratio |");
     println!("| --- | --- | --- | --- | --- | --- | --- |");
-    for (index, name) in ["backup --full", "backup --verify", "restore", "recover"].into_iter().enumerate() {
+    let names = ["`backup --full`", "The node, beyond its usual memory", "`backup --verify`", "`restore`", "`recover`"];
+    for (index, name) in names.into_iter().enumerate() {
         let ([seconds, mib], [more_seconds, more_mib]) = (small[index], large[index]);
         let time = format!("{seconds:.2} | {more_seconds:.2} | {:.1}", more_seconds / seconds);
-        println!("| `{name}` | {time} | {mib:.0} | {more_mib:.0} | {:.1} |", more_mib / mib);
+        println!("| {name} | {time} | {mib:.0} | {more_mib:.0} | {:.1} |", more_mib / mib);
     }
 }

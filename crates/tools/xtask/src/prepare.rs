@@ -9,7 +9,7 @@ use anyhow::{Context, Result, bail};
 use crate::command::{cargo, run};
 
 /// System packages for the tests, each with the program or name that detects it.
-const PACKAGES: [(&str, &str); 13] = [
+const PACKAGES: [(&str, &str); 14] = [
     ("curl", "curl"),
     ("iproute2", "ip"),
     ("jq", "jq"),
@@ -22,6 +22,7 @@ const PACKAGES: [(&str, &str); 13] = [
     ("python3-venv", "python3-venv"),
     ("redis-server", "redis-server"),
     ("strace", "strace"),
+    ("time", "time"),
     ("xz-utils", "xz"),
 ];
 
