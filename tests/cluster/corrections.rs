@@ -51,3 +51,18 @@ async fn reconciling_frees_the_calls_of_a_crashed_node_and_keeps_those_in_flight
         assert_eq!(audit.matches(action).count(), 1, "{action}: {audit}");
     }
 }
+
+#[tokio::test]
+async fn reconciling_also_frees_a_debt_beyond_the_capacity() {
+    let (folder, provider) = (tempfile::tempdir().unwrap(), Provider::start(&[]));
+    let cluster = Cluster::of(&places_in(folder.path(), "data", 1)).await;
+    let url = cluster.urls().remove(0);
+    let key = add_key(&url, &provider).await;
+    assert_eq!(chat(url.clone(), key.clone(), "Hello").await, Some(200));
+    let before = budget(&url, &key).await;
+    let name = before["name"].as_str().unwrap();
+    for line in ["adjust NAME 20000000", "adjust NAME 5000000", "reconcile NAME"] {
+        run(&url, &format!("buckets {}", line.replace("NAME", name)), 0);
+    }
+    assert_eq!(budget(&url, &key).await["spent"], before["spent"]);
+}

@@ -13,12 +13,16 @@ use tollgate_node::{BucketName, BudgetUsage, CorrectionError, LedgerError};
 use self::ledger_view::LedgerView;
 use crate::LlmProxy;
 
+/// Each round takes a second, and frees at most the capacity.
+const MAX_ROUNDS: usize = 4;
+
 /// Why a budget was not reconciled.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ReconcileError {
     /// The ledger says nothing about the limit.
     #[error(
-        "only a budget that matches nothing but `llm/` endpoints can be reconciled; use `tollgate buckets set` or `adjust`"
+        "only a budget of tokens or money that matches nothing but `llm/` endpoints can be reconciled; \
+         use `tollgate buckets set` or `adjust`"
     )]
     NotABudget,
     /// The bucket and the ledger might be read in different windows.
@@ -40,6 +44,26 @@ pub enum ReconcileError {
 /// # Errors
 /// See [`ReconcileError`].
 pub async fn reconcile(
+    proxy: &LlmProxy,
+    limit: &Limit,
+    bucket: (Option<&Region>, &BucketName),
+    is_dry_run: bool,
+) -> Result<ReconcileAnswer, ReconcileError> {
+    let mut total = reconcile_once(proxy, limit, bucket, is_dry_run).await?;
+
+    // A reading omits any debt beyond the capacity, which shows once units are freed.
+    let mut last = total.clone();
+    for _ in 1..MAX_ROUNDS {
+        if is_dry_run || last.freed == 0 || last.used < limit.algorithm.capacity() {
+            break;
+        }
+        last = reconcile_once(proxy, limit, bucket, false).await?;
+        total.freed += last.freed;
+    }
+    Ok(total)
+}
+
+async fn reconcile_once(
     proxy: &LlmProxy,
     limit: &Limit,
     bucket: (Option<&Region>, &BucketName),

@@ -85,6 +85,6 @@ class Definitions:
         labels = {label: str(label_text(value)) for label, value in query.items()}
         scope = {"prefix": "app" if "prefix" in by else labels.pop("prefix", "app"), "labels": labels}
         for label in labels:
-            require(label in by, label, f"limit {name} is keyed by: {', '.join(by)}")
+            require(label in by, label, f"limit {name} is keyed by: {', '.join(by) or 'no label'}")
         check_scope(scope)
         return Match(rule, bucket_key(rule.document, {**scope, "endpoint": labels.get("endpoint")}), 0), scope

@@ -35,7 +35,7 @@ impl BucketName {
             if other == Region::LABEL {
                 return Err(bad_field(other, format!("limit {} does not have `scope: region`", limit.name)));
             }
-            let known = limit.by.join(", ");
+            let known = if limit.by.is_empty() { "no label".to_owned() } else { limit.by.join(", ") };
             return Err(bad_field(other, format!("limit {} is keyed by: {known}", limit.name)));
         }
 

@@ -72,7 +72,7 @@ pub(crate) async fn correct(
         (status = 409, description = "A node is down, the bucket is being reconciled or about to reset, or the cluster has no ledger"),
         (status = 413, description = "The request body is too large"),
         (status = 422, description = "The limit is not a budget for LLM calls"),
-        (status = 503, description = "The bucket or the ledger is unavailable, and nothing was changed"),
+        (status = 503, description = "The bucket or the ledger is unavailable; the request is safe to retry"),
         (status = 504, description = "The change was not confirmed in time, but may have been applied"),
     )
 ))]
@@ -119,7 +119,7 @@ fn correction_of(request: &CorrectionRequest, capacity: u64) -> Result<Correctio
     }
 }
 
-/// Clients retry a 503, so only a request that has changed nothing may get one.
+/// Clients retry a 503, so only a request that is safe to repeat may get one.
 fn correction_problem(error: &CorrectionError) -> Problem {
     let status = match error {
         CorrectionError::Unavailable(error) => return refusal(error),

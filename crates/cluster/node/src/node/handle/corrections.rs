@@ -19,6 +19,9 @@ use crate::node::author::{acting_for, author};
 /// The timeout of a step of a watch. It covers the commit of a node's spend.
 const STEP_TIMEOUT: Duration = Duration::from_secs(6);
 
+/// How long the end of a watch waits for a node that seems to be down.
+const ABSENT_TIMEOUT: Duration = Duration::from_millis(100);
+
 /// Why a bucket was not corrected.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum CorrectionError {
@@ -134,7 +137,10 @@ impl Node {
             let units = if node == self.me {
                 Ok(Arc::clone(&self.budget_holds).watch(key, id, step).await)
             } else {
-                self.peers.call(node, &Request::WatchBudget(key, id, step), STEP_TIMEOUT).await
+                // An absent node may still receive a queued beginning when it returns, so the end must follow it.
+                let is_awaited = !matches!(step, WatchStep::End) || self.peers.is_alive(node);
+                let timeout = if is_awaited { STEP_TIMEOUT } else { ABSENT_TIMEOUT };
+                self.peers.call(node, &Request::WatchBudget(key, id, step), timeout).await
             };
             match (units, step) {
                 (Ok(Some(units)), _) => Ok(units),
@@ -143,9 +149,7 @@ impl Node {
             }
         };
         let nodes: Vec<NodeId> = self.view.load().nodes.keys().copied().collect();
-        let is_awaited =
-            |node: &NodeId| !matches!(step, WatchStep::End) || *node == self.me || self.peers.is_alive(*node);
-        let units = join_all(nodes.into_iter().filter(is_awaited).map(step_at)).await;
+        let units = join_all(nodes.into_iter().map(step_at)).await;
         units.into_iter().try_fold(0_u64, |sum, units| Ok(sum.saturating_add(units?)))
     }
 }
