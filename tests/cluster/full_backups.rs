@@ -5,7 +5,11 @@ use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::Stdio;
 
-use tollgate_test_support::cluster::{Cluster, READY};
+use serde_json::json;
+use tollgate_test_support::binary::run;
+use tollgate_test_support::cluster::{Cluster, READY, places};
+use tollgate_test_support::llm::MASTER_KEY;
+use tollgate_test_support::node::Home;
 use tollgate_test_support::wait::until;
 
 use crate::estate::{Estate, PROVIDER_KEY, interrupt_until_done, join, offline, output, places_in};
@@ -60,4 +64,28 @@ fn assert_damage_is_rejected(folder: &Path, file: &[u8]) {
         output(with_other_key.env("TOLLGATE_SECRETS__MASTER_KEY", "ab".repeat(32)), 2).contains("another master key")
     );
     assert!(!folder.join("new-1").exists());
+}
+
+#[tokio::test]
+async fn a_node_with_another_master_key_takes_no_backup() {
+    let config = |key: &str| format!("secrets: {{master_key: '{key}'}}");
+    let node = Home::with_config(&config(MASTER_KEY)).start();
+    node.post("/v1/providers", json!({"id": "p", "kind": "openai", "api_key": PROVIDER_KEY})).await;
+    let home = node.kill();
+    home.write_config(&config(&"ab".repeat(32)));
+    let node = home.start();
+    let mut backup = offline(node.home.path(), &format!("backup --full full --url {}", node.url));
+    assert!(output(&mut backup, 2).contains("is not the cluster's"));
+}
+
+#[tokio::test]
+async fn a_restored_node_that_had_joined_by_token_gets_a_new_cluster_key() {
+    let config = format!("secrets: {{master_key: '{MASTER_KEY}'}}");
+    let (old, home, places) = (Home::with_config(&config).start(), Home::with_config(&config), places(2));
+    output(&mut offline(home.path(), &format!("backup --full full --url {}", old.url)), 0);
+    output(&mut offline(home.path(), &format!("restore full --node 3 --data {}", home.data().display())), 0);
+
+    let (own, lost, token) = (&places[0].peer, &places[1].peer, "used.token");
+    let node = home.start_with(&["--node", "3", "--peer", own, "--join", lost, "--join-token-file", token]);
+    run(&node.url, "cluster token", 0);
 }

@@ -66,6 +66,8 @@ async fn the_latest_of_several_survivors_is_named_and_used() {
     cluster.kill(2);
     cluster.kill(3);
 
+    assert!(output(&mut offline(folder, "recover --data old-1 --data ./old-1"), 2).contains("is given twice"));
+
     // Only root can give a directory away.
     let is_given_away = chown(folder.join("old-1"), Some(4711), Some(4711)).is_ok();
     let report = output(&mut offline(folder, "recover --data old-1 --data old-2 --confirm --json"), 0);

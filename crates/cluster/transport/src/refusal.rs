@@ -29,7 +29,7 @@ pub enum HelloRefusal {
     /// The peer belongs to another cluster, because an address or the node list is wrong.
     #[error(
         "peer belongs to another cluster or has a different node list \
-         (cluster.nodes must be the same on all nodes)"
+         (cluster.nodes must be the same on all nodes, and after a recovery the old nodes must be wiped)"
     )]
     OtherCluster,
     /// The node at this address is not the expected one.

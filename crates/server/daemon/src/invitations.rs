@@ -11,7 +11,7 @@ use tollgate_api::JoinTokenAnswer;
 use tollgate_config::Address;
 use tollgate_gateway::{JoinTokenError, JoinTokens};
 use tollgate_node::{Clock, Entropy, Node};
-use tollgate_transport::{ClusterKey, ClusterKeys, Gatekeeper, HelloRefusal, Instance, PeerTrust, TcpTransport};
+use tollgate_transport::{ClusterKeys, Gatekeeper, HelloRefusal, Instance, PeerTrust, TcpTransport};
 
 use crate::lost_member::CallerWatch;
 use crate::trust;
@@ -55,7 +55,7 @@ impl Invitations {
         let keys = match self.transport.trust() {
             PeerTrust::Certificates(_) => return Err(JoinTokenError::ByCertificates),
             PeerTrust::Everybody if listens => return Err(JoinTokenError::WithoutKey),
-            PeerTrust::Everybody => ClusterKeys::from(self.new_key()),
+            PeerTrust::Everybody => ClusterKeys::from(trust::random_key(&*self.entropy)),
             PeerTrust::Keys(keys) => keys,
         };
 
@@ -79,13 +79,6 @@ impl Invitations {
                 .map_err(|error| failed(format!("failed to store the cluster key: {error}")))?;
         }
         Ok(keys)
-    }
-
-    fn new_key(&self) -> ClusterKey {
-        let mut key = [0; 32];
-        key[..16].copy_from_slice(&self.entropy.bits().to_le_bytes());
-        key[16..].copy_from_slice(&self.entropy.bits().to_le_bytes());
-        ClusterKey::new(key)
     }
 }
 

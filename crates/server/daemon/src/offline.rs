@@ -37,6 +37,9 @@ pub enum OfflineError {
     /// A survivor's path holds no data.
     #[error("{}: is not a Tollgate data directory", .0.display())]
     NoData(PathBuf),
+    /// A survivor was given twice.
+    #[error("{}: is given twice", .0.display())]
+    Repeated(PathBuf),
     /// The target of a restore has a cluster.
     #[error("{}: already holds a cluster; restore into an empty directory", .0.display())]
     NotEmpty(PathBuf),

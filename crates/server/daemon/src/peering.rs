@@ -13,6 +13,7 @@ use tollgate_node::{
     is_unmigrated_cluster,
 };
 use tollgate_storage::Storage;
+use tollgate_system::OsEntropy;
 use tollgate_transport::{
     BindError, CallerPort, ClusterId, ClusterKeys, ForeignCaller, HelloRefusal, Inbound, Instance, Introduced,
     Introduction, JoinToken, KeyError, NodeId, PeerTrust, ProbeError, TcpOptions, TcpTransport, join, probe,
@@ -273,6 +274,13 @@ async fn first_trust(
 ) -> Result<PeerTrust, PeeringError> {
     if let (Some(contact), Some(file), None) = (&config.join, &config.join_token_file, identity.cluster) {
         let keys = join_by_token(contact, file, Instance(identity.instance), startup).await?;
+        trust::keep(data, &keys).map_err(PeeringError::KeyNotKept)?;
+        return Ok(PeerTrust::Keys(keys));
+    }
+
+    // A restored node has no peer that could give it the key, and must not fall back to none.
+    if config.join_token_file.is_some() && members.is_empty() {
+        let keys = ClusterKeys::from(trust::random_key(&OsEntropy));
         trust::keep(data, &keys).map_err(PeeringError::KeyNotKept)?;
         return Ok(PeerTrust::Keys(keys));
     }

@@ -6,7 +6,8 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use tollgate_config::{Cluster, PeerTls};
-use tollgate_transport::{ClusterKeys, PeerCertificates, PeerTrust};
+use tollgate_node::Entropy;
+use tollgate_transport::{ClusterKey, ClusterKeys, PeerCertificates, PeerTrust};
 
 use crate::credentials::{CredentialError, authorities, certified_key, read_private};
 
@@ -52,6 +53,13 @@ fn certificates(tls: &PeerTls) -> Result<PeerCertificates, CredentialError> {
         .map_err(|error| CredentialError::new(&tls.ca_file, format!("cannot be used: {error}")))
 }
 
+pub(crate) fn random_key(entropy: &dyn Entropy) -> ClusterKey {
+    let mut key = [0; 32];
+    key[..16].copy_from_slice(&entropy.bits().to_le_bytes());
+    key[16..].copy_from_slice(&entropy.bits().to_le_bytes());
+    ClusterKey::new(key)
+}
+
 /// True if the data directory holds keys.
 pub(crate) fn is_kept(data: &Path) -> bool {
     data.join(KEY_FILE).exists()
@@ -77,8 +85,6 @@ pub(crate) fn keep(data: &Path, keys: &ClusterKeys) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use tollgate_transport::ClusterKey;
-
     use super::*;
 
     #[test]

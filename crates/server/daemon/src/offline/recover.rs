@@ -53,6 +53,10 @@ pub async fn recover(args: &RecoverArgs, is_json: bool) -> Result<(), OfflineErr
     let open = |data: &PathBuf| {
         if data.join("format").exists() { replacing::open(data) } else { Err(OfflineError::NoData(data.clone())) }
     };
+    let places: Vec<_> = args.data.iter().map(|data| data.canonicalize().ok()).collect();
+    if let Some(at) = (0..places.len()).find(|at| places[*at].is_some() && places[..*at].contains(&places[*at])) {
+        return Err(OfflineError::Repeated(args.data[at].clone()));
+    }
     let _owners: Vec<_> = args.data.iter().map(|data| OwnerGuard::new(data)).collect();
     let mut storages = args.data.iter().map(open).collect::<Result<Vec<_>, _>>()?;
     let recovery = Recovery::plan(storages.iter().map(replacing::stores).collect()).await.map_err(|source| {

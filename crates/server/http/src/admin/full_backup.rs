@@ -30,7 +30,7 @@ const MAX_SKEW_MS: i64 = 600_000;
         (status = 200, description = "The backup", content((String = "application/octet-stream"))),
         (status = 400, description = "The request has a query parameter"),
         (status = 409, description = "This node is already taking two full backups"),
-        (status = 422, description = "This node has no master key"),
+        (status = 422, description = "This node lacks the cluster's master key"),
         (status = 503, description = "This node has no quorum, or a node runs an older release"),
     )
 ))]
@@ -43,6 +43,15 @@ pub(crate) async fn get(
         let detail = format!("a full backup is encrypted with the master key, but {}", SecretError::NoMasterKey);
         return Err(problem(StatusCode::UNPROCESSABLE_ENTITY, detail).into());
     };
+
+    // The cluster's real key could not open the backup.
+    let catalog = gateway.node().catalog();
+    let stored = || catalog.providers().values().filter_map(|provider| provider.api_key.as_ref());
+    if stored().next().is_some() && stored().all(|key| gateway.secrets().open(key).is_err()) {
+        let detail = "this node's master key is not the cluster's: it decrypts none of the providers' API keys";
+        return Err(problem(StatusCode::UNPROCESSABLE_ENTITY, detail).into());
+    }
+
     let backup = gateway.node().full_backup(keys).await.map_err(|error| {
         let status = match error {
             BackupError::Busy => StatusCode::CONFLICT,
