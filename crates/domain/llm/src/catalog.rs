@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::ProviderKind;
 use crate::{CacheEpochs, CacheScope, Candidate, OnLimit, Provider, Route, RouteProvider};
 
 /// Maximum number of providers in a cluster.
@@ -244,10 +245,14 @@ impl Catalog {
         let (listed_routes, any_routes): (Vec<_>, Vec<_>) = of_routes.partition(Resolved::lists_model);
         let (listed, any): (Vec<_>, Vec<_>) = of_providers.partition(Resolved::lists_model);
 
-        // Among providers that accept any model, prefer the model's vendor.
+        // Among those that accept any model, prefer the model's vendor. A compatible server may resell the model.
         let is_vendor = |found: &Resolved| found.candidates.iter().any(|one| one.provider.kind.sells(wanted));
+        let may_resell =
+            |found: &Resolved| found.candidates.iter().any(|one| one.provider.kind == ProviderKind::OpenAiCompatible);
+        let (vendor_routes, any_routes): (Vec<_>, Vec<_>) = any_routes.into_iter().partition(is_vendor);
         let (vendors, others): (Vec<_>, Vec<_>) = any.into_iter().partition(is_vendor);
-        for mut serving in [listed_routes, listed, any_routes, vendors, others] {
+        let any_routes = any_routes.into_iter().filter(|route| vendors.is_empty() || may_resell(route)).collect();
+        for mut serving in [listed_routes, listed, vendor_routes, any_routes, vendors, others] {
             match (serving.pop(), serving.is_empty()) {
                 (Some(only), true) => return Ok(only),
                 (Some(one), false) => {
@@ -318,7 +323,19 @@ impl Catalog {
             let (priority, weight) = (*priority, *weight);
             Some(Candidate { id: id.clone(), provider: Arc::clone(provider), model, priority, weight })
         };
-        route.providers.iter().filter_map(candidate).collect()
+        let mut candidates: Vec<_> = route.providers.iter().filter_map(candidate).collect();
+
+        // Beside the model's vendor, another vendor would only reject it. Azure and compatible servers resell models.
+        let may_serve = |Candidate { provider, model, .. }: &Candidate| {
+            matches!(provider.kind, ProviderKind::AzureOpenAi | ProviderKind::OpenAiCompatible)
+                || provider.kind.sells(wanted)
+                || provider.models.contains_key(wanted)
+                || model.name != wanted
+        };
+        if candidates.iter().any(|candidate| candidate.provider.kind.sells(wanted)) {
+            candidates.retain(may_serve);
+        }
+        candidates
     }
 }
 
@@ -331,7 +348,7 @@ fn route_to(id: &str) -> Route {
 mod tests {
     use super::*;
     use crate::provider::tests::provider;
-    use crate::{Model, Prices, ProviderKind};
+    use crate::{Model, Prices};
 
     fn route(providers: &[&str], models: &[&str]) -> Route {
         let provider = |id: &&str| RouteProvider::new(id);
@@ -445,6 +462,28 @@ mod tests {
             assert_eq!(catalog.put_provider("a", priced.clone()), Ok(None));
             assert_eq!(catalog.put_provider("b", Provider { kind, ..provider(listed.as_slice()) }), Ok(None));
             assert_eq!(resolved(&catalog, wanted), expected, "{kind:?} {listed:?}");
+        }
+    }
+
+    #[test]
+    fn a_route_does_not_capture_the_models_of_another_vendor() {
+        use ProviderKind::{Anthropic, OpenAiCompatible};
+        for (routes, wanted, expected) in [
+            (&[("chat", &["a"][..])][..], "claude-sonnet-4-6", "b b:claude-sonnet-4-6"),
+            (&[("chat", &["a"])], "claude-future-9", "b b:claude-future-9"),
+            (&[("chat", &["a"])], "gpt-4o", "chat a:gpt-4o"),
+            (&[("chat", &["a"])], "grok-4.7", "c c:grok-4.7"),
+            (&[("chat", &["a"])], "other", "chat a:other"),
+            (&[("chat", &["a"]), ("talk", &["b"])], "claude-sonnet-4-6", "talk b:claude-sonnet-4-6"),
+            (&[("all", &["a", "b", "c"])], "claude-sonnet-4-6", "all b:claude-sonnet-4-6 c:claude-sonnet-4-6"),
+            (&[("resold", &["c"])], "gpt-4o", "resold c:gpt-4o"),
+        ] {
+            let routes = Vec::from_iter(routes.iter().map(|(name, providers)| (*name, route(providers, &[]))));
+            let mut catalog = catalog(&[("a", &[])], &routes);
+            for (id, kind) in [("b", Anthropic), ("c", OpenAiCompatible)] {
+                assert_eq!(catalog.put_provider(id, Provider { kind, ..provider(&[]) }), Ok(None));
+            }
+            assert_eq!(resolved(&catalog, wanted), expected);
         }
     }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-use crate::ProviderKind::{self, Anthropic, AzureOpenAi, DeepSeek, Gemini, OpenAi};
+use crate::ProviderKind::{self, Anthropic, AzureOpenAi, DeepSeek, Gemini, OpenAi, OpenAiCompatible};
 use crate::images::ImagePricing;
 use crate::model_spec::MILLION;
 use crate::{ModelSpec, PriceOverride};
@@ -21,9 +21,15 @@ pub fn built_in_prices() -> impl Iterator<Item = (ProviderKind, &'static str, Pr
 }
 
 impl ProviderKind {
-    /// Returns whether the built-in table attributes a model to this kind of provider.
+    /// Returns whether the built-in table, or the name of its family, attributes a model to this kind of provider.
     pub fn sells(self, model: &str) -> bool {
-        own_row(self, model).is_some()
+        let is_of_family = match self {
+            OpenAi | AzureOpenAi => model.starts_with("gpt-") && !model.starts_with("gpt-oss"),
+            Anthropic => model.starts_with("claude-"),
+            Gemini => model.starts_with("gemini-"),
+            DeepSeek | OpenAiCompatible => false,
+        };
+        is_of_family || own_row(self, model).is_some()
     }
 }
 

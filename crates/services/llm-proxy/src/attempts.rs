@@ -43,7 +43,12 @@ impl Caller {
                 }
                 Err(failed) => failed,
             };
+
+            // A fallback that lacks the model or the endpoint must not hide why the call fell back.
+            let is_missing = failure == Failure::Unfit && matches!(&told, Ok(answer) if answer.status == 404);
             let told = told.map(|answer| (with_origin(answer, &id, made), id));
+            let earlier = is_missing.then(|| answered.take().or_else(|| soonest.take().map(Err))).flatten();
+            let told = earlier.unwrap_or(told);
 
             // Account trouble pauses a batch, so another provider's failure takes precedence.
             let is_unpriced = matches!(told, Err(CallError::Unpriced { .. } | CallError::UnpricedMaxCost(..)));

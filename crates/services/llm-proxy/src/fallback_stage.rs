@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use tollgate_llm::{
-    Backoff, CallFailure, Candidate, Catalog, Failure, Resolved, ResponsePin, RetryRules, Route, order,
+    Backoff, CallFailure, Candidate, Catalog, Failure, Operation, Resolved, ResponsePin, RetryRules, Route, order,
 };
 
 use crate::answer::{Answer, AnswerBody};
@@ -37,7 +37,22 @@ pub(crate) fn eligible(
         candidates.retain(|candidate| candidate.id == pin.provider);
     }
     candidates.retain(|candidate| operation_at(candidate.provider.kind, call.operation, settings.translate).is_some());
-    if candidates.is_empty() { Err(CallError::Form(resolved.route)) } else { Ok(resolved) }
+    if candidates.is_empty() { Err(unserved(resolved.route, call.operation)) } else { Ok(resolved) }
+}
+
+/// Explains why no provider of a route has the call's endpoint.
+fn unserved(route: String, operation: Operation) -> CallError {
+    let message = match operation {
+        Operation::Messages => return CallError::Form(route),
+        Operation::CountTokens => {
+            format!("only Anthropic counts the tokens of messages, and `{route}` has no Anthropic provider")
+        }
+        _ => format!(
+            "the providers of `{route}` are Anthropic's, which does not serve `{}`; use chat completions or /anthropic",
+            operation.path()
+        ),
+    };
+    CallError::Rejected { status: 400, field: None, message }
 }
 
 impl Caller {

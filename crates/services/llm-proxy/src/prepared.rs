@@ -3,7 +3,8 @@
 use std::borrow::Cow;
 
 use tollgate_llm::{
-    CallBody, Candidate, ModelSpec, Operation, ProviderKind, Tariff, input_bound, output_bound, translate_request,
+    CallBody, Candidate, ModelSpec, Operation, ProviderKind, Tariff, WireForm, input_bound, output_bound,
+    translate_request,
 };
 
 use crate::call::Call;
@@ -35,6 +36,9 @@ pub(crate) fn operation_at(kind: ProviderKind, operation: Operation, translates:
     match (operation, kind == ProviderKind::Anthropic) {
         (Operation::ChatCompletions, true) if translates => Some(Operation::Messages),
         (Operation::Messages, false) if translates => Some(Operation::ChatCompletions),
+        // Anthropic's compatible API has no other endpoint.
+        (Operation::ChatCompletions, true) => Some(operation),
+        (_, true) => (operation.form() == WireForm::Anthropic).then_some(operation),
         _ => kind.speaks(operation.form()).then_some(operation),
     }
 }
