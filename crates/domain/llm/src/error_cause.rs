@@ -30,6 +30,8 @@ const PHRASES: &[(&str, Cause)] = &[
     ("credit balance is too low", Cause::Billing),
     ("reached your specified api usage limits", Cause::Billing),
     ("reached your specified workspace api usage limits", Cause::Billing),
+    ("reached your api usage limits", Cause::Billing),
+    ("exceed your account's monthly spend limit", Cause::Billing),
     ("organization has been disabled", Cause::Billing),
     ("prompt is too long", Cause::Context),
     ("input length and `max_tokens` exceed context limit", Cause::Context),
@@ -37,14 +39,17 @@ const PHRASES: &[(&str, Cause)] = &[
     ("api key not valid", Cause::Key),
     ("please pass a valid api key", Cause::Key),
     ("api key was reported as leaked", Cause::Key),
+    ("prepayment credits are depleted", Cause::Billing),
     ("exceeds the maximum number of tokens", Cause::Context),
     // DeepSeek and OpenRouter.
     ("model not exist", Cause::Unsupported),
     ("is not a valid model id", Cause::Unsupported),
     ("key limit exceeded", Cause::Billing),
+    ("insufficient balance", Cause::Billing),
     // Amazon Bedrock and xAI, also behind OpenRouter.
     ("input is too long for requested model", Cause::Context),
     ("maximum prompt length", Cause::Context),
+    ("used all available credits", Cause::Billing),
     // vLLM.
     ("longer than the maximum model length", Cause::Context),
     ("context length is only", Cause::Context),
@@ -81,7 +86,8 @@ impl Cause {
                 Self::Billing
             }
             "blocked_api_access" | "failed_precondition" | "service_disabled" | "consumer_suspended" => Self::Billing,
-            _ if code.starts_with("billing_") => Self::Billing,
+            "credit_balance_exhausted" | "organization_usage_limit_exceeded" | "organization_on_hold" => Self::Billing,
+            _ if code.starts_with("billing_") || code.contains("_spend_limit_") => Self::Billing,
             "context_length_exceeded" | "exceed_context_size_error" => Self::Context,
             "model_not_found" | "model_decommissioned" | "model_terms_required" | "unknown_model" => Self::Unsupported,
             "deploymentnotfound" | "operationnotsupported" | "not_supported_error" => Self::Unsupported,

@@ -148,7 +148,8 @@ fn bounded(mut message: String) -> String {
 /// Returns the codes of an error in lower case, the most specific first.
 fn codes_of(error: &Value) -> Vec<String> {
     let reasons = entries(&error["details"]).map(|detail| &detail["reason"]);
-    let paths = ["/metadata/error_type", "/code", "/status", "/type", "/error_type"];
+    let paths =
+        ["/details/error_code", "/error_code", "/metadata/error_type", "/code", "/status", "/type", "/error_type"];
     let fields = reasons.chain(paths.iter().filter_map(|path| error.pointer(path)));
     let mut codes: Vec<String> = fields.filter_map(Value::as_str).map(str::to_ascii_lowercase).collect();
     // DeepSeek sets this code on errors of every type.

@@ -27,6 +27,21 @@ fn the_status_classifies_an_error_without_a_body() {
 }
 
 #[test]
+fn an_empty_account_is_no_rate_limit() {
+    for body in [
+        json!({"error": {"type": "rate_limit_error", "details": {"error_code": "enforced_spend_limit_reached"}}}),
+        json!({"error": {"type": "rate_limit_error", "details": {"error_code": "contract_spend_limit_reached"}}}),
+        json!({"error": {"code": "project_spend_limit_exceeded"}}),
+        json!({"error": {"code": "credit_balance_exhausted"}}),
+        json!([{"error": {"status": "RESOURCE_EXHAUSTED", "message": "Your prepayment credits are depleted."}}]),
+        json!({"error": "Your team 1 has either used all available credits or reached its monthly spending limit."}),
+    ] {
+        assert_eq!(parsed(429, &body.to_string()).failure(), Account, "{body}");
+    }
+    assert_eq!(with_message(429, "This request would exceed your account's rate limit.").failure(), Limited);
+}
+
+#[test]
 fn fields_take_precedence_over_the_status() {
     for (status, body, expected, is_bad_key) in [
         (401, r#"{"error":{"code":"invalid_api_key"}}"#, Account, true),
