@@ -93,7 +93,9 @@ impl Caller {
         let key_name = provider.api_key.as_ref().map_or("", |key| key.name.as_str());
         let mut account = [&lane.endpoint, "#", key_name, "#", &provider.base_url].concat();
         let scopes =
-            plan.call.headers.iter().filter(|(name, _)| matches!(*name, "openai-organization" | "openai-project"));
+            plan.call.headers.iter().filter(|(name, _)| {
+                matches!(*name, "anthropic-workspace-id" | "openai-organization" | "openai-project")
+            });
         account.extend(scopes.flat_map(|(_, scope)| ["#", &scope[..scope.floor_char_boundary(MAX_LABEL_VALUE_BYTES)]]));
         if let Some(left) = self.sharing.paused(&account) {
             return Err(Failed {

@@ -18,8 +18,16 @@ const CACHE: &str = "x-tollgate-cache";
 const CAP_OUTPUT: &str = "x-tollgate-cap-output";
 
 /// Request headers that are forwarded to providers.
-const PASSED_ON: [&str; 6] =
-    ["anthropic-beta", "anthropic-version", "idempotency-key", "openai-beta", "openai-organization", "openai-project"];
+const PASSED_ON: [&str; 8] = [
+    "anthropic-beta",
+    "anthropic-user-profile-id",
+    "anthropic-version",
+    "anthropic-workspace-id",
+    "idempotency-key",
+    "openai-beta",
+    "openai-organization",
+    "openai-project",
+];
 
 /// Looks up the first value of a request header.
 pub(crate) type Headers<'a> = &'a (dyn Fn(&str) -> Option<&'a [u8]> + Sync);
