@@ -45,7 +45,7 @@ mod unreported;
 mod usage;
 
 pub use allowance::{Allowance, allowances};
-pub use allowed_models::{ALLOWED_MODELS_LABEL, allows_model};
+pub use allowed_models::{ALLOWED_MODELS_LABEL, allows_model, other_models};
 pub use backoff::{Backoff, Jitter, RetryRules};
 pub use body_error::CallBodyError;
 pub use bounds::{input_bound, output_bound};

@@ -8,7 +8,10 @@ use tollgate_api::{Labels, MAX_LABELS, validate_labels};
 use tollgate_limiter::TenantId;
 use tollgate_llm::{
     ALLOWED_MODELS_LABEL, CacheControl, CallBody, Catalog, Operation, ResolveError, Resolved, USER_LABEL, allows_model,
+    other_models,
 };
+
+use crate::CallError;
 
 /// Number of labels that the proxy adds for a call's provider, route and model.
 const DESTINATION_LABELS: usize = 3;
@@ -80,6 +83,17 @@ impl Call<'_> {
     /// Returns whether the caller's key allows a model.
     pub fn may_use(&self, model: &str) -> bool {
         self.labels.get(ALLOWED_MODELS_LABEL).is_none_or(|patterns| allows_model(patterns, model))
+    }
+
+    /// Checks the models that the body lets the provider call besides its own, such as fallbacks and advisors.
+    pub(crate) fn check_other_models(&self, body: &CallBody) -> Result<(), CallError> {
+        if self.labels.get(ALLOWED_MODELS_LABEL).is_none() {
+            return Ok(());
+        }
+        other_models(body).into_iter().find(|(_, model)| !self.may_use(model)).map_or(Ok(()), |(field, model)| {
+            let message = format!("this key may not use the model `{model:.256}`, which `{field}` names");
+            Err(CallError::Rejected { status: 403, field: Some(field.to_owned()), message })
+        })
     }
 
     /// The call's labels with the `user` of its body. A `user` from the token or a header takes precedence.

@@ -147,6 +147,7 @@ impl LlmProxy {
         if let Some(spans) = &self.caller.options.spans {
             trace.set_span(spans.start(call.operation, &body, call.traceparent));
         }
+        call.check_other_models(&body)?;
         let pin = self.caller.pinned(call, &body).await?;
         let catalog = self.caller.gateway.node().catalog();
         let resolved = self.resolve(&catalog, call, &body, pin.as_ref())?;
