@@ -42,6 +42,10 @@ impl BodyFields {
         }
     }
 
+    pub(crate) fn remove(&mut self, name: &str) -> Option<Box<RawValue>> {
+        self.search(name).ok().map(|index| self.0.remove(index).value)
+    }
+
     fn search(&self, name: &str) -> Result<usize, usize> {
         self.0.binary_search_by(|field| field.name.as_str().cmp(name))
     }

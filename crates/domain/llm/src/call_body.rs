@@ -200,6 +200,11 @@ impl CallBody {
         self.fields.insert(name, raw(value));
     }
 
+    /// Removes a field.
+    pub fn remove(&mut self, name: &str) {
+        self.fields.remove(name);
+    }
+
     /// Adds a field from another parsed body, and counts its text.
     pub(crate) fn add(&mut self, name: &str, value: &RawValue) {
         self.text_bytes += json_text_bytes(value.get().as_bytes());

@@ -5,8 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::ProviderKind;
-use crate::{CacheEpochs, CacheScope, Candidate, OnLimit, Provider, Route, RouteProvider};
+use crate::{CacheEpochs, CacheScope, Candidate, OnLimit, Provider, ProviderKind, Route, RouteProvider};
 
 /// Maximum number of providers in a cluster.
 pub const MAX_PROVIDERS: usize = 256;

@@ -22,6 +22,7 @@ use crate::rejection::Failed;
 /// Fields that Tollgate may add to a request, and that some servers reject.
 const STREAM_OPTIONS: &str = "stream_options";
 const MAX_TOKENS: &str = "max_tokens";
+const REASONING_EFFORT: &str = "reasoning_effort";
 
 /// A cap that Tollgate added is halved down to this while it exceeds the context window.
 const MIN_HALVED_CAP: u64 = 256;
@@ -36,12 +37,16 @@ impl Caller {
             let accepts = |field| !rejected.contains(&field) && !self.rejected_fields.contains(&key(field));
             let asks_usage =
                 plan.body.is_streamed() && provider.stream_usage.unwrap_or_else(|| accepts(STREAM_OPTIONS));
-            // OpenAI's reasoning models reject the field.
 
+            // OpenAI's reasoning models reject the field.
             let takes_max_tokens = !provider.kind.is_openai() && accepts(MAX_TOKENS);
             let mut prepared =
                 Prepared::new(plan, candidate, takes_max_tokens).map_err(|error| Failed::new(Failure::Unfit, error))?;
             prepared.largest_cap = largest_cap;
+            let is_translated = prepared.operation != plan.call.operation;
+            if is_translated && !accepts(REASONING_EFFORT) {
+                prepared.body.to_mut().remove(REASONING_EFFORT);
+            }
             let failed = match self.attempt_once(plan, candidate, &mut prepared, asks_usage).await {
                 Ok(answer) => {
                     for field in rejected {
@@ -66,6 +71,7 @@ impl Caller {
             // Only a server that names the alternative is known to enforce it.
             let optional = [
                 (STREAM_OPTIONS, asks_usage && provider.stream_usage.is_none()),
+                (REASONING_EFFORT, is_translated && prepared.body.has_field(REASONING_EFFORT)),
                 (MAX_TOKENS, takes_max_tokens && error.message.contains("max_completion_tokens")),
             ];
             let is_cause = |field| !plan.body.has_field(field) && error.rejects_field(field);

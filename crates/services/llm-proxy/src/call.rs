@@ -1,4 +1,4 @@
-//! A client's LLM call .
+//! A client's LLM call.
 
 use std::borrow::Cow;
 use std::time::Duration;

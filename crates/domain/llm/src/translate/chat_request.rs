@@ -3,16 +3,13 @@
 use super::error::Result;
 use super::reader::{Field, Object};
 use super::tool_call::{ToolCall, portable_id};
+use super::user::portable_user;
 use super::writer::{Json, non_empty, object};
+use super::{reasoning, schema};
 use crate::ProviderKind;
 
 /// Values that mean the same as omitting the field.
-const DEFAULTS: &[(&str, &str)] = &[
-    ("output_config", "{}"),
-    ("service_tier", r#""auto""#),
-    ("speed", r#""standard""#),
-    ("thinking", r#"{"type":"disabled"}"#),
-];
+const DEFAULTS: &[(&str, &str)] = &[("service_tier", r#""auto""#), ("speed", r#""standard""#)];
 
 /// The number of stop sequences that OpenAI accepts.
 const MAX_STOP_SEQUENCES: usize = 4;
@@ -32,6 +29,8 @@ pub(super) fn translate(mut request: Object<'_>, to: ProviderKind) -> Result<Jso
     let (choice, is_parallel) = choice.filter(|_| !tools.is_empty()).unzip();
     let max_tokens = request.integer("max_tokens")?;
     let mut metadata = request.object("metadata")?;
+    let mut config = request.object("output_config")?;
+    let format = config.take("format").or(request.take("output_format"));
     let translated = object! {
         "model": request.take("model"),
         // OpenAI's reasoning models reject the older name, and many other servers ignore the newer one.
@@ -45,10 +44,21 @@ pub(super) fn translate(mut request: Object<'_>, to: ProviderKind) -> Result<Jso
         "temperature": request.take("temperature"),
         "top_p": request.take("top_p"),
         "stream": request.boolean("stream")?,
-        "user": metadata.take("user_id"),
+        "response_format": format.as_ref().map(response_format).transpose()?,
+        "reasoning_effort": reasoning::for_openai(request.object("thinking")?, &mut config)?,
+        "user": metadata.take("user_id").as_ref().map(portable_user).transpose()?,
     };
+    config.finish()?;
     metadata.finish()?;
     request.finish().map(|()| translated)
+}
+
+fn response_format(format: &Field<'_>) -> Result<Json> {
+    let mut format = format.object()?;
+    format.skip_defaults(&[("type", r#""json_schema""#)]);
+    let schema = format.require("schema")?;
+    let named = object! {"name": "response", "strict": schema::is_strict_for_openai(&schema), "schema": schema};
+    format.finish().map(|()| object! {"type": "json_schema", "json_schema": named})
 }
 
 fn messages(request: &mut Object<'_>) -> Result<Vec<Json>> {
@@ -102,6 +112,8 @@ impl Content {
             ("image", "user") => self.parts.push(Part::ImageUrl(image_url(block.object("source")?)?)),
             ("tool_use", "assistant") => self.calls.push(ToolCall::from_block(&mut block)?.into_chat(None)),
             ("tool_result", "user") => self.results.push(tool_message(&mut block)?),
+            // Only Anthropic can read the reasoning of an earlier turn.
+            ("thinking" | "redacted_thinking", "assistant") => return Ok(()),
             (other, _) => return Err(block.unsupported("type", other)),
         }
         // The SDK's `parsed_output` repeats the text.
@@ -172,11 +184,13 @@ fn tool(tool: &Field<'_>) -> Result<Json> {
     }
     tool.skip(&["cache_control", "eager_input_streaming"]);
     tool.skip_defaults(&[("allowed_callers", r#"["direct"]"#), ("defer_loading", "false"), ("input_examples", "[]")]);
+    let schema = tool.require("input_schema")?;
+    let is_strict = tool.boolean("strict")?.map(|is_strict| is_strict && schema::is_strict_for_openai(&schema));
     let function = object! {
         "name": tool.require("name")?,
         "description": tool.take("description"),
-        "parameters": tool.require("input_schema")?,
-        "strict": tool.boolean("strict")?,
+        "parameters": schema,
+        "strict": is_strict,
     };
     tool.finish().map(|()| object! {"type": "function", "function": function})
 }

@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use super::error::Result;
 use super::reader::{Field, Object};
 use super::tool_call::{ToolCall, portable_id};
+use super::user::portable_user;
 use super::writer::{Json, non_empty, object};
+use super::{reasoning, schema};
 
 /// Values that mean the same as omitting the field. Some Claude models reject sampling parameters even at 1.
 const DEFAULTS: &[(&str, &str)] = &[
@@ -16,7 +18,6 @@ const DEFAULTS: &[(&str, &str)] = &[
     ("modalities", r#"["text"]"#),
     ("n", "1"),
     ("presence_penalty", "0"),
-    ("response_format", r#"{"type":"text"}"#),
     ("service_tier", r#""auto""#),
     ("service_tier", r#""default""#),
     ("store", "false"),
@@ -30,6 +31,9 @@ const DEFAULTS: &[(&str, &str)] = &[
 const HINTS: &[&str] =
     &["cache_control", "prompt_cache_breakpoint", "prompt_cache_key", "prompt_cache_options", "prompt_cache_retention"];
 
+/// Stands for OpenAI's JSON mode, because Anthropic enforces JSON only with a schema.
+const JSON_MODE: &str = "Respond with one JSON object and nothing else, without a code fence.";
+
 pub(super) fn translate(mut request: Object<'_>) -> Result<Json> {
     request.skip_defaults(DEFAULTS);
     request.skip(HINTS);
@@ -37,24 +41,59 @@ pub(super) fn translate(mut request: Object<'_>) -> Result<Json> {
     stream_options.skip(&["include_usage", "include_obfuscation"]);
     stream_options.finish()?;
 
-    let Conversation { system, turns, .. } = Conversation::read(&request.require("messages")?)?;
+    let Conversation { mut system, turns, .. } = Conversation::read(&request.require("messages")?)?;
     let messages: Vec<_> = turns.into_iter().map(|(role, blocks)| object! {"role": role, "content": blocks}).collect();
     let tools = request.list("tools")?.iter().map(tool).collect::<Result<Vec<_>>>()?;
-    let user = request.take("safety_identifier").or(request.take("user"));
+    let user = request.take("safety_identifier").or(request.take("user")).as_ref().map(portable_user).transpose()?;
+    let format = output_format(request.object("response_format")?, &mut system)?;
+    let (choice, is_forced) = tool_choice(&mut request, !tools.is_empty())?.unzip();
+    let (temperature, top_p) = (request.take("temperature").map(temperature).transpose()?, request.take("top_p"));
+
+    let model = request.take("model").map(|model| model.string()).transpose()?;
+    let limits = reasoning::Restrictions {
+        model: model.as_deref().unwrap_or_default(),
+        max_tokens: request.integer("max_completion_tokens")?.or(request.integer("max_tokens")?),
+        has_tools: !tools.is_empty(),
+        forbids_thinking: is_forced == Some(true) || temperature.is_some() || top_p.is_some(),
+    };
+    let (thinking, effort) = reasoning::for_anthropic(&mut request, &limits)?;
+    let config = (format.is_some() || effort.is_some()).then(|| object! {"format": format, "effort": effort});
     let translated = object! {
-        "model": request.take("model"),
-        "max_tokens": request.integer("max_completion_tokens")?.or(request.integer("max_tokens")?),
+        "model": model.as_deref(),
+        "max_tokens": limits.max_tokens,
         "system": non_empty(system),
         "messages": messages,
-        "tool_choice": tool_choice(&mut request, !tools.is_empty())?,
+        "tool_choice": choice,
         "tools": non_empty(tools),
         "stop_sequences": request.take("stop").map(stop_sequences).transpose()?.and_then(non_empty),
-        "temperature": request.take("temperature").map(temperature).transpose()?,
-        "top_p": request.take("top_p"),
+        "temperature": temperature,
+        "top_p": top_p,
+        "thinking": thinking,
+        "output_config": config,
         "stream": request.boolean("stream")?,
         "metadata": user.map(|user| object! {"user_id": user}),
     };
     request.finish().map(|()| translated)
+}
+
+/// Translates `response_format`, which may extend the `system` prompt.
+fn output_format(mut format: Object<'_>, system: &mut Vec<Json>) -> Result<Option<Json>> {
+    let translated = match format.string("type")?.as_str() {
+        "" | "text" => None,
+        "json_object" => {
+            system.extend(text_block(JSON_MODE));
+            None
+        }
+        "json_schema" => {
+            let mut named = format.object("json_schema")?;
+            let schema = schema::for_anthropic(&named.require("schema")?, named.string("description")?)?;
+            named.skip(&["name", "strict"]);
+            named.finish()?;
+            Some(object! {"type": "json_schema", "schema": schema})
+        }
+        other => return Err(format.unsupported("type", other)),
+    };
+    format.finish().map(|()| translated)
 }
 
 /// The system prompt and the alternating turns of a request.
@@ -190,7 +229,9 @@ fn tool(tool: &Field<'_>) -> Result<Json> {
     let mut function = function(tool)?;
     function.skip_defaults(&[("parameters", "{}"), ("strict", "false")]);
     // Unlike OpenAI, Anthropic requires a schema and its type.
+    let is_strict = function.boolean("strict")?;
     let schema = match function.take("parameters") {
+        Some(schema) if is_strict == Some(true) => schema::for_anthropic(&schema, String::new())?,
         Some(schema) if schema.object()?.take("type").is_some() => schema.into(),
         Some(schema) => Json::verbatim(&schema.json().replacen('{', r#"{"type":"object","#, 1)),
         None => object! {"type": "object", "properties": object! {}, "additionalProperties": false},
@@ -199,12 +240,13 @@ fn tool(tool: &Field<'_>) -> Result<Json> {
         "name": function.require("name")?,
         "description": function.take("description"),
         "input_schema": schema,
-        "strict": function.boolean("strict")?,
+        "strict": is_strict,
     };
     function.finish().map(|()| translated)
 }
 
-fn tool_choice(request: &mut Object<'_>, has_tools: bool) -> Result<Option<Json>> {
+/// Returns the choice, and whether it forces a call.
+fn tool_choice(request: &mut Object<'_>, has_tools: bool) -> Result<Option<(Json, bool)>> {
     let is_serial = request.boolean("parallel_tool_calls")? == Some(false);
     let (kind, name) = match request.take("tool_choice") {
         None if is_serial => ("auto", None),
@@ -222,11 +264,12 @@ fn tool_choice(request: &mut Object<'_>, has_tools: bool) -> Result<Option<Json>
             ("tool", Some(name))
         }
     };
-    if !has_tools && matches!(kind, "any" | "tool") {
+    let is_forced = matches!(kind, "any" | "tool");
+    if is_forced && !has_tools {
         return Err(request.error("tool_choice", "requires `tools`"));
     }
     let disables = (is_serial && kind != "none").then_some(true);
-    Ok(has_tools.then(|| object! {"type": kind, "name": name, "disable_parallel_tool_use": disables}))
+    Ok(has_tools.then(|| (object! {"type": kind, "name": name, "disable_parallel_tool_use": disables}, is_forced)))
 }
 
 fn stop_sequences(stop: Field<'_>) -> Result<Vec<Field<'_>>> {

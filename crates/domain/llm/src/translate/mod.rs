@@ -13,7 +13,10 @@ mod messages_request;
 mod messages_response;
 mod messages_stream;
 mod reader;
+mod reasoning;
+mod schema;
 mod tool_call;
+mod user;
 mod writer;
 
 use chat_stream::ChatStream;

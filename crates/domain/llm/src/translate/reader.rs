@@ -130,6 +130,17 @@ impl<'a> Field<'a> {
         Object::at(&self.path, self.json().as_bytes())
     }
 
+    /// Returns the fields of an object in their order.
+    pub(super) fn members(&self) -> Result<Vec<(String, Self)>> {
+        let object = Object { path: self.path.clone(), fields: self.parse("must be a JSON object")? };
+        let member = |(name, raw): (&String, &&'a RawValue)| (name.clone(), Self { path: object.path_of(name), raw });
+        let mut members: Vec<_> = object.fields.iter().map(member).collect();
+
+        // The values are slices of one text.
+        members.sort_by_key(|(_, field)| field.json().as_ptr());
+        Ok(members)
+    }
+
     pub(super) fn list(&self) -> Result<Vec<Self>> {
         let items = self.parse::<Vec<&RawValue>>("must be a list")?.into_iter().enumerate();
         Ok(items.map(|(index, raw)| Self { path: format!("{}[{index}]", self.path), raw }).collect())

@@ -34,9 +34,10 @@ fn text(text: &str) -> Value {
 
 #[test]
 fn a_conversation_translates_in_both_directions() {
+    let closed = json!({"type": "object", "additionalProperties": false});
     let chat = json!({
         "model": "m", "max_completion_tokens": 9, "stop": ["END"], "temperature": 0.5, "stream": true, "user": "ann",
-        "tools": [{"type": "function", "function": {"name": "f", "parameters": {"type": "object"}, "strict": true}}],
+        "tools": [{"type": "function", "function": {"name": "f", "parameters": closed, "strict": true}}],
         "tool_choice": {"type": "function", "function": {"name": "f"}}, "parallel_tool_calls": false,
         "messages": [
             {"role": "system", "content": "Be brief"},
@@ -51,7 +52,7 @@ fn a_conversation_translates_in_both_directions() {
     let messages = json!({
         "model": "m", "max_tokens": 9, "stop_sequences": ["END"], "temperature": 0.5, "stream": true,
         "metadata": {"user_id": "ann"}, "system": [text("Be brief")],
-        "tools": [{"name": "f", "input_schema": {"type": "object"}, "strict": true}],
+        "tools": [{"name": "f", "input_schema": closed, "strict": true}],
         "tool_choice": {"type": "tool", "name": "f", "disable_parallel_tool_use": true},
         "messages": [
             {"role": "user", "content": [text("\"é\"\n"),
@@ -64,6 +65,60 @@ fn a_conversation_translates_in_both_directions() {
     });
     assert_eq!(request(OpenAi, &chat).as_ref(), Ok(&messages));
     assert_eq!(request(Anthropic, &messages), Ok(chat));
+}
+
+#[test]
+fn a_response_schema_keeps_its_order_and_follows_the_rules_of_its_provider() {
+    let schema = r#"{"$schema":"x","type":"object","properties":{"z":{"type":"integer","minimum":1},"minimum":{"type":"string"}}}"#;
+    let body = format!(
+        r#"{{"messages":[{{"role":"user","content":"Hi"}}],"response_format":{{"type":"json_schema","json_schema":{{"name":"n","schema":{schema}}}}}}}"#
+    );
+    let translated = translate_request(OpenAi, body.as_bytes(), ProviderKind::Anthropic).expect("translatable");
+    let adapted = r#"{"type":"object","properties":{"z":{"type":"integer","description":"(minimum: 1)"},"minimum":{"type":"string"}},"additionalProperties":false}"#;
+    assert!(str::from_utf8(&translated).expect("text").contains(adapted));
+
+    for (required, is_strict) in [(json!(["z", "minimum"]), true), (json!(["z"]), false)] {
+        let mut schema: Value = adapted.parse().expect("JSON");
+        schema["required"] = required;
+        let fields = json!({"output_config": {"format": {"type": "json_schema", "schema": schema}}});
+        let expected = json!({"name": "response", "strict": is_strict, "schema": schema});
+        assert_eq!(request(Anthropic, &fields).expect("translatable")["response_format"]["json_schema"], expected);
+    }
+
+    let map =
+        json!({"type": "json_schema", "json_schema": {"schema": {"type": "object", "additionalProperties": true}}});
+    assert!(request(OpenAi, &json!({"response_format": map})).is_err());
+}
+
+#[test]
+fn reasoning_is_translated_as_far_as_the_model_and_the_request_allow() {
+    let (adaptive, tools) = (json!({"type": "adaptive"}), json!([{"type": "function", "function": {"name": "f"}}]));
+    let budget = |tokens: u64| json!({"type": "enabled", "budget_tokens": tokens});
+    for (model, mut fields, thinking, effort) in [
+        ("claude-sonnet-4-6", json!({"tools": tools}), adaptive, json!("high")),
+        ("claude-sonnet-4-6", json!({"tools": tools, "tool_choice": "required"}), Value::Null, json!("high")),
+        ("claude-haiku-4-5-20251001", json!({"max_tokens": 6_000}), budget(3_000), Value::Null),
+        ("claude-haiku-4-5", json!({"max_tokens": 500}), Value::Null, Value::Null),
+        ("claude-haiku-4-5", json!({"tools": tools}), Value::Null, Value::Null),
+        ("claude-3-haiku", json!({}), Value::Null, Value::Null),
+    ] {
+        (fields["model"], fields["reasoning_effort"]) = (model.into(), "high".into());
+        let translated = request(OpenAi, &fields).expect("translatable");
+        assert_eq!((&translated["thinking"], &translated["output_config"]["effort"]), (&thinking, &effort), "{fields}");
+    }
+    for (fields, effort) in
+        [(json!({"thinking": budget(2_000)}), "low"), (json!({"output_config": {"effort": "max"}}), "high")]
+    {
+        assert_eq!(request(Anthropic, &fields).expect("translatable")["reasoning_effort"], effort);
+    }
+}
+
+#[test]
+fn a_user_that_a_provider_would_reject_becomes_a_hash() {
+    for (user, is_kept) in [("user_42", true), ("42", true), ("ann@example.com", false), ("4915112345678", false)] {
+        let translated = request(OpenAi, &json!({"user": user})).expect("translatable");
+        assert_eq!(translated["metadata"]["user_id"] == user, is_kept, "{user}");
+    }
 }
 
 #[test]
@@ -97,7 +152,9 @@ fn other_fields_are_rejected_by_path() {
         (OpenAi, malformed, "messages[0].tool_calls[0].function.arguments"),
         (OpenAi, prefill.clone(), "messages"),
         (Anthropic, prefill, "messages"),
-        (Anthropic, json!({"thinking": {"type": "adaptive"}}), "thinking"),
+        (Anthropic, json!({"thinking": {"type": "deep"}}), "thinking.type"),
+        (Anthropic, json!({"output_config": {"task_budget": {}}}), "output_config.task_budget"),
+        (OpenAi, json!({"reasoning_effort": "some"}), "reasoning_effort"),
         (Anthropic, json!({"metadata": {"a": 1}}), "metadata.a"),
         (Anthropic, json!({"stop_sequences": ["a", "b", "c", "d", "e"]}), "stop_sequences"),
         (Anthropic, json!({"tools": [{"type": "web_search_20250305"}]}), "tools[0].type"),

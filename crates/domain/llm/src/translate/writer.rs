@@ -44,6 +44,12 @@ impl Json {
         Self(json + "}")
     }
 
+    /// Like [`Json::object`], for names that need escaping.
+    pub(super) fn members(fields: Vec<(String, Self)>) -> Self {
+        let fields: Vec<_> = fields.into_iter().map(|(name, value)| format!("{}:{value}", Self::from(name))).collect();
+        Self(format!("{{{}}}", fields.join(",")))
+    }
+
     pub(super) fn into_bytes(self) -> Vec<u8> {
         self.0.into_bytes()
     }
