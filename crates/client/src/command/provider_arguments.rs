@@ -211,6 +211,8 @@ pub struct PutRouteArguments {
     /// Route name, which requests can use as their model
     pub name: String,
     /// Provider as ID or ID/MODEL, then optionally :PRIORITY or :PRIORITY:WEIGHT; priority 0 is tried first (repeatable)
+    ///
+    /// The :0 of a Bedrock model is part of its name. For any other name that ends in :NUMBER, write ID/MODEL,priority=N.
     #[arg(long = "provider", value_name = "ID", required = true)]
     pub providers: Vec<RoutedProvider>,
     /// Model to serve (repeatable) [default: all models of the route's providers]
@@ -257,9 +259,14 @@ impl FromStr for RoutedProvider {
 
     fn from_str(text: &str) -> Result<Self, String> {
         // Numbers are read from the end, because a model name can contain colons, as in `llama3:8b`.
-        let (target, priority, weight) = match trailing_number(text) {
-            None => (text, 0, 1),
-            Some((rest, last)) => trailing_number(rest).map_or((rest, last, 1), |(rest, first)| (rest, first, last)),
+        let (target, priority, weight) = match (text.split_once(",priority="), trailing_number(text)) {
+            (Some((target, priority)), _) => {
+                (target, priority.parse().map_err(|_| "the priority must be a number")?, 1)
+            }
+            (None, None) => (text, 0, 1),
+            (None, Some((rest, last))) => {
+                trailing_number(rest).map_or((rest, last, 1), |(rest, first)| (rest, first, last))
+            }
         };
         let (id, model) = target.split_once('/').map_or((target, None), |(id, model)| (id, Some(model.to_owned())));
         if id.contains(':') {
@@ -271,7 +278,15 @@ impl FromStr for RoutedProvider {
 
 fn trailing_number(text: &str) -> Option<(&str, u32)> {
     let (rest, number) = text.rsplit_once(':')?;
-    Some((rest, number.parse().ok()?))
+    Some((rest, number.parse().ok().filter(|_| number != "0" || !has_bedrock_version(rest))?))
+}
+
+/// Returns whether Bedrock follows this name with `:0`, as in `amazon.nova-pro-v1:0` or `openai.gpt-oss-120b-1:0`.
+fn has_bedrock_version(target: &str) -> bool {
+    let Some((_, model)) = target.rsplit_once('/') else { return false };
+    let has_vendor = model.split('.').skip(1).any(|rest| rest.starts_with(|first: char| first.is_ascii_alphabetic()));
+    let stem = model.trim_end_matches(|last: char| last.is_ascii_digit());
+    has_vendor && stem != model && (stem.ends_with("-v") || stem.ends_with("b-"))
 }
 
 impl PutRouteArguments {
@@ -315,9 +330,16 @@ mod tests {
 
     #[test]
     fn a_model_of_a_route_may_contain_slashes_and_colons() {
-        for (text, model, priority) in
-            [("a/gpt", "gpt", 0), ("a/meta/llama:8b:2", "meta/llama:8b", 2), ("a/v1:0:3:1", "v1:0", 3)]
-        {
+        for (text, model, priority) in [
+            ("a/gpt", "gpt", 0),
+            ("a/meta/llama:8b:2", "meta/llama:8b", 2),
+            ("a/v1:0:3:1", "v1:0", 3),
+            ("a/openai.gpt-oss-120b-1:0", "openai.gpt-oss-120b-1:0", 0),
+            ("a/us.amazon.nova-pro-v1:0:2", "us.amazon.nova-pro-v1:0", 2),
+            ("a/anthropic.claude-sonnet-4-6:0", "anthropic.claude-sonnet-4-6", 0),
+            ("a/gpt-4.1:1", "gpt-4.1", 1),
+            ("a/own:7,priority=2", "own:7", 2),
+        ] {
             let expected =
                 RouteProviderDocument { id: "a".to_owned(), priority, weight: 1, model: Some(model.to_owned()) };
             assert_eq!(text.parse(), Ok(RoutedProvider(expected)));
