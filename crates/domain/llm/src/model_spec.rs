@@ -3,7 +3,7 @@
 use tollgate_limiter::Pattern;
 
 use crate::images::ImagePricing;
-use crate::price_table::{base_name, row};
+use crate::price_table::{base_name, bedrock_row, row};
 use crate::{Model, PriceOverride, Prices, Provider, ProviderKind};
 
 /// The number of tokens that a price covers, and a factor of 1.
@@ -32,6 +32,8 @@ pub struct ModelSpec {
 /// Surcharges on token prices, as factors in millionths.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) struct Factors {
+    /// The factor for cache reads in the batch tier, if it is not that of other input.
+    pub(crate) batch_cached: Option<u64>,
     pub(crate) fast: u64,
     pub(crate) ultrafast: u64,
     pub(crate) us_only: u64,
@@ -44,7 +46,15 @@ pub(crate) struct Factors {
 impl Default for Factors {
     fn default() -> Self {
         let one = MILLION;
-        Self { fast: one, ultrafast: one, us_only: one, long_above: u64::MAX, long_input: one, long_output: one }
+        Self {
+            batch_cached: None,
+            fast: one,
+            ultrafast: one,
+            us_only: one,
+            long_above: u64::MAX,
+            long_input: one,
+            long_output: one,
+        }
     }
 }
 
@@ -74,6 +84,10 @@ impl Provider {
             Some((base, spec)) => (base, *spec),
             None => (base_name(name), ModelSpec::unknown(self.kind, name)),
         };
+        if bedrock_row(name).is_some_and(|(_, is_regional)| is_regional) {
+            let [input, output] = [spec.prices.input, spec.prices.output].map(|price| Some(scale(price?, 11, 10)));
+            spec.apply(&PriceOverride { input, output, ..PriceOverride::default() });
+        }
 
         let specificity = |key: &str| match key {
             _ if key == name => Some((3, 0)),
@@ -181,6 +195,31 @@ pub(crate) mod tests {
         ] {
             let PriceOverride { input, cached_input, output, .. } = spec("gpt-4o-2024-08-06", overrides).prices;
             assert_eq!([input, cached_input, output], expected.map(Some));
+        }
+    }
+
+    #[test]
+    fn bedrock_adds_a_tenth_in_a_region() {
+        for (model, input, cached) in [
+            ("global.anthropic.claude-sonnet-4-6", 3_000_000, 300_000),
+            ("eu.anthropic.claude-sonnet-4-6", 3_300_000, 330_000),
+            ("us.anthropic.claude-sonnet-4-20250514-v1:0", 3_000_000, 300_000),
+        ] {
+            let prices = spec(model, json!({})).prices;
+            assert_eq!((prices.input, prices.cached_input), (Some(input), Some(cached)), "{model}");
+        }
+    }
+
+    #[test]
+    fn gemini_2_5_does_not_discount_cache_reads_in_the_flex_tier() {
+        let body = crate::CallBody::parse(b"{}").expect("valid");
+        for (model, cost) in [("gemini-2.5-pro", 12_500), ("gemini-3.8-flash", 7_500)] {
+            let tariff = spec(model, json!({})).tariff(crate::Operation::ChatCompletions, &body).expect("priced");
+            let tier = Some(crate::ServiceTier::Batch);
+            assert_eq!(
+                tariff.cost(crate::Usage { input: 100_000, cached_input: 100_000, tier, ..Default::default() }),
+                cost
+            );
         }
     }
 

@@ -11,6 +11,7 @@ use crate::{ModelSpec, PriceOverride};
 /// The day on which the built-in prices were compiled.
 pub const PRICES_DATE: &str = "2026-12-28";
 
+type Row = (&'static str, &'static ModelSpec);
 type Section = (ProviderKind, BTreeMap<&'static str, ModelSpec>);
 
 static TABLE: LazyLock<Vec<Section>> = LazyLock::new(|| parse(include_str!("prices.txt")));
@@ -34,13 +35,15 @@ impl ProviderKind {
 }
 
 /// Finds the name and contents of a model's row. A provider may resell another's proprietary model.
-pub(crate) fn row(kind: ProviderKind, model: &str) -> Option<(&'static str, &'static ModelSpec)> {
-    own_row(kind, model).or_else(|| {
+pub(crate) fn row(kind: ProviderKind, model: &str) -> Option<Row> {
+    own_row(kind, model).or_else(|| bedrock_row(model).map(|(row, _)| row)).or_else(|| {
         let (vendors, model): (&[ProviderKind], _) = match model.split_once('/') {
-            None => (&[OpenAi, Anthropic, Gemini, DeepSeek], model),
+            None => (&[OpenAi, Anthropic, Gemini, DeepSeek, OpenAiCompatible], model),
+            Some(("x-ai" | "xai" | "mistral" | "mistralai", model)) => (&[OpenAiCompatible], model),
             Some(("openai", model)) => (&[OpenAi], model),
             Some(("azure", model)) => (&[AzureOpenAi], model),
-            Some(("anthropic", model)) => (&[Anthropic], model),
+            // OpenRouter writes versions with a dot.
+            Some(("anthropic", model)) => return own_row(Anthropic, &model.replace('.', "-")),
             Some(("google" | "gemini" | "models", model)) => (&[Gemini], model),
             Some(_) => return None,
         };
@@ -50,7 +53,23 @@ pub(crate) fn row(kind: ProviderKind, model: &str) -> Option<(&'static str, &'st
     })
 }
 
-fn own_row(kind: ProviderKind, model: &str) -> Option<(&'static str, &'static ModelSpec)> {
+/// Finds the row for a name of the form `[PROFILE.]VENDOR.MODEL[-v1:0]`, and whether Bedrock adds its regional tenth.
+pub(crate) fn bedrock_row(model: &str) -> Option<(Row, bool)> {
+    let is_profile = |(profile, _): &(&str, &str)| ["apac", "au", "eu", "global", "in", "jp", "us"].contains(profile);
+    let (profile, model) = model.split_once('.').filter(is_profile).unwrap_or(("", model));
+    match model.split_once('.')? {
+        ("anthropic", model) => {
+            let row = own_row(Anthropic, model.rsplit_once("-v").map_or(model, |(name, _)| name))?;
+            let is_old = row.0.starts_with("claude-3")
+                || ["claude-opus-4", "claude-opus-4-1", "claude-sonnet-4"].contains(&row.0);
+            Some((row, !is_old && !matches!(profile, "" | "global")))
+        }
+        ("openai", model) => Some((own_row(OpenAi, model)?, profile != "global")),
+        _ => None,
+    }
+}
+
+fn own_row(kind: ProviderKind, model: &str) -> Option<Row> {
     let model = model.strip_prefix("models/").filter(|_| kind == Gemini).unwrap_or(model);
     let exact = |kind, name: &str| TABLE.iter().find(|section| section.0 == kind)?.1.get_key_value(name);
     let find = |name| exact(kind, name).or_else(|| if kind == AzureOpenAi { exact(OpenAi, name) } else { None });
@@ -81,6 +100,7 @@ fn parse(text: &'static str) -> Vec<Section> {
             "[anthropic]" => Anthropic,
             "[gemini]" => Gemini,
             "[deepseek]" => DeepSeek,
+            "[openai_compatible]" => OpenAiCompatible,
             _ => {
                 let (_, rows) = sections.last_mut().expect("prices.txt starts with a section");
                 let spec = with_cells(ModelSpec { image_pricing: ImagePricing::of(name), ..defaults }, cells);
@@ -120,6 +140,7 @@ fn with_cells(mut spec: ModelSpec, cells: &str) -> ModelSpec {
             "context" => prices.context_window = Some(tokens),
             "max_output" => prices.max_output = Some(tokens),
             "batch" => batch = Some(millionths),
+            "batch_cached" => factors.batch_cached = Some(millionths),
             "fast" => factors.fast = millionths,
             "ultrafast" => factors.ultrafast = millionths,
             "us" => factors.us_only = millionths,
@@ -162,6 +183,13 @@ mod tests {
             (OpenAiCompatible, "anthropic/claude-haiku-4-5", Some("claude-haiku-4-5")),
             (OpenAiCompatible, "gpt-4o", Some("gpt-4o")),
             (OpenAiCompatible, "acme/gpt-4o", None),
+            (OpenAiCompatible, "anthropic/claude-sonnet-4.6", Some("claude-sonnet-4-6")),
+            (OpenAiCompatible, "us.anthropic.claude-sonnet-4-5-20250929-v1:0", Some("claude-sonnet-4-5")),
+            (OpenAiCompatible, "us-gov.anthropic.claude-sonnet-4-6", None),
+            (OpenAiCompatible, "openai.gpt-oss-120b-1:0", Some("openai.gpt-oss-120b-1:0")),
+            (OpenAiCompatible, "x-ai/grok-4.7", Some("grok-4.7")),
+            (OpenAiCompatible, "mistral-large-latest", Some("mistral-large-latest")),
+            (OpenAiCompatible, "mistral-small", None),
         ] {
             assert_eq!(row(kind, model).map(|(name, _)| name), expected, "{model}");
         }

@@ -177,8 +177,15 @@ impl Tariff {
             usage.input -= usage.output;
         }
         let delegated = if self.has_list_prices { usage.delegated } else { Default::default() };
+        let tier = usage.tier.unwrap_or(self.tier);
+
+        // This price is right once the tier's factor for all input has been applied to it.
+        let own_factor = self.factors.batch_cached.filter(|_| tier == ServiceTier::Batch && self.input.batch > 0);
+        let cache_read = own_factor.map_or(self.cache_read, |factor| {
+            scale(scale(self.cache_read, factor, MILLION), self.input.text, self.input.batch)
+        });
         let input = [
-            (u32::try_from(usage.cached_input).unwrap_or(u32::MAX), self.cache_read),
+            (u32::try_from(usage.cached_input).unwrap_or(u32::MAX), cache_read),
             (usage.long_cache_write, self.long_cache_write),
             (usage.cache_write.saturating_sub(usage.long_cache_write), self.cache_write),
             (usage.audio_input, self.input.audio),
@@ -191,7 +198,7 @@ impl Tariff {
 
         let served = Self { is_us_only: self.is_us_only || usage.is_us_only, ..*self };
         let context = usage.input.saturating_sub(usage.other_iterations_input.into());
-        let tokens = served.with_factors(amounts, usage.tier.unwrap_or(self.tier), context);
+        let tokens = served.with_factors(amounts, tier, context);
 
         let reported_or = |reported: u32, known: u64| if reported > 0 { reported.into() } else { known };
         let units = match self.metered {
@@ -223,7 +230,7 @@ impl Tariff {
 
     /// Applies all factors to the input and output [`amount`], and converts their sum to millionths of a dollar.
     fn with_factors(&self, [input, output]: [u128; 2], tier: ServiceTier, context: u64) -> u64 {
-        let Factors { fast, ultrafast, us_only, long_above, long_input, long_output } = self.factors;
+        let Factors { fast, ultrafast, us_only, long_above, long_input, long_output, .. } = self.factors;
         let side = |amount: u128, rates: &Rates, long: u64| {
             let of_tier = match tier {
                 ServiceTier::Batch => (rates.text > 0).then_some((rates.batch, rates.text)),
