@@ -29,6 +29,7 @@ mod model_spec;
 mod operation;
 mod price_override;
 mod price_table;
+mod prompt_cache;
 mod provider;
 mod provider_error;
 mod provider_parameters;
@@ -61,6 +62,7 @@ pub use model_spec::ModelSpec;
 pub use operation::{Operation, WireForm};
 pub use price_override::PriceOverride;
 pub use price_table::{PRICES_DATE, built_in_prices};
+pub use prompt_cache::CacheReads;
 pub use provider::{
     MODEL_LABEL, Model, OutboundProxy, PROVIDER_LABEL, Prices, Provider, ProviderKind, ProviderLimits, ROUTE_LABEL,
     StoredKey, TEAM_LABEL, USER_LABEL,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tollgate_api::{AcquireRequest, MAX_TTL_MS};
 use tollgate_gateway::NotDecided;
-use tollgate_llm::{Candidate, Charge, Estimate, Failure, PROVIDER_LABEL, may_queue};
+use tollgate_llm::{CacheReads, Candidate, Charge, Estimate, Failure, Operation, PROVIDER_LABEL, may_queue};
 use tollgate_node::{AcquireError, ReserveOptions, Verdict};
 
 use crate::bill::{BACKGROUND_TIMEOUT, Bill, spend_labels};
@@ -102,8 +102,14 @@ impl Caller {
         // A client's first request does not wait, because the limit that denies it decides whether it may.
         let wait_ms = plan.limit_wait_ms();
         request.wait_ms = if plan.call.is_single() { wait_ms } else { 0 };
+
+        // Only Anthropic serves messages. The settlement charges the tokens that turn out not to be cached.
+        let is_exempting = prepared.operation == Operation::Messages;
+        let mut cached =
+            if is_exempting { CacheReads::of(&prepared.body, estimate.input) } else { CacheReads::default() };
         loop {
             let amount = Charge::at_most(estimate.input, estimate.output, prepared.tariff.as_ref());
+            let amount = Charge { exempt_input: cached.likely, ..amount };
             request.costs = amount.reserved_costs().into_iter().collect();
             let can_wait = request.wait_ms < wait_ms;
             let will_queue = |verdict: &Verdict| {
@@ -116,6 +122,11 @@ impl Caller {
                 Ok(verdict) if verdict.allowed => return Ok(self.reserved(verdict, amount)),
                 Ok(verdict) if will_queue(&verdict) => request.wait_ms = wait_ms,
                 Ok(verdict) => return Err(Failed::new(Failure::Limited, CallError::Denied(Box::new(verdict)))),
+                Err(NotDecided::Refused(AcquireError::NeverFits { unit, .. }))
+                    if unit.as_str() == "input_tokens" && cached.likely < cached.possible =>
+                {
+                    cached.likely = cached.possible;
+                }
                 Err(error) => {
                     let smaller = match &error {
                         NotDecided::Refused(AcquireError::NeverFits { capacity, unit, .. }) => {
