@@ -21,6 +21,13 @@ pub fn some_whole<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u
     whole(deserializer).map(Some)
 }
 
+/// Reads an optional priority. Its owner checks the range.
+pub fn priority<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u8>, D::Error> {
+    let invalid = || de::Error::custom("must be a whole number from 1 to 5");
+    let number = Option::<Whole>::deserialize(deserializer).map_err(|_| invalid())?;
+    number.map(|Whole(number)| u8::try_from(number).map_err(|_| invalid())).transpose()
+}
+
 /// Reads a list of whole numbers.
 pub(crate) fn wholes<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<u64>, D::Error> {
     let numbers = Vec::<Whole>::deserialize(deserializer)?;

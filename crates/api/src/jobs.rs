@@ -68,7 +68,7 @@ pub struct JobMessage {
     #[serde(skip_serializing_if = "String::is_empty")]
     pub key: String,
     /// Priority, 1 (highest) to 5. Defaults to the batch's priority.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "crate::integer::priority", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false, minimum = 1, maximum = 5))]
     pub priority: Option<u8>,
     /// Earliest time at which the message may run (RFC 3339).
@@ -356,7 +356,7 @@ pub struct QueueChange {
     #[cfg_attr(feature = "openapi", schema(value_type = Option<Object>, nullable = false))]
     pub parameters: Option<RawObject>,
     /// The priority for batches that do not set one, 1 (highest) to 5. Default: 3.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "crate::integer::priority", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false, minimum = 1, maximum = 5))]
     pub priority: Option<u8>,
     /// Maximum number of attempts per message, 1 to 20. Default: 4.
@@ -511,7 +511,7 @@ pub struct BatchRequest {
     #[cfg_attr(feature = "openapi", schema(minimum = 1, format = "uint64", nullable = false))]
     pub max_cost_micros: Option<u64>,
     /// The priority for messages that do not set one, 1 (highest) to 5. Defaults to the queue's priority.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "crate::integer::priority", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false, minimum = 1, maximum = 5))]
     pub priority: Option<u8>,
     /// Seconds until waiting messages expire, 1 to 2,592,000 (30 days). If omitted, they never expire.

@@ -71,7 +71,7 @@ pub struct LlmCallRequest {
     pub context_tags: Vec<String>,
     /// Priority, 1 (highest) to 5. While providers are failing, low priorities are rejected. Calls without a priority
     /// are exempt.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "crate::integer::priority", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false, minimum = 1, maximum = 5))]
     pub priority: Option<u8>,
     /// Deadline for the call, including retries and waits, in milliseconds, 1 to 3,600,000 (one hour). Defaults to the

@@ -59,7 +59,9 @@ pub(crate) fn bedrock_row(model: &str) -> Option<(Row, bool)> {
     let (profile, model) = model.split_once('.').filter(is_profile).unwrap_or(("", model));
     match model.split_once('.')? {
         ("anthropic", model) => {
-            let row = own_row(Anthropic, model.rsplit_once("-v").map_or(model, |(name, _)| name))?;
+            // The preview costs a multiple at Bedrock.
+            let name = model.rsplit_once("-v").map_or(model, |(name, _)| name);
+            let row = own_row(Anthropic, name).filter(|_| name != "claude-mythos-preview")?;
             let is_old = row.0.starts_with("claude-3")
                 || ["claude-opus-4", "claude-opus-4-1", "claude-sonnet-4"].contains(&row.0);
             Some((row, !is_old && !matches!(profile, "" | "global")))

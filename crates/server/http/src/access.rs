@@ -20,6 +20,7 @@ use tollgate_gateway::{AccessError, Caller, Gateway, unless_revoked};
 use tollgate_node::acting_for;
 
 use crate::body;
+use crate::llm::call_paths::missing_root;
 use crate::llm::calls;
 use crate::proxies::{FORWARDED_FOR, TrustedProxies};
 use crate::respond::{ProblemResponse, over_budget};
@@ -79,6 +80,8 @@ pub(crate) fn scope_of(method: &Method, path: &str) -> Option<Scope> {
         ) => Some(Scope::Acquire),
         (&Method::POST, "/v1/llm/programs" | "/v1/llm/programs/check")
         | (&Method::DELETE, "/v1/llm/programs/cache") => Some(Scope::Acquire),
+        // The 404 names the right base URL, and a missing scope would mislead.
+        _ if missing_root(path).is_some() => None,
         _ if calls::is_call(path) => Some(Scope::Llm),
         (&Method::GET | &Method::HEAD, "/v1/budget") => Some(Scope::Llm),
         // These routes expose identities or secrets.

@@ -13,6 +13,9 @@ use tokio::time::{Instant, timeout, timeout_at};
 use tollgate_api::{Problem, parse_json};
 use tollgate_gateway::{BudgetExhausted, ByteBudget, FREE_BYTES, HeldBytes};
 
+mod compressed;
+
+use self::compressed::decompress;
 use crate::respond::{ProblemResponse, over_budget, problem};
 
 /// Maximum size of an ordinary request body.
@@ -97,7 +100,10 @@ pub(crate) async fn receive(
         let held = hold_stream(head.version, budget).map_err(over_budget)?;
         let is_large = announced.is_some_and(|bytes| bytes > FREE_BYTES);
         match timeout(DEADLINE, collect(&mut body, most, is_large, held)).await.map_err(late)? {
-            Ok((bytes, held)) => return Ok((Request::from_parts(head, Body::from(bytes)), held)),
+            Ok((bytes, mut held)) => {
+                let bytes = decompress(&head.headers, bytes, max_bytes, &mut held).await?;
+                return Ok((Request::from_parts(head, Body::from(bytes)), held));
+            }
             Err(problem) if must_close(head.version, &problem) => return Err(problem),
             Err(problem) => problem,
         }

@@ -19,6 +19,7 @@ use crate::limits::{
     acquire, activity, batches, buckets, corrections, definitions, explain, mode, pipeline, replay, search, settle,
     size_bounds, standing, stats,
 };
+use crate::llm::call_paths::missing_root;
 use crate::llm::{budget, keys, neutral_call, prices, programs, providers, spend, stats as llm_stats};
 use crate::respond::{self, ProblemResponse};
 use crate::{envoy_json, index, jobs, legacy};
@@ -146,7 +147,10 @@ pub(crate) fn router(gateway: Arc<Gateway>) -> Router {
 }
 
 async fn not_found(uri: Uri) -> Response {
-    let detail = format!("no such route: {}; see /openapi.json", uri.path());
+    let detail = match missing_root(uri.path()) {
+        Some(root) => format!("no such route: {}; for LLM calls, the client's base URL must end in {root}", uri.path()),
+        None => format!("no such route: {}; see /openapi.json", uri.path()),
+    };
     respond::not_found(detail).into_response()
 }
 

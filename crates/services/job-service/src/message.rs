@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::de::{self, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use tollgate_api::{FieldError, JobMessage, RawJson, RawObject};
+use tollgate_api::{BodyError, FieldError, JobMessage, RawJson, RawObject, integer, parse_json};
 
 /// The server's form of [`JobMessage`]. Absent fields are not serialized, because older nodes reject unknown ones.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
@@ -41,7 +41,7 @@ pub struct RawMessage {
     #[serde(deserialize_with = "identifier", skip_serializing_if = "String::is_empty")]
     pub key: String,
     /// Priority, 1 (highest) to 5.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(deserialize_with = "integer::priority", skip_serializing_if = "Option::is_none")]
     pub priority: Option<u8>,
     /// Earliest start time (RFC 3339).
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -90,6 +90,16 @@ impl RawMessage {
             _ => Ok(()),
         }
     }
+}
+
+/// Parses a line of an upload. The error for a wrong value names its field.
+pub(crate) fn parse_line(line: &str) -> Result<RawMessage, String> {
+    serde_json::from_str(line).map_err(|error| match parse_json::<RawMessage>(line.as_bytes()) {
+        Err(BodyError::WrongShape { field: Some(field), .. }) if !error.to_string().contains(&format!("`{field}`")) => {
+            format!("{field}: {error}")
+        }
+        _ => error.to_string(),
+    })
 }
 
 /// Reads a string, or a number as it is written.

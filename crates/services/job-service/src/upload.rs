@@ -17,7 +17,7 @@ use crate::admission::Admission;
 use crate::conversation::{operation_of, versioned};
 use crate::documents;
 use crate::error::JobRequestError;
-use crate::message::RawMessage;
+use crate::message::{RawMessage, parse_line};
 
 /// Message bytes per log entry. A larger message is split into parts.
 const BYTES_AT_ONCE: usize = 384 << 10;
@@ -142,8 +142,8 @@ impl Upload {
                 return Ok(());
             }
             // Drop the parser's line number: the error is reported with its line in the upload.
-            let parsed = serde_json::from_str::<RawMessage>(line.text.trim_ascii())
-                .map_err(|error| error.to_string().replace(" at line 1 column ", " at column "));
+            let parsed =
+                parse_line(line.text.trim_ascii()).map_err(|error| error.replace(" at line 1 column ", " at column "));
             let taken = match parsed {
                 Ok(message) => self.add(message).map_err(|error| error.to_string()),
                 Err(error) => Err(error),

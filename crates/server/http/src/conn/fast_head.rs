@@ -188,6 +188,7 @@ fn body_bytes(headers: &[Header<'_>], Rules { pages, is_open }: Rules<'_>) -> Op
                 return None;
             }
         } else if is("transfer-encoding")
+            || is("content-encoding")
             || is("expect")
             || is("upgrade")
             || is("origin")

@@ -28,6 +28,16 @@ pub(crate) fn operation_of(path: &str) -> Option<Operation> {
     Operation::ALL.into_iter().find(|operation| (operation.form(), operation.path()) == wanted)
 }
 
+/// Returns the base URL's path that a client has omitted or mistyped, if `path` is otherwise a provider's endpoint.
+pub(crate) fn missing_root(path: &str) -> Option<&'static str> {
+    let rest = path.strip_prefix("/v1").unwrap_or(path).strip_prefix('/')?;
+    if ["/v1/messages", "/anthropic/messages", "/anthropic/v1/v1/messages"].contains(&path) {
+        return Some("/anthropic (or /anthropic/v1 if your client omits the version)");
+    }
+    let is_endpoint = |operation: Operation| operation.form() == WireForm::OpenAi && operation.path() == rest;
+    (rest == "models" || Operation::ALL.into_iter().any(is_endpoint)).then_some("/openai/v1")
+}
+
 /// Returns the percent-encoded model and the operation of a deployment's path. The model may contain slashes.
 pub(crate) fn deployment_of(path: &str) -> Option<(&str, Operation)> {
     let rest = path.strip_prefix(DEPLOYMENTS)?;
