@@ -205,6 +205,13 @@ impl CallBody {
         self.fields.remove(name);
     }
 
+    /// Renames a field, or removes it if the new name is in use.
+    pub fn rename(&mut self, name: &str, new_name: &str) {
+        if let Some(value) = self.fields.remove(name).filter(|_| !self.has_field(new_name)) {
+            self.fields.insert(new_name, value);
+        }
+    }
+
     /// Adds a field from another parsed body, and counts its text.
     pub(crate) fn add(&mut self, name: &str, value: &RawValue) {
         self.text_bytes += json_text_bytes(value.get().as_bytes());

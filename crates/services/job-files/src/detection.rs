@@ -3,6 +3,7 @@
 use std::io::Read;
 
 use serde::de::IgnoredAny;
+use serde_json::value::RawValue;
 
 use crate::delimited;
 use crate::document::Members;
@@ -140,8 +141,15 @@ fn json_format(
         serde_json::from_str::<IgnoredAny>(first).is_ok() || (expects_lines && !opens_document)
     } else if let Ok(Members(members)) = serde_json::from_str(first) {
         let has = |name: &str| members.iter().any(|(key, _)| key == name);
-        let is_file = expects_lines || options.filename.is_some() && (has("prompt") || has("body"));
-        !has("messages") && (is_file || options.names_columns())
+        let is_file = expects_lines || options.filename.is_some() && (has("prompt") || has("body") || has("params"));
+
+        // The `messages` of a conversation have roles, and those of a batch do not.
+        let first_message = members.iter().find(|(key, _)| key == "messages").and_then(|(_, list)| {
+            serde_json::from_str::<Members>(serde_json::from_str::<Vec<&RawValue>>(list.get()).ok()?.first()?.get())
+                .ok()
+        });
+        let has_role = first_message.is_some_and(|Members(fields)| fields.iter().any(|(key, _)| key == "role"));
+        has_role && !options.names_columns() || !has("messages") && (is_file || options.names_columns())
     } else {
         expects_lines && !first.starts_with('[')
     };

@@ -28,7 +28,7 @@ struct Target {
 
 /// Checks the messages of one upload against the provider catalog.
 pub(crate) struct Admission {
-    settings: QueueSettings,
+    pub(crate) settings: QueueSettings,
     checked: BTreeSet<Target>,
     /// The totals so far, in a dry run.
     pub(crate) estimate: Option<BatchEstimate>,

@@ -9,6 +9,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use tollgate_api::{DEFAULT_PREFIX, Labels};
 use tollgate_gateway::TOKEN_LABEL;
 use tollgate_job_workers::{Called, Task};
+use tollgate_jobs::query::{Found, Query};
 use tollgate_jobs::{Applied, CallResult, CallSummary, Change, OnLimit, tenant_prefix};
 use tollgate_llm_proxy::{Call, CallCost, CallOutcome, CostLimit, LlmProxy, response_owner};
 use tollgate_node::{Clock, Entropy, Node};
@@ -27,6 +28,10 @@ const LONG_LIMIT_WAIT: Duration = Duration::from_secs(20);
 
 /// Number of postponements that qualifies a message for the longer wait.
 const OFTEN_POSTPONED: u32 = 3;
+
+/// The retries of a query, which outlast an election.
+const QUERY_ATTEMPTS: u32 = 10;
+const QUERY_PAUSE: Duration = Duration::from_millis(500);
 
 /// The label that holds a call's queue name.
 const QUEUE_LABEL: &str = "queue";
@@ -138,6 +143,21 @@ impl CostLimit for MaxCost<'_> {
         let message = self.task.message.id;
         let change = Change::ReserveCost { message, lease: self.task.lease, micros };
         Box::pin(async move { self.node.change_jobs(message.batch.group(), change).await == Ok(Applied::Done) })
+    }
+
+    fn maximum(&self) -> BoxFuture<'_, Option<u64>> {
+        let batch = self.task.message.id.batch;
+        Box::pin(async move {
+            // Without the maximum, the call would stay uncapped and stop its batch.
+            for _ in 0..QUERY_ATTEMPTS {
+                match self.node.query_jobs(batch.group(), Query::Batch(batch)).await {
+                    Ok(Found::Batches(found)) => return found.first()?.1.details.max_cost_micros,
+                    Ok(_) => return None,
+                    Err(_) => tokio::time::sleep(QUERY_PAUSE).await,
+                }
+            }
+            None
+        })
     }
 }
 

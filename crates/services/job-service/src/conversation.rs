@@ -5,7 +5,7 @@ use tollgate_api::{FieldError, RawJson, RawObject};
 use tollgate_jobs::QueueSettings;
 use tollgate_llm::Operation;
 
-use crate::defaults::{Defaults, FORWARDED_HEADERS};
+use crate::defaults::{Defaults, FORWARDED_HEADERS, check_parameters};
 use crate::message::RawMessage;
 
 /// The names of the output cap. One overrides the others, because providers reject a request with two.
@@ -88,6 +88,47 @@ pub(crate) fn request(
     Ok(ProviderRequest { operation, model, body, headers, is_prompt: message.body.is_none() })
 }
 
+/// Rewrites a message's `messages` or `params` as a `body`, which every release can run. Like a prompt, a conversation
+/// inherits the system prompt and the parameters.
+///
+/// # Errors
+/// Fails if the message also has another kind of request.
+pub(crate) fn to_body(
+    message: &mut RawMessage,
+    batch_defaults: &str,
+    settings: &QueueSettings,
+) -> Result<(), FieldError> {
+    let field = match (&message.messages, &message.params) {
+        (None, None) => return Ok(()),
+        (Some(_), _) => "messages",
+        (None, Some(_)) => "params",
+    };
+    let has_both = message.messages.is_some() && message.params.is_some();
+    if has_both || message.prompt.is_some() || message.body.is_some() || message.url.is_some() {
+        return Err(FieldError::new(field, "cannot be combined with `prompt`, `url` or another kind of request"));
+    }
+    let Some(mut turns) = message.messages.take() else {
+        (message.url, message.body) = (Some("/v1/messages".to_owned()), message.params.take());
+        return Ok(());
+    };
+    let roles: Option<Vec<String>> = turns.iter().map(|turn| turn.parse::<RawObject>()?.get("role")?.parse()).collect();
+    let roles = roles.filter(|roles| !roles.is_empty());
+    let roles = roles.ok_or_else(|| FieldError::new(field, "must be a list of objects with a `role`"))?;
+
+    let (batch, queue) = (Defaults::decode(batch_defaults)?, Defaults::decode(&settings.defaults)?);
+    let has_system = roles.iter().any(|role| role == "system" || role == "developer");
+    let inherited = batch.system_prompt.or(queue.system_prompt).filter(|_| !has_system);
+    if let Some(system) = message.system_prompt.take().or(inherited).filter(|system| !system.is_empty()) {
+        turns.insert(0, RawJson::of(&Turn { role: "system", content: &system }));
+    }
+    let (mut body, own) = (RawObject::default(), message.parameters.take());
+    own.as_ref().map_or(Ok(()), check_parameters)?;
+    body.insert("messages", RawJson::of(&turns));
+    inherit(&mut body, own.iter().chain([&batch.parameters, &queue.parameters]));
+    message.body = Some(body);
+    Ok(())
+}
+
 fn model_of(message: &RawMessage, batch: &Defaults, settings: &QueueSettings) -> Result<String, FieldError> {
     let of_body = message.body_field("model").and_then(RawJson::parse::<String>);
     let model = [&of_body, &message.model, &batch.model].into_iter().flatten().next().unwrap_or(&settings.model);
@@ -99,12 +140,13 @@ fn model_of(message: &RawMessage, batch: &Defaults, settings: &QueueSettings) ->
     }
 }
 
+#[derive(Serialize)]
+struct Turn<'a> {
+    role: &'a str,
+    content: &'a str,
+}
+
 fn turns(system: &str, prompt: &str) -> RawJson {
-    #[derive(Serialize)]
-    struct Turn<'a> {
-        role: &'a str,
-        content: &'a str,
-    }
     let turns = [Turn { role: "system", content: system }, Turn { role: "user", content: prompt }];
     RawJson::of(&turns[usize::from(system.is_empty())..])
 }

@@ -121,7 +121,7 @@ fn stop_reason(batch: &Batch, progress: &Progress) -> Option<String> {
     let (next, limit) = (dollars(progress.details.unaffordable_micros?), dollars(progress.details.max_cost_micros?));
     Some(format!(
         "the next message can cost up to ${next}, which could exceed the batch's maximum cost of ${limit}; resume the \
-         batch with a higher maximum"
+         batch with a higher maximum, or submit it with a lower `max_tokens` (--max-tokens)"
     ))
 }
 

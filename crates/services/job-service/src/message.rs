@@ -37,6 +37,12 @@ pub struct RawMessage {
     /// A request in a provider's format.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub body: Option<RawObject>,
+    /// A conversation in OpenAI's format. It is stored as a `body`.
+    #[serde(skip_serializing)]
+    pub messages: Option<Vec<RawJson>>,
+    /// A request in Anthropic's batch files. It is stored as a `body`.
+    #[serde(skip_serializing)]
+    pub params: Option<RawObject>,
     /// The ordering key, or empty.
     #[serde(deserialize_with = "identifier", skip_serializing_if = "String::is_empty")]
     pub key: String,
@@ -132,7 +138,7 @@ impl<'de> Visitor<'de> for PromptOrObject {
     type Value = RawMessage;
 
     fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str("a prompt, or an object with `prompt` or `body`")
+        formatter.write_str("a prompt, or an object with `prompt`, `messages`, `params` or `body`")
     }
 
     fn visit_str<E: de::Error>(self, prompt: &str) -> Result<RawMessage, E> {

@@ -14,7 +14,7 @@ use tollgate_llm::{Operation, text_bytes};
 use tollgate_node::{JobError, Node};
 
 use crate::admission::Admission;
-use crate::conversation::{operation_of, versioned};
+use crate::conversation::{operation_of, to_body, versioned};
 use crate::documents;
 use crate::error::JobRequestError;
 use crate::message::{RawMessage, parse_line};
@@ -180,6 +180,7 @@ impl Upload {
     }
 
     fn add(&mut self, mut message: RawMessage) -> Result<(), FieldError> {
+        to_body(&mut message, &self.batch.options.defaults, &self.rules.admission.settings)?;
         message.validate()?;
         // Workers of release `29a42c8` need the versioned path.
         message.url = message.url.as_deref().map(versioned);

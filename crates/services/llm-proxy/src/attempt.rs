@@ -74,7 +74,8 @@ impl Caller {
                 (REASONING_EFFORT, is_translated && prepared.body.has_field(REASONING_EFFORT)),
                 (MAX_TOKENS, takes_max_tokens && error.message.contains("max_completion_tokens")),
             ];
-            let is_cause = |field| !plan.body.has_field(field) && error.rejects_field(field);
+            let is_own = |field| !plan.body.has_field(field) || field == MAX_TOKENS && plan.call.is_single();
+            let is_cause = |field| is_own(field) && error.rejects_field(field);
             let Some((field, _)) = optional.into_iter().find(|(field, is_optional)| *is_optional && is_cause(*field))
             else {
                 return Err(failed);

@@ -143,6 +143,11 @@ pub enum Attempts {
 pub trait CostLimit: Sync {
     /// Raises the call's reservation to `total_micros` before a request is sent. Returns whether it fits.
     fn reserve(&self, total_micros: u64) -> BoxFuture<'_, bool>;
+
+    /// Returns the whole limit in millionths of a dollar, if it is known. A call without a cap gets one that fits in it.
+    fn maximum(&self) -> BoxFuture<'_, Option<u64>> {
+        Box::pin(async { None })
+    }
 }
 
 /// The cost of all attempts of a call under a [`CostLimit`].

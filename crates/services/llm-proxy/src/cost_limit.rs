@@ -1,6 +1,6 @@
 //! Reserves each attempt's worst case from the caller's own spending limit.
 
-use tollgate_llm::{Candidate, Charge, Failure, ProviderKind};
+use tollgate_llm::{COST_UNIT, Candidate, Charge, Failure, ProviderKind, output_cap};
 
 use crate::bill::Bill;
 use crate::call_error::CallError;
@@ -23,12 +23,25 @@ pub(crate) async fn reserve_cost(
         return Ok(());
     }
 
-    cap_output(prepared, provider.kind, &bill.caller.options);
+    let (options, input) = (&bill.caller.options, prepared.input_bound(plan.pin.and_then(|pin| pin.tokens)));
+    let may_cap = options.cap_output && plan.body.max_output(plan.call.operation).is_none();
+    cap_output(prepared, provider.kind, options);
     let output = prepared.output_bound().ok_or_else(|| {
         let message = "a maximum cost needs a bound on the output; set `max_tokens`".to_owned();
         Failed::new(Failure::Unfit, CallError::Rejected { status: 400, field: Some("max_tokens".to_owned()), message })
     })?;
-    let worst = Charge::at_most(prepared.input_bound(plan.pin.and_then(|pin| pin.tokens)), output, Some(&tariff));
+    let mut worst = Charge::at_most(input, output, Some(&tariff));
+
+    // The model's maximum alone would stop the batch before its first call.
+    if may_cap
+        && prepared.operation.produces_text()
+        && let Some(maximum) = limit.maximum().await.filter(|maximum| worst.cost_micros > *maximum)
+        && let Some(affordable) = worst.affordable_output(Some(&tariff), &[(COST_UNIT, maximum)])
+        && affordable / prepared.body.samples() >= options.default_max_tokens
+    {
+        prepared.set_cap(output_cap(affordable / prepared.body.samples(), options.default_max_tokens));
+        worst = Charge::at_most(input, prepared.output_bound().unwrap_or(output), Some(&tariff));
+    }
     bill.held_micros = Some(worst.cost_micros);
     let fits = limit.reserve(plan.trace.hold(worst.cost_micros)).await;
     if fits { Ok(()) } else { Err(Failed::new(Failure::Request, CallError::OverMaxCost)) }

@@ -46,7 +46,27 @@ pub(crate) fn operation_at(kind: ProviderKind, operation: Operation, translates:
 impl<'a> Prepared<'a> {
     /// Prices the call, and translates it if the provider needs that.
     pub(crate) fn new(plan: &Plan<'a>, candidate: &Candidate, takes_max_tokens: bool) -> Result<Self, CallError> {
-        Ok(Self { takes_max_tokens, ..Self::of(plan.call, plan.body, candidate, plan.translates)? })
+        let mut prepared = Self { takes_max_tokens, ..Self::of(plan.call, plan.body, candidate, plan.translates)? };
+        if plan.call.is_single() {
+            prepared.rename_cap();
+        }
+        Ok(prepared)
+    }
+
+    /// Gives `max_tokens` the name that the provider takes. A batch sets one cap for all models and APIs.
+    fn rename_cap(&mut self) {
+        let field = self.cap_field();
+        if field != "max_tokens" {
+            self.body.to_mut().rename("max_tokens", field);
+        }
+    }
+
+    fn cap_field(&self) -> &'static str {
+        match self.operation {
+            Operation::Responses => "max_output_tokens",
+            Operation::ChatCompletions if !self.takes_max_tokens => "max_completion_tokens",
+            _ => "max_tokens",
+        }
     }
 
     /// Like [`Prepared::new`], for a call that has not started.
@@ -127,11 +147,7 @@ impl<'a> Prepared<'a> {
 
     /// Limits the output tokens of each choice.
     pub(crate) fn set_cap(&mut self, tokens: u64) {
-        let field = match self.operation {
-            Operation::Responses => "max_output_tokens",
-            Operation::ChatCompletions if !self.takes_max_tokens => "max_completion_tokens",
-            _ => "max_tokens",
-        };
+        let field = self.cap_field();
         self.body.to_mut().set(field, &tokens.into());
         self.cap = Some(tokens);
     }
