@@ -1,5 +1,7 @@
 //! Upper bounds of a call's input and output tokens, which budgets reserve.
 
+use std::collections::BTreeMap;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::value::RawValue;
@@ -7,6 +9,7 @@ use serde_json::{Map, Value};
 
 use crate::audio::{audio_seconds, seconds_at_lowest_bitrate};
 use crate::images::image_tokens;
+use crate::items::omits_content;
 use crate::model_spec::Overhead;
 use crate::tariff::documents;
 use crate::{CallBody, ModelSpec, Operation};
@@ -68,7 +71,7 @@ pub fn input_bound(
     history: Option<u64>,
     count: &dyn Fn(&str) -> u64,
 ) -> u64 {
-    let mut input = Input { overhead: spec.overhead, count, text: 0, media: 0, opaque: 0 };
+    let mut input = Input { overhead: spec.overhead, count, items: &body.item_tokens, text: 0, media: 0, opaque: 0 };
     for (name, value) in body.parsed_fields().filter(|(name, _)| !SETTINGS.contains(name)) {
         input.field(name, &value, body);
     }
@@ -141,8 +144,9 @@ fn uploaded_seconds(body: &CallBody) -> u64 {
 struct Input<'a> {
     overhead: Overhead,
     count: &'a dyn Fn(&str) -> u64,
+    items: &'a BTreeMap<String, u64>,
     text: u64,
-    /// Tokens of images and audio.
+    /// Tokens of images, audio, documents and stored items.
     media: u64,
     /// Number of inputs whose size the request does not reveal.
     opaque: u64,
@@ -222,9 +226,18 @@ impl Input<'_> {
                 }
                 None => self.opaque += 1,
             },
+            _ if let Some(tokens) = self.stored_tokens(kind, block) => {
+                self.media = self.media.saturating_add(tokens).saturating_add(MARKUP_TOKENS);
+                fields.iter().for_each(|(name, value)| self.block_field(name, value));
+            }
             _ if is_opaque(kind, block) => self.opaque += 1,
             _ => fields.iter().for_each(|(name, value)| self.block_field(name, value)),
         }
+    }
+
+    /// Returns the size of the stored item that a block refers to, if it is known.
+    fn stored_tokens(&self, kind: &str, block: &Value) -> Option<u64> {
+        self.items.get(block["id"].as_str()?).copied().filter(|_| omits_content(kind) && block["role"].is_null())
     }
 
     fn block_field(&mut self, name: &str, value: &Value) {

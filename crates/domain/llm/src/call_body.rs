@@ -26,6 +26,8 @@ pub struct CallBody {
     /// The files, if the body is a multipart form.
     form: Option<FormData>,
     text_bytes: usize,
+    /// The most tokens of the stored items that it refers to, by ID, as far as they are known.
+    pub(crate) item_tokens: BTreeMap<String, u64>,
 }
 
 impl CallBody {
@@ -37,7 +39,7 @@ impl CallBody {
         let mut fields: BodyFields =
             serde_json::from_slice(body).map_err(|error| CallBodyError::NotAnObject(error.to_string()))?;
         fields.normalize()?;
-        Ok(Self { fields, form: None, text_bytes: json_text_bytes(body) })
+        Ok(Self { fields, form: None, text_bytes: json_text_bytes(body), item_tokens: BTreeMap::new() })
     }
 
     /// Parses a multipart form if `content_type` announces one, and JSON otherwise.
@@ -53,7 +55,7 @@ impl CallBody {
         fields.normalize()?;
         let text: usize = fields.iter().map(|(_, value)| value.get().len()).sum();
         let files: usize = form.files().map(|file| file.len().min(BYTES_FOR_ATTACHMENT)).sum();
-        Ok(Self { fields, form: Some(form), text_bytes: text + files })
+        Ok(Self { fields, form: Some(form), text_bytes: text + files, item_tokens: BTreeMap::new() })
     }
 
     /// The media type of the result of [`for_provider`](Self::for_provider).
@@ -175,6 +177,11 @@ impl CallBody {
     /// Returns the ID of the response that this request continues.
     pub fn previous_response(&self) -> Option<String> {
         self.field("previous_response_id")
+    }
+
+    /// Records the most tokens of a stored item that the request refers to.
+    pub fn set_item_tokens(&mut self, id: String, tokens: u64) {
+        self.item_tokens.insert(id, tokens);
     }
 
     /// Returns the ID of the conversation that this request belongs to.

@@ -1,4 +1,4 @@
-//! Pins a new response to its provider, and polls a background response for its usage.
+//! Pins a new response and its items to their provider, and polls a background response for its usage.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use memchr::memmem;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use tokio::time::{Instant, sleep};
-use tollgate_llm::{CallBody, Candidate, Operation, ResponsePin, Usage, WireForm, usage_of_failure};
+use tollgate_llm::{CallBody, Candidate, Operation, ResponsePin, Usage, WireForm, served_items, usage_of_failure};
 
 use crate::Call;
 use crate::caller::Caller;
@@ -20,6 +20,9 @@ pub(crate) const MAX_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A response counts as deleted after this many consecutive 404s. A new one may not be readable immediately.
 const MAX_MISSES: u32 = 4;
+
+/// Further items of one response are not pinned.
+const MAX_ITEMS: usize = 512;
 
 /// The state of a response, as one body or event reports it.
 #[derive(Debug, PartialEq)]
@@ -66,11 +69,12 @@ pub(crate) struct Follower {
     headers: Vec<(&'static str, String)>,
     pin: ResponsePin,
     is_background: bool,
+    is_stored: bool,
     latest: Option<Snapshot>,
 }
 
 impl Caller {
-    /// Returns a follower if the call creates a response that the provider stores.
+    /// Returns a follower if the call creates a response. Even one that is not stored can have encrypted items.
     pub(crate) fn follow(
         self: &Arc<Self>,
         call: &Call<'_>,
@@ -78,7 +82,7 @@ impl Caller {
         candidate: &Candidate,
         (route, model): (&str, &str),
     ) -> Option<Follower> {
-        (call.operation == Operation::Responses && body.is_stored()).then(|| Follower {
+        matches!(call.operation, Operation::Responses | Operation::ResponsesCompact).then(|| Follower {
             caller: Arc::clone(self),
             host: Host { id: candidate.id.clone(), provider: Arc::clone(&candidate.provider) },
             headers: call.headers.clone(),
@@ -90,6 +94,7 @@ impl Caller {
                 tokens: None,
             },
             is_background: body.is_background(),
+            is_stored: call.operation == Operation::Responses && body.is_stored(),
             latest: None,
         })
     }
@@ -98,10 +103,23 @@ impl Caller {
 impl Follower {
     /// Reads a body or an event's data. Stores the pin before the client learns the ID, and again with the final size.
     pub(crate) async fn observe(&mut self, json: &[u8]) {
-        let Some(snapshot) = Snapshot::parse(json).filter(|new| self.latest.as_ref() != Some(new)) else { return };
+        if memmem::find(json, b"\"id\"").is_none() {
+            return;
+        }
+        let snapshot = Snapshot::parse(json);
+        let items = served_items(json, snapshot.as_ref().and_then(|snapshot| snapshot.usage), self.is_stored);
+        for item in items.iter().take(MAX_ITEMS) {
+            self.caller.ledger.queue_pin(&item.name, ResponsePin { tokens: item.tokens, ..self.pin.clone() });
+        }
+
+        let Some(snapshot) = snapshot.filter(|new| self.latest.as_ref() != Some(new)) else { return };
         let (id, tokens) = (snapshot.id.clone(), snapshot.usage.map(|usage| usage.total()).filter(|total| *total > 0));
         self.latest = Some(snapshot);
-        self.caller.ledger.pin(&id, ResponsePin { tokens, ..self.pin.clone() }).await;
+        if self.is_stored {
+            self.caller.ledger.pin(&id, ResponsePin { tokens, ..self.pin.clone() }).await;
+        } else if !items.is_empty() {
+            self.caller.ledger.flush().await;
+        }
     }
 
     /// Returns whether this is a background response that has not ended.

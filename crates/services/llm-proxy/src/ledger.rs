@@ -106,6 +106,11 @@ impl Ledger {
         self.flush().await;
     }
 
+    /// Like [`Ledger::pin`], but does not wait for the commit.
+    pub(crate) fn queue_pin(&self, id: &str, pin: ResponsePin) {
+        self.writer.pin(id, pin);
+    }
+
     /// Looks up the pin of a response or conversation.
     ///
     /// # Errors

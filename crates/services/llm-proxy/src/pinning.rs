@@ -1,15 +1,24 @@
-//! Finds the provider that stores a response or conversation, and checks that the caller owns it.
+//! Finds the provider that stores a response, a conversation or an item, and checks that the caller owns it.
 
 use std::collections::BTreeMap;
 
+use futures::stream::{self, StreamExt};
 use tollgate_gateway::TOKEN_LABEL;
-use tollgate_llm::{ALLOWED_MODELS_LABEL, CallBody, ResponsePin};
+use tollgate_llm::{ALLOWED_MODELS_LABEL, CallBody, ItemReferences, ResponsePin};
 
 use crate::caller::Caller;
 use crate::{Call, CallError, LedgerError};
 
 /// Maximum length of an ID. Some gateways encode their routing state in it.
 const MAX_ID_BYTES: usize = 1_024;
+
+/// The size of further stored items of one request is unknown.
+const MAX_SIZED_ITEMS: usize = 1_000;
+
+/// Of the items that a request repeats in full, this many of the latest can pin it.
+const MAX_REPEATED_ITEMS: usize = 8;
+
+const CONCURRENT_LOOKUPS: usize = 16;
 
 /// Identifies the owner of stored responses from a token's prefix and [labels](tollgate_gateway::Grant::labels).
 ///
@@ -34,12 +43,17 @@ pub(crate) fn is_path_segment(id: &str) -> bool {
 
 /// The error for an ID that does not exist or has another owner.
 pub(crate) fn not_found(id: &str) -> CallError {
-    CallError::Rejected { status: 404, field: None, message: format!("no response or conversation has the ID {id:?}") }
+    CallError::Rejected {
+        status: 404,
+        field: None,
+        message: format!("no response, conversation or item has the ID {id:?}"),
+    }
 }
 
 impl Caller {
-    /// Returns the pin of the response or conversation that a call continues.
-    pub(crate) async fn pinned(&self, call: &Call<'_>, body: &CallBody) -> Result<Option<ResponsePin>, CallError> {
+    /// Returns the pin of the response or conversation that a call continues, or else of its items. Records their sizes
+    /// in `body`.
+    pub(crate) async fn pinned(&self, call: &Call<'_>, body: &mut CallBody) -> Result<Option<ResponsePin>, CallError> {
         if !call.operation.uses_responses() {
             return Ok(None);
         }
@@ -53,7 +67,45 @@ impl Caller {
         }
 
         // A conversation can grow without a response, so its size is unknown.
-        Ok(found.map(|pin| ResponsePin { tokens: pin.tokens.filter(|_| !body.has_field("conversation")), ..pin }))
+        let found =
+            found.map(|pin| ResponsePin { tokens: pin.tokens.filter(|_| !body.has_field("conversation")), ..pin });
+        let references = ItemReferences::of(body);
+        if references == ItemReferences::default() {
+            return Ok(found);
+        }
+        let needs_provider = found.is_none() && has_choice();
+        let of_items = Box::pin(self.item_pin(call, body, references, needs_provider)).await?;
+        Ok(found.or(of_items.map(|pin| ResponsePin { tokens: None, ..pin })))
+    }
+
+    /// Records the sizes of the items that a request omits, and returns the pin of its latest item.
+    async fn item_pin(
+        &self,
+        call: &Call<'_>,
+        body: &mut CallBody,
+        ItemReferences { omitted, others }: ItemReferences,
+        needs_provider: bool,
+    ) -> Result<Option<ResponsePin>, CallError> {
+        let look_up = |id: String| async move { (self.own_pin(call, &id, needs_provider).await, id) };
+        let mut pins = stream::iter(omitted).take(MAX_SIZED_ITEMS).map(look_up).buffered(CONCURRENT_LOOKUPS);
+        let mut latest = None;
+        while let Some((pin, id)) = pins.next().await {
+            let Some(pin) = pin? else { continue };
+            if let Some(tokens) = pin.tokens {
+                body.set_item_tokens(id, tokens);
+            }
+            latest = Some(pin);
+        }
+
+        // The caller has the content of these, so their owner does not matter.
+        for name in others.iter().rev().take(MAX_REPEATED_ITEMS) {
+            if latest.is_some() || !needs_provider {
+                break;
+            }
+            let Ok(pin) = self.ledger.pinned(name).await else { break };
+            latest = pin;
+        }
+        Ok(latest)
     }
 
     /// Looks up the pin of an ID. `has_choice` is whether the request could go to more than one provider.

@@ -143,12 +143,12 @@ impl LlmProxy {
         cost_limit: Option<&dyn CostLimit>,
         trace: &Trace,
     ) -> Result<Answer, CallError> {
-        let body = CallBody::parse_as(call.content_type, call.body)?;
+        let mut body = CallBody::parse_as(call.content_type, call.body)?;
         if let Some(spans) = &self.caller.options.spans {
             trace.set_span(spans.start(call.operation, &body, call.traceparent));
         }
         call.check_other_models(&body)?;
-        let pin = self.caller.pinned(call, &body).await?;
+        let pin = self.caller.pinned(call, &mut body).await?;
         let catalog = self.caller.gateway.node().catalog();
         let resolved = self.resolve(&catalog, call, &body, pin.as_ref())?;
         trace.asks(&resolved.model);

@@ -1,0 +1,136 @@
+//! Finds the items of the Responses API that a provider stores or encrypts, in responses and in later requests.
+
+use serde::Deserialize;
+use serde_json::value::RawValue;
+
+use crate::{CallBody, Usage};
+
+/// The fields of an item that refer to a provider's state.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Item {
+    id: Option<String>,
+    r#type: Option<String>,
+    role: Option<String>,
+    encrypted_content: Option<String>,
+    container_id: Option<String>,
+}
+
+/// A name by which a later request can refer to an item that was served.
+#[derive(Debug, Eq, PartialEq)]
+pub struct ServedItem {
+    /// An ID, or encrypted content.
+    pub name: String,
+    /// The most input tokens that it stands for, if known.
+    pub tokens: Option<u64>,
+}
+
+/// What a request needs from the account that served its earlier turns.
+#[derive(Debug, Default, Eq, PartialEq)]
+pub struct ItemReferences {
+    /// The IDs of items whose content the request omits.
+    pub omitted: Vec<String>,
+    /// The other names that only that account may know, oldest first.
+    pub others: Vec<String>,
+}
+
+/// Lists the items of a response, or of an event with one or with a finished item. `usage` is that of the whole response.
+pub fn served_items(json: &[u8], usage: Option<Usage>, is_stored: bool) -> Vec<ServedItem> {
+    #[derive(Deserialize)]
+    struct Holder<'a> {
+        r#type: Option<&'a str>,
+        #[serde(borrow)]
+        response: Option<&'a RawValue>,
+        #[serde(borrow)]
+        item: Option<&'a RawValue>,
+        #[serde(borrow)]
+        output: Option<Vec<&'a RawValue>>,
+    }
+    let Ok(mut holder) = serde_json::from_slice::<Holder<'_>>(json) else { return Vec::new() };
+    if let Some(inner) = holder.response.and_then(|response| serde_json::from_str(response.get()).ok()) {
+        holder = inner;
+    }
+    let finished = holder.item.filter(|_| holder.r#type == Some("response.output_item.done"));
+
+    let mut served = Vec::new();
+    for raw in holder.output.into_iter().flatten().chain(finished) {
+        let Ok(item) = serde_json::from_str::<Item>(raw.get()) else { continue };
+        let output = usage.map(|usage| usage.output).filter(|tokens| *tokens > 0);
+        let tokens = match item.r#type.as_deref().unwrap_or_default() {
+            "message" | "function_call" | "custom_tool_call" => output.map(|tokens| tokens.min(raw.get().len() as u64)),
+            "reasoning" => output,
+            // The results of a provider's own tool are hidden, and were billed as the response's input.
+            _ => usage.map(|usage| usage.total()).filter(|tokens| *tokens > 0),
+        };
+        let id = item.id.filter(|_| is_stored);
+        served.extend(
+            [id, item.encrypted_content, item.container_id]
+                .into_iter()
+                .flatten()
+                .map(|name| ServedItem { name, tokens }),
+        );
+    }
+    served
+}
+
+impl ItemReferences {
+    /// Reads the `input` and the `tools` of a request.
+    pub fn of(body: &CallBody) -> Self {
+        #[derive(Deserialize)]
+        struct Tool {
+            container: String,
+        }
+        let list = |name| body.field::<Vec<&RawValue>>(name).unwrap_or_default().into_iter().map(RawValue::get);
+        let mut references = Self::default();
+        for item in list("input").filter_map(|json| serde_json::from_str::<Item>(json).ok()) {
+            let kind = item.r#type.as_deref().unwrap_or_default();
+            let is_omitted = item.role.is_none() && item.encrypted_content.is_none() && omits_content(kind);
+            if is_omitted { &mut references.omitted } else { &mut references.others }.extend(item.id);
+            references.others.extend(item.encrypted_content);
+        }
+        references
+            .others
+            .extend(list("tools").filter_map(|json| Some(serde_json::from_str::<Tool>(json).ok()?.container)));
+        references
+    }
+}
+
+/// Returns whether the provider adds stored content to an item of this type that has an ID.
+pub(crate) fn omits_content(kind: &str) -> bool {
+    matches!(kind, "" | "item_reference" | "reasoning" | "file_search_call" | "web_search_call")
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn an_item_is_bounded_by_what_its_response_was_billed_for() {
+        let output = json!([
+            {"id": "rs", "type": "reasoning", "encrypted_content": "secret"},
+            {"id": "ws", "type": "web_search_call"},
+            {"id": "msg", "type": "message"},
+        ]);
+        let event = json!({"type": "response.completed", "response": {"output": output}}).to_string();
+        let served = |is_stored| {
+            let items =
+                served_items(event.as_bytes(), Some(Usage { input: 900, output: 60, ..Usage::default() }), is_stored);
+            Vec::from_iter(items.into_iter().map(|item| format!("{} {}", item.name, item.tokens.expect("a size"))))
+        };
+        assert_eq!(served(true), ["rs 60", "secret 60", "ws 960", "msg 29"]);
+        assert_eq!(served(false), ["secret 60"]);
+    }
+
+    #[test]
+    fn a_request_refers_to_items_by_id_or_by_encrypted_content() {
+        let input = json!([
+            {"role": "user", "content": "Hi"}, {"type": "item_reference", "id": "a"}, {"id": "b"},
+            {"type": "reasoning", "id": "c", "encrypted_content": "d"}, {"type": "function_call", "id": "e"},
+        ]);
+        let body = json!({"input": input, "tools": [{"container": {"type": "auto"}}, {"container": "f"}]}).to_string();
+        let ItemReferences { omitted, others } = ItemReferences::of(&CallBody::parse(body.as_bytes()).expect("valid"));
+        assert_eq!((omitted.concat().as_str(), others.concat().as_str()), ("ab", "cdef"));
+    }
+}
