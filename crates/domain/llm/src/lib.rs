@@ -28,6 +28,7 @@ mod images;
 mod items;
 mod model_spec;
 mod operation;
+mod pdf;
 mod price_override;
 mod price_table;
 mod prompt_cache;
