@@ -43,7 +43,7 @@ fn account(id: &str, body: &Value) -> Response {
     }
 }
 
-fn message(usage: Value) -> Response {
+fn message(usage: &Value) -> Response {
     let content = json!([{"type": "text", "text": "{}"}]);
     status(200, json!({"id": "m", "type": "message", "content": content, "stop_reason": "end_turn", "usage": usage}))
 }
@@ -58,7 +58,7 @@ fn vendor(id: &str, body: &Value) -> Response {
         "anthropic" if body["metadata"].to_string().contains('@') => error(400, "user_id is an email address"),
         "anthropic" => {
             let earlier = body["messages"].as_array().map_or(0, Vec::len) / 2;
-            message(json!({"input_tokens": 100, "cache_read_input_tokens": earlier * 3_000, "output_tokens": 1}))
+            message(&json!({"input_tokens": 100, "cache_read_input_tokens": earlier * 3_000, "output_tokens": 1}))
         }
         _ if !model.starts_with("gpt") || !body["input"].is_null() => error(404, "not found"),
         _ if model == "gpt-4o" && !body["reasoning_effort"].is_null() => {

@@ -14,6 +14,9 @@ use crate::caller::Caller;
 use crate::plan::Plan;
 use crate::rejection::Failed;
 
+/// A response and the ID of its provider, or why there is none.
+type Outcome = Result<(Answer, String), CallError>;
+
 impl Caller {
     /// Retries until an attempt succeeds or no retry is allowed. Returns the response and the provider's ID.
     pub(crate) async fn retry(
@@ -21,7 +24,7 @@ impl Caller {
         plan: &Plan<'_>,
         mut candidates: Vec<Candidate>,
         mut backoff: Backoff,
-    ) -> Result<(Answer, String), CallError> {
+    ) -> Outcome {
         let (mut place, mut made, mut is_retryable) = (0, 0_u32, false);
         // Prefer a provider's response to a later limit denial, because the call was actually sent.
         let mut answered = None;
@@ -43,12 +46,8 @@ impl Caller {
                 }
                 Err(failed) => failed,
             };
-
-            // A fallback that lacks the model or the endpoint must not hide why the call fell back.
-            let is_missing = failure == Failure::Unfit && matches!(&told, Ok(answer) if answer.status == 404);
             let told = told.map(|answer| (with_origin(answer, &id, made), id));
-            let earlier = is_missing.then(|| answered.take().or_else(|| soonest.take().map(Err))).flatten();
-            let told = earlier.unwrap_or(told);
+            let told = unless_missing(told, failure, || answered.take().or_else(|| soonest.take().map(Err)));
 
             // Account trouble pauses a batch, so another provider's failure takes precedence.
             let is_unpriced = matches!(told, Err(CallError::Unpriced { .. } | CallError::UnpricedMaxCost(..)));
@@ -156,6 +155,12 @@ impl Caller {
             Either::Right((answered, _)) => (other, answered),
         }
     }
+}
+
+/// Prefers an `earlier` failure to that of a fallback that lacks the model or the endpoint, which would hide an outage.
+fn unless_missing(told: Outcome, failure: Failure, earlier: impl FnOnce() -> Option<Outcome>) -> Outcome {
+    let is_missing = failure == Failure::Unfit && matches!(&told, Ok((answer, _)) if answer.status == 404);
+    is_missing.then(earlier).flatten().unwrap_or(told)
 }
 
 /// Picks the error to return. If both providers were skipped, prefers the one that becomes available first.
