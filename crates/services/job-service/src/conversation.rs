@@ -21,6 +21,8 @@ pub(crate) struct ProviderRequest {
     pub(crate) headers: Vec<(&'static str, String)>,
     /// Whether the body was built from a prompt, so that the caller chose no API format.
     pub(crate) is_prompt: bool,
+    /// Whether the caller chose the endpoint, which a conversation does not.
+    pub(crate) has_url: bool,
 }
 
 /// Maps an API path to its operation. The default is chat completions.
@@ -85,7 +87,14 @@ pub(crate) fn request(
     body.remove("stream_options");
 
     let headers = FORWARDED_HEADERS.into_iter().filter_map(|name| Some((name, batch.headers.remove(name)?))).collect();
-    Ok(ProviderRequest { operation, model, body, headers, is_prompt: message.body.is_none() })
+    Ok(ProviderRequest {
+        operation,
+        model,
+        body,
+        headers,
+        is_prompt: message.body.is_none(),
+        has_url: message.url.is_some(),
+    })
 }
 
 /// Rewrites a message's `messages` or `params` as a `body`, which every release can run. Like a prompt, a conversation

@@ -91,5 +91,7 @@ pub(crate) fn anonymous_call<'a>(
 }
 
 fn translates(request: &ProviderRequest) -> bool {
-    request.is_prompt && IGNORED_BY_ANTHROPIC.iter().any(|name| request.body.get(name).is_some())
+    let has = |name: &&str| request.body.get(name).is_some();
+    request.is_prompt && IGNORED_BY_ANTHROPIC.iter().any(has)
+        || !request.has_url && ["reasoning_effort", "response_format"].iter().any(has)
 }

@@ -1,5 +1,6 @@
 //! The attempt stage: reserves units, checks the circuit breaker, and calls one provider once.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,7 +23,9 @@ use crate::rejection::Failed;
 /// Fields that Tollgate may add to a request, and that some servers reject.
 const STREAM_OPTIONS: &str = "stream_options";
 const MAX_TOKENS: &str = "max_tokens";
-const REASONING_EFFORT: &str = "reasoning_effort";
+
+/// Settings that only some models take. A translated call, whose client did not choose the model, does without them.
+const TUNING: [&str; 4] = ["reasoning_effort", "thinking", "top_p", "temperature"];
 
 /// A cap that Tollgate added is halved down to this while it exceeds the context window.
 const MIN_HALVED_CAP: u64 = 256;
@@ -32,7 +35,7 @@ impl Caller {
     pub(crate) async fn attempt(self: &Arc<Self>, plan: &Plan<'_>, candidate: &Candidate) -> Result<Answer, Failed> {
         let Candidate { provider, model, .. } = candidate;
         let key = |field: &'static str| [&provider.base_url, &model.name, field].map(str::as_bytes);
-        let (mut rejected, mut largest_cap) = (Vec::new(), u64::MAX);
+        let (mut rejected, mut dropped, mut largest_cap) = (Vec::new(), Vec::<&str>::new(), u64::MAX);
         loop {
             let accepts = |field| !rejected.contains(&field) && !self.rejected_fields.contains(&key(field));
             let asks_usage =
@@ -43,9 +46,14 @@ impl Caller {
             let mut prepared =
                 Prepared::new(plan, candidate, takes_max_tokens).map_err(|error| Failed::new(Failure::Unfit, error))?;
             prepared.largest_cap = largest_cap;
-            let is_translated = prepared.operation != plan.call.operation;
-            if is_translated && !accepts(REASONING_EFFORT) {
-                prepared.body.to_mut().remove(REASONING_EFFORT);
+            for field in &dropped {
+                prepared.body.to_mut().remove(field);
+            }
+
+            // A batch sets one cap for all models and APIs.
+            let needs_other_name = provider.kind.is_openai() && is_reasoning_model(&model.name) || !accepts(MAX_TOKENS);
+            if plan.call.is_single() && (needs_other_name || prepared.operation == Operation::Responses) {
+                prepared.rename_cap();
             }
             let failed = match self.attempt_once(plan, candidate, &mut prepared, asks_usage).await {
                 Ok(answer) => {
@@ -68,11 +76,23 @@ impl Caller {
                 continue;
             }
 
+            let is_rejected = |field: &&str| prepared.body.has_field(field) && error.rejects_field(field);
+            if let Some(field) =
+                TUNING.into_iter().find(is_rejected).filter(|_| prepared.operation != plan.call.operation)
+            {
+                dropped.push(field);
+                continue;
+            }
+
             // Only a server that names the alternative is known to enforce it.
             let optional = [
                 (STREAM_OPTIONS, asks_usage && provider.stream_usage.is_none()),
-                (REASONING_EFFORT, is_translated && prepared.body.has_field(REASONING_EFFORT)),
-                (MAX_TOKENS, takes_max_tokens && error.message.contains("max_completion_tokens")),
+                (
+                    MAX_TOKENS,
+                    accepts(MAX_TOKENS)
+                        && prepared.body.has_field(MAX_TOKENS)
+                        && error.message.contains("max_completion_tokens"),
+                ),
             ];
             let is_own = |field| !plan.body.has_field(field) || field == MAX_TOKENS && plan.call.is_single();
             let is_cause = |field| is_own(field) && error.rejects_field(field);
@@ -189,4 +209,12 @@ impl Caller {
         let request = if is_internal { plan.call.body } else { &plan.id.to_le_bytes() };
         failed.failure == Failure::Passing && !self.failed_requests.insert(&[account.as_bytes(), request])
     }
+}
+
+/// Returns whether a model of OpenAI rejects `max_tokens`: the o-series, and GPT-5 and later.
+fn is_reasoning_model(name: &str) -> bool {
+    let follows = |prefix: &str, digits: RangeInclusive<char>| {
+        name.strip_prefix(prefix).is_some_and(|rest| rest.starts_with(|first| digits.contains(&first)))
+    };
+    follows("o", '1'..='9') || follows("gpt-", '5'..='9')
 }

@@ -46,15 +46,11 @@ pub(crate) fn operation_at(kind: ProviderKind, operation: Operation, translates:
 impl<'a> Prepared<'a> {
     /// Prices the call, and translates it if the provider needs that.
     pub(crate) fn new(plan: &Plan<'a>, candidate: &Candidate, takes_max_tokens: bool) -> Result<Self, CallError> {
-        let mut prepared = Self { takes_max_tokens, ..Self::of(plan.call, plan.body, candidate, plan.translates)? };
-        if plan.call.is_single() {
-            prepared.rename_cap();
-        }
-        Ok(prepared)
+        Ok(Self { takes_max_tokens, ..Self::of(plan.call, plan.body, candidate, plan.translates)? })
     }
 
-    /// Gives `max_tokens` the name that the provider takes. A batch sets one cap for all models and APIs.
-    fn rename_cap(&mut self) {
+    /// Gives `max_tokens` the name that the provider takes.
+    pub(crate) fn rename_cap(&mut self) {
         let field = self.cap_field();
         if field != "max_tokens" {
             self.body.to_mut().rename("max_tokens", field);

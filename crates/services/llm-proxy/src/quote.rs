@@ -48,7 +48,10 @@ pub fn quote(catalog: &Catalog, call: &Call<'_>) -> Result<Quote, CallError> {
     Ok(candidates
         .iter()
         .filter_map(prepare)
-        .map(|prepared| Quote::of(&prepared))
+        .map(|mut prepared| {
+            prepared.rename_cap();
+            Quote::of(&prepared)
+        })
         .reduce(Quote::highest)
         .unwrap_or_default())
 }

@@ -96,7 +96,11 @@ pub(crate) async fn rejection(
     // A proxy in front of the provider may use its own error format.
     let is_readable = !is_translated && serde_json::from_slice::<IgnoredAny>(&body).is_ok();
     let body = if is_readable { body } else { restated(id, form, status, &error) };
-    Failed::by_provider(error, asked, Answer::json(status, passed_back(&response), body))
+    let failed = Failed::by_provider(error, asked, Answer::json(status, passed_back(&response), body));
+
+    // A provider of the client's own format may accept what the translation got wrong.
+    let is_unfit = is_translated && failed.failure == Failure::Request;
+    Failed { failure: if is_unfit { Failure::Unfit } else { failed.failure }, ..failed }
 }
 
 /// Restates a provider's error in the client's format.

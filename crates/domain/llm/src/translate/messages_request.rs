@@ -8,6 +8,7 @@ use super::tool_call::{ToolCall, portable_id};
 use super::user::portable_user;
 use super::writer::{Json, non_empty, object};
 use super::{reasoning, schema};
+use crate::price_table::base_name;
 
 /// Values that mean the same as omitting the field. Some Claude models reject sampling parameters even at 1.
 const DEFAULTS: &[(&str, &str)] = &[
@@ -46,10 +47,11 @@ pub(super) fn translate(mut request: Object<'_>) -> Result<Json> {
     let tools = request.list("tools")?.iter().map(tool).collect::<Result<Vec<_>>>()?;
     let user = request.take("safety_identifier").or(request.take("user")).as_ref().map(portable_user).transpose()?;
     let format = output_format(request.object("response_format")?, &mut system)?;
-    let (choice, is_forced) = tool_choice(&mut request, !tools.is_empty())?.unzip();
+    let model = request.take("model").map(|model| model.string()).transpose()?;
+    let instructions = (!forces_tools(model.as_deref().unwrap_or_default())).then_some(&mut system);
+    let (choice, is_forced) = tool_choice(&mut request, !tools.is_empty(), instructions)?.unzip();
     let (temperature, top_p) = (request.take("temperature").map(temperature).transpose()?, request.take("top_p"));
 
-    let model = request.take("model").map(|model| model.string()).transpose()?;
     let limits = reasoning::Restrictions {
         model: model.as_deref().unwrap_or_default(),
         max_tokens: request.integer("max_completion_tokens")?.or(request.integer("max_tokens")?),
@@ -245,8 +247,22 @@ fn tool(tool: &Field<'_>) -> Result<Json> {
     function.finish().map(|()| translated)
 }
 
-/// Returns the choice, and whether it forces a call.
-fn tool_choice(request: &mut Object<'_>, has_tools: bool) -> Result<Option<(Json, bool)>> {
+/// Returns whether a model can be forced to call a tool. Each family lost that with the version given here.
+fn forces_tools(model: &str) -> bool {
+    let first_without = [("fable", (5, 1)), ("mythos", (5, 1)), ("opus", (5, 5)), ("sonnet", (5, 5))];
+    let mut parts = base_name(model).split('-').skip(1);
+    let family = parts.next().unwrap_or_default();
+    let mut number = || parts.next().and_then(|part| part.parse::<u32>().ok()).unwrap_or(0);
+    let version = (number(), number());
+    first_without.into_iter().all(|(name, first)| name != family || version < first)
+}
+
+/// Returns the choice, and whether it forces a call. With `instructions`, a system prompt demands the call instead.
+fn tool_choice(
+    request: &mut Object<'_>,
+    has_tools: bool,
+    instructions: Option<&mut Vec<Json>>,
+) -> Result<Option<(Json, bool)>> {
     let is_serial = request.boolean("parallel_tool_calls")? == Some(false);
     let (kind, name) = match request.take("tool_choice") {
         None if is_serial => ("auto", None),
@@ -268,6 +284,14 @@ fn tool_choice(request: &mut Object<'_>, has_tools: bool) -> Result<Option<(Json
     if is_forced && !has_tools {
         return Err(request.error("tool_choice", "requires `tools`"));
     }
+    let (kind, name) = match instructions.filter(|_| is_forced) {
+        Some(system) => {
+            let tool = name.map_or_else(|| "a tool".to_owned(), |name| format!("the tool {}", name.json()));
+            system.extend(text_block(&format!("Respond by calling {tool}.")));
+            ("auto", None)
+        }
+        None => (kind, name),
+    };
     let disables = (is_serial && kind != "none").then_some(true);
     Ok(has_tools.then(|| (object! {"type": kind, "name": name, "disable_parallel_tool_use": disables}, is_forced)))
 }

@@ -11,6 +11,9 @@ use super::error::{Result, Untranslatable};
 /// Maximum length of a name or value that an error quotes, in characters.
 const MAX_QUOTED: usize = 64;
 
+/// A path stops growing at this length, because every element of a list has a copy.
+const MAX_PATH_BYTES: usize = 200;
+
 /// The unread fields of an object. A null field counts as absent.
 #[derive(Default)]
 pub(super) struct Object<'a> {
@@ -103,6 +106,9 @@ impl<'a> Object<'a> {
     }
 
     fn path_of(&self, name: &str) -> String {
+        if self.path.len() > MAX_PATH_BYTES {
+            return self.path.clone();
+        }
         let separator = if self.path.is_empty() { "" } else { "." };
         format!("{}{separator}{name:.MAX_QUOTED$}", self.path)
     }

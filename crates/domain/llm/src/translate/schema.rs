@@ -1,5 +1,7 @@
 //! Adapts JSON schemas to the subsets that each provider enforces.
 
+use std::collections::BTreeSet;
+
 use serde_json::Value;
 
 use super::error::Result;
@@ -8,6 +10,9 @@ use super::writer::Json;
 
 /// Each level parses its text again.
 const MAX_DEPTH: usize = 32;
+
+/// Far more than a provider compiles.
+const MAX_BYTES: usize = 256 << 10;
 
 /// The string formats that Anthropic enforces.
 const FORMATS: [&str; 10] =
@@ -19,20 +24,19 @@ pub(super) fn for_anthropic(schema: &Field<'_>, description: String) -> Result<J
 }
 
 fn adapt(schema: &Field<'_>, mut description: String, depth: usize) -> Result<Json> {
-    if depth > MAX_DEPTH {
-        return Err(schema.error("is nested too deeply"));
+    if depth > MAX_DEPTH || schema.json().len() > MAX_BYTES {
+        return Err(schema.error("is too large or nested too deeply"));
     }
     let inner = |field: &Field<'_>| adapt(field, String::new(), depth + 1);
     let members = schema.members()?;
     let has_properties = members.iter().any(|(name, _)| name == "properties");
+    let is_closed = members.iter().any(|(name, value)| name == "additionalProperties" && value.json() == "false");
     let (mut kept, mut hints, mut is_object) = (Vec::new(), Vec::new(), has_properties);
     for (name, value) in members {
         is_object |= name == "type" && value.json().contains("\"object\"");
         match name.as_str() {
-            "$schema" => {}
+            "$schema" | "additionalProperties" => {}
             "description" => description = [description, value.string()?].join("\n").trim().to_owned(),
-            "additionalProperties" if has_properties || value.json() == "false" => {}
-            "additionalProperties" => return Err(value.error("must be false for Anthropic")),
             "$defs" | "definitions" | "properties" => {
                 let named = value.members()?.into_iter().map(|(name, field)| Ok((name, inner(&field)?)));
                 kept.push((name, Json::members(named.collect::<Result<_>>()?)));
@@ -49,6 +53,9 @@ fn adapt(schema: &Field<'_>, mut description: String, depth: usize) -> Result<Js
         }
     }
 
+    if is_object && !has_properties && !is_closed {
+        return Err(schema.error("must list its `properties` for Anthropic"));
+    }
     if !hints.is_empty() {
         description = format!("{description}\n({})", hints.join(", ")).trim().to_owned();
     }
@@ -57,19 +64,29 @@ fn adapt(schema: &Field<'_>, mut description: String, depth: usize) -> Result<Js
     Ok(Json::members(kept))
 }
 
-/// Returns whether OpenAI's strict mode accepts a schema. It needs closed objects without optional properties.
+/// Returns whether OpenAI's strict mode accepts a schema. It needs closed objects without optional properties, a type
+/// for every value, and references without siblings.
 pub(super) fn is_strict_for_openai(schema: &Field<'_>) -> bool {
-    schema.json().parse().is_ok_and(|schema: Value| schema["type"] == "object" && is_strict(&schema))
+    schema.json().len() <= MAX_BYTES
+        && schema.json().parse().is_ok_and(|schema: Value| schema["type"] == "object" && is_strict(&schema))
 }
 
 fn is_strict(schema: &Value) -> bool {
     let named = |name: &str| schema[name].as_object().into_iter().flatten();
-    let is_required =
-        |name: &String| schema["required"].as_array().is_some_and(|all| all.iter().any(|own| own == name));
+    let required: BTreeSet<_> = schema["required"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
     let is_object = schema["type"] == "object" || schema["properties"].is_object();
-    let is_closed = schema["additionalProperties"] == false && named("properties").all(|(name, _)| is_required(name));
+    let is_closed = schema["additionalProperties"] == false
+        && named("properties").all(|(name, _)| required.contains(name.as_str()));
+    let is_reference = schema["$ref"].is_string() && schema.as_object().is_some_and(|fields| fields.len() == 1);
+    let is_typed = schema["$ref"].is_null() && !(schema["type"].is_null() && schema["anyOf"].is_null());
+    let has_format = schema["format"].as_str().is_none_or(|format| format != "uri" && FORMATS.contains(&format));
 
     let parts = ["$defs", "definitions", "properties"].into_iter().flat_map(named).map(|(_, part)| part);
     let mut parts = parts.chain(schema["anyOf"].as_array().into_iter().flatten()).chain(schema.get("items"));
-    (is_closed || !is_object) && schema["allOf"].is_null() && schema["oneOf"].is_null() && parts.all(is_strict)
+    (is_closed || !is_object)
+        && (is_reference || is_typed)
+        && has_format
+        && schema["allOf"].is_null()
+        && schema["oneOf"].is_null()
+        && parts.all(is_strict)
 }

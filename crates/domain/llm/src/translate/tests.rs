@@ -114,6 +114,35 @@ fn reasoning_is_translated_as_far_as_the_model_and_the_request_allow() {
 }
 
 #[test]
+fn a_model_that_cannot_be_forced_is_instructed_to_call_the_tool() {
+    let tools = json!([{"type": "function", "function": {"name": "f"}}]);
+    for (model, choice) in
+        [("claude-sonnet-5", "any"), ("claude-sonnet-5-5", "auto"), ("claude-opus-4-20250514", "any")]
+    {
+        let translated = request(OpenAi, &json!({"model": model, "tools": tools, "tool_choice": "required"}));
+        let translated = translated.expect("translatable");
+        assert_eq!(
+            (&translated["tool_choice"]["type"], translated["system"].is_null()),
+            (&json!(choice), choice == "any")
+        );
+    }
+}
+
+#[test]
+fn a_schema_that_strict_mode_rejects_is_sent_without_it() {
+    for property in [
+        json!({"$ref": "#/$defs/A", "description": "d"}),
+        json!({"enum": ["a"]}),
+        json!({"type": "string", "format": "uri"}),
+    ] {
+        let schema =
+            json!({"type": "object", "properties": {"a": property}, "required": ["a"], "additionalProperties": false});
+        let translated = request(Anthropic, &json!({"output_format": {"type": "json_schema", "schema": schema}}));
+        assert_eq!(translated.expect("translatable")["response_format"]["json_schema"]["strict"], false, "{property}");
+    }
+}
+
+#[test]
 fn a_user_that_a_provider_would_reject_becomes_a_hash() {
     for (user, is_kept) in [("user_42", true), ("42", true), ("ann@example.com", false), ("4915112345678", false)] {
         let translated = request(OpenAi, &json!({"user": user})).expect("translatable");
