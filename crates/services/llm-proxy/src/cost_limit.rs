@@ -1,6 +1,6 @@
 //! Reserves each attempt's worst case from the caller's own spending limit.
 
-use tollgate_llm::{COST_UNIT, Candidate, Charge, Failure, ProviderKind, output_cap};
+use tollgate_llm::{COST_UNIT, Candidate, Charge, Failure, ProviderKind};
 
 use crate::bill::Bill;
 use crate::call_error::CallError;
@@ -8,6 +8,9 @@ use crate::options::ProxyOptions;
 use crate::plan::Plan;
 use crate::prepared::Prepared;
 use crate::rejection::Failed;
+
+/// A call without a cap may reserve one part in this many of the limit.
+const SHARES: u64 = 4;
 
 /// Reserves the attempt from the call's cost limit, if it has one. Caps the output unless the provider bounds it.
 pub(crate) async fn reserve_cost(
@@ -32,14 +35,15 @@ pub(crate) async fn reserve_cost(
     })?;
     let mut worst = Charge::at_most(input, output, Some(&tariff));
 
-    // The model's maximum alone would stop the batch before its first call.
+    // The model's own maximum could stop the batch long before it has spent its money.
     if may_cap
         && prepared.operation.produces_text()
-        && let Some(maximum) = limit.maximum().await.filter(|maximum| worst.cost_micros > *maximum)
-        && let Some(affordable) = worst.affordable_output(Some(&tariff), &[(COST_UNIT, maximum)])
-        && affordable / prepared.body.samples() >= options.default_max_tokens
+        && output / prepared.body.samples() > options.default_max_tokens
+        && let Some(share) = limit.maximum().await.map(|maximum| maximum / SHARES)
+        && worst.cost_micros > share
     {
-        prepared.set_cap(output_cap(affordable / prepared.body.samples(), options.default_max_tokens));
+        let affordable = worst.affordable_output(Some(&tariff), &[(COST_UNIT, share)]).unwrap_or(0);
+        prepared.set_cap((affordable / prepared.body.samples()).max(options.default_max_tokens));
         worst = Charge::at_most(input, prepared.output_bound().unwrap_or(output), Some(&tariff));
     }
     bill.held_micros = Some(worst.cost_micros);
