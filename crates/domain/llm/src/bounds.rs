@@ -11,7 +11,7 @@ use crate::audio::{audio_seconds, seconds_at_lowest_bitrate};
 use crate::images::image_tokens;
 use crate::items::omits_content;
 use crate::model_spec::Overhead;
-use crate::pdf::pdf_tokens;
+use crate::pdf::{MAX_DECODED_BYTES, pdf_tokens};
 use crate::tariff::documents;
 use crate::{CallBody, ModelSpec, Operation};
 
@@ -28,9 +28,6 @@ const MARKUP_TOKENS: u64 = 40;
 const BUILT_IN_TOOL_TOKENS: u64 = 5_000;
 /// The hidden instructions that request a summary of the conversation.
 const COMPACTION_PROMPT_TOKENS: u64 = 500;
-
-/// Measuring more would take too long, so they count as a full context window.
-const MAX_MEASURED_DOCUMENTS: u64 = 8;
 
 /// Gemini's rate, which exceeds OpenAI's.
 pub(crate) const AUDIO_TOKENS_PER_SECOND: u64 = 32;
@@ -75,8 +72,15 @@ pub fn input_bound(
     history: Option<u64>,
     count: &dyn Fn(&str) -> u64,
 ) -> u64 {
-    let mut input =
-        Input { overhead: spec.overhead, count, items: &body.item_tokens, text: 0, media: 0, opaque: 0, documents: 0 };
+    let mut input = Input {
+        overhead: spec.overhead,
+        count,
+        items: &body.item_tokens,
+        text: 0,
+        media: 0,
+        opaque: 0,
+        document_room: MAX_DECODED_BYTES,
+    };
     for (name, value) in body.parsed_fields().filter(|(name, _)| !SETTINGS.contains(name)) {
         input.field(name, &value, body);
     }
@@ -155,8 +159,8 @@ struct Input<'a> {
     media: u64,
     /// Number of inputs whose size the request does not reveal.
     opaque: u64,
-    /// Number of documents that the request contains.
-    documents: u64,
+    /// The bytes of documents that can still be decoded.
+    document_room: u64,
 }
 
 impl Input<'_> {
@@ -254,11 +258,10 @@ impl Input<'_> {
         let is_inline = ["file_id", "file_url"].iter().all(|name| file[name].is_null());
         let of_source = block["source"]["data"].as_str().filter(|_| block["source"]["type"] == "base64");
         let data = file["file_data"].as_str().or(of_source).filter(|_| is_inline)?;
-        self.documents += 1;
         let encoded = data.split_once(";base64,").map_or(data, |(_, encoded)| encoded);
-        let decoded = (self.documents <= MAX_MEASURED_DOCUMENTS).then(|| STANDARD.decode(encoded).ok())??;
+        let decoded = STANDARD.decode(encoded).ok()?;
         let name = block["file"]["filename"].as_str().map_or(0, str::len) as u64;
-        Some(pdf_tokens(&decoded, self.overhead.image)?.saturating_add(name + MARKUP_TOKENS))
+        Some(pdf_tokens(&decoded, self.overhead.image, &mut self.document_room)?.saturating_add(name + MARKUP_TOKENS))
     }
 
     /// Returns the size of the stored item that a block refers to, if it is known.

@@ -52,15 +52,22 @@ pub fn served_items(json: &[u8], usage: Option<Usage>, is_stored: bool) -> Vec<S
     }
     let finished = holder.item.filter(|_| holder.r#type == Some("response.output_item.done"));
 
+    let parse = |raw: &RawValue| Some((serde_json::from_str::<Item>(raw.get()).ok()?, raw.get().len() as u64));
+    let items: Vec<_> = holder.output.into_iter().flatten().chain(finished).filter_map(parse).collect();
+    let is_search = |kind: &str| matches!(kind, "file_search_call" | "web_search_call");
+    let searches = items.iter().filter(|(item, _)| item.r#type.as_deref().is_some_and(is_search)).count() as u64;
+    let usage = usage.filter(|usage| usage.output > 0);
+
     let mut served = Vec::new();
-    for raw in holder.output.into_iter().flatten().chain(finished) {
-        let Ok(item) = serde_json::from_str::<Item>(raw.get()) else { continue };
-        let output = usage.map(|usage| usage.output).filter(|tokens| *tokens > 0);
+    for (item, bytes) in items {
+        let output = usage.map(|usage| usage.output);
         let tokens = match item.r#type.as_deref().unwrap_or_default() {
-            "message" | "function_call" | "custom_tool_call" => output.map(|tokens| tokens.min(raw.get().len() as u64)),
+            "message" | "function_call" | "custom_tool_call" => Some(bytes.min(output.unwrap_or(bytes))),
             "reasoning" => output,
-            // The results of a provider's own tool are hidden, and were billed as the response's input.
-            _ => usage.map(|usage| usage.total()).filter(|tokens| *tokens > 0),
+            "image_generation_call" => None,
+            // The results of a provider's own tools are hidden, and were billed as the response's input.
+            kind if is_search(kind) => usage.map(|usage| usage.total().div_ceil(searches)),
+            _ => usage.map(|usage| usage.total()),
         };
         let id = item.id.filter(|_| is_stored);
         served.extend(
@@ -97,7 +104,7 @@ impl ItemReferences {
 
 /// Returns whether the provider adds stored content to an item of this type that has an ID.
 pub(crate) fn omits_content(kind: &str) -> bool {
-    matches!(kind, "" | "item_reference" | "reasoning" | "file_search_call" | "web_search_call")
+    matches!(kind, "" | "item_reference" | "reasoning")
 }
 
 #[cfg(test)]
@@ -111,6 +118,7 @@ mod tests {
         let output = json!([
             {"id": "rs", "type": "reasoning", "encrypted_content": "secret"},
             {"id": "ws", "type": "web_search_call"},
+            {"id": "ws2", "type": "web_search_call"},
             {"id": "msg", "type": "message"},
         ]);
         let event = json!({"type": "response.completed", "response": {"output": output}}).to_string();
@@ -119,7 +127,7 @@ mod tests {
                 served_items(event.as_bytes(), Some(Usage { input: 900, output: 60, ..Usage::default() }), is_stored);
             Vec::from_iter(items.into_iter().map(|item| format!("{} {}", item.name, item.tokens.expect("a size"))))
         };
-        assert_eq!(served(true), ["rs 60", "secret 60", "ws 960", "msg 29"]);
+        assert_eq!(served(true), ["rs 60", "secret 60", "ws 480", "ws2 480", "msg 29"]);
         assert_eq!(served(false), ["secret 60"]);
     }
 

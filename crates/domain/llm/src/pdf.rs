@@ -5,8 +5,11 @@ use std::io::Read;
 use flate2::bufread::ZlibDecoder;
 use memchr::memmem;
 
-/// A file that inflates to more has no known bound.
-const MAX_INFLATED_BYTES: u64 = 8 << 20;
+/// The streams of one request's files that are measured.
+pub(crate) const MAX_DECODED_BYTES: u64 = 8 << 20;
+
+/// A stream counts as at least this, because each takes a decoder.
+const MIN_STREAM_BYTES: u64 = 2 << 10;
 
 /// A dense page, for text in an encoding that is not measured.
 const TEXT_TOKENS_PER_PAGE: u64 = 3_000;
@@ -22,27 +25,24 @@ struct Tally {
 }
 
 /// Returns the most tokens of a PDF, of which a provider reads each page's text and image. `None` means that the file is
-/// no PDF, is encrypted, or is too large to measure.
-pub(crate) fn pdf_tokens(file: &[u8], image_tokens: u64) -> Option<u64> {
-    let (mut rest, mut tally, mut room) = (file.strip_prefix(b"%PDF-")?, Tally::default(), MAX_INFLATED_BYTES);
-    while let Some(at) = memmem::find(rest, b"stream") {
+/// no PDF, cannot be decoded, or exceeds the `room` that is left of [`MAX_DECODED_BYTES`].
+pub(crate) fn pdf_tokens(file: &[u8], image_tokens: u64, room: &mut u64) -> Option<u64> {
+    let (mut rest, mut tally) = (file.strip_prefix(b"%PDF-")?, Tally::default());
+    while let Some(at) = start_of_stream(rest) {
         let (objects, after) = (&rest[..at], &rest[at + "stream".len()..]);
         let end = memmem::find(after, b"endstream")?;
         tally.objects(objects)?;
         rest = &after[end + "endstream".len()..];
 
         let dictionary = &objects[memmem::rfind(objects, b" obj").unwrap_or(0)..];
-        let has = |name: &str| memmem::find(dictionary, name.as_bytes()).is_some();
         if values(dictionary, "/Subtype").any(|value| value.starts_with(b"/Image")) {
             continue;
         }
-        let (data, mut inflated) = (after[..end].trim_ascii_start(), Vec::new());
-        let is_inflated = has("/Filter") && ZlibDecoder::new(data).take(room).read_to_end(&mut inflated).is_ok();
-        room = room.checked_sub(inflated.len() as u64).filter(|room| *room > 0)?;
-        match (has("/ObjStm"), has("/Filter")) {
-            (true, true) => tally.objects(is_inflated.then_some(&inflated)?)?,
-            (true, false) => tally.objects(data)?,
-            (false, is_encoded) => tally.content(if is_encoded { &inflated } else { data }),
+        let content = decode(dictionary, after[..end].trim_ascii_start(), room)?;
+        if memmem::find(dictionary, b"/ObjStm").is_some() {
+            tally.objects(&content)?;
+        } else {
+            tally.content(&content);
         }
     }
     tally.objects(rest)?;
@@ -50,6 +50,50 @@ pub(crate) fn pdf_tokens(file: &[u8], image_tokens: u64) -> Option<u64> {
     let pages = Some(tally.page_objects.max(tally.largest_count)).filter(|pages| *pages > 0)?;
     let per_page = image_tokens + tally.longest_text.max(TEXT_TOKENS_PER_PAGE);
     Some(pages.saturating_mul(per_page).max(pages.saturating_mul(image_tokens).saturating_add(tally.text_bytes)))
+}
+
+/// Finds the keyword, which follows a dictionary. Names and strings can contain the word too.
+fn start_of_stream(text: &[u8]) -> Option<usize> {
+    memmem::find_iter(text, "stream").find(|at| text[..*at].trim_ascii_end().ends_with(b">>"))
+}
+
+/// Applies a stream's filters, if they are Flate or ASCII85.
+fn decode(dictionary: &[u8], data: &[u8], room: &mut u64) -> Option<Vec<u8>> {
+    let has = |name: &str| memmem::find(dictionary, name.as_bytes()).is_some();
+    let mut content = if has("/ASCII85Decode") { ascii85(data)? } else { data.to_vec() };
+    if has("/FlateDecode") {
+        let compressed = std::mem::take(&mut content);
+        let read = ZlibDecoder::new(&compressed[..]).take(*room).read_to_end(&mut content);
+        if read.is_err() {
+            *room = 0;
+        }
+    } else if has("/Filter") && !has("/ASCII85Decode") || has("/LZWDecode") {
+        return None;
+    }
+    *room = room.saturating_sub(MIN_STREAM_BYTES.max(content.len() as u64));
+    (*room > 0).then_some(content)
+}
+
+fn ascii85(text: &[u8]) -> Option<Vec<u8>> {
+    let (mut bytes, mut group) = (Vec::new(), Vec::new());
+    let word = |group: &[u8]| {
+        let digit = |at: usize| u64::from(group.get(at).map_or(84, |letter| letter - b'!'));
+        Some(u32::try_from((0..5).fold(0, |word, at| word * 85 + digit(at))).ok()?.to_be_bytes())
+    };
+    for letter in text.iter().take_while(|letter| **letter != b'~').filter(|letter| !letter.is_ascii_whitespace()) {
+        match letter {
+            b'z' if group.is_empty() => bytes.extend([0; 4]),
+            b'!'..=b'u' => group.push(*letter),
+            _ => return None,
+        }
+        if group.len() == 5 {
+            bytes.extend(word(&std::mem::take(&mut group))?);
+        }
+    }
+    if let Some(length) = group.len().checked_sub(1) {
+        bytes.extend(&word(&group)?[..length]);
+    }
+    Some(bytes)
 }
 
 impl Tally {
@@ -116,12 +160,15 @@ mod tests {
             ("compressed objects", file("", ("/Type/ObjStm", two)), Some(8_000)),
             ("a page that the tree repeats", file("<</Count 10>> <</Type/Page>>", ("", short)), Some(40_000)),
             ("dense text on two pages", file(two, ("", &long)), Some(102_000)),
+            ("the word in a name", file("<</Type/Page/Font/Bitstream>> <</Type/Page>>", ("", short)), Some(8_000)),
+            ("another filter", b"%PDF-1.4 <</Type/Page>> <</Filter/LZWDecode>> stream x endstream".to_vec(), None),
             ("no page", file("", ("", short)), None),
             ("encryption", file("<</Type/Page>> <</Encrypt 3 0 R>>", ("", short)), None),
             ("a bomb", file(one, ("", &" ".repeat(9 << 20))), None),
             ("another file", b"PK /Type/Page".to_vec(), None),
         ] {
-            assert_eq!(pdf_tokens(&file, 1_000), expected, "{claim}");
+            assert_eq!(pdf_tokens(&file, 1_000, &mut { MAX_DECODED_BYTES }), expected, "{claim}");
         }
+        assert_eq!(ascii85(b"87cURD]j7B\nEbo7~>").as_deref(), Some(&b"Hello world"[..]));
     }
 }

@@ -22,7 +22,9 @@ impl CacheReads {
         let before_messages = parts.len();
         parts.extend(&messages);
 
-        let breakpoint = parts.iter().rposition(|part| part.get().contains("\"cache_control\""));
+        let breakpoint = parts
+            .iter()
+            .rposition(|part| ["\"cache_control\"", "\"ephemeral\""].iter().all(|word| part.get().contains(word)));
         let cacheable = if body.has_field("cache_control") { parts.len() } else { breakpoint.map_or(0, |at| at + 1) };
         if cacheable == 0 {
             return Self::default();

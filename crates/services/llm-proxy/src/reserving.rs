@@ -122,10 +122,12 @@ impl Caller {
                 Ok(verdict) if verdict.allowed => return Ok(self.reserved(verdict, amount)),
                 Ok(verdict) if will_queue(&verdict) => request.wait_ms = wait_ms,
                 Ok(verdict) => return Err(Failed::new(Failure::Limited, CallError::Denied(Box::new(verdict)))),
-                Err(NotDecided::Refused(AcquireError::NeverFits { unit, .. }))
-                    if unit.as_str() == "input_tokens" && cached.likely < cached.possible =>
+                Err(NotDecided::Refused(AcquireError::NeverFits { unit, capacity, .. }))
+                    if unit.as_str() == "input_tokens"
+                        && (cached.likely + 1..=cached.possible).contains(&estimate.input.saturating_sub(capacity)) =>
                 {
-                    cached.likely = cached.possible;
+                    // It fits only if it is cached, which is unknown, so it takes the whole limit.
+                    cached.likely = estimate.input - capacity;
                 }
                 Err(error) => {
                     let smaller = match &error {
