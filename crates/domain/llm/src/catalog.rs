@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{CacheEpochs, CacheScope, Candidate, OnLimit, Provider, ProviderKind, Route, RouteProvider};
+use crate::ProviderKind::{AzureOpenAi, OpenAiCompatible};
+use crate::price_table::is_of_other_vendor;
+use crate::{CacheEpochs, CacheScope, Candidate, OnLimit, Provider, Route, RouteProvider};
 
 /// Maximum number of providers in a cluster.
 pub const MAX_PROVIDERS: usize = 256;
@@ -246,11 +248,15 @@ impl Catalog {
 
         // Among those that accept any model, prefer the model's vendor. A compatible server may resell the model.
         let is_vendor = |found: &Resolved| found.candidates.iter().any(|one| one.provider.kind.sells(wanted));
-        let may_resell =
-            |found: &Resolved| found.candidates.iter().any(|one| one.provider.kind == ProviderKind::OpenAiCompatible);
-        let (vendor_routes, any_routes): (Vec<_>, Vec<_>) = any_routes.into_iter().partition(is_vendor);
-        let (vendors, others): (Vec<_>, Vec<_>) = any.into_iter().partition(is_vendor);
-        let any_routes = any_routes.into_iter().filter(|route| vendors.is_empty() || may_resell(route)).collect();
+        let has = |found: &Resolved, kind| found.candidates.iter().any(|one| one.provider.kind == kind);
+        let (vendor_routes, mut any_routes): (Vec<_>, Vec<_>) = any_routes.into_iter().partition(is_vendor);
+        let (vendors, mut others): (Vec<_>, Vec<_>) = any.into_iter().partition(is_vendor);
+        if !vendors.is_empty() {
+            any_routes.retain(|route| has(route, OpenAiCompatible));
+        } else if is_of_other_vendor(wanted) && others.iter().any(|found| has(found, OpenAiCompatible)) {
+            any_routes.retain(|route| has(route, OpenAiCompatible) || has(route, AzureOpenAi));
+            others.retain(|found| has(found, OpenAiCompatible));
+        }
         for mut serving in [listed_routes, listed, vendor_routes, any_routes, vendors, others] {
             match (serving.pop(), serving.is_empty()) {
                 (Some(only), true) => return Ok(only),
@@ -323,19 +329,21 @@ impl Catalog {
             Some(Candidate { id: id.clone(), provider: Arc::clone(provider), model, priority, weight })
         };
         let mut candidates: Vec<_> = route.providers.iter().filter_map(candidate).collect();
-
-        // Beside the model's vendor, another vendor would only reject it. Azure and compatible servers resell models.
-        let may_serve = |Candidate { provider, model, .. }: &Candidate| {
-            matches!(provider.kind, ProviderKind::AzureOpenAi | ProviderKind::OpenAiCompatible)
-                || provider.kind.sells(wanted)
-                || provider.models.contains_key(wanted)
-                || model.name != wanted
-        };
         if candidates.iter().any(|candidate| candidate.provider.kind.sells(wanted)) {
-            candidates.retain(may_serve);
+            candidates.retain_mut(|candidate| yield_to_vendor(candidate, wanted));
         }
         candidates
     }
+}
+
+/// Puts another vendor behind the model's own. Returns false if it is that vendor's own API, and no gateway of its kind.
+fn yield_to_vendor(Candidate { provider, model, weight, .. }: &mut Candidate, wanted: &str) -> bool {
+    let is_chosen = provider.models.contains_key(wanted) || model.name != wanted;
+    let Some(own_url) = provider.kind.base_url().filter(|_| !is_chosen && !provider.kind.sells(wanted)) else {
+        return true;
+    };
+    *weight = 0;
+    provider.base_url != own_url
 }
 
 /// Builds the implicit route for a call that goes directly to a provider.
@@ -347,7 +355,7 @@ fn route_to(id: &str) -> Route {
 mod tests {
     use super::*;
     use crate::provider::tests::provider;
-    use crate::{Model, Prices};
+    use crate::{Model, Prices, ProviderKind};
 
     fn route(providers: &[&str], models: &[&str]) -> Route {
         let provider = |id: &&str| RouteProvider::new(id);
@@ -478,9 +486,10 @@ mod tests {
             (&[("resold", &["c"])], "gpt-4o", "resold c:gpt-4o"),
         ] {
             let routes = Vec::from_iter(routes.iter().map(|(name, providers)| (*name, route(providers, &[]))));
-            let mut catalog = catalog(&[("a", &[])], &routes);
-            for (id, kind) in [("b", Anthropic), ("c", OpenAiCompatible)] {
-                assert_eq!(catalog.put_provider(id, Provider { kind, ..provider(&[]) }), Ok(None));
+            let mut catalog = catalog(&[], &routes);
+            for (id, kind) in [("a", ProviderKind::OpenAi), ("b", Anthropic), ("c", OpenAiCompatible)] {
+                let base_url = kind.base_url().unwrap_or_default().to_owned();
+                assert_eq!(catalog.put_provider(id, Provider { kind, base_url, ..provider(&[]) }), Ok(None));
             }
             assert_eq!(resolved(&catalog, wanted), expected);
         }

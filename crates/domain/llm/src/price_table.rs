@@ -28,10 +28,17 @@ impl ProviderKind {
             OpenAi | AzureOpenAi => model.starts_with("gpt-") && !model.starts_with("gpt-oss"),
             Anthropic => model.starts_with("claude-"),
             Gemini => model.starts_with("gemini-"),
-            DeepSeek | OpenAiCompatible => false,
+            DeepSeek => false,
+            // Nothing says whose models such a server has.
+            OpenAiCompatible => return false,
         };
         is_of_family || own_row(self, model).is_some()
     }
+}
+
+/// Returns whether a model's vendor, such as xAI, has no kind of its own.
+pub(crate) fn is_of_other_vendor(model: &str) -> bool {
+    own_row(OpenAiCompatible, model).is_some()
 }
 
 /// Finds the name and contents of a model's row. A provider may resell another's proprietary model.

@@ -86,14 +86,17 @@ impl Call<'_> {
     }
 
     /// Checks the models that the body lets the provider call besides its own, such as fallbacks and advisors.
-    pub(crate) fn check_other_models(&self, body: &CallBody) -> Result<(), CallError> {
+    pub(crate) fn check_other_models(&self, body: &CallBody, route: &str) -> Result<(), CallError> {
         if self.labels.get(ALLOWED_MODELS_LABEL).is_none() {
             return Ok(());
         }
-        other_models(body).into_iter().find(|(_, model)| !self.may_use(model)).map_or(Ok(()), |(field, model)| {
-            let message = format!("this key may not use the model `{model:.256}`, which `{field}` names");
-            Err(CallError::Rejected { status: 403, field: Some(field.to_owned()), message })
-        })
+        other_models(body)
+            .into_iter()
+            .find(|(_, model)| !self.may_use(model) && !self.may_use(&format!("{route}/{model}")))
+            .map_or(Ok(()), |(field, model)| {
+                let message = format!("this key may not use the model `{model:.256}`, which `{field}` names");
+                Err(CallError::Rejected { status: 403, field: Some(field.to_owned()), message })
+            })
     }
 
     /// The call's labels with the `user` of its body. A `user` from the token or a header takes precedence.

@@ -147,11 +147,11 @@ impl LlmProxy {
         if let Some(spans) = &self.caller.options.spans {
             trace.set_span(spans.start(call.operation, &body, call.traceparent));
         }
-        call.check_other_models(&body)?;
         let pin = self.caller.pinned(call, &mut body).await?;
         let catalog = self.caller.gateway.node().catalog();
         let resolved = self.resolve(&catalog, call, &body, pin.as_ref())?;
         trace.asks(&resolved.model);
+        call.check_other_models(&body, &resolved.route)?;
         let Resolved { route, settings, model, candidates } = eligible(resolved, call, pin.as_ref())?;
 
         // Sum the timeouts, so that a hanging provider leaves time for fallback.
