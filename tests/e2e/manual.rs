@@ -64,7 +64,7 @@ examples! {
     replay: "docs/guides/replay.md", after [NODE], prints ["20 allowed", "10 denied", "3 newly denied"], errors [];
     cluster: "docs/operations/cluster.md", after [], prints ["127.0.0.1:9103"], errors [];
     monitoring: "docs/operations/monitoring.md", after [], prints ["runbook.md#breaches", "exit 1"], errors [];
-    recovery: "docs/operations/recovery.md", after [], prints ["holds a new cluster", "cost: $2.75", "$19.875"], errors [];
+    recovery: "docs/operations/recovery.md", after [], prints ["holds a new cluster", "cost: $5.50", "$19.875"], errors [];
     security: "docs/operations/security.md", after [], prints [r#""name":"basic""#], errors ["401"];
 }
 
