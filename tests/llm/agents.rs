@@ -239,6 +239,8 @@ async fn a_batch_caps_a_reasoning_model_and_reads_other_kinds_of_lines() {
     submit(&[json!({"messages": turns})], "--max-tokens 200", 0);
     let sent = last();
     assert_eq!((&sent["max_completion_tokens"], &sent["messages"][0]["content"]), (&json!(200), &json!("Brief")));
+    submit(&[json!({"messages": turns})], "--system-prompt Own", 0);
+    assert_eq!(last()["messages"][0]["content"], "Own");
 
     submit(&["a", "b", "c", "d"].map(|text| json!({"prompt": text, "priority": 2.0})), "--max-cost 1", 0);
     assert!((4_096..66_667).contains(&last()["max_completion_tokens"].as_u64().unwrap()));

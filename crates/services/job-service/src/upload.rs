@@ -180,6 +180,7 @@ impl Upload {
     }
 
     fn add(&mut self, mut message: RawMessage) -> Result<(), FieldError> {
+        let takes_system_prompt = message.prompt.is_some() || message.messages.is_some();
         to_body(&mut message, &self.batch.options.defaults, &self.rules.admission.settings)?;
         message.validate()?;
         // Workers of release `29a42c8` need the versioned path.
@@ -215,7 +216,7 @@ impl Upload {
         if !message.custom_id.is_empty() && self.custom_ids.len() < MAX_MESSAGES as usize {
             self.custom_ids.insert(message.custom_id.clone());
         }
-        self.has_prompts |= message.prompt.is_some();
+        self.has_prompts |= takes_system_prompt;
         self.has_bodies |= message.body.is_some();
         self.needs_extensions |= message.parameters.is_some()
             || !message.cells.is_empty()
