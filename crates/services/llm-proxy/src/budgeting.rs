@@ -99,6 +99,9 @@ impl Sizing<'_> {
             format!("this call reserves {worst_case}")
         };
 
+        if self.prepared.spec.context_window == Some(input) {
+            advice += "; a file, item or conversation of unknown size counts as the whole context window, so send its content";
+        }
         let affordable = self.affordable(room);
         if self.prepared.operation.produces_text() && affordable >= MIN_OUTPUT_CAP {
             advice += &format!("; `max_tokens` up to {affordable} would fit");
