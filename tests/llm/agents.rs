@@ -251,3 +251,38 @@ async fn a_batch_caps_a_reasoning_model_and_reads_other_kinds_of_lines() {
     assert_eq!(last(), params);
     assert!(submit(&[json!({"prompt": "a", "priority": 2.5})], "--max-cost 1", 2).contains("priority: must be"));
 }
+
+#[tokio::test]
+async fn a_thread_reserves_its_size_and_is_replayed_where_it_cannot_continue() {
+    let node = Scripted::start(|id, body| match id {
+        "anthropic" if body["system"] == "outage" => error(529, "overloaded"),
+        "anthropic" if body["stream"] == true => events(vec![
+            json!({"type": "message_start", "message": {"id": "streamed", "usage": {"input_tokens": 9, "output_tokens": 1}}}),
+            json!({"type": "message_delta", "delta": {"stop_reason": "end_turn"}, "usage": {"output_tokens": 5}}),
+            json!({"type": "message_stop"}),
+        ]),
+        _ => vendor(id, body),
+    })
+    .await;
+    for kind in ["anthropic", "openai"] {
+        node.provider(kind, json!({"kind": kind})).await;
+    }
+    run(
+        &node.url,
+        "routes put r --translate --attempts 2 --provider anthropic/claude-opus-4-6 --provider openai/gpt-4o:1",
+        0,
+    );
+    node.budget("cost_micros", 1_000_000).await;
+    let after = |id: &str| json!({"type": "continue", "previous_message_id": id});
+    for (thread, mut more, status, text) in [
+        (json!({"type": "create"}), json!({}), 200, "{}"),
+        (after("m"), json!({"stream": true}), 200, "streamed"),
+        (after("streamed"), json!({}), 200, "{}"),
+        (after("unknown"), json!({}), 404, "thread_not_found"),
+        (after("m"), json!({"system": "outage"}), 404, "thread_not_found"),
+        (json!({"type": "create"}), json!({"system": "outage"}), 200, "Hi"),
+    ] {
+        (more["thread"], more["max_tokens"]) = (thread, 9.into());
+        node.post(MESSAGES, &prompt("r", more)).await.assert(status, text);
+    }
+}

@@ -79,6 +79,7 @@ pub fn input_bound(
         text: 0,
         media: 0,
         opaque: 0,
+        has_thread_size: history.is_some() && operation == Operation::Messages,
         document_room: MAX_DECODED_BYTES,
     };
     for (name, value) in body.parsed_fields().filter(|(name, _)| !SETTINGS.contains(name)) {
@@ -159,6 +160,8 @@ struct Input<'a> {
     media: u64,
     /// Number of inputs whose size the request does not reveal.
     opaque: u64,
+    /// Whether the history is that of the request's thread.
+    has_thread_size: bool,
     /// The bytes of documents that can still be decoded.
     document_room: u64,
 }
@@ -176,7 +179,7 @@ impl Input<'_> {
             }
             ("conversation" | "cached_content", _) => self.opaque += 1,
             ("prompt", Value::Object(prompt)) if prompt.contains_key("id") => self.opaque += 1,
-            ("thread", _) if value["type"] != "create" => self.opaque += 1,
+            ("thread", _) if value["type"] != "create" => self.opaque += u64::from(!self.has_thread_size),
             ("extra_body", _) if !value["google"]["cached_content"].is_null() => self.opaque += 1,
             ("tools" | "functions", Value::Array(tools)) => {
                 let kinds = tools.iter().filter_map(|tool| tool["type"].as_str());

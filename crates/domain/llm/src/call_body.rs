@@ -179,6 +179,11 @@ impl CallBody {
         self.field("previous_response_id")
     }
 
+    /// Returns the ID of the message of an Anthropic thread that this request continues.
+    pub fn previous_message(&self) -> Option<String> {
+        self.field::<Value>("thread")?.get("previous_message_id")?.as_str().map(str::to_owned)
+    }
+
     /// Records the most tokens of a stored item that the request refers to.
     pub fn set_item_tokens(&mut self, id: String, tokens: u64) {
         self.item_tokens.insert(id, tokens);

@@ -21,6 +21,7 @@ use crate::redaction::CallKey;
 use crate::rejection::{Failed, rejection};
 use crate::response::{MAX_ANSWER_BYTES, ReadError, has_type, media_type, passed_back, read};
 use crate::streamed::Streamed;
+use crate::threads::ThreadMessage;
 use crate::under_way::Counted;
 
 /// A request to a provider.
@@ -41,6 +42,7 @@ pub(crate) struct Exchange {
     pub(crate) asks_usage: bool,
     /// The end of the provider's timeout.
     pub(crate) deadline: Instant,
+    thread: Option<Box<ThreadMessage>>,
     sent_at: Instant,
     samples: u64,
     is_streamed: bool,
@@ -66,6 +68,7 @@ impl Exchange {
             candidate: candidate.clone(),
             key,
             follower: caller.follow(plan.call, body, candidate, (plan.route, plan.model)),
+            thread: ThreadMessage::new(plan, candidate, *operation, body),
             operation: *operation,
             form: plan.call.operation.form(),
             choices: body.choices(),
@@ -218,6 +221,9 @@ impl Exchange {
     /// Shows a response, or the data of an event, to the call's span and follower.
     pub(crate) async fn observe(&mut self, json: &[u8]) {
         self.bill.trace.response(json);
+        if let Some(thread) = &mut self.thread {
+            Box::pin(thread.observe(json, &self.bill)).await;
+        }
         if let Some(follower) = &mut self.follower {
             Box::pin(follower.observe(json)).await;
         }

@@ -62,6 +62,7 @@ mod sharing;
 mod spans;
 mod stored;
 mod streamed;
+mod threads;
 mod tokenizer;
 mod trace;
 mod tracker;

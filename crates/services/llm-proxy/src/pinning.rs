@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use futures::stream::{self, StreamExt};
 use tollgate_gateway::TOKEN_LABEL;
-use tollgate_llm::{ALLOWED_MODELS_LABEL, CallBody, ItemReferences, ResponsePin};
+use tollgate_llm::{ALLOWED_MODELS_LABEL, CallBody, ItemReferences, ResponsePin, WireForm};
 
 use crate::caller::Caller;
 use crate::{Call, CallError, LedgerError};
@@ -54,13 +54,17 @@ impl Caller {
     /// Returns the pin of the response or conversation that a call continues, or else of its items. Records their sizes
     /// in `body`.
     pub(crate) async fn pinned(&self, call: &Call<'_>, body: &mut CallBody) -> Result<Option<ResponsePin>, CallError> {
-        if !call.operation.uses_responses() {
+        let thread = (call.operation.form() == WireForm::Anthropic).then(|| body.previous_message()).flatten();
+        if !call.operation.uses_responses() && thread.is_none() {
             return Ok(None);
         }
         let has_choice = || {
             let wanted = call.model.map_or_else(|| body.model().unwrap_or_default(), str::to_owned);
             !self.gateway.node().catalog().resolve(&wanted).is_ok_and(|found| found.candidates.len() == 1)
         };
+        if let Some(id) = thread {
+            return Box::pin(self.own_pin(call, &id, has_choice())).await;
+        }
         let mut found = None;
         for id in [body.previous_response(), body.conversation()].into_iter().flatten() {
             found = Box::pin(self.own_pin(call, &id, has_choice())).await?.or(found);

@@ -9,7 +9,8 @@ use tokio::time::Instant;
 use tollgate_adaptive::Mode;
 use tollgate_gateway::Gateway;
 use tollgate_llm::{
-    CallBody, CallRecord, CallStats, Catalog, OnLimit, ResolveError, Resolved, ResponsePin, Route, is_stateful,
+    CallBody, CallRecord, CallStats, Catalog, OnLimit, Operation, ResolveError, Resolved, ResponsePin, Route,
+    is_stateful,
 };
 use tollgate_node::{Clock, Entropy};
 use tollgate_upstreams::admits;
@@ -25,6 +26,7 @@ use crate::omitted_model;
 use crate::options::ProxyOptions;
 use crate::plan::Plan;
 use crate::programs::Programs;
+use crate::threads::{self, Replay};
 use crate::trace::Trace;
 
 /// The result of [`LlmProxy::call_within`].
@@ -147,11 +149,19 @@ impl LlmProxy {
         if let Some(spans) = &self.caller.options.spans {
             trace.set_span(spans.start(call.operation, &body, call.traceparent));
         }
-        let pin = self.caller.pinned(call, &mut body).await?;
+        let continues_thread = call.operation == Operation::Messages && body.previous_message().is_some();
+        let pin = match self.caller.pinned(call, &mut body).await {
+            Err(error) if continues_thread => return Ok(threads::not_found(&error.to_string())),
+            pin => pin?,
+        };
         let catalog = self.caller.gateway.node().catalog();
         let resolved = self.resolve(&catalog, call, &body, pin.as_ref())?;
         trace.asks(&resolved.model);
         call.check_other_models(&body, &resolved.route)?;
+        let replay = continues_thread.then(|| Replay {
+            reveals_size: pin.as_ref().is_none_or(|pin| pin.tokens.is_none()),
+            adds_providers: eligible(resolved.clone(), call, None).is_ok_and(|found| found.candidates.len() > 1),
+        });
         let Resolved { route, settings, model, candidates } = eligible(resolved, call, pin.as_ref())?;
 
         // Sum the timeouts, so that a hanging provider leaves time for fallback.
@@ -186,8 +196,9 @@ impl LlmProxy {
             trace,
         };
 
-        let mut answer =
-            self.caller.with_cache(&plan, candidates, (&catalog, &settings)).await.map_err(omitted_model::explain)?;
+        let answer =
+            self.caller.with_cache(&plan, candidates, (&catalog, &settings)).await.map_err(omitted_model::explain);
+        let mut answer = if let Some(replay) = replay { replay.or(answer) } else { answer }?;
         if let AnswerBody::Events(events) = answer.body {
             let stopping = self.caller.stopping.subscribe();
             answer.body =

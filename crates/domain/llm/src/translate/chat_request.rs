@@ -9,7 +9,12 @@ use super::{reasoning, schema};
 use crate::ProviderKind;
 
 /// Values that mean the same as omitting the field.
-const DEFAULTS: &[(&str, &str)] = &[("service_tier", r#""auto""#), ("speed", r#""standard""#)];
+const DEFAULTS: &[(&str, &str)] = &[
+    // A new thread has its whole conversation. The client repeats that when it cannot continue the thread.
+    ("thread", r#"{"type":"create"}"#),
+    ("service_tier", r#""auto""#),
+    ("speed", r#""standard""#),
+];
 
 /// The number of stop sequences that OpenAI accepts.
 const MAX_STOP_SEQUENCES: usize = 4;
@@ -17,6 +22,9 @@ const MAX_STOP_SEQUENCES: usize = 4;
 pub(super) fn translate(mut request: Object<'_>, to: ProviderKind) -> Result<Json> {
     request.skip_defaults(DEFAULTS);
     request.skip(&["cache_control"]);
+    if let Some(thread) = request.take("thread") {
+        return Err(thread.error("has no equivalent"));
+    }
     let is_openai = to.is_openai();
     let stop = request.list("stop_sequences")?;
     if is_openai && stop.len() > MAX_STOP_SEQUENCES {

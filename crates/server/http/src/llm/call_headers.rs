@@ -2,7 +2,7 @@
 
 use tollgate_api::{FieldError, Labels, validate_labels};
 use tollgate_gateway::{Grant, NotDecided, TOKEN_LABEL};
-use tollgate_llm::{CacheControl, Operation};
+use tollgate_llm::{CacheControl, Operation, WireForm};
 use tollgate_llm_proxy::{Attempts, Call, CallError, LlmProxy, response_owner};
 
 use crate::respond::JSON;
@@ -66,7 +66,7 @@ pub(super) fn read_call<'a>(
         labels,
         tenant: format!("{prefix}/{}", grant.token_name().unwrap_or_default()),
         owner: grant.token_fingerprint(),
-        response_owner: if operation.uses_responses() {
+        response_owner: if operation.uses_responses() || operation.form() == WireForm::Anthropic {
             response_owner(prefix, &grant.labels())
         } else {
             String::new()
