@@ -20,7 +20,8 @@ const MAX_TEMPERATURE: f64 = 0.3;
 const OF_CALLER: [&str; 4] = ["metadata", "prompt_cache_key", "safety_identifier", "user"];
 
 /// Fields that refer to state at the provider or beyond it.
-const STATEFUL: [&str; 5] = ["container", "conversation", "mcp_servers", "previous_response_id", "web_search_options"];
+const STATEFUL: [&str; 6] =
+    ["container", "conversation", "mcp_servers", "previous_response_id", "thread", "web_search_options"];
 
 /// The cache directives of a request.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
