@@ -45,7 +45,8 @@ impl ThreadMessage {
         }
         let tokens = if let Spent::Reported(usage) = bill.spent { Some(usage.total()) } else { None };
         if self.id.is_none() {
-            self.id = serde_json::from_slice(json).ok().and_then(|outer: Message| outer.id.or(outer.message?.id));
+            self.id =
+                serde_json::from_slice(json).ok().and_then(|outer: Message| outer.id.or_else(|| outer.message?.id));
         } else if tokens == self.pin.tokens {
             return;
         }
