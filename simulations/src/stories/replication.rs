@@ -11,6 +11,9 @@ use crate::random::Random;
 
 const NODES: u64 = 5;
 
+/// The time that the remaining groups get to move.
+const MOVE_MS: u64 = 60_000;
+
 pub(super) fn run(stage: &mut Stage, random: &mut Random) -> Result<(), Violation> {
     let traffic = Traffic::start(stage)?;
     for replication in [5, 3] {
@@ -34,6 +37,12 @@ pub(super) fn run(stage: &mut Stage, random: &mut Random) -> Result<(), Violatio
         stage.until_ready()?;
         stage.until_placed()?;
         stage.pass(2_000);
+
+        // The job groups move after the shards, and a move that a fault interrupted must first time out.
+        let deadline = stage.world.now + MOVE_MS;
+        while check_voters(stage, replication.into()).is_err() && stage.world.now < deadline {
+            stage.pass(500);
+        }
         check_voters(stage, replication.into())?;
 
         // The cluster survives as many failures as the factor promises.
