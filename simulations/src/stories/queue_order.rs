@@ -111,9 +111,10 @@ fn check(name: &str, queue: &[Waiter], mut previous: Ms) -> Result<(), Violation
             continue;
         };
         let how = || format!("{name} admitted request {number} at {at}, and an earlier one at {previous}");
-        // The permit of a long wait is renewed before its response, which takes up to two commits.
-        let renewal = if name == "permits" { 2 * (COMMIT_DELAY + 2 * TRANSIT) } else { 0 };
-        ensure(at + TRANSIT + renewal >= previous, PROMISE, how)?;
+        // An admitted request can still wait for its commit while a later one is served from a committed grant. The
+        // permit of a long wait is renewed before its response, which takes up to two commits.
+        let commits = if name == "permits" { 2 } else { 1 };
+        ensure(at + TRANSIT + commits * (COMMIT_DELAY + 2 * TRANSIT) >= previous, PROMISE, how)?;
         ensure(at <= previous + PERIOD + 6 * COMMIT_DELAY, "no capacity is lost without cause", how)?;
         previous = previous.max(at);
     }
