@@ -65,6 +65,9 @@ enum StepFailure {
     Peer(#[from] PeerError),
     #[error("node {0}, which leads the group, is down")]
     LeaderDown(NodeId),
+    /// The move continues, but must not hold up the other steps.
+    #[error("group {0} is still moving")]
+    Unfinished(GroupNumber),
 }
 
 /// Runs a rebalancing step. Returns `false` if it fails.
@@ -111,7 +114,8 @@ async fn move_group(
     if leader == peers.me() {
         let (reply, moved) = tokio::sync::oneshot::channel();
         drop(supervisor.cast(SupervisorMsg::Move(group, replicas, reply)));
-        return Ok(moved.await.unwrap_or(Err(MoveFailure::NotRunning))?);
+        let moved = tokio::time::timeout(ANSWER, moved).await.map_err(|_| StepFailure::Unfinished(group))?;
+        return Ok(moved.unwrap_or(Err(MoveFailure::NotRunning))?);
     }
 
     let request = Request::Move(group, replicas);
