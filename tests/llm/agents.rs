@@ -2,6 +2,8 @@
 
 use std::io::Read;
 
+use axum::Router;
+use axum::http::HeaderMap;
 use axum::response::Response;
 use flate2::Compression;
 use flate2::bufread::GzEncoder;
@@ -9,6 +11,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use tollgate_test_support::binary::run;
 use tollgate_test_support::llm::set;
+use tollgate_test_support::scripted::serve;
 
 use crate::scripted::{CHAT, Scripted, completion, events, prompt, reply, status};
 
@@ -134,6 +137,27 @@ async fn a_route_to_openai_leaves_claude_to_anthropic() {
     ] {
         let response = node.post(path, &prompt(model, json!({"max_tokens": 9}))).await;
         assert_eq!((response.status, response.header("x-tollgate-provider")), (200, provider), "{response:?}");
+    }
+}
+
+#[tokio::test]
+async fn the_workspace_and_the_user_profile_reach_the_provider() {
+    const HEADERS: [&str; 2] = ["anthropic-workspace-id", "anthropic-user-profile-id"];
+
+    async fn echo(headers: HeaderMap) -> Response {
+        let received = HEADERS.map(|name| headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default());
+        let content = json!([{"type": "text", "text": received.join(" ")}]);
+        status(200, json!({"id": "m", "content": content, "usage": {"input_tokens": 1, "output_tokens": 1}}))
+    }
+
+    let (node, base_url) = (Scripted::start(vendor).await, serve(Router::new().fallback(echo)).await);
+    node.provider("anthropic", json!({"kind": "anthropic", "base_url": base_url})).await;
+
+    // The calls are cacheable, but none may get the response of another workspace or profile.
+    let body = prompt("claude-sonnet-4-6", json!({"max_tokens": 9, "temperature": 0}));
+    for (workspace, profile) in [("wrkspc_1", "uprof_1"), ("wrkspc_2", "uprof_1"), ("wrkspc_2", "uprof_2")] {
+        let request = node.request(MESSAGES, &body).header(HEADERS[0], workspace).header(HEADERS[1], profile);
+        reply(request).await.assert(200, &format!("{workspace} {profile}"));
     }
 }
 

@@ -8,6 +8,7 @@ mod budgets;
 mod clients;
 mod coverage;
 mod faults;
+mod frameworks;
 mod interruptions;
 mod key_setup;
 mod keys;

@@ -10,14 +10,17 @@ use crate::command::run;
 use crate::prepare::{self, workspace};
 use crate::python_package::NODE;
 
+/// The LLM proxy's JavaScript client, which shares the console's Prettier.
+const AI_SDK_CLIENT: &str = "../llm/frameworks/vercel.mjs";
+
 /// Checks the types and the formatting of the console and its tests.
 pub(crate) fn lint() -> Result<()> {
-    run(script("lint")?)
+    run(script("lint")?.args(["--", AI_SDK_CLIENT]))
 }
 
 /// Formats the console and its tests.
 pub(crate) fn format() -> Result<()> {
-    run(script("format")?)
+    run(script("format")?.args(["--", AI_SDK_CLIENT]))
 }
 
 /// Opens each page once, on a node of this program.

@@ -63,6 +63,14 @@ const TEST_MODULES: [(&str, &str); 7] = [
     ("langchain_openai", "langchain-openai==1.8.11"),
 ];
 
+/// The agent frameworks that the slow tests add to these.
+const AGENT_MODULES: [(&str, &str); 2] =
+    [("agents", "openai-agents==0.30.0"), ("pydantic_ai", "pydantic-ai-slim==2.85.0")];
+
+/// The Vercel AI SDK from npm, each package with its version.
+const AI_SDK: [(&str, &str); 4] =
+    [("@ai-sdk/anthropic", "4.0.129"), ("@ai-sdk/openai", "4.0.145"), ("ai", "7.1.24"), ("zod", "4.6.7")];
+
 /// Packages that the tests of `deploy/` use, each with a program.
 const DEPLOY_PACKAGES: [(&str, &str); 5] = [
     ("busybox", "busybox"),
@@ -153,13 +161,16 @@ pub fn gateway_tools() -> Result<PathBuf> {
 
 fn node_clients() -> Result<()> {
     install_missing(&[("npm", "npm")])?;
-    let folder = target().join("node-clients");
-    if NODE_CLIENTS.iter().all(|(name, _)| folder.join("node_modules").join(name).is_dir()) {
+    install_from_npm(Command::new("npm"), &target().join("node-clients"), &NODE_CLIENTS)
+}
+
+fn install_from_npm(mut npm: Command, folder: &Path, packages: &[(&str, &str)]) -> Result<()> {
+    if packages.iter().all(|(name, _)| folder.join("node_modules").join(name).is_dir()) {
         return Ok(());
     }
     let options = ["install", "--silent", "--ignore-scripts", "--no-audit", "--prefix"];
-    let packages = NODE_CLIENTS.map(|(name, version)| format!("{name}@{version}"));
-    run(Command::new("npm").args(options).arg(folder).args(packages))
+    let packages = packages.iter().map(|(name, version)| format!("{name}@{version}"));
+    run(npm.args(options).arg(folder).args(packages))
 }
 
 fn install_from_conda(folder: &Path, packages: &[&str]) -> Result<()> {
@@ -275,8 +286,20 @@ fn disable_services(installed: &[&str]) -> Result<()> {
 
 /// Installs the Python modules that the tests use.
 pub(crate) fn python_modules() -> Result<()> {
+    install_modules(&TEST_MODULES)
+}
+
+/// Installs OpenAI Agents, pydantic-ai and the Vercel AI SDK.
+pub(crate) fn agent_frameworks() -> Result<()> {
+    // The SDKs come first, so that the frameworks do not select other versions of them.
+    python_modules()?;
+    install_modules(&AGENT_MODULES)?;
+    install_from_npm(npm()?, &target().join("ai-sdk"), &AI_SDK)
+}
+
+fn install_modules(modules: &[(&str, &str)]) -> Result<()> {
     let environment = python()?;
-    for (module, package) in TEST_MODULES {
+    for &(module, package) in modules {
         let is_there = Command::new(environment.join("bin/python")).args(["-c", &format!("import {module}")]).output();
         if !is_there.is_ok_and(|output| output.status.success()) {
             install(&environment, package)?;

@@ -26,8 +26,8 @@ pub struct TestArgs {
     /// Run only the library tests and a few simulation seeds. Installs nothing and needs no root.
     #[arg(long)]
     fast: bool,
-    /// Add the slow suites: rustdoc, fuzzing, long sweeps, upgrades, a browser, LiteLLM, llama.cpp, the image and the
-    /// Debian package.
+    /// Add the slow suites: rustdoc, fuzzing, long sweeps, upgrades, a browser, LiteLLM, agent frameworks, llama.cpp,
+    /// the image and the Debian package.
     #[arg(long)]
     all: bool,
     /// Run only the suites that --all adds. They need the tools that a default run installs.
@@ -105,6 +105,7 @@ fn standard(steps: &mut Steps, skips: &SkipLog) -> Result<()> {
 fn slow(steps: &mut Steps, skips: &SkipLog) -> Result<()> {
     let runner = steps.must("install more tools", || {
         prepare::litellm()?;
+        prepare::agent_frameworks()?;
         prepare::llama_cpp()?;
         prepare::distribution_tools()?;
         prepare::nextest()
