@@ -56,6 +56,9 @@ const TICK: Duration = Duration::from_millis(100);
 const MOVE_TICKS: u64 = 3;
 const COMPACT_TICKS: u64 = 10;
 
+/// A node that has found no quorum after this many ticks trusts the region in its own replica.
+const CATCH_UP_TICKS: u64 = 30;
+
 pub(crate) struct MetaArgs {
     pub(crate) me: NodeId,
     pub(crate) group: Arc<MetaGroup>,
@@ -217,6 +220,9 @@ impl MetaState {
     fn tick(&mut self) {
         self.ticks += 1;
         self.renew_lease();
+        if self.publisher.locality.region().is_none() {
+            self.publish_locality();
+        }
         if self.ticks.is_multiple_of(MOVE_TICKS) {
             self.move_on();
         }
@@ -245,7 +251,14 @@ impl MetaState {
     fn publish_locality(&self) {
         let view = self.publisher.view.load();
         let region_of = |node: NodeId| view.location(node).region.as_deref();
-        let own = view.region(region_of(self.me).unwrap_or_default());
+
+        // A process keeps the first region that it adopts. After a crash, the replica can lack a later registration
+        // that makes this one a mistake, unless other members share it.
+        let mut others = view.nodes.keys().filter(|node| **node != self.me);
+        let is_shared = view.nodes.len() == 1 || others.any(|node| region_of(*node) == region_of(self.me));
+        let is_current = self.group.has_recovered() && self.lease.is_valid(self.environment.clock.mono_ns());
+        let may_adopt = is_shared || is_current || self.ticks >= CATCH_UP_TICKS;
+        let own = view.region(region_of(self.me).unwrap_or_default()).filter(|_| may_adopt);
         self.publisher.locality.update(own, view.nodes.keys().map(|node| (*node, region_of(*node))));
     }
 
