@@ -48,7 +48,7 @@ pub struct RecoverArgs {
 /// Prints what the survivors have, and recovers the cluster if that is confirmed.
 ///
 /// # Errors
-/// Fails if the survivors cannot be read, or the new cluster cannot be written. They then stay as they were.
+/// Fails if the survivors cannot be read, or the new cluster cannot be written. They can then be recovered again.
 pub async fn recover(args: &RecoverArgs, is_json: bool) -> Result<(), OfflineError> {
     let open = |data: &PathBuf| {
         if data.join("format").exists() { replacing::open(data) } else { Err(OfflineError::NoData(data.clone())) }
