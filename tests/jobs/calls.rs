@@ -163,3 +163,14 @@ async fn concurrent_calls_stay_within_the_maximum_cost() {
     set(&node.url, Method::POST, &format!("{}/resume", batches[0]), &json!({"max_cost_micros": 2_000})).await;
     assert_eq!(shown(&node, &batches[0], "status", "completed").await["cost_micros"], 1_000);
 }
+
+#[tokio::test]
+async fn a_maximum_cost_keeps_a_cap_that_the_batch_sets_under_another_name() {
+    let node = Scripted::start(script).await;
+    node.provider("capped", json!({"prices": {"m": {"input": 0, "output": 1}}})).await;
+    let messages = [json!({"url": "/v1/responses", "body": {"input": "Hello"}})];
+    let batch = json!({"messages": messages, "parameters": {"max_tokens": 9_000}, "max_cost_micros": 20_000});
+    submit(&node, queue("capped"), batch).await;
+    node.await_requests(1).await;
+    assert_eq!(node.requests.lock()[0].1["max_output_tokens"], 9_000);
+}

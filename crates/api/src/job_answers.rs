@@ -178,6 +178,15 @@ pub struct BatchEstimate {
     /// Total number of such lines.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub skipped_count: u64,
+    /// Whether the queue has `batch_api`, so that the `batch_api_` costs apply.
+    #[serde(default)]
+    pub uses_batch_api: bool,
+    /// `input_cost_micros` in the providers' batch APIs, or `null` if a model has no price or no such provider.
+    #[serde(default)]
+    pub batch_api_input_cost_micros: Option<u64>,
+    /// `max_cost_micros` in the providers' batch APIs, or `null` if it is unknown.
+    #[serde(default)]
+    pub batch_api_max_cost_micros: Option<u64>,
 }
 
 /// The start of an uploaded table. Both lists are empty for plain lines and JSON.

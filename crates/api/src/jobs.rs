@@ -36,7 +36,7 @@ pub struct JobMessage {
     /// A client-assigned ID of up to 256 bytes. It must be unique within the batch.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub custom_id: String,
-    /// The prompt to send to the model. Set either `prompt` or `body`.
+    /// The prompt to send to the model. Set one of `prompt`, `messages`, `params` and `body`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub prompt: Option<String>,
@@ -75,6 +75,14 @@ pub struct JobMessage {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub not_before: Option<String>,
+    /// A conversation in OpenAI's format, as an alternative to `prompt`. It takes `system_prompt` and `parameters` too.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<Vec<Object>>, nullable = false))]
+    pub messages: Option<Vec<Map<String, Value>>>,
+    /// A request of Anthropic's batch files. It is the same as a `body` for `/v1/messages`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<Object>, nullable = false))]
+    pub params: Option<Map<String, Value>>,
 }
 
 /// Accepts a plain string as a prompt.
@@ -118,6 +126,8 @@ struct Fields {
     key: String,
     priority: Option<u8>,
     not_before: Option<String>,
+    messages: Option<Vec<Map<String, Value>>>,
+    params: Option<Map<String, Value>>,
 }
 
 impl From<Fields> for JobMessage {
@@ -135,6 +145,8 @@ impl From<Fields> for JobMessage {
             key,
             priority,
             not_before,
+            messages,
+            params,
         } = fields;
         Self {
             custom_id,
@@ -148,6 +160,8 @@ impl From<Fields> for JobMessage {
             key,
             priority,
             not_before,
+            messages,
+            params,
         }
     }
 }
@@ -158,7 +172,13 @@ impl JobMessage {
     /// # Errors
     /// Returns the first invalid field.
     pub fn validate(&self) -> Result<(), FieldError> {
-        match (&self.prompt, &self.body) {
+        let has_other = self.prompt.is_some() || self.body.is_some() || self.url.is_some();
+        if self.messages.is_some() && (has_other || self.params.is_some()) || self.params.is_some() && has_other {
+            let field = if self.messages.is_some() { "messages" } else { "params" };
+            return Err(FieldError::new(field, "cannot be combined with `prompt`, `url` or another kind of request"));
+        }
+        match (&self.prompt, self.body.as_ref().or(self.params.as_ref())) {
+            (None, None) if self.messages.is_some() => {}
             (Some(_), Some(_)) => return Err(FieldError::new("body", "cannot be combined with `prompt`")),
             (None, None) => return Err(FieldError::new("prompt", "is missing: set `prompt` or `body`")),
             (None, Some(_)) if self.system_prompt.is_some() => {
@@ -387,6 +407,11 @@ pub struct QueueChange {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = Object, nullable = false))]
     pub metadata: Option<Map<String, Value>>,
+    /// Whether to run messages through OpenAI's or Anthropic's batch API, at the batch price. Results can then take a
+    /// day. Default: `false`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
+    pub batch_api: Option<bool>,
 }
 
 impl QueueChange {

@@ -5,7 +5,7 @@ use serde_json::from_slice;
 use tollgate_api::{ProviderDocument, RouteDocument};
 use tollgate_config::{document_from_provider, document_from_route, provider_from_document, route_from_document};
 use tollgate_llm::{
-    CallBody, EventMeter, EventSplitter, Operation, ProviderError, ProviderKind, StreamTranslator, WireForm,
+    BatchResult, RemoteBatch, CallBody, EventMeter, EventSplitter, Operation, ProviderError, ProviderKind, StreamTranslator, WireForm,
     retry_after, translate_request, translate_response, usage_of_answer,
 };
 
@@ -46,7 +46,10 @@ fn check_multipart(bytes: &[u8]) {
 
 /// Any body parses as an error with an error status and a bounded message.
 fn check_response(bytes: &[u8]) {
-    let _ = usage_of_answer(bytes);
+    let _ = (usage_of_answer(bytes), BatchResult::parse(bytes));
+    if let Ok(document) = from_slice(bytes) {
+        drop([WireForm::OpenAi, WireForm::Anthropic].map(|form| RemoteBatch::parse(form, &document)));
+    }
     for error in [ProviderError::of_response(400, bytes), ProviderError::of_event(bytes)] {
         assert!((400..600).contains(&error.status) && error.message.len() <= 4_096);
         error.rejects_field("stream_options");

@@ -17,6 +17,15 @@ pub struct QueuesArguments {
     command: QueuesCommand,
     is_update: bool,
     defaults: ModelFlags,
+    flags: QueueFlags,
+}
+
+/// Flags of `queues create` and `queues update` that [`CreateQueueArguments`] lacks.
+#[derive(Args, Clone, Debug, Default, PartialEq, Eq)]
+struct QueueFlags {
+    /// Run messages through OpenAI's or Anthropic's batch API: cheaper, but within a day; --batch-api=false ends that
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    batch_api: Option<bool>,
 }
 
 /// Subcommands of `queues`.
@@ -84,7 +93,7 @@ impl Args for QueuesArguments {
         let update = with_flags::<CreateQueueArguments>(update).mut_args(without_default);
         QueuesCommand::augment_subcommands(command).subcommand(update).mut_subcommands(|command| {
             match command.get_name() {
-                "create" | "update" => with_flags::<ModelFlags>(command),
+                "create" | "update" => with_flags::<QueueFlags>(with_flags::<ModelFlags>(command)),
                 _ => command,
             }
         })
@@ -97,13 +106,13 @@ impl Args for QueuesArguments {
 
 impl FromArgMatches for QueuesArguments {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let (command, defaults) = match matches.subcommand() {
-            None => (QueuesCommand::List, ModelFlags::default()),
-            Some(("create" | "update", flags)) => (QueuesCommand::Create(read(flags)?), read(flags)?),
-            Some(_) => (read(matches)?, ModelFlags::default()),
+        let (command, defaults, flags) = match matches.subcommand() {
+            None => (QueuesCommand::List, ModelFlags::default(), QueueFlags::default()),
+            Some(("create" | "update", flags)) => (QueuesCommand::Create(read(flags)?), read(flags)?, read(flags)?),
+            Some(_) => (read(matches)?, ModelFlags::default(), QueueFlags::default()),
         };
         defaults.validate().map_err(conflict)?;
-        Ok(Self { command, is_update: matches.subcommand_name() == Some("update"), defaults })
+        Ok(Self { command, is_update: matches.subcommand_name() == Some("update"), defaults, flags })
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
@@ -120,7 +129,7 @@ impl QueuesArguments {
     /// Returns the queue's name and the requested change if the subcommand is `update`.
     pub(super) fn update(&self) -> Option<(&str, QueueChange)> {
         let QueuesCommand::Create(arguments) = &self.command else { return None };
-        let change = QueueChange { name: None, ..arguments.to_request(&self.defaults) };
+        let change = QueueChange { name: None, ..arguments.to_request(&self.defaults, &self.flags) };
         self.is_update.then_some((&arguments.name, change))
     }
 
@@ -129,7 +138,7 @@ impl QueuesArguments {
         match self.command() {
             QueuesCommand::List => Call::queues(),
             QueuesCommand::Create(arguments) if self.is_update => Call::queue(&arguments.name),
-            QueuesCommand::Create(arguments) => Call::create_queue(&arguments.to_request(&self.defaults)),
+            QueuesCommand::Create(arguments) => Call::create_queue(&arguments.to_request(&self.defaults, &self.flags)),
             QueuesCommand::Pause { name } => Call::change_queue(name, "pause"),
             QueuesCommand::Resume { name } => Call::change_queue(name, "resume"),
             QueuesCommand::Drain { name } => Call::change_queue(name, "drain"),
@@ -140,7 +149,7 @@ impl QueuesArguments {
 }
 
 impl CreateQueueArguments {
-    fn to_request(&self, defaults: &ModelFlags) -> QueueChange {
+    fn to_request(&self, defaults: &ModelFlags, flags: &QueueFlags) -> QueueChange {
         let workers = self.workers.map(|workers| WorkerCount { per_node: Some(workers), total: None });
         QueueChange {
             name: Some(self.name.clone()),
@@ -150,6 +159,7 @@ impl CreateQueueArguments {
             workers,
             system_prompt: defaults.system_prompt.clone(),
             parameters: defaults.parameters(),
+            batch_api: flags.batch_api,
             ..QueueChange::default()
         }
     }

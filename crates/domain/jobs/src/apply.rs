@@ -6,8 +6,8 @@ use crate::batch::Closed;
 use crate::command::{Applied, Change, Command};
 use crate::transaction::Transaction;
 use crate::{
-    clock, closing, cost, delivering, files, leasing, queues, redriving, resuming, retention, submitting, timers,
-    trouble, workers,
+    clock, closing, cost, delivering, files, leasing, provider_batching, queues, redriving, resuming, retention,
+    submitting, timers, trouble, workers,
 };
 
 /// Applies the command at log position `index`. The caller should persist its changes atomically.
@@ -63,5 +63,6 @@ fn execute(transaction: &mut Transaction<'_>, change: &Change) -> Result<Applied
         Change::ReserveCost { message, lease, micros } => cost::reserve(transaction, *message, *lease, *micros),
         Change::ClearTrouble(queue) => done(trouble::clear_queue(transaction, queue, None)),
         Change::SetWebhookSecrets(batch, secrets) => done(delivering::set_secrets(transaction, *batch, secrets)),
+        Change::ProviderBatch(step) => provider_batching::step(transaction, step),
     }
 }

@@ -6,15 +6,14 @@ use std::ops::ControlFlow;
 use tollgate_kv::{Key, Read, StoreError, Table};
 
 use crate::batch::{Batch, BatchPhase, Ended, NewBatch, Progress};
-use crate::files;
-use crate::ids::{BatchId, MessageId, QueueName};
-use crate::keys;
+use crate::ids::{BatchId, MessageId, QueueName, WorkerId};
 use crate::message::{Message, MessagePhase, Outcome};
 use crate::queue::QueueLoad;
 use crate::tables::{
-    BATCHES, DEAD, HELD, KEY_ORDER, KEYS, LEASED, LINES, LOADS, MESSAGES, OPEN, OPEN_BATCHES, OPTIONS, Open, PARKED,
-    PROGRESS, READY, RESUMING, TROUBLED, WORKERS,
+    BATCHES, BUDGET_HOLDS, DEAD, HELD, KEY_ORDER, KEYS, LEASED, LINES, LOADS, MEMBERS, MESSAGES, OPEN, OPEN_BATCHES,
+    OPTIONS, Open, PARKED, PROGRESS, PROVIDER_BATCHES, READY, RESUMING, TROUBLED, WORKERS,
 };
+use crate::{files, keys, provider_batching};
 
 /// Checks the invariants of the entire state.
 ///
@@ -50,6 +49,7 @@ pub fn audit(store: &dyn Read) -> Result<(), StoreError> {
     let (stored, told) = (files::stored_bytes(store)?, files::TOTAL.get(store, &0)?.unwrap_or_default());
     expect(stored == told, || format!("files have {stored} bytes, but the counter is {told}"))?;
     check_references(store)?;
+    check_members(store)?;
     sums.check(store)
 }
 
@@ -84,6 +84,19 @@ fn check_references(store: &dyn Read) -> Result<(), StoreError> {
         expect(can_run, || format!("{id} has ended, but remains in the order of its key"))?;
     }
     Ok(())
+}
+
+/// Checks that each member has its provider batch, and that the budget holds are those of the members.
+fn check_members(store: &dyn Read) -> Result<(), StoreError> {
+    let mut holds = BTreeMap::new();
+    for ((id, _), member) in all(store, &MEMBERS)? {
+        expect(PROVIDER_BATCHES.get(store, &id)?.is_some(), || format!("{id} was removed, but its members remain"))?;
+        for (key, units) in member.holds.into_iter().filter(|(_, units)| *units > 0) {
+            *holds.entry(key).or_default() += u128::from(units);
+        }
+    }
+    let counters: BTreeMap<_, _> = all(store, &BUDGET_HOLDS)?.into_iter().collect();
+    expect(holds == counters, || format!("provider batches hold {holds:?}, but the counters are {counters:?}"))
 }
 
 fn is_over(progress: &Progress) -> bool {
@@ -189,6 +202,10 @@ fn check_message(
             expect(!is_parked || holder.is_some_and(|holder| holder != id), || {
                 format!("{id} is parked, but no other message holds its key")
             })?;
+        }
+        MessagePhase::Leased(lease) if lease.worker == WorkerId::PROVIDER => {
+            let is_member = provider_batching::is_member(store, id, lease.token)?;
+            expect(is_member, || format!("{id} is leased to a provider batch that does not have it"))?;
         }
         MessagePhase::Leased(lease) => {
             let is_held = LEASED.get(store, &(lease.worker, id))?.is_some();

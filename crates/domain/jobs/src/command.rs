@@ -8,6 +8,7 @@ use tollgate_ledger::LedgerBatch;
 use crate::files::NewFile;
 use crate::ids::{BatchId, FileId, MessageId, QueueName, WorkerId};
 use crate::message::{NewMessage, Report};
+use crate::provider_batch::ProviderStep;
 use crate::queue::{QueuePhase, QueueSettings};
 use crate::tables::LogLine;
 use crate::webhook::AttemptOutcome;
@@ -179,6 +180,8 @@ pub enum Change {
     ClearTrouble(QueueName),
     /// Replaces the encrypted secrets of a batch's webhook, if the batch exists and has one.
     SetWebhookSecrets(BatchId, Vec<u8>),
+    /// Changes a provider batch. Requires encoding extension 11.
+    ProviderBatch(Box<ProviderStep>),
 }
 
 /// A worker's request for messages.
@@ -325,8 +328,8 @@ pub enum Refusal {
     /// The batch was cancelled, or has expired.
     #[error("the batch was cancelled or has expired; resume it or submit a new batch")]
     Closed,
-    /// The delivery is not due yet, is already claimed or has finished.
-    #[error("the webhook delivery is not due")]
+    /// A webhook delivery or a step of a provider batch is not due yet, is already claimed or has finished.
+    #[error("the step is not due")]
     NotDue,
     /// No file has this id.
     #[error("no such file")]

@@ -39,7 +39,8 @@ impl Change {
             | Self::DeleteOutput(..)
             | Self::ReserveCost { .. }
             | Self::ClearTrouble(_)
-            | Self::SetWebhookSecrets(..) => true,
+            | Self::SetWebhookSecrets(..)
+            | Self::ProviderBatch(_) => true,
             _ => false,
         }
     }

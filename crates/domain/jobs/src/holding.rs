@@ -5,9 +5,10 @@ use tollgate_kv::StoreError;
 use crate::batch::BatchPhase;
 use crate::ids::BatchId;
 use crate::planted::Planted;
-use crate::ready;
+use crate::tables::PROVIDER_BATCHES;
 use crate::timer::Timer;
 use crate::transaction::{BatchRecord, Transaction};
+use crate::{provider_batching, ready};
 
 /// Number of consecutive postponements after which a batch is held.
 const POSTPONED_IN_A_ROW: u32 = 16;
@@ -29,8 +30,10 @@ pub(crate) fn note_postponement(
         return Ok(());
     }
 
-    // Keep the hold short, because untried messages may match other limits.
-    hold(transaction, record, wait_ms.min(LONGEST_HOLD_MS))
+    // Keep the hold short, because untried messages may match other limits. Provider batches can take a day to refund.
+    let has_provider_batch = PROVIDER_BATCHES.first(transaction.read(), &record.id)?.is_some();
+    let longest_ms = if has_provider_batch { provider_batching::HOLD_MS } else { LONGEST_HOLD_MS };
+    hold(transaction, record, wait_ms.min(longest_ms))
 }
 
 /// Holds a batch for `hold_ms`, replacing any current hold. The caller saves the record.

@@ -209,6 +209,11 @@ pub struct WorkerId {
     pub random: u64,
 }
 
+impl WorkerId {
+    /// Holds the leases of the messages in provider batches. It runs on no node, and its leases do not expire.
+    pub const PROVIDER: Self = Self { node: u64::MAX, random: 0 };
+}
+
 impl fmt::Display for WorkerId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "worker_{}_{:016x}", self.node, self.random)

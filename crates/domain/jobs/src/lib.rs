@@ -31,6 +31,8 @@ mod keys;
 mod leasing;
 mod message;
 mod planted;
+mod provider_batch;
+mod provider_batching;
 pub mod query;
 mod queue;
 mod queues;
@@ -71,6 +73,10 @@ pub use message::{
     WaitCause,
 };
 pub use planted::Planted;
+pub use provider_batch::{
+    Claim, FoundProviderBatch, MAX_PROVIDER_BATCH_BYTES, MAX_PROVIDER_BATCH_MESSAGES, Member, ProviderBatch,
+    ProviderBatchId, ProviderPhase, ProviderStep, Rejection, Throttle,
+};
 pub use queue::{
     HIGHEST_PRIORITY, LOWEST_PRIORITY, OnLimit, Queue, QueueLoad, QueuePhase, QueueSettings, Quota, Workers,
 };

@@ -31,4 +31,10 @@ tollgate_planted_bugs::planted! {
     ReservationsIgnored = "reservations-ignored",
     /// Waiting for a provider account uses up an attempt.
     TroubleCostsAttempts = "trouble-costs-attempts",
+    /// A provider batch that is not listed right after its submission counts as never submitted.
+    LateSubmissionsForgotten = "late-submissions-forgotten",
+    /// A provider's batch counts as Tollgate's if it has the same number of requests.
+    ForeignBatchesAdopted = "foreign-batches-adopted",
+    /// A provider batch that is collected again is charged again.
+    ProviderBatchesChargedTwice = "provider-batches-charged-twice",
 }

@@ -13,11 +13,12 @@ use crate::details::MessageDetails;
 use crate::files::{self, File};
 use crate::ids::{BatchId, FileId, MessageId, QueueName, WorkerId};
 use crate::message::Message;
+use crate::provider_batch::{FoundProviderBatch, Member, ProviderBatchId};
 use crate::queue::{Queue, QueueLoad};
-use crate::tables::{DeadLetter, LogLine, WorkerLease};
+use crate::tables::{BUDGET_HOLDS, DeadLetter, LogLine, MEMBERS, WorkerLease};
 use crate::timers::{DueDelivery, due_deliveries};
 use crate::webhook::Delivery;
-use crate::{views, waiting};
+use crate::{provider_batching, views, waiting};
 
 /// A page ends early once its payloads, responses and defaults reach this size.
 pub const PAGE_BYTES: usize = 1 << 20;
@@ -27,6 +28,9 @@ const PAYLOAD_PAGE_BYTES: usize = 2 << 20;
 
 /// Maximum number of records in a page.
 pub const MAX_PAGE: usize = 1_000;
+
+/// Number of members in a page. One with the most labels and budgets has a few KiB.
+const MEMBERS_PAGE: usize = 250;
 
 /// A read-only query on a job group.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
@@ -81,6 +85,12 @@ pub enum Query {
     Ledger(LedgerQuery),
     /// The rest of a large payload, starting at the given part. Requires peer revision 7.
     Payload(MessageId, u32),
+    /// The provider batches that are sealed and not finished. The result can exceed a frame between nodes.
+    ProviderBatches,
+    /// A page of a provider batch's members, starting after the given index. Requires peer revision 16.
+    Members(ProviderBatchId, Option<u32>),
+    /// The units that provider batches have reserved from each of these budget buckets. Requires peer revision 16.
+    BudgetHolds(Vec<u128>),
 }
 
 /// The result of a [`Query`].
@@ -115,6 +125,12 @@ pub enum Found {
     Ledger(LedgerFound),
     /// A page of a payload, and its next part if there is one. Empty if the payload has been deleted.
     Payload(Bytes, Option<u32>),
+    /// Provider batches.
+    ProviderBatches(Vec<FoundProviderBatch>),
+    /// Members of a provider batch.
+    Members(Vec<Member>),
+    /// Reserved units, in the order of the buckets.
+    BudgetHolds(Vec<u128>),
 }
 
 /// A message with its contents.
@@ -182,6 +198,15 @@ pub fn answer(store: &dyn Read, query: &Query, now_ms: i64) -> Result<Found, Sto
         Query::Payload(id, from) => {
             let (bytes, next) = views::payload_page(store, *id, *from, PAYLOAD_PAGE_BYTES)?;
             Found::Payload(bytes, next)
+        }
+        Query::ProviderBatches => Found::ProviderBatches(provider_batching::list(store)?),
+        Query::Members(id, after) => {
+            let page = MEMBERS.page(store, id, after.map(|index| (*id, index)).as_ref(), MEMBERS_PAGE)?;
+            Found::Members(page.into_iter().map(|(_, member)| member).collect())
+        }
+        Query::BudgetHolds(keys) => {
+            let units = keys.iter().map(|key| Ok(BUDGET_HOLDS.get(store, key)?.unwrap_or_default()));
+            Found::BudgetHolds(units.collect::<Result<_, StoreError>>()?)
         }
     })
 }

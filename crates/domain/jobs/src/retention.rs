@@ -7,7 +7,8 @@ use crate::command::{Applied, Refusal};
 use crate::ids::{BatchId, MessageId};
 use crate::keys;
 use crate::tables::{
-    ANSWERS, BATCHES, DEAD, DELIVERIES, DUE_DELIVERIES, MESSAGES, OPEN_BATCHES, OPTIONS, PAYLOADS, PROGRESS, READY,
+    ANSWERS, BATCHES, DEAD, DELIVERIES, DUE_DELIVERIES, LINGERING, MESSAGES, OPEN_BATCHES, OPTIONS, PAYLOADS, PROGRESS,
+    READY, THROTTLES,
 };
 use crate::timer::Timer;
 use crate::transaction::{BatchRecord, Transaction};
@@ -50,6 +51,8 @@ pub(crate) fn remove(transaction: &mut Transaction<'_>, batch: BatchId, endings:
         return transaction.after(0, &Timer::Remove(batch, endings));
     }
     OPTIONS.remove(transaction.store, &batch)?;
+    LINGERING.remove(transaction.store, &batch)?;
+    THROTTLES.remove(transaction.store, &batch)?;
     PROGRESS.remove(transaction.store, &batch)?;
     BATCHES.remove(transaction.store, &batch)
 }

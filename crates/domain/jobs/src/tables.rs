@@ -9,6 +9,7 @@ use crate::details::BatchOptions;
 use crate::flow::{Flow, Line};
 use crate::ids::{BatchId, MessageId, QueueName, WorkerId};
 use crate::message::Message;
+use crate::provider_batch::{Member, ProviderBatch, ProviderBatchId, Throttle};
 use crate::queue::{Queue, QueueLoad};
 use crate::timer::{Timer, TimerKey};
 use crate::webhook::Delivery;
@@ -73,6 +74,19 @@ pub(crate) const KEY_ORDER: Table<(QueueName, String, u64, u32), BatchId> = Tabl
 pub(crate) const TROUBLED: Table<(QueueName, BatchId), String> = Table::new(32);
 /// Resumed batches that are not fully scheduled yet, each with the index of the last restaged message.
 pub(crate) const RESUMING: Table<(QueueName, BatchId), Option<u32>> = Table::new(33);
+
+/// Provider batches, by batch.
+pub(crate) const PROVIDER_BATCHES: Table<ProviderBatchId, ProviderBatch> = Table::new(34);
+/// The messages of provider batches, by their index in the batch.
+pub(crate) const MEMBERS: Table<(ProviderBatchId, u32), Member> = Table::new(35);
+/// The units that all members have reserved from each budget bucket.
+pub(crate) const BUDGET_HOLDS: Table<u128, u128> = Table::new(36);
+/// The throttles of batches that have one.
+pub(crate) const THROTTLES: Table<BatchId, Throttle> = Table::new(37);
+/// The lasting problems of provider batches.
+pub(crate) const STUCK: Table<(QueueName, ProviderBatchId), String> = Table::new(38);
+/// When a rate limit next admits a message of the batch, on the group's clock.
+pub(crate) const LINGERING: Table<BatchId, i64> = Table::new(39);
 
 /// Open messages and tokens of a tenant in a queue.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]

@@ -4,6 +4,7 @@ mod account_trouble;
 mod key_order;
 mod max_cost;
 mod model;
+mod provider_batches;
 mod resuming;
 mod summaries;
 

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{BatchId, FileId, MessageId, QueueName, WorkerId};
+use crate::provider_batch::ProviderBatchId;
 
 /// A timer's due time, the index of the log entry that set it, and its sequence number within that entry.
 pub(crate) type TimerKey = (i64, u64, u32);
@@ -42,4 +43,6 @@ pub(crate) enum Timer {
     Restage(QueueName),
     /// Continues clearing a queue's account trouble, after the given batch. Requires encoding extension 4.
     ClearTrouble(QueueName, BatchId),
+    /// Seals a provider batch, or continues removing it. Requires encoding extension 11.
+    ProviderBatch(ProviderBatchId),
 }

@@ -11,7 +11,9 @@ use crate::ids::BatchId;
 use crate::tables::{BATCHES, DUE_DELIVERIES, SUBMISSIONS, TIMERS};
 use crate::timer::{Timer, TimerKey};
 use crate::transaction::Transaction;
-use crate::{closing, files, holding, keys, leasing, resuming, retention, submitting, trouble, workers};
+use crate::{
+    closing, files, holding, keys, leasing, provider_batching, resuming, retention, submitting, trouble, workers,
+};
 
 /// Maximum timers and records that one log entry processes, which bounds its apply time.
 const WORK_AT_ONCE: usize = 1_000;
@@ -49,6 +51,7 @@ fn serve(transaction: &mut Transaction<'_>, timer: Timer) -> Result<(), StoreErr
         Timer::Remove(batch, endings) => retention::remove(transaction, batch, endings),
         Timer::Restage(queue) => resuming::restage_until_done(transaction, &queue),
         Timer::ClearTrouble(queue, after) => trouble::clear_queue(transaction, &queue, Some(after)),
+        Timer::ProviderBatch(id) => provider_batching::check(transaction, id),
     }
 }
 

@@ -12,7 +12,7 @@ use crate::message::{End, Message, MessagePhase};
 use crate::queue::{Queue, QueueLoad, QueuePhase};
 use crate::tables::{
     ANSWERS, BATCHES, DEAD, DELIVERIES, DeadLetter, LEASED, LINES, LOADS, LogLine, MESSAGES, OPTIONS, PAYLOADS,
-    PROGRESS, QUEUES, SUBMISSIONS, TROUBLED, WORKER_LOGS, WORKERS, WorkerLease,
+    PROGRESS, QUEUES, STUCK, SUBMISSIONS, TROUBLED, WORKER_LOGS, WORKERS, WorkerLease,
 };
 use crate::webhook::{Delivery, DeliveryPhase, DeliveryState, SCHEDULE_MS};
 use crate::{CallSummary, DeadPlace, clock, waiting};
@@ -27,6 +27,7 @@ pub fn queue(store: &dyn Read, name: &QueueName) -> Result<Option<(Queue, QueueL
 
 fn describe_queue(store: &dyn Read, name: &QueueName, queue: Queue) -> Result<(Queue, QueueLoad), StoreError> {
     let trouble = TROUBLED.first(store, name)?.map(|(_, reason)| reason);
+    let trouble = trouble.or(STUCK.first(store, name)?.map(|(_, problem)| problem));
     Ok((Queue { trouble, ..queue }, LOADS.get(store, name)?.unwrap_or_default()))
 }
 

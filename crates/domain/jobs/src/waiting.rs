@@ -4,11 +4,11 @@ use tollgate_kv::{Read, StoreError};
 
 use crate::batch::{Batch, Progress};
 use crate::ids::MessageId;
-use crate::keys;
 use crate::message::{Message, MessagePhase};
 use crate::queue::QueuePhase;
 use crate::tables::{KEYS, QUEUES};
 use crate::transaction::{MessageRecord, Transaction};
+use crate::{keys, provider_batching};
 
 /// Maximum length of a stored reason. Every waiting message can have one.
 const MAX_REASON_CHARACTERS: usize = 500;
@@ -34,6 +34,15 @@ pub(crate) fn note(transaction: &Transaction<'_>, record: &mut MessageRecord, re
 
 /// Returns why a batch's messages are waiting, or an empty string.
 pub(crate) fn of_batch(store: &dyn Read, batch: &Batch, progress: &Progress) -> Result<String, StoreError> {
+    let has_trouble = progress.state.trouble.is_some();
+    if progress.leased > 0
+        && !has_trouble
+        && let Some(reason) = provider_batching::waiting_reason(store, batch.submitted.id)?
+    {
+        let of_others =
+            Some(&progress.details.waiting_reason).filter(|other| progress.waiting > 0 && !other.is_empty());
+        return Ok(of_others.map_or_else(|| reason.clone(), |other| format!("{reason}; {other}")));
+    }
     if progress.waiting == 0 {
         return Ok(String::new());
     }

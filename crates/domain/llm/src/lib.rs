@@ -10,6 +10,7 @@ mod allowance;
 mod allowed_models;
 mod audio;
 mod backoff;
+mod batch_api;
 mod body_error;
 mod body_fields;
 mod bounds;
@@ -50,6 +51,9 @@ mod usage;
 pub use allowance::{Allowance, allowances};
 pub use allowed_models::{ALLOWED_MODELS_LABEL, allows_model, other_models};
 pub use backoff::{Backoff, Jitter, RetryRules};
+pub use batch_api::{
+    BATCH_TAG_KEY, BatchFault, BatchResult, RemoteBatch, RemoteState, batch_request, batch_request_size,
+};
 pub use body_error::CallBodyError;
 pub use bounds::{input_bound, output_bound};
 pub use budget::{Charge, MIN_OUTPUT_CAP, may_queue, output_cap, unseen_output};

@@ -1,5 +1,6 @@
 //! A model's effective prices and limits: the operator's overrides on top of the built-in table.
 
+use serde::{Deserialize, Serialize};
 use tollgate_limiter::Pattern;
 
 use crate::images::ImagePricing;
@@ -30,7 +31,7 @@ pub struct ModelSpec {
 }
 
 /// Surcharges on token prices, as factors in millionths.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub(crate) struct Factors {
     /// The factor for cache reads in the batch tier, if it is not that of other input.
     pub(crate) batch_cached: Option<u64>,

@@ -110,6 +110,13 @@ pub struct Candidate {
     pub(crate) weight: u32,
 }
 
+impl Candidate {
+    /// Creates a candidate that competes with no other.
+    pub fn new(id: String, provider: Arc<Provider>, model: Model) -> Self {
+        Self { id, provider, model, priority: 0, weight: 1 }
+    }
+}
+
 /// Sorts candidates into the order in which to try them. `chance` returns random numbers from 0 to 1, and `load` a
 /// provider's calls in flight.
 pub fn order(

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use serde::de::IgnoredAny;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
@@ -18,8 +19,8 @@ const DOCUMENTS_PER_UNIT: u64 = 100;
 /// A longer document counts as several.
 const TOKENS_PER_DOCUMENT: u64 = 500;
 
-/// The prices of one call, in millionths of a dollar.
-#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+/// The prices of one call, in millionths of a dollar. Provider batches store it in the positional encoding.
+#[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 pub struct Tariff {
     input: Rates,
     output: Rates,
@@ -38,7 +39,7 @@ pub struct Tariff {
 }
 
 /// The prices of a million input or output tokens.
-#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+#[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 struct Rates {
     text: u64,
     audio: u64,
@@ -50,7 +51,7 @@ struct Rates {
 }
 
 /// A charge for something other than tokens, whose amount the response reports.
-#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+#[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 enum Metered {
     #[default]
     Nothing,
@@ -170,6 +171,12 @@ impl ModelSpec {
 }
 
 impl Tariff {
+    /// Returns the prices of the same call in a provider's batch API.
+    #[must_use]
+    pub fn in_batch(self) -> Self {
+        Self { tier: ServiceTier::Batch, ..self }
+    }
+
     /// Returns the cost of a served call, rounded up to a millionth of a dollar.
     pub fn cost(&self, mut usage: Usage) -> u64 {
         if usage.is_total_only && self.output.text > self.input.text {

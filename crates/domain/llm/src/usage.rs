@@ -66,7 +66,7 @@ pub struct DelegatedUsage {
 }
 
 /// A processing tier, from cheap to expensive.
-#[derive(Clone, Copy, Debug, Default, Eq, Ord, PartialEq, PartialOrd)]
+#[derive(Clone, Copy, Debug, Default, serde::Deserialize, Eq, Ord, PartialEq, PartialOrd, serde::Serialize)]
 pub enum ServiceTier {
     /// Batch or flex processing.
     Batch,

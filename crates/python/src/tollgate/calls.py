@@ -1970,6 +1970,7 @@ def queues() -> Call[QueueList]:
 def create_queue(
     *,
     attempts: Optional[int] = None,
+    batch_api: Optional[bool] = None,
     keep_results_hours: Optional[int] = None,
     metadata: Optional[Mapping[str, Any]] = None,
     model: Optional[str] = None,
@@ -1988,6 +1989,8 @@ def create_queue(
 
     Args:
         attempts: Maximum number of attempts per message, 1 to 20. Default: 4.
+        batch_api: Whether to run messages through OpenAI's or Anthropic's batch API, at the batch price.
+            Results can then take a day. Default: `false`.
         keep_results_hours: Hours to retain results after their batch finishes, up to 8,760 (one year).
             Default: 168.
         metadata: Any JSON object of up to 64 KiB, stored with the queue.
@@ -2013,6 +2016,7 @@ def create_queue(
         body=present(
             {
                 "attempts": attempts,
+                "batch_api": batch_api,
                 "keep_results_hours": keep_results_hours,
                 "metadata": metadata,
                 "model": model,
@@ -2044,6 +2048,7 @@ def change_queue(
     queue: str,
     *,
     attempts: Optional[int] = None,
+    batch_api: Optional[bool] = None,
     keep_results_hours: Optional[int] = None,
     metadata: Optional[Mapping[str, Any]] = None,
     model: Optional[str] = None,
@@ -2063,6 +2068,8 @@ def change_queue(
     Args:
         queue: Name of the queue
         attempts: Maximum number of attempts per message, 1 to 20. Default: 4.
+        batch_api: Whether to run messages through OpenAI's or Anthropic's batch API, at the batch price.
+            Results can then take a day. Default: `false`.
         keep_results_hours: Hours to retain results after their batch finishes, up to 8,760 (one year).
             Default: 168.
         metadata: Any JSON object of up to 64 KiB, stored with the queue.
@@ -2088,6 +2095,7 @@ def change_queue(
         body=present(
             {
                 "attempts": attempts,
+                "batch_api": batch_api,
                 "keep_results_hours": keep_results_hours,
                 "metadata": metadata,
                 "model": model,
@@ -2230,9 +2238,11 @@ def submit_message(
     body: Optional[Mapping[str, Any]] = None,
     custom_id: Optional[str] = None,
     key: Optional[str] = None,
+    messages: Optional[Sequence[Mapping[str, Any]]] = None,
     model: Optional[str] = None,
     not_before: Optional[str] = None,
     parameters: Optional[Mapping[str, Any]] = None,
+    params: Optional[Mapping[str, Any]] = None,
     priority: Optional[int] = None,
     prompt: Optional[str] = None,
     supportive_variable: Optional[Any] = None,
@@ -2248,12 +2258,15 @@ def submit_message(
         body: A request body in the format that `url` expects, as an alternative to `prompt`.
         custom_id: A client-assigned ID of up to 256 bytes. It must be unique within the batch.
         key: An ordering key of up to 256 bytes. Messages with the same key run one at a time, in order.
+        messages: A conversation in OpenAI's format, as an alternative to `prompt`. It takes
+            `system_prompt` and `parameters` too.
         model: The model to call. Defaults to the batch's model, then to the queue's.
         not_before: Earliest time at which the message may run (RFC 3339).
         parameters: Model parameters, such as `max_tokens`. Each overrides the batch's and the queue's,
             and `null` unsets it. Requires `prompt`.
+        params: A request of Anthropic's batch files. It is the same as a `body` for `/v1/messages`.
         priority: Priority, 1 (highest) to 5. Defaults to the batch's priority.
-        prompt: The prompt to send to the model. Set either `prompt` or `body`.
+        prompt: The prompt to send to the model. Set one of `prompt`, `messages`, `params` and `body`.
         supportive_variable: Any JSON value. It is returned unchanged with the result.
         system_prompt: The system prompt. Requires `prompt`.
         url: The provider API path to send `body` to. Default: `/v1/chat/completions`.
@@ -2269,9 +2282,11 @@ def submit_message(
                 "body": body,
                 "custom_id": custom_id,
                 "key": key,
+                "messages": messages,
                 "model": model,
                 "not_before": not_before,
                 "parameters": parameters,
+                "params": params,
                 "priority": priority,
                 "prompt": prompt,
                 "supportive_variable": supportive_variable,

@@ -589,6 +589,12 @@ class BatchEstimate:
     skipped: Optional[list[InvalidLine]] = None
     #: Total number of such lines.
     skipped_count: Optional[int] = None
+    #: `input_cost_micros` in the providers' batch APIs, or `null` if a model has no price or no such provider.
+    batch_api_input_cost_micros: Optional[int] = None
+    #: `max_cost_micros` in the providers' batch APIs, or `null` if it is unknown.
+    batch_api_max_cost_micros: Optional[int] = None
+    #: Whether the queue has `batch_api`, so that the `batch_api_` costs apply.
+    uses_batch_api: Optional[bool] = None
 
 
 @dataclass(frozen=True)
@@ -1130,7 +1136,7 @@ class JobMessage:
     not_before: Optional[str] = None
     #: Priority, 1 (highest) to 5. Defaults to the batch's priority.
     priority: Optional[int] = None
-    #: The prompt to send to the model. Set either `prompt` or `body`.
+    #: The prompt to send to the model. Set one of `prompt`, `messages`, `params` and `body`.
     prompt: Optional[str] = None
     #: Any JSON value. It is returned unchanged with the result.
     supportive_variable: Any = None
@@ -1141,6 +1147,11 @@ class JobMessage:
     #: Model parameters, such as `max_tokens`. Each overrides the batch's and the queue's, and `null` unsets it.
     #: Requires `prompt`.
     parameters: Optional[dict[str, Any]] = None
+    #: A conversation in OpenAI's format, as an alternative to `prompt`. It takes `system_prompt` and `parameters`
+    #: too.
+    messages: Optional[list[dict[str, Any]]] = None
+    #: A request of Anthropic's batch files. It is the same as a `body` for `/v1/messages`.
+    params: Optional[dict[str, Any]] = None
 
 
 @dataclass(frozen=True)
@@ -1849,7 +1860,7 @@ class MessageRequest:
     not_before: Optional[str] = None
     #: Priority, 1 (highest) to 5. Defaults to the batch's priority.
     priority: Optional[int] = None
-    #: The prompt to send to the model. Set either `prompt` or `body`.
+    #: The prompt to send to the model. Set one of `prompt`, `messages`, `params` and `body`.
     prompt: Optional[str] = None
     #: Any JSON value. It is returned unchanged with the result.
     supportive_variable: Any = None
@@ -1862,6 +1873,11 @@ class MessageRequest:
     #: Model parameters, such as `max_tokens`. Each overrides the batch's and the queue's, and `null` unsets it.
     #: Requires `prompt`.
     parameters: Optional[dict[str, Any]] = None
+    #: A conversation in OpenAI's format, as an alternative to `prompt`. It takes `system_prompt` and `parameters`
+    #: too.
+    messages: Optional[list[dict[str, Any]]] = None
+    #: A request of Anthropic's batch files. It is the same as a `body` for `/v1/messages`.
+    params: Optional[dict[str, Any]] = None
 
 
 @dataclass(frozen=True)
@@ -2326,6 +2342,9 @@ class QueueAnswer:
     system_prompt: Optional[str] = None
     #: The provider's error, if a problem with the account paused the queue.
     pause_reason: Optional[str] = None
+    #: Whether to run messages through OpenAI's or Anthropic's batch API, at the batch price. Results can then take a
+    #: day. Default: `false`.
+    batch_api: Optional[bool] = None
 
 
 @dataclass(frozen=True)
@@ -2361,6 +2380,9 @@ class QueueChange:
     parameters: Optional[dict[str, Any]] = None
     #: The default system prompt of `prompt` messages, up to 128 KiB. An empty string removes it.
     system_prompt: Optional[str] = None
+    #: Whether to run messages through OpenAI's or Anthropic's batch API, at the batch price. Results can then take a
+    #: day. Default: `false`.
+    batch_api: Optional[bool] = None
 
 
 @dataclass(frozen=True)

@@ -8,7 +8,7 @@ use tollgate_llm_proxy::Quote;
 use tollgate_node::Node;
 
 use crate::conversation::request;
-use crate::defaults::check_parameters;
+use crate::defaults::{Defaults, check_parameters, uses_batch_api};
 use crate::message::RawMessage;
 use crate::quote::{check_model, quote};
 
@@ -40,6 +40,9 @@ impl Admission {
             max_output_tokens: Some(0),
             input_cost_micros: Some(0),
             max_cost_micros: Some(0),
+            uses_batch_api: uses_batch_api(&settings),
+            batch_api_input_cost_micros: Some(0),
+            batch_api_max_cost_micros: Some(0),
             ..BatchEstimate::default()
         });
         Self { settings, checked: BTreeSet::new(), estimate }
@@ -47,7 +50,8 @@ impl Admission {
 
     /// Whether the queue has a system prompt or parameters.
     pub(crate) fn has_queue_defaults(&self) -> bool {
-        !self.settings.defaults.is_empty()
+        let defaults = Defaults::decode(&self.settings.defaults).unwrap_or_default();
+        defaults.system_prompt.is_some() || !defaults.parameters.is_empty()
     }
 
     /// Checks that a provider serves the message and, if the batch has a maximum cost, that its model has a price.
@@ -95,7 +99,9 @@ fn add(estimate: &mut BatchEstimate, quote: &Quote, message: &RawMessage) {
     estimate.max_output_tokens = sum(estimate.max_output_tokens, quote.max_output_tokens);
     estimate.input_cost_micros = sum(estimate.input_cost_micros, quote.input_cost_micros);
     estimate.max_cost_micros = sum(estimate.max_cost_micros, quote.max_cost_micros);
+    estimate.batch_api_input_cost_micros = sum(estimate.batch_api_input_cost_micros, quote.batch_input_cost_micros);
+    estimate.batch_api_max_cost_micros = sum(estimate.batch_api_max_cost_micros, quote.batch_max_cost_micros);
     if estimate.first_prompt.is_none() {
-        estimate.first_prompt = message.prompt.as_ref().map(|text| text.chars().take(MAX_PREVIEW_CHARACTERS).collect());
+        estimate.first_prompt = message.prompt_text().map(|text| text.chars().take(MAX_PREVIEW_CHARACTERS).collect());
     }
 }

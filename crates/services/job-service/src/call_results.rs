@@ -121,6 +121,7 @@ impl Attempt<'_> {
             // The model and the format were checked at submission, so the providers have changed.
             CallError::Model(_)
             | CallError::Form(_)
+            | CallError::NoBatchApi(_)
             | CallError::KeyRefused(..)
             | CallError::Unpriced { .. }
             | CallError::UnpricedMaxCost(..)
@@ -177,7 +178,7 @@ pub(crate) fn failure(call: CallSummary, class: &str, error: &str, retry_in_ms: 
 }
 
 /// Postpones a message without consuming an attempt.
-fn waiting(wait: Duration, cause: WaitCause, reason: &str) -> CallResult {
+pub(crate) fn waiting(wait: Duration, cause: WaitCause, reason: &str) -> CallResult {
     CallResult::Waiting { wait_ms: wait.min(LONGEST_WAIT).as_millis() as i64 + 1, cause, reason: bounded(reason) }
 }
 

@@ -9,9 +9,11 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use tollgate_api::{DEFAULT_PREFIX, Labels};
 use tollgate_gateway::TOKEN_LABEL;
 use tollgate_job_workers::{Called, Task};
-use tollgate_jobs::query::{Found, Query};
-use tollgate_jobs::{Applied, CallResult, CallSummary, Change, OnLimit, tenant_prefix};
-use tollgate_llm_proxy::{Call, CallCost, CallOutcome, CostLimit, LlmProxy, response_owner};
+use tollgate_jobs::query::{Found, FoundMessage, Query};
+use tollgate_jobs::{
+    Applied, CallResult, CallSummary, Change, MessageId, OnLimit, QueueName, QueueSettings, tenant_prefix,
+};
+use tollgate_llm_proxy::{Call, CallOutcome, CostLimit, LlmProxy, response_owner};
 use tollgate_node::{Clock, Entropy, Node};
 use tollgate_telemetry::{JobEvent, JobOutcome};
 
@@ -54,46 +56,18 @@ impl MessageCalls {
     }
 
     async fn run(&self, task: &Task) -> Called {
-        let Task { queue, settings, message: found, .. } = task;
-        let (node, began) = (self.proxy.gateway().node(), self.clock.mono_ns());
-        let attempt = Attempt {
-            number: task.attempt,
-            postponements: found.message.postponements,
-            last_reason: &found.details.waiting_reason,
-            chance: self.entropy.chance(),
+        let (began, attempt) = (self.clock.mono_ns(), self.attempt(task));
+        let request = match self.checked_request(task, &attempt) {
+            Ok(request) => request,
+            Err(result) => return (*result).into(),
         };
-        if let Some(reason) = missing_destination(&node.catalog(), settings) {
-            return attempt.account_trouble(&reason).into();
-        }
-        let (request, priority) = match request_of(task) {
-            Ok(parsed) => parsed,
-            Err(error) => return failure(CallSummary::default(), "invalid", &error, None).into(),
-        };
-
-        let (body, prefix) = (request.body.to_string(), tenant_prefix(&found.tenant));
-        let mut labels = Labels::from(found.labels.clone());
-        labels.set(QUEUE_LABEL, queue.as_str());
         let (limit_wait, _long_wait) = self.limit_wait(task);
-        let call = Call {
-            prefix: prefix.to_owned(),
-            labels,
-            tenant: format!("{prefix}/jobs"),
-            owner: serde_json::json!(found.labels).to_string(),
-            response_owner: response_owner(prefix, &found.labels),
-            is_bound: is_bound(node, prefix, &found.labels),
-            // Every cluster mode admits a call without an explicit priority.
-            priority,
-            ..anonymous_call(&request, &body, queue, settings, limit_wait)
-        };
-        drop(request.body);
+        let (call, max_cost) = (self.call(task, &request, limit_wait), self.max_cost(task));
+        let CallOutcome { answer, cost, waited } =
+            Box::pin(self.proxy.call_within(&call, max_cost.as_ref().map(|limit| limit as _))).await;
 
-        let max_cost: &dyn CostLimit = &MaxCost { node, task };
-        let CallOutcome { answer, cost, waited } = match self.proxy.check_job_key(&found.tenant, &found.labels) {
-            Ok(()) => Box::pin(self.proxy.call_within(&call, found.details.has_max_cost.then_some(max_cost))).await,
-            Err(error) => CallOutcome { answer: Err(error), cost: CallCost::default(), waited: Duration::ZERO },
-        };
         let took_ms = ((self.clock.mono_ns() - began) / 1_000_000).max(0).cast_unsigned();
-        let summary = CallSummary { model: request.model, took_ms, ..CallSummary::default() };
+        let summary = CallSummary { model: request.fields.model.clone(), took_ms, ..CallSummary::default() };
         let result = match answer {
             Ok(answer) => attempt.answered(answer, summary),
             Err(error) => attempt.failed(&error, summary, |provider| self.proxy.last_error_of(provider)),
@@ -101,8 +75,61 @@ impl MessageCalls {
         Called { result: with_cost(result, cost), limit_wait: waited }
     }
 
+    pub(crate) fn attempt<'a>(&self, task: &'a Task) -> Attempt<'a> {
+        Attempt {
+            number: task.attempt,
+            postponements: task.message.message.postponements,
+            last_reason: &task.message.details.waiting_reason,
+            chance: self.entropy.chance(),
+        }
+    }
+
+    /// Builds a message's request, or returns the result of a message that must not be sent.
+    pub(crate) fn checked_request(
+        &self,
+        task: &Task,
+        attempt: &Attempt<'_>,
+    ) -> Result<MessageRequest, Box<CallResult>> {
+        let Task { settings, message: found, .. } = task;
+        if let Some(reason) = missing_destination(&self.proxy.gateway().node().catalog(), settings) {
+            return Err(attempt.account_trouble(&reason).into());
+        }
+        let request = MessageRequest::of(found, settings)
+            .map_err(|error| failure(CallSummary::default(), "invalid", &error, None))?;
+        match self.proxy.check_job_key(&found.tenant, &found.labels) {
+            Ok(()) => Ok(request),
+            Err(error) => {
+                let summary = CallSummary { model: request.fields.model, ..CallSummary::default() };
+                Err(attempt.failed(&error, summary, |_| None).into())
+            }
+        }
+    }
+
+    /// Builds a message's call, in the name of the token that submitted it.
+    pub(crate) fn call<'a>(&self, task: &'a Task, request: &'a MessageRequest, limit_wait: Duration) -> Call<'a> {
+        let Task { queue, settings, message: found, .. } = task;
+        let prefix = tenant_prefix(&found.tenant);
+        let mut labels = Labels::from(found.labels.clone());
+        labels.set(QUEUE_LABEL, queue.as_str());
+        Call {
+            prefix: prefix.to_owned(),
+            labels,
+            tenant: format!("{prefix}/jobs"),
+            owner: serde_json::json!(found.labels).to_string(),
+            response_owner: response_owner(prefix, &found.labels),
+            is_bound: is_bound(self.proxy.gateway().node(), prefix, &found.labels),
+            // Every cluster mode admits a call without an explicit priority.
+            priority: request.priority,
+            ..anonymous_call(&request.fields, &request.body, queue, settings, limit_wait)
+        }
+    }
+
+    pub(crate) fn max_cost<'a>(&'a self, task: &'a Task) -> Option<MaxCost<'a>> {
+        task.message.details.has_max_cost.then(|| MaxCost { node: self.proxy.gateway().node(), task })
+    }
+
     /// Returns how long a message may wait for a limit, and the permit for a long wait.
-    fn limit_wait(&self, task: &Task) -> (Duration, Option<SemaphorePermit<'_>>) {
+    pub(crate) fn limit_wait(&self, task: &Task) -> (Duration, Option<SemaphorePermit<'_>>) {
         if task.settings.on_limit != OnLimit::Wait {
             return (Duration::ZERO, None);
         }
@@ -112,12 +139,17 @@ impl MessageCalls {
     }
 
     /// Updates the queue's metrics.
-    fn record(&self, task: &Task, result: &CallResult) {
-        let (telemetry, queue) = (self.proxy.gateway().telemetry(), task.queue.as_str());
+    pub(crate) fn record(&self, task: &Task, result: &CallResult) {
+        let is_last = task.attempt >= task.settings.attempts;
+        self.record_attempt(&task.queue, task.message.id, is_last, result);
+    }
+
+    pub(crate) fn record_attempt(&self, queue: &QueueName, message: MessageId, is_last: bool, result: &CallResult) {
+        let (telemetry, queue) = (self.proxy.gateway().telemetry(), queue.as_str());
         let (outcome, call, is_final) = match result {
             CallResult::Succeeded(call, _) => (JobOutcome::Answered, call, true),
             CallResult::Failed { call, retry_in_ms, .. } => {
-                (JobOutcome::Failed, call, retry_in_ms.is_none() || task.attempt >= task.settings.attempts)
+                (JobOutcome::Failed, call, retry_in_ms.is_none() || is_last)
             }
             CallResult::Postponed { .. } | CallResult::Waiting { .. } => {
                 return telemetry.job_attempt(queue, JobOutcome::Postponed);
@@ -126,14 +158,14 @@ impl MessageCalls {
         telemetry.job_attempt(queue, outcome);
         telemetry.job_event(queue, JobEvent::AttemptEnded(call.took_ms));
         if is_final {
-            let age_ms = self.clock.wall_ms() - task.message.id.batch.unix_ms();
+            let age_ms = self.clock.wall_ms() - message.batch.unix_ms();
             telemetry.job_event(queue, JobEvent::MessageEnded(age_ms.max(0).cast_unsigned()));
         }
     }
 }
 
 /// The maximum cost of a leased message's batch.
-struct MaxCost<'a> {
+pub(crate) struct MaxCost<'a> {
     node: &'a Node,
     task: &'a Task,
 }
@@ -161,11 +193,22 @@ impl CostLimit for MaxCost<'_> {
     }
 }
 
-/// Returns a message's request and its explicit priority.
-fn request_of(Task { message: found, settings, .. }: &Task) -> Result<(ProviderRequest, Option<u8>), String> {
-    let message: RawMessage = serde_json::from_slice(&found.payload).map_err(|error| error.to_string())?;
-    let request = request(&message, &found.details.defaults, settings).map_err(|error| error.to_string())?;
-    Ok((request, message.priority))
+/// A message's request, with its body encoded.
+pub(crate) struct MessageRequest {
+    /// The request without its body.
+    pub(crate) fields: ProviderRequest,
+    pub(crate) body: String,
+    /// The message's explicit priority.
+    priority: Option<u8>,
+}
+
+impl MessageRequest {
+    pub(crate) fn of(found: &FoundMessage, settings: &QueueSettings) -> Result<Self, String> {
+        let message: RawMessage = serde_json::from_slice(&found.payload).map_err(|error| error.to_string())?;
+        let mut fields = request(&message, &found.details.defaults, settings).map_err(|error| error.to_string())?;
+        let body = std::mem::take(&mut fields.body).to_string();
+        Ok(Self { fields, body, priority: message.priority })
+    }
 }
 
 /// Returns whether a bound token submitted a message. A message stores only its token's prefix, name and labels.

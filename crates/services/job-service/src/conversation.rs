@@ -4,12 +4,17 @@ use serde::Serialize;
 use tollgate_api::{FieldError, RawJson, RawObject};
 use tollgate_jobs::QueueSettings;
 use tollgate_llm::Operation;
+use tollgate_llm_proxy::FORWARDED_HEADERS;
 
-use crate::defaults::{Defaults, FORWARDED_HEADERS, check_parameters};
+use crate::defaults::{Defaults, check_parameters};
 use crate::message::RawMessage;
 
 /// The names of the output cap. One overrides the others, because providers reject a request with two.
 const CAPS: [&str; 3] = ["max_completion_tokens", "max_output_tokens", "max_tokens"];
+
+/// Parameters that Anthropic's OpenAI-compatible API ignores. Translation applies or rejects them.
+const IGNORED_BY_ANTHROPIC: [&str; 7] =
+    ["frequency_penalty", "logit_bias", "logprobs", "presence_penalty", "reasoning_effort", "response_format", "seed"];
 
 /// The provider request for a message.
 #[derive(Debug, PartialEq)]
@@ -19,10 +24,8 @@ pub(crate) struct ProviderRequest {
     pub(crate) model: String,
     pub(crate) body: RawObject,
     pub(crate) headers: Vec<(&'static str, String)>,
-    /// Whether the body was built from a prompt, so that the caller chose no API format.
-    pub(crate) is_prompt: bool,
-    /// Whether the caller chose the endpoint, which a conversation does not.
-    pub(crate) has_url: bool,
+    /// Whether to use each provider's own API format, even if the route does not translate.
+    pub(crate) translates: bool,
 }
 
 /// Maps an API path to its operation. The default is chat completions.
@@ -87,14 +90,12 @@ pub(crate) fn request(
     body.remove("stream_options");
 
     let headers = FORWARDED_HEADERS.into_iter().filter_map(|name| Some((name, batch.headers.remove(name)?))).collect();
-    Ok(ProviderRequest {
-        operation,
-        model,
-        body,
-        headers,
-        is_prompt: message.body.is_none(),
-        has_url: message.url.is_some(),
-    })
+
+    // A prompt chooses no API format, and a conversation no endpoint.
+    let has = |name: &&str| body.get(name).is_some();
+    let translates = message.body.is_none() && IGNORED_BY_ANTHROPIC.iter().any(has)
+        || message.url.is_none() && ["reasoning_effort", "response_format"].iter().any(has);
+    Ok(ProviderRequest { operation, model, body, headers, translates })
 }
 
 /// Rewrites a message's `messages` or `params` as a `body`, which every release can run. Like a prompt, a conversation

@@ -4,18 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use tollgate_api::{FieldError, RawObject};
+use tollgate_jobs::QueueSettings;
 use tollgate_llm::{CallBody, CallBodyError};
-
-/// The headers of a submission that are sent with each of its provider calls.
-pub const FORWARDED_HEADERS: [&str; 7] = [
-    "anthropic-beta",
-    "anthropic-user-profile-id",
-    "anthropic-version",
-    "anthropic-workspace-id",
-    "openai-beta",
-    "openai-organization",
-    "openai-project",
-];
 
 /// Maximum size of the defaults and column names, which share a log entry with the first messages.
 const MAX_BYTES: usize = 128 << 10;
@@ -29,6 +19,9 @@ pub(crate) struct Defaults {
     pub(crate) system_prompt: Option<String>,
     pub(crate) parameters: RawObject,
     pub(crate) headers: BTreeMap<String, String>,
+    /// Whether a queue runs its messages through the providers' batch APIs.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) batch_api: bool,
 }
 
 impl Defaults {
@@ -52,6 +45,11 @@ impl Defaults {
         }
         Ok(text)
     }
+}
+
+/// Returns whether a queue runs its messages through the providers' batch APIs.
+pub(crate) fn uses_batch_api(settings: &QueueSettings) -> bool {
+    Defaults::decode(&settings.defaults).is_ok_and(|defaults| defaults.batch_api)
 }
 
 /// Rejects parameters that the proxy would reject in every call, such as `"max_tokens": "many"`.

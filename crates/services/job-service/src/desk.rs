@@ -17,11 +17,12 @@ use tollgate_jobs::{
     Applied, Change, LogLine, Queue, QueueLoad, QueueName, QueuePhase, QueueSettings, Redrive, Refusal, Selection,
     WorkerId,
 };
-use tollgate_node::Node;
+use tollgate_node::{JobError, Node};
 use tollgate_notify::BatchNotifier;
 
 use self::batches::{batch_id, message_id};
 pub use self::submitting::Submitted;
+use crate::defaults::uses_batch_api;
 use crate::error::JobRequestError;
 use crate::news::cluster_secret;
 use crate::{documents, queue_settings};
@@ -135,6 +136,11 @@ impl JobDesk {
         exists: bool,
     ) -> Result<QueueAnswer, JobRequestError> {
         let group = self.node().job_group_of(name)?;
+
+        // An older node would run the messages at the full price.
+        if uses_batch_api(&settings) && !self.node().await_provider_batches().await {
+            return Err(JobError::Upgrading.into());
+        }
         let change = Change::PutQueue { queue: name.clone(), settings: Box::new(settings), exists: Some(exists) };
         self.change(group, change).await?;
         let (queue, load) = self.find_queue(name).await?;

@@ -66,7 +66,8 @@ pub(crate) fn batch(batch: &Batch, progress: &Progress) -> BatchAnswer {
     let (messages, ended) = (progress.messages(), progress.ended);
     let percent = if messages == 0 { 100.0 } else { f64::from(ended.total()) * 100.0 / f64::from(messages) };
     let details = &progress.details;
-    let is_waiting = progress.phase == BatchPhase::Running && !details.waiting_reason.is_empty();
+    let is_waiting =
+        matches!(progress.phase, BatchPhase::Running | BatchPhase::Closing) && !details.waiting_reason.is_empty();
     BatchAnswer {
         id: batch.submitted.id.to_string(),
         queue: batch.submitted.queue.to_string(),

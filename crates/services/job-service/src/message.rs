@@ -63,6 +63,12 @@ impl RawMessage {
         self.body.as_ref()?.get(name).filter(|value| !value.is_null())
     }
 
+    /// Returns the prompt, or the text of a conversation's last turn.
+    pub(crate) fn prompt_text(&self) -> Option<String> {
+        let last_turn = || self.body_field("messages")?.parse::<Vec<RawObject>>()?.pop()?.get("content")?.parse();
+        self.prompt.clone().or_else(last_turn)
+    }
+
     /// Validates a submitted message.
     pub(crate) fn validate(&self) -> Result<(), FieldError> {
         // The shared rules need only the presence of the large fields.

@@ -58,6 +58,7 @@ pub(crate) fn changed(settings: QueueSettings, change: &QueueChange) -> Result<Q
         defaults.parameters = parameters.clone();
     }
     defaults.system_prompt = change.system_prompt.clone().or(defaults.system_prompt).filter(|text| !text.is_empty());
+    defaults.batch_api = change.batch_api.unwrap_or(defaults.batch_api);
     settings.defaults = defaults.encode(&[])?;
     Ok(settings)
 }
@@ -98,6 +99,7 @@ pub(crate) fn queue(name: &QueueName, queue: &Queue, load: &QueueLoad) -> QueueA
             Workers::PerNode(count) => WorkerCount { per_node: Some(*count), total: None },
             Workers::InCluster(count) => WorkerCount { per_node: None, total: Some(*count) },
         }),
+        batch_api: Some(defaults.batch_api),
         metadata: Some(serde_json::from_str(&queue.settings.metadata).unwrap_or_default()),
     };
     let state = match queue.phase {

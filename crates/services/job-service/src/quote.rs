@@ -6,14 +6,11 @@ use std::time::Duration;
 use tollgate_api::{FieldError, Labels};
 use tollgate_jobs::{QueueName, QueueSettings};
 use tollgate_llm::{CacheControl, Catalog};
-use tollgate_llm_proxy::{Attempts, Call, Quote, check_destination};
+use tollgate_llm_proxy::{Attempts, Call, Quote, check_batch_api, check_destination};
 use tollgate_node::Node;
 
 use crate::conversation::ProviderRequest;
-
-/// Parameters that Anthropic's OpenAI-compatible API ignores. Translation applies or rejects them.
-const IGNORED_BY_ANTHROPIC: [&str; 7] =
-    ["frequency_penalty", "logit_bias", "logprobs", "presence_penalty", "reasoning_effort", "response_format", "seed"];
+use crate::defaults::uses_batch_api;
 
 /// Checks that a provider can serve the request of a caller with these labels.
 pub(crate) fn check_model(
@@ -27,12 +24,14 @@ pub(crate) fn check_model(
     if let Some(problem) = missing_destination(&catalog, settings) {
         return Err(FieldError::new("model", problem));
     }
-    let body = if translates(request) { request.body.to_string() } else { String::new() };
+    let is_batched = uses_batch_api(settings);
+    let body = if request.translates || is_batched { request.body.to_string() } else { String::new() };
     let call = Call {
         labels: Labels::from(labels.clone()),
         ..anonymous_call(request, &body, queue, settings, Duration::ZERO)
     };
-    check_destination(&catalog, &call, &request.model).map_err(|error| FieldError::new("model", error.to_string()))
+    let check = if is_batched { check_batch_api } else { check_destination };
+    check(&catalog, &call, &request.model).map_err(|error| FieldError::new("model", error.to_string()))
 }
 
 /// Estimates a request's tokens and cost.
@@ -40,8 +39,14 @@ pub(crate) fn quote(node: &Node, request: &ProviderRequest, queue: &QueueName, s
     let body = request.body.to_string();
     let call = anonymous_call(request, &body, queue, settings, Duration::ZERO);
     // An invalid request is never sent.
-    let free =
-        Quote { input_tokens: 0, max_output_tokens: Some(0), input_cost_micros: Some(0), max_cost_micros: Some(0) };
+    let free = Quote {
+        input_tokens: 0,
+        max_output_tokens: Some(0),
+        input_cost_micros: Some(0),
+        max_cost_micros: Some(0),
+        batch_input_cost_micros: Some(0),
+        batch_max_cost_micros: Some(0),
+    };
     tollgate_llm_proxy::quote(&node.catalog(), &call).unwrap_or(free)
 }
 
@@ -86,12 +91,6 @@ pub(crate) fn anonymous_call<'a>(
         is_bound: false,
         priority: None,
         patience: None,
-        attempts: Attempts::Single { limit_wait, translates: translates(request) },
+        attempts: Attempts::Single { limit_wait, translates: request.translates },
     }
-}
-
-fn translates(request: &ProviderRequest) -> bool {
-    let has = |name: &&str| request.body.get(name).is_some();
-    request.is_prompt && IGNORED_BY_ANTHROPIC.iter().any(has)
-        || !request.has_url && ["reasoning_effort", "response_format"].iter().any(has)
 }

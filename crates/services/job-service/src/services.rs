@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use tokio::sync::Semaphore;
-use tollgate_job_workers::{Called, News, ObservedQueue, Outside, Task, WorkerPool};
+use tollgate_job_workers::{BatchApi, Called, News, ObservedQueue, Outside, Task, WorkerPool};
 use tollgate_jobs::{AttemptOutcome, Closed, QueueName};
 use tollgate_llm_proxy::LlmProxy;
 use tollgate_node::{Clock, Entropy};
@@ -15,6 +15,7 @@ use tollgate_telemetry::{JobEvent, JobLoad};
 
 use crate::calls::MessageCalls;
 use crate::news;
+use crate::provider_batches::ProxyBatchApi;
 
 /// Starts a node's workers. They make up to `max_in_flight` concurrent calls through `proxy`, and send completion
 /// webhooks through `notifier`.
@@ -29,11 +30,11 @@ pub fn start_workers(
     let node = Arc::clone(proxy.gateway().node());
     let calls =
         MessageCalls { proxy, clock: Arc::clone(&clock), entropy: Arc::clone(&entropy), long_wait: Semaphore::new(1) };
-    WorkerPool::start(node, Arc::new(Services { calls, notifier }), clock, entropy, max_in_flight)
+    WorkerPool::start(node, Arc::new(Services { calls: Arc::new(calls), notifier }), clock, entropy, max_in_flight)
 }
 
 struct Services {
-    calls: MessageCalls,
+    calls: Arc<MessageCalls>,
     notifier: BatchNotifier,
 }
 
@@ -45,6 +46,10 @@ impl Outside for Services {
     fn tell<'a>(&'a self, news: &'a News) -> BoxFuture<'a, AttemptOutcome> {
         let (gateway, now_ms) = (self.calls.proxy.gateway(), self.calls.clock.wall_ms());
         news::tell(gateway, &self.notifier, news, now_ms).boxed()
+    }
+
+    fn batch_api(&self) -> Option<Arc<dyn BatchApi>> {
+        Some(Arc::new(ProxyBatchApi(Arc::clone(&self.calls))))
     }
 
     fn observe(&self, queues: &BTreeMap<QueueName, ObservedQueue>) {

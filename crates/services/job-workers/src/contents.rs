@@ -1,7 +1,7 @@
 //! Reads messages with their payloads and responses from a job group.
 
 use tollgate_jobs::MessageId;
-use tollgate_jobs::query::{Found, FoundMessage, Query};
+use tollgate_jobs::query::{Found, FoundMessage, MAX_PAGE, Query};
 use tollgate_node::{JobError, Node};
 
 /// Reads messages in pages that fit in a peer message. Skips missing ones.
@@ -21,7 +21,11 @@ pub(crate) async fn read_with<T>(
 ) -> Result<Vec<T>, JobError> {
     let (mut messages, mut rest) = (Vec::new(), ids);
     while !rest.is_empty() {
-        let Found::Messages(page) = node.query_jobs(group, Query::TheseMessages(rest.to_vec())).await? else { break };
+        let Found::Messages(page) =
+            node.query_jobs(group, Query::TheseMessages(rest[..rest.len().min(MAX_PAGE)].to_vec())).await?
+        else {
+            break;
+        };
         let Some(last) = page.last() else { break };
         let read = rest.iter().position(|id| *id == last.id).map_or(rest.len(), |place| place + 1);
         rest = &rest[read..];

@@ -1,11 +1,14 @@
 //! The interface through which workers reach providers, webhook receivers and metrics.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use tollgate_jobs::query::FoundMessage;
 use tollgate_jobs::{AttemptOutcome, Batch, CallResult, Progress, Queue, QueueLoad, QueueName, QueueSettings, Webhook};
+
+use crate::batch_api::BatchApi;
 
 /// A leased message to run.
 #[derive(Clone, Debug)]
@@ -75,4 +78,9 @@ pub trait Outside: Send + Sync + 'static {
 
     /// Called every second with the queues whose groups this node leads.
     fn observe(&self, queues: &BTreeMap<QueueName, ObservedQueue>);
+
+    /// Returns the providers' batch APIs, if they can be used. Called once.
+    fn batch_api(&self) -> Option<Arc<dyn BatchApi>> {
+        None
+    }
 }

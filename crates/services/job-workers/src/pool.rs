@@ -18,6 +18,7 @@ use crate::calls_in_flight::CallsInFlight;
 use crate::courier::Courier;
 use crate::outside::{ObservedQueue, Outside};
 use crate::payloads::PayloadMemory;
+use crate::provider_batches::ProviderBatches;
 use crate::reporter;
 use crate::troubles::Troubles;
 use crate::worker::{Worker, WorkerContext};
@@ -107,7 +108,18 @@ impl WorkerPool {
         let places = Arc::new(Semaphore::new(max_in_flight as usize));
         let (is_draining, stopping) = (AtomicBool::new(false), watch::Sender::new(false));
         let memory = PayloadMemory::new();
-        let context = Arc::new(WorkerContext { node, outside, clock, memory, reporters, is_draining, stopping });
+        let drive = |api| ProviderBatches::new(Arc::clone(&node), api, Arc::clone(&clock), Arc::clone(&entropy));
+        let provider_batches = outside.batch_api().map(drive).map(Arc::new);
+        let context = Arc::new(WorkerContext {
+            node,
+            outside,
+            clock,
+            memory,
+            provider_batches,
+            reporters,
+            is_draining,
+            stopping,
+        });
         let pool = Arc::new(Self {
             context,
             entropy,
@@ -181,6 +193,9 @@ impl WorkerPool {
             troubles.report(&self.context.node);
             self.context.outside.observe(&observed);
             self.courier.deliver_due().await;
+            if let Some(batches) = &self.context.provider_batches {
+                batches.refresh().await;
+            }
             tokio::select! {
                 () = sleep(LOOK) => {}
                 _ = stopping.changed() => {}
@@ -286,6 +301,7 @@ impl WorkerPool {
     /// Stops leasing messages. Calls in flight continue, and heartbeats keep their leases until [`WorkerPool::stop`].
     pub fn drain(&self) {
         self.context.is_draining.store(true, Ordering::Relaxed);
+        self.context.provider_batches.iter().for_each(|batches| batches.drain());
         for running in self.crew.lock().working.values() {
             running.stop.send_replace(true);
         }
@@ -299,6 +315,9 @@ impl WorkerPool {
             running.stop.send_replace(true);
         }
         let ended = async {
+            if let Some(batches) = &self.context.provider_batches {
+                batches.stop().await;
+            }
             for running in working.into_values().chain(leaving.into_iter().map(|(_, running)| running)) {
                 drop(running.task.await);
             }

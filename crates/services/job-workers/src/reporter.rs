@@ -58,28 +58,22 @@ pub(crate) fn start(node: Arc<Node>, group: u8) -> mpsc::UnboundedSender<FromWor
     tokio::spawn(async move {
         let mut said = Vec::new();
         while receive(&mut receiver, &mut said, FromWorker::due).await {
-            let mut pending = Pending::default();
+            let mut buffer = ReportBuffer::new(&node, group);
             for message in said.drain(..) {
                 match message {
-                    FromWorker::Report { mut report, place, .. } => {
-                        send_ahead(&node, group, &mut report).await;
-                        let size = answer_of(&mut report).map_or(0, |answer| answer.len());
-                        if pending.bytes + size > BYTES_AT_ONCE {
-                            std::mem::take(&mut pending).commit(&node, group).await;
-                        }
-                        pending.bytes += size;
-                        pending.reports.push(*report);
-                        pending.places.push(place);
+                    FromWorker::Report { report, place, .. } => {
+                        buffer.push(*report).await;
+                        buffer.places.push(place);
                     }
                     FromWorker::Ended(worker, answer) => {
                         // Commit the worker's reports first, because ending it revokes its leases.
-                        std::mem::take(&mut pending).commit(&node, group).await;
+                        buffer.commit().await;
                         send(&node, group, Change::EndWorker(worker)).await;
                         let _ = answer.send(());
                     }
                 }
             }
-            pending.commit(&node, group).await;
+            buffer.commit().await;
         }
     });
     sender
@@ -103,20 +97,37 @@ async fn receive<T>(
 }
 
 /// Reports buffered for the next log entry.
-#[derive(Default)]
-struct Pending {
+pub(crate) struct ReportBuffer<'a> {
+    node: &'a Node,
+    group: u8,
     reports: Vec<Report>,
     places: Vec<CallInFlight>,
     bytes: usize,
 }
 
-impl Pending {
-    /// Commits the reports, then releases their call slots.
-    async fn commit(self, node: &Node, group: u8) {
-        if !self.reports.is_empty() {
-            send(node, group, Change::Report(self.reports)).await;
+impl<'a> ReportBuffer<'a> {
+    pub(crate) fn new(node: &'a Node, group: u8) -> Self {
+        Self { node, group, reports: Vec::new(), places: Vec::new(), bytes: 0 }
+    }
+
+    /// Adds a report. Commits the earlier ones if it does not fit in their entry.
+    pub(crate) async fn push(&mut self, mut report: Report) {
+        send_ahead(self.node, self.group, &mut report).await;
+        let size = answer_of(&mut report).map_or(0, |answer| answer.len());
+        if self.bytes + size > BYTES_AT_ONCE || self.reports.len() == REPORTS_AT_ONCE {
+            self.commit().await;
         }
-        drop(self.places);
+        self.bytes += size;
+        self.reports.push(report);
+    }
+
+    /// Commits the reports, then releases their call slots.
+    pub(crate) async fn commit(&mut self) {
+        if !self.reports.is_empty() {
+            send(self.node, self.group, Change::Report(std::mem::take(&mut self.reports))).await;
+        }
+        self.places.clear();
+        self.bytes = 0;
     }
 }
 

@@ -22,6 +22,7 @@ use crate::calls_in_flight::{CallInFlight, CallsInFlight};
 use crate::contents;
 use crate::outside::{Called, Outside, Task};
 use crate::payloads::{Payload, PayloadMemory};
+use crate::provider_batches::{self, ProviderBatches};
 use crate::reporter::{FromWorker, linger};
 use crate::worker_log::WorkerLog;
 
@@ -49,6 +50,7 @@ pub(crate) struct WorkerContext {
     pub(crate) outside: Arc<dyn Outside>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) memory: PayloadMemory,
+    pub(crate) provider_batches: Option<Arc<ProviderBatches>>,
     /// The report channels, indexed by job group.
     pub(crate) reporters: Vec<mpsc::UnboundedSender<FromWorker>>,
     /// Set when the node starts shutting down. No call starts afterwards.
@@ -103,10 +105,9 @@ impl Worker {
                         return context.report(group, leased, RETURNED.into(), place);
                     };
                     let task = Task { queue, settings, message, attempt: leased.attempt, lease: leased.lease };
-                    place.begin();
                     // Catch a panic, or the message would stay leased forever.
-                    let call = AssertUnwindSafe(context.outside.call(&task));
-                    let called = call.catch_unwind().await.unwrap_or_else(|_| broken().into());
+                    let running = AssertUnwindSafe(context.run(&task, &mut place)).catch_unwind();
+                    let Some(called) = running.await.unwrap_or_else(|_| Some(broken().into())) else { return };
                     place.end(&called.result);
                     log.note_result(context.clock.wall_ms(), leased.id, leased.attempt, &called.result);
                     context.report(group, leased, called, place);
@@ -204,6 +205,15 @@ impl Worker {
 }
 
 impl WorkerContext {
+    /// Makes a message's call. Returns `None` if a provider batch has taken the message over.
+    async fn run(&self, task: &Task, place: &mut CallInFlight) -> Option<Called> {
+        if let Some(batches) = self.provider_batches.as_ref().filter(|batches| batches.api.is_used_by(&task.settings)) {
+            return Box::pin(provider_batches::join(batches, task)).await.map(Called::from);
+        }
+        place.begin();
+        Some(self.outside.call(task).await)
+    }
+
     /// Queues a message's result for commit. The reporter runs until the process exits.
     fn report(&self, group: u8, leased: LeasedMessage, called: Called, place: CallInFlight) {
         let due = Instant::now() + linger(&called);

@@ -1,13 +1,12 @@
 //! The attempt stage: reserves units, checks the circuit breaker, and calls one provider once.
 
-use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
 use tokio::time::{Instant, timeout_at};
 use tollgate_api::MAX_LABEL_VALUE_BYTES;
-use tollgate_llm::{Candidate, Failure, Operation, ProviderKind};
+use tollgate_llm::{Candidate, Failure, ProviderKind};
 use tollgate_upstreams::{CallReport, LaneName, PROVIDER_PREFIX, Tenant};
 
 use crate::answer::Answer;
@@ -41,19 +40,12 @@ impl Caller {
             let asks_usage =
                 plan.body.is_streamed() && provider.stream_usage.unwrap_or_else(|| accepts(STREAM_OPTIONS));
 
-            // OpenAI's reasoning models reject the field.
-            let takes_max_tokens = !provider.kind.is_openai() && accepts(MAX_TOKENS);
-            let mut prepared =
-                Prepared::new(plan, candidate, takes_max_tokens).map_err(|error| Failed::new(Failure::Unfit, error))?;
+            let mut prepared = Prepared::of(plan.call, plan.body, candidate, plan.translates)
+                .map_err(|error| Failed::new(Failure::Unfit, error))?;
+            prepared.name_cap(plan.call, candidate, accepts(MAX_TOKENS));
             prepared.largest_cap = largest_cap;
             for field in &dropped {
                 prepared.body.to_mut().remove(field);
-            }
-
-            // A batch sets one cap for all models and APIs.
-            let needs_other_name = provider.kind.is_openai() && is_reasoning_model(&model.name) || !accepts(MAX_TOKENS);
-            if plan.call.is_single() && (needs_other_name || prepared.operation == Operation::Responses) {
-                prepared.rename_cap();
             }
             let failed = match self.attempt_once(plan, candidate, &mut prepared, asks_usage).await {
                 Ok(answer) => {
@@ -138,14 +130,8 @@ impl Caller {
         self.live_keys
             .check_call(self.gateway.node(), plan.call)
             .map_err(|error| Failed::new(Failure::Unfit, error))?;
-
-        // Anthropic requires the field, which OpenAI's clients may omit.
-        if (plan.call.operation, prepared.operation) == (Operation::ChatCompletions, Operation::Messages)
-            && prepared.is_uncapped()
-        {
-            prepared.set_cap(prepared.spec.max_output.unwrap_or(self.options.default_max_tokens));
-        }
-        reserve_cost(plan, candidate, prepared, &mut bill).await?;
+        prepared.cap_translated(plan.call.operation, self.options.default_max_tokens);
+        reserve_cost(plan, candidate, prepared, &self.options, &mut bill.held_micros).await?;
 
         // A bound tenant has its own breaker: its requests may be the cause of the failures.
         let tenant = plan.call.is_bound.then(|| Tenant::new([plan.call.entitled().as_str()]));
@@ -209,12 +195,4 @@ impl Caller {
         let request = if is_internal { plan.call.body } else { &plan.id.to_le_bytes() };
         failed.failure == Failure::Passing && !self.failed_requests.insert(&[account.as_bytes(), request])
     }
-}
-
-/// Returns whether a model of OpenAI rejects `max_tokens`: the o-series, and GPT-5 and later.
-fn is_reasoning_model(name: &str) -> bool {
-    let follows = |prefix: &str, digits: RangeInclusive<char>| {
-        name.strip_prefix(prefix).is_some_and(|rest| rest.starts_with(|first| digits.contains(&first)))
-    };
-    follows("o", '1'..='9') || follows("gpt-", '5'..='9')
 }

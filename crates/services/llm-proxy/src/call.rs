@@ -16,6 +16,17 @@ use crate::CallError;
 /// Number of labels that the proxy adds for a call's provider, route and model.
 const DESTINATION_LABELS: usize = 3;
 
+/// The headers of a call, or of a batch's submission, that reach the provider.
+pub const FORWARDED_HEADERS: [&str; 7] = [
+    "anthropic-beta",
+    "anthropic-user-profile-id",
+    "anthropic-version",
+    "anthropic-workspace-id",
+    "openai-beta",
+    "openai-organization",
+    "openai-project",
+];
+
 /// A client's LLM call.
 #[derive(Debug)]
 pub struct Call<'a> {

@@ -21,6 +21,9 @@ pub enum CallError {
     /// No provider of the route supports the client's API format.
     #[error("the providers of `{0}` support only the OpenAI API; use /openai/v1, or a route with `translate: true`")]
     Form(String),
+    /// No provider of this name or route has a batch API that Tollgate can use.
+    #[error("`{0}` has no provider of the kind `openai` or `anthropic`, which a queue with `batch_api` needs")]
+    NoBatchApi(String),
     /// The request cannot be expressed in the provider's API format.
     #[error("cannot translate the request for the provider `{0}`: {1}")]
     Untranslatable(String, Box<Untranslatable>),
@@ -107,7 +110,7 @@ impl CallError {
         match self {
             Self::Rejected { status, .. } => *status,
             Self::Body(_) | Self::Form(_) | Self::Untranslatable(..) | Self::Unpriced { .. } => 400,
-            Self::NotDecided(NotDecided::Invalid(_)) | Self::UnpricedMaxCost(..) => 400,
+            Self::NotDecided(NotDecided::Invalid(_)) | Self::UnpricedMaxCost(..) | Self::NoBatchApi(_) => 400,
             Self::Model(_) => 404,
             Self::NotDecided(NotDecided::Refused(AcquireError::NeverFits { .. } | AcquireError::TooManyMatches(_))) => {
                 422

@@ -2,7 +2,6 @@
 
 use tollgate_llm::{COST_UNIT, Candidate, Charge, Failure, ProviderKind};
 
-use crate::bill::Bill;
 use crate::call_error::CallError;
 use crate::options::ProxyOptions;
 use crate::plan::Plan;
@@ -13,11 +12,13 @@ use crate::rejection::Failed;
 const SHARES: u64 = 4;
 
 /// Reserves the attempt from the call's cost limit, if it has one. Caps the output unless the provider bounds it.
+/// Sets `held_micros` before it waits, so that a cancelled attempt releases the amount.
 pub(crate) async fn reserve_cost(
     plan: &Plan<'_>,
     Candidate { id, provider, model, .. }: &Candidate,
     prepared: &mut Prepared<'_>,
-    bill: &mut Bill,
+    options: &ProxyOptions,
+    held_micros: &mut Option<u64>,
 ) -> Result<(), Failed> {
     let Some(limit) = plan.cost_limit else { return Ok(()) };
     let unpriced = || Failed::new(Failure::Unfit, CallError::UnpricedMaxCost(id.clone(), model.name.clone()));
@@ -26,8 +27,8 @@ pub(crate) async fn reserve_cost(
         return Ok(());
     }
 
-    let (options, input) = (&bill.caller.options, prepared.input_bound(plan.pin.and_then(|pin| pin.tokens)));
-    let may_cap = options.cap_output && plan.body.max_output(plan.call.operation).is_none();
+    let input = prepared.input_bound(plan.pin.and_then(|pin| pin.tokens));
+    let may_cap = options.cap_output && (prepared.is_uncapped() || prepared.cap.is_some());
     cap_output(prepared, provider.kind, options);
     let output = prepared.output_bound().ok_or_else(|| {
         let message = "a maximum cost needs a bound on the output; set `max_tokens`".to_owned();
@@ -46,7 +47,7 @@ pub(crate) async fn reserve_cost(
         prepared.set_cap((affordable / prepared.body.samples()).max(options.default_max_tokens));
         worst = Charge::at_most(input, prepared.output_bound().unwrap_or(output), Some(&tariff));
     }
-    bill.held_micros = Some(worst.cost_micros);
+    *held_micros = Some(worst.cost_micros);
     let fits = limit.reserve(plan.trace.hold(worst.cost_micros)).await;
     if fits { Ok(()) } else { Err(Failed::new(Failure::Request, CallError::OverMaxCost)) }
 }

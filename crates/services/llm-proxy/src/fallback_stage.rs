@@ -119,7 +119,8 @@ impl Caller {
 
 /// Extends the message of a provider failure with the reason why another provider could not take over.
 fn explain_failover(plan: &Plan<'_>, candidates: &[Candidate], answered: &mut Result<(Answer, String), CallError>) {
-    let reason = || candidates.iter().find_map(|candidate| Prepared::new(plan, candidate, true).err());
+    let reason =
+        || candidates.iter().find_map(|candidate| Prepared::of(plan.call, plan.body, candidate, plan.translates).err());
     match answered {
         Ok((Answer { status, error: Some(error), body: AnswerBody::Whole(body), .. }, _)) => {
             if let Some(reason) = reason().filter(|_| error.failure() != Failure::Request) {

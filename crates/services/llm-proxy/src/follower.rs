@@ -27,7 +27,7 @@ const MAX_ITEMS: usize = 512;
 /// The state of a response, as one body or event reports it.
 #[derive(Debug, PartialEq)]
 pub(crate) struct Snapshot {
-    id: String,
+    pub(crate) id: String,
     is_running: bool,
     /// The usage, if the response has ended and it is known.
     pub(crate) usage: Option<Usage>,

@@ -1,6 +1,7 @@
 //! A call's request in the form that one provider gets.
 
 use std::borrow::Cow;
+use std::ops::RangeInclusive;
 
 use tollgate_llm::{
     CallBody, Candidate, ModelSpec, Operation, ProviderKind, Tariff, WireForm, input_bound, output_bound,
@@ -10,7 +11,6 @@ use tollgate_llm::{
 use crate::call::Call;
 use crate::call_error::CallError;
 use crate::omitted_model::{UNSPECIFIED, is_omitted, without_model};
-use crate::plan::Plan;
 
 /// A request for one provider, with its prices.
 #[derive(Clone)]
@@ -44,9 +44,24 @@ pub(crate) fn operation_at(kind: ProviderKind, operation: Operation, translates:
 }
 
 impl<'a> Prepared<'a> {
-    /// Prices the call, and translates it if the provider needs that.
-    pub(crate) fn new(plan: &Plan<'a>, candidate: &Candidate, takes_max_tokens: bool) -> Result<Self, CallError> {
-        Ok(Self { takes_max_tokens, ..Self::of(plan.call, plan.body, candidate, plan.translates)? })
+    /// Chooses the field for the output cap. `accepts_max_tokens` is false once the server has rejected that one.
+    pub(crate) fn name_cap(&mut self, call: &Call<'_>, candidate: &Candidate, accepts_max_tokens: bool) {
+        // OpenAI's reasoning models reject the field.
+        let is_openai = candidate.provider.kind.is_openai();
+        self.takes_max_tokens = !is_openai && accepts_max_tokens;
+
+        // A batch sets one cap for all models and APIs.
+        let needs_other_name = is_openai && is_reasoning_model(&candidate.model.name) || !accepts_max_tokens;
+        if call.is_single() && (needs_other_name || self.operation == Operation::Responses) {
+            self.rename_cap();
+        }
+    }
+
+    /// Caps a translated chat call. Anthropic requires the field, which OpenAI's clients may omit.
+    pub(crate) fn cap_translated(&mut self, requested: Operation, default_tokens: u64) {
+        if (requested, self.operation) == (Operation::ChatCompletions, Operation::Messages) && self.is_uncapped() {
+            self.set_cap(self.spec.max_output.unwrap_or(default_tokens));
+        }
     }
 
     /// Gives `max_tokens` the name that the provider takes.
@@ -65,7 +80,7 @@ impl<'a> Prepared<'a> {
         }
     }
 
-    /// Like [`Prepared::new`], for a call that has not started.
+    /// Prices the call, and translates it if the provider needs that.
     pub(crate) fn of(
         call: &Call<'_>,
         body: &'a CallBody,
@@ -147,4 +162,12 @@ impl<'a> Prepared<'a> {
         self.body.to_mut().set(field, &tokens.into());
         self.cap = Some(tokens);
     }
+}
+
+/// Returns whether a model of OpenAI rejects `max_tokens`: the o-series, and GPT-5 and later.
+fn is_reasoning_model(name: &str) -> bool {
+    let follows = |prefix: &str, digits: RangeInclusive<char>| {
+        name.strip_prefix(prefix).is_some_and(|rest| rest.starts_with(|first| digits.contains(&first)))
+    };
+    follows("o", '1'..='9') || follows("gpt-", '5'..='9')
 }

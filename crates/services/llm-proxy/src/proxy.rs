@@ -122,7 +122,7 @@ impl LlmProxy {
             context: call.context.clone(),
             ..CallRecord::default()
         };
-        let trace = Trace::new(Arc::clone(&self.caller.tracker), Arc::clone(&self.caller.in_flight), record);
+        let trace = Trace::new(Some(Arc::clone(&self.caller.tracker)), Arc::clone(&self.caller.in_flight), record);
         let mut stopping = self.caller.stopping.subscribe();
         let answered = tokio::select! {
             answered = self.answer(call, cost_limit, &trace) => answered,
@@ -208,7 +208,7 @@ impl LlmProxy {
     }
 
     /// Finds the route and the model of a call.
-    fn resolve(
+    pub(crate) fn resolve(
         &self,
         catalog: &Catalog,
         call: &Call<'_>,

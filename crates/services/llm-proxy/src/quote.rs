@@ -1,11 +1,12 @@
 //! Validates and prices a call without making it.
 
-use tollgate_llm::{CallBody, Candidate, Catalog, Charge, Estimator, Resolved, Usage};
+use tollgate_llm::{CallBody, Candidate, Catalog, Charge, Estimator, Resolved, Tariff, Usage};
 
 use crate::call::Call;
 use crate::call_error::CallError;
 use crate::fallback_stage::eligible;
 use crate::prepared::Prepared;
+use crate::provider_batch::{self, with_batch_api};
 
 /// The size and cost of a call at its most expensive provider. Costs are in millionths of a dollar.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
@@ -18,6 +19,10 @@ pub struct Quote {
     pub input_cost_micros: Option<u64>,
     /// The worst case of one attempt, or `None` if a price or the output bound is missing.
     pub max_cost_micros: Option<u64>,
+    /// Like `input_cost_micros` in a batch API, or `None` if no provider has one.
+    pub batch_input_cost_micros: Option<u64>,
+    /// Like `max_cost_micros` in a batch API, or `None` if no provider has one.
+    pub batch_max_cost_micros: Option<u64>,
 }
 
 /// Checks that a provider can serve a call to `model`. Reads the body only if the call must be translated.
@@ -37,6 +42,17 @@ pub fn check_destination(catalog: &Catalog, call: &Call<'_>, model: &str) -> Res
         .unwrap_or(Ok(()))
 }
 
+/// Checks that a provider can serve a call to `model` through its batch API.
+///
+/// # Errors
+/// Like [`check_destination`], and fails if none of the providers has a batch API.
+pub fn check_batch_api(catalog: &Catalog, call: &Call<'_>, model: &str) -> Result<(), CallError> {
+    let Resolved { candidates, settings, .. } = with_batch_api(eligible(call.resolve(catalog, model)?, call, None)?)?;
+    let body = CallBody::parse(call.body)?;
+    let prepare = |candidate| provider_batch::prepare(call, &body, candidate, settings.translate).map(drop);
+    candidates.iter().map(prepare).reduce(Result::or).unwrap_or(Ok(()))
+}
+
 /// Prices a call.
 ///
 /// # Errors
@@ -45,15 +61,22 @@ pub fn quote(catalog: &Catalog, call: &Call<'_>) -> Result<Quote, CallError> {
     let body = CallBody::parse(call.body)?;
     let Resolved { candidates, settings, .. } = eligible(call.resolve(catalog, &body.model()?)?, call, None)?;
     let prepare = |candidate: &Candidate| Prepared::of(call, &body, candidate, settings.translate).ok();
-    Ok(candidates
-        .iter()
-        .filter_map(prepare)
-        .map(|mut prepared| {
-            prepared.rename_cap();
-            Quote::of(&prepared)
-        })
-        .reduce(Quote::highest)
-        .unwrap_or_default())
+    let (mut direct, mut batched) = (Vec::new(), Vec::new());
+    for (candidate, mut prepared) in candidates.iter().filter_map(|candidate| Some((candidate, prepare(candidate)?))) {
+        prepared.rename_cap();
+        direct.push(Quote::of(&prepared));
+        if candidate.provider.kind.has_batch_api() {
+            prepared.tariff = prepared.tariff.map(Tariff::in_batch);
+            batched.push(Quote::of(&prepared));
+        }
+    }
+    let [direct, batched] =
+        [direct, batched].map(|quotes| quotes.into_iter().reduce(Quote::highest).unwrap_or_default());
+    Ok(Quote {
+        batch_input_cost_micros: batched.input_cost_micros,
+        batch_max_cost_micros: batched.max_cost_micros,
+        ..direct
+    })
 }
 
 impl Quote {
@@ -67,7 +90,7 @@ impl Quote {
             Some(Charge::at_most(most_input, output, Some(&tariff)).cost_micros)
         });
         let input_cost_micros = tariff.map(|tariff| tariff.cost(Usage { input, ..Usage::default() }));
-        Self { input_tokens: input, max_output_tokens, input_cost_micros, max_cost_micros }
+        Self { input_tokens: input, max_output_tokens, input_cost_micros, max_cost_micros, ..Self::default() }
     }
 
     fn highest(self, other: Self) -> Self {
@@ -77,6 +100,7 @@ impl Quote {
             max_output_tokens: bound(self.max_output_tokens, other.max_output_tokens),
             input_cost_micros: self.input_cost_micros.max(other.input_cost_micros),
             max_cost_micros: bound(self.max_cost_micros, other.max_cost_micros),
+            ..Self::default()
         }
     }
 }

@@ -92,6 +92,11 @@ impl Reserved {
         self
     }
 
+    /// Leaves the units reserved. The caller settles them, or they stay charged.
+    pub(crate) fn detach(mut self) -> (Option<Reservation>, Option<BudgetHold>) {
+        (self.reservation.take(), self.hold.take())
+    }
+
     /// Renews the permits until the call ends. `ttl` is the shortest permit lifetime.
     fn keep_permits(&mut self, ttl: Duration) {
         let Some(reservation) = self.reservation.clone() else { return };

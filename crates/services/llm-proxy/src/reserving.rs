@@ -6,6 +6,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tollgate_api::{AcquireRequest, MAX_TTL_MS};
 use tollgate_gateway::NotDecided;
+use tollgate_limiter::Limit;
 use tollgate_llm::{CacheReads, Candidate, Charge, Estimate, Failure, Operation, PROVIDER_LABEL, may_queue};
 use tollgate_node::{AcquireError, ReserveOptions, Verdict};
 
@@ -20,10 +21,18 @@ use crate::settlements::BUDGET_GRACE;
 use crate::tokenizer::count_tokens;
 
 /// How long a rate limit's reservation outlives its call, so that a slow shard can still settle it.
-const SETTLE_GRACE: Duration = Duration::from_secs(60);
+pub(crate) const SETTLE_GRACE: Duration = Duration::from_secs(60);
 
 /// Extra input tokens to reserve. A refund is free, but exceeding the reservation requires another grant.
 const MARGIN: u64 = 8;
+
+/// How long a call can take, and which limits besides its budgets apply to it.
+#[derive(Clone, Copy)]
+pub(crate) struct Terms {
+    pub(crate) budget_ttl: Duration,
+    pub(crate) rate_ttl: Duration,
+    pub(crate) rates: fn(&Limit) -> bool,
+}
 
 impl Caller {
     /// Reserves from all matching limits. If one denies the call, the others are refunded.
@@ -33,24 +42,40 @@ impl Caller {
         candidate: &Candidate,
         prepared: &mut Prepared<'_>,
     ) -> Result<Bill, Failed> {
+        let background = if prepared.body.is_background() { BACKGROUND_TIMEOUT } else { Duration::ZERO };
+        let longest = candidate.provider.timeout + background;
+        let left = plan.deadline.saturating_duration_since(Instant::now());
+        let terms = Terms {
+            budget_ttl: (longest + BUDGET_GRACE + left.min(plan.limit_wait)).min(Duration::from_millis(MAX_TTL_MS)),
+            rate_ttl: longest + SETTLE_GRACE,
+            rates: |limit| !limit.is_budget(),
+        };
+        let reserved = self.reserve_units(plan, candidate, prepared, terms).await?;
+        Ok(Bill::new(self, plan, candidate, prepared, reserved))
+    }
+
+    /// Returns the reservations in the budgets, if any apply, and in the other limits.
+    pub(crate) async fn reserve_units(
+        &self,
+        plan: &Plan<'_>,
+        candidate: &Candidate,
+        prepared: &mut Prepared<'_>,
+        terms: Terms,
+    ) -> Result<(Option<Reserved>, Reserved), Failed> {
         let mut request = plan.request();
         request.labels.insert((PROVIDER_LABEL.into(), candidate.id.as_str().into()));
 
-        let background = if prepared.body.is_background() { BACKGROUND_TIMEOUT } else { Duration::ZERO };
-        let longest = candidate.provider.timeout + background;
         let mut estimate = self.estimate(candidate, prepared).await;
         let mut budgets = None;
         if self.gateway.node().limits().has_budget() {
             self.gateway.check(request.validate()).map_err(|error| undecided(error.into()))?;
-            let left = plan.deadline.saturating_duration_since(Instant::now());
-            let ttl = (longest + BUDGET_GRACE + left.min(plan.limit_wait)).min(Duration::from_millis(MAX_TTL_MS));
-            if let Some(reserved) = Box::pin(self.reserve_budgets(plan, candidate, prepared, &request, ttl)).await? {
+            let reserving = self.reserve_budgets(plan, candidate, prepared, &request, terms.budget_ttl);
+            if let Some(reserved) = Box::pin(reserving).await? {
                 estimate.output = estimate.output.min(reserved.amount.output);
                 budgets = Some(reserved.accounted(Arc::clone(&self.ledger), spend_labels(plan, candidate)));
             }
         }
-        let rates = self.reserve_rates(plan, prepared, request, estimate, longest + SETTLE_GRACE).await?;
-        Ok(Bill::new(self, plan, candidate, prepared, (budgets, rates)))
+        Ok((budgets, self.reserve_rates(plan, prepared, request, estimate, terms).await?))
     }
 
     /// Takes over the units of a verdict that admitted one request of `amount`.
@@ -94,10 +119,10 @@ impl Caller {
         prepared: &Prepared<'_>,
         mut request: AcquireRequest<'_>,
         mut estimate: Estimate,
-        ttl: Duration,
+        terms: Terms,
     ) -> Result<Reserved, Failed> {
         let options =
-            ReserveOptions { ttl: Some(ttl), only: Some(|limit| !limit.is_budget()), ..ReserveOptions::default() };
+            ReserveOptions { ttl: Some(terms.rate_ttl), only: Some(terms.rates), ..ReserveOptions::default() };
 
         // A client's first request does not wait, because the limit that denies it decides whether it may.
         let wait_ms = plan.limit_wait_ms();

@@ -16,7 +16,8 @@ use crate::tracker::Tracker;
 pub(crate) struct Trace(Arc<Inner>);
 
 struct Inner {
-    tracker: Arc<Tracker>,
+    /// `None` if the record is not stored.
+    tracker: Option<Arc<Tracker>>,
     started: Instant,
     /// When the latest attempt was sent.
     sent: Mutex<Option<Instant>>,
@@ -29,7 +30,7 @@ struct Inner {
 
 impl Trace {
     /// Starts a record. The call counts as abandoned until another outcome is set.
-    pub(crate) fn new(tracker: Arc<Tracker>, in_flight: Arc<()>, record: CallRecord) -> Self {
+    pub(crate) fn new(tracker: Option<Arc<Tracker>>, in_flight: Arc<()>, record: CallRecord) -> Self {
         let record = CallRecord { error: Some(CallFailure::Abandoned), ..record };
         Self(Arc::new(Inner {
             tracker,
@@ -138,6 +139,8 @@ impl Drop for Inner {
         if let Some(span) = self.span.get_mut().take() {
             span.end(&record);
         }
-        self.tracker.note(record);
+        if let Some(tracker) = &self.tracker {
+            tracker.note(record);
+        }
     }
 }

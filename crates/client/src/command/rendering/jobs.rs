@@ -45,7 +45,10 @@ fn queue_table(queues: &[QueueAnswer], is_terminal: bool) -> String {
     let reasons = queues.iter().filter_map(|queue| {
         Some(format!("{} is paused: {}", queue.settings.name.as_ref()?, queue.pause_reason.as_ref()?))
     });
-    table::render(header, queues.iter().map(row), is_terminal) + &paragraph(reasons)
+    let batched = queues.iter().filter(|queue| queue.settings.batch_api == Some(true));
+    let batched =
+        batched.filter_map(|queue| Some(format!("{} uses the provider's batch API", queue.settings.name.as_ref()?)));
+    table::render(header, queues.iter().map(row), is_terminal) + &paragraph(reasons.chain(batched))
 }
 
 /// Output of `workers`.
@@ -138,19 +141,29 @@ fn webhook(state: &WebhookState) -> String {
 
 /// Output of `batches submit --dry-run`.
 pub(crate) fn estimate(estimate: &BatchEstimate, limit_micros: Option<u64>) -> String {
-    let cost = match (estimate.input_cost_micros, estimate.max_cost_micros) {
+    let cost = |input, total| match (input, total) {
         (Some(input), Some(total)) => format!("about {} for input, up to {} with output", money(input), money(total)),
         (Some(input), None) => format!("about {} for input, plus output", money(input)),
         (None, _) => "unknown, because a model has no price; see `tollgate prices`".to_owned(),
     };
     let output = estimate.max_output_tokens.map(|tokens| format!("up to {tokens}"));
-    let reachable = limit_micros.filter(|limit| estimate.max_cost_micros.is_none_or(|total| total > *limit));
+    let direct = cost(estimate.input_cost_micros, estimate.max_cost_micros);
+    let batched = cost(estimate.batch_api_input_cost_micros, estimate.batch_api_max_cost_micros);
+    let (cost, other, most) = if estimate.uses_batch_api {
+        (batched, Some(format!("cost without --batch-api: {direct}")), estimate.batch_api_max_cost_micros)
+    } else {
+        let other =
+            estimate.batch_api_input_cost_micros.map(|_| format!("cost in a queue with --batch-api: {batched}"));
+        (direct, other, estimate.max_cost_micros)
+    };
+    let reachable = limit_micros.filter(|limit| most.is_none_or(|total| total > *limit));
     let facts = [
         Some(format!("messages: {}", estimate.messages)),
         estimate.first_prompt.as_ref().map(|prompt| format!("first prompt: {prompt}")),
         Some(format!("input tokens: about {}", estimate.input_tokens)),
         Some(format!("output tokens: {}", output.as_deref().unwrap_or("unknown; set --max-tokens"))),
         Some(format!("cost: {cost}")),
+        other,
         reachable.map(|limit| format!("the cost limit of {} may stop the batch early", money(limit))),
     ];
     format!("dry run: nothing was submitted\n{}", paragraph(facts.into_iter().flatten()))

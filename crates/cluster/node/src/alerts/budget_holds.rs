@@ -3,7 +3,7 @@
 mod watches;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock, Weak};
 
 use parking_lot::Mutex;
 use tollgate_alerts::Labels;
@@ -13,6 +13,7 @@ use tollgate_router::request::Request;
 use self::watches::Watches;
 pub(crate) use self::watches::{QueuedSpend, WATCH_LIFETIME};
 use super::budget_labels::labels_of;
+use crate::Node;
 
 /// Beyond this many buckets, one is tracked only while it has calls in flight.
 const MAX_BUCKETS: usize = 4_096;
@@ -28,6 +29,8 @@ pub struct BudgetHolds {
     buckets: Mutex<BTreeMap<Key, Held>>,
     /// Locked after the buckets.
     watches: Mutex<Watches>,
+    /// Reaches the job groups, which store the reservations of provider batches. Set once the node has started.
+    pub(crate) node: OnceLock<Weak<Node>>,
 }
 
 #[derive(Debug, Default)]

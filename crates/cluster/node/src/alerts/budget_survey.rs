@@ -1,15 +1,15 @@
 //! Measures the spent share of budgets for the alert evaluator.
 //!
 //! A bucket's usage includes open reservations, most of which will be refunded. A survey therefore reads the buckets,
-//! and then subtracts the most that each node's calls have held since the previous survey.
+//! and then subtracts the most that each node's calls have held since the previous survey, and what provider batches hold.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures::future::join_all;
 use tollgate_alerts::{Labels, Values};
-use tollgate_limiter::BucketStatus;
+use tollgate_limiter::{BucketStatus, Key};
 use tollgate_metadata::view::View;
 use tollgate_peers::peers::client::Peers;
 use tollgate_peers::peers::wire::Request;
@@ -52,17 +52,41 @@ pub(super) struct Surveyed {
     pub(super) next: BTreeSet<Labels>,
 }
 
+struct Reading<'a> {
+    labels: &'a Labels,
+    key: Key,
+    status: Option<BucketStatus>,
+}
+
 impl BudgetSurvey {
     pub(super) async fn run(mut self) -> Surveyed {
         self.buckets.extend(self.firing.keys().cloned());
-        let statuses = self.read_buckets().await;
+        let statuses = self.read_buckets(self.buckets.iter()).await;
         let (held, is_complete) = self.collect_holds().await;
+        let percent = |labels: &Labels, status: BucketStatus, in_batches: u64| {
+            let held = held.get(labels).copied().unwrap_or(0).saturating_add(in_batches);
+            spent_percent(status, held, self.firing.get(labels).copied().unwrap_or(0.0))
+        };
+
+        // Only a bucket that would fire is worth asking the job groups about. A provider batch may end meanwhile, so
+        // the bucket is read again afterwards.
+        let is_high = |bucket: &&Reading<'_>| {
+            bucket.status.is_some_and(|status| percent(bucket.labels, status, 0) > self.threshold)
+        };
+        let high: Vec<_> = statuses.iter().filter(is_high).collect();
+        let in_batches = self.held_by_provider_batches(&high).await;
+        let later = self.read_buckets(high.iter().map(|bucket| bucket.labels)).await;
+        let later: BTreeMap<_, _> = later.into_iter().map(|bucket| (bucket.labels, bucket.status)).collect();
 
         let mut surveyed = Surveyed::default();
-        for (labels, status) in statuses {
-            let (held, fired_at) =
-                (held.get(labels).copied().unwrap_or(0), self.firing.get(labels).copied().unwrap_or(0.0));
-            let value = status.filter(|_| is_complete).map(|status| spent_percent(status, held, fired_at));
+        for Reading { labels, status, .. } in statuses {
+            let value = status.filter(|_| is_complete).and_then(|status| match later.get(labels) {
+                None => Some(percent(labels, status, 0)),
+                Some(later) => {
+                    let without_batches = percent(labels, status, *in_batches.get(labels)?);
+                    Some(without_batches.min(spent_percent((*later)?, 0, 0.0)))
+                }
+            });
             if value.is_none_or(|value| value > self.threshold) && surveyed.next.len() < MAX_PENDING {
                 surveyed.next.insert(labels.clone());
             }
@@ -73,17 +97,26 @@ impl BudgetSurvey {
     }
 
     /// Reads the buckets whose budgets still exist. The status is `None` if the shard does not respond.
-    async fn read_buckets(&self) -> Vec<(&Labels, Option<BucketStatus>)> {
+    async fn read_buckets<'a>(&self, buckets: impl Iterator<Item = &'a Labels>) -> Vec<Reading<'a>> {
         let limits = self.router.limits();
         let buckets: Vec<_> =
-            self.buckets.iter().filter_map(|labels| Some((labels, bucket_of(labels, &limits, &self.view)?))).collect();
-        let mut statuses = Vec::new();
+            buckets.filter_map(|labels| Some((labels, bucket_of(labels, &limits, &self.view)?))).collect();
+        let mut readings = Vec::new();
         for chunk in buckets.chunks(CONCURRENT_READS) {
             let reads: Vec<_> = chunk.iter().map(|(_, matched)| self.router.peek(matched.clone())).collect();
-            let read = join_all(reads).await;
-            statuses.extend(chunk.iter().zip(read).map(|((labels, _), status)| (*labels, status.ok().flatten())));
+            for ((labels, matched), status) in chunk.iter().zip(join_all(reads).await) {
+                readings.push(Reading { labels, key: matched.bucket.key, status: status.ok().flatten() });
+            }
         }
-        statuses
+        readings
+    }
+
+    /// Returns the units that provider batches hold in each bucket, or nothing if a job group does not respond.
+    async fn held_by_provider_batches<'a>(&self, buckets: &[&Reading<'a>]) -> BTreeMap<&'a Labels, u64> {
+        let Some(node) = self.holds.node.get().and_then(Weak::upgrade) else { return BTreeMap::new() };
+        let keys: Vec<_> = buckets.iter().map(|bucket| bucket.key).collect();
+        let held = node.held_by_provider_batches(&keys).await.unwrap_or_default();
+        buckets.iter().map(|bucket| bucket.labels).zip(held).collect()
     }
 
     /// Sums the holds of all live nodes, and returns whether each one responded. A dead node's reservations are spent.

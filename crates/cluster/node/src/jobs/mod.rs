@@ -4,4 +4,5 @@ pub(crate) mod actor;
 pub(crate) mod client;
 pub(crate) mod leader;
 pub(crate) mod msg;
+mod provider_batches;
 mod reading;

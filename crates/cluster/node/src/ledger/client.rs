@@ -8,7 +8,9 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use tollgate_jobs::Change;
 use tollgate_jobs::query::{Found, Query};
-use tollgate_ledger::{LedgerBatch, LedgerFound, LedgerQuery, PinId, ResponsePin, SpendAmount, SpendQuery, SpendRow};
+use tollgate_ledger::{
+    LedgerBatch, LedgerFound, LedgerQuery, Outbox, PinId, ResponsePin, SpendAmount, SpendLabels, SpendQuery, SpendRow,
+};
 use tollgate_peers::peers::wire::Feature;
 
 use crate::{JobError, Node};
@@ -45,6 +47,26 @@ impl From<JobError> for LedgerError {
             JobError::Off => Self::Disabled,
             JobError::Unavailable(_) | JobError::Upgrading => Self::Unavailable,
         }
+    }
+}
+
+impl Node {
+    /// Adds spend, each amount with its time in Unix milliseconds, unless it was added under this `id` before. A retry
+    /// on any node must pass the same times and labels.
+    ///
+    /// # Errors
+    /// Fails if a commit is not confirmed. Part of the spend may have been added.
+    pub async fn record_spend_once(
+        &self,
+        id: u128,
+        spend: impl IntoIterator<Item = (i64, SpendLabels, SpendAmount)>,
+    ) -> Result<(), LedgerError> {
+        let mut outbox = Outbox::new(id, Vec::new());
+        spend.into_iter().for_each(|(at_ms, labels, amount)| outbox.record(at_ms, labels, amount));
+        for batch in outbox.uncommitted() {
+            self.change_jobs(GROUP, Change::Ledger(batch)).await?;
+        }
+        Ok(())
     }
 }
 

@@ -1,12 +1,13 @@
-//! Tests that the log entries, records and query results of encoding extension 4 keep their format.
+//! Tests that the log entries, records and query results of encoding extensions 4 and 11 keep their format.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
 use tollgate_jobs::query::{self, Found, Query};
 use tollgate_jobs::{
-    Applied, AttemptOutcome, BatchId, BatchOptions, CallDetails, CallResult, CallSummary, Change, Command, Completion,
-    Finish, LeaseRequest, NewBatch, NewMessage, QueueName, QueueSettings, Report, Time, WaitCause, Webhook, WorkerId,
+    Applied, AttemptOutcome, BatchId, BatchOptions, CallDetails, CallResult, CallSummary, Change, Claim, Command,
+    Completion, Finish, LeaseRequest, Member, NewBatch, NewMessage, ProviderBatchId, ProviderPhase, ProviderStep,
+    QueueName, QueueSettings, Rejection, Report, Throttle, Time, Usage, WaitCause, Webhook, WorkerId,
 };
 use tollgate_kv::{Extended, MemoryStore, Read as _};
 use tollgate_node::{decode, encode};
@@ -94,9 +95,46 @@ fn changes() -> Vec<Change> {
     ]
 }
 
-fn record() -> Recording {
+/// Leaves a provider batch in each phase.
+fn provider_batch_changes() -> Vec<Change> {
+    use ProviderPhase::{Abandoned, Finished, Returned, Running, Sealed, Sending};
+
+    let worker = WorkerId { node: 1, random: 2 };
+    let mut changes = vec![
+        Change::PutQueue { queue: queue(), settings: Box::default(), exists: None },
+        submit(1, 7),
+        Change::Lease(LeaseRequest { queue: queue(), worker, most: 7, number: 1 }),
+    ];
+    let id = |random| ProviderBatchId { batch: batch(1), random };
+    let join = |index: u32| {
+        let (message, worst_case) =
+            (batch(1).message(index), Usage { input_tokens: 4, output_tokens: 5, cost_micros: 6 });
+        let member =
+            Member { message, lease: 3, bytes: 20 << 20, worst_case, holds: vec![(8, 9)], receipt: "r".into() };
+        ProviderStep::Join { member, destination: "d".to_owned(), random: index.into() }
+    };
+    let (sending, running) = (Sending(Claim { nonce: 1, unix_ms: 2, timeout_ms: 3 }), Running("b".to_owned()));
+    let result = CallResult::Failed { call: CallSummary::default(), answer: "a".into(), retry_in_ms: None };
+    let throttle = Throttle { max_bytes: 7, is_serial: true };
+    let returned = Returned(Box::new(Rejection { result: result.clone(), invalid: vec![(0, result)], throttle }));
+    let steps = (0..7).map(join).chain((0..4).map(|random| ProviderStep::Advance(id(random), Sealed, sending.clone())));
+    let steps = steps.chain([
+        ProviderStep::Advance(id(1), sending.clone(), running.clone()),
+        ProviderStep::Confirm(id(1)),
+        ProviderStep::Linger(batch(1), 5),
+        ProviderStep::Note { id: id(1), problem: "p".to_owned(), is_lasting: true },
+        ProviderStep::Advance(id(2), sending.clone(), Abandoned("why".to_owned())),
+        ProviderStep::Advance(id(3), sending.clone(), running.clone()),
+        ProviderStep::Advance(id(3), running, Finished),
+        ProviderStep::Advance(id(4), Sealed, returned),
+    ]);
+    changes.extend(steps.map(|step| Change::ProviderBatch(Box::new(step))));
+    changes
+}
+
+fn record(changes: Vec<Change>, queries: &[Query]) -> Recording {
     let (mut store, mut log, mut records) = (MemoryStore::default(), Vec::new(), Vec::new());
-    for (index, change) in (1..).zip(changes()) {
+    for (index, change) in (1..).zip(changes) {
         let command = Command { time: Time { now_ms: 10, unix_ms: 1_000 }, change: change.extended() };
         let applied = tollgate_jobs::apply(&mut store, index, &command).expect("memory");
         log.push((command, applied));
@@ -106,16 +144,26 @@ fn record() -> Recording {
         ControlFlow::Continue(())
     };
     store.scan([0].as_slice()..[u8::MAX].as_slice(), &mut collect).expect("memory");
+    (log, records, queries.iter().map(|query| Extended(query::answer(&store, query, 10).expect("memory"))).collect())
+}
 
-    let messages = Query::Messages { batch: batch(2), after: None, most: 9, with_contents: true };
-    let queries =
-        [Query::Queue(queue()), Query::Batch(batch(1)), Query::Batch(batch(2)), Query::Delivery(batch(1), 1), messages];
-    (log, records, queries.map(|query| Extended(query::answer(&store, &query, 10).expect("memory"))).into())
+fn assert_recorded(fixture: &[u8], current: &Recording) {
+    assert_eq!(decode::<Recording>(fixture).expect("the fixture decodes"), *current);
+    assert_eq!(encode(current), fixture);
 }
 
 #[test]
 fn the_format_of_extension_4_is_stable() {
-    let (fixture, current) = (include_bytes!("../fixtures/jobs-extensions-4.bin"), record());
-    assert_eq!(decode::<Recording>(fixture).expect("the fixture decodes"), current);
-    assert_eq!(encode(&current), fixture);
+    let messages = Query::Messages { batch: batch(2), after: None, most: 9, with_contents: true };
+    let queries =
+        [Query::Queue(queue()), Query::Batch(batch(1)), Query::Batch(batch(2)), Query::Delivery(batch(1), 1), messages];
+    assert_recorded(include_bytes!("../fixtures/jobs-extensions-4.bin"), &record(changes(), &queries));
+}
+
+#[test]
+fn the_format_of_extension_11_is_stable() {
+    let members = Query::Members(ProviderBatchId { batch: batch(1), random: 1 }, None);
+    let current = record(provider_batch_changes(), &[Query::ProviderBatches, members, Query::BudgetHolds(vec![8])]);
+    assert!(current.0.iter().all(|(_, applied)| !matches!(applied, Applied::Refused(_))));
+    assert_recorded(include_bytes!("../fixtures/jobs-extensions-11.bin"), &current);
 }

@@ -17,7 +17,7 @@ use tollgate_raft::{NodeId, Piece, RaftCall};
 use tollgate_shard::{ShardRequest, ShardResponse};
 
 /// The protocol revision: the number of message sets added since release `29a42c8`.
-pub const REVISION: u32 = Feature::Recovery as u32;
+pub const REVISION: u32 = Feature::ProviderBatches as u32;
 
 /// A capability that older releases lack. Its value is the first [`REVISION`] that has it.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -50,6 +50,8 @@ pub enum Feature {
     /// [`Request::Export`], [`Request::WatchBudget`], [`ShardRequest::Correct`], and encoding extension 10, which holds
     /// changes of the replication factor, backups and recoveries.
     Recovery = 15,
+    /// Encoding extension 11, which holds the batches that run through a provider's batch API, and their queries.
+    ProviderBatches = 16,
 }
 
 impl Feature {

@@ -124,7 +124,7 @@ fn correction_problem(error: &CorrectionError) -> Problem {
     let status = match error {
         CorrectionError::Unavailable(error) => return refusal(error),
         CorrectionError::UnknownLimit => StatusCode::NOT_FOUND,
-        CorrectionError::Upgrading => StatusCode::SERVICE_UNAVAILABLE,
+        CorrectionError::Upgrading | CorrectionError::JobsUnavailable => StatusCode::SERVICE_UNAVAILABLE,
         CorrectionError::Unconfirmed => StatusCode::GATEWAY_TIMEOUT,
         CorrectionError::Unreported(_) | CorrectionError::Busy => StatusCode::CONFLICT,
     };

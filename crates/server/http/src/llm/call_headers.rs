@@ -3,7 +3,7 @@
 use tollgate_api::{FieldError, Labels, validate_labels};
 use tollgate_gateway::{Grant, NotDecided, TOKEN_LABEL};
 use tollgate_llm::{CacheControl, Operation, WireForm};
-use tollgate_llm_proxy::{Attempts, Call, CallError, LlmProxy, response_owner};
+use tollgate_llm_proxy::{Attempts, Call, CallError, FORWARDED_HEADERS, LlmProxy, response_owner};
 
 use crate::respond::JSON;
 
@@ -17,17 +17,8 @@ const CACHE: &str = "x-tollgate-cache";
 /// The header that overrides `llm.cap_output`.
 const CAP_OUTPUT: &str = "x-tollgate-cap-output";
 
-/// Request headers that are forwarded to providers.
-const PASSED_ON: [&str; 8] = [
-    "anthropic-beta",
-    "anthropic-user-profile-id",
-    "anthropic-version",
-    "anthropic-workspace-id",
-    "idempotency-key",
-    "openai-beta",
-    "openai-organization",
-    "openai-project",
-];
+/// It identifies one call, so a batch does not forward it.
+const IDEMPOTENCY_KEY: &str = "idempotency-key";
 
 /// Looks up the first value of a request header.
 pub(crate) type Headers<'a> = &'a (dyn Fn(&str) -> Option<&'a [u8]> + Sync);
@@ -61,7 +52,11 @@ pub(super) fn read_call<'a>(
         content_type: if operation.takes_files() { text("content-type").unwrap_or(JSON) } else { JSON },
         model: None,
         among: None,
-        headers: PASSED_ON.into_iter().filter_map(|name| Some((name, text(name)?.to_owned()))).collect(),
+        headers: FORWARDED_HEADERS
+            .into_iter()
+            .chain([IDEMPOTENCY_KEY])
+            .filter_map(|name| Some((name, text(name)?.to_owned())))
+            .collect(),
         prefix: prefix.to_owned(),
         labels,
         tenant: format!("{prefix}/{}", grant.token_name().unwrap_or_default()),

@@ -150,6 +150,7 @@ fn defaults(request: &BatchRequest, headers: Vec<(String, String)>) -> Result<De
         return Err(FieldError::new(name.clone(), format!("must be at most {MAX_HEADER_BYTES} ASCII characters")));
     }
     Ok(Defaults {
+        batch_api: false,
         model: request.model.clone(),
         system_prompt: request.system_prompt.clone(),
         parameters: request.parameters.clone().unwrap_or_default(),

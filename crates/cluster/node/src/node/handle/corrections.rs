@@ -43,6 +43,9 @@ pub enum CorrectionError {
     /// Another reconciliation of the bucket has not ended.
     #[error("this bucket is already being reconciled; retry in {} s", WATCH_LIFETIME.as_secs())]
     Busy,
+    /// The reservations of provider batches are unknown, so nothing was changed.
+    #[error("a job group has not reported the reservations of its batches; retry")]
+    JobsUnavailable,
 }
 
 /// The usage of a budget's bucket. Spend that the ledger has afterwards, plus `held`, covers the calls behind `used`.
@@ -106,11 +109,16 @@ impl Node {
         let (watch, began) = ((matched.bucket.key, self.environment.entropy.bits()), Instant::now());
         let measure = async {
             self.watch(watch, WatchStep::Begin).await?;
+
+            // The watch covers every call that joins a provider batch from here on.
+            let by_batches =
+                self.held_by_provider_batches(&[watch.0]).await.map_err(|_| CorrectionError::JobsUnavailable)?;
             let used = self.usage(matched).await?;
 
             // A call counts its reservation only once it has the response.
             sleep(self.commit_timeout()).await;
-            Ok(BudgetUsage { used, held: self.watch(watch, WatchStep::Read).await?, watch, began })
+            let by_calls = self.watch(watch, WatchStep::Read).await?;
+            Ok(BudgetUsage { used, held: by_calls.saturating_add(by_batches[0]), watch, began })
         };
         let measured = measure.await;
         if measured.is_err() {

@@ -156,12 +156,16 @@ function estimateView(estimate) {
   /** @type {{notes?: string[], skipped?: {line: number, error: string}[]}} */
   const { notes = [], skipped = [] } = estimate;
   const output = estimate.max_output_tokens === null ? "" : `, up to ${fmt.compact(estimate.max_output_tokens)} output`;
+  const direct = costRange(estimate.input_cost_micros, estimate.max_cost_micros);
+  const batched = costRange(estimate.batch_api_input_cost_micros, estimate.batch_api_max_cost_micros);
   return h(
     "div.batches-estimate.stack.tight",
     facts([
       ["Ready to submit", fmt.count(estimate.messages, "message")],
       ["Tokens", `About ${fmt.compact(estimate.input_tokens)} input${output}`],
-      ["Estimated cost", costRange(estimate)],
+      ["Estimated cost", estimate.uses_batch_api ? batched : direct],
+      estimate.batch_api_input_cost_micros !== null &&
+        (estimate.uses_batch_api ? ["Without the batch API", direct] : ["With the batch API", batched]),
       estimate.first_prompt !== null && [
         "First prompt",
         h("div.prose.batches-prompt", { dir: "auto", tabindex: "0" }, estimate.first_prompt),
@@ -177,8 +181,11 @@ function estimateView(estimate) {
   );
 }
 
-/** @param {any} estimate */
-function costRange({ input_cost_micros: least, max_cost_micros: most }) {
+/**
+ * @param {number | null} least
+ * @param {number | null} most
+ */
+function costRange(least, most) {
   if (least === null) return "Unknown, because the model has no price";
   if (most === null) return `${cost(least)} plus output. Set the maximum output for an upper bound.`;
   return `${cost(least)} to ${cost(most)}`;

@@ -154,6 +154,7 @@ function settingsCard(queue) {
       queue.providers ? ["Providers", queue.providers.join(", ")] : ["Route", queue.route ?? "Selected by the model"],
       ["System prompt", h("bdi.prose", queue.system_prompt ?? "None")],
       ["Parameters", chips(queue.parameters) || "Model defaults"],
+      ["Provider's batch API", queue.batch_api ? "Used" : "Not used"],
       ["Attempts per message", queue.attempts],
       ["When rate limited", queue.on_limit === "wait" ? "Wait for capacity" : "Fail the message"],
       ["Priority", `${queue.priority} (1 is highest)`],

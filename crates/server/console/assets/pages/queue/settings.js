@@ -4,6 +4,7 @@ import {
   actionDialog,
   api,
   can,
+  checkField,
   curl,
   disclosure,
   h,
@@ -30,7 +31,7 @@ export const PRIORITIES = [
 const DEFAULTS = { priority: 3, attempts: 4, on_limit: "wait", keep_results_hours: 168 };
 
 /** The settings that the CLI has a flag for. */
-const FLAGS = ["model", "route", "attempts", "system_prompt", "max_tokens", "temperature"];
+const FLAGS = ["model", "route", "attempts", "system_prompt", "max_tokens", "temperature", "batch_api"];
 
 /**
  * Returns the model names of each provider, or `undefined` if they cannot be read.
@@ -123,6 +124,12 @@ async function settingsForm(queue) {
       hint: "Used by batches that do not name a model.",
     }),
     ...modelFields(queue, "Model default"),
+    checkField({
+      name: "batch_api",
+      label: "Use the provider's batch API",
+      value: queue.batch_api,
+      hint: "OpenAI and Anthropic usually charge half, and take up to a day.",
+    }),
   ];
   const more = [
     numberField({
@@ -197,6 +204,7 @@ function cliCommand(verb, name, edits) {
   const options = Object.entries(edits).flatMap(([setting, value]) => {
     const flag = `--${setting.replace("_", "-")}`;
     if (value === undefined) return setting === "attempts" ? [] : ["--parameter", `${setting}=null`];
+    if (typeof value === "boolean") return [`${flag}=${value}`];
     return value === "" ? [`${flag}=`] : option(flag, value);
   });
   return queueCommand(["queues", verb], name, options);
