@@ -10,9 +10,11 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::time::sleep;
-use tollgate_job_workers::{Called, News, ObservedQueue, Outside, Task};
+use tollgate_job_workers::{BatchApi, Called, News, ObservedQueue, Outside, Task};
 use tollgate_jobs::{AttemptOutcome, BatchId, CallResult, CallSummary, MessageId, QueueName, WaitCause};
+use tollgate_node::Node;
 
+use crate::batch_provider::BatchServer;
 use crate::interposer;
 use crate::kernel::{MS_NS, Ms};
 use crate::random::Random;
@@ -45,7 +47,12 @@ struct State {
     news: BTreeMap<(BatchId, u32), u32>,
     /// Most open messages that a queue was seen to have.
     most_open: u64,
+    /// If set, every queue uses it.
+    batch_provider: Option<Arc<BatchServer>>,
 }
+
+/// The callees as a node with a batch API reaches them.
+struct WithBatchApi(Arc<Callees>, Arc<dyn BatchApi>);
 
 /// Outcome of a call.
 enum Fate {
@@ -60,7 +67,22 @@ enum Fate {
 impl Callees {
     pub(crate) fn new(seed: u64) -> Arc<Self> {
         let (random, calls, news) = (Random::new(seed, "callees"), Vec::new(), BTreeMap::new());
-        Arc::new(Self(Mutex::new(State { random, are_well: false, limited_until: 0, calls, news, most_open: 0 })))
+        let state =
+            State { random, are_well: false, limited_until: 0, calls, news, most_open: 0, batch_provider: None };
+        Arc::new(Self(Mutex::new(state)))
+    }
+
+    /// Gives the nodes that start from now on a batch API.
+    pub(crate) fn set_batch_provider(&self, server: Arc<BatchServer>) {
+        self.0.lock().batch_provider = Some(server);
+    }
+
+    /// Returns what a node's workers call.
+    pub(crate) fn reached_from(self: &Arc<Self>, node: &Arc<Node>) -> Arc<dyn Outside> {
+        match &self.0.lock().batch_provider {
+            Some(server) => Arc::new(WithBatchApi(Arc::clone(self), server.reached_from(node))),
+            None => Arc::clone(self) as _,
+        }
     }
 
     /// From here on all are well.
@@ -175,7 +197,25 @@ impl Outside for Callees {
     }
 }
 
+impl Outside for WithBatchApi {
+    fn call<'a>(&'a self, task: &'a Task) -> BoxFuture<'a, Called> {
+        self.0.call(task)
+    }
+
+    fn tell<'a>(&'a self, news: &'a News) -> BoxFuture<'a, AttemptOutcome> {
+        self.0.tell(news)
+    }
+
+    fn observe(&self, queues: &BTreeMap<QueueName, ObservedQueue>) {
+        self.0.observe(queues);
+    }
+
+    fn batch_api(&self) -> Option<Arc<dyn BatchApi>> {
+        Some(Arc::clone(&self.1))
+    }
+}
+
 /// True time.
-fn now() -> Ms {
+pub(crate) fn now() -> Ms {
     (interposer::clock_ns() / MS_NS) as Ms
 }

@@ -357,7 +357,7 @@ impl NodeProcess {
 
                 if node.job_groups() > 0 {
                     let (clock, entropy) = (Arc::clone(&self.clock) as _, Arc::clone(&self.entropy) as _);
-                    let callees = Arc::clone(&self.settings.callees) as _;
+                    let callees = self.settings.callees.reached_from(&node);
                     let workers = WorkerPool::start(Arc::clone(&node), callees, clock, entropy, MAX_CALLS);
                     *self.workers.lock() = Some(workers);
                 }

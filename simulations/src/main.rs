@@ -1,6 +1,7 @@
 //! Simulates a cluster for one seed. Prints the trace if requested, and then a one-line JSON summary.
 
 mod access;
+mod batch_provider;
 mod batches;
 mod callees;
 mod chaos;

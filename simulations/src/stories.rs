@@ -24,6 +24,7 @@ mod lost_releases;
 mod mixed_limits;
 mod node_slices;
 mod paused_disks;
+mod provider_batches;
 mod queue_order;
 mod rebalancing;
 mod regional_limits;
@@ -84,6 +85,7 @@ pub(crate) enum Story {
     SpendLedger,
     Credits,
     InterruptedBatches,
+    ProviderBatches,
     DistantRegions,
     LostCluster,
     Replication,
@@ -123,6 +125,7 @@ impl Story {
             38 if seed / INTERVAL % 2 == 1 => Some(Self::Counters),
             38 => Some(Self::BusyInline),
             43 => Some(Self::ShardMoves),
+            41 if seed / INTERVAL % 4 >= 2 => Some(Self::ProviderBatches),
             41 => Some(Self::SpendLedger),
             42 if seed / INTERVAL % 2 == 1 => Some(Self::InterruptedHandovers),
             42 => Some(Self::InterruptedBatches),
@@ -176,6 +179,7 @@ impl Story {
             Self::Credits => (Layout::local(3), credits::run),
             Self::SpendLedger => (Layout::local(3), spend_ledger::run),
             Self::InterruptedBatches => (Layout::local(3), interrupted_batches::run),
+            Self::ProviderBatches => (Layout::local(3), provider_batches::run),
             Self::LostCluster => (Layout::local(3), lost_cluster::run),
             Self::Replication => (Layout::local(5), replication::run),
             Self::Corrections => (Layout::local(3), corrections::run),

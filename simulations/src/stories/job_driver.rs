@@ -69,7 +69,7 @@ impl<'a> JobDriver<'a> {
         })
     }
 
-    fn query(&mut self, query: &Query) -> Result<Found, Violation> {
+    pub(super) fn query(&mut self, query: &Query) -> Result<Found, Violation> {
         self.poll("the query returns", |driver| {
             let (id, query) = (driver.random.within(1..=3), query.clone());
             Ok(driver.stage.call(id, async move |node| node.query_jobs(0, query).await.ok()).flatten())
