@@ -1,5 +1,7 @@
 //! Tests the batch service on real nodes, with the example provider.
 
+mod batch_api;
+mod batch_api_mock;
 mod batches;
 mod browsing;
 mod calls;
