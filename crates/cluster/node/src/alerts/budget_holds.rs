@@ -5,6 +5,7 @@ mod watches;
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
 
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tollgate_alerts::Labels;
 use tollgate_limiter::{Key, Matched};
@@ -13,13 +14,18 @@ use tollgate_router::request::Request;
 use self::watches::Watches;
 pub(crate) use self::watches::{QueuedSpend, WATCH_LIFETIME};
 use super::budget_labels::labels_of;
-use crate::Node;
 
 /// Beyond this many buckets, one is tracked only while it has calls in flight.
 const MAX_BUCKETS: usize = 4_096;
 
 /// An idle bucket stays in this many reports, so that its alert fires even if the evaluator changes meanwhile.
 const IDLE_REPORTS: u32 = 8;
+
+/// The reservations of provider batches, which the job groups store.
+pub(crate) trait BatchHolds: Send + Sync {
+    /// Returns the units that are held in each bucket, or `None` if a job group does not respond.
+    fn held<'a>(&'a self, keys: &'a [Key]) -> BoxFuture<'a, Option<Vec<u64>>>;
+}
 
 /// The open budget reservations of one node.
 #[derive(Debug, Default)]
@@ -29,8 +35,8 @@ pub struct BudgetHolds {
     buckets: Mutex<BTreeMap<Key, Held>>,
     /// Locked after the buckets.
     watches: Mutex<Watches>,
-    /// Reaches the job groups, which store the reservations of provider batches. Set once the node has started.
-    pub(crate) node: OnceLock<Weak<Node>>,
+    /// Set once the node has started.
+    pub(crate) provider_batches: OnceLock<Weak<dyn BatchHolds>>,
 }
 
 #[derive(Debug, Default)]

@@ -113,9 +113,9 @@ impl BudgetSurvey {
 
     /// Returns the units that provider batches hold in each bucket, or nothing if a job group does not respond.
     async fn held_by_provider_batches<'a>(&self, buckets: &[&Reading<'a>]) -> BTreeMap<&'a Labels, u64> {
-        let Some(node) = self.holds.node.get().and_then(Weak::upgrade) else { return BTreeMap::new() };
+        let Some(batches) = self.holds.provider_batches.get().and_then(Weak::upgrade) else { return BTreeMap::new() };
         let keys: Vec<_> = buckets.iter().map(|bucket| bucket.key).collect();
-        let held = node.held_by_provider_batches(&keys).await.unwrap_or_default();
+        let held = batches.held(&keys).await.unwrap_or_default();
         buckets.iter().map(|bucket| bucket.labels).zip(held).collect()
     }
 

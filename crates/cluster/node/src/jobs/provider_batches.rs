@@ -1,12 +1,13 @@
 //! A node's access to the batches that run through a provider's batch API.
 
+use futures::future::BoxFuture;
 use tollgate_jobs::FoundProviderBatch;
 use tollgate_jobs::query::{Found, Query};
 use tollgate_limiter::{Key, ShardId};
 use tollgate_peers::peers::wire::{Feature, JobRequest, JobResponse};
 
 use crate::Node;
-use crate::jobs::client::{JobError, unexpected};
+use crate::alerts::budget_holds::BatchHolds;
 
 impl Node {
     /// Returns whether all members can store provider batches.
@@ -25,20 +26,23 @@ impl Node {
             };
         if let Found::ProviderBatches(batches) = found { Some(batches) } else { None }
     }
+}
 
-    /// Returns the units that provider batches have reserved from each of these budget buckets.
-    pub(crate) async fn held_by_provider_batches(&self, keys: &[Key]) -> Result<Vec<u64>, JobError> {
-        let mut totals = vec![0_u64; keys.len()];
-        if keys.is_empty() || !self.await_provider_batches().await {
-            return Ok(totals);
-        }
-        for group in 0..self.job_groups() as u8 {
-            let query = Query::BudgetHolds(keys.iter().map(|key| key.bits()).collect());
-            let Found::BudgetHolds(held) = self.query_jobs(group, query).await? else { return Err(unexpected()) };
-            for (total, units) in totals.iter_mut().zip(held) {
-                *total = total.saturating_add(units.try_into().unwrap_or(u64::MAX));
+impl BatchHolds for Node {
+    fn held<'a>(&'a self, keys: &'a [Key]) -> BoxFuture<'a, Option<Vec<u64>>> {
+        Box::pin(async move {
+            let mut totals = vec![0_u64; keys.len()];
+            if keys.is_empty() || !self.await_provider_batches().await {
+                return Some(totals);
             }
-        }
-        Ok(totals)
+            for group in 0..self.job_groups() as u8 {
+                let query = Query::BudgetHolds(keys.iter().map(|key| key.bits()).collect());
+                let Ok(Found::BudgetHolds(held)) = self.query_jobs(group, query).await else { return None };
+                for (total, units) in totals.iter_mut().zip(held) {
+                    *total = total.saturating_add(units.try_into().unwrap_or(u64::MAX));
+                }
+            }
+            Some(totals)
+        })
     }
 }

@@ -165,7 +165,7 @@ impl Node {
         tracing::info!(node = hosting.me, shards = identity.shards, "joined cluster");
         let hosted = hosting::open_groups(&options, &identity, &meta, &hosting).await?;
         let node = Arc::new(Self::with_actors(&options, identity, meta, hosted, hosting, (open, heartbeat)).await?);
-        node.budget_holds.node.get_or_init(|| Arc::downgrade(&node));
+        node.budget_holds.provider_batches.get_or_init(|| Arc::downgrade(&node) as _);
         if options.identity.cluster.is_none() && node.meta.has_joined() {
             node.measure_round_trips().await;
         }

@@ -13,7 +13,7 @@ use tollgate_raft::NodeId;
 use tollgate_router::verdict::AcquireError;
 
 use super::Node;
-use crate::alerts::budget_holds::WATCH_LIFETIME;
+use crate::alerts::budget_holds::{BatchHolds, WATCH_LIFETIME};
 use crate::node::author::{acting_for, author};
 
 /// The timeout of a step of a watch. It covers the commit of a node's spend.
@@ -111,8 +111,7 @@ impl Node {
             self.watch(watch, WatchStep::Begin).await?;
 
             // The watch covers every call that joins a provider batch from here on.
-            let by_batches =
-                self.held_by_provider_batches(&[watch.0]).await.map_err(|_| CorrectionError::JobsUnavailable)?;
+            let by_batches = self.held(&[watch.0]).await.ok_or(CorrectionError::JobsUnavailable)?;
             let used = self.usage(matched).await?;
 
             // A call counts its reservation only once it has the response.
