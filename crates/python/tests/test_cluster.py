@@ -77,9 +77,15 @@ def test_requests_go_to_the_node_that_decides(nodes: Sequence[Node]) -> None:
     with Client(nodes[0].url, timeout=DEADLINE) as client:
         wait_until("every shard is led", lambda: client.cluster().ready)
         client.put_limit("shared", match={"endpoint": "shared"}, rate=1_000_000, per="1h")
-        wait_until("a node decides", lambda: leader(client, "shared") > 0)
-        decider = nodes[leader(client, "shared") - 1]
-        assert client._exchange._view.plan(("shared", None, frozenset()), 0)[0] == decider.url
+
+    # A new cluster is still spreading its leaderships, which can outdate a client's map.
+    def plans_the_decider() -> bool:
+        with Client(nodes[0].url, timeout=DEADLINE) as client:
+            decider = leader(client, "shared")
+            firsts = {client._exchange._view.plan(("shared", None, frozenset()), 0)[0] for _ in nodes}
+            return decider > 0 and firsts == {nodes[decider - 1].url}
+
+    wait_until("every request goes to the leader first", plans_the_decider)
 
 
 def test_applications_answer_under_load_while_a_node_is_killed(nodes: Sequence[Node]) -> None:
