@@ -13,7 +13,7 @@ use crate::tables::{
     BATCHES, BUDGET_HOLDS, DEAD, HELD, KEY_ORDER, KEYS, LEASED, LINES, LOADS, MEMBERS, MESSAGES, OPEN, OPEN_BATCHES,
     OPTIONS, Open, PARKED, PROGRESS, PROVIDER_BATCHES, READY, RESUMING, TROUBLED, WORKERS,
 };
-use crate::{files, keys, provider_batching};
+use crate::{files, keys, provider_views};
 
 /// Checks the invariants of the entire state.
 ///
@@ -204,7 +204,7 @@ fn check_message(
             })?;
         }
         MessagePhase::Leased(lease) if lease.worker == WorkerId::PROVIDER => {
-            let is_member = provider_batching::is_member(store, id, lease.token)?;
+            let is_member = provider_views::is_member(store, id, lease.token)?;
             expect(is_member, || format!("{id} is leased to a provider batch that does not have it"))?;
         }
         MessagePhase::Leased(lease) => {

@@ -5,16 +5,19 @@ use tollgate_kv::StoreError;
 use crate::batch::BatchPhase;
 use crate::ids::BatchId;
 use crate::planted::Planted;
+use crate::ready;
 use crate::tables::PROVIDER_BATCHES;
 use crate::timer::Timer;
 use crate::transaction::{BatchRecord, Transaction};
-use crate::{provider_batching, ready};
 
 /// Number of consecutive postponements after which a batch is held.
 const POSTPONED_IN_A_ROW: u32 = 16;
 
 /// Maximum time to hold a batch after repeated postponements.
 const LONGEST_HOLD_MS: i64 = 1_000;
+
+/// How long a batch waits for one of its provider batches to end before it tries again.
+pub(crate) const PROVIDER_HOLD_MS: i64 = 10_000;
 
 /// Holds a batch after many consecutive postponements. Otherwise each waiting message would be leased only to be
 /// requeued.
@@ -32,7 +35,7 @@ pub(crate) fn note_postponement(
 
     // Keep the hold short, because untried messages may match other limits. Provider batches can take a day to refund.
     let has_provider_batch = PROVIDER_BATCHES.first(transaction.read(), &record.id)?.is_some();
-    let longest_ms = if has_provider_batch { provider_batching::HOLD_MS } else { LONGEST_HOLD_MS };
+    let longest_ms = if has_provider_batch { PROVIDER_HOLD_MS } else { LONGEST_HOLD_MS };
     hold(transaction, record, wait_ms.min(longest_ms))
 }
 

@@ -33,6 +33,7 @@ mod message;
 mod planted;
 mod provider_batch;
 mod provider_batching;
+mod provider_views;
 pub mod query;
 mod queue;
 mod queues;

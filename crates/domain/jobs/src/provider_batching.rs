@@ -1,15 +1,15 @@
 //! Collects messages into [provider batches](crate::provider_batch), and guards their phases.
 
-use tollgate_kv::{Read, StoreError};
+use tollgate_kv::StoreError;
 
 use crate::batch::BatchPhase;
 use crate::command::{Applied, Refusal};
-use crate::ids::{BatchId, MessageId, WorkerId};
+use crate::ids::{BatchId, WorkerId};
 use crate::message::{Lease, MessagePhase};
 use crate::provider_batch::{
-    FoundProviderBatch, MAX_PROVIDER_BATCH_MESSAGES, Member, ProviderBatch, ProviderBatchId, ProviderPhase,
-    ProviderStep, Throttle,
+    MAX_PROVIDER_BATCH_MESSAGES, Member, ProviderBatch, ProviderBatchId, ProviderPhase, ProviderStep, Throttle,
 };
+use crate::provider_views::is_member;
 use crate::tables::{BUDGET_HOLDS, LEASED, LINGERING, MEMBERS, PROGRESS, PROVIDER_BATCHES, STUCK, THROTTLES};
 use crate::timer::Timer;
 use crate::transaction::{BatchRecord, MessageRecord, Transaction};
@@ -24,9 +24,6 @@ const MAX_FILLING_MS: i64 = 600_000;
 /// Maximum number of provider batches in a job group, and of one tenant in a queue. Further messages wait.
 const MAX_OF_GROUP: usize = 1_000;
 const MAX_OF_TENANT: usize = 200;
-
-/// How long a batch waits for one of its provider batches to end before it tries again.
-pub(crate) const HOLD_MS: i64 = 10_000;
 
 /// Maximum number of members that one log entry removes.
 const REMOVED_PER_ENTRY: usize = 500;
@@ -63,7 +60,7 @@ fn join(
     let new_id = ProviderBatchId { batch: record.of.id, random };
     let Some((id, mut batch)) = place(transaction, &record.of, member, destination, new_id)? else {
         if record.of.progress.phase == BatchPhase::Running {
-            holding::hold(transaction, &mut record.of, HOLD_MS)?;
+            holding::hold(transaction, &mut record.of, holding::PROVIDER_HOLD_MS)?;
             record.of.save(transaction)?;
         }
         return Ok(Applied::Refused(Refusal::NotDue));
@@ -261,43 +258,4 @@ fn change_holds(
         }
     }
     Ok(())
-}
-
-/// Returns whether a message has joined a provider batch under this lease.
-pub(crate) fn is_member(store: &dyn Read, message: MessageId, lease: u64) -> Result<bool, StoreError> {
-    for (id, _) in PROVIDER_BATCHES.page(store, &message.batch, None, usize::MAX)? {
-        if MEMBERS.get(store, &(id, message.index))?.is_some_and(|member| member.lease == lease) {
-            return Ok(true);
-        }
-    }
-    Ok(false)
-}
-
-/// Lists all provider batches that a node must act on.
-pub(crate) fn list(store: &dyn Read) -> Result<Vec<FoundProviderBatch>, StoreError> {
-    let mut found = Vec::new();
-    for (id, batch) in PROVIDER_BATCHES.page(store, &(), None, usize::MAX)? {
-        if !matches!(batch.phase, ProviderPhase::Filling | ProviderPhase::Finished) {
-            let progress = PROGRESS.get(store, &id.batch)?;
-            let is_unwanted = progress.is_none_or(|progress| progress.closed.is_some() || progress.leased == 0);
-            found.push(FoundProviderBatch { id, batch, is_unwanted });
-        }
-    }
-    Ok(found)
-}
-
-/// Explains what a batch's provider batches wait for, a problem first. Returns `None` if it has none.
-pub(crate) fn waiting_reason(store: &dyn Read, batch: BatchId) -> Result<Option<String>, StoreError> {
-    let own = PROVIDER_BATCHES.page(store, &batch, None, usize::MAX)?;
-    if let Some((_, troubled)) = own.iter().find(|(_, batch)| !batch.problem.is_empty()) {
-        return Ok(Some(troubled.problem.clone()));
-    }
-    let mut running = own.iter().filter_map(|(_, batch)| match &batch.phase {
-        ProviderPhase::Running(id) => Some(id),
-        _ => None,
-    });
-    Ok(running.next().map(|first| match running.count() {
-        0 => format!("waiting for the provider's batch {first}"),
-        more => format!("waiting for the provider's batch {first} and {more} more"),
-    }))
 }

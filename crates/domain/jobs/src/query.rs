@@ -18,7 +18,7 @@ use crate::queue::{Queue, QueueLoad};
 use crate::tables::{BUDGET_HOLDS, DeadLetter, LogLine, MEMBERS, WorkerLease};
 use crate::timers::{DueDelivery, due_deliveries};
 use crate::webhook::Delivery;
-use crate::{provider_batching, views, waiting};
+use crate::{provider_views, views, waiting};
 
 /// A page ends early once its payloads, responses and defaults reach this size.
 pub const PAGE_BYTES: usize = 1 << 20;
@@ -199,7 +199,7 @@ pub fn answer(store: &dyn Read, query: &Query, now_ms: i64) -> Result<Found, Sto
             let (bytes, next) = views::payload_page(store, *id, *from, PAYLOAD_PAGE_BYTES)?;
             Found::Payload(bytes, next)
         }
-        Query::ProviderBatches => Found::ProviderBatches(provider_batching::list(store)?),
+        Query::ProviderBatches => Found::ProviderBatches(provider_views::list(store)?),
         Query::Members(id, after) => {
             let page = MEMBERS.page(store, id, after.map(|index| (*id, index)).as_ref(), MEMBERS_PAGE)?;
             Found::Members(page.into_iter().map(|(_, member)| member).collect())

@@ -8,7 +8,7 @@ use crate::message::{Message, MessagePhase};
 use crate::queue::QueuePhase;
 use crate::tables::{KEYS, QUEUES};
 use crate::transaction::{MessageRecord, Transaction};
-use crate::{keys, provider_batching};
+use crate::{keys, provider_views};
 
 /// Maximum length of a stored reason. Every waiting message can have one.
 const MAX_REASON_CHARACTERS: usize = 500;
@@ -37,7 +37,7 @@ pub(crate) fn of_batch(store: &dyn Read, batch: &Batch, progress: &Progress) -> 
     let has_trouble = progress.state.trouble.is_some();
     if progress.leased > 0
         && !has_trouble
-        && let Some(reason) = provider_batching::waiting_reason(store, batch.submitted.id)?
+        && let Some(reason) = provider_views::waiting_reason(store, batch.submitted.id)?
     {
         let of_others =
             Some(&progress.details.waiting_reason).filter(|other| progress.waiting > 0 && !other.is_empty());
