@@ -100,13 +100,12 @@ impl DenialCache {
         (known.bucket == bucket && passed_ns < reset_after_ns).then_some(remaining.max(refilled))
     }
 
-    /// Invalidates the entry of a bucket that has changed.
+    /// Invalidates the entry of a bucket that has changed. An inline bucket may be cached under other parameters.
     pub fn forget(&self, bucket: BucketId) {
         self.epoch.fetch_add(1, Ordering::SeqCst);
         let (mut places, place) = self.place(bucket.key);
-        let is_of_it = |denial: &Option<Remembered>| denial.is_some_and(|denial| denial.bucket == bucket);
-        if let Some(denial) = places.get_mut(place).filter(|denial| is_of_it(denial)) {
-            *denial = None;
+        if let Some(entry) = places.get_mut(place) {
+            entry.take_if(|entry| entry.bucket.whatever_figures() == bucket.whatever_figures());
         }
     }
 
@@ -145,7 +144,7 @@ impl DenialCache {
 
 #[cfg(test)]
 mod tests {
-    use tollgate_limiter::LimitId;
+    use tollgate_limiter::{Algorithm, LimitId, Pace};
 
     use super::*;
 
@@ -216,6 +215,22 @@ mod tests {
             let is_known = denials.recall(BucketId::new(LimitId(1), key(bits)), 1, 0).is_some();
             assert_eq!(is_known, key(bits).shard(4) != shard, "{bits}");
         }
+    }
+
+    #[test]
+    fn an_inline_bucket_is_invalidated_under_any_parameters() {
+        let bucket = |burst| {
+            let algorithm = Algorithm::TokenBucket(Pace::new(1, 1_000, burst).expect("a valid pace"));
+            BucketId::new(LimitId::inline(&algorithm), Key::from_bits(7))
+        };
+        let denials = DenialCache::default();
+        let status = BucketStatus { limit: 10, remaining: 0, retry_after_ns: 100, reset_after_ns: 900 };
+        denials.remember(denials.epoch(), bucket(10), 1, status, RoundTrip { asked_mono_ns: 0, heard_mono_ns: 0 });
+
+        denials.forget(BucketId { limit: LimitId(1), ..bucket(10) });
+        assert!(denials.recall(bucket(10), 1, 0).is_some(), "a configured limit has other buckets");
+        denials.forget(bucket(20));
+        assert!(denials.recall(bucket(10), 1, 0).is_none());
     }
 
     #[test]

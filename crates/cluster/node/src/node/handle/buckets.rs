@@ -176,7 +176,11 @@ impl Node {
         let buckets = self.router.inline_buckets(request);
         for matched in &buckets {
             self.router.reset(matched).await?;
-            self.have_forgotten(matched).await;
+
+            // No node caches a counter's denial, so its reset need not wait for a peer that is down.
+            if !matched.limit.algorithm.is_counter() {
+                self.have_forgotten(matched).await;
+            }
         }
         Ok(buckets.len())
     }
