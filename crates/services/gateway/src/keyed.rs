@@ -15,6 +15,9 @@ pub const KEYED_LIMIT_LIFETIME: Duration = Duration::from_secs(1);
 /// Separates the hashes of keyed buckets from all others. Keys are stored, so this text must never change.
 const HASH_CONTEXT: &str = "tollgate keyed bucket 1";
 
+/// Separates the hash keys of partitions from all other hashes. This text must never change either.
+const PARTITION_CONTEXT: &str = "tollgate key space partition 1";
+
 /// The buckets that one caller can name in one namespace. Tokens with the same prefix and bound labels share them.
 #[derive(Clone, Debug)]
 pub struct KeySpace {
@@ -33,6 +36,16 @@ impl KeySpace {
             hasher.update(&(part.len() as u64).to_le_bytes()).update(part.as_bytes());
         }
         Self { namespace, prefix: grant.prefix().into(), tenant: grant.tenant(), hash_key: hasher.finalize().into() }
+    }
+
+    /// Returns a numbered key space of the same caller that shares no bucket with the others. Number 0 is this one.
+    #[must_use]
+    pub fn partition(self, number: u8) -> Self {
+        if number == 0 {
+            return self;
+        }
+        let mut hasher = blake3::Hasher::new_derive_key(PARTITION_CONTEXT);
+        Self { hash_key: hasher.update(&self.hash_key).update(&[number]).finalize().into(), ..self }
     }
 
     /// Names a bucket. A key has one bucket for each kind of algorithm and length of window. Its usage survives any
@@ -114,9 +127,13 @@ mod tests {
     use crate::access::tests::grant;
 
     fn id(grant: &Grant, namespace: &'static str, key: &[u8]) -> Key {
+        id_in(&KeySpace::new(grant, namespace), key)
+    }
+
+    fn id_in(space: &KeySpace, key: &[u8]) -> Key {
         let pace = Pace::new(5, 60_000_000_000, 5).expect("a valid pace");
         let limit = Limit::new(LimitName::inline(), Algorithm::TokenBucket(pace)).into();
-        KeySpace::new(grant, namespace).bucket(&limit, key, 1).id()
+        space.bucket(&limit, key, 1).id()
     }
 
     #[test]
@@ -132,6 +149,17 @@ mod tests {
             id(&grant(&["shop"], &[("or", "g1")]), "a", b"k"),
         ];
         assert_eq!(BTreeSet::from(ids).len(), ids.len());
+    }
+
+    #[test]
+    fn partitions_separate_buckets_and_their_stored_keys_are_the_same_in_every_version() {
+        let id = |prefix, number| id_in(&KeySpace::new(&grant(&[prefix], &[]), "a").partition(number), b"k");
+        let ids = [id("app", 0), id("app", 1), id("app", 2), id("shop", 0), id("shop", 1)];
+        assert_eq!(BTreeSet::from(ids).len(), ids.len());
+        assert_eq!(
+            format!("{:?}", &ids[..2]),
+            "[Key(a72f884c50076c68474137bd6129eb4a), Key(a7fe728ea89707e46209e9243480feb0)]"
+        );
     }
 
     #[test]

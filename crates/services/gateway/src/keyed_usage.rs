@@ -1,0 +1,120 @@
+//! Reads and resets keyed buckets, for commands that name a key without its limit.
+//!
+//! A key's bucket depends only on the kind of its algorithm. A shard leader serves a read or a reset from whichever
+//! limit last charged the bucket, and leaves it there. One constant limit of each kind therefore reaches every key.
+
+use std::sync::{Arc, LazyLock};
+
+use tollgate_api::FieldError;
+use tollgate_limiter::{Algorithm, Expiry, Limit, LimitName, MAX_UNITS, Matched, OnUnavailable, Pace, Quota};
+use tollgate_node::{AcquireError, Feature, InlineLimit};
+
+use crate::{Gateway, KeySpace, NotDecided};
+
+/// The period of the constant limits. Any value works, because they are never charged.
+const PERIOD_NS: i64 = 1_000_000_001;
+
+/// The kind of a keyed bucket's algorithm.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum KeyedKind {
+    /// A window that starts at the key's own hits.
+    Counter,
+    /// A token bucket.
+    TokenBucket,
+}
+
+/// The usage of a keyed bucket that is not full.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum KeyedUsage {
+    /// A counter whose window is open.
+    Counter {
+        /// The units admitted in the window; at least 1.
+        count: u64,
+        /// Nanoseconds until the window ends; at least 1.
+        ttl_ns: i64,
+    },
+    /// A token bucket. Its remaining units and refill time depend on the limit in a request.
+    TokenBucket,
+}
+
+/// The constant limit through which the buckets of one kind are read and reset.
+struct Probe {
+    /// Has the `on_unavailable` of the limits that charge the bucket, so that it waits for their fallback usage.
+    limit: InlineLimit,
+    /// The same without a local fallback, which would move the node's share of the bucket to this limit's rate.
+    without_fallback: Arc<Limit>,
+}
+
+impl Probe {
+    fn of(kind: KeyedKind) -> &'static Self {
+        static COUNTER: LazyLock<Probe> = LazyLock::new(|| {
+            let quota = Quota::new(MAX_UNITS, PERIOD_NS).expect("the quota is valid");
+            Probe::new(Algorithm::counter(quota, Expiry::FromFirstHit))
+        });
+        static TOKEN_BUCKET: LazyLock<Probe> = LazyLock::new(|| {
+            Probe::new(Algorithm::TokenBucket(Pace::new(1, PERIOD_NS, 1).expect("the pace is valid")))
+        });
+        match kind {
+            KeyedKind::Counter => &COUNTER,
+            KeyedKind::TokenBucket => &TOKEN_BUCKET,
+        }
+    }
+
+    fn new(algorithm: Algorithm) -> Self {
+        let limit = Limit::new(LimitName::inline(), algorithm);
+        let without_fallback = Arc::new(Limit { on_unavailable: OnUnavailable::Deny, ..limit.clone() });
+        Self { limit: limit.into(), without_fallback }
+    }
+}
+
+impl Gateway {
+    /// Reads a key's usage from its shard leader, or returns `None` if its bucket is full. This is not a decision, so
+    /// it counts neither in the metrics nor toward `inline_limits`.
+    ///
+    /// # Errors
+    /// Fails without a shard leader, or unless every node supports counters.
+    pub async fn keyed_usage(
+        &self,
+        space: &KeySpace,
+        kind: KeyedKind,
+        key: &[u8],
+    ) -> Result<Option<KeyedUsage>, NotDecided> {
+        self.require_counters().await?;
+        let (probe, router) = (Probe::of(kind), self.node.router());
+        let matched = space.bucket(&probe.limit, key, 0).to_matched();
+
+        // Hits that were admitted during an outage must count in this read, and must precede a reset that follows it.
+        if !router.charges().charge_first(&matched).await {
+            return Err(AcquireError::Unavailable.into());
+        }
+        let status = router.peek(Matched { limit: Arc::clone(&probe.without_fallback), ..matched }).await?;
+        let status = status.ok_or(AcquireError::Unavailable)?;
+
+        let usage = match kind {
+            KeyedKind::Counter => {
+                KeyedUsage::Counter { count: status.limit - status.remaining, ttl_ns: status.reset_after_ns }
+            }
+            KeyedKind::TokenBucket => KeyedUsage::TokenBucket,
+        };
+        Ok((status.reset_after_ns > 0).then_some(usage))
+    }
+
+    /// Refills a key's bucket. Returns once that is committed, and the reachable nodes have dropped their cached denials.
+    ///
+    /// # Errors
+    /// Fails without a shard leader, without memory to record the reset, or unless every node supports counters. After
+    /// a timeout, the reset may still commit.
+    pub async fn reset_keyed(&self, space: &KeySpace, kind: KeyedKind, key: &[u8]) -> Result<(), NotDecided> {
+        self.require_counters().await?;
+        let buckets = [space.bucket(&Probe::of(kind).limit, key, 0)];
+        self.node.reset_inline(&space.request(&buckets)).await?;
+        Ok(())
+    }
+
+    async fn require_counters(&self) -> Result<(), FieldError> {
+        if self.node.await_support(Feature::Counters).await {
+            return Ok(());
+        }
+        Err(FieldError::new("command", "is not supported until every node of the cluster is upgraded and has started"))
+    }
+}
