@@ -93,7 +93,7 @@ impl ConnectionTable {
             open.warned = Some(now);
             tracing::warn!(%address, open = open.all.len(), "connections.max or connections.max_per_address is reached");
         }
-        let (admission, displaced) = match rivals.map(|rivals| oldest_idle(rivals, now)) {
+        let (admission, displaced) = match rivals.map(|rivals| to_evict(rivals, now)) {
             None => (Admission::Regular, None),
             Some(Some(idle)) => (Admission::Regular, Some(idle)),
             Some(None) => (
@@ -111,8 +111,11 @@ impl ConnectionTable {
     }
 }
 
-fn oldest_idle(streams: &Streams, now: Instant) -> Option<u64> {
-    streams.iter().find(|(_, stream)| stream.idle_time(now) >= MIN_IDLE).map(|(number, _)| *number)
+/// Selects the oldest idle connection. Long-lived ones go last, because their clients may treat a close as an error.
+fn to_evict(streams: &Streams, now: Instant) -> Option<u64> {
+    let mut idle = streams.iter().filter(|(_, stream)| stream.idle_time(now) >= MIN_IDLE).peekable();
+    let oldest = idle.peek().copied();
+    idle.find(|(_, stream)| !stream.is_long_lived()).or(oldest).map(|(number, _)| *number)
 }
 
 impl Open {

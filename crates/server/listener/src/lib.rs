@@ -22,6 +22,6 @@ pub use disconnect::{GRACE, attend, attend_decision, gone};
 pub use interrupt::unless;
 pub use listener::{Listener, Port};
 pub use protocol::{Client, Protocol};
-pub use shared_stream::{InUse, SharedStream};
+pub use shared_stream::{InUse, KeepIdle, SharedStream};
 pub use tls::Tls;
 pub use warning::Warning;

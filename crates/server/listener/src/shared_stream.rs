@@ -9,7 +9,8 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use socket2::SockRef;
+use parking_lot::Mutex;
+use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::Instant;
@@ -17,6 +18,15 @@ use tollgate_config::Connections;
 
 /// Timeout for a request head, from its first byte. Detection takes up to twice as long.
 const HEAD_DEADLINE: Duration = Duration::from_secs(10);
+
+/// TCP keepalive detects a dead peer after 60 + 3 × 20 s of silence, which equals the default idle timeout. The probes
+/// also keep the connection alive in load balancers and NAT gateways.
+const KEEPALIVE_IDLE: Duration = Duration::from_secs(60);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(20);
+const KEEPALIVE_PROBES: u32 = 3;
+
+/// Returns whether a connection that has passed the idle timeout may stay open. It is called repeatedly.
+pub type KeepIdle = Arc<dyn Fn() -> bool + Send + Sync>;
 
 /// A handle to a TCP stream. Only one clone may read, and only one may write.
 #[derive(Clone)]
@@ -34,6 +44,8 @@ struct Shared {
     used_us: AtomicU64,
     /// Time at which the current write blocked, or 0 if none is blocked.
     blocked_us: AtomicU64,
+    /// `None` if the idle timeout always applies.
+    keep_idle: Mutex<Option<KeepIdle>>,
 }
 
 /// Keeps a connection from counting as idle.
@@ -65,6 +77,7 @@ impl SharedStream {
             opened: Instant::now(),
             used_us: AtomicU64::new(0),
             blocked_us: AtomicU64::new(0),
+            keep_idle: Mutex::default(),
         }))
     }
 
@@ -148,12 +161,40 @@ impl SharedStream {
         self.0.phase.load(Ordering::Relaxed) & PHASE == ANSWERING || self.0.uses.load(Ordering::Relaxed) > 0
     }
 
+    /// Exempts the connection from the idle timeout while `condition` holds, for clients that do not expect the server to
+    /// close it. It can still be evicted. A dead peer would never time out, so also call [`Self::enable_keepalive`].
+    #[inline]
+    pub fn keep_idle(&self, condition: Option<KeepIdle>) {
+        *self.0.keep_idle.lock() = condition;
+    }
+
+    /// Returns whether the connection has a condition for [`Self::keep_idle`], without evaluating it.
+    pub(crate) fn is_long_lived(&self) -> bool {
+        self.0.keep_idle.lock().is_some()
+    }
+
+    fn may_stay_idle(&self) -> bool {
+        let condition = self.0.keep_idle.lock().clone();
+        condition.is_some_and(|holds| holds())
+    }
+
+    /// Makes reads fail if the peer disappears without closing the connection.
+    pub fn enable_keepalive(&self) {
+        let keepalive = TcpKeepalive::new()
+            .with_time(KEEPALIVE_IDLE)
+            .with_interval(KEEPALIVE_INTERVAL)
+            .with_retries(KEEPALIVE_PROBES);
+        if let Err(error) = SockRef::from(&self.0.stream).set_tcp_keepalive(&keepalive) {
+            tracing::debug!(%error, "failed to enable TCP keepalive");
+        }
+    }
+
     /// Resolves when the idle timeout or the write timeout expires.
     pub(crate) async fn timed_out(&self, bounds: Connections) {
         loop {
             tokio::time::sleep(bounds.idle_timeout.min(bounds.write_timeout) / 4).await;
             let is_over = match self.0.blocked_us.load(Ordering::Relaxed) {
-                0 => self.idle_time(Instant::now()) >= bounds.idle_timeout,
+                0 => self.idle_time(Instant::now()) >= bounds.idle_timeout && !self.may_stay_idle(),
                 blocked_us => self.since(blocked_us, Instant::now()) >= bounds.write_timeout,
             };
             if is_over {
