@@ -1,22 +1,26 @@
-//! Runs real Redis clients against a node, and compares `INCREX` with Redis 8.8.
+//! Runs real Redis clients against a node, and compares its replies with those of Redis 8.8.
 
-use std::net::TcpStream;
+mod comparison;
+
 use std::process::Command;
 
 use serde_json::json;
 use tollgate_test_support::manual::code_blocks;
 use tollgate_test_support::node::{Home, Node};
 use tollgate_test_support::programs::python;
-use tollgate_test_support::resp::RespClient;
 use tollgate_test_support::{Authority, binary, free_port, repository};
 
-use crate::tools::{Process, gateway_program, node_with_redis_clients, run, scratch, try_run, until, until_success};
+use crate::tools::{Process, gateway_program, node_with_redis_clients, run, scratch, try_run, until_success};
 
 const CONFIG: &str = "resp: 127.0.0.1:0\nlimits: [{name: users, by: [user], rate: 10, per: 1d}]";
 
 /// Starts a node that requires a token, and returns a URL with that token.
 async fn protected_node() -> (Node, String) {
-    let node = Home::with_config(CONFIG).start();
+    protected_node_with(CONFIG).await
+}
+
+async fn protected_node_with(config: &str) -> (Node, String) {
+    let node = Home::with_config(config).start();
     let created = node.post("/v1/tokens", json!({"name": "app", "scopes": ["acquire"]})).await;
     assert_eq!(node.post("/v1/tokens", json!({"name": "admin", "scopes": ["admin"]})).await.status, 201);
     let url = format!("redis://default:{}@{}", created.body["token"].as_str().expect("a token"), node.resp());
@@ -42,6 +46,13 @@ async fn node_redis_and_ioredis_work() {
     let (_node, url) = protected_node().await;
     run(script.arg(repository("tests/deploy/redis_clients/node_clients.cjs")).arg(&url));
     assert_eq!(run(guide.arg("-e").arg(example("js", &url))), "allowed, 1 used\n");
+}
+
+#[tokio::test]
+async fn an_idle_node_redis_process_outlives_the_idle_timeout() {
+    let Some(mut script) = node_with_redis_clients() else { return };
+    let (_node, url) = protected_node_with(&format!("{CONFIG}\nconnections: {{idle_timeout: 3s}}")).await;
+    run(script.arg(repository("tests/deploy/redis_clients/idle_node_redis.cjs")).arg(&url));
 }
 
 #[tokio::test]
@@ -71,40 +82,4 @@ fn redis_cli_connects_with_tls() {
     secure.args(["-e", "-p", &port, "--csv", "--tls", "--cacert"]).arg(authority.certificate());
     assert!(until_success(secure.args(["CL.THROTTLE", "k", "15", "1", "9000"])).starts_with("0,16,"));
     assert!(try_run(Command::new(cli).args(["-e", "-p", &port, "PING"])).is_err());
-}
-
-/// An `INCREX` with shuffled options, which is sometimes invalid. No window ends during the test.
-fn random_increx(random: &mut fastrand::Rng, round: usize) -> String {
-    let mut pick = |choices: &[&'static str]| choices[random.usize(..choices.len())];
-    let mut options = [
-        pick(&["", "", "", "BYINT 0", "BYINT 2", "byint 7", "BYINT 31", "BYINT 9223372036854775807"]),
-        pick(&["UBOUND 30", "UBOUND 30", "UBOUND 30", "ubound 5", "UBOUND 1000", "UBOUND 0", "UBOUND -1"]),
-        pick(&["EX 9000", "EX 9000", "EX 9000", "PX 8000000"]),
-        pick(&["ENX", "enx", "ENX", ""]),
-    ];
-    let errors = [(0, "BYINT 01"), (1, "UBOUND 1.5"), (2, "EX 0"), (2, "EX x"), (3, "ENX ENX"), (3, "EX 1"), (3, "NX")];
-    if let Some((index, invalid)) = errors.get(random.usize(..50)) {
-        options[*index] = invalid;
-    }
-    random.shuffle(&mut options);
-    let options: Vec<_> = options.into_iter().filter(|option| !option.is_empty()).collect();
-    format!("INCREX key{} {}", round / 4 + random.usize(..3), options.join(" "))
-}
-
-#[test]
-fn increx_replies_equal_those_of_redis() {
-    let Some(server) = gateway_program("redis-server") else { return };
-    let (folder, port) = (scratch(), free_port().to_string());
-    let arguments = ["--bind", "127.0.0.1", "--port", &port, "--save", ""];
-    let _server = Process::start(Command::new(server).args(arguments).current_dir(&folder));
-    let address = format!("127.0.0.1:{port}");
-    until(|| TcpStream::connect(&address).is_ok(), |is_listening| *is_listening);
-
-    let node = Home::with_config(CONFIG).start();
-    let (mut redis, mut tollgate) = (RespClient::connect(&address), RespClient::connect(&node.resp()));
-    let mut random = fastrand::Rng::with_seed(1);
-    for round in 0..100 {
-        let commands: Vec<_> = (0..random.usize(1..20)).map(|_| random_increx(&mut random, round)).collect();
-        assert_eq!(tollgate.pipeline(&commands), redis.pipeline(&commands), "round {round}: {commands:#?}");
-    }
 }

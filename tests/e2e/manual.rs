@@ -60,7 +60,7 @@ examples! {
     migration: "docs/guides/migration.md", after [], prints ["[1, 2, 3]"], errors [];
     optimiser: "docs/guides/optimiser.md", after [NODE], prints ["invalidated", "wrote report.json"], errors [];
     python_package: "docs/guides/python.md", after [], prints ["\n200\n"], errors ["429"];
-    redis_clients: "docs/guides/redis-clients.md", after [], prints ["0,16,", "1,99,0,", "30,10,20,0"], errors [];
+    redis_clients: "docs/guides/redis-clients.md", after [], prints ["0,16,", "1,1\n1\n", "1,99,0,", "30,10,20,0"], errors [];
     replay: "docs/guides/replay.md", after [NODE], prints ["20 allowed", "10 denied", "3 newly denied"], errors [];
     cluster: "docs/operations/cluster.md", after [], prints ["127.0.0.1:9103"], errors [];
     monitoring: "docs/operations/monitoring.md", after [], prints ["runbook.md#breaches", "exit 1"], errors [];

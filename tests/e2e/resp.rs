@@ -3,5 +3,8 @@
 mod access;
 mod commands;
 mod failover;
+mod idle;
 mod input;
+mod keys;
+mod keys_in_cluster;
 mod script;

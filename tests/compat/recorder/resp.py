@@ -74,7 +74,7 @@ def connection_commands() -> list[Step]:
     """Authentication, and what client libraries and tools send when they connect."""
     return [
         *steps("TG.ACQUIRE chat", "AUTH wrong", "AUTH <token>", "AUTH default <token>", "TG.ACQUIRE chat PREFIX other"),
-        *steps("PING", "ping hello", "ECHO hello", "ECHO", "SELECT 0", "SELECT 1", "GET key", "HELLO 4"),
+        *steps("PING", "ping hello", "ECHO hello", "ECHO", "SELECT 1", "SELECT 16", "SELECT 0", "HELLO 4"),
         *steps("CLIENT GETNAME", "CLIENT SETNAME worker", "CLIENT GETNAME", "CLIENT SETINFO LIB-NAME fixture"),
         *steps("CONFIG GET save", "CONFIG GET appendonly", "CONFIG GET databases", "CONFIG GET unknown"),
         *steps("INFO persistence", "INFO replication", "INFO cluster", "COMMAND INFO unknown"),
@@ -95,6 +95,7 @@ def decisions(user: str) -> list[Step]:
         *steps(f"INCREX {user} {counter} ENX", f"INCREX {user} BYINT 3 {counter} ENX", f"INCREX {user}"),
         *steps(f"INCREX {user} BYINT 2 {counter}", f"INCREX {user} BYINT 0 {counter}"),
         *steps(f"INCREX {user} UBOUND 5 PX 864000000", f"INCREX {user} {counter} SATURATE"),
+        *steps(*(f"{name} {user}" for name in ("GET", "EXISTS", "TTL", "PTTL", "DEL", "UNLINK", "GET", "TTL"))),
         *steps(f"TG.ACQUIRE chat {label}", f"TG.ACQUIRE chat PREFIX shop COST 2 WAIT 10 {label} UNIT tokens 900"),
         *steps(f"TG.ACQUIRE chat COST 10 {label}", "TG.ACQUIRE unlimited", "TG.ACQUIRE ban", "TG.ACQUIRE chat COST"),
         *steps(f"TG.PEEK chat {label}", f"TG.PEEK chat PREFIX shop {label} UNIT tokens"),

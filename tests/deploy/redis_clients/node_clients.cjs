@@ -8,17 +8,25 @@ async function check(key, send) {
   assert.deepEqual(await Promise.all([increment(), increment(), increment()]), [[1, 1], [2, 1], [2, 0]]);
   assert.deepEqual((await send(["CL.THROTTLE", key, "15", "1", "9000"])).slice(0, 4), [0, 16, 15, -1]);
   assert.deepEqual((await send(["TG.ACQUIRE", "chat", "LABEL", "user", key])).slice(0, 3), [1, 9, 0]);
-  await assert.rejects(send(["GET", key]), /unknown command/);
+  await assert.rejects(send(["EVAL", "return 1", "0"]), /runs no scripts/);
+}
+
+async function checkKeys(key, client) {
+  assert.deepEqual([await client.get(key), await client.exists(key)], ["2", 1]);
+  assert.ok((await client.ttl(key)) > 8000);
+  assert.deepEqual([await client.del(key), await client.get(key), await client.ttl(key)], [1, null, -2]);
 }
 
 async function main(url) {
   for (const RESP of [2, 3]) {
-    const client = await createClient({ url, RESP, socket: { connectTimeout: 60_000 } }).connect();
+    const client = await createClient({ url, RESP, database: RESP, socket: { connectTimeout: 60_000 } }).connect();
     await check(`node-redis${RESP}`, (words) => client.sendCommand(words));
+    await checkKeys(`node-redis${RESP}`, client);
     await client.close();
   }
   const client = new IoRedis(url);
   await check("ioredis", (words) => client.call(...words));
+  await checkKeys("ioredis", client);
   await client.quit();
 }
 

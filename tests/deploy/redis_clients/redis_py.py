@@ -6,7 +6,7 @@ from typing import Any
 import redis
 
 for protocol in (2, 3):
-    client: Any = redis.Redis.from_url(sys.argv[1], protocol=protocol, client_name="shop")
+    client: Any = redis.Redis.from_url(sys.argv[1], protocol=protocol, db=protocol, client_name="shop")
     key = f"user{protocol}"
     assert client.ping()
     assert client.info()["loading"] == 0
@@ -17,7 +17,9 @@ for protocol in (2, 3):
         pipeline = client.pipeline(transaction=transaction)
         for _ in range(3):
             pipeline.execute_command("INCREX", f"{key}{transaction}", "UBOUND", 2, "EX", 9000, "ENX")
-        assert pipeline.execute() == [[1, 1], [2, 1], [2, 0]]
+        counter = f"{key}{transaction}"
+        pipeline.get(counter).exists(counter).unlink(counter).get(counter).pttl(counter)
+        assert pipeline.execute() == [[1, 1], [2, 1], [2, 0], b"2", 1, 1, None, -2]
 
     *_, reservation = client.execute_command("TG.RESERVE", "chat", "COST", 8, "LABEL", "user", key)
     assert client.execute_command("TG.RESERVE", "chat", "COST", 8, "LABEL", "user", key)[5] is None

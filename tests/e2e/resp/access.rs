@@ -1,15 +1,10 @@
 //! Tokens on Redis connections.
 
-use serde_json::{Value, json};
+use serde_json::json;
 use tollgate_test_support::binary::run;
-use tollgate_test_support::node::Node;
 use tollgate_test_support::resp::RespClient;
 
-use super::script::{check, matches, start};
-
-async fn token(node: &Node, document: Value) -> String {
-    node.post("/v1/tokens", document).await.body["token"].as_str().expect("the token is created").to_owned()
-}
+use super::script::{check, matches, start, token};
 
 #[tokio::test]
 async fn tokens_separate_tenants_and_are_checked_on_open_connections() {
@@ -24,6 +19,9 @@ async fn tokens_separate_tenants_and_are_checked_on_open_connections() {
     let script = format!(
         "INCREX k UBOUND 9 EX 9000 => -NOAUTH Authentication required.
         TG.SETTLE any 1 => -NOAUTH *
+        GET k => -NOAUTH *
+        DEL k => -NOAUTH *
+        SELECT 1 => -NOAUTH *
         MULTI => -NOAUTH *
         HELLO 3 => -NOAUTH *
         AUTH {red}x => -WRONGPASS *
@@ -34,9 +32,15 @@ async fn tokens_separate_tenants_and_are_checked_on_open_connections() {
         TG.ACQUIRE e LABEL team blue => [1,3,*
         TG.ACQUIRE e PREFIX app => -NOPERM *
         HELLO 3 AUTH default {blue} => {{*
+        GET k => null
+        DEL k => 0
         INCREX k UBOUND 9 EX 9000 => [1,1]
         TG.ACQUIRE e => [1,4,*
+        SELECT 1 => OK
+        INCREX k BYINT 5 UBOUND 9 EX 9000 => [5,5]
         AUTH default {red} => OK
+        GET k => null
+        SELECT 0 => OK
         INCREX k UBOUND 9 EX 9000 => [2,1]
         MULTI => OK
         INCREX k UBOUND 9 EX 9000 => QUEUED"

@@ -136,9 +136,10 @@ fn connection_commands_and_transactions_reply_as_redis_does() {
         CLIENT SETINFO LIB-NAME test => OK
         CLIENT ID => 1
         SELECT 0 => OK
-        SELECT 1 => -ERR DB index is out of range
-        COMMAND COUNT => 20
-        COMMAND INFO increx get => [["increx",-2,["write"],1,1,1,[],[],[],[]],null]
+        CONFIG GET databases => {"databases":"16"}
+        COMMAND COUNT => 26
+        COMMAND INFO increx set => [["increx",-2,["write"],1,1,1,[],[],[],[]],null]
+        COMMAND INFO get del => [["get",2,["readonly"],1,1,1,*],["del",-2,["write"],1,-1,1,*]]
         COMMAND DOCS ping => {"ping":{*
         INFO persistence => # Persistence*loading:0*
         ECHO => -ERR wrong number of arguments for 'echo' command
@@ -148,7 +149,7 @@ fn connection_commands_and_transactions_reply_as_redis_does() {
         DISCARD => OK
         MULTI => OK
         INCREX k UBOUND 9 EX 9000 => QUEUED
-        GET k => -ERR unknown command 'GET'*
+        SET k 1 => -ERR unknown command 'SET'*
         EXEC => -EXECABORT *
         MULTI => OK
         MULTI => -ERR MULTI calls can not be nested
@@ -159,4 +160,14 @@ fn connection_commands_and_transactions_reply_as_redis_does() {
         QUIT => OK"#;
     check(&mut client, script);
     assert!(client.is_closed());
+}
+
+#[test]
+fn the_error_for_a_script_names_the_risk_and_the_alternative() {
+    let (_node, mut client) = start("");
+    let error = "-ERR unknown command '*': Tollgate runs no scripts*count in each process*INCREX or CL.THROTTLE";
+    for command in ["EVAL return 0", "evalsha 0a 0", "EVAL_RO return 0", "SCRIPT LOAD x", "FCALL f 0", "FUNCTION LIST"]
+    {
+        check(&mut client, &format!("{command} => {error}"));
+    }
 }

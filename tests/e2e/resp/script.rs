@@ -12,6 +12,11 @@ pub(super) fn start(config: &str) -> (Node, RespClient) {
     (node, client)
 }
 
+/// Creates an API token, and returns its credential.
+pub(super) async fn token(node: &Node, document: Value) -> String {
+    node.post("/v1/tokens", document).await.body["token"].as_str().expect("the token is created").to_owned()
+}
+
 /// Sends the commands of a script as one pipeline. Each line is `command => pattern`.
 #[track_caller]
 pub(super) fn check(client: &mut RespClient, script: &str) {

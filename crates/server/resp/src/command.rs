@@ -3,6 +3,7 @@
 use crate::arguments::shown;
 use crate::error::CommandError;
 use crate::frames::Words;
+use crate::keys::KeyCommand;
 
 /// A supported command. [`COMMANDS`] describes each.
 #[derive(Clone, Copy, Eq, PartialEq)]
@@ -14,6 +15,7 @@ pub(crate) enum Command {
     Peek,
     Reserve,
     Settle,
+    Key(KeyCommand),
     Ping,
     Echo,
     Quit,
@@ -43,7 +45,7 @@ const fn spec(command: Command, name: &'static str, arity: i64, summary: &'stati
 }
 
 /// All commands, the most frequent first.
-pub(crate) static COMMANDS: [CommandSpec; 20] = [
+pub(crate) static COMMANDS: [CommandSpec; 26] = [
     spec(Command::Increx, "increx", -2, "Increments a window counter up to a bound."),
     spec(Command::CellThrottle, "cl.throttle", -1, "Charges a token bucket, as redis-cell does."),
     spec(Command::Throttle, "throttle", -5, "Charges a token bucket, as throttlecrab does."),
@@ -51,13 +53,19 @@ pub(crate) static COMMANDS: [CommandSpec; 20] = [
     spec(Command::Peek, "tg.peek", -2, "Reads the matching limits without charging them."),
     spec(Command::Reserve, "tg.reserve", -2, "Reserves an estimated cost."),
     spec(Command::Settle, "tg.settle", -3, "Settles a reservation with the actual cost."),
+    spec(Command::Key(KeyCommand::Get), "get", 2, "Returns the value of a counter."),
+    spec(Command::Key(KeyCommand::Ttl), "ttl", 2, "Returns the seconds until a counter's window ends."),
+    spec(Command::Key(KeyCommand::Pttl), "pttl", 2, "Returns the milliseconds until a counter's window ends."),
+    spec(Command::Key(KeyCommand::Exists), "exists", -2, "Counts the keys that have usage."),
+    spec(Command::Key(KeyCommand::Delete), "del", -2, "Resets the counters and token buckets of keys."),
+    spec(Command::Key(KeyCommand::Delete), "unlink", -2, "Resets keys, as DEL does."),
     spec(Command::Ping, "ping", -1, "Tests the connection."),
     spec(Command::Echo, "echo", 2, "Returns its argument."),
     spec(Command::Quit, "quit", -1, "Closes the connection."),
     spec(Command::Hello, "hello", -1, "Selects the protocol version."),
     spec(Command::Auth, "auth", -2, "Authenticates with an API token."),
     spec(Command::Client, "client", -2, "Names or identifies the connection."),
-    spec(Command::Select, "select", 2, "Selects database 0."),
+    spec(Command::Select, "select", 2, "Selects a key space."),
     spec(Command::Multi, "multi", 1, "Starts queuing commands."),
     spec(Command::Exec, "exec", 1, "Runs the queued commands in order, without isolation."),
     spec(Command::Discard, "discard", 1, "Discards the queued commands."),
@@ -65,6 +73,10 @@ pub(crate) static COMMANDS: [CommandSpec; 20] = [
     spec(Command::Config, "config", -2, "Returns the settings that Redis tools expect."),
     spec(Command::Info, "info", -1, "Returns information about the server."),
 ];
+
+/// The commands that load or run Lua code.
+const SCRIPT_COMMANDS: [&str; 8] =
+    ["eval", "evalsha", "eval_ro", "evalsha_ro", "script", "fcall", "fcall_ro", "function"];
 
 impl CommandSpec {
     #[inline]
@@ -78,11 +90,20 @@ impl Command {
     #[inline]
     pub(crate) fn parse(words: &mut Words<'_>) -> Result<Self, CommandError> {
         let (count, name) = (words.len() as i64, words.next().unwrap_or_default());
-        let Some(spec) = CommandSpec::find(name) else {
-            let supported = "Tollgate supports CL.THROTTLE, THROTTLE, INCREX and TG.*; see COMMAND DOCS";
-            return Err(CommandError::invalid(format!("unknown command '{}': {supported}", shown(name))));
-        };
+        let spec = CommandSpec::find(name).ok_or_else(|| unknown_command(name))?;
         let fits = if spec.arity < 0 { count >= -spec.arity } else { count == spec.arity };
         if fits { Ok(spec.command) } else { Err(CommandError::arity(spec.name)) }
     }
+}
+
+/// A script does not get `NOSCRIPT`, to which clients respond by sending its source.
+#[cold]
+fn unknown_command(name: &[u8]) -> CommandError {
+    let advice = if SCRIPT_COMMANDS.iter().any(|script| script.as_bytes().eq_ignore_ascii_case(name)) {
+        "Tollgate runs no scripts, so rate limit libraries that send them do not work, and may silently count in each \
+         process instead; send INCREX or CL.THROTTLE"
+    } else {
+        "Tollgate supports CL.THROTTLE, THROTTLE, INCREX and TG.*; see COMMAND DOCS"
+    };
+    CommandError::invalid(format!("unknown command '{}': {advice}", shown(name)))
 }

@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::io;
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -30,7 +31,7 @@ const LINGER: Duration = Duration::from_secs(2);
 const STOP_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Serves a client until the connection ends.
-pub(crate) async fn serve(gateway: &Gateway, client: Client, id: u64) -> io::Result<()> {
+pub(crate) async fn serve(gateway: &Arc<Gateway>, client: Client, id: u64) -> io::Result<()> {
     let Client { io, socket, admission, stopping } = client;
     let mut executor = Executor::new(gateway, &socket, io, id);
     let close = if admission == Admission::Reserve {
@@ -59,7 +60,9 @@ async fn serve_commands(
 ) -> Result<Infallible, Close> {
     let (mut input, mut frames) = (Vec::with_capacity(INPUT_BYTES), Frames::default());
     let (mut held, mut deadline) = (gateway.in_flight().nothing(), None);
+    socket.enable_keepalive();
     loop {
+        socket.keep_idle(executor.keep_idle());
         let read = if input.is_empty() {
             executor.io.read_buf(&mut input).await
         } else {

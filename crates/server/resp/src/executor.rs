@@ -2,12 +2,13 @@
 
 use std::io;
 use std::pin::pin;
+use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use tokio::io::AsyncWriteExt;
 use tokio::time::Instant;
 use tollgate_gateway::{Gateway, Grant, unless_revoked};
-use tollgate_listener::{ClientIo, SharedStream, attend_decision};
+use tollgate_listener::{ClientIo, KeepIdle, SharedStream, attend_decision};
 use tollgate_telemetry::Front;
 
 use crate::acquire::AcquireCall;
@@ -16,6 +17,7 @@ use crate::command::Command;
 use crate::error::CommandError;
 use crate::frames::{Frames, Pending, Words};
 use crate::introspection;
+use crate::keys::Keys;
 use crate::replies::Replies;
 use crate::session::Session;
 use crate::settle::settle;
@@ -65,9 +67,15 @@ impl<E: Into<CommandError>> From<E> for Failure {
 }
 
 impl<'a> Executor<'a> {
-    pub(crate) fn new(gateway: &'a Gateway, socket: &'a SharedStream, io: ClientIo, id: u64) -> Self {
+    pub(crate) fn new(gateway: &'a Arc<Gateway>, socket: &'a SharedStream, io: ClientIo, id: u64) -> Self {
         let session = Session::new(gateway, id, socket.client_address());
         Self { gateway, socket, io, session, replies: Replies::default(), transaction: None }
+    }
+
+    /// Returns the condition under which the connection outlasts the idle timeout. There is none within a transaction,
+    /// because it holds memory of the shared budget.
+    pub(crate) fn keep_idle(&self) -> Option<KeepIdle> {
+        if self.transaction.is_some() { None } else { self.session.keep_idle.clone() }
     }
 
     /// Runs all complete commands in `input`, and returns their length in bytes.
@@ -211,11 +219,15 @@ impl<'a> Executor<'a> {
         let replies = &mut self.replies;
         match command {
             Command::Settle => settle(self.gateway, words, replies).await?,
+            Command::Key(command) => {
+                let keys = Keys { gateway: self.gateway, buckets: &self.session.buckets };
+                Box::pin(keys.run(command, words, replies)).await?;
+            }
             Command::Auth => self.session.auth(words, replies)?,
             Command::Hello => self.session.hello(words, replies)?,
             Command::Client => self.session.client(words, replies)?,
             Command::Ping | Command::Echo => introspection::ping(words, replies)?,
-            Command::Select => introspection::select(words, replies)?,
+            Command::Select => self.session.select(words, replies)?,
             Command::Describe => introspection::command(words, replies)?,
             Command::Config => introspection::config(words, replies)?,
             Command::Info => introspection::info(&words, replies),

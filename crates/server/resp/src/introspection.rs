@@ -1,31 +1,21 @@
 //! The stateless commands that clients and tools send to inspect a server.
 
-use crate::arguments::{Keyword, integer, unknown_subcommand};
+use crate::arguments::{Keyword, unknown_subcommand};
 use crate::command::{COMMANDS, Command, CommandSpec};
 use crate::error::CommandError;
 use crate::frames::Words;
+use crate::keys::KeyCommand;
 use crate::replies::Replies;
+use crate::session::DATABASES;
 
 /// The Redis version that introduced `INCREX`. Clients enable features by it.
 pub(crate) const REDIS_VERSION: &str = "8.8.0";
-
-/// The settings that redis-benchmark and connection libraries read.
-const SETTINGS: [[&str; 2]; 3] = [["save", ""], ["appendonly", "yes"], ["databases", "1"]];
 
 pub(crate) fn ping(mut words: Words<'_>, replies: &mut Replies) -> Result<(), CommandError> {
     match (words.next(), words.next()) {
         (None, _) => replies.status("PONG"),
         (Some(message), None) => replies.bulk(message),
         (Some(_), Some(_)) => return Err(CommandError::arity("ping")),
-    }
-    Ok(())
-}
-
-pub(crate) fn select(mut words: Words<'_>, replies: &mut Replies) -> Result<(), CommandError> {
-    match words.next().and_then(integer) {
-        Some(0) => replies.status("OK"),
-        Some(_) => return Err(CommandError::invalid("DB index is out of range")),
-        None => return Err(CommandError::invalid("value is not an integer or out of range")),
     }
     Ok(())
 }
@@ -51,7 +41,11 @@ pub(crate) fn config(mut words: Words<'_>, replies: &mut Replies) -> Result<(), 
     if !subcommand.eq_ignore_ascii_case(b"get") || words.len() == 0 {
         return Err(unknown_subcommand(subcommand, "GET name"));
     }
-    let wanted = SETTINGS.iter().filter(|[name, _]| contains(&words, name) || contains(&words, "*"));
+
+    // The settings that redis-benchmark and connection libraries read.
+    let databases = DATABASES.to_string();
+    let settings = [["save", ""], ["appendonly", "yes"], ["databases", &databases]];
+    let wanted = settings.iter().filter(|[name, _]| contains(&words, name) || contains(&words, "*"));
     replies.map(wanted.clone().count());
     wanted.for_each(|setting| replies.texts(setting));
     Ok(())
@@ -83,17 +77,24 @@ pub(crate) fn command(mut words: Words<'_>, replies: &mut Replies) -> Result<(),
 
 fn command_info(spec: Option<&CommandSpec>, replies: &mut Replies) {
     let Some(spec) = spec else { return replies.null() };
-    let has_key = matches!(spec.command, Command::Increx | Command::CellThrottle | Command::Throttle);
+    let (flag, last_key) = match spec.command {
+        Command::Increx | Command::CellThrottle | Command::Throttle => (Some("write"), 1),
+        Command::Key(KeyCommand::Get | KeyCommand::Ttl | KeyCommand::Pttl) => (Some("readonly"), 1),
+        Command::Key(KeyCommand::Exists) => (Some("readonly"), -1),
+        Command::Key(KeyCommand::Delete) => (Some("write"), -1),
+        _ => (None, 0),
+    };
+    let has_key = flag.is_some();
     replies.array(10);
     replies.bulk(spec.name.as_bytes());
     replies.integer(spec.arity);
     replies.array(has_key.into());
-    if has_key {
-        replies.status("write");
+    if let Some(flag) = flag {
+        replies.status(flag);
     }
 
     // The first key, the last key and the step; then ACL categories, tips, key specifications and subcommands.
-    (0..3).for_each(|_| replies.integer(has_key.into()));
+    [has_key.into(), last_key, has_key.into()].into_iter().for_each(|position| replies.integer(position));
     (0..4).for_each(|_| replies.array(0));
 }
 

@@ -11,7 +11,7 @@ use crate::keyed::{Dialect, KeyedCall, Shape};
 /// Maximum limits that stay cached between batches. Within a batch, each command can add one.
 const MAX_CACHED_LIMITS: usize = 32;
 
-/// The key spaces of one caller, and a cache of its limits.
+/// The key spaces of one caller in one database, and a cache of its limits.
 pub(crate) struct KeyedBuckets {
     redis_cell: KeySpace,
     throttlecrab: KeySpace,
@@ -25,12 +25,13 @@ pub(crate) struct KeyedBuckets {
 pub(crate) struct LimitIndex(usize);
 
 impl KeyedBuckets {
-    pub(crate) fn new(grant: &Grant, now: Instant) -> Self {
+    pub(crate) fn new(grant: &Grant, database: u8, now: Instant) -> Self {
         // The namespaces are part of stored keys, so they must never change.
+        let space = |namespace| KeySpace::new(grant, namespace).partition(database);
         Self {
-            redis_cell: KeySpace::new(grant, "cl.throttle"),
-            throttlecrab: KeySpace::new(grant, "throttle"),
-            counters: KeySpace::new(grant, "increx"),
+            redis_cell: space("cl.throttle"),
+            throttlecrab: space("throttle"),
+            counters: space("increx"),
             limits: Vec::new(),
             expires: now,
         }
@@ -57,6 +58,16 @@ impl KeyedBuckets {
         let limit = Limit::new(LimitName::inline(), shape.algorithm().map_err(out_of_range)?);
         self.limits.push((shape, gateway.keyed_limit(grant, limit)?));
         Ok(LimitIndex(self.limits.len() - 1))
+    }
+
+    /// The key space of `INCREX`.
+    pub(crate) fn counters(&self) -> &KeySpace {
+        &self.counters
+    }
+
+    /// The key spaces of `CL.THROTTLE` and `THROTTLE`.
+    pub(crate) fn token_buckets(&self) -> [&KeySpace; 2] {
+        [&self.redis_cell, &self.throttlecrab]
     }
 
     pub(crate) fn space(&self, call: &KeyedCall<'_>) -> &KeySpace {

@@ -17,6 +17,7 @@ mod increx;
 mod introspection;
 mod keyed;
 mod keyed_buckets;
+mod keys;
 mod ordering;
 mod replies;
 mod session;

@@ -1,10 +1,12 @@
-//! The identity of a connection, and the commands that change it: `AUTH`, `HELLO` and `CLIENT`.
+//! The identity and database of a connection, and the commands that change them: `AUTH`, `HELLO`, `CLIENT` and `SELECT`.
 
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use tokio::time::Instant;
 use tollgate_auth::{Credential, Scope};
 use tollgate_gateway::{AccessError, Caller, Gateway, Grant};
+use tollgate_listener::KeepIdle;
 use tollgate_telemetry::FrontError;
 
 use crate::arguments::{Keyword, integer, shown, unknown_subcommand};
@@ -17,15 +19,21 @@ use crate::replies::Replies;
 /// Maximum length of a client's name, which the connection stores.
 const MAX_NAME_BYTES: usize = 1_024;
 
+/// Number of key spaces that `SELECT` offers each caller, as in Redis's default configuration.
+pub(crate) const DATABASES: u8 = 16;
+
 /// The caller on one connection.
 pub(crate) struct Session<'a> {
-    gateway: &'a Gateway,
+    gateway: &'a Arc<Gateway>,
     id: u64,
     address: IpAddr,
     name: Vec<u8>,
     identity: Identity,
-    /// The buckets of the current identity.
+    database: u8,
+    /// The buckets of the current identity and database.
     pub(crate) buckets: KeyedBuckets,
+    /// Checks that the identity is still authorized. `None` if the client has yet to authenticate.
+    pub(crate) keep_idle: Option<KeepIdle>,
 }
 
 enum Identity {
@@ -38,9 +46,10 @@ enum Identity {
 }
 
 impl<'a> Session<'a> {
-    pub(crate) fn new(gateway: &'a Gateway, id: u64, address: IpAddr) -> Self {
-        let buckets = KeyedBuckets::new(&Grant::default(), Instant::now());
-        Self { gateway, id, address, name: Vec::new(), identity: Identity::Anonymous, buckets }
+    pub(crate) fn new(gateway: &'a Arc<Gateway>, id: u64, address: IpAddr) -> Self {
+        let buckets = KeyedBuckets::new(&Grant::default(), 0, Instant::now());
+        let keep_idle = gateway.may_open(None, Scope::Acquire).then(|| while_authorized(gateway, None));
+        Self { gateway, id, address, name: Vec::new(), identity: Identity::Anonymous, database: 0, buckets, keep_idle }
     }
 
     /// Checks the caller against the current tokens.
@@ -82,8 +91,18 @@ impl<'a> Session<'a> {
             let reason = "the password must be a Tollgate token, which starts with tg_";
             return Err(CommandError::new(FrontError::Unauthorized, "WRONGPASS", &reason));
         };
-        self.buckets = KeyedBuckets::new(&self.grant(Some(credential))?, Instant::now());
+        self.buckets = KeyedBuckets::new(&self.grant(Some(credential))?, self.database, Instant::now());
         self.identity = Identity::Token(credential.to_owned());
+        self.keep_idle = Some(while_authorized(self.gateway, Some(credential.to_owned())));
+        Ok(())
+    }
+
+    /// `SELECT index`.
+    pub(crate) fn select(&mut self, mut words: Words<'_>, replies: &mut Replies) -> Result<(), CommandError> {
+        let database = database_index(words.next().unwrap_or_default())?;
+        self.buckets = KeyedBuckets::new(&self.authorize()?, database, Instant::now());
+        self.database = database;
+        replies.status("OK");
         Ok(())
     }
 
@@ -148,6 +167,22 @@ impl<'a> Session<'a> {
         }
         Ok(())
     }
+}
+
+fn while_authorized(gateway: &Arc<Gateway>, credential: Option<String>) -> KeepIdle {
+    let gateway = Arc::clone(gateway);
+    Arc::new(move || gateway.may_open(credential.as_deref(), Scope::Acquire))
+}
+
+/// Parses the argument of `SELECT`, with Redis's error messages.
+fn database_index(word: &[u8]) -> Result<u8, CommandError> {
+    let index = integer(word).ok_or_else(|| CommandError::invalid("value is not an integer or out of range"))?;
+    if i32::try_from(index).is_err() {
+        let (min, max) = (i32::MIN, i32::MAX);
+        return Err(CommandError::invalid(format!("value is out of range, value must between {min} and {max}")));
+    }
+    let database = u8::try_from(index).ok().filter(|database| *database < DATABASES);
+    database.ok_or_else(|| CommandError::invalid("DB index is out of range"))
 }
 
 fn client_name(name: &[u8]) -> Result<Vec<u8>, CommandError> {
