@@ -16,7 +16,8 @@ pub struct DoctorReport {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct DoctorCheck {
-    /// `nodes`, `clocks`, `disks`, `sync`, `network`, `versions`, `placement`, `certificates`, `access` or `receivers`.
+    /// `nodes`, `clocks`, `disks`, `sync`, `network`, `versions`, `placement`, `certificates`, `access`, `receivers` or
+    /// `proxies`.
     pub name: String,
     /// The worst status of the findings, or `ok` if there are none.
     pub status: DoctorStatus,

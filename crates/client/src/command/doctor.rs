@@ -13,7 +13,8 @@ Examples:
   tollgate doctor
   tollgate doctor --strict --json
 
-Checks nodes, clocks, disks, sync latency, the network, versions, placement, certificates, access and alert receivers.
+Checks nodes, clocks, disks, sync latency, the network, versions, placement, certificates, access, alert receivers
+and proxies.
 
 Exit code: 0 no errors found, 1 errors found, 2 the checks could not run";
 

@@ -1,10 +1,14 @@
 //! The measurements that the checks judge.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tollgate_api::{ClusterAnswer, MissingNode};
+
+/// How many requests of a proxy a node samples before they are judged. One visitor's page load has fewer.
+pub const PROXY_SAMPLES: usize = 200;
 
 /// Everything that one node gathered about its cluster.
 pub struct Facts {
@@ -20,6 +24,8 @@ pub struct Facts {
     pub clocks: Clocks,
     /// The reason for the last recently undelivered notification of each receiver.
     pub undelivered: BTreeMap<String, String>,
+    /// The reverse proxies that recently called each node.
+    pub proxies: Vec<(u64, Vec<ProxyFacts>)>,
 }
 
 /// Wall clocks that were read at about the same time.
@@ -59,6 +65,19 @@ pub struct NodeFacts {
     /// The parts of the node's configuration that are not in effect, each with its reason.
     #[serde(default)]
     pub ignored_settings: Vec<String>,
+}
+
+/// The latest requests of a reverse proxy to one node. Nodes exchange this too, so a new field needs a default.
+#[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
+pub struct ProxyFacts {
+    /// The address from which the proxy connects.
+    pub proxy: IpAddr,
+    /// The number of sampled requests.
+    pub samples: usize,
+    /// The most frequent client address among them.
+    pub top_client: IpAddr,
+    /// The number of samples with that address.
+    pub top_client_samples: usize,
 }
 
 /// A file system's kind and space.

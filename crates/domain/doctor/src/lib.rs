@@ -5,6 +5,7 @@ mod facts;
 mod findings;
 mod machines;
 mod placement;
+mod proxies;
 mod receivers;
 mod security;
 #[cfg(test)]
@@ -12,13 +13,16 @@ mod tests;
 
 use tollgate_api::DoctorReport;
 
-pub use facts::{Access, Certificate, Clocks, Disk, Facts, FileSystem, NodeFacts};
+pub use facts::{Access, Certificate, Clocks, Disk, Facts, FileSystem, NodeFacts, PROXY_SAMPLES, ProxyFacts};
 
 /// The survey topic whose reply is a node's [`NodeFacts`] as JSON.
 pub const FACTS_TOPIC: &str = "doctor";
 
 /// The survey topic whose reply is a node's Unix time in milliseconds as JSON.
 pub const CLOCK_TOPIC: &str = "clock";
+
+/// The survey topic whose reply is a JSON array of [`ProxyFacts`]. Nodes of older versions do not reply to it.
+pub const PROXIES_TOPIC: &str = "proxies";
 
 /// Runs all checks.
 pub fn diagnose(facts: &Facts) -> DoctorReport {
@@ -33,6 +37,7 @@ pub fn diagnose(facts: &Facts) -> DoctorReport {
         security::certificates(facts),
         security::access(facts),
         receivers::check(facts),
+        proxies::check(facts),
     ];
     DoctorReport { status: checks.iter().map(|check| check.status).max().unwrap_or_default(), checks }
 }

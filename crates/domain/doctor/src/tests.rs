@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::json;
 use tollgate_api::{DoctorStatus, MissingNode, MissingReason, NodeDuty};
 
-use crate::{Access, Certificate, Clocks, Disk, Facts, FileSystem, NodeFacts, diagnose};
+use crate::{Access, Certificate, Clocks, Disk, Facts, FileSystem, NodeFacts, ProxyFacts, diagnose};
 
 const MS: Duration = Duration::from_millis(1);
 
@@ -36,7 +36,13 @@ fn healthy() -> Facts {
         missing: Vec::new(),
         clocks: Clocks { readings_ms: vec![(1, 0), (2, 300), (3, 0)], uncertainty: 50 * MS },
         undelivered: BTreeMap::new(),
+        proxies: vec![(1, proxy(9, 189, 200))],
     }
+}
+
+/// The proxy 10.0.0.1, whose most frequent client is 10.0.0.`client`.
+fn proxy(client: u8, top_client_samples: usize, samples: usize) -> Vec<ProxyFacts> {
+    vec![ProxyFacts { proxy: [10, 0, 0, 1].into(), samples, top_client: [10, 0, 0, client].into(), top_client_samples }]
 }
 
 fn disk(kind: FileSystem, percent: u64) -> Result<Disk, String> {
@@ -92,6 +98,7 @@ fn a_cluster_at_the_thresholds_is_healthy() {
         "the first expires in 10 days",
         "network clients must authenticate",
         "slack",
+        "client addresses vary",
     ];
     assert_eq!((report.status, summaries), (DoctorStatus::Ok, expected.to_vec()));
 }
@@ -210,4 +217,17 @@ fn every_node_must_reach_every_receiver() {
         facts.nodes.iter_mut().for_each(|(_, node)| node.receivers.clear())
     });
     finds("receivers Warning [] a recent", |facts| facts.undelivered = [("slack".into(), "403".into())].into());
+}
+
+#[test]
+fn a_proxy_with_one_client_address_is_reported_once_it_has_enough_samples() {
+    assert!(findings(|facts| facts.proxies = vec![(1, proxy(9, 199, 199))]).is_empty());
+    finds(
+        "proxies Warning [1, 3] nearly all requests of the proxy 10.0.0.1 have the client address 10.0.0.9",
+        |facts| facts.proxies = vec![(1, proxy(9, 190, 200)), (3, proxy(9, 200, 200))],
+    );
+
+    let finding = |client| findings(|facts| facts.proxies = vec![(1, proxy(client, 200, 200))]).concat();
+    assert!(finding(9).contains("If 10.0.0.9 is a load balancer"));
+    assert!(finding(1).contains("Add 10.0.0.1 to `trusted_proxies`"));
 }

@@ -910,8 +910,8 @@ class DoctorCheck:
 
     #: The problems, worst first.
     findings: list[DoctorFinding]
-    #: `nodes`, `clocks`, `disks`, `sync`, `network`, `versions`, `placement`, `certificates`, `access` or
-    #: `receivers`.
+    #: `nodes`, `clocks`, `disks`, `sync`, `network`, `versions`, `placement`, `certificates`, `access`,
+    #: `receivers` or `proxies`.
     name: str
     #: The worst status of the findings, or `ok` if there are none.
     status: DoctorStatus

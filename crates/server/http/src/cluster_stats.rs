@@ -12,6 +12,7 @@ pub(crate) mod shared;
 
 use std::sync::Arc;
 
+use tollgate_doctor::PROXIES_TOPIC;
 use tollgate_llm_proxy::LlmProxy;
 use tollgate_node::encode;
 
@@ -23,11 +24,12 @@ type Reporter = fn(&LlmProxy, &[u8], &'static str) -> Option<Vec<u8>>;
 
 /// Starts replying to the members' surveys, and returns the state of the routes. `scheme` is that of this node's URL.
 pub(crate) fn start(llm: &Arc<LlmProxy>, scheme: &'static str) -> ClusterStats {
-    let reporters: [(_, Reporter); 4] = [
+    let reporters: [(_, Reporter); 5] = [
         (node_report::TOPIC, |llm, _, scheme| Some(encode(&NodeReport::of(llm.gateway(), scheme)))),
         (history::TOPIC, |llm, request, _| history::report(llm.gateway(), request)),
         (lanes::TOPIC, |llm, _, _| Some(lanes::report(llm.gateway()))),
         (crate::llm::stats::TOPIC, |llm, _, _| crate::llm::stats::report(llm)),
+        (PROXIES_TOPIC, |llm, _, _| serde_json::to_vec(&llm.gateway().telemetry().client_addresses().facts()).ok()),
     ];
     for (topic, report) in reporters {
         let proxy = Arc::downgrade(llm);

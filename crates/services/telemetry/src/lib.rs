@@ -13,6 +13,7 @@
 mod alerts;
 pub mod analytics;
 mod cached;
+mod client_addresses;
 mod cluster;
 mod denials;
 mod history;
@@ -70,6 +71,7 @@ use tollgate_node::{AcquireError, Event, Events, Request, Verdict, VerdictView};
 
 pub use alerts::ReceiverKind;
 pub use cached::Cached;
+pub use client_addresses::ClientAddresses;
 pub use history::{History, Rolling, Timeline, Window};
 pub use jobs::{JobEvent, JobLoad, JobOutcome};
 pub use llm::{LlmCall, LlmTotals};
@@ -93,6 +95,7 @@ pub struct Telemetry {
     degraded: Counter,
     denials: Denials,
     keys: KeyCounts,
+    client_addresses: ClientAddresses,
     recorder: Recorder,
     daily_traffic: Mutex<DailyTraffic>,
     audit_file_error: Mutex<Option<String>>,
@@ -163,6 +166,7 @@ impl Telemetry {
             degraded: registry.counter(&names::DEGRADED),
             denials: Denials::default(),
             keys: KeyCounts::new(),
+            client_addresses: ClientAddresses::new(),
             recorder: Recorder::default(),
             daily_traffic: Mutex::default(),
             audit_file_error: Mutex::default(),
@@ -181,6 +185,11 @@ impl Telemetry {
             survey: Survey::new(),
             registry,
         }
+    }
+
+    /// The client addresses that reverse proxies report.
+    pub fn client_addresses(&self) -> &ClientAddresses {
+        &self.client_addresses
     }
 
     /// Starts the task that bounds the histograms' memory between scrapes. Call it once, before the node starts.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use axum::Extension;
 use tokio::time::Instant;
 use tollgate_api::MissingReason;
-use tollgate_doctor::{CLOCK_TOPIC, Clocks, FACTS_TOPIC, Facts, diagnose};
+use tollgate_doctor::{CLOCK_TOPIC, Clocks, FACTS_TOPIC, Facts, PROXIES_TOPIC, diagnose};
 use tollgate_node::{Feature, Node};
 use tollgate_telemetry::Gathered;
 
@@ -22,8 +22,8 @@ const RECENT_MS: i64 = 86_400_000;
 
 /// Checks the cluster's setup.
 ///
-/// Covers nodes, clocks, disks, sync latency, the network, versions, placement, certificates, access and alert
-/// receivers. It needs no quorum and sends no notification.
+/// Covers nodes, clocks, disks, sync latency, the network, versions, placement, certificates, access, alert
+/// receivers and proxies. It needs no quorum and sends no notification.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/doctor",
     responses((status = 200, description = "The findings, with advice for each", body = tollgate_api::DoctorReport))
@@ -44,6 +44,9 @@ async fn gather(stats: &ClusterStats) -> Facts {
 
     // The faster of two rounds is the more precise.
     let clocks = std::cmp::min_by_key(clocks(stats).await, clocks(stats).await, |clocks| clocks.uncertainty);
+
+    // A node of an older version lacks this topic, which is no finding.
+    let proxies = stats.ask(PROXIES_TOPIC, Vec::new()).await.decode(|bytes| serde_json::from_slice(bytes).ok());
     Facts {
         cluster: cluster_answer(node.cluster_status(), node.survival()),
         is_finalized: node.is_finalized(),
@@ -51,6 +54,7 @@ async fn gather(stats: &ClusterStats) -> Facts {
         missing,
         clocks,
         undelivered: undelivered(node),
+        proxies: proxies.replies,
     }
 }
 

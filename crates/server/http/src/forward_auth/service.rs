@@ -88,6 +88,11 @@ impl ForwardAuthService {
         response: &mut FullResponse,
     ) -> Result<(), Problem> {
         self.check(subrequest)?;
+        let addresses = gateway.telemetry().client_addresses();
+        if addresses.is_due() {
+            addresses.record(subrequest.peer, subrequest.visitor_address());
+        }
+
         let mut labels = Labels::new();
         self.collect_labels(grant, subrequest, &mut labels)?;
 

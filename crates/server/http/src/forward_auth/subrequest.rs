@@ -193,7 +193,7 @@ impl<'a> Subrequest<'a> {
         Ok(value)
     }
 
-    fn visitor_address(&self) -> IpAddr {
+    pub(super) fn visitor_address(&self) -> IpAddr {
         let lines = if self.forwarded_for.is_empty() { self.real_ip.as_slice() } else { &self.forwarded_for[..] };
         self.proxies.client_among(self.peer, lines)
     }
