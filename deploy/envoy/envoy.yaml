@@ -11,6 +11,8 @@ static_resources:
                 stat_prefix: web
                 # Without this, a visitor could choose its address with X-Forwarded-For.
                 use_remote_address: true
+                # xff_num_trusted_hops: 1  # balancer
+                upgrade_configs: [{upgrade_type: websocket}]
                 http_filters:
                   - name: envoy.filters.http.ext_authz
                     typed_config:
@@ -19,7 +21,9 @@ static_resources:
                         server_uri: {uri: "http://tollgate", cluster: tollgate, timeout: 2s}
                         path_prefix: /v1/forward_auth
                         authorization_request:
-                          headers_to_add: [{key: Tollgate-Token, value: "%ENVIRONMENT(TOLLGATE_TOKEN)%"}]
+                          headers_to_add:
+                            - {key: Tollgate-Token, value: "%ENVIRONMENT(TOLLGATE_TOKEN)%"}
+                            - {key: X-Forwarded-For, value: "%DOWNSTREAM_REMOTE_ADDRESS_WITHOUT_PORT%"}
                         authorization_response:
                           allowed_client_headers_on_success: {patterns: [{prefix: ratelimit}]}
                       # Any header can be the source of a label.
@@ -44,6 +48,8 @@ static_resources:
                           route:
                             cluster: application
                             # internal_redirect_policy: {}  # redirects
+          # Envoy trusts the hops of any peer, so only the balancer may connect.
+          # filter_chain_match: {source_prefix_ranges: [{address_prefix: 10.0.0.0, prefix_len: 24}]}  # balancer
   clusters:
     - name: tollgate
       load_assignment:

@@ -15,6 +15,8 @@ static_resources:
                 stat_prefix: web
                 # Without this, a visitor could choose its address with X-Forwarded-For.
                 use_remote_address: true
+                # xff_num_trusted_hops: 1  # balancer
+                upgrade_configs: [{upgrade_type: websocket}]
                 http_filters:
                   - name: envoy.filters.http.ratelimit
                     typed_config:
@@ -55,6 +57,8 @@ static_resources:
                           route:
                             cluster: application
                             # internal_redirect_policy: {}  # redirects
+          # Envoy trusts the hops of any peer, so only the balancer may connect.
+          # filter_chain_match: {source_prefix_ranges: [{address_prefix: 10.0.0.0, prefix_len: 24}]}  # balancer
   clusters:
     - name: tollgate
       typed_extension_protocol_options:

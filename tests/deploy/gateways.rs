@@ -1,5 +1,11 @@
 //! The shipped proxy configurations, with real proxies in front of nodes that require tokens.
 
+mod balancer;
+mod doctor;
+mod forgery;
+mod single_sign_on;
+mod tls;
+
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use crate::proxy::Proxy;
@@ -27,6 +33,11 @@ fn caddy_limits_visitors_and_follows_its_outage_policy() {
 }
 
 #[test]
+fn haproxy_limits_visitors_and_follows_its_outage_policy() {
+    check(Proxy::Haproxy, 503);
+}
+
+#[test]
 fn envoy_ext_authz_limits_visitors_and_follows_its_outage_policy() {
     check(Proxy::EnvoyExtAuthz, 503);
 }
@@ -44,6 +55,7 @@ fn check(proxy: Proxy, outage_status: u16) {
     let visitor = site.visitor(PORT);
     check_each_request_is_charged_once(proxy, &site, &visitor);
     check_denials(proxy, &visitor);
+    check_websockets(&site, "/socket", &[]);
     check_wrong_token(proxy, &site);
     if proxy == Proxy::EnvoyRateLimit {
         check_usage_is_charged_after_the_response(&site);
@@ -61,6 +73,7 @@ fn check(proxy: Proxy, outage_status: u16) {
     if fail_open.is_some() {
         assert_eq!(admitted(&exhausted.burst(LIMIT + 2)), LIMIT);
         check_denials(proxy, &exhausted);
+        check_large_heads(&exhausted);
     }
 
     drop(nodes);
@@ -115,21 +128,37 @@ fn check_denials(proxy: Proxy, visitor: &Visitor<'_>) {
     assert_eq!(visitor.send("/", &["--head"]).status, 429);
 }
 
+/// A head that fits the proxy, but not its request to Tollgate, must not count as an outage.
+fn check_large_heads(exhausted: &Visitor<'_>) {
+    // HAProxy's bounds are 101 headers and 15 to 16 KiB.
+    let many = [94, 97, 98].map(|count| "A: b\r\n".repeat(count - 1) + "A: b");
+    let long = [15_000, 15_150, 15_250, 16_100, 16_250].map(|bytes| format!("A: {}", "b".repeat(bytes)));
+    for headers in many.iter().chain(&long) {
+        let response = exhausted.send("/", &["-H", headers]);
+        assert!(response.status >= 400, "{} bytes: {response:?}", headers.len());
+    }
+}
+
+/// A handshake costs one unit, and the connection then carries frames.
+fn check_websockets(site: &Site, path: &str, arguments: &[&str]) {
+    let key = "Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==";
+    let handshake = ["Connection: Upgrade", "Upgrade: websocket", "Sec-WebSocket-Version: 13", key];
+    let arguments = [handshake.map(|header| ["-H", header]).as_flattened(), arguments].concat();
+
+    let visitor = site.visitor(PORT);
+    let response = visitor.send(path, &arguments);
+    assert!(response.status == 101 && response.body.ends_with("hello"), "{response:?}");
+    assert_eq!(admitted(&visitor.burst(LIMIT)), LIMIT - 1);
+    assert_eq!(visitor.send(path, &arguments).status, 429);
+}
+
 /// The limit `login` matches a host, a method and a path, and allows one request per API key.
 fn check_labels(site: &Site) {
-    let login = |path, key, header| {
-        site.visitor(PORT).send(path, &["-d", "a", "-H", "Host: shop.test", "-H", key, "-H", header])
-    };
-    assert_eq!(login("/login", "Api-Key: a", "Accept: */*").status, 200);
-    assert_eq!(login("/login", "Api-Key: b", "Accept: */*").status, 200);
-    assert_eq!(login("/other", "Api-Key: a", "Accept: */*").status, 200);
-    assert_eq!(login("/x/..//%6cogin?a=b", "Api-Key: a", "Accept: */*").status, 429);
-
-    for forged in ["X-Forwarded-Uri: /", "X-Original-URI: /", "X-Forwarded-Method: GET", "X-Forwarded-Host: other.test"]
-    {
-        let response = login("/login", "Api-Key: a", forged);
-        assert!([400, 429].contains(&response.status), "{forged}: {response:?}");
-    }
+    let login = |path, key| site.visitor(PORT).send(path, &["-d", "a", "-H", "Host: shop.test", "-H", key]);
+    assert_eq!(login("/login", "Api-Key: a").status, 200);
+    assert_eq!(login("/login", "Api-Key: b").status, 200);
+    assert_eq!(login("/other", "Api-Key: a").status, 200);
+    assert_eq!(login("/x/..//%6cogin?a=b", "Api-Key: a").status, 429);
 }
 
 /// Each response reports 30,000 of 50,000 units. Envoy charges them in the background, with `apply_on_stream_done`.

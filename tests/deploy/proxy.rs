@@ -1,11 +1,12 @@
 //! Runs real proxies with the configurations in `deploy/`.
 
+use std::net::Ipv4Addr;
 use std::path::PathBuf;
 
 use tollgate_test_support::programs::find;
 
 use crate::files::read;
-use crate::site::Site;
+use crate::site::{BALANCERS, Site};
 use crate::tools::{Process, gateway_program, until, write};
 
 /// A proxy with one of the shipped configurations.
@@ -14,25 +15,29 @@ pub(crate) enum Proxy {
     Nginx,
     Traefik,
     Caddy,
+    Haproxy,
     EnvoyExtAuthz,
     EnvoyRateLimit,
 }
 
 impl Proxy {
-    pub(crate) const ALL: [Self; 5] =
-        [Self::Nginx, Self::Traefik, Self::Caddy, Self::EnvoyExtAuthz, Self::EnvoyRateLimit];
+    pub(crate) const ALL: [Self; 6] =
+        [Self::Nginx, Self::Traefik, Self::Caddy, Self::Haproxy, Self::EnvoyExtAuthz, Self::EnvoyRateLimit];
 
-    /// The shipped file, in which the lines that end with `# OPTION` are uncommented.
+    /// The shipped file with an option.
     pub(crate) fn config(self, option: &str) -> String {
         let shipped = read(match self {
             Self::Nginx => "nginx/tollgate.conf",
             Self::Traefik => "traefik/tollgate.yaml",
             Self::Caddy => "caddy/Caddyfile",
+            Self::Haproxy => "haproxy/haproxy.cfg",
             Self::EnvoyExtAuthz => "envoy/envoy.yaml",
             Self::EnvoyRateLimit => "envoy/ratelimit.yaml",
         });
-        let tag = format!("# {option}");
-        shipped.lines().map(|line| line.replacen("# ", "", usize::from(line.ends_with(&tag))) + "\n").collect()
+        let config = enable(&shipped, option).replace("10.0.0.0", BALANCERS);
+
+        // Traefik has this option on its command line, which `start` takes from the file.
+        if option == "balancer" { config } else { config.replace("#   --entrypoints", "#") }
     }
 
     /// The shipped file, with an internal redirect from `/moved` to `/target`.
@@ -49,6 +54,10 @@ impl Proxy {
                 config.replace("\n  routers:", middleware).replace("[tollgate]", "[tollgate, moved]")
             }
             Self::Caddy => config.replace("route {", "rewrite /moved /target\nroute {"),
+            Self::Haproxy => {
+                let rewrite = "http-request set-path /target if { path /moved }\n    default_backend";
+                config.replace("default_backend", rewrite)
+            }
             Self::EnvoyExtAuthz | Self::EnvoyRateLimit => config,
         }
     }
@@ -71,10 +80,18 @@ impl Proxy {
             Self::Traefik => command
                 .args(["--global.checknewversion=false", "--global.sendanonymoususage=false"])
                 .args(["--providers.file.filename=config.yaml", "--providers.providersthrottleduration=1ms"])
+                .args(config.lines().filter_map(|line| line.strip_prefix("#   ")).filter(|line| line.starts_with("--")))
                 .arg(format!("--entrypoints.web.address=:{port}")),
             Self::Caddy => {
                 config = config.replace("servers {", "admin off\nauto_https off\nservers {");
                 command.args(["run", "--adapter=caddyfile", "--config=config.yaml"])
+            }
+            Self::Haproxy => {
+                // Several copies run in one network, so each needs its own socket.
+                let rename = |text: &str| text.replace("abns@tollgate", &format!("abns@{port}"));
+                write(&folder.join("tollgate.lua"), rename(&read("haproxy/tollgate.lua")));
+                config = rename(&config).replace("/etc/haproxy/", "");
+                command.args(["-f", "config.yaml"])
             }
             Self::EnvoyExtAuthz | Self::EnvoyRateLimit => {
                 command.args(["--disable-hot-restart", "--concurrency", "1", "-l", "warn", "-c", "config.yaml"])
@@ -85,7 +102,8 @@ impl Proxy {
         let mut process = Process::start(&mut command);
         let probe = || {
             assert!(!process.has_exited(), "{self:?} exited");
-            site.visitor(port).get("/").status
+            // With the `balancer` option, Envoy accepts no other network.
+            site.visitor_at(Ipv4Addr::new(127, 2, 0, 200), port).get("/").status
         };
         until(probe, |status| ![0, 404].contains(status));
         Some(process)
@@ -96,7 +114,14 @@ impl Proxy {
             Self::Nginx => find("nginx"),
             Self::Traefik => gateway_program("traefik"),
             Self::Caddy => gateway_program("caddy"),
+            Self::Haproxy => find("haproxy"),
             Self::EnvoyExtAuthz | Self::EnvoyRateLimit => find("envoy"),
         }
     }
+}
+
+/// Uncomments the lines that end with `# OPTION`.
+pub(crate) fn enable(config: &str, option: &str) -> String {
+    let tag = format!("# {option}");
+    config.lines().map(|line| line.replacen("# ", "", usize::from(line.ends_with(&tag))) + "\n").collect()
 }

@@ -89,6 +89,12 @@ fn shellcheck_finds_nothing_in_the_scripts() {
 }
 
 #[test]
+fn luacheck_finds_nothing_in_the_haproxy_action() {
+    let Some(mut luacheck) = tool("luacheck") else { return };
+    run(luacheck.arg(deployed("haproxy/tollgate.lua")).args(["--std", "lua53", "--read-globals", "core"]));
+}
+
+#[test]
 fn containers_mount_a_checked_copy_that_a_later_typo_does_not_reach() {
     let folder = copy_of_deploy();
     let docker = r#"case $* in

@@ -1,5 +1,6 @@
 //! Nodes that require tokens, an application and its visitors, at the addresses that the proxy configurations expect.
 
+use std::convert::identity;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::process::Command;
@@ -17,10 +18,14 @@ use crate::tools::{Process, run, scratch, shell, try_run, until, until_success, 
 /// Requests that each visitor may send. Nothing refills during a test.
 pub(crate) const LIMIT: usize = 20;
 
+/// The network of load balancers, which replaces the shipped `10.0.0.0`. Proxies connect from 127.0.0.1, and visitors
+/// from 127.1.0.0/16.
+pub(crate) const BALANCERS: &str = "127.2.0.0";
+
 const CONFIG: &str = "
 auth: {anonymous: []}
 cluster: {deadline: 10s, shards: 3, key_file: cluster.key}
-trusted_proxies: [127.0.0.0/24]
+trusted_proxies: [127.0.0.0/24, 127.2.0.0/24]
 forward_auth: {labels: {key: 'header:Api-Key'}}
 limits:
   - {name: visitors, match: {endpoint: web}, by: [ip], rate: 1, per: 1d, burst_limit: 20, on_unavailable: deny}
@@ -39,7 +44,7 @@ pub(crate) struct Site {
 /// A client of a proxy, with an address of its own.
 pub(crate) struct Visitor<'a> {
     network: &'a Network,
-    address: Ipv4Addr,
+    pub(crate) address: Ipv4Addr,
     port: u16,
 }
 
@@ -54,6 +59,11 @@ pub(crate) struct Response {
 impl Site {
     /// Returns the site and its nodes, each of which leads a shard.
     pub(crate) fn start(size: usize) -> Option<(Self, Vec<Process>)> {
+        Self::start_with(size, "")
+    }
+
+    /// Like [`Site::start`], with further top-level settings for the nodes.
+    pub(crate) fn start_with(size: usize, settings: &str) -> Option<(Self, Vec<Process>)> {
         let (network, folder, python) = (Network::new()?, scratch(), find("python3")?);
         let application = Process::start(network.command(python).args(["-c", include_str!("application.py")]));
         let next_address = AtomicU32::new(Ipv4Addr::new(127, 1, 0, 1).to_bits());
@@ -61,7 +71,7 @@ impl Site {
 
         let rules = read("envoy/rules/web.yaml").replace("minute", "year").replace(": 100}", &format!(": {LIMIT}}}"));
         write(&site.path("rules/web.yaml"), rules);
-        write(&site.path("tollgate.yaml"), CONFIG);
+        write(&site.path("tollgate.yaml"), format!("{CONFIG}\n{settings}"));
         run(shell("umask 077; openssl rand -hex 32 >cluster.key").current_dir(&site.folder));
         let nodes = (1..=size).map(|id| site.start_node(id, size)).collect();
 
@@ -93,6 +103,12 @@ impl Site {
         self.admin(&["tokens", "create", "--name", scope, "--scope", scope]).trim().to_owned()
     }
 
+    /// The output of `tollgate doctor` on the first node, whatever it finds.
+    pub(crate) fn doctor(&self) -> String {
+        let mut command = self.network.command(binary::path());
+        try_run(command.args(["doctor", "--url=unix:1/admin.sock"]).current_dir(&self.folder)).unwrap_or_else(identity)
+    }
+
     /// The metrics of the first node.
     pub(crate) fn metrics(&self) -> String {
         self.visitor(8080).send("/metrics", &["--oauth2-bearer", &self.issue("read")]).body
@@ -104,7 +120,11 @@ impl Site {
 
     /// A new visitor of the server on this port.
     pub(crate) fn visitor(&self, port: u16) -> Visitor<'_> {
-        Visitor { network: &self.network, address: self.next_address.fetch_add(1, Ordering::Relaxed).into(), port }
+        self.visitor_at(self.next_address.fetch_add(1, Ordering::Relaxed).into(), port)
+    }
+
+    pub(crate) fn visitor_at(&self, address: Ipv4Addr, port: u16) -> Visitor<'_> {
+        Visitor { network: &self.network, address, port }
     }
 }
 
@@ -124,8 +144,13 @@ impl Visitor<'_> {
 
     /// Sends requests on three connections, and returns their statuses.
     pub(crate) fn burst(&self, count: usize) -> Vec<u16> {
-        let arguments = ["-Z", "--parallel-max", "3", "-o", "/dev/null", "-w", "%{http_code}\n"];
-        let output = run(self.curl(&format!("/[1-{count}]")).args(arguments));
+        self.burst_with(count, &[])
+    }
+
+    /// Like [`Visitor::burst`], with additional arguments for curl.
+    pub(crate) fn burst_with(&self, count: usize, arguments: &[&str]) -> Vec<u16> {
+        let options = ["-Z", "--parallel-max", "3", "-o", "/dev/null", "-w", "%{http_code}\n"];
+        let output = run(self.curl(&format!("/[1-{count}]")).args(options).args(arguments));
         output.lines().map(|status| status.parse().expect("a status is a number")).collect()
     }
 
