@@ -2,6 +2,7 @@
 
 mod acquiring;
 mod corrections;
+mod debts;
 mod forwarding;
 mod permits;
 

@@ -75,6 +75,19 @@ impl Node {
         self.router.charge_up_to(matched, missing).await
     }
 
+    /// Charges `matched.cost` units, even beyond the capacity. The bucket then denies requests until it has recovered.
+    /// The charge is dropped if it reaches the shard's leader later than `lifetime` from now.
+    ///
+    /// # Errors
+    /// Fails if no memory is left to record the charge, or if the shard has no quorum. In the latter case, the units may
+    /// still have been charged.
+    pub async fn overdraw(&self, matched: &Matched, lifetime: Duration) -> Result<(), AcquireError> {
+        if !self.census.may_reserve() {
+            return Err(AcquireError::NoRoom);
+        }
+        self.router.overdraw(matched, lifetime).await
+    }
+
     /// Refunds up to `matched.cost` units to an inline bucket without a receipt, and returns its new status.
     ///
     /// # Errors
