@@ -74,7 +74,8 @@ impl Pages {
     /// Returns the error if the request must be rejected. Checks `Host` only if anonymous access is enabled, because a
     /// foreign page has no token.
     fn refusal(&self, method: &Method, uri: &Uri, headers: &HeaderMap, is_open: bool) -> Option<Problem> {
-        if let Some(host) = host_of(uri, headers).filter(|host| is_open && !self.know_host(host)) {
+        let checks_host = is_open && !takes_any_host(method, uri, headers);
+        if let Some(host) = host_of(uri, headers).filter(|host| checks_host && !self.know_host(host)) {
             let detail =
                 format!("unknown host {}; add it to `hosts` to allow it", String::from_utf8_lossy(host).escape_debug());
             return Some(problem(StatusCode::MISDIRECTED_REQUEST, detail));
@@ -86,6 +87,16 @@ impl Pages {
         }
         let detail = "cross-origin request rejected; add the origin to `cors` to allow it";
         Some(problem(StatusCode::FORBIDDEN, detail))
+    }
+}
+
+/// Clients of envoyproxy/ratelimit call its routes by that service's name. The health check reveals nothing, and a
+/// browser sends `Origin` with every POST.
+fn takes_any_host(method: &Method, uri: &Uri, headers: &HeaderMap) -> bool {
+    match uri.path() {
+        "/healthcheck" => true,
+        "/json" => method == Method::POST && !headers.contains_key(ORIGIN) && !headers.contains_key(FETCH_SITE),
+        _ => false,
     }
 }
 
