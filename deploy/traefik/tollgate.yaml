@@ -22,6 +22,8 @@ http:
           X-Original-Method: ""
           X-Original-URI: ""
           X-Original-URL: ""
+          # An upgrade to HTTP/2 needs this header, and would tunnel further requests past the limit.
+          HTTP2-Settings: ""
     tollgate-decide:
       forwardAuth:
         address: http://127.0.0.1:8080/v1/forward_auth

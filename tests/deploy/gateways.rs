@@ -140,16 +140,21 @@ fn check_large_heads(exhausted: &Visitor<'_>) {
 }
 
 /// A handshake costs one unit, and the connection then carries frames.
-fn check_websockets(site: &Site, path: &str, arguments: &[&str]) {
+fn check_websockets(site: &Site, path: &str, own_arguments: &[&str]) {
     let key = "Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==";
     let handshake = ["Connection: Upgrade", "Upgrade: websocket", "Sec-WebSocket-Version: 13", key];
-    let arguments = [handshake.map(|header| ["-H", header]).as_flattened(), arguments].concat();
+    let arguments = [handshake.map(|header| ["-H", header]).as_flattened(), own_arguments].concat();
 
     let visitor = site.visitor(PORT);
     let response = visitor.send(path, &arguments);
     assert!(response.status == 101 && response.body.ends_with("hello"), "{response:?}");
     assert_eq!(admitted(&visitor.burst(LIMIT)), LIMIT - 1);
     assert_eq!(visitor.send(path, &arguments).status, 429);
+
+    // An upgrade to HTTP/2 would tunnel further requests past the limit.
+    let h2c = ["Connection: Upgrade", "Upgrade: h2c", "HTTP2-Settings: AAMAAABk"].map(|header| ["-H", header]);
+    let received = site.visitor(PORT).send(path, &[h2c.as_flattened(), own_arguments].concat()).body.to_lowercase();
+    assert!(!(received.contains("h2c") && received.contains("http2-settings")), "{received}");
 }
 
 /// The limit `login` matches a host, a method and a path, and allows one request per API key.
