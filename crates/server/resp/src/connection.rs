@@ -3,7 +3,6 @@
 use std::convert::Infallible;
 use std::io;
 use std::pin::pin;
-use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -13,9 +12,11 @@ use tollgate_gateway::Gateway;
 use tollgate_listener::{Admission, Client, ClientIo, SharedStream, unless};
 use tollgate_telemetry::FrontError;
 
+use crate::Resp;
 use crate::error::CommandError;
 use crate::executor::{Close, Executor};
 use crate::frames::Frames;
+use crate::session::Session;
 
 /// Usual size of the input buffer. It grows only for a larger command of an authorized client.
 const INPUT_BYTES: usize = 16 << 10;
@@ -31,9 +32,10 @@ const LINGER: Duration = Duration::from_secs(2);
 const STOP_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Serves a client until the connection ends.
-pub(crate) async fn serve(gateway: &Arc<Gateway>, client: Client, id: u64) -> io::Result<()> {
-    let Client { io, socket, admission, stopping } = client;
-    let mut executor = Executor::new(gateway, &socket, io, id);
+pub(crate) async fn serve(port: &Resp, client: Client, id: u64) -> io::Result<()> {
+    let (Client { io, socket, admission, stopping }, gateway) = (client, &port.gateway);
+    let session = Session::new(gateway, port.anonymous, id, socket.client_address());
+    let mut executor = Executor::new(gateway, &socket, io, session);
     let close = if admission == Admission::Reserve {
         Close::Rejected(CommandError::new(FrontError::Unavailable, "ERR", &"max number of clients reached"))
     } else {

@@ -67,8 +67,7 @@ impl<E: Into<CommandError>> From<E> for Failure {
 }
 
 impl<'a> Executor<'a> {
-    pub(crate) fn new(gateway: &'a Arc<Gateway>, socket: &'a SharedStream, io: ClientIo, id: u64) -> Self {
-        let session = Session::new(gateway, id, socket.client_address());
+    pub(crate) fn new(gateway: &'a Arc<Gateway>, socket: &'a SharedStream, io: ClientIo, session: Session<'a>) -> Self {
         Self { gateway, socket, io, session, replies: Replies::default(), transaction: None }
     }
 

@@ -30,19 +30,27 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures::future::BoxFuture;
+use tollgate_auth::Scopes;
 use tollgate_gateway::Gateway;
 use tollgate_listener::{Client, Protocol};
 
 /// The Redis protocol front end of a node.
 pub struct Resp {
     gateway: Arc<Gateway>,
+    anonymous: Option<Scopes>,
     next_client_id: AtomicU64,
 }
 
 impl Resp {
     /// Creates a front end that passes its requests to `gateway`.
     pub fn new(gateway: Arc<Gateway>) -> Self {
-        Self { gateway, next_client_id: AtomicU64::new(1) }
+        Self { gateway, anonymous: None, next_client_id: AtomicU64::new(1) }
+    }
+
+    /// Sets the scopes of clients without a token. With `None`, the node's setting applies.
+    #[must_use]
+    pub fn with_anonymous(self, anonymous: Option<Scopes>) -> Self {
+        Self { anonymous, ..self }
     }
 }
 
@@ -57,6 +65,6 @@ impl Protocol for Resp {
 
     fn serve(self: Arc<Self>, client: Client) -> BoxFuture<'static, io::Result<()>> {
         let id = self.next_client_id.fetch_add(1, Ordering::Relaxed);
-        Box::pin(async move { connection::serve(&self.gateway, client, id).await })
+        Box::pin(async move { connection::serve(&self, client, id).await })
     }
 }

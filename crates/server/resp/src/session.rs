@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use tokio::time::Instant;
-use tollgate_auth::{Credential, Scope};
+use tollgate_auth::{Credential, Scope, Scopes};
 use tollgate_gateway::{AccessError, Caller, Gateway, Grant};
 use tollgate_listener::KeepIdle;
 use tollgate_telemetry::FrontError;
@@ -25,6 +25,8 @@ pub(crate) const DATABASES: u8 = 16;
 /// The caller on one connection.
 pub(crate) struct Session<'a> {
     gateway: &'a Arc<Gateway>,
+    /// The scopes of clients without a token, if the port sets its own.
+    anonymous: Option<Scopes>,
     id: u64,
     address: IpAddr,
     name: Vec<u8>,
@@ -46,10 +48,24 @@ enum Identity {
 }
 
 impl<'a> Session<'a> {
-    pub(crate) fn new(gateway: &'a Arc<Gateway>, id: u64, address: IpAddr) -> Self {
+    pub(crate) fn new(gateway: &'a Arc<Gateway>, anonymous: Option<Scopes>, id: u64, address: IpAddr) -> Self {
         let buckets = KeyedBuckets::new(&Grant::default(), 0, Instant::now());
-        let keep_idle = gateway.may_open(None, Scope::Acquire).then(|| while_authorized(gateway, None));
-        Self { gateway, id, address, name: Vec::new(), identity: Identity::Anonymous, database: 0, buckets, keep_idle }
+        let is_open: KeepIdle = match anonymous {
+            Some(scopes) => Arc::new(move || scopes.allow(Scope::Acquire)),
+            None => while_authorized(gateway, None),
+        };
+        let keep_idle = is_open().then_some(is_open);
+        Self {
+            gateway,
+            anonymous,
+            id,
+            address,
+            name: Vec::new(),
+            identity: Identity::Anonymous,
+            database: 0,
+            buckets,
+            keep_idle,
+        }
     }
 
     /// Checks the caller against the current tokens.
@@ -68,11 +84,20 @@ impl<'a> Session<'a> {
     /// Checks that `grant` still holds.
     pub(crate) fn confirm(&self, grant: &Grant) -> Result<(), AccessError> {
         let credential = if let Identity::Token(credential) = &self.identity { Some(&**credential) } else { None };
-        self.gateway.confirm(grant, Caller::Client { credential, address: self.address }, Scope::Acquire)
+        self.gateway.confirm_on_port(
+            self.anonymous,
+            grant,
+            Caller::Client { credential, address: self.address },
+            Scope::Acquire,
+        )
     }
 
     fn grant(&self, credential: Option<&str>) -> Result<Grant, CommandError> {
-        Ok(self.gateway.authorize(Caller::Client { credential, address: self.address }, Scope::Acquire)?)
+        Ok(self.gateway.authorize_on_port(
+            self.anonymous,
+            Caller::Client { credential, address: self.address },
+            Scope::Acquire,
+        )?)
     }
 
     /// `AUTH [username] token`. The token alone identifies the caller.

@@ -415,6 +415,19 @@ impl Gateway {
     /// # Errors
     /// Fails if the token is invalid or the caller lacks the scope.
     pub fn authorize(&self, caller: Caller<'_>, scope: Scope) -> Result<Grant, AccessError> {
+        self.authorize_on_port(None, caller, scope)
+    }
+
+    /// Like [`Gateway::authorize`], for a port that may open its own `anonymous` scopes instead of the node's.
+    ///
+    /// # Errors
+    /// Fails if the token is invalid or the caller lacks the scope.
+    pub fn authorize_on_port(
+        &self,
+        anonymous: Option<Scopes>,
+        caller: Caller<'_>,
+        scope: Scope,
+    ) -> Result<Grant, AccessError> {
         let Caller::Client { credential, address } = caller else { return Ok(Grant::default()) };
 
         if let Some(text) = credential.filter(|text| Credential::is_claimed(text)) {
@@ -422,7 +435,7 @@ impl Gateway {
         }
 
         let tokens = self.node.tokens();
-        let open = self.access.anonymous.scopes(&tokens);
+        let open = anonymous.unwrap_or_else(|| self.access.anonymous.scopes(&tokens));
         if open.allow(scope) {
             Ok(Grant { token: None, version: tokens.version() })
         } else if scope == Scope::Admin && !tokens.is_closed() {

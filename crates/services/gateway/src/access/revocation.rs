@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
-use tollgate_auth::Scope;
+use tollgate_auth::{Scope, Scopes};
 
 use super::{AccessError, Caller, Grant};
 use crate::Gateway;
@@ -21,6 +21,20 @@ impl Gateway {
     /// # Errors
     /// Fails if the token has been revoked or has expired, or anonymous access has ended.
     pub fn confirm(&self, grant: &Grant, caller: Caller<'_>, scope: Scope) -> Result<(), AccessError> {
+        self.confirm_on_port(None, grant, caller, scope)
+    }
+
+    /// Like [`Gateway::confirm`], for a grant from [`Gateway::authorize_on_port`].
+    ///
+    /// # Errors
+    /// Fails like [`Gateway::confirm`].
+    pub fn confirm_on_port(
+        &self,
+        anonymous: Option<Scopes>,
+        grant: &Grant,
+        caller: Caller<'_>,
+        scope: Scope,
+    ) -> Result<(), AccessError> {
         let tokens = self.node.tokens();
         let has_expired = || grant.token().and_then(|token| token.expires_ms).is_some_and(|end| end <= self.wall_ms());
         match caller {
@@ -28,7 +42,7 @@ impl Gateway {
             Caller::Client { credential: Some(text), .. } if grant.token.is_some() => {
                 Ok(tokens.judge(text, self.node.token_key(), self.wall_ms()).map(drop)?)
             }
-            _ => self.authorize(caller, scope).map(drop),
+            _ => self.authorize_on_port(anonymous, caller, scope).map(drop),
         }
     }
 }
