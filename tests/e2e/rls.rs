@@ -3,10 +3,13 @@
 use std::fs;
 use std::time::Duration;
 
+use futures::future::join_all;
 use reqwest::Method;
 use serde_json::{Value, json};
-use tollgate_test_support::cluster::{Cluster, patient_places};
+use tollgate_test_support::cluster::{Cluster, Place, patient_places, places};
+use tollgate_test_support::http::client;
 use tollgate_test_support::node::{Home, Node};
+use tollgate_test_support::wait::until;
 
 const RULES: &str = "
 domain: web
@@ -22,15 +25,24 @@ descriptors:
   - {key: bucket, rate_limit: {unit: year, requests_per_unit: 1, algorithm: token_bucket, burst_limit: 3}}
   - {key: quick, rate_limit: {unit: day, requests_per_unit: 864000, algorithm: token_bucket, burst_limit: 2}}
   - {key: sliding, rate_limit: {unit: year, requests_per_unit: 2, algorithm: sliding_window}}
+  - {key: leaky, rate_limit: {unit: year, requests_per_unit: 1, algorithm: leaky_bucket, burst_limit: 5}}
+  - {key: paced, rate_limit: {unit: year, requests_per_unit: 10, algorithm: token_bucket}}
+  - {key: hundred, rate_limit: {unit: year, requests_per_unit: 100}}
+  - {key: priced, rate_limit: {unit: year, requests_per_unit: 10, count_denied: false}}
 ";
 
 /// Starts a node with [`RULES`] and further settings under `rls`.
 pub(crate) fn start(settings: &str) -> Node {
+    start_with("", settings)
+}
+
+/// Like [`start`], with top-level settings too.
+fn start_with(top_level: &str, settings: &str) -> Node {
     let home = Home::with_config("");
     let rules = home.path().join("rules.yaml");
     fs::write(&rules, RULES).expect("the rules are written");
     home.write_config(&format!(
-        "cluster: {{deadline: 10s}}\nrls: {{address: '127.0.0.1:0', config: '{}', {settings}}}",
+        "{top_level}\ncluster: {{deadline: 10s}}\nrls: {{address: '127.0.0.1:0', config: '{}', {settings}}}",
         rules.display()
     ));
     home.start()
@@ -70,13 +82,13 @@ async fn check(node: &Node, script: &str) {
 }
 
 #[tokio::test]
-async fn all_descriptors_are_charged_or_none() {
+async fn a_request_without_its_own_cost_charges_all_descriptors_or_none() {
     let script = "ten=a other=a two=a -> 200 9 - 1
         ten=a ten=a two=a -> 200 7 7 0
         ten=a two=a shadow=a -> 429 7 over 2
         ten=a banned=a -> 429 7 over
-        ten=a two=b:18446744073709551615 two=b -> 429 7 over over
-        ten=a:8 -> 429 over
+        ten=a two=b two=b two=b -> 429 7 over over over
+        ten=a banned=a:0 -> 429 7 over
         ten=a:7 two=b shadow=a -> 200 0 1 1
         two=a free=a -> 200 - 4294967295
         bucket=a:3 sliding=a:2 -> 200 0 0
@@ -89,6 +101,15 @@ async fn all_descriptors_are_charged_or_none() {
 }
 
 #[tokio::test]
+async fn a_leaky_bucket_admits_its_capacity() {
+    let script = "leaky=a -> 200 4
+        leaky=a -> 200 3
+        leaky=a:3 -> 200 0
+        leaky=a -> 429 over";
+    check(&start(""), script).await;
+}
+
+#[tokio::test]
 async fn shadow_rules_never_deny_and_quotas_deny_only_together() {
     let script = "shadow=a:2 ten=a -> 200 0 9
         shadow=a ten=a -> 200 0 8
@@ -97,14 +118,84 @@ async fn shadow_rules_never_deny_and_quotas_deny_only_together() {
         small=a large=a banned=a -> 429 over 1 over
         small=a large=a ten=a -> 200 over 0 5
         small=a large=a ten=a -> 429 over over 5
-        small=b:2 large=b:2 ten=a -> 200 over 0 4";
+        small=b:2 large=b:2 ten=a -> 200 over 0 4
+        small=b -> 429 over";
     let node = start("");
     check(&node, script).await;
 
     let metrics = node.metrics().await;
-    for line in [r#"shadow_mode_total{domain="web",rule="shadow"} 4"#, r#"hits_total{domain="web",rule="ten_a"} 7"#] {
+    for line in [r#"shadow_mode_total{domain="web",rule="shadow"} 2"#, r#"hits_total{domain="web",rule="ten_a"} 7"#] {
         assert!(metrics.contains(&format!("tollgate_rls_{line}\n")), "{line}: {metrics}");
     }
+}
+
+#[tokio::test]
+async fn quota_mode_makes_every_descriptor_a_quota() {
+    let script = "two=a:2 ten=a:9 -> 200 0 1
+        two=a ten=a -> 200 over 0
+        two=a ten=a -> 429 over over
+        ten=a free=a -> 429 over 4294967295
+        ten=a other=a -> 200 over -";
+    check(&start("quota_mode: true"), script).await;
+}
+
+#[tokio::test]
+async fn a_report_counts_against_all_its_limits_even_if_it_does_not_fit() {
+    let script = "ten=a -> 200 9
+        ten=a:6 -> 200 3
+        ten=a -> 200 2
+        ten=a:6 -> 429 over
+        ten=a -> 429 over
+        ten=b:15 hundred=b:15 two=b -> 429 over 85 1
+        ten=b:5 hundred=b:5 banned=b:5 -> 429 over 80 over
+        ten=b:-10 -> 200 0
+        ten=b:-1 -> 200 1
+        ten=c:18446744073709551615 hundred=b:-20 -> 429 over 100
+        ten=c -> 429 over
+        paced=a:6 sliding=a:1 -> 200 4 1
+        paced=a:6 sliding=a:4 -> 429 over over
+        paced=a:-2 sliding=a:-3 -> 200 0 0
+        paced=a sliding=a -> 429 over over
+        paced=a:-1 sliding=a:-1 -> 200 1 1
+        other=a:3@2 -> 429 over
+        other=a@2 -> 429 over";
+    let node = start("");
+    check(&node, script).await;
+
+    // The request's cost is a cost of its own too.
+    let mut report = request("ten=d hundred=d");
+    report["hitsAddend"] = json!(15);
+    assert_eq!(node.post("/json", report).await.status, 429);
+    check(&node, "hundred=d:0 -> 200 85").await;
+    check(&node.kill_and_restart(), "ten=a -> 429 over\nten=d:0 -> 429 over\nten=new:0 -> 200 10").await;
+}
+
+#[tokio::test]
+async fn concurrent_reports_are_all_counted() {
+    let node = start("");
+    join_all((0..20).map(|_| node.post("/json", request("ten=a:4 hundred=a:4")))).await;
+
+    // A report does not wait for the debts that are ahead of it. An override reveals usage beyond the limit.
+    let remaining =
+        async || node.post("/json", request("ten=a:0@100")).await.body["statuses"][0]["limitRemaining"].take();
+    until("all debts are written", Duration::from_secs(30), async || remaining().await == 20).await;
+    check(&node, "hundred=a:0 -> 200 20\nten=a:-70 -> 200 0\nten=a:0 -> 200 0\nten=a:-1 -> 200 1").await;
+}
+
+#[tokio::test]
+async fn denied_hits_count_up_to_a_ceiling_unless_the_rule_opts_out() {
+    let script = "paced=a:500 -> 429 over
+        paced=a:500 -> 429 over
+        paced=a:-91 -> 200 1
+        two=a:30 -> 429 over
+        two=a:30 -> 429 over
+        two=a:-29 -> 200 1
+        priced=a:6 -> 200 4
+        priced=a:6 ten=a:6 -> 429 over 4
+        priced=a:1 ten=a:6 -> 429 4 over
+        priced=a:4 -> 200 0
+        priced=a:0 -> 429 over";
+    check(&start(""), script).await;
 }
 
 #[tokio::test]
@@ -118,16 +209,18 @@ async fn checks_fail_after_reported_usage_exceeds_the_limit() {
         two=a:0 ten=b -> 200 0 9
         two=a -> 429 over
         two=a:0 -> 429 over
-        ten=c:11 -> 429 over
-        ten=c:-1 -> 200 10
+        ten=c:12 -> 429 over
+        ten=c:-1 -> 200 0
         ten=c:0 -> 429 over
         banned=a:0 -> 429 over
-        ten=a:-2 banned=a -> 429 4 over
-        ten=a:-1 -> 200 5
+        ten=a:-2 banned=a -> 429 0 over
+        ten=a:-1 -> 200 0
         ten=a:0 -> 429 over
-        ten=a:-1 -> 200 6
-        ten=a:0 -> 200 6
-        ten=a:-99 -> 200 10";
+        ten=a:-1 -> 200 0
+        ten=a:0 -> 200 0
+        ten=a:-99 -> 200 10
+        sliding=a:2 bucket=a:3 -> 200 0 0
+        sliding=a:0 bucket=a:0 -> 429 over over";
     let node = start("");
     check(&node, script).await;
     check(&node.kill_and_restart(), "ten=c:0 -> 429 over\ntwo=a -> 429 over\nten=new:0 -> 200 10").await;
@@ -139,6 +232,69 @@ async fn a_check_passes_again_when_a_token_bucket_has_refilled() {
     check(&node, "bucket=a:4 -> 429 over\nbucket=a:0 -> 429 over\nquick=a:3 -> 429 over").await;
     let passes = async { while node.post("/json", request("quick=a:0")).await.status != 200 {} };
     tokio::time::timeout(Duration::from_secs(60), passes).await.expect("the bucket refills in 200 ms");
+}
+
+#[tokio::test]
+async fn statistics_and_their_names_are_those_of_the_reference_service() {
+    let node = start("shadow_mode: true");
+    check(&node, "ten=10.0.0.1:8 -> 200 2\nten=10.0.0.1:5 -> 200 over\ntwo=a two=a two=a -> 200 over over over").await;
+    node.post("/json", json!({"domain": "other", "descriptors": [{}, {}]})).await;
+    node.post("/json", json!({})).await;
+
+    let metrics = node.metrics().await;
+    let counters = ["total_hits", "within_limit", "near_limit", "over_limit", "shadow_mode"];
+    for (rule, key, counts) in [("ten_10.0.0.1", "ten_10_0_0_1", [13, 8, 2, 3, 0]), ("two", "two", [3, 2, 1, 1, 0])] {
+        for (name, count) in counters.into_iter().zip(counts) {
+            let own = format!("tollgate_rls_{}_total{{domain=\"web\",rule=\"{rule}\"}}", name.replace("total_", ""));
+            let reference = format!("ratelimit_service_rate_limit_{name}{{domain=\"web\",key1=\"{key}\"}}");
+            for series in [own, reference] {
+                assert!(metrics.contains(&format!("\n{series} {count}\n")), "{series} is not {count}: {metrics}");
+            }
+        }
+    }
+    for line in [
+        "tollgate_rls_global_shadow_mode_total 2",
+        "tollgate_rls_domain_not_found_total 2",
+        "ratelimit_service_config_load_success 1",
+        "ratelimit_service_should_rate_limit_error{err_type=\"service_error\"} 1",
+    ] {
+        assert!(metrics.contains(&format!("\n{line}\n")), "{line}: {metrics}");
+    }
+}
+
+#[tokio::test]
+async fn the_near_limit_ratio_moves_the_threshold() {
+    let node = start("near_limit_ratio: 0.5");
+    check(&node, "hundred=a:60 -> 200 40").await;
+    assert!(node.metrics().await.contains("tollgate_rls_near_limit_total{domain=\"web\",rule=\"hundred\"} 10\n"));
+}
+
+#[tokio::test]
+async fn the_routes_accept_the_name_of_the_reference_service_except_from_browsers() {
+    let node = start("");
+    for (method, path, origin, expected) in [
+        (Method::GET, "/healthcheck", None, 200),
+        (Method::POST, "/json", None, 200),
+        (Method::POST, "/json", Some("http://ratelimit:8080"), 421),
+        (Method::GET, "/v1/limits", None, 421),
+    ] {
+        let call = client().request(method, format!("{}{path}", node.url)).header("host", "ratelimit:8080");
+        let call = origin.into_iter().fold(call, |call, origin| call.header("origin", origin));
+        let response = call.body(request("ten=a").to_string()).send().await.expect("a response");
+        assert_eq!(response.status(), expected, "{path} from {origin:?}");
+    }
+}
+
+#[tokio::test]
+async fn wrong_tokens_never_look_like_a_denial() {
+    let node = start("");
+    for attempt in 0..15 {
+        let call = client().post(format!("{}/json", node.url)).bearer_auth("tg_wrong");
+        let response = call.body(request("ten=a").to_string()).send().await.expect("a response");
+        assert_eq!(response.status(), 401, "attempt {attempt}");
+    }
+    let errors = "tollgate_protocol_errors_total{protocol=\"rls\",reason=\"unauthorized\"} 15\n";
+    assert!(node.metrics().await.contains(errors));
 }
 
 #[tokio::test]
@@ -184,10 +340,10 @@ async fn nodes_share_an_excess_and_fail_without_a_quorum() {
     // An election can fail an attempt, so each one has its own bucket.
     for attempt in 0.. {
         let mut statuses = Vec::new();
-        for (node, hits) in [(1, 6), (2, 0), (2, 6), (3, 0)] {
+        for (node, hits) in [(1, 6), (2, 0), (2, 6), (3, 0), (1, 1)] {
             statuses.push(cluster.post(node, "/json", request(&format!("ten={attempt}:{hits}"))).await.status);
         }
-        if statuses == [200, 200, 429, 429] {
+        if statuses == [200, 200, 429, 429, 429] {
             break;
         }
         assert!(attempt < 20, "{statuses:?}");
@@ -203,5 +359,40 @@ async fn nodes_share_an_excess_and_fail_without_a_quorum() {
             break;
         }
         assert!(response.status == 200 && attempt < 100_000, "{response:?}");
+    }
+}
+
+#[tokio::test]
+async fn reports_create_no_buckets_on_a_full_node() {
+    let node = start_with("max_buckets: 100", "");
+    for key in 0.. {
+        if node.post("/json", request(&format!("two={key}"))).await.status == 503 {
+            break;
+        }
+        assert!(key < 100_000, "the node never gets full");
+    }
+
+    // A refund shows whether the bucket exists.
+    node.post("/json", request("ten=new:15")).await;
+    check(&node, "ten=new:-1 -> 200 10").await;
+}
+
+#[tokio::test]
+async fn a_report_uses_up_the_local_share_without_a_quorum() {
+    let rules = tempfile::NamedTempFile::new().expect("a temporary file");
+    fs::write(&rules, RULES).expect("the rules are written");
+    let local = |place: Place| place.with_rls(rules.path()).with("TOLLGATE_RLS__ON_UNAVAILABLE", "local");
+    let mut cluster = Cluster::of(&places(3).into_iter().map(local).collect::<Vec<_>>()).await;
+    cluster.kill(2);
+    cluster.kill(3);
+
+    // A third of 100 is the node's share. The survivor can decide until its lease ends.
+    let status = async |descriptors: String| cluster.post(1, "/json", request(&descriptors)).await.status;
+    for key in 0.. {
+        if [status(format!("hundred={key}:20")).await, status(format!("hundred={key}:20")).await] == [200, 429] {
+            assert_eq!(status(format!("hundred={key}")).await, 429);
+            break;
+        }
+        assert!(key < 10_000, "the node never falls back to its share");
     }
 }

@@ -86,3 +86,19 @@ async fn each_call_is_authorized_and_tenants_have_their_own_buckets() {
         assert_eq!(call(&connection, token, framed(MESSAGE)).await, "16");
     }
 }
+
+#[tokio::test]
+async fn the_port_has_its_own_anonymous_access() {
+    let open = start("auth: none");
+    open.post("/v1/tokens", json!({"name": "admin", "scopes": ["admin"]})).await;
+    let connection = connect(&open).await;
+    assert_eq!(call(&connection, "none", framed(MESSAGE)).await, "OK");
+    assert_eq!(call(&connection, "tg_wrong", framed(MESSAGE)).await, "16");
+    for path in ["/json", "/v1/acquire"] {
+        assert_eq!(open.post(path, json!({})).await.status, 401, "{path}");
+    }
+
+    let closed = start("auth: {anonymous: []}");
+    assert_eq!(call(&connect(&closed).await, "none", framed(MESSAGE)).await, "16");
+    assert_eq!(closed.get("/v1/limits").await.status, 200);
+}

@@ -1,4 +1,4 @@
-//! Tests that the optional client ports are protected like the HTTP port.
+//! Tests that the optional client ports are protected like the HTTP port, unless they have their own settings.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -11,6 +11,7 @@ use std::time::Duration;
 use rustix::process::Signal;
 use tollgate_test_support::Authority;
 use tollgate_test_support::http::client;
+use tollgate_test_support::resp::RespClient;
 use tollgate_test_support::wait::until;
 
 use crate::single::Single;
@@ -96,4 +97,53 @@ async fn failed_handshakes_are_reported_but_tcp_probes_are_not() {
     let warnings = || node.log().matches("TLS handshake failed").count();
     until("both ports warn", Duration::from_secs(30), async || warnings() >= 2).await;
     assert_eq!(warnings(), 2);
+}
+
+#[tokio::test]
+async fn each_port_can_have_its_own_certificate_or_none() {
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    let authority = Authority::new("ca", folder.path());
+    let [shared, old, new] = ["localhost", "old", "new"].map(|name| authority.certify(&[name], 4000));
+    let text = |path: &Path| path.to_str().expect("UTF-8").to_owned();
+    let settings = [
+        ("TOLLGATE_TLS__CERT_FILE", &*text(&shared.cert)),
+        ("TOLLGATE_TLS__KEY_FILE", &text(&shared.key)),
+        ("TOLLGATE_RLS", "127.0.0.1:0"),
+        ("TOLLGATE_RLS__TLS__CERT_FILE", &text(&old.cert)),
+        ("TOLLGATE_RLS__TLS__KEY_FILE", &text(&old.key)),
+        ("TOLLGATE_RESP", "127.0.0.1:0"),
+        ("TOLLGATE_RESP__PLAINTEXT", "true"),
+    ];
+    let node = Single::start("127.0.0.1:0", &folder.path().join("data"), &settings, 3);
+    let addresses: Vec<_> = node.greeting.lines().filter_map(|line| line.rsplit([' ', '/']).next()).collect();
+    let serves = |address: &str, name: &str| {
+        let mut openssl = Command::new("openssl");
+        openssl.args(["s_client", "-verify_return_error", "-connect", address, "-verify_hostname", name, "-CAfile"]);
+        openssl.arg(authority.certificate()).stdin(Stdio::null()).output().expect("openssl runs").status.success()
+    };
+    assert!(serves(addresses[0], "localhost") && serves(addresses[1], "old") && !serves(addresses[1], "localhost"));
+    assert_eq!(RespClient::connect(addresses[2]).call("ECHO clear"), "clear");
+
+    fs::copy(&new.cert, &old.cert).expect("a writable file");
+    fs::copy(&new.key, &old.key).expect("a writable file");
+    node.tell(Signal::HUP);
+    until("the port serves its new certificate", Duration::from_secs(30), async || serves(addresses[1], "new")).await;
+    assert!(serves(addresses[0], "localhost"));
+}
+
+#[tokio::test]
+async fn the_redis_port_has_its_own_anonymous_access_and_doctor_reports_it() {
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    let settings =
+        [("TOLLGATE_AUTH", "{anonymous: []}"), ("TOLLGATE_RESP", "0.0.0.0:0"), ("TOLLGATE_RESP__AUTH", "none")];
+    let node = Single::start("127.0.0.1:0", &folder.path().join("data"), &settings, 2);
+    let port = node.greeting.lines().nth(1).and_then(|line| line.rsplit(':').next()).expect("a port");
+    let reply = RespClient::connect(&format!("127.0.0.1:{port}")).call("CL.THROTTLE key 4 1 9000");
+    assert_eq!(reply[2], 4, "{reply}");
+    assert_eq!(client().post(format!("{}/v1/acquire", node.url)).send().await.expect("a response").status(), 401);
+
+    let mut admin = UnixStream::connect(folder.path().join("data/admin.sock")).expect("the node listens");
+    admin.write_all(b"GET /v1/doctor HTTP/1.0\r\nhost: localhost\r\n\r\n").expect("an open connection");
+    let report = std::io::read_to_string(admin).expect("a response");
+    assert!(report.contains("the resp port is open to the network without a token"), "{report}");
 }

@@ -28,12 +28,13 @@ pub(crate) const DESCRIPTOR: Section = Section {
 };
 pub(crate) const RATE_LIMIT: Section = Section {
     place: "under rate_limit",
-    keys: &["unit", "requests_per_unit", "unlimited", "name", "replaces", "algorithm", "burst_limit"],
+    keys: &["unit", "requests_per_unit", "unlimited", "name", "replaces", "algorithm", "burst_limit", "count_denied"],
 };
 pub(crate) const REPLACES: Section = Section { place: "under replaces", keys: &["name"] };
 
-/// The reference service ignores a known key in the wrong section. Ignoring one of these would drop or weaken a limit.
-const NEVER_IGNORED: [&str; 6] = ["descriptors", "rate_limit", "unit", "requests_per_unit", "algorithm", "burst_limit"];
+/// The reference service ignores a known key in the wrong section. Ignoring one of these would drop or change a limit.
+const NEVER_IGNORED: [&str; 7] =
+    ["descriptors", "rate_limit", "unit", "requests_per_unit", "algorithm", "burst_limit", "count_denied"];
 
 /// A map whose keys are valid.
 pub(crate) struct Fields<'a>(&'a [(Node, Node)]);

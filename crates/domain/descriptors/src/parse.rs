@@ -138,7 +138,8 @@ impl Builder<'_> {
         };
         let replaces = limit.maps("replaces")?.iter().map(replaced).collect::<Result<_, _>>()?;
         let (domain, name) = (self.domain.to_owned(), name.to_owned());
-        self.rules.push(Rule { domain, path, rate, name, replaces, shadow_mode, quota_mode, metadata });
+        let count_denied = limit.get("count_denied").is_none() || limit.flag("count_denied")?;
+        self.rules.push(Rule { domain, path, rate, name, replaces, shadow_mode, quota_mode, count_denied, metadata });
         Ok(Some(self.rules.len() - 1))
     }
 }

@@ -2,6 +2,9 @@
 
 use tollgate_limiter::{Algorithm, LimitError, Pace, Quota};
 
+/// A bucket counts denied hits up to this multiple of its limit. Each takes a commit, so a flood must not count forever.
+const CEILING: u64 = 10;
+
 /// The period of a rate. The discriminants are those of Envoy's `RateLimit.Unit`.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
 pub enum TimeUnit {
@@ -88,8 +91,8 @@ impl Rate {
                 .map_err(|error: LimitError| format!("invalid rate limit: {error}"))
         };
         let algorithm = match name {
-            "token_bucket" => Algorithm::TokenBucket(pace()?),
-            "leaky_bucket" => Algorithm::LeakyBucket(pace()?),
+            // The protocol cannot delay a request, and a leaky bucket without a queue admits what a token bucket does.
+            "token_bucket" | "leaky_bucket" => Algorithm::TokenBucket(pace()?),
             "" | "fixed_window" | "sliding_window" if burst.is_some() => {
                 return Err("burst_limit requires the algorithm token_bucket or leaky_bucket".to_owned());
             }
@@ -106,6 +109,32 @@ impl Rate {
     /// Returns the most hits that one request can be granted.
     pub fn capacity(&self) -> u64 {
         if self.requests_per_unit == 0 { 0 } else { self.algorithm.capacity() }
+    }
+
+    /// Returns the algorithm whose capacity is the usage at which a bucket stops counting denied hits. Reading a bucket
+    /// with it reveals usage beyond the limit.
+    pub fn ceiling(&self) -> Algorithm {
+        let rate = u64::from(self.requests_per_unit.max(1));
+        let window = || Quota::new(rate * CEILING, self.unit.length_ns()).expect("the quota has 36 bits");
+        match self.algorithm {
+            // A bucket that takes a century to refill has no room for a debt.
+            Algorithm::TokenBucket(pace) => {
+                Algorithm::TokenBucket(Pace::new(rate, pace.per_ns(), pace.burst().max(rate) * CEILING).unwrap_or(pace))
+            }
+            Algorithm::SlidingWindow(_) => Algorithm::SlidingWindow(window()),
+            _ => Algorithm::FixedWindow(window(), None),
+        }
+    }
+
+    /// Returns how many of `hits` denied hits a bucket with this `usage` counts.
+    pub fn countable(&self, hits: u64, usage: u64) -> u64 {
+        let headroom = self.ceiling().capacity().saturating_sub(usage);
+        match self.algorithm {
+            // A window forgets any excess, but a token bucket must refill all of it.
+            Algorithm::TokenBucket(_) => hits.min(headroom),
+            _ if headroom == 0 => 0,
+            _ => hits.min(u32::MAX.into()),
+        }
     }
 
     /// Returns whether usage is counted in fixed windows.

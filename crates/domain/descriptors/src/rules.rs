@@ -65,6 +65,8 @@ pub struct Rule {
     pub shadow_mode: bool,
     /// The rule denies a request only if all of the request's quota rules do.
     pub quota_mode: bool,
+    /// The rule counts the hits of a denied request that states its cost.
+    pub count_denied: bool,
     /// Dynamic metadata for requests within the limit.
     pub metadata: Map<String, Value>,
 }

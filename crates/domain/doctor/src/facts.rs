@@ -126,4 +126,10 @@ pub struct Access {
     pub anonymous_scopes: Vec<String>,
     /// Whether the configuration grants those scopes, so that creating a token does not revoke them.
     pub is_configured: bool,
+    /// The ports whose own `auth` setting admits clients without a token.
+    #[serde(default)]
+    pub open_ports: Vec<String>,
+    /// The ports without TLS. Nodes of older versions name none.
+    #[serde(default)]
+    pub plaintext_ports: Vec<String>,
 }

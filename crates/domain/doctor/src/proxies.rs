@@ -38,7 +38,7 @@ fn describe(ProxyFacts { proxy, top_client: client, .. }: &ProxyFacts) -> (Strin
         format!("Add {proxy} to `trusted_proxies`, and make the proxy send the visitor's address in `X-Forwarded-For`.")
     } else {
         format!(
-            "If {client} is a load balancer, enable the proxy's `balancer` option and add the balancer to `trusted_proxies`."
+            "If {client} is a load balancer, enable the proxy's `balancer` option (in Envoy, `xff_num_trusted_hops`) and add the balancer to `trusted_proxies`."
         )
     };
     (problem, format!("{remedy} See docs/guides/gateways.md."))

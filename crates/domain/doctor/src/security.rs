@@ -68,9 +68,21 @@ pub(crate) fn access(facts: &Facts) -> DoctorCheck {
             let problem = format!("open to the network without a token: {}", scopes.join(", "));
             findings.add(if is_dangerous { Error } else { Warning }, Some(id), &problem, advice);
         }
+        for port in &access.open_ports {
+            is_open = true;
+            let advice = format!("Restrict the port with a firewall or a network policy, or remove `{port}.auth`.");
+            findings.add(
+                Warning,
+                Some(id),
+                &format!("the {port} port is open to the network without a token"),
+                &advice,
+            );
+        }
         if !access.uses_tls {
             let advice = "Set `tls.cert_file` and `tls.key_file`, unless a proxy or service mesh encrypts the traffic.";
-            findings.add(Warning, Some(id), "clients connect without TLS", advice);
+            let ports = if access.plaintext_ports.is_empty() { "" } else { ": " };
+            let problem = format!("clients connect without TLS{ports}{}", access.plaintext_ports.join(", "));
+            findings.add(Warning, Some(id), &problem, advice);
         }
     }
     let summary = match (is_exposed, is_open) {

@@ -200,6 +200,7 @@ fn certificates_are_reported_before_they_expire() {
 fn anonymous_access_matters_only_on_an_unprotected_network_port() {
     finds_at_node("access Warning [2] open", |node| node.access.anonymous_scopes = vec!["acquire".into()]);
     finds_at_node("access Error [2] open", |node| node.access.anonymous_scopes = vec!["read".into(), "llm".into()]);
+    finds_at_node("access Warning [2] the rls port is open", |node| node.access.open_ports = vec!["rls".into()]);
     finds_at_node("access Warning [2] clients connect without TLS", |node| node.access.uses_tls = false);
 
     let local = Access { anonymous_scopes: vec!["admin".into()], ..Access::default() };

@@ -14,7 +14,7 @@ use super::checks::{at_most, in_range};
 use super::tier::Tier;
 use super::{
     Address, AddressRange, Alerts, Audit, Auth, CircuitBreaker, Cluster, Connections, ForwardAuth, HttpTls, Jobs, Llm,
-    Load, Log, Metrics, Modes, Penalty, Queue, Redis, Rls, Secrets, Tracing, Webhooks,
+    Load, Log, Metrics, Modes, Penalty, Queue, Redis, Resp, Rls, Secrets, Tracing, Webhooks,
 };
 use crate::providers::{ConfiguredCatalog, read_catalog};
 
@@ -31,8 +31,9 @@ const DEFAULT_MAX_BUCKETS: u64 = 10_000_000;
 pub(super) struct Document {
     /// Address to serve the HTTP API on, as `host:port`. Port 0 selects a free port. Default: `127.0.0.1:8080`.
     pub(super) http: Address,
-    /// Address to serve Redis clients on, as `host:port`. If omitted, the node does not serve the Redis protocol.
-    pub(super) resp: Option<Address>,
+    /// The port for Redis clients. An address, as in `resp: 127.0.0.1:6380`, is shorthand for `resp.address`. If
+    /// omitted, the node does not serve the Redis protocol.
+    pub(super) resp: Option<Resp>,
     /// Envoy's rate limit service. An address, as in `rls: 127.0.0.1:8081`, is shorthand for `rls.address`. If omitted,
     /// the service is off.
     pub(super) rls: Option<Rls>,
@@ -56,9 +57,10 @@ pub(super) struct Document {
     pub(super) audit: Audit,
     /// Access for clients without an API token. `none` opens all scopes, and `{anonymous: [acquire, read]}` opens the
     /// listed scopes. If omitted, a node whose client ports are all on loopback opens all scopes, and any other node
-    /// opens `acquire` and `read`, until the first admin token is created.
+    /// opens `acquire` and `read`, until the first admin token is created. `resp` and `rls` can set their own.
     pub(super) auth: Auth,
     /// Certificates for `http`, `resp` and `rls`, which then accept only TLS. If omitted, they are unencrypted.
+    /// `resp` and `rls` can set their own.
     pub(super) tls: Option<HttpTls>,
     /// Directory for persistent data. A relative path starts at the working directory. Default: `./tollgate-data`.
     pub(super) data: PathBuf,
@@ -198,6 +200,7 @@ impl Document {
             return Err(FieldError::new("max_memory", "must be at least 64KiB"));
         }
         self.check_ports()?;
+        self.resp.as_ref().map_or(Ok(()), Resp::check).map_err(|error| error.within("resp"))?;
         self.rls.as_ref().map_or(Ok(()), Rls::check).map_err(|error| error.within("rls"))?;
         self.forward_auth.check().map_err(|error| error.within("forward_auth"))?;
         self.cluster.check().map_err(|error| error.within("cluster"))?;
@@ -220,8 +223,9 @@ impl Document {
     /// Rejects two client ports with the same address.
     fn check_ports(&self) -> Result<(), FieldError> {
         let rls = self.rls.as_ref().map(|rls| &rls.address);
+        let resp = self.resp.as_ref().map(|resp| &resp.address);
         let mut keys = BTreeMap::new();
-        for (key, address) in [("http", Some(&self.http)), ("resp", self.resp.as_ref()), ("rls.address", rls)] {
+        for (key, address) in [("http", Some(&self.http)), ("resp", resp), ("rls.address", rls)] {
             if let Some(address) = address.filter(|address| address.port() != 0)
                 && let Some(other) = keys.insert(address, key)
             {

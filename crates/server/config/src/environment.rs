@@ -100,8 +100,8 @@ impl Environment {
         let keys = ours.filter_map(|(name, value)| Some((name, name.strip_prefix(PREFIX)?, value)));
         for (name, key, value) in keys {
             let mut path = path_of(name, key)?;
-            // The shorthand must not replace the whole section, which would discard the file's rules.
-            if path == ["rls"] && value.expose().parse::<Address>().is_ok() {
+            // The shorthand must not replace the whole section, which would discard the file's other settings.
+            if (path == ["rls"] || path == ["resp"]) && value.expose().parse::<Address>().is_ok() {
                 path.push("address".to_owned());
             }
             set(tree, name, &path.iter().map(String::as_str).collect::<Vec<_>>(), value)?;

@@ -66,7 +66,7 @@ impl Flags {
     pub(super) fn apply(&self, tree: &mut Node) -> Result<(), ConfigError> {
         for (flag, path, value) in [
             ("--http", &["http"][..], &self.http),
-            ("--resp", &["resp"], &self.resp),
+            ("--resp", &["resp", "address"], &self.resp),
             ("--rls", &["rls", "address"], &self.rls),
             ("--rls-config", &["rls", "config"], &self.rls_config),
             ("--data", &["data"], &self.data),

@@ -18,6 +18,7 @@ mod audit;
 mod auth;
 mod checks;
 mod circuit_breaker;
+mod client_ports;
 mod cluster;
 mod connections;
 mod deserializer;
@@ -44,6 +45,7 @@ mod providers;
 mod proxies;
 mod queue;
 mod redis;
+mod resp;
 mod rls;
 mod secret_file;
 mod secrets;
@@ -65,6 +67,7 @@ pub use alerts::{AlertRoute, AlertRule, Alerts};
 pub use audit::Audit;
 pub use auth::Auth;
 pub use circuit_breaker::CircuitBreaker;
+pub use client_ports::ClientPort;
 pub use cluster::{Cluster, PeerTls};
 pub use connections::Connections;
 pub use error::{ConfigError, Place};
@@ -87,6 +90,7 @@ pub use providers::{
 pub use proxies::AddressRange;
 pub use queue::Queue;
 pub use redis::{Redis, RedisMirror, RedisSentinel, RedisTls};
+pub use resp::Resp;
 pub use rls::Rls;
 pub use secrets::Secrets;
 pub use tls::HttpTls;
@@ -102,7 +106,7 @@ pub struct Config {
     /// HTTP listen address.
     pub http: Address,
     /// Redis protocol listen address, if enabled.
-    pub resp: Option<Address>,
+    pub resp: Option<Resp>,
     /// Envoy rate limit service, if enabled.
     pub rls: Option<Rls>,
     /// Additional names accepted in the `Host` header.
@@ -206,8 +210,8 @@ impl Config {
     pub fn needs_restart(&self, new: &Self) -> Vec<&'static str> {
         let changed = [
             ("http", self.http != new.http),
-            ("resp", self.resp != new.resp),
-            ("rls", self.rls != new.rls),
+            ("resp", self.resp.as_ref().map(Resp::fixed_part) != new.resp.as_ref().map(Resp::fixed_part)),
+            ("rls", self.rls.as_ref().map(Rls::fixed_part) != new.rls.as_ref().map(Rls::fixed_part)),
             ("hosts", self.hosts != new.hosts),
             ("cors", self.cors != new.cors),
             ("console", self.console != new.console),

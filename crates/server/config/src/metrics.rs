@@ -12,7 +12,8 @@ use super::duration;
 #[derive(Clone, Debug, Deserialize, PartialEq)]
 #[serde(deny_unknown_fields, default, expecting = "a map of metrics settings")]
 pub struct Metrics {
-    /// Whether to also export metrics under the names that the legacy services use. Default: `true`.
+    /// Whether to also export metrics under the names that the legacy services and envoyproxy/ratelimit use.
+    /// Default: `true`.
     pub legacy_names: bool,
     /// How long to retain the usage history that `tollgate analytics` reports, `1d` to `3650d`. Default: `30d`.
     #[serde(deserialize_with = "duration::deserialize")]

@@ -5,7 +5,9 @@ use std::path::PathBuf;
 use serde::Deserialize;
 use tollgate_api::{FieldError, OnUnavailable};
 
-use super::address::Address;
+use super::checks::in_range;
+use super::client_ports::check_port;
+use super::{Address, Auth, HttpTls};
 
 /// Settings of the Envoy rate limit service.
 #[derive(Clone, Debug, Deserialize, PartialEq)]
@@ -13,6 +15,16 @@ use super::address::Address;
 pub struct Rls {
     /// Address to serve gRPC on, as `host:port`. Port 0 selects a free port. Required.
     pub address: Address,
+    /// Access to this port for clients without an API token: `none` opens it, and `{anonymous: []}` closes it. If
+    /// omitted, the top-level `auth` applies.
+    #[serde(default)]
+    pub auth: Auth,
+    /// Certificates of this port. If omitted, the top-level `tls` applies.
+    #[serde(default)]
+    pub tls: Option<HttpTls>,
+    /// Serves this port without TLS, even if the top-level `tls` is set. Default: `false`.
+    #[serde(default)]
+    pub plaintext: bool,
     /// File or directory with rules in the format of envoyproxy/ratelimit. A relative path starts at the working
     /// directory. The node reloads the rules when they change. If omitted, the service limits nothing.
     #[serde(default)]
@@ -23,6 +35,13 @@ pub struct Rls {
     /// Responds with `OK` even to requests that are over a limit. Default: `false`.
     #[serde(default)]
     pub shadow_mode: bool,
+    /// Treats every descriptor as a quota, so that a request is denied only if all of them are over their limits.
+    /// Default: `false`.
+    #[serde(default)]
+    pub quota_mode: bool,
+    /// The share of a limit above which hits count as near the limit in the metrics, 0 to 1. Default: `0.8`.
+    #[serde(default = "near_limit_ratio")]
+    pub near_limit_ratio: f64,
     /// Tells Envoy to add the three rate limit headers to its response. Default: `false`.
     #[serde(default)]
     pub response_headers: bool,
@@ -44,6 +63,10 @@ pub struct Rls {
     pub on_unavailable: OnUnavailable,
 }
 
+fn near_limit_ratio() -> f64 {
+    0.8
+}
+
 fn limit_header() -> String {
     "RateLimit-Limit".to_owned()
 }
@@ -61,7 +84,14 @@ fn on_unavailable() -> OnUnavailable {
 }
 
 impl Rls {
+    /// Returns what a reload cannot change: all settings but the certificate files, and whether there are any.
+    pub(super) fn fixed_part(&self) -> (Self, bool) {
+        (Self { tls: None, ..self.clone() }, self.tls.is_some())
+    }
+
     pub(super) fn check(&self) -> Result<(), FieldError> {
+        check_port(self.auth, self.tls.as_ref(), self.plaintext)?;
+        in_range("near_limit_ratio", &self.near_limit_ratio, &(0.0..=1.0))?;
         if self.config.as_ref().is_some_and(|path| path.as_os_str().is_empty()) {
             return Err(FieldError::new("config", "must be a file or directory"));
         }

@@ -126,7 +126,7 @@ impl Sources {
             Some((file, text)) => file_tree(file, text)?,
             None => Node::empty(Place::Default),
         };
-        for (section, key) in [("log", "filter"), ("rls", "address")] {
+        for (section, key) in [("log", "filter"), ("resp", "address"), ("rls", "address")] {
             tree.expand(section, key)
                 .map_err(|error| ConfigError::of_key(tree.place_of(&error.field).clone(), error))?;
         }

@@ -1,5 +1,6 @@
 //! Measures this node for `tollgate doctor`.
 
+mod access;
 mod certificates;
 mod disk;
 
@@ -13,8 +14,8 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tollgate_auth::AnonymousAccess;
-use tollgate_config::Config;
-use tollgate_doctor::{Access, CLOCK_TOPIC, FACTS_TOPIC, NodeFacts};
+use tollgate_config::{ClientPort, Config};
+use tollgate_doctor::{CLOCK_TOPIC, FACTS_TOPIC, NodeFacts};
 use tollgate_gateway::Gateway;
 use tollgate_node::Node;
 
@@ -28,7 +29,8 @@ pub(crate) struct Checkup {
     gateway: Arc<Gateway>,
     data: PathBuf,
     anonymous: AnonymousAccess,
-    is_exposed: bool,
+    /// The client ports that other machines can reach.
+    exposed: Mutex<Vec<ClientPort>>,
     config_status: watch::Receiver<ConfigStatus>,
     files: Mutex<certificates::Files>,
     /// `cluster.replication`, if the configuration states it.
@@ -48,7 +50,7 @@ impl Checkup {
         gateway: &Arc<Gateway>,
         config: &Config,
         anonymous: AnonymousAccess,
-        is_exposed: bool,
+        exposed: Vec<ClientPort>,
         config_status: watch::Receiver<ConfigStatus>,
     ) -> Arc<Self> {
         let (data, files) = (config.data.clone(), Mutex::new(certificates::Files::of(config)));
@@ -56,7 +58,7 @@ impl Checkup {
             gateway: Arc::clone(gateway),
             data,
             anonymous,
-            is_exposed,
+            exposed: Mutex::new(exposed),
             config_status,
             files,
             replication: Mutex::new(stated_replication(config)),
@@ -72,6 +74,7 @@ impl Checkup {
     /// Follows a reloaded configuration.
     pub(crate) fn reconfigure(&self, config: &Config) {
         self.files.lock().reload(config);
+        access::reload(&mut self.exposed.lock(), config);
         *self.probes.lock() = None;
         *self.replication.lock() = stated_replication(config);
         self.warn_about_replication();
@@ -113,18 +116,7 @@ impl Checkup {
             round_trip: node.round_trips().into_values().max(),
             unreachable: node.cluster_status().nodes.iter().filter(|peer| !peer.alive).map(|peer| peer.id).collect(),
             certificates: files.inspect(node.wall_ms() / 1_000),
-            access: Access {
-                is_exposed: self.is_exposed,
-                uses_tls: files.clients.is_some(),
-                requires_certificate: files.clients.is_some_and(|tls| tls.client_ca_file.is_some()),
-                anonymous_scopes: self
-                    .anonymous
-                    .scopes(&node.tokens())
-                    .iter()
-                    .map(|scope| scope.name().to_owned())
-                    .collect(),
-                is_configured: matches!(self.anonymous, AnonymousAccess::Always(_)),
-            },
+            access: access::of(&self.exposed.lock(), self.anonymous, &node.tokens()),
             receivers,
         }
     }

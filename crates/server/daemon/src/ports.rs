@@ -7,7 +7,8 @@ use std::sync::Arc;
 use futures::FutureExt;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-use tollgate_config::{Address, Config};
+use tollgate_auth::Scopes;
+use tollgate_config::{Address, ClientPort, Config};
 use tollgate_gateway::Gateway;
 use tollgate_http::Api;
 use tollgate_listener::{ConnectionTable, Listener, Port, Protocol, Tls};
@@ -15,6 +16,7 @@ use tollgate_resp::Resp;
 use tollgate_telemetry::Telemetry;
 
 use crate::error::ServeError;
+use crate::https::PortCertificates;
 use crate::rls_rules::{LoadedRules, RuleWatch};
 
 /// The bound addresses of a node's client ports.
@@ -26,13 +28,14 @@ pub(crate) struct Addresses {
 }
 
 impl Addresses {
-    /// Returns the addresses that other machines can reach.
-    pub(crate) fn exposed(self) -> Vec<SocketAddr> {
-        [Some(self.http), self.rls, self.resp]
-            .into_iter()
-            .flatten()
-            .filter(|address| !address.ip().is_loopback())
-            .collect()
+    /// Returns the ports that other machines can reach, with their bound addresses.
+    pub(crate) fn exposed(self, config: &Config) -> Vec<(ClientPort, SocketAddr)> {
+        let bound = [("http", Some(self.http)), ("rls", self.rls), ("resp", self.resp)];
+        let exposed = config.client_ports().into_iter().filter_map(|port| {
+            let address = bound.iter().find(|(name, _)| *name == port.name)?.1?;
+            (!address.ip().is_loopback()).then_some((port, address))
+        });
+        exposed.collect()
     }
 }
 
@@ -41,8 +44,8 @@ pub(crate) struct Ports {
     pub(crate) addresses: Addresses,
     /// The optional ports, from when they are bound until the node has started.
     rls: Option<(Port, LoadedRules)>,
-    resp: Option<Port>,
-    tls: Option<Tls>,
+    resp: Option<(Port, Option<Scopes>)>,
+    tls: PortCertificates,
     table: Arc<ConnectionTable>,
     telemetry: Arc<Telemetry>,
     listeners: TaskTracker,
@@ -53,24 +56,24 @@ impl Ports {
     /// Binds all configured ports. Only the returned HTTP listener accepts connections while the node starts.
     pub(crate) async fn bind(
         config: &Config,
-        tls: Option<Tls>,
+        tls: PortCertificates,
         telemetry: Arc<Telemetry>,
     ) -> Result<(Self, Listener), ServeError> {
         let port = bind(&config.http).await?;
-        let (http, listener) = (port.address(), listen(port, tls.clone())?);
+        let (http, listener) = (port.address(), listen(port, tls.of("http"))?);
         let rls = match &config.rls {
             Some(rls) => Some((bind(&rls.address).await?, LoadedRules::read(rls)?)),
             None => None,
         };
         let resp = match &config.resp {
-            Some(address) => Some(bind(address).await?),
+            Some(resp) => Some((bind(&resp.address).await?, resp.auth.of_port())),
             None => None,
         };
 
         let addresses = Addresses {
             http,
             rls: rls.as_ref().map(|(port, _)| port.address()),
-            resp: resp.as_ref().map(Port::address),
+            resp: resp.as_ref().map(|(port, _)| port.address()),
         };
         let table = Arc::new(ConnectionTable::new(config.connections));
         let (listeners, stop) = (TaskTracker::new(), CancellationToken::new());
@@ -85,12 +88,15 @@ impl Ports {
 
     /// Opens the optional ports. Adds the rate limit service to `api`, and returns the watch on its rules.
     pub(crate) fn open(&mut self, gateway: &Arc<Gateway>, api: Api) -> Result<(Api, Option<RuleWatch>), ServeError> {
-        if let Some(port) = self.resp.take() {
-            self.serve(listen(port, self.tls.clone())?, Arc::new(Resp::new(Arc::clone(gateway))));
+        if let Some((port, anonymous)) = self.resp.take() {
+            self.serve(
+                listen(port, self.tls.of("resp"))?,
+                Arc::new(Resp::new(Arc::clone(gateway)).with_anonymous(anonymous)),
+            );
         }
         let Some((port, rules)) = self.rls.take() else { return Ok((api, None)) };
         let (service, watch) = rules.start(gateway)?;
-        self.serve(listen(port, self.tls.clone())?, Arc::clone(&service) as _);
+        self.serve(listen(port, self.tls.of("rls"))?, Arc::clone(&service) as _);
         Ok((api.with_rls(service), Some(watch)))
     }
 

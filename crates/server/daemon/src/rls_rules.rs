@@ -148,6 +148,9 @@ fn options(config: tollgate_config::Rls) -> Options {
     Options {
         merge_domains: config.merge_domains,
         shadow_mode: config.shadow_mode,
+        quota_mode: config.quota_mode,
+        near_limit_ratio: config.near_limit_ratio as f32,
+        anonymous: config.auth.of_port(),
         response_headers: config.response_headers,
         limit_header: config.limit_header,
         remaining_header: config.remaining_header,

@@ -8,7 +8,6 @@ use tokio::sync::oneshot;
 use tokio::time::{interval, timeout};
 use tollgate_config::Config;
 use tollgate_gateway::{Gateway, SecretStore};
-use tollgate_listener::Tls;
 use tollgate_node::{Clock, LimitFile};
 use tollgate_system::logging::warn;
 use tollgate_telemetry::Telemetry;
@@ -19,6 +18,7 @@ use crate::checkup::Checkup;
 use crate::config_review;
 use crate::credentials::{FileWatch, check_validity};
 use crate::error::ServeError;
+use crate::https::PortCertificates;
 use crate::provisioning::Provisioning;
 use crate::rls_rules::RuleWatch;
 use crate::{https, master_keys, service_manager, trust};
@@ -68,8 +68,7 @@ pub(crate) struct Running {
     pub(crate) transport: Arc<TcpTransport>,
     /// Keys of AI providers.
     pub(crate) secrets: Arc<SecretStore>,
-    /// Certificates of the client ports, if they use TLS.
-    pub(crate) tls: Option<Tls>,
+    pub(crate) tls: PortCertificates,
     /// The task that applies the configured providers and routes.
     pub(crate) provisioning: Provisioning,
     /// Reloads the rules of the Envoy rate limit service, if it is enabled.
@@ -151,11 +150,7 @@ impl Running {
     async fn renew_credentials(&self, config: &Config) {
         let (tls, now) = (self.tls.clone(), self.clock.read().since_epoch());
         let read = read_in_time(config, move |config| {
-            if let Some((tls, settings)) = tls.as_ref().zip(config.tls.as_ref())
-                && let Err(error) = https::renew(tls, settings)
-            {
-                tracing::error!(%error, "failed to reload HTTPS certificates; keeping the current ones");
-            }
+            tls.renew(config);
             warn_of_certificates(config, now);
             (trust::read(&config.cluster, &config.data), master_keys::read(&config.secrets))
         });
@@ -238,7 +233,7 @@ pub(crate) fn limit_file(config: &Config) -> LimitFile {
 /// Watches the files of all keys and certificates.
 pub(crate) fn watch(config: &Config) -> FileWatch {
     let mut files = trust::files(&config.cluster, &config.data);
-    files.extend(config.tls.as_ref().map(https::files).unwrap_or_default());
+    files.extend(https::settings(config).values().flat_map(https::files));
     files.extend(master_keys::file(&config.secrets));
     FileWatch::new(files)
 }
@@ -246,7 +241,7 @@ pub(crate) fn watch(config: &Config) -> FileWatch {
 /// Logs a warning for each certificate that is expired, about to expire or not yet valid.
 fn warn_of_certificates(config: &Config, now: Duration) {
     let peers = config.cluster.tls.as_ref().map(|tls| &tls.cert_file);
-    for file in config.tls.iter().map(|tls| &tls.cert_file).chain(peers) {
+    for file in https::settings(config).values().map(|tls| &tls.cert_file).chain(peers) {
         if let Err(error) = check_validity(file, now) {
             tracing::warn!(%error, "certificate is invalid or expires soon");
         }

@@ -32,13 +32,14 @@ use crate::config_review::{ConfigState, ConfigStatus, StartupReview};
 use crate::credentials::certificates;
 use crate::error::ServeError;
 use crate::greeting::{announce_console, greet, tell_what_is_open};
+use crate::https::PortCertificates;
 use crate::invitations::{Gate, Invitations};
 use crate::lost_member::{self, CallerWatch};
 use crate::peering::{self, Peering};
 use crate::ports::{Addresses, Ports};
 use crate::provisioning::Provisioning;
 use crate::running::{Asked, Running, Signals};
-use crate::{audit_file, data_directory, https, master_keys, memory, running, service_manager, shutdown};
+use crate::{audit_file, data_directory, master_keys, memory, running, service_manager, shutdown};
 
 /// Name of the admin socket in the data directory.
 const ADMIN_SOCKET: &str = "admin.sock";
@@ -93,12 +94,12 @@ async fn run(config: Config, on_start: Option<OnStart<'_>>) -> Result<(), ServeE
 
     // Bind before opening storage, so that a port conflict is reported immediately.
     let credentials = running::watch(&config);
-    let tls = config.tls.as_ref().map(https::read).transpose()?;
+    let tls = PortCertificates::read(&config)?;
     let telemetry = Arc::new(Telemetry::new(config.metrics.legacy_names));
     telemetry.start_upkeep();
     let (mut ports, listener) = Ports::bind(&config, tls.clone(), Arc::clone(&telemetry)).await?;
     let (addresses, address, drain_timeout) = (ports.addresses, ports.addresses.http, config.llm.drain_timeout);
-    let url = format!("{}://{address}", if tls.is_some() { "https" } else { "http" });
+    let url = format!("{}://{address}", if config.tls.is_some() { "https" } else { "http" });
     let mut signals = Signals::new()?;
     let clock: Arc<dyn Clock> = Arc::new(SystemClock::detect());
     let alerting =
@@ -137,7 +138,7 @@ async fn run(config: Config, on_start: Option<OnStart<'_>>) -> Result<(), ServeE
     let gateway = gateway.joined_by(Arc::new(invitations)).with_inline_limits(config.inline_limits);
     let (answers, llm) = answers(&config, gateway, redis.as_ref(), &clock)?;
     let checkup = start_checkup(llm.gateway(), &config, addresses, &config_state.status);
-    let (answers, rules) = ports.open(llm.gateway(), answers.with_cluster_stats(&llm, tls.is_some()))?;
+    let (answers, rules) = ports.open(llm.gateway(), answers.with_cluster_stats(&llm, config.tls.is_some()))?;
     let workers = start_workers(&llm, &clock, Arc::new(OsEntropy), batch_notifier(&config)?, config.jobs.max_in_flight);
     let _audit_file = write_audit_file(&config, llm.gateway());
     drop(api.send_replace(answers));
@@ -199,7 +200,7 @@ fn start_checkup(
         gateway,
         config,
         anonymous_access(config, addresses),
-        !addresses.exposed().is_empty(),
+        addresses.exposed(config).into_iter().map(|(port, _)| port).collect(),
         status.subscribe(),
     )
 }
@@ -264,8 +265,9 @@ fn proxy_options(config: &Config, spans: Option<Arc<Spans>>) -> ProxyOptions {
 /// Prints the startup banner, with a warning if the node allows anonymous network access by default.
 fn welcome(config: &Config, url: &str, addresses: Addresses, node: &Node) {
     greet(url, addresses);
-    let name = |address: &SocketAddr| if *address == addresses.http { url.to_owned() } else { address.to_string() };
-    let exposed: Vec<String> = addresses.exposed().iter().map(name).collect();
+    let name = |address: SocketAddr| if address == addresses.http { url.to_owned() } else { address.to_string() };
+    let by_default = addresses.exposed(config).into_iter().filter(|(port, _)| port.anonymous.is_none());
+    let exposed: Vec<String> = by_default.map(|(_, address)| name(address)).collect();
     if config.auth == Auth::ByAddress && !exposed.is_empty() && !node.tokens().is_closed() {
         tell_what_is_open(&exposed.join(" or "), &config.data.join(ADMIN_SOCKET));
     }
@@ -444,7 +446,7 @@ pub(crate) fn redis_servers(redis: &tollgate_config::Redis) -> Result<Servers, S
 fn anonymous_access(config: &Config, addresses: Addresses) -> AnonymousAccess {
     match config.auth {
         Auth::Anonymous(scopes) => AnonymousAccess::Always(scopes),
-        Auth::ByAddress if addresses.exposed().is_empty() => AnonymousAccess::OnLoopback,
+        Auth::ByAddress if addresses.exposed(config).is_empty() => AnonymousAccess::OnLoopback,
         Auth::ByAddress => AnonymousAccess::OnNetwork,
     }
 }

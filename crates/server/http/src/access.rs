@@ -4,8 +4,8 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::pin::pin;
 use std::sync::Arc;
 
-use crate::confirmation::Confirmation;
 pub(crate) use crate::confirmation::refusal;
+use crate::confirmation::{Confirmation, unauthorized};
 use crate::jobs::paths::{self, has_messages, is_upload};
 use axum::Router;
 use axum::extract::{Request, State};
@@ -18,6 +18,7 @@ use tollgate_api::Problem;
 use tollgate_auth::{Credential, Scope};
 use tollgate_gateway::{AccessError, Caller, Gateway, unless_revoked};
 use tollgate_node::acting_for;
+use tollgate_rls::Rls;
 
 use crate::body;
 use crate::llm::call_paths::missing_root;
@@ -126,7 +127,17 @@ async fn check(
     let Some(scope) = scope_of(request.method(), request.uri().path()) else { return next.run(request).await };
     let credential = credential_of(request.headers()).map(str::to_owned);
     let caller = caller_of(&request, credential.as_deref(), &proxies);
-    answer(&gateway, (caller, scope), request, next).await.unwrap_or_else(|error| refusal(&error).into_response())
+    let is_for_rls = request.uri().path() == "/json";
+    let rls = is_for_rls.then(|| request.extensions().get::<Arc<Rls>>().cloned()).flatten();
+    answer(&gateway, (caller, scope), request, next).await.unwrap_or_else(|error| {
+        // Callers of `/json` take 429 for a request that is over its limit.
+        let is_ambiguous = is_for_rls && matches!(error, AccessError::TooManyFailures(_));
+        let response = if is_ambiguous { unauthorized(&error) } else { refusal(&error) };
+        if let Some(rls) = rls {
+            rls.count_rejection(error);
+        }
+        response.into_response()
+    })
 }
 
 /// Returns the sender of a request.

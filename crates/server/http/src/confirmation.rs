@@ -18,9 +18,7 @@ use crate::respond::{FullResponse, RETRY_AFTER, problem};
 /// Converts an access error to a response.
 pub(crate) fn refusal(error: &AccessError) -> FullResponse {
     let (status, header) = match error {
-        AccessError::Rejected(_) | AccessError::TokenRequired(_) => {
-            (StatusCode::UNAUTHORIZED, Some(("www-authenticate", "Bearer".to_owned())))
-        }
+        AccessError::Rejected(_) | AccessError::TokenRequired(_) => return unauthorized(error),
         AccessError::TooManyFailures(wait) => {
             let wait_ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
             (StatusCode::TOO_MANY_REQUESTS, Some((RETRY_AFTER, retry_after(wait_ms))))
@@ -32,6 +30,11 @@ pub(crate) fn refusal(error: &AccessError) -> FullResponse {
     };
     let response = FullResponse::from(problem(status, error.to_string()));
     header.into_iter().fold(response, |response, (name, value)| response.with_header(name, &value))
+}
+
+/// Asks the client for a valid token.
+pub(crate) fn unauthorized(error: &AccessError) -> FullResponse {
+    FullResponse::from(problem(StatusCode::UNAUTHORIZED, error.to_string())).with_header("www-authenticate", "Bearer")
 }
 
 /// Reauthorizes the caller of a request that takes time.

@@ -101,6 +101,7 @@ impl Connection {
                 Ok(response)
             } else if request.uri().path() == SHOULD_RATE_LIMIT {
                 self.rls.count_request();
+                let _timed = self.rls.calls.begin();
                 self.should_rate_limit(request).await.inspect_err(|error| self.rls.count_error(error))
             } else {
                 Box::pin(self.auxiliary(request)).await
@@ -115,14 +116,26 @@ impl Connection {
         }
         let (_in_use, gateway, (head, body)) = (self.socket.in_use(), &self.rls.gateway, request.into_parts());
         let caller = Caller::Client { credential: credential(&head.headers), address: self.socket.client_address() };
-        let grant = gateway.authorize(caller, Scope::Acquire)?;
+        let anonymous = self.rls.options.anonymous;
+        let grant = gateway.authorize_on_port(anonymous, caller, Scope::Acquire)?;
 
         let mut held = gateway.in_flight().hold(unary::CALL_BYTES)?;
         let request = RateLimitRequest::decode_bounded(unary::receive(body, &mut held).await?)?;
 
         // The message may take seconds to arrive, and the token may be revoked in that time.
-        gateway.confirm(&grant, caller, Scope::Acquire)?;
-        Ok(unary::respond(&self.rls.decide(&grant, &request).await?))
+        gateway.confirm_on_port(anonymous, &grant, caller, Scope::Acquire)?;
+        self.sample_client_address(&request);
+        Ok(unary::respond(&self.rls.decide(&grant, request).await?))
+    }
+
+    /// Lets `tollgate doctor` find a proxy whose visitors share an address.
+    fn sample_client_address(&self, request: &RateLimitRequest) {
+        let addresses = self.rls.gateway.telemetry().client_addresses();
+        if addresses.is_due()
+            && let Some(client) = request.remote_address()
+        {
+            addresses.record(self.socket.client_address(), client);
+        }
     }
 
     /// Serves health checks and reflection. An open call does not keep the connection from being idle.

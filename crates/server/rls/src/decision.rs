@@ -1,25 +1,26 @@
-//! Applies the claims of one request to their buckets. A denied request changes none of them.
+//! Applies the claims of one request to their buckets.
+//!
+//! A denied request changes no bucket, unless it states its own cost. Such a request may report usage that has already
+//! happened, so each of its claims applies.
 
 use std::slice;
-use std::time::Duration;
+use std::sync::Arc;
 
-use futures::future::join;
 use smallvec::SmallVec;
-use tokio::time::Instant;
-use tollgate_gateway::{BudgetExhausted, Gateway, Grant, KeySpace, KeyedBucket, NotDecided, Outcome};
+use tollgate_gateway::{BudgetExhausted, Gateway, Grant, KeySpace, Outcome};
 use tollgate_limiter::{BucketStatus, OnUnavailable};
 use tollgate_node::{Request, VerdictView};
 
-use crate::claims::{Action, Claim, deny};
+use crate::claims::{Action, Claim, Claims};
+use crate::debts::Debts;
 use crate::error::RlsError;
-use crate::excess::{Excess, Marker};
 
 const UNDECIDED: &str = "a shard has no quorum, or a node has reached max_buckets or max_memory";
 
 /// The context of one request.
 pub(crate) struct Decision<'a> {
     pub gateway: &'a Gateway,
-    pub excess: &'a Excess,
+    pub debts: &'a Arc<Debts>,
     pub grant: &'a Grant,
     pub space: &'a KeySpace,
     pub on_unavailable: OnUnavailable,
@@ -28,7 +29,7 @@ pub(crate) struct Decision<'a> {
 }
 
 /// The result of one bucket.
-struct Reading {
+pub(crate) struct Reading {
     allowed: bool,
     degraded: bool,
     status: BucketStatus,
@@ -36,29 +37,46 @@ struct Reading {
 
 impl Decision<'_> {
     /// Sets the status of every claim. An ordinary request takes a single call to the gateway.
-    pub(crate) async fn apply(&self, claims: &mut [Claim<'_>]) -> Result<(), RlsError> {
-        let is_ordinary = claims
-            .iter()
-            .all(|claim| claim.action == Action::Charge && claim.bucket.cost() <= claim.rate.algorithm.capacity());
+    pub(crate) async fn apply(&self, claims: &mut Claims<'_>) -> Result<(), RlsError> {
+        let is_ordinary = claims.all.iter().all(|claim| {
+            claim.action == Action::Charge && claim.bucket.cost() <= claim.prepared.rate.algorithm.capacity()
+        });
         if !is_ordinary {
-            Box::pin(self.read(claims)).await?;
+            Box::pin(self.read(&mut claims.all)).await?;
         }
 
-        // An exhausted quota fails the atomic charge without denying the request. Retry without it.
-        while !deny(claims) && !self.charge(claims).await? {}
+        let charged = self.charge_all(claims).await;
+        self.unless_denied(claims, charged)?;
 
-        if !is_ordinary && !deny(claims) {
-            Box::pin(self.refund(claims)).await?;
+        if claims.all.iter().any(|claim| claim.is_over) {
+            Box::pin(self.count_denied_hits(&claims.all)).await;
         }
-        self.record_excess(claims).await;
-        debug_assert!(claims.iter().all(|claim| claim.status.is_some()), "a claim has no status");
+        if !is_ordinary {
+            let refunded = Box::pin(self.refund(claims)).await;
+            self.unless_denied(claims, refunded)?;
+        }
+        debug_assert!(claims.all.iter().all(|claim| claim.status.is_some()), "a claim has no status");
         Ok(())
     }
 
-    /// Charges all claims that are not known to be over, or none. Returns false if that finds another one over.
-    async fn charge(&self, claims: &mut [Claim<'_>]) -> Result<bool, RlsError> {
-        let mut pending: SmallVec<[_; 4]> =
-            claims.iter_mut().filter(|claim| claim.action == Action::Charge && !claim.is_over).collect();
+    /// Only logs an error once the request is denied, because Envoy may allow a request that gets an error.
+    fn unless_denied(&self, claims: &Claims<'_>, result: Result<(), RlsError>) -> Result<(), RlsError> {
+        match result {
+            Err(error) if claims.deny() => self.debts.warn(&error),
+            result => result?,
+        }
+        Ok(())
+    }
+
+    /// A limit that is exceeded fails the atomic charge, so this retries with the claims that still apply.
+    async fn charge_all(&self, claims: &mut Claims<'_>) -> Result<(), RlsError> {
+        while !self.charge(claims).await? {}
+        Ok(())
+    }
+
+    /// Charges all claims that apply and are not known to be over, or none. Returns false if it finds another one over.
+    async fn charge(&self, claims: &mut Claims<'_>) -> Result<bool, RlsError> {
+        let mut pending: SmallVec<[_; 4]> = claims.applying(Action::Charge).filter(|claim| !claim.is_over).collect();
         let buckets: SmallVec<[_; 4]> = pending.iter().map(|claim| claim.bucket).collect();
         if buckets.is_empty() {
             return Ok(true);
@@ -67,83 +85,58 @@ impl Decision<'_> {
         let readings = self.acquire(&[self.space.request(&buckets)]).await?;
         for (claim, reading) in pending.iter_mut().zip(readings) {
             claim.status = Some(self.with_window_end(claim, reading.status));
-            claim.is_over = !reading.allowed;
+            (claim.is_over, claim.is_degraded) = (!reading.allowed, reading.degraded);
         }
-        Ok(pending.iter().all(|claim| !claim.is_over || claim.bucket.limit().shadow))
+        let is_charged = !pending.iter().any(|claim| claim.fails());
+        pending.iter_mut().for_each(|claim| claim.is_charged = is_charged && !claim.is_over);
+        Ok(is_charged)
     }
 
     /// Reads all buckets, which decides the checks and the charges that do not fit.
     async fn read(&self, claims: &mut [Claim<'_>]) -> Result<(), RlsError> {
-        let markers: Vec<_> = claims.iter().filter(|claim| claim.action == Action::Check).map(Marker::of).collect();
-        let own = claims.iter().map(|claim| claim.bucket.with_cost(0));
-        let buckets: Vec<KeyedBucket<'_>> =
-            own.chain(markers.iter().map(|marker| marker.bucket(self.space, 0))).collect();
+        let buckets: Vec<_> = claims.iter().map(|claim| claim.bucket.with_cost(0)).collect();
         let requests: Vec<_> = buckets.iter().map(|bucket| self.space.request(slice::from_ref(bucket))).collect();
-        let (own, of_markers) = requests.split_at(claims.len());
-        let (readings, marks) = join(self.acquire(own), self.gateway.node().acquire_many(of_markers)).await;
+        let readings = self.acquire(&requests).await?;
 
-        let mut marks = marks.into_iter();
-        for (claim, Reading { allowed, degraded, status }) in claims.iter_mut().zip(readings?) {
-            claim.status = Some(self.with_window_end(claim, status));
+        for (claim, Reading { degraded, status, .. }) in claims.iter_mut().zip(readings) {
+            (claim.status, claim.is_degraded) = (Some(self.with_window_end(claim, status)), degraded);
+            let capacity = claim.prepared.rate.capacity();
             let is_waived = degraded && self.on_unavailable == OnUnavailable::Allow;
-            let remaining = if is_waived { claim.rate.capacity() } else { status.remaining };
+            let remaining = if is_waived { capacity } else { status.remaining.min(capacity) };
             claim.is_over = match claim.action {
-                Action::Charge => claim.bucket.cost() > remaining.min(claim.rate.capacity()),
+                Action::Charge => claim.bucket.cost() > remaining,
                 Action::Refund => false,
-                Action::Check => {
-                    let mark = marks.next().expect("each check has a marker").map_err(NotDecided::from)?;
-                    let denied = mark.limits[0].status;
-                    // Without the marker, an empty bucket must count as exceeded.
-                    let is_marked = if mark.degraded { !allowed } else { denied.limit - denied.remaining > remaining };
-                    self.excess.check(claim.bucket.id(), remaining) || is_marked || claim.rate.capacity() == 0
-                }
+                Action::Check => self.fails_check(claim, remaining).await,
             };
 
-            // A full bucket has no reset time, but its denied hits count for one refill.
+            // A full bucket has no reset time, but hits that never fit must not invite an immediate retry.
             if let Some(status) = claim.status.as_mut().filter(|status| claim.is_over && status.reset_after_ns <= 0) {
-                status.reset_after_ns = claim.rate.algorithm.window_ns();
+                status.reset_after_ns = claim.prepared.rate.algorithm.window_ns();
             }
         }
         Ok(())
     }
 
-    async fn refund(&self, claims: &mut [Claim<'_>]) -> Result<(), RlsError> {
-        for claim in claims {
-            if claim.action == Action::Refund && claim.rate.capacity() > 0 {
-                let status = self.gateway.refund(self.grant, claim.bucket).await?;
-                claim.status = Some(self.with_window_end(claim, status));
-            }
+    async fn refund(&self, claims: &mut Claims<'_>) -> Result<(), RlsError> {
+        let refunds: Vec<_> = claims.applying(Action::Refund).collect();
+        for claim in refunds.into_iter().filter(|claim| claim.prepared.rate.capacity() > 0) {
+            let status = self.gateway.refund(self.grant, claim.bucket).await?;
+            claim.status = Some(self.with_window_end(claim, status));
         }
         Ok(())
-    }
-
-    async fn record_excess(&self, claims: &[Claim<'_>]) {
-        let mut writes = Vec::new();
-        for claim in claims.iter().filter(|claim| claim.is_over && claim.action == Action::Charge) {
-            let Some(status) = claim.status.filter(|_| claim.rate.capacity() > 0) else { continue };
-            let lasts_ns =
-                if claim.rate.is_fixed_window() { status.reset_after_ns } else { claim.rate.algorithm.window_ns() };
-            let expires = Instant::now() + Duration::from_nanos(lasts_ns.unsigned_abs());
-
-            // A report of usage is complete when every node knows of it. Other denials do not wait for a commit.
-            writes.extend(self.excess.record(self.space, claim, expires).filter(|_| claim.has_own_hits));
-        }
-        for write in writes {
-            write.await.ok();
-        }
     }
 
     /// An unused bucket reports no reset time, but the protocol reports the end of the window.
     fn with_window_end(&self, claim: &Claim<'_>, mut status: BucketStatus) -> BucketStatus {
-        if status.reset_after_ns <= 0 && claim.rate.is_fixed_window() {
-            let window_ns = claim.rate.unit.length_ns();
+        if status.reset_after_ns <= 0 && claim.prepared.rate.is_fixed_window() {
+            let window_ns = claim.prepared.rate.unit.length_ns();
             status.reset_after_ns = window_ns - self.wall_ns.rem_euclid(window_ns);
         }
         status
     }
 
     /// Decides `requests`, and returns the results of all their buckets in order.
-    async fn acquire(&self, requests: &[Request<'_>]) -> Result<SmallVec<[Reading; 4]>, RlsError> {
+    pub(crate) async fn acquire(&self, requests: &[Request<'_>]) -> Result<SmallVec<[Reading; 4]>, RlsError> {
         let (mut readings, mut failure) = (SmallVec::new(), None);
         let mut collect = |VerdictView { allowed, degraded, limits }: VerdictView<'_>| {
             // A denial that is not due to usage must not be reported as `OVER_LIMIT`, nor as `OK`.

@@ -1,16 +1,17 @@
 //! Serves Envoy's rate limit service v3 over gRPC and JSON, in place of
 //! [envoyproxy/ratelimit](https://github.com/envoyproxy/ratelimit), called the reference service here.
 //!
-//! A request passes through three steps: `rule_set` finds the limit of each descriptor, `decision` charges the
-//! buckets, and `response` reports the result.
+//! `rule_set` finds the limit of each descriptor, `decision` charges the buckets, `denied_hits` counts reported usage
+//! that did not fit, `debts` writes it, and `response` and `statistics` report the result.
 
 #![warn(missing_docs)]
 
 mod claims;
 mod connection;
+mod debts;
 mod decision;
+mod denied_hits;
 mod error;
-mod excess;
 mod files;
 mod health;
 mod json;
@@ -21,6 +22,7 @@ mod reflection;
 mod response;
 mod rule_set;
 mod service;
+mod statistics;
 mod unary;
 
 pub use error::RlsError;

@@ -3,6 +3,8 @@
 //! Request strings are declared as bytes. That avoids a copy, and a visitor's header that is not UTF-8 cannot cause an
 //! error, which Envoy may treat as permission.
 
+use std::net::IpAddr;
+
 use bytes::Bytes;
 use prost::Message;
 
@@ -45,6 +47,18 @@ impl RateLimitRequest {
             return Err(RlsError::Invalid("rate limit descriptor list must not be empty".to_owned()));
         }
         check_counts(self.descriptors.iter().map(|descriptor| descriptor.entries.len()))
+    }
+
+    /// Returns whether the request states a cost, as a report of usage does. Envoy marks a report in no other way.
+    pub(crate) fn has_own_cost(&self) -> bool {
+        let has_cost = |descriptor: &Descriptor| descriptor.hits_addend.map_or(self.hits_addend > 1, |hits| hits > 0);
+        self.descriptors.iter().any(|descriptor| !descriptor.is_negative_hits && has_cost(descriptor))
+    }
+
+    /// Returns the visitor's address, if the proxy has sent it with the action `remote_address`.
+    pub(crate) fn remote_address(&self) -> Option<IpAddr> {
+        let mut entries = self.descriptors.iter().flat_map(|descriptor| &descriptor.entries);
+        str::from_utf8(&entries.find(|entry| &*entry.key == b"remote_address")?.value).ok()?.parse().ok()
     }
 
     /// Estimates the memory needed to decide the request and respond, apart from its text.

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use smallvec::SmallVec;
 use tollgate_descriptors::{Domain, Match, Name, Rate, Rule, Rules, TimeUnit};
@@ -12,6 +13,7 @@ use tollgate_telemetry::RuleMetrics;
 
 use crate::error::RlsError;
 use crate::messages::{Descriptor, RateLimitRequest};
+use crate::options::Options;
 
 const INVALID_UNIT: &str = "the unit of a limit override must be SECOND, MINUTE, HOUR, DAY, WEEK, MONTH or YEAR";
 
@@ -22,6 +24,8 @@ pub(crate) struct RuleSet {
     rules: Rules,
     /// Parallel to `rules.all()`; `None` for an unlimited rule.
     prepared: Vec<Option<Prepared>>,
+    /// [`Prepared::is_checked`] of all overrides.
+    is_override_checked: Arc<AtomicBool>,
 }
 
 /// A rate, ready to be enforced and counted.
@@ -30,6 +34,8 @@ pub(crate) struct Prepared {
     pub rate: Rate,
     pub limit: InlineLimit,
     pub metrics: Arc<RuleMetrics>,
+    /// This node has received a check with 0 hits for the rule.
+    pub is_checked: Arc<AtomicBool>,
 }
 
 /// The result of looking up one descriptor.
@@ -40,6 +46,18 @@ pub(crate) struct Lookup<'a> {
     /// `None` if no limit applies.
     pub prepared: Option<Cow<'a, Prepared>>,
     pub bucket: Name,
+}
+
+impl Lookup<'_> {
+    /// Returns whether the descriptor's rule is `unlimited`.
+    pub(crate) fn is_unlimited(&self) -> bool {
+        self.rule.is_some() && self.prepared.is_none()
+    }
+
+    /// Returns whether the descriptor denies a request only together with the request's other quotas.
+    pub(crate) fn is_quota(&self, options: &Options) -> bool {
+        !self.is_unlimited() && (options.quota_mode || self.rule.is_some_and(|rule| rule.quota_mode))
+    }
 }
 
 impl RuleSet {
@@ -54,10 +72,11 @@ impl RuleSet {
         let prepare = |rule: &Rule| {
             let rate = rule.rate?;
             let limit = Limit { shadow: rule.shadow_mode, ..limit_of(&rate, on_unavailable) }.into();
-            Some(Prepared { rate, limit, metrics: gateway.telemetry().rls_rule(&rule.domain, &rule.path) })
+            let metrics = gateway.telemetry().rls_rule(&rule.domain, &rule.path);
+            Some(Prepared { rate, limit, metrics, is_checked: Arc::default() })
         };
         let prepared = rules.all().iter().map(prepare).collect();
-        Self { gateway: Arc::clone(gateway), on_unavailable, rules, prepared }
+        Self { gateway: Arc::clone(gateway), on_unavailable, rules, prepared, is_override_checked: Arc::default() }
     }
 
     /// Looks up the descriptors, in order. Returns `None` for an unknown domain.
@@ -100,7 +119,8 @@ impl RuleSet {
             let limit = self.gateway.keyed_limit(grant, limit_of(&rate, self.on_unavailable))?;
             let Match { bucket, metric, .. } = domain.overridden(&entries);
             let metrics = detail(&metric).unwrap_or_else(|| telemetry.rls_rule(name, "other"));
-            return Ok(Lookup { rule: None, prepared: Some(Cow::Owned(Prepared { rate, limit, metrics })), bucket });
+            let prepared = Prepared { rate, limit, metrics, is_checked: Arc::clone(&self.is_override_checked) };
+            return Ok(Lookup { rule: None, prepared: Some(Cow::Owned(prepared)), bucket });
         }
 
         let Some(Match { rule: Some(index), bucket, metric }) = domain.find(&entries) else {

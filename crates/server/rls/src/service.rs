@@ -4,18 +4,19 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use tollgate_descriptors::Rules;
-use tollgate_gateway::{Gateway, Grant, KeySpace};
+use tollgate_gateway::{AccessError, Gateway, Grant, KeySpace};
 use tollgate_listener::Warning;
-use tollgate_telemetry::Front;
+use tollgate_telemetry::{Front, RlsCalls};
 
+use crate::claims::Claims;
+use crate::debts::Debts;
 use crate::decision::Decision;
 use crate::error::RlsError;
-use crate::excess::Excess;
 use crate::messages::{OVER_LIMIT, RateLimitRequest, RateLimitResponse};
 use crate::options::Options;
 use crate::response::Decided;
 use crate::rule_set::{Lookup, RuleSet};
-use crate::{claims, json};
+use crate::{json, statistics, unary};
 
 /// The protocol's name, and the namespace of its buckets. Usage is stored under it, so it must never change.
 pub(crate) const NAME: &str = "rls";
@@ -27,8 +28,9 @@ const MAX_LOGGED_BYTES: usize = 128;
 pub struct Rls {
     pub(crate) gateway: Arc<Gateway>,
     rules: ArcSwap<RuleSet>,
-    options: Options,
-    excess: Excess,
+    pub(crate) options: Options,
+    pub(crate) calls: RlsCalls,
+    debts: Arc<Debts>,
     domain_warning: Warning,
     token_warning: Warning,
 }
@@ -47,7 +49,8 @@ impl Rls {
     pub fn new(gateway: Arc<Gateway>, rules: Rules, options: Options) -> Self {
         Self {
             rules: ArcSwap::from_pointee(RuleSet::new(&gateway, rules, options.on_unavailable)),
-            excess: Excess::new(Arc::clone(gateway.node())),
+            calls: gateway.telemetry().rls_calls(),
+            debts: Arc::new(Debts::new(Arc::clone(gateway.node()))),
             gateway,
             options,
             domain_warning: Warning::default(),
@@ -64,37 +67,62 @@ impl Rls {
     ///
     /// # Errors
     /// Fails if the request is invalid or the node cannot decide it.
-    pub async fn decide_json(&self, grant: &Grant, body: &[u8]) -> Result<JsonResponse, RlsError> {
+    pub async fn decide_json(self: &Arc<Self>, grant: &Grant, body: &[u8]) -> Result<JsonResponse, RlsError> {
         self.count_request();
-        let decided = async { self.decide(grant, &json::parse_request(body)?).await }.await;
+        let decided = async { self.decide(grant, json::parse_request(body)?).await }.await;
         let response = decided.inspect_err(|error| self.count_error(error))?;
         Ok(JsonResponse { is_over_limit: response.overall_code == OVER_LIMIT, body: json::render_response(&response) })
     }
 
+    /// Counts a JSON request that was rejected before it reached the service.
+    pub fn count_rejection(&self, error: AccessError) {
+        self.count_request();
+        self.count_error(&RlsError::Access(error));
+    }
+
     pub(crate) async fn decide(
-        &self,
+        self: &Arc<Self>,
         grant: &Grant,
-        request: &RateLimitRequest,
+        request: RateLimitRequest,
     ) -> Result<RateLimitResponse, RlsError> {
         request.validate()?;
+        if !request.has_own_cost() {
+            return self.apply(grant, &request).await;
+        }
+
+        // Envoy cancels a call after 20 ms by default. A task counts the reported usage even then.
+        let (service, grant) = (Arc::clone(self), grant.clone());
+        let mut held = self.gateway.in_flight().nothing_owned();
+        held.grow_to(unary::CALL_BYTES + prost::Message::encoded_len(&request))?;
+        let task = tokio::spawn(async move {
+            let _held = held;
+            service.apply(&grant, &request).await
+        });
+        task.await.unwrap_or_else(|error| Err(RlsError::Unavailable(error.to_string())))
+    }
+
+    async fn apply(&self, grant: &Grant, request: &RateLimitRequest) -> Result<RateLimitResponse, RlsError> {
         let (gateway, options) = (&*self.gateway, &self.options);
         let _held = gateway.in_flight().hold(request.working_bytes())?;
 
         let rules = self.rules.load_full();
         let lookups = rules.look_up(grant, request)?.unwrap_or_else(|| self.without_domain(request));
         let space = &KeySpace::new(grant, NAME);
-        let (mut claims, shares) = claims::collect(space, request, &lookups);
+        let mut claims = Claims::new(space, request, &lookups, options);
 
         let (on_unavailable, wall_ns) = (options.on_unavailable, gateway.wall_ms().saturating_mul(1_000_000));
-        Decision { gateway, excess: &self.excess, grant, space, on_unavailable, wall_ns }.apply(&mut claims).await?;
+        Decision { gateway, debts: &self.debts, grant, space, on_unavailable, wall_ns }.apply(&mut claims).await?;
 
-        let decided = Decided { request, lookups: &lookups, shares: &shares, claims: &claims };
-        decided.count(options);
-        Ok(decided.response(options))
+        statistics::count(&lookups, &claims, options.near_limit_ratio);
+        if options.shadow_mode && claims.deny() {
+            self.calls.shadowed();
+        }
+        Ok(Decided { request, lookups: &lookups, claims: &claims }.response(options))
     }
 
-    /// The protocol allows the requests of an unknown domain, so only the log can reveal a misspelled one.
+    /// The protocol allows the requests of an unknown domain, so only the log and a metric reveal a misspelled one.
     fn without_domain(&self, request: &RateLimitRequest) -> Vec<Lookup<'static>> {
+        self.calls.domain_not_found(request.descriptors.len() as u64);
         if self.domain_warning.is_due() {
             let domain = String::from_utf8_lossy(request.domain.get(..MAX_LOGGED_BYTES).unwrap_or(&request.domain));
             tracing::warn!(?domain, "the rate limit service has no rules for this domain and allows its requests");
@@ -108,6 +136,7 @@ impl Rls {
 
     pub(crate) fn count_error(&self, error: &RlsError) {
         self.gateway.telemetry().protocols().error(Front::Rls, error.reason());
+        self.calls.failed(error.reason());
         if matches!(error, RlsError::Access(_)) && self.token_warning.is_due() {
             tracing::warn!(%error, "the rate limit service rejected a proxy's request");
         }

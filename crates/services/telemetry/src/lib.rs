@@ -79,7 +79,7 @@ pub use metrics_actor::MetricsActor;
 pub use parts::BatchOutcome;
 pub use parts::PartsStatus;
 pub use protocols::{ConnectionMetrics, Front, FrontError, OpenConnection, ProtocolMetrics};
-pub use rls::{RuleHits, RuleMetrics};
+pub use rls::{RlsCalls, RuleHits, RuleMetrics, TimedCall};
 pub use stream::Samples;
 pub use survey::{Gathered, Survey};
 
@@ -177,7 +177,7 @@ impl Telemetry {
             llm: LlmMetrics::default(),
             jobs: JobMetrics::default(),
             protocols: ProtocolMetrics::new(&registry),
-            rls: RlsMetrics::new(&registry),
+            rls: RlsMetrics::new(&registry, legacy_names),
             provider_limits: Arc::default(),
             stream: Stream::new(),
             history: Mutex::new(History::new()),
@@ -516,9 +516,14 @@ impl Telemetry {
         self.rls.detail(&self.registry, domain, name)
     }
 
+    /// Creates the metrics of the rate limit service's calls.
+    pub fn rls_calls(&self) -> RlsCalls {
+        self.rls.calls(&self.registry)
+    }
+
     /// Counts an attempt to load the rules of the rate limit service.
     pub fn rls_rules_loaded(&self, is_valid: bool) {
-        self.rls.loaded(is_valid);
+        self.rls.loaded(&self.registry, is_valid);
     }
 }
 

@@ -290,6 +290,10 @@ pub(crate) const RLS_OVER_LIMIT: Metric =
     metric("tollgate_rls_over_limit_total", "Hits over the limit, by domain and rule.");
 pub(crate) const RLS_SHADOW_MODE: Metric =
     metric("tollgate_rls_shadow_mode_total", "Hits over a limit in shadow mode, by domain and rule.");
+pub(crate) const RLS_GLOBAL_SHADOW_MODE: Metric =
+    metric("tollgate_rls_global_shadow_mode_total", "Requests that only `rls.shadow_mode` allowed.");
+pub(crate) const RLS_DOMAIN_NOT_FOUND: Metric =
+    metric("tollgate_rls_domain_not_found_total", "Descriptors that were allowed because their domain has no rules.");
 pub(crate) const RLS_CONFIG_LOAD_SUCCESS: Metric =
     metric("tollgate_rls_config_load_success_total", "Successful loads of the rules in `rls.config`.");
 pub(crate) const RLS_CONFIG_LOAD_ERROR: Metric =
@@ -297,6 +301,45 @@ pub(crate) const RLS_CONFIG_LOAD_ERROR: Metric =
 pub(crate) const RLS_CONFIG_STALE: Metric = metric(
     "tollgate_rls_config_stale",
     "1 if the last reload of `rls.config` failed and earlier rules are in effect, otherwise 0.",
+);
+
+// These names and their labels must match the default Prometheus mapping of envoyproxy/ratelimit.
+pub(crate) const ENVOY_HITS: Metric =
+    metric("ratelimit_service_rate_limit_total_hits", "envoyproxy/ratelimit's form of `tollgate_rls_hits_total`.");
+pub(crate) const ENVOY_WITHIN_LIMIT: Metric = metric(
+    "ratelimit_service_rate_limit_within_limit",
+    "envoyproxy/ratelimit's form of `tollgate_rls_within_limit_total`.",
+);
+pub(crate) const ENVOY_NEAR_LIMIT: Metric = metric(
+    "ratelimit_service_rate_limit_near_limit",
+    "envoyproxy/ratelimit's form of `tollgate_rls_near_limit_total`.",
+);
+pub(crate) const ENVOY_OVER_LIMIT: Metric = metric(
+    "ratelimit_service_rate_limit_over_limit",
+    "envoyproxy/ratelimit's form of `tollgate_rls_over_limit_total`.",
+);
+pub(crate) const ENVOY_SHADOW_MODE: Metric = metric(
+    "ratelimit_service_rate_limit_shadow_mode",
+    "envoyproxy/ratelimit's form of `tollgate_rls_shadow_mode_total`.",
+);
+pub(crate) const ENVOY_CONFIG_LOAD_SUCCESS: Metric = metric(
+    "ratelimit_service_config_load_success",
+    "envoyproxy/ratelimit's name of `tollgate_rls_config_load_success_total`.",
+);
+pub(crate) const ENVOY_CONFIG_LOAD_ERROR: Metric = metric(
+    "ratelimit_service_config_load_error",
+    "envoyproxy/ratelimit's name of `tollgate_rls_config_load_error_total`.",
+);
+pub(crate) const ENVOY_REQUESTS: Metric =
+    metric("ratelimit_service_total_requests", "gRPC calls of `ShouldRateLimit`, as envoyproxy/ratelimit counts them.");
+pub(crate) const ENVOY_RESPONSE_SECONDS: Metric = metric(
+    "ratelimit_service_response_time_seconds",
+    "Duration of the gRPC calls of `ShouldRateLimit`, as envoyproxy/ratelimit measures it.",
+);
+pub(crate) const ENVOY_ERRORS: Metric = metric(
+    "ratelimit_service_should_rate_limit_error",
+    "Failed requests under envoyproxy/ratelimit's types: `redis_error` (the node could not decide) or `service_error` \
+     (the request was invalid or unauthorized).",
 );
 
 // The standard Prometheus process metrics.

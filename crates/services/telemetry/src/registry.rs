@@ -18,6 +18,9 @@ const BATCH_SIZE_BOUNDS: [f64; 11] = [1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0, 128.
 const JOB_BOUNDS_SECONDS: [f64; 14] =
     [0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0, 300.0, 900.0, 3_600.0, 21_600.0, 86_400.0];
 
+/// The default of Prometheus clients, which dashboards of envoyproxy/ratelimit expect.
+const DEFAULT_BOUNDS_SECONDS: [f64; 11] = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0];
+
 /// The longest time for which a histogram stores an observation, at 16 bytes each. This is the exporter's default.
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -30,9 +33,10 @@ pub(super) struct MetricRegistry(Arc<PrometheusRecorder>);
 impl MetricRegistry {
     pub(super) fn new() -> Self {
         let latency_bounds = latency_bounds_seconds();
-        let histograms: [(Metric, &[f64]); 5] = [
+        let histograms: [(Metric, &[f64]); 6] = [
             (names::COMMIT_SECONDS, &latency_bounds),
             (names::STORE_WRITE_SECONDS, &latency_bounds),
+            (names::ENVOY_RESPONSE_SECONDS, &DEFAULT_BOUNDS_SECONDS),
             (names::BATCH_SIZE, &BATCH_SIZE_BOUNDS),
             (names::JOB_ATTEMPT_SECONDS, &JOB_BOUNDS_SECONDS),
             (names::JOB_MESSAGE_SECONDS, &JOB_BOUNDS_SECONDS),

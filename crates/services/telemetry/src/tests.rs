@@ -343,6 +343,12 @@ fn record_protocols(telemetry: &Telemetry) -> OpenConnection {
         over_limit: 1,
         shadow_mode: 1,
     });
+    telemetry.rls_rule("d", "r.s");
+    let calls = telemetry.rls_calls();
+    drop(calls.begin());
+    calls.failed(FrontError::Unavailable);
+    calls.shadowed();
+    calls.domain_not_found(1);
     telemetry.rls_rules_loaded(true);
     telemetry.rls_rules_loaded(false);
     telemetry.connections("http").handshake_failed();

@@ -51,6 +51,15 @@ fn what_is_not_yaml_is_told_by_line() {
 #[test]
 fn conflicting_or_ineffective_listener_settings_are_rejected() {
     check_key("resp: 127.0.0.1:8080", "resp: must differ from `http`");
+    check_key(
+        "resp: {address: 'a:1', auth: {anonymous: [read]}}",
+        "resp.auth: can open only `acquire`, the one scope that this port serves",
+    );
+    check_key(
+        "rls: {address: 'a:1', plaintext: true, tls: {cert_file: a, key_file: b}}",
+        "rls.plaintext: must not be set together with the port's `tls`",
+    );
+    check_key("rls: {address: 'a:1', near_limit_ratio: 80}", "rls.near_limit_ratio: must be between 0 and 1");
     check_key("resp: a:1\nrls: a:1", "rls.address: must differ from `resp`");
     check_key("rls: {config: rules}", "rls.address: is missing");
     check_key("rls: {address: 'a:1', config: ''}", "rls.config: must be a file or directory");

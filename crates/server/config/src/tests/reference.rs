@@ -17,6 +17,7 @@ limits: [{name: b, rate: 1000, per: 1s, slices: {}}]
 providers: [{kind: openai}]
 routes: [{name: a, providers: [{id: openai}]}]
 redis: {url: 'redis://localhost'}
+resp: {address: 'localhost:6380'}
 rls: {address: 'localhost:8081'}
 tracing: {endpoint: 'http://localhost'}
 load: {signal: processor, from: 50, to: 90}

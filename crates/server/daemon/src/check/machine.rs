@@ -39,10 +39,10 @@ impl<'a> MachineCheck<'a> {
 
     fn credentials(&mut self) -> Result<(), ServeError> {
         let config = self.config;
-        if let Some(tls) = &config.tls
-            && self.can_load("tls", https::files(tls))?
-        {
-            https::read(tls)?;
+        for (key, tls) in https::settings(config) {
+            if self.can_load(key, https::files(&tls))? {
+                https::read(&tls)?;
+            }
         }
         if let Some(redis) = &config.redis {
             let files = [&redis.tls.ca_file, &redis.tls.cert_file, &redis.tls.key_file];
@@ -88,8 +88,7 @@ impl<'a> MachineCheck<'a> {
         let config = self.config;
         let mut taken = Vec::new();
         taken.extend(self.has_peers().then(|| self.resolve(&config.cluster.listens_at())).flatten());
-        for address in [&config.http].into_iter().chain(&config.resp).chain(config.rls.as_ref().map(|rls| &rls.address))
-        {
+        for address in config.client_ports().iter().map(|port| &port.address) {
             let failed = |source| ServeError::Listen { address: address.to_string(), source };
             let found = match self.resolve(address) {
                 Some(found) => found,

@@ -7,23 +7,25 @@ use tollgate_config::{Config, HttpTls, PeerTls};
 use tollgate_doctor::Certificate;
 
 use crate::credentials::{CredentialError, certified_key, validity_periods};
+use crate::https;
 
 /// The certificate files of the client ports and of the peer port.
 #[derive(Clone)]
 pub(super) struct Files {
-    pub(super) clients: Option<HttpTls>,
+    /// By the key of their setting.
+    clients: BTreeMap<&'static str, HttpTls>,
     peers: Option<PeerTls>,
 }
 
 impl Files {
     pub(super) fn of(config: &Config) -> Self {
-        Self { clients: config.tls.clone(), peers: config.cluster.tls.clone() }
+        Self { clients: https::settings(config), peers: config.cluster.tls.clone() }
     }
 
     /// A reload can replace the files of the client ports, but cannot turn their TLS on or off.
     pub(super) fn reload(&mut self, config: &Config) {
-        if let Some((current, new)) = self.clients.as_mut().zip(config.tls.as_ref()) {
-            current.clone_from(new);
+        for (key, new) in https::settings(config) {
+            self.clients.entry(key).and_modify(|current| *current = new);
         }
         self.peers.clone_from(&config.cluster.tls);
     }
@@ -31,15 +33,17 @@ impl Files {
     /// Returns each file's decisive certificate at the Unix time `now_s`, by setting. Errors omit the path.
     pub(super) fn inspect(&self, now_s: i64) -> BTreeMap<String, Result<Certificate, String>> {
         let mut found = Vec::new();
-        if let Some(tls) = &self.clients {
-            found.push(("tls.cert_file", chain(&tls.cert_file, &tls.key_file, now_s)));
-            found.extend(tls.client_ca_file.iter().map(|file| ("tls.client_ca_file", authority(file, now_s))));
+        for (key, tls) in &self.clients {
+            found.push((format!("{key}.cert_file"), chain(&tls.cert_file, &tls.key_file, now_s)));
+            found.extend(
+                tls.client_ca_file.iter().map(|file| (format!("{key}.client_ca_file"), authority(file, now_s))),
+            );
         }
         if let Some(tls) = &self.peers {
-            found.push(("cluster.tls.cert_file", chain(&tls.cert_file, &tls.key_file, now_s)));
-            found.push(("cluster.tls.ca_file", authority(&tls.ca_file, now_s)));
+            found.push(("cluster.tls.cert_file".to_owned(), chain(&tls.cert_file, &tls.key_file, now_s)));
+            found.push(("cluster.tls.ca_file".to_owned(), authority(&tls.ca_file, now_s)));
         }
-        found.into_iter().map(|(setting, certificate)| (setting.to_owned(), certificate)).collect()
+        found.into_iter().collect()
     }
 }
 

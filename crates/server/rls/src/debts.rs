@@ -1,0 +1,138 @@
+//! Writes the hits beyond a limit to their buckets, at a bounded rate.
+//!
+//! Each write takes a commit and a settlement record, and a flood of denied requests can ask for any number. A bucket
+//! therefore has one write at a time, later hits merge into its next write, and all buckets share one pace.
+
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep_until};
+use tollgate_descriptors::Rate;
+use tollgate_limiter::{Key, Matched};
+use tollgate_listener::Warning;
+use tollgate_node::{AcquireError, Node};
+
+/// Maximum number of buckets with hits to write. Further hits are logged and dropped.
+const MAX_BUCKETS: usize = 10_000;
+
+/// The sustained time between two writes of a node. Their records then take about 16 MB.
+const INTERVAL: Duration = Duration::from_millis(10);
+
+/// Unused intervals accumulate for this long.
+const BURST: Duration = Duration::from_secs(10);
+
+/// Hits that a bucket had no room for.
+#[derive(Clone)]
+pub(crate) struct Debt {
+    /// The bucket, with the hits as its cost.
+    pub bucket: Matched,
+    /// The same bucket under [`Rate::ceiling`].
+    pub ceiling: Matched,
+    pub rate: Rate,
+    /// The hits are not known to be usage. They count as one, and only in a window that is reached but not exceeded.
+    pub is_tentative: bool,
+    /// The hits do not count after this time, such as the end of their window.
+    pub expires: Instant,
+}
+
+impl Debt {
+    fn merge(&mut self, later: Self, now: Instant) {
+        if self.expires <= now || self.is_tentative {
+            *self = later;
+        } else if !later.is_tentative {
+            self.bucket.cost = self.bucket.cost.saturating_add(later.bucket.cost);
+        }
+    }
+
+    /// Returns the hits to write to a bucket with this `usage`.
+    fn countable(&self, usage: u64) -> u64 {
+        if self.is_tentative {
+            u64::from(usage == self.rate.capacity())
+        } else {
+            self.rate.countable(self.bucket.cost, usage)
+        }
+    }
+}
+
+/// A node's unwritten debts.
+pub(crate) struct Debts {
+    node: Arc<Node>,
+    /// The buckets that have a writer, each with the hits for its next write.
+    pending: Mutex<HashMap<Key, Option<Debt>>>,
+    /// The next write is due [`BURST`] before this time.
+    paced_until: Mutex<Instant>,
+    warning: Warning,
+}
+
+impl Debts {
+    pub(crate) fn new(node: Arc<Node>) -> Self {
+        Self { node, pending: Mutex::default(), paced_until: Mutex::new(Instant::now()), warning: Warning::default() }
+    }
+
+    /// Starts to count a debt. The receiver ends when it is written, or as soon as it has to wait for other writes.
+    pub(crate) fn add(self: &Arc<Self>, debt: Debt) -> oneshot::Receiver<()> {
+        let ((waiter, ended), mut pending) = (oneshot::channel(), self.pending.lock());
+        let is_full = pending.len() >= MAX_BUCKETS;
+        match pending.entry(debt.bucket.bucket.key) {
+            Entry::Occupied(mut entry) => match entry.get_mut() {
+                Some(earlier) => earlier.merge(debt, Instant::now()),
+                next @ None => *next = Some(debt),
+            },
+            Entry::Vacant(_) if is_full => self.warn(&"too many buckets wait for a write"),
+            Entry::Vacant(entry) => {
+                entry.insert(None);
+                tokio::spawn(Arc::clone(self).write_all(debt, waiter));
+            }
+        }
+        ended
+    }
+
+    /// Logs that hits were not counted.
+    pub(crate) fn warn(&self, error: &dyn std::fmt::Display) {
+        if self.warning.is_due() {
+            tracing::warn!(%error, "the rate limit service failed to count the hits of a denied request");
+        }
+    }
+
+    /// Writes a debt, and then those that its bucket gets in the meantime.
+    async fn write_all(self: Arc<Self>, first: Debt, waiter: oneshot::Sender<()>) {
+        let (key, mut next, mut waiter) = (first.bucket.bucket.key, Some(first), Some(waiter));
+        while let Some(debt) = next {
+            if let Err(error) = self.write(debt, &mut waiter).await {
+                self.warn(&error);
+            }
+            let mut pending = self.pending.lock();
+            next = pending.get_mut(&key).and_then(Option::take);
+            if next.is_none() {
+                pending.remove(&key);
+            }
+            waiter = None;
+        }
+    }
+
+    async fn write(&self, debt: Debt, waiter: &mut Option<oneshot::Sender<()>>) -> Result<(), AcquireError> {
+        let cost = debt.countable(self.node.usage(debt.ceiling.clone()).await?);
+        if cost == 0 {
+            return Ok(());
+        }
+        if let Some(turn) = self.take_turn() {
+            *waiter = None;
+            sleep_until(turn).await;
+        }
+        match debt.expires.checked_duration_since(Instant::now()) {
+            Some(lifetime) => self.node.overdraw(&Matched { cost, ..debt.bucket }, lifetime).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Reserves a write, and returns its time unless it is due now.
+    fn take_turn(&self) -> Option<Instant> {
+        let (mut paced_until, now) = (self.paced_until.lock(), Instant::now());
+        *paced_until = now.max(*paced_until) + INTERVAL;
+        (*paced_until > now + BURST).then(|| *paced_until - BURST)
+    }
+}
