@@ -78,6 +78,7 @@ service:
   ipFamilies: []
 
 # The Redis protocol. Like `rls`, it uses the tokens, the certificate and the network policy of the HTTP API.
+# `config.resp` and `config.rls` can set their own `auth`, `tls` or `plaintext`.
 resp:
   enabled: false
   # Port of the service.

@@ -3,7 +3,9 @@
 {{- $config := .Values.config -}}
 {{- $rls := $config.rls -}}
 {{- if kindIs "map" $rls }}{{ $rls = $rls.address }}{{ end -}}
-{{- $given := dict "cluster.peer" ($config.cluster).peer "http" $config.http "resp" $config.resp "rls" $rls -}}
+{{- $resp := $config.resp -}}
+{{- if kindIs "map" $resp }}{{ $resp = $resp.address }}{{ end -}}
+{{- $given := dict "cluster.peer" ($config.cluster).peer "http" $config.http "resp" $resp "rls" $rls -}}
 {{- $host := ($config.cluster).peer | toString | hasPrefix "[" | ternary "[::]" "0.0.0.0" -}}
 {{- range $key, $port := include "tollgate.protocolPorts" . | fromYaml | merge (dict "cluster.peer" 9101 "http" 8080) }}
 {{- $address := get $given $key | default (printf "%s:%v" $host $port) }}
@@ -46,7 +48,11 @@
 {{- end -}}
 
 {{- with $addresses.resp -}}
+{{- if kindIs "map" $config.resp -}}
+{{- include "tollgate.own" (list $config "resp" "address" .) -}}
+{{- else -}}
 {{- $_ := set $config "resp" . -}}
+{{- end -}}
 {{- end -}}
 {{- with $addresses.rls -}}
 {{- $_ := set $config "rls" (set (kindIs "map" $config.rls | ternary $config.rls dict) "address" .) -}}

@@ -28,6 +28,12 @@ spec:
     - name: {{ $protocol }}
       port: {{ (index $.Values $protocol).port | default $port }}
       targetPort: {{ $protocol }}
-      appProtocol: {{ eq (include "tollgate.scheme" $) "http" | ternary (eq $protocol "rls" | ternary "grpc" "tcp") "tls" }}
+      {{- $own := index $.Values.config $protocol }}
+      {{- if not (kindIs "map" $own) }}{{ $own = dict }}{{ end }}
+      {{- if or $own.tls (and (ne (include "tollgate.scheme" $) "http") (not $own.plaintext)) }}
+      appProtocol: tls
+      {{- else }}
+      appProtocol: {{ eq $protocol "rls" | ternary "grpc" "tcp" }}
+      {{- end }}
     {{- end }}
 {{- end }}
