@@ -22,6 +22,12 @@ fn nginx_applies_the_limit_and_then_single_sign_on() {
     assert!(response.body.starts_with("/private/a?b received 4 bytes"), "{response:?}");
     assert!(response.body.contains("x-user: ann") && !response.body.contains("forged"), "{response:?}");
 
+    // An application may route these paths to its private pages.
+    for (path, status) in [("/private", 401), ("/Private/a", 401), ("/private/../a", 200)] {
+        let response = site.visitor(PORT).send(path, &["--path-as-is", "-b", "user=nobody", "-H", "X-User: forged"]);
+        assert!(response.status == status && !response.body.contains("x-user"), "{path}: {response:?}");
+    }
+
     for _ in 4..LIMIT {
         assert_eq!(visitor.send("/private/", &["-b", "user=ann"]).status, 200);
     }
