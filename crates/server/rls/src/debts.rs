@@ -91,6 +91,11 @@ impl Debts {
         ended
     }
 
+    /// Returns whether a bucket has hits that may not be written yet.
+    pub(crate) fn is_pending(&self, bucket: Key) -> bool {
+        self.pending.lock().contains_key(&bucket)
+    }
+
     /// Logs that hits were not counted.
     pub(crate) fn warn(&self, error: &dyn std::fmt::Display) {
         if self.warning.is_due() {

@@ -29,8 +29,13 @@ impl Decision<'_> {
             return remaining == 0;
         }
 
-        // As in the reference service, a fixed window that is reached but not exceeded passes.
-        let usage = self.gateway.node().usage(self.ceiling(claim)).await;
+        // As in the reference service, a fixed window that is reached but not exceeded passes. Envoy does not wait for a
+        // report, so the next check can arrive before its commit.
+        let ceiling = self.ceiling(claim);
+        if self.debts.is_pending(ceiling.bucket.key) {
+            return true;
+        }
+        let usage = self.gateway.node().usage(ceiling).await;
         !usage.is_ok_and(|usage| usage <= rate.capacity())
     }
 
