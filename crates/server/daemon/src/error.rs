@@ -81,9 +81,6 @@ pub enum ServeError {
     /// The node could not start.
     #[error(transparent)]
     Node(#[from] StartError),
-    /// The certificates for clients cannot be used.
-    #[error("tls: {0}")]
-    Tls(#[from] CredentialError),
     /// A path in this section of the configuration cannot be used.
     #[error("{0}: {1}")]
     Path(&'static str, CredentialError),

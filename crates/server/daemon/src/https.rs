@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use crate::credentials::{CredentialError, authorities, certified_key};
+use crate::error::ServeError;
 use tollgate_config::{Config, HttpTls};
 use tollgate_listener::Tls;
 
@@ -16,9 +17,9 @@ impl PortCertificates {
     ///
     /// # Errors
     /// Fails like [`read`].
-    pub(crate) fn read(config: &Config) -> Result<Self, CredentialError> {
+    pub(crate) fn read(config: &Config) -> Result<Self, ServeError> {
         let ports = config.client_ports().into_iter().filter_map(|port| Some((port.name, port.tls?)));
-        ports.map(|(name, (key, files))| Ok((name, (key, read(&files)?)))).collect::<Result<_, _>>().map(Self)
+        ports.map(|(name, (key, files))| Ok((name, (key, read(key, &files)?)))).collect::<Result<_, _>>().map(Self)
     }
 
     pub(crate) fn of(&self, port: &str) -> Option<Tls> {
@@ -44,11 +45,15 @@ pub(crate) fn settings(config: &Config) -> BTreeMap<&'static str, HttpTls> {
     config.client_ports().into_iter().filter_map(|port| port.tls).collect()
 }
 
-/// Loads the certificates of one setting.
+/// Loads the certificates of the setting `key`.
 ///
 /// # Errors
 /// Fails if a file is unreadable or invalid, or the key is world-accessible.
-pub(crate) fn read(config: &HttpTls) -> Result<Tls, CredentialError> {
+pub(crate) fn read(key: &'static str, config: &HttpTls) -> Result<Tls, ServeError> {
+    load(config).map_err(|error| ServeError::Path(key, error))
+}
+
+fn load(config: &HttpTls) -> Result<Tls, CredentialError> {
     let own = certified_key(&config.cert_file, &config.key_file)?;
     let clients = config.client_ca_file.as_deref().map(authorities).transpose()?;
     Tls::new(own, clients).map_err(|error| unusable(config, &error.to_string()))

@@ -79,7 +79,8 @@ impl Frames {
     }
 
     fn parse_array(&mut self, input: &[u8], start: usize) -> Result<usize, Stop> {
-        let (count, mut at) = length(input, start + 1, MAX_WORDS, "invalid multibulk length")?;
+        let (count, mut at) =
+            length(input, start + 1, MAX_WORDS, "invalid multibulk length: a command has up to 128 words")?;
         for _ in 0..count {
             expect(input, at, b'$', "expected '$': a command is an array of bulk strings")?;
             let (bytes, first) = length(input, at + 1, MAX_FRAME_BYTES, "invalid bulk length")?;

@@ -59,7 +59,7 @@ fn conflicting_or_ineffective_listener_settings_are_rejected() {
         "rls: {address: 'a:1', plaintext: true, tls: {cert_file: a, key_file: b}}",
         "rls.plaintext: must not be set together with the port's `tls`",
     );
-    check_key("rls: {address: 'a:1', near_limit_ratio: 80}", "rls.near_limit_ratio: must be between 0 and 1");
+    check_key("rls: {address: 'a:1', near_limit_ratio: 80}", "rls.near_limit_ratio: must be from 0 to 1");
     check_key("resp: a:1\nrls: a:1", "rls.address: must differ from `resp`");
     check_key("rls: {config: rules}", "rls.address: is missing");
     check_key("rls: {address: 'a:1', config: ''}", "rls.config: must be a file or directory");

@@ -41,7 +41,7 @@ impl<'a> MachineCheck<'a> {
         let config = self.config;
         for (key, tls) in https::settings(config) {
             if self.can_load(key, https::files(&tls))? {
-                https::read(&tls)?;
+                https::read(key, &tls)?;
             }
         }
         if let Some(redis) = &config.redis {
