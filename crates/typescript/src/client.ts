@@ -1,0 +1,140 @@
+import type {
+  AcquireAnswer,
+  AcquireRequest,
+  Decision,
+  ReserveRequest,
+  ResetAnswer,
+  SettleAnswer,
+  SettleRequest,
+} from "./api.js";
+import { UnavailableError, UsageError } from "./errors.js";
+import { type Answer, Nodes, type Route } from "./nodes.js";
+import { checkInteger, checkKnown } from "./options.js";
+import { Slots } from "./slots.js";
+
+export interface ClientOptions {
+  /** Node addresses, as a list or separated by commas. Default: `TOLLGATE_URL`, or `http://127.0.0.1:8080`. */
+  url?: string | readonly string[] | undefined;
+  /** An API token with the `acquire` scope. Default: `TOLLGATE_TOKEN`. */
+  token?: string | undefined;
+  /** The namespace of requests that name none. Default: `app`. */
+  prefix?: string | undefined;
+  /** The longest duration of a call, including retries. A request's `wait_ms` is added. Default: 5,000. */
+  deadlineMs?: number | undefined;
+  /** The most calls in flight, and as many again with `wait_ms`. Up to 10,000 more wait for their turn. Default: 128. */
+  maxInFlight?: number | undefined;
+}
+
+export interface CallOptions {
+  /** Replaces the client's deadline. */
+  deadlineMs?: number | undefined;
+  /** Cancels the call, which then rejects with the signal's reason. It may already have been charged. */
+  signal?: AbortSignal | undefined;
+}
+
+/** Outlasts an election, which takes 1 to 3 s. */
+const DEFAULT_DEADLINE_MS = 5_000;
+/** Node's `fetch` stops waiting for a response after five minutes. */
+const MAX_CALL_MS = 300_000;
+const DECISION_HEADERS = ["ratelimit", "ratelimit-policy", "retry-after"];
+
+const ACQUIRE: Route = { path: "/v1/acquire", field: "allowed", isRepeatable: false };
+const PEEK: Route = { ...ACQUIRE, isRepeatable: true };
+const RESERVE: Route = { ...ACQUIRE, path: "/v1/reserve" };
+const RESET: Route = { path: "/v1/reset", field: "buckets", isRepeatable: false };
+const SETTLE: Route = { path: "/v1/settle", field: "returned", isRepeatable: false };
+
+/** Calls a Tollgate cluster. It opens connections on demand, and needs no closing. */
+export class Client {
+  private readonly nodes: Nodes;
+  private readonly slots: Slots;
+  /** For requests with `wait_ms`, which must not delay the settlements that they wait for. */
+  private readonly queueingSlots: Slots;
+  private readonly prefix: string | undefined;
+  private readonly deadlineMs: number;
+  /** A closure, so that logging the client does not print its token. */
+  private readonly headers: () => Record<string, string>;
+
+  constructor(options: ClientOptions = {}) {
+    checkKnown(options, ["url", "token", "prefix", "deadlineMs", "maxInFlight"]);
+    const environment = (globalThis as { process?: { env?: Record<string, string> } }).process?.env;
+    const token = options.token ?? (environment?.TOLLGATE_TOKEN || undefined);
+    if (token !== undefined && !(typeof token === "string" && /^[!-~]+$/.test(token))) {
+      throw new UsageError("token must be printable ASCII without spaces or line breaks");
+    }
+
+    this.nodes = new Nodes(options.url ?? environment?.TOLLGATE_URL ?? "http://127.0.0.1:8080");
+    const maxInFlight = checkInteger("maxInFlight", options.maxInFlight ?? 128, 1, 10_000);
+    this.slots = new Slots(maxInFlight);
+    this.queueingSlots = new Slots(maxInFlight);
+    this.prefix = options.prefix;
+    this.deadlineMs = checkInteger("deadlineMs", options.deadlineMs ?? DEFAULT_DEADLINE_MS, 1, MAX_CALL_MS);
+    this.headers = () => ({ "content-type": "application/json", ...(token && { authorization: `Bearer ${token}` }) });
+  }
+
+  /** Charges every matching limit, or none if one denies the request. */
+  async acquire(request: AcquireRequest, options?: CallOptions): Promise<Decision> {
+    return decision(await this.call(ACQUIRE, this.prefixed(request), options));
+  }
+
+  /** Reports whether one unit of each matching limit is available. It charges nothing and does not wait. */
+  async peek(request: AcquireRequest, options?: CallOptions): Promise<Decision> {
+    const { cost: _cost, costs = {}, wait_ms: _wait, ...rest } = this.prefixed(request);
+    const free = Object.fromEntries(["requests", ...Object.keys(costs)].map((unit) => [unit, 0]));
+    return decision(await this.call(PEEK, { ...rest, costs: free }, options));
+  }
+
+  /** Refills the buckets of the request's inline limits. */
+  async reset(request: AcquireRequest, options?: CallOptions): Promise<ResetAnswer> {
+    return (await this.call(RESET, this.prefixed(request), options)).body as ResetAnswer;
+  }
+
+  /** Charges an estimate. Pass the decision's `reservation` to `settle` with the actual usage. */
+  async reserve(request: ReserveRequest, options?: CallOptions): Promise<Decision> {
+    return decision(await this.call(RESERVE, this.prefixed(request), options));
+  }
+
+  /** Refunds unused units or charges the excess, and releases permits. Status 409 means that it is already settled. */
+  async settle(request: SettleRequest, options?: CallOptions): Promise<SettleAnswer> {
+    return (await this.call(SETTLE, request, options)).body as SettleAnswer;
+  }
+
+  private prefixed<T extends { prefix?: string }>(request: T): T {
+    return { ...request, prefix: request.prefix ?? this.prefix };
+  }
+
+  private async call(
+    route: Route,
+    request: AcquireRequest | SettleRequest,
+    options: CallOptions = {},
+  ): Promise<Answer> {
+    checkKnown(options, ["deadlineMs", "signal"]);
+    const { signal, deadlineMs = this.deadlineMs } = options;
+    const waitMs = ("wait_ms" in request && request.wait_ms) || 0;
+    checkInteger("deadlineMs plus wait_ms", deadlineMs + waitMs, 1, MAX_CALL_MS);
+    const body = JSON.stringify(request);
+    signal?.throwIfAborted();
+
+    const controller = new AbortController();
+    const abort = () =>
+      controller.abort(new UnavailableError("no free connection before the deadline", { maybeCharged: false }));
+    const timer = setTimeout(abort, deadlineMs + waitMs);
+    signal?.addEventListener("abort", abort);
+    try {
+      const slots = waitMs > 0 ? this.queueingSlots : this.slots;
+      await slots.take(controller.signal);
+      const message = { headers: this.headers(), body, signal: controller.signal };
+      return await this.nodes.send(route, message).finally(() => slots.release());
+    } catch (error) {
+      throw signal?.aborted ? signal.reason : error;
+    } finally {
+      clearTimeout(timer);
+      signal?.removeEventListener("abort", abort);
+    }
+  }
+}
+
+function decision({ body, headers }: Answer): Decision {
+  const forwarded = [...headers].filter(([name]) => DECISION_HEADERS.includes(name));
+  return { ...(body as AcquireAnswer), headers: Object.fromEntries(forwarded) };
+}

@@ -1,0 +1,57 @@
+import type { Problem } from "./api.js";
+
+/** A program can load the ESM and the CommonJS build together, so `instanceof` compares kinds, not prototypes. */
+const KIND = Symbol.for("tollgate.error");
+
+/** A failed call. A denial is a decision, not an error. */
+export class TollgateError extends Error {
+  protected static readonly kind: string = "TollgateError";
+
+  constructor(message: string, options?: { cause?: unknown }) {
+    super(message, options);
+    this.name = new.target.kind;
+    Object.defineProperty(this, KIND, { value: new.target.kind });
+  }
+
+  static override [Symbol.hasInstance](value: unknown): boolean {
+    // biome-ignore lint/complexity/noThisInStatic: `this` is the subclass on the right of `instanceof`.
+    const wanted = this.kind;
+    const kind = (value as Record<symbol, unknown> | null | undefined)?.[KIND];
+    return kind === wanted || (kind !== undefined && wanted === TollgateError.kind);
+  }
+}
+
+/** An option or argument is invalid, or asks for something that Tollgate cannot do. */
+export class UsageError extends TollgateError {
+  protected static override readonly kind = "UsageError";
+}
+
+/** A node rejected the call, for example because of its token or an invalid field. */
+export class RejectedError extends TollgateError {
+  protected static override readonly kind = "RejectedError";
+
+  /** The status stays inside `problem`, because frameworks would send an error's own `status` to the visitor. */
+  constructor(readonly problem: Problem) {
+    super(`Tollgate rejected the call with status ${problem.status}: ${problem.detail}`);
+  }
+}
+
+/** The address does not speak Tollgate's API, or its certificate is not trusted. */
+export class ProtocolError extends TollgateError {
+  protected static override readonly kind = "ProtocolError";
+}
+
+/** No node decided the call. This is the only error that `fallback` applies to. */
+export class UnavailableError extends TollgateError {
+  protected static override readonly kind = "UnavailableError";
+
+  /** The status with which Express and Fastify respond to this error. */
+  readonly statusCode = 503;
+  /** Whether the call was sent and its outcome is unknown. */
+  readonly maybeCharged: boolean;
+
+  constructor(reason: string, options: { maybeCharged: boolean; cause?: unknown }) {
+    super(`Tollgate is unavailable: ${reason}`, options);
+    this.maybeCharged = options.maybeCharged;
+  }
+}

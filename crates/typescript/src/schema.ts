@@ -1,0 +1,502 @@
+// Generated from crates/server/http/openapi.json by `npm run generate`. Do not edit.
+
+export type paths = Record<string, never>;
+export type webhooks = Record<string, never>;
+export interface components {
+    schemas: {
+        /**
+         * @description The decision for one request. The top-level values are those of the most restrictive matching limit.
+         *
+         *     This is the body of a 200 response. A 429 response has the same fields, plus problem details.
+         */
+        AcquireAnswer: {
+            /** @description Whether the request is allowed. A denied request is not charged to any limit. */
+            allowed: boolean;
+            /** @description Whether a limit was decided without a quorum, according to its `on_unavailable` policy. */
+            degraded: boolean;
+            /** @description All matching limits, including shadow limits. Empty if no limit matched. */
+            limits: components["schemas"]["LimitAnswer"][];
+            /**
+             * Format: int64
+             * @description Units still available after this request, or `null` if no limit matched.
+             */
+            remaining: number | null;
+            /** @description The reservation to pass to `POST /v1/settle`. Omitted if nothing was reserved. */
+            reservation?: string | null;
+            /**
+             * Format: int64
+             * @description Milliseconds until the most restrictive bucket is full if nothing more is charged, rounded up. Other buckets may
+             *     take longer: see `limits`.
+             */
+            reset_after_ms: number;
+            /**
+             * Format: int64
+             * @description Milliseconds to wait before a retry, rounded up. The retry succeeds unless other requests take the units first.
+             *     It is 0 if the request is allowed, and omitted if a ban (a limit with a rate of 0) denies it. A request with
+             *     `cost: 0` is not charged, and gets the decision for a cost of 1.
+             */
+            retry_after_ms?: number;
+            /** @description Units that the client can spend locally on further requests. Present only if it requested a slice. */
+            slice?: components["schemas"]["SliceAnswer"];
+            /**
+             * Format: int64
+             * @description Milliseconds until the reservation expires. An expired reservation counts as fully spent.
+             */
+            ttl_ms?: number | null;
+        };
+        /** @description The body of `POST /v1/acquire`, which requests units from every matching limit. */
+        AcquireRequest: {
+            /**
+             * Format: uint64
+             * @description Cost in `requests`, the default unit. A cost of 0 checks the limits without charging them. Equivalent to
+             *     `costs.requests`.
+             * @default 1
+             */
+            cost?: number;
+            /** @description Amounts by unit, such as `{"tokens": 1200, "requests": 1}`. */
+            costs?: {
+                [key: string]: number;
+            };
+            /** @description Endpoint of the request, such as `users/list`; also the value of the label `endpoint`. */
+            endpoint: string;
+            /** @description Up to 16 labels, which select the limits and buckets. Values are at most 256 bytes of UTF-8. Integers and booleans are converted to strings. */
+            labels?: {
+                [key: string]: string | number | boolean;
+            };
+            /**
+             * @description An inline limit, applied in addition to the configured limits. It accepts all limit fields except `prefix`,
+             *     `scope`, `max_loss` and `shared_strict`.
+             *     Its buckets are keyed by prefix, endpoint and labels (those in `by`, if set).
+             *     `match` accepts only `{"endpoint": "*"}`, which omits the endpoint from the key. Changing the rate, the burst or
+             *     `adaptive` preserves usage. Any other difference, such as `per` or the optional `name`, selects a separate
+             *     bucket.
+             */
+            limit?: components["schemas"]["LimitDocument"];
+            /** @description Up to 16 more inline limits, in the same format as `limit`. The request is charged to all its limits or none. */
+            limits?: components["schemas"]["LimitDocument"][];
+            /**
+             * @description Namespace of the request. Each prefix has its own buckets.
+             * @default app
+             */
+            prefix?: string;
+            /**
+             * Format: int64
+             * @description Number of further identical requests that the client wants to decide locally, up to 1,000,000. If this request
+             *     is allowed and all its limits enable `slices`, the response may contain a `slice` of up to this size. Only `POST
+             *     /v1/acquire` grants slices.
+             * @default 0
+             */
+            slice?: number;
+            /**
+             * Format: int64
+             * @description Maximum queueing time in milliseconds, 0 to 600,000 (ten minutes). With 0, the request does not wait.
+             * @default 0
+             */
+            wait_ms?: number;
+        };
+        /**
+         * @description A rate limiting algorithm.
+         * @enum {string}
+         */
+        Algorithm: "token_bucket" | "sliding_window" | "fixed_window" | "leaky_bucket" | "concurrency";
+        /**
+         * @description The time zone of a calendar window: `utc`, or a name from the IANA Time Zone Database.
+         *
+         *     A day with a daylight saving transition has 23 or 25 hours.
+         * @example Europe/Berlin
+         */
+        Calendar: string;
+        /**
+         * @description The guarantee that a limit provides when a node fails.
+         * @enum {string}
+         */
+        Consistency: "exact" | "eventual";
+        /** @description A pattern, or a list of alternative patterns. `*` matches any characters. */
+        LabelPatterns: string | string[];
+        /** @description State of one limit after the decision. */
+        LimitAnswer: {
+            /** @description Whether this limit had capacity for the request. In a denial, `false` marks the limits that were exceeded. */
+            allowed: boolean;
+            /**
+             * Format: int64
+             * @description Capacity of the bucket in units: the burst, or the window's quota.
+             */
+            limit: number;
+            /** @description Name of the limit. */
+            name: string;
+            /**
+             * Format: int64
+             * @description Units still available after this request. If another limit denied the request, its cost is not subtracted. A
+             *     leaky bucket admits one request at a time, so it reports 0 while it drains.
+             */
+            remaining: number;
+            /**
+             * Format: int64
+             * @description Milliseconds until the bucket is full, rounded up.
+             */
+            reset_after_ms: number;
+            /**
+             * Format: int64
+             * @description Milliseconds until this limit would allow the request, rounded up. It is 0 if the limit allows it now, and
+             *     omitted for a ban.
+             */
+            retry_after_ms?: number;
+            /** @description Whether this is a shadow limit, which counts and reports but never denies. Omitted if `false`. */
+            shadow?: boolean;
+            /**
+             * Format: int32
+             * @description The shard that hosts the bucket. Requests to its leader (see `GET /v1/cluster`) have the lowest latency.
+             */
+            shard: number;
+            /**
+             * @description Whether the bucket's state is unknown because its shard did not respond in time. Only shadow limits can be
+             *     undecided. Omitted if `false`.
+             */
+            undecided?: boolean;
+            /** @description Unit of `limit` and `remaining`. Omitted if the unit is `requests`. */
+            unit?: string;
+        };
+        /**
+         * @description A limit definition, as used in the configuration file and in `PUT /v1/limits/{name}`.
+         *
+         *     The algorithm determines which fields are required and which can be combined.
+         */
+        LimitDocument: {
+            /**
+             * @description If `true`, the limit is lowered under load and in the `reduced` and `emergency` modes (see `GET /v1/mode`). It
+             *     never exceeds its configured value. Default: `false`.
+             */
+            adaptive?: boolean;
+            /** @description The rate limiting algorithm. Default: `token_bucket`. */
+            algorithm?: components["schemas"]["Algorithm"];
+            /**
+             * Format: int64
+             * @description Capacity of a token or leaky bucket in units, or the number of permits for `concurrency`. Not allowed for
+             *     windows. If omitted, it equals the rate.
+             */
+            burst_limit?: number;
+            /**
+             * @description Up to 17 labels whose values select the bucket. `ip/64` uses the first 64 bits of the `ip` label. If empty, the
+             *     limit has one bucket per prefix. Default: `[]`.
+             */
+            by?: string[];
+            /**
+             * @description Aligns a `fixed_window` of `1d`, `1w` or `1mo` to the calendar in this time zone: `utc`, or a name such as
+             *     `Europe/Berlin`. If omitted, windows are aligned to the Unix epoch.
+             */
+            calendar?: components["schemas"]["Calendar"];
+            /** @description The guarantee that the limit provides when a node fails. Default: `exact`. */
+            consistency?: components["schemas"]["Consistency"];
+            /**
+             * @description Up to 17 labels that a request must match, each with a value, a `*` pattern or a list of them. If empty, the
+             *     limit matches every request. Default: `{}`.
+             */
+            match?: {
+                [key: string]: components["schemas"]["LabelPatterns"];
+            };
+            /**
+             * Format: int64
+             * @description Maximum number of units that a settlement can charge beyond its reservation. If omitted, it is ten times the
+             *     burst or window quota.
+             */
+            max_debt?: number;
+            /**
+             * Format: int64
+             * @description Maximum number of units that a bucket can spend before committing them. A failover under load can cost every
+             *     bucket this many. It can be up to 10% of the burst or quota, and must be 0 for `leaky_bucket` and `concurrency`.
+             *     If omitted, it is 1%, or 0 for the unit `cost_micros`.
+             */
+            max_loss?: number;
+            /**
+             * @description Name of the limit in responses, headers and metrics: 1 to 64 characters from `A-Z a-z 0-9 _ . -`, not starting
+             *     with a dot. Required, except in an inline limit or when the URL path supplies it.
+             */
+            name?: string;
+            /** @description How requests are decided while their shard has no quorum. Default: `local`. */
+            on_unavailable?: components["schemas"]["OnUnavailable"];
+            /**
+             * @description The period of `rate`, such as `1s` or `1d`. Required with a nonzero `rate`, except for `concurrency`, where it
+             *     is an alternative to `ttl`. `1mo` requires `calendar`.
+             */
+            per?: components["schemas"]["Period"];
+            /** @description Restricts the limit to requests with this prefix. If omitted, the limit matches every prefix. */
+            prefix?: string;
+            /**
+             * Format: int64
+             * @description Units allowed in each `per` period. A value of 0 is a ban, which denies all matching requests without a retry
+             *     time. For `concurrency`, this is an alternative to `burst_limit`. Other algorithms require either `rate` or
+             *     `requests_per_minute`.
+             */
+            rate?: number;
+            /**
+             * Format: int64
+             * @description Units per minute: shorthand for `rate` with `per: 1m`. A value of 0 bans all matching requests. If omitted, set
+             *     `rate` and `per`. Not allowed for `concurrency`.
+             */
+            requests_per_minute?: number;
+            /**
+             * @description With `region`, each region has its own buckets and admits the full limit. A request counts in the region of the
+             *     node that receives it. Default: `global`.
+             */
+            scope?: components["schemas"]["LimitScope"];
+            /** @description If `true`, the limit counts and reports usage but never denies a request. Default: `false`. */
+            shadow?: boolean;
+            /**
+             * @description If `true`, requests are decided in Redis, using counters shared with legacy rate limiters. Requires a one-minute
+             *     sliding window that matches a single endpoint. If Redis does not respond within 300 ms, the cluster decides
+             *     instead, unless `on_unavailable` is `deny`. Default: `false`.
+             */
+            shared_strict?: boolean;
+            /**
+             * @description Lets busy clients, and nodes in other regions, take units in advance and decide requests locally. If omitted,
+             *     the bucket's leader decides every request.
+             */
+            slices?: components["schemas"]["SlicesDocument"];
+            /** @description Origin of the current definition, as reported by `GET /v1/limits`. Ignored on input. */
+            source?: components["schemas"]["LimitSource"];
+            /**
+             * @description Lifetime of a reservation (`1s` to `7d`) or, for `concurrency`, of a permit (`1ms` to `7d`). If omitted,
+             *     reservations last ten minutes and permits one minute.
+             */
+            ttl?: components["schemas"]["Period"];
+            /**
+             * @description The unit that the limit counts, such as `tokens`. The limit matches only requests with a cost in this unit.
+             *     Default: `requests`.
+             * @example tokens
+             */
+            unit?: string;
+        };
+        /**
+         * @description The nodes that share a limit's buckets.
+         * @enum {string}
+         */
+        LimitScope: "global" | "region";
+        /**
+         * @description Origin of a limit.
+         * @enum {string}
+         */
+        LimitSource: "file" | "api" | "provider";
+        /**
+         * @description How requests are decided once their shard has had no quorum for `cluster.quorum_timeout` (2 seconds by default).
+         *     Before that, a request that times out is rejected with 503 and `Retry-After`.
+         * @enum {string}
+         */
+        OnUnavailable: "local" | "deny" | "allow";
+        Period: string | number;
+        /**
+         * @description An error in the problem details format (RFC 9457). Responses with a status of 400 or above have this body, as
+         *     `application/problem+json`.
+         */
+        Problem: {
+            /** @description A human-readable explanation of this error. */
+            detail: string;
+            /** @description The invalid request field, such as `labels.user`. Omitted if the error does not concern a single field. */
+            field?: string | null;
+            /**
+             * Format: int32
+             * @description Milliseconds to wait before a retry, rounded up. Omitted if unknown.
+             */
+            retry_after_ms?: number;
+            /**
+             * Format: int32
+             * @description The HTTP status of the response, 400 to 599.
+             */
+            status: number;
+            /** @description A short summary, which is the same for all problems of this type. */
+            title: string;
+            /**
+             * Format: uri-reference
+             * @description A URI that identifies the problem type, or `about:blank` if the HTTP status fully describes it.
+             */
+            type: string;
+        };
+        /**
+         * @description The body of a 429 response: problem details (RFC 9457) combined with the decision.
+         *
+         *     It contains all fields of an acquire response, so clients can parse it as one.
+         */
+        QuotaExceeded: components["schemas"]["AcquireAnswer"] & {
+            /** @description A human-readable message that names the exceeded limits and the retry delay. */
+            detail: string;
+            /**
+             * Format: int32
+             * @description Always 429.
+             */
+            status: number;
+            /** @description A short summary of the problem type. */
+            title: string;
+            /**
+             * Format: uri-reference
+             * @description Always `https://iana.org/assignments/http-problem-types#quota-exceeded`.
+             */
+            type: string;
+            /** @description Names of the limits that denied the request. */
+            "violated-policies": string[];
+        };
+        /** @description The body of `POST /v1/reserve`, which reserves units from every matching limit. */
+        ReserveRequest: {
+            /**
+             * Format: uint64
+             * @description Estimated cost in `requests`, the default unit. Report the actual usage with `POST /v1/settle`. Equivalent to
+             *     `costs.requests`.
+             * @default 1
+             */
+            cost?: number;
+            /** @description Amounts by unit, such as `{"tokens": 1200, "requests": 1}`. */
+            costs?: {
+                [key: string]: number;
+            };
+            /** @description Endpoint of the request, such as `users/list`; also the value of the label `endpoint`. */
+            endpoint: string;
+            /** @description Up to 16 labels, which select the limits and buckets. Values are at most 256 bytes of UTF-8. Integers and booleans are converted to strings. */
+            labels?: {
+                [key: string]: string | number | boolean;
+            };
+            /**
+             * @description An inline limit, applied in addition to the configured limits. It accepts all limit fields except `prefix`,
+             *     `scope`, `max_loss` and `shared_strict`.
+             *     Its buckets are keyed by prefix, endpoint and labels (those in `by`, if set).
+             *     `match` accepts only `{"endpoint": "*"}`, which omits the endpoint from the key. Changing the rate, the burst or
+             *     `adaptive` preserves usage. Any other difference, such as `per` or the optional `name`, selects a separate
+             *     bucket.
+             */
+            limit?: components["schemas"]["LimitDocument"];
+            /** @description Up to 16 more inline limits, in the same format as `limit`. The request is charged to all its limits or none. */
+            limits?: components["schemas"]["LimitDocument"][];
+            /**
+             * @description Namespace of the request. Each prefix has its own buckets.
+             * @default app
+             */
+            prefix?: string;
+            /**
+             * Format: uint64
+             * @description Lifetime of the reservation in milliseconds, 1,000 to 86,400,000 (one day). Defaults to the shortest `ttl` of
+             *     its limits. It does not apply to permits, which last for their own limit's `ttl`.
+             */
+            ttl_ms?: number | null;
+            /**
+             * Format: int64
+             * @description Maximum queueing time in milliseconds, 0 to 600,000 (ten minutes). With 0, the request does not wait.
+             * @default 0
+             */
+            wait_ms?: number;
+        };
+        /** @description The response to `POST /v1/reset`. */
+        ResetAnswer: {
+            /**
+             * Format: int64
+             * @description Number of buckets that were reset: one for each inline limit.
+             */
+            buckets: number;
+        };
+        /** @description The response to `POST /v1/settle`. */
+        SettleAnswer: {
+            /**
+             * Format: int64
+             * @description Requests that were spent.
+             */
+            actual: number;
+            /**
+             * Format: int64
+             * @description Requests charged beyond the reservation. With several buckets, this is the largest charge. Permits incur no
+             *     extra charge.
+             */
+            charged: number;
+            /** @description The reservation that is now settled. */
+            reservation: string;
+            /**
+             * Format: int64
+             * @description Requests that were reserved.
+             */
+            reserved: number;
+            /**
+             * Format: int64
+             * @description Requests refunded, rounded to the nearest integer. With several buckets, this is the smallest refund. It is less
+             *     than the unused amount if the bucket has since refilled, and 0 if the units were counted as spent after a crash.
+             */
+            returned: number;
+            /** @description The settlement of each reserved unit other than `requests`. Omitted if there is none. */
+            units?: {
+                [key: string]: components["schemas"]["SettledUnits"];
+            };
+        };
+        /** @description The body of `POST /v1/settle`. */
+        SettleRequest: {
+            /**
+             * Format: uint64
+             * @description Actual usage in `requests`. Unused units are refunded, and any excess is charged. Equivalent to
+             *     `actuals.requests`.
+             */
+            actual?: number;
+            /** @description Amounts by unit, such as `{"tokens": 1200, "requests": 1}`. */
+            actuals?: {
+                [key: string]: number;
+            };
+            /** @description The `reservation` returned by `POST /v1/reserve`. */
+            reservation: string;
+        };
+        /** @description The result of a settlement for one unit, such as `tokens`. */
+        SettledUnits: {
+            /**
+             * Format: int64
+             * @description Units that were spent.
+             */
+            actual: number;
+            /**
+             * Format: int64
+             * @description Units that were charged beyond the reservation.
+             */
+            charged: number;
+            /**
+             * Format: int64
+             * @description Units that were reserved.
+             */
+            reserved: number;
+            /**
+             * Format: int64
+             * @description Units that were refunded.
+             */
+            returned: number;
+        };
+        /** @example 0.1 */
+        Share: number;
+        /** @description A granted slice, which lets the client allow further identical requests locally. */
+        SliceAnswer: {
+            /**
+             * Format: int64
+             * @description Number of requests that the client may allow locally.
+             */
+            requests: number;
+            /** @description The slice's reservation. As soon as the slice ends, pass it to `POST /v1/settle` with the units used. */
+            reservation: string;
+            /**
+             * Format: int64
+             * @description Lifetime of the slice in milliseconds, measured from when the client sent its request.
+             */
+            ttl_ms: number;
+        };
+        /**
+         * @description The slice settings of a limit. A slice is charged in full before it is granted, so the limit holds even if the
+         *     client fails. If a client crashes, its unused units are lost until the bucket refills.
+         */
+        SlicesDocument: {
+            /**
+             * @description Maximum fraction of a bucket's remaining units in one slice, 0.001 to 1. Default: `0.1`.
+             * @default 0.1
+             */
+            max_share?: components["schemas"]["Share"];
+            /**
+             * @description Maximum lifetime of a slice, `10ms` to `5s`. Default: `200ms`.
+             * @default 200ms
+             */
+            ttl?: components["schemas"]["Period"];
+        };
+    };
+    responses: never;
+    parameters: never;
+    requestBodies: never;
+    headers: never;
+    pathItems: never;
+}
+export type $defs = Record<string, never>;
+export type operations = Record<string, never>;
