@@ -1,0 +1,93 @@
+/** Middleware for frameworks that are built on the Fetch API, such as Hono and Next.js. */
+
+import type { AcquireRequest, Decision } from "./api.js";
+import { Client } from "./client.js";
+import { UnavailableError, UsageError } from "./errors.js";
+import { FAILURE_OPTIONS, type FailureOptions, Failures } from "./failures.js";
+import { labelValue } from "./label.js";
+import { checkKnown, checkName } from "./options.js";
+
+type Awaitable<T> = T | Promise<T>;
+type Labels = Record<string, string | number | boolean | null | undefined>;
+
+const REQUEST_OPTIONS = ["endpoint", "limit", "limits", "cost", "costs", "wait_ms"] as const;
+
+export interface RateLimitOptions<R extends Request = Request>
+  extends Pick<AcquireRequest, (typeof REQUEST_OPTIONS)[number]>,
+    FailureOptions {
+  /** Returns the labels that select the request's limits and buckets. Requests that lack a label share a bucket. */
+  identify: (request: R) => Awaitable<Labels>;
+  /** Builds the response to a denial. Default: status 429 with a line of text. */
+  onDenied?: ((request: R, decision: Decision) => Awaitable<Response>) | undefined;
+  /** Default: a client configured by the environment. */
+  client?: Client | undefined;
+}
+
+/** Calls `next` if the request is allowed, and adds the rate limit headers to the response. */
+export type Middleware<R extends Request = Request> = (
+  request: R,
+  next: () => Awaitable<Response>,
+) => Promise<Response>;
+
+export function rateLimit<R extends Request = Request>(options: RateLimitOptions<R>): Middleware<R> {
+  checkName("endpoint", options?.endpoint);
+  checkKnown(options, [...REQUEST_OPTIONS, "identify", "onDenied", "client", ...FAILURE_OPTIONS]);
+  const { client = new Client(), identify, onDenied = tooManyRequests, fallback, onError, ...template } = options;
+  if (typeof identify !== "function")
+    throw new UsageError("identify must be a function that returns a request's labels");
+  const failures = new Failures({ fallback, onError });
+
+  return async (request, next) => {
+    const labels = await validLabels(await identify(request));
+    let decision: Decision;
+    try {
+      // Only a queued request is worth cancelling: cancelling closes the connection and can strand a permit.
+      const signal = template.wait_ms ? request.signal : undefined;
+      decision = await client.acquire({ ...template, labels }, { signal });
+    } catch (error) {
+      if (request.signal.aborted) throw error;
+      if (failures.allows(error)) return next();
+      if (!(error instanceof UnavailableError)) throw error;
+      return new Response("Service unavailable\n", { status: 503, headers: { "retry-after": "1" } });
+    }
+
+    const { allowed, headers, limits, reservation } = decision;
+    if (limits.length === 0) failures.report(new UsageError(`no limit matches a request to ${template.endpoint}`));
+    try {
+      return withHeaders(await (allowed ? next() : onDenied(request, decision)), headers);
+    } finally {
+      // A concurrency limit holds its permit until this settlement.
+      const actuals = { requests: template.cost ?? 1, ...template.costs };
+      if (reservation) await client.settle({ reservation, actuals }).catch((error) => failures.report(error));
+    }
+  };
+}
+
+function tooManyRequests(): Response {
+  return new Response("Too many requests\n", { status: 429 });
+}
+
+async function validLabels(labels: Labels): Promise<Record<string, string>> {
+  if (typeof labels !== "object" || labels === null) throw new UsageError("identify must return an object of labels");
+  const present = Object.entries(labels).filter(([, value]) => value !== null && value !== undefined);
+  return Object.fromEntries(
+    await Promise.all(present.map(async ([name, value]) => [name, await labelValue(String(value))])),
+  );
+}
+
+/** The fields are lists, so nested middleware adds to them. A `Retry-After` of the application stays. */
+function withHeaders(response: Response, headers: Record<string, string>): Response {
+  const add = (target: Response) => {
+    for (const [name, value] of Object.entries(headers)) {
+      if (name !== "retry-after" || !target.headers.has(name)) target.headers.append(name, value);
+    }
+    return target;
+  };
+
+  try {
+    return add(response);
+  } catch {
+    // The headers of a redirect or a fetched response are immutable.
+    return add(new Response(response.body, response));
+  }
+}
