@@ -1,0 +1,231 @@
+import type { Decision } from "./api.js";
+import { type Bucket, blockLock, bucketsOf, MAX_DURATION_MS, MAX_HITS, type Quota, stateOf } from "./buckets.js";
+import { type Charge, Charges } from "./charges.js";
+import type { Client } from "./client.js";
+import { RejectedError, UnavailableError, UsageError } from "./errors.js";
+import type { Failures } from "./failures.js";
+import { labelValue } from "./label.js";
+import { checkInteger } from "./options.js";
+
+/** The server's bounds on the lifetime of a reservation. */
+const MIN_RESERVATION_MS = 1_000;
+const MAX_RESERVATION_MS = 86_400_000;
+
+export interface CounterOptions {
+  client: Client;
+  failures: Failures;
+  /** The library, which becomes the request's endpoint. */
+  library: string;
+  /** Counters with the same library, name and window share their buckets. */
+  name: string;
+  /** Whether keys can be blocked, which adds a bucket to each request. */
+  hasBlocks?: boolean;
+  /** Whether a key stays above its limit until a whole window passes without a hit. */
+  keepsExceeding?: boolean;
+}
+
+/** The state of a key. */
+export interface Count {
+  /** The hits in the window. It exceeds the limit if the last hit was denied. */
+  hits: number;
+  /** The time until a denied key may retry, or else until its count is 0. */
+  ttlMs: number;
+  isBlocked?: boolean;
+}
+
+type Costs = [Bucket, number][];
+
+/** Translates the operations of the libraries' stores into calls of the HTTP API. */
+export class Counter {
+  private readonly charges = new Charges();
+  /** The refunds in flight by key. Libraries do not await them, but the key's next hit must see them. */
+  private readonly refunds = new Map<string, Promise<unknown>>();
+
+  constructor(private readonly options: CounterOptions) {}
+
+  async add(key: string, amount: number, quota: Quota): Promise<Count> {
+    checkInteger("the number of hits", amount, 0, MAX_HITS);
+    if (amount === 0) return this.get(key, quota);
+    const { hits, excess } = bucketsOf(quota);
+
+    await this.refunds.get(key);
+    // The server rejects a cost above the limit instead of denying it.
+    const cost = Math.min(amount, hits.rate || 1);
+    const decision = await this.charge(key, quota, [hits, cost], this.checked(quota)).catch((error) => {
+      this.remember(key, quota, amount);
+      throw error;
+    });
+
+    const hasExcess = stateOf(decision, excess).used > 0;
+    if (!decision.allowed) return this.addDenied(key, amount, quota, decision);
+    if (cost < amount || (hasExcess && this.options.keepsExceeding)) {
+      return this.addDenied(key, Math.max(amount - cost, 1), quota, decision);
+    }
+
+    // The first hit of a window starts a new count of denials.
+    const { used, resetAfterMs } = stateOf(decision, hits);
+    if (used === amount && hasExcess) await this.tolerate(this.refill(key, [excess]));
+    return { hits: used, ttlMs: resetAfterMs };
+  }
+
+  async get(key: string, quota: Quota): Promise<Count> {
+    await this.refunds.get(key);
+    const request = await this.request(key, [[bucketsOf(quota).hits, 0], ...this.checked(quota)]);
+    return this.countOf(withQuorum(await this.options.client.peek(request)), quota);
+  }
+
+  /** Refunds one hit, unless the key has none. */
+  async decrement(key: string, quota: Quota): Promise<void> {
+    if (!(await this.refund(key, 1)) && (await this.get(key, quota)).hits > 0) throw notRefundable();
+  }
+
+  /** Refunds the key's newest hits. Returns `false`, and refunds nothing, if this process has not charged that many. */
+  async refund(key: string, amount: number): Promise<boolean> {
+    const charges = this.charges.take(key, checkInteger("the number of hits", amount, 0, MAX_HITS), performance.now());
+    if (charges === undefined) return false;
+
+    let missing = amount;
+    const settlements = charges.map(async ({ amount: charged, reserved }) => {
+      const actual = Math.max(charged - missing, 0);
+      missing -= charged;
+      if (reserved) await this.settle(reserved.reservation, { [reserved.unit]: actual });
+    });
+
+    const pending = Promise.allSettled([this.refunds.get(key), ...settlements]).then(() => {
+      if (this.refunds.get(key) === pending) this.refunds.delete(key);
+    });
+    this.refunds.set(key, pending);
+    await Promise.all(settlements);
+    return true;
+  }
+
+  async reset(key: string, quota: Quota): Promise<void> {
+    this.charges.forget(key);
+    await this.refill(key, [bucketsOf(quota).hits, ...this.checked(quota).map(([bucket]) => bucket)]);
+  }
+
+  /** Denies the key's hits for `durationMs`, after which it starts afresh. A running block stays unless `replaces`. */
+  async block(key: string, durationMs: number, quota: Quota, { replaces }: { replaces: boolean }): Promise<void> {
+    const { hits, excess, block } = bucketsOf(quota);
+    const lock = blockLock(checkInteger("the block's duration in ms", Math.ceil(durationMs), 1, MAX_DURATION_MS));
+    if (replaces) await this.refill(key, [block, lock, excess]);
+
+    const request = await this.request(key, [
+      [lock, 1],
+      [block, 1],
+    ]);
+    const decision = withQuorum(await this.options.client.reserve(request));
+    if (!decision.reservation) return;
+    // The excess over the reservation empties the bucket, and the rest becomes debt.
+    const usage = stateOf(decision, block).remaining + Math.ceil(durationMs);
+    await this.settle(decision.reservation, { [block.unit]: usage });
+
+    if (durationMs < quota.windowMs) {
+      this.charges.forget(key);
+      await this.refill(key, [hits]);
+    }
+  }
+
+  /** Reports the failure of a call that follows a decision. The decision stands. */
+  tolerate<T>(call: Promise<T>): Promise<T | undefined> {
+    return call.catch((error) => void this.options.failures.report(error));
+  }
+
+  /** The libraries count denied hits too: they use up what remains, and the rest is excess. */
+  private async addDenied(key: string, amount: number, quota: Quota, decision: Decision): Promise<Count> {
+    const { hits, excess } = bucketsOf(quota);
+    const { ttlMs, isBlocked } = this.countOf(decision, quota);
+    const rest = isBlocked ? 0 : Math.min(stateOf(decision, hits).remaining, amount - 1);
+    if (rest > 0) await this.tolerate(this.charge(key, quota, [hits, rest]));
+
+    const { used, remaining } = stateOf(decision, excess);
+    const over = amount - rest;
+    const cost = Math.min(over, remaining);
+    const counted = cost > 0 ? await this.tolerate(this.charge(key, quota, [excess, cost])) : undefined;
+    const uncounted = counted?.reservation ? over - cost : over;
+    if (uncounted > 0) this.remember(key, quota, uncounted);
+
+    return {
+      hits: Math.max(Math.floor(quota.limit), 0) + Math.max(used + over, counted ? stateOf(counted, excess).used : 0),
+      ttlMs: (!this.options.keepsExceeding && ttlMs) || quota.windowMs,
+      isBlocked,
+    };
+  }
+
+  private countOf(decision: Decision, quota: Quota): Count {
+    const buckets = bucketsOf(quota);
+    const hits = stateOf(decision, buckets.hits);
+    const excess = stateOf(decision, buckets.excess);
+    const block = stateOf(decision, buckets.block);
+    const limit = buckets.hits.rate ?? 0;
+
+    if (!block.allowed) return { hits: limit + Math.max(excess.used, 1), ttlMs: block.retryAfterMs, isBlocked: true };
+    if (this.options.keepsExceeding && excess.used > 0)
+      return { hits: limit + excess.used, ttlMs: excess.resetAfterMs };
+    return {
+      hits: hits.used + (hits.remaining === 0 ? excess.used : 0),
+      ttlMs: hits.retryAfterMs || hits.resetAfterMs,
+    };
+  }
+
+  /** The buckets that a hit reads without charging them. */
+  private checked(quota: Quota): Costs {
+    const { excess, block } = bucketsOf(quota);
+    return (this.options.hasBlocks ? [excess, block] : [excess]).map((bucket) => [bucket, 0]);
+  }
+
+  private async charge(key: string, quota: Quota, [bucket, amount]: Costs[0], checked: Costs = []): Promise<Decision> {
+    const request = await this.request(key, [[bucket, amount], ...checked]);
+    const decision = withQuorum(await this.options.client.reserve({ ...request, ttl_ms: reservationMs(quota) }));
+    const { reservation } = decision;
+    if (reservation) this.remember(key, quota, amount, { reservation, unit: bucket.unit });
+    return decision;
+  }
+
+  private remember(key: string, quota: Quota, amount: number, reserved?: Charge["reserved"]): void {
+    const nowMs = performance.now();
+    this.charges.add(key, { amount, reserved, expiresAtMs: nowMs + reservationMs(quota) }, nowMs);
+  }
+
+  private async settle(reservation: string, actuals: Record<string, number>): Promise<void> {
+    await this.options.client.settle({ reservation, actuals }).catch((error) => {
+      // With 409, an attempt that got 503 has succeeded. With 410, the hit has just expired.
+      if (!(error instanceof RejectedError && [409, 410].includes(error.problem.status))) throw error;
+    });
+  }
+
+  private async refill(key: string, buckets: Bucket[]): Promise<void> {
+    await this.options.client.reset(
+      await this.request(
+        key,
+        buckets.map((bucket) => [bucket, 0]),
+      ),
+    );
+  }
+
+  private async request(key: string, costs: Costs) {
+    return {
+      endpoint: this.options.library,
+      labels: { limiter: await labelValue(this.options.name), key: await labelValue(key) },
+      cost: 0,
+      costs: Object.fromEntries(costs.map(([bucket, amount]) => [bucket.unit, amount])),
+      limits: costs.map(([bucket]) => bucket),
+    };
+  }
+}
+
+export function notRefundable(): UsageError {
+  return new UsageError("a process can refund only its own recent hits, and each call's hits only once");
+}
+
+function reservationMs({ windowMs }: Quota): number {
+  return Math.min(Math.max(Math.ceil(windowMs), MIN_RESERVATION_MS), MAX_RESERVATION_MS);
+}
+
+function withQuorum(decision: Decision): Decision {
+  // During an election, an undecided shadow limit also marks a decision as degraded, although the decision is exact.
+  const isExact = !decision.degraded || decision.allowed || decision.limits.some((limit) => limit.undecided);
+  if (!isExact)
+    throw new UnavailableError("the cluster has no quorum, or no capacity for a new key", { maybeCharged: false });
+  return decision;
+}

@@ -1,0 +1,123 @@
+/** A store for @fastify/rate-limit. */
+
+import type { Quota } from "./buckets.js";
+import { Client } from "./client.js";
+import { type Count, Counter } from "./counter.js";
+import { FAILURE_OPTIONS, type FailureOptions, Failures } from "./failures.js";
+import { checkKnown, checkName } from "./options.js";
+
+export interface TollgateStoreOptions extends FailureOptions {
+  /** Identifies the application. Each route with its own `rateLimit` gets its own buckets under this name. */
+  name: string;
+  /** Default: a client configured by the environment. */
+  client?: Client | undefined;
+}
+
+type Callback = (error: Error | null, result?: { current: number; ttl: number }) => void;
+
+export interface FastifyStore {
+  incr(key: string, callback: Callback, timeWindow: number, max: number): void;
+  read(key: string, callback: Callback, timeWindow: number, max: number): void;
+  decr(key: string, callback: Callback, timeWindow: number, max: number): void;
+  child(options: object): FastifyStore;
+}
+
+/** The options of the plugin or of a route that concern the store. */
+interface LimiterOptions {
+  max?: unknown;
+  timeWindow?: unknown;
+  ban?: number;
+  skipOnError?: boolean;
+  continueExceeding?: boolean;
+  exponentialBackoff?: boolean;
+  routeInfo?: { method?: string | string[]; url?: string; constraints?: object };
+}
+
+/** Returns the class to pass as the plugin's `store`. */
+export function tollgateStore(options: TollgateStoreOptions): new (options: object) => FastifyStore {
+  checkName("name", options?.name);
+  checkKnown(options, ["name", "client", ...FAILURE_OPTIONS]);
+  const application = {
+    name: options.name,
+    client: options.client ?? new Client(),
+    failures: new Failures(options),
+    unrouted: 0,
+  };
+
+  return class extends Store {
+    constructor(limiter: object) {
+      super(application, limiter);
+    }
+  };
+}
+
+interface Application {
+  name: string;
+  client: Client;
+  failures: Failures;
+  /** The limiters so far that belong to no route. Only their order identifies them across processes. */
+  unrouted: number;
+}
+
+class Store implements FastifyStore {
+  private readonly counter: Counter;
+
+  constructor(
+    private readonly application: Application,
+    private readonly limiter: LimiterOptions,
+  ) {
+    const { method, url, constraints } = limiter.routeInfo ?? {};
+    const place = url === undefined ? application.unrouted++ : [method, url, constraints];
+    // JSON writes a function as null, and needs help with the regular expression of a host constraint.
+    const name = JSON.stringify([application.name, place, limiter.max, limiter.timeWindow], (_name, value) =>
+      value instanceof RegExp ? String(value) : value,
+    );
+    const keepsExceeding = limiter.continueExceeding || limiter.exponentialBackoff;
+    const { client, failures } = application;
+    this.counter = new Counter({ client, failures, name, keepsExceeding, library: "fastify-rate-limit" });
+  }
+
+  incr(key: string, callback: Callback, windowMs: number, limit: number): void {
+    const quota = this.quota(limit, windowMs);
+    this.respond(callback, quota, async () => {
+      const count = await this.counter.add(String(key), 1, quota);
+      const { exponentialBackoff, continueExceeding } = this.limiter;
+      if (!exponentialBackoff || continueExceeding || count.hits <= limit) return count;
+      return { ...count, ttlMs: Math.min(windowMs * 2 ** (count.hits - quota.limit - 1), Number.MAX_SAFE_INTEGER) };
+    });
+  }
+
+  read(key: string, callback: Callback, windowMs: number, limit: number): void {
+    const quota = this.quota(limit, windowMs);
+    this.respond(callback, quota, () => this.counter.get(String(key), quota));
+  }
+
+  decr(key: string, callback: Callback, windowMs: number, limit: number): void {
+    const quota = this.quota(limit, windowMs);
+    this.respond(callback, quota, async () => {
+      await this.counter.decrement(String(key), quota);
+      return this.counter.get(String(key), quota);
+    });
+  }
+
+  child(limiter: object): FastifyStore {
+    return new Store(this.application, limiter);
+  }
+
+  private quota(limit: number, windowMs: number): Quota {
+    return { limit: Number(limit), windowMs, maxExcess: this.limiter.ban };
+  }
+
+  private respond(callback: Callback, { limit }: Quota, call: () => Promise<Count>): void {
+    const { skipOnError } = this.limiter;
+    call().then(
+      ({ hits, ttlMs }) => callback(null, { current: hits, ttl: ttlMs }),
+      (error) => {
+        if (this.application.failures.allows(error, skipOnError)) return callback(null, { current: 0, ttl: 0 });
+        // With this option, the plugin would let the request pass after any error.
+        if (skipOnError) return callback(null, { current: limit + 1, ttl: 1000 });
+        callback(error);
+      },
+    );
+  }
+}

@@ -1,0 +1,136 @@
+// Each integration, with each kind of failure.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import fastifyRateLimit from "@fastify/rate-limit";
+import express from "express";
+import { rateLimit as expressRateLimit } from "express-rate-limit";
+import Fastify from "fastify";
+import { RateLimiterMemory } from "rate-limiter-flexible";
+import { Client, UsageError } from "tollgate";
+import { TollgateStore } from "tollgate/express";
+import { tollgateStore } from "tollgate/fastify";
+import { rateLimit } from "tollgate/fetch";
+import { RateLimiterTollgate } from "tollgate/flexible";
+import { DEAD_URL, inTurn, listen, visit } from "./harness/network.js";
+import { DEADLINE_MS, startNode } from "./harness/nodes.js";
+
+const node = await startNode();
+await node.command("tokens", "create", "--name", "admin", "--scope", "admin");
+const dead = new Client({ url: DEAD_URL, deadlineMs: DEADLINE_MS });
+const wrongToken = new Client({ url: node.url, token: "wrong", deadlineMs: DEADLINE_MS });
+
+/** Each returns a function that sends a request under a limit of 1, and returns its status. */
+const INTEGRATIONS = {
+  async express(t, options, passOnStoreError) {
+    const store = new TollgateStore({ name: "failures", ...options });
+    const app = express()
+      .set("env", "test")
+      .use(expressRateLimit({ limit: 1, store, passOnStoreError }), (_request, response) => response.end());
+    const { url } = await listen(t, app);
+    return async () => (await visit(url)).status;
+  },
+  async fastify(_t, options, skipOnError) {
+    const app = Fastify();
+    await app.register(fastifyRateLimit, {
+      max: 1,
+      store: tollgateStore({ name: "failures", ...options }),
+      skipOnError,
+    });
+    app.get("/", async () => "");
+    return async () => (await app.inject("/")).statusCode;
+  },
+  async flexible(_t, { client, ...options }) {
+    const limiter = new RateLimiterTollgate({
+      storeClient: client,
+      keyPrefix: "failures",
+      points: 1,
+      duration: 3600,
+      ...options,
+    });
+    return () =>
+      limiter.consume("ann").then(
+        () => 200,
+        (error) => (error instanceof Error ? (error.statusCode ?? 500) : 429),
+      );
+  },
+  async fetch(_t, options) {
+    const limit = rateLimit({ endpoint: "failures", identify: () => ({}), limit: { rate: 1, per: "1h" }, ...options });
+    return () =>
+      limit(new Request("http://127.0.0.1/"), () => new Response()).then(
+        ({ status }) => status,
+        () => 500,
+      );
+  },
+};
+
+/** Asserts the statuses of two requests, and that each failure is reported. */
+async function check(t, name, options, statuses, errorName, libraryAllows) {
+  const errors = [];
+  const send = await INTEGRATIONS[name](t, { ...options, onError: (error) => errors.push(error.name) }, libraryAllows);
+  assert.deepEqual(await inTurn(statuses, send), statuses);
+  assert.deepEqual(errors, [errorName, errorName]);
+}
+
+for (const name of Object.keys(INTEGRATIONS)) {
+  test(`${name}: an outage follows the fallback`, async (t) => {
+    await check(t, name, { client: dead }, [503, 503], "UnavailableError");
+    await check(t, name, { client: dead, fallback: "deny" }, [503, 503], "UnavailableError");
+    await check(t, name, { client: dead, fallback: "allow" }, [200, 200], "UnavailableError");
+  });
+
+  test(`${name}: a wrong token or server lets no request pass`, async (t) => {
+    const foreign = new Client({
+      url: (await listen(t, (_request, response) => response.end("hello"))).url,
+      deadlineMs: DEADLINE_MS,
+    });
+    await check(t, name, { client: wrongToken, fallback: "allow" }, [500, 500], "RejectedError");
+    await check(t, name, { client: foreign, fallback: "allow" }, [500, 500], "ProtocolError");
+  });
+
+  test(`${name}: a missing or failing callback leaves one log entry`, async (t) => {
+    for (const onError of [undefined, () => Promise.reject(new Error("callback"))]) {
+      const log = t.mock.method(console, "error", () => {});
+      const now = t.mock.method(performance, "now", () => 1);
+      const send = await INTEGRATIONS[name](t, { client: dead, fallback: "allow", onError });
+      assert.deepEqual(await inTurn(Array(3), send), [200, 200, 200]);
+      assert.equal(log.mock.callCount(), 1);
+      for (const { mock } of [log, now]) mock.restore();
+    }
+  });
+
+  test(`${name}: invalid options are rejected`, async (t) => {
+    for (const options of [{ fallback: "local" }, { fallbak: "allow" }, { onError: "log" }]) {
+      await assert.rejects(INTEGRATIONS[name](t, options), UsageError);
+    }
+  });
+}
+
+for (const name of ["express", "fastify"]) {
+  test(`${name}: the library's option for store errors applies only to an outage`, async (t) => {
+    await check(t, name, { client: dead }, [200, 200], "UnavailableError", true);
+    await check(t, name, { client: dead, fallback: "deny" }, [429, 429], "UnavailableError", true);
+    await check(t, name, { client: wrongToken }, [429, 429], "RejectedError", true);
+  });
+}
+
+test("flexible: the insurance limiter applies only to an outage", async (t) => {
+  const insuranceLimiter = new RateLimiterMemory({ points: 1, duration: 3600 });
+  await check(t, "flexible", { client: wrongToken, insuranceLimiter }, [500, 500], "RejectedError");
+  await check(t, "flexible", { client: dead, insuranceLimiter }, [200, 429], "UnavailableError");
+});
+
+test("a denial stands if counting it fails", async (t) => {
+  const open = await startNode();
+  let passed = 0;
+  const { url } = await listen(t, async (request, response) => {
+    if (++passed > 2) return response.destroy();
+    const answer = await fetch(open.url + request.url, {
+      method: "POST",
+      body: Buffer.concat(await request.toArray()),
+    });
+    response.writeHead(answer.status).end(await answer.text());
+  });
+  const client = new Client({ url, deadlineMs: DEADLINE_MS });
+  await check(t, "flexible", { client, fallback: "allow", blockDuration: 60 }, [200, 429], "UnavailableError");
+});

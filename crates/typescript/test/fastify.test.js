@@ -1,0 +1,119 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import rateLimit from "@fastify/rate-limit";
+import Fastify from "fastify";
+import { tollgateStore } from "tollgate/fastify";
+import { inTurn } from "./harness/network.js";
+import { startNode } from "./harness/nodes.js";
+
+const { client } = await startNode();
+const HEADERS = ["x-ratelimit-limit", "x-ratelimit-remaining", "ratelimit-limit", "ratelimit-remaining"];
+const ok = async () => "ok";
+const own = (options) => ({ config: { rateLimit: options } });
+
+async function observe(options, addRoutes, paths) {
+  const app = Fastify();
+  await app.register(rateLimit, { timeWindow: "1 hour", ...options });
+  app.get("/", ok).get("/other", ok);
+  addRoutes(app);
+
+  return inTurn(paths, async (path) => {
+    const { statusCode: status, headers, body } = await app.inject(path);
+    const waitHours = Math.round((headers["retry-after"] ?? 0) / 3600);
+    return { status, waitHours, headers: HEADERS.map((name) => headers[name]), body: status === 200 && body };
+  });
+}
+
+function scenario(name, options, paths, expected, addRoutes = () => {}) {
+  test(`as with the memory store: ${name}`, async () => {
+    const actual = await observe({ ...options, store: tollgateStore({ client, name }) }, addRoutes, paths);
+    assert.deepEqual(actual, await observe(options, addRoutes, paths));
+    assert.deepEqual(
+      actual.map(({ status }) => status),
+      expected,
+    );
+  });
+}
+
+const hits = (count, path = "/") => Array(count).fill(path);
+
+scenario("routes share the global limit", { max: 2 }, ["/", "/other", "/"], [200, 200, 429]);
+scenario("a max of 0 denies everything", { max: 0 }, hits(2), [429, 429]);
+scenario("the draft headers", { max: 1, enableDraftSpec: true }, hits(2), [200, 429]);
+scenario("ban", { max: 1, ban: 2 }, hits(5), [200, 429, 429, 403, 403]);
+scenario("a high ban", { max: 1, ban: 110 }, hits(113), [200, ...hits(110, 429), 403, 403]);
+scenario("continueExceeding", { max: 1, continueExceeding: true }, hits(3), [200, 429, 429]);
+scenario("exponentialBackoff", { max: 1, exponentialBackoff: true }, hits(5), [200, 429, 429, 429, 429]);
+scenario(
+  "keyGenerator and allowList",
+  { max: 1, keyGenerator: ({ query }) => query.key, allowList: ["root"] },
+  [...hits(2, "/?key=ann"), ...hits(2, "/?key=root"), ...hits(2)],
+  [200, 429, 200, 200, 200, 429],
+);
+scenario(
+  "functions for max and timeWindow",
+  { max: async ({ query }) => ("pro" in query ? 3 : 1), timeWindow: async () => 7_200_000 },
+  ["/", ...hits(3, "/?pro"), "/"],
+  [200, 200, 200, 429, 429],
+);
+scenario(
+  "each route has its own limit",
+  { max: 1 },
+  ["/", "/a", "/b", "/a", "/free", "/free"],
+  [200, 200, 200, 429, 200, 200],
+  (app) =>
+    app
+      .get("/a", own({ max: 1 }), ok)
+      .get("/b", own({ max: 1 }), ok)
+      .get("/free", own(false), ok),
+);
+scenario("groupId", { max: 1 }, ["/a", "/b", "/a", "/b"], [200, 200, 429, 429], (app) =>
+  app.get("/a", own({ groupId: "g" }), ok).get("/b", own({ groupId: "g" }), ok),
+);
+scenario("limiters without a route", { global: false }, ["/a", "/b", "/a"], [200, 200, 429], (app) => {
+  for (const path of ["/a", "/b"]) app.get(path, { preHandler: app.rateLimit({ max: 1 }) }, ok);
+});
+scenario(
+  "createRateLimit reads and refunds",
+  { global: false },
+  ["/refund", "/read", "/hit", "/hit", "/read", "/refund", "/hit", "/hit"],
+  [200, 200, 200, 200, 429, 200, 200, 429],
+  (app) => {
+    const check = app.createRateLimit({ max: 2 });
+    for (const [path, options] of Object.entries({
+      "/hit": {},
+      "/read": { increment: false },
+      "/refund": { refund: true },
+    })) {
+      app.get(path, async (request, reply) => {
+        const { isExceeded, remaining } = await check(request, options);
+        return reply.code(isExceeded ? 429 : 200).send(`${remaining}`);
+      });
+    }
+  },
+);
+
+test("with continueExceeding, a denial outlasts the hits that caused it", async () => {
+  // Raising the limit frees capacity, as the end of the first hit's window would.
+  const paths = ["/?max=1", "/?max=1", "/?max=5"];
+  for (const [continueExceeding, last] of [
+    [true, 429],
+    [false, 200],
+  ]) {
+    const store = tollgateStore({ client, name: `outlasts ${continueExceeding}` });
+    const seen = await observe({ max: ({ query }) => Number(query.max), continueExceeding, store }, () => {}, paths);
+    assert.deepEqual(
+      seen.map(({ status }) => status),
+      [200, 429, last],
+    );
+  }
+});
+
+test("a full count of denials denies nothing", async () => {
+  const options = { max: ({ query }) => Number(query.max), store: tollgateStore({ client, name: "full" }) };
+  const seen = await observe(options, () => {}, [...hits(110, "/?max=1"), "/?max=5"]);
+  assert.deepEqual(
+    seen.map(({ status }) => status),
+    [200, ...hits(109, 429), 200],
+  );
+});
