@@ -1,0 +1,97 @@
+// The examples of the guide, run against the installed tarball.
+
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { freePort, inTurn, statuses, until, visit } from "./harness/network.js";
+import { DEADLINE_MS, startNode } from "./harness/nodes.js";
+import { PACKAGE, run, start } from "./harness/programs.js";
+import { newProject } from "./harness/project.js";
+
+const [node, { folder, write, add }] = await Promise.all([startNode(), newProject()]);
+// Next.js must not use the network.
+const options = {
+  cwd: folder,
+  env: { TOLLGATE_URL: node.url, NEXT_TELEMETRY_DISABLED: "1", NEXT_IGNORE_INCORRECT_LOCKFILE: "1" },
+};
+add("express", "express-rate-limit", "fastify", "@fastify/rate-limit", "rate-limiter-flexible");
+add("hono", "@hono/node-server", "next", "react", "react-dom");
+
+// The machine may be too busy for the default deadline.
+for (const build of ["esm", "cjs"]) {
+  const path = `node_modules/tollgate/dist/${build}/client.js`;
+  write(path, readFileSync(join(folder, path), "utf8").replace(/(DEFAULT_DEADLINE_MS = )\w+/, `$1${DEADLINE_MS}`));
+}
+
+/** The examples by the file name in their first line. */
+const guide = readFileSync(join(PACKAGE, "../../docs/guides/node.md"), "utf8");
+const examples = new Map(
+  [...guide.matchAll(/```js\n(.*?)```/gs)].map(([, code]) => [/^\/\/ (\S+)/.exec(code)?.[1], code]),
+);
+for (const [name, code] of examples) write(name, code);
+
+/** Starts a server, and returns its URL when it accepts connections. */
+async function started(t, port, args) {
+  const program = start(process.execPath, args, options);
+  program.child.stdout.resume();
+  t.after(() => program.kill());
+  const url = `http://127.0.0.1:${port}`;
+  await until(() => {
+    assert.equal(program.child.exitCode, null, program.log);
+    return visit(`${url}/unlimited`).catch(() => false);
+  });
+  return url;
+}
+
+const SERVERS = ["express.mjs", "fastify.mjs", "hono.mjs"];
+
+test("every example has a test", () => {
+  assert.deepEqual([...examples.keys()].sort(), [...SERVERS, "client.mjs", "flexible.mjs", "middleware.js"].sort());
+});
+
+for (const name of SERVERS) {
+  test(`${name} allows two requests`, async (t) => {
+    const port = await freePort();
+    // A longer window keeps the hits from expiring on a busy machine.
+    write(
+      name,
+      examples
+        .get(name)
+        .replace("3000", port)
+        .replace(/60_000|"1 minute"|"1m"/, (window) => (window === '"1m"' ? '"1h"' : 3_600_000)),
+    );
+    assert.deepEqual(await statuses(`${await started(t, port, [name])}/api/search`, 3), [200, 200, 429]);
+  });
+}
+
+test("the scripts print what their comments show", async () => {
+  for (const name of ["client.mjs", "flexible.mjs"]) {
+    const shown = [...examples.get(name).matchAll(/console\.log\(.*\/\/ (.*)/g)].map(([, line]) => `${line}\n`);
+    assert.ok(shown.length > 0);
+    assert.equal(await run(process.execPath, [name], options), shown.join(""));
+  }
+});
+
+test("middleware.js limits a Next.js application in the edge runtime, and skips a dead node", async (t) => {
+  write("middleware.js", examples.get("middleware.js").replace('"1m"', '"1h"'));
+  write("app/api/search/route.js", 'export const GET = () => new Response("found");');
+  write(
+    "next.config.js",
+    "module.exports = { experimental: { cpus: 1 }, outputFileTracingExcludes: { '*': ['**'] } };",
+  );
+  const next = "node_modules/next/dist/bin/next";
+  await run(process.execPath, [next, "build", "--no-lint", "--experimental-build-mode", "compile"], options);
+
+  const port = await freePort();
+  options.env.TOLLGATE_URL = `http://127.0.0.1:2,${node.url}`;
+  const url = await started(t, port, [next, "start", "--hostname", "127.0.0.1", "--port", port]);
+  const long = "k".repeat(300);
+  const responses = await inTurn([long, long, long, "bob"], (key) => visit(`${url}/api/search`, { "x-user": key }));
+  assert.deepEqual(
+    responses.map(({ status }) => status),
+    [200, 200, 429, 200],
+  );
+  assert.equal(responses[0].text, "found");
+  assert.match(responses[0].headers.get("ratelimit"), /;r=1;/);
+});

@@ -1,0 +1,79 @@
+// The packed tarball, installed outside the checkout.
+
+import assert from "node:assert/strict";
+import { readdirSync, readFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { startNode } from "./harness/nodes.js";
+import { PACKAGE, run } from "./harness/programs.js";
+import { newProject } from "./harness/project.js";
+
+const [node, { folder, write, add }] = await Promise.all([startNode(), newProject()]);
+const execute = (...args) => run(process.execPath, args, { cwd: folder, env: { TOLLGATE_URL: node.url } });
+
+test("it has the project's version, and brings no other package", () => {
+  const { version } = JSON.parse(readFileSync(join(folder, "node_modules/tollgate/package.json"), "utf8"));
+  assert.ok(readFileSync(join(PACKAGE, "../../Cargo.toml"), "utf8").includes(`\nversion = "${version}"\n`));
+  assert.deepEqual(readdirSync(join(folder, "node_modules")), [".package-lock.json", "tollgate"]);
+});
+
+test("both builds work, and recognize each other's errors", async () => {
+  add("rate-limiter-flexible");
+  write(
+    "both.cjs",
+    `const load = async (get) => Object.assign({}, ...(await Promise.all(
+      ["", "/express", "/fastify", "/fetch", "/flexible"].map((path) => get("tollgate" + path)))));
+    (async () => {
+      const builds = [await load(require), await load((name) => import(name))];
+      for (const [own, other] of [builds, builds.toReversed()]) {
+        const client = new own.Client({ deadlineMs: 60000 });
+        const error = await client.acquire({ endpoint: "" }).catch((error) => error);
+        const limiter = new other.RateLimiterTollgate({ storeClient: client, keyPrefix: "both", points: 5, duration: 3600 });
+        const kinds = [other.RejectedError, other.TollgateError, other.UsageError].map((kind) => error instanceof kind);
+        console.log(own.Client === other.Client, ...kinds, (await limiter.consume("ann")).remainingPoints);
+      }
+    })();`,
+  );
+  assert.equal(await execute("both.cjs"), "false true true false 4\nfalse true true false 3\n");
+});
+
+test("its types fit the libraries' in ESM and CommonJS", async () => {
+  add("express-rate-limit", "fastify", "@fastify/rate-limit", "@types/node");
+  const source = `
+    import fastifyRateLimit from "@fastify/rate-limit";
+    import { rateLimit } from "express-rate-limit";
+    import Fastify from "fastify";
+    import { RateLimiterUnion } from "rate-limiter-flexible";
+    import { Client, type Decision, RejectedError, UnavailableError } from "tollgate";
+    import { TollgateStore } from "tollgate/express";
+    import { tollgateStore } from "tollgate/fastify";
+    import { rateLimit as middleware } from "tollgate/fetch";
+    import { RateLimiterTollgate } from "tollgate/flexible";
+
+    const client = new Client({ token: process.env.TOKEN });
+    rateLimit({ store: new TollgateStore({ client, name: "a" }) });
+    Fastify().register(fastifyRateLimit, { store: tollgateStore({ client, name: "a" }) });
+    new RateLimiterUnion(new RateLimiterTollgate({ keyPrefix: "a", points: 1, duration: 1, fallback: "allow" }));
+    middleware({ endpoint: "a", identify: (request) => ({ user: request.headers.get("user") }) });
+    export const decision: Promise<Decision> = client.acquire({ endpoint: "a", limit: { rate: 1, per: "1s" } });
+    export const detail = (error: unknown) =>
+      error instanceof RejectedError ? error.problem.detail : error instanceof UnavailableError && error.maybeCharged;
+    // @ts-expect-error
+    client.acquire({ endpoint: "a", limit: { algorithm: "unknown" } });`;
+  write("types.mts", source);
+  write("types.cts", source);
+
+  const compiler = join(PACKAGE, "node_modules/typescript/bin/tsc");
+  const files = await execute(
+    compiler,
+    "--noEmit",
+    "--strict",
+    "--skipLibCheck",
+    "--listFiles",
+    "--module",
+    "node16",
+    "types.mts",
+    "types.cts",
+  );
+  for (const build of ["esm", "cjs"]) assert.ok(files.includes(`node_modules/tollgate/dist/${build}/client.d.ts`));
+});
