@@ -23,6 +23,11 @@ jobs:
               exit 1
             fi
           done
+          manifest=crates/typescript/package.json
+          if [ "$(jq --raw-output .version "$manifest")" != "${GITHUB_REF_NAME#v}" ]; then
+            echo "::error file=$manifest::The tag $GITHUB_REF_NAME does not match the version in $manifest"
+            exit 1
+          fi
 
   binary:
     needs: version
@@ -76,9 +81,30 @@ jobs:
           path: assets
           if-no-files-found: error
 
+  npm:
+    needs: version
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - name: Build the npm package
+        working-directory: crates/typescript
+        run: |
+          npm ci
+          npm run build
+          mkdir "$GITHUB_WORKSPACE/assets"
+          npm pack --pack-destination "$GITHUB_WORKSPACE/assets"
+      - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
+        with:
+          name: npm
+          path: assets
+          if-no-files-found: error
+
   image:
-    # An image has no draft stage, so it also waits for the wheel.
-    needs: [binary, wheel]
+    # An image has no draft stage, so it also waits for the packages.
+    needs: [binary, wheel, npm]
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     permissions:
@@ -115,7 +141,7 @@ jobs:
             --tag "ghcr.io/${GITHUB_REPOSITORY,,}:${GITHUB_REF_NAME#v}" --push .
 
   release:
-    needs: [binary, wheel, image]
+    needs: [binary, wheel, npm, image]
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     permissions:
