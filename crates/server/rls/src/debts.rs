@@ -3,8 +3,8 @@
 //! Each write takes a commit and a settlement record, and a flood of denied requests can ask for any number. A bucket
 //! therefore has one write at a time, later hits merge into its next write, and all buckets share one pace.
 
-use std::collections::HashMap;
-use std::collections::hash_map::Entry;
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -62,7 +62,7 @@ impl Debt {
 pub(crate) struct Debts {
     node: Arc<Node>,
     /// The buckets that have a writer, each with the hits for its next write.
-    pending: Mutex<HashMap<Key, Option<Debt>>>,
+    pending: Mutex<BTreeMap<Key, Option<Debt>>>,
     /// The next write is due [`BURST`] before this time.
     paced_until: Mutex<Instant>,
     warning: Warning,
