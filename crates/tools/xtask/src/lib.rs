@@ -12,6 +12,8 @@ pub mod history;
 pub mod lint;
 pub mod measuring_test;
 pub mod mutants;
+mod node_package;
+mod npm;
 pub mod prepare;
 mod python_package;
 pub mod reference;

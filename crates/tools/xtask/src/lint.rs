@@ -6,7 +6,7 @@ use anyhow::Result;
 
 use crate::command::{cargo, run};
 use crate::steps::Steps;
-use crate::{console, prepare, python_package};
+use crate::{console, node_package, prepare, python_package};
 
 /// A workspace of its own, which only `cargo xtask fuzz` builds.
 const FUZZERS: &str = "tests/fuzz/Cargo.toml";
@@ -24,6 +24,7 @@ pub fn lint(steps: &mut Steps) -> Result<()> {
         |steps| {
             steps.check("Python scripts", python_package::lint_scripts);
             steps.check("console", console::lint);
+            steps.check("Node.js package", node_package::lint);
         },
         |steps| steps.check("clippy", clippy),
     );
@@ -45,9 +46,10 @@ pub fn deny() -> Result<()> {
     run(prepare::cargo_deny()?.args(["--offline", "check", "licenses", "bans", "sources"]))
 }
 
-/// Applies the suggestions of clippy, rustfmt and Prettier.
+/// Applies the suggestions of clippy, rustfmt and the JavaScript formatters.
 pub fn fix() -> Result<()> {
     run(cargo(["clippy", "--workspace", "--all-targets", "--fix", "--allow-dirty", "--allow-staged"]))?;
     run(cargo(["fmt", "--all"]))?;
+    node_package::format()?;
     console::format()
 }

@@ -12,7 +12,7 @@ use crate::sim::Simulation;
 use crate::skipped::SkipLog;
 use crate::steps::Steps;
 use crate::upgrade::{self, UpgradeArgs};
-use crate::{console, lint, prepare, python_package};
+use crate::{console, lint, node_package, prepare, python_package};
 
 /// Simulation seeds of `--fast`, of the default run and of `--all`. A seed takes about three seconds of one core.
 const FAST_SEEDS: u64 = 4;
@@ -36,6 +36,9 @@ pub struct TestArgs {
     /// Run only the tests of the Python package, against the binary TOLLGATE_BIN or else a new debug build.
     #[arg(long)]
     python: bool,
+    /// Run only the tests of the Node.js package, against the binary TOLLGATE_BIN or else a new debug build.
+    #[arg(long)]
+    typescript: bool,
     /// Run only the browser tests of the console, against the binary TOLLGATE_BIN or else a new debug build.
     #[arg(long)]
     console: bool,
@@ -47,6 +50,7 @@ pub fn test(args: &TestArgs, steps: &mut Steps) -> Result<()> {
     let outcome = match args {
         TestArgs { fast: true, .. } => fast(steps, &skips),
         TestArgs { python: true, .. } => python_only(steps, &skips),
+        TestArgs { typescript: true, .. } => typescript_only(steps),
         TestArgs { console: true, .. } => console_only(steps),
         TestArgs { slow: true, .. } => slow(steps, &skips),
         TestArgs { all: true, .. } => standard(steps, &skips).and_then(|()| slow(steps, &skips)),
@@ -91,6 +95,7 @@ fn standard(steps: &mut Steps, skips: &SkipLog) -> Result<()> {
     steps.overlap(
         |steps| {
             steps.check("Python package", || python_package::test(&debug_node(), skips));
+            steps.check("Node.js package", || node_package::test(&debug_node()));
             steps.check("console smoke test", || console::smoke_test(&debug_node()));
         },
         |steps| {
@@ -127,6 +132,11 @@ fn python_only(steps: &mut Steps, skips: &SkipLog) -> Result<()> {
     steps.must("install tools", prepare::machine)?;
     let node = node_under_test(steps)?;
     steps.must("Python package", || python_package::test(&node, skips))
+}
+
+fn typescript_only(steps: &mut Steps) -> Result<()> {
+    let node = node_under_test(steps)?;
+    steps.must("Node.js package", || node_package::test(&node))
 }
 
 fn console_only(steps: &mut Steps) -> Result<()> {
