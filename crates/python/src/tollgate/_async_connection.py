@@ -5,15 +5,16 @@ from __future__ import annotations
 import asyncio
 import math
 import ssl
-from time import monotonic
 from typing import Any, Callable, Optional, Union, cast
 
 from tollgate._address import is_name
 from tollgate._admission import read_admission
+from tollgate._clock import monotonic
 from tollgate._http_request import Origin
 from tollgate._http_response import READ_SIZE, ProtocolError, ResponseParser, usual_reply
 from tollgate._readiness import poller
 from tollgate._steps import Received
+from tollgate._timers import Timer, call_later, wait_first
 
 #: Seconds after which the next address of a host is tried in parallel (RFC 8305).
 HAPPY_EYEBALLS_DELAY = 0.25
@@ -32,7 +33,7 @@ class AsyncConnection(asyncio.BufferedProtocol):
         self._buffer = memoryview(bytearray(READ_SIZE))
         self._parser: Optional[ResponseParser] = None
         self._waiter: Optional[asyncio.Future[Union[Received, Exception]]] = None
-        self._timer: Optional[asyncio.TimerHandle] = None
+        self._timer: Optional[Timer] = None
         self._until = self._timer_at = math.inf
 
     @classmethod
@@ -50,7 +51,7 @@ class AsyncConnection(asyncio.BufferedProtocol):
         connecting = loop.create_task(loop.create_connection(lambda: connection, origin.host, origin.port, **options))
         try:
             # Before Python 3.12, `wait_for` swallows a cancellation that coincides with the result.
-            await asyncio.wait([connecting], timeout=until - monotonic())
+            await wait_first([connecting], until - monotonic())
         except asyncio.CancelledError:
             if not connecting.cancel() and not connecting.cancelled() and connecting.exception() is None:
                 connection.close()
@@ -128,7 +129,7 @@ class AsyncConnection(asyncio.BufferedProtocol):
         if self._timer is not None:
             self._timer.cancel()
         self._timer_at = self._until
-        self._timer = self._loop.call_later(self._until - monotonic(), self._check_deadline)
+        self._timer = call_later(self._loop, self._until - monotonic(), self._check_deadline)
 
     def _check_deadline(self) -> None:
         self._timer, self._timer_at = None, math.inf

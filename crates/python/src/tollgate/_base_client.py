@@ -6,7 +6,6 @@ import functools
 import logging
 import os
 import ssl
-import time
 from collections.abc import Sequence
 from random import Random
 from typing import Optional, Union
@@ -14,6 +13,7 @@ from typing import Optional, Union
 from tollgate._address import MEMORY_URL
 from tollgate._blocking import BlockingDriver
 from tollgate._call import Call, Policy
+from tollgate._clock import monotonic, program_clock
 from tollgate._exchange import Exchange
 from tollgate._memory.registry import registry
 from tollgate._settings import settings, tls_context
@@ -81,7 +81,7 @@ class BaseClient:
 
     def _start(self) -> None:
         """Initialises the state, in a new client and after a fork."""
-        self._exchange = Exchange(self._settings, time.monotonic, Random())  # noqa: S311 - jitter
+        self._exchange = Exchange(self._settings, monotonic, Random(), program_clock.seconds)  # noqa: S311 - jitter
         # Both clients settle slices in a thread, because a slice may outlive the event loop.
         self._blocking = BlockingDriver(self._tls)
         settle = functools.partial(settle_slices, self._exchange, self._blocking)
@@ -90,7 +90,7 @@ class BaseClient:
         self._pid = os.getpid()
 
     def _now(self) -> float:
-        """Returns the monotonic time in seconds. Use it with `_sleep`, so that a test clock governs the wait."""
+        """Returns the time of limits in seconds. Use it with `_sleep`, so that a test clock governs the wait."""
         return registry.monotonic()
 
     def _is_in_memory(self) -> bool:
@@ -110,10 +110,10 @@ class BaseClient:
 
 def settle_slices(exchange: Exchange, driver: BlockingDriver, settlements: Sequence[Call[SettleAnswer]]) -> None:
     """Refunds the unused units of slices. If a refund fails, the units refill at the normal rate."""
-    until = time.monotonic() + exchange.timeout
+    until = monotonic() + exchange.timeout
     for settlement in settlements:
         # Share one deadline, so that unresponsive nodes do not cost one timeout per settlement.
-        if time.monotonic() >= until:
+        if monotonic() >= until:
             return
         try:
             driver.finish(exchange.run(settlement))

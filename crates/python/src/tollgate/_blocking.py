@@ -12,6 +12,7 @@ from typing import TypeVar, cast
 
 import httpx
 
+from tollgate._clock import monotonic
 from tollgate._connection import Connection
 from tollgate._deadline_transport import DeadlineTransport
 from tollgate._exchange import connection_failed, failure, is_event_stream
@@ -65,9 +66,7 @@ class BlockingDriver:
         connection = self._idle.take(route)
         if connection is None:
             try:
-                connection = Connection(
-                    Origin(node, headers), self._tls, min(until, time.monotonic() + CONNECT_DEADLINE)
-                )
+                connection = Connection(Origin(node, headers), self._tls, min(until, monotonic() + CONNECT_DEADLINE))
             except OSError as error:
                 return connection_failed(node, error)
         try:
@@ -88,7 +87,7 @@ class BlockingDriver:
         )
         try:
             if attempt.is_stream:
-                return self._open(request, attempt.connect_until - time.monotonic())
+                return self._open(request, attempt.connect_until - monotonic())
             response = self._transport.handle_request(request)
         except httpx.HTTPError as error:
             return failure(attempt.node, error)

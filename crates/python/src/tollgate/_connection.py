@@ -5,10 +5,10 @@ from __future__ import annotations
 import contextlib
 import socket
 import ssl
-from time import monotonic
 from typing import Callable
 
 from tollgate._admission import read_admission
+from tollgate._clock import monotonic
 from tollgate._http_request import Origin
 from tollgate._http_response import READ_SIZE, ResponseParser, usual_reply
 from tollgate._readiness import poller

@@ -1,7 +1,7 @@
 """HTTP transport that enforces an overall deadline for the blocking client.
 
 httpx timeouts apply per read, so a server that trickles bytes can block a caller indefinitely. This transport treats a
-request's timeouts as `time.monotonic` deadlines and gives each socket operation the remaining time. The asyncio client
+request's timeouts as `monotonic` deadlines and gives each socket operation the remaining time. The asyncio client
 uses cancellation instead.
 """
 
@@ -10,12 +10,13 @@ from __future__ import annotations
 import contextlib
 import socket
 import ssl
-import time
 from collections.abc import Iterable
 from typing import Any, Optional
 
 import httpcore
 import httpx
+
+from tollgate._clock import monotonic
 
 
 class DeadlineTransport(httpx.BaseTransport):
@@ -109,4 +110,4 @@ class _Stream(httpcore.NetworkStream):
 
 def _left(until: Optional[float]) -> Optional[float]:
     """Seconds until a deadline. It is never 0, which would make a socket non-blocking."""
-    return None if until is None else max(until - time.monotonic(), 1e-6)
+    return None if until is None else max(until - monotonic(), 1e-6)

@@ -41,11 +41,17 @@ class Decider:
     """The fallback of a client, and the state that determines when it applies."""
 
     def __init__(
-        self, breaker: CircuitBreaker, failover_timeout: float, clock: Callable[[], float], random: Random
+        self,
+        breaker: CircuitBreaker,
+        failover_timeout: float,
+        clock: Callable[[], float],
+        usage_clock: Callable[[], float],
+        random: Random,
     ) -> None:
         self._breaker = breaker
         self._failover_timeout = failover_timeout
         self._clock = clock
+        self._usage_clock = usage_clock
         self._random = random
         self._fallback = Fallback()
         self._failures = FailureSeries()
@@ -53,7 +59,7 @@ class Decider:
         self._next_refresh = -math.inf
         # Reentrant, because a signal handler may run in the thread that holds it.
         self._lock = threading.RLock()
-        self.settlements = Settlements(self._fallback.limits, self._lock, clock)
+        self.settlements = Settlements(self._fallback.limits, self._lock, usage_clock)
 
     def take_refresh(self) -> bool:
         """Claims a refresh of the limit definitions if one is due. On True, the caller must perform it."""
@@ -70,7 +76,7 @@ class Decider:
         with self._lock:
             self._next_refresh = self._clock() + REFRESH_INTERVAL
             if limits is not None:
-                self._fallback.limits.learn(limits.limits, self._clock())
+                self._fallback.limits.learn(limits.limits, self._usage_clock())
 
     def reached(self) -> None:
         """Closes the circuit breaker, because a node has served a call."""
@@ -125,7 +131,7 @@ class Decider:
         """Enforces an inline limit locally because the cluster has no capacity for it. The cluster decides the rest."""
         request, limits = call.body or {}, self._fallback.limits
         with self._lock:
-            local = limits.acquire(request, self._clock(), is_dry_run=True, is_inline_only=True)
+            local = limits.acquire(request, self._usage_clock(), is_dry_run=True, is_inline_only=True)
         if not local:
             return cast(T, local)
 
@@ -135,7 +141,7 @@ class Decider:
         reservation = answer.reservation if isinstance(answer, AcquireAnswer) else None
         with self._lock:
             local = limits.acquire(
-                request, self._clock(), is_dry_run=not answer, is_inline_only=True, reservation=reservation
+                request, self._usage_clock(), is_dry_run=not answer, is_inline_only=True, reservation=reservation
             )
         if local.reservation and isinstance(answer, AcquireAnswer):
             return cast(T, replace(answer, reservation=local.reservation))
@@ -156,10 +162,11 @@ class Decider:
             self._failures.succeed(self._clock())
             self._log.recovered(self._clock())
             if policy == "local":
-                self._fallback.observe(call, answer, sent, self._clock())
+                now = self._usage_clock()
+                self._fallback.observe(call, answer, now - (self._clock() - sent), now)
 
     def _fall_back(self, call: Call[T], mode: Mode, reason: object) -> T:
         with self._lock:
             if mode != "election":
                 self._log.used(mode, reason, self._clock())
-            return self._fallback.answer(call, mode, self._clock())
+            return self._fallback.answer(call, mode, self._usage_clock())

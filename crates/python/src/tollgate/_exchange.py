@@ -120,14 +120,21 @@ def deadline_exceeded(node: str) -> TollgateError:
 class Exchange:
     """State that all calls of a client share: the view of the cluster, the retry budget, the fallback's buckets."""
 
-    def __init__(self, settings: Settings, clock: Callable[[], float], random: Random) -> None:
+    def __init__(
+        self,
+        settings: Settings,
+        clock: Callable[[], float],
+        random: Random,
+        usage_clock: Optional[Callable[[], float]] = None,
+    ) -> None:
+        """`clock` governs deadlines and backoffs. `usage_clock`, by default the same, refills the fallback."""
         self._settings = settings
         self._clock = clock
         self._view = ClusterView(settings.urls, discovers=settings.discovers)
         self._budget = RetryBudget(random)
         self._random = random
         breaker = CircuitBreaker(settings.breaker_threshold, settings.breaker_interval)
-        self._decider = Decider(breaker, settings.failover_timeout, clock, random)
+        self._decider = Decider(breaker, settings.failover_timeout, clock, usage_clock or clock, random)
         self._may_read_limits = True
         # Reentrant, because a signal handler may run in the thread that holds it.
         self._lock = threading.RLock()

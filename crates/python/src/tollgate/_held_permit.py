@@ -12,6 +12,7 @@ import threading
 from collections.abc import Coroutine
 from typing import Any, TypeVar
 
+from tollgate import _timers
 from tollgate.async_client import AsyncClient
 from tollgate.client import Client
 from tollgate.errors import TollgateError, Unavailable
@@ -99,7 +100,7 @@ class AsyncHeldPermit:
 
     async def _renew(self, delay: float) -> None:
         while True:
-            await asyncio.sleep(delay)
+            await _timers.sleep(delay)
             try:
                 delay = _delay((await self._client.renew(self._reservation)).ttl_ms)
             except Unavailable:

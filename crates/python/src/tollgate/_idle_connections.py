@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import contextlib
 from collections import deque
-from time import monotonic
 from typing import Callable, Generic, Optional, Protocol, TypeVar
+
+from tollgate._clock import monotonic
 
 #: Maximum number of idle connections per route.
 KEPT_CONNECTIONS = 100

@@ -13,8 +13,10 @@ from typing import TYPE_CHECKING, Any, Callable, Optional, TypeVar, Union
 
 from tollgate import calls
 from tollgate._call import Call
+from tollgate._clock import program_clock
 from tollgate._process_handler import call, call_async
 from tollgate._process_plan import Acquire, Bounds, Finished, Flight, Plan
+from tollgate._timers import wait_first
 from tollgate.batching import ItemResult
 from tollgate.errors import TollgateError
 from tollgate.models import LimitDocument, ReportAnswer
@@ -164,7 +166,8 @@ def _plan(items: Iterable[T], handler: object, bounds: Bounds, now: Callable[[],
 def _wait(client: Client, running: set[Future[Finished]], seconds: float) -> None:
     """Waits until a call finishes or the time passes."""
     if running:
-        wait(running, seconds, FIRST_COMPLETED)
+        with program_clock.waiting():
+            wait(running, seconds, FIRST_COMPLETED)
     else:
         client._sleep(seconds)
 
@@ -173,7 +176,8 @@ async def _wait_async(client: AsyncClient, running: set[asyncio.Task[Finished]],
     """Waits until a call finishes or the time passes. Calls get real time, even if a test clock skips waits."""
     until = client._now() + seconds
     if running:
-        await asyncio.wait(running, timeout=seconds, return_when=asyncio.FIRST_COMPLETED)
+        with program_clock.waiting():
+            await wait_first(running, seconds)
     if not any(task.done() for task in running):
         await client._sleep(max(until - client._now(), 0))
 

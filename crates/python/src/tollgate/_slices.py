@@ -19,6 +19,7 @@ from typing import Any, Callable, Optional, TypeVar, cast
 
 from tollgate import calls
 from tollgate._call import Call
+from tollgate._clock import monotonic
 from tollgate._exchange import Exchange
 from tollgate._steps import Outcome, Step
 from tollgate.models import AcquireAnswer, LimitDocument, SettleAnswer, SliceAnswer
@@ -44,7 +45,7 @@ SETTLE_INTERVAL = 0.02
 
 #: A clock that advances during system suspend. On macOS that is CLOCK_MONOTONIC, and on Windows `time.monotonic`.
 _CLOCK_ID = getattr(time, "CLOCK_BOOTTIME", getattr(time, "CLOCK_MONOTONIC", None))
-boot_time = time.monotonic if _CLOCK_ID is None else functools.partial(time.clock_gettime, _CLOCK_ID)
+boot_time = monotonic if _CLOCK_ID is None else functools.partial(time.clock_gettime, _CLOCK_ID)
 
 
 class Slice:

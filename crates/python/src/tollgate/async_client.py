@@ -7,19 +7,19 @@ import contextlib
 import functools
 import os
 import ssl
-import time
 import weakref
 from collections.abc import AsyncGenerator, Generator, Mapping
 from typing import TYPE_CHECKING, Any, Callable, NamedTuple, Optional, TypeVar, cast
 
 import httpx
 
-from tollgate import calls
+from tollgate import _timers, calls
 from tollgate._acquire import ACQUIRE_PATH, acquire_body, call_with_body
 from tollgate._async_connection import AsyncConnection
 from tollgate._base_client import BaseClient, settle_slices
 from tollgate._batch_files import estimate_file, submit_file
 from tollgate._call import Call
+from tollgate._clock import monotonic, program_clock
 from tollgate._exchange import connection_failed, deadline_exceeded, failure, is_event_stream
 from tollgate._http_request import Origin
 from tollgate._idle_connections import KEPT_CONNECTIONS, KEPT_FOR, IdleConnections
@@ -200,14 +200,18 @@ class AsyncClient(BaseClient):
             task = asyncio.create_task(self._finish(exchange.refresh(refresh)))
             self._refreshes.add(task)
             task.add_done_callback(self._refreshes.discard)
-        return await self._finish(self._slices.run(call))
+        if not call.allowance_ms:
+            return await self._finish(self._slices.run(call))
+        with program_clock.waiting():
+            return await self._finish(self._slices.run(call))
 
     async def _sleep(self, seconds: float) -> None:
         """Waits on the clock of `_now`."""
         if clock := registry.test_clock:
             await clock.wait_async(clock.after(seconds))
         else:
-            await asyncio.sleep(seconds)
+            with program_clock.waiting():
+                await _timers.sleep(seconds)
 
     async def _finish(self, steps: Generator[Step, Outcome, T]) -> T:
         """Runs the steps to completion and returns the result."""
@@ -220,7 +224,7 @@ class AsyncClient(BaseClient):
             if isinstance(step, DirectAttempt):
                 outcome = await self._direct(step.node, step.path, step.headers, step.content, step.until)
             elif isinstance(step, Pause):
-                await asyncio.sleep(step.seconds)
+                await _timers.sleep(step.seconds)
             else:
                 outcome = await self._attempt(step)
 
@@ -232,9 +236,7 @@ class AsyncClient(BaseClient):
         if connection is None:
             origin = Origin(node, headers)
             try:
-                connection = await AsyncConnection.open(
-                    origin, self._tls, min(until, time.monotonic() + CONNECT_DEADLINE)
-                )
+                connection = await AsyncConnection.open(origin, self._tls, min(until, monotonic() + CONNECT_DEADLINE))
             except OSError as error:
                 return connection_failed(node, error)
         try:
@@ -246,7 +248,7 @@ class AsyncClient(BaseClient):
 
     async def _attempt(self, attempt: Attempt) -> Outcome:
         transport = (await self._pool()).transport
-        timeouts = {"connect": max(attempt.connect_until - time.monotonic(), 0)}
+        timeouts = {"connect": max(attempt.connect_until - monotonic(), 0)}
         if attempt.is_stream:
             timeouts["read"] = SILENCE
         request = httpx.Request(
@@ -256,12 +258,17 @@ class AsyncClient(BaseClient):
             content=attempt.content,
             extensions={"timeout": timeouts},
         )
+        reply = asyncio.create_task(_reply(transport, request, is_stream=attempt.is_stream))
         try:
             # httpx timeouts apply per read. This one covers the whole request.
-            reply = _reply(transport, request, is_stream=attempt.is_stream)
-            return await asyncio.wait_for(reply, attempt.until - time.monotonic())
-        except asyncio.TimeoutError:
-            return deadline_exceeded(attempt.node)
+            await _timers.wait_first([reply], attempt.until - monotonic())
+        finally:
+            if is_late := reply.cancel():
+                await asyncio.wait([reply])
+            # This also marks an error as retrieved, in case the caller was cancelled.
+            has_failed = reply.cancelled() or reply.exception() is not None
+        try:
+            return deadline_exceeded(attempt.node) if is_late and has_failed else reply.result()
         except httpx.HTTPError as error:
             return failure(attempt.node, error)
 

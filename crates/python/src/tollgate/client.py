@@ -16,6 +16,7 @@ from tollgate._acquire import ACQUIRE_PATH, acquire_body, call_with_body
 from tollgate._base_client import BaseClient, settle_slices
 from tollgate._batch_files import estimate_file, submit_file
 from tollgate._call import Call
+from tollgate._clock import program_clock
 from tollgate._memory.registry import registry
 from tollgate._process import process
 from tollgate._reservation import Reserved, warn_unsettled
@@ -115,14 +116,18 @@ class Client(BaseClient):
             # Skip the refresh if the process is exiting or has too many threads.
             with contextlib.suppress(RuntimeError):
                 thread.start()
-        return self._blocking.finish(self._slices.run(call))
+        if not call.allowance_ms:
+            return self._blocking.finish(self._slices.run(call))
+        with program_clock.waiting():
+            return self._blocking.finish(self._slices.run(call))
 
     def _sleep(self, seconds: float) -> None:
         """Waits on the clock of `_now`."""
         if clock := registry.test_clock:
             clock.wait(clock.after(seconds))
         else:
-            time.sleep(seconds)
+            with program_clock.waiting():
+                time.sleep(seconds)
 
     def batch_events(self, batch: str) -> Iterator[BatchProgress]:
         """Yields the progress of a batch immediately, then every second until the batch ends.

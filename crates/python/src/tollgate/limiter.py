@@ -14,9 +14,11 @@ from collections.abc import Sequence
 from typing import Any, Callable, Optional, TypeVar, Union, cast
 
 from tollgate._call import Call, Policy
+from tollgate._clock import program_clock
 from tollgate._held_permit import AsyncHeldPermit, HeldPermit, detach
 from tollgate._limiter_request import LimiterRequest, key_labels
 from tollgate._rates import Figures
+from tollgate._timers import wait_first
 from tollgate._turns import Turns
 from tollgate.async_client import AsyncClient
 from tollgate.client import Client
@@ -219,7 +221,9 @@ class Limiter:
         client, turn = self._client, threading.Event()
         deadline = client._now() + self._timeout
         with self._turns.join(self._key, turn.set):
-            turn.wait(self._turn_timeout())
+            if not turn.is_set():
+                with program_clock.waiting():
+                    turn.wait(self._turn_timeout())
             while True:
                 sent = client._now()
                 if answer := client.send(self._call(deadline - sent)):
@@ -233,7 +237,8 @@ class Limiter:
         # Each event loop has its own queue, so that a stopped loop cannot block other callers.
         with self._turns.join((loop, self._key), lambda: None if loop.is_closed() else turn.set_result(None)):
             if not turn.done():
-                await asyncio.wait([turn], timeout=self._turn_timeout())
+                with program_clock.waiting():
+                    await wait_first([turn], self._turn_timeout())
             while True:
                 sent = client._now()
                 if answer := await self._send_async(self._call(deadline - sent)):

@@ -8,6 +8,9 @@ import time
 from collections.abc import Generator
 from typing import Literal, NamedTuple, Optional, TypeVar
 
+from tollgate import _timers
+from tollgate._clock import program_clock
+
 T = TypeVar("T")
 
 MILLISECOND = 1_000_000
@@ -33,22 +36,21 @@ def millis(span: int) -> int:
 
 
 class SystemClock:
-    """Real time. Like a shard's clock, it starts at the wall clock and ignores later adjustments."""
-
-    def __init__(self) -> None:
-        self._offset = time.time_ns() - time.monotonic_ns()
+    """The time of the program. Its waits take real time."""
 
     def now(self) -> int:
         """The current time."""
-        return self._offset + time.monotonic_ns()
+        return program_clock.now()
 
     def wait(self, wait: Wait) -> None:
         """Blocks the calling thread."""
-        sleep((wait.until - self.now()) / SECOND, wait.wake)
+        with program_clock.waiting():
+            sleep((wait.until - self.now()) / SECOND, wait.wake)
 
     async def wait_async(self, wait: Wait) -> None:
         """Suspends the calling task."""
-        await sleep_async((wait.until - self.now()) / SECOND, wait.wake)
+        with program_clock.waiting():
+            await sleep_async((wait.until - self.now()) / SECOND, wait.wake)
 
 
 def sleep(seconds: float, wake: Optional[concurrent.futures.Future[None]]) -> None:
@@ -62,10 +64,10 @@ def sleep(seconds: float, wake: Optional[concurrent.futures.Future[None]]) -> No
 async def sleep_async(seconds: float, wake: Optional[concurrent.futures.Future[None]]) -> None:
     """Like `sleep`, for asyncio."""
     if wake is None:
-        await asyncio.sleep(seconds)
+        await _timers.sleep(seconds)
         return
     woken = asyncio.wrap_future(wake)
     try:
-        await asyncio.wait([woken], timeout=seconds)
+        await _timers.wait_first([woken], seconds)
     finally:
         woken.cancel()

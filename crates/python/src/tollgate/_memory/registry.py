@@ -5,10 +5,10 @@ from __future__ import annotations
 import contextlib
 import math
 import os
-import time
 from collections.abc import Iterator
 from typing import Optional
 
+from tollgate._clock import program_clock
 from tollgate._memory.clock import SystemClock
 from tollgate._memory.manual_clock import ManualClock
 from tollgate._memory.node import MemoryNode
@@ -32,7 +32,7 @@ class Registry:
     def monotonic(self) -> float:
         """Seconds since an arbitrary start. They do not go back when a test ends."""
         clock = self.test_clock
-        return clock.monotonic() if clock else time.monotonic() + self._skipped
+        return clock.monotonic() if clock else program_clock.seconds() + self._skipped
 
     @contextlib.contextmanager
     def capture(self) -> Iterator[ManualClock]:
@@ -44,7 +44,7 @@ class Registry:
             yield clock
         finally:
             with self.shared.lock:
-                self._skipped = clock.monotonic() + TEST_GAP - time.monotonic()
+                self._skipped = clock.monotonic() + TEST_GAP - program_clock.seconds()
                 self.captor, self.test_clock = outer
 
     def _lock(self) -> None:

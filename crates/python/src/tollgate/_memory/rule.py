@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from datetime import datetime, timedelta, timezone, tzinfo
 from typing import Optional
 
+from tollgate._clock import Moment
 from tollgate._limit_validation import UNIT_MS, InvalidLimit
 from tollgate._local_bucket import Refill
 from tollgate._matching import MAX_DEBT_BURSTS, RESERVATION_TTL, patterns_of, period, permit_ttl, seconds
@@ -97,7 +98,9 @@ class Rule:
         """Places units in the current slice of a window."""
         if self.algorithm == "sliding_window":
             return Use(now + self.period, units, now // (self.period // SLICES))
-        end = self._calendar_end(now) if self.zone else now - now % self.period + self.period
+        skew = now.skew if isinstance(now, Moment) else 0
+        date = now - skew
+        end = skew + (self._calendar_end(date) if self.zone else date - date % self.period + self.period)
         return Use(end, units, end)
 
     def _calendar_end(self, now: int) -> int:

@@ -5,13 +5,13 @@ from __future__ import annotations
 import logging
 import math
 import re
-import time
 import weakref
 from collections.abc import Mapping
 from dataclasses import dataclass
 
 from tollgate import calls
 from tollgate._base_client import BaseClient
+from tollgate._clock import monotonic
 from tollgate._web.background import Worker, send_blocking
 from tollgate.errors import TollgateError, Unavailable
 from tollgate.models import AcquireAnswer
@@ -52,7 +52,7 @@ class Renewals(Worker):
         if not lifetimes_ms or not answer.reservation:
             return
         interval = _interval(min(lifetimes_ms))
-        lease = _Lease(weakref.ref(holder), actuals, interval, time.monotonic() + interval)
+        lease = _Lease(weakref.ref(holder), actuals, interval, monotonic() + interval)
         with self._changed:
             self._leases[client, answer.reservation] = lease
             if lease.due < self._next_due:
@@ -69,7 +69,7 @@ class Renewals(Worker):
 
     def _renew_due(self) -> None:
         with self._changed:
-            now, leases = time.monotonic(), self._leases.copy()
+            now, leases = monotonic(), self._leases.copy()
             due = [(key, lease) for key, lease in leases.items() if lease.due <= now]
             if not due:
                 self._next_due = min((lease.due for lease in leases.values()), default=math.inf)
@@ -79,7 +79,7 @@ class Renewals(Worker):
             self._renew(client, reservation, lease)
 
     def _renew(self, client: BaseClient, reservation: str, lease: _Lease) -> None:
-        began = time.monotonic()
+        began = monotonic()
         try:
             if lease.holder() is None:
                 self.remove(client, reservation)

@@ -12,6 +12,7 @@ import uuid
 from typing import Optional
 
 from tollgate import calls
+from tollgate._clock import is_simulated
 from tollgate.client import Client
 from tollgate.errors import TollgateError
 from tollgate.llm._optimiser import Optimiser
@@ -90,7 +91,9 @@ class Reporter:
         counts = self._optimiser.tracker.counts
         while not self._stopped.is_set():
             self._changed.clear()
-            counts.forget(1000 * (time.time() - 3600 * self._optimiser.settings.stats_retention_hours))
+            # freezegun shows this thread the real date, at which the calls of a test may be years old.
+            if not is_simulated():
+                counts.forget(1000 * (time.time() - 3600 * self._optimiser.settings.stats_retention_hours))
             version = self.send()
             if version is not None and version != self._version:
                 self._sweep(version)
