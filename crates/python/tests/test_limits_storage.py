@@ -10,6 +10,7 @@ from typing import Any
 import fastapi
 import flask
 import flask_limiter
+import flask_limiter.commands
 import httpx
 import limits
 import pytest
@@ -171,3 +172,13 @@ def test_an_invalid_url_fails_at_start_and_hides_the_token(rest: str) -> None:
     with pytest.raises(ConfigurationError) as raised:
         storage_from_string(f"tollgate://:hunter2@localhost{rest}")
     assert "hunter2" not in str(raised.value)
+
+
+@pytest.mark.parametrize("command", [["config"], ["limits", "--key", "ann"], ["clear", "--key", "ann", "-y"]])
+def test_the_commands_of_flask_limiter_run(url: str, command: list[str]) -> None:
+    app = flask.Flask(__name__)
+    limiter = flask_limiter.Limiter(lambda: "ann", app=app, storage_uri=url)
+    app.get("/x")(limiter.limit("3/year")(lambda: ""))
+    result = app.test_cli_runner().invoke(flask_limiter.commands.cli, command, catch_exceptions=False)
+    assert result.exit_code == 0
+    assert ("OK" if command == ["config"] else "3 per 1 year") in result.output

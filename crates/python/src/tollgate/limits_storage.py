@@ -40,6 +40,11 @@ class TollgateStorage(storage.Storage, storage.MovingWindowSupport, storage.Slid
         self._used = UsedWindows()
 
     @property
+    def storage(self) -> BaseClient:
+        """The client. Other storages have this attribute too, and `flask limiter config` prints it."""
+        return self._client
+
+    @property
     def base_exceptions(self) -> type[Exception]:
         """The errors that `wrap_exceptions` converts to `StorageError`."""
         return TollgateError
@@ -118,6 +123,11 @@ class AsyncTollgateStorage(aio.Storage, aio.MovingWindowSupport, aio.SlidingWind
         super().__init__(uri, wrap_exceptions=wrap_exceptions)
         self._prefix, self._client = _configure(AsyncClient, uri, options)
         self._used = UsedWindows()
+
+    @property
+    def storage(self) -> BaseClient:
+        """The client. Other storages have this attribute too, and `flask limiter config` prints it."""
+        return self._client
 
     @property
     def base_exceptions(self) -> type[Exception]:

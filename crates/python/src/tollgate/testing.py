@@ -1,4 +1,4 @@
-"""A pytest plugin with the `tollgate_clock` fixture. Installing the package registers it."""
+"""The pytest fixture `tollgate_clock`. Installing the package registers it."""
 
 from __future__ import annotations
 
