@@ -6,6 +6,7 @@ import functools
 import logging
 import os
 import ssl
+import threading
 from collections.abc import Sequence
 from random import Random
 from typing import Optional, Union
@@ -71,6 +72,7 @@ class BaseClient:
         """
         breaker = breaker_threshold, breaker_interval
         self._settings = settings(url, token, timeout, attempts, fallback, breaker, discover, failover_timeout)
+        self._new_tls = None if ssl_context else functools.partial(tls_context, self._settings.urls, ca_file)
         self._tls = ssl_context or tls_context(self._settings.urls, ca_file)
         self._uses_slices = slices
         self._memory = registry.shared if self._settings.urls == (MEMORY_URL,) else None
@@ -80,7 +82,11 @@ class BaseClient:
         return f"{type(self).__name__}({', '.join(self._settings.urls)})"
 
     def _start(self) -> None:
-        """Initialises the state, in a new client and after a fork."""
+        """Initialises the state, in a new client and after a fork or a monkey patch."""
+        # A context from before gevent's patch cannot wrap its sockets.
+        if self._new_tls and type(self._tls) is not ssl.SSLContext:
+            self._tls = self._new_tls()
+        self._lock_type: object = threading.Lock
         self._exchange = Exchange(self._settings, monotonic, Random(), program_clock.seconds)  # noqa: S311 - jitter
         # Both clients settle slices in a thread, because a slice may outlive the event loop.
         self._blocking = BlockingDriver(self._tls)
@@ -102,8 +108,10 @@ class BaseClient:
 
         A forked child inherits the parent's sockets and slices, and locks that the parent's threads may hold. It
         therefore needs fresh state. Closing its copies of the sockets does not affect the parent.
+
+        The same holds once gevent has patched `threading`: a greenlet that waited for an older lock would block all.
         """
-        if self._pid != os.getpid():
+        if self._pid != os.getpid() or self._lock_type is not threading.Lock:
             self._start()
         return self._exchange
 

@@ -31,24 +31,19 @@ class Outcomes(Worker):
         if gate.client._is_in_memory():
             _report(gate, endpoint, [has_failed])
             return
-        with self._changed:
+        with self._lock:
             if (gate, endpoint) in self._buffers:
                 self._buffers[gate, endpoint].append(has_failed)
             elif len(self._buffers) < MAX_ENDPOINTS:
                 self._buffers[gate, endpoint] = deque([has_failed], MAX_OUTCOMES)
-            self._wake()
+        self._wake()
 
-    def _run(self) -> None:
-        while True:
-            self._flush()
-            time.sleep(FLUSH_INTERVAL)
-
-    def _flush(self) -> None:
-        with self._changed:
-            self._changed.wait_for(lambda: self._buffers)
+    def _work(self) -> None:
+        with self._lock:
             buffers, self._buffers = self._buffers, {}
         for (gate, endpoint), failed in buffers.items():
             _report(gate, endpoint, list(failed))
+        time.sleep(FLUSH_INTERVAL)
 
 
 def _report(gate: Gate, endpoint: str, failed: Sequence[bool]) -> None:

@@ -8,6 +8,7 @@ import re
 import weakref
 from collections.abc import Mapping
 from dataclasses import dataclass
+from typing import Optional
 
 from tollgate import calls
 from tollgate._base_client import BaseClient
@@ -53,30 +54,28 @@ class Renewals(Worker):
             return
         interval = _interval(min(lifetimes_ms))
         lease = _Lease(weakref.ref(holder), actuals, interval, monotonic() + interval)
-        with self._changed:
+        with self._lock:
             self._leases[client, answer.reservation] = lease
-            if lease.due < self._next_due:
-                self._wake()
+            is_next = lease.due < self._next_due
+        if is_next:
+            self._wake()
 
     def remove(self, client: BaseClient, reservation: str) -> bool:
         """Stops renewing a reservation. Returns False if it was not being renewed."""
-        with self._changed:
+        with self._lock:
             return self._leases.pop((client, reservation), None) is not None
 
-    def _run(self) -> None:
-        while True:
-            self._renew_due()
-
-    def _renew_due(self) -> None:
-        with self._changed:
+    def _work(self) -> Optional[float]:
+        with self._lock:
             now, leases = monotonic(), self._leases.copy()
             due = [(key, lease) for key, lease in leases.items() if lease.due <= now]
             if not due:
                 self._next_due = min((lease.due for lease in leases.values()), default=math.inf)
-                self._changed.wait(self._next_due - now if leases else None)
-                self._next_due = math.inf
+                return self._next_due - now if leases else None
+            self._next_due = math.inf
         for (client, reservation), lease in due:
             self._renew(client, reservation, lease)
+        return 0
 
     def _renew(self, client: BaseClient, reservation: str, lease: _Lease) -> None:
         began = monotonic()
