@@ -16,6 +16,7 @@ from tollgate._call import Call
 from tollgate._clock import program_clock
 from tollgate._process_handler import call, call_async
 from tollgate._process_plan import Acquire, Bounds, Finished, Flight, Plan
+from tollgate._side_loop import require_asyncio
 from tollgate._timers import wait_first
 from tollgate.batching import ItemResult
 from tollgate.errors import TollgateError
@@ -122,6 +123,7 @@ async def async_process(
 
     The timeout or a cancellation cancels the calls in flight and releases their permits.
     """
+    require_asyncio("process")
     plan = _plan(items, handler, Bounds(attempts, max_concurrency, timeout), client._now)
     acquire = partial(
         calls.acquire_batch, endpoint, labels=labels, prefix=prefix, limits=limits, costs=costs, priority=priority

@@ -1,4 +1,4 @@
-"""The asyncio client."""
+"""The client for asyncio and trio."""
 
 from __future__ import annotations
 
@@ -26,6 +26,7 @@ from tollgate._idle_connections import KEPT_CONNECTIONS, KEPT_FOR, IdleConnectio
 from tollgate._memory.registry import registry
 from tollgate._process import async_process
 from tollgate._reservation import Reserved, warn_unsettled
+from tollgate._side_loop import from_trio, is_trio, on_asyncio, require_asyncio
 from tollgate._steps import CONNECT_DEADLINE, Attempt, DirectAttempt, Outcome, Pause, Reply, Step
 from tollgate._streams import SILENCE, batch_events, progress, submit_jsonl
 from tollgate.errors import ConnectionLost, TollgateError
@@ -116,7 +117,7 @@ def _acquiring(
 
     @functools.wraps(call)
     async def method(client: AsyncClient, /, endpoint: str, *, labels: Any = None, **others: Any) -> AcquireAnswer:
-        if registry.captor or client._memory:
+        if registry.captor or client._memory or is_trio():
             return await client.send(call_with_body(acquire_body(endpoint, labels, others)))
         if client._slices.was_granted:
             client._own_exchange()
@@ -151,7 +152,7 @@ def _reserving(call: Callable[P, Call[AcquireAnswer]]) -> Callable[Concatenate[A
 
 
 class AsyncClient(BaseClient):
-    """Tollgate client for asyncio. Use `Client` in blocking code.
+    """Tollgate client for asyncio and trio. Use `Client` in blocking code.
 
     ```python
     async with AsyncClient() as client:
@@ -175,6 +176,7 @@ class AsyncClient(BaseClient):
     async def __aexit__(self, *error: object) -> None:
         await self.aclose()
 
+    @on_asyncio
     async def aclose(self) -> None:
         """Refunds unused slice units and closes the connections of this event loop."""
         exchange = self._own_exchange()
@@ -193,6 +195,8 @@ class AsyncClient(BaseClient):
 
     async def send(self, call: Call[T]) -> T:
         """Sends a call built by `tollgate.calls`. The API methods are shortcuts for this method."""
+        if is_trio():
+            return await from_trio(_SEND(self, call))
         if memory := registry.captor or self._memory:
             return await memory.send_async(call)
         exchange = self._own_exchange()
@@ -205,6 +209,7 @@ class AsyncClient(BaseClient):
         with program_clock.waiting():
             return await self._finish(self._slices.run(call))
 
+    @on_asyncio
     async def _sleep(self, seconds: float) -> None:
         """Waits on the clock of `_now`."""
         if clock := registry.test_clock:
@@ -274,6 +279,7 @@ class AsyncClient(BaseClient):
 
     async def batch_events(self, batch: str) -> AsyncGenerator[BatchProgress, None]:
         """Iterates over the progress of a batch, as `Client.batch_events` does."""
+        require_asyncio("batch_events")
         last: Optional[BatchProgress] = None
         while last is None or last.ended_at is None:
             last = None

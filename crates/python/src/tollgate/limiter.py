@@ -18,6 +18,7 @@ from tollgate._clock import program_clock
 from tollgate._held_permit import AsyncHeldPermit, HeldPermit, detach
 from tollgate._limiter_request import LimiterRequest, key_labels
 from tollgate._rates import Figures
+from tollgate._side_loop import from_trio, is_trio, on_asyncio
 from tollgate._timers import wait_first
 from tollgate._turns import Turns
 from tollgate.async_client import AsyncClient
@@ -124,6 +125,7 @@ class Limiter:
     def __exit__(self, *error: object) -> None:
         self._held.pop().release()
 
+    @on_asyncio
     async def __aenter__(self) -> AcquireAnswer:
         answer = await self._wait_async() if self.enabled else _UNLIMITED
         permit = AsyncHeldPermit(self._async_client, answer, _units(self._cost))
@@ -131,6 +133,9 @@ class Limiter:
         return answer
 
     async def __aexit__(self, *error: object) -> None:
+        await (from_trio(self._release(), is_shielded=True) if is_trio() else self._release())
+
+    async def _release(self) -> None:
         loop = asyncio.get_running_loop()
         permit = self._async_held[loop].pop()
         if not self._async_held[loop]:
@@ -164,8 +169,9 @@ class Limiter:
         HeldPermit(self._client, answer, _units(self._cost)).release()
         return answer
 
+    @on_asyncio
     async def try_acquire_async(self) -> AcquireAnswer:
-        """Like `try_acquire`, for asyncio."""
+        """Like `try_acquire`, for async code."""
         call = self._immediate_call()
         answer = await self._async_client.send(call) if self.enabled else _UNLIMITED
         await AsyncHeldPermit(self._async_client, answer, _units(self._cost)).release()
@@ -177,7 +183,7 @@ class Limiter:
             self._client.send(self._request.reset(self._key))
 
     async def reset_async(self) -> None:
-        """Like `reset`, for asyncio."""
+        """Like `reset`, for async code."""
         if self.enabled:
             await self._async_client.send(self._request.reset(self._key))
 

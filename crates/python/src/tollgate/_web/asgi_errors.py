@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import asyncio
+import importlib
 import inspect
 import sys
 from collections.abc import Mapping
@@ -40,8 +40,9 @@ async def send_error(app: object, error: Exception, scope: Scope, receive: Recei
         await _send(send, error.status, {**PROBLEM, **error.headers}, error.body)
     elif handler is not None:
         request = sys.modules["starlette.requests"].Request({"app": app, **scope}, receive)
+        in_thread = importlib.import_module("starlette.concurrency").run_in_threadpool
         is_async = inspect.iscoroutinefunction(handler)
-        response = handler(request, raised) if is_async else await asyncio.to_thread(handler, request, raised)
+        response = handler(request, raised) if is_async else await in_thread(handler, request, raised)
         await (await resolved(response))(scope, receive, send)
     elif is_http_error(error) and hasattr(error, "status_code"):
         body = b"" if raised.status_code in (204, 304) else str(raised.detail).encode()

@@ -7,10 +7,12 @@ import contextlib
 import functools
 import importlib
 import math
+import sys
 from typing import TYPE_CHECKING, Any, Callable
 
 import httpx
 
+from tollgate._side_loop import is_trio
 from tollgate._web.asgi_errors import encoded, send_error
 from tollgate._web.passage import PASSAGE, Passage
 from tollgate._web.responses import Denial, ResponseHead
@@ -73,6 +75,10 @@ class _Observer:
     async def finish(self) -> None:
         if not self.passage.reservations and not self.passage.pending:
             await self.passage.finish()
+            return
+        if is_trio():
+            with sys.modules["trio"].CancelScope(shield=True):
+                await self._settle()
             return
         task = asyncio.ensure_future(self._settle())
         _settling.add(task)

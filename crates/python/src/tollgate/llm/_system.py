@@ -17,6 +17,7 @@ from typing import Any, Callable, Optional, TypeVar, cast
 
 from tollgate import calls
 from tollgate._call import Call
+from tollgate._side_loop import on_asyncio
 from tollgate.async_client import AsyncClient
 from tollgate.client import Client
 from tollgate.errors import Refused, TollgateError
@@ -166,8 +167,7 @@ class AdvancedRateLimitSystem:
         if isinstance(step, Pause):
             return await self._async_client._sleep(step.seconds)
         if isinstance(step, Wait):
-            # Shielded, because other calls wait for the same future.
-            return await asyncio.shield(asyncio.wrap_future(step.answer))
+            return await _shared_answer(step)
         return await (step.pending or work.func(*work.args, **work.kwargs))
 
     def get_mode(self) -> str:
@@ -320,6 +320,12 @@ def _tags(given: Optional[Collection[str]]) -> frozenset[str]:
     if len(tags) > MAX_TAGS:
         raise ValueError(f"context_tags: must have at most {MAX_TAGS} tags")
     return tags
+
+
+@on_asyncio
+async def _shared_answer(step: Wait) -> Any:
+    # Shielded, because other calls wait for the same future.
+    return await asyncio.shield(asyncio.wrap_future(step.answer))
 
 
 def _is_async(func: Callable[..., Any]) -> bool:
