@@ -4,33 +4,18 @@ from __future__ import annotations
 
 import contextlib
 import functools
-import hashlib
-import importlib.util
 import inspect
-import itertools
-import logging
-import os
-import pickle
-import sys
-import sysconfig
-from collections import deque
-from collections.abc import Iterable, Mapping
-from contextvars import ContextVar
-from dataclasses import dataclass, field, replace
-from enum import Enum
-from pathlib import Path
-from types import BuiltinMethodType, CodeType, FunctionType, MethodType, ModuleType, SimpleNamespace
-from typing import Any, Callable, Optional
+import operator
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from types import FunctionType, MethodType
+from typing import Any, Callable
 
-from tollgate.llm._usage import Usage, inputs_of, result_of, usage_of
-from tollgate.llm._values import ATOMS, COLLECTIONS, attributes, is_consumable
+from tollgate.llm._usage import ANY, Usage, inputs_of
+from tollgate.llm._walk import UnidentifiableError, Walk
 
-#: Maximum number of values in a key. A call that reaches more has no key.
-MAX_VALUES = 20_000
 #: Maximum temperature of a cacheable call. Above it, callers expect a different response each time.
 MAX_TEMPERATURE = 0.3
-#: Attributes of a library's client, public or private, that determine whom it calls and as which user.
-CLIENT_SETTINGS = ("auth", "base_url", "client", "cookies", "custom_headers", "headers", "params")
 
 
 @dataclass(frozen=True)
@@ -44,36 +29,61 @@ class Key:
     pinned: list[object] = field(compare=False, repr=False)
 
 
-class UnidentifiableError(Exception):
-    """A value's content cannot be determined."""
+def key_of(func: Callable[..., Any], args: tuple[Any, ...], kwargs: Mapping[str, Any], given: object = None) -> Key:
+    """Returns the key of a call. `given` is the caller's `cache_key`, which replaces the state of the function.
 
-
-def key_of(func: Callable[..., Any], args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> Optional[Key]:
-    """Returns the key of a call, or None if its inputs cannot be identified."""
+    Raises:
+        UnidentifiableError: The inputs of the call cannot be identified.
+    """
     try:
+        stated = _stated(given, args, kwargs)
         while isinstance(func, functools.partial):
             args, kwargs, func = (*func.args, *args), {**func.keywords, **kwargs}, func.func
         inner = inspect.unwrap(func) if isinstance(func, FunctionType) else None
         if args and isinstance(inner, FunctionType) and inner.__code__.co_varnames[:1] in (("self",), ("cls",)):
             func, args = MethodType(func, args[0]), args[1:]
-        if not args and not kwargs:
+        if not args and not kwargs and not stated:
             # The prompt comes from somewhere else, possibly a file or a database.
-            return None
+            raise UnidentifiableError("it has no arguments")  # noqa: TRY301 - passed on below
 
-        inputs: set[str] = set()
-        while True:
-            walk = _Walk(getattr(func, "__module__", None) if inspect.isroutine(func) else None, inputs)
+        walk = _walk(func, (args, dict(sorted(kwargs.items()))), stated)
+        chosen = _temperature(func, args, kwargs)
+        temperatures = walk.temperatures if chosen is None else [chosen]
+        return Key(walk.hash.digest(), all(float(each) <= MAX_TEMPERATURE for each in temperatures), walk.pinned)
+    except UnidentifiableError:
+        raise
+    except Exception as error:
+        # The caller's objects may raise anything, or change in another thread.
+        raise UnidentifiableError(f"reading its inputs raised {type(error).__name__}") from error
+
+
+def _stated(given: object, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> tuple[object, ...]:
+    """Returns the value of `cache_key` in a tuple, which is empty if there is none."""
+    if not callable(given):
+        return () if given is None else (given,)
+    return (given(*args, **kwargs) if inspect.signature(given).parameters else given(),)
+
+
+def _walk(func: Callable[..., Any], arguments: object, stated: tuple[object, ...]) -> Walk:
+    """Repeats a walk until it has included everything that any function on its way may read."""
+    inputs: set[str] = set()
+    known = Usage()
+    while True:
+        walk = Walk(getattr(func, "__module__", None) if inspect.isroutine(func) else None, inputs, known)
+        if stated:
+            walk.add_identity(func)
+        else:
             walk.add(func, Usage())
-            walk.add((args, dict(sorted(kwargs.items()))), None)
-            # What looks like bookkeeping may be an input of any function that the walk has found.
-            if not (missed := walk.skipped and walk.skipped & inputs_of(walk.flows)):
-                break
-            inputs |= missed
-        given = _temperature(func, args, kwargs)
-        is_cacheable = all(float(each) <= MAX_TEMPERATURE for each in (walk.temperatures if given is None else [given]))
-        return Key(walk.hash.digest(), is_cacheable, walk.pinned)
-    except Exception:  # noqa: BLE001 - the caller's objects may raise anything, or change in another thread
-        return None
+        walk.add((arguments, stated), None)
+
+        # What looks like bookkeeping may be an input of any function that the walk has found.
+        missed = walk.skipped and walk.skipped & inputs_of(walk.flows)
+        # One function may read the members of a module or class that another one refers to.
+        unseen = frozenset().union(*(each.read for each in walk.usages)) - known.read
+        if not missed and not (unseen and walk.omitted and (ANY in {*unseen, *walk.omitted} or walk.omitted & unseen)):
+            return walk
+        inputs |= missed
+        known = functools.reduce(operator.or_, walk.usages, known)
 
 
 def _temperature(func: Callable[..., Any], args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> Any:
@@ -84,265 +94,3 @@ def _temperature(func: Callable[..., Any], args: tuple[Any, ...], kwargs: Mappin
         bound.apply_defaults()
         value = bound.arguments.get("temperature", value)
     return value if isinstance(value, str) or hasattr(value, "__float__") else None
-
-
-@functools.lru_cache(maxsize=4096)
-def _is_library(module: str) -> bool:
-    """True for a module of the standard library or of an installed package."""
-    package = module.partition(".")[0]
-    if module in sys.builtin_module_names or package == "tollgate":
-        return True
-    path = getattr(sys.modules.get(module), "__file__", None) or ""
-    if path.startswith(sysconfig.get_path("stdlib")) or "site-packages" in path or "dist-packages" in path:
-        return True
-
-    # `pip install --target` puts packages anywhere, with their metadata beside them.
-    folders = getattr(sys.modules.get(package), "__path__", ())
-    return any(any(Path(folder).parent.glob(f"{package}[-_]*.dist-info")) for folder in folders)
-
-
-class _Walk:
-    """Hashes a graph of values.
-
-    `usage` describes the code through which a value was reached. It is None for an argument, which has no bookkeeping.
-    """
-
-    def __init__(self, home: Optional[str], inputs: set[str]) -> None:
-        self.hash = hashlib.blake2b(digest_size=32)
-        self.pinned: list[object] = []
-        self.temperatures: list[float] = []
-        self.flows: set[tuple[str, str]] = set()
-        #: Names left out as bookkeeping. Those in `inputs` never are.
-        self.skipped: set[str] = set()
-        self._inputs = inputs
-        #: Module of the called function, which is application code wherever it is installed.
-        self._home = home
-        #: Each visited value's number, and the value, so that its ID is not reused.
-        self._seen: dict[tuple[int, Optional[Usage]], tuple[int, object]] = {}
-        self._left = MAX_VALUES
-
-    def add(self, value: Any, usage: Optional[Usage]) -> None:
-        """Adds a value with its type, because 1, 1.0 and True are equal."""
-        self._left -= 1
-        if self._left < 0:
-            raise UnidentifiableError
-        visit = id(value), None if type(value) is FunctionType else usage
-        if type(value) in ATOMS:
-            self._write(value)
-        elif visit in self._seen:
-            self._write(("seen", self._seen[visit][0]))
-        else:
-            self._seen[visit] = len(self._seen), value
-            self._pin(type(value))
-            self._content(value, usage)
-            self._write(("end",))
-
-    def _write(self, plain: object) -> None:
-        self.hash.update(pickle.dumps(plain))
-
-    def _pin(self, value: object) -> None:
-        self.pinned.append(value)
-        self._write(("id", id(value)))
-
-    def _is_own(self, module: Optional[str]) -> bool:
-        return module is None or module == self._home or not _is_library(module)
-
-    def _content(self, value: Any, usage: Optional[Usage]) -> None:
-        if _is_proxy(value):
-            # A proxy such as `flask.request` stands for another object in each request.
-            raise UnidentifiableError
-        if isinstance(value, FunctionType):
-            self._function(value)
-        elif isinstance(value, (type, ModuleType)):
-            self._namespace(value, usage or Usage())
-        elif (parts := _wrapped(value)) is not None:
-            self.add(parts, usage and usage | _usage_by(value))
-        elif isinstance(value, (Enum, logging.Logger)) or (usage and isinstance(value, itertools.count)):
-            self._pin(value)
-        elif is_consumable(value) or isinstance(value, os.PathLike):
-            raise UnidentifiableError
-        elif isinstance(value, (Mapping, *COLLECTIONS)):
-            self._collection(value, usage)
-        else:
-            self._object(value, usage)
-
-    def _collection(self, value: Any, usage: Optional[Usage]) -> None:
-        if isinstance(value, Mapping):
-            for name, item in value.items():
-                self._entry(name, item, usage)
-        else:
-            for item in value:
-                self.add(item, usage)
-        if self._is_own(type(value).__module__):
-            self._variables(attributes(value).items(), usage)
-
-    def _entry(self, name: object, value: object, usage: Optional[Usage]) -> None:
-        if isinstance(name, str) and name.lower() == "temperature" and isinstance(value, (int, float)):
-            self.temperatures.append(value)
-        if isinstance(name, str) and (code := _code_of(value)):
-            self.flows.add((result_of(code), name))
-        self.add(name, usage)
-        self.add(value, usage)
-
-    def _variables(self, variables: Iterable[tuple[str, Any]], usage: Optional[Usage]) -> None:
-        self._write(("variables",))
-        for name, value in variables:
-            self._variable(name, value, usage)
-
-    def _variable(self, name: str, value: Any, usage: Optional[Usage]) -> bool:
-        """Adds a variable without its bookkeeping. Returns False if nothing is left of it."""
-        if usage and self._skips(name, value, usage):
-            return False
-        is_table = isinstance(value, (dict, list)) and not self._is_own(type(value).__module__)
-        if usage and is_table and any(each.partition("[")[0] == name for each in usage.incremented):
-            self._pin(value)
-            items, value = value.items() if isinstance(value, dict) else enumerate(value), {}
-            for key, item in items:
-                label = f"{name}[{key!r}]"
-                if not self._skips(
-                    label if label in usage.read | usage.assigned | usage.incremented else name, item, usage
-                ):
-                    value[key] = item
-        self._entry(name, value, usage)
-        return True
-
-    def _skips(self, name: str, value: object, usage: Usage) -> bool:
-        """True for a counter, a log, a write-only value or a list of errors to raise, which feed no response."""
-        is_counter = name in usage.incremented and type(value) in (int, float)
-        is_log = name in usage.appended and isinstance(value, (list, set, deque))
-        is_record = is_log or (name in usage.assigned and type(value) in ATOMS)
-        is_raised = name in usage.raised and type(value) is list and all(isinstance(e, BaseException) for e in value)
-        if name in self._inputs or not (is_counter or is_raised or (is_record and name not in usage.read)):
-            return False
-        self.skipped.add(name)
-        return True
-
-    def _function(self, func: FunctionType) -> None:
-        if not self._is_own(func.__globals__.get("__name__")):
-            self._pin(func)
-            self.add(os.environ if func is os.getenv else getattr(func, "__wrapped__", None), Usage())
-            return
-
-        usage, scope = usage_of(func.__code__), func.__globals__
-        self._pin(func.__code__)
-        self._pin(scope)
-        self.flows |= usage.flows
-        for imported in sorted(usage.imports):
-            module = importlib.util.resolve_name(imported, scope.get("__package__"))
-            for name in (module, module.partition(".")[0]):
-                if name in sys.modules and (name == "os" or self._is_own(name)):
-                    self.add(sys.modules[name], usage)
-        self.add((func.__defaults__, func.__kwdefaults__), usage)
-        self._variables(vars(func).items(), usage)
-        self._variables(((name, scope[name]) for name in sorted(usage.global_names) if name in scope), usage)
-        for name, cell in zip(func.__code__.co_freevars, func.__closure__ or ()):
-            if not self._variable(name, cell.cell_contents, usage):
-                self._pin(cell)
-
-    def _namespace(self, value: Any, usage: Usage) -> None:
-        """Adds a module or class, with the members that the code names."""
-        self._pin(value)
-        if isinstance(value, type):
-            usage = self._with_methods(value, usage)
-            members = self._members(value)
-        elif value is os:
-            members = {"environ": os.environ, "getenv": os.environ}
-        elif self._is_own(value.__name__):
-            members = vars(value)
-        else:
-            # A library's members are constant, except those such as `flask.request` that vary with the context.
-            named_members = {name: vars(value)[name] for name in usage.read & vars(value).keys()}
-            members = {name: member for name, member in named_members.items() if _may_vary(member)}
-        named = usage.read | {"__call__", "__init__"}
-        self._variables(((name, members[name]) for name in sorted(named & members.keys())), usage)
-
-    def _members(self, kind: type) -> dict[str, Any]:
-        own = (base for base in reversed(kind.__mro__) if self._is_own(base.__module__))
-        return {name: member for base in own for name, member in vars(base).items()}
-
-    def _with_methods(self, kind: type, usage: Usage) -> Usage:
-        """Adds the usage of a class's methods. Only those that the call can reach define its counters."""
-        # A data class reads all its fields in `__eq__` and `__repr__`, including its logs.
-        members = self._members(kind)
-        left = {name: _usage_by(members[name]) for name in members.keys() - {"__eq__", "__repr__"}}
-        while reached := (usage.read | {"__call__"}) & left.keys():
-            for name in reached:
-                usage |= left.pop(name)
-        read = usage.read.union(*(each.read for each in left.values()))
-        return replace(usage, read=read, appended=usage.appended.union(*(each.appended for each in left.values())))
-
-    def _object(self, value: object, usage: Optional[Usage]) -> None:
-        kind: Any = type(value)
-        has_identity = kind.__eq__ is object.__eq__
-        if has_identity:
-            self._pin(value)
-
-        if self._is_own(kind.__module__) or kind is SimpleNamespace:
-            self.add(kind, usage)
-            self._variables(attributes(value).items(), usage and self._with_methods(kind, usage))
-            if kind is not SimpleNamespace and any(map(_is_native, kind.__mro__[:-1])):
-                self._write(value)
-        else:
-            self._library_object(value, usage, has_identity=has_identity)
-
-    def _library_object(self, value: object, usage: Optional[Usage], *, has_identity: bool) -> None:
-        """Adds data by its pickled content, and a client or lock by its identity and public settings."""
-        found = attributes(value)
-        if isinstance(value, BaseException):
-            found["args"] = value.args
-        if usage is None or not has_identity:
-            try:
-                self._write(value)
-            except Exception:
-                if usage is None and not (has_identity and found):
-                    raise
-                self._pin(value)
-        for name, item in found.items():
-            is_setting = type(item) in (*ATOMS, *COLLECTIONS, dict) or self._is_own(type(item).__module__)
-            if (
-                name == "__wrapped__"
-                or name.lstrip("_") in CLIENT_SETTINGS
-                or (is_setting and not name.startswith("_"))
-            ):
-                self._entry(name, item, usage)
-
-
-def _is_proxy(value: object) -> bool:
-    return hasattr(type(value), "_get_current_object")
-
-
-def _may_vary(member: object) -> bool:
-    """True for a context-local value, or a submodule that may hold one."""
-    return _is_proxy(member) or type(member) in (ContextVar, ModuleType)
-
-
-def _is_native(kind: type) -> bool:
-    """True for a class such as `str`, whose instances hold content outside their attributes."""
-    return isinstance(vars(kind).get("__new__"), BuiltinMethodType)
-
-
-def _wrapped(value: object) -> Optional[list[object]]:
-    """Returns the parts of a method, partial, property or context variable, or None for any other value."""
-    if isinstance(value, MethodType):
-        return [value.__func__, value.__self__]
-    if isinstance(value, BuiltinMethodType):
-        return [value.__qualname__, value.__self__]
-    if isinstance(value, functools.partial):
-        return [value.func, value.args, value.keywords]
-    if isinstance(value, (staticmethod, classmethod)):
-        return [value.__func__]
-    if isinstance(value, property):
-        return [value.fget]
-    return [value.get(None)] if isinstance(value, ContextVar) else None
-
-
-def _usage_by(member: object) -> Usage:
-    """Returns the usage of the function behind a method or property. It is empty for any other value."""
-    code = _code_of(member)
-    return usage_of(code) if code else Usage()
-
-
-def _code_of(member: object) -> Optional[CodeType]:
-    func = (_wrapped(member) or [member])[0]
-    inner = inspect.unwrap(func) if isinstance(func, FunctionType) else None
-    return inner.__code__ if isinstance(inner, FunctionType) else None

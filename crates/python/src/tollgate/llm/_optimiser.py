@@ -30,6 +30,7 @@ from tollgate.llm._pacer import Pacer
 from tollgate.llm._settings import Settings
 from tollgate.llm._tracker import Record, Source, Tracker
 from tollgate.llm._values import snapshot
+from tollgate.llm._walk import UnidentifiableError
 from tollgate.models import AcquireBatchAnswer
 
 logger = logging.getLogger("tollgate")
@@ -42,6 +43,8 @@ MODE_INTERVAL = 5.0
 PATIENCE = 300.0
 #: Maximum queueing time of one request to the cluster, in seconds.
 QUEUE_TIME = 30.0
+#: Maximum number of functions that are reported as having no key. Further ones are not.
+MAX_UNKEYED = 1000
 #: Backoff settings in normal mode.
 BACKOFF = Backoff(attempts=4, base=0.5, cap=60.0)
 THROTTLED_BACKOFF = Backoff(attempts=4, base=2.0, cap=300.0)
@@ -67,6 +70,8 @@ class Work:
     is_async: bool = False
     #: False if calling the function again might not repeat the same call.
     is_repeatable: bool = True
+    #: Stands for all inputs other than the arguments. None if they must be found.
+    cache_key: object = None
 
 
 @dataclass(frozen=True)
@@ -122,6 +127,8 @@ class Optimiser:
         self._random = random
         self._clock = clock
         self._warned: set[str] = set()
+        #: Names of the functions that were reported as having no key.
+        self._unkeyed: set[str] = set()
         self._pacer = Pacer()
         #: The last known mode of the cluster.
         self._mode = "normal"
@@ -175,9 +182,24 @@ class Optimiser:
         self._mode, self._offline_epoch = answer.mode, None
         return cast(Optional[str], answer.epoch)
 
+    def _key(self, work: Work) -> Optional[Key]:
+        """Returns the key of a call. Reports once for each function why it has none."""
+        try:
+            return key_of(work.func, work.args, work.kwargs, work.cache_key)
+        except UnidentifiableError as error:
+            if work.func_name not in self._unkeyed and len(self._unkeyed) < MAX_UNKEYED:
+                self._unkeyed.add(work.func_name)
+                logger.warning(
+                    "a call of %s is not cached, because %s. To cache it, pass plain arguments, and a `cache_key` that "
+                    "covers its other inputs. To hide this message, pass `cache_enabled=False`.",
+                    work.func_name,
+                    error,
+                )
+            return None
+
     def _answer(self, work: Work, progress: _Progress) -> Steps:
         epoch = yield from self._check(work)
-        if epoch is None or not work.cache_enabled or (inputs := key_of(work.func, work.args, work.kwargs)) is None:
+        if epoch is None or not work.cache_enabled or (inputs := self._key(work)) is None:
             return (yield from self._make(work, progress))
 
         keeps = self.settings.enable_intelligent_caching and inputs.is_cacheable
@@ -214,7 +236,7 @@ class Optimiser:
         answer = yield from self._make(work, progress)
 
         # If the inputs changed during the call, it is unknown which of them the response belongs to.
-        if key_of(work.func, work.args, work.kwargs) == call.key[0]:
+        if self._key(work) == call.key[0]:
             progress.shareable = snapshot(answer) or ()
         with self._lock:
             if progress.shareable and call.keeps and call.generation == self._generation:

@@ -87,17 +87,20 @@ class AdvancedRateLimitSystem:
         *,
         context_tags: Collection[str] = (),
         cache_enabled: bool = True,
+        cache_key: object = None,
     ) -> Any:
         """Calls a function under the rate limits. Returns its result, or an awaitable for a coroutine function.
 
         Args:
-            func: Function that calls a model. A call without arguments is never cached or shared.
+            func: Function that calls a model. A call without arguments or `cache_key` is never cached or shared.
             func_name: Name for limits and statistics, used as the endpoint under the prefix `llm`.
             args: Positional arguments for `func`.
             kwargs: Keyword arguments for `func`. The response is cached if `temperature` is absent or at most 0.3.
             context: Purpose of the call. Responses are shared only within a context.
             context_tags: Tags for cache invalidation.
             cache_enabled: False to neither reuse nor share a response.
+            cache_key: A value that changes whenever an input other than the arguments does, or a function that returns
+                one. The function takes the arguments of the call, or none. Default: the inputs are found by inspection.
 
         Raises:
             RateLimitExceeded: The limits did not allow the call within five minutes, or a circuit breaker is open.
@@ -108,7 +111,15 @@ class AdvancedRateLimitSystem:
             raise TypeError("args: must be a tuple, such as (prompt,)")
         tags = _tags(context_tags)
         work = Work(
-            func, func_name, tuple(args), dict(kwargs or {}), str(context or ""), tags, cache_enabled, _is_async(func)
+            func,
+            func_name,
+            tuple(args),
+            dict(kwargs or {}),
+            str(context or ""),
+            tags,
+            cache_enabled,
+            _is_async(func),
+            cache_key=cache_key,
         )
         if work.is_async:
             return self._await_answer(work)
@@ -349,15 +360,28 @@ def make_rate_limited_call(
     *,
     context_tags: Collection[str] = (),
     cache_enabled: bool = True,
+    cache_key: object = None,
 ) -> Any:
     """Calls `AdvancedRateLimitSystem.make_rate_limited_call` on the process-wide instance."""
     return get_advanced_rate_limiter().make_rate_limited_call(
-        func, func_name, args, kwargs, context, context_tags=context_tags, cache_enabled=cache_enabled
+        func,
+        func_name,
+        args,
+        kwargs,
+        context,
+        context_tags=context_tags,
+        cache_enabled=cache_enabled,
+        cache_key=cache_key,
     )
 
 
 def optimize_api_call(
-    func_name: str, context: str = "", context_tags: Optional[Collection[str]] = None, cache_enabled: bool = True
+    func_name: str,
+    context: str = "",
+    context_tags: Optional[Collection[str]] = None,
+    cache_enabled: bool = True,
+    *,
+    cache_key: object = None,
 ) -> Callable[[F], F]:
     """Decorator that routes each call of a function or method through `make_rate_limited_call`."""
 
@@ -365,7 +389,14 @@ def optimize_api_call(
         def call(args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> Any:
             system = get_advanced_rate_limiter()
             return system.make_rate_limited_call(
-                func, func_name, args, kwargs, context, context_tags=context_tags or (), cache_enabled=cache_enabled
+                func,
+                func_name,
+                args,
+                kwargs,
+                context,
+                context_tags=context_tags or (),
+                cache_enabled=cache_enabled,
+                cache_key=cache_key,
             )
 
         @functools.wraps(func)

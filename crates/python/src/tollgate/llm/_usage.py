@@ -16,6 +16,14 @@ INPUT = "<input>"
 APPENDS = ("append", "appendleft", "add", "extend")
 #: Functions whose arguments affect nothing but their result and the program's output.
 TRANSPARENT = ("len", "str", "format", "dict", "SimpleNamespace", "print")
+#: Functions that take an object and the name of one of its attributes.
+LOOKUPS = ("getattr", "hasattr")
+#: Functions and attributes that can reach any attribute of an object.
+REFLECTIVE = frozenset(
+    ("vars", "dir", "__dict__", "__getattribute__", "attrgetter", "methodcaller", "getmembers", "getattr_static")
+)
+#: Stands for the attributes that a function reads by a computed name.
+ANY = "<any>"
 #: Instructions that move no value of the program.
 PADDING = re.compile("PUSH_NULL|EXTENDED_ARG|NOP|PRECALL|KW_NAMES|RESUME|POP_BLOCK|GET_AWAITABLE|END_SEND|.*_INTERRUPT")
 #: Instructions of some Python versions, expressed in those of others. `MERGE` combines values into one.
@@ -48,6 +56,10 @@ class Usage:
     #: Each name with a destination of its value: a local variable, the function that returns it, or `INPUT`.
     flows: frozenset[tuple[str, str]] = frozenset()
 
+    def uses_whole(self, name: str) -> bool:
+        """True if a global or local variable is used other than to read one of its attributes."""
+        return any(source.rpartition(">")[2] == f"{name}.*" for source, _ in self.flows)
+
     def __or__(self, other: Usage) -> Usage:
         return Usage(**{name: names | vars(other)[name] for name, names in vars(self).items()})
 
@@ -66,6 +78,8 @@ def usage_of(code: CodeType) -> Usage:
     trace = _Trace(code)
     for place in range(len(trace.steps)):
         trace.follow(place)
+    if trace.unresolved_lookups or trace.found["read"] & REFLECTIVE:
+        trace.found["read"].add(ANY)
     usage = Usage(**{name: frozenset(names) for name, names in trace.found.items()})
     for constant in code.co_consts:
         if isinstance(constant, CodeType):
@@ -113,6 +127,8 @@ class _Trace:
     def __init__(self, code: CodeType) -> None:
         self.steps = list(_steps(code))
         self.found: dict[str, set[Any]] = {name: set() for name in vars(Usage())}
+        #: Uses of `LOOKUPS`, less the calls whose attribute name is a constant.
+        self.unresolved_lookups = 0
         self._result = result_of(code)
         self._stack: list[_Value] = []
 
@@ -160,6 +176,7 @@ class _Trace:
 
     def _load(self, op: str, name: str, after: tuple[str, Any]) -> None:
         owner = self._pop(1)[0] if op == "LOAD_ATTR" else _Value()
+        self.unresolved_lookups += name in LOOKUPS
         if op in ("LOAD_GLOBAL", "LOAD_NAME"):
             self.found["global_names"].add(name)
         if after[0] == "LOAD_ATTR" and after[1] in APPENDS:
@@ -169,6 +186,11 @@ class _Trace:
         self._stack.append(_Value(name, owner.sources | {name}))
 
     def _call(self, func: _Value, *args: _Value) -> None:
+        if func.name in LOOKUPS and len(args) > 1 and (name := args[1].literal.strip("'")).isidentifier():
+            self.unresolved_lookups -= 1
+            self.found["read"].add(name)
+            self._stack.append(_Value(name, args[0].sources | _merge(args[2:]).sources | {name}))
+            return
         if func.name not in TRANSPARENT:
             self._flow(_merge(args).sources, INPUT)
         self._stack.append(_merge([func, *args]))
