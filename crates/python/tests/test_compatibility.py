@@ -17,7 +17,14 @@ ARCHIVE = "python-sources.tar.xz"
 BASELINE = "29a42c8"
 COMMITS = sorted(archive.parent.name for archive in FIXTURES.glob(f"*/{ARCHIVE}"))
 #: Parameter types, each with a narrower type that it also accepts. `Mapping` is covariant in its values.
-ALSO_ACCEPTS = {"Mapping[str, str | int | bool] | None": "Mapping[str, str] | None"}
+ALSO_ACCEPTS = {
+    "Mapping[str, str | int | bool] | None": "Mapping[str, str] | None",
+    **{
+        f"Callable[[{request}], {result}] | Callable[[], {result}]": f"Callable[[{request}], {result}]"
+        for request in ("flask.Request", "WSGIEnvironment", "Scope", "Request")
+        for result in ("Labels", "Labels | Awaitable[Labels]")
+    },
+}
 #: Since the baseline, the default `algorithm` depends on `burst_limit`, so it is None. It accepts every old value.
 CORRECTED = re.compile(
     r"AggregatorRateLimiter\.__init__: Parameter default|RateLimiter\.__init__\(algorithm: Algorithm\)"

@@ -93,7 +93,7 @@ def test_a_wait_ends_while_time_stands_still(freeze: Freeze, local_url: str, end
             return bool(answer)
 
     async def main() -> list[bool]:
-        return await asyncio.gather(use(), use(), use())
+        return list(await asyncio.gather(use(), use(), use()))
 
     with freeze(PAST):
         for _ in range(3):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -28,6 +29,10 @@ app.get("/default")(lambda: "")
 app.get("/permit", dependencies=[Depends(permit)])(lambda: "")
 app.get("/sync")(limiter.limit("2/hour")(lambda: ""))
 """
+
+
+def run(main: Any) -> Any:
+    return anyio.run(main, backend="trio")
 
 
 @pytest.mark.parametrize("url", [None, "memory://"])
@@ -59,7 +64,7 @@ def test_the_client_makes_calls(endpoint: str) -> None:
                 await client.process([1], print)
             return [bool(await client.acquire("x", prefix=endpoint)) for _ in range(2)]
 
-    assert anyio.run(main, backend="trio") == [True, False]
+    assert run(main) == [True, False]
 
 
 @pytest.mark.parametrize("url", [None, "memory://"])
@@ -72,7 +77,7 @@ def test_a_cancelled_block_or_wait_keeps_no_permit(endpoint: str, url: Any) -> N
 
     async def main() -> bool:
         async with anyio.create_task_group() as group, limiter:
-            group.start_soon(wait)
+            group.start_soon(partial(wait))
             await anyio.wait_all_tasks_blocked()
             group.cancel_scope.cancel()
         async with limiter.using(timeout=20) as answer:
@@ -80,7 +85,7 @@ def test_a_cancelled_block_or_wait_keeps_no_permit(endpoint: str, url: Any) -> N
         await limiter.aclose()
         return bool(answer)
 
-    assert anyio.run(main, backend="trio")
+    assert run(main)
 
 
 def test_the_optimiser_shares_a_call(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -98,7 +103,7 @@ def test_the_optimiser_shares_a_call(monkeypatch: pytest.MonkeyPatch) -> None:
     async def main() -> None:
         async with anyio.create_task_group() as group:
             for _ in range(3):
-                group.start_soon(ask)
+                group.start_soon(partial(ask))
 
-    anyio.run(main, backend="trio")
+    run(main)
     assert calls == ["a"]

@@ -39,6 +39,7 @@ async def wait_first(futures: Collection[asyncio.Future[Any]], seconds: Optional
     loop = asyncio.get_running_loop()
     ended: asyncio.Future[None] = loop.create_future()
     until = monotonic() + (seconds or 0)
+    timer: Optional[Timer] = None
 
     def end(_: object = None) -> None:
         if not ended.done():

@@ -41,7 +41,9 @@ class RateLimitMiddleware(GateMiddleware):
     def __init__(
         self,
         app: Application,
-        identify: Callable[[Scope], Union[Labels, Awaitable[Labels]]] = PEER_ADDRESS,
+        identify: Union[
+            Callable[[Scope], Union[Labels, Awaitable[Labels]]], Callable[[], Union[Labels, Awaitable[Labels]]]
+        ] = PEER_ADDRESS,
         url: Union[str, Sequence[str], None] = None,
         *,
         endpoint: Optional[Callable[[Scope], str]] = None,

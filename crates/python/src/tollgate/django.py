@@ -16,6 +16,7 @@ the request, and can be a dotted path. `urlconfs` lists the URLconfs besides `RO
 from __future__ import annotations
 
 import functools
+from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any, Callable, Optional, cast
 
 from asgiref.sync import iscoroutinefunction, sync_to_async
@@ -30,7 +31,7 @@ from tollgate._gate import Gate, Placed
 from tollgate._web import plan
 from tollgate._web.addresses import PEER_ADDRESS
 from tollgate._web.callbacks import Labels, require_blocking, run_blocking
-from tollgate._web.django_responses import denied, finish, rejected, respond, status_of
+from tollgate._web.django_responses import INTERRUPTED, Interrupted, denied, finish, rejected, respond, status_of
 from tollgate._web.django_routes import Target, target_of, targets
 from tollgate._web.limit import Limit, LimitOptions, Rates
 from tollgate._web.passage import PASSAGE, Arrival, Passage
@@ -42,6 +43,9 @@ from tollgate.client import Client
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
+
+#: The request that the middleware is serving, for limited functions that do not take it.
+_request: ContextVar[Optional[HttpRequest]] = ContextVar("tollgate_request", default=None)
 
 
 class RateLimitMiddleware:
@@ -55,19 +59,29 @@ class RateLimitMiddleware:
         _gate.cache_clear()
         self._gate = _gate()
         self._gate.is_installed = True
+        classes = [import_string(path) for path in settings.MIDDLEWARE]
+        ours = [index for index, each in enumerate(classes) if each is type(self)]
+        #: True if another middleware can respond between `process_view` and the view.
+        self._is_intercepted = any(hasattr(each, "process_view") for each in classes[min(ours, default=-1) + 1 :])
 
     def __call__(self, request: HttpRequest) -> HttpResponseBase:
         """Handles a request, and adds the headers of the decision to the response."""
         if PASSAGE in vars(request):
             return self._get_response(request)
         passage = vars(request)[PASSAGE] = Passage()
+        token = _request.set(request)
         try:
             return respond(passage, request, self._get_response(request))
         except BaseException as error:
             finish(passage, error)
             raise
         finally:
+            _request.reset(token)
             del vars(request)[PASSAGE]
+
+    def process_exception(self, request: HttpRequest, error: Exception) -> Optional[HttpResponse]:
+        """Response to a request that a function below its view has denied."""
+        return denied(request, error.denial) if isinstance(error, Interrupted) else None
 
     def process_view(self, request: HttpRequest, *_: Any) -> Optional[HttpResponse]:
         """Response to a denied request; None if the view may run.
@@ -79,6 +93,7 @@ class RateLimitMiddleware:
         is_skipped = self._gate.skips(request.path, request.path_info)
         if is_skipped or target.is_automatic(arrival.method):
             return None
+        arrival = arrival._replace(is_intercepted=self._is_intercepted or plan.dispatches(target.view))
         try:
             run_blocking(passage.enter(arrival, _limits_on(self._gate, target, arrival.method, arrival.plan)))
         except Denial as denial:
@@ -103,12 +118,14 @@ def limit(figures: Optional[Rates] = None, **options: Unpack[LimitOptions]) -> C
         is_async = iscoroutinefunction(view) or getattr(instance, "view_is_async", False)
 
         def wrapper(*args: Any, **kwargs: Any) -> Any:
-            call = _ViewCall(checkpoint, marked, args)
-            run = call.run_async if getattr(args[0], "view_is_async", False) else call.run
+            call = _ViewCall(checkpoint, marked, (*args, *kwargs.values()))
+            run = call.run_async if args and getattr(args[0], "view_is_async", False) else call.run
             return run(lambda: view(*args, **kwargs))
 
         async def async_wrapper(*args: Any, **kwargs: Any) -> Any:
-            return await _ViewCall(checkpoint, marked, args).run_async(lambda: view(*args, **kwargs))
+            return await _ViewCall(checkpoint, marked, (*args, *kwargs.values())).run_async(
+                lambda: view(*args, **kwargs)
+            )
 
         marked: F = plan.mark(async_wrapper if is_async else wrapper, view, checkpoint)
         return marked
@@ -155,7 +172,7 @@ class _ViewCall:
     """A request at a decorator. Without the middleware, the outermost decorator completes the response."""
 
     def __init__(self, checkpoint: Checkpoint, view: object, args: tuple[Any, ...]) -> None:
-        requests = [each for each in args if hasattr(each, "META")]
+        requests = [each for each in (*args, _request.get()) if hasattr(each, "META")]
         if not requests:
             raise TypeError(f"{view!r} has a limit, so it must be called with the request")
         self._checkpoint, self._view, self._request = checkpoint, view, requests[0]
@@ -194,7 +211,11 @@ class _ViewCall:
         try:
             run_blocking(self._passage.reach(arrival, checkpoint, lambda: target.placed(checkpoint), self._view))
         except Denial as denial:
-            return denied(self._request, denial)
+            if self._is_outermost or checkpoint in arrival.plan:
+                return denied(self._request, denial)
+            # The caller is not a view, and would take a response for the result of the function.
+            self._state[INTERRUPTED] = True
+            raise Interrupted(denial) from None
         except Exception as error:
             # Once Django REST framework has wrapped the request, its exception handler applies.
             if not is_api_exception(error) or hasattr(self._request, "_request"):
@@ -207,7 +228,9 @@ class _ViewCall:
             return response
         self._state.pop(PASSAGE, None)
         if not isinstance(response, HttpResponseBase):
-            raise TypeError(f"{self._view!r} has a limit, so it must return a response")
+            raise TypeError(
+                f"{self._view!r} has a limit, so it must return a response, or run below `RateLimitMiddleware`"
+            )
         return respond(self._passage, self._request, response)
 
     def _fail(self, error: BaseException) -> HttpResponseBase:

@@ -56,7 +56,9 @@ def _nobody(_: Request) -> Mapping[str, object]:
 def limit(
     figures: Optional[Figures] = None,
     *,
-    identify: Callable[[Request], Union[Labels, Awaitable[Labels]]] = _nobody,
+    identify: Union[
+        Callable[[Request], Union[Labels, Awaitable[Labels]]], Callable[[], Union[Labels, Awaitable[Labels]]]
+    ] = _nobody,
     url: Union[str, Sequence[str], None] = None,
     prefix: str = "app",
     shadow: bool = False,

@@ -47,7 +47,7 @@ class RateLimit:
         self,
         app: Optional[flask.Flask] = None,
         *,
-        identify: Callable[[flask.Request], Labels] = PEER_ADDRESS,
+        identify: Union[Callable[[flask.Request], Labels], Callable[[], Labels]] = PEER_ADDRESS,
         url: Union[str, Sequence[str], None] = None,
         excluded: Sequence[str] = (),
         limits: Optional[Mapping[str, Figures]] = None,
@@ -129,14 +129,17 @@ class RateLimit:
                 return target
             return self._wrap(checkpoint, target)
 
-        return decorate
+        return plan.declaring(decorate, checkpoint)
 
     def exempt(self, target: _Target) -> _Target:
         """Exempts a view or a blueprint from the limits of the application, outer blueprints and the cluster."""
-        if not isinstance(target, flask.Blueprint):
-            return plan.exempt(target)
-        self._exempt_blueprints.add(target)
-        return cast(_Target, target)
+        if isinstance(target, flask.Blueprint):
+            self._exempt_blueprints.add(target)
+            return cast(_Target, target)
+        # Flask-RESTful applies `method_decorators` during the request, after the exemption has taken effect.
+        return target if inspect.ismethod(target) and flask.has_request_context() else plan.exempt(target)
+
+    plan.declaring(exempt, None)
 
     def reset(self, route: str, caller: Labels) -> int:
         """Refills a caller's buckets on a route, and returns their number.
@@ -176,11 +179,18 @@ class RateLimit:
         is_skipped = self._gate.skips(request.path)
         limits = [] if is_skipped else self._limits_on(app, rule, arrival.method, arrival.plan)
         passage, is_last = current_passage(), app.extensions["tollgate"][-1] is self
+        arrival = arrival._replace(is_intercepted=bool(arrival.plan) and self._is_intercepted())
         try:
             run_blocking(passage.enter(arrival, limits) if is_last else passage.collect(arrival, limits))
         except Denial as denial:
             return denied(denial)
         return None
+
+    def _is_intercepted(self) -> bool:
+        """True if the application's code runs between `_check` and the limits of the view."""
+        app, request = flask.current_app, flask.request
+        hooks = [hook for name in (None, *request.blueprints) for hook in app.before_request_funcs.get(name, ())]
+        return hooks[-1:] != [self._check] or plan.dispatches(app.view_functions.get(request.endpoint or ""))
 
     def _limits_on(self, app: flask.Flask, rule: Optional[Rule], method: str, steps: plan.Plan) -> list[Placed]:
         """The limits of the application and the blueprints. An inner limit replaces the outer ones."""

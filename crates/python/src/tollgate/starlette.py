@@ -24,10 +24,9 @@ from tollgate._call import Policy
 from tollgate._gate import TIMEOUT, Gate, MiddlewareOptions, Placed
 from tollgate._web.addresses import PEER_ADDRESS
 from tollgate._web.asgi_middleware import GateMiddleware, middleware_limits
-from tollgate._web.asgi_observer import observe_starlette
+from tollgate._web.asgi_observer import observe_starlette, observer_of
 from tollgate._web.callbacks import Labels
 from tollgate._web.limit import Figures, Identify, Limit, LimitOptions, Rates
-from tollgate._web.passage import PASSAGE
 from tollgate._web.plan import Checkpoint, F, exempt
 from tollgate._web.resets import reset_passage, reset_route
 from tollgate._web.starlette_checkpoints import decorator
@@ -118,4 +117,5 @@ async def reset(app: Application, route: str, caller: Labels) -> int:
 
 async def reset_request(request: HTTPConnection) -> int:
     """Refills the route's buckets that a request was charged to, and returns their number."""
-    return await reset_passage(request.scope.get(PASSAGE))
+    observer = observer_of(request.scope)
+    return await reset_passage(observer.passage if observer else None)

@@ -38,7 +38,7 @@ class RateLimitMiddleware:
     def __init__(
         self,
         app: WSGIApplication,
-        identify: Callable[[WSGIEnvironment], Labels] = PEER_ADDRESS,
+        identify: Union[Callable[[WSGIEnvironment], Labels], Callable[[], Labels]] = PEER_ADDRESS,
         url: Union[str, Sequence[str], None] = None,
         *,
         endpoint: Union[str, Callable[[WSGIEnvironment], str]],

@@ -14,11 +14,15 @@ from tollgate._web.responses import PROBLEM, Denial
 if TYPE_CHECKING:
     from tollgate.asgi import Receive, Scope, Send
 
+#: Attribute of an HTTP exception that holds the denial it was made from.
+CARRIED = "_tollgate_denial"
+
 
 def http_exception(denial: Denial, headers: Mapping[str, str]) -> Exception:
     """Converts a denial to FastAPI's exception, or to its base class if only Starlette is in use."""
     module = sys.modules.get("fastapi") or sys.modules["starlette.exceptions"]
     error: Exception = module.HTTPException(denial.status, denial.detail, {**headers, **denial.headers})
+    vars(error)[CARRIED] = denial
     return error
 
 

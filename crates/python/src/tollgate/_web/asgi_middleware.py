@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
+import functools
 from typing import TYPE_CHECKING, Any, Callable, Optional
 
 from tollgate._gate import Gate, Placed
 from tollgate._web.asgi_errors import handler_of, send_error
-from tollgate._web.asgi_observer import checking_startup, observe, observe_starlette
+from tollgate._web.asgi_observer import OBSERVER, Observer, checking_startup, observe, observe_starlette
 from tollgate._web.callbacks import digest
-from tollgate._web.passage import PASSAGE, Arrival, Passage
-from tollgate._web.plan import own_limits
+from tollgate._web.passage import Arrival, Passage
+from tollgate._web.plan import dispatches, own_limits
 from tollgate._web.responses import is_asgi_preflight
 from tollgate._web.route import UNMATCHED
 from tollgate._web.starlette_routes import (
@@ -53,7 +54,7 @@ class GateMiddleware:
         """Handles a request."""
         if scope["type"] == "http":
             self._bind(scope)
-            await observe(self._serve, scope, receive, send)
+            await observe(functools.partial(self._serve, scope, receive), scope, receive, send)
         elif scope["type"] == "lifespan":
             await self._start(scope, receive, send)
         else:
@@ -89,10 +90,11 @@ class GateMiddleware:
         self._gate.table.bind(None if self._endpoint else routes)
         self._is_bound = True
 
-    async def _serve(self, scope: Scope, receive: Receive, send: Send) -> None:
+    async def _serve(self, scope: Scope, receive: Receive, observer: Observer, send: Send) -> None:
+        scope[OBSERVER] = observer
         app = self._routed if hasattr(self._routed, "user_middleware") else scope.get("app")
         try:
-            await self._check(app, scope, scope[PASSAGE])
+            await self._check(app, scope, observer.passage)
         except Exception as error:  # noqa: BLE001 - raised again unless it has a response
             await send_error(app, error, scope, receive, send)
         else:
@@ -118,7 +120,17 @@ class GateMiddleware:
         if any(issubclass(each, GateMiddleware) for each in inner):
             await passage.collect(arrival, limits)
         else:
-            await passage.enter(arrival, limits)
+            is_intercepted = bool(own) and (dispatches(target.handler) or self._may_respond(target))
+            await passage.enter(arrival._replace(is_intercepted=is_intercepted), limits)
+
+    def _may_respond(self, target: Target) -> bool:
+        """True if an inner middleware may run application code, such as authentication."""
+        # The framework's own request handlers are functions too, but they are not in a middleware stack.
+        classes = (*self._inner, *(each for each in target.layers if each.__module__ != "builtins"))
+        is_foreign = any(
+            each.__module__.partition(".")[0] not in ("starlette", "fastapi", "tollgate") for each in classes
+        )
+        return is_foreign or has_class(classes, "BaseHTTPMiddleware") or has_class(classes, "AuthenticationMiddleware")
 
 
 def middleware_limits(app: Any) -> Callable[[Target, str], list[Placed]]:

@@ -8,37 +8,53 @@ import functools
 import importlib
 import math
 import sys
-from typing import TYPE_CHECKING, Any, Callable
+import threading
+from collections.abc import Awaitable
+from contextvars import ContextVar
+from typing import TYPE_CHECKING, Any, Callable, Optional
 
 import httpx
 
 from tollgate._side_loop import is_trio
-from tollgate._web.asgi_errors import encoded, send_error
-from tollgate._web.passage import PASSAGE, Passage
+from tollgate._web.asgi_errors import CARRIED, encoded, send_error
+from tollgate._web.passage import Passage
 from tollgate._web.responses import Denial, ResponseHead
 from tollgate._web.starlette_routes import prepare, router_of
 
 if TYPE_CHECKING:
-    from tollgate.asgi import Application, Message, Receive, Scope, Send
+    from tollgate.asgi import Message, Receive, Scope, Send
 
-#: Key in the scope of the `root_path` with which the innermost application was entered. Mounts change the original.
-APP_ROOT = "tollgate.root_path"
+#: Key of the observer in the scope of a request that has reached a middleware. Copies of the scope keep it.
+OBSERVER = "tollgate.observer"
 
+#: The requests in flight by the ID of their scope, so that an application without limits sees it unchanged.
+_by_scope: dict[int, Observer] = {}
+#: The request of this task, for a copy of its scope and for limited functions that do not take the request.
+_current: ContextVar[Optional[Observer]] = ContextVar("tollgate_observer", default=None)
 #: Settlements that may outlive a cancelled request. An event loop references its tasks weakly.
 _settling: set[asyncio.Future[None]] = set()
 
 
-class _Observer:
+class Observer:
+    """One request and its response."""
+
     def __init__(self, scope: Scope, receive: Receive, send: Send) -> None:
         self.passage = Passage()
-        self._scope, self._receive, self._send = scope, receive, send
+        #: The scope with which the innermost application or middleware was entered.
+        self.scope = scope
+        #: The `root_path` with which the innermost application was entered. Mounts change that of the scope.
+        self.root_path: Optional[str] = None
+        #: Held by a thread while it passes a limit.
+        self.lock = threading.RLock()
+        self._receive, self._send = receive, send
         self._is_replaced = False
         self._cors: list[tuple[bytes, bytes]] = []
         self._bytes_left = math.inf
 
     async def send(self, message: Message) -> None:
+        """Forwards a message of the application, unless a denial replaces the response."""
         passage = self.passage
-        if message["type"] == "http.response.start" and (passage.pending or passage.awaits_end):
+        if message["type"] == "http.response.start" and (passage.is_undecided or passage.awaits_end or passage.denial):
             status, headers = message["status"], [(name, value) for name, value in message.get("headers", ())]
             message = {**message, "headers": headers}
             try:
@@ -46,7 +62,7 @@ class _Observer:
             except Denial as denial:
                 self._is_replaced = True
                 self._cors = [header for header in headers if header[0].startswith((b"access-control-", b"vary"))]
-                await send_error(self._scope.get("app"), denial, self._scope, self._receive, self._forward)
+                await send_error(self.scope.get("app"), denial, self.scope, self._receive, self._forward)
         if not self._is_replaced:
             await self._forward(message)
 
@@ -65,15 +81,22 @@ class _Observer:
         if message["type"] == "http.response.start":
             length = next((value for name, value in message["headers"] if name.lower() == b"content-length"), b"")
             if length.isdigit():
-                self._bytes_left = 0 if self._scope["method"] == "HEAD" else int(length)
+                self._bytes_left = 0 if self.scope["method"] == "HEAD" else int(length)
             return self._bytes_left == 0 or message["status"] in (204, 304)
         if message["type"] == "http.response.body":
             self._bytes_left -= len(message.get("body", b""))
             return self._bytes_left <= 0 or not message.get("more_body")
         return False
 
+    def has_answered(self, error: BaseException) -> bool:
+        """True if an exception only carries a denial, which has replaced the server's error response."""
+        if grouped := getattr(error, "exceptions", None):
+            return all(map(self.has_answered, grouped))
+        return self._is_replaced and CARRIED in vars(error)
+
     async def finish(self) -> None:
-        if not self.passage.reservations and not self.passage.pending:
+        """Settles the request, even if it is cancelled."""
+        if not self.passage.reservations and not self.passage.is_undecided:
             await self.passage.finish()
             return
         if is_trio():
@@ -88,26 +111,43 @@ class _Observer:
     async def _settle(self) -> None:
         # A request that ends without an HTTP response still counts for the limits that it has passed.
         with contextlib.suppress(Denial):
-            await self.passage.decide()
+            await self.passage.conclude()
         await self.passage.finish()
 
 
-async def observe(app: Application, scope: Scope, receive: Receive, send: Send) -> None:
-    """Runs an application with a passage in its scope. The outermost caller owns the passage."""
-    if PASSAGE in scope:
-        await app(scope, receive, send)
+def observer_of(scope: Optional[Scope]) -> Optional[Observer]:
+    """The observer of a scope. Without a scope, that of the request that this task is serving."""
+    if scope is None:
+        return _current.get()
+    # A scope that no application has seen is a new request, such as one that a handler makes in this process.
+    return scope.get(OBSERVER) or _by_scope.get(id(scope)) or (_current.get() if "app" in scope else None)
+
+
+async def observe(
+    serve: Callable[[Observer, Send], Awaitable[None]], scope: Scope, receive: Receive, send: Send
+) -> None:
+    """Serves a request with its observer. The outermost caller owns the observer."""
+    if observer := observer_of(scope):
+        observer.scope = scope
+        await serve(observer, send)
         return
-    observer = _Observer(scope, receive, send)
-    scope[PASSAGE] = observer.passage
+    observer = _by_scope[id(scope)] = Observer(scope, receive, send)
+    token = _current.set(observer)
     try:
-        await app(scope, receive, observer.send)
+        await serve(observer, observer.send)
     except Exception as error:
+        if observer.has_answered(error):
+            return
         # A client must not be able to open the breaker by disconnecting.
         if type(error).__name__ not in ("ClientDisconnect", "ClientDisconnected", "WebSocketDisconnect"):
             observer.passage.has_failed = True
         raise
     finally:
-        scope.pop(PASSAGE, None)
+        del _by_scope[id(scope)]
+        scope.pop(OBSERVER, None)
+        # The garbage collector closes an abandoned request in another context.
+        with contextlib.suppress(ValueError):
+            _current.reset(token)
         await observer.finish()
 
 
@@ -141,7 +181,11 @@ def observe_starlette() -> None:
             await original(app, scope, receive, checking_startup(send, lambda: prepare(router_of(app))))
             return
         prepare(router_of(app))
-        scope[APP_ROOT] = scope.get("root_path", "")
-        await observe(functools.partial(original, app), scope, receive, send)
+
+        def serve(observer: Observer, send: Send) -> Any:
+            observer.root_path = scope.get("root_path", "")
+            return original(app, scope, receive, send)
+
+        await observe(serve, scope, receive, send)
 
     starlette.__call__ = call

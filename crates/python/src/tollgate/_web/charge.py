@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import copy
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Hashable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, NamedTuple, Optional
 
@@ -146,6 +146,11 @@ class Charge:
         if costs:
             body["costs"] = costs
         return body
+
+    def buckets(self) -> Hashable:
+        """Equal for calls that use the same inline buckets."""
+        keys = frozenset((rate.document.name, claim.key(rate)) for claim in self.claims for rate in claim.rates)
+        return self.gate.destination, keys
 
     def usage(self) -> dict[str, int]:
         """The charged amounts by unit."""

@@ -16,6 +16,17 @@ from tollgate._web.callbacks import is_http_error, run_blocking
 from tollgate._web.passage import Passage
 from tollgate._web.responses import PROBLEM, Denial
 
+#: Marks a request for which `Interrupted` was raised.
+INTERRUPTED = "tollgate.interrupted"
+
+
+class Interrupted(PermissionDenied):  # type: ignore[misc] # Django has no type hints
+    """Carries a denial out of a function that a view calls. Django does not report its base class as a crash."""
+
+    def __init__(self, denial: Denial) -> None:
+        super().__init__(denial.detail)
+        self.denial = denial
+
 
 def denied(request: HttpRequest, denial: Denial) -> HttpResponse:
     """The response of the URLconf's `handler429`, or a problem document."""
@@ -41,6 +52,9 @@ def rejected(error: Any) -> HttpResponse:
 def respond(passage: Passage, request: HttpRequest, response: HttpResponseBase) -> HttpResponseBase:
     """Adds the headers, and finishes the passage when the response is complete."""
     try:
+        # Django or its REST framework has answered an `Interrupted`.
+        if passage.denial and response.status_code == 403 and INTERRUPTED in vars(request):
+            response = denied(request, passage.denial)
         run_blocking(passage.respond(response.status_code, lambda: response))
     except Denial as denial:
         response = denied(request, denial)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import functools
 import inspect
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, Callable, Optional, TypeVar, cast
 
 from tollgate._gate import Gate, Placed, numbered
@@ -21,6 +21,12 @@ _EXEMPT = "_tollgate_exempt"
 _OWN = "_tollgate_own"
 #: A function and its latest wrapper.
 _WRAPPED_BY = "_tollgate_wrapped_by"
+#: The checkpoint that a decorator adds, or `_EXEMPT`.
+_DECLARES = "_tollgate_declares"
+
+
+class MisplacedLimitError(ValueError):
+    """A limit is declared where no request reaches it."""
 
 
 class Checkpoint:
@@ -73,6 +79,12 @@ def mark(wrapper: Callable[..., Any], handler: F, checkpoint: Checkpoint) -> F:
     return cast(F, wrapper)
 
 
+def declaring(decorator: F, checkpoint: Optional[Checkpoint]) -> F:
+    """Records the limit of a decorator that a view may apply during the request. None stands for an exemption."""
+    vars(decorator)[_DECLARES] = checkpoint or _EXEMPT
+    return decorator
+
+
 def exempt(handler: T) -> T:
     """Exempts a handler from the limits of the application, its routers and the cluster."""
     if not (inspect.isfunction(handler) or inspect.isclass(handler)):
@@ -83,13 +95,23 @@ def exempt(handler: T) -> T:
 
 def is_exempt(handler: object, method: str) -> bool:
     """True if the handler, its class or the class's method is exempt."""
-    return any(_EXEMPT in _marks(each) for each in (_view_class(handler), *_functions(handler, method)))
+    marked = (_view_class(handler), *_functions(handler, method))
+    return any(_EXEMPT in _marks(each) for each in marked) or _EXEMPT in _method_decorators(handler, method)
+
+
+def dispatches(handler: object) -> bool:
+    """True for a class-based view, whose own decorators and `dispatch` run before the limits of its methods."""
+    return _view_class(handler) is not None and _original(handler, _OWN) is None
 
 
 def plan_of(handler: object, method: str) -> list[Optional[Checkpoint]]:
     """The decorators that a request passes, outermost first."""
     plan: list[Optional[Checkpoint]] = []
-    for function in _functions(handler, method):
+    deferred = [each if isinstance(each, Checkpoint) else None for each in _method_decorators(handler, method)]
+    for index, function in enumerate(_functions(handler, method)):
+        # They wrap the method, which follows the handler and its `dispatch_request`.
+        if index == 2 and any(deferred):
+            plan += deferred
         marked = [each for each in _marks(function).values() if isinstance(each, Checkpoint)]
         # Django REST framework authenticates between a view and its methods.
         if marked and not plan and function is not handler and is_api_view(_view_class(handler)):
@@ -113,7 +135,7 @@ def require_decorator_order(handlers: Iterable[Any]) -> None:
     """Rejects a limit above the route's decorator, where no request reaches it."""
     for handler in filter(inspect.isfunction, handlers):
         if _original(handler, _WRAPPED_BY) and not _keeps_its_name(handler):
-            raise ValueError(
+            raise MisplacedLimitError(
                 f"a route of {handler.__qualname__} bypasses its limit: put it below the route's decorator"
             )
 
@@ -138,6 +160,14 @@ def _original(function: object, name: str) -> Any:
 
 def _view_class(handler: object) -> Any:
     return handler if inspect.isclass(handler) else getattr(handler, "view_class", getattr(handler, "cls", None))
+
+
+def _method_decorators(handler: object, method: str) -> list[object]:
+    """What Flask-RESTful's `method_decorators` declare, outermost first. None stands for any other decorator."""
+    decorators = getattr(_view_class(handler), "method_decorators", None)
+    if isinstance(decorators, Mapping):
+        decorators = decorators.get(method.lower())
+    return [_marks(each).get(_DECLARES) for each in reversed(decorators)] if isinstance(decorators, Sequence) else []
 
 
 def _functions(handler: Any, method: str) -> Iterator[Any]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Iterable, Sequence
 from typing import Callable, Optional, TypeVar
 
@@ -25,15 +26,26 @@ async def reset_route(
 ) -> int:
     """Resets the buckets of the routes that a key such as `"POST /login"` names, and returns their number."""
     key, labels = Key.parse(text).bound([route for route, _ in routes]), labels_of(caller)
-    claims = []
+    claims, unreached = [], []
     for route, target in routes:
         for method in (key.methods or route.methods or METHODS) if key.matches(route) else ():
             for placed in limits_on(target, method):
-                may_apply = all(limit.identify for limit in placed.replaced_by)
-                if may_apply and placed.owner and placed.gate.enabled and placed.limit.counts(method):
-                    rates = await placed.limit.rates(_NoRequest(), placed.name, is_shadow=placed.gate.is_shadow)
-                    claims.append(Claim(placed, route.endpoint, route.effective_method(method), labels, rates))
+                if not (placed.owner and placed.gate.enabled and placed.limit.counts(method)):
+                    continue
+                claim = Claim(placed, route.endpoint, route.effective_method(method), labels, ())
+                if all(limit.identify for limit in placed.replaced_by):
+                    claims.append(await _with_rates(claim))
+                if placed.replaced_by:
+                    # A replaced rate that depends on the request must not prevent the reset of the others.
+                    with contextlib.suppress(ValueError):
+                        unreached.append(await _with_rates(claim._replace(placed=placed.unreached())))
+    await _reset(claim for claim in unreached if not claim.placed.limit.scope)
     return await _reset(claims)
+
+
+async def _with_rates(claim: Claim) -> Claim:
+    placed = claim.placed
+    return claim._replace(rates=await placed.limit.rates(_NoRequest(), placed.name, is_shadow=placed.gate.is_shadow))
 
 
 async def reset_passage(passage: Optional[Passage]) -> int:

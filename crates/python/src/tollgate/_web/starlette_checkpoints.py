@@ -2,22 +2,25 @@
 
 from __future__ import annotations
 
+import asyncio
 import functools
 import inspect
 import re
 import sys
 from collections.abc import Coroutine
-from typing import Any, Callable
+from typing import Any, Callable, Optional
 
 import anyio.from_thread
 from starlette.exceptions import WebSocketException
-from starlette.requests import HTTPConnection
+from starlette.requests import HTTPConnection, Request
 from starlette.responses import Response
 from starlette.status import WS_1008_POLICY_VIOLATION
 
+from tollgate._side_loop import block_on
+from tollgate._timers import wait_first
 from tollgate._web.asgi_errors import handler_of, http_exception
-from tollgate._web.asgi_observer import APP_ROOT, observe_starlette
-from tollgate._web.passage import PASSAGE, Arrival
+from tollgate._web.asgi_observer import Observer, observe_starlette, observer_of
+from tollgate._web.passage import Arrival
 from tollgate._web.plan import Checkpoint, F, is_exempt, mark, require_function
 from tollgate._web.responses import PROBLEM, Denial, is_asgi_preflight
 from tollgate._web.starlette_routes import DECORATOR, DEPENDENCY, Target, resolve, router_of
@@ -26,6 +29,9 @@ from tollgate._web.starlette_routes import DECORATOR, DEPENDENCY, Target, resolv
 INJECTED = "_tollgate_connection"
 #: Key of the resolved route in the scope.
 TARGET = "tollgate.target"
+#: Maximum seconds that a plain function waits for its limit outside a worker thread. An `async` function of the limit
+#: may await the very event loop that this blocks.
+MAX_BLOCKED = 30.0
 
 
 def dependency(checkpoint: Checkpoint) -> Callable[[HTTPConnection, Response], Coroutine[Any, Any, None]]:
@@ -61,8 +67,9 @@ def _wrap(checkpoint: Checkpoint, handler: F) -> F:
         found = next((each for each in (*args, *kwargs.values()) if isinstance(each, HTTPConnection)), None)
         if INJECTED not in signature.parameters:
             kwargs.pop(INJECTED, None)
+        found = _current_connection() if found is None else found
         if found is None and checkpoint.gate().enabled:
-            raise TypeError(f"{handler!r} has a limit, so it must be called with the request")
+            raise TypeError(f"{handler!r} has a limit, so it must be called with the request, or during one")
         return found
 
     async def async_wrapper(*args: Any, **kwargs: Any) -> Any:
@@ -72,13 +79,20 @@ def _wrap(checkpoint: Checkpoint, handler: F) -> F:
 
     def wrapper(*args: Any, **kwargs: Any) -> Any:
         if connection := connection_in(args, kwargs):
-            anyio.from_thread.run(functools.partial(_reach, checkpoint, connection, handler))
+            _reach_blocking(checkpoint, connection, handler)
         return handler(*args, **kwargs)
 
     is_async = inspect.iscoroutinefunction(handler) or inspect.iscoroutinefunction(inspect.unwrap(handler))
     marked = mark(async_wrapper if is_async else wrapper, handler, checkpoint)
     vars(marked)["__signature__"] = _with_connection(signature)
     return marked
+
+
+def _current_connection() -> Optional[HTTPConnection]:
+    observer = observer_of(None)
+    if observer is None:
+        return None
+    return Request(observer.scope) if observer.scope["type"] == "http" else HTTPConnection(observer.scope)
 
 
 def _with_connection(signature: inspect.Signature) -> inspect.Signature:
@@ -104,11 +118,44 @@ async def _connection(connection: HTTPConnection) -> HTTPConnection:
 vars(_connection)[DEPENDENCY] = None
 
 
-async def _reach(checkpoint: Checkpoint, connection: HTTPConnection, site: object) -> None:
-    scope = connection.scope
-    if PASSAGE not in scope:
+def _observer(connection: HTTPConnection) -> Observer:
+    observer = observer_of(connection.scope)
+    if observer is None:
         raise RuntimeError("a limit needs a request that a Starlette or FastAPI application is serving")
-    app, target, method = scope.get("app"), _target(connection), scope.get("method", "GET").upper()
+    return observer
+
+
+def _reach_blocking(checkpoint: Checkpoint, connection: HTTPConnection, site: object) -> None:
+    """Passes a limit on the request's event loop if this is one of its worker threads, or else on the side loop."""
+    has_started = False
+
+    async def reach() -> None:
+        nonlocal has_started
+        has_started = True
+        await _reach(checkpoint, connection, site)
+
+    async def reach_in_time() -> None:
+        task = asyncio.create_task(reach())
+        await wait_first([task], MAX_BLOCKED)
+        if task.cancel():
+            raise RuntimeError(
+                f"the limit of {site!r} waits for the event loop that it blocks: make the function async"
+            )
+        task.result()
+
+    try:
+        anyio.from_thread.run(functools.partial(reach))
+    except RuntimeError:
+        if has_started:
+            raise
+    if not has_started:
+        with _observer(connection).lock:
+            block_on(reach_in_time())
+
+
+async def _reach(checkpoint: Checkpoint, connection: HTTPConnection, site: object) -> None:
+    scope, observer = connection.scope, _observer(connection)
+    app, target, method = scope.get("app"), _target(connection, observer), scope.get("method", "GET").upper()
     arrival = Arrival(
         connection,
         target.route(),
@@ -118,7 +165,7 @@ async def _reach(checkpoint: Checkpoint, connection: HTTPConnection, site: objec
         is_asgi_preflight(scope),
     )
     try:
-        await scope[PASSAGE].reach(arrival, checkpoint, lambda: target.placed(checkpoint), site)
+        await observer.passage.reach(arrival, checkpoint, lambda: target.placed(checkpoint), site)
     except Denial as denial:
         if scope["type"] == "websocket":
             raise WebSocketException(WS_1008_POLICY_VIOLATION, "rate limit exceeded") from None
@@ -128,12 +175,14 @@ async def _reach(checkpoint: Checkpoint, connection: HTTPConnection, site: objec
         raise http_exception(denial, PROBLEM if is_json else {}) from None
 
 
-def _target(connection: HTTPConnection) -> Target:
+def _target(connection: HTTPConnection, observer: Observer) -> Target:
     scope = connection.scope
     target: Target | None = scope.get(TARGET)
     if target is None or target.handler is not scope.get("endpoint"):
         router = router_of(scope.get("app", scope.get("router")))
-        root_path = scope.get(APP_ROOT, scope.get("app_root_path", scope.get("root_path", "")))
+        root_path = observer.root_path
+        if root_path is None:
+            root_path = scope.get("app_root_path", scope.get("root_path", ""))
         target = resolve(router, {**scope, "root_path": root_path})
         if target.handler is not scope.get("endpoint"):
             # A custom router chose differently.

@@ -2,15 +2,26 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import itertools
+import logging
 import sys
 from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple, Optional
 
 from tollgate._gate import Placed
-from tollgate._web.plan import Checkpoint, checkpoints_of, is_exempt, plan_of, require_decorator_order
+from tollgate._web.plan import (
+    Checkpoint,
+    MisplacedLimitError,
+    checkpoints_of,
+    is_exempt,
+    plan_of,
+    require_decorator_order,
+)
 from tollgate._web.route import MAX_CACHED, METHODS, UNMATCHED, Route, endpoint_of
+
+logger = logging.getLogger("tollgate")
 
 #: Attribute of a dependency function that holds its checkpoint.
 DEPENDENCY = "_tollgate_dependency"
@@ -47,6 +58,8 @@ class Target(NamedTuple):
     #: True if the router responds itself, with a redirect or a frontend file.
     is_built_in: bool = False
     mounts: tuple[Route, ...] = ()
+    #: The routers that contain the route, outermost first, each with the mount through which it was entered.
+    trail: tuple[tuple[Any, Target], ...] = ()
 
     @property
     def handler(self) -> Any:
@@ -142,21 +155,43 @@ def prepare(router: Any) -> None:
     """
     if router is None or state_of(router).is_prepared:
         return
-    found = list(targets(router))
-    require_decorator_order(target.handler for target in found)
-    for target in found:
-        for checkpoint in (*checkpoints_of(target.handler), *filter(None, target.dependencies())):
-            if checkpoint.gate().needs_middleware and not checkpoint.gate().is_installed:
-                raise ValueError("the limits in the options of `RateLimit` have no effect: call `init_app(app)`")
+    with _tolerant():
+        for target in targets(router):
+            with _tolerant():
+                _check(target)
     state_of(router).is_prepared = True
 
 
+def _check(target: Target) -> None:
+    require_decorator_order([target.handler])
+    for checkpoint in (*checkpoints_of(target.handler), *filter(None, target.dependencies())):
+        if checkpoint.gate().needs_middleware and not checkpoint.gate().is_installed:
+            raise MisplacedLimitError("the limits in the options of `RateLimit` have no effect: call `init_app(app)`")
+
+
+@contextlib.contextmanager
+def _tolerant() -> Iterator[None]:
+    """Skips routes that cannot be inspected, because the application may have no limits.
+
+    A limit on such a route is not skipped: its requests inspect the route again, and fail.
+    """
+    try:
+        yield
+    except MisplacedLimitError:
+        raise
+    except Exception:
+        logger.debug("failed to inspect a route", exc_info=True)
+
+
 def targets(router: Any, parent: Optional[Target] = None) -> Iterator[Target]:
-    """All routes, including those of mounts and hosts."""
+    """All routes, including those of mounts and hosts. A mount of an enclosing router adds none."""
+    parent = _enter(router, parent)
     for source in _listed(router):
-        target, app = _descend(parent or Target(router), source)
+        target, app = _descend(parent, source)
         if (inner := router_of(app)) is None:
             yield target
+            continue
+        if any(inner is outer for outer, _ in parent.trail):
             continue
         if state_of(inner).mount is None:
             state_of(inner).mount = f"{target.host}{target.template}/"
@@ -171,7 +206,7 @@ def resolve(app: Any, scope: Mapping[str, Any], parent: Optional[Target] = None)
     for source in _listed(router):
         match, child_scope = source.matches(scope)
         if match.name == "FULL":
-            target, inner = _descend(parent or Target(router), source)
+            target, inner = _descend(_enter(router, parent), source)
             return target if router_of(inner) is None else resolve(inner, {**scope, **child_scope}, target)
         is_wrong_method |= match.name == "PARTIAL"
     is_built_in = router is not None and not is_wrong_method and _is_built_in(router, scope)
@@ -185,6 +220,17 @@ def _listed(router: Any) -> Iterator[Any]:
     return itertools.chain.from_iterable((route,) if hasattr(route, "path") else listed([route]) for route in routes)
 
 
+def _enter(router: Any, mount: Optional[Target]) -> Target:
+    """The parent of a router's routes.
+
+    A router that is mounted within itself has endless paths. They lead back to its first position, so that no path
+    has buckets of its own.
+    """
+    mount = mount or Target(router)
+    first = next((entered for outer, entered in mount.trail if outer is router), mount)
+    return first._replace(layers=mount.layers, trail=(*first.trail, (router, first)))
+
+
 def _descend(parent: Target, source: Any) -> tuple[Target, Any]:
     """Enters a route. Also returns the application that it passes requests to."""
     layers = layers_of(getattr(source, "app", None))
@@ -193,7 +239,9 @@ def _descend(parent: Target, source: Any) -> tuple[Target, Any]:
     template = parent.template + (getattr(source, "path", None) or "")
     host = getattr(source, "host", parent.host)
     mounts = () if parent.source is None else (*parent.mounts, parent.route())
-    return Target(router, source, template, host, parent.layers + classes_of(layers), mounts=mounts), app
+    return Target(
+        router, source, template, host, parent.layers + classes_of(layers), mounts=mounts, trail=parent.trail
+    ), app
 
 
 def _is_built_in(router: Any, scope: Mapping[str, Any]) -> bool:
@@ -210,7 +258,7 @@ def _dependencies(dependant: Any, overrides: Mapping[Any, Any]) -> Iterator[Opti
         call = overrides.get(inner.call, inner.call) if overrides else inner.call
         marks = getattr(call, "__dict__", {})
         if DECORATOR in marks:
-            raise ValueError("`RateLimit.limit` is a decorator: give `RateLimit.dependency` to `Depends`")
+            raise MisplacedLimitError("`RateLimit.limit` is a decorator: give `RateLimit.dependency` to `Depends`")
         if call is inner.call:
             yield from _dependencies(inner, overrides)
         else:

@@ -1,0 +1,195 @@
+"""Tests that a default limit applies to a request that ends before the limit that replaces it."""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+from typing import Any, Callable
+
+import flask
+import flask_restful
+import pytest
+from applications import serving_asgi, serving_wsgi
+from django.http import HttpResponse
+from django.urls import path
+from django.views import View
+from fastapi import Depends, FastAPI, HTTPException, Request, Response
+from flask.views import MethodView
+from processes import free_port
+from sites import connected, django_site, header, isolated, statuses
+from test_web_layers import get
+from test_web_rest_framework import drf, ok  # noqa: F401 - a fixture
+
+import tollgate.django
+import tollgate.flask
+from tollgate import Client
+from tollgate.fastapi import RateLimit, reset
+
+#: Records a login attempt, and returns True if it fails.
+Fails = Callable[[Any], bool]
+
+
+def guard(fails: Fails, rejection: Callable[[], Any]) -> Callable[[Any], Any]:
+    def decorate(view: Any) -> Any:
+        @functools.wraps(view)
+        def guarded(*args: Any) -> Any:
+            return rejection() if fails(args[0] if args else None) else view(*args)
+
+        return guarded
+
+    return decorate
+
+
+def fastapi_dependency(fails: Fails, options: Any) -> Any:
+    def authenticate(request: Request) -> None:
+        if fails(request):
+            raise HTTPException(401)
+
+    app = FastAPI()
+    app.get("/x", dependencies=[Depends(authenticate)])(RateLimit(app, **options).limit("5/hour")(lambda: ""))
+    return connected(serving_asgi(app))
+
+
+def fastapi_middleware(fails: Fails, options: Any) -> Any:
+    app = FastAPI()
+
+    @app.middleware("http")
+    async def authenticate(request: Request, call_next: Any) -> Any:
+        return Response(status_code=401) if fails(request) else await call_next(request)
+
+    app.get("/x")(RateLimit(app, **options).limit("5/hour")(lambda: ""))
+    return connected(serving_asgi(app))
+
+
+def flask_site(style: str, fails: Fails, options: Any) -> Any:
+    app = flask.Flask("site")
+    limited, guarded = tollgate.flask.RateLimit(app, **options).limit("5/hour"), guard(fails, lambda: flask.abort(401))
+    if style == "decorator":
+        app.get("/x")(guarded(limited(lambda: "")))
+    elif style == "hook":
+        app.before_request(guarded(lambda: None))
+        app.get("/x")(limited(lambda: ""))
+    elif style == "class":
+        view: Any = type("Login", (MethodView,), {"decorators": [guarded], "get": limited(lambda _: "")})
+        app.add_url_rule("/x", view_func=view.as_view("login"))
+    else:
+        members = {"method_decorators": [limited, guarded], "get": lambda _: ""}
+        flask_restful.Api(app).add_resource(type("Login", (flask_restful.Resource,), members), "/x")
+    return connected(serving_wsgi(app))
+
+
+def django_views(style: str, fails: Fails, options: Any) -> Any:
+    limited, guarded = tollgate.django.limit("5/hour"), guard(fails, lambda: HttpResponse(status=401))
+    login: Any = type("Login", (View,), {"get": limited(lambda *_: ok())})
+    view = guarded(login.as_view() if style == "class" else limited(lambda _: ok()))
+    return django_site({"urlpatterns": [path("x", view)]}, TOLLGATE=options, is_async=style == "asgi")
+
+
+SITES = {
+    "fastapi-dependency": fastapi_dependency,
+    "fastapi-middleware": fastapi_middleware,
+    **{f"flask-{each}": functools.partial(flask_site, each) for each in ("decorator", "hook", "class", "restful")},
+    **{f"django-{each}": functools.partial(django_views, each) for each in ("decorator", "class", "asgi")},
+}
+
+
+def check_login(site: Any, **options: Any) -> None:
+    attempts = []
+
+    def fails(request: Any) -> bool:
+        attempts.append(header(request, "x-user"))
+        return not header(request, "x-password")
+
+    with site(fails, isolated(default_limits="3/hour", **options)) as http:
+        assert statuses(http, *["GET /x user=eve"] * 5) == [401] * 3 + [429] * 2
+        assert statuses(http, *["GET /x user=ann password=1"] * 6) == [200] * 5 + [429]
+        assert statuses(http, *["GET /x user=ann"] * 4) == [401] * 3 + [429]
+    assert attempts.count("eve") == 3
+
+
+@pytest.mark.parametrize("name", SITES)
+def test_the_default_counts_only_failed_logins(name: str) -> None:
+    check_login(SITES[name])
+
+
+@pytest.mark.parametrize("is_outage", [True, False])
+def test_it_does_so_without_a_server(is_outage: bool) -> None:
+    check_login(fastapi_dependency, url=f"http://127.0.0.1:{free_port()}" if is_outage else "memory://")
+
+
+def test_it_covers_the_authentication_of_rest_framework(drf: Any) -> None:  # noqa: F811
+    def site(fails: Fails, options: Any) -> Any:
+        class Authentication:
+            def authenticate(self, request: Any) -> None:
+                if fails(request):
+                    raise drf.exceptions.AuthenticationFailed
+
+            def authenticate_header(self, _: object) -> str:
+                return "Basic"
+
+        limited = tollgate.django.limit("5/hour")(lambda _: ok())
+        view = drf.decorators.api_view()(drf.decorators.authentication_classes([Authentication])(limited))
+        return django_site({"urlpatterns": [path("x", view)]}, TOLLGATE=options)
+
+    check_login(site)
+
+
+@pytest.mark.parametrize(("query", "expected"), [("", [401] * 2 + [429] * 8), ("?password", [200] * 10)])
+def test_concurrent_logins_are_bounded_only_if_they_fail(
+    query: str, expected: list[int], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("tollgate._web.passage.MAX_WAIT", 60)
+    attempts = []
+
+    async def authenticate(request: Request) -> None:
+        attempts.append(1)
+        await asyncio.sleep(0.02)
+        if not request.url.query:
+            raise HTTPException(401)
+
+    app = FastAPI()
+    limiter = RateLimit(app, **isolated(default_limits="2/hour"))
+    app.get("/x", dependencies=[Depends(authenticate)])(limiter.limit("99/hour")(lambda: ""))
+    assert sorted(get(app, [f"/x{query}"] * 10, is_concurrent=True)) == expected
+    assert len(attempts) == 10 - expected.count(429)
+
+
+def test_a_reset_allows_further_attempts() -> None:
+    def reject() -> None:
+        raise HTTPException(401)
+
+    app = FastAPI()
+    limiter = RateLimit(app, **isolated(default_limits="1/hour"))
+    app.get("/x", dependencies=[Depends(reject)])(limiter.limit("5/hour")(lambda: ""))
+    assert get(app, ["/x"] * 2) == [401, 429]
+    asyncio.run(reset(app, "GET /x", "ann"))
+    assert get(app, ["/x"] * 2) == [401, 429]
+
+
+def test_invalid_requests_count_toward_the_default_and_configured_limits_once(client: Client, endpoint: str) -> None:
+    client.put_limit(endpoint, prefix=endpoint, rate=100, per="100d")
+    app = FastAPI()
+
+    @app.get("/x")
+    @RateLimit(app, **isolated(prefix=endpoint, default_limits="2/hour")).limit("9/hour")
+    def typed(number: int) -> int:
+        return number
+
+    assert get(app, ["/x"] * 3 + ["/x?number=1"]) == [422, 422, 429, 200]
+    assert client.bucket(endpoint, prefix=endpoint).remaining == 97
+
+
+@pytest.mark.parametrize("is_by_method", [False, True])
+def test_method_decorators_replace_the_default(is_by_method: bool) -> None:
+    app = flask.Flask("site")
+    limiter, api = tollgate.flask.RateLimit(app, **isolated(default_limits="1/hour")), flask_restful.Api(app)
+    for name, decorator in (("limited", limiter.limit("3/hour")), ("exempt", limiter.exempt)):
+        decorators = {"get": [decorator]} if is_by_method else [decorator]
+        members = {"method_decorators": decorators, "get": lambda _: "", "post": lambda _: ""}
+        api.add_resource(type(name, (flask_restful.Resource,), members), f"/{name}")
+    with connected(serving_wsgi(app)) as http:
+        assert statuses(http, *["GET /limited"] * 4) == [200, 200, 200, 429]
+        assert statuses(http, *["GET /exempt"] * 4) == [200] * 4
+        assert statuses(http, *["POST /limited"] * 2) == [200 if is_by_method else 429, 429]
+        assert limiter.reset("GET /limited", "ann") == 1
+        assert statuses(http, "GET /limited") == [200]
