@@ -24,14 +24,20 @@ def _real(name: str) -> Callable[[], float]:
     return functools.partial(getattr(sys.modules.get("freezegun.api"), f"real_{name}", getattr(time, name)))
 
 
-#: Real seconds since an arbitrary start.
-monotonic = _real("monotonic")
-_monotonic_ns = cast("Callable[[], int]", _real("monotonic_ns"))
+#: Real seconds since an arbitrary start. Before version 3, time-machine replaces the code of `time.monotonic` itself.
+monotonic = _real("perf_counter")
+_monotonic_ns = cast("Callable[[], int]", _real("perf_counter_ns"))
 _time_ns = cast("Callable[[], int]", _real("time_ns"))
 
 
 def is_frozen() -> bool:
-    """True while freezegun is active. It also stops or moves the timers of an event loop."""
+    """True while a test controls `time.monotonic`, and with it the timers of an event loop."""
+    return _is_freezegun_active() or (
+        _is_travelling() and hasattr(sys.modules["time_machine"].escape_hatch.time, "monotonic")
+    )
+
+
+def _is_freezegun_active() -> bool:
     freezegun = sys.modules.get("freezegun.api")
     return freezegun is not None and time.monotonic is getattr(freezegun, "fake_monotonic", None)
 
@@ -43,7 +49,7 @@ def _is_travelling() -> bool:
 
 def is_simulated() -> bool:
     """True while a test controls `time.time`."""
-    return is_frozen() or _is_travelling()
+    return _is_freezegun_active() or _is_travelling()
 
 
 def _real_unix_ns() -> int:

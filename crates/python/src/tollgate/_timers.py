@@ -1,4 +1,4 @@
-"""Waits for asyncio that take real time, even while freezegun has stopped the clock of the event loop."""
+"""Waits for asyncio that take real time, even while a test has stopped the clock of the event loop."""
 
 from __future__ import annotations
 
