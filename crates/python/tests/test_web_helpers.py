@@ -113,3 +113,22 @@ def test_django_denies_with_429(drf: Any, kind: str) -> None:  # noqa: F811
     with django_site({"urlpatterns": [path("x", routed)]}, TOLLGATE=isolated(), is_async=kind == "async") as http:
         assert statuses(http, *["GET /x"] * 3) == [200, 200, 429]
         assert int(send(http, "GET /x").headers["retry-after"]) > 0
+
+
+@tollgate.django.limit("2/hour")
+def audit(_: Any) -> None: ...
+
+
+def auditing(get_response: Any) -> Any:
+    def middleware(request: Any) -> Any:
+        audit(request)
+        return get_response(request)
+
+    return middleware
+
+
+def test_a_function_that_a_django_middleware_calls_denies_with_429() -> None:
+    middleware = ["tollgate.django.RateLimitMiddleware", f"{__name__}.auditing"]
+    urls = {"urlpatterns": [path("x", lambda _: HttpResponse())]}
+    with django_site(urls, TOLLGATE=isolated(), MIDDLEWARE=middleware) as http:
+        assert statuses(http, *["GET /x"] * 3) == [200, 200, 429]

@@ -16,13 +16,14 @@ from django.views import View
 from fastapi import Depends, FastAPI, HTTPException, Request, Response
 from flask.views import MethodView
 from processes import free_port
-from sites import connected, django_site, header, isolated, statuses
+from sites import OURS, Page, connected, django_site, header, isolated, statuses
 from test_web_layers import get
 from test_web_rest_framework import drf, ok  # noqa: F401 - a fixture
 
 import tollgate.django
 import tollgate.flask
 from tollgate import Client
+from tollgate._gate import Gate
 from tollgate.fastapi import RateLimit, reset
 
 #: Records a login attempt, and returns True if it fails.
@@ -152,6 +153,20 @@ def test_concurrent_logins_are_bounded_only_if_they_fail(
     app.get("/x", dependencies=[Depends(authenticate)])(limiter.limit("99/hour")(lambda: ""))
     assert sorted(get(app, [f"/x{query}"] * 10, is_concurrent=True)) == expected
     assert len(attempts) == 10 - expected.count(429)
+
+
+@pytest.mark.parametrize("site", OURS)
+def test_a_limit_that_runs_first_needs_one_call(site: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    paths, send = [], Gate.send
+
+    async def record(gate: Gate, call: Any) -> Any:
+        paths.append(call.path)
+        return await send(gate, call)
+
+    monkeypatch.setattr(Gate, "send", record)
+    with site([Page(["/x"], ["5/hour"])], default_limits="1/hour") as http:
+        assert statuses(http, "GET /x") == [200]
+    assert paths == ["/v1/acquire"]
 
 
 def test_a_reset_allows_further_attempts() -> None:

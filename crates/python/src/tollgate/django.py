@@ -211,9 +211,9 @@ class _ViewCall:
         try:
             run_blocking(self._passage.reach(arrival, checkpoint, lambda: target.placed(checkpoint), self._view))
         except Denial as denial:
-            if self._is_outermost or checkpoint in arrival.plan:
+            if self._is_outermost or (target.resolver is not None and checkpoint in arrival.plan):
                 return denied(self._request, denial)
-            # The caller is not a view, and would take a response for the result of the function.
+            # This is not the view, so its caller would take a response for its result.
             self._state[INTERRUPTED] = True
             raise Interrupted(denial) from None
         except Exception as error:

@@ -13,7 +13,7 @@ import time
 from collections.abc import Mapping
 from typing import Any, Optional, TypeVar
 
-from limits import storage
+from limits import storage as blocking
 from limits.aio import storage as aio
 from limits.errors import ConfigurationError
 
@@ -29,7 +29,7 @@ __all__ = ["AsyncTollgateStorage", "TollgateStorage"]
 C = TypeVar("C", bound=BaseClient)
 
 
-class TollgateStorage(storage.Storage, storage.MovingWindowSupport, storage.SlidingWindowCounterSupport):
+class TollgateStorage(blocking.Storage, blocking.MovingWindowSupport, blocking.SlidingWindowCounterSupport):
     """Counts hits in a Tollgate cluster. The options are `prefix` and the arguments of `Client`."""
 
     STORAGE_SCHEME = ["tollgate", "tollgates"]  # noqa: RUF012 - declared by the base class

@@ -47,6 +47,7 @@ class Observer:
         #: Held by a thread while it passes a limit.
         self.lock = threading.RLock()
         self._receive, self._send = receive, send
+        self.has_ended = False
         self._is_replaced = False
         self._cors: list[tuple[bytes, bytes]] = []
         self._bytes_left = math.inf
@@ -90,9 +91,10 @@ class Observer:
 
     def has_answered(self, error: BaseException) -> bool:
         """True if an exception only carries a denial, which has replaced the server's error response."""
-        if grouped := getattr(error, "exceptions", None):
-            return all(map(self.has_answered, grouped))
-        return self._is_replaced and CARRIED in vars(error)
+        if not self._is_replaced:
+            return False
+        grouped = getattr(error, "exceptions", None)
+        return all(map(self.has_answered, grouped)) if isinstance(grouped, tuple) else CARRIED in vars(error)
 
     async def finish(self) -> None:
         """Settles the request, even if it is cancelled."""
@@ -117,10 +119,13 @@ class Observer:
 
 def observer_of(scope: Optional[Scope]) -> Optional[Observer]:
     """The observer of a scope. Without a scope, that of the request that this task is serving."""
+    # A copy of the context can outlive its request.
+    current = _current.get()
+    current = None if current is None or current.has_ended else current
     if scope is None:
-        return _current.get()
+        return current
     # A scope that no application has seen is a new request, such as one that a handler makes in this process.
-    return scope.get(OBSERVER) or _by_scope.get(id(scope)) or (_current.get() if "app" in scope else None)
+    return scope.get(OBSERVER) or _by_scope.get(id(scope)) or (current if "app" in scope else None)
 
 
 async def observe(
@@ -144,6 +149,7 @@ async def observe(
         raise
     finally:
         del _by_scope[id(scope)]
+        observer.has_ended = True
         scope.pop(OBSERVER, None)
         # The garbage collector closes an abandoned request in another context.
         with contextlib.suppress(ValueError):

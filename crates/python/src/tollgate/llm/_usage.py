@@ -183,7 +183,9 @@ class _Trace:
             self.found["appended"].add(name)
         elif not (after == ("CALL", 1) and self._stack and self._stack[-1].name == "len"):
             self.found["read"].add(name)
-        self._stack.append(_Value(name, owner.sources | {name}))
+        # Binding an import to its own name is not a use of the whole value.
+        is_binding = op == "IMPORT_FROM" and after == ("STORE_FAST", self._result + name)
+        self._stack.append(_Value("" if is_binding else name, owner.sources | {name}))
 
     def _call(self, func: _Value, *args: _Value) -> None:
         if func.name in LOOKUPS and len(args) > 1 and (name := args[1].literal.strip("'")).isidentifier():
