@@ -16,6 +16,7 @@ from processes import PATIENCE, free_port, wait_until
 
 from tollgate import AsyncClient, Limiter
 from tollgate.llm import AdvancedRateLimitSystem
+from tollgate.models import LimitDocument
 
 APPLICATION = """
 import os
@@ -84,6 +85,20 @@ def test_a_cancelled_block_or_wait_keeps_no_permit(endpoint: str, url: Any) -> N
             await limiter.aclose()
         await limiter.aclose()
         return bool(answer)
+
+    assert run(main)
+
+
+def test_a_cancelled_reservation_is_settled(endpoint: str) -> None:
+    permit = LimitDocument(algorithm="concurrency", burst_limit=1)
+
+    async def main() -> bool:
+        async with AsyncClient(timeout=PATIENCE) as client:
+            with anyio.CancelScope() as scope:
+                async with client.reserve(endpoint, limit=permit):
+                    scope.cancel()
+                    await anyio.sleep_forever()
+            return bool(await client.acquire(endpoint, limit=permit))
 
     assert run(main)
 

@@ -485,7 +485,9 @@ class AsyncReservation(Reserved):
         settlement = self._settlement()
         if settlement is not None:
             try:
-                await self._client.send(settlement)
+                sending = self._client.send(settlement)
+                # trio would cancel it again, and the permits would be held until they expire.
+                await (from_trio(sending, is_shielded=True) if is_trio() else sending)
             except TollgateError as problem:
                 warn_unsettled(problem)
 
