@@ -58,6 +58,7 @@ KNOWABLE = [
     "return forwarding[NAME]",
     "return stored().LANGUAGE",
     "return string.LANGUAGE",
+    "return getattr(string, NAME)",
     'return getattr(settings, "LANGUAGE", "en")',
     "from django.conf import settings; return settings.LANGUAGE",
 ]

@@ -244,8 +244,12 @@ class Walk:
             is_exposed |= usage.uses_whole("self") or usage.uses_whole("cls")
             if self._is_own(type(value).__module__):
                 self.add(type(value), usage)
+        elif self._is_own(value.__name__):
+            members = vars(value)
         else:
-            members = vars(value) if self._is_own(value.__name__) else self._settings_of(value, usage)
+            # An application's settings may be in an installed package too.
+            constants = {name: each for name, each in vars(value).items() if name.isupper() and type(each) in ATOMS}
+            members = {**constants, **self._settings_of(value, usage)}
 
         named = (usage.read | IMPLICIT) & members.keys()
         self._variables(((name, members[name]) for name in sorted(named)), usage)
