@@ -46,22 +46,16 @@ macro_rules! examples {
 examples! {
     quickstart: "docs/quickstart.md", after [], prints ["0/2", "exit 1", "chat.completion"], errors ["429"];
     adaptive_batching: "docs/guides/adaptive-batching.md", after [NODE], prints [r#""granted":3"#], errors [];
-    batch_files: "docs/guides/batch-files.md", after [NODE, PROVIDER], prints ["Summarise Arrived"], errors [];
-    batch_jobs: "docs/guides/batch-jobs.md", after [NODE, PROVIDER], prints ["row-2", "succeeded"], errors [];
-    budgets: "docs/guides/budgets.md", after [NODE, PROVIDER], prints ["chat.completion", "/100000"], errors [];
+    batch_jobs: "docs/guides/batch-jobs.md", after [NODE, PROVIDER], prints ["row-2", "succeeded", "Summarise Arrived"], errors [];
+    budgets: "docs/guides/budgets.md", after [NODE, PROVIDER], prints ["chat.completion", "$800.00/month", "TOTAL", "nothing to correct", "/100000"], errors [];
     console: "docs/guides/console.md", after [NODE], prints ["tg_", "POST /v1/acquire"], errors [];
-    prices: "docs/guides/prices.md", after [NODE, PROVIDER], prints ["gpt-4o", "removed prices"], errors [];
-    envoy_rate_limit: "docs/guides/envoy-rate-limit.md", after [], prints [r#""limitRemaining":99"#], errors [];
-    gateways: "docs/guides/gateways.md", after [], prints [r#""login";r=4"#], errors [];
-    keys_and_spend: "docs/guides/keys-and-spend.md", after [NODE, PROVIDER], prints ["$800.00/month", "TOTAL"], errors [];
-    limits: "docs/guides/limits.md", after [], prints ["settled", "request/daily"], errors [];
-    llm_failover: "docs/guides/llm-failover.md", after [NODE, PROVIDER], prints ["chat.completion"], errors [];
-    llm_proxy: "docs/guides/llm-proxy.md", after [NODE], prints ["chat.completion", r#""private":true"#], errors [];
+    gateways: "docs/guides/gateways.md", after [], prints [r#""login";r=4"#, r#""limitRemaining":99"#], errors [];
+    limits: "docs/guides/limits.md", after [], prints ["3 newly denied", "20 allowed", "10 denied", "settled", "request/daily"], errors [];
+    llm_proxy: "docs/guides/llm-proxy.md", after [NODE], prints ["chat.completion", "x-tollgate-provider: example", "example-large"], errors [];
     migration: "docs/guides/migration.md", after [], prints ["[1, 2, 3]"], errors [];
     optimiser: "docs/guides/optimiser.md", after [NODE], prints ["invalidated", "wrote report.json"], errors [];
     python_package: "docs/guides/python.md", after [], prints ["\n200\n"], errors ["429"];
     redis_clients: "docs/guides/redis-clients.md", after [], prints ["0,16,", "1,1\n1\n", "1,99,0,", "30,10,20,0"], errors [];
-    replay: "docs/guides/replay.md", after [NODE], prints ["20 allowed", "10 denied", "3 newly denied"], errors [];
     cluster: "docs/operations/cluster.md", after [], prints ["127.0.0.1:9103"], errors [];
     monitoring: "docs/operations/monitoring.md", after [], prints ["runbook.md#breaches", "exit 1"], errors [];
     recovery: "docs/operations/recovery.md", after [], prints ["holds a new cluster", "cost: $5.50", "$19.875"], errors [];
