@@ -215,6 +215,7 @@ pub enum LimitsCommand {
     /// Create or replace a limit from a file
     ///
     /// The change applies from the next decision. The file may also hold a list, as printed by `tollgate limits --json`.
+    /// An existing limit keeps its `prefix`, `match` and `by` if the file omits all three.
     Put {
         /// YAML or JSON file, or - for standard input
         file: String,

@@ -312,7 +312,7 @@ impl PutRouteArguments {
 /// Subcommands of `secrets`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Subcommand)]
 pub enum SecretsCommand {
-    /// Re-encrypt provider API keys with the current master key
+    /// Re-encrypt provider credentials and webhook secrets with the current master key
     ///
     /// Uses the node's first master key. Afterwards, you can remove the second.
     Rotate,

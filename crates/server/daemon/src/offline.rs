@@ -85,7 +85,8 @@ fn contents_json(Contents { limits, tokens, providers, buckets }: Contents) -> s
 fn next_steps(node: u64, data: &std::path::Path) -> String {
     format!(
         "{} now holds a new cluster, whose only node is node {node}.\n\
-         Start that node with its usual settings. Then join the other nodes on empty directories, with --join.\n",
+         Start that node with its usual settings. Then start the other nodes on empty directories:\n\
+         with `cluster.founded: true` if their `cluster.nodes` lists node {node}, or else with --join.\n",
         data.display()
     )
 }
