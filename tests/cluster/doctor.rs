@@ -37,7 +37,7 @@ async fn any_node_names_the_problems_of_the_others_even_without_a_quorum() {
 
     cluster.kill(2);
     cluster.kill(3);
-    let expected = ["1 of 3 checked", "error (nodes): nodes 2, 3: down", "Recover a lost cluster"];
+    let expected = ["1 of 3 checked", "error (nodes): nodes 2, 3: down", "Recover from two lost disks"];
     until("the lost quorum is reported", READY, async || reports(&expected)).await;
     let report: Value = serde_json::from_str(&run(&url, "doctor --json", 1)).expect("it is JSON");
     assert_eq!(report["status"], "error");

@@ -14,8 +14,8 @@ pub(crate) fn nodes(facts: &Facts) -> DoctorCheck {
         let (problem, advice) = match missing.reason {
             MissingReason::Down if !facts.cluster.ready => (
                 "down or unreachable, and not checked",
-                "Start the node and check its peer port. If a majority is permanently lost, follow \"Recover a lost cluster\" in \
-                 docs/operations/cluster.md.",
+                "Start the node and check its peer port. If a majority is permanently lost, follow \
+                 \"Recover from two lost disks\" in docs/operations/recovery.md.",
             ),
             MissingReason::Down => (
                 "down or unreachable, and not checked",
