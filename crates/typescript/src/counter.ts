@@ -71,7 +71,7 @@ export class Counter {
   async get(key: string, quota: Quota): Promise<Count> {
     await this.refunds.get(key);
     const request = await this.request(key, [[bucketsOf(quota).hits, 0], ...this.checked(quota)]);
-    return this.countOf(withQuorum(await this.options.client.peek(request)), quota);
+    return this.countOf(await decide(request, (sent) => this.options.client.peek(sent)), quota);
   }
 
   /** Refunds one hit, unless the key has none. */
@@ -114,7 +114,7 @@ export class Counter {
       [lock, 1],
       [block, 1],
     ]);
-    const decision = withQuorum(await this.options.client.reserve(request));
+    const decision = await decide(request, (sent) => this.options.client.reserve(sent));
     if (!decision.reservation) return;
     // The excess over the reservation empties the bucket, and the rest becomes debt.
     const usage = stateOf(decision, block).remaining + Math.ceil(durationMs);
@@ -176,7 +176,9 @@ export class Counter {
 
   private async charge(key: string, quota: Quota, [bucket, amount]: Costs[0], checked: Costs = []): Promise<Decision> {
     const request = await this.request(key, [[bucket, amount], ...checked]);
-    const decision = withQuorum(await this.options.client.reserve({ ...request, ttl_ms: reservationMs(quota) }));
+    const decision = await decide(request, (sent) =>
+      this.options.client.reserve({ ...sent, ttl_ms: reservationMs(quota) }),
+    );
     const { reservation } = decision;
     if (reservation) this.remember(key, quota, amount, { reservation, unit: bucket.unit });
     return decision;
@@ -222,10 +224,19 @@ function reservationMs({ windowMs }: Quota): number {
   return Math.min(Math.max(Math.ceil(windowMs), MIN_RESERVATION_MS), MAX_RESERVATION_MS);
 }
 
-function withQuorum(decision: Decision): Decision {
-  // During an election, an undecided shadow limit also marks a decision as degraded, although the decision is exact.
-  const isExact = !decision.degraded || decision.allowed || decision.limits.some((limit) => limit.undecided);
-  if (!isExact)
-    throw new UnavailableError("the cluster has no quorum, or no capacity for a new key", { maybeCharged: false });
-  return decision;
+/**
+ * Returns a decision whose limits are all exact. A degraded decision does not say which of its limits lacked a quorum.
+ * An admission can only be degraded by a shadow limit. A denial has charged nothing, so it is repeated without those.
+ */
+async function decide<T extends { limits: Bucket[] }>(
+  request: T,
+  send: (request: T) => Promise<Decision>,
+): Promise<Decision> {
+  const decision = await send(request);
+  if (!decision.degraded) return decision;
+  if (decision.allowed) return { ...decision, limits: decision.limits.filter((limit) => !limit.shadow) };
+
+  const limits = request.limits.filter((limit) => !limit.shadow);
+  if (limits.length < request.limits.length) return decide({ ...request, limits }, send);
+  throw new UnavailableError("the cluster has no quorum, or no capacity for a new key", { maybeCharged: false });
 }

@@ -134,3 +134,37 @@ test("a denial stands if counting it fails", async (t) => {
   const client = new Client({ url, deadlineMs: DEADLINE_MS });
   await check(t, "flexible", { client, fallback: "allow", blockDuration: 60 }, [200, 429], "UnavailableError");
 });
+
+/** A client whose decisions are degraded as a node's are, when the limits that `lacksQuorum` selects lose theirs. */
+function degradedClient({ client }, lacksQuorum, shadowState) {
+  const degrade = (method) => async (request) => {
+    const decision = await client[method](request);
+    if (!decision.limits.some(lacksQuorum)) return decision;
+    const denied = { allowed: false, remaining: 0, retry_after_ms: 1000 };
+    const limits = decision.limits.map((limit) =>
+      lacksQuorum(limit) ? { ...limit, ...denied, ...(limit.shadow && shadowState) } : limit,
+    );
+    return { ...decision, degraded: true, allowed: limits.every((limit) => limit.allowed || limit.shadow), limits };
+  };
+  return { reserve: degrade("reserve"), peek: degrade("peek"), reset: (request) => client.reset(request) };
+}
+
+test("a lost quorum is an outage, even while a shadow limit is undecided", async (t) => {
+  const client = degradedClient(await startNode(), () => true, { allowed: true, undecided: true });
+  for (const name of ["express", "fastify", "flexible"]) {
+    await check(t, name, { client }, [503, 503], "UnavailableError");
+    await check(t, name, { client, fallback: "allow" }, [200, 200], "UnavailableError");
+  }
+});
+
+test("a degraded shadow limit changes no decision", async () => {
+  const open = await startNode();
+  for (const undecided of [false, true]) {
+    const client = degradedClient(open, (limit) => limit.shadow, { undecided });
+    const store = tollgateStore({ client, name: `shadow ${undecided}`, fallback: "allow" });
+    const app = Fastify();
+    await app.register(fastifyRateLimit, { max: 1, timeWindow: "1 hour", ban: 5, continueExceeding: true, store });
+    app.get("/", async () => "");
+    assert.deepEqual(await inTurn(Array(2), async () => (await app.inject("/")).statusCode), [200, 429]);
+  }
+});
