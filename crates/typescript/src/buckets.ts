@@ -12,7 +12,7 @@ export const MAX_DURATION_MS = 50 * 365 * 86_400_000;
 /** A failover can cost a token bucket 2 s and a tenth of its burst. This slack keeps that from blocking a key. */
 const BLOCK_SLACK_MS = 10_000;
 /** Covers the time between reserving a block and settling it. */
-const BLOCK_LOCK_MS = 5_000;
+export const BLOCK_LOCK_MS = 5_000;
 
 export interface Quota {
   limit: number;
@@ -54,9 +54,7 @@ export function bucketsOf(quota: Quota): Buckets {
 }
 
 /** Admits one of the processes that block a key at the same time, because their debts would add up. */
-export function blockLock(durationMs: number): Bucket {
-  return bucket("lock", { algorithm: "sliding_window", rate: 1, per: `${Math.min(durationMs, BLOCK_LOCK_MS)}ms` });
-}
+export const BLOCK_LOCK = bucket("lock", { algorithm: "sliding_window", rate: 1, per: `${BLOCK_LOCK_MS}ms` });
 
 /** Returns the state of `bucket` after a decision. A bucket that it does not report has neither usage nor capacity. */
 export function stateOf(decision: Decision, { unit }: Bucket) {

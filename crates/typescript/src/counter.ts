@@ -1,5 +1,14 @@
 import type { Decision } from "./api.js";
-import { type Bucket, blockLock, bucketsOf, MAX_DURATION_MS, MAX_HITS, type Quota, stateOf } from "./buckets.js";
+import {
+  BLOCK_LOCK,
+  BLOCK_LOCK_MS,
+  type Bucket,
+  bucketsOf,
+  MAX_DURATION_MS,
+  MAX_HITS,
+  type Quota,
+  stateOf,
+} from "./buckets.js";
 import { type Charge, Charges } from "./charges.js";
 import type { Client } from "./client.js";
 import { RejectedError, UnavailableError, UsageError } from "./errors.js";
@@ -101,17 +110,18 @@ export class Counter {
 
   async reset(key: string, quota: Quota): Promise<void> {
     this.charges.forget(key);
-    await this.refill(key, [bucketsOf(quota).hits, ...this.checked(quota).map(([bucket]) => bucket)]);
+    const buckets = [bucketsOf(quota).hits, ...this.checked(quota).map(([bucket]) => bucket)];
+    await this.refill(key, this.options.hasBlocks ? [...buckets, BLOCK_LOCK] : buckets);
   }
 
   /** Denies the key's hits for `durationMs`, after which it starts afresh. A running block stays unless `replaces`. */
   async block(key: string, durationMs: number, quota: Quota, { replaces }: { replaces: boolean }): Promise<void> {
     const { hits, excess, block } = bucketsOf(quota);
-    const lock = blockLock(checkInteger("the block's duration in ms", Math.ceil(durationMs), 1, MAX_DURATION_MS));
-    if (replaces) await this.refill(key, [block, lock, excess]);
+    checkInteger("the block's duration in ms", Math.ceil(durationMs), 1, MAX_DURATION_MS);
+    if (replaces) await this.refill(key, [block, BLOCK_LOCK, excess]);
 
     const request = await this.request(key, [
-      [lock, 1],
+      [BLOCK_LOCK, 1],
       [block, 1],
     ]);
     const decision = await decide(request, (sent) => this.options.client.reserve(sent));
@@ -120,6 +130,8 @@ export class Counter {
     const usage = stateOf(decision, block).remaining + Math.ceil(durationMs);
     await this.settle(decision.reservation, { [block.unit]: usage });
 
+    // A lock that outlasted its block would prevent the next one.
+    if (durationMs < BLOCK_LOCK_MS) await this.refill(key, [BLOCK_LOCK]);
     if (durationMs < quota.windowMs) {
       this.charges.forget(key);
       await this.refill(key, [hits]);

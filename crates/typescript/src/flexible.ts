@@ -112,9 +112,10 @@ export class RateLimiterTollgate extends StoreBase {
       return;
     }
 
+    const blocked = { ...count, ttlMs: durationMs, isBlocked: true };
     this.counter
-      .tolerate(this.counter.block(key, durationMs, this.quota(), { replaces: false }))
-      .then(() => super._afterConsume(resolve, reject, key, points, { ...count, ttlMs: durationMs, isBlocked: true }))
+      .tolerate(this.counter.block(key, durationMs, this.quota(), { replaces: false }).then(() => blocked))
+      .then((result) => super._afterConsume(resolve, reject, key, points, result ?? count))
       .catch(reject);
   }
 

@@ -68,6 +68,19 @@ scenario("set above the limit", {}, "set:9:7200 get consume", "++-");
 scenario("a permanent block", {}, "block:0 get consume delete consume", "++-++");
 scenario("a block ends, and the key starts afresh", {}, "consume:2 block:0.3 sleep:400 consume:2", "++++");
 scenario("blockDuration", { blockDuration: 5 * HOUR }, "consume:2 consume consume get delete consume", "+--+++");
+scenario(
+  "a block after delete",
+  { blockDuration: 5 * HOUR },
+  "consume:2 consume delete consume:2 consume get",
+  "+-++-+",
+);
+scenario("a block after set", { blockDuration: 5 * HOUR }, `consume:2 consume set:2:${HOUR} consume get`, "+-+-+");
+scenario(
+  "a block after a shorter one",
+  { blockDuration: 5 * HOUR },
+  "consume:3 block:0.05 sleep:200 consume:2 consume get",
+  "-+++-+",
+);
 scenario("a short blockDuration", { blockDuration: 0.3 }, "consume:2 consume sleep:400 consume:2 consume", "+-++-");
 scenario(
   "RateLimiterUnion",
