@@ -8,6 +8,7 @@ import {
   MAX_HITS,
   type Quota,
   stateOf,
+  unbounded,
 } from "./buckets.js";
 import { type Charge, Charges } from "./charges.js";
 import type { Client } from "./client.js";
@@ -19,6 +20,8 @@ import { checkInteger } from "./options.js";
 /** The server's bounds on the lifetime of a reservation. */
 const MIN_RESERVATION_MS = 1_000;
 const MAX_RESERVATION_MS = 86_400_000;
+/** The attempts to charge exactly what remains of a limit, while other hits keep taking from it. */
+const MAX_FILLS = 8;
 
 export interface CounterOptions {
   client: Client;
@@ -147,8 +150,8 @@ export class Counter {
   private async addDenied(key: string, amount: number, quota: Quota, decision: Decision): Promise<Count> {
     const { hits, excess } = bucketsOf(quota);
     const { ttlMs, isBlocked } = this.countOf(decision, quota);
-    const rest = isBlocked ? 0 : Math.min(stateOf(decision, hits).remaining, amount - 1);
-    if (rest > 0) await this.tolerate(this.charge(key, quota, [hits, rest]));
+    const left = isBlocked ? 0 : Math.min(stateOf(decision, hits).remaining, amount - 1);
+    const rest = (await this.tolerate(this.fill(key, left, quota))) ?? 0;
 
     const { used, remaining } = stateOf(decision, excess);
     const over = amount - rest;
@@ -162,6 +165,18 @@ export class Counter {
       ttlMs: (!this.options.keepsExceeding && ttlMs) || quota.windowMs,
       isBlocked,
     };
+  }
+
+  /** Charges `amount`, or as much of it as concurrent hits leave. Returns the charge. */
+  private async fill(key: string, amount: number, quota: Quota): Promise<number> {
+    const { hits } = bucketsOf(quota);
+    let rest = amount;
+    for (let attempt = 1; rest > 0 && attempt <= MAX_FILLS; attempt++) {
+      const decision = await this.charge(key, quota, [attempt < MAX_FILLS ? hits : unbounded(hits), rest]);
+      if (decision.allowed) return rest;
+      rest = Math.min(rest, stateOf(decision, hits).remaining);
+    }
+    return 0;
   }
 
   private countOf(decision: Decision, quota: Quota): Count {

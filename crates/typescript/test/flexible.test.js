@@ -171,3 +171,16 @@ test("what Tollgate cannot do is an error, which no insurance limiter hides", as
     assert.throws(() => tollgate("errors", options), UsageError);
   }
 });
+
+test("hits between the calls of a penalty do not erase it", async () => {
+  for (const points of [3, 100]) {
+    const other = tollgate("raced", { points });
+    const storeClient = Object.create(client);
+    storeClient.reserve = async (request) => {
+      await other.consume("ann").catch(() => {});
+      return client.reserve(request);
+    };
+    await tollgate("raced", { points, storeClient }).penalty("ann", points);
+    await assert.rejects(other.consume("ann"), RateLimiterRes);
+  }
+});
