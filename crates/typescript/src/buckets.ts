@@ -21,6 +21,8 @@ export interface Quota {
   isFixed?: boolean;
   /** The most denied hits that an option of the library distinguishes. */
   maxExcess?: number;
+  /** Whether a key stays above its limit, and keeps its denied hits, until a whole window passes without a hit. */
+  keepsExceeding?: boolean;
 }
 
 /** A limit with a unit of its own. A cost of 0 checks it without a charge. */
@@ -31,6 +33,8 @@ export interface Buckets {
   hits: Bucket;
   /** Counts denied hits, which the libraries include in their totals. It denies nothing. */
   excess: Bucket;
+  /** Is in use for one window after its last charge, which is `unbounded`. It denies nothing. */
+  mark: Bucket;
   /** Denies hits while it is in debt. A unit is a millisecond. */
   block: Bucket;
 }
@@ -46,9 +50,13 @@ export function bucketsOf(quota: Quota): Buckets {
   const algorithm = quota.isFixed ? "fixed_window" : "sliding_window";
   const rate = (hits: number) => Math.min(Math.max(Math.floor(hits), 0), MAX_HITS);
   const per = `${Math.ceil(windowMs)}ms`;
+  const maxExcess = rate(Math.max(quota.maxExcess || 0, MIN_EXCESS));
+  // A key that keeps exceeding has a hit in every window, so it reaches `maxExcess` within that many.
+  const excessMs = Math.min(Math.ceil(windowMs) * (quota.keepsExceeding ? maxExcess : 1), MAX_DURATION_MS);
   return {
     hits: bucket("hits", { algorithm, per, rate: rate(limit) }),
-    excess: bucket("excess", { algorithm, per, rate: rate(Math.max(quota.maxExcess || 0, MIN_EXCESS)), shadow: true }),
+    excess: bucket("excess", { algorithm, per: `${excessMs}ms`, rate: maxExcess, shadow: true }),
+    mark: bucket("mark", { algorithm, per, rate: 1, shadow: true }),
     block: bucket("block", { rate: 1000, per: "1s", burst_limit: BLOCK_SLACK_MS, max_debt: 2 * MAX_DURATION_MS }),
   };
 }

@@ -32,8 +32,6 @@ export interface CounterOptions {
   name: string;
   /** Whether keys can be blocked, which adds a bucket to each request. */
   hasBlocks?: boolean;
-  /** Whether a key stays above its limit until a whole window passes without a hit. */
-  keepsExceeding?: boolean;
 }
 
 /** The state of a key. */
@@ -68,15 +66,17 @@ export class Counter {
       throw error;
     });
 
-    const hasExcess = stateOf(decision, excess).used > 0;
-    if (!decision.allowed) return this.addDenied(key, amount, quota, decision);
-    if (cost < amount || (hasExcess && this.options.keepsExceeding)) {
-      return this.addDenied(key, Math.max(amount - cost, 1), quota, decision);
-    }
-
-    // The first hit of a window starts a new count of denials.
     const { used, resetAfterMs } = stateOf(decision, hits);
-    if (used === amount && hasExcess) await this.tolerate(this.refill(key, [excess]));
+    const counted = denialsOf(decision, quota);
+    // A new count of denials starts once the key has stopped exceeding, or else with the first hit of a window.
+    const isFresh = quota.keepsExceeding ? counted === 0 : decision.allowed && used === cost;
+    const denials = isFresh ? 0 : counted;
+    if (isFresh && stateOf(decision, excess).used > 0) await this.tolerate(this.refill(key, [excess]));
+
+    if (!decision.allowed) return this.addDenied(key, amount, quota, decision, denials);
+    if (cost < amount || (quota.keepsExceeding && denials > 0)) {
+      return this.addDenied(key, Math.max(amount - cost, 1), quota, decision, denials);
+    }
     return { hits: used, ttlMs: resetAfterMs };
   }
 
@@ -141,28 +141,44 @@ export class Counter {
     }
   }
 
+  /** Marks the key for one window from now. */
+  async mark(key: string, quota: Quota): Promise<void> {
+    await this.options.client.acquire(await this.request(key, [[unbounded(bucketsOf(quota).mark), 1]]));
+  }
+
   /** Reports the failure of a call that follows a decision. The decision stands. */
   tolerate<T>(call: Promise<T>): Promise<T | undefined> {
     return call.catch((error) => void this.options.failures.report(error));
   }
 
   /** The libraries count denied hits too: they use up what remains, and the rest is excess. */
-  private async addDenied(key: string, amount: number, quota: Quota, decision: Decision): Promise<Count> {
+  private async addDenied(
+    key: string,
+    amount: number,
+    quota: Quota,
+    decision: Decision,
+    denials: number,
+  ): Promise<Count> {
     const { hits, excess } = bucketsOf(quota);
     const { ttlMs, isBlocked } = this.countOf(decision, quota);
     const left = isBlocked ? 0 : Math.min(stateOf(decision, hits).remaining, amount - 1);
     const rest = (await this.tolerate(this.fill(key, left, quota))) ?? 0;
 
-    const { used, remaining } = stateOf(decision, excess);
+    if (quota.keepsExceeding) await this.tolerate(this.mark(key, quota));
+    const room = (excess.rate ?? 0) - denials;
     const over = amount - rest;
-    const cost = Math.min(over, remaining);
-    const counted = cost > 0 ? await this.tolerate(this.charge(key, quota, [excess, cost])) : undefined;
+    const cost = quota.keepsExceeding ? over : Math.min(over, room);
+    // A full count must keep receiving hits, or it would slide out while the key still exceeds.
+    const bucket = room > 0 ? excess : unbounded(excess);
+    const counted = cost > 0 ? await this.tolerate(this.charge(key, quota, [bucket, cost])) : undefined;
     const uncounted = counted?.reservation ? over - cost : over;
     if (uncounted > 0) this.remember(key, quota, uncounted);
 
     return {
-      hits: Math.max(Math.floor(quota.limit), 0) + Math.max(used + over, counted ? stateOf(counted, excess).used : 0),
-      ttlMs: (!this.options.keepsExceeding && ttlMs) || quota.windowMs,
+      hits:
+        Math.max(Math.floor(quota.limit), 0) +
+        Math.max(denials + over, counted && bucket === excess ? stateOf(counted, excess).used : 0),
+      ttlMs: (!quota.keepsExceeding && ttlMs) || quota.windowMs,
       isBlocked,
     };
   }
@@ -182,23 +198,25 @@ export class Counter {
   private countOf(decision: Decision, quota: Quota): Count {
     const buckets = bucketsOf(quota);
     const hits = stateOf(decision, buckets.hits);
-    const excess = stateOf(decision, buckets.excess);
+    const denials = denialsOf(decision, quota);
     const block = stateOf(decision, buckets.block);
     const limit = buckets.hits.rate ?? 0;
 
-    if (!block.allowed) return { hits: limit + Math.max(excess.used, 1), ttlMs: block.retryAfterMs, isBlocked: true };
-    if (this.options.keepsExceeding && excess.used > 0)
-      return { hits: limit + excess.used, ttlMs: excess.resetAfterMs };
+    if (!block.allowed) return { hits: limit + Math.max(denials, 1), ttlMs: block.retryAfterMs, isBlocked: true };
+    if (quota.keepsExceeding && denials > 0) {
+      return { hits: limit + denials, ttlMs: stateOf(decision, buckets.mark).resetAfterMs };
+    }
     return {
-      hits: hits.used + (hits.remaining === 0 ? excess.used : 0),
+      hits: hits.used + (hits.remaining === 0 ? denials : 0),
       ttlMs: hits.retryAfterMs || hits.resetAfterMs,
     };
   }
 
   /** The buckets that a hit reads without charging them. */
   private checked(quota: Quota): Costs {
-    const { excess, block } = bucketsOf(quota);
-    return (this.options.hasBlocks ? [excess, block] : [excess]).map((bucket) => [bucket, 0]);
+    const { excess, mark, block } = bucketsOf(quota);
+    const buckets = [excess, ...(quota.keepsExceeding ? [mark] : []), ...(this.options.hasBlocks ? [block] : [])];
+    return buckets.map((bucket) => [bucket, 0]);
   }
 
   private async charge(key: string, quota: Quota, [bucket, amount]: Costs[0], checked: Costs = []): Promise<Decision> {
@@ -245,6 +263,12 @@ export class Counter {
 
 export function notRefundable(): UsageError {
   return new UsageError("a process can refund only its own recent hits, and each call's hits only once");
+}
+
+/** Returns the denied hits that still count. */
+function denialsOf(decision: Decision, quota: Quota): number {
+  const { excess, mark } = bucketsOf(quota);
+  return quota.keepsExceeding && stateOf(decision, mark).used === 0 ? 0 : stateOf(decision, excess).used;
 }
 
 function reservationMs({ windowMs }: Quota): number {

@@ -72,9 +72,8 @@ class Store implements FastifyStore {
     const name = JSON.stringify([application.name, place, limiter.max, limiter.timeWindow], (_name, value) =>
       value instanceof RegExp ? String(value) : value,
     );
-    const keepsExceeding = limiter.continueExceeding || limiter.exponentialBackoff;
     const { client, failures } = application;
-    this.counter = new Counter({ client, failures, name, keepsExceeding, library: "fastify-rate-limit" });
+    this.counter = new Counter({ client, failures, name, library: "fastify-rate-limit" });
   }
 
   incr(key: string, callback: Callback, windowMs: number, limit: number): void {
@@ -105,7 +104,8 @@ class Store implements FastifyStore {
   }
 
   private quota(limit: number, windowMs: number): Quota {
-    return { limit: Number(limit), windowMs, maxExcess: this.limiter.ban };
+    const { ban, continueExceeding, exponentialBackoff } = this.limiter;
+    return { limit: Number(limit), windowMs, maxExcess: ban, keepsExceeding: continueExceeding || exponentialBackoff };
   }
 
   private respond(callback: Callback, { limit }: Quota, call: () => Promise<Count>): void {

@@ -146,7 +146,12 @@ function degradedClient({ client }, lacksQuorum, shadowState) {
     );
     return { ...decision, degraded: true, allowed: limits.every((limit) => limit.allowed || limit.shadow), limits };
   };
-  return { reserve: degrade("reserve"), peek: degrade("peek"), reset: (request) => client.reset(request) };
+  return {
+    acquire: degrade("acquire"),
+    reserve: degrade("reserve"),
+    peek: degrade("peek"),
+    reset: (request) => client.reset(request),
+  };
 }
 
 test("a lost quorum is an outage, even while a shadow limit is undecided", async (t) => {

@@ -117,3 +117,62 @@ test("a full count of denials denies nothing", async () => {
     [200, ...hits(109, 429), 200],
   );
 });
+
+/** Returns a store with a window of an hour, a function that hits it, and one that lets most of a window pass. */
+function pacedStore(name, options) {
+  // Time passes by expiring the buckets that last one window, unless they were charged since the previous pause.
+  const buckets = new Map();
+  const observer = Object.create(client);
+  for (const method of ["acquire", "reserve"]) {
+    observer[method] = async (request) => {
+      const decision = await client[method](request);
+      for (const { unit, allowed } of decision.allowed ? decision.limits : []) {
+        const limit = request.limits.find((limit) => limit.unit === unit);
+        if (!allowed || !request.costs[unit] || limit.per !== "3600000ms") continue;
+        buckets.set(unit, { request: { ...request, ttl_ms: undefined, limits: [limit] }, age: 0 });
+      }
+      return decision;
+    };
+  }
+  const store = new (tollgateStore({ client: observer, name }))({
+    exponentialBackoff: false,
+    max: 1,
+    timeWindow: 3_600_000,
+    ...options,
+  });
+  return {
+    hit: () =>
+      new Promise((resolve, reject) =>
+        store.incr("ann", (error, count) => (error ? reject(error) : resolve(count)), 3_600_000, 1),
+      ),
+    pause: () => inTurn([...buckets.values()], (bucket) => ++bucket.age === 2 && client.reset(bucket.request)),
+  };
+}
+
+test("continueExceeding holds a key with any number of denials, until a window passes without a hit", async () => {
+  const { hit, pause } = pacedStore("heavy", { continueExceeding: true });
+  await inTurn(Array(105), hit);
+  for (let round = 0; round < 4; round++) {
+    await pause();
+    assert.ok((await hit()).current > 100);
+  }
+  await inTurn(Array(2), pause);
+  assert.deepEqual(await inTurn(Array(3), async () => (await hit()).current), [1, 2, 3]);
+});
+
+test("the denials of a key that keeps exceeding outlast their window", async (t) => {
+  const { hit, pause } = pacedStore("paced", { exponentialBackoff: true });
+  const reserve = t.mock.method(client, "reserve");
+  const counts = await inTurn(Array(5), () => pause().then(hit));
+  const buckets = reserve.mock.calls.flatMap((call) => call.arguments[0].limits);
+  assert.deepEqual(
+    counts.slice(1).map(({ current, ttl }) => [current, ttl / 3_600_000]),
+    [
+      [2, 1],
+      [3, 2],
+      [4, 4],
+      [5, 8],
+    ],
+  );
+  assert.equal(buckets.find(({ name }) => name === "excess").per, `${100 * 3_600_000}ms`);
+});

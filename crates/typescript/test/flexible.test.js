@@ -81,6 +81,7 @@ scenario(
   "consume:3 block:0.05 sleep:200 consume:2 consume get",
   "-+++-+",
 );
+scenario("a large first hit starts a new count", {}, "consume:3 block:0.05 sleep:200 consume:3", "-++-");
 scenario("a short blockDuration", { blockDuration: 0.3 }, "consume:2 consume sleep:400 consume:2 consume", "+-++-");
 scenario(
   "RateLimiterUnion",
