@@ -48,8 +48,8 @@ type Costs = [Bucket, number][];
 /** Translates the operations of the libraries' stores into calls of the HTTP API. */
 export class Counter {
   private readonly charges = new Charges();
-  /** The refunds in flight by key. Libraries do not await them, but the key's next hit must see them. */
-  private readonly refunds = new Map<string, Promise<unknown>>();
+  /** The refunds, resets and blocks in flight by key. Callers may not await them, but the key's next hit must see them. */
+  private readonly changes = new Map<string, Promise<unknown>>();
 
   constructor(private readonly options: CounterOptions) {}
 
@@ -58,7 +58,7 @@ export class Counter {
     if (amount === 0) return this.get(key, quota);
     const { hits, excess } = bucketsOf(quota);
 
-    await this.refunds.get(key);
+    await this.changes.get(key);
     // The server rejects a cost above the limit instead of denying it.
     const cost = Math.min(amount, hits.rate || 1);
     const decision = await this.charge(key, quota, [hits, cost], this.checked(quota)).catch((error) => {
@@ -81,44 +81,81 @@ export class Counter {
   }
 
   async get(key: string, quota: Quota): Promise<Count> {
-    await this.refunds.get(key);
+    await this.changes.get(key);
+    return this.read(key, quota);
+  }
+
+  /** Refunds the key's newest hits, or all if it has fewer. Refunds nothing, and throws, unless this process charged them. */
+  refund(key: string, amount: number, quota: Quota): Promise<void> {
+    return this.change(key, async () => {
+      checkInteger("the number of hits", amount, 0, MAX_HITS);
+      const count = this.options.hasBlocks ? await this.read(key, quota) : undefined;
+      if (count?.isBlocked && count.hits - amount <= quota.limit) {
+        throw new UsageError("a refund cannot lift a block; delete the key instead");
+      }
+
+      const take = (hits: number) => this.charges.take(key, Math.min(hits, amount), performance.now());
+      const charges = take(amount) ?? take((count ?? (await this.read(key, quota))).hits);
+      if (!charges)
+        throw new UsageError("a process can refund only its own recent hits, and each call's hits only once");
+
+      let missing = amount;
+      const settlements = charges.map(async ({ amount: charged, reserved }) => {
+        const actual = Math.max(charged - missing, 0);
+        missing -= charged;
+        if (reserved) await this.settle(reserved.reservation, { [reserved.unit]: actual });
+      });
+      await Promise.all(settlements);
+    });
+  }
+
+  reset(key: string, quota: Quota): Promise<void> {
+    return this.change(key, () => this.clear(key, quota));
+  }
+
+  /** Resets the key, and returns its last state. */
+  remove(key: string, quota: Quota): Promise<Count> {
+    const last = this.get(key, quota);
+    return this.change(key, () => last.then(() => this.clear(key, quota)).then(() => last));
+  }
+
+  /** Denies the key's hits for `durationMs`, after which it starts afresh. A running block stays unless `replaces`. */
+  block(key: string, durationMs: number, quota: Quota, { replaces }: { replaces: boolean }): Promise<void> {
+    return this.change(key, () => this.startBlock(key, durationMs, quota, replaces));
+  }
+
+  /** Marks the key for one window from now. */
+  async mark(key: string, quota: Quota): Promise<void> {
+    await this.options.client.acquire(await this.request(key, [[unbounded(bucketsOf(quota).mark), 1]]));
+  }
+
+  /** Reports the failure of a call that follows a decision. The decision stands. */
+  tolerate<T>(call: Promise<T>): Promise<T | undefined> {
+    return call.catch((error) => void this.options.failures.report(error));
+  }
+
+  /** Runs `call`, and delays the key's hits until it ends. */
+  private change<T>(key: string, call: () => Promise<T>): Promise<T> {
+    const result = call();
+    const pending = Promise.allSettled([this.changes.get(key), result]).then(() => {
+      if (this.changes.get(key) === pending) this.changes.delete(key);
+    });
+    this.changes.set(key, pending);
+    return result;
+  }
+
+  private async read(key: string, quota: Quota): Promise<Count> {
     const request = await this.request(key, [[bucketsOf(quota).hits, 0], ...this.checked(quota)]);
     return this.countOf(await decide(request, (sent) => this.options.client.peek(sent)), quota);
   }
 
-  /** Refunds one hit, unless the key has none. */
-  async decrement(key: string, quota: Quota): Promise<void> {
-    if (!(await this.refund(key, 1)) && (await this.get(key, quota)).hits > 0) throw notRefundable();
-  }
-
-  /** Refunds the key's newest hits. Returns `false`, and refunds nothing, if this process has not charged that many. */
-  async refund(key: string, amount: number): Promise<boolean> {
-    const charges = this.charges.take(key, checkInteger("the number of hits", amount, 0, MAX_HITS), performance.now());
-    if (charges === undefined) return false;
-
-    let missing = amount;
-    const settlements = charges.map(async ({ amount: charged, reserved }) => {
-      const actual = Math.max(charged - missing, 0);
-      missing -= charged;
-      if (reserved) await this.settle(reserved.reservation, { [reserved.unit]: actual });
-    });
-
-    const pending = Promise.allSettled([this.refunds.get(key), ...settlements]).then(() => {
-      if (this.refunds.get(key) === pending) this.refunds.delete(key);
-    });
-    this.refunds.set(key, pending);
-    await Promise.all(settlements);
-    return true;
-  }
-
-  async reset(key: string, quota: Quota): Promise<void> {
+  private async clear(key: string, quota: Quota): Promise<void> {
     this.charges.forget(key);
     const buckets = [bucketsOf(quota).hits, ...this.checked(quota).map(([bucket]) => bucket)];
     await this.refill(key, this.options.hasBlocks ? [...buckets, BLOCK_LOCK] : buckets);
   }
 
-  /** Denies the key's hits for `durationMs`, after which it starts afresh. A running block stays unless `replaces`. */
-  async block(key: string, durationMs: number, quota: Quota, { replaces }: { replaces: boolean }): Promise<void> {
+  private async startBlock(key: string, durationMs: number, quota: Quota, replaces: boolean): Promise<void> {
     const { hits, excess, block } = bucketsOf(quota);
     checkInteger("the block's duration in ms", Math.ceil(durationMs), 1, MAX_DURATION_MS);
     if (replaces) await this.refill(key, [block, BLOCK_LOCK, excess]);
@@ -139,16 +176,6 @@ export class Counter {
       this.charges.forget(key);
       await this.refill(key, [hits]);
     }
-  }
-
-  /** Marks the key for one window from now. */
-  async mark(key: string, quota: Quota): Promise<void> {
-    await this.options.client.acquire(await this.request(key, [[unbounded(bucketsOf(quota).mark), 1]]));
-  }
-
-  /** Reports the failure of a call that follows a decision. The decision stands. */
-  tolerate<T>(call: Promise<T>): Promise<T | undefined> {
-    return call.catch((error) => void this.options.failures.report(error));
   }
 
   /** The libraries count denied hits too: they use up what remains, and the rest is excess. */
@@ -259,10 +286,6 @@ export class Counter {
       limits: costs.map(([bucket]) => bucket),
     };
   }
-}
-
-export function notRefundable(): UsageError {
-  return new UsageError("a process can refund only its own recent hits, and each call's hits only once");
 }
 
 /** Returns the denied hits that still count. */

@@ -88,7 +88,7 @@ export class TollgateStore {
   }
 
   async decrement(key: string): Promise<void> {
-    await this.guard((counter, quota) => counter.decrement(String(key), quota));
+    await this.guard((counter, quota) => counter.refund(String(key), 1, quota));
   }
 
   async resetKey(key: string): Promise<void> {

@@ -94,7 +94,7 @@ class Store implements FastifyStore {
   decr(key: string, callback: Callback, windowMs: number, limit: number): void {
     const quota = this.quota(limit, windowMs);
     this.respond(callback, quota, async () => {
-      await this.counter.decrement(String(key), quota);
+      await this.counter.refund(String(key), 1, quota);
       return this.counter.get(String(key), quota);
     });
   }

@@ -4,7 +4,7 @@ import { type IRateLimiterStoreOptions, RateLimiterRes, type RateLimiterStoreAbs
 import base from "rate-limiter-flexible/lib/RateLimiterStoreAbstract.js";
 import { MAX_DURATION_MS, type Quota } from "./buckets.js";
 import { Client } from "./client.js";
-import { type Count, Counter, notRefundable } from "./counter.js";
+import { type Count, Counter } from "./counter.js";
 import { UnavailableError, UsageError } from "./errors.js";
 import { FAILURE_OPTIONS, type FailureOptions, Failures } from "./failures.js";
 import { checkKnown, checkName } from "./options.js";
@@ -81,7 +81,7 @@ export class RateLimiterTollgate extends StoreBase {
       }
       if (replaces) await this.counter.reset(key, quota);
       if (points >= 0) return this.counter.add(key, points, quota);
-      if (!(await this.counter.refund(key, -points))) throw notRefundable();
+      await this.counter.refund(key, -points, quota);
       return this.counter.get(key, quota);
     }, allowed);
   }
@@ -92,11 +92,7 @@ export class RateLimiterTollgate extends StoreBase {
   }
 
   _delete(key: string): Promise<boolean> {
-    return this.failures.guard(async () => {
-      const { hits } = await this.counter.get(key, this.quota());
-      await this.counter.reset(key, this.quota());
-      return hits > 0;
-    }, false);
+    return this.failures.guard(async () => (await this.counter.remove(key, this.quota())).hits > 0, false);
   }
 
   _getRateLimiterRes(_key: string, points: number, { hits, ttlMs, isBlocked }: Count): RateLimiterRes {

@@ -136,3 +136,13 @@ test("a limit function above maxLimit denies at maxLimit, and is reported", asyn
   );
   assert.deepEqual(errors, ["a key was denied at the store's maxLimit of 2 hits"]);
 });
+
+test("a hit waits for a resetKey that its caller did not await", async () => {
+  const slow = Object.create(client);
+  slow.reset = (request) => inTurn(Array(3), () => client.peek(request)).then(() => client.reset(request));
+  const store = new TollgateStore({ client: slow, name: "unawaited" });
+  store.init({ limit: 1, windowMs: HOUR_MS });
+  await store.increment("ann");
+  const [, { totalHits }] = await Promise.all([store.resetKey("ann"), store.increment("ann")]);
+  assert.equal(totalHits, 1);
+});

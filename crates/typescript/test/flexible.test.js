@@ -185,3 +185,21 @@ test("hits between the calls of a penalty do not erase it", async () => {
     await assert.rejects(other.consume("ann"), RateLimiterRes);
   }
 });
+
+test("a reward stops at no hits, and fails if it would have to lift a block", async () => {
+  const limiter = tollgate("rewards", { blockDuration: 5 * HOUR, onError() {} });
+  assert.equal((await limiter.reward("ann")).consumedPoints, 0);
+  await limiter.consume("ann");
+  assert.equal((await limiter.reward("ann", 2)).consumedPoints, 0);
+
+  await inTurn(Array(4), () => limiter.consume("ann").catch(() => {}));
+  assert.equal((await limiter.reward("ann")).consumedPoints, 3);
+  await assert.rejects(limiter.reward("ann", 2), /cannot lift a block/);
+});
+
+test("a hit waits for a delete or block that its caller did not await", async () => {
+  const limiter = tollgate("unawaited");
+  await limiter.consume("ann", 2);
+  await Promise.all([limiter.delete("ann"), limiter.consume("ann")]);
+  await Promise.all([limiter.block("ann", HOUR), assert.rejects(limiter.consume("ann"), RateLimiterRes)]);
+});
