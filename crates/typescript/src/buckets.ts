@@ -23,6 +23,8 @@ export interface Quota {
   maxExcess?: number;
   /** Whether a key stays above its limit, and keeps its denied hits, until a whole window passes without a hit. */
   keepsExceeding?: boolean;
+  /** Whether counts report the key's mark. */
+  readsMark?: boolean;
 }
 
 /** A limit with a unit of its own. A cost of 0 checks it without a charge. */

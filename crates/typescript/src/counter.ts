@@ -41,6 +41,8 @@ export interface Count {
   /** The time until a denied key may retry, or else until its count is 0. */
   ttlMs: number;
   isBlocked?: boolean;
+  /** Whether a denied key was marked within the last window. */
+  isMarked?: boolean;
 }
 
 type Costs = [Bucket, number][];
@@ -186,7 +188,7 @@ export class Counter {
     decision: Decision,
     denials: number,
   ): Promise<Count> {
-    const { hits, excess } = bucketsOf(quota);
+    const { hits, excess, mark } = bucketsOf(quota);
     const { ttlMs, isBlocked } = this.countOf(decision, quota);
     const left = isBlocked ? 0 : Math.min(stateOf(decision, hits).remaining, amount - 1);
     const rest = (await this.tolerate(this.fill(key, left, quota))) ?? 0;
@@ -207,6 +209,7 @@ export class Counter {
         Math.max(denials + over, counted && bucket === excess ? stateOf(counted, excess).used : 0),
       ttlMs: (!quota.keepsExceeding && ttlMs) || quota.windowMs,
       isBlocked,
+      isMarked: stateOf(decision, mark).used > 0,
     };
   }
 
@@ -242,7 +245,11 @@ export class Counter {
   /** The buckets that a hit reads without charging them. */
   private checked(quota: Quota): Costs {
     const { excess, mark, block } = bucketsOf(quota);
-    const buckets = [excess, ...(quota.keepsExceeding ? [mark] : []), ...(this.options.hasBlocks ? [block] : [])];
+    const buckets = [
+      excess,
+      ...(quota.keepsExceeding || quota.readsMark ? [mark] : []),
+      ...(this.options.hasBlocks ? [block] : []),
+    ];
     return buckets.map((bucket) => [bucket, 0]);
   }
 

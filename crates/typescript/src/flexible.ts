@@ -100,10 +100,20 @@ export class RateLimiterTollgate extends StoreBase {
     return new RateLimiterRes(Math.max(this.points - hits, 0), isForever ? -1 : ttlMs, hits, hits === points);
   }
 
+  /** As in the library, a key that a penalty takes beyond the threshold is denied but not blocked. */
+  override async penalty(...parameters: Parameters<RateLimiterStoreAbstract["penalty"]>): Promise<RateLimiterRes> {
+    const result = await super.penalty(...parameters);
+    if (this.isBlockable(result.consumedPoints)) {
+      await this.counter.tolerate(this.counter.mark(this.getKey(parameters[0]), this.quota()));
+    }
+    return result;
+  }
+
   /** Starts `blockDuration`. The base class would do so only for an exact count, which a lost call could skip. */
   override _afterConsume(resolve: Settle, reject: Settle, key: string, points: number, count: Count): void {
     const durationMs = this.blockDuration * 1000;
-    if (!(durationMs > 0) || count.isBlocked || count.hits <= this.points || count.hits < this.blockOnConsumed) {
+    const isPenalized = count.isMarked && this.isBlockable(count.hits - points);
+    if (count.isBlocked || isPenalized || !this.isBlockable(count.hits)) {
       super._afterConsume(resolve, reject, key, points, count);
       return;
     }
@@ -125,8 +135,17 @@ export class RateLimiterTollgate extends StoreBase {
     else reject(error);
   }
 
+  private isBlockable(hits: number): boolean {
+    return this.blockDuration > 0 && hits > this.points && hits >= (this.blockOnConsumed || 0);
+  }
+
   private quota(): Quota {
     const maxExcess = Math.max(this.blockOnConsumed || 0, this.inMemoryBlockOnConsumed) - this.points;
-    return { limit: this.points, windowMs: this.duration * 1000 || MAX_DURATION_MS, maxExcess };
+    return {
+      limit: this.points,
+      windowMs: this.duration * 1000 || MAX_DURATION_MS,
+      maxExcess,
+      readsMark: this.blockDuration > 0,
+    };
   }
 }

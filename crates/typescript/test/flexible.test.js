@@ -82,6 +82,12 @@ scenario(
   "-+++-+",
 );
 scenario("a large first hit starts a new count", {}, "consume:3 block:0.05 sleep:200 consume:3", "-++-");
+scenario(
+  "a penalty above the limit starts no block",
+  { blockDuration: 5 * HOUR },
+  "penalty:3 consume get reward:2 consume get",
+  "+-++-+",
+);
 scenario("a short blockDuration", { blockDuration: 0.3 }, "consume:2 consume sleep:400 consume:2 consume", "+-++-");
 scenario(
   "RateLimiterUnion",
