@@ -19,7 +19,9 @@ export interface TollgateStoreOptions extends FailureOptions {
 /** The options of express-rate-limit that concern its store. */
 interface LimiterOptions {
   windowMs: number;
-  limit: unknown;
+  limit?: unknown;
+  /** The name of `limit` up to version 6. */
+  max?: unknown;
   passOnStoreError?: boolean;
 }
 
@@ -48,7 +50,7 @@ export class TollgateStore {
     this.failures = new Failures(options);
   }
 
-  init({ windowMs, limit, passOnStoreError }: LimiterOptions): void {
+  init({ windowMs, max, limit = max, passOnStoreError }: LimiterOptions): void {
     this.passOnStoreError ||= Boolean(passOnStoreError);
     if (this.limiter !== undefined) {
       // The library only logs this error, so every hit repeats it.

@@ -3,6 +3,7 @@
 import type { Quota } from "./buckets.js";
 import { Client } from "./client.js";
 import { type Count, Counter } from "./counter.js";
+import { UsageError } from "./errors.js";
 import { FAILURE_OPTIONS, type FailureOptions, Failures } from "./failures.js";
 import { checkKnown, checkName } from "./options.js";
 
@@ -76,23 +77,25 @@ class Store implements FastifyStore {
     this.counter = new Counter({ client, failures, name, library: "fastify-rate-limit" });
   }
 
-  incr(key: string, callback: Callback, windowMs: number, limit: number): void {
-    const quota = this.quota(limit, windowMs);
+  incr(key: string, callback: Callback, first: number, second: number): void {
+    const quota = this.quota(first, second);
+    const { limit, windowMs } = quota;
     this.respond(callback, quota, async () => {
+      if (second === undefined) throw new UsageError("the Tollgate store needs @fastify/rate-limit 9 or later");
       const count = await this.counter.add(String(key), 1, quota);
       const { exponentialBackoff, continueExceeding } = this.limiter;
       if (!exponentialBackoff || continueExceeding || count.hits <= limit) return count;
-      return { ...count, ttlMs: Math.min(windowMs * 2 ** (count.hits - quota.limit - 1), Number.MAX_SAFE_INTEGER) };
+      return { ...count, ttlMs: Math.min(windowMs * 2 ** (count.hits - limit - 1), Number.MAX_SAFE_INTEGER) };
     });
   }
 
   read(key: string, callback: Callback, windowMs: number, limit: number): void {
-    const quota = this.quota(limit, windowMs);
+    const quota = this.quota(windowMs, limit);
     this.respond(callback, quota, () => this.counter.get(String(key), quota));
   }
 
   decr(key: string, callback: Callback, windowMs: number, limit: number): void {
-    const quota = this.quota(limit, windowMs);
+    const quota = this.quota(windowMs, limit);
     this.respond(callback, quota, async () => {
       await this.counter.refund(String(key), 1, quota);
       return this.counter.get(String(key), quota);
@@ -103,9 +106,18 @@ class Store implements FastifyStore {
     return new Store(this.application, limiter);
   }
 
-  private quota(limit: number, windowMs: number): Quota {
-    const { ban, continueExceeding, exponentialBackoff } = this.limiter;
-    return { limit: Number(limit), windowMs, maxExcess: ban, keepsExceeding: continueExceeding || exponentialBackoff };
+  /** The plugin passes `timeWindow, max` since version 10, and `max, ban` in version 9. */
+  private quota(first: number, second: number): Quota {
+    const { max, timeWindow, ban, continueExceeding, exponentialBackoff } = this.limiter;
+    const hasOneWindow = typeof timeWindow === "number";
+    // If the numbers fit both, an option that version 9 lacks decides.
+    const isVersion9 = hasOneWindow && second === ban && (first !== timeWindow || exponentialBackoff === undefined);
+    return {
+      limit: Number(typeof max === "number" ? max : isVersion9 ? first : second),
+      windowMs: hasOneWindow ? timeWindow : first,
+      maxExcess: ban,
+      keepsExceeding: continueExceeding || exponentialBackoff,
+    };
   }
 
   private respond(callback: Callback, { limit }: Quota, call: () => Promise<Count>): void {

@@ -3,8 +3,9 @@ import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import express from "express";
 import { rateLimit } from "express-rate-limit";
+import { rateLimit as rateLimit6 } from "express-rate-limit-6";
 import { TollgateStore } from "tollgate/express";
-import { inTurn, listen, visit } from "./harness/network.js";
+import { inTurn, listen, statuses, visit } from "./harness/network.js";
 import { startNode } from "./harness/nodes.js";
 
 const { client } = await startNode();
@@ -145,4 +146,13 @@ test("a hit waits for a resetKey that its caller did not await", async () => {
   await store.increment("ann");
   const [, { totalHits }] = await Promise.all([store.resetKey("ann"), store.increment("ann")]);
   assert.equal(totalHits, 1);
+});
+
+test("version 6 names its limit max", async (t) => {
+  const limiter = rateLimit6({ max: 2, windowMs: HOUR_MS, store: new TollgateStore({ client, name: "version 6" }) });
+  const { url } = await listen(
+    t,
+    express().use(limiter, (_request, response) => response.end()),
+  );
+  assert.deepEqual(await statuses(url, 3), [200, 200, 429]);
 });

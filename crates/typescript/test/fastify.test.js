@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import rateLimit from "@fastify/rate-limit";
 import Fastify from "fastify";
+import rateLimit9 from "fastify-rate-limit-9";
 import { tollgateStore } from "tollgate/fastify";
 import { inTurn } from "./harness/network.js";
 import { startNode } from "./harness/nodes.js";
@@ -11,9 +12,9 @@ const HEADERS = ["x-ratelimit-limit", "x-ratelimit-remaining", "ratelimit-limit"
 const ok = async () => "ok";
 const own = (options) => ({ config: { rateLimit: options } });
 
-async function observe(options, addRoutes, paths) {
+async function observe(options, addRoutes, paths, plugin = rateLimit) {
   const app = Fastify();
-  await app.register(rateLimit, { timeWindow: "1 hour", ...options });
+  await app.register(plugin, { timeWindow: "1 hour", ...options });
   app.get("/", ok).get("/other", ok);
   addRoutes(app);
 
@@ -175,4 +176,33 @@ test("the denials of a key that keeps exceeding outlast their window", async (t)
     ],
   );
   assert.equal(buckets.find(({ name }) => name === "excess").per, `${100 * 3_600_000}ms`);
+});
+
+test("as with the memory store: version 9", async () => {
+  // The wrapper hides that this version asks for Fastify 4.
+  const plugin = Object.assign(async (app, options) => rateLimit9(app, options), {
+    [Symbol.for("skip-override")]: true,
+  });
+  const routes = (app) => app.get("/own", own({ max: 1 }), ok);
+  const paths = [...hits(5), ...hits(2, "/own")];
+  for (const [index, options] of [
+    { max: 2 },
+    { max: () => 2 },
+    { max: 2, ban: 2 },
+    { max: () => 2, ban: 1 },
+  ].entries()) {
+    const store = tollgateStore({ client, name: `version 9 ${index}` });
+    const actual = await observe({ ...options, store }, routes, paths, plugin);
+    assert.deepEqual(actual, await observe(options, routes, paths, plugin));
+    assert.equal(actual[2].status, 429);
+  }
+});
+
+scenario("a max that equals ban", { max: () => 1, ban: 1 }, hits(3), [200, 429, 403]);
+
+test("a version before 9 is an error", async () => {
+  const errors = [];
+  const Store = tollgateStore({ client, name: "version 8", onError: (error) => errors.push(error.message) });
+  assert.ok(await new Promise((resolve) => new Store({ max: 1, timeWindow: 1000 }).incr("ann", resolve, 1)));
+  assert.match(errors[0], /9 or later/);
 });
