@@ -22,7 +22,7 @@ const LIBRARY_OPTIONS = [
 ] as const;
 
 export interface RateLimiterTollgateOptions
-  extends Pick<IRateLimiterStoreOptions, (typeof LIBRARY_OPTIONS)[number]>,
+  extends Pick<IRateLimiterStoreOptions, (typeof LIBRARY_OPTIONS)[number] & keyof IRateLimiterStoreOptions>,
     FailureOptions {
   /** Identifies the limiter. Limiters share their buckets if their prefix, points and duration are all equal. */
   keyPrefix: string;
@@ -30,13 +30,15 @@ export interface RateLimiterTollgateOptions
   storeClient?: Client | undefined;
 }
 
+/** A count, and the points of the hit that led to it. */
+type Result = Count & { points?: number };
 type Settle = (value: unknown) => void;
 
 /** The members of the base class that the library's declarations omit. */
 interface StoreHooks {
   inMemoryBlockOnConsumed: number;
-  _handleError(error: unknown, method: string, resolve: Settle, reject: Settle, parameters: unknown[]): void;
-  _afterConsume(resolve: Settle, reject: Settle, key: string, points: number, count: Count): void;
+  _handleError(error: unknown, method: string, resolve: Settle, reject: Settle, ...parameters: unknown[]): void;
+  _afterConsume(resolve: Settle, reject: Settle, key: string, points: number, result: Result): void;
 }
 
 const StoreBase = base as new (options: object) => RateLimiterStoreAbstract & StoreHooks;
@@ -48,7 +50,9 @@ export class RateLimiterTollgate extends StoreBase {
 
   constructor(options: RateLimiterTollgateOptions) {
     super(options);
-    checkKnown(options, [...LIBRARY_OPTIONS, "keyPrefix", "storeClient", ...FAILURE_OPTIONS]);
+    // An older version of the library lacks some of them.
+    const supported = LIBRARY_OPTIONS.filter((option) => option in this);
+    checkKnown(options, [...supported, "keyPrefix", "storeClient", ...FAILURE_OPTIONS]);
     const name = `${checkName("keyPrefix", options.keyPrefix)} ${this.points}/${this.duration}`;
     if (options.insuranceLimiter && options.fallback) {
       throw new UsageError("set either fallback or insuranceLimiter, because each decides during an outage");
@@ -95,7 +99,11 @@ export class RateLimiterTollgate extends StoreBase {
     return this.failures.guard(async () => (await this.counter.remove(key, this.quota())).hits > 0, false);
   }
 
-  _getRateLimiterRes(_key: string, points: number, { hits, ttlMs, isBlocked }: Count): RateLimiterRes {
+  _getRateLimiterRes(
+    _key: string,
+    changed: number,
+    { hits, ttlMs, isBlocked, points = changed }: Result,
+  ): RateLimiterRes {
     const isForever = isBlocked ? ttlMs > MAX_DURATION_MS / 2 : this.duration === 0;
     return new RateLimiterRes(Math.max(this.points - hits, 0), isForever ? -1 : ttlMs, hits, hits === points);
   }
@@ -112,26 +120,30 @@ export class RateLimiterTollgate extends StoreBase {
   /** Starts `blockDuration`. The base class would do so only for an exact count, which a lost call could skip. */
   override _afterConsume(resolve: Settle, reject: Settle, key: string, points: number, count: Count): void {
     const durationMs = this.blockDuration * 1000;
+    // In every version, a hit of 0 points crosses no threshold, so the base class starts no block of its own.
+    const finish = (result: Count) => super._afterConsume(resolve, reject, key, 0, { ...result, points });
     const isPenalized = count.isMarked && this.isBlockable(count.hits - points);
     if (count.isBlocked || isPenalized || !this.isBlockable(count.hits)) {
-      super._afterConsume(resolve, reject, key, points, count);
+      finish(count);
       return;
     }
 
     const blocked = { ...count, ttlMs: durationMs, isBlocked: true };
     this.counter
       .tolerate(this.counter.block(key, durationMs, this.quota(), { replaces: false }).then(() => blocked))
-      .then((result) => super._afterConsume(resolve, reject, key, points, result ?? count))
+      .then((result) => finish(result ?? count))
       .catch(reject);
   }
 
-  _crossedBlockThreshold(): boolean {
-    return false;
-  }
-
   /** Only an outage reaches the insurance limiter. It would hide a wrong token, and count in each process forever. */
-  override _handleError(error: unknown, method: string, resolve: Settle, reject: Settle, parameters: unknown[]): void {
-    if (error instanceof UnavailableError) super._handleError(error, method, resolve, reject, parameters);
+  override _handleError(
+    error: unknown,
+    method: string,
+    resolve: Settle,
+    reject: Settle,
+    ...parameters: unknown[]
+  ): void {
+    if (error instanceof UnavailableError) super._handleError(error, method, resolve, reject, ...parameters);
     else reject(error);
   }
 

@@ -1,9 +1,10 @@
 // The packed tarball, installed outside the checkout.
 
 import assert from "node:assert/strict";
-import { readdirSync, readFileSync } from "node:fs";
+import { readdirSync, readFileSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
+import { DEAD_URL } from "./harness/network.js";
 import { startNode } from "./harness/nodes.js";
 import { PACKAGE, run } from "./harness/programs.js";
 import { newProject } from "./harness/project.js";
@@ -76,4 +77,26 @@ test("its types fit the libraries' in ESM and CommonJS", async () => {
     "types.cts",
   );
   for (const build of ["esm", "cjs"]) assert.ok(files.includes(`node_modules/tollgate/dist/${build}/client.d.ts`));
+});
+
+test("it works with an old rate-limiter-flexible, and rejects the options that it lacks", async () => {
+  const { folder: cwd, write } = await newProject();
+  symlinkSync(join(PACKAGE, "node_modules/flexible-5"), join(cwd, "node_modules/rate-limiter-flexible"));
+  write(
+    "old.mjs",
+    `import { RateLimiterMemory } from "rate-limiter-flexible";
+    import { Client } from "tollgate";
+    import { RateLimiterTollgate } from "tollgate/flexible";
+    const options = { keyPrefix: "old", points: 2, duration: 3600, blockDuration: 7200, onError() {} };
+    const create = (url, more) =>
+      new RateLimiterTollgate({ ...options, storeClient: new Client({ url, deadlineMs: 60000 }), ...more });
+
+    const limiter = create("${node.url}");
+    await limiter.block("ann", 36000);
+    await limiter.consume("ann", 9).catch((denial) => console.log(Math.round(denial.msBeforeNext / 3600000)));
+    const insured = create("${DEAD_URL}", { insuranceLimiter: new RateLimiterMemory(options) });
+    console.log((await insured.consume("ann", 2)).consumedPoints);
+    try { create("${node.url}", { blockOnConsumed: 5 }); } catch (error) { console.log(error.name); }`,
+  );
+  assert.equal(await run(process.execPath, ["old.mjs"], { cwd }), "10\n2\nUsageError\n");
 });
