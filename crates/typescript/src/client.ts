@@ -10,6 +10,7 @@ import type {
 import { UnavailableError, UsageError } from "./errors.js";
 import { type Answer, Nodes, type Route } from "./nodes.js";
 import { checkInteger, checkKnown } from "./options.js";
+import { watch } from "./signals.js";
 import { Slots } from "./slots.js";
 
 export interface ClientOptions {
@@ -119,7 +120,7 @@ export class Client {
     const abort = () =>
       controller.abort(new UnavailableError("no free connection before the deadline", { maybeCharged: false }));
     const timer = setTimeout(abort, deadlineMs + waitMs);
-    signal?.addEventListener("abort", abort);
+    const unwatch = signal && watch(signal, abort);
     try {
       const slots = waitMs > 0 ? this.queueingSlots : this.slots;
       await slots.take(controller.signal);
@@ -129,7 +130,7 @@ export class Client {
       throw signal?.aborted ? signal.reason : error;
     } finally {
       clearTimeout(timer);
-      signal?.removeEventListener("abort", abort);
+      unwatch?.();
     }
   }
 }

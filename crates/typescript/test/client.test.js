@@ -171,3 +171,13 @@ test("connections are reused", async (t) => {
   // `fetch` frees a connection just after its response, so a slot can alternate between two.
   assert.ok(connections <= 8, `${connections} connections`);
 });
+
+test("calls that share a signal add one listener to it, and all abort", async (t) => {
+  const silent = clientOf((await listen(t, () => {})).url);
+  const controller = new AbortController();
+  const calls = Array.from({ length: 20 }, () => silent.peek(daily("shared", 1), { signal: controller.signal }));
+  const listeners = getEventListeners(controller.signal, "abort").length;
+  controller.abort(new Error("cancelled"));
+  await Promise.all(calls.map((call) => assert.rejects(call, /cancelled/)));
+  assert.deepEqual([listeners, getEventListeners(controller.signal, "abort").length], [1, 0]);
+});
