@@ -47,6 +47,10 @@ export class UnavailableError extends TollgateError {
 
   /** The status with which Express and Fastify respond to this error. */
   readonly statusCode = 503;
+  /** The same, under the name that many error handlers read. */
+  readonly status = 503;
+  /** The headers that Express and Fastify add to that response. */
+  readonly headers = { "retry-after": "1" };
   /** Whether the call was sent and its outcome is unknown. */
   readonly maybeCharged: boolean;
 

@@ -4,7 +4,7 @@ import { MAX_HITS, type Quota } from "./buckets.js";
 import { Client } from "./client.js";
 import { type Count, Counter } from "./counter.js";
 import { UsageError } from "./errors.js";
-import { FAILURE_OPTIONS, type FailureOptions, Failures } from "./failures.js";
+import { FAILURE_OPTIONS, type FailureOptions, Failures, failingCount } from "./failures.js";
 import { checkInteger, checkKnown, checkName } from "./options.js";
 
 export interface TollgateStoreOptions extends FailureOptions {
@@ -78,8 +78,7 @@ export class TollgateStore {
       return hitCount({ ...count, hits: Number.MAX_SAFE_INTEGER });
     } catch (error) {
       if (this.failures.allows(error, this.passOnStoreError)) return hitCount({ hits: 1, ttlMs: 0 });
-      // With this option, the library would let the request pass after any error.
-      if (this.passOnStoreError) return hitCount({ hits: Number.MAX_SAFE_INTEGER, ttlMs: 1000 });
+      if (this.passOnStoreError) return hitCount({ hits: failingCount(error), ttlMs: 0 });
       throw error;
     }
   }

@@ -58,3 +58,16 @@ export class Failures {
     console.error("tollgate:", error);
   }
 }
+
+/**
+ * Returns a count that throws `error` when it is compared. `passOnStoreError` and `skipOnError` let a request pass after
+ * any error of the store itself, but an error in the comparison reaches the application's error handler.
+ */
+export function failingCount(error: unknown): number {
+  const count: unknown = {
+    valueOf() {
+      throw error;
+    },
+  };
+  return count as number;
+}

@@ -3,8 +3,8 @@
 import type { Quota } from "./buckets.js";
 import { Client } from "./client.js";
 import { type Count, Counter } from "./counter.js";
-import { UsageError } from "./errors.js";
-import { FAILURE_OPTIONS, type FailureOptions, Failures } from "./failures.js";
+import { TollgateError, UnavailableError, UsageError } from "./errors.js";
+import { FAILURE_OPTIONS, type FailureOptions, Failures, failingCount } from "./failures.js";
 import { checkKnown, checkName } from "./options.js";
 
 export interface TollgateStoreOptions extends FailureOptions {
@@ -80,7 +80,7 @@ class Store implements FastifyStore {
   incr(key: string, callback: Callback, first: number, second: number): void {
     const quota = this.quota(first, second);
     const { limit, windowMs } = quota;
-    this.respond(callback, quota, async () => {
+    this.respond(callback, async () => {
       if (second === undefined) throw new UsageError("the Tollgate store needs @fastify/rate-limit 9 or later");
       const count = await this.counter.add(String(key), 1, quota);
       const { exponentialBackoff, continueExceeding } = this.limiter;
@@ -91,12 +91,12 @@ class Store implements FastifyStore {
 
   read(key: string, callback: Callback, windowMs: number, limit: number): void {
     const quota = this.quota(windowMs, limit);
-    this.respond(callback, quota, () => this.counter.get(String(key), quota));
+    this.respond(callback, () => this.counter.get(String(key), quota));
   }
 
   decr(key: string, callback: Callback, windowMs: number, limit: number): void {
     const quota = this.quota(windowMs, limit);
-    this.respond(callback, quota, async () => {
+    this.respond(callback, async () => {
       await this.counter.refund(String(key), 1, quota);
       return this.counter.get(String(key), quota);
     });
@@ -120,16 +120,22 @@ class Store implements FastifyStore {
     };
   }
 
-  private respond(callback: Callback, { limit }: Quota, call: () => Promise<Count>): void {
+  private respond(callback: Callback, call: () => Promise<Count>): void {
     const { skipOnError } = this.limiter;
     call().then(
       ({ hits, ttlMs }) => callback(null, { current: hits, ttl: ttlMs }),
       (error) => {
         if (this.application.failures.allows(error, skipOnError)) return callback(null, { current: 0, ttl: 0 });
-        // With this option, the plugin would let the request pass after any error.
-        if (skipOnError) return callback(null, { current: limit + 1, ttl: 1000 });
-        callback(error);
+        if (skipOnError) return callback(null, { current: failingCount(forVisitors(error)), ttl: 0 });
+        callback(forVisitors(error));
       },
     );
   }
+}
+
+/** Fastify's default handler sends an error's message to the visitor, so the details move to its `cause`. */
+function forVisitors(cause: unknown): Error {
+  if (!(cause instanceof UnavailableError)) return new TollgateError("The rate limit check failed", { cause });
+  const error = new UnavailableError("", { maybeCharged: cause.maybeCharged, cause });
+  return Object.assign(error, { message: "Service unavailable" });
 }

@@ -19,9 +19,11 @@ async function observe(t, limiters, steps, newStore) {
   const middleware = limiters.map((options) =>
     rateLimit({ windowMs: HOUR_MS, keyGenerator, logger, store: newStore(), ...options }),
   );
-  const app = express().use(middleware, ({ query, rateLimit }, response) =>
-    response.status(Number(query.status ?? 200)).json(rateLimit?.used),
-  );
+  const app = express()
+    .set("env", "test")
+    .use(middleware, ({ query, rateLimit }, response) =>
+      response.status(Number(query.status ?? 200)).json(rateLimit?.used),
+    );
   const { url } = await listen(t, app);
 
   const seen = [];
@@ -123,7 +125,7 @@ test("a store that serves two limiters fails every request", async (t) => {
     [""],
     () => store,
   );
-  assert.equal(seen[0].status, 429);
+  assert.equal(seen[0].status, 500);
   assert.match(errors[0].message, /serves one limiter/);
 });
 

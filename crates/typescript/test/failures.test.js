@@ -109,8 +109,8 @@ for (const name of Object.keys(INTEGRATIONS)) {
 for (const name of ["express", "fastify"]) {
   test(`${name}: the library's option for store errors applies only to an outage`, async (t) => {
     await check(t, name, { client: dead }, [200, 200], "UnavailableError", true);
-    await check(t, name, { client: dead, fallback: "deny" }, [429, 429], "UnavailableError", true);
-    await check(t, name, { client: wrongToken }, [429, 429], "RejectedError", true);
+    await check(t, name, { client: dead, fallback: "deny" }, [503, 503], "UnavailableError", true);
+    await check(t, name, { client: wrongToken }, [500, 500], "RejectedError", true);
   });
 }
 
@@ -171,5 +171,23 @@ test("a degraded shadow limit changes no decision", async () => {
     await app.register(fastifyRateLimit, { max: 1, timeWindow: "1 hour", ban: 5, continueExceeding: true, store });
     app.get("/", async () => "");
     assert.deepEqual(await inTurn(Array(2), async () => (await app.inject("/")).statusCode), [200, 429]);
+  }
+});
+
+test("a 503 has Retry-After, and Fastify shows visitors no details", async (t) => {
+  const options = { name: "visitors", onError() {} };
+  const store = new TollgateStore({ ...options, client: dead });
+  const { url } = await listen(t, express().set("env", "test").use(expressRateLimit({ store })));
+  assert.equal((await visit(url)).headers.get("retry-after"), "1");
+  await assert.rejects(dead.peek({ endpoint: "visitors" }), { status: 503 });
+
+  for (const [client, ...expected] of [
+    [dead, "1", "Service unavailable"],
+    [wrongToken, undefined, "The rate limit check failed"],
+  ]) {
+    const app = Fastify();
+    await app.register(fastifyRateLimit, { store: tollgateStore({ ...options, client }) });
+    const response = await app.get("/", async () => "").inject("/");
+    assert.deepEqual([response.headers["retry-after"], response.json().message], expected);
   }
 });
