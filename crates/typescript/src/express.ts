@@ -1,6 +1,6 @@
 /** A store for express-rate-limit. */
 
-import { MAX_HITS, type Quota } from "./buckets.js";
+import { bucketsOf, MAX_HITS, type Quota } from "./buckets.js";
 import { Client } from "./client.js";
 import { type Count, Counter } from "./counter.js";
 import { UsageError } from "./errors.js";
@@ -52,19 +52,22 @@ export class TollgateStore {
 
   init({ windowMs, max, limit = max, passOnStoreError }: LimiterOptions): void {
     this.passOnStoreError ||= Boolean(passOnStoreError);
-    if (this.limiter !== undefined) {
-      // The library only logs this error, so every hit repeats it.
-      this.limiter = new UsageError("a TollgateStore serves one limiter: create one for each rateLimit()");
-      throw this.limiter;
-    }
+    try {
+      if (this.limiter) throw new UsageError("a TollgateStore serves one limiter: create one for each rateLimit()");
 
-    // The library calls a limit function after the store, so the store charges even the hits that the library denies.
-    // In a sliding window, a client that keeps retrying would then never recover.
-    const isFixed = typeof limit === "function";
-    const quota = { windowMs, isFixed, limit: isFixed ? this.maxLimit : Number(limit) };
-    this.prefix = `${this.prefix} ${isFixed ? "dynamic" : quota.limit}/${windowMs}`;
-    const { client, failures, prefix: name } = this;
-    this.limiter = { counter: new Counter({ client, failures, name, library: "express-rate-limit" }), quota };
+      // The library calls a limit function after the store, so the store charges even the hits that the library denies.
+      // In a sliding window, a client that keeps retrying would then never recover.
+      const isFixed = typeof limit === "function";
+      const quota = { windowMs, isFixed, limit: isFixed ? this.maxLimit : Number(limit) };
+      bucketsOf(quota);
+      this.prefix = `${this.prefix} ${isFixed ? "dynamic" : quota.limit}/${windowMs}`;
+      const { client, failures, prefix: name } = this;
+      this.limiter = { counter: new Counter({ client, failures, name, library: "express-rate-limit" }), quota };
+    } catch (error) {
+      // Recent versions of the library only log this error, so every hit repeats it.
+      this.limiter = error as UsageError;
+      throw error;
+    }
   }
 
   async increment(key: string): Promise<HitCount> {

@@ -1,6 +1,6 @@
 /** A store for @fastify/rate-limit. */
 
-import type { Quota } from "./buckets.js";
+import { bucketsOf, type Quota } from "./buckets.js";
 import { Client } from "./client.js";
 import { type Count, Counter } from "./counter.js";
 import { TollgateError, UnavailableError, UsageError } from "./errors.js";
@@ -67,6 +67,8 @@ class Store implements FastifyStore {
     private readonly application: Application,
     private readonly limiter: LimiterOptions,
   ) {
+    // A constant window is checked at startup. The plugin itself replaces an invalid `max`.
+    if (typeof limiter.timeWindow === "number") bucketsOf({ limit: 0, windowMs: limiter.timeWindow });
     const { method, url, constraints } = limiter.routeInfo ?? {};
     const place = url === undefined ? application.unrouted++ : [method, url, constraints];
     // JSON writes a function as null, and needs help with the regular expression of a host constraint.

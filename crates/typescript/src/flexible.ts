@@ -2,7 +2,7 @@
 
 import { type IRateLimiterStoreOptions, RateLimiterRes, type RateLimiterStoreAbstract } from "rate-limiter-flexible";
 import base from "rate-limiter-flexible/lib/RateLimiterStoreAbstract.js";
-import { MAX_DURATION_MS, type Quota } from "./buckets.js";
+import { bucketsOf, MAX_DURATION_MS, type Quota } from "./buckets.js";
 import { Client } from "./client.js";
 import { type Count, Counter } from "./counter.js";
 import { UnavailableError, UsageError } from "./errors.js";
@@ -53,6 +53,7 @@ export class RateLimiterTollgate extends StoreBase {
     // An older version of the library lacks some of them.
     const supported = LIBRARY_OPTIONS.filter((option) => option in this);
     checkKnown(options, [...supported, "keyPrefix", "storeClient", ...FAILURE_OPTIONS]);
+    bucketsOf(this.quota());
     const name = `${checkName("keyPrefix", options.keyPrefix)} ${this.points}/${this.duration}`;
     if (options.insuranceLimiter && options.fallback) {
       throw new UsageError("set either fallback or insuranceLimiter, because each decides during an outage");

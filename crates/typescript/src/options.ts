@@ -12,7 +12,8 @@ export function checkKnown(options: object, known: readonly string[]): void {
 
 export function checkInteger(name: string, value: number, min: number, max: number): number {
   if (!Number.isInteger(value) || value < min || value > max) {
-    throw new UsageError(`${name} must be an integer from ${min} to ${max}, not ${String(value)}`);
+    const shown = typeof value === "string" ? `the string ${JSON.stringify(value)}` : String(value);
+    throw new UsageError(`${name} must be an integer from ${min} to ${max}, not ${shown}`);
   }
   return value;
 }

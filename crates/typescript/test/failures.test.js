@@ -191,3 +191,15 @@ test("a 503 has Retry-After, and Fastify shows visitors no details", async (t) =
     assert.deepEqual([response.headers["retry-after"], response.json().message], expected);
   }
 });
+
+test("an invalid limit or window fails at startup", async () => {
+  for (const options of [
+    { limit: 1, windowMs: 0 },
+    { limit: NaN, windowMs: 1000 },
+  ]) {
+    assert.throws(() => new TollgateStore({ name: "invalid" }).init(options), UsageError);
+  }
+  const store = tollgateStore({ name: "invalid" });
+  await assert.rejects(async () => await Fastify().register(fastifyRateLimit, { timeWindow: 0, store }), UsageError);
+  assert.throws(() => new RateLimiterTollgate({ keyPrefix: "invalid", points: 1, duration: 1e12 }), UsageError);
+});

@@ -209,3 +209,7 @@ test("a hit waits for a delete or block that its caller did not await", async ()
   await Promise.all([limiter.delete("ann"), limiter.consume("ann")]);
   await Promise.all([limiter.block("ann", HOUR), assert.rejects(limiter.consume("ann"), RateLimiterRes)]);
 });
+
+test("an error shows that points are a string", async () => {
+  await assert.rejects(tollgate("string", { onError() {} }).consume("ann", "2"), /not the string "2"/);
+});
