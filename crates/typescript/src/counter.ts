@@ -121,9 +121,9 @@ export class Counter {
     return this.change(key, () => last.then(() => this.clear(key, quota)).then(() => last));
   }
 
-  /** Denies the key's hits for `durationMs`, after which it starts afresh. A running block stays unless `replaces`. */
-  block(key: string, durationMs: number, quota: Quota, { replaces }: { replaces: boolean }): Promise<void> {
-    return this.change(key, () => this.startBlock(key, durationMs, quota, replaces));
+  /** Denies the key's hits for `durationMs`, after which it starts afresh. With `denials`, it replaces the key's block and denied hits. */
+  block(key: string, durationMs: number, quota: Quota, denials?: number): Promise<void> {
+    return this.change(key, () => this.startBlock(key, durationMs, quota, denials));
   }
 
   /** Marks the key for one window from now. */
@@ -157,10 +157,10 @@ export class Counter {
     await this.refill(key, this.options.hasBlocks ? [...buckets, BLOCK_LOCK] : buckets);
   }
 
-  private async startBlock(key: string, durationMs: number, quota: Quota, replaces: boolean): Promise<void> {
+  private async startBlock(key: string, durationMs: number, quota: Quota, denials?: number): Promise<void> {
     const { hits, excess, block } = bucketsOf(quota);
     checkInteger("the block's duration in ms", Math.ceil(durationMs), 1, MAX_DURATION_MS);
-    if (replaces) await this.refill(key, [block, BLOCK_LOCK, excess]);
+    if (denials) await this.refill(key, [block, BLOCK_LOCK, excess]);
 
     const request = await this.request(key, [
       [BLOCK_LOCK, 1],
@@ -172,6 +172,7 @@ export class Counter {
     const usage = stateOf(decision, block).remaining + Math.ceil(durationMs);
     await this.settle(decision.reservation, { [block.unit]: usage });
 
+    if (denials) await this.charge(key, quota, [excess, Math.min(denials, excess.rate ?? 0)]);
     // A lock that outlasted its block would prevent the next one.
     if (durationMs < BLOCK_LOCK_MS) await this.refill(key, [BLOCK_LOCK]);
     if (durationMs < quota.windowMs) {

@@ -77,8 +77,8 @@ export class RateLimiterTollgate extends StoreBase {
     return this.failures.guard(async () => {
       const quota = this.quota();
       if (replaces && points > this.points) {
-        await this.counter.block(key, durationMs || MAX_DURATION_MS, quota, { replaces });
-        return this.counter.add(key, Math.ceil(points - this.points), quota);
+        await this.counter.block(key, durationMs || MAX_DURATION_MS, quota, Math.ceil(points - this.points));
+        return { hits: points, ttlMs: durationMs, isBlocked: true };
       }
 
       if ((durationMs || MAX_DURATION_MS) !== quota.windowMs) {
@@ -131,7 +131,7 @@ export class RateLimiterTollgate extends StoreBase {
 
     const blocked = { ...count, ttlMs: durationMs, isBlocked: true };
     this.counter
-      .tolerate(this.counter.block(key, durationMs, this.quota(), { replaces: false }).then(() => blocked))
+      .tolerate(this.counter.block(key, durationMs, this.quota()).then(() => blocked))
       .then((result) => finish(result ?? count))
       .catch(reject);
   }

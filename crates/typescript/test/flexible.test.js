@@ -11,7 +11,7 @@ import {
 } from "rate-limiter-flexible";
 import { UsageError } from "tollgate";
 import { RateLimiterTollgate } from "tollgate/flexible";
-import { inTurn } from "./harness/network.js";
+import { inTurn, until } from "./harness/network.js";
 import { startNode } from "./harness/nodes.js";
 
 const { client } = await startNode();
@@ -212,4 +212,11 @@ test("a hit waits for a delete or block that its caller did not await", async ()
 
 test("an error shows that points are a string", async () => {
   await assert.rejects(tollgate("string", { onError() {} }).consume("ann", "2"), /not the string "2"/);
+});
+
+test("a block that ends during its own calls leaves no hit", async () => {
+  const limiter = tollgate("brief");
+  await limiter.block("ann", 0.001);
+  await until(async () => (await limiter.get("ann"))?.remainingPoints !== 0);
+  assert.equal((await limiter.consume("ann")).consumedPoints, 1);
 });
