@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from contextvars import ContextVar
 from types import ModuleType
 from typing import Any
 
@@ -119,6 +120,32 @@ def test_a_given_key_replaces_the_inspection(ask: Ask, config: Any, form: str) -
         key = {"value": config.LANGUAGE, "function": lambda: config.LANGUAGE}.get(form, lambda _: config.LANGUAGE)
         assert [ask(module.run, each, cache_key=key) for each in "aba"] == [each + config.LANGUAGE for each in "aba"]
     assert module.calls == list("abab")
+
+
+@pytest.mark.parametrize(
+    "key",
+    [
+        "lambda lang=config.LANGUAGE: lang",
+        "lambda text, lang=config.LANGUAGE: lang",
+        "lambda name='LANGUAGE': getattr(config, name, None)",
+        "lambda prompt=None, user=None: user and config.LANGUAGE",
+        "lambda *args, **kwargs: args[1] and kwargs['model'] and config.LANGUAGE",
+        "variable.get",
+    ],
+)
+def test_a_key_function_gets_only_the_arguments_that_it_asks_for(ask: Ask, config: Any, key: str) -> None:
+    variable: ContextVar[str] = ContextVar("language")
+    calls: list[object] = []
+
+    def run(prompt: str, user: str, model: str) -> Any:
+        calls.append((prompt, user, model))
+        return config.LANGUAGE
+
+    for config.LANGUAGE in ("de", "de", "fr", "fr"):
+        variable.set(config.LANGUAGE)
+        given = eval(key, {"config": config, "variable": variable})
+        assert ask(run, "x", "ann", kwargs={"model": "m"}, cache_key=given) == config.LANGUAGE
+    assert len(calls) == 2
 
 
 @pytest.mark.usefixtures("tollgate_clock")

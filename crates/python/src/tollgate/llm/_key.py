@@ -36,7 +36,7 @@ def key_of(func: Callable[..., Any], args: tuple[Any, ...], kwargs: Mapping[str,
         UnidentifiableError: The inputs of the call cannot be identified.
     """
     try:
-        stated = _stated(given, args, kwargs)
+        stated = _stated(given, func, args, kwargs)
         while isinstance(func, functools.partial):
             args, kwargs, func = (*func.args, *args), {**func.keywords, **kwargs}, func.func
         inner = inspect.unwrap(func) if isinstance(func, FunctionType) else None
@@ -57,11 +57,30 @@ def key_of(func: Callable[..., Any], args: tuple[Any, ...], kwargs: Mapping[str,
         raise UnidentifiableError(f"reading its inputs raised {type(error).__name__}") from error
 
 
-def _stated(given: object, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> tuple[object, ...]:
+def _stated(given: object, func: object, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> tuple[object, ...]:
     """Returns the value of `cache_key` in a tuple, which is empty if there is none."""
     if not callable(given):
         return () if given is None else (given,)
-    return (given(*args, **kwargs) if inspect.signature(given).parameters else given(),)
+    wanted, offered = _parameters(given), _parameters(func)
+    count = 0
+    for each in wanted:
+        if each.kind is each.VAR_POSITIONAL:
+            count = len(args)
+        # A default, as in `lambda lang=lang: lang`, gives way only to an argument of the same name.
+        is_offered = count < len(offered) and offered[count].name == each.name
+        if each.kind > each.POSITIONAL_OR_KEYWORD or not (each.default is each.empty or is_offered):
+            break
+        count += 1
+    names = kwargs if any(each.kind is each.VAR_KEYWORD for each in wanted) else [each.name for each in wanted]
+    return (given(*args[:count], **{name: kwargs[name] for name in names if name in kwargs}),)
+
+
+def _parameters(func: Any) -> list[inspect.Parameter]:
+    """Returns no parameters for a built-in without a signature, such as `ContextVar.get`."""
+    try:
+        return list(inspect.signature(func).parameters.values())
+    except (TypeError, ValueError):
+        return []
 
 
 def _walk(func: Callable[..., Any], arguments: object, stated: tuple[object, ...]) -> Walk:
