@@ -104,6 +104,22 @@ def test_a_changed_setting_changes_the_response(
     assert caplog.text.count("`cache_key`") == (body in UNKNOWABLE)
 
 
+@pytest.mark.parametrize(
+    "body",
+    [
+        'import os.path; return os.path.expandvars("$APP_LANGUAGE")',
+        'from starlette.config import Config; return Config()("APP_LANGUAGE")',
+    ],
+)
+@pytest.mark.usefixtures("config")
+def test_a_library_may_read_the_environment(ask: Ask, body: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    module = program(body)
+    for language in ("de", "de", "fr", "fr"):
+        monkeypatch.setenv("APP_LANGUAGE", language)
+        assert ask(module.run, "x") == language
+    assert len(module.calls) == 2
+
+
 def test_a_setting_that_appears_replaces_its_default(ask: Ask, config: ModuleType) -> None:
     module = program(KNOWABLE[0])
     assert ask(module.run, "x") == "en"

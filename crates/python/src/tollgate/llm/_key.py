@@ -92,6 +92,7 @@ def _walk(func: Callable[..., Any], arguments: object, stated: tuple[object, ...
         if stated:
             walk.add_identity(func)
         else:
+            walk.add_environment()
             walk.add(func, Usage())
         walk.add((arguments, stated), None)
 

@@ -115,6 +115,10 @@ class Walk:
         if inner := isinstance(func, FunctionType) and vars(func).get("__wrapped__"):
             self.add_identity(inner)
 
+    def add_environment(self) -> None:
+        """Adds all environment variables, because any library may read them."""
+        self._write(repr(sorted(os.environ.items())))
+
     def _write(self, plain: object) -> None:
         self.hash.update(pickle.dumps(plain))
 
@@ -209,7 +213,7 @@ class Walk:
             if func.__name__ in OPAQUE:
                 raise UnidentifiableError(_DYNAMIC)
             self._pin(func)
-            self.add(os.environ if func is os.getenv else getattr(func, "__wrapped__", None), Usage())
+            self.add(getattr(func, "__wrapped__", None), Usage())
             return
 
         usage, scope = usage_of(func.__code__), func.__globals__
@@ -263,8 +267,6 @@ class Walk:
 
     def _settings_of(self, library: ModuleType, usage: Usage) -> dict[str, Any]:
         """A library's members are constant, except its settings and those such as `flask.request`."""
-        if library is os:
-            return {"environ": os.environ, "getenv": os.environ}
         members = vars(library)
         return {
             name: members[name] for name in (usage.read | self._known.read) & members.keys() if _may_vary(members[name])
