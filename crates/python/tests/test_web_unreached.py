@@ -4,18 +4,21 @@ from __future__ import annotations
 
 import asyncio
 import functools
-from typing import Any, Callable
+from typing import Annotated, Any, Callable
 
 import flask
 import flask_restful
+import httpx
 import pytest
 from applications import serving_asgi, serving_wsgi
 from django.http import HttpResponse
 from django.urls import path
 from django.views import View
-from fastapi import Depends, FastAPI, HTTPException, Request, Response
+from fastapi import APIRouter, Depends, FastAPI, HTTPException, Request, Response
+from fastapi.routing import APIRoute
 from flask.views import MethodView
-from processes import free_port
+from processes import PATIENCE, free_port
+from pydantic import AfterValidator
 from sites import OURS, Page, connected, django_site, header, isolated, statuses
 from test_web_layers import get
 from test_web_rest_framework import drf, ok  # noqa: F401 - a fixture
@@ -25,6 +28,7 @@ import tollgate.flask
 from tollgate import Client
 from tollgate._gate import Gate
 from tollgate.fastapi import RateLimit, reset
+from tollgate.web import Limit
 
 #: Records a login attempt, and returns True if it fails.
 Fails = Callable[[Any], bool]
@@ -62,10 +66,37 @@ def fastapi_middleware(fails: Fails, options: Any) -> Any:
     return connected(serving_asgi(app))
 
 
+def fastapi_route_class(fails: Fails, options: Any) -> Any:
+    class Authenticating(APIRoute):
+        def get_route_handler(self) -> Any:
+            handler = super().get_route_handler()
+
+            async def authenticate(request: Request) -> Response:
+                return Response(status_code=401) if fails(request) else await handler(request)
+
+            return authenticate
+
+    app, router = FastAPI(), APIRouter(route_class=Authenticating)
+    router.get("/x")(RateLimit(app, **options).limit("5/hour")(lambda: ""))
+    app.include_router(router)
+    return connected(serving_asgi(app))
+
+
 def flask_site(style: str, fails: Fails, options: Any) -> Any:
-    app = flask.Flask("site")
-    limited, guarded = tollgate.flask.RateLimit(app, **options).limit("5/hour"), guard(fails, lambda: flask.abort(401))
-    if style == "decorator":
+    guarded = guard(fails, lambda: flask.abort(401))
+
+    class Authenticating(flask.Flask):
+        def dispatch_request(self, *args: Any) -> Any:
+            return flask.abort(401) if fails(None) else super().dispatch_request(*args)
+
+    app = (Authenticating if style == "subclass" else flask.Flask)("site")
+    limiter = tollgate.flask.RateLimit(app, **options)
+    limited = limiter.limit("5/hour")
+    if style == "subclass":
+        app.get("/x")(limited(lambda: ""))
+    elif style == "identify":
+        app.get("/x")(limiter.limit("5/hour", identify=guarded(lambda _: "ann"))(lambda: ""))
+    elif style == "decorator":
         app.get("/x")(guarded(limited(lambda: "")))
     elif style == "hook":
         app.before_request(guarded(lambda: None))
@@ -86,9 +117,11 @@ def django_views(style: str, fails: Fails, options: Any) -> Any:
     return django_site({"urlpatterns": [path("x", view)]}, TOLLGATE=options, is_async=style == "asgi")
 
 
-SITES = {
+SITES: dict[str, Any] = {
     "fastapi-dependency": fastapi_dependency,
     "fastapi-middleware": fastapi_middleware,
+    "fastapi-route-class": fastapi_route_class,
+    **{f"flask-{each}": functools.partial(flask_site, each) for each in ("subclass", "identify")},
     **{f"flask-{each}": functools.partial(flask_site, each) for each in ("decorator", "hook", "class", "restful")},
     **{f"django-{each}": functools.partial(django_views, each) for each in ("decorator", "class", "asgi")},
 }
@@ -135,24 +168,92 @@ def test_it_covers_the_authentication_of_rest_framework(drf: Any) -> None:  # no
     check_login(site)
 
 
-@pytest.mark.parametrize(("query", "expected"), [("", [401] * 2 + [429] * 8), ("?password", [200] * 10)])
-def test_concurrent_logins_are_bounded_only_if_they_fail(
-    query: str, expected: list[int], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr("tollgate._web.passage.MAX_WAIT", 60)
-    attempts = []
+def overlapping(count: int, **options: Any) -> FastAPI:
+    """An application whose first `count` requests are all in authentication at the same time."""
+    arrived: list[asyncio.Event] = []
 
     async def authenticate(request: Request) -> None:
-        attempts.append(1)
-        await asyncio.sleep(0.02)
+        arrived.append(asyncio.Event())
+        for each in arrived if len(arrived) >= count else ():
+            each.set()
+        await asyncio.wait_for(arrived[-1].wait(), PATIENCE)
         if not request.url.query:
             raise HTTPException(401)
 
     app = FastAPI()
-    limiter = RateLimit(app, **isolated(default_limits="2/hour"))
-    app.get("/x", dependencies=[Depends(authenticate)])(limiter.limit("99/hour")(lambda: ""))
-    assert sorted(get(app, [f"/x{query}"] * 10, is_concurrent=True)) == expected
-    assert len(attempts) == 10 - expected.count(429)
+    app.get("/x", dependencies=[Depends(authenticate)])(RateLimit(app, **isolated(**options)).limit(999)(lambda: ""))
+    return app
+
+
+@pytest.mark.parametrize("default", ["1/hour", 0, {"algorithm": "concurrency", "burst_limit": 1}])
+def test_valid_requests_do_not_compete_for_the_default(default: Any) -> None:
+    assert get(overlapping(10, default_limits=default), ["/x?password"] * 10, is_concurrent=True) == [200] * 10
+
+
+@pytest.mark.parametrize("where", ["node", "memory", "outage"])
+@pytest.mark.parametrize(("count", "hours"), [(10, 4.5), (30, 10.5)])
+def test_concurrent_failures_are_paid_back_up_to_max_debt(where: str, count: int, hours: float) -> None:
+    url = {"memory": "memory://", "outage": f"http://127.0.0.1:{free_port()}"}.get(where)
+    app = overlapping(count, default_limits="2/hour", url=url)
+    assert get(app, ["/x"] * count, is_concurrent=True) == [401] * count
+
+    async def again() -> httpx.Response:
+        async with httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://127.0.0.1") as http:
+            return await http.get("/x?password")
+
+    assert int(asyncio.run(again()).headers["retry-after"]) == pytest.approx(hours * 3600, abs=600)
+
+
+def test_it_covers_validators() -> None:
+    app, attempts = FastAPI(), []
+
+    def check(password: str) -> str:
+        attempts.append(password)
+        if password != "right":
+            raise HTTPException(401)
+        return password
+
+    def login(password: str) -> None: ...
+
+    login.__annotations__["password"] = Annotated[str, AfterValidator(check)]
+    app.get("/x")(RateLimit(app, **isolated(default_limits="3/hour")).limit("2/hour")(login))
+    assert get(app, ["/x?password=wrong"] * 4 + ["/x?password=right"]) == [401] * 3 + [429] * 2
+    assert len(attempts) == 3
+
+
+def unauthenticated(request: Any) -> Any:
+    return request.state.plan
+
+
+@pytest.mark.parametrize("name", ["fastapi-dependency", "flask-hook", "django-decorator"])
+@pytest.mark.parametrize(
+    ("default", "failures"),
+    [
+        (unauthenticated, [401] * 3),
+        (Limit("1/hour", cost=unauthenticated), [401] * 3),
+        (Limit("1/hour", exempt_when=unauthenticated), [401] * 3),
+        (Limit("2/hour", identify=unauthenticated), [401, 401, 429]),
+        (Limit("1/hour", cost=2), [401, 429, 429]),
+        (Limit("1/hour", deduct_when=lambda response: response.status_code != 401), [401] * 3),
+        ({"algorithm": "fixed_window", "rate": 2, "per": "1d"}, [401, 401, 429]),
+    ],
+)
+def test_no_option_of_the_default_affects_valid_requests(name: str, default: Any, failures: list[int]) -> None:
+    options = isolated(default_limits=default, fallback="deny")
+    with SITES[name](lambda request: not header(request, "x-password"), options) as http:
+        assert statuses(http, *["GET /x password=1"] * 3, *["GET /x"] * 3) == [200] * 3 + failures
+
+
+def test_only_the_most_specific_default_counts() -> None:
+    with fastapi_dependency(lambda _: True, isolated(limits={"*": "1/hour", "GET": "2/hour"})) as http:
+        assert statuses(http, *["GET /x"] * 3) == [401, 401, 429]
+
+
+@pytest.mark.parametrize("site", OURS)
+def test_a_default_with_a_scope_is_replaced(site: Any) -> None:
+    pages = [Page(["/d"]), Page(["/x"], [{"figures": "9/hour", "exempt_when": lambda: False}])]
+    with site(pages, default_limits=Limit("2/hour", scope="all")) as http:
+        assert statuses(http, *["GET /d"] * 3, *["GET /x"] * 3) == [200, 200, 429, 200, 200, 200]
 
 
 @pytest.mark.parametrize("site", OURS)
@@ -169,12 +270,13 @@ def test_a_limit_that_runs_first_needs_one_call(site: Any, monkeypatch: pytest.M
     assert paths == ["/v1/acquire"]
 
 
-def test_a_reset_allows_further_attempts() -> None:
+@pytest.mark.parametrize("scope", [None, "all"])
+def test_a_reset_allows_further_attempts(scope: Any) -> None:
     def reject() -> None:
         raise HTTPException(401)
 
     app = FastAPI()
-    limiter = RateLimit(app, **isolated(default_limits="1/hour"))
+    limiter = RateLimit(app, **isolated(default_limits=Limit("1/hour", scope=scope)))
     app.get("/x", dependencies=[Depends(reject)])(limiter.limit("5/hour")(lambda: ""))
     assert get(app, ["/x"] * 2) == [401, 429]
     asyncio.run(reset(app, "GET /x", "ann"))
@@ -190,8 +292,8 @@ def test_invalid_requests_count_toward_the_default_and_configured_limits_once(cl
     def typed(number: int) -> int:
         return number
 
-    assert get(app, ["/x"] * 3 + ["/x?number=1"]) == [422, 422, 429, 200]
-    assert client.bucket(endpoint, prefix=endpoint).remaining == 97
+    assert get(app, ["/x"] * 3 + ["/x?number=1"]) == [422, 422, 429, 429]
+    assert client.bucket(endpoint, prefix=endpoint).remaining == 98
 
 
 @pytest.mark.parametrize("is_by_method", [False, True])

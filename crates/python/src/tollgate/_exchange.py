@@ -222,10 +222,6 @@ class Exchange:
                 with self._lock:
                     self._view.accept_current_map()
 
-    def withdraw(self, reservation: str) -> None:
-        """Refunds a brief reservation in the fallback, which a settlement does not."""
-        self._decider.settlements.withdraw(reservation)
-
     def has_several_nodes(self) -> bool:
         """True if another node can take over from one that fails."""
         return self._view.has_several_nodes()

@@ -57,10 +57,6 @@ class Placed(NamedTuple):
     #: More specific limits. This one applies only if each of them has no caller or only shadow rates.
     replaced_by: Sequence[Limit] = ()
 
-    def unreached(self) -> Placed:
-        """This limit for requests that end before its replacements. Other requests cannot use up its buckets."""
-        return self._replace(owner=f"{self.owner} unreached")
-
 
 class Gate:
     """Validates the options, and selects the limits that they put on a route."""

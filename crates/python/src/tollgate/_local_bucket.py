@@ -90,17 +90,6 @@ class Bucket(NamedTuple):
             return self._with(spend(self._slices(), Use(now + refill.interval, cost, now * SLICES // refill.interval)))
         return Bucket(self.used + cost, self.refills_at if self.used else now + refill.interval, self.observed_at)
 
-    def without(self, cost: int) -> Bucket:
-        """The bucket after a refund of its latest units."""
-        if not self.uses:
-            return self._replace(used=max(self.used - cost, 0))
-        kept = []
-        for use in reversed(self.uses):
-            if use.units > cost:
-                kept.append(use._replace(units=use.units - cost))
-            cost = max(cost - use.units, 0)
-        return self._with(tuple(reversed(kept)))
-
     def wait(self, refill: Refill, units: int, now: float) -> float:
         """Seconds until this many units are available; infinite if they never are."""
         missing = self.used + units - refill.capacity

@@ -205,14 +205,6 @@ class LocalLimits:
         _store(self._buckets, key, bucket._replace(observed_at=math.nextafter(now, math.inf)), MAX_BUCKETS)
         return bucket
 
-    def credit(self, request: Request, granted: float, now: float) -> None:
-        """Returns the cost of a request to its inline limits, unless it has refilled since it was granted."""
-        for match in self._inline(request):
-            cost = cost_in(request, match.limit.unit) or 0
-            is_counted = now - granted < match.refill.interval + match.refill.delay(cost)
-            if is_counted and match.limit.algorithm != "concurrency" and match.key in self._buckets:
-                self._buckets[match.key] = self._bucket(match, now).without(cost)
-
     def observe_batch(self, request: Request, retry_after_ms: Optional[int], now: float) -> None:
         """Charges the total cost of a granted batch, whose response has no bucket states.
 

@@ -54,12 +54,6 @@ class Settlements:
             self._ledger.close(reservation)
         return answer
 
-    def withdraw(self, reservation: str) -> None:
-        """Credits the inline limits of a reservation that is about to be settled as unused."""
-        with self._lock:
-            if entry := self._ledger.entries.get(reservation):
-                self._limits.credit(entry.request, entry.granted, self._clock())
-
     def renew(self, body: Request, send: Steps) -> Steps:
         """Extends the permits of a reservation."""
         reservation = str(body.get("reservation"))

@@ -190,7 +190,10 @@ class RateLimit:
         """True if the application's code runs between `_check` and the limits of the view."""
         app, request = flask.current_app, flask.request
         hooks = [hook for name in (None, *request.blueprints) for hook in app.before_request_funcs.get(name, ())]
-        return hooks[-1:] != [self._check] or plan.dispatches(app.view_functions.get(request.endpoint or ""))
+        # A subclass can override `dispatch_request`.
+        is_custom = app.__class__ is not flask.Flask
+        view = app.view_functions.get(request.endpoint or "")
+        return is_custom or hooks[-1:] != [self._check] or plan.dispatches(view)
 
     def _limits_on(self, app: flask.Flask, rule: Optional[Rule], method: str, steps: plan.Plan) -> list[Placed]:
         """The limits of the application and the blueprints. An inner limit replaces the outer ones."""

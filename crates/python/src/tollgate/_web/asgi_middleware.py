@@ -120,7 +120,9 @@ class GateMiddleware:
         if any(issubclass(each, GateMiddleware) for each in inner):
             await passage.collect(arrival, limits)
         else:
-            is_intercepted = bool(own) and (dispatches(target.handler) or self._may_respond(target))
+            is_intercepted = any(plan) and (
+                dispatches(target.handler) or target.runs_code() or self._may_respond(target)
+            )
             await passage.enter(arrival._replace(is_intercepted=is_intercepted), limits)
 
     def _may_respond(self, target: Target) -> bool:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import copy
 import json
-from collections.abc import Hashable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any, NamedTuple, Optional
 
@@ -12,7 +12,8 @@ from tollgate import calls
 from tollgate._acquire import call_with_body
 from tollgate._call import Call
 from tollgate._gate import POLICIES, Placed
-from tollgate._matching import INLINE, LAYER, identity, label_value
+from tollgate._limit_validation import MAX_SPAN_MS, MAX_UNITS
+from tollgate._matching import INLINE, LAYER, MAX_DEBT_BURSTS, identity, label_value, period
 from tollgate._web.callbacks import Callback, valid_value
 from tollgate._web.limit import MAX_RATES, OWN_UNIT, Rate
 from tollgate._web.route import METHODS
@@ -32,6 +33,8 @@ class Claim(NamedTuple):
     rates: Sequence[Rate]
     #: None to use the cost of the request.
     cost: Optional[int] = None
+    #: True for the separate bucket of the requests that end before the replacements of the limit.
+    is_unreached: bool = False
 
     def key(self, rate: Rate) -> str:
         """The value of the label that selects the bucket."""
@@ -40,9 +43,8 @@ class Claim(NamedTuple):
         method = self.method if self.method in METHODS else "OTHER"
         request = {"endpoint": self.endpoint, "labels": {"method": method, **self.labels}}
         caller = {name: label_value(request, name) for name in rate.by or sorted(self.labels)}
-        return valid_value(
-            json.dumps(["" if limit.scope else self.placed.owner, method * bool(limit.per_method), caller])
-        )
+        owner = f"{self.placed.owner} unreached" if self.is_unreached else "" if limit.scope else self.placed.owner
+        return valid_value(json.dumps([owner, method * bool(limit.per_method), caller]))
 
 
 class Charge:
@@ -128,10 +130,25 @@ class Charge:
 
     def acquire(self, *, is_refundable: bool) -> Call[AcquireAnswer]:
         """The call that charges all limits or none."""
-        body = self._body(self._cost, self._costs if self.configured else {**self._costs, f"{LAYER}inline": 1})
+        body = self._decision(self._costs)
         if is_refundable or self.conditions:
             return replace(calls.reserve(**body), fallback=self.gate.fallback)
         return call_with_body(body, self.gate.fallback)
+
+    def peek(self) -> Call[AcquireAnswer]:
+        """The call that is denied if an inline bucket is empty. It charges nothing."""
+        return call_with_body(self._decision(dict.fromkeys(self._costs, 0)), self.gate.fallback)
+
+    def spend(self, *, is_debt: bool) -> Call[AcquireAnswer]:
+        """The call that charges token buckets for good; with `is_debt`, up to `max_debt` beyond their capacity."""
+        body = self._decision(self._costs)
+        if is_debt:
+            # Only a granted reservation can be settled with debt. A larger burst selects the same bucket.
+            body["limits"] = [_with_credit(each, self._costs[each.unit or ""]) for each in self.documents]
+        return call_with_body(body, self.gate.fallback)
+
+    def _decision(self, costs: Mapping[str, int]) -> dict[str, Any]:
+        return self._body(self._cost, costs if self.configured else {**costs, f"{LAYER}inline": 1})
 
     def reset(self) -> Call[ResetAnswer]:
         """The call that refills the buckets."""
@@ -146,11 +163,6 @@ class Charge:
         if costs:
             body["costs"] = costs
         return body
-
-    def buckets(self) -> Hashable:
-        """Equal for calls that use the same inline buckets."""
-        keys = frozenset((rate.document.name, claim.key(rate)) for claim in self.claims for rate in claim.rates)
-        return self.gate.destination, keys
 
     def usage(self) -> dict[str, int]:
         """The charged amounts by unit."""
@@ -172,6 +184,13 @@ def charges_of(claims: Sequence[Claim]) -> list[Charge]:
     for claim in claims:
         groups.setdefault(claim.placed.gate.destination, []).append(claim)
     return [Charge(group) for group in groups.values()]
+
+
+def _with_credit(bucket: LimitDocument, cost: int) -> LimitDocument:
+    burst = bucket.burst_limit or 0
+    debt = MAX_DEBT_BURSTS * burst if bucket.max_debt is None else bucket.max_debt
+    most = min(MAX_SPAN_MS * (bucket.rate or 1) // round(period(bucket) * 1000), MAX_UNITS)
+    return replace(bucket, burst_limit=min(max(burst + debt, cost), most))
 
 
 def _merged_labels(claims: Sequence[Claim]) -> dict[str, str]:

@@ -90,6 +90,8 @@ class Limit:
         self.identify = None if identify is None else callback("identify", identify)
         self.exempt_when = None if exempt_when is None else callback("exempt_when", exempt_when)
         self.deduct_when = None if deduct_when is None else callback("deduct_when", deduct_when)
+        #: True if the application's code runs before the limit counts a request.
+        self.runs_code = any(map(callable, (figures, identify, cost, exempt_when)))
         self.has_figures = figures is not None
         self.per_method = per_method
         self.scope = scope

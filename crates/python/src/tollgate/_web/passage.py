@@ -8,19 +8,19 @@ from typing import Callable, NamedTuple, NoReturn, Optional
 
 from tollgate import calls
 from tollgate._call import Call
-from tollgate._clock import monotonic
 from tollgate._gate import Gate, Placed, numbered
 from tollgate._local_response import undecided
 from tollgate._memory.registry import registry
+from tollgate._web.addresses import PEER_ADDRESS
 from tollgate._web.callbacks import Callback, digest, is_http_error, labels_of, resolved
 from tollgate._web.charge import Charge, Claim, charges_of
-from tollgate._web.holds import MAX_WAIT, Hold
 from tollgate._web.limit import Limit
 from tollgate._web.outcomes import outcomes
 from tollgate._web.plan import Checkpoint, Plan
 from tollgate._web.renewals import renewals
 from tollgate._web.responses import Denial, denial_of, headers_of
 from tollgate._web.route import UNMATCHED, Route
+from tollgate._web.unreached import inline_charges, unreached
 from tollgate.errors import Refused, TollgateError
 from tollgate.models import AcquireAnswer
 
@@ -72,10 +72,11 @@ class Passage:
         self._held: list[Charge] = []
         #: Limits that apply only if all their replacements lapse or are never reached.
         self._replaced: list[tuple[Arrival, Placed]] = []
-        #: The calls that reserve such limits until the request reaches a replacement.
-        self._provisional: dict[Charge, Hold] = {}
-        #: The limits that the request has reached and evaluated, and the claims of those that count it.
-        self._claims: list[Claim] = []
+        #: Their claims on the buckets of requests that end early. None until they are evaluated.
+        self._early: Optional[list[Claim]] = None
+        #: The claims without a rate, which may set the cost of the request.
+        self._costs: list[Claim] = []
+        #: The limits that the request has reached and evaluated.
         self._met: set[Limit] = set()
         #: Limits that have no caller or only shadow rates for this request.
         self._lapsed: set[Limit] = set()
@@ -87,7 +88,7 @@ class Passage:
     @property
     def awaits_end(self) -> bool:
         """True if `finish` has work to do."""
-        return bool(self.reservations or self._unreported or self._provisional)
+        return bool(self.reservations or self._unreported)
 
     @property
     def is_undecided(self) -> bool:
@@ -103,11 +104,13 @@ class Passage:
                 continue
             if claim := await self._claim(arrival, placed, callers):
                 self.pending.append(claim)
-                self._claims.append(claim)
+                self._costs += [] if claim.rates else [claim]
             self._met.add(placed.limit)
         await self._reinstate()
 
-    async def _claim(self, arrival: Arrival, placed: Placed, callers: Callers) -> Optional[Claim]:
+    async def _claim(
+        self, arrival: Arrival, placed: Placed, callers: Callers, *, is_early: bool = False
+    ) -> Optional[Claim]:
         """Runs the functions of a limit. Returns None if it does not count the request."""
         request, route, gate, limit = arrival.request, arrival.route, placed.gate, placed.limit
         if not gate.enabled or not limit.counts(arrival.method) or (arrival.is_preflight and gate.exempts_preflights):
@@ -117,21 +120,21 @@ class Passage:
 
         identify = limit.identify or gate.identify
         if id(identify) not in callers:
-            callers[id(identify)] = await self._identify(arrival, gate, identify)
+            found = _identify_early(request, identify) if is_early else self._identify(arrival, gate, identify)
+            callers[id(identify)] = await found
+        # A replaced limit is evaluated again if it comes into force.
+        lapsed = set() if is_early else self._lapsed
         if (labels := callers[id(identify)]) is None:
-            self._lapsed.add(limit)
+            lapsed.add(limit)
             return None
         rates = await limit.rates(request, placed.name, is_shadow=gate.is_shadow)
         if rates and not gate.is_shadow and all(rate.document.shadow for rate in rates):
-            self._lapsed.add(limit)
+            lapsed.add(limit)
         method = route.effective_method(arrival.method)
         return Claim(placed, route.endpoint, method, labels, rates, await limit.cost(request))
 
     async def _reinstate(self) -> None:
-        """Refunds the provisional calls that are superseded, and collects the next limit whose replacements lapsed."""
-        for charge in list(self._provisional):
-            if not all(self._is_unreached(claim.placed) for claim in charge.claims if claim.rates):
-                await self._withdraw(charge)
+        """Collects the next limit whose replacements lapsed."""
         for index, (arrival, placed) in enumerate(self._replaced):
             if self._lapsed.issuperset(placed.replaced_by):
                 del self._replaced[index]
@@ -144,42 +147,51 @@ class Passage:
         return bool(in_force) and in_force.isdisjoint(self._met)
 
     def _unreached(self) -> list[tuple[Arrival, Placed]]:
-        """The replaced limits that would apply if the request ended now, and that no provisional call covers."""
-        if not self._replaced:
-            return []
-        covered = [claim.placed for charge in self._provisional for claim in charge.claims]
-        found = [(arrival, placed.unreached()) for arrival, placed in self._replaced if self._is_unreached(placed)]
-        return [(arrival, placed) for arrival, placed in found if placed not in covered]
+        """The replaced limits that would apply if the request ended now."""
+        return [(arrival, placed) for arrival, placed in self._replaced if self._is_unreached(placed)]
 
-    async def _unreached_charges(self) -> list[Charge]:
-        """The calls for those limits alone."""
-        callers: Callers = {}
-        claims = [await self._claim(arrival, placed, callers) for arrival, placed in self._unreached()]
-        # A claim without a rate may set the cost of the request.
-        costs = [claim for claim in self._claims if not claim.rates]
-        charges = charges_of([*costs, *filter(None, claims)]) if any(claims) else []
-        return [part for charge in charges for part in charge.remainder([], is_split=True) if not part.configured]
+    async def _early_claims(self) -> list[Claim]:
+        """The claims of those limits. They are evaluated once, so that the bucket that is checked is also charged."""
+        limits = self._unreached()
+        if limits and self._early is None:
+            callers: Callers = {}
+            claims = []
+            for arrival, placed in limits:
+                try:
+                    if claim := await self._claim(arrival, placed, callers, is_early=True):
+                        claims.append(unreached(claim))
+                except Exception as error:  # noqa: BLE001 - it may depend on code that has not run yet
+                    placed.gate.log_once("a replaced limit failed, so it does not count requests that end early", error)
+            enforced = {each.placed.limit for each in claims if any(not rate.document.shadow for rate in each.rates)}
+            self._early = [each for each in claims if each.rates and enforced.isdisjoint(each.placed.replaced_by)]
+        return [claim for claim in self._early or () if any(claim.placed is placed for _, placed in limits)]
 
-    async def _reserve_provisionally(self, charge: Charge) -> None:
-        until = monotonic() + MAX_WAIT
-        while True:
-            hold = self._provisional[charge] = Hold(charge.buckets())
-            answer = await self._send(charge, charge.acquire(is_refundable=True))
-            if answer or charge.is_shadow or not await hold.outlast_rivals(charge.gate, until):
-                break
-            hold.end(is_refunded=False)
-        if not answer:
-            hold.end(is_refunded=False)
-        self._accept(charge, answer)
+    async def _check_early(self) -> None:
+        """Denies a caller that has used up its requests that end early."""
+        claims = await self._early_claims()
+        for charge in inline_charges([*self._costs, *claims]) if claims else ():
+            self._require(charge, await self._send(charge, charge.peek()))
 
-    async def _withdraw(self, charge: Charge) -> None:
-        """Refunds a provisional call."""
-        self.charged.pop(charge, None)
-        self.headers = headers_of(list(self.charged.values()), _now())
-        for reservation in self._cancel([charge]):
-            await self._settle(reservation)
-            self.reservations.remove(reservation)
-        self._provisional.pop(charge).end(is_refunded=False)
+    async def _charge_early(self, response: Optional[Callable[[], object]] = None) -> None:
+        """Charges a request that has ended early. Its work is done, so an empty bucket goes into debt."""
+        claims = await self._early_claims()
+        self._replaced = []
+        claims = [
+            claim
+            for claim in claims
+            if not (response and (condition := claim.placed.limit.deduct_when))
+            or await _deducts(claim.placed.gate, condition, response)
+        ]
+        for charge in inline_charges([*self._costs, *claims]) if claims else ():
+            try:
+                answer = None if charge.is_too_costly else await charge.gate.send(charge.spend(is_debt=False))
+                if not answer:
+                    await charge.gate.send(charge.spend(is_debt=True))
+            except TollgateError as error:
+                charge.gate.log_once("failed to charge a request that ended before its limit", error)
+                continue
+            if answer is not None:
+                self._record(charge, answer)
 
     async def _identify(self, arrival: Arrival, gate: Gate, identify: Callback) -> Optional[dict[str, str]]:
         try:
@@ -198,15 +210,14 @@ class Passage:
         """Passes the innermost middleware."""
         await self.collect(arrival, limits)
         if self._replaced and self._may_end_early(arrival):
-            for charge in await self._unreached_charges():
-                await self._reserve_provisionally(charge)
+            await self._check_early()
         await self._proceed(arrival.plan, 0)
 
     def _may_end_early(self, arrival: Arrival) -> bool:
         """True if application code, such as authentication, runs before the limits that replace the defaults."""
         awaited = {limit for _, placed in self._unreached() for limit in placed.replaced_by}
         last = max((index for index, step in enumerate(arrival.plan) if step and step.limit in awaited), default=0)
-        return arrival.is_intercepted or None in arrival.plan[:last]
+        return arrival.is_intercepted or any(not step or step.limit.runs_code for step in arrival.plan[: last + 1])
 
     async def reach(self, arrival: Arrival, checkpoint: Checkpoint, place: Callable[[], Placed], site: object) -> None:
         """Passes a decorator or dependency. `site` is the decorated function."""
@@ -279,14 +290,12 @@ class Passage:
         return found
 
     async def _charge(self, charge: Charge, *, is_refundable: bool) -> None:
-        self._accept(charge, await self._send(charge, charge.acquire(is_refundable=is_refundable)))
-
-    def _accept(self, charge: Charge, answer: AcquireAnswer) -> None:
-        if not answer and not charge.is_shadow:
-            self._deny(denial_of(answer, _now(), charge.error_message(answer)))
-
-        self.charged[charge] = answer
-        self.headers = headers_of(list(self.charged.values()), _now())
+        # A node rejects such a call, which would leave the decision to the fallback.
+        if charge.is_too_costly:
+            self._deny(Denial(429, TOO_COSTLY, {}))
+        answer = await self._send(charge, charge.acquire(is_refundable=is_refundable))
+        self._require(charge, answer)
+        self._record(charge, answer)
         if answer.reservation:
             actuals = charge.usage()
             self.reservations.append(_Reservation(charge, answer.reservation, actuals))
@@ -295,10 +304,15 @@ class Passage:
         if is_reported and answer and charge.endpoint != UNMATCHED.endpoint:
             self._unreported[charge.gate.destination] = charge
 
+    def _require(self, charge: Charge, answer: AcquireAnswer) -> None:
+        if not answer and not charge.is_shadow:
+            self._deny(denial_of(answer, _now(), charge.error_message(answer)))
+
+    def _record(self, charge: Charge, answer: AcquireAnswer) -> None:
+        self.charged[charge] = answer
+        self.headers = headers_of(list(self.charged.values()), _now())
+
     async def _send(self, charge: Charge, call: Call[AcquireAnswer]) -> AcquireAnswer:
-        # A node rejects such a call, which would leave the decision to the fallback.
-        if charge.is_too_costly:
-            self._deny(Denial(429, TOO_COSTLY, {}))
         try:
             return await charge.gate.send(call)
         except Exception as error:  # noqa: BLE001 - must not crash the application
@@ -310,42 +324,32 @@ class Passage:
             return undecided(is_allowed=False)
 
     def _deny(self, denial: Denial) -> NoReturn:
-        self._cancel([*self._held, *self._provisional])
+        self._cancel(self._held)
         self._held_claims, self._held, self._replaced, self.denial = [], [], [], denial
         self.headers, self.pending, self._unreported = dict(denial.headers), [], {}
         raise denial
 
-    async def conclude(self) -> None:
+    async def conclude(self, response: Optional[Callable[[], object]] = None) -> None:
         """Charges a request that ended before its last limit, including the limits that this one would replace."""
-        try:
-            charges = await self._unreached_charges()
-        except Denial:
-            raise
-        except Exception as error:  # noqa: BLE001 - the response is already made
-            self._replaced[0][1].gate.log_once("a default limit failed after the request had ended", error)
-            charges = []
-        self._replaced = []
-        await self.decide(is_final=not charges)
-        for charge in charges:
-            await self._charge(charge, is_refundable=False)
+        await self._charge_early(response)
+        await self.decide()
 
     async def respond(self, status: int, response: Callable[[], object]) -> None:
         """Observes the start of the response."""
         if self.denial and status == 500:
             raise self.denial
         if self.is_undecided:
-            await self.conclude()
+            await self.conclude(response)
         self.has_failed = status >= 500
         for charge, _, actuals in self.reservations:
             for unit, deduct_when in charge.conditions.items():
-                try:
-                    if actuals[unit] and not await resolved(deduct_when(response())):
-                        actuals[unit] = 0
-                except Exception as error:  # noqa: BLE001 - the response is already made
-                    charge.gate.log_once("`deduct_when` failed, so the request is counted", error)
+                if actuals[unit] and not await _deducts(charge.gate, deduct_when, response):
+                    actuals[unit] = 0
 
     async def finish(self) -> None:
         """Releases permits, refunds units and reports the outcome. Further calls do nothing."""
+        if self._replaced:
+            await self._charge_early()
         unreported, self._unreported = self._unreported, {}
         if self.has_failed is not None:
             for charge in unreported.values():
@@ -354,21 +358,31 @@ class Passage:
         reservations, self.reservations = self.reservations, []
         for reservation in reservations:
             await self._settle(reservation)
-        while self._provisional:
-            self._provisional.popitem()[1].end(is_refunded=False)
 
     async def _settle(self, reservation: _Reservation) -> None:
         charge, token, actuals = reservation
         renewals.remove(charge.gate.client, token)
-        hold, is_refunded = self._provisional.get(charge), not any(actuals.values())
-        if hold and is_refunded:
-            charge.gate.client._own_exchange().withdraw(token)
         try:
             await charge.gate.send(calls.settle(token, actuals=actuals or {"requests": 0}))
         except TollgateError as error:
             charge.gate.log_once("failed to settle a request, so its permits are held until they expire", error)
-        if hold:
-            hold.end(is_refunded=is_refunded or any(each.algorithm == "concurrency" for each in charge.documents))
+
+
+async def _identify_early(request: object, identify: Callback) -> Optional[dict[str, str]]:
+    """The caller before authentication. Unidentified callers must not share a bucket that any of them can empty."""
+    try:
+        caller = await resolved(identify(request))
+        return None if caller is None else labels_of(caller)
+    except Exception:  # noqa: BLE001 - it may depend on code that has not run yet
+        return labels_of(PEER_ADDRESS(request))
+
+
+async def _deducts(gate: Gate, deduct_when: Callback, response: Callable[[], object]) -> bool:
+    try:
+        return bool(await resolved(deduct_when(response())))
+    except Exception as error:  # noqa: BLE001 - the response is already made
+        gate.log_once("`deduct_when` failed, so the request is counted", error)
+        return True
 
 
 def _now() -> float:

@@ -12,6 +12,7 @@ from tollgate._web.charge import Charge, Claim
 from tollgate._web.passage import Passage
 from tollgate._web.route import METHODS, Route
 from tollgate._web.table import Key
+from tollgate._web.unreached import unreached
 
 T = TypeVar("T")
 
@@ -26,7 +27,7 @@ async def reset_route(
 ) -> int:
     """Resets the buckets of the routes that a key such as `"POST /login"` names, and returns their number."""
     key, labels = Key.parse(text).bound([route for route, _ in routes]), labels_of(caller)
-    claims, unreached = [], []
+    claims, early = [], []
     for route, target in routes:
         for method in (key.methods or route.methods or METHODS) if key.matches(route) else ():
             for placed in limits_on(target, method):
@@ -38,8 +39,8 @@ async def reset_route(
                 if placed.replaced_by:
                     # A replaced rate that depends on the request must not prevent the reset of the others.
                     with contextlib.suppress(ValueError):
-                        unreached.append(await _with_rates(claim._replace(placed=placed.unreached())))
-    await _reset(claim for claim in unreached if not claim.placed.limit.scope)
+                        early.append(unreached(await _with_rates(claim)))
+    await _reset(early)
     return await _reset(claims)
 
 

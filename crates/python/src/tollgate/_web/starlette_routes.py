@@ -87,6 +87,12 @@ class Target(NamedTuple):
         """True if default limits do not apply."""
         return self.is_built_in or has_class(self.layers, "StaticFiles") or is_exempt(self.handler, method)
 
+    def runs_code(self) -> bool:
+        """True if the route itself can run the application's code: a custom class, or the validator of a parameter."""
+        kind = type(getattr(self.source, "original_route", self.source))
+        is_custom = kind.__module__.partition(".")[0] not in ("starlette", "fastapi")
+        return is_custom or _has_parameters(getattr(self.source, "dependant", None))
+
     def plan(self, method: str) -> list[Optional[Checkpoint]]:
         """The dependencies and decorators in the order in which they run."""
         return ([] if is_exempt(self.handler, method) else self.dependencies()) + plan_of(self.handler, method)
@@ -251,6 +257,11 @@ def _is_built_in(router: Any, scope: Mapping[str, Any]) -> bool:
         return True
     match_frontend = getattr(router, "_match_low_priority", None)
     return match_frontend is not None and "Frontend" in type(match_frontend(dict(scope))[2]).__name__
+
+
+def _has_parameters(dependant: Any) -> bool:
+    own = (getattr(dependant, f"{place}_params", None) for place in ("path", "query", "header", "cookie", "body"))
+    return any(own) or any(map(_has_parameters, getattr(dependant, "dependencies", ())))
 
 
 def _dependencies(dependant: Any, overrides: Mapping[Any, Any]) -> Iterator[Optional[Checkpoint]]:
