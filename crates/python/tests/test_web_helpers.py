@@ -5,16 +5,19 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
+import threading
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import anyio
 import flask
+import httpx
 import pytest
 from applications import serving_wsgi
 from django.http import HttpResponse
 from django.urls import path
-from fastapi import FastAPI, HTTPException, Request
+from fastapi import FastAPI, HTTPException, Request, WebSocket, WebSocketException
+from processes import PATIENCE
 from sites import connected, django_site, isolated, send, statuses
 from starlette.concurrency import run_in_threadpool
 from test_web_layers import get
@@ -132,3 +135,141 @@ def test_a_function_that_a_django_middleware_calls_denies_with_429() -> None:
     urls = {"urlpatterns": [path("x", lambda _: HttpResponse())]}
     with django_site(urls, TOLLGATE=isolated(), MIDDLEWARE=middleware) as http:
         assert statuses(http, *["GET /x"] * 3) == [200, 200, 429]
+
+
+@pytest.mark.parametrize("backend", ["asyncio", "trio"])
+@pytest.mark.parametrize("is_async", [False, True])
+def test_concurrent_calls_share_one_decision(backend: Any, is_async: bool) -> None:
+    app, runs = FastAPI(), []
+    limited = RateLimit(app, **isolated()).limit("2/hour")
+
+    async def record() -> None:
+        runs.append(1)
+
+    function = limited(record) if is_async else functools.partial(run_in_threadpool, limited(lambda: runs.append(1)))
+
+    async def call() -> None:
+        with contextlib.suppress(HTTPException):
+            await function()
+
+    @app.get("/x")
+    async def handler() -> None:
+        async with anyio.create_task_group() as group:
+            for _ in range(3):
+                group.start_soon(functools.partial(call))
+
+    async def main() -> None:
+        async with httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://127.0.0.1") as http:
+            for _ in range(4):
+                await http.get("/x")
+
+    anyio.run(functools.partial(main), backend=backend)
+    assert len(runs) == 6
+
+
+def test_concurrent_functions_are_each_charged_once() -> None:
+    app = FastAPI()
+    limiter = RateLimit(app, **isolated())
+
+    async def nothing() -> None: ...
+
+    scarce, ample = limiter.limit("4/hour")(nothing), limiter.limit("99/hour")(nothing)
+    plain: Any = limiter.limit("98/hour")(lambda: None)
+
+    async def blocking() -> None:
+        plain()
+
+    @app.get("/x")
+    async def handler() -> None:
+        await asyncio.gather(scarce(), ample(), blocking())
+
+    assert get(app, ["/x"] * 5) == [200] * 4 + [429]
+
+
+def test_a_cancelled_call_lets_no_other_skip_the_limit() -> None:
+    app, asked = FastAPI(), []
+
+    async def identify() -> str:
+        asked.append(1)
+        await asyncio.sleep(PATIENCE if len(asked) % 2 else 0)
+        return "ann"
+
+    @RateLimit(app, **isolated()).limit("1/hour", identify=identify)
+    async def function() -> None: ...
+
+    @app.get("/x")
+    async def handler() -> None:
+        first, second = asyncio.create_task(function()), asyncio.create_task(function())
+        await asyncio.sleep(0)
+        first.cancel()
+        await second
+
+    assert get(app, ["/x"] * 2) == [200, 429]
+
+
+def test_a_limit_can_call_its_own_function() -> None:
+    app = flask.Flask("site")
+
+    def identify() -> str:
+        return user()
+
+    @tollgate.flask.RateLimit(app, **isolated()).limit("1/hour", identify=identify)
+    def user() -> str:
+        return "ann"
+
+    app.get("/x")(lambda: user().upper())
+    assert [app.test_client().get("/x").status_code for _ in range(2)] == [200, 429]
+
+
+@pytest.mark.parametrize("framework", ["flask", "django"])
+def test_the_threads_of_a_request_share_one_decision(framework: str) -> None:
+    app, runs, barrier = flask.Flask("site"), [], threading.Barrier(3)
+    limit: Any = tollgate.flask.RateLimit(app, **isolated()).limit if framework == "flask" else tollgate.django.limit
+    function = limit("2/hour")(lambda _: runs.append(1))
+
+    def call(request: Any) -> None:
+        barrier.wait(PATIENCE)
+        function(request)
+
+    def view(request: Any = None) -> Any:
+        with ThreadPoolExecutor(3) as pool:
+            for _ in range(3):
+                pool.submit(call if request else flask.copy_current_request_context(call), request)
+        return HttpResponse() if request else ""
+
+    app.get("/x")(view)
+    urls = {"urlpatterns": [path("x", view)]}
+    with connected(serving_wsgi(app)) if framework == "flask" else django_site(urls, TOLLGATE=isolated()) as http:
+        statuses(http, *["GET /x"] * 5)
+    assert len(runs) == 6
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_each_call_on_a_websocket_is_charged(is_async: bool) -> None:
+    app = FastAPI()
+    limited = RateLimit(app, **isolated()).limit(["2/hour", {"algorithm": "concurrency", "burst_limit": 1}])
+
+    async def nothing() -> None: ...
+
+    function = limited(nothing) if is_async else functools.partial(run_in_threadpool, limited(lambda: None))
+
+    @app.websocket("/x")
+    async def handler(socket: WebSocket) -> None:
+        await socket.accept()
+        for _ in range(4):
+            try:
+                await function()
+                await socket.send_text("ran")
+            except WebSocketException:
+                await socket.send_text("denied")
+
+    sent = []
+
+    async def connect() -> Any:
+        return {"type": "websocket.connect"}
+
+    async def record(message: Any) -> None:
+        sent.append(message.get("text"))
+
+    asyncio.run(app({"type": "websocket", "path": "/x", "headers": [], "query_string": b""}, connect, record))
+    assert sent == [None, "ran", "ran", "denied", "denied"]

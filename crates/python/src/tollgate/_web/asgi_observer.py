@@ -48,6 +48,8 @@ class Observer:
         self.lock = threading.RLock()
         self._receive, self._send = receive, send
         self.has_ended = False
+        #: True once the handshake of a WebSocket is over.
+        self.is_accepted = False
         self._is_replaced = False
         self._cors: list[tuple[bytes, bytes]] = []
         self._bytes_left = math.inf
@@ -55,6 +57,7 @@ class Observer:
     async def send(self, message: Message) -> None:
         """Forwards a message of the application, unless a denial replaces the response."""
         passage = self.passage
+        self.is_accepted |= message["type"] == "websocket.accept"
         if message["type"] == "http.response.start" and (passage.is_undecided or passage.awaits_end or passage.denial):
             status, headers = message["status"], [(name, value) for name, value in message.get("headers", ())]
             message = {**message, "headers": headers}

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import threading
 import time
-from collections.abc import Sequence
+from collections.abc import Awaitable, Sequence
+from concurrent.futures import Future
+from contextvars import ContextVar
 from typing import Callable, NamedTuple, NoReturn, Optional
 
 from tollgate import calls
@@ -30,6 +33,12 @@ PASSAGE = "tollgate.passage"
 
 #: The result of each `identify` function, by its ID.
 Callers = dict[int, Optional[dict[str, str]]]
+#: The decisions that this task is making. A function of a limit may call the function that the limit decorates.
+_deciding: ContextVar[tuple[Future[None], ...]] = ContextVar("tollgate_deciding", default=())
+
+
+async def _block(decision: Future[None]) -> None:
+    decision.result()
 
 
 class Arrival(NamedTuple):
@@ -45,6 +54,10 @@ class Arrival(NamedTuple):
     is_preflight: bool = False
     #: True if code that the plan does not show may end the request first, such as an inner middleware.
     is_intercepted: bool = False
+    #: True on an accepted WebSocket, where each call of a limited function is charged.
+    is_message: bool = False
+    #: Waits for another call's decision. None if this call may be blocking the event loop that makes it.
+    wait: Optional[Callable[[Future[None]], Awaitable[None]]] = _block
 
 
 class _Reservation(NamedTuple):
@@ -81,9 +94,13 @@ class Passage:
         #: Limits that have no caller or only shadow rates for this request.
         self._lapsed: set[Limit] = set()
         self._reached: dict[Checkpoint, Placed] = {}
+        #: Done when the first call has passed a limit or is denied. It is removed if that call got no lasting decision.
+        self._decisions: dict[Checkpoint, Future[None]] = {}
         self._denials: dict[Checkpoint, Denial] = {}
         self._unplanned: list[str] = []
         self._unreported: dict[object, Charge] = {}
+        #: Tasks and threads of a request can call limited functions at the same time. No I/O runs under it.
+        self._lock = threading.RLock()
 
     @property
     def awaits_end(self) -> bool:
@@ -221,35 +238,80 @@ class Passage:
 
     async def reach(self, arrival: Arrival, checkpoint: Checkpoint, place: Callable[[], Placed], site: object) -> None:
         """Passes a decorator or dependency. `site` is the decorated function."""
-        if checkpoint.is_decorator and checkpoint in self._denials:
-            raise self._denials[checkpoint]
+        placed = self._place(arrival, checkpoint, place, site)
+        mine: Future[None] = Future()
+        # A waiter that is cancelled must not cancel it for the others.
+        mine.set_running_or_notify_cancel()
+        while (first := self._decisions.setdefault(checkpoint, mine)) is not mine:
+            if first.done():
+                if self._decisions.get(checkpoint) is first:
+                    return await self._repeat(arrival, checkpoint, placed)
+            elif first in _deciding.get():
+                return None
+            elif arrival.wait is None:
+                return await self._decide_now(arrival, placed)
+            else:
+                await arrival.wait(first)
+        return await self._pass_first(arrival, checkpoint, placed, mine)
+
+    async def _pass_first(self, arrival: Arrival, checkpoint: Checkpoint, placed: Placed, mine: Future[None]) -> None:
+        """Makes the decision that other calls wait for."""
+        outer = _deciding.get()
+        _deciding.set((*outer, mine))
         try:
-            await self._reach(arrival, checkpoint, place, site)
-        except Denial as denial:
-            self._denials[checkpoint] = denial
+            if checkpoint in arrival.plan:
+                await self.collect(arrival, [placed])
+                await self._proceed(arrival.plan, arrival.plan.index(checkpoint) + 1)
+            else:
+                await self._decide_now(arrival, placed)
+        except BaseException as error:
+            if isinstance(error, Denial) and checkpoint.is_decorator and not arrival.is_message:
+                self._denials[checkpoint] = error
+            else:
+                del self._decisions[checkpoint]
             raise
+        finally:
+            _deciding.set(outer)
+            mine.set_result(None)
 
-    async def _reach(self, arrival: Arrival, checkpoint: Checkpoint, place: Callable[[], Placed], site: object) -> None:
-        if checkpoint in self._reached:
+    def _place(self, arrival: Arrival, checkpoint: Checkpoint, place: Callable[[], Placed], site: object) -> Placed:
+        with self._lock:
+            if checkpoint in self._reached:
+                return self._reached[checkpoint]
+            if checkpoint in arrival.plan:
+                return self._reached.setdefault(checkpoint, place())
+            # The route does not show this limit, for example because it is on a function that the handler calls.
+            name = f"limit-{digest(getattr(site, '__qualname__', '') + checkpoint.limit.fingerprint(), 8)}"
+            unique = numbered(name, self._unplanned.count(name))
+            self._unplanned.append(name)
+            placed = Placed(checkpoint.gate(), checkpoint.limit, unique, arrival.route.identity)
+            return self._reached.setdefault(checkpoint, placed)
+
+    async def _repeat(self, arrival: Arrival, checkpoint: Checkpoint, placed: Placed) -> None:
+        """Passes a limit that has decided this request before."""
+        if arrival.is_message:
+            await Passage()._pass_message(arrival, placed)
+        elif checkpoint in self._denials:
+            raise self._denials[checkpoint]
+        elif not checkpoint.is_decorator:
             # One decorator can wrap several layers of a view. A dependency repeats only if the application asks.
-            if not checkpoint.is_decorator:
-                await self.decide()
-                await self.collect(arrival, [self._reached[checkpoint]])
-                await self.decide()
-            return
-        if checkpoint in arrival.plan:
-            self._reached[checkpoint] = place()
-            await self.collect(arrival, [self._reached[checkpoint]])
-            await self._proceed(arrival.plan, arrival.plan.index(checkpoint) + 1)
-            return
+            await self.decide()
+            await self._decide_now(arrival, placed)
 
-        # The route does not show this limit, for example because it is on a function that the handler calls.
-        name = f"limit-{digest(getattr(site, '__qualname__', '') + checkpoint.limit.fingerprint(), 8)}"
-        unique = numbered(name, self._unplanned.count(name))
-        self._unplanned.append(name)
-        self._reached[checkpoint] = Placed(checkpoint.gate(), checkpoint.limit, unique, arrival.route.identity)
-        await self.collect(arrival, [self._reached[checkpoint]])
-        await self.decide()
+    async def _pass_message(self, arrival: Arrival, placed: Placed) -> None:
+        """Charges a further call on a WebSocket. The connection keeps no state for it, and already has its permits."""
+        try:
+            if claim := await self._claim(arrival, placed, {}):
+                rates = [rate for rate in claim.rates if rate.document.algorithm != "concurrency"]
+                if rates or not claim.rates:
+                    await self.decide(own=[claim._replace(rates=rates)])
+        finally:
+            await self.finish()
+
+    async def _decide_now(self, arrival: Arrival, placed: Placed) -> None:
+        """Decides a limit whose claim is never pending, so that no concurrent call can decide it instead."""
+        claim = await self._claim(arrival, placed, {})
+        await self.decide(own=[claim] if claim else [])
 
     async def _proceed(self, plan: Plan, position: int) -> None:
         if all(step is None or step in self._reached for step in plan):
@@ -257,30 +319,37 @@ class Passage:
         elif position == len(plan) or plan[position] is None:
             await self.decide(is_final=False)
 
-    async def decide(self, *, is_final: bool = True) -> None:
-        """Charges the pending limits, or none of them. Unless `is_final`, a denial by a later limit refunds them."""
-        claims, self.pending = self.pending, []
-        self._held_claims += claims
+    async def decide(self, *, is_final: bool = True, own: Sequence[Claim] = ()) -> None:
+        """Charges `own` and the pending limits, or none. Unless `is_final`, a denial by a later limit refunds them."""
+        with self._lock:
+            added, earlier, held = [*self.pending, *own], self._held_claims, self._held
+            self.pending, self._held_claims, self._held = [], [], []
         parts: list[Charge] = []
-        for charge in charges_of(self._held_claims) if claims else ():
-            parts += charge.remainder(await self._revise(charge), is_split=not is_final)
-        for part in parts:
-            await self._charge(part, is_refundable=not is_final or part is not parts[-1])
-            self._held.append(part)
-        if is_final:
-            self._held_claims, self._held = [], []
+        for charge in charges_of(earlier + added) if added else ():
+            parts += charge.remainder(await self._revise(charge, held), is_split=not is_final)
+        try:
+            for part in parts:
+                await self._charge(part, is_refundable=not is_final or part is not parts[-1])
+                held.append(part)
+        except Denial:
+            self._cancel(held)
+            raise
+        if not is_final:
+            with self._lock:
+                self._held_claims += earlier + added
+                self._held += held
 
-    async def _revise(self, charge: Charge) -> list[Charge]:
-        """Returns the held parts of a charge that are still valid, and refunds the others."""
-        held = [part for part in self._held if part.gate.destination == charge.gate.destination]
-        for part in held:
+    async def _revise(self, charge: Charge, held: list[Charge]) -> list[Charge]:
+        """Returns the held parts of a charge that are still valid. Refunds the others, and removes them from `held`."""
+        parts = [part for part in held if part.gate.destination == charge.gate.destination]
+        for part in parts:
             if not charge.includes(part):
-                self._held.remove(part)
+                held.remove(part)
                 del self.charged[part]
                 for reservation in self._cancel([part]):
                     await self._settle(reservation)
                     self.reservations.remove(reservation)
-        return [part for part in held if part in self._held]
+        return [part for part in parts if part in held]
 
     def _cancel(self, charges: Sequence[Charge]) -> list[_Reservation]:
         """Sets the usage of charges to zero, and returns their reservations."""

@@ -8,6 +8,7 @@ import inspect
 import re
 import sys
 from collections.abc import Coroutine
+from concurrent.futures import Future
 from typing import Any, Callable, Optional
 
 import anyio.from_thread
@@ -16,7 +17,7 @@ from starlette.requests import HTTPConnection, Request
 from starlette.responses import Response
 from starlette.status import WS_1008_POLICY_VIOLATION
 
-from tollgate._side_loop import block_on
+from tollgate._side_loop import block_on, on_asyncio
 from tollgate._timers import wait_first
 from tollgate._web.asgi_errors import handler_of, http_exception
 from tollgate._web.asgi_observer import Observer, observe_starlette, observer_of
@@ -129,13 +130,13 @@ def _reach_blocking(checkpoint: Checkpoint, connection: HTTPConnection, site: ob
     """Passes a limit on the request's event loop if this is one of its worker threads, or else on the side loop."""
     has_started = False
 
-    async def reach() -> None:
+    async def reach(*, can_wait: bool = True) -> None:
         nonlocal has_started
         has_started = True
-        await _reach(checkpoint, connection, site)
+        await _reach(checkpoint, connection, site, can_wait=can_wait)
 
     async def reach_in_time() -> None:
-        task = asyncio.create_task(reach())
+        task = asyncio.create_task(reach(can_wait=False))
         await wait_first([task], MAX_BLOCKED)
         if task.cancel():
             raise RuntimeError(
@@ -153,7 +154,12 @@ def _reach_blocking(checkpoint: Checkpoint, connection: HTTPConnection, site: ob
             block_on(reach_in_time())
 
 
-async def _reach(checkpoint: Checkpoint, connection: HTTPConnection, site: object) -> None:
+@on_asyncio
+async def _wait(decision: Future[None]) -> None:
+    await asyncio.wrap_future(decision)
+
+
+async def _reach(checkpoint: Checkpoint, connection: HTTPConnection, site: object, *, can_wait: bool = True) -> None:
     scope, observer = connection.scope, _observer(connection)
     app, target, method = scope.get("app"), _target(connection, observer), scope.get("method", "GET").upper()
     arrival = Arrival(
@@ -163,12 +169,16 @@ async def _reach(checkpoint: Checkpoint, connection: HTTPConnection, site: objec
         target.plan(method),
         lambda error: bool(handler_of(app, error)),
         is_asgi_preflight(scope),
+        is_message=observer.is_accepted,
+        wait=_wait if can_wait else None,
     )
     try:
         await observer.passage.reach(arrival, checkpoint, lambda: target.placed(checkpoint), site)
     except Denial as denial:
         if scope["type"] == "websocket":
-            raise WebSocketException(WS_1008_POLICY_VIOLATION, "rate limit exceeded") from None
+            # A FastAPI application catches FastAPI's subclass.
+            kind = getattr(sys.modules.get("fastapi"), "WebSocketException", WebSocketException)
+            raise kind(WS_1008_POLICY_VIOLATION, "rate limit exceeded") from None
         # Starlette's default handler responds with plain text, and FastAPI's with JSON.
         handler = handler_of(app, http_exception(denial, {}))
         is_json = getattr(handler, "__module__", "") == "fastapi.exception_handlers"
