@@ -99,11 +99,11 @@ def _walk(func: Callable[..., Any], arguments: object, stated: tuple[object, ...
         # What looks like bookkeeping may be an input of any function that the walk has found.
         missed = walk.skipped and walk.skipped & inputs_of(walk.flows)
         # One function may read the members of a module or class that another one refers to.
-        unseen = frozenset().union(*(each.read for each in walk.usages)) - known.read
-        if not missed and not (unseen and walk.omitted and (ANY in {*unseen, *walk.omitted} or walk.omitted & unseen)):
+        found = functools.reduce(operator.or_, walk.usages, known) if missed or walk.omitted else known
+        if not missed and (found == known or not (ANY in found.read | walk.omitted or walk.omitted & found.names)):
             return walk
         inputs |= missed
-        known = functools.reduce(operator.or_, walk.usages, known)
+        known = found
 
 
 def _temperature(func: Callable[..., Any], args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> Any:

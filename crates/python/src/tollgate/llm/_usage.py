@@ -47,6 +47,10 @@ class Usage:
     global_names: frozenset[str] = frozenset()
     #: Modules that are imported, with leading dots if relative.
     imports: frozenset[str] = frozenset()
+    #: Each imported name with the variable that it is bound to.
+    aliases: frozenset[tuple[str, str]] = frozenset()
+    #: String constants, which may be the names of settings.
+    literals: frozenset[str] = frozenset()
     #: Names whose content is used, other than to append to it or to take its length.
     read: frozenset[str] = frozenset()
     appended: frozenset[str] = frozenset()
@@ -56,9 +60,17 @@ class Usage:
     #: Each name with a destination of its value: a local variable, the function that returns it, or `INPUT`.
     flows: frozenset[tuple[str, str]] = frozenset()
 
+    @property
+    def names(self) -> frozenset[str]:
+        """All that the code names, as an attribute or in a string."""
+        return self.read | self.literals
+
     def uses_whole(self, name: str) -> bool:
         """True if a global or local variable is used other than to read one of its attributes."""
-        return any(source.rpartition(">")[2] == f"{name}.*" for source, _ in self.flows)
+        names = {name, *(alias for imported, alias in self.aliases if imported == name)}
+        if "locals" in self.global_names and any(imported == name for imported, _ in self.aliases):
+            return True
+        return any(source.endswith(".*") and source[:-2].rpartition(">")[2] in names for source, _ in self.flows)
 
     def __or__(self, other: Usage) -> Usage:
         return Usage(**{name: names | vars(other)[name] for name, names in vars(self).items()})
@@ -80,6 +92,7 @@ def usage_of(code: CodeType) -> Usage:
         trace.follow(place)
     if trace.unresolved_lookups or trace.found["read"] & REFLECTIVE:
         trace.found["read"].add(ANY)
+    trace.found["literals"].update(constant for constant in code.co_consts if isinstance(constant, str))
     usage = Usage(**{name: frozenset(names) for name, names in trace.found.items()})
     for constant in code.co_consts:
         if isinstance(constant, CodeType):
@@ -165,6 +178,7 @@ class _Trace:
             self.found["raised"] |= _merge(self._pop(arg)).sources
         elif op == "IMPORT_NAME":
             self.found["imports"].add("." * int(self._pop(2)[0].literal) + arg)
+            self._binds(arg.partition(".")[0], self.steps[place + 1])
         else:
             self._flow(_merge(self._pop(len(self._stack))).sources, self._result if op == "RETURN_VALUE" else INPUT)
 
@@ -183,15 +197,24 @@ class _Trace:
             self.found["appended"].add(name)
         elif not (after == ("CALL", 1) and self._stack and self._stack[-1].name == "len"):
             self.found["read"].add(name)
-        # Binding an import to its own name is not a use of the whole value.
-        is_binding = op == "IMPORT_FROM" and after == ("STORE_FAST", self._result + name)
-        self._stack.append(_Value("" if is_binding else name, owner.sources | {name}))
+        # Binding an import to a variable is not a use of the whole value.
+        is_binding = op == "IMPORT_FROM" and self._binds(name, after)
+        sources = _merge([owner]).sources if name in REFLECTIVE else owner.sources
+        self._stack.append(_Value("" if is_binding else name, sources | {name}))
+
+    def _binds(self, imported: str, after: tuple[str, Any]) -> bool:
+        """Records the local variable that receives an import. False if there is none."""
+        if after[0] not in ("STORE_FAST", "STORE_DEREF"):
+            return False
+        self.found["aliases"].add((imported, after[1].rpartition(">")[2]))
+        return True
 
     def _call(self, func: _Value, *args: _Value) -> None:
         if func.name in LOOKUPS and len(args) > 1 and (name := args[1].literal.strip("'")).isidentifier():
             self.unresolved_lookups -= 1
             self.found["read"].add(name)
-            self._stack.append(_Value(name, args[0].sources | _merge(args[2:]).sources | {name}))
+            owner = _merge(args[:1]) if name in REFLECTIVE else args[0]
+            self._stack.append(_Value(name, owner.sources | _merge(args[2:]).sources | {name}))
             return
         if func.name not in TRANSPARENT:
             self._flow(_merge(args).sources, INPUT)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import copy
 import dis
+import gc
 from collections import deque
 from enum import Enum
 from types import CellType, FunctionType, MemberDescriptorType
@@ -30,6 +31,20 @@ def attributes(value: object) -> dict[str, Any]:
                 with contextlib.suppress(AttributeError):
                     found[name] = slot.__get__(value)
     return found
+
+
+def bag_of(value: object) -> Optional[dict[Any, Any]]:
+    """Returns the content of an object that serves its attributes from one dictionary, such as Starlette's `State`."""
+    held = list(attributes(value).values()) if hasattr(type(value), "__getattr__") else []
+    return held[0] if len(held) == 1 and type(held[0]) is dict else None
+
+
+def held_by_cache(cached: object) -> list[object]:
+    """Returns the objects that an `lru_cache` holds, including its results, in an order that hits do not change."""
+    held = [each for each in gc.get_referents(cached) if each is not vars(cached)]
+    # A bounded cache refers to its results before its table. An unbounded one has them in the table.
+    table = next(each for each in reversed(held) if type(each) is dict)
+    return sorted((each for each in (*held, *table.values()) if each is not table), key=id)
 
 
 def snapshot(result: Any) -> Optional[tuple[Any]]:

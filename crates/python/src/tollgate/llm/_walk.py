@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import builtins
+import contextlib
 import functools
 import hashlib
 import importlib.util
@@ -15,7 +16,7 @@ import pickle
 import sys
 import sysconfig
 from collections import deque
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextvars import ContextVar
 from dataclasses import replace
 from enum import Enum
@@ -24,7 +25,7 @@ from types import BuiltinMethodType, CodeType, FunctionType, MethodType, ModuleT
 from typing import Any, Optional
 
 from tollgate.llm._usage import ANY, Usage, result_of, usage_of
-from tollgate.llm._values import ATOMS, COLLECTIONS, attributes, is_consumable
+from tollgate.llm._values import ATOMS, COLLECTIONS, attributes, bag_of, held_by_cache, is_consumable
 
 #: Maximum number of values in a key. A call that reaches more has no key.
 MAX_VALUES = 20_000
@@ -37,6 +38,9 @@ IMPLICIT = frozenset(
 #: Built-in functions, and other functions and attributes, through which code can read any state of the process.
 OPAQUE_BUILTINS = frozenset(("eval", "exec", "globals", "__import__"))
 OPAQUE = frozenset(("import_module", "resolve_name", "import_string", "_getframe", "currentframe", "__globals__"))
+#: Functions and methods through which code reads what a path leads to.
+FILE_READERS = frozenset(("open", "read_text", "read_bytes", "iterdir", "glob", "rglob", "listdir", "scandir", "walk"))
+_PLAIN = (*ATOMS, *COLLECTIONS, dict, SimpleNamespace)
 _DYNAMIC = "it looks up modules or variables by name"
 _CACHED = functools._lru_cache_wrapper
 _GETTERS = (operator.attrgetter, operator.methodcaller)
@@ -83,18 +87,26 @@ class Walk:
         self._known = known
         #: IDs of the modules and classes that are handed to other code, which may read any of their settings.
         self._exposed: set[int] = set()
+        #: True within a value that the code may reach but does not name.
+        self._is_unnamed = False
         #: Module of the called function, which is application code wherever it is installed.
         self._home = home
         #: Each visited value's number, and the value, so that its ID is not reused.
-        self._seen: dict[tuple[int, Optional[Usage]], tuple[int, object]] = {}
+        self._seen: dict[tuple[object, ...], tuple[int, object]] = {}
         self._left = MAX_VALUES
 
-    def add(self, value: Any, usage: Optional[Usage]) -> None:
-        """Adds a value with its type, because 1, 1.0 and True are equal."""
+    def add(self, value: Any, usage: Optional[Usage], *, is_confined: bool = False) -> None:
+        """Adds a value with its type, because 1, 1.0 and True are equal.
+
+        A value is confined if the code only reads its attributes by name, so that no reflection can reach it.
+        """
         self._left -= 1
         if self._left < 0:
             raise UnidentifiableError(f"it reaches more than {MAX_VALUES} values")
-        visit = id(value), None if type(value) is FunctionType else usage
+        manner = (
+            () if type(value) is FunctionType else (usage, is_confined, self._is_unnamed, id(value) in self._exposed)
+        )
+        visit = id(value), *manner
         if type(value) in ATOMS:
             self._write(value)
         elif visit in self._seen:
@@ -102,7 +114,7 @@ class Walk:
         else:
             self._seen[visit] = len(self._seen), value
             self._pin(type(value))
-            self._content(value, usage)
+            self._content(value, usage, is_confined=is_confined)
             self._write(("end",))
 
     def add_identity(self, func: object) -> None:
@@ -129,7 +141,13 @@ class Walk:
     def _is_own(self, module: Optional[str]) -> bool:
         return module is None or module == self._home or not _is_library(module)
 
-    def _content(self, value: Any, usage: Optional[Usage]) -> None:
+    @contextlib.contextmanager
+    def _within(self, *, is_unnamed: bool) -> Iterator[None]:
+        before, self._is_unnamed = self._is_unnamed, is_unnamed
+        yield
+        self._is_unnamed = before
+
+    def _content(self, value: Any, usage: Optional[Usage], *, is_confined: bool) -> None:
         if _is_proxy(value):
             # A proxy such as `flask.request` stands for another object in each request.
             raise UnidentifiableError("it reads the current request")
@@ -137,52 +155,72 @@ class Walk:
             raise UnidentifiableError(_DYNAMIC)
         if any(value is each for each in (getattr, hasattr, vars)) or isinstance(value, _GETTERS):
             self.usages.append(Usage(read=frozenset({ANY})))
-        self._by_kind(value, usage)
+        self._by_kind(value, usage, is_confined=is_confined)
 
-    def _by_kind(self, value: Any, usage: Optional[Usage]) -> None:
+    def _by_kind(self, value: Any, usage: Optional[Usage], *, is_confined: bool) -> None:
         if isinstance(value, FunctionType):
-            self._function(value)
+            with self._within(is_unnamed=False):
+                self._function(value)
         elif isinstance(value, (type, ModuleType)):
-            self._namespace(value, usage or Usage(), is_exposed=usage is None or id(value) in self._exposed)
+            is_exposed = usage is None or id(value) in self._exposed
+            self._namespace(value, usage or Usage(), is_exposed=is_exposed, is_confined=is_confined)
         elif (parts := _wrapped(value)) is not None:
             self.add(parts, usage and usage | _usage_by(value))
         elif isinstance(value, (Enum, logging.Logger)) or (usage and isinstance(value, itertools.count)):
             self._pin(value)
+        elif isinstance(value, os.PathLike) and self._is_unnamed and not FILE_READERS & self._known.read:
+            self.omitted |= FILE_READERS
+            self._write(os.fspath(value))
         elif is_consumable(value) or isinstance(value, os.PathLike):
             raise UnidentifiableError(f"the content of a {type(value).__name__} is unknown")
         elif isinstance(value, (Mapping, *COLLECTIONS)):
             self._collection(value, usage)
         else:
-            self._object(value, usage)
+            self._object(value, usage, is_confined=is_confined)
 
     def _collection(self, value: Any, usage: Optional[Usage]) -> None:
         if isinstance(value, Mapping):
             for name, item in value.items():
-                self._entry(name, item, usage)
+                with self._within(is_unnamed=self._is_unnamed and not self._is_named(name, usage)):
+                    self._entry(name, item, usage)
         else:
             for item in value:
                 self.add(item, usage)
         if self._is_own(type(value).__module__):
             self._variables(attributes(value).items(), usage)
 
-    def _entry(self, name: object, value: object, usage: Optional[Usage]) -> None:
+    def _is_named(self, name: object, usage: Optional[Usage]) -> bool:
+        """True if any code names a member. If it is not yet known to, a later walk may find that it does."""
+        if any(name in each.read or name in each.literals for each in (usage, self._known) if each):
+            return True
+        if isinstance(name, str):
+            self.omitted.add(name)
+        return False
+
+    def _entry(self, name: object, value: object, usage: Optional[Usage], *, is_confined: bool = False) -> None:
         if isinstance(name, str) and name.lower() == "temperature" and isinstance(value, (int, float)):
             self.temperatures.append(value)
         if isinstance(name, str) and (code := _code_of(value)):
             self.flows.add((result_of(code), name))
         self.add(name, usage)
-        self.add(value, usage)
+        self.add(value, usage, is_confined=is_confined)
 
-    def _variables(self, variables: Iterable[tuple[str, Any]], usage: Optional[Usage]) -> None:
+    def _variables(
+        self, variables: Iterable[tuple[str, Any]], usage: Optional[Usage], *, by_name: bool = False
+    ) -> None:
         self._write(("variables",))
         for name, value in variables:
-            self._variable(name, value, usage)
+            self._variable(name, value, usage, by_name=by_name)
 
-    def _variable(self, name: str, value: Any, usage: Optional[Usage]) -> bool:
-        """Adds a variable without its bookkeeping. Returns False if nothing is left of it."""
+    def _variable(self, name: str, value: Any, usage: Optional[Usage], *, by_name: bool = False) -> bool:
+        """Adds a variable without its bookkeeping. Returns False if nothing is left of it.
+
+        `by_name` says that code can reach the variable only by its name.
+        """
         if usage and self._skips(name, value, usage):
             return False
-        if usage and usage.uses_whole(name):
+        is_whole = bool(usage and usage.uses_whole(name))
+        if is_whole:
             self._exposed |= {id(value), id(type(value))}
         is_table = isinstance(value, (dict, list)) and not self._is_own(type(value).__module__)
         if usage and is_table and any(each.partition("[")[0] == name for each in usage.incremented):
@@ -194,7 +232,7 @@ class Walk:
                     label if label in usage.read | usage.assigned | usage.incremented else name, item, usage
                 ):
                     value[key] = item
-        self._entry(name, value, usage)
+        self._entry(name, value, usage, is_confined=by_name and not is_whole)
         return True
 
     def _skips(self, name: str, value: object, usage: Usage) -> bool:
@@ -226,25 +264,30 @@ class Walk:
         self._imports(usage, scope.get("__package__"))
         self.add((func.__defaults__, func.__kwdefaults__), usage)
         self._variables(vars(func).items(), usage)
-        self._variables(((name, scope[name]) for name in sorted(usage.global_names) if name in scope), usage)
+        names = sorted(usage.global_names & scope.keys())
+        self._variables(((name, scope[name]) for name in names), usage, by_name=True)
         for name, cell in zip(func.__code__.co_freevars, func.__closure__ or ()):
-            if not self._variable(name, cell.cell_contents, usage):
+            if not self._variable(name, cell.cell_contents, usage, by_name=True):
                 self._pin(cell)
 
     def _imports(self, usage: Usage, package: Optional[str]) -> None:
         for imported in sorted(usage.imports):
             module = importlib.util.resolve_name(imported, package)
             for name in (module, module.partition(".")[0]):
+                if name not in sys.modules:
+                    continue
                 # A library without settings is left out, so that its first import does not change the key.
-                if name in sys.modules and (self._is_own(name) or self._settings_of(sys.modules[name], usage)):
-                    self._variable(name, sys.modules[name], usage)
+                if self._is_own(name) or usage.uses_whole(name) or self._settings_of(sys.modules[name], usage):
+                    self._variable(name, sys.modules[name], usage, by_name=True)
 
-    def _namespace(self, value: Any, usage: Usage, *, is_exposed: bool) -> None:
+    def _namespace(self, value: Any, usage: Usage, *, is_exposed: bool, is_confined: bool) -> None:
         """Adds a module or class, with the members that any code may read."""
         self._pin(value)
+        is_confined = is_confined and isinstance(value, ModuleType)
+        is_reflected = ANY in self._known.read and not is_confined
         if isinstance(value, type):
             usage = self._with_methods(value, usage)
-            members = self._members(value)
+            members = {**self._defaults_of(value, usage, is_exposed=is_exposed), **self._members(value)}
             is_exposed |= usage.uses_whole("self") or usage.uses_whole("cls")
             if self._is_own(type(value).__module__):
                 self.add(type(value), usage)
@@ -252,25 +295,81 @@ class Walk:
             members = vars(value)
         else:
             # An application's settings may be in an installed package too.
-            constants = {name: each for name, each in vars(value).items() if name.isupper() and type(each) in ATOMS}
-            members = {**constants, **self._settings_of(value, usage)}
+            is_open = is_exposed or (is_reflected and not self._is_unnamed)
+            members = {**self._data_of(value, is_open=is_open), **self._settings_of(value, usage)}
 
-        named = (usage.read | IMPLICIT) & members.keys()
-        self._variables(((name, members[name]) for name in sorted(named)), usage)
+        everywhere = usage | self._known
+        named = sorted((everywhere.read | IMPLICIT) & members.keys())
+        with self._within(is_unnamed=False):
+            for name in named:
+                is_local = name in usage.read or name in IMPLICIT
+                by_name = is_confined and not self._known.uses_whole(name)
+                self._variable(name, members[name], usage if is_local else everywhere, by_name=by_name)
         others = {name for name in members.keys() - named if not name.startswith("__")}
-        if ANY not in self._known.read:
-            read = {name for name in others if name in self._known.read or (is_exposed and _is_setting(members[name]))}
-            self.omitted |= others - read
-            others = read
-        if others:
-            self._variables(((name, members[name]) for name in sorted(others)), usage | self._known)
+        self.omitted |= others
+        if is_reflected or is_exposed:
+            self._unnamed({name: members[name] for name in others}, everywhere, with_code=is_reflected)
+
+    def _unnamed(self, members: Mapping[str, Any], usage: Usage, *, with_code: bool) -> None:
+        """Adds members that a template or a computed name may select."""
+        self._write(("unnamed",))
+        for name in sorted(members):
+            member = members[name]
+            is_setting = self._is_setting(member)
+            if is_setting and type(member) not in ATOMS:
+                self._exposed |= {id(member), id(type(member))}
+            if is_setting or with_code:
+                with self._within(is_unnamed=not self._is_named(name, usage)):
+                    self._variable(name, member, usage)
+
+    def _is_setting(self, member: Any) -> bool:
+        """True for data and the application's objects that may hold it, as opposed to code, clients and files."""
+        kind: Any = type(member)
+        if issubclass(kind, (type, ModuleType)):
+            return self._is_own(member.__module__ if issubclass(kind, type) else member.__name__)
+        if callable(member) or hasattr(kind, "__get__") or is_consumable(member) or _is_stand_in(member):
+            return False
+        is_data = kind in _PLAIN or issubclass(kind, Enum) or kind.__eq__ is not object.__eq__
+        return is_data or self._is_own(kind.__module__)
+
+    def _data_of(self, library: ModuleType, *, is_open: bool) -> dict[str, Any]:
+        """Returns a library's constants, or all its public settings if the code may select any of them."""
+        members = vars(library).items()
+        if not is_open:
+            return {name: each for name, each in members if name.isupper() and type(each) in ATOMS}
+        return {
+            name: each
+            for name, each in members
+            if not name.startswith("_")
+            and (self._is_setting(each) or (type(each) is type and each.__module__ == library.__name__))
+        }
 
     def _settings_of(self, library: ModuleType, usage: Usage) -> dict[str, Any]:
         """A library's members are constant, except its settings and those such as `flask.request`."""
-        members = vars(library)
-        return {
-            name: members[name] for name in (usage.read | self._known.read) & members.keys() if _may_vary(members[name])
+        members, found = vars(library), {}
+        self.omitted |= members.keys() - usage.read
+        for name in (usage.read | self._known.read) & members.keys():
+            member = members[name]
+            if issubclass(type(member), type):
+                if self._defaults_of(member, usage, is_exposed=usage.uses_whole(name)):
+                    found[name] = member
+            elif _may_vary(member):
+                found[name] = member
+        return found
+
+    def _defaults_of(self, kind: type, usage: Optional[Usage], *, is_exposed: bool = False) -> dict[str, Any]:
+        """Returns the public data of a library's class that the code names, or may select by a computed name."""
+        data = {
+            name: member
+            for base in reversed(kind.__mro__[:-1])
+            if not self._is_own(base.__module__)
+            for name, member in vars(base).items()
+            if type(member) in _PLAIN and not name.startswith("_")
         }
+        if is_exposed and ANY in self._known.read and not self._is_own(kind.__module__):
+            return data
+        self.omitted |= data.keys() - (usage.read if usage else set())
+        return {name: data[name] for name in data if name in self._known.read or (usage and name in usage.read)}
 
     def _members(self, kind: type) -> dict[str, Any]:
         own = (base for base in reversed(kind.__mro__) if self._is_own(base.__module__))
@@ -287,7 +386,7 @@ class Walk:
         read = usage.read.union(*(each.read for each in left.values()))
         return replace(usage, read=read, appended=usage.appended.union(*(each.appended for each in left.values())))
 
-    def _object(self, value: object, usage: Optional[Usage]) -> None:
+    def _object(self, value: object, usage: Optional[Usage], *, is_confined: bool) -> None:
         kind: Any = type(value)
         has_identity = kind.__eq__ is object.__eq__
         if has_identity:
@@ -299,18 +398,19 @@ class Walk:
             if kind is not SimpleNamespace and any(map(_is_native, kind.__mro__[:-1])):
                 self._write(value)
         elif usage and "_wrapped" in attributes(value):
-            self._lazy_settings(value, usage)
+            self._lazy_settings(value, usage, is_confined=is_confined)
+        elif (bag := bag_of(value)) is not None:
+            self._bag(value, bag, usage)
         else:
             self._library_object(value, usage, has_identity=has_identity)
 
     def _library_object(self, value: object, usage: Optional[Usage], *, has_identity: bool) -> None:
         """Adds data by its pickled content, and a client or lock by its identity and public settings."""
-        found = attributes(value)
+        found = {**self._defaults_of(type(value), usage), **attributes(value)}
         if isinstance(value, BaseException):
             found["args"] = value.args
-        if isinstance(value, _CACHED) and value.cache_info().currsize and not inspect.signature(value).parameters:
-            # The function returns its stored object, such as the settings, which the program can change.
-            self.add(value(), usage)
+        if isinstance(value, _CACHED) and value.cache_info().currsize:
+            self._stored(value, usage)
         if usage is None or not has_identity:
             try:
                 self._write(value)
@@ -318,6 +418,9 @@ class Walk:
                 if usage is None and not (has_identity and found):
                     raise
                 self._pin(value)
+        self._library_attributes(value, found, usage)
+
+    def _library_attributes(self, value: object, found: dict[str, Any], usage: Optional[Usage]) -> None:
         for name, item in found.items():
             is_setting = type(item) in (*ATOMS, *COLLECTIONS, dict) or self._is_own(type(item).__module__)
             if (
@@ -326,31 +429,85 @@ class Walk:
                 or (is_setting and not name.startswith("_"))
             ):
                 self._entry(name, item, usage)
+            elif not name.startswith("_") and _is_state(value, name, item):
+                self._state(name, item, usage)
 
-    def _lazy_settings(self, value: object, usage: Usage) -> None:
+    def _state(self, name: str, value: object, usage: Optional[Usage]) -> None:
+        """Adds an attribute such as Flask's `app.config`, if the code names it."""
+        if name not in self._known.read and not (usage and name in usage.read):
+            self.omitted.add(name)
+            return
+        with self._within(is_unnamed=isinstance(value, Mapping)):
+            self._variable(name, value, usage or self._known)
+
+    def _bag(self, value: object, bag: dict[Any, Any], usage: Optional[Usage]) -> None:
+        """Adds an object such as FastAPI's `app.state`, in which an application keeps anything."""
+        self._pin(value)
+        members = {str(name): member for name, member in bag.items()}
+        named = {name: members.pop(name) for name in sorted(members) if self._is_named(name, usage)}
+        with self._within(is_unnamed=False):
+            self._variables(named.items(), usage)
+        if usage is None or id(value) in self._exposed or ANY in self._known.read:
+            self._unnamed(members, usage or self._known, with_code=False)
+
+    def _stored(self, cached: Any, usage: Optional[Usage]) -> None:
+        """Adds the objects that an `lru_cache` returns, such as the settings, which the program can change."""
+        if not inspect.signature(cached).parameters:
+            self.add(cached(), usage)
+            return
+        for each in held_by_cache(cached):
+            # Texts, numbers and sequences are results that accumulate, such as embeddings.
+            if type(each) not in (*ATOMS, *COLLECTIONS) and not callable(each) and self._is_setting(each):
+                self._pin(each)
+                self.add(each, usage)
+
+    def _lazy_settings(self, value: object, usage: Usage, *, is_confined: bool) -> None:
         """Adds an object such as Django's `settings`, whose attributes come from another one."""
-        if ANY in self._known.read or id(value) in self._exposed:
+        if (ANY in self._known.read and not is_confined) or id(value) in self._exposed:
             raise UnidentifiableError("it reads settings by a computed name")
         self._pin(value)
-        names = sorted(name for name in usage.read | self._known.read if name.isidentifier() and name[0] != "_")
-        self._variables(((name, getattr(value, name)) for name in names if hasattr(value, name)), usage)
         self.omitted.add(ANY)
-
-
-def _is_setting(member: object) -> bool:
-    """True for plain data, as opposed to code, clients and files."""
-    return type(member) in (*ATOMS, *COLLECTIONS, dict, SimpleNamespace) or isinstance(member, Enum)
+        # Dynaconf also takes a path in any case, as in `settings["llm.model"]`.
+        words = {text.partition(".")[0].upper() for text in usage.literals | self._known.literals}
+        names = sorted(name for name in words | usage.read | self._known.read if name.isidentifier() and name[0] != "_")
+        named = {name: getattr(value, name) for name in names if hasattr(value, name)}
+        with self._within(is_unnamed=False):
+            self._variables(named.items(), usage)
+        if any(isinstance(member, MethodType) for member in named.values()):
+            # A method such as Dynaconf's `get` can read any setting.
+            others = {name: getattr(value, name, None) for name in dir(value) if name.isupper() and name not in named}
+            self._unnamed(others, usage, with_code=False)
 
 
 def _is_proxy(value: object) -> bool:
     return hasattr(type(value), "_get_current_object")
 
 
+def _is_stand_in(value: object) -> bool:
+    """True for an object such as `openai.chat`, which creates another one as soon as it is inspected."""
+    return any("__class__" in vars(base) for base in type(value).__mro__[:-1])
+
+
+def _is_state(owner: object, name: str, value: object) -> bool:
+    """True for an attribute of a library's object, other than code and parts that it creates on their first use."""
+    if hasattr(type(inspect.getattr_static(type(owner), name, None)), "__get__") and name in getattr(
+        owner, "__dict__", ()
+    ):
+        return False
+    # The environment is in the key already, and Starlette's view of it locks each variable that is read.
+    return not (_is_stand_in(value) or inspect.isroutine(value) or attributes(value).get("_environ") is os.environ)
+
+
 def _may_vary(member: object) -> bool:
-    """True for a setting, a context-local value, the table of modules, or a submodule that may hold one."""
-    if _is_proxy(member) or type(member) in (*ATOMS, ContextVar, ModuleType) or member is sys.modules:
+    """True for a setting, a context-local value, the table of modules, or a submodule or object that may hold one."""
+    if _is_proxy(member) or type(member) in (*_PLAIN, ContextVar, ModuleType):
         return True
-    return "_wrapped" in getattr(member, "__dict__", ())
+    if "_wrapped" in getattr(member, "__dict__", ()):
+        return True
+    if callable(member) or is_consumable(member) or _is_stand_in(member) or member is os.environ:
+        return False
+    has_settings = bag_of(member) is not None or any(not name.startswith("_") for name in attributes(member))
+    return has_settings or isinstance(member, (Mapping, *COLLECTIONS))
 
 
 def _is_native(kind: type) -> bool:
