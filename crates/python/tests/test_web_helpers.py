@@ -14,7 +14,8 @@ import flask
 import httpx
 import pytest
 from applications import serving_wsgi
-from django.http import HttpResponse
+from django.core.exceptions import PermissionDenied
+from django.http import HttpResponse, StreamingHttpResponse
 from django.urls import path
 from fastapi import FastAPI, HTTPException, Request, WebSocket, WebSocketException
 from processes import PATIENCE
@@ -273,3 +274,26 @@ def test_each_call_on_a_websocket_is_charged(is_async: bool) -> None:
 
     asyncio.run(app({"type": "websocket", "path": "/x", "headers": [], "query_string": b""}, connect, record))
     assert sent == [None, "ran", "ran", "denied", "denied"]
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+@pytest.mark.parametrize("takes_request", [False, True])
+def test_a_denial_stops_a_function_in_a_streamed_body_of_django(is_async: bool, takes_request: bool) -> None:
+    function: Any = tollgate.django.limit(["2/hour", {"algorithm": "concurrency", "burst_limit": 1}])(lambda *_: "a")
+
+    def parts(request: Any) -> Any:
+        try:
+            yield function(*[request] * takes_request)
+            yield function(*[request] * takes_request)
+        except PermissionDenied:
+            yield "denied"
+
+    async def async_parts(request: Any) -> Any:
+        for part in parts(request):
+            yield part
+
+    def view(request: Any) -> Any:
+        return StreamingHttpResponse((async_parts if is_async else parts)(request))
+
+    with django_site({"urlpatterns": [path("x", view)]}, TOLLGATE=isolated(), is_async=is_async) as http:
+        assert [http.get("/x").text for _ in range(3)] == ["aa", "aa", "denied"]

@@ -15,7 +15,9 @@ the request, and can be a dotted path. `urlconfs` lists the URLconfs besides `RO
 
 from __future__ import annotations
 
+import contextlib
 import functools
+from collections.abc import Iterator
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any, Callable, Optional, cast
 
@@ -68,16 +70,14 @@ class RateLimitMiddleware:
         """Handles a request, and adds the headers of the decision to the response."""
         if PASSAGE in vars(request):
             return self._get_response(request)
-        passage = vars(request)[PASSAGE] = Passage()
-        token = _request.set(request)
+        passage = Passage()
+        serving = functools.partial(_serving, request, passage)
         try:
-            return respond(passage, request, self._get_response(request))
+            with serving():
+                return respond(passage, request, self._get_response(request), serving)
         except BaseException as error:
             finish(passage, error)
             raise
-        finally:
-            _request.reset(token)
-            del vars(request)[PASSAGE]
 
     def process_exception(self, request: HttpRequest, error: Exception) -> Optional[HttpResponse]:
         """Response to a request that a function below its view has denied."""
@@ -239,6 +239,18 @@ class _ViewCall:
         if response is stand_in or not isinstance(error, Exception):
             raise error
         return response
+
+
+@contextlib.contextmanager
+def _serving(request: HttpRequest, passage: Passage) -> Iterator[None]:
+    """Lets limited functions find the request and its passage."""
+    vars(request)[PASSAGE] = passage
+    token = _request.set(request)
+    try:
+        yield
+    finally:
+        _request.reset(token)
+        vars(request).pop(PASSAGE, None)
 
 
 def _arrival(request: HttpRequest, target: Target) -> Arrival:

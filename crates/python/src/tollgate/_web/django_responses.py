@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
-from typing import Any, Optional
+from collections.abc import AsyncIterator, Iterator
+from contextlib import AbstractContextManager
+from typing import Any, Callable, Optional
 
 from asgiref.sync import sync_to_async
 from django.conf import settings
@@ -18,6 +19,9 @@ from tollgate._web.responses import PROBLEM, Denial
 
 #: Marks a request for which `Interrupted` was raised.
 INTERRUPTED = "tollgate.interrupted"
+
+#: Makes the context in which the middleware serves a request.
+Serving = Callable[[], AbstractContextManager[None]]
 
 
 class Interrupted(PermissionDenied):  # type: ignore[misc] # Django has no type hints
@@ -49,8 +53,10 @@ def rejected(error: Any) -> HttpResponse:
     return response
 
 
-def respond(passage: Passage, request: HttpRequest, response: HttpResponseBase) -> HttpResponseBase:
-    """Adds the headers, and finishes the passage when the response is complete."""
+def respond(
+    passage: Passage, request: HttpRequest, response: HttpResponseBase, serving: Optional[Serving] = None
+) -> HttpResponseBase:
+    """Adds the headers, and finishes the passage when the response is complete. A body is made within `serving`."""
     try:
         # Django or its REST framework has answered an `Interrupted`.
         if passage.denial and response.status_code == 403 and INTERRUPTED in vars(request):
@@ -61,13 +67,35 @@ def respond(passage: Passage, request: HttpRequest, response: HttpResponseBase) 
     for name, value in passage.headers.items():
         response.headers.setdefault(name, value)
 
-    if not response.streaming or not passage.awaits_end:
+    is_async = getattr(response, "is_async", False)
+    # Replacing the content of a file would keep the server from sending it directly.
+    if serving and response.streaming and getattr(response, "file_to_stream", None) is None:
+        response.streaming_content = (_served_async if is_async else _served)(response.streaming_content, serving)
+    elif not response.streaming or not passage.awaits_end:
         finish(passage)
-    elif getattr(response, "is_async", False):
-        response.streaming_content = _AsyncBody(response.streaming_content, passage)
-    else:
-        response.streaming_content = Body(response.streaming_content, passage)
+        return response
+    response.streaming_content = (_AsyncBody if is_async else Body)(response.streaming_content, passage)
     return response
+
+
+def _served(parts: Iterator[bytes], serving: Serving) -> Iterator[bytes]:
+    while True:
+        # The server may ask for each part in another context.
+        with serving():
+            part = next(parts, None)
+        if part is None:
+            return
+        yield part
+
+
+async def _served_async(parts: AsyncIterator[bytes], serving: Serving) -> AsyncIterator[bytes]:
+    while True:
+        try:
+            with serving():
+                part = await parts.__anext__()
+        except StopAsyncIteration:
+            return
+        yield part
 
 
 def finish(passage: Passage, error: Optional[BaseException] = None) -> None:
