@@ -147,6 +147,7 @@ def test_a_changed_setting_changes_the_response(ask: Ask, setting: str, body: st
         'return field(types.SimpleNamespace(text=config.MODEL), "text")',
         'return field(types.SimpleNamespace(text=settings.DEBUG), "text")',
         'return field(config, "MODEL")',
+        'import logging; return getattr(logging, "info".upper())',
         "return client.chat.create(prompt)",
         "return sdk.chat.create(prompt)",
         'return connect("m").chat.create(prompt), embed(prompt)',

@@ -22,6 +22,8 @@ LOOKUPS = ("getattr", "hasattr")
 REFLECTIVE = frozenset(
     ("vars", "dir", "__dict__", "__getattribute__", "attrgetter", "methodcaller", "getmembers", "getattr_static")
 )
+#: Attributes that give access to all others of their owner.
+OPENERS = ("__dict__", "__getattribute__", "__getattr__")
 #: Stands for the attributes that a function reads by a computed name.
 ANY = "<any>"
 #: Instructions that move no value of the program.
@@ -199,7 +201,7 @@ class _Trace:
             self.found["read"].add(name)
         # Binding an import to a variable is not a use of the whole value.
         is_binding = op == "IMPORT_FROM" and self._binds(name, after)
-        sources = _merge([owner]).sources if name in REFLECTIVE else owner.sources
+        sources = _merge([owner]).sources if name in OPENERS else owner.sources
         self._stack.append(_Value("" if is_binding else name, sources | {name}))
 
     def _binds(self, imported: str, after: tuple[str, Any]) -> bool:
@@ -213,7 +215,7 @@ class _Trace:
         if func.name in LOOKUPS and len(args) > 1 and (name := args[1].literal.strip("'")).isidentifier():
             self.unresolved_lookups -= 1
             self.found["read"].add(name)
-            owner = _merge(args[:1]) if name in REFLECTIVE else args[0]
+            owner = _merge(args[:1]) if name in OPENERS else args[0]
             self._stack.append(_Value(name, owner.sources | _merge(args[2:]).sources | {name}))
             return
         if func.name not in TRANSPARENT:
