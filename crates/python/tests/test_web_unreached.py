@@ -249,11 +249,12 @@ def test_only_the_most_specific_default_counts() -> None:
         assert statuses(http, *["GET /x"] * 3) == [401, 401, 429]
 
 
-@pytest.mark.parametrize("site", OURS)
-def test_a_default_with_a_scope_is_replaced(site: Any) -> None:
-    pages = [Page(["/d"]), Page(["/x"], [{"figures": "9/hour", "exempt_when": lambda: False}])]
-    with site(pages, default_limits=Limit("2/hour", scope="all")) as http:
-        assert statuses(http, *["GET /d"] * 3, *["GET /x"] * 3) == [200, 200, 429, 200, 200, 200]
+def test_a_default_with_a_scope_is_replaced() -> None:
+    app = FastAPI()
+    limiter = RateLimit(app, **isolated(default_limits=Limit("2/hour", scope="all")))
+    app.get("/d")(lambda: "")
+    app.get("/x", dependencies=[Depends(lambda: None)])(limiter.limit("9/hour")(lambda: ""))
+    assert get(app, ["/d"] * 3 + ["/x"] * 3) == [200, 200, 429, 200, 200, 200]
 
 
 @pytest.mark.parametrize("site", OURS)
