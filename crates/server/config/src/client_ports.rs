@@ -21,19 +21,22 @@ pub struct ClientPort {
 impl Config {
     /// Returns the configured client ports, the HTTP port first.
     pub fn client_ports(&self) -> Vec<ClientPort> {
-        let shared = |plaintext: bool| self.tls.clone().filter(|_| !plaintext).map(|tls| ("tls", tls));
-        let http = ClientPort { name: "http", address: self.http.clone(), anonymous: None, tls: shared(false) };
+        let shared = self.tls.clone().map(|tls| ("tls", tls));
+        let tls = |key, own: &Option<HttpTls>, plaintext: bool| {
+            own.clone().map(|tls| (key, tls)).or_else(|| shared.clone().filter(|_| !plaintext))
+        };
+        let http = ClientPort { name: "http", address: self.http.clone(), anonymous: None, tls: shared.clone() };
         let rls = self.rls.as_ref().map(|rls| ClientPort {
             name: "rls",
             address: rls.address.clone(),
             anonymous: rls.auth.of_port(),
-            tls: rls.tls.clone().map(|tls| ("rls.tls", tls)).or_else(|| shared(rls.plaintext)),
+            tls: tls("rls.tls", &rls.tls, rls.plaintext),
         });
         let resp = self.resp.as_ref().map(|resp| ClientPort {
             name: "resp",
             address: resp.address.clone(),
             anonymous: resp.auth.of_port(),
-            tls: resp.tls.clone().map(|tls| ("resp.tls", tls)).or_else(|| shared(resp.plaintext)),
+            tls: tls("resp.tls", &resp.tls, resp.plaintext),
         });
         [http].into_iter().chain(rls).chain(resp).collect()
     }

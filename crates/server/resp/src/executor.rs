@@ -2,7 +2,6 @@
 
 use std::io;
 use std::pin::pin;
-use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use tokio::io::AsyncWriteExt;
@@ -67,7 +66,7 @@ impl<E: Into<CommandError>> From<E> for Failure {
 }
 
 impl<'a> Executor<'a> {
-    pub(crate) fn new(gateway: &'a Arc<Gateway>, socket: &'a SharedStream, io: ClientIo, session: Session<'a>) -> Self {
+    pub(crate) fn new(gateway: &'a Gateway, socket: &'a SharedStream, io: ClientIo, session: Session<'a>) -> Self {
         Self { gateway, socket, io, session, replies: Replies::default(), transaction: None }
     }
 

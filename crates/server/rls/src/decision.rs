@@ -29,7 +29,7 @@ pub(crate) struct Decision<'a> {
 }
 
 /// The result of one bucket.
-pub(crate) struct Reading {
+struct Reading {
     allowed: bool,
     degraded: bool,
     status: BucketStatus,
@@ -136,7 +136,7 @@ impl Decision<'_> {
     }
 
     /// Decides `requests`, and returns the results of all their buckets in order.
-    pub(crate) async fn acquire(&self, requests: &[Request<'_>]) -> Result<SmallVec<[Reading; 4]>, RlsError> {
+    async fn acquire(&self, requests: &[Request<'_>]) -> Result<SmallVec<[Reading; 4]>, RlsError> {
         let (mut readings, mut failure) = (SmallVec::new(), None);
         let mut collect = |VerdictView { allowed, degraded, limits }: VerdictView<'_>| {
             // A denial that is not due to usage must not be reported as `OVER_LIMIT`, nor as `OK`.

@@ -347,7 +347,7 @@ class Passage:
                 held.remove(part)
                 del self.charged[part]
                 for reservation in self._cancel([part]):
-                    await self._settle(reservation)
+                    await _settle(reservation)
                     self.reservations.remove(reservation)
         return [part for part in parts if part in held]
 
@@ -426,15 +426,16 @@ class Passage:
 
         reservations, self.reservations = self.reservations, []
         for reservation in reservations:
-            await self._settle(reservation)
+            await _settle(reservation)
 
-    async def _settle(self, reservation: _Reservation) -> None:
-        charge, token, actuals = reservation
-        renewals.remove(charge.gate.client, token)
-        try:
-            await charge.gate.send(calls.settle(token, actuals=actuals or {"requests": 0}))
-        except TollgateError as error:
-            charge.gate.log_once("failed to settle a request, so its permits are held until they expire", error)
+
+async def _settle(reservation: _Reservation) -> None:
+    charge, token, actuals = reservation
+    renewals.remove(charge.gate.client, token)
+    try:
+        await charge.gate.send(calls.settle(token, actuals=actuals or {"requests": 0}))
+    except TollgateError as error:
+        charge.gate.log_once("failed to settle a request, so its permits are held until they expire", error)
 
 
 async def _identify_early(request: object, identify: Callback) -> Optional[dict[str, str]]:
