@@ -81,7 +81,7 @@ function bucket(name: string, limit: LimitDocument): Bucket {
   return { ...limit, name, unit: `layer.${name}`, on_unavailable: "deny" };
 }
 
-/** Returns `bucket` with room for any charge. A change of rate keeps the bucket's usage. */
+/** Returns `bucket` with capacity for any charge. A change of rate keeps the bucket's usage. */
 export function unbounded(bucket: Bucket): Bucket {
   return { ...bucket, rate: MAX_HITS };
 }

@@ -26,9 +26,9 @@ const MAX_FILLS = 8;
 export interface CounterOptions {
   client: Client;
   failures: Failures;
-  /** The library, which becomes the request's endpoint. */
-  library: string;
-  /** Counters with the same library, name and window share their buckets. */
+  /** The endpoint of the counter's requests: the name of the rate limit package. */
+  endpoint: string;
+  /** Counters with the same endpoint, name and window share their buckets. */
   name: string;
   /** Whether keys can be blocked, which adds a bucket to each request. */
   hasBlocks?: boolean;
@@ -195,11 +195,11 @@ export class Counter {
     const rest = (await this.tolerate(this.fill(key, left, quota))) ?? 0;
 
     if (quota.keepsExceeding) await this.tolerate(this.mark(key, quota));
-    const room = (excess.rate ?? 0) - denials;
+    const capacityLeft = (excess.rate ?? 0) - denials;
     const over = amount - rest;
-    const cost = quota.keepsExceeding ? over : Math.min(over, room);
+    const cost = quota.keepsExceeding ? over : Math.min(over, capacityLeft);
     // A full count must keep receiving hits, or it would slide out while the key still exceeds.
-    const bucket = room > 0 ? excess : unbounded(excess);
+    const bucket = capacityLeft > 0 ? excess : unbounded(excess);
     const counted = cost > 0 ? await this.tolerate(this.charge(key, quota, [bucket, cost])) : undefined;
     const uncounted = counted?.reservation ? over - cost : over;
     if (uncounted > 0) this.remember(key, quota, uncounted);
@@ -287,7 +287,7 @@ export class Counter {
 
   private async request(key: string, costs: Costs) {
     return {
-      endpoint: this.options.library,
+      endpoint: this.options.endpoint,
       labels: { limiter: await labelValue(this.options.name), key: await labelValue(key) },
       cost: 0,
       costs: Object.fromEntries(costs.map(([bucket, amount]) => [bucket.unit, amount])),

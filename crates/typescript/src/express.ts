@@ -62,7 +62,7 @@ export class TollgateStore {
       bucketsOf(quota);
       this.prefix = `${this.prefix} ${isFixed ? "dynamic" : quota.limit}/${windowMs}`;
       const { client, failures, prefix: name } = this;
-      this.limiter = { counter: new Counter({ client, failures, name, library: "express-rate-limit" }), quota };
+      this.limiter = { counter: new Counter({ client, failures, name, endpoint: "express-rate-limit" }), quota };
     } catch (error) {
       // Recent versions of the library only log this error, so every hit repeats it.
       this.limiter = error as UsageError;

@@ -76,7 +76,7 @@ class Store implements FastifyStore {
       value instanceof RegExp ? String(value) : value,
     );
     const { client, failures } = application;
-    this.counter = new Counter({ client, failures, name, library: "fastify-rate-limit" });
+    this.counter = new Counter({ client, failures, name, endpoint: "fastify-rate-limit" });
   }
 
   incr(key: string, callback: Callback, first: number, second: number): void {

@@ -67,7 +67,7 @@ export class RateLimiterTollgate extends StoreBase {
       failures: this.failures,
       name,
       hasBlocks: true,
-      library: "rate-limiter-flexible",
+      endpoint: "rate-limiter-flexible",
     });
   }
 

@@ -32,7 +32,7 @@ pub(crate) fn refusal(error: &AccessError) -> FullResponse {
     header.into_iter().fold(response, |response, (name, value)| response.with_header(name, &value))
 }
 
-/// Asks the client for a valid token.
+/// Builds a 401 response with a bearer token challenge.
 pub(crate) fn unauthorized(error: &AccessError) -> FullResponse {
     FullResponse::from(problem(StatusCode::UNAUTHORIZED, error.to_string())).with_header("www-authenticate", "Bearer")
 }

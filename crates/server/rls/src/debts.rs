@@ -1,6 +1,6 @@
 //! Writes the hits beyond a limit to their buckets, at a bounded rate.
 //!
-//! Each write takes a commit and a settlement record, and a flood of denied requests can ask for any number. A bucket
+//! Each write takes a commit and a settlement record, and a flood of denied requests can cause any number. A bucket
 //! therefore has one write at a time, later hits merge into its next write, and all buckets share one pace.
 
 use std::collections::BTreeMap;
@@ -25,7 +25,7 @@ const INTERVAL: Duration = Duration::from_millis(10);
 /// Unused intervals accumulate for this long.
 const BURST: Duration = Duration::from_secs(10);
 
-/// Hits that a bucket had no room for.
+/// Hits that exceeded a bucket's capacity.
 #[derive(Clone)]
 pub(crate) struct Debt {
     /// The bucket, with the hits as its cost.

@@ -5,7 +5,7 @@ use tollgate_telemetry::RuleHits;
 use crate::claims::{Action, Claim, Claims};
 use crate::rule_set::Lookup;
 
-/// The hits of one descriptor, and the bucket that they met.
+/// The hits of one descriptor, and the state of their bucket.
 struct Hits {
     count: u64,
     /// The bucket's usage without these hits.

@@ -92,12 +92,12 @@ class Observer:
             return self._bytes_left <= 0 or not message.get("more_body")
         return False
 
-    def has_answered(self, error: BaseException) -> bool:
+    def is_reported_denial(self, error: BaseException) -> bool:
         """True if an exception only carries a denial, which has replaced the server's error response."""
         if not self._is_replaced:
             return False
         grouped = getattr(error, "exceptions", None)
-        return all(map(self.has_answered, grouped)) if isinstance(grouped, tuple) else CARRIED in vars(error)
+        return all(map(self.is_reported_denial, grouped)) if isinstance(grouped, tuple) else CARRIED in vars(error)
 
     async def finish(self) -> None:
         """Settles the request, even if it is cancelled."""
@@ -144,7 +144,7 @@ async def observe(
     try:
         await serve(observer, observer.send)
     except Exception as error:
-        if observer.has_answered(error):
+        if observer.is_reported_denial(error):
             return
         # A client must not be able to open the breaker by disconnecting.
         if type(error).__name__ not in ("ClientDisconnect", "ClientDisconnected", "WebSocketDisconnect"):

@@ -140,7 +140,7 @@ class Charge:
         return call_with_body(self._decision(dict.fromkeys(self._costs, 0)), self.gate.fallback)
 
     def spend(self, *, is_debt: bool) -> Call[AcquireAnswer]:
-        """The call that charges token buckets for good; with `is_debt`, up to `max_debt` beyond their capacity."""
+        """Builds a non-refundable charge. With `is_debt`, it can exceed the capacity of a bucket by `max_debt`."""
         body = self._decision(self._costs)
         if is_debt:
             # Only a granted reservation can be settled with debt. A larger burst selects the same bucket.

@@ -58,7 +58,7 @@ def respond(
 ) -> HttpResponseBase:
     """Adds the headers, and finishes the passage when the response is complete. A body is made within `serving`."""
     try:
-        # Django or its REST framework has answered an `Interrupted`.
+        # Django or its REST framework has converted an `Interrupted` into a response.
         if passage.denial and response.status_code == 403 and INTERRUPTED in vars(request):
             response = denied(request, passage.denial)
         run_blocking(passage.respond(response.status_code, lambda: response))
@@ -80,7 +80,7 @@ def respond(
 
 def _served(parts: Iterator[bytes], serving: Serving) -> Iterator[bytes]:
     while True:
-        # The server may ask for each part in another context.
+        # The server may read each part in another context.
         with serving():
             part = next(parts, None)
         if part is None:

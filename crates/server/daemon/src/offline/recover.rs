@@ -28,7 +28,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
   tollgate recover --data /var/lib/tollgate --confirm
   tollgate recover --data /var/lib/tollgate --data /mnt/node-4 --confirm  # take the latest of each shard
 
-Use it only after a majority of the disks is lost for good, and stop all remaining nodes first.
+Use it only after a majority of the disks is permanently lost, and stop all remaining nodes first.
 The result is a new cluster of one node. The old nodes cannot join it; others join on empty directories.")]
 pub struct RecoverArgs {
     /// Data directory of a stopped node; repeatable, and the first becomes the new cluster
