@@ -116,11 +116,11 @@ def test_the_events_of_a_batch_end_with_it(client: Client, node: Node, queue: st
     assert (last.status, last.succeeded, last.failed, last.percent) == ("completed", 1, 1, 100)
 
 
-def test_the_example_of_the_guide_works(
+def test_the_documented_example_works(
     queue: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    guide = (Path(__file__).parents[3] / "docs/guides/python.md").read_text()
-    (example,) = (block for block in re.findall(r"```python\n(.*?)```", guide, re.DOTALL) if "submit_jsonl" in block)
+    page = (Path(__file__).parents[3] / "docs/reference/clients.md").read_text()
+    (example,) = (block for block in re.findall(r"```python\n(.*?)```", page, re.DOTALL) if "submit_jsonl" in block)
     (tmp_path / "prompts.jsonl").write_text("\n".join(LINES))
     monkeypatch.chdir(tmp_path)
     exec(example.replace("letters", queue), {"Client": Client, "Path": Path})

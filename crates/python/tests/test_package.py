@@ -18,10 +18,8 @@ ROOT = Path(__file__).parent.parent
 GUIDES = ROOT.parent.parent / "docs/guides"
 PAGES = [
     ROOT / "README.md",
-    *(
-        GUIDES / f"{name}.md"
-        for name in ("python", "python-middleware", "python-limiter", "optimiser", "adaptive-batching")
-    ),
+    *(GUIDES / f"{name}.md" for name in ("python", "optimiser", "adaptive-batching")),
+    GUIDES.parent / "reference/clients.md",
 ]
 
 

@@ -8,7 +8,7 @@ import pytest
 from applications import passes, serving_asgi, serving_wsgi, wsgi_ok
 from processes import PATIENCE
 from sites import connected, statuses
-from test_package import GUIDES, ROOT, examples
+from test_package import PAGES, examples
 
 from tollgate import Client
 from tollgate.web import Limit, client_address
@@ -101,12 +101,8 @@ def test_nested_wsgi_middlewares_are_one_call(client: Client, endpoint: str) -> 
 @pytest.mark.usefixtures("tollgate_clock")
 @pytest.mark.parametrize(
     "example",
-    [
-        each
-        for page in (ROOT / "README.md", GUIDES / "python-middleware.md")
-        for each in examples(page)
-        if "app = " in each
-    ],
+    # The Flask-Limiter example checks its own responses.
+    [each for page in PAGES for each in examples(page) if "app = " in each and "flask_limiter" not in each],
     ids=lambda text: text.split()[1],
 )
 def test_the_documented_applications_limit(example: str) -> None:
