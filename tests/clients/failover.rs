@@ -19,6 +19,8 @@ async fn admitted(service: &Service, requests: usize) -> usize {
 
 #[tokio::test]
 async fn a_quota_holds_through_an_election_and_an_outage() {
+    // The middleware logs when its fallback starts, and why.
+    tracing_subscriber::fmt().with_env_filter("tollgate_middleware=warn").with_test_writer().try_init().ok();
     let mut cluster = Cluster::of_three().await;
     cluster.put_limit(1, "quota", json!({"rate": QUOTA, "per": "1d"})).await;
     let client = ClusterClient::new(cluster.urls()).expect("addresses");

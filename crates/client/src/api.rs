@@ -55,7 +55,7 @@ impl<T: Target> Api<T> {
         Self { target: self.target.with_deadline(deadline), ..self }
     }
 
-    /// Returns the last known number of available nodes. A load balancer counts as one.
+    /// Returns the last known number of nodes, including those that are down. A load balancer counts as one.
     pub fn known_nodes(&self) -> usize {
         self.target.known_nodes()
     }

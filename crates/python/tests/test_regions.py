@@ -36,3 +36,11 @@ def test_a_client_that_may_not_read_the_map_spreads_its_requests() -> None:
     view = ClusterView(["http://n1:1", "http://n2:1"])
     view.accept_current_map()
     assert {view.plan(None, 0)[0] for _ in range(2)} == {"http://n1:1", "http://n2:1"}
+
+
+def test_nodes_that_are_reported_as_down_still_count_as_possible_leaders() -> None:
+    for duty, has_several in (("serving", True), ("leaving", False)):
+        view = ClusterView(["http://n1:1"])
+        others = [replace(node, alive=False, duty=duty) for node in CLUSTER.nodes[1:]]
+        view.learn_map(replace(CLUSTER, nodes=[CLUSTER.nodes[0], *others]), 0)
+        assert view.has_several_nodes() is has_several

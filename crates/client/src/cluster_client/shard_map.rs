@@ -11,6 +11,9 @@ use tollgate_api::{ClusterAnswer, NodeAnswer, NodeDuty};
 pub(super) struct ShardMap {
     /// Live nodes of the client's region that are not leaving. Each accepts any request.
     pub(super) nodes: Vec<Arc<Url>>,
+    /// Number of further such nodes that were reported as down. A node that has just started or stalled reports live
+    /// peers so.
+    pub(super) silent: usize,
     /// Seed addresses that are not in `nodes`, as a last resort.
     pub(super) spare: Vec<Arc<Url>>,
     /// The leader of each shard that has a live one.
@@ -22,7 +25,7 @@ pub(super) struct ShardMap {
 impl ShardMap {
     /// Creates the initial map, which contains only the seeds.
     pub(super) fn of_seeds(seeds: &[Arc<Url>]) -> Self {
-        Self { nodes: seeds.to_vec(), spare: Vec::new(), leaders: BTreeMap::new(), region: None }
+        Self { nodes: seeds.to_vec(), silent: 0, spare: Vec::new(), leaders: BTreeMap::new(), region: None }
     }
 
     /// Builds the map from a cluster response. Omits nodes that advertise no HTTP address.
@@ -44,7 +47,9 @@ impl ShardMap {
         let leader = |id: Option<u64>| urls.get(&id?).map(|(url, _)| Arc::clone(url));
         let staying = urls.values().filter(|(_, duty)| *duty != NodeDuty::Leaving);
         let nodes: Vec<Arc<Url>> = staying.map(|(url, _)| Arc::clone(url)).collect();
+        let silent = answer.nodes.iter().filter(|node| !node.alive && node.http.is_some() && is_near(node));
         Self {
+            silent: silent.filter(|node| node.duty != NodeDuty::Leaving).count(),
             spare: seeds.iter().filter(|seed| !nodes.contains(seed)).cloned().collect(),
             leaders: answer.shards.iter().filter_map(|shard| Some((shard.id, leader(shard.leader)?))).collect(),
             nodes,

@@ -84,9 +84,9 @@ impl View {
         leader
     }
 
-    /// Number of live nodes in the map.
+    /// Number of nodes that may lead a shard, including those that the map's source could not reach at the time.
     pub(super) fn known_nodes(&self) -> usize {
-        self.map.nodes.len().max(1)
+        (self.map.nodes.len() + self.map.silent).max(1)
     }
 
     /// True if a node went down so recently that its shards may have no leader yet.

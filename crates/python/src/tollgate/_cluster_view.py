@@ -36,6 +36,9 @@ class ShardMap:
     leaders: dict[int, str] = field(default_factory=dict)
     #: The last known region of the first seed.
     region: Optional[str] = None
+    #: Number of nodes that are not leaving, but were reported as down. A node that has just started or stalled reports
+    #: live peers so.
+    silent: int = 0
 
     @classmethod
     def of(cls, cluster: ClusterAnswer, seeds: Sequence[str], region: Optional[str] = None) -> ShardMap:
@@ -57,6 +60,7 @@ class ShardMap:
             spare=tuple(seed for seed in seeds if seed not in nodes),
             leaders={shard: url for shard, url in leaders.items() if url is not None},
             region=region,
+            silent=sum(not node.alive and node.duty != "leaving" for node in near if node.http),
         )
 
 
@@ -84,8 +88,8 @@ class ClusterView:
         self.fixed_plan: tuple[str, ...] = ()
 
     def has_several_nodes(self) -> bool:
-        """True if the map has more than one live node."""
-        return len(self._map.nodes) > 1
+        """True if more than one node may lead a shard, including those that the map's source could not reach."""
+        return len(self._map.nodes) + self._map.silent > 1
 
     def is_electing(self, now: float) -> bool:
         """True if a node went down so recently that its shards may have no leader yet."""

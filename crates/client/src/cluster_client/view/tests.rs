@@ -161,3 +161,15 @@ fn the_map_of_a_node_that_is_cut_off_is_not_taken() {
     view.learn_map(&led_by(Some(1), true), now);
     assert_eq!(plan(&mut view, Some(key()), now)[0], 1);
 }
+
+#[test]
+fn nodes_that_are_reported_as_down_still_count_as_possible_leaders() {
+    let (mut view, mut answer) = (view([1]), led_by(Some(1), true));
+    answer.nodes[1..].iter_mut().for_each(|node| node.alive = false);
+    view.learn_map(&answer, Instant::now());
+    assert_eq!(view.known_nodes(), 3);
+
+    answer.nodes[1..].iter_mut().for_each(|node| node.duty = NodeDuty::Leaving);
+    view.learn_map(&answer, Instant::now());
+    assert_eq!(view.known_nodes(), 1);
+}
