@@ -106,7 +106,7 @@ pub(super) struct Document {
     pub(super) queue: Queue,
     /// Scales down limits with `adaptive: true` as a node's load rises. If omitted, only the mode scales them.
     pub(super) load: Option<Load>,
-    /// Temporarily blocks batch requests from frequently denied users. If omitted, users are never blocked.
+    /// Temporarily blocks requests from frequently denied users. If omitted, users are never blocked.
     pub(super) penalty: Option<Penalty>,
     /// Alert thresholds, rules, receivers and routes.
     pub(super) alerts: Alerts,

@@ -8,7 +8,7 @@ use tollgate_api::FieldError;
 use super::checks::in_range;
 use super::duration;
 
-/// Temporary blocking of batch requests from frequently denied users.
+/// Temporary blocking of requests from frequently denied users.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq)]
 #[serde(deny_unknown_fields, expecting = "a map with `after` and `for`")]
 pub struct Penalty {
