@@ -1,5 +1,7 @@
 //! Drives the [`Shard`] state machine for one leadership: supplies its inputs and executes its effects.
 
+mod effects;
+
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -8,25 +10,21 @@ use arc_swap::ArcSwap;
 use ractor::ActorRef;
 use tokio::sync::{oneshot, watch};
 use tokio::task::AbortHandle;
-use tollgate_limiter::{Applied, BucketId, Command, LeaderOptions, Limits, ShardId};
+use tollgate_limiter::{Applied, LeaderOptions, Limits, ShardId};
 use tollgate_metadata::view::View;
 use tollgate_peers::census::Census;
 use tollgate_peers::environment::{Environment, Event};
 use tollgate_peers::groups::{ShardCell, ShardProposer, seen};
 use tollgate_peers::lease::Lease;
 use tollgate_peers::peers::client::Peers;
-use tollgate_peers::peers::wire::Notice;
 pub(crate) use tollgate_peers::shard::inbox::Inbox;
 use tollgate_peers::shard::reply::Reply;
-use tollgate_peers::span::{duration, nanos};
+use tollgate_peers::span::nanos;
 use tollgate_peers::timeouts::DEADLINE_ROUND_TRIPS;
-use tollgate_raft::{Item, Operation, Outcome, ProposeError, term_of};
-use tollgate_shard::{
-    Answer, Context, Effect, Input, Milestone, Shard, ShardCall, ShardOptions, ShardResponse, ShardTiming,
-};
+use tollgate_raft::{ProposeError, term_of};
+use tollgate_shard::{Answer, Context, Input, Shard, ShardCall, ShardOptions, ShardTiming};
 use tracing::Span;
 
-use crate::clock_recovery;
 use crate::msg::BucketMsg;
 use crate::slot::ShardSlot;
 
@@ -207,36 +205,6 @@ impl Leadership {
         }
     }
 
-    /// Executes an effect. Returns a response that could not be delivered.
-    fn carry_out(&mut self, effect: Effect<Reply>) -> Option<ShardResponse> {
-        match effect {
-            Effect::Reply(reply, response) => return reply.deliver(response),
-            Effect::Propose(command) => self.propose(command),
-            Effect::AskReplicas { stamp, is_witnessed } => {
-                let BucketArgs { shard, proposer, peers, .. } = &self.args;
-                let (shard, voters, peers) = (*shard, proposer.group().voters(), Arc::clone(peers));
-                let myself = self.myself.clone();
-                tokio::spawn(async move {
-                    let time = clock_recovery::ask(shard, stamp, voters, &peers, is_witnessed).await;
-                    drop(myself.cast(BucketMsg::Recovered(time)));
-                });
-            }
-            Effect::WakeAfter(span_ns) => {
-                let wake = self.myself.send_after(duration(span_ns), || BucketMsg::Wake).abort_handle();
-                self.wake.replace(wake).iter().for_each(AbortHandle::abort);
-            }
-            Effect::InvalidateDenials(bucket) => self.invalidate_denials(bucket),
-            Effect::Report(milestone) => self.report(milestone),
-            Effect::HandedOver => {
-                reply_to_all(&mut self.awaiting_handover);
-                self.myself.stop(Some("handed over".to_owned()));
-            }
-            Effect::Stop(reason) => self.myself.stop(Some(reason.to_owned())),
-        }
-
-        None
-    }
-
     /// Processes all requests in the inbox at a single timestamp.
     fn drain(&mut self) {
         if self.shard.is_leading() {
@@ -262,24 +230,6 @@ impl Leadership {
         }
     }
 
-    fn propose(&mut self, command: Command) {
-        tracing::trace!(target: LOG_TARGET, %command, "proposing command");
-        self.args.environment.events.on(Event::Proposed { shard: self.args.shard });
-        let item = Item { shard: self.args.shard, moves: self.args.moves, operation: Operation::Command(command) };
-        let (myself, slot) = (self.myself.clone(), Weak::clone(&self.slot));
-        self.args.proposer.submit(item, move |outcome| {
-            let message = BucketMsg::Completed(outcome.map(|outcome| match outcome {
-                Outcome::Applied(applied) => applied,
-                // The shard has left the group.
-                Outcome::Resides(_) => Applied::Stale,
-            }));
-
-            // Handled here, the commit releases its responses and the shard's next command joins the next entry.
-            let left = slot.upgrade().and_then(|slot| slot.try_handle(myself.get_id(), message));
-            left.into_iter().for_each(|message| drop(myself.cast(message)));
-        });
-    }
-
     fn completed(&mut self, result: Result<Applied, ProposeError>) {
         match result {
             Ok(applied) => self.step(Input::Committed(applied)),
@@ -289,30 +239,6 @@ impl Leadership {
                 self.myself.stop(Some("the group has stopped".to_owned()));
             }
         }
-    }
-
-    fn invalidate_denials(&self, bucket: BucketId) {
-        let BucketArgs { shard, inbox, view, peers, .. } = &self.args;
-        let notice = Notice::InvalidateDenial { shard: *shard, number: inbox.invalidate(), bucket };
-        for node in view.load().nodes.keys().filter(|node| **node != peers.me()) {
-            peers.tell(*node, &notice);
-        }
-    }
-
-    fn report(&self, milestone: Milestone) {
-        let shard = self.args.shard;
-        self.args.environment.events.on(match milestone {
-            Milestone::CalendarsCorrected => {
-                // Other nodes notice the gap in the numbers, and forget all denials of the shard.
-                self.args.inbox.invalidate();
-                return tracing::info!(target: LOG_TARGET, "realigned calendar windows with the cluster's wall clock");
-            }
-            Milestone::ClockLate => Event::ClockLate { shard },
-            Milestone::TookOver(leadership) => Event::TookOver { shard, leadership },
-            Milestone::Committed(took_ns) => Event::Committed { shard, took_ns },
-            Milestone::HandingOver => Event::HandingOver { shard },
-            Milestone::HandedOver => Event::HandedOver { shard },
-        });
     }
 
     fn tell_if_reshaped(&mut self) {

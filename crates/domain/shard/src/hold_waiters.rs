@@ -5,9 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use crate::holds::{Holds, Serial};
-use crate::pending::Pending;
 use tollgate_limiter::{BucketId, ShardTime};
+
+use crate::holds::{Holds, Serial};
+use crate::pending_acquire::Pending;
 
 /// Maximum number of hold waiters per bucket. Further requests are denied immediately. Waiters count toward the shard's
 /// in-flight limit, so this keeps one bucket from exhausting it.

@@ -2,7 +2,8 @@
 
 use tollgate_limiter::{Applied, ArrivalWitness, BucketId, Command, LeaderOptions, ShardTime, Stamp};
 
-use crate::request::{ShardCall, ShardResponse};
+use crate::request::ShardCall;
+use crate::response::ShardResponse;
 
 /// Settings of a shard's leader.
 #[derive(Clone, Debug)]

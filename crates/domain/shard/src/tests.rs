@@ -5,7 +5,7 @@
 
 mod bounds;
 mod inspection;
-mod solo;
+mod standalone;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
@@ -18,8 +18,8 @@ use goldenscript::{ArgumentConsumer, Command as Line, Context as LineContext, Ru
 use parking_lot::Mutex;
 use tollgate_limiter::{
     AcquireOrigin, Algorithm, ArrivalWitness, BucketId, BucketStatus, Budget, Calendar, CalendarUnit, ClockReading,
-    Consistency, Credit, Key, LeaderOptions, Limit, LimitId, LimitName, Limits, OnUnavailable, Pace, Quota, Receipt,
-    Settled, Settlement, SettlementId, TenantId,
+    Command, Consistency, Credit, Key, LeaderOptions, Limit, LimitId, LimitName, Limits, OnUnavailable, Pace, Quota,
+    Receipt, Settled, Settlement, SettlementId, ShardTime, State, TenantId,
 };
 
 use super::*;

@@ -1,6 +1,7 @@
 //! Tests boundaries that scripts cannot reach.
 
 use super::*;
+use crate::cached_denials::RemotelyCachedDenials;
 use crate::queues::{Queues, Turn};
 
 fn bucket(bits: u128) -> BucketId {

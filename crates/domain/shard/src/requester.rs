@@ -1,6 +1,20 @@
 //! The interface to callers that wait for a shard's response.
 
-use crate::request::Requester;
+use serde::{Deserialize, Serialize};
+
+/// Identifies the caller that waits for a response.
+#[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
+pub enum Requester {
+    /// A task of the leader's node.
+    Local,
+    /// Another node.
+    Remote {
+        /// Identity of the process.
+        incarnation: u64,
+        /// Its number for the request.
+        number: u64,
+    },
+}
 
 /// The destination of a response, opaque to the shard.
 pub trait Waiter {

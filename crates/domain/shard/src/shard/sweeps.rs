@@ -2,9 +2,9 @@
 
 use tollgate_limiter::Leader;
 
-use crate::Shard;
-use crate::leading::Leading;
-use crate::waiter::Waiter;
+use super::Shard;
+use crate::context::Leading;
+use crate::requester::Waiter;
 
 /// Buckets swept for each new one. Two keep up with any rate of new buckets.
 const SWEPT_PER_NEW_BUCKET: usize = 2;
@@ -29,7 +29,7 @@ impl<W: Waiter> Shard<W> {
     }
 
     /// Starts the sweep of a tick, and returns the number of buckets to sweep immediately.
-    pub(crate) fn plan_sweep(&mut self, leader: &Leader) -> usize {
+    pub(super) fn plan_sweep(&mut self, leader: &Leader) -> usize {
         let (overdue, buckets) = (std::mem::take(&mut self.sweep_backlog), leader.buckets() as usize);
         if buckets <= SWEEP_BUCKETS_PER_PART || !leader.may_forget_gradually() {
             return SWEEP_BUCKETS_PER_TICK;
@@ -40,14 +40,14 @@ impl<W: Waiter> Shard<W> {
         overdue
     }
 
-    pub(crate) fn sweep_part(&mut self, leading: &mut Leading<'_>) {
+    pub(super) fn sweep_part(&mut self, leading: &mut Leading<'_>) {
         let buckets = self.sweep_backlog.min(SWEEP_BUCKETS_PER_PART);
         self.sweep_backlog -= buckets;
         leading.leader.forget(leading.context.state, leading.now, buckets);
     }
 
     /// Counts the buckets that a decision has created, given their number before and after it.
-    pub(crate) fn note_new_buckets(&mut self, before: u64, after: u64) {
+    pub(super) fn note_new_buckets(&mut self, before: u64, after: u64) {
         if after > before && self.options.leader.budget.is_nearly_full() {
             self.unswept += after - before;
             self.is_short_of_room = true;
@@ -56,11 +56,11 @@ impl<W: Waiter> Shard<W> {
         }
     }
 
-    pub(crate) fn is_sweep_due(&self) -> bool {
+    pub(super) fn is_sweep_due(&self) -> bool {
         self.unswept >= BUCKETS_PER_SWEEP || self.is_short_of_room
     }
 
-    pub(crate) fn sweep_after_decisions(&mut self, leading: &mut Leading<'_>) {
+    pub(super) fn sweep_after_decisions(&mut self, leading: &mut Leading<'_>) {
         if self.is_sweep_due() {
             let buckets = SWEPT_PER_NEW_BUCKET * std::mem::take(&mut self.unswept) as usize;
             self.is_short_of_room = false;

@@ -5,11 +5,12 @@ use tollgate_limiter::{
     Receipt, State, TenantId,
 };
 
-use crate::Shard;
-use crate::leading::Context;
-use crate::request::{Acquire, Answer, Outcome, Requester, ShardCall, ShardRequest, ShardResponse};
+use crate::context::{Agreement, Context};
+use crate::request::{Acquire, ShardCall, ShardRequest};
+use crate::requester::{Requester, Waiter};
+use crate::response::{Answer, Outcome, ShardResponse};
+use crate::shard::Shard;
 use crate::step::{Effect, Input, ShardOptions};
-use crate::waiter::Waiter;
 
 /// Deadline of a request that waits for a commit, in nanoseconds. Commits are instant, so it is never reached.
 const DEADLINE_NS: i64 = 100_000_000;
@@ -130,8 +131,7 @@ impl SoloShard {
     }
 
     fn take(&mut self, limits: &Limits, clocks: ClockReading, input: Input<Place>, answers: &mut [Answer]) {
-        let context =
-            Context { state: &self.state, clocks, limits, has_lease: true, agreement: crate::Agreement::default() };
+        let context = Context { state: &self.state, clocks, limits, has_lease: true, agreement: Agreement::default() };
         for effect in self.shard.step(&context, input) {
             match effect {
                 Effect::Reply(Place(place), ShardResponse::Acquired(answer)) => answers[place] = answer,

@@ -3,8 +3,8 @@
 use tollgate_limiter::{Planted, Settled, SettlementId, SettlementRecord, ShardTime, State};
 
 use crate::commit_wait::{CommitWait, Timeouts};
-use crate::request::{Answer, Requester, SettleFailure, ShardResponse, Unavailable, settled_by};
-use crate::waiter::{Waiter, has_departed};
+use crate::requester::{Requester, Waiter, has_departed};
+use crate::response::{Answer, SettleFailure, ShardResponse, Unavailable, settled_by};
 
 /// Responses that wait for the entry in flight or the next entry to commit.
 #[derive(Debug)]

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use tollgate_limiter::{BucketId, Planted, ShardTime};
+
 use crate::commit_wait::Timeouts;
 use crate::hold_waiters::HoldWaiters;
-use crate::pending::Pending;
+use crate::pending_acquire::Pending;
 use crate::queues::{Place, Queues};
-use crate::request::Requester;
-use crate::waiter::Waiter;
-use tollgate_limiter::{BucketId, Planted, ShardTime};
+use crate::requester::{Requester, Waiter};
 
 /// The undecided requests of a shard. They wait for their turn, for the outcome of holds, or for a change to commit.
 #[derive(Debug)]

@@ -2,7 +2,7 @@
 
 use tollgate_limiter::{Algorithm, Command, LimitId, LimitSpec, ShardTime, Stamp, State};
 
-use crate::leading::{Context, Leading};
+use crate::context::{Context, Leading};
 
 /// Up to this many limits, an entry lists them all. That takes 4 KB, and releases without encoding extensions can read
 /// it.

@@ -2,15 +2,16 @@
 
 use tollgate_limiter::{Algorithm, BucketId, BucketStatus, Charge, Decision, DecisionMode, Planted, ShardTime};
 
-use crate::Shard;
+use super::Shard;
+use crate::all_or_none::charge_all_or_none;
 use crate::commit_wait::CommitWait;
-use crate::deciding::charge_all_or_none;
-use crate::deferred::Deferred;
-use crate::leading::{Context, Leading};
-use crate::pending::Pending;
+use crate::context::{Context, Leading};
+use crate::deferred_replies::Deferred;
+use crate::pending_acquire::Pending;
 use crate::queues::{Place, Queues, Turn};
-use crate::request::{Acquire, Answer, Held, Outcome, RequestPart};
-use crate::waiter::Waiter;
+use crate::request::{Acquire, RequestPart};
+use crate::requester::Waiter;
+use crate::response::{Answer, Held, Outcome};
 
 /// Why a request is still undecided after an attempt.
 enum Blocked<W> {
@@ -22,7 +23,7 @@ enum Blocked<W> {
 
 impl<W: Waiter> Shard<W> {
     /// Decides all buckets of a request in one step. The response is empty if one of them has to wait.
-    pub(crate) fn acquire_all(&mut self, leading: &mut Leading<'_>, parts: &[RequestPart], waiter: W) {
+    pub(super) fn acquire_all(&mut self, leading: &mut Leading<'_>, parts: &[RequestPart], waiter: W) {
         let now = leading.now;
         if !leading.context.has_lease {
             return self.reply(waiter, vec![Answer::UNAVAILABLE; parts.len()]);
@@ -61,7 +62,7 @@ impl<W: Waiter> Shard<W> {
     }
 
     /// Serves a request for one bucket that has just arrived.
-    pub(crate) fn acquire(&mut self, leading: &mut Leading<'_>, pending: Pending<W>) {
+    pub(super) fn acquire(&mut self, leading: &mut Leading<'_>, pending: Pending<W>) {
         // Refunded units and permits go to the earlier requests first.
         let bucket = pending.acquire.bucket;
         self.serve_hold_waiters(leading);
@@ -75,7 +76,7 @@ impl<W: Waiter> Shard<W> {
     }
 
     /// Serves a request behind all that wait at its bucket.
-    pub(crate) fn serve_last(&mut self, leading: &mut Leading<'_>, pending: Pending<W>) {
+    pub(super) fn serve_last(&mut self, leading: &mut Leading<'_>, pending: Pending<W>) {
         let (bucket, now) = (pending.acquire.bucket, leading.now);
         let blocked = if self.waiting.is_changing(bucket) && pending.acquire.cost > 0 && leading.context.has_lease {
             Some(Blocked::ByChange(pending))
@@ -169,7 +170,7 @@ impl<W: Waiter> Shard<W> {
     }
 
     /// Serves the requests that waited for a change. Those that must wait again keep their order.
-    pub(crate) fn serve_changed(&mut self, leading: &mut Leading<'_>) {
+    pub(super) fn serve_changed(&mut self, leading: &mut Leading<'_>) {
         if !self.waiting.is_any_changing() {
             return;
         }
@@ -185,7 +186,7 @@ impl<W: Waiter> Shard<W> {
     }
 
     /// Takes a bucket's cancelled requests.
-    pub(crate) fn take_departed(
+    pub(super) fn take_departed(
         &mut self,
         now: ShardTime,
         bucket: BucketId,
@@ -200,7 +201,7 @@ impl<W: Waiter> Shard<W> {
     }
 
     /// Serves the queued requests whose turn has come.
-    pub(crate) fn serve_queues(&mut self, leading: &mut Leading<'_>) {
+    pub(super) fn serve_queues(&mut self, leading: &mut Leading<'_>) {
         let now = leading.now;
         while let Some(Turn { bucket, request, .. }) = self.waiting.queues.take_due(now) {
             if request.waiter.is_gone() {
@@ -229,7 +230,7 @@ impl<W: Waiter> Shard<W> {
     }
 
     /// Serves the hold waiters of each bucket that may have regained units. Queued requests whose turn has come go first.
-    pub(crate) fn serve_hold_waiters(&mut self, leading: &mut Leading<'_>) {
+    pub(super) fn serve_hold_waiters(&mut self, leading: &mut Leading<'_>) {
         if self.waiting.for_holds.is_any_woken() {
             self.serve_queues(leading);
             self.waiting.for_holds.take_woken().into_iter().for_each(|pending| self.serve_last(leading, pending));
@@ -237,7 +238,7 @@ impl<W: Waiter> Shard<W> {
     }
 
     /// Serves the waiters of a bucket whose denials a confirmed hold has made final.
-    pub(crate) fn hold_confirmed(&mut self, leading: &mut Leading<'_>, bucket: BucketId) {
+    pub(super) fn hold_confirmed(&mut self, leading: &mut Leading<'_>, bucket: BucketId) {
         self.serve_hold_waiters(leading);
         for pending in self.waiting.for_holds.take_confirmed(bucket, &self.holds) {
             self.serve_last(leading, Pending { hold_until: Some(leading.now), ..pending });

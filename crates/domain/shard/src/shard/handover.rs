@@ -2,15 +2,20 @@
 
 use tollgate_limiter::{ClockReading, ShardTime};
 
-use crate::deferred::DeferredReply;
-use crate::{Context, Effect, HOLD_NS, Milestone, Outcome, Phase, Shard, Waiter};
+use super::{Phase, Shard};
+use crate::context::Context;
+use crate::deferred_replies::DeferredReply;
+use crate::holds::HOLD_NS;
+use crate::requester::Waiter;
+use crate::response::Outcome;
+use crate::step::{Effect, Milestone};
 
 /// Maximum number of buckets whose exact state goes into one handover entry.
 const HANDOVER_CHUNK: usize = 4_096;
 
 impl<W: Waiter> Shard<W> {
     /// Stops proposing, and starts the handover once the entry in flight has committed.
-    pub(crate) fn hand_over(&mut self, context: &Context<'_>) {
+    pub(super) fn hand_over(&mut self, context: &Context<'_>) {
         // The deferred responses of an ended leadership have not committed, and never will.
         if self.handover_until.is_some() || matches!(self.phase, Phase::Ended) {
             return;
@@ -33,13 +38,13 @@ impl<W: Waiter> Shard<W> {
 
     /// True while a handover waits for open holds. The shard keeps committing meanwhile, because their responses may
     /// wait for a commit.
-    pub(crate) fn is_draining_holds(&self, now: ShardTime) -> bool {
+    pub(super) fn is_draining_holds(&self, now: ShardTime) -> bool {
         !self.holds.is_empty() && self.handover_until.is_some_and(|until| until > now)
     }
 
     /// Starts a requested handover once no entry is in flight and all holds have ended or timed out. Stops spending,
     /// commits grants equal to the exact usage, and then ends the leadership.
-    pub(crate) fn hand_over_if_ready(&mut self, context: &Context<'_>) {
+    pub(super) fn hand_over_if_ready(&mut self, context: &Context<'_>) {
         let Some(holds_until) = self.handover_until.filter(|_| self.proposed.is_none()) else { return };
         let stamp = self.stamp(context.clocks);
         if !self.holds.is_empty() && holds_until > stamp.at {
@@ -64,7 +69,7 @@ impl<W: Waiter> Shard<W> {
         self.go_on_handing_over(context.clocks);
     }
 
-    pub(crate) fn go_on_handing_over(&mut self, clocks: ClockReading) {
+    pub(super) fn go_on_handing_over(&mut self, clocks: ClockReading) {
         let Phase::HandingOver(commands) = &mut self.phase else { return };
         match commands.next() {
             Some(command) => self.propose(command, clocks),
@@ -72,7 +77,7 @@ impl<W: Waiter> Shard<W> {
         }
     }
 
-    pub(crate) fn handed_over(&mut self) {
+    pub(super) fn handed_over(&mut self) {
         self.phase = Phase::Ended;
         self.effects.push(Effect::Report(Milestone::HandedOver));
         for DeferredReply { waiter, deferred, .. } in self.deferred.take_all() {

@@ -2,8 +2,6 @@
 
 use tollgate_limiter::{ClockReading, Leader, Limits, ShardTime, State};
 
-use crate::deciding::Deciding;
-
 /// All external state that a shard reads during a step.
 #[derive(Clone, Copy, Debug)]
 pub struct Context<'a> {
@@ -49,4 +47,11 @@ impl<'a> Leading<'a> {
     pub(crate) fn deciding(&mut self) -> Deciding<'_> {
         Deciding { leader: self.leader, state: self.context.state, now: self.now }
     }
+}
+
+/// A leader and its replicated state at one instant.
+pub(crate) struct Deciding<'a> {
+    pub(crate) leader: &'a mut Leader,
+    pub(crate) state: &'a State,
+    pub(crate) now: ShardTime,
 }

@@ -2,12 +2,15 @@
 
 use tollgate_limiter::{ArrivalWitness, ClockReading, Command, Leader, Planted, ShardClock};
 
+use super::{Phase, Shard};
 use crate::clock_recovery::ClockRecovery;
-use crate::{Context, Effect, Milestone, Phase, RecoveredTime, Shard, Waiter};
+use crate::context::Context;
+use crate::requester::Waiter;
+use crate::step::{Effect, Milestone, RecoveredTime};
 
 impl<W: Waiter> Shard<W> {
     /// Resumes the shard's clock from its last stamp plus the time observed since.
-    pub(crate) fn recover_clock(&mut self, context: &Context<'_>, seen: Option<ArrivalWitness>) {
+    pub(super) fn recover_clock(&mut self, context: &Context<'_>, seen: Option<ArrivalWitness>) {
         if !matches!(self.phase, Phase::CatchingUp) {
             return;
         }
@@ -31,7 +34,7 @@ impl<W: Waiter> Shard<W> {
     }
 
     /// The other replicas have reported how much time has passed.
-    pub(crate) fn recovered(&mut self, context: &Context<'_>, time: RecoveredTime) {
+    pub(super) fn recovered(&mut self, context: &Context<'_>, time: RecoveredTime) {
         let Phase::RecoveringClock(recovery) = self.phase else { return };
         if recovery.is_late(time, context.clocks) {
             self.effects.push(Effect::Report(Milestone::ClockLate));
@@ -47,7 +50,7 @@ impl<W: Waiter> Shard<W> {
         self.propose(Command::TakeOver { stamp, node: self.options.node }, clocks);
     }
 
-    pub(crate) fn took_over(&mut self, context: &Context<'_>, leadership: u64) {
+    pub(super) fn took_over(&mut self, context: &Context<'_>, leadership: u64) {
         debug_assert!(context.state.leadership() >= leadership, "leadership {leadership} begins before it is applied");
         let mut leader = Box::new(Leader::new(leadership, self.options.leader.clone()));
         if self.round_trip_ns > 0 {

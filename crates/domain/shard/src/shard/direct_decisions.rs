@@ -4,10 +4,10 @@ use tollgate_limiter::{
     AcquireInput, AcquireOrigin, BucketId, BucketStatus, Charge, Decision, DecisionMode, Receipt, ShardTime, State,
 };
 
-use crate::deciding::Deciding;
-use crate::deferred::Deferred;
-use crate::waiter::Waiter;
-use crate::{Phase, Shard};
+use super::{Phase, Shard};
+use crate::context::Deciding;
+use crate::deferred_replies::Deferred;
+use crate::requester::Waiter;
 
 impl<W: Waiter> Shard<W> {
     /// Returns the shard time for direct decisions at this limits version, or `None` if requests must go through

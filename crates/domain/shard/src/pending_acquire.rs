@@ -1,11 +1,12 @@
 //! The state of an acquire request that is not decided yet.
 
+use tollgate_limiter::{AcquireInput, AcquireOrigin, Algorithm, BucketStatus, DecisionMode, Planted, ShardTime};
+
 use crate::commit_wait::CommitWait;
-use crate::leading::Leading;
+use crate::context::Leading;
 use crate::queues::{MAX_QUEUED, Place, Turn};
 use crate::request::Acquire;
-use crate::waiter::Waiter;
-use tollgate_limiter::{AcquireInput, AcquireOrigin, Algorithm, BucketStatus, DecisionMode, Planted, ShardTime};
+use crate::requester::Waiter;
 
 /// One-second ticks without a heartbeat after which a remote request is dropped. Heartbeats arrive twice a second.
 const MAX_SILENT_TICKS: u32 = 3;

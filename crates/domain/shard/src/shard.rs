@@ -1,0 +1,226 @@
+//! The state of a leadership, and the step that advances it.
+
+mod acquires;
+mod decisions;
+mod direct_decisions;
+mod dispatch;
+mod handover;
+mod proposals;
+mod refunds;
+mod replies;
+mod settlements;
+mod sweeps;
+mod takeover;
+mod timers;
+
+use tollgate_limiter::{ClockReading, Command, Leader, ShardClock, ShardTime, Stamp, State};
+
+use crate::cached_denials::RemotelyCachedDenials;
+use crate::clock_recovery::ClockRecovery;
+use crate::context::{Context, Leading};
+use crate::deferred_replies::DeferredReplies;
+use crate::holds::Holds;
+use crate::requester::Waiter;
+use crate::step::{Effect, Input, ShardOptions, ShardTiming};
+use crate::waiting_acquires::WaitingRequests;
+
+/// Assumed commit latency before the first measurement, in nanoseconds.
+const FIRST_COMMIT_NS: i64 = 1_000_000;
+
+/// The state machine of a shard's elected leader, for one leadership.
+#[derive(Debug)]
+pub struct Shard<W> {
+    options: ShardOptions,
+    pub(crate) clock: ShardClock,
+    phase: Phase,
+    pub(crate) waiting: WaitingRequests<W>,
+    /// Units that were taken and are not confirmed yet.
+    holds: Holds,
+    remotely_cached: RemotelyCachedDenials,
+    pub(crate) deferred: DeferredReplies<W>,
+    /// When the entry in flight was proposed; one at a time.
+    proposed: Option<ShardTime>,
+    pub(crate) commit_ns: i64,
+    /// See [`ShardTiming::commit_timeout_ns`].
+    pub(crate) commit_timeout_ns: i64,
+    /// See [`ShardTiming::round_trip_ns`].
+    round_trip_ns: i64,
+    /// Set once a handover is requested: the deadline for open holds, which the next leader could not release.
+    handover_until: Option<ShardTime>,
+    /// Target time of the last [`Effect::WakeAfter`]; `None` once it has fired.
+    wake_at: Option<ShardTime>,
+    /// The longest queue that a waiting request has encountered since this was last read.
+    longest_queue: usize,
+    /// Buckets that decisions have created since the last sweep.
+    unswept: u64,
+    /// True if the budget was nearly full when one of them was created.
+    is_short_of_room: bool,
+    /// Buckets that the last tick has left to [`Input::Sweep`].
+    sweep_backlog: usize,
+    calendars: Calendars,
+    effects: Vec<Effect<W>>,
+}
+
+/// The comparison of calendars with the wall clock, once a tick.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+enum Calendars {
+    /// No check is needed before the next tick.
+    Checked,
+    /// They are compared before the next proposal.
+    Due,
+    /// A correction is in flight.
+    Correcting,
+}
+
+/// The phases of a leadership.
+#[derive(Debug)]
+enum Phase {
+    /// Waits until all entries committed by earlier leaders are applied, including their last stamp.
+    CatchingUp,
+    /// Waits for the other replicas to report the time elapsed since the last stamp.
+    RecoveringClock(ClockRecovery),
+    /// The takeover is proposed. Once it commits, all grants of earlier leaders count as spent.
+    TakingOver,
+    /// Decides requests.
+    Leading(Box<Leader>),
+    /// Has stopped spending, and commits the exact usage.
+    HandingOver(std::vec::IntoIter<Command>),
+    /// This leadership is over, and another may have begun.
+    Ended,
+}
+
+impl<W: Waiter> Shard<W> {
+    /// A shard whose group has just elected this node.
+    pub fn new(options: ShardOptions, state: &State, clocks: ClockReading) -> Self {
+        let start = || ShardClock::start(clocks);
+        Self {
+            commit_timeout_ns: options.deadline_ns,
+            options,
+            clock: state.stamp().map_or_else(start, |stamp| ShardClock::seen(stamp, clocks.mono_ns)),
+            phase: Phase::CatchingUp,
+            waiting: WaitingRequests::default(),
+            holds: Holds::default(),
+            remotely_cached: RemotelyCachedDenials::default(),
+            deferred: DeferredReplies::default(),
+            proposed: None,
+            commit_ns: FIRST_COMMIT_NS,
+            round_trip_ns: 0,
+            handover_until: None,
+            wake_at: None,
+            longest_queue: 0,
+            unswept: 0,
+            is_short_of_room: false,
+            sweep_backlog: 0,
+            calendars: Calendars::Checked,
+            effects: Vec::new(),
+        }
+    }
+
+    /// Sets the timeouts of later requests and holds.
+    pub fn set_timing(&mut self, timing: ShardTiming) {
+        self.round_trip_ns = timing.round_trip_ns;
+        self.options.deadline_ns = timing.deadline_ns;
+        self.commit_timeout_ns = timing.commit_timeout_ns;
+        self.holds.extension_ns = timing.hold_extension_ns;
+    }
+
+    /// True while the shard decides requests. In other phases, the driver should buffer them.
+    pub fn is_leading(&self) -> bool {
+        matches!(self.phase, Phase::Leading(_))
+    }
+
+    /// Returns the longest queue at any bucket since the last call.
+    pub fn take_longest_queue(&mut self) -> usize {
+        std::mem::take(&mut self.longest_queue)
+    }
+
+    /// Length of the longest queue now.
+    pub fn standing_queue(&self) -> usize {
+        self.waiting.queues.longest()
+    }
+
+    /// Processes an input at the time in `context`, and returns the resulting effects.
+    pub fn step(&mut self, context: &Context<'_>, input: Input<W>) -> Vec<Effect<W>> {
+        match input {
+            Input::CaughtUp(seen) => self.recover_clock(context, seen),
+            Input::Recovered(time) => self.recovered(context, time),
+            Input::Requests(calls) => self.process_all(context, calls),
+            Input::Decided => self.with_leader(context, Self::sweep_after_decisions),
+            Input::Committed(applied) => self.committed(context, applied),
+            Input::Wake => {
+                self.wake_at = None;
+                self.with_leader(context, Self::wake);
+            }
+            Input::Tick => self.with_leader(context, Self::tick),
+            Input::Sweep => self.with_leader(context, Self::sweep_part),
+            Input::LimitsChanged => self.with_leader(context, |_, _| {}),
+            Input::HandOver => self.hand_over(context),
+        }
+
+        // Every transition must preserve the invariants.
+        self.assert_consistent();
+        std::mem::take(&mut self.effects)
+    }
+
+    /// Runs `then` with the leader, and handles the resulting decisions, proposals and timers. Does nothing unless
+    /// leading.
+    fn with_leader(&mut self, context: &Context<'_>, then: impl FnOnce(&mut Self, &mut Leading<'_>)) {
+        let Some(mut leader) = self.take_leader() else { return };
+        let stamp = self.stamp(context.clocks);
+
+        // The replicated state names another leadership: this one must not spend any more.
+        if !leader.sync_with(context.state) {
+            return self.effects.push(Effect::Stop("another leader has taken over"));
+        }
+
+        leader.follow_budgets(context.limits, context.agreement.has_llm_extensions);
+        let mut leading = Leading { leader: &mut leader, context, now: stamp.at };
+        for receipt in self.holds.take_expired(stamp.at) {
+            self.give_back(&mut leading, &receipt);
+        }
+
+        then(self, &mut leading);
+        self.serve_hold_waiters(&mut leading);
+
+        let command = self.due_unless_busy(&mut leading, stamp);
+        leader.report(context.state);
+        self.phase = Phase::Leading(leader);
+        command.into_iter().for_each(|command| self.propose(command, context.clocks));
+        self.set_timer(stamp.at);
+        self.hand_over_if_ready(context);
+    }
+
+    /// Takes the leader, leaving the phase `Ended` until it is put back. Returns `None` unless leading.
+    fn take_leader(&mut self) -> Option<Box<Leader>> {
+        match std::mem::replace(&mut self.phase, Phase::Ended) {
+            Phase::Leading(leader) => Some(leader),
+            other => {
+                self.phase = other;
+                None
+            }
+        }
+    }
+
+    fn stamp(&mut self, clocks: ClockReading) -> Stamp {
+        Stamp { at: self.clock.now(clocks.mono_ns), reading: clocks }
+    }
+
+    fn assert_consistent(&self) {
+        debug_assert!(
+            !self.deferred.is_any_in_flight() || self.proposed.is_some() || !self.is_leading(),
+            "responses wait for a proposal that is not in flight"
+        );
+        debug_assert!(
+            !matches!(self.phase, Phase::TakingOver | Phase::HandingOver(_)) || self.proposed.is_some(),
+            "a leadership begins and ends with a command in flight"
+        );
+        debug_assert!(
+            !matches!(self.phase, Phase::HandingOver(_)) || self.handover_until.is_some(),
+            "a handover started without being requested"
+        );
+        debug_assert!(
+            !matches!(self.phase, Phase::CatchingUp | Phase::RecoveringClock(_)) || self.proposed.is_none(),
+            "nothing is proposed before the clock is known"
+        );
+    }
+}

@@ -1,0 +1,44 @@
+//! Sends responses, immediately or after a commit.
+
+use tollgate_limiter::{ClockReading, ShardTime};
+
+use super::{Phase, Shard};
+use crate::commit_wait::CommitWait;
+use crate::deferred_replies::{Deferred, DeferredReply};
+use crate::pending_acquire::Pending;
+use crate::requester::Waiter;
+use crate::response::{Answer, Outcome, ShardResponse};
+use crate::step::Effect;
+
+impl<W: Waiter> Shard<W> {
+    pub(super) fn reply(&mut self, waiter: W, response: impl Into<ShardResponse>) {
+        self.effects.push(Effect::Reply(waiter, response.into()));
+    }
+
+    /// Reports a change that is committed, or needs no commit.
+    pub(super) fn report(&mut self, waiter: W, change: Deferred, now: ShardTime) {
+        change.answers().iter().filter_map(|answer| answer.held).for_each(|held| self.holds.report(held.id, now));
+        self.reply(waiter, change.committed());
+    }
+
+    /// Responds with an outcome that carries no units.
+    pub(super) fn answer(&mut self, pending: Pending<W>, outcome: Outcome, at: ShardTime) {
+        debug_assert!(!matches!(outcome, Outcome::Admitted(_, Some(_))), "units would be lost with their requester");
+        self.reply(pending.waiter, Answer::decided(outcome, at));
+    }
+
+    pub(super) fn reply_on_commit(&mut self, now: ShardTime, waiter: W, deferred: Deferred) {
+        self.deferred.defer(waiter, deferred, CommitWait::new(now, now));
+    }
+
+    /// Ends the leadership immediately and fails all waiting requests.
+    pub fn fail_waiters(&mut self, clocks: ClockReading) -> Vec<Effect<W>> {
+        let now = self.clock.now(clocks.mono_ns);
+        self.phase = Phase::Ended;
+        self.waiting.take_all().into_iter().for_each(|pending| self.answer(pending, Outcome::Unavailable, now));
+        for DeferredReply { waiter, deferred, .. } in self.deferred.take_all() {
+            self.reply(waiter, deferred.failed(Answer::UNAVAILABLE));
+        }
+        std::mem::take(&mut self.effects)
+    }
+}
