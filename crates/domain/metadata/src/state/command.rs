@@ -1,0 +1,210 @@
+//! The log entries of the metadata group, and their results.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use tollgate_alerts::{Applied as Ledgered, Entry, Silence};
+use tollgate_auth::Token;
+use tollgate_limiter::{Limit, LimitName, Planted};
+
+use crate::NodeId;
+use crate::audit::{BucketCorrection, BucketName, Signed};
+use crate::guard::GuardEntry;
+use crate::identity::Identity;
+use crate::inline_limits::InlineLimitUse;
+use crate::join_tokens::JoinTokenUse;
+use crate::limit_files::LimitFile;
+use crate::location::Location;
+use crate::provider_change::ProviderChange;
+
+/// A log entry of the metadata group.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub enum Command {
+    /// Sets the cluster's identity and founding nodes, unless they are already set.
+    Found(Identity),
+    /// A change with a caller-assigned id, which deduplicates retries.
+    Change(u128, Change),
+    /// Removes a leaving node whose shards have all moved.
+    Forget(NodeId),
+    /// Updates the alert ledger.
+    Alerts(Box<Entry>),
+    /// Like [`Command::Found`], with shards that share groups from the start. This is part of encoding extension 9.
+    FoundShared(Identity),
+}
+
+/// A change that a caller can request.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub enum Change {
+    /// Creates or replaces a limit.
+    PutLimit(Limit),
+    /// Removes a limit.
+    DeleteLimit(LimitName),
+    /// Applies the limits of a node's configuration file: see [`crate::limit_files`].
+    ApplyFile(NodeId, LimitFile),
+    /// Announces a node's addresses and instance id. An unknown node joins the cluster.
+    Introduce { node: NodeId, peer: String, http: String, instance: u128 },
+    /// Registers a node that will introduce itself later.
+    AddNode(NodeId, String),
+    /// Starts removing a node.
+    RemoveNode(NodeId),
+    /// Starts or ends the drain of a node.
+    SetDraining(NodeId, bool),
+    /// Silences alerts. Carries the request time in Unix milliseconds.
+    PutSilence(Silence, i64),
+    /// Ends the silence with this id. Carries the request time in Unix milliseconds.
+    EndSilence(u64, i64),
+    /// Changes the cluster mode or a lane's circuit breaker.
+    Guard(GuardEntry),
+    /// Registers the use of an inline limit.
+    UseInlineLimit(InlineLimitUse),
+    /// Redeems a join token.
+    UseJoinToken(JoinTokenUse),
+    /// Adds an API token with this id.
+    AddToken(String, Box<Token>),
+    /// Revokes the API token with this id.
+    RevokeToken(String),
+    /// Records when a token was last used, in Unix milliseconds.
+    NoteTokenUse(String, i64),
+    /// Records the creation of a join token in the audit log, and changes nothing else.
+    NoteJoinToken(u128),
+    /// Records a bucket reset in the audit log, and changes nothing else.
+    NoteReset(BucketName),
+    /// Changes the LLM providers or routes.
+    Provider(ProviderChange),
+    /// A change with its author, for the audit log.
+    Signed(Box<Signed>),
+    /// Announces the location of the member with this data directory. This is part of encoding extension 7.
+    Locate { node: NodeId, instance: u128, location: Location },
+    /// Makes a leaving node serve again. This is encoding extension 8.
+    CancelRemoval(NodeId),
+    /// Enables shared groups and colocated limits, and cannot be undone. This is part of encoding extension 9.
+    ShareGroups,
+    /// Changes the number of replicas of each shard and job group. This is part of encoding extension 10.
+    SetReplication(u32),
+    /// Records a complete full backup that began at this Unix millisecond. This is part of encoding extension 10.
+    NoteBackup(i64),
+    /// Records a correction in the audit log, and changes nothing else. This is part of encoding extension 10.
+    NoteCorrection(Box<BucketCorrection>),
+}
+
+impl Change {
+    /// True if the change affects decisions or authorization. It then completes only once no node uses the old state.
+    pub fn is_of_rules(&self) -> bool {
+        match self {
+            Self::Provider(ProviderChange::Invalidate(_)) => !Planted::OldAnswersLinger.is_made(),
+            Self::PutLimit(_) | Self::DeleteLimit(_) | Self::ApplyFile(..) | Self::Provider(_) => true,
+            Self::Signed(signed) => signed.change.is_of_rules(),
+            Self::AddToken(..) | Self::RevokeToken(_) => !Planted::RevokedTokensLinger.is_made(),
+            // Adaptive limits follow the mode and the load.
+            Self::Guard(GuardEntry::Ruled { .. } | GuardEntry::Chosen { .. } | GuardEntry::Load(_)) => true,
+            Self::Introduce { .. }
+            | Self::Locate { .. }
+            | Self::AddNode(..)
+            | Self::RemoveNode(_)
+            | Self::CancelRemoval(_)
+            | Self::ShareGroups
+            | Self::SetReplication(_)
+            | Self::NoteBackup(_)
+            | Self::NoteCorrection(_)
+            | Self::SetDraining(..)
+            | Self::PutSilence(..)
+            | Self::EndSilence(..)
+            | Self::UseJoinToken(_)
+            | Self::UseInlineLimit(_)
+            | Self::NoteTokenUse(..)
+            | Self::NoteReset(_)
+            | Self::NoteJoinToken(_)
+            | Self::Guard(GuardEntry::Breaker { .. } | GuardEntry::Sizes { .. } | GuardEntry::Bounds { .. }) => false,
+        }
+    }
+}
+
+/// Result of applying a [`Command`].
+#[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
+pub enum Applied {
+    /// The change was applied.
+    Done,
+    /// The change created a new object, such as a limit or node.
+    Created,
+    /// No limit has this name.
+    UnknownLimit,
+    /// The cluster has reached [`MAX_LIMITS`](super::MAX_LIMITS).
+    TooManyLimits,
+    /// The inline limit registry is full.
+    TooManyInlineLimits,
+    /// No node has this id.
+    UnknownNode,
+    /// The cluster has reached [`MAX_NODES`](super::MAX_NODES).
+    TooManyNodes,
+    /// The node id is registered with a different data directory.
+    OtherData,
+    /// Another node has this address.
+    AddressTaken,
+    /// The node has already announced a different address.
+    ElsewhereAlready,
+    /// The last node cannot be removed.
+    LastNode,
+    /// The change was based on stale state.
+    Superseded,
+    /// The join token has expired, or another node has used it.
+    TokenSpent,
+    /// The author's token has been revoked.
+    TokenRevoked,
+    /// No token has this id.
+    UnknownToken,
+    /// The cluster has reached [`MAX_TOKENS`](tollgate_auth::MAX_TOKENS).
+    TooManyTokens,
+    /// No provider has this id.
+    UnknownProvider,
+    /// No route has this name.
+    UnknownRoute,
+    /// The cluster has reached [`MAX_PROVIDERS`](tollgate_llm::MAX_PROVIDERS) or
+    /// [`MAX_ROUTES`](tollgate_llm::MAX_ROUTES).
+    TooManyProviders,
+    /// The result of an alert ledger entry, including silences.
+    Alerts(Ledgered),
+}
+
+impl fmt::Display for Command {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Found(_) | Self::FoundShared(_) => f.write_str("bootstrap the cluster"),
+            Self::Change(_, change) => write!(f, "{change}"),
+            Self::Forget(node) => write!(f, "forget node {node}"),
+            Self::Alerts(_) => f.write_str("update the alert ledger"),
+        }
+    }
+}
+
+impl fmt::Display for Change {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::PutLimit(limit) => write!(f, "put limit {}", limit.name),
+            Self::DeleteLimit(name) => write!(f, "delete limit {name}"),
+            Self::ApplyFile(node, file) => write!(f, "apply the {} limits of node {node}'s file", file.limits.len()),
+            Self::Introduce { node, .. } => write!(f, "introduce node {node}"),
+            Self::Locate { node, location, .. } => write!(f, "set the location of node {node} to {location}"),
+            Self::AddNode(node, _) => write!(f, "add node {node}"),
+            Self::RemoveNode(node) => write!(f, "remove node {node}"),
+            Self::ShareGroups => f.write_str("let shards share groups"),
+            Self::SetReplication(replication) => write!(f, "set the replication factor to {replication}"),
+            Self::NoteBackup(_) => f.write_str("record a full backup"),
+            Self::NoteCorrection(noted) => write!(f, "record bucket correction for limit {}", noted.bucket.limit),
+            Self::CancelRemoval(node) => write!(f, "cancel the removal of node {node}"),
+            Self::SetDraining(node, true) => write!(f, "drain node {node}"),
+            Self::SetDraining(node, false) => write!(f, "end the drain of node {node}"),
+            Self::PutSilence(..) => f.write_str("put a silence"),
+            Self::EndSilence(silence, _) => write!(f, "end silence {silence}"),
+            Self::Guard(_) => f.write_str("change the mode or a circuit breaker"),
+            Self::UseJoinToken(_) => f.write_str("redeem a join token"),
+            Self::AddToken(id, _) => write!(f, "add token {id}"),
+            Self::RevokeToken(id) => write!(f, "revoke token {id}"),
+            Self::NoteJoinToken(token) => write!(f, "record creation of join token {token:032x}"),
+            Self::NoteReset(bucket) => write!(f, "record bucket reset for limit {}", bucket.limit),
+            Self::Provider(change) => write!(f, "{change}"),
+            Self::Signed(signed) => write!(f, "{} for {}", signed.change, signed.author.name),
+            Self::NoteTokenUse(id, _) => write!(f, "record use of token {id}"),
+            Self::UseInlineLimit(_) => f.write_str("register an inline limit"),
+        }
+    }
+}

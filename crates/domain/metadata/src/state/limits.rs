@@ -1,0 +1,126 @@
+//! Changes the limits, and relates them to the nodes' configuration files.
+
+use tollgate_limiter::{Limit, LimitName, MAX_LIMITS};
+
+use super::{Applied, Change, ClusterState};
+use crate::NodeId;
+use crate::guard::GuardEntry;
+use crate::limit_files::{LimitFile, holds_as};
+
+impl ClusterState {
+    pub(super) fn put(&mut self, limit: &Limit) -> Applied {
+        let limit = &limit.clone().at_load(self.guard.permille());
+        match self.limits.get(limit.name.as_str()) {
+            // An identical limit leaves the version unchanged, so nodes need not reload the limits.
+            Some((_, present)) if **present == limit.clone().in_place_of(present) => return Applied::Done,
+            Some(_) => {
+                self.limits.put(limit.clone());
+                return Applied::Done;
+            }
+            None => {}
+        }
+
+        if self.limits.len() >= MAX_LIMITS {
+            return Applied::TooManyLimits;
+        }
+
+        self.limits.put(limit.clone());
+        debug_assert!(self.limits.len() <= MAX_LIMITS, "{} limits", self.limits.len());
+        Applied::Created
+    }
+
+    pub(super) fn apply_file(&mut self, node: NodeId, file: &LimitFile) -> Applied {
+        let Some(changes) = self.files.apply(node, file, &self.limits) else { return Applied::Superseded };
+        for name in &changes.removed {
+            self.limits.remove(name);
+        }
+
+        let mut full = false;
+        for limit in &changes.put {
+            full |= self.put(limit) == Applied::TooManyLimits;
+        }
+        if full { Applied::TooManyLimits } else { Applied::Done }
+    }
+
+    /// Scales each adaptive limit according to the mode and the load.
+    pub(super) fn cut_limits(&mut self) {
+        let permille = self.guard.permille();
+        let adaptive = self.limits.iter().map(|(_, limit)| limit).filter(|limit| limit.adaptive.is_some());
+        let cut = adaptive.map(|limit| (Limit::clone(limit).at_load(permille), limit.algorithm));
+        let changed: Vec<Limit> = cut.filter(|(cut, now)| cut.algorithm != *now).map(|(cut, _)| cut).collect();
+        changed.into_iter().for_each(|limit| self.limits.put(limit));
+    }
+
+    /// Returns whether a change alters how existing buckets count usage.
+    pub fn reshapes(&self, change: &Change) -> bool {
+        // Only the algorithm and its parameters affect counting. Flags and labels do not.
+        let differs = |limit: &Limit| {
+            let known = self.limits.get(limit.name.as_str());
+            let algorithm = limit.clone().at_load(self.guard.permille()).algorithm;
+            known.is_some_and(|(_, known)| known.algorithm != algorithm)
+        };
+
+        match change {
+            Change::Signed(signed) => self.reshapes(&signed.change),
+            Change::PutLimit(limit) => differs(limit),
+            Change::ApplyFile(_, file) => file.limits.iter().any(differs),
+            Change::Provider(change) => change.limits().iter().any(differs),
+            Change::Guard(GuardEntry::Ruled { .. } | GuardEntry::Chosen { .. } | GuardEntry::Load(_)) => {
+                self.limits.iter().any(|(_, limit)| limit.adaptive.is_some())
+            }
+            Change::DeleteLimit(_)
+            | Change::Introduce { .. }
+            | Change::Locate { .. }
+            | Change::AddNode(..)
+            | Change::RemoveNode(_)
+            | Change::CancelRemoval(_)
+            | Change::ShareGroups
+            | Change::SetReplication(_)
+            | Change::NoteBackup(_)
+            | Change::NoteCorrection(_)
+            | Change::SetDraining(..)
+            | Change::PutSilence(..)
+            | Change::EndSilence(..)
+            | Change::UseJoinToken(_)
+            | Change::UseInlineLimit(_)
+            | Change::AddToken(..)
+            | Change::RevokeToken(_)
+            | Change::NoteTokenUse(..)
+            | Change::NoteReset(_)
+            | Change::NoteJoinToken(_)
+            | Change::Guard(GuardEntry::Breaker { .. } | GuardEntry::Sizes { .. } | GuardEntry::Bounds { .. }) => false,
+        }
+    }
+
+    /// Returns whether a node has applied its configuration file before.
+    pub fn has_file_of(&self, node: NodeId) -> bool {
+        self.files.has(node)
+    }
+
+    /// Returns a limit of a node's last applied configuration file.
+    pub(crate) fn in_file(&self, node: NodeId, name: &LimitName) -> Option<&Limit> {
+        self.files.recorded(node, name)
+    }
+
+    /// Returns the limits of a node's last applied configuration file that still exist.
+    pub fn limits_of_file(&self, node: NodeId) -> impl Iterator<Item = &Limit> {
+        let existing = self.files.names(node).filter(|name| self.limits.get(name.as_str()).is_some());
+        existing.filter_map(move |name| self.files.recorded(node, name))
+    }
+
+    /// Returns whether a limit is as a node's last applied configuration file defines it.
+    pub fn enforces_file(&self, node: NodeId, name: &LimitName) -> bool {
+        let both = self.in_file(node, name).zip(self.limits.get(name.as_str()));
+        both.is_some_and(|(written, (_, held))| holds_as(written, held))
+    }
+
+    /// Returns the limit names in a node's last applied configuration file.
+    pub(crate) fn names_in_file(&self, node: NodeId) -> impl Iterator<Item = &LimitName> {
+        self.files.names(node)
+    }
+
+    /// Returns whether any node's configuration file matches the limit's current definition.
+    pub fn is_from_file(&self, limit: &Limit) -> bool {
+        self.files.define(limit)
+    }
+}

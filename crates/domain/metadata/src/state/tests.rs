@@ -1,0 +1,348 @@
+//! Tests how commands change the cluster's state.
+
+use tollgate_adaptive::Mode;
+use tollgate_limiter::{Algorithm, Limit, LimitName, Pace};
+
+use super::apply::REMEMBERED_CHANGES;
+use super::*;
+use crate::audit::{AuditEvent, Author, Signed};
+use crate::guard::{GuardEntry, ModeChoice};
+use crate::limit_files::LimitFile;
+
+fn limit(name: &str, burst: u64) -> Limit {
+    Limit::new(
+        LimitName::new(name).expect("a valid name"),
+        Algorithm::TokenBucket(Pace::new(1, 1_000, burst).expect("a legal pace")),
+    )
+}
+
+fn bursts(state: &ClusterState) -> Vec<(String, u64)> {
+    state.limits().iter().map(|(_, limit)| (limit.name.to_string(), limit.algorithm.capacity())).collect()
+}
+
+/// A change with a fresh id.
+fn new(change: Change) -> Command {
+    Command::Change(fastrand::u128(..), change)
+}
+
+fn file(node: NodeId, limits: &[Limit]) -> Command {
+    new(Change::ApplyFile(node, limits.to_vec().into()))
+}
+
+fn by(labels: &[&str]) -> Limit {
+    Limit { by: labels.iter().map(|label| (*label).to_owned()).collect(), ..limit("a", 1) }
+}
+
+fn put(limit: Limit) -> Command {
+    new(Change::PutLimit(limit))
+}
+
+fn delete(name: &str) -> Command {
+    new(Change::DeleteLimit(LimitName::new(name).expect("a valid name")))
+}
+
+fn introduce(node: NodeId, instance: u128) -> Command {
+    let (peer, http) = (format!("host{node}:9101"), format!("host{node}:8080"));
+    new(Change::Introduce { node, peer, http, instance })
+}
+
+fn founded(nodes: impl IntoIterator<Item = NodeId>) -> ClusterState {
+    let mut state = ClusterState::default();
+    let founders = nodes.into_iter().map(|node| (node, format!("host{node}:9101"))).collect();
+    state.apply(&Command::Found(Identity {
+        cluster: 1,
+        secret: [0; 32],
+        shards: 16,
+        job_groups: 0,
+        replication: 3,
+        founders,
+    }));
+    state
+}
+
+#[test]
+fn a_limit_that_a_call_changed_survives_a_restart_with_the_same_file() {
+    let mut state = ClusterState::default();
+    let limits = [limit("a", 1), limit("b", 1)];
+    state.apply(&file(1, &limits));
+    assert_eq!(state.apply(&put(limit("a", 5))), Applied::Done);
+    assert_eq!(state.apply(&delete("b")), Applied::Done);
+    assert_eq!(state.apply(&put(limit("c", 3))), Applied::Created);
+    state.apply(&file(1, &limits));
+    assert_eq!(bursts(&state), [("a".to_owned(), 5), ("c".to_owned(), 3)]);
+}
+
+#[test]
+fn adaptive_limits_hold_at_the_part_that_the_mode_leaves_however_they_came() {
+    let adaptive = |name, burst| {
+        let limit = limit(name, burst);
+        Limit { adaptive: Some(Box::new(limit.algorithm)), ..limit }
+    };
+
+    let mut state = ClusterState::default();
+    state.apply(&file(1, &[adaptive("a", 100), limit("b", 100)]));
+    let choose = |mode| {
+        let choice = ModeChoice { until_ms: 1, by: String::new() };
+        new(Change::Guard(GuardEntry::Chosen { mode, choice, at_ms: 0 }))
+    };
+    let named = |figures: [(&str, u64); 3]| figures.map(|(name, burst)| (name.to_owned(), burst));
+    state.apply(&choose(Mode::Emergency));
+    state.apply(&put(adaptive("c", 50)));
+    assert_eq!(bursts(&state), named([("a", 10), ("b", 100), ("c", 5)]));
+    let version = state.limits().version();
+    state.apply(&file(1, &[adaptive("a", 100), limit("b", 100)]));
+    assert_eq!(state.limits().version(), version, "an unchanged file changes nothing");
+    state.apply(&choose(Mode::Normal));
+    assert_eq!(bursts(&state), named([("a", 100), ("b", 100), ("c", 50)]));
+}
+
+#[test]
+fn a_limit_keeps_its_buckets_when_only_the_order_of_its_labels_changes() {
+    let key = |state: &ClusterState| {
+        let (_, held) = state.limits().get("a").expect("it is there");
+        held.key("app", |label| ["org", "user", "team"].into_iter().find(|known| *known == label))
+    };
+    for (mut change, keeps_buckets, is_from_file) in [
+        (Change::PutLimit(by(&["user", "org"])), true, true),
+        (Change::PutLimit(Limit { shadow: true, ..by(&["user", "org"]) }), true, false),
+        (Change::ApplyFile(1, vec![by(&["user", "org"])].into()), true, true),
+        (Change::PutLimit(by(&["user", "team"])), false, false),
+        (Change::PutLimit(by(&["user", "org", "team"])), false, false),
+        (Change::PutLimit(by(&["user"])), false, false),
+    ] {
+        let mut state = ClusterState::default();
+        state.apply(&file(1, &[by(&["org", "user"])]));
+        let before = key(&state);
+        state.keep_buckets(&mut change);
+        state.apply(&new(change.clone()));
+        let (_, held) = state.limits().get("a").expect("it is there");
+        assert_eq!((key(&state) == before, state.is_from_file(held)), (keeps_buckets, is_from_file), "{change:?}");
+    }
+}
+
+#[test]
+fn a_file_with_reordered_labels_that_is_applied_again_undoes_no_call() {
+    let apply_reordered = |state: &mut ClusterState| {
+        let mut change = Change::ApplyFile(1, vec![by(&["user", "org"])].into());
+        state.keep_buckets(&mut change);
+        state.apply(&new(change));
+    };
+    for (call, held) in [(delete("a"), None), (put(by(&["user"])), Some(by(&["user"])))] {
+        let mut state = ClusterState::default();
+        state.apply(&file(1, &[by(&["org", "user"])]));
+        apply_reordered(&mut state);
+        state.apply(&call);
+        apply_reordered(&mut state);
+        assert_eq!(state.limits().get("a").map(|(_, limit)| &**limit), held.as_ref(), "{call}");
+    }
+}
+
+#[test]
+fn what_changes_in_the_file_takes_effect() {
+    let mut state = ClusterState::default();
+    state.apply(&file(1, &[limit("a", 1), limit("b", 1), limit("c", 1)]));
+    state.apply(&put(limit("a", 5)));
+    state.apply(&file(1, &[limit("a", 2), limit("c", 1), limit("d", 4)]));
+    let expected = [("a".to_owned(), 2), ("c".to_owned(), 1), ("d".to_owned(), 4)];
+    assert_eq!(bursts(&state), expected);
+}
+
+#[test]
+fn an_old_file_on_one_node_does_not_undo_a_new_one_on_another() {
+    let mut state = ClusterState::default();
+    let old = [limit("a", 1), limit("b", 1)];
+    for node in 1..=3 {
+        state.apply(&file(node, &old));
+    }
+    state.apply(&file(1, &[limit("a", 9)]));
+    state.apply(&file(2, &old));
+    assert_eq!(bursts(&state), [("a".to_owned(), 9)]);
+    state.apply(&file(2, &[limit("a", 9)]));
+    assert_eq!(bursts(&state), [("a".to_owned(), 9)]);
+}
+
+#[test]
+fn the_file_of_a_node_that_joins_adds_what_is_missing_and_changes_nothing() {
+    let mut state = ClusterState::default();
+    state.apply(&file(1, &[limit("a", 1)]));
+    state.apply(&put(limit("a", 5)));
+    let version = state.limits().version();
+    state.apply(&file(2, &[limit("a", 1)]));
+    assert_eq!(state.limits().version(), version, "nothing has changed");
+    state.apply(&file(3, &[limit("a", 1), limit("b", 2)]));
+    assert_eq!(bursts(&state), [("a".to_owned(), 5), ("b".to_owned(), 2)]);
+}
+
+#[test]
+fn a_file_older_than_one_applied_before_changes_nothing_unless_it_is_forced() {
+    let mut state = ClusterState::default();
+    for (claim, node, written, modified_ms, applied, burst) in [
+        ("the first file", 1, 1, Some(10), Applied::Done, 1),
+        ("its copy", 2, 1, Some(9), Applied::Done, 1),
+        ("older than the node's own", 1, 7, Some(5), Applied::Superseded, 1),
+        ("an edit", 1, 3, Some(30), Applied::Done, 3),
+        ("older than another node's", 2, 2, Some(20), Applied::Superseded, 3),
+        ("touched, and not edited", 2, 1, Some(99), Applied::Done, 3),
+        ("an earlier copy of the edit", 2, 3, Some(29), Applied::Done, 3),
+        ("an edit within the same millisecond", 2, 4, Some(30), Applied::Done, 4),
+        ("by a clock that is ahead", 2, 5, Some(999), Applied::Done, 5),
+        ("a variable has changed", 1, 6, Some(30), Applied::Done, 6),
+        ("forced", 2, 2, None, Applied::Done, 2),
+        ("an edit after that", 1, 8, Some(40), Applied::Done, 8),
+    ] {
+        let file = LimitFile { limits: vec![limit("a", written)], modified_ms };
+        assert_eq!(state.apply(&new(Change::ApplyFile(node, file))), applied, "{claim}");
+        assert_eq!(bursts(&state), [("a".to_owned(), burst)], "{claim}");
+    }
+}
+
+#[test]
+fn an_identity_is_given_once() {
+    let mut state = founded([1, 2, 3]);
+    let before = state.identity().cloned();
+    let founders = BTreeMap::new();
+    state.apply(&Command::Found(Identity {
+        cluster: 2,
+        secret: [1; 32],
+        shards: 4,
+        job_groups: 0,
+        replication: 1,
+        founders,
+    }));
+    assert_eq!(state.identity(), before.as_ref());
+    assert_eq!(state.staying(), BTreeSet::from([1, 2, 3]));
+}
+
+#[test]
+fn a_number_belongs_to_the_data_that_had_it_first_until_its_node_is_forgotten() {
+    let mut state = founded([1, 2]);
+    let steps = [
+        (introduce(1, 10), Applied::Done),
+        (introduce(1, 10), Applied::Done),
+        (introduce(1, 11), Applied::OtherData),
+        (introduce(3, 30), Applied::Created),
+        (new(Change::RemoveNode(3)), Applied::Done),
+        (introduce(3, 31), Applied::OtherData),
+        (Command::Forget(3), Applied::Done),
+        (introduce(3, 31), Applied::Created),
+    ];
+    for (step, (command, expected)) in steps.into_iter().enumerate() {
+        assert_eq!(state.apply(&command), expected, "step {step}: {command}");
+    }
+}
+
+#[test]
+fn an_operator_says_where_a_node_will_be_and_the_node_where_it_is() {
+    let mut state = founded([1]);
+    let add = |peer: &str| new(Change::AddNode(2, peer.to_owned()));
+    let peer = |state: &ClusterState| state.nodes()[&2].peer.clone();
+    assert_eq!(state.apply(&add("wrong:1")), Applied::Created);
+    assert_eq!(state.apply(&add("right:1")), Applied::Done);
+    assert_eq!(peer(&state), "right:1");
+    state.apply(&introduce(2, 20));
+    assert_eq!(state.apply(&add("wrong:1")), Applied::ElsewhereAlready);
+    assert_eq!(state.apply(&add("host2:9101")), Applied::Done);
+    assert_eq!(state.apply(&add("host1:9101")), Applied::AddressTaken);
+    assert_eq!(peer(&state), "host2:9101");
+}
+
+#[test]
+fn the_last_node_cannot_leave_and_one_that_leaves_does_not_stay() {
+    let mut state = founded([1, 2]);
+    let steps = [
+        (new(Change::RemoveNode(7)), Applied::UnknownNode),
+        (new(Change::SetDraining(1, true)), Applied::Done),
+        (new(Change::RemoveNode(2)), Applied::Done),
+        (new(Change::SetDraining(2, false)), Applied::Done),
+        (new(Change::RemoveNode(1)), Applied::LastNode),
+    ];
+    for (step, (command, expected)) in steps.into_iter().enumerate() {
+        assert_eq!(state.apply(&command), expected, "step {step}: {command}");
+    }
+    assert_eq!(state.staying(), BTreeSet::from([1]));
+}
+
+#[test]
+fn a_cancelled_removal_keeps_the_node_even_if_its_last_step_was_planned() {
+    let mut state = founded([1, 2]);
+    for (command, expected) in [
+        (new(Change::RemoveNode(2)), Applied::Done),
+        (new(Change::CancelRemoval(2)), Applied::Done),
+        (Command::Forget(2), Applied::Superseded),
+        (new(Change::CancelRemoval(3)), Applied::UnknownNode),
+    ] {
+        assert_eq!(state.apply(&command), expected, "{command}");
+    }
+    assert_eq!(state.staying(), BTreeSet::from([1, 2]));
+}
+
+#[test]
+fn a_ban_keeps_the_algorithm_and_an_unedited_one_undoes_no_call() {
+    let quota = tollgate_limiter::Quota::new(3, 1_000).expect("a legal quota");
+    let window = Limit { algorithm: Algorithm::SlidingWindow(quota), ..limit("a", 1) };
+    let ban = Limit { is_ban: true, ..limit("a", 1) };
+    let ban_by_file = Change::ApplyFile(1, vec![ban.clone()].into());
+    let mut state = ClusterState::default();
+    state.apply(&file(1, std::slice::from_ref(&window)));
+    for (mut change, expected) in [
+        (Change::PutLimit(ban), (true, window.algorithm)),
+        (Change::PutLimit(window.clone()), (false, window.algorithm)),
+        (ban_by_file.clone(), (true, window.algorithm)),
+        (Change::PutLimit(limit("a", 7)), (false, limit("a", 7).algorithm)),
+        (ban_by_file, (false, limit("a", 7).algorithm)),
+    ] {
+        state.keep_buckets(&mut change);
+        state.apply(&new(change.clone()));
+        let (_, held) = state.limits().get("a").expect("it is there");
+        assert_eq!((held.is_ban, held.algorithm), expected, "{change}");
+    }
+}
+
+#[test]
+fn a_change_that_is_asked_for_again_is_not_made_again_and_answered_alike() {
+    let mut state = ClusterState::default();
+    let (first, delete) = (Command::Change(1, Change::PutLimit(limit("a", 1))), delete("a"));
+    assert_eq!(state.apply(&first), Applied::Created);
+    state.apply(&put(limit("a", 2)));
+    assert_eq!(state.apply(&first), Applied::Created);
+    assert_eq!(bursts(&state), [("a".to_owned(), 2)], "what came later holds");
+    assert_eq!([state.apply(&delete), state.apply(&delete)], [Applied::Done; 2]);
+    for _ in 0..2 * REMEMBERED_CHANGES {
+        state.apply(&put(limit("a", 2)));
+    }
+    assert_eq!(state.made.len(), REMEMBERED_CHANGES);
+}
+
+#[test]
+fn what_somebody_changes_is_written_down_with_him_and_what_it_was_before() {
+    let mut state = ClusterState::default();
+    let signed = |name: &str, change| {
+        let author = Author { name: name.to_owned(), address: None, token: None };
+        new(Change::Signed(Box::new(Signed { author, at_ms: 7, change })))
+    };
+    state.apply(&signed("file", Change::ApplyFile(1, vec![limit("a", 1), limit("b", 1)].into())));
+    state.apply(&signed("ann", Change::PutLimit(limit("a", 5))));
+    state.apply(&signed("ann", Change::PutLimit(limit("a", 5))));
+    state.apply(&signed("bob", Change::DeleteLimit(LimitName::new("c").expect("a valid name"))));
+    state.apply(&put(limit("d", 1)));
+    state.apply(&signed("file", Change::ApplyFile(1, vec![limit("a", 1)].into())));
+    state.apply(&signed("bob", Change::RemoveNode(7)));
+    let revoked = Author { name: "eve".to_owned(), address: None, token: Some("revoked".to_owned()) };
+    let change = Change::Signed(Box::new(Signed { author: revoked, at_ms: 7, change: Change::RemoveNode(1) }));
+    assert_eq!(state.apply(&new(change)), Applied::TokenRevoked);
+    let burst = |limit: &Option<Box<Limit>>| limit.as_ref().map_or(0, |limit| limit.algorithm.capacity());
+    let told: Vec<_> = state
+        .audit()
+        .entries()
+        .map(|entry| {
+            let AuditEvent::Limit { name, before, after } = &entry.event else { panic!("{entry:?}") };
+            (entry.number, entry.author.name.as_str(), name.as_str(), burst(before), burst(after))
+        })
+        .collect();
+    assert_eq!(told, [(1, "file", "a", 0, 1), (2, "file", "b", 0, 1), (3, "ann", "a", 1, 5), (4, "file", "b", 1, 0)]);
+}
+
+#[test]
+fn removing_a_limit_that_is_not_there_is_told() {
+    assert_eq!(ClusterState::default().apply(&delete("a")), Applied::UnknownLimit);
+}
