@@ -27,14 +27,14 @@ use tollgate_shard::{ClockRecovery, RecoveredTime};
 
 /// Query timeout, followed by the attempts and retry delay for unresponsive or lagging replicas. They add up to one
 /// second without a leader, but only after machines have rebooted. Most replicas respond to the first attempt.
-const DEADLINE: Duration = Duration::from_millis(50);
-const TRIES: u32 = 10;
-const PAUSE: Duration = Duration::from_millis(50);
+const QUERY_TIMEOUT: Duration = Duration::from_millis(50);
+const ATTEMPTS: u32 = 10;
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// Repeated queries within one attempt, for a replica that has yet to apply the last stamp. A busy leader announces its
 /// last commit late, so after a crash the replica often learns of it from the new leader, just after the first query.
 const CATCH_UP_QUERIES: u32 = 3;
-const CATCH_UP_PAUSE: Duration = Duration::from_millis(3);
+const CATCH_UP_DELAY: Duration = Duration::from_millis(3);
 
 /// Recovers the clock of a shard that has no leader. Returns `None` if the clock has not started.
 pub async fn recover_clock(
@@ -50,13 +50,13 @@ pub async fn recover_clock(
         return Some(ShardClock::resume(stamp, clocks));
     }
     let recovery = ClockRecovery::begin(stamp, seen(arrival), clocks);
-    let time = ask(shard, stamp, group.voters(), peers, recovery.is_witnessed()).await;
+    let time = query_replicas(shard, stamp, group.voters(), peers, recovery.is_witnessed()).await;
     Some(recovery.clock(time, clock.read()))
 }
 
 /// Queries the other `voters` for the time elapsed since `stamp`. A node that is itself a witness still makes one
 /// attempt, because another replica may have observed more time.
-pub(crate) async fn ask(
+pub(crate) async fn query_replicas(
     shard: ShardId,
     stamp: Stamp,
     voters: BTreeSet<NodeId>,
@@ -64,24 +64,24 @@ pub(crate) async fn ask(
     is_witnessed: bool,
 ) -> RecoveredTime {
     // A node that is itself a witness need not wait for slow replicas.
-    let tries = if is_witnessed || Planted::ClockQueryNotRetried.is_made() { 1 } else { TRIES };
-    let mut silent = voters;
-    silent.remove(&peers.me());
-    for attempt in 0..tries {
+    let attempts = if is_witnessed || Planted::ClockQueryNotRetried.is_made() { 1 } else { ATTEMPTS };
+    let mut unresponsive = voters;
+    unresponsive.remove(&peers.me());
+    for attempt in 0..attempts {
         if attempt > 0 {
-            sleep(PAUSE).await;
+            sleep(RETRY_DELAY).await;
         }
-        let asked: Vec<NodeId> = silent.iter().copied().collect();
-        let answers = ask_all(shard, stamp, &asked, peers).await;
-        silent.retain(|node| !answers.contains_key(node));
+        let queried: Vec<NodeId> = unresponsive.iter().copied().collect();
+        let reports = query_all(shard, stamp, &queried, peers).await;
+        unresponsive.retain(|node| !reports.contains_key(node));
 
-        let times = answers.values().filter_map(|seen| seen.now);
+        let times = reports.values().filter_map(|report| report.now);
         let latest = if Planted::LeastClockWins.is_made() { times.min() } else { times.max() };
         if let Some(at) = latest {
-            return RecoveredTime::Seen(at);
+            return RecoveredTime::Observed(at);
         }
 
-        if silent.is_empty() {
+        if unresponsive.is_empty() {
             return RecoveredTime::NoWitness;
         }
     }
@@ -90,24 +90,27 @@ pub(crate) async fn ask(
 }
 
 /// Returns the reports of those replicas that have applied `stamp`.
-async fn ask_all(shard: ShardId, stamp: Stamp, nodes: &[NodeId], peers: &Peers) -> BTreeMap<NodeId, SeenTime> {
-    let ask = |node: NodeId| async move {
+async fn query_all(shard: ShardId, stamp: Stamp, nodes: &[NodeId], peers: &Peers) -> BTreeMap<NodeId, SeenTime> {
+    let query_node = |node: NodeId| async move {
         // A node that does not host the shard yet responds with `None`.
-        let query = || async move { peers.call(node, &Request::ShardTime(shard), DEADLINE).await.ok().flatten() };
-        Some((node, once_caught_up(stamp, query).await?))
+        let query = || async move { peers.call(node, &Request::ShardTime(shard), QUERY_TIMEOUT).await.ok().flatten() };
+        Some((node, query_until_caught_up(stamp, query).await?))
     };
-    join_all(nodes.iter().copied().map(ask)).await.into_iter().flatten().collect()
+    join_all(nodes.iter().copied().map(query_node)).await.into_iter().flatten().collect()
 }
 
 /// Queries one replica until it has applied `stamp`. Returns `None` if it does not respond, or still lags.
-async fn once_caught_up<F: Future<Output = Option<SeenTime>>>(stamp: Stamp, query: impl Fn() -> F) -> Option<SeenTime> {
+async fn query_until_caught_up<F: Future<Output = Option<SeenTime>>>(
+    stamp: Stamp,
+    query: impl Fn() -> F,
+) -> Option<SeenTime> {
     for repetition in 0..=CATCH_UP_QUERIES {
         if repetition > 0 {
-            sleep(CATCH_UP_PAUSE).await;
+            sleep(CATCH_UP_DELAY).await;
         }
-        let seen = query().await?;
-        if seen.stamped == Some(stamp.at) {
-            return Some(seen);
+        let report = query().await?;
+        if report.stamped == Some(stamp.at) {
+            return Some(report);
         }
     }
     None
@@ -127,9 +130,9 @@ mod tests {
             let stamped = if start.elapsed().as_millis() < lag_ms? { stamp.at.plus(-1) } else { stamp.at };
             Some(SeenTime { stamped: Some(stamped), now: Some(stamped) })
         };
-        let seen = once_caught_up(stamp, query).await;
-        assert!(seen.is_none_or(|seen| seen.stamped == Some(stamp.at)), "{seen:?} is of an earlier stamp");
-        (seen.is_some(), start.elapsed().as_millis())
+        let report = query_until_caught_up(stamp, query).await;
+        assert!(report.is_none_or(|report| report.stamped == Some(stamp.at)), "{report:?} is of an earlier stamp");
+        (report.is_some(), start.elapsed().as_millis())
     }
 
     #[tokio::test(start_paused = true)]

@@ -31,10 +31,10 @@ use crate::slot::ShardSlot;
 /// Log filters select this actor as a part of the node.
 const LOG_TARGET: &str = "tollgate_node::shard::actor";
 
-/// The pause before each part of a sweep: a minimum, and a span in which shards differ so that their parts rarely
-/// coincide. Eight pauses fit between two ticks.
-const MIN_SWEEP_PAUSE_MS: u64 = 40;
-const SWEEP_PAUSE_SPAN_MS: u64 = 64;
+/// The delay before each part of a sweep: a minimum, and a span in which shards differ so that their parts rarely
+/// coincide. Eight delays fit between two ticks.
+const MIN_SWEEP_DELAY_MS: u64 = 40;
+const SWEEP_DELAY_SPAN_MS: u64 = 64;
 
 /// Settings that all bucket actors of a node share.
 #[derive(Clone)]
@@ -76,10 +76,10 @@ pub(crate) struct Leadership {
     wake: Option<AbortHandle>,
     /// The timer for the next [`BucketMsg::Sweep`].
     sweep: Option<AbortHandle>,
-    /// True while a [`BucketMsg::Refuse`] is scheduled.
-    is_refusing: bool,
+    /// True while a [`BucketMsg::RejectBuffered`] is scheduled.
+    is_rejection_scheduled: bool,
     /// Callers that wait until the shard enforces the latest limits.
-    awaiting_reshape: Vec<oneshot::Sender<()>>,
+    awaiting_limits: Vec<oneshot::Sender<()>>,
     /// Callers that wait for the handover to complete.
     awaiting_handover: Vec<oneshot::Sender<()>>,
 }
@@ -115,8 +115,8 @@ impl Leadership {
             catching_up,
             wake: None,
             sweep: None,
-            is_refusing: false,
-            awaiting_reshape: Vec::new(),
+            is_rejection_scheduled: false,
+            awaiting_limits: Vec::new(),
             awaiting_handover: Vec::new(),
         }
     }
@@ -124,16 +124,16 @@ impl Leadership {
     pub(crate) fn handle(&mut self, message: BucketMsg) {
         let span = self.span.clone();
         let _entered = span.enter();
-        self.follow_timeouts(matches!(message, BucketMsg::Wake));
+        self.update_timing(matches!(message, BucketMsg::Wake));
         match message {
             BucketMsg::Drain => self.drain(),
             BucketMsg::Completed(result) => self.completed(result),
             BucketMsg::Decided => self.step(Input::Decided),
             BucketMsg::Wake => self.step(Input::Wake),
-            BucketMsg::Refuse => self.refuse(),
+            BucketMsg::RejectBuffered => self.reject_buffered(),
             BucketMsg::Tick => {
                 self.step(Input::Tick);
-                self.args.inbox.set_standing_queue(self.shard.standing_queue());
+                self.args.inbox.set_standing_queue(self.shard.current_longest_queue());
                 self.schedule_sweep();
             }
             BucketMsg::Sweep => {
@@ -148,7 +148,7 @@ impl Leadership {
             }
             BucketMsg::Recovered(time) => self.step(Input::Recovered(time)),
             BucketMsg::Reshape(reply) => {
-                self.awaiting_reshape.push(reply);
+                self.awaiting_limits.push(reply);
                 self.step(Input::LimitsChanged);
             }
             BucketMsg::HandOver(reply) => {
@@ -160,14 +160,14 @@ impl Leadership {
 
     fn schedule_sweep(&mut self) {
         if self.shard.has_sweep_backlog() {
-            let pause_ms = MIN_SWEEP_PAUSE_MS + 3 * u64::from(self.args.shard) % SWEEP_PAUSE_SPAN_MS;
-            let sweep = self.myself.send_after(Duration::from_millis(pause_ms), || BucketMsg::Sweep).abort_handle();
+            let delay_ms = MIN_SWEEP_DELAY_MS + 3 * u64::from(self.args.shard) % SWEEP_DELAY_SPAN_MS;
+            let sweep = self.myself.send_after(Duration::from_millis(delay_ms), || BucketMsg::Sweep).abort_handle();
             self.sweep.replace(sweep).iter().for_each(AbortHandle::abort);
         }
     }
 
     /// Updates the shard's timeouts. If they are about to be checked, a lost quorum shortens the wait for commits.
-    fn follow_timeouts(&mut self, is_check: bool) {
+    fn update_timing(&mut self, is_check: bool) {
         let BucketArgs { peers, proposer, .. } = &self.args;
         let timeouts = peers.timeouts();
         let (round_trip_ns, deadline_ns) = (nanos(timeouts.round_trip()), nanos(timeouts.deadline()));
@@ -191,7 +191,7 @@ impl Leadership {
 
             // Outside the state's lock, so that the group never waits for responses.
             let mut refunds = Vec::new();
-            for undelivered in effects.into_iter().filter_map(|effect| self.carry_out(effect)) {
+            for undelivered in effects.into_iter().filter_map(|effect| self.execute(effect)) {
                 let requests = undelivered.answers().iter().filter_map(Answer::undo);
                 refunds.extend(requests.map(|request| ShardCall { request, waiter: None }));
             }
@@ -199,7 +199,7 @@ impl Leadership {
         }
 
         self.args.inbox.note_queue(self.shard.take_longest_queue());
-        self.tell_if_reshaped();
+        self.notify_if_limits_applied();
         if self.shard.is_leading() && !was_leading {
             self.drain();
         }
@@ -215,16 +215,16 @@ impl Leadership {
             tracing::debug!(target: LOG_TARGET, requests = calls.len(), "deciding request batch");
             self.args.environment.events.on(Event::Deciding { shard: self.args.shard, requests: calls.len() });
             self.step(Input::Requests(calls));
-        } else if !self.is_refusing {
-            self.is_refusing = true;
-            self.myself.send_after(self.args.peers.timeouts().deadline(), || BucketMsg::Refuse);
+        } else if !self.is_rejection_scheduled {
+            self.is_rejection_scheduled = true;
+            self.myself.send_after(self.args.peers.timeouts().deadline(), || BucketMsg::RejectBuffered);
         }
     }
 
     /// Rejects the requests in the inbox if the shard is still not leading at their deadline.
-    fn refuse(&mut self) {
-        debug_assert!(self.is_refusing, "the rejection timer fired without being set");
-        self.is_refusing = false;
+    fn reject_buffered(&mut self) {
+        debug_assert!(self.is_rejection_scheduled, "the rejection timer fired without being set");
+        self.is_rejection_scheduled = false;
         if !self.shard.is_leading() {
             self.args.inbox.refuse();
         }
@@ -241,11 +241,10 @@ impl Leadership {
         }
     }
 
-    fn tell_if_reshaped(&mut self) {
+    fn notify_if_limits_applied(&mut self) {
         let BucketArgs { state, limits, .. } = &self.args;
-        if !self.awaiting_reshape.is_empty() && state.read(|state| state.limits_version()) >= limits.borrow().version()
-        {
-            reply_to_all(&mut self.awaiting_reshape);
+        if !self.awaiting_limits.is_empty() && state.read(|state| state.limits_version()) >= limits.borrow().version() {
+            reply_to_all(&mut self.awaiting_limits);
         }
     }
 
@@ -254,7 +253,7 @@ impl Leadership {
         self.catching_up.abort();
         [self.wake.take(), self.sweep.take()].iter().flatten().for_each(AbortHandle::abort);
         for effect in self.shard.fail_waiters(self.args.environment.clock.read()) {
-            self.carry_out(effect);
+            self.execute(effect);
         }
         reply_to_all(&mut self.awaiting_handover);
         self.args.inbox.set_standing_queue(0);

@@ -16,7 +16,7 @@ pub enum BucketMsg {
     /// From a timer: a request has reached its turn or its deadline.
     Wake,
     /// From a timer: requests that arrived before the takeover have reached their deadline.
-    Refuse,
+    RejectBuffered,
     /// From a timer of this actor, once a second.
     Tick,
     /// From a timer: the next part of a tick's sweep is due.

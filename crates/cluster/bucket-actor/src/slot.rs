@@ -49,7 +49,7 @@ impl ShardSlot {
             self.is_open.store(false, Ordering::Relaxed);
             return None;
         };
-        let mut locked = LockedShard { guard, left: Leftover::default() };
+        let mut locked = LockedShard { guard, remaining: RemainingWork::default() };
         let leadership = locked.leadership()?;
         if !leadership.args.inbox.is_empty() {
             // The caller may hold other shards, so it must not wait for a large entry of this one.
@@ -115,7 +115,7 @@ impl ShardSlot {
     pub(crate) fn lock(&self) -> LockedShard<'_> {
         let guard = self.leadership.lock();
         self.is_open.store(guard.is_some(), Ordering::Relaxed);
-        LockedShard { guard, left: Leftover::default() }
+        LockedShard { guard, remaining: RemainingWork::default() }
     }
 
     pub(crate) fn occupy(&self, leadership: Leadership) {
@@ -134,12 +134,12 @@ impl ShardSlot {
 /// A locked shard. A panic under the lock fails the shard's actor, which restarts from committed state.
 pub struct LockedShard<'a> {
     guard: MutexGuard<'a, Option<Leadership>>,
-    left: Leftover,
+    remaining: RemainingWork,
 }
 
 /// Work that direct decisions leave for [`LockedShard::finish`].
 #[derive(Default)]
-struct Leftover {
+struct RemainingWork {
     decided: usize,
     needs_step: bool,
     /// Set once an admission awaits a commit.
@@ -159,7 +159,7 @@ impl LockedShard<'_> {
             inbox: &args.inbox,
             budget: &args.settings.leader.budget,
             now,
-            left: &mut self.left,
+            remaining: &mut self.remaining,
         })
     }
 
@@ -167,7 +167,7 @@ impl LockedShard<'_> {
     /// returns the response of [`Shard::await_commit`].
     #[inline]
     pub fn finish(mut self) -> Option<oneshot::Receiver<ShardResponse>> {
-        let Leftover { decided, needs_step, commit } = std::mem::take(&mut self.left);
+        let RemainingWork { decided, needs_step, commit } = std::mem::take(&mut self.remaining);
         if let Some(leadership) = self.leadership() {
             if decided > 0 {
                 let BucketArgs { environment, shard, .. } = &leadership.args;
@@ -203,7 +203,7 @@ pub struct Deciding<'a> {
     inbox: &'a Inbox,
     budget: &'a Budget,
     now: ShardTime,
-    left: &'a mut Leftover,
+    remaining: &'a mut RemainingWork,
 }
 
 impl Deciding<'_> {
@@ -218,19 +218,19 @@ impl Deciding<'_> {
     #[inline(always)]
     pub fn admit_warm(&mut self, mode: DecisionMode, bucket: BucketId, cost: u64) -> Option<BucketStatus> {
         let status = self.shard.admit_warm(mode, &self.state, self.now, bucket, cost)?;
-        self.left.decided += usize::from(mode != DecisionMode::Checked);
+        self.remaining.decided += usize::from(mode != DecisionMode::Checked);
         Some(status)
     }
 
     /// See [`Shard::decide_directly`].
     #[inline]
-    pub fn decide(&mut self, mode: DecisionMode, ask: &AcquireInput, origin: AcquireOrigin) -> Charge {
-        let charge = self.shard.decide_directly(mode, &self.state, self.now, ask, origin);
-        self.left.decided += usize::from(
+    pub fn decide(&mut self, mode: DecisionMode, input: &AcquireInput, origin: AcquireOrigin) -> Charge {
+        let charge = self.shard.decide_directly(mode, &self.state, self.now, input, origin);
+        self.remaining.decided += usize::from(
             mode != DecisionMode::Checked && matches!(charge.decision, Decision::Admitted(..) | Decision::Denied(_)),
         );
-        if charge.awaits_commit && mode != DecisionMode::Check && self.left.commit.is_none() {
-            self.left.commit = Some(match self.inbox.reply_handle() {
+        if charge.awaits_commit && mode != DecisionMode::Check && self.remaining.commit.is_none() {
+            self.remaining.commit = Some(match self.inbox.reply_handle() {
                 Ok((reply, commit)) => {
                     self.shard.await_commit(self.now, reply);
                     commit
@@ -246,6 +246,6 @@ impl Deciding<'_> {
 impl Drop for Deciding<'_> {
     #[inline]
     fn drop(&mut self) {
-        self.left.needs_step = self.shard.needs_step(&self.state, self.now);
+        self.remaining.needs_step = self.shard.needs_step(&self.state, self.now);
     }
 }

@@ -5,41 +5,41 @@ use std::collections::BTreeMap;
 use tollgate_limiter::{BucketId, Key, LimitId, ShardTime};
 
 /// Maximum number of tracked buckets per shard. On overflow, every refund sends an invalidation.
-const MAX_DENIED: usize = 16_384;
+const MAX_TRACKED: usize = 16_384;
 
 /// Buckets of which other nodes may have cached a denial, with its expiry.
 #[derive(Debug, Default)]
 pub(crate) struct RemotelyCachedDenials {
     until: BTreeMap<(Key, LimitId), ShardTime>,
     /// Latest expiry of any untracked denial.
-    others_until: Option<ShardTime>,
+    untracked_until: Option<ShardTime>,
 }
 
 impl RemotelyCachedDenials {
     /// Records that another node received a denial that is valid until `until`.
-    pub(crate) fn note(&mut self, bucket: BucketId, until: ShardTime) {
-        if self.until.len() < MAX_DENIED || self.until.contains_key(&(bucket.key, bucket.limit)) {
+    pub(crate) fn record(&mut self, bucket: BucketId, until: ShardTime) {
+        if self.until.len() < MAX_TRACKED || self.until.contains_key(&(bucket.key, bucket.limit)) {
             let latest = self.until.entry((bucket.key, bucket.limit)).or_insert(until);
             *latest = until.max(*latest);
         } else {
-            self.others_until = self.others_until.max(Some(until));
+            self.untracked_until = self.untracked_until.max(Some(until));
         }
     }
 
     /// Records that a bucket regained units. Returns whether other nodes need an invalidation.
-    pub(crate) fn came_back(&mut self, bucket: BucketId, now: ShardTime) -> bool {
-        self.until.remove(&(bucket.key, bucket.limit)).max(self.others_until) > Some(now)
+    pub(crate) fn invalidate(&mut self, bucket: BucketId, now: ShardTime) -> bool {
+        self.until.remove(&(bucket.key, bucket.limit)).max(self.untracked_until) > Some(now)
     }
 
     /// Returns whether another node may have a valid denial of the bucket.
     pub(crate) fn contains(&self, bucket: BucketId, now: ShardTime) -> bool {
-        self.until.get(&(bucket.key, bucket.limit)).copied().max(self.others_until) > Some(now)
+        self.until.get(&(bucket.key, bucket.limit)).copied().max(self.untracked_until) > Some(now)
     }
 
     /// Returns whether another node may have a valid denial of any bucket.
     #[inline]
-    pub(crate) fn is_any(&self, now: ShardTime) -> bool {
-        !self.until.is_empty() || self.others_until > Some(now)
+    pub(crate) fn has_any(&self, now: ShardTime) -> bool {
+        !self.until.is_empty() || self.untracked_until > Some(now)
     }
 
     /// Returns the tracked buckets with this key. An inline key has one for each set of parameters.
@@ -49,7 +49,7 @@ impl RemotelyCachedDenials {
     }
 
     /// Removes expired denials.
-    pub(crate) fn forget(&mut self, now: ShardTime) {
+    pub(crate) fn remove_expired(&mut self, now: ShardTime) {
         self.until.retain(|_, until| *until > now);
     }
 }
@@ -59,24 +59,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_hears_of_what_comes_back_as_long_as_it_may_remember() {
-        let mut denied = RemotelyCachedDenials::default();
+    fn a_denial_is_invalidated_once_and_only_before_it_expires() {
+        let mut denials = RemotelyCachedDenials::default();
         let (at, bucket) = (ShardTime::from_nanos, BucketId::new(LimitId(1), Key::from_bits(7)));
-        denied.note(bucket, at(100));
-        denied.note(bucket, at(50));
-        assert!(denied.came_back(bucket, at(99)));
-        assert!(!denied.came_back(bucket, at(99)), "it was told");
-        denied.note(bucket, at(100));
-        assert!(!denied.came_back(bucket, at(100)), "it has forgotten");
+        denials.record(bucket, at(100));
+        denials.record(bucket, at(50));
+        assert!(denials.invalidate(bucket, at(99)));
+        assert!(!denials.invalidate(bucket, at(99)), "it is already invalidated");
+        denials.record(bucket, at(100));
+        assert!(!denials.invalidate(bucket, at(100)), "it has expired");
     }
 
     #[test]
-    fn of_more_buckets_than_are_kept_in_mind_a_node_hears_too() {
-        let mut denied = RemotelyCachedDenials::default();
+    fn untracked_denials_are_invalidated_too() {
+        let mut denials = RemotelyCachedDenials::default();
         let (at, bucket) = (ShardTime::from_nanos, |bits| BucketId::new(LimitId(1), Key::from_bits(bits)));
-        let most = MAX_DENIED as u128;
-        (0..=most).for_each(|bits| denied.note(bucket(bits), at(100)));
-        assert!(denied.came_back(bucket(most), at(99)), "it had no room");
-        assert!(!denied.came_back(bucket(most), at(100)), "nobody remembers it");
+        let max = MAX_TRACKED as u128;
+        (0..=max).for_each(|bits| denials.record(bucket(bits), at(100)));
+        assert!(denials.invalidate(bucket(max), at(99)), "the table was full");
+        assert!(!denials.invalidate(bucket(max), at(100)), "it has expired");
     }
 }

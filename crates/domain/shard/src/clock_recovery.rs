@@ -17,10 +17,10 @@ pub struct ClockRecovery {
 }
 
 impl ClockRecovery {
-    /// Starts a recovery. `seen` records the last stamp's arrival on this node.
-    pub fn begin(stamp: Stamp, seen: Option<ArrivalWitness>, clocks: ClockReading) -> Self {
+    /// Starts a recovery. `arrival` records the last stamp's arrival on this node.
+    pub fn begin(stamp: Stamp, arrival: Option<ArrivalWitness>, clocks: ClockReading) -> Self {
         debug_assert!(stamp.reading.boot != clocks.boot, "a stamp from this boot needs no clock recovery");
-        Self { stamp, witnessed: ShardClock::witnessed(stamp, seen, clocks) }
+        Self { stamp, witnessed: ShardClock::witnessed(stamp, arrival, clocks) }
     }
 
     /// True if this node observed time passing since the stamp.
@@ -36,7 +36,7 @@ impl ClockRecovery {
         let by_wall_clock = ShardClock::resume(self.stamp, clocks).now(clocks.mono_ns);
         self.witnessed.is_none()
             && match time {
-                RecoveredTime::Seen(at) => at.plus(TOLERATED_LAG_NS) < by_wall_clock,
+                RecoveredTime::Observed(at) => at.plus(TOLERATED_LAG_NS) < by_wall_clock,
                 RecoveredTime::NoWitness => false,
                 RecoveredTime::Unknown => true,
             }
@@ -45,12 +45,12 @@ impl ClockRecovery {
     /// Returns the recovered clock. The longest observed time wins.
     pub fn clock(self, time: RecoveredTime, clocks: ClockReading) -> ShardClock {
         match (self.witnessed, time) {
-            (Some(mut clock), RecoveredTime::Seen(at)) => {
+            (Some(mut clock), RecoveredTime::Observed(at)) => {
                 clock.follow(Stamp { at, reading: clocks }, clocks.mono_ns);
                 clock
             }
             (Some(clock), RecoveredTime::NoWitness | RecoveredTime::Unknown) => clock,
-            (None, RecoveredTime::Seen(at)) => ShardClock::seen(Stamp { at, reading: clocks }, clocks.mono_ns),
+            (None, RecoveredTime::Observed(at)) => ShardClock::seen(Stamp { at, reading: clocks }, clocks.mono_ns),
 
             // All replicas have restarted, so only wall clocks are available.
             (None, RecoveredTime::NoWitness) => ShardClock::resume(self.stamp, clocks),
@@ -67,7 +67,7 @@ mod tests {
     fn a_report_that_misses_most_of_an_election_leaves_the_clock_late() {
         let (stamp, clocks) = (Stamp::default(), ClockReading { mono_ns: 0, wall_ns: 15_000_000_000, boot: 1 });
         let recovery = ClockRecovery::begin(stamp, None, clocks);
-        let is_late = |observed_ns| recovery.is_late(RecoveredTime::Seen(stamp.at.plus(observed_ns)), clocks);
+        let is_late = |observed_ns| recovery.is_late(RecoveredTime::Observed(stamp.at.plus(observed_ns)), clocks);
         assert_eq!([800_000_000, 14_900_000_000].map(is_late), [true, false]);
     }
 }

@@ -13,7 +13,7 @@ pub(crate) struct Timeouts {
     pub(crate) deadline_ns: i64,
     pub(crate) commit_timeout_ns: i64,
     /// When the entry in flight was proposed.
-    pub(crate) proposed: Option<ShardTime>,
+    pub(crate) proposed_at: Option<ShardTime>,
 }
 
 /// One caller's wait for a commit.
@@ -21,19 +21,19 @@ pub(crate) struct Timeouts {
 pub(crate) struct CommitWait {
     since: ShardTime,
     /// The end of the request's maximum wait.
-    patient_until: ShardTime,
+    wait_until: ShardTime,
 }
 
 impl CommitWait {
     /// Starts a wait at `now`.
-    pub(crate) fn new(now: ShardTime, patient_until: ShardTime) -> Self {
-        Self { since: now, patient_until }
+    pub(crate) fn new(now: ShardTime, wait_until: ShardTime) -> Self {
+        Self { since: now, wait_until }
     }
 
     /// Restarts the timeout after a commit, within the request's maximum wait. A request can need several commits,
     /// which is no sign of overload while each of them is on time.
     pub(crate) fn restart(&mut self, timeouts: Timeouts) {
-        self.since = self.since.max(timeouts.now.min(self.patient_until.plus(-timeouts.deadline_ns)));
+        self.since = self.since.max(timeouts.now.min(self.wait_until.plus(-timeouts.deadline_ns)));
     }
 
     pub(crate) fn is_overdue(self, timeouts: Timeouts) -> bool {
@@ -47,7 +47,7 @@ impl CommitWait {
     }
 
     fn end(self, timeouts: Timeouts) -> ShardTime {
-        let stalled_since = timeouts.proposed.map_or(self.since, |proposed| proposed.min(self.since));
+        let stalled_since = timeouts.proposed_at.map_or(self.since, |proposed_at| proposed_at.min(self.since));
         self.since.plus(timeouts.deadline_ns).max(stalled_since.plus(timeouts.commit_timeout_ns))
     }
 }

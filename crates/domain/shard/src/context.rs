@@ -32,25 +32,25 @@ pub struct Agreement {
 }
 
 /// A leader and its context during one step.
-pub(crate) struct Leading<'a> {
+pub(crate) struct LeaderStep<'a> {
     pub(crate) leader: &'a mut Leader,
     pub(crate) context: &'a Context<'a>,
     /// The shard's time of the step.
     pub(crate) now: ShardTime,
 }
 
-impl<'a> Leading<'a> {
+impl<'a> LeaderStep<'a> {
     pub(crate) fn state(&self) -> &'a State {
         self.context.state
     }
 
-    pub(crate) fn deciding(&mut self) -> Deciding<'_> {
-        Deciding { leader: self.leader, state: self.context.state, now: self.now }
+    pub(crate) fn decision_context(&mut self) -> DecisionContext<'_> {
+        DecisionContext { leader: self.leader, state: self.context.state, now: self.now }
     }
 }
 
 /// A leader and its replicated state at one instant.
-pub(crate) struct Deciding<'a> {
+pub(crate) struct DecisionContext<'a> {
     pub(crate) leader: &'a mut Leader,
     pub(crate) state: &'a State,
     pub(crate) now: ShardTime,

@@ -3,7 +3,7 @@
 use tollgate_limiter::{Planted, Settled, SettlementId, SettlementRecord, ShardTime, State};
 
 use crate::commit_wait::{CommitWait, Timeouts};
-use crate::requester::{Requester, Waiter, has_departed};
+use crate::requester::{Requester, Waiter, has_cancelled};
 use crate::response::{Answer, SettleFailure, ShardResponse, Unavailable, settled_by};
 
 /// Responses that wait for the entry in flight or the next entry to commit.
@@ -19,23 +19,23 @@ pub(crate) struct DeferredReply<W> {
     /// After a timeout the entry may still commit, but the caller is not notified.
     wait: CommitWait,
     pub(crate) waiter: W,
-    pub(crate) deferred: Deferred,
+    pub(crate) content: ReplyContent,
 }
 
 /// The change that a response waits for.
 #[derive(Clone, Debug)]
-pub(crate) enum Deferred {
+pub(crate) enum ReplyContent {
     /// An admission at one bucket.
     Acquired(Answer),
     /// The admission of a whole request.
     AcquiredAll(Vec<Answer>),
     /// The admissions of a local thread, which has their receipts.
-    Charges,
+    DirectCharges,
     /// A settlement in the next entry, and its effect.
     Settled(Settled),
     /// A duplicate of an uncommitted settlement, with the duplicate's request id. It may be a retry or a competing
     /// request.
-    UnderWay(SettlementId, u128, SettlementRecord),
+    DuplicateSettlement(SettlementId, u128, SettlementRecord),
     /// A reset, or the return of a permit.
     Done,
 }
@@ -48,9 +48,9 @@ impl<W> Default for DeferredReplies<W> {
 
 impl<W: Waiter> DeferredReplies<W> {
     /// Defers a response until the next entry has committed.
-    pub(crate) fn defer(&mut self, waiter: W, deferred: Deferred, wait: CommitWait) {
-        let is_early = Planted::ReportedWithEarlierEntry.is_made() && self.is_any_in_flight() && deferred.is_charge();
-        if is_early { &mut self.in_flight } else { &mut self.next }.push(DeferredReply { wait, waiter, deferred });
+    pub(crate) fn defer(&mut self, waiter: W, content: ReplyContent, wait: CommitWait) {
+        let is_early = Planted::ReportedWithEarlierEntry.is_made() && self.is_any_in_flight() && content.is_charge();
+        if is_early { &mut self.in_flight } else { &mut self.next }.push(DeferredReply { wait, waiter, content });
     }
 
     /// True if a response waits for the entry in flight.
@@ -93,9 +93,9 @@ impl<W: Waiter> DeferredReplies<W> {
     }
 
     /// Takes the admission of a requester that has cancelled.
-    pub(crate) fn take_departed(&mut self, departed: Requester) -> Vec<DeferredReply<W>> {
+    pub(crate) fn take_cancelled(&mut self, cancelled: Requester) -> Vec<DeferredReply<W>> {
         let is_taken =
-            |reply: &mut DeferredReply<W>| reply.deferred.is_charge() && has_departed(&reply.waiter, departed);
+            |reply: &mut DeferredReply<W>| reply.content.is_charge() && has_cancelled(&reply.waiter, cancelled);
         self.in_flight.extract_if(.., is_taken).chain(self.next.extract_if(.., is_taken)).collect()
     }
 
@@ -112,41 +112,43 @@ impl<W: Waiter> DeferredReplies<W> {
 impl<W> DeferredReply<W> {
     /// Returns whether the settlement that a duplicate waits for has committed; `None` for other responses.
     fn is_settled(&self, state: &State) -> Option<bool> {
-        if let Deferred::UnderWay(id, ..) = self.deferred { Some(state.is_settled(id)) } else { None }
+        if let ReplyContent::DuplicateSettlement(id, ..) = self.content { Some(state.is_settled(id)) } else { None }
     }
 }
 
-impl Deferred {
+impl ReplyContent {
     fn is_charge(&self) -> bool {
-        matches!(self, Self::Acquired(_) | Self::AcquiredAll(_) | Self::Charges)
+        matches!(self, Self::Acquired(_) | Self::AcquiredAll(_) | Self::DirectCharges)
     }
 
     /// The admissions in the response.
-    pub(crate) fn answers(&self) -> &[Answer] {
+    pub(crate) fn results(&self) -> &[Answer] {
         match self {
-            Self::Acquired(answer) => std::slice::from_ref(answer),
-            Self::AcquiredAll(answers) => answers,
-            Self::Charges | Self::Settled(_) | Self::UnderWay(..) | Self::Done => &[],
+            Self::Acquired(result) => std::slice::from_ref(result),
+            Self::AcquiredAll(results) => results,
+            Self::DirectCharges | Self::Settled(_) | Self::DuplicateSettlement(..) | Self::Done => &[],
         }
     }
 
     /// The response once the change has committed.
     pub(crate) fn committed(self) -> ShardResponse {
         match self {
-            Self::Acquired(answer) => answer.into(),
-            Self::AcquiredAll(answers) => answers.into(),
+            Self::Acquired(result) => result.into(),
+            Self::AcquiredAll(results) => results.into(),
             Self::Settled(settled) => Ok::<_, SettleFailure>(settled).into(),
-            Self::UnderWay(_, request, record) => settled_by(request, record).into(),
-            Self::Charges | Self::Done => Ok::<(), Unavailable>(()).into(),
+            Self::DuplicateSettlement(_, request, record) => settled_by(request, record).into(),
+            Self::DirectCharges | Self::Done => Ok::<(), Unavailable>(()).into(),
         }
     }
 
     /// The response if the change may never commit. `failure` replaces each admission.
     pub(crate) fn failed(&self, failure: Answer) -> ShardResponse {
         match self {
-            Self::Acquired(_) | Self::Charges => failure.into(),
-            Self::AcquiredAll(answers) => vec![failure; answers.len()].into(),
-            Self::Settled(_) | Self::UnderWay(..) => Err::<Settled, SettleFailure>(Unavailable.into()).into(),
+            Self::Acquired(_) | Self::DirectCharges => failure.into(),
+            Self::AcquiredAll(results) => vec![failure; results.len()].into(),
+            Self::Settled(_) | Self::DuplicateSettlement(..) => {
+                Err::<Settled, SettleFailure>(Unavailable.into()).into()
+            }
             Self::Done => Err::<(), _>(Unavailable).into(),
         }
     }

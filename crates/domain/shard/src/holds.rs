@@ -40,7 +40,7 @@ pub(crate) struct Holds {
     /// The number of holds opened so far, which is the serial of the last.
     opened: Serial,
     /// Expiry times in ascending order. May include holds that have ended.
-    ends: VecDeque<(ShardTime, HoldId)>,
+    expiries: VecDeque<(ShardTime, HoldId)>,
     /// Confirmed holds that a router can still release if it missed the acknowledgement. `confirmed_until` lists their
     /// deadlines in ascending order, and may include released holds.
     confirmed: FxHashMap<HoldId, Receipt>,
@@ -59,14 +59,14 @@ impl Holds {
     }
 
     /// Starts the lifetime of a hold whose response is sent at `now`.
-    pub(crate) fn report(&mut self, id: HoldId, now: ShardTime) {
-        self.ends.push_back((self.end_behind(&self.ends, now), id));
+    pub(crate) fn start_expiry(&mut self, id: HoldId, now: ShardTime) {
+        self.expiries.push_back((self.expiry_after(&self.expiries, now), id));
     }
 
-    /// Returns the end of a lifetime that starts at `now`. It keeps `ends` in order even if the extension has shrunk.
-    fn end_behind(&self, ends: &VecDeque<(ShardTime, HoldId)>, now: ShardTime) -> ShardTime {
-        let end = now.plus(HOLD_NS + self.extension_ns);
-        ends.back().map_or(end, |(last, _)| end.max(*last))
+    /// Returns the end of a lifetime that starts at `now`. `expiries` stays in order even if the extension has shrunk.
+    fn expiry_after(&self, expiries: &VecDeque<(ShardTime, HoldId)>, now: ShardTime) -> ShardTime {
+        let expiry = now.plus(HOLD_NS + self.extension_ns);
+        expiries.back().map_or(expiry, |(last, _)| expiry.max(*last))
     }
 
     /// Returns whether there are no open holds.
@@ -89,7 +89,7 @@ impl Holds {
         let receipt = self.remove(id)?;
         if !Planted::ConfirmedHoldKept.is_made() {
             self.confirmed.insert(id, receipt);
-            self.confirmed_until.push_back((self.end_behind(&self.confirmed_until, now), id));
+            self.confirmed_until.push_back((self.expiry_after(&self.confirmed_until, now), id));
         }
         Some(receipt.bucket)
     }
@@ -112,7 +112,7 @@ impl Holds {
         }
 
         let mut expired = Vec::new();
-        while let Some((_, id)) = self.ends.pop_front_if(|(until, _)| *until <= now) {
+        while let Some((_, id)) = self.expiries.pop_front_if(|(until, _)| *until <= now) {
             if self.open.contains_key(&id) {
                 expired.extend(self.release(id));
             }
@@ -121,9 +121,9 @@ impl Holds {
     }
 
     /// Expiry of the next hold.
-    pub(crate) fn next_end(&mut self) -> Option<ShardTime> {
-        while self.ends.pop_front_if(|(_, id)| !self.open.contains_key(id)).is_some() {}
-        self.ends.front().map(|(until, _)| *until)
+    pub(crate) fn next_expiry(&mut self) -> Option<ShardTime> {
+        while self.expiries.pop_front_if(|(_, id)| !self.open.contains_key(id)).is_some() {}
+        self.expiries.front().map(|(until, _)| *until)
     }
 
     fn remove(&mut self, id: HoldId) -> Option<Receipt> {
@@ -161,31 +161,31 @@ mod tests {
     }
 
     /// Opens holds 1 to `count`, which expire at 101, 102 and so on.
-    fn reported(count: u64) -> Holds {
+    fn expiring(count: u64) -> Holds {
         let mut holds = Holds::default();
         for number in 1..=count {
             holds.open(id(number), receipt(number));
-            holds.report(id(number), at(100 + number as i64 - HOLD_NS));
+            holds.start_expiry(id(number), at(100 + number as i64 - HOLD_NS));
         }
         holds
     }
 
     #[test]
     fn a_hold_is_confirmed_released_or_expires_and_each_only_once() {
-        let mut holds = reported(4);
-        assert_eq!(holds.next_end(), Some(at(101)));
+        let mut holds = expiring(4);
+        assert_eq!(holds.next_expiry(), Some(at(101)));
         assert_eq!([0; 2].map(|_| holds.confirm(id(1), at(50))), [Some(bucket()), None]);
         assert_eq!([0; 2].map(|_| holds.release(id(4))), [Some(receipt(4)), None]);
-        assert_eq!(holds.next_end(), Some(at(102)));
+        assert_eq!(holds.next_expiry(), Some(at(102)));
         assert_eq!(holds.take_expired(at(102)), [receipt(2)]);
         assert_eq!(holds.confirm(id(2), at(102)), None);
         assert_eq!(holds.take_expired(at(1_000)), [receipt(3)]);
-        assert!(holds.is_empty() && holds.next_end().is_none());
+        assert!(holds.is_empty() && holds.next_expiry().is_none());
     }
 
     #[test]
     fn a_confirmed_hold_can_be_released_for_a_while() {
-        let mut holds = reported(2);
+        let mut holds = expiring(2);
         assert_eq!([1, 2].map(|number| holds.confirm(id(number), at(50))), [Some(bucket()); 2]);
         assert_eq!(holds.take_expired(at(1_000)), []);
         assert_eq!([0; 2].map(|_| holds.release(id(1))), [Some(receipt(1)), None]);
@@ -197,12 +197,12 @@ mod tests {
     fn a_hold_does_not_expire_before_its_response() {
         let mut holds = Holds::default();
         holds.open(id(1), receipt(3));
-        assert_eq!((holds.next_end(), holds.take_expired(ShardTime::MAX)), (None, vec![]));
+        assert_eq!((holds.next_expiry(), holds.take_expired(ShardTime::MAX)), (None, vec![]));
     }
 
     #[test]
     fn the_oldest_hold_is_that_of_the_same_bucket() {
-        let mut holds = reported(3);
+        let mut holds = expiring(3);
         assert_eq!(holds.oldest(BucketId::new(LimitId(1), Key::from_bits(1))), None);
         holds.release(id(2));
         assert_eq!((holds.oldest(bucket()), holds.latest()), (Some(1), 3));

@@ -2,43 +2,43 @@
 
 use tollgate_limiter::{Algorithm, Command, LimitId, LimitSpec, ShardTime, Stamp, State};
 
-use crate::context::{Context, Leading};
+use crate::context::{Context, LeaderStep};
 
 /// Up to this many limits, an entry lists them all. That takes 4 KB, and releases without encoding extensions can read
 /// it.
 const MAX_LISTED: usize = 64;
 
-impl<'a> Leading<'a> {
+impl<'a> LeaderStep<'a> {
     /// Returns the command that applies the latest limits, or `None` if it must wait (less than the horizon's
     /// `lead_ns`).
-    pub(crate) fn follow_limits(&mut self, stamp: Stamp, lead_ns: i64) -> Option<Command> {
+    pub(crate) fn limit_change_command(&mut self, stamp: Stamp, lead_ns: i64) -> Option<Command> {
         let Context { state, limits, agreement, .. } = *self.context;
         let may_amend = agreement.has_extensions && limits.len() > MAX_LISTED;
         let changed = limits.changed_since(state.limits_version()).filter(|_| may_amend);
-        let shape = self.shaper();
-        let shapes: Vec<_> = match &changed {
-            Some(changed) => changed.iter().filter_map(|(id, limit)| Some(shape(*id, (*limit)?.algorithm))).collect(),
-            None => limits.iter().map(|(id, limit)| shape(id, limit.algorithm)).collect(),
+        let spec_of = self.spec_builder();
+        let specs: Vec<_> = match &changed {
+            Some(changed) => changed.iter().filter_map(|(id, limit)| Some(spec_of(*id, (*limit)?.algorithm))).collect(),
+            None => limits.iter().map(|(id, limit)| spec_of(id, limit.algorithm)).collect(),
         };
-        if state.would_prolong_recovery(&shapes, stamp.at, lead_ns) {
+        if state.would_prolong_recovery(&specs, stamp.at, lead_ns) {
             return None;
         }
 
-        let Some(changed) = changed else { return Some(self.leader.reshape(state, stamp, limits.version(), shapes)) };
+        let Some(changed) = changed else { return Some(self.leader.reshape(state, stamp, limits.version(), specs)) };
         let removed = changed.into_iter().filter_map(|(id, limit)| limit.is_none().then_some(id)).collect();
-        Some(self.leader.amend(state, stamp, limits.version(), shapes, removed))
+        Some(self.leader.amend(state, stamp, limits.version(), specs, removed))
     }
 
     /// Returns corrections for the limits whose calendars differ from the wall clock. Usage carries over to the
     /// corrected window.
     pub(crate) fn corrected_calendars(&self) -> Vec<LimitSpec> {
-        let (state, shape) = (self.state(), self.shaper());
-        let shapes = state.calendar_limits().map(|(id, algorithm)| shape(id, algorithm));
-        shapes.filter(|shape| !state.counts_by(shape)).collect()
+        let (state, spec_of) = (self.state(), self.spec_builder());
+        let specs = state.calendar_limits().map(|(id, algorithm)| spec_of(id, algorithm));
+        specs.filter(|spec| !state.counts_by(spec)).collect()
     }
 
     /// Returns a function that builds the specification that this shard enforces for a limit.
-    fn shaper(&self) -> impl Fn(LimitId, Algorithm) -> LimitSpec + use<'a> {
+    fn spec_builder(&self) -> impl Fn(LimitId, Algorithm) -> LimitSpec + use<'a> {
         let (Context { state, clocks, agreement, .. }, now) = (*self.context, self.now);
 
         // A deposed leader would go on spending in a window that has ended.

@@ -3,8 +3,8 @@
 use tollgate_limiter::{AcquireInput, AcquireOrigin, Algorithm, BucketStatus, DecisionMode, Planted, ShardTime};
 
 use crate::commit_wait::CommitWait;
-use crate::context::Leading;
-use crate::queues::{MAX_QUEUED, Place, Turn};
+use crate::context::LeaderStep;
+use crate::queues::{MAX_QUEUED, QueuePosition, QueuedRequest};
 use crate::request::Acquire;
 use crate::requester::Waiter;
 
@@ -13,52 +13,52 @@ const MAX_SILENT_TICKS: u32 = 3;
 
 /// An acquire request that is not decided yet.
 #[derive(Debug)]
-pub(crate) struct Pending<W> {
+pub(crate) struct PendingAcquire<W> {
     pub(crate) acquire: Acquire,
     pub(crate) origin: AcquireOrigin,
     /// [`DecisionMode::MayWait`] or [`DecisionMode::Probe`].
     pub(crate) mode: DecisionMode,
     pub(crate) waiter: W,
     /// Deadline of the wait in the queue.
-    pub(crate) patient_until: ShardTime,
+    pub(crate) wait_until: ShardTime,
     /// The wait for a change of its limit or bucket; set when the wait begins.
     pub(crate) change_wait: Option<CommitWait>,
     /// Deadline of the wait for the outcome of holds; set when the wait begins.
-    pub(crate) hold_until: Option<ShardTime>,
+    pub(crate) hold_wait_until: Option<ShardTime>,
     /// Ticks since the remote requester's last heartbeat. Counting ticks avoids dropping requests after the whole
     /// machine was paused.
     pub(crate) silent_ticks: u32,
 }
 
-impl<W: Waiter> Pending<W> {
+impl<W: Waiter> PendingAcquire<W> {
     /// Creates a request that arrived at `now`.
     pub(crate) fn new(acquire: Acquire, origin: AcquireOrigin, waiter: W, now: ShardTime) -> Self {
-        let (mode, patient_until) = (DecisionMode::MayWait, now.plus(acquire.patience_ns));
-        Self { acquire, origin, mode, waiter, patient_until, change_wait: None, hold_until: None, silent_ticks: 0 }
+        let (mode, wait_until) = (DecisionMode::MayWait, now.plus(acquire.patience_ns));
+        Self { acquire, origin, mode, waiter, wait_until, change_wait: None, hold_wait_until: None, silent_ticks: 0 }
     }
 
     /// Builds the leader's input, with `ahead` units of other requests in front of this one.
-    pub(crate) fn ask(&self, ahead: u64) -> AcquireInput {
+    pub(crate) fn input(&self, ahead: u64) -> AcquireInput {
         AcquireInput { ahead, ..self.acquire.input() }
     }
 
     /// Converts the request into an entry of its bucket's queue.
-    pub(crate) fn into_turn(self) -> Turn<Self> {
-        let (Acquire { bucket, cost: units, .. }, until) = (self.acquire, self.patient_until);
-        Turn { bucket, units, until, request: Self { change_wait: None, ..self } }
+    pub(crate) fn into_queued(self) -> QueuedRequest<Self> {
+        let (Acquire { bucket, cost: units, .. }, until) = (self.acquire, self.wait_until);
+        QueuedRequest { bucket, units, until, request: Self { change_wait: None, ..self } }
     }
 
-    /// True if a denied request can queue at `place`: its maximum wait is long enough, and the queue has capacity.
-    pub(crate) fn may_queue(&self, leading: &Leading<'_>, status: &BucketStatus, place: Place) -> bool {
+    /// True if a denied request can queue at `position`: its maximum wait is long enough, and the queue has capacity.
+    pub(crate) fn may_queue(&self, step: &LeaderStep<'_>, status: &BucketStatus, position: QueuePosition) -> bool {
         let Acquire { bucket, cost, patience_ns, .. } = self.acquire;
-        if patience_ns == 0 || leading.now >= self.patient_until || place.requests >= MAX_QUEUED {
+        if patience_ns == 0 || step.now >= self.wait_until || position.requests >= MAX_QUEUED {
             return false;
         }
 
-        let in_time = leading.now.plus(status.retry_after_ns) <= self.patient_until;
-        match leading.state().algorithm(bucket.limit) {
+        let in_time = step.now.plus(status.retry_after_ns) <= self.wait_until;
+        match step.state().algorithm(bucket.limit) {
             // A leaky bucket's capacity bounds its queue.
-            Some(Algorithm::LeakyBucket(_)) => in_time && place.units.saturating_add(cost) <= status.limit,
+            Some(Algorithm::LeakyBucket(_)) => in_time && position.units.saturating_add(cost) <= status.limit,
             // A permit may be released at any time, so waiting is always worthwhile.
             Some(Algorithm::Concurrency { .. }) => true,
             _ => in_time,
@@ -66,7 +66,7 @@ impl<W: Waiter> Pending<W> {
     }
 
     /// Records a heartbeat from the requesting node.
-    pub(crate) fn heard(&mut self) {
+    pub(crate) fn record_heartbeat(&mut self) {
         if !Planted::QueueHeartbeatIgnored.is_made() {
             self.silent_ticks = 0;
         }
@@ -78,7 +78,7 @@ impl<W: Waiter> Pending<W> {
     }
 
     /// True if the request's heartbeats have timed out: its node has died or lost the request.
-    pub(crate) fn is_unheard(&self) -> bool {
+    pub(crate) fn has_missed_heartbeats(&self) -> bool {
         self.waiter.is_remote() && self.silent_ticks > MAX_SILENT_TICKS
     }
 }

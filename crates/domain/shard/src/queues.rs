@@ -18,12 +18,12 @@ pub(crate) struct Queues<W> {
     /// The next wake-up time of each queue.
     turns: BTreeSet<(ShardTime, BucketId)>,
     /// Each request's deadline, bucket and sequence number.
-    ends: BTreeSet<(ShardTime, BucketId, i64)>,
+    deadlines: BTreeSet<(ShardTime, BucketId, i64)>,
 }
 
 #[derive(Debug)]
 struct Queue<W> {
-    waiting: VecDeque<Waiting<W>>,
+    entries: VecDeque<Entry<W>>,
     /// Total requested units.
     units: u64,
     turn: ShardTime,
@@ -31,13 +31,13 @@ struct Queue<W> {
 
 impl<W> Queue<W> {
     fn empty(turn: ShardTime) -> Self {
-        Self { waiting: VecDeque::new(), units: 0, turn }
+        Self { entries: VecDeque::new(), units: 0, turn }
     }
 }
 
 /// A waiting request.
 #[derive(Debug)]
-struct Waiting<W> {
+struct Entry<W> {
     /// Sequence number, ascending from the head of the queue to its tail.
     number: i64,
     units: u64,
@@ -47,21 +47,21 @@ struct Waiting<W> {
 
 /// A position in a bucket's queue.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) struct Place {
+pub(crate) struct QueuePosition {
     /// Total units of the requests ahead.
     pub(crate) units: u64,
     /// Number of requests ahead.
     pub(crate) requests: usize,
 }
 
-impl Place {
+impl QueuePosition {
     /// The front of the queue.
     pub(crate) const HEAD: Self = Self { units: 0, requests: 0 };
 }
 
 /// A request at the head of its queue whose turn has come.
 #[derive(Debug, Eq, PartialEq)]
-pub(crate) struct Turn<W> {
+pub(crate) struct QueuedRequest<W> {
     /// The bucket.
     pub(crate) bucket: BucketId,
     /// Requested units.
@@ -74,39 +74,39 @@ pub(crate) struct Turn<W> {
 
 impl<W> Default for Queues<W> {
     fn default() -> Self {
-        Self { by_bucket: BTreeMap::new(), turns: BTreeSet::new(), ends: BTreeSet::new() }
+        Self { by_bucket: BTreeMap::new(), turns: BTreeSet::new(), deadlines: BTreeSet::new() }
     }
 }
 
 impl<W> Queues<W> {
     /// Returns the position that a new request would get in a bucket's queue.
-    pub(crate) fn next_place(&self, bucket: BucketId) -> Place {
+    pub(crate) fn next_position(&self, bucket: BucketId) -> QueuePosition {
         let queue = self.by_bucket.get(&bucket);
-        queue.map_or(Place::HEAD, |queue| Place { units: queue.units, requests: queue.waiting.len() })
+        queue.map_or(QueuePosition::HEAD, |queue| QueuePosition { units: queue.units, requests: queue.entries.len() })
     }
 
     /// Appends a request to its bucket's queue. If the queue was empty, it wakes at `turn`.
-    pub(crate) fn join(&mut self, entry: Turn<W>, turn: ShardTime) {
-        let Turn { bucket, units, until, request } = entry;
+    pub(crate) fn join(&mut self, queued: QueuedRequest<W>, turn: ShardTime) {
+        let QueuedRequest { bucket, units, until, request } = queued;
         let queue = self.by_bucket.entry(bucket).or_insert_with(|| Queue::empty(turn));
         queue.units = queue.units.saturating_add(units);
-        let number = queue.waiting.back().map_or(0, |last| last.number + 1);
-        queue.waiting.push_back(Waiting { number, units, until, request });
+        let number = queue.entries.back().map_or(0, |last| last.number + 1);
+        queue.entries.push_back(Entry { number, units, until, request });
         self.turns.insert((queue.turn, bucket));
-        self.ends.insert((until, bucket, number));
+        self.deadlines.insert((until, bucket, number));
     }
 
     /// Puts a request that cannot pass yet back at the head of its queue, which then wakes at `turn`.
-    pub(crate) fn rejoin(&mut self, entry: Turn<W>, turn: ShardTime) {
-        let Turn { bucket, units, until, request } = entry;
+    pub(crate) fn rejoin(&mut self, queued: QueuedRequest<W>, turn: ShardTime) {
+        let QueuedRequest { bucket, units, until, request } = queued;
         let queue = self.by_bucket.entry(bucket).or_insert_with(|| Queue::empty(turn));
         self.turns.remove(&(queue.turn, bucket));
         queue.turn = turn;
         queue.units = queue.units.saturating_add(units);
-        let number = queue.waiting.front().map_or(0, |head| head.number - 1);
-        queue.waiting.push_front(Waiting { number, units, until, request });
+        let number = queue.entries.front().map_or(0, |head| head.number - 1);
+        queue.entries.push_front(Entry { number, units, until, request });
         self.turns.insert((turn, bucket));
-        self.ends.insert((until, bucket, number));
+        self.deadlines.insert((until, bucket, number));
     }
 
     /// Wakes a bucket's queue now, because the bucket may have capacity again.
@@ -126,38 +126,38 @@ impl<W> Queues<W> {
 
     /// Returns all requests, by bucket and in queue order.
     pub(crate) fn into_requests(self) -> impl Iterator<Item = W> {
-        self.by_bucket.into_values().flat_map(|queue| queue.waiting).map(|waiting| waiting.request)
+        self.by_bucket.into_values().flat_map(|queue| queue.entries).map(|entry| entry.request)
     }
 
     /// Returns the earliest wake-up time or request deadline.
     pub(crate) fn next_turn(&self) -> Option<ShardTime> {
         let turn = self.turns.first().map(|(turn, ..)| *turn);
-        let end = self.ends.first().map(|(until, ..)| *until);
-        turn.into_iter().chain(end).min()
+        let deadline = self.deadlines.first().map(|(until, ..)| *until);
+        turn.into_iter().chain(deadline).min()
     }
 
     /// Takes a request that has reached its deadline at `now`, from any queue position.
-    pub(crate) fn take_ended(&mut self, now: ShardTime) -> Option<Turn<W>> {
-        let (_, bucket, number) = self.ends.first().copied().filter(|(until, ..)| *until <= now)?;
+    pub(crate) fn take_expired(&mut self, now: ShardTime) -> Option<QueuedRequest<W>> {
+        let (_, bucket, number) = self.deadlines.first().copied().filter(|(until, ..)| *until <= now)?;
         let queue = self.by_bucket.get(&bucket).expect("every deadline belongs to a queue");
-        let place = queue.waiting.binary_search_by_key(&number, |waiting| waiting.number);
-        Some(self.take(bucket, place.expect("every deadline belongs to a request")))
+        let position = queue.entries.binary_search_by_key(&number, |entry| entry.number);
+        Some(self.take(bucket, position.expect("every deadline belongs to a request")))
     }
 
     /// Takes a bucket's cancelled requests, from any queue position.
-    pub(crate) fn take_departed(&mut self, bucket: BucketId, has_departed: impl Fn(&W) -> bool) -> Vec<W> {
+    pub(crate) fn take_cancelled(&mut self, bucket: BucketId, has_cancelled: impl Fn(&W) -> bool) -> Vec<W> {
         let queue = self.by_bucket.get(&bucket);
-        let waiting = queue.into_iter().flat_map(|queue| queue.waiting.iter().enumerate());
-        let places: Vec<usize> =
-            waiting.filter(|(_, waiting)| has_departed(&waiting.request)).map(|(place, _)| place).collect();
+        let entries = queue.into_iter().flat_map(|queue| queue.entries.iter().enumerate());
+        let positions: Vec<usize> =
+            entries.filter(|(_, entry)| has_cancelled(&entry.request)).map(|(position, _)| position).collect();
 
         // Remove from the back, so that the remaining indexes stay valid.
-        places.into_iter().rev().map(|place| self.take(bucket, place).request).collect()
+        positions.into_iter().rev().map(|position| self.take(bucket, position).request).collect()
     }
 
     /// Length of the longest queue.
     pub(crate) fn longest(&self) -> usize {
-        self.by_bucket.values().map(|queue| queue.waiting.len()).max().unwrap_or(0)
+        self.by_bucket.values().map(|queue| queue.entries.len()).max().unwrap_or(0)
     }
 
     /// Buckets that have a queue.
@@ -168,26 +168,26 @@ impl<W> Queues<W> {
     /// A bucket's queued requests, in order.
     pub(crate) fn requests_mut(&mut self, bucket: BucketId) -> impl Iterator<Item = &mut W> {
         let queue = self.by_bucket.get_mut(&bucket);
-        queue.into_iter().flat_map(|queue| queue.waiting.iter_mut().map(|waiting| &mut waiting.request))
+        queue.into_iter().flat_map(|queue| queue.entries.iter_mut().map(|entry| &mut entry.request))
     }
 
     /// Takes the head of the queue whose turn came first, if that is not after `now`.
-    pub(crate) fn take_due(&mut self, now: ShardTime) -> Option<Turn<W>> {
+    pub(crate) fn take_due(&mut self, now: ShardTime) -> Option<QueuedRequest<W>> {
         let (_, bucket) = self.turns.first().copied().filter(|(turn, ..)| *turn <= now)?;
         Some(self.take(bucket, 0))
     }
 
-    fn take(&mut self, bucket: BucketId, place: usize) -> Turn<W> {
+    fn take(&mut self, bucket: BucketId, position: usize) -> QueuedRequest<W> {
         let queue = self.by_bucket.get_mut(&bucket).expect("the bucket has a queue");
-        let taken = queue.waiting.remove(place).expect("the position is within the queue");
+        let taken = queue.entries.remove(position).expect("the position is within the queue");
         queue.units = queue.units.saturating_sub(taken.units);
-        if queue.waiting.is_empty() {
+        if queue.entries.is_empty() {
             self.turns.remove(&(queue.turn, bucket));
             self.by_bucket.remove(&bucket);
         }
-        let Waiting { number, units, until, request } = taken;
-        self.ends.remove(&(until, bucket, number));
-        Turn { bucket, units, until, request }
+        let Entry { number, units, until, request } = taken;
+        self.deadlines.remove(&(until, bucket, number));
+        QueuedRequest { bucket, units, until, request }
     }
 }
 
@@ -204,8 +204,8 @@ mod tests {
         ShardTime::from_nanos(ns)
     }
 
-    fn entry(number: u128, request: &'static str) -> Turn<&'static str> {
-        Turn { bucket: bucket(number), units: 1, until: at(1_000), request }
+    fn queued(number: u128, request: &'static str) -> QueuedRequest<&'static str> {
+        QueuedRequest { bucket: bucket(number), units: 1, until: at(1_000), request }
     }
 
     fn due(queues: &mut Queues<&'static str>, now: i64) -> Vec<&'static str> {
@@ -213,12 +213,12 @@ mod tests {
     }
 
     #[test]
-    fn requests_pass_in_the_order_in_which_they_came() {
+    fn requests_are_served_in_arrival_order() {
         let mut queues = Queues::default();
         for (bucket, request) in [(1, "a"), (2, "x"), (1, "b"), (1, "c")] {
-            queues.join(entry(bucket, request), at(if bucket == 1 { 10 } else { 5 }));
+            queues.join(queued(bucket, request), at(if bucket == 1 { 10 } else { 5 }));
         }
-        assert_eq!(queues.next_place(bucket(1)), Place { units: 3, requests: 3 });
+        assert_eq!(queues.next_position(bucket(1)), QueuePosition { units: 3, requests: 3 });
         assert_eq!(due(&mut queues, 4), Vec::<&str>::new());
         assert_eq!(due(&mut queues, 5), ["x"]);
         assert_eq!(due(&mut queues, 10), ["a", "b", "c"]);
@@ -226,10 +226,10 @@ mod tests {
     }
 
     #[test]
-    fn a_request_whose_turn_was_too_early_keeps_its_place() {
+    fn a_request_that_rejoins_keeps_its_position() {
         let mut queues = Queues::default();
-        queues.join(entry(1, "a"), at(10));
-        queues.join(entry(1, "b"), at(10));
+        queues.join(queued(1, "a"), at(10));
+        queues.join(queued(1, "b"), at(10));
         let head = queues.take_due(at(10)).expect("it is due");
         queues.rejoin(head, at(20));
         assert_eq!(due(&mut queues, 19), Vec::<&str>::new());
@@ -237,43 +237,43 @@ mod tests {
     }
 
     #[test]
-    fn a_request_leaves_when_it_has_waited_as_long_as_it_may() {
+    fn a_request_leaves_the_queue_at_its_deadline() {
         let mut queues = Queues::default();
         for (request, until) in [("a", 900), ("b", 50), ("c", 70), ("d", 800)] {
-            queues.join(Turn { until: at(until), ..entry(1, request) }, at(500));
+            queues.join(QueuedRequest { until: at(until), ..queued(1, request) }, at(500));
         }
         assert_eq!(queues.next_turn(), Some(at(50)));
-        assert!(queues.take_ended(at(49)).is_none());
-        let ended: Vec<_> = std::iter::from_fn(|| queues.take_ended(at(70)).map(|turn| turn.request)).collect();
-        assert_eq!(ended, ["b", "c"]);
-        assert_eq!(queues.next_place(bucket(1)), Place { units: 2, requests: 2 });
+        assert!(queues.take_expired(at(49)).is_none());
+        let expired: Vec<_> = std::iter::from_fn(|| queues.take_expired(at(70)).map(|turn| turn.request)).collect();
+        assert_eq!(expired, ["b", "c"]);
+        assert_eq!(queues.next_position(bucket(1)), QueuePosition { units: 2, requests: 2 });
         assert_eq!(due(&mut queues, 500), ["a", "d"]);
         assert_eq!(queues.next_turn(), None, "nothing is left of them");
     }
 
     #[test]
-    fn those_that_depart_leave_their_places_to_the_others() {
+    fn cancelled_requests_free_their_positions() {
         let mut queues = Queues::default();
         for request in ["a", "b", "c", "d"] {
-            queues.join(entry(1, request), at(10));
+            queues.join(queued(1, request), at(10));
         }
 
         let first = bucket(1);
-        let departed = queues.take_departed(first, |request| matches!(*request, "a" | "c"));
-        assert_eq!(departed, ["c", "a"]);
-        assert_eq!(queues.next_place(first), Place { units: 2, requests: 2 });
-        assert_eq!(queues.take_departed(bucket(2), |_| true), Vec::<&str>::new());
+        let cancelled = queues.take_cancelled(first, |request| matches!(*request, "a" | "c"));
+        assert_eq!(cancelled, ["c", "a"]);
+        assert_eq!(queues.next_position(first), QueuePosition { units: 2, requests: 2 });
+        assert_eq!(queues.take_cancelled(bucket(2), |_| true), Vec::<&str>::new());
         assert_eq!(due(&mut queues, 10), ["b", "d"]);
-        queues.join(entry(1, "e"), at(10));
-        assert_eq!(queues.take_departed(first, |_| true), ["e"]);
+        queues.join(queued(1, "e"), at(10));
+        assert_eq!(queues.take_cancelled(first, |_| true), ["e"]);
         assert_eq!(queues.next_turn(), None, "nothing is left of them");
     }
 
     #[test]
-    fn a_bucket_that_has_room_again_is_looked_at_at_once() {
+    fn a_woken_queue_is_due_immediately() {
         let mut queues = Queues::default();
-        queues.join(entry(1, "a"), at(1_000));
-        queues.join(entry(2, "b"), at(1_000));
+        queues.join(queued(1, "a"), at(1_000));
+        queues.join(queued(2, "b"), at(1_000));
         queues.wake(bucket(1), at(7));
         assert_eq!(queues.next_turn(), Some(at(7)));
         assert_eq!(due(&mut queues, 7), ["a"]);

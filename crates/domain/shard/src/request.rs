@@ -69,17 +69,17 @@ pub struct RequestPart {
 }
 
 impl ShardRequest {
-    /// Returns the response for a request that no leader processed, using `answer` for an acquire or a credit. Returns
+    /// Returns the response for a request that no leader processed, using `result` for an acquire or a credit. Returns
     /// `None` if the request has no response.
-    pub fn unprocessed(&self, answer: Answer) -> Option<ShardResponse> {
+    pub fn unprocessed(&self, result: Answer) -> Option<ShardResponse> {
         match self {
             Self::Acquire(_)
             | Self::AcquirePart(..)
             | Self::AcquireFrom(..)
             | Self::Check(..)
             | Self::StillWaits(_)
-            | Self::Credit(_) => Some(ShardResponse::Acquired(answer)),
-            Self::AcquireAll(parts) => Some(vec![answer; parts.len()].into()),
+            | Self::Credit(_) => Some(ShardResponse::Acquired(result)),
+            Self::AcquireAll(parts) => Some(vec![result; parts.len()].into()),
             Self::Departed(..) | Self::GiveBack(_) | Self::Keep(_) | Self::Cancel(..) | Self::Release(_) => None,
             Self::Confirm(_) => Some(ShardResponse::Confirmed(false)),
             Self::Renew(..) | Self::Settle(_) | Self::Correct(..) => {
@@ -139,9 +139,9 @@ pub struct ShardCall<W> {
 }
 
 impl<W> ShardCall<W> {
-    /// Returns the waiter and response for a request that no leader processed, using `answer` for an acquire. Returns
+    /// Returns the waiter and response for a request that no leader processed, using `result` for an acquire. Returns
     /// `None` if no response is expected.
-    pub fn unprocessed(self, answer: Answer) -> Option<(W, ShardResponse)> {
-        Some((self.waiter?, self.request.unprocessed(answer)?))
+    pub fn unprocessed(self, result: Answer) -> Option<(W, ShardResponse)> {
+        Some((self.waiter?, self.request.unprocessed(result)?))
     }
 }

@@ -31,6 +31,6 @@ pub trait Waiter {
 }
 
 /// Returns whether a waiter belongs to the requester that has cancelled.
-pub(crate) fn has_departed(waiter: &impl Waiter, departed: Requester) -> bool {
-    waiter.requester() == departed && (waiter.is_remote() || waiter.is_gone())
+pub(crate) fn has_cancelled(waiter: &impl Waiter, cancelled: Requester) -> bool {
+    waiter.requester() == cancelled && (waiter.is_remote() || waiter.is_gone())
 }

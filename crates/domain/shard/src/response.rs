@@ -33,8 +33,8 @@ impl ShardResponse {
     /// Returns the decisions in the response, whose units must be refunded if it is not delivered.
     pub fn answers(&self) -> &[Answer] {
         match self {
-            Self::Acquired(answer) => std::slice::from_ref(answer),
-            Self::AcquiredAll(answers) => answers,
+            Self::Acquired(result) => std::slice::from_ref(result),
+            Self::AcquiredAll(results) => results,
             Self::Confirmed(_) | Self::Settled(_) | Self::Done(_) | Self::Credited { .. } => &[],
         }
     }
@@ -42,18 +42,18 @@ impl ShardResponse {
 
 /// Conversion of a response to its content; it fails for a response to another kind of request.
 macro_rules! response {
-    ($variant:ident, $held:ty) => {
-        impl From<$held> for ShardResponse {
-            fn from(held: $held) -> Self {
-                Self::$variant(held)
+    ($variant:ident, $content:ty) => {
+        impl From<$content> for ShardResponse {
+            fn from(content: $content) -> Self {
+                Self::$variant(content)
             }
         }
 
-        impl TryFrom<ShardResponse> for $held {
+        impl TryFrom<ShardResponse> for $content {
             type Error = ShardResponse;
 
             fn try_from(response: ShardResponse) -> Result<Self, ShardResponse> {
-                if let ShardResponse::$variant(held) = response { Ok(held) } else { Err(response) }
+                if let ShardResponse::$variant(content) = response { Ok(content) } else { Err(response) }
             }
         }
     };

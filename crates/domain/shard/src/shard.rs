@@ -17,15 +17,15 @@ use tollgate_limiter::{ClockReading, Command, Leader, ShardClock, ShardTime, Sta
 
 use crate::cached_denials::RemotelyCachedDenials;
 use crate::clock_recovery::ClockRecovery;
-use crate::context::{Context, Leading};
+use crate::context::{Context, LeaderStep};
 use crate::deferred_replies::DeferredReplies;
 use crate::holds::Holds;
 use crate::requester::Waiter;
 use crate::step::{Effect, Input, ShardOptions, ShardTiming};
-use crate::waiting_acquires::WaitingRequests;
+use crate::waiting_acquires::WaitingAcquires;
 
 /// Assumed commit latency before the first measurement, in nanoseconds.
-const FIRST_COMMIT_NS: i64 = 1_000_000;
+const INITIAL_COMMIT_NS: i64 = 1_000_000;
 
 /// The state machine of a shard's elected leader, for one leadership.
 #[derive(Debug)]
@@ -33,13 +33,13 @@ pub struct Shard<W> {
     options: ShardOptions,
     pub(crate) clock: ShardClock,
     phase: Phase,
-    pub(crate) waiting: WaitingRequests<W>,
+    pub(crate) waiting: WaitingAcquires<W>,
     /// Units that were taken and are not confirmed yet.
     holds: Holds,
-    remotely_cached: RemotelyCachedDenials,
+    cached_denials: RemotelyCachedDenials,
     pub(crate) deferred: DeferredReplies<W>,
     /// When the entry in flight was proposed; one at a time.
-    proposed: Option<ShardTime>,
+    proposed_at: Option<ShardTime>,
     pub(crate) commit_ns: i64,
     /// See [`ShardTiming::commit_timeout_ns`].
     pub(crate) commit_timeout_ns: i64,
@@ -52,18 +52,18 @@ pub struct Shard<W> {
     /// The longest queue that a waiting request has encountered since this was last read.
     longest_queue: usize,
     /// Buckets that decisions have created since the last sweep.
-    unswept: u64,
+    unswept_buckets: u64,
     /// True if the budget was nearly full when one of them was created.
-    is_short_of_room: bool,
+    is_near_capacity: bool,
     /// Buckets that the last tick has left to [`Input::Sweep`].
     sweep_backlog: usize,
-    calendars: Calendars,
+    calendar_check: CalendarCheck,
     effects: Vec<Effect<W>>,
 }
 
 /// The comparison of calendars with the wall clock, once a tick.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-enum Calendars {
+enum CalendarCheck {
     /// No check is needed before the next tick.
     Checked,
     /// They are compared before the next proposal.
@@ -98,20 +98,20 @@ impl<W: Waiter> Shard<W> {
             options,
             clock: state.stamp().map_or_else(start, |stamp| ShardClock::seen(stamp, clocks.mono_ns)),
             phase: Phase::CatchingUp,
-            waiting: WaitingRequests::default(),
+            waiting: WaitingAcquires::default(),
             holds: Holds::default(),
-            remotely_cached: RemotelyCachedDenials::default(),
+            cached_denials: RemotelyCachedDenials::default(),
             deferred: DeferredReplies::default(),
-            proposed: None,
-            commit_ns: FIRST_COMMIT_NS,
+            proposed_at: None,
+            commit_ns: INITIAL_COMMIT_NS,
             round_trip_ns: 0,
             handover_until: None,
             wake_at: None,
             longest_queue: 0,
-            unswept: 0,
-            is_short_of_room: false,
+            unswept_buckets: 0,
+            is_near_capacity: false,
             sweep_backlog: 0,
-            calendars: Calendars::Checked,
+            calendar_check: CalendarCheck::Checked,
             effects: Vec::new(),
         }
     }
@@ -135,16 +135,16 @@ impl<W: Waiter> Shard<W> {
     }
 
     /// Length of the longest queue now.
-    pub fn standing_queue(&self) -> usize {
+    pub fn current_longest_queue(&self) -> usize {
         self.waiting.queues.longest()
     }
 
     /// Processes an input at the time in `context`, and returns the resulting effects.
     pub fn step(&mut self, context: &Context<'_>, input: Input<W>) -> Vec<Effect<W>> {
         match input {
-            Input::CaughtUp(seen) => self.recover_clock(context, seen),
+            Input::CaughtUp(arrival) => self.recover_clock(context, arrival),
             Input::Recovered(time) => self.recovered(context, time),
-            Input::Requests(calls) => self.process_all(context, calls),
+            Input::Requests(calls) => self.dispatch_all(context, calls),
             Input::Decided => self.with_leader(context, Self::sweep_after_decisions),
             Input::Committed(applied) => self.committed(context, applied),
             Input::Wake => {
@@ -164,7 +164,7 @@ impl<W: Waiter> Shard<W> {
 
     /// Runs `then` with the leader, and handles the resulting decisions, proposals and timers. Does nothing unless
     /// leading.
-    fn with_leader(&mut self, context: &Context<'_>, then: impl FnOnce(&mut Self, &mut Leading<'_>)) {
+    fn with_leader(&mut self, context: &Context<'_>, then: impl FnOnce(&mut Self, &mut LeaderStep<'_>)) {
         let Some(mut leader) = self.take_leader() else { return };
         let stamp = self.stamp(context.clocks);
 
@@ -174,15 +174,15 @@ impl<W: Waiter> Shard<W> {
         }
 
         leader.follow_budgets(context.limits, context.agreement.has_llm_extensions);
-        let mut leading = Leading { leader: &mut leader, context, now: stamp.at };
+        let mut step = LeaderStep { leader: &mut leader, context, now: stamp.at };
         for receipt in self.holds.take_expired(stamp.at) {
-            self.give_back(&mut leading, &receipt);
+            self.refund(&mut step, &receipt);
         }
 
-        then(self, &mut leading);
-        self.serve_hold_waiters(&mut leading);
+        then(self, &mut step);
+        self.serve_hold_waiters(&mut step);
 
-        let command = self.due_unless_busy(&mut leading, stamp);
+        let command = self.next_command(&mut step, stamp);
         leader.report(context.state);
         self.phase = Phase::Leading(leader);
         command.into_iter().for_each(|command| self.propose(command, context.clocks));
@@ -207,11 +207,11 @@ impl<W: Waiter> Shard<W> {
 
     fn assert_consistent(&self) {
         debug_assert!(
-            !self.deferred.is_any_in_flight() || self.proposed.is_some() || !self.is_leading(),
+            !self.deferred.is_any_in_flight() || self.proposed_at.is_some() || !self.is_leading(),
             "responses wait for a proposal that is not in flight"
         );
         debug_assert!(
-            !matches!(self.phase, Phase::TakingOver | Phase::HandingOver(_)) || self.proposed.is_some(),
+            !matches!(self.phase, Phase::TakingOver | Phase::HandingOver(_)) || self.proposed_at.is_some(),
             "a leadership begins and ends with a command in flight"
         );
         debug_assert!(
@@ -219,7 +219,7 @@ impl<W: Waiter> Shard<W> {
             "a handover started without being requested"
         );
         debug_assert!(
-            !matches!(self.phase, Phase::CatchingUp | Phase::RecoveringClock(_)) || self.proposed.is_none(),
+            !matches!(self.phase, Phase::CatchingUp | Phase::RecoveringClock(_)) || self.proposed_at.is_none(),
             "nothing is proposed before the clock is known"
         );
     }

@@ -16,25 +16,25 @@ use crate::step::{Effect, Input, ShardOptions};
 const DEADLINE_NS: i64 = 100_000_000;
 
 /// Maximum number of commits per input once no request waits. Every algorithm needs only one or two.
-const MOST_COMMITS: usize = 8;
+const MAX_COMMITS: usize = 8;
 
 /// The same while a request waits. An entry grants at most 4,096 buckets, and many more can be due at one timestamp.
-const MOST_AWAITED_COMMITS: usize = 4_096;
+const MAX_AWAITED_COMMITS: usize = 4_096;
 
 /// A standalone shard with its own state and leader, for the local fallback and for replays.
 #[derive(Debug)]
 pub struct SoloShard {
     state: State,
-    shard: Shard<Place>,
+    shard: Shard<BatchIndex>,
     /// The proposal that is committed next.
     in_flight: Option<Command>,
 }
 
 /// A request's index in its batch.
 #[derive(Clone, Copy, Debug)]
-struct Place(usize);
+struct BatchIndex(usize);
 
-impl Waiter for Place {
+impl Waiter for BatchIndex {
     fn requester(&self) -> Requester {
         Requester::Local
     }
@@ -73,17 +73,17 @@ impl SoloShard {
         clocks: ClockReading,
         requests: impl IntoIterator<Item = SoloAcquire>,
     ) -> Vec<Answer> {
-        let call = |(place, request): (usize, SoloAcquire)| ShardCall {
+        let call = |(index, request): (usize, SoloAcquire)| ShardCall {
             request: ShardRequest::AcquireFrom(request.acquire(limits.version()), AcquireOrigin { base: None, tenant }),
-            waiter: Some(Place(place)),
+            waiter: Some(BatchIndex(index)),
         };
 
         let calls: Vec<_> = requests.into_iter().enumerate().map(call).collect();
 
         // Without replication, every decided request gets its response within the step.
-        let mut answers = vec![Answer::UNAVAILABLE; calls.len()];
-        self.step(limits, clocks, Input::Requests(calls), &mut answers);
-        answers
+        let mut results = vec![Answer::UNAVAILABLE; calls.len()];
+        self.step(limits, clocks, Input::Requests(calls), &mut results);
+        results
     }
 
     /// Returns a bucket's status, or `None` if its limit is unknown. Pass the algorithm for an inline limit.
@@ -93,8 +93,8 @@ impl SoloShard {
         clocks: ClockReading,
         (bucket, inline): (BucketId, Option<Algorithm>),
     ) -> Option<BucketStatus> {
-        let answer = self.acquire(limits, clocks, [SoloAcquire { bucket, cost: 0, inline }]).pop()?;
-        match answer.outcome {
+        let result = self.acquire(limits, clocks, [SoloAcquire { bucket, cost: 0, inline }]).pop()?;
+        match result.outcome {
             Outcome::Admitted(status, _) | Outcome::Denied(status) | Outcome::Contended(status) => Some(status),
             Outcome::Refused(_) | Outcome::Unavailable | Outcome::Unknown | Outcome::Overdue | Outcome::Overloaded => {
                 None
@@ -116,31 +116,31 @@ impl SoloShard {
         }
     }
 
-    /// Processes an input and commits the resulting proposals. A proposal beyond `MOST_COMMITS` affects no waiting
+    /// Processes an input and commits the resulting proposals. A proposal beyond `MAX_COMMITS` affects no waiting
     /// request, and commits with the next input.
-    fn step(&mut self, limits: &Limits, clocks: ClockReading, input: Input<Place>, answers: &mut [Answer]) {
-        self.take(limits, clocks, input, answers);
-        for commits in 0..MOST_AWAITED_COMMITS {
-            if commits >= MOST_COMMITS && self.shard.deferred.is_empty() && !self.shard.waiting.is_any_changing() {
+    fn step(&mut self, limits: &Limits, clocks: ClockReading, input: Input<BatchIndex>, results: &mut [Answer]) {
+        self.step_once(limits, clocks, input, results);
+        for commits in 0..MAX_AWAITED_COMMITS {
+            if commits >= MAX_COMMITS && self.shard.deferred.is_empty() && !self.shard.waiting.is_any_changing() {
                 return;
             }
             let Some(command) = self.in_flight.take() else { return };
             let applied = self.state.apply(&command);
-            self.take(limits, clocks, Input::Committed(applied), answers);
+            self.step_once(limits, clocks, Input::Committed(applied), results);
         }
     }
 
-    fn take(&mut self, limits: &Limits, clocks: ClockReading, input: Input<Place>, answers: &mut [Answer]) {
+    fn step_once(&mut self, limits: &Limits, clocks: ClockReading, input: Input<BatchIndex>, results: &mut [Answer]) {
         let context = Context { state: &self.state, clocks, limits, has_lease: true, agreement: Agreement::default() };
         for effect in self.shard.step(&context, input) {
             match effect {
-                Effect::Reply(Place(place), ShardResponse::Acquired(answer)) => answers[place] = answer,
+                Effect::Reply(BatchIndex(index), ShardResponse::Acquired(result)) => results[index] = result,
                 Effect::Propose(command) => self.in_flight = Some(command),
                 Effect::Stop(reason) => panic!("an unreplicated shard lost its leadership: {reason}"),
 
                 // No request queues, and there are no other nodes.
                 Effect::Reply(..)
-                | Effect::AskReplicas { .. }
+                | Effect::QueryReplicas { .. }
                 | Effect::WakeAfter(_)
                 | Effect::InvalidateDenials(_)
                 | Effect::Report(_)

@@ -34,7 +34,7 @@ pub struct ShardTiming {
 pub enum Input<W> {
     /// All entries committed by earlier leaders are applied. Carries the arrival of their last stamp.
     CaughtUp(Option<ArrivalWitness>),
-    /// The result of [`Effect::AskReplicas`].
+    /// The result of [`Effect::QueryReplicas`].
     Recovered(RecoveredTime),
     /// Requests, in their order.
     Requests(Vec<ShardCall<W>>),
@@ -64,7 +64,7 @@ pub enum Effect<W> {
     Propose(Command),
     /// Query the other replicas for the time elapsed since this stamp: [`Input::Recovered`]. If `is_witnessed`, make
     /// only one attempt.
-    AskReplicas {
+    QueryReplicas {
         /// The last stamp.
         stamp: Stamp,
         /// True if this node observed time passing since the stamp.
@@ -103,7 +103,7 @@ pub enum Milestone {
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum RecoveredTime {
     /// The current shard time, according to a replica that observed the elapsed time.
-    Seen(ShardTime),
+    Observed(ShardTime),
     /// No replica observed the elapsed time.
     NoWitness,
     /// Some replicas did not respond, and none of the others observed the elapsed time.

@@ -39,7 +39,7 @@ const DEADLINE_NS: i64 = SECOND_NS / 10;
 struct Client {
     name: String,
     is_remote: bool,
-    /// The names of those that have gone.
+    /// The names of the clients that have disconnected.
     gone: Arc<Mutex<BTreeSet<String>>>,
 }
 
@@ -66,7 +66,7 @@ struct Script {
     wake_ns: Option<i64>,
     receipts: BTreeMap<String, Receipt>,
     /// Each client's last response.
-    answers: BTreeMap<String, Answer>,
+    results: BTreeMap<String, Answer>,
     budget: Budget,
     /// Whether requests take the direct path instead of `step`.
     is_direct: bool,
@@ -85,7 +85,7 @@ impl Script {
             agreement: Agreement::default(),
             wake_ns: None,
             receipts: BTreeMap::new(),
-            answers: BTreeMap::new(),
+            results: BTreeMap::new(),
             budget: Budget::new(0),
             is_direct: false,
             gone: Arc::default(),
@@ -96,9 +96,9 @@ impl Script {
         Client { name: name.to_owned(), is_remote, gone: Arc::clone(&self.gone) }
     }
 
-    /// Has the shard take an input, and tells its effects.
+    /// Passes an input to the shard, and returns its effects as text.
     fn step(&mut self, input: Input<Client>) -> Output {
-        let shard = self.shard.as_mut().ok_or("nobody leads the shard")?;
+        let shard = self.shard.as_mut().ok_or("no leader")?;
         let context = Context {
             state: &self.state,
             clocks: self.clocks,
@@ -107,17 +107,17 @@ impl Script {
             agreement: self.agreement,
         };
         let effects = shard.step(&context, input);
-        self.tell(effects)
+        self.execute(effects)
     }
 
-    fn tell(&mut self, effects: Vec<Effect<Client>>) -> Output {
+    fn execute(&mut self, effects: Vec<Effect<Client>>) -> Output {
         let mut output = String::new();
         for effect in effects {
             match effect {
                 Effect::Reply(client, response) => {
-                    if let ShardResponse::Acquired(answer) = response {
-                        self.receipts.extend(answer.receipt().map(|receipt| (client.name.clone(), receipt)));
-                        self.answers.insert(client.name.clone(), answer);
+                    if let ShardResponse::Acquired(result) = response {
+                        self.receipts.extend(result.receipt().map(|receipt| (client.name.clone(), receipt)));
+                        self.results.insert(client.name.clone(), result);
                     }
                     writeln!(output, "{}: {}", client.name, response_text(&response))?;
                 }
@@ -125,7 +125,7 @@ impl Script {
                     writeln!(output, "propose {command}")?;
                     self.in_flight = Some(command);
                 }
-                Effect::AskReplicas { is_witnessed, .. } => {
+                Effect::QueryReplicas { is_witnessed, .. } => {
                     writeln!(output, "ask the replicas{}", if is_witnessed { " once" } else { "" })?;
                 }
                 Effect::WakeAfter(span_ns) => {
@@ -148,16 +148,16 @@ impl Script {
         Ok(BucketId::new(id, Key::from_bits(key)))
     }
 
-    fn ask(&mut self, request: ShardRequest, client: Option<Client>) -> Output {
+    fn send(&mut self, request: ShardRequest, client: Option<Client>) -> Output {
         if self.is_direct {
-            return self.ask_directly(&request, client);
+            return self.send_directly(&request, client);
         }
         self.step(Input::Requests(vec![ShardCall { request, waiter: client }]))
     }
 
     fn acquire(&mut self, mut arguments: ArgumentConsumer<'_>) -> Output {
         let flags: Vec<&str> = std::iter::from_fn(|| arguments.next_pos()).collect();
-        let (name, flags) = flags.split_first().ok_or("who asks?")?;
+        let (name, flags) = flags.split_first().ok_or("missing client")?;
         let bucket = self.bucket(&mut arguments)?;
         let inline = arguments.take_key("inline").map(hourly).transpose()?;
         let bucket = BucketId::new(inline.as_ref().map_or(bucket.limit, LimitId::inline), bucket.key);
@@ -198,7 +198,7 @@ impl Script {
                 None if origin.tenant.is_some() => ShardRequest::AcquireFrom(acquire, origin),
                 None => ShardRequest::Acquire(acquire),
             };
-            output = self.ask(request, Some(self.client(name, flags.contains(&"remote"))))?;
+            output = self.send(request, Some(self.client(name, flags.contains(&"remote"))))?;
         }
         Ok(output)
     }
@@ -210,7 +210,7 @@ impl Script {
             units: arguments.take_key("units").ok_or("missing units")?.parse()?,
         };
         let client = self.client("router", true);
-        self.ask(ShardRequest::Credit(credit), Some(client))
+        self.send(ShardRequest::Credit(credit), Some(client))
     }
 
     fn receipt(&self, name: &str) -> Result<Receipt, Box<dyn Error>> {
@@ -218,7 +218,7 @@ impl Script {
     }
 
     fn settle(&mut self, mut arguments: ArgumentConsumer<'_>) -> Output {
-        let name = arguments.next_pos().ok_or("who settles?")?;
+        let name = arguments.next_pos().ok_or("missing client")?;
         let receipt = self.receipt(name)?;
         let request = arguments.take_key("request").unwrap_or("1").parse()?;
         let settlement = Settlement {
@@ -232,7 +232,7 @@ impl Script {
             inline: None,
         };
         let client = self.client(name, false);
-        self.ask(ShardRequest::Settle(settlement), Some(client))
+        self.send(ShardRequest::Settle(settlement), Some(client))
     }
 
     /// A node begins to lead.
@@ -259,7 +259,7 @@ impl Script {
         self.step(Input::Committed(applied))
     }
 
-    /// Time passes; the shard is woken whenever it asked for it.
+    /// Advances the time, and fires the shard's timers on the way.
     fn pass(&mut self, mut arguments: ArgumentConsumer<'_>) -> Output {
         let until_ns = self.clocks.mono_ns + nanos(arguments.next_pos())?;
         let mut output = String::new();
@@ -308,7 +308,7 @@ impl Script {
             "unknown" => RecoveredTime::Unknown,
             since => {
                 let stamp = self.state.stamp().ok_or("there is no stamp")?;
-                RecoveredTime::Seen(stamp.at.plus(nanos(Some(since))?))
+                RecoveredTime::Observed(stamp.at.plus(nanos(Some(since))?))
             }
         };
         self.step(Input::Recovered(time))
@@ -320,7 +320,7 @@ impl Script {
     fn run_request(&mut self, line: &Line) -> Output {
         let mut arguments = line.consume_args();
         match line.name.as_str() {
-            // Units that a node has admitted while it heard no quorum.
+            // Units that a node has admitted without a quorum.
             "charge" => {
                 let client = self.client(arguments.next_pos().ok_or("which node?")?, true);
                 let bucket = self.bucket(&mut arguments)?;
@@ -338,40 +338,40 @@ impl Script {
                     max_debt,
                     inline: None,
                 };
-                self.ask(ShardRequest::Settle(charge), Some(client))
+                self.send(ShardRequest::Settle(charge), Some(client))
             }
             "credit" => self.credit(arguments),
             "give_back" => {
-                let receipt = self.receipt(arguments.next_pos().ok_or("whose?")?)?;
-                self.ask(ShardRequest::GiveBack(receipt), None)
+                let receipt = self.receipt(arguments.next_pos().ok_or("missing client")?)?;
+                self.send(ShardRequest::GiveBack(receipt), None)
             }
             "return" => {
-                let name = arguments.next_pos().ok_or("whose?")?;
+                let name = arguments.next_pos().ok_or("missing client")?;
                 let receipt = match arguments.take_key("claim") {
                     Some(claim) => Receipt::of_claim(self.bucket(&mut arguments)?, claim.parse()?),
                     None => self.receipt(name)?,
                 };
                 let client = self.client(name, false);
-                self.ask(ShardRequest::Return(receipt, None), Some(client))
+                self.send(ShardRequest::Return(receipt, None), Some(client))
             }
             "reset" => {
                 let request = arguments.take_key("request").unwrap_or("1").parse()?;
                 let (bucket, client) = (self.bucket(&mut arguments)?, self.client("operator", false));
-                self.ask(ShardRequest::Reset(bucket, request), Some(client))
+                self.send(ShardRequest::Reset(bucket, request), Some(client))
             }
             "still_waits" => {
-                let client = self.client(arguments.next_pos().ok_or("who?")?, true);
+                let client = self.client(arguments.next_pos().ok_or("missing client")?, true);
                 let bucket = self.bucket(&mut arguments)?;
-                self.ask(ShardRequest::StillWaits(bucket), Some(client))
+                self.send(ShardRequest::StillWaits(bucket), Some(client))
             }
 
             // A local client disconnects, or another node says that one of its own did.
             "depart" => {
-                let (name, is_remote) = (arguments.next_pos().ok_or("who?")?, arguments.next_pos().is_some());
+                let (name, is_remote) = (arguments.next_pos().ok_or("missing client")?, arguments.next_pos().is_some());
                 self.gone.lock().insert(name.to_owned());
                 let requester = self.client(name, is_remote).requester();
                 let bucket = self.bucket(&mut arguments)?;
-                self.ask(ShardRequest::Departed(bucket, requester), None)
+                self.send(ShardRequest::Departed(bucket, requester), None)
             }
             _ => self.run_inspection(line),
         }
@@ -405,8 +405,8 @@ impl Runner for Script {
                 let hold = HoldId { incarnation: 1, number };
                 let client = self.client("router", true);
                 match line.name.as_str() {
-                    "confirm" => self.ask(ShardRequest::Confirm(hold), Some(client)),
-                    _ => self.ask(ShardRequest::Release(hold), None),
+                    "confirm" => self.send(ShardRequest::Confirm(hold), Some(client)),
+                    _ => self.send(ShardRequest::Release(hold), None),
                 }
             }
             "idle_limits" => {
@@ -416,7 +416,7 @@ impl Runner for Script {
                 }
                 Ok(String::new())
             }
-            // All nodes are of this release, and their wall clocks so much ahead.
+            // All nodes are of this release, and their wall clocks are ahead by this much.
             "agree" => {
                 self.agreement = Agreement {
                     has_extensions: true,
@@ -443,14 +443,14 @@ impl Runner for Script {
 
             // Another node leads, which this one does not know yet.
             "depose" => {
-                let stamp = self.state.stamp().ok_or("nobody leads")?;
+                let stamp = self.state.stamp().ok_or("no leader")?;
                 self.state.apply(&Command::TakeOver { stamp, node: 2 });
                 Ok(String::new())
             }
             "stop" => {
-                let effects = self.shard.take().ok_or("nobody leads the shard")?.fail_waiters(self.clocks);
+                let effects = self.shard.take().ok_or("no leader")?.fail_waiters(self.clocks);
                 (self.in_flight, self.wake_ns) = (None, None);
-                self.tell(effects)
+                self.execute(effects)
             }
             _ => self.run_request(line),
         }
@@ -483,12 +483,12 @@ fn span(span_ns: i64) -> String {
 
 fn response_text(response: &ShardResponse) -> String {
     match response {
-        ShardResponse::AcquiredAll(answers) => {
-            format!("[{}]", answers.iter().map(|answer| outcome_text(&answer.outcome)).collect::<Vec<_>>().join("; "))
+        ShardResponse::AcquiredAll(results) => {
+            format!("[{}]", results.iter().map(|result| outcome_text(&result.outcome)).collect::<Vec<_>>().join("; "))
         }
-        ShardResponse::Acquired(answer) => {
-            let text = outcome_text(&answer.outcome);
-            answer.held.map_or(text.clone(), |held| format!("{text}, held as {}", held.id.number))
+        ShardResponse::Acquired(result) => {
+            let text = outcome_text(&result.outcome);
+            result.held.map_or(text.clone(), |held| format!("{text}, held as {}", held.id.number))
         }
         ShardResponse::Credited { status, has_stale_denials } => {
             let stale = if *has_stale_denials { ", stale denials" } else { "" };
@@ -521,7 +521,7 @@ fn outcome_text(outcome: &Outcome) -> String {
 }
 
 #[test]
-fn a_shard_does_what_its_scripts_say() {
+fn a_shard_follows_its_golden_scripts() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scripts");
     let scripts = std::fs::read_dir(folder).expect("the scripts are there");
     let mut paths: Vec<_> = scripts.map(|script| script.expect("a file").path()).collect();

@@ -17,16 +17,16 @@ use crate::msg::BucketMsg;
 
 impl Leadership {
     /// Executes an effect. Returns a response that could not be delivered.
-    pub(super) fn carry_out(&mut self, effect: Effect<Reply>) -> Option<ShardResponse> {
+    pub(super) fn execute(&mut self, effect: Effect<Reply>) -> Option<ShardResponse> {
         match effect {
             Effect::Reply(reply, response) => return reply.deliver(response),
             Effect::Propose(command) => self.propose(command),
-            Effect::AskReplicas { stamp, is_witnessed } => {
+            Effect::QueryReplicas { stamp, is_witnessed } => {
                 let BucketArgs { shard, proposer, peers, .. } = &self.args;
                 let (shard, voters, peers) = (*shard, proposer.group().voters(), Arc::clone(peers));
                 let myself = self.myself.clone();
                 tokio::spawn(async move {
-                    let time = clock_recovery::ask(shard, stamp, voters, &peers, is_witnessed).await;
+                    let time = clock_recovery::query_replicas(shard, stamp, voters, &peers, is_witnessed).await;
                     drop(myself.cast(BucketMsg::Recovered(time)));
                 });
             }
@@ -59,8 +59,8 @@ impl Leadership {
             }));
 
             // Handled here, the commit releases its responses and the shard's next command joins the next entry.
-            let left = slot.upgrade().and_then(|slot| slot.try_handle(myself.get_id(), message));
-            left.into_iter().for_each(|message| drop(myself.cast(message)));
+            let unhandled = slot.upgrade().and_then(|slot| slot.try_handle(myself.get_id(), message));
+            unhandled.into_iter().for_each(|message| drop(myself.cast(message)));
         });
     }
 

@@ -5,7 +5,7 @@
 use tollgate_limiter::{AcquireInput, AcquireOrigin, BucketId, Charge, Decision, DecisionMode, Planted};
 
 use super::Shard;
-use crate::context::Deciding;
+use crate::context::DecisionContext;
 use crate::requester::Waiter;
 use crate::step::Effect;
 
@@ -13,20 +13,20 @@ impl<W: Waiter> Shard<W> {
     /// Decides a request at one bucket.
     pub(super) fn decide(
         &mut self,
-        Deciding { leader, state, now }: Deciding<'_>,
+        DecisionContext { leader, state, now }: DecisionContext<'_>,
         mode: DecisionMode,
-        ask: &AcquireInput,
+        input: &AcquireInput,
         origin: AcquireOrigin,
     ) -> Charge {
         let buckets = leader.buckets();
-        let from = self.remotely_cached.is_any(now).then(|| leader.location(ask.bucket));
-        let charge = leader.charge(mode, state, now, ask, origin);
-        self.note_new_buckets(buckets, leader.buckets());
+        let from = self.cached_denials.has_any(now).then(|| leader.location(input.bucket));
+        let charge = leader.charge(mode, state, now, input, origin);
+        self.count_new_buckets(buckets, leader.buckets());
 
         // Other parameters have moved an inline bucket, so the denials under the old ones are invalid.
-        if let Some(from) = from.filter(|from| *from != leader.location(ask.bucket))
+        if let Some(from) = from.filter(|from| *from != leader.location(input.bucket))
             && !Planted::DenialsOutliveMove.is_made()
-            && self.remotely_cached.came_back(from, now)
+            && self.cached_denials.invalidate(from, now)
         {
             self.effects.push(Effect::InvalidateDenials(from));
         }
@@ -38,16 +38,16 @@ impl<W: Waiter> Shard<W> {
     #[inline]
     pub(super) fn decide_without_waiting(
         &mut self,
-        deciding: Deciding<'_>,
+        context: DecisionContext<'_>,
         mode: DecisionMode,
-        ask: &AcquireInput,
+        input: &AcquireInput,
         origin: AcquireOrigin,
     ) -> Charge {
-        if !self.waiting.is_empty_at(ask.bucket) {
+        if !self.waiting.is_empty_at(input.bucket) {
             return Decision::Wait(None).into();
         }
-        match self.decide(deciding, mode, ask, origin) {
-            Charge { decision: Decision::Denied(_), .. } if self.is_held(ask.bucket) => Decision::Wait(None).into(),
+        match self.decide(context, mode, input, origin) {
+            Charge { decision: Decision::Denied(_), .. } if self.is_held(input.bucket) => Decision::Wait(None).into(),
             charge => charge,
         }
     }

@@ -5,8 +5,8 @@ use tollgate_limiter::{
 };
 
 use super::{Phase, Shard};
-use crate::context::Deciding;
-use crate::deferred_replies::Deferred;
+use crate::context::DecisionContext;
+use crate::deferred_replies::ReplyContent;
 use crate::requester::Waiter;
 
 impl<W: Waiter> Shard<W> {
@@ -44,11 +44,12 @@ impl<W: Waiter> Shard<W> {
         mode: DecisionMode,
         state: &State,
         now: ShardTime,
-        ask: &AcquireInput,
+        input: &AcquireInput,
         origin: AcquireOrigin,
     ) -> Charge {
         let Some(mut leader) = self.take_leader() else { return Decision::Wait(None).into() };
-        let charge = self.decide_without_waiting(Deciding { leader: &mut leader, state, now }, mode, ask, origin);
+        let charge =
+            self.decide_without_waiting(DecisionContext { leader: &mut leader, state, now }, mode, input, origin);
         self.phase = Phase::Leading(leader);
         charge
     }
@@ -56,7 +57,7 @@ impl<W: Waiter> Shard<W> {
     /// Responds to `waiter` with [`ShardResponse::Done`](crate::ShardResponse::Done) once the direct decisions so far have
     /// committed. After any other response, the caller must refund their units instead of reporting them.
     pub fn await_commit(&mut self, now: ShardTime, waiter: W) {
-        self.reply_on_commit(now, waiter, Deferred::Charges);
+        self.reply_on_commit(now, waiter, ReplyContent::DirectCharges);
     }
 
     /// Refunds `units` of a receipt at the [`Shard::direct_time`], without recording a settlement. Returns `false`, and
@@ -66,7 +67,7 @@ impl<W: Waiter> Shard<W> {
             && !receipt.is_durable()
             && self.waiting.is_empty_at(receipt.bucket)
             && !self.is_held(receipt.bucket)
-            && !self.remotely_cached.contains(receipt.bucket, now);
+            && !self.cached_denials.contains(receipt.bucket, now);
         let Phase::Leading(leader) = &mut self.phase else { return false };
         if is_direct {
             leader.give_back(state, now, receipt, units);
@@ -82,7 +83,7 @@ impl<W: Waiter> Shard<W> {
         !self.effects.is_empty()
             || self.is_sweep_due()
             || needs_timer((!self.deferred.is_empty()).then(|| now.plus(self.options.deadline_ns)))
-            || self.proposed.is_none()
+            || self.proposed_at.is_none()
                 && (leader.is_proposal_due(state, now) || needs_timer(leader.next_early_proposal()))
     }
 }

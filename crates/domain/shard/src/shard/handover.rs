@@ -23,7 +23,7 @@ impl<W: Waiter> Shard<W> {
 
         let now = self.clock.now(context.clocks.mono_ns);
         self.handover_until = Some(now.plus(HOLD_NS + self.holds.extension_ns));
-        if self.proposed.is_some() {
+        if self.proposed_at.is_some() {
             return;
         }
 
@@ -45,7 +45,7 @@ impl<W: Waiter> Shard<W> {
     /// Starts a requested handover once no entry is in flight and all holds have ended or timed out. Stops spending,
     /// commits grants equal to the exact usage, and then ends the leadership.
     pub(super) fn hand_over_if_ready(&mut self, context: &Context<'_>) {
-        let Some(holds_until) = self.handover_until.filter(|_| self.proposed.is_none()) else { return };
+        let Some(holds_until) = self.handover_until.filter(|_| self.proposed_at.is_none()) else { return };
         let stamp = self.stamp(context.clocks);
         if !self.holds.is_empty() && holds_until > stamp.at {
             return;
@@ -55,7 +55,7 @@ impl<W: Waiter> Shard<W> {
 
         // Routers retry these requests at the next leader.
         for pending in self.waiting.take_unqueued() {
-            self.answer(pending, Outcome::Unavailable, stamp.at);
+            self.reply_outcome(pending, Outcome::Unavailable, stamp.at);
         }
 
         if !leader.sync_with(context.state) {
@@ -66,10 +66,10 @@ impl<W: Waiter> Shard<W> {
         let commands = leader.hand_over(context.state, stamp, HANDOVER_CHUNK);
         self.phase = Phase::HandingOver(commands.into_iter());
         self.effects.push(Effect::Report(Milestone::HandingOver));
-        self.go_on_handing_over(context.clocks);
+        self.continue_handover(context.clocks);
     }
 
-    pub(super) fn go_on_handing_over(&mut self, clocks: ClockReading) {
+    pub(super) fn continue_handover(&mut self, clocks: ClockReading) {
         let Phase::HandingOver(commands) = &mut self.phase else { return };
         match commands.next() {
             Some(command) => self.propose(command, clocks),
@@ -80,8 +80,8 @@ impl<W: Waiter> Shard<W> {
     pub(super) fn handed_over(&mut self) {
         self.phase = Phase::Ended;
         self.effects.push(Effect::Report(Milestone::HandedOver));
-        for DeferredReply { waiter, deferred, .. } in self.deferred.take_all() {
-            self.reply(waiter, deferred.committed());
+        for DeferredReply { waiter, content, .. } in self.deferred.take_all() {
+            self.reply(waiter, content.committed());
         }
         self.effects.push(Effect::HandedOver);
     }

@@ -2,8 +2,8 @@
 
 use tollgate_limiter::{Applied, ClockReading, Command, Planted, Stamp};
 
-use super::{Calendars, Phase, Shard};
-use crate::context::{Context, Leading};
+use super::{CalendarCheck, Phase, Shard};
+use crate::context::{Context, LeaderStep};
 use crate::deferred_replies::DeferredReply;
 use crate::requester::Waiter;
 use crate::step::{Effect, Milestone};
@@ -13,52 +13,52 @@ const COMMITS_AVERAGED: i64 = 8;
 
 impl<W: Waiter> Shard<W> {
     pub(super) fn propose(&mut self, command: Command, clocks: ClockReading) {
-        debug_assert!(self.proposed.is_none(), "one command is in flight at a time");
-        self.proposed = Some(self.clock.now(clocks.mono_ns));
+        debug_assert!(self.proposed_at.is_none(), "one command is in flight at a time");
+        self.proposed_at = Some(self.clock.now(clocks.mono_ns));
         self.effects.push(Effect::Propose(command));
     }
 
     /// Returns the next command to propose, unless one is in flight or a handover is pending.
-    pub(super) fn due_unless_busy(&mut self, leading: &mut Leading<'_>, stamp: Stamp) -> Option<Command> {
-        if self.proposed.is_some() || self.handover_until.is_some() && !self.is_draining_holds(stamp.at) {
+    pub(super) fn next_command(&mut self, step: &mut LeaderStep<'_>, stamp: Stamp) -> Option<Command> {
+        if self.proposed_at.is_some() || self.handover_until.is_some() && !self.is_draining_holds(stamp.at) {
             return None;
         }
-        let command = self.due(leading, stamp);
+        let command = self.due_command(step, stamp);
         if command.is_some() || !self.waiting.is_any_changing() {
             return command;
         }
 
         // No commit will wake the requests that wait for a change, which may have become unnecessary.
-        self.serve_changed(leading);
-        self.due(leading, stamp)
+        self.serve_after_change(step);
+        self.due_command(step, stamp)
     }
 
     /// The command that is due.
-    fn due(&mut self, leading: &mut Leading<'_>, stamp: Stamp) -> Option<Command> {
-        let Context { state, limits, agreement, .. } = *leading.context;
-        leading.leader.permit_allowances(limits, agreement.has_allowances);
-        if limits.version() > state.limits_version() && !leading.leader.close_allowances() {
-            return leading.follow_limits(stamp, self.options.leader.horizon_lead_ns);
+    fn due_command(&mut self, step: &mut LeaderStep<'_>, stamp: Stamp) -> Option<Command> {
+        let Context { state, limits, agreement, .. } = *step.context;
+        step.leader.permit_allowances(limits, agreement.has_allowances);
+        if limits.version() > state.limits_version() && !step.leader.close_allowances() {
+            return step.limit_change_command(stamp, self.options.leader.horizon_lead_ns);
         }
 
-        if self.calendars == Calendars::Due {
-            let shapes = leading.corrected_calendars();
-            if shapes.is_empty() {
-                self.calendars = Calendars::Checked;
-            } else if !leading.leader.close_allowances() {
-                self.calendars = Calendars::Correcting;
-                return Some(leading.leader.amend(state, stamp, state.limits_version(), shapes, Vec::new()));
+        if self.calendar_check == CalendarCheck::Due {
+            let specs = step.corrected_calendars();
+            if specs.is_empty() {
+                self.calendar_check = CalendarCheck::Checked;
+            } else if !step.leader.close_allowances() {
+                self.calendar_check = CalendarCheck::Correcting;
+                return Some(step.leader.amend(state, stamp, state.limits_version(), specs, Vec::new()));
             }
         }
 
-        let command = leading.leader.proposal(state, stamp)?;
+        let command = step.leader.proposal(state, stamp)?;
         self.deferred.propose();
         Some(command)
     }
 
     pub(super) fn committed(&mut self, context: &Context<'_>, applied: Applied) {
         let now = self.clock.now(context.clocks.mono_ns);
-        if let Some(took_ns) = self.proposed.take().map(|proposed| now.since(proposed).max(0)) {
+        if let Some(took_ns) = self.proposed_at.take().map(|proposed_at| now.since(proposed_at).max(0)) {
             self.commit_ns += (took_ns - self.commit_ns) / COMMITS_AVERAGED;
             self.effects.push(Effect::Report(Milestone::Committed(took_ns)));
         }
@@ -72,16 +72,16 @@ impl<W: Waiter> Shard<W> {
             Applied::Granted if self.is_leading() => self.with_leader(context, Self::grants_committed),
 
             // One of the last grants before the handover.
-            Applied::Granted => self.go_on_handing_over(context.clocks),
-            Applied::Reshaped(_) => self.with_leader(context, |this, leading| {
-                if this.calendars == Calendars::Correcting {
-                    this.calendars = Calendars::Checked;
+            Applied::Granted => self.continue_handover(context.clocks),
+            Applied::Reshaped(_) => self.with_leader(context, |this, step| {
+                if this.calendar_check == CalendarCheck::Correcting {
+                    this.calendar_check = CalendarCheck::Checked;
                     if !Planted::DenialsOutliveCorrection.is_made() {
                         this.effects.push(Effect::Report(Milestone::CalendarsCorrected));
                     }
                 }
-                this.waiting.wake_all(leading.now);
-                this.serve_changed(leading);
+                this.waiting.wake_all(step.now);
+                this.serve_after_change(step);
             }),
             Applied::HandedOver => self.handed_over(),
             Applied::Stale => {
@@ -91,12 +91,12 @@ impl<W: Waiter> Shard<W> {
         }
     }
 
-    fn grants_committed(&mut self, leading: &mut Leading<'_>) {
-        leading.leader.grants_committed(leading.context.state);
-        leading.leader.set_commit_ns(self.commit_ns);
-        for DeferredReply { waiter, deferred, .. } in self.deferred.take_committed(leading.state()) {
-            self.report(waiter, deferred, leading.now);
+    fn grants_committed(&mut self, step: &mut LeaderStep<'_>) {
+        step.leader.grants_committed(step.context.state);
+        step.leader.set_commit_ns(self.commit_ns);
+        for DeferredReply { waiter, content, .. } in self.deferred.take_committed(step.state()) {
+            self.reply_committed(waiter, content, step.now);
         }
-        self.serve_changed(leading);
+        self.serve_after_change(step);
     }
 }

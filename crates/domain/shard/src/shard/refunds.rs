@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use tollgate_limiter::{BucketId, Credit, Planted, Receipt, ShardTime, SpentAt};
 
 use super::Shard;
-use crate::context::{Context, Leading};
-use crate::deferred_replies::Deferred;
+use crate::context::{Context, LeaderStep};
+use crate::deferred_replies::ReplyContent;
 use crate::request::ShardCall;
 use crate::requester::Waiter;
 use crate::response::{Answer, ShardResponse, Unavailable};
@@ -14,30 +14,30 @@ use crate::step::Effect;
 
 impl<W: Waiter> Shard<W> {
     /// Refunds the units of a receipt.
-    pub(super) fn give_back(&mut self, leading: &mut Leading<'_>, receipt: &Receipt) {
-        leading.leader.give_back(leading.context.state, leading.now, receipt, receipt.units);
-        self.came_back(receipt.bucket, leading.now);
+    pub(super) fn refund(&mut self, step: &mut LeaderStep<'_>, receipt: &Receipt) {
+        step.leader.give_back(step.context.state, step.now, receipt, receipt.units);
+        self.units_regained(receipt.bucket, step.now);
     }
 
     /// Refunds the admissions of a response that will not be sent.
-    pub(super) fn undo(&mut self, leading: &mut Leading<'_>, deferred: &Deferred) {
-        for request in deferred.answers().iter().filter_map(Answer::undo) {
-            self.process(leading, ShardCall { request, waiter: None });
+    pub(super) fn undo(&mut self, step: &mut LeaderStep<'_>, content: &ReplyContent) {
+        for request in content.results().iter().filter_map(Answer::undo) {
+            self.dispatch(step, ShardCall { request, waiter: None });
         }
     }
 
     /// Refunds a receipt. Responds once its permit is free and cannot be issued later.
-    pub(super) fn take_back(&mut self, leading: &mut Leading<'_>, receipt: &Receipt, waiter: W) {
+    pub(super) fn release_permit(&mut self, step: &mut LeaderStep<'_>, receipt: &Receipt, waiter: W) {
         if let SpentAt::Claim(claim) = receipt.spent {
             // Cancel the waiting request. Its node forgets the claim after the response, so a later permit would leak.
-            drop(self.take_departed(leading.now, receipt.bucket, |pending| pending.acquire.claim == claim));
+            drop(self.take_cancelled(step.now, receipt.bucket, |pending| pending.acquire.claim == claim));
         }
 
-        let may_be_out = leading.leader.may_have_permit(leading.context.state, receipt);
-        self.give_back(leading, receipt);
-        if may_be_out {
+        let may_have_permit = step.leader.may_have_permit(step.context.state, receipt);
+        self.refund(step, receipt);
+        if may_have_permit {
             // The permit stays taken if this leadership ends before the release commits.
-            self.reply_on_commit(leading.now, waiter, Deferred::Done);
+            self.reply_on_commit(step.now, waiter, ReplyContent::Done);
         } else {
             self.reply(waiter, Ok::<(), Unavailable>(()));
         }
@@ -45,27 +45,27 @@ impl<W: Waiter> Shard<W> {
 
     /// Refunds units without a receipt. The response never waits, because a waiting request can fail as `Unavailable`,
     /// and its retry would refund the units again.
-    pub(super) fn credit(&mut self, leading: &mut Leading<'_>, credit: &Credit, waiter: W) {
-        let (Context { state, has_lease, .. }, now) = (*leading.context, leading.now);
-        let Some(status) = has_lease.then(|| leading.leader.credit(state, now, credit)).flatten() else {
+    pub(super) fn credit(&mut self, step: &mut LeaderStep<'_>, credit: &Credit, waiter: W) {
+        let (Context { state, has_lease, .. }, now) = (*step.context, step.now);
+        let Some(status) = has_lease.then(|| step.leader.credit(state, now, credit)).flatten() else {
             return self.reply(waiter, Answer::UNAVAILABLE);
         };
 
         // Requests with other parameters share the usage, but are queued and cached under their own limit ids.
-        let mut buckets = BTreeSet::from([credit.bucket(), leading.leader.location(credit.bucket())]);
-        buckets.extend(self.remotely_cached.with_key(credit.key));
+        let mut buckets = BTreeSet::from([credit.bucket(), step.leader.location(credit.bucket())]);
+        buckets.extend(self.cached_denials.with_key(credit.key));
         let mut has_stale_denials = false;
         for bucket in buckets.into_iter().filter(|_| !Planted::DenialsOutliveCredit.is_made()) {
-            has_stale_denials |= self.remotely_cached.contains(bucket, now);
-            self.came_back(bucket, now);
+            has_stale_denials |= self.cached_denials.contains(bucket, now);
+            self.units_regained(bucket, now);
         }
         self.reply(waiter, ShardResponse::Credited { status, has_stale_denials });
     }
 
     /// Wakes a bucket's waiters and invalidates its remotely cached denials, because it may have regained units.
-    pub(super) fn came_back(&mut self, bucket: BucketId, now: ShardTime) {
+    pub(super) fn units_regained(&mut self, bucket: BucketId, now: ShardTime) {
         self.waiting.wake(bucket, now);
-        if self.remotely_cached.came_back(bucket, now) {
+        if self.cached_denials.invalidate(bucket, now) {
             self.effects.push(Effect::InvalidateDenials(bucket));
         }
     }

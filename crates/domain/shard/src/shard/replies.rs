@@ -4,8 +4,8 @@ use tollgate_limiter::{ClockReading, ShardTime};
 
 use super::{Phase, Shard};
 use crate::commit_wait::CommitWait;
-use crate::deferred_replies::{Deferred, DeferredReply};
-use crate::pending_acquire::Pending;
+use crate::deferred_replies::{DeferredReply, ReplyContent};
+use crate::pending_acquire::PendingAcquire;
 use crate::requester::Waiter;
 use crate::response::{Answer, Outcome, ShardResponse};
 use crate::step::Effect;
@@ -16,28 +16,28 @@ impl<W: Waiter> Shard<W> {
     }
 
     /// Reports a change that is committed, or needs no commit.
-    pub(super) fn report(&mut self, waiter: W, change: Deferred, now: ShardTime) {
-        change.answers().iter().filter_map(|answer| answer.held).for_each(|held| self.holds.report(held.id, now));
+    pub(super) fn reply_committed(&mut self, waiter: W, change: ReplyContent, now: ShardTime) {
+        change.results().iter().filter_map(|result| result.held).for_each(|held| self.holds.start_expiry(held.id, now));
         self.reply(waiter, change.committed());
     }
 
     /// Responds with an outcome that carries no units.
-    pub(super) fn answer(&mut self, pending: Pending<W>, outcome: Outcome, at: ShardTime) {
+    pub(super) fn reply_outcome(&mut self, pending: PendingAcquire<W>, outcome: Outcome, at: ShardTime) {
         debug_assert!(!matches!(outcome, Outcome::Admitted(_, Some(_))), "units would be lost with their requester");
         self.reply(pending.waiter, Answer::decided(outcome, at));
     }
 
-    pub(super) fn reply_on_commit(&mut self, now: ShardTime, waiter: W, deferred: Deferred) {
-        self.deferred.defer(waiter, deferred, CommitWait::new(now, now));
+    pub(super) fn reply_on_commit(&mut self, now: ShardTime, waiter: W, content: ReplyContent) {
+        self.deferred.defer(waiter, content, CommitWait::new(now, now));
     }
 
     /// Ends the leadership immediately and fails all waiting requests.
     pub fn fail_waiters(&mut self, clocks: ClockReading) -> Vec<Effect<W>> {
         let now = self.clock.now(clocks.mono_ns);
         self.phase = Phase::Ended;
-        self.waiting.take_all().into_iter().for_each(|pending| self.answer(pending, Outcome::Unavailable, now));
-        for DeferredReply { waiter, deferred, .. } in self.deferred.take_all() {
-            self.reply(waiter, deferred.failed(Answer::UNAVAILABLE));
+        self.waiting.take_all().into_iter().for_each(|pending| self.reply_outcome(pending, Outcome::Unavailable, now));
+        for DeferredReply { waiter, content, .. } in self.deferred.take_all() {
+            self.reply(waiter, content.failed(Answer::UNAVAILABLE));
         }
         std::mem::take(&mut self.effects)
     }

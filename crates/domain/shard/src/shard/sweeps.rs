@@ -3,7 +3,7 @@
 use tollgate_limiter::Leader;
 
 use super::Shard;
-use crate::context::Leading;
+use crate::context::LeaderStep;
 use crate::requester::Waiter;
 
 /// Buckets swept for each new one. Two keep up with any rate of new buckets.
@@ -40,31 +40,31 @@ impl<W: Waiter> Shard<W> {
         overdue
     }
 
-    pub(super) fn sweep_part(&mut self, leading: &mut Leading<'_>) {
+    pub(super) fn sweep_part(&mut self, step: &mut LeaderStep<'_>) {
         let buckets = self.sweep_backlog.min(SWEEP_BUCKETS_PER_PART);
         self.sweep_backlog -= buckets;
-        leading.leader.forget(leading.context.state, leading.now, buckets);
+        step.leader.forget(step.context.state, step.now, buckets);
     }
 
     /// Counts the buckets that a decision has created, given their number before and after it.
-    pub(super) fn note_new_buckets(&mut self, before: u64, after: u64) {
+    pub(super) fn count_new_buckets(&mut self, before: u64, after: u64) {
         if after > before && self.options.leader.budget.is_nearly_full() {
-            self.unswept += after - before;
-            self.is_short_of_room = true;
+            self.unswept_buckets += after - before;
+            self.is_near_capacity = true;
         } else if before > UNSWEPT_BUCKETS {
-            self.unswept += after - before;
+            self.unswept_buckets += after - before;
         }
     }
 
     pub(super) fn is_sweep_due(&self) -> bool {
-        self.unswept >= BUCKETS_PER_SWEEP || self.is_short_of_room
+        self.unswept_buckets >= BUCKETS_PER_SWEEP || self.is_near_capacity
     }
 
-    pub(super) fn sweep_after_decisions(&mut self, leading: &mut Leading<'_>) {
+    pub(super) fn sweep_after_decisions(&mut self, step: &mut LeaderStep<'_>) {
         if self.is_sweep_due() {
-            let buckets = SWEPT_PER_NEW_BUCKET * std::mem::take(&mut self.unswept) as usize;
-            self.is_short_of_room = false;
-            leading.leader.forget(leading.context.state, leading.now, buckets);
+            let buckets = SWEPT_PER_NEW_BUCKET * std::mem::take(&mut self.unswept_buckets) as usize;
+            self.is_near_capacity = false;
+            step.leader.forget(step.context.state, step.now, buckets);
         }
     }
 }

@@ -10,7 +10,7 @@ use crate::step::{Effect, Milestone, RecoveredTime};
 
 impl<W: Waiter> Shard<W> {
     /// Resumes the shard's clock from its last stamp plus the time observed since.
-    pub(super) fn recover_clock(&mut self, context: &Context<'_>, seen: Option<ArrivalWitness>) {
+    pub(super) fn recover_clock(&mut self, context: &Context<'_>, arrival: Option<ArrivalWitness>) {
         if !matches!(self.phase, Phase::CatchingUp) {
             return;
         }
@@ -28,8 +28,8 @@ impl<W: Waiter> Shard<W> {
             return self.take_over(clocks);
         }
 
-        let recovery = ClockRecovery::begin(stamp, seen, clocks);
-        self.effects.push(Effect::AskReplicas { stamp, is_witnessed: recovery.is_witnessed() });
+        let recovery = ClockRecovery::begin(stamp, arrival, clocks);
+        self.effects.push(Effect::QueryReplicas { stamp, is_witnessed: recovery.is_witnessed() });
         self.phase = Phase::RecoveringClock(recovery);
     }
 

@@ -2,55 +2,55 @@
 
 use tollgate_limiter::{Planted, ShardTime};
 
-use super::{Calendars, Phase, Shard};
+use super::{CalendarCheck, Phase, Shard};
 use crate::commit_wait::Timeouts;
-use crate::context::Leading;
+use crate::context::LeaderStep;
 use crate::deferred_replies::DeferredReply;
-use crate::pending_acquire::Pending;
+use crate::pending_acquire::PendingAcquire;
 use crate::requester::Waiter;
 use crate::response::{Answer, Outcome};
 use crate::step::Effect;
 
 impl<W: Waiter> Shard<W> {
-    pub(super) fn tick(&mut self, leading: &mut Leading<'_>) {
-        self.remotely_cached.forget(leading.now);
-        if self.calendars == Calendars::Checked {
-            self.calendars = Calendars::Due;
+    pub(super) fn tick(&mut self, step: &mut LeaderStep<'_>) {
+        self.cached_denials.remove_expired(step.now);
+        if self.calendar_check == CalendarCheck::Checked {
+            self.calendar_check = CalendarCheck::Due;
         }
 
         // Drop remote requests whose heartbeats have stopped: their node has died or lost them.
         for bucket in self.waiting.tick() {
-            for pending in self.take_departed(leading.now, bucket, Pending::is_unheard) {
-                self.answer(pending, Outcome::Unavailable, leading.now);
+            for pending in self.take_cancelled(step.now, bucket, PendingAcquire::has_missed_heartbeats) {
+                self.reply_outcome(pending, Outcome::Unavailable, step.now);
             }
         }
-        let buckets = self.plan_sweep(leading.leader);
-        leading.leader.tick(leading.context.state, leading.now, buckets);
+        let buckets = self.plan_sweep(step.leader);
+        step.leader.tick(step.context.state, step.now, buckets);
     }
 
     /// Serves requests whose turn has come, and fails those that have timed out.
-    pub(super) fn wake(&mut self, leading: &mut Leading<'_>) {
-        let (now, timeouts) = (leading.now, self.timeouts(leading.now));
-        for DeferredReply { waiter, deferred, .. } in self.deferred.take_overdue(timeouts) {
+    pub(super) fn wake(&mut self, step: &mut LeaderStep<'_>) {
+        let (now, timeouts) = (step.now, self.timeouts(step.now));
+        for DeferredReply { waiter, content, .. } in self.deferred.take_overdue(timeouts) {
             if !Planted::OverdueChargeKept.is_made() {
-                self.undo(leading, &deferred);
+                self.undo(step, &content);
             }
-            self.reply(waiter, deferred.failed(Answer::OVERDUE));
+            self.reply(waiter, content.failed(Answer::OVERDUE));
         }
 
         for pending in self.waiting.take_overdue(timeouts) {
-            self.answer(pending, Outcome::Overdue, now);
+            self.reply_outcome(pending, Outcome::Overdue, now);
         }
 
-        self.serve_queues(leading);
-        for ended in self.waiting.for_holds.take_if(|pending| pending.hold_until <= Some(now)) {
-            self.serve_last(leading, ended);
+        self.serve_queues(step);
+        for expired in self.waiting.for_holds.take_if(|pending| pending.hold_wait_until <= Some(now)) {
+            self.serve_last(step, expired);
         }
     }
 
     pub(super) fn timeouts(&self, now: ShardTime) -> Timeouts {
         let (deadline_ns, commit_timeout_ns) = (self.options.deadline_ns, self.commit_timeout_ns);
-        Timeouts { now, deadline_ns, commit_timeout_ns, proposed: self.proposed }
+        Timeouts { now, deadline_ns, commit_timeout_ns, proposed_at: self.proposed_at }
     }
 
     /// Sets the timer for the next deadline or turn, unless it already fires by then.
@@ -59,7 +59,7 @@ impl<W: Waiter> Shard<W> {
 
         // Skip proposals that are already due: a timer would not unblock them.
         let early = match &self.phase {
-            Phase::Leading(leader) if self.proposed.is_none() => {
+            Phase::Leading(leader) if self.proposed_at.is_none() => {
                 leader.next_early_proposal().filter(|next| *next > now)
             }
             _ => None,
@@ -71,7 +71,7 @@ impl<W: Waiter> Shard<W> {
         let first = (if is_covered { None } else { self.deferred.next_check(timeouts) })
             .into_iter()
             .chain(self.waiting.next_wake(timeouts))
-            .chain(self.holds.next_end())
+            .chain(self.holds.next_expiry())
             .chain(handover)
             .chain(early)
             .min();

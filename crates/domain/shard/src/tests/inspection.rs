@@ -6,15 +6,15 @@ use super::*;
 
 impl Script {
     /// Serves a command with the prefix `direct:`.
-    pub(super) fn ask_directly(&mut self, request: &ShardRequest, client: Option<Client>) -> Output {
+    pub(super) fn send_directly(&mut self, request: &ShardRequest, client: Option<Client>) -> Output {
         let client = client.unwrap_or_else(|| self.client("router", true));
         let shard = self.shard.as_mut().ok_or("no leader")?;
         let Some(now) = shard.direct_time(&self.state, self.clocks.mono_ns, self.limits.version()) else {
             return Ok("not ready".to_owned());
         };
         let ShardRequest::Acquire(acquire) = request else { return Err("only an acquire can be direct".into()) };
-        let (ask, origin) = (acquire.input(), AcquireOrigin::default());
-        let charge = shard.decide_directly(DecisionMode::MayWait, &self.state, now, &ask, origin);
+        let (input, origin) = (acquire.input(), AcquireOrigin::default());
+        let charge = shard.decide_directly(DecisionMode::MayWait, &self.state, now, &input, origin);
         let outcome = match charge.decision {
             Decision::Admitted(status, receipt) => Outcome::Admitted(status, Some(receipt)),
             Decision::Denied(status) => Outcome::Denied(status),
@@ -25,7 +25,7 @@ impl Script {
             shard.await_commit(now, client);
             return Ok(charged);
         }
-        self.tell(vec![Effect::Reply(client, Answer::decided(outcome, now).into())])
+        self.execute(vec![Effect::Reply(client, Answer::decided(outcome, now).into())])
     }
 
     pub(super) fn run_inspection(&mut self, line: &Line) -> Output {
@@ -54,7 +54,7 @@ impl Script {
                 String::new()
             }
             "decided" => self.step(Input::Decided)?,
-            "queues" => format!("longest queue {}, now {}", shard.take_longest_queue(), shard.standing_queue()),
+            "queues" => format!("longest queue {}, now {}", shard.take_longest_queue(), shard.current_longest_queue()),
             "buckets" => format!("{} buckets in memory", self.budget.held()),
             "latency" => format!("commits take {}", span(shard.commit_ns)),
             "clock" => format!("the clock is {} late", span(ShardTime::from_nanos(self.clocks.wall_ns).since(now))),
@@ -74,16 +74,16 @@ impl Script {
 
     fn follow_up(&mut self, command: &str, mut arguments: ArgumentConsumer<'_>) -> Output {
         let name = arguments.next_pos().ok_or("missing client")?;
-        let answer = *self.answers.get(name).ok_or("the client has no response")?;
+        let result = *self.results.get(name).ok_or("the client has no response")?;
         match command {
-            "undo" => answer.undo().map_or(Ok("nothing to undo".to_owned()), |request| self.ask(request, None)),
+            "undo" => result.undo().map_or(Ok("nothing to undo".to_owned()), |request| self.send(request, None)),
             "renew" => {
                 let request = ShardRequest::Renew(self.receipt(name)?, nanos(arguments.next_pos())?);
-                self.ask(request, Some(self.client(name, false)))
+                self.send(request, Some(self.client(name, false)))
             }
             "describe" => {
-                let hold = answer.held.map(|held| format!(", before: {:?}", held.before));
-                let (is_decision, denied) = (answer.is_decision(), outcome_text(&answer.denied().outcome));
+                let hold = result.held.map(|held| format!(", before: {:?}", held.before));
+                let (is_decision, denied) = (result.is_decision(), outcome_text(&result.denied().outcome));
                 Ok(format!("{name}: decided: {is_decision}, as a denial: {denied}{}", hold.unwrap_or_default()))
             }
             _ => Err(format!("unknown command {command}").into()),

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn a_solo_shard_decides_in_order_refunds_and_evicts() -> Result<(), Box<dyn Error>> {
+fn a_standalone_shard_decides_in_order_refunds_and_evicts() -> Result<(), Box<dyn Error>> {
     let (mut limits, budget) = (Limits::default(), Budget::new(100));
     limits.put(Limit::new(LimitName::new("limit")?, hourly("10")?));
     let bucket = BucketId::new(limits.get("limit").ok_or("no limit")?.0, spread(1));
@@ -11,11 +11,11 @@ fn a_solo_shard_decides_in_order_refunds_and_evicts() -> Result<(), Box<dyn Erro
     let options = LeaderOptions { horizon_lead_ns: 2 * SECOND_NS, commit_ns: 1_000_000, budget: budget.clone() };
     let mut shard = SoloShard::new(options, &limits, at(0));
 
-    let answers = shard.acquire(&limits, at(0), [6, 5, 3].map(|cost| SoloAcquire { bucket, cost, inline: None }));
-    let units: Vec<_> = answers.iter().map(|answer| answer.receipt().map(|receipt| receipt.units)).collect();
+    let results = shard.acquire(&limits, at(0), [6, 5, 3].map(|cost| SoloAcquire { bucket, cost, inline: None }));
+    let units: Vec<_> = results.iter().map(|result| result.receipt().map(|receipt| receipt.units)).collect();
     assert_eq!(units, [Some(6), None, Some(3)]);
 
-    shard.give_back(&limits, at(0), answers[2].receipt());
+    shard.give_back(&limits, at(0), results[2].receipt());
     assert_eq!(shard.status(&limits, at(0), (bucket, None)).map(|status| status.remaining), Some(4));
     assert_eq!(shard.status(&limits, at(0), (BucketId::new(LimitId(99), bucket.key), None)), None);
 
@@ -36,7 +36,7 @@ fn every_request_is_decided_even_if_their_grants_fill_many_entries() -> Result<(
     let options = LeaderOptions { horizon_lead_ns: 2 * SECOND_NS, commit_ns: 1_000_000, budget: Budget::new(100_000) };
     let requests =
         (1..=33_000).map(|number| SoloAcquire { bucket: BucketId::new(id, spread(number)), cost: 10, inline: None });
-    let answers = SoloShard::new(options, &limits, clocks).acquire(&limits, clocks, requests);
-    assert_eq!(answers.iter().filter_map(Answer::receipt).count(), 33_000);
+    let results = SoloShard::new(options, &limits, clocks).acquire(&limits, clocks, requests);
+    assert_eq!(results.iter().filter_map(Answer::receipt).count(), 33_000);
     Ok(())
 }
