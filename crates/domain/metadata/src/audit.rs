@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_entries_give_way_when_there_are_too_many_or_they_are_too_large() {
+    fn the_oldest_entries_are_evicted_beyond_the_maximum_count_or_size() {
         for (count, bytes, kept) in
             [(MAX_AUDITED + 1, 10, MAX_AUDITED), (50, 1 << 19, 7), (3, 2 * MAX_AUDITED_BYTES, 1)]
         {

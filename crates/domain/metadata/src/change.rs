@@ -1,7 +1,7 @@
 //! The errors that metadata changes return to callers.
 
 use serde::{Deserialize, Serialize};
-use tollgate_alerts::{Applied as Ledgered, MAX_SILENCES, MAX_SILENCES_BYTES};
+use tollgate_alerts::{Applied as AlertsApplied, MAX_SILENCES, MAX_SILENCES_BYTES};
 use tollgate_auth::MAX_TOKENS;
 use tollgate_llm::{MAX_PROVIDERS, MAX_ROUTES};
 
@@ -124,10 +124,12 @@ pub enum ChangeFailure {
 /// Converts the result of a rejected change into an error.
 pub fn checked(applied: Applied) -> Result<Applied, ChangeError> {
     match applied {
-        Applied::Done | Applied::Created | Applied::Alerts(Ledgered::Done | Ledgered::Silenced(_)) => Ok(applied),
+        Applied::Done | Applied::Created | Applied::Alerts(AlertsApplied::Done | AlertsApplied::Silenced(_)) => {
+            Ok(applied)
+        }
         // Callers need not distinguish an ended silence from an unknown one.
-        Applied::Alerts(Ledgered::Unknown | Ledgered::Stale) => Err(ChangeError::UnknownSilence),
-        Applied::Alerts(Ledgered::TooMany) => Err(ChangeError::TooManySilences),
+        Applied::Alerts(AlertsApplied::Unknown | AlertsApplied::Stale) => Err(ChangeError::UnknownSilence),
+        Applied::Alerts(AlertsApplied::TooMany) => Err(ChangeError::TooManySilences),
         Applied::UnknownLimit => Err(ChangeError::UnknownLimit),
         Applied::TooManyLimits => Err(ChangeError::TooManyLimits),
         Applied::TooManyInlineLimits => Err(ChangeError::TooManyInlineLimits),

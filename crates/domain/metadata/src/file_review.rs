@@ -64,7 +64,7 @@ pub struct Outline {
 
 /// The reason why a configuration is probably not what the operator meant.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
-pub enum Slip {
+pub enum SuspiciousEdit {
     /// None of the earlier limits is left.
     #[error(
         "it would remove every limit of the last configuration ({0}); if you mean that, start with --force, or delete them with `tollgate limits delete`"
@@ -83,7 +83,7 @@ impl Outline {
     ///
     /// # Errors
     /// Fails if the configuration must not be applied.
-    pub fn review(&self, before: &BTreeSet<Entry>) -> Result<(), Slip> {
+    pub fn review(&self, before: &BTreeSet<Entry>) -> Result<(), SuspiciousEdit> {
         let has = |section: Section, name: &String| self.entries.contains(&(section, name.clone()));
         let is_kept = |(section, name): &&Entry| match section {
             Section::BuiltIn | Section::Tiers | Section::Limits => {
@@ -98,22 +98,24 @@ impl Outline {
         // A tier that a file spells out with its built-in values is recorded as built in.
         let keeps_tier = before.iter().any(|(section, name)| *section == Section::BuiltIn && has(Section::Tiers, name));
         if !limits.is_empty() && !limits.iter().any(is_kept) && !keeps_tier {
-            return Err(Slip::RemovesAll(names(limits)));
+            return Err(SuspiciousEdit::RemovesAll(names(limits)));
         }
         let has_limits = |entries: &BTreeSet<Entry>| entries.iter().any(|(section, _)| section.holds_limits());
         if has_limits(before) && !has_limits(&self.entries) {
-            return Err(Slip::RemovesAll(names(before.iter().filter(|(section, _)| section.holds_limits()).collect())));
+            return Err(SuspiciousEdit::RemovesAll(names(
+                before.iter().filter(|(section, _)| section.holds_limits()).collect(),
+            )));
         }
 
         let dropped = || written.iter().copied().filter(|entry| !is_kept(entry));
         if let Some((missing, _)) = dropped().find(|(section, _)| !self.sections.contains(section)) {
             let entries = dropped().filter(|(section, _)| section == missing);
-            return Err(Slip::LacksSection(names(entries.collect()), missing.empty()));
+            return Err(SuspiciousEdit::LacksSection(names(entries.collect()), missing.empty()));
         }
 
         let has_providers = self.entries.iter().any(|(section, _)| *section == Section::Providers);
         if has_providers && !written.is_empty() && !written.iter().any(is_kept) && !keeps_tier {
-            return Err(Slip::Unrelated(names(written)));
+            return Err(SuspiciousEdit::Unrelated(names(written)));
         }
         Ok(())
     }

@@ -15,7 +15,7 @@ const MAX_CHANGES: usize = 256;
 pub const MAX_BREAKERS: usize = 1_000;
 
 /// Time after which a breaker that is due for a probe but gets none may be evicted, in milliseconds.
-const FORGOTTEN_AFTER_MS: i64 = 600_000;
+const EVICTABLE_AFTER_MS: i64 = 600_000;
 
 /// The mode of the cluster.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
@@ -177,7 +177,7 @@ impl Guard {
 
         // Do not record the end of an override if the mode stays the same.
         if before != status.mode || by.is_some() {
-            self.remember(GuardChange { at_ms, subject: GuardSubject::Mode(before, status.mode), calls, by });
+            self.record(GuardChange { at_ms, subject: GuardSubject::Mode(before, status.mode), calls, by });
         }
     }
 
@@ -188,7 +188,7 @@ impl Guard {
         if self.sizes.are_frozen != are_frozen {
             self.sizes.are_frozen = are_frozen;
             let (subject, by) = (GuardSubject::Sizes(are_frozen), Some(by.to_owned()));
-            self.remember(GuardChange { at_ms, subject, calls: Calls::default(), by });
+            self.record(GuardChange { at_ms, subject, calls: Calls::default(), by });
         }
     }
 
@@ -196,7 +196,7 @@ impl Guard {
         let before = self.breakers.get(lane).map_or(BreakerState::Closed, |breaker| breaker.state);
         if to.state == BreakerState::Closed {
             self.breakers.remove(lane);
-        } else if !self.breakers.contains_key(lane) && !self.has_room(at_ms) {
+        } else if !self.breakers.contains_key(lane) && !self.has_capacity(at_ms) {
             return false;
         } else {
             self.breakers.insert(lane.to_owned(), to);
@@ -205,21 +205,21 @@ impl Guard {
         // Record a repeated half-open state too, because it admits new probes.
         if before != to.state || to.state == BreakerState::HalfOpen {
             let subject = GuardSubject::Breaker(lane.to_owned(), before, to.state);
-            self.remember(GuardChange { at_ms, subject, calls, by: None });
+            self.record(GuardChange { at_ms, subject, calls, by: None });
         }
         debug_assert!(self.breakers.values().all(|breaker| breaker.state != BreakerState::Closed));
         true
     }
 
     /// True if another breaker fits. A full table first evicts, and thus closes, breakers long overdue for a probe.
-    fn has_room(&mut self, at_ms: i64) -> bool {
+    fn has_capacity(&mut self, at_ms: i64) -> bool {
         if self.breakers.len() >= MAX_BREAKERS {
-            self.breakers.retain(|_, breaker| breaker.until_ms.saturating_add(FORGOTTEN_AFTER_MS) > at_ms);
+            self.breakers.retain(|_, breaker| breaker.until_ms.saturating_add(EVICTABLE_AFTER_MS) > at_ms);
         }
         self.breakers.len() < MAX_BREAKERS
     }
 
-    fn remember(&mut self, change: GuardChange) {
+    fn record(&mut self, change: GuardChange) {
         if self.changes.len() >= MAX_CHANGES {
             self.changes.pop_front();
         }
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn breakers_that_nobody_asks_make_room() {
+    fn unused_breakers_are_evicted_from_a_full_table() {
         let mut guard = Guard::default();
         let mut open = |lane: usize, at_ms| {
             let to = BreakerRecord { state: BreakerState::Open, openings: 1, until_ms: at_ms + 60 };
@@ -269,7 +269,7 @@ mod tests {
         };
         assert!((0..MAX_BREAKERS).all(|lane| open(lane, 0)));
         assert!(!open(MAX_BREAKERS, 1), "all are in use");
-        assert!(open(MAX_BREAKERS, FORGOTTEN_AFTER_MS + 60));
+        assert!(open(MAX_BREAKERS, EVICTABLE_AFTER_MS + 60));
     }
 
     #[test]

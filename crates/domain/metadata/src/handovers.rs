@@ -7,7 +7,7 @@ use crate::view::View;
 use crate::{GroupNumber, NodeId};
 
 /// Maximum number of concurrent transfers for rebalancing.
-const MOST_TO_SPREAD: usize = 4;
+const MAX_CONCURRENT_TRANSFERS: usize = 4;
 
 /// A group that this node leads.
 #[derive(Clone, Debug)]
@@ -42,7 +42,7 @@ pub fn handovers(
         Some((led.group, *to))
     };
 
-    led.iter().filter_map(successor).take(if leaves_all { usize::MAX } else { MOST_TO_SPREAD }).collect()
+    led.iter().filter_map(successor).take(if leaves_all { usize::MAX } else { MAX_CONCURRENT_TRANSFERS }).collect()
 }
 
 /// Returns the groups that `me` should hand to an interim leader, because their preferred leader is
@@ -63,7 +63,7 @@ pub fn interim_handovers(
         let is_last = planned.iter().all(|node| *node == deferred || led.voters.contains(node));
         (is_last && preferred == Some(deferred)).then_some((led.group, *to))
     };
-    led.iter().filter_map(interim).take(if fit.contains(&me) { MOST_TO_SPREAD } else { 0 }).collect()
+    led.iter().filter_map(interim).take(if fit.contains(&me) { MAX_CONCURRENT_TRANSFERS } else { 0 }).collect()
 }
 
 #[cfg(test)]
@@ -86,7 +86,7 @@ mod tests {
 
         // Node 1 leads all twelve, of which it should lead four.
         let spread = handovers(&placement, 1, &nodes, &led(&[2, 3]));
-        assert_eq!(spread.len(), MOST_TO_SPREAD);
+        assert_eq!(spread.len(), MAX_CONCURRENT_TRANSFERS);
         assert!(spread.iter().all(|(group, to)| preferred(&nodes)[*group as usize] == Some(*to)), "{spread:?}");
 
         // Only a node whose log is complete can lead.

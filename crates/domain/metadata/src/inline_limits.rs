@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn limits_that_were_not_used_for_two_days_make_room_for_others() {
+    fn limits_unused_for_two_days_are_evicted_from_a_full_registry() {
         let mut limits = InlineLimits::default();
         let uses = [
             (1, 10, true),

@@ -35,20 +35,20 @@ struct Used {
 impl UsedJoinTokens {
     /// Redeems a token. Returns false if it has expired or another node has used it. The same node may retry, because
     /// it may have missed the response.
-    pub(crate) fn let_in(&mut self, used: &JoinTokenUse) -> bool {
+    pub(crate) fn redeem(&mut self, used: &JoinTokenUse) -> bool {
         let JoinTokenUse { token, expires_s, now_s, instance } = *used;
         if expires_s < now_s {
             return false;
         }
 
         let first = self.0.entry(token).or_insert(Used { instance, expires_s });
-        let is_let_in = first.instance == instance || Planted::JoinTokenForAll.is_made();
+        let is_admitted = first.instance == instance || Planted::JoinTokenForAll.is_made();
         if self.0.len() > MAX_USED {
             let oldest = self.0.iter().min_by_key(|(_, used)| used.expires_s).map(|(token, _)| *token);
             oldest.map(|oldest| self.0.remove(&oldest));
         }
         debug_assert!(self.0.len() <= MAX_USED, "{} used tokens", self.0.len());
-        is_let_in
+        is_admitted
     }
 }
 
@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_lets_one_node_in_until_it_expires() {
+    fn a_token_admits_one_node_until_it_expires() {
         let mut tokens = UsedJoinTokens::default();
         for (token, now_s, instance, expected) in [
             (1, 10, 7, true),
@@ -69,25 +69,25 @@ mod tests {
             (3, 101, 9, false),
         ] {
             let used = JoinTokenUse { token, expires_s: 100, now_s, instance };
-            assert_eq!(tokens.let_in(&used), expected, "{used:?}");
+            assert_eq!(tokens.redeem(&used), expected, "{used:?}");
         }
     }
 
     #[test]
-    fn a_clock_that_is_late_lets_no_second_node_in() {
+    fn a_late_clock_admits_no_second_node() {
         let mut tokens = UsedJoinTokens::default();
         let used = |now_s, instance| JoinTokenUse { token: 1, expires_s: 100, now_s, instance };
-        assert!(tokens.let_in(&used(50, 7)));
-        assert!(!tokens.let_in(&used(200, 7)), "asked of a node whose clock is ahead");
-        assert!(!tokens.let_in(&used(60, 8)));
+        assert!(tokens.redeem(&used(50, 7)));
+        assert!(!tokens.redeem(&used(200, 7)), "asked of a node whose clock is ahead");
+        assert!(!tokens.redeem(&used(60, 8)));
     }
 
     #[test]
-    fn the_token_that_expires_first_gives_way() {
+    fn the_token_that_expires_first_is_evicted() {
         let mut tokens = UsedJoinTokens::default();
         for token in 0..=MAX_USED as u128 {
             let used = JoinTokenUse { token, expires_s: 100 + token as u64, now_s: 0, instance: 7 };
-            assert!(tokens.let_in(&used));
+            assert!(tokens.redeem(&used));
         }
         assert_eq!((tokens.0.len(), tokens.0.contains_key(&0)), (MAX_USED, false));
     }

@@ -10,7 +10,7 @@ impl ClusterState {
     pub fn keep_buckets(&self, change: &mut Change) {
         let keep = |limit: &mut Limit| {
             if let Some((_, present)) = self.limits().get(limit.name.as_str()) {
-                count_like(limit, present);
+                adopt_counting(limit, present);
             }
         };
         if let Change::Signed(signed) = change {
@@ -22,7 +22,7 @@ impl ClusterState {
                 // An unedited limit must match its recorded form, or it would undo later changes made through the API.
                 let recorded = self.in_file(*node, &limit.name);
                 if let Some(recorded) = recorded {
-                    count_like(limit, recorded);
+                    adopt_counting(limit, recorded);
                 }
                 if recorded != Some(limit) {
                     keep(limit);
@@ -32,7 +32,7 @@ impl ClusterState {
     }
 }
 
-fn count_like(limit: &mut Limit, model: &Limit) {
+fn adopt_counting(limit: &mut Limit, model: &Limit) {
     // Bucket keys depend on the order of the labels.
     if limit.by.len() == model.by.len() && model.by.iter().all(|label| limit.by.contains(label)) {
         limit.by.clone_from(&model.by);

@@ -60,7 +60,8 @@ impl LimitFiles {
         let present = |name: &LimitName| present.get(name.as_str()).map(|(_, limit)| limit);
         let removed = before.limits.keys().filter(|name| !limits.contains_key(*name) && present(name).is_some());
         let edited = limits.values().filter(|limit| before.limits.get(&limit.name) != Some(limit));
-        let put = edited.filter(|limit| present(&limit.name).is_none_or(|held| !is_first && !holds_as(limit, held)));
+        let put = edited
+            .filter(|limit| present(&limit.name).is_none_or(|enforced| !is_first && !is_equivalent(limit, enforced)));
         let changes = FileChanges { removed: removed.cloned().collect(), put: put.cloned().collect() };
 
         // Copies of one file have different modification times, so check the age only if a limit would change.
@@ -81,8 +82,11 @@ impl LimitFiles {
     }
 
     /// Returns whether any node's file matches the limit's current definition.
-    pub(crate) fn define(&self, held: &Limit) -> bool {
-        self.applied.values().filter_map(|file| file.limits.get(&held.name)).any(|written| holds_as(written, held))
+    pub(crate) fn define(&self, enforced: &Limit) -> bool {
+        self.applied
+            .values()
+            .filter_map(|file| file.limits.get(&enforced.name))
+            .any(|written| is_equivalent(written, enforced))
     }
 
     /// Returns a limit from the node's last applied file.
@@ -103,8 +107,8 @@ impl LimitFiles {
     }
 }
 
-/// True if `held` equals `written`, ignoring load scaling and the parameters that a ban preserves.
-pub(crate) fn holds_as(written: &Limit, held: &Limit) -> bool {
-    let uncut = held.clone().at_load(1_000);
-    written.clone().in_place_of(&uncut) == uncut
+/// True if `enforced` equals `written`, ignoring load scaling and the parameters that a ban preserves.
+pub(crate) fn is_equivalent(written: &Limit, enforced: &Limit) -> bool {
+    let unscaled = enforced.clone().at_load(1_000);
+    written.clone().in_place_of(&unscaled) == unscaled
 }

@@ -164,8 +164,8 @@ fn group_moves(
     alive: &BTreeSet<NodeId>,
     fit: &BTreeSet<NodeId>,
 ) -> impl Iterator<Item = Step> {
-    (0..).zip(groups).filter_map(move |(group, kept)| {
-        let GroupMembers { leader, members, .. } = kept.as_ref()?;
+    (0..).zip(groups).filter_map(move |(group, known)| {
+        let GroupMembers { leader, members, .. } = known.as_ref()?;
         let planned = view.placement.replicas(group);
 
         // A replica is deferred only if another one can lead until it has joined.
@@ -209,13 +209,13 @@ mod tests {
         MetaMembers { leader, voters: set(voters), all: set(all), successors }
     }
 
-    fn kept(leader: NodeId, members: &[NodeId]) -> Option<GroupMembers> {
+    fn settled(leader: NodeId, members: &[NodeId]) -> Option<GroupMembers> {
         Some(GroupMembers { leader, members: set(members), is_settled: true })
     }
 
     /// Shards that are where they should be.
     fn in_place(view: &View) -> Vec<Option<GroupMembers>> {
-        (0..2).map(|group| kept(view.placement.replicas(group)[0], view.placement.replicas(group))).collect()
+        (0..2).map(|group| settled(view.placement.replicas(group)[0], view.placement.replicas(group))).collect()
     }
 
     fn next_step(
@@ -253,7 +253,8 @@ mod tests {
     #[test]
     fn steps_that_fail_take_turns() {
         let (view, all) = (view(&[1, 2, 3], &[1]), set(&[1, 2, 3]));
-        let due = due_steps(&view, &meta(2, &[1, 2, 3], &[1, 2, 3]), &[kept(2, &[1, 2]), kept(3, &[1, 3])], &all, &all);
+        let due =
+            due_steps(&view, &meta(2, &[1, 2, 3], &[1, 2, 3]), &[settled(2, &[1, 2]), settled(3, &[1, 3])], &all, &all);
         let mut rotation = StepRotation::default();
         for place in [0, 1, 2, 0] {
             assert_eq!(rotation.choose(due.clone()).as_ref(), Some(&due[place]));
@@ -268,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn group_0_goes_before_the_shards() {
+    fn the_metadata_group_moves_before_the_shards() {
         let all = set(&[1, 2, 3]);
         let three = view(&[1, 2, 3], &[]);
         let moved = Some(Step::MoveMeta { voters: all.clone(), learners: set(&[]) });
@@ -278,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leaving_leader_has_another_lead_before_it_goes() {
+    fn a_leaving_leader_transfers_its_leadership_first() {
         let view = view(&[1, 2, 3], &[1]);
         let all = set(&[1, 2, 3]);
         let step = |leader, voters: &[NodeId]| next_step(&view, &meta(leader, voters, &[1, 2, 3]), &[None, None], &all);
@@ -293,15 +294,15 @@ mod tests {
         let (meta, all) = (meta(2, &[2, 3], &[1, 2, 3]), set(&[1, 2, 3]));
         let step = |groups: &[Option<GroupMembers>], alive: &BTreeSet<NodeId>| next_step(&view, &meta, groups, alive);
 
-        let led_by_the_leaving = [kept(1, &[1, 2]), kept(2, &[2, 3])];
+        let led_by_the_leaving = [settled(1, &[1, 2]), settled(2, &[2, 3])];
         let moved = Step::MoveGroup { group: 0, leader: 1, replicas: all.clone() };
         assert_eq!(step(&led_by_the_leaving, &all), Some(moved));
         assert_eq!(step(&led_by_the_leaving, &set(&[1, 2])), None, "who is to keep it does not answer");
         assert_eq!(step(&led_by_the_leaving, &set(&[2, 3])), None, "its leader does not answer");
 
-        let handed_over = [kept(2, &[1, 2, 3]), kept(2, &[2, 3])];
+        let handed_over = [settled(2, &[1, 2, 3]), settled(2, &[2, 3])];
         assert_eq!(step(&handed_over, &all), Some(Step::MoveGroup { group: 0, leader: 2, replicas: set(&[2, 3]) }));
-        assert_eq!(step(&[kept(2, &[2, 3]), kept(2, &[2, 3])], &all), Some(Step::Forget(1)));
-        assert_eq!(step(&[kept(2, &[2, 3]), None], &all), None, "nobody knows who keeps a group without a leader");
+        assert_eq!(step(&[settled(2, &[2, 3]), settled(2, &[2, 3])], &all), Some(Step::Forget(1)));
+        assert_eq!(step(&[settled(2, &[2, 3]), None], &all), None, "nobody knows who keeps a group without a leader");
     }
 }

@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn those_that_are_left_lead_when_a_node_is_gone() {
+    fn the_remaining_nodes_lead_when_a_node_is_down() {
         let placement = Placement::new(&nodes(1..=3), 16, 3);
         let leaders = placement.leaders(|node| node != 2);
         assert_eq!(shares(&leaders), [8, 8]);

@@ -18,7 +18,7 @@ pub struct ProviderUpdate {
 
 /// The reason why a change was rejected.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum Refusal {
+pub(crate) enum Rejection {
     TooManyLimits,
     TooManyProviders,
     UnknownProvider,
@@ -66,20 +66,25 @@ impl ProviderChange {
     }
 
     /// Applies the change, allowing `max_limits` limits in total. Returns true if it created a provider or route.
-    pub(crate) fn apply(&self, catalog: &mut Catalog, limits: &mut Limits, max_limits: usize) -> Result<bool, Refusal> {
+    pub(crate) fn apply(
+        &self,
+        catalog: &mut Catalog,
+        limits: &mut Limits,
+        max_limits: usize,
+    ) -> Result<bool, Rejection> {
         match self {
             Self::Put(id, update, own) => {
                 // Reject a stale update, which would overwrite a concurrent change.
                 let ProviderUpdate { before, after } = &**update;
                 if catalog.provider(id) != before.as_ref() && !Planted::LastChangeWins.is_made() {
-                    return Err(Refusal::Superseded);
+                    return Err(Rejection::Superseded);
                 }
                 let gone = outdated(limits, id, own);
                 if limits.len() + own.len() > max_limits + gone.len() {
-                    return Err(Refusal::TooManyLimits);
+                    return Err(Rejection::TooManyLimits);
                 }
                 let before = catalog.put_provider(id, after.clone());
-                let before = before.map_err(|_| Refusal::TooManyProviders)?;
+                let before = before.map_err(|_| Rejection::TooManyProviders)?;
 
                 // An unchanged limit keeps its version. A changed limit with the same name keeps its usage.
                 remove(limits, &gone);
@@ -94,13 +99,13 @@ impl ProviderChange {
                     let gone = outdated(limits, id, &[]);
                     remove(limits, &gone);
                 }
-                catalog.remove_provider(id).map(|_| false).ok_or(Refusal::UnknownProvider)
+                catalog.remove_provider(id).map(|_| false).ok_or(Rejection::UnknownProvider)
             }
             Self::PutRoute(name, route) => {
-                catalog.put_route(name, route.clone()).map_err(|_| Refusal::TooManyProviders)
+                catalog.put_route(name, route.clone()).map_err(|_| Rejection::TooManyProviders)
             }
             Self::DeleteRoute(name) if catalog.remove_route(name) => Ok(false),
-            Self::DeleteRoute(_) => Err(Refusal::UnknownRoute),
+            Self::DeleteRoute(_) => Err(Rejection::UnknownRoute),
             Self::Invalidate(scope) => {
                 catalog.invalidate(scope);
                 Ok(false)
@@ -166,7 +171,7 @@ mod tests {
             (&|catalog| put(catalog, "a", fewer), Ok(false), &["provider/a/tpm", "provider/ab/tpm"]),
             (
                 &|_| put(&Catalog::default(), "a", both),
-                Err(Refusal::Superseded),
+                Err(Rejection::Superseded),
                 &["provider/a/tpm", "provider/ab/tpm"],
             ),
             (
@@ -175,8 +180,8 @@ mod tests {
                 &["provider/a/tpm", "provider/ab/tpm"],
             ),
             (&|_| delete("a"), Ok(false), &["provider/ab/tpm"]),
-            (&|_| delete("a"), Err(Refusal::UnknownProvider), &["provider/ab/tpm"]),
-            (&|_| ProviderChange::DeleteRoute("s".to_owned()), Err(Refusal::UnknownRoute), &["provider/ab/tpm"]),
+            (&|_| delete("a"), Err(Rejection::UnknownProvider), &["provider/ab/tpm"]),
+            (&|_| ProviderChange::DeleteRoute("s".to_owned()), Err(Rejection::UnknownRoute), &["provider/ab/tpm"]),
         ];
         for (make, applied, names) in steps {
             let change = make(&catalog);
@@ -191,6 +196,6 @@ mod tests {
         assert_eq!(again.apply(&mut catalog, &mut limits, 3), Ok(false));
         assert_eq!(limits.version(), version);
         let another = put(&catalog, "c", both);
-        assert_eq!(another.apply(&mut catalog, &mut limits, 2), Err(Refusal::TooManyLimits));
+        assert_eq!(another.apply(&mut catalog, &mut limits, 2), Err(Rejection::TooManyLimits));
     }
 }

@@ -40,7 +40,7 @@ pub struct ClusterState {
     limits: Limits,
     files: LimitFiles,
     /// Results of the latest changes, which deduplicate repeated messages and retries.
-    made: VecDeque<(u128, Applied)>,
+    recent_changes: VecDeque<(u128, Applied)>,
     alerts: Ledger,
     guard: Guard,
     join_tokens: UsedJoinTokens,

@@ -7,11 +7,11 @@ use tollgate_limiter::MAX_LIMITS;
 use super::{Applied, Change, ClusterState, Command, Duty};
 use crate::audit::{Before, Signed};
 use crate::change::checked;
-use crate::provider_change::Refusal;
+use crate::provider_change::Rejection;
 use crate::sharing::Sharing;
 
 /// Number of recent changes retained to deduplicate retries. It exceeds the number that can be in flight.
-pub(super) const REMEMBERED_CHANGES: usize = 4_096;
+pub(super) const MAX_RECENT_CHANGES: usize = 4_096;
 
 impl ClusterState {
     /// Applies the next command of the log.
@@ -32,19 +32,23 @@ impl ClusterState {
 
     /// Returns whether the change with this id was applied recently.
     pub fn has_made(&self, id: u128) -> bool {
-        self.made.iter().rev().any(|(made, _)| *made == id)
+        self.recent_changes.iter().rev().any(|(recent, _)| *recent == id)
     }
 
     fn change_once(&mut self, id: u128, change: &Change) -> Applied {
-        if let Some((_, applied)) = self.made.iter().find(|(made, _)| *made == id) {
+        if let Some((_, applied)) = self.recent_changes.iter().find(|(recent, _)| *recent == id) {
             return *applied;
         }
         let applied = self.change(change);
-        if self.made.len() >= REMEMBERED_CHANGES {
-            self.made.pop_front();
+        if self.recent_changes.len() >= MAX_RECENT_CHANGES {
+            self.recent_changes.pop_front();
         }
-        self.made.push_back((id, applied));
-        debug_assert!(self.made.len() <= REMEMBERED_CHANGES, "{} changes are remembered", self.made.len());
+        self.recent_changes.push_back((id, applied));
+        debug_assert!(
+            self.recent_changes.len() <= MAX_RECENT_CHANGES,
+            "{} changes are remembered",
+            self.recent_changes.len()
+        );
         applied
     }
 
@@ -76,12 +80,12 @@ impl ClusterState {
                 if !self.guard.apply(entry) {
                     return Applied::Superseded;
                 }
-                self.cut_limits();
+                self.scale_adaptive_limits();
                 Applied::Done
             }
             Change::UseInlineLimit(used) if self.inline_limits.register(*used) => Applied::Done,
             Change::UseInlineLimit(_) => Applied::TooManyInlineLimits,
-            Change::UseJoinToken(used) if self.join_tokens.let_in(used) => Applied::Done,
+            Change::UseJoinToken(used) if self.join_tokens.redeem(used) => Applied::Done,
             Change::UseJoinToken(_) => Applied::TokenSpent,
             Change::AddToken(id, token) if self.tokens.add(id, Token::clone(token)) => Applied::Created,
             Change::AddToken(..) => Applied::TooManyTokens,
@@ -92,11 +96,11 @@ impl ClusterState {
             Change::Provider(change) => match change.apply(&mut self.catalog, &mut self.limits, MAX_LIMITS) {
                 Ok(true) => Applied::Created,
                 Ok(false) => Applied::Done,
-                Err(Refusal::TooManyLimits) => Applied::TooManyLimits,
-                Err(Refusal::TooManyProviders) => Applied::TooManyProviders,
-                Err(Refusal::UnknownProvider) => Applied::UnknownProvider,
-                Err(Refusal::UnknownRoute) => Applied::UnknownRoute,
-                Err(Refusal::Superseded) => Applied::Superseded,
+                Err(Rejection::TooManyLimits) => Applied::TooManyLimits,
+                Err(Rejection::TooManyProviders) => Applied::TooManyProviders,
+                Err(Rejection::UnknownProvider) => Applied::UnknownProvider,
+                Err(Rejection::UnknownRoute) => Applied::UnknownRoute,
+                Err(Rejection::Superseded) => Applied::Superseded,
             },
             Change::NoteTokenUse(id, at_ms) => {
                 self.tokens.note_use(id, *at_ms);

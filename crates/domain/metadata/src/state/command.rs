@@ -3,7 +3,7 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
-use tollgate_alerts::{Applied as Ledgered, Entry, Silence};
+use tollgate_alerts::{Applied as AlertsApplied, Entry, Silence};
 use tollgate_auth::Token;
 use tollgate_limiter::{Limit, LimitName, Planted};
 
@@ -162,7 +162,7 @@ pub enum Applied {
     /// [`MAX_ROUTES`](tollgate_llm::MAX_ROUTES).
     TooManyProviders,
     /// The result of an alert ledger entry, including silences.
-    Alerts(Ledgered),
+    Alerts(AlertsApplied),
 }
 
 impl fmt::Display for Command {

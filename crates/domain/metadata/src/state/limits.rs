@@ -5,7 +5,7 @@ use tollgate_limiter::{Limit, LimitName, MAX_LIMITS};
 use super::{Applied, Change, ClusterState};
 use crate::NodeId;
 use crate::guard::GuardEntry;
-use crate::limit_files::{LimitFile, holds_as};
+use crate::limit_files::{LimitFile, is_equivalent};
 
 impl ClusterState {
     pub(super) fn put(&mut self, limit: &Limit) -> Applied {
@@ -43,11 +43,12 @@ impl ClusterState {
     }
 
     /// Scales each adaptive limit according to the mode and the load.
-    pub(super) fn cut_limits(&mut self) {
+    pub(super) fn scale_adaptive_limits(&mut self) {
         let permille = self.guard.permille();
         let adaptive = self.limits.iter().map(|(_, limit)| limit).filter(|limit| limit.adaptive.is_some());
-        let cut = adaptive.map(|limit| (Limit::clone(limit).at_load(permille), limit.algorithm));
-        let changed: Vec<Limit> = cut.filter(|(cut, now)| cut.algorithm != *now).map(|(cut, _)| cut).collect();
+        let scaled = adaptive.map(|limit| (Limit::clone(limit).at_load(permille), limit.algorithm));
+        let changed: Vec<Limit> =
+            scaled.filter(|(scaled, present)| scaled.algorithm != *present).map(|(scaled, _)| scaled).collect();
         changed.into_iter().for_each(|limit| self.limits.put(limit));
     }
 
@@ -111,7 +112,7 @@ impl ClusterState {
     /// Returns whether a limit is as a node's last applied configuration file defines it.
     pub fn enforces_file(&self, node: NodeId, name: &LimitName) -> bool {
         let both = self.in_file(node, name).zip(self.limits.get(name.as_str()));
-        both.is_some_and(|(written, (_, held))| holds_as(written, held))
+        both.is_some_and(|(written, (_, enforced))| is_equivalent(written, enforced))
     }
 
     /// Returns the limit names in a node's last applied configuration file.

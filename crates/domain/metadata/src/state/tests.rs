@@ -3,7 +3,7 @@
 use tollgate_adaptive::Mode;
 use tollgate_limiter::{Algorithm, Limit, LimitName, Pace};
 
-use super::apply::REMEMBERED_CHANGES;
+use super::apply::MAX_RECENT_CHANGES;
 use super::*;
 use crate::audit::{AuditEvent, Author, Signed};
 use crate::guard::{GuardEntry, ModeChoice};
@@ -61,7 +61,7 @@ fn founded(nodes: impl IntoIterator<Item = NodeId>) -> ClusterState {
 }
 
 #[test]
-fn a_limit_that_a_call_changed_survives_a_restart_with_the_same_file() {
+fn an_api_change_survives_a_restart_with_the_same_file() {
     let mut state = ClusterState::default();
     let limits = [limit("a", 1), limit("b", 1)];
     state.apply(&file(1, &limits));
@@ -73,7 +73,7 @@ fn a_limit_that_a_call_changed_survives_a_restart_with_the_same_file() {
 }
 
 #[test]
-fn adaptive_limits_hold_at_the_part_that_the_mode_leaves_however_they_came() {
+fn the_mode_scales_adaptive_limits_from_files_and_from_the_api() {
     let adaptive = |name, burst| {
         let limit = limit(name, burst);
         Limit { adaptive: Some(Box::new(limit.algorithm)), ..limit }
@@ -99,8 +99,8 @@ fn adaptive_limits_hold_at_the_part_that_the_mode_leaves_however_they_came() {
 #[test]
 fn a_limit_keeps_its_buckets_when_only_the_order_of_its_labels_changes() {
     let key = |state: &ClusterState| {
-        let (_, held) = state.limits().get("a").expect("it is there");
-        held.key("app", |label| ["org", "user", "team"].into_iter().find(|known| *known == label))
+        let (_, enforced) = state.limits().get("a").expect("it is there");
+        enforced.key("app", |label| ["org", "user", "team"].into_iter().find(|known| *known == label))
     };
     for (mut change, keeps_buckets, is_from_file) in [
         (Change::PutLimit(by(&["user", "org"])), true, true),
@@ -115,8 +115,8 @@ fn a_limit_keeps_its_buckets_when_only_the_order_of_its_labels_changes() {
         let before = key(&state);
         state.keep_buckets(&mut change);
         state.apply(&new(change.clone()));
-        let (_, held) = state.limits().get("a").expect("it is there");
-        assert_eq!((key(&state) == before, state.is_from_file(held)), (keeps_buckets, is_from_file), "{change:?}");
+        let (_, enforced) = state.limits().get("a").expect("it is there");
+        assert_eq!((key(&state) == before, state.is_from_file(enforced)), (keeps_buckets, is_from_file), "{change:?}");
     }
 }
 
@@ -127,18 +127,18 @@ fn a_file_with_reordered_labels_that_is_applied_again_undoes_no_call() {
         state.keep_buckets(&mut change);
         state.apply(&new(change));
     };
-    for (call, held) in [(delete("a"), None), (put(by(&["user"])), Some(by(&["user"])))] {
+    for (call, enforced) in [(delete("a"), None), (put(by(&["user"])), Some(by(&["user"])))] {
         let mut state = ClusterState::default();
         state.apply(&file(1, &[by(&["org", "user"])]));
         apply_reordered(&mut state);
         state.apply(&call);
         apply_reordered(&mut state);
-        assert_eq!(state.limits().get("a").map(|(_, limit)| &**limit), held.as_ref(), "{call}");
+        assert_eq!(state.limits().get("a").map(|(_, limit)| &**limit), enforced.as_ref(), "{call}");
     }
 }
 
 #[test]
-fn what_changes_in_the_file_takes_effect() {
+fn an_edit_of_the_file_takes_effect() {
     let mut state = ClusterState::default();
     state.apply(&file(1, &[limit("a", 1), limit("b", 1), limit("c", 1)]));
     state.apply(&put(limit("a", 5)));
@@ -197,7 +197,7 @@ fn a_file_older_than_one_applied_before_changes_nothing_unless_it_is_forced() {
 }
 
 #[test]
-fn an_identity_is_given_once() {
+fn the_identity_is_set_once() {
     let mut state = founded([1, 2, 3]);
     let before = state.identity().cloned();
     let founders = BTreeMap::new();
@@ -214,7 +214,7 @@ fn an_identity_is_given_once() {
 }
 
 #[test]
-fn a_number_belongs_to_the_data_that_had_it_first_until_its_node_is_forgotten() {
+fn a_node_id_belongs_to_its_first_data_directory_until_the_node_is_removed() {
     let mut state = founded([1, 2]);
     let steps = [
         (introduce(1, 10), Applied::Done),
@@ -232,7 +232,7 @@ fn a_number_belongs_to_the_data_that_had_it_first_until_its_node_is_forgotten() 
 }
 
 #[test]
-fn an_operator_says_where_a_node_will_be_and_the_node_where_it_is() {
+fn an_operator_sets_an_address_only_until_the_node_announces_its_own() {
     let mut state = founded([1]);
     let add = |peer: &str| new(Change::AddNode(2, peer.to_owned()));
     let peer = |state: &ClusterState| state.nodes()[&2].peer.clone();
@@ -247,7 +247,7 @@ fn an_operator_says_where_a_node_will_be_and_the_node_where_it_is() {
 }
 
 #[test]
-fn the_last_node_cannot_leave_and_one_that_leaves_does_not_stay() {
+fn the_last_node_cannot_leave_and_ending_a_drain_cancels_no_removal() {
     let mut state = founded([1, 2]);
     let steps = [
         (new(Change::RemoveNode(7)), Applied::UnknownNode),
@@ -293,13 +293,13 @@ fn a_ban_keeps_the_algorithm_and_an_unedited_one_undoes_no_call() {
     ] {
         state.keep_buckets(&mut change);
         state.apply(&new(change.clone()));
-        let (_, held) = state.limits().get("a").expect("it is there");
-        assert_eq!((held.is_ban, held.algorithm), expected, "{change}");
+        let (_, enforced) = state.limits().get("a").expect("it is there");
+        assert_eq!((enforced.is_ban, enforced.algorithm), expected, "{change}");
     }
 }
 
 #[test]
-fn a_change_that_is_asked_for_again_is_not_made_again_and_answered_alike() {
+fn a_retried_change_is_applied_once_and_gets_the_same_result() {
     let mut state = ClusterState::default();
     let (first, delete) = (Command::Change(1, Change::PutLimit(limit("a", 1))), delete("a"));
     assert_eq!(state.apply(&first), Applied::Created);
@@ -307,14 +307,14 @@ fn a_change_that_is_asked_for_again_is_not_made_again_and_answered_alike() {
     assert_eq!(state.apply(&first), Applied::Created);
     assert_eq!(bursts(&state), [("a".to_owned(), 2)], "what came later holds");
     assert_eq!([state.apply(&delete), state.apply(&delete)], [Applied::Done; 2]);
-    for _ in 0..2 * REMEMBERED_CHANGES {
+    for _ in 0..2 * MAX_RECENT_CHANGES {
         state.apply(&put(limit("a", 2)));
     }
-    assert_eq!(state.made.len(), REMEMBERED_CHANGES);
+    assert_eq!(state.recent_changes.len(), MAX_RECENT_CHANGES);
 }
 
 #[test]
-fn what_somebody_changes_is_written_down_with_him_and_what_it_was_before() {
+fn the_audit_log_records_the_author_and_the_previous_value() {
     let mut state = ClusterState::default();
     let signed = |name: &str, change| {
         let author = Author { name: name.to_owned(), address: None, token: None };
@@ -331,7 +331,7 @@ fn what_somebody_changes_is_written_down_with_him_and_what_it_was_before() {
     let change = Change::Signed(Box::new(Signed { author: revoked, at_ms: 7, change: Change::RemoveNode(1) }));
     assert_eq!(state.apply(&new(change)), Applied::TokenRevoked);
     let burst = |limit: &Option<Box<Limit>>| limit.as_ref().map_or(0, |limit| limit.algorithm.capacity());
-    let told: Vec<_> = state
+    let audited: Vec<_> = state
         .audit()
         .entries()
         .map(|entry| {
@@ -339,10 +339,13 @@ fn what_somebody_changes_is_written_down_with_him_and_what_it_was_before() {
             (entry.number, entry.author.name.as_str(), name.as_str(), burst(before), burst(after))
         })
         .collect();
-    assert_eq!(told, [(1, "file", "a", 0, 1), (2, "file", "b", 0, 1), (3, "ann", "a", 1, 5), (4, "file", "b", 1, 0)]);
+    assert_eq!(
+        audited,
+        [(1, "file", "a", 0, 1), (2, "file", "b", 0, 1), (3, "ann", "a", 1, 5), (4, "file", "b", 1, 0)]
+    );
 }
 
 #[test]
-fn removing_a_limit_that_is_not_there_is_told() {
+fn removing_an_unknown_limit_is_an_error() {
     assert_eq!(ClusterState::default().apply(&delete("a")), Applied::UnknownLimit);
 }
