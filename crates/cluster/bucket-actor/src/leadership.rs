@@ -1,4 +1,10 @@
 //! Drives the [`Shard`] state machine for one leadership: supplies its inputs and executes its effects.
+//!
+//! # Invariants
+//!
+//! - Effects are executed in order, after the lock of the replicated state is released.
+//! - The admissions in a response that cannot be delivered are refunded before the step returns.
+//! - Requests stay in the inbox until the shard leads, or until their deadline.
 
 mod effects;
 

@@ -1,6 +1,11 @@
 //! The lock under which any thread can step a shard that this node leads.
 //!
-//! Lock order: slots by ascending shard, then the replicated states of those slots. No lock is held across an await or I/O.
+//! # Invariants
+//!
+//! - Lock order: slots by ascending shard, then the replicated states of those slots. No lock is held across an await or
+//!   I/O.
+//! - A thread drains the inbox before it decides directly, so that its request overtakes no earlier one.
+//! - A panic under the lock empties the slot, so no thread uses a leadership that was left half updated.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};

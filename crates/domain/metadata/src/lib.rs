@@ -1,7 +1,11 @@
 //! The state that the metadata group replicates: cluster identity, nodes, limits, alerts and upstream protection.
 //!
-//! The crate also derives plans from that state, such as shard placement. It is deterministic: the same changes produce
-//! the same state on every node.
+//! Start at [`state`], which applies the log. The crate also derives plans from that state: where shards belong
+//! ([`placement`], [`topology`]), and the next steps toward that ([`moves`], [`handovers`]).
+//!
+//! # Invariants
+//!
+//! - The same commands produce the same state on every node. The crate performs no I/O and reads no clock.
 
 pub mod audit;
 pub mod change;

@@ -1,4 +1,17 @@
 //! The state machine of the metadata group: the cluster's identity, nodes and limits.
+//!
+//! [`ClusterState::apply`] applies a [`Command`] (`apply`), and delegates to `membership` and `limits`. This file holds
+//! the state and its accessors.
+//!
+//! # Invariants
+//!
+//! - Applying a command cannot fail. It reports a rejection as an [`Applied`], which is the same on every replica.
+//! - A change whose id is among the last 4,096 is not applied again. It returns its first result.
+//! - A signed change is rejected if its author's token has been revoked.
+//! - No command replaces the identity. Only a recovery does ([`ClusterState::succeed`]).
+//! - A node id belongs to one data directory until the node is removed.
+//! - The last staying node cannot leave, and only a leaving node is removed.
+//! - No change adds a node beyond [`MAX_NODES`], or a limit beyond [`MAX_LIMITS`].
 
 mod apply;
 mod command;

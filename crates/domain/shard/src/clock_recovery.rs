@@ -1,4 +1,10 @@
 //! Resumes a shard's clock when its last stamp comes from another machine or an earlier boot.
+//!
+//! # Invariants
+//!
+//! - The recovered clock is never before the last stamp.
+//! - It advances only by time that a replica observed. Wall clocks count only if all replicas report that they
+//!   observed none.
 
 use tollgate_limiter::{ArrivalWitness, ClockReading, ShardClock, Stamp};
 

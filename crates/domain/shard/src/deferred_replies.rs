@@ -1,4 +1,10 @@
 //! Delays responses until the changes that they report have committed.
+//!
+//! # Invariants
+//!
+//! - A new response joins the next entry, because the entry in flight does not carry its change. Only the duplicate of a
+//!   settlement can be released earlier, once the replicated state has that settlement.
+//! - Responses wait for at most one entry in flight.
 
 use tollgate_limiter::{Planted, Settled, SettlementId, SettlementRecord, ShardTime, State};
 
@@ -22,7 +28,7 @@ pub(crate) struct DeferredReply<W> {
     pub(crate) content: ReplyContent,
 }
 
-/// The change that a response waits for.
+/// The change that a deferred response reports.
 #[derive(Clone, Debug)]
 pub(crate) enum ReplyContent {
     /// An admission at one bucket.

@@ -5,6 +5,12 @@
 //! that misses an acknowledgement releases the hold. For a short time, that refunds even a confirmed one.
 //!
 //! An open hold may still be refunded, so a denial that depends on it is not final (see `hold_waiters`).
+//!
+//! # Invariants
+//!
+//! - A hold is refunded at most once, and cannot be confirmed after that.
+//! - A hold does not expire before its response is sent, and a confirmed one never does.
+//! - Holds exist only in this leadership's memory. After a crash, their units count as spent.
 
 use std::collections::{BTreeSet, VecDeque};
 

@@ -1,4 +1,9 @@
 //! Per-bucket FIFO queues of requests that wait for capacity.
+//!
+//! # Invariants
+//!
+//! - Every queue is non-empty, and has exactly one wake-up time in `turns`.
+//! - Every queued request has exactly one entry in `deadlines`.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -59,7 +64,7 @@ impl QueuePosition {
     pub(crate) const HEAD: Self = Self { units: 0, requests: 0 };
 }
 
-/// A request at the head of its queue whose turn has come.
+/// A request as it joins or leaves a queue.
 #[derive(Debug, Eq, PartialEq)]
 pub(crate) struct QueuedRequest<W> {
     /// The bucket.

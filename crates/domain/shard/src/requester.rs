@@ -1,4 +1,4 @@
-//! The interface to callers that wait for a shard's response.
+//! Identifies the caller that waits for a response, and detects that it has cancelled.
 
 use serde::{Deserialize, Serialize};
 

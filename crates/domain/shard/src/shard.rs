@@ -1,4 +1,10 @@
 //! The state of a leadership, and the step that advances it.
+//!
+//! # Invariants
+//!
+//! - The limiter's `Leader` exists only in the phase `Leading`, so no other phase can spend.
+//! - `with_leader` compares the leadership with the replicated state before it lets a step use the leader.
+//! - `Ended` is final once a step has returned. A new leadership needs a new [`Shard`].
 
 mod acquires;
 mod decisions;
@@ -38,8 +44,9 @@ pub struct Shard<W> {
     holds: Holds,
     cached_denials: RemotelyCachedDenials,
     pub(crate) deferred: DeferredReplies<W>,
-    /// When the entry in flight was proposed; one at a time.
+    /// When the command in flight was proposed; `None` if there is none.
     proposed_at: Option<ShardTime>,
+    /// Moving average of the commit latency.
     pub(crate) commit_ns: i64,
     /// See [`ShardTiming::commit_timeout_ns`].
     pub(crate) commit_timeout_ns: i64,
@@ -53,7 +60,7 @@ pub struct Shard<W> {
     longest_queue: usize,
     /// Buckets that decisions have created since the last sweep.
     unswept_buckets: u64,
-    /// True if the budget was nearly full when one of them was created.
+    /// True if the node was close to `max_buckets` when one of them was created.
     is_near_capacity: bool,
     /// Buckets that the last tick has left to [`Input::Sweep`].
     sweep_backlog: usize,

@@ -1,4 +1,6 @@
 //! The log entries of the metadata group, and their results.
+//!
+//! They are stored and sent by the position of their variants and fields, so neither may be reordered.
 
 use std::fmt;
 

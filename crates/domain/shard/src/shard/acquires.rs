@@ -1,4 +1,11 @@
 //! Serves acquire requests in the order of their arrival, including those that wait at their bucket.
+//!
+//! # Invariants
+//!
+//! - A request is charged only by the decision that admits it. It holds no units of its bucket while it waits.
+//! - A request is decided behind the units that are queued at its bucket.
+//! - A part of a larger request is rejected once a handover is requested, so no new hold delays the handover.
+//! - A node without a lease decides nothing.
 
 use tollgate_limiter::{Algorithm, BucketId, BucketStatus, Charge, Decision, DecisionMode, Planted, ShardTime};
 

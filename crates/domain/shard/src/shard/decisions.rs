@@ -1,4 +1,4 @@
-//! The decision at one bucket, and the rule that charges all buckets of a request or none.
+//! The decision at one bucket, which steps and direct decisions share.
 //!
 //! A request is decided and charged once. If its units exceed the committed grants, only its response waits.
 

@@ -1,4 +1,9 @@
 //! Decisions for a thread that has locked the shards of a request, and needs their results immediately.
+//!
+//! # Invariants
+//!
+//! - A direct decision overtakes no request that waits for its turn or for a change. Such a request needs a step.
+//! - [`Shard::direct_time`] permits none during a handover, with other limits, or after another leader's takeover.
 
 use tollgate_limiter::{
     AcquireInput, AcquireOrigin, BucketId, BucketStatus, Charge, Decision, DecisionMode, Receipt, ShardTime, State,

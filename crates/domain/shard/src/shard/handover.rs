@@ -1,4 +1,10 @@
 //! Ends a leadership without losing units.
+//!
+//! # Invariants
+//!
+//! - The handover starts only with no command in flight, and once all holds have ended or their wait has timed out.
+//! - It consumes the leader, so nothing is spent after the exact usage has been read.
+//! - Responses that are still deferred are released only after its last command has committed.
 
 use tollgate_limiter::{ClockReading, ShardTime};
 

@@ -1,4 +1,10 @@
 //! Proposes the commands of a leadership, and handles their commits.
+//!
+//! # Invariants
+//!
+//! - One command is in flight at a time.
+//! - The commit of a grant releases the responses that were deferred before its proposal. Later admissions keep waiting.
+//! - A command that the replicated state rejects as stale ends the leadership.
 
 use tollgate_limiter::{Applied, ClockReading, Command, Planted, Stamp};
 

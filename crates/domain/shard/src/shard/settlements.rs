@@ -1,4 +1,9 @@
 //! Serves settlements, corrections, renewals and resets.
+//!
+//! # Invariants
+//!
+//! - A change is acknowledged only once it has committed, and so is its duplicate.
+//! - No bucket is reset while a deposed leader may still spend its grants.
 
 use tollgate_limiter::{
     BucketId, Correction, Planted, Receipt, SettleError, Settled, Settlement, SettlementId, ShardTime,

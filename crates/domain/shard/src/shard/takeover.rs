@@ -1,4 +1,9 @@
 //! Begins a leadership: recovers the shard's clock, and commits the takeover.
+//!
+//! # Invariants
+//!
+//! - Nothing is proposed before the clock is recovered.
+//! - The leader is created only when its takeover has been applied, and takes its number from that result.
 
 use tollgate_limiter::{ArrivalWitness, ClockReading, Command, Leader, Planted, ShardClock};
 
