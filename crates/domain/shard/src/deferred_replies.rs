@@ -75,7 +75,7 @@ impl<W: Waiter> DeferredReplies<W> {
 
     /// Marks the responses of the next entry as in flight.
     pub(crate) fn propose(&mut self) {
-        debug_assert!(self.in_flight.is_empty(), "responses wait for an entry that is not in flight any more");
+        assert!(self.in_flight.is_empty(), "an entry was proposed while responses wait for the previous one");
         std::mem::swap(&mut self.in_flight, &mut self.next);
     }
 

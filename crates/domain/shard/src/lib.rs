@@ -55,6 +55,9 @@
 //! - Nothing is decided before the takeover has committed, or once the replicated state names another leadership.
 //! - The shard's clock never goes back. While the shard leads, it is not behind the last committed stamp.
 //! - No request overtakes one that is queued at its bucket.
+//!
+//! The cheap checks of these invariants also run in releases, and no request or clock reading can fail them. On a node,
+//! a failed check ends the leadership, and a successor takes over as after a crash.
 
 #![deny(clippy::float_arithmetic, missing_docs)]
 

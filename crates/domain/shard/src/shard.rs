@@ -180,6 +180,12 @@ impl<W: Waiter> Shard<W> {
             return self.effects.push(Effect::Stop("another leader has taken over"));
         }
 
+        // The clock has followed the stamps up to the takeover, and has produced all later ones.
+        assert!(
+            context.state.stamp().is_none_or(|committed| committed.at <= stamp.at),
+            "the shard's clock is behind its last committed stamp"
+        );
+
         leader.follow_budgets(context.limits, context.agreement.has_llm_extensions);
         let mut step = LeaderStep { leader: &mut leader, context, now: stamp.at };
         for receipt in self.holds.take_expired(stamp.at) {
@@ -212,8 +218,9 @@ impl<W: Waiter> Shard<W> {
         Stamp { at: self.clock.now(clocks.mono_ns), reading: clocks }
     }
 
+    /// Checks the state that a step leaves. The checks that guard exactness also run in releases.
     fn assert_consistent(&self) {
-        debug_assert!(
+        assert!(
             !self.deferred.is_any_in_flight() || self.proposed_at.is_some() || !self.is_leading(),
             "responses wait for a proposal that is not in flight"
         );
@@ -225,9 +232,12 @@ impl<W: Waiter> Shard<W> {
             !matches!(self.phase, Phase::HandingOver(_)) || self.handover_until.is_some(),
             "a handover started without being requested"
         );
-        debug_assert!(
+        assert!(
             !matches!(self.phase, Phase::CatchingUp | Phase::RecoveringClock(_)) || self.proposed_at.is_none(),
-            "nothing is proposed before the clock is known"
+            "a command was proposed before the clock was recovered"
         );
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -19,7 +19,7 @@ const COMMITS_AVERAGED: i64 = 8;
 
 impl<W: Waiter> Shard<W> {
     pub(super) fn propose(&mut self, command: Command, clocks: ClockReading) {
-        debug_assert!(self.proposed_at.is_none(), "one command is in flight at a time");
+        assert!(self.proposed_at.is_none(), "a command was proposed while another is in flight");
         self.proposed_at = Some(self.clock.now(clocks.mono_ns));
         self.effects.push(Effect::Propose(command));
     }

@@ -23,7 +23,7 @@ impl<W: Waiter> Shard<W> {
 
     /// Responds with an outcome that carries no units.
     pub(super) fn reply_outcome(&mut self, pending: PendingAcquire<W>, outcome: Outcome, at: ShardTime) {
-        debug_assert!(!matches!(outcome, Outcome::Admitted(_, Some(_))), "units would be lost with their requester");
+        assert!(!matches!(outcome, Outcome::Admitted(_, Some(_))), "an admission bypassed the wait for its commit");
         self.reply(pending.waiter, Answer::decided(outcome, at));
     }
 

@@ -56,7 +56,10 @@ impl<W: Waiter> Shard<W> {
     }
 
     pub(super) fn took_over(&mut self, context: &Context<'_>, leadership: u64) {
-        debug_assert!(context.state.leadership() >= leadership, "leadership {leadership} begins before it is applied");
+        // The state is empty if the shard has left its group since the commit. `with_leader` then ends the leadership.
+        let applied = context.state.leadership();
+        assert!(applied >= leadership || applied == 0, "leadership {leadership} began before its takeover was applied");
+
         let mut leader = Box::new(Leader::new(leadership, self.options.leader.clone()));
         if self.round_trip_ns > 0 {
             // Grants that are sized for a local commit would be out of date when they arrive.
