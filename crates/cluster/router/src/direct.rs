@@ -5,8 +5,8 @@
 //! for it here, and the router sends it to the leaders of its shards.
 
 mod commits;
+mod locked_shards;
 mod sets;
-mod shards;
 
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -18,8 +18,8 @@ use tollgate_bucket_actor::ShardSlot;
 use tollgate_limiter::{BucketStatus, Key, Limit, Limits, ShardId};
 use tollgate_shard::ShardResponse;
 
+use self::locked_shards::Shards;
 use self::sets::{KeyFilter, ShardSet};
-use self::shards::Shards;
 use crate::locality::Locality;
 use crate::request::{Request, Resolved, rank, ttl_ns};
 use crate::reservation::Part;

@@ -4,38 +4,29 @@
 //! charges all matching limits or none. If a shard has no quorum, the limit's `on_unavailable` applies.
 
 mod all_or_none;
-mod attempt;
-pub mod bucket_client;
-pub mod charging;
-mod claim;
-pub mod credits;
-pub mod degraded;
 pub mod denial_cache;
-pub mod departures;
 pub mod direct;
 pub mod keyed;
-pub mod limit_result;
-pub mod local_fallback;
+pub mod leaders;
+pub mod limit_changes;
 pub mod locality;
-pub mod node_slices;
-pub mod prefetching;
-pub mod recovery;
+pub mod outage;
 pub mod refunds;
-pub mod rematching;
-pub mod remote_caller;
-pub mod renewer;
 pub mod request;
 pub mod reservation;
-mod reservation_shares;
-mod retry_deadline;
-pub mod returning;
 pub mod router;
-pub mod settler;
-pub mod shard_client;
-pub mod time_slice;
+pub mod settlement;
+pub mod slices;
 pub mod token;
-pub mod unreturned;
 pub mod verdict;
-mod whole_request;
+pub mod yielding;
 
 use tollgate_peers::sync;
+
+// Former paths, which other crates still use.
+pub use self::leaders::remote_caller;
+pub use self::outage::{charges as charging, local_fallback};
+pub use self::refunds::{release_queue as unreturned, release_task as returning};
+pub use self::settlement::{renewer, settler};
+pub use self::slices::{prefetcher as prefetching, table as node_slices};
+pub use self::{limit_changes as rematching, yielding as time_slice};

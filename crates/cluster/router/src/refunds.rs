@@ -1,14 +1,18 @@
 //! Refunds the units of denied and cancelled requests.
 
+pub mod credits;
+pub mod release_queue;
+pub mod release_task;
+
 use std::sync::Arc;
 
 use futures::future::join_all;
 use tollgate_limiter::{Planted, Receipt};
 use tollgate_shard::{ShardRequest, Unavailable};
 
-use crate::limit_result::Refund;
-use crate::shard_client::ShardClient;
-use crate::unreturned::Unreturned;
+use crate::leaders::limit_result::Refund;
+use crate::leaders::shard_client::ShardClient;
+use crate::refunds::release_queue::Unreturned;
 
 /// Refunds to the buckets of all shards.
 pub struct Refunds {

@@ -1,5 +1,7 @@
 //! Acquire requests, and their resolution to limits and buckets.
 
+mod keyed_bucket;
+
 use std::borrow::Cow;
 use std::ops::Deref;
 use std::sync::{Arc, LazyLock};
@@ -11,7 +13,7 @@ use tollgate_limiter::{
 };
 use tollgate_peers::span::nanos;
 
-use crate::keyed::KeyedBucket;
+pub use self::keyed_bucket::KeyedBucket;
 
 /// A label and its value.
 pub type Label<'a> = (Cow<'a, str>, Cow<'a, str>);

@@ -2,9 +2,9 @@
 
 mod acquiring;
 mod corrections;
-mod debts;
+mod external_usage;
 mod forwarding;
-mod permits;
+mod fresh_permits;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -27,27 +27,27 @@ use tollgate_peers::quorum_watch::QuorumWatch;
 use tollgate_peers::shard::inbox::Inbox;
 use tollgate_raft::NodeId;
 
-use crate::all_or_none::AllOrNone;
-use crate::bucket_client::{AcquireOptions, BucketClient};
-use crate::charging::Charges;
-use crate::credits::{self, Credited};
-use crate::degraded::DegradedMode;
+use crate::all_or_none::coordinator::AllOrNone;
 use crate::denial_cache::DenialCache;
-use crate::local_fallback::LocalFallback;
-use crate::local_fallback::journal::Journal;
+use crate::leaders::bucket_client::{AcquireOptions, BucketClient};
+use crate::leaders::shard_client::ShardClient;
+use crate::limit_changes::LimitChanges;
 use crate::locality::Locality;
-use crate::node_slices::NodeSlices;
-use crate::prefetching::Prefetching;
-use crate::recovery::Recovery;
+use crate::outage::charge_barrier::Recovery;
+use crate::outage::charges::Charges;
+use crate::outage::degraded::DegradedMode;
+use crate::outage::local_fallback::LocalFallback;
+use crate::outage::local_fallback::journal::Journal;
 use crate::refunds::Refunds;
-use crate::rematching::LimitChanges;
-use crate::renewer::{RenewError, Renewer};
+use crate::refunds::credits::{self, Credited};
+use crate::refunds::release_queue::Unreturned;
 use crate::request::Request;
 use crate::reservation::{Reservation, UnitsSpent};
-use crate::reservation_shares::ReservationShares;
-use crate::settler::{SettleReservationError, Settled, Settler, Unrefunded};
-use crate::shard_client::ShardClient;
-use crate::unreturned::Unreturned;
+use crate::settlement::renewer::{RenewError, Renewer};
+use crate::settlement::settler::{SettleReservationError, Settled, Settler, Unrefunded};
+use crate::settlement::tenant_quotas::ReservationShares;
+use crate::slices::prefetcher::Prefetching;
+use crate::slices::table::NodeSlices;
 use crate::verdict::AcquireError;
 
 /// Timeout of a reset. It exceeds the time for which a deposed leader may still spend its grants.

@@ -6,12 +6,12 @@ use tollgate_limiter::{Key, Receipt, Region, Unit};
 
 use super::Router;
 use crate::direct::{Decisions, ReserveBuckets};
-use crate::limit_result::Refund;
+use crate::leaders::limit_result::Refund;
 use crate::refunds::Refunds;
 use crate::request::Request;
 use crate::reservation::Part;
-use crate::time_slice::TimeSlice;
 use crate::verdict::{AcquireError, Verdict, VerdictView};
+use crate::yielding::TimeSlice;
 
 /// Direct decisions in progress. Dropping it refunds the admissions that still wait for a commit.
 struct Uncommitted<'a, 'b> {

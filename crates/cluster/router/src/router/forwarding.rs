@@ -8,14 +8,14 @@ use tokio::time::Instant;
 use tollgate_limiter::{Matched, OnUnavailable, Region};
 
 use super::{Router, check_placed, use_base_key};
-use crate::attempt::Attempt;
-use crate::bucket_client::AcquireOptions;
+use crate::all_or_none::attempt::Attempt;
 use crate::direct::Deferred;
-use crate::limit_result::{LimitResult, verdict};
+use crate::leaders::bucket_client::AcquireOptions;
+use crate::leaders::limit_result::{LimitResult, verdict};
 use crate::request::{Request, rank, ttl_ns};
-use crate::time_slice::{TimeSlice, join_in_turns};
 use crate::token::MAX_MATCHED;
 use crate::verdict::{AcquireError, Verdict};
+use crate::yielding::{TimeSlice, join_in_turns};
 
 type Decided = Result<Verdict, AcquireError>;
 

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use tollgate_limiter::{BucketId, Budget, Key, LeaderOptions, Limits, ShardTime, TenantId};
-use tollgate_router::local_fallback::journal::Journal;
-use tollgate_router::local_fallback::{LocalFallback, LocalRequest};
+use tollgate_router::outage::local_fallback::journal::Journal;
+use tollgate_router::outage::local_fallback::{LocalFallback, LocalRequest};
 use tollgate_storage::{GroupId, Storage};
 
 use crate::harness::{SECOND, StickyStorage, TestClock, limit, token_bucket};

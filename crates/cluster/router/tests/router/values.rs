@@ -9,11 +9,10 @@ use tokio::time::Instant;
 use tollgate_limiter::{BucketId, BucketStatus, Key, Limit, LimitId, Limits, Pattern, Receipt, Selector, ShardTime};
 use tollgate_peers::shard::inbox::Inbox;
 use tollgate_router::denial_cache::{DenialCache, RoundTrip};
-use tollgate_router::departures::{AskedOf, AwaitedAnswer};
-use tollgate_router::keyed::KeyedBucket;
-use tollgate_router::request::{InlineLimit, Request};
+use tollgate_router::leaders::pending_response::{AskedOf, AwaitedAnswer};
+use tollgate_router::refunds::release_queue::Unreturned;
+use tollgate_router::request::{InlineLimit, KeyedBucket, Request};
 use tollgate_router::token;
-use tollgate_router::unreturned::Unreturned;
 use tollgate_router::verdict::{LimitVerdict, Verdict};
 use tollgate_shard::{Answer, Outcome, ShardCall, ShardRequest};
 

@@ -6,12 +6,11 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 use tollgate_limiter::{Costs, Key, Limits, Matched, Region, TenantId, UnitCost};
-use tollgate_router::charging::Charging;
-use tollgate_router::keyed::KeyedBucket;
-use tollgate_router::prefetching::Prefetching;
-use tollgate_router::request::{InlineLimit, Label, Request, ReserveOptions};
+use tollgate_router::outage::charges::Charging;
+use tollgate_router::refunds::release_task::Returning;
+use tollgate_router::request::{InlineLimit, KeyedBucket, Label, Request, ReserveOptions};
 use tollgate_router::reservation::Reservation;
-use tollgate_router::returning::Returning;
+use tollgate_router::slices::prefetcher::Prefetching;
 
 use super::arguments::Arguments;
 use super::text;

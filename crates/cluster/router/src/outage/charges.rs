@@ -8,10 +8,10 @@ use tokio::task::AbortHandle;
 use tollgate_limiter::{BucketId, Matched, OnUnavailable, SettleError, ShardId};
 use tollgate_shard::SettleFailure;
 
-use crate::degraded::DegradedMode;
-use crate::recovery::Recovery;
-use crate::settler::Settler;
-use crate::shard_client::ShardClient;
+use crate::leaders::shard_client::ShardClient;
+use crate::outage::charge_barrier::Recovery;
+use crate::outage::degraded::DegradedMode;
+use crate::settlement::settler::Settler;
 
 /// Interval at which outstanding charges are retried and fallback buckets are swept.
 const TICK: Duration = Duration::from_millis(100);

@@ -14,9 +14,9 @@ use tollgate_limiter::{Key, Matched, Planted, ShardId};
 use tollgate_peers::peers::wire::Feature;
 use tollgate_shard::{Answer, Outcome, ShardRequest};
 
-use crate::all_or_none::AllOrNone;
-use crate::bucket_client::{AcquireOptions, Take};
-use crate::limit_result::LimitResult;
+use crate::all_or_none::coordinator::AllOrNone;
+use crate::leaders::bucket_client::{AcquireOptions, Take};
+use crate::leaders::limit_result::LimitResult;
 use crate::verdict::AcquireError;
 
 /// A request in flight. Dropping it refunds its units.

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use tollgate_limiter::{Algorithm, BucketStatus, Key, Matched, Planted, Receipt, Refusal, ShardId};
 use tollgate_shard::{Answer, Held, Outcome};
 
-use crate::local_fallback::LocalReceipt;
-use crate::node_slices::Drawn;
+use crate::outage::local_fallback::LocalReceipt;
 use crate::request::{ReserveOptions, ttl_ns};
 use crate::reservation::Part;
+use crate::slices::table::Drawn;
 use crate::verdict::{LimitVerdict, Verdict};
 
 /// The response of one limit's bucket.

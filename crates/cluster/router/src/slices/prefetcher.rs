@@ -11,11 +11,11 @@ use tollgate_limiter::{Matched, Receipt, Settlement, SettlementId};
 use tollgate_peers::span::{duration, nanos};
 use tollgate_shard::{Answer, Outcome, SettleFailure};
 
-use crate::bucket_client::{AcquireOptions, BucketClient};
-use crate::limit_result::Refund;
-use crate::node_slices::SliceRequest;
+use crate::leaders::bucket_client::{AcquireOptions, BucketClient};
+use crate::leaders::limit_result::Refund;
 use crate::refunds::Refunds;
 use crate::request::ReserveOptions;
+use crate::slices::table::SliceRequest;
 
 /// Interval of the sweeps while the table has buckets.
 const TICK: Duration = Duration::from_millis(10);

@@ -7,7 +7,7 @@ use tollgate_limiter::{BucketStatus, Credit, Matched, Planted};
 use tollgate_peers::shard::reply::Overloaded;
 use tollgate_shard::{Answer, Outcome, ShardRequest, ShardResponse};
 
-use crate::bucket_client::BucketClient;
+use crate::leaders::bucket_client::BucketClient;
 use crate::verdict::AcquireError;
 
 /// The result of a credit.

@@ -3,7 +3,7 @@
 //! Each of N nodes admits at most 1/N of the remaining units and of the refill, by counting each unit N times. That
 //! usage is charged to the bucket once, when the quorum returns. The [`journal`] persists both across restarts.
 
-mod books;
+mod accounts;
 pub mod journal;
 
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use tollgate_limiter::{Algorithm, BucketId, LeaderOptions, Limits, Planted, Rece
 use tollgate_peers::environment::Clock;
 use tollgate_shard::Answer;
 
-use self::books::Books;
+use self::accounts::Books;
 use self::journal::Record;
 
 /// The `retry_after` of a denial caused only by an unavailable shard, in nanoseconds. The length of the outage is
@@ -425,10 +425,14 @@ mod tests {
             let is_admitted = |tenant: &str, bucket: u128| {
                 let request =
                     LocalRequest { cost: 1, nodes: 3, left: None, inline: None, tenant: Some(TenantId::of(tenant)) };
-                fixture.share.decide(&fixture.limits, fixture.bucket(books::spread(bucket).bits()), request).1.is_some()
+                fixture
+                    .share
+                    .decide(&fixture.limits, fixture.bucket(accounts::spread(bucket).bits()), request)
+                    .1
+                    .is_some()
             };
             let flood = (1..).take_while(|bucket| is_admitted("loud", *bucket)).count() as u64;
-            assert!(flood > max_buckets.min(books::MAX_OWED as u64) / 2, "{flood}");
+            assert!(flood > max_buckets.min(accounts::MAX_OWED as u64) / 2, "{flood}");
             assert!((1..=20).all(|bucket| is_admitted("quiet", 1_000_000 + bucket)), "{max_buckets}");
         }
     }

@@ -9,8 +9,8 @@ use tollgate_peers::census::Census;
 use tollgate_peers::span::duration;
 use tollgate_shard::{SettleFailure, ShardRequest};
 
+use crate::leaders::shard_client::ShardClient;
 use crate::reservation::{Part, Reservation};
-use crate::shard_client::ShardClient;
 
 /// Why the permits of a reservation were not renewed.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]

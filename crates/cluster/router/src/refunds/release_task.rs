@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use tollgate_limiter::Receipt;
 
 use crate::refunds::Refunds;
-use crate::unreturned::Unreturned;
+use crate::refunds::release_queue::Unreturned;
 
 /// Delay between attempts.
 const PAUSE: Duration = Duration::from_millis(250);

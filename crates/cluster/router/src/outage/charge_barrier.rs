@@ -15,7 +15,7 @@ use tollgate_peers::census::Census;
 use tollgate_peers::peers::client::PeerError;
 use tollgate_peers::peers::wire::Request;
 
-use crate::degraded::DegradedMode;
+use crate::outage::degraded::DegradedMode;
 
 /// Longest hold once the quorum is back, which allows for an election. A peer that still owes then counts as cut off.
 const LONGEST_HOLD: Duration = Duration::from_secs(5);

@@ -7,9 +7,9 @@ use tollgate_peers::census::Census;
 use tollgate_peers::peers::wire::Feature;
 use tollgate_shard::{Answer, RequestPart, ShardRequest};
 
-use crate::bucket_client::{AcquireOptions, BucketClient};
-use crate::claim::Claim;
-use crate::limit_result::LimitResult;
+use crate::leaders::bucket_client::{AcquireOptions, BucketClient};
+use crate::leaders::limit_result::LimitResult;
+use crate::leaders::permit_claim::Claim;
 use crate::verdict::AcquireError;
 
 impl BucketClient {

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use tollgate_limiter::{BucketId, Matched, Receipt};
 
-use crate::bucket_client::BucketClient;
+use crate::leaders::bucket_client::BucketClient;
 
 /// A permit request in flight. If a timeout or disconnect drops it undecided, the permit is released by its claim id.
 /// The shard may have committed the permit anyway, and it would otherwise stay taken until it expires.

@@ -11,9 +11,9 @@ use tokio::time::Instant;
 use tollgate_limiter::{BucketId, LimitName, Limits, Planted, SettleError, Settlement, SettlementRecord, Unit};
 use tollgate_shard::{SettleFailure, ShardRequest, Unavailable};
 
-use crate::renewer::Renewer;
+use crate::leaders::shard_client::ShardClient;
 use crate::reservation::{DebtBound, PartSettlement, Reservation, UnitsSpent};
-use crate::shard_client::ShardClient;
+use crate::settlement::renewer::Renewer;
 
 /// Duration and interval of the retries for a following part whose shard has no leader. They outlast an election.
 const FOLLOW_FOR: Duration = Duration::from_secs(10);

@@ -11,11 +11,11 @@ use tollgate_peers::quorum_watch::QuorumWatch;
 use tollgate_shard::{Answer, Outcome};
 
 use crate::denial_cache::DenialCache;
-use crate::limit_result::LimitResult;
-use crate::local_fallback::journal::Journal;
-use crate::local_fallback::{LocalFallback, LocalRequest, UNAVAILABLE_RETRY_NS};
+use crate::leaders::limit_result::LimitResult;
+use crate::leaders::shard_client::ShardClient;
 use crate::locality::Locality;
-use crate::shard_client::ShardClient;
+use crate::outage::local_fallback::journal::Journal;
+use crate::outage::local_fallback::{LocalFallback, LocalRequest, UNAVAILABLE_RETRY_NS};
 use crate::verdict::{AcquireError, Verdict};
 
 /// Decides requests without the shards' Raft groups.

@@ -16,7 +16,7 @@ use tollgate_peers::shard::reply::Overloaded;
 use tollgate_raft::NodeId;
 use tollgate_shard::{Acquire, Answer, Outcome, ShardRequest, ShardResponse};
 
-use crate::departures::{AskedOf, AwaitedAnswer};
+use crate::leaders::pending_response::{AskedOf, AwaitedAnswer};
 
 /// Poll interval for a shard without a leader. A route change ends the wait early.
 pub const LOOK_AGAIN: Duration = Duration::from_millis(5);

@@ -12,15 +12,15 @@ use tollgate_peers::shard::reply::Overloaded;
 use tollgate_peers::span::{duration, nanos};
 use tollgate_shard::{Acquire, Answer, HOLD_NS, HoldId, Outcome, ShardRequest};
 
-use crate::charging::Charges;
-use crate::claim::Claim;
-use crate::degraded::DegradedMode;
 use crate::denial_cache::{DenialCache, RoundTrip};
-use crate::limit_result::LimitResult;
-use crate::node_slices::NodeSlices;
+use crate::leaders::limit_result::LimitResult;
+use crate::leaders::permit_claim::Claim;
+use crate::leaders::shard_client::ShardClient;
+use crate::outage::charges::Charges;
+use crate::outage::degraded::DegradedMode;
+use crate::refunds::release_queue::Unreturned;
 use crate::request::ReserveOptions;
-use crate::shard_client::ShardClient;
-use crate::unreturned::Unreturned;
+use crate::slices::table::NodeSlices;
 use crate::verdict::AcquireError;
 
 /// What a bucket does with the units of a request that fits.

@@ -1,0 +1,147 @@
+//! Decides requests through their shards' leaders, and charges each to all of its limits or none.
+//!
+//! The requests of a list are sent together and in order, so each sees the units that the earlier ones have taken. If
+//! one needs a further round trip, the later requests for its buckets are undone and repeated after it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::{join, join_all};
+use tokio::time::Instant;
+use tollgate_limiter::Matched;
+use tollgate_peers::census::Census;
+use tollgate_peers::span::duration;
+
+use crate::all_or_none::attempt::Attempt;
+use crate::all_or_none::retry_deadline::RetryDeadline;
+use crate::leaders::bucket_client::{AcquireOptions, BucketClient, Take};
+use crate::leaders::limit_result::{LimitResult, with_turn};
+use crate::leaders::shard_client::{LOOK_AGAIN, ShardClient};
+use crate::outage::degraded::DegradedMode;
+use crate::refunds::Refunds;
+use crate::verdict::AcquireError;
+
+/// Maximum delay between two attempts. Without it, the last delay could be longer than the deadline.
+const MAX_BACKOFF: Duration = Duration::from_millis(80);
+
+/// Charges all limits of a request or none.
+pub(crate) struct AllOrNone {
+    pub(crate) shards: Arc<ShardClient>,
+    pub(crate) buckets: Arc<BucketClient>,
+    pub(crate) degraded: Arc<DegradedMode>,
+    pub(crate) refunds: Arc<Refunds>,
+    pub(crate) census: Arc<Census>,
+}
+
+impl AllOrNone {
+    /// Ends the attempts of a list of requests that do not queue. Shards without a leader are retried until the deadline.
+    pub(crate) async fn decide_in_order(&self, attempts: &mut [Attempt<'_>]) {
+        let (mut deadline, mut pause, mut window) = (RetryDeadline::default(), LOOK_AGAIN, attempts.len());
+        loop {
+            let mut round: Vec<_> = attempts.iter_mut().filter(|attempt| !attempt.has_ended()).take(window).collect();
+            if round.is_empty() {
+                return;
+            }
+            let mut asking = Vec::with_capacity(round.len());
+            for attempt in &mut round {
+                asking.push(attempt.ask());
+            }
+            join_all(asking).await;
+
+            let unreached: Vec<_> = round.iter().flat_map(|attempt| attempt.unreached()).collect();
+            let may_retry = unreached.is_empty() || {
+                let now = Instant::now();
+                let begun = deadline.begun(now);
+                unreached
+                    .iter()
+                    .filter_map(|shard| self.shards.deadline_of_handover(*shard, begun))
+                    .for_each(|until| deadline.extend_to(until));
+                now < deadline.after_attempt(&unreached, self.shards.peers.timeouts(), now)
+            };
+
+            // Undoing the whole rest of a contended list in every round would take quadratic time.
+            window = 2 * finish_in_order(round, may_retry).await;
+            if may_retry && !unreached.is_empty() {
+                self.shards.look_again(pause).await;
+                pause = MAX_BACKOFF.min(pause * 2);
+            }
+        }
+    }
+
+    /// Decides a request with several limits that may queue until `until`. It queues at one limit at a time, and holds
+    /// no units of the others meanwhile.
+    pub(crate) async fn decide_patiently(
+        &self,
+        matched: &[Matched],
+        options: AcquireOptions,
+        until: Instant,
+    ) -> Result<Vec<LimitResult>, AcquireError> {
+        let mut turn = None;
+        loop {
+            let mut attempt = Attempt::new(self, matched.to_vec(), options);
+            turn.take().into_iter().for_each(|turn| attempt.include(turn));
+            self.decide_in_order(std::slice::from_mut(&mut attempt)).await;
+            let results = attempt.into_results()?;
+
+            // Queue at the limit with the longest `retry_after`. A permit may be released at any time.
+            let patience = until.saturating_duration_since(Instant::now());
+            let wait = |result: &LimitResult| duration(result.status().map_or(0, |status| status.retry_after_ns));
+            let is_worthwhile = |result: &&LimitResult| {
+                !patience.is_zero() && (wait(result) <= patience || result.matched.limit.algorithm.is_of_permits())
+            };
+            let longest = results.iter().filter(|result| result.denies()).max_by_key(|result| wait(result));
+            let Some(blocking) = longest.filter(is_worthwhile) else { return Ok(results) };
+
+            let hold_wait = self.buckets.hold_wait(patience);
+            let options = AcquireOptions { patience, hold_wait, is_part: true, take: Take::Hold, ..options };
+            let result = self.buckets.acquire_one(blocking.matched.clone(), options).await?;
+            if result.denies() {
+                return Ok(with_turn(results, result));
+            }
+            turn = Some(result);
+        }
+    }
+
+    /// Refunds the units of a request that is not admitted, and waits until its permits are released.
+    pub(crate) async fn refund<'a>(&self, results: impl Iterator<Item = &'a LimitResult> + Clone) {
+        results.clone().for_each(|result| self.refund_locally(result));
+        let refunds: Vec<_> = results.filter_map(LimitResult::refund).collect();
+        self.refunds.refund_parts(&refunds).await;
+    }
+
+    /// Like [`AllOrNone::refund`], for a request whose caller is gone.
+    pub(crate) fn abandon<'a>(&self, results: impl Iterator<Item = &'a LimitResult>) {
+        for result in results {
+            self.refund_locally(result);
+            result.refund().inspect(|refund| self.refunds.abandon(refund));
+        }
+    }
+
+    fn refund_locally(&self, result: &LimitResult) {
+        self.degraded.refund_shares(std::slice::from_ref(result));
+        self.buckets.put_back(result);
+    }
+}
+
+/// Finishes the attempts of a round, except those that share a bucket with an earlier one that is not decided yet. Those
+/// are undone. Returns the number of the others.
+async fn finish_in_order(round: Vec<&mut Attempt<'_>>, may_retry: bool) -> usize {
+    let (mut undecided, mut undoing, mut finishing) = (BTreeSet::new(), Vec::new(), Vec::with_capacity(round.len()));
+    for attempt in round {
+        let is_blocked = attempt.keys().any(|key| undecided.contains(&key));
+        if is_blocked || !attempt.is_decided(may_retry) {
+            undecided.extend(attempt.keys());
+        }
+        if is_blocked {
+            undoing.push(attempt.postpone());
+        } else {
+            finishing.push(attempt.finish(may_retry));
+        }
+    }
+
+    // The refunds are sent first, so that no earlier request is denied for the units of a later one.
+    let unblocked = finishing.len();
+    join(join_all(undoing), join_all(finishing)).await;
+    unblocked
+}

@@ -1,0 +1,4 @@
+//! Admits requests from units that this node has reserved in advance.
+
+pub mod prefetcher;
+pub mod table;
