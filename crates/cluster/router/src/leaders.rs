@@ -1,5 +1,6 @@
 //! Calls to shard leaders, on this node or another.
 
+pub mod acquire_options;
 pub mod bucket_client;
 pub mod limit_result;
 pub mod pending_response;

@@ -8,11 +8,25 @@ use std::sync::Arc;
 
 use futures::future::join_all;
 use tollgate_limiter::{Planted, Receipt};
-use tollgate_shard::{ShardRequest, Unavailable};
+use tollgate_shard::{Held, ShardRequest, Unavailable};
 
-use crate::leaders::limit_result::Refund;
 use crate::leaders::shard_client::ShardClient;
 use crate::refunds::release_queue::Unreturned;
+use crate::reservation::Part;
+
+/// A refund of units taken from a bucket.
+#[derive(Clone, Copy)]
+pub struct Refund {
+    pub receipt: Receipt,
+    /// The hold on the units, unless it was confirmed.
+    pub hold: Option<Held>,
+}
+
+impl From<&Part> for Refund {
+    fn from(part: &Part) -> Self {
+        Self { receipt: part.receipt, hold: None }
+    }
+}
 
 /// Refunds to the buckets of all shards.
 pub struct Refunds {

@@ -1,21 +1,22 @@
-//! The router's components, and its operations other than acquiring.
+//! The [`Router`] and its components. Its operations are in the child modules.
 
 mod acquiring;
+mod buckets;
 mod corrections;
 mod external_usage;
 mod forwarding;
 mod fresh_permits;
+mod plan;
+mod reservations;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tollgate_bucket_actor::ShardSlot;
-use tollgate_limiter::{BucketStatus, Costs, Key, LimitName, Limits, Matched, Region, ShardId};
+use tollgate_limiter::{Key, Limits, Region, ShardId};
 use tollgate_peers::census::Census;
 use tollgate_peers::environment::Environment;
 use tollgate_peers::groups::OpenGroups;
@@ -29,7 +30,7 @@ use tollgate_raft::NodeId;
 
 use crate::all_or_none::coordinator::AllOrNone;
 use crate::denial_cache::DenialCache;
-use crate::leaders::bucket_client::{AcquireOptions, BucketClient};
+use crate::leaders::bucket_client::BucketClient;
 use crate::leaders::shard_client::ShardClient;
 use crate::limit_changes::LimitChanges;
 use crate::locality::Locality;
@@ -39,22 +40,12 @@ use crate::outage::degraded::DegradedMode;
 use crate::outage::local_fallback::LocalFallback;
 use crate::outage::local_fallback::journal::Journal;
 use crate::refunds::Refunds;
-use crate::refunds::credits::{self, Credited};
 use crate::refunds::release_queue::Unreturned;
-use crate::request::Request;
-use crate::reservation::{Reservation, UnitsSpent};
-use crate::settlement::renewer::{RenewError, Renewer};
-use crate::settlement::settler::{SettleReservationError, Settled, Settler, Unrefunded};
+use crate::settlement::renewer::Renewer;
+use crate::settlement::settler::Settler;
 use crate::settlement::tenant_quotas::ReservationShares;
 use crate::slices::prefetcher::Prefetching;
 use crate::slices::table::NodeSlices;
-use crate::verdict::AcquireError;
-
-/// Timeout of a reset. It exceeds the time for which a deposed leader may still spend its grants.
-const RESET_DEADLINE: Duration = Duration::from_secs(3);
-
-/// Maximum attempts to charge external usage against a bucket's remaining units.
-const TAKE_AWAY_ATTEMPTS: u32 = 10;
 
 /// Dependencies of the router.
 pub struct RouterArgs {
@@ -222,132 +213,8 @@ impl Router {
         self.stopping.send_replace(true);
     }
 
-    /// Settles a reservation, once.
-    pub fn settle<'a>(
-        &'a self,
-        reservation: &'a Reservation,
-        spent: &'a [UnitsSpent],
-    ) -> BoxFuture<'a, Result<Vec<Settled>, SettleReservationError>> {
-        Box::pin(async move { self.settler.settle(reservation, spent, &self.renewer).await })
-    }
-
-    /// Settles a reservation that has never left this node. Only its holder can settle it, so the parts whose cost was
-    /// reserved exactly need no commit. Without permits, success means that every refund has committed, except for
-    /// the parts returned.
-    pub async fn settle_own(
-        &self,
-        reservation: &Reservation,
-        actuals: Costs<'_>,
-    ) -> Result<Vec<Unrefunded>, SettleReservationError> {
-        let (spent, mut changed) = (reservation.spent(actuals), reservation.clone());
-        changed.parts.retain(|part| part.receipt.is_of_permit() || part.unused(actuals) != Some(0));
-        if changed.permits().next().is_some() {
-            self.settle(&changed, &spent).await?;
-        } else if !changed.parts.is_empty() {
-            return Box::pin(self.settler.settle_completely(&changed, &spent)).await;
-        }
-        Ok(Vec::new())
-    }
-
-    /// Settles the parts of a reservation that need no commit, and removes them: those whose cost was reserved exactly,
-    /// and refunds that this node can apply immediately. Nothing records these refunds, so the reservation must not be
-    /// settled from a copy. Pass the rest to [`Router::settle_own`].
-    pub fn refund_own(&self, reservation: &mut Reservation, actuals: Costs<'_>) {
-        // A permit needs a commit in any case, and the other parts extend the time in which it can be released.
-        if reservation.permits().next().is_some() {
-            return;
-        }
-        reservation.parts.retain(|part| {
-            let slot = &self.shards.slots[self.shards.shard(part.receipt.bucket.key) as usize];
-            !part.unused(actuals).is_some_and(|unused| unused == 0 || slot.refund(&part.receipt, unused))
-        });
-    }
-
-    /// Renews the permits of a reservation.
-    pub fn renew<'a>(&'a self, reservation: &'a Reservation) -> BoxFuture<'a, Result<Duration, RenewError>> {
-        Box::pin(self.renewer.renew(reservation))
-    }
-
     /// The node that leads the shard of this key, as far as is known.
     pub fn leader_of(&self, key: Key) -> Option<NodeId> {
         self.shards.leader(self.shards.shard(key))
-    }
-
-    /// Charges a bucket for units admitted outside Tollgate, up to its remaining units.
-    pub fn charge(&self, matched: Matched, units: u64) -> BoxFuture<'_, Result<(), AcquireError>> {
-        Box::pin(async move { self.take_away(matched, |status| units.min(status.remaining)).await })
-    }
-
-    /// Charges a bucket until its usage reaches `missing`. Does nothing if the usage is already that high.
-    pub fn charge_up_to(&self, matched: Matched, missing: u64) -> BoxFuture<'_, Result<(), AcquireError>> {
-        Box::pin(async move {
-            let more = |status: &BucketStatus| missing.saturating_sub(status.limit.saturating_sub(status.remaining));
-            self.take_away(matched, |status| more(status).min(status.remaining)).await
-        })
-    }
-
-    async fn take_away(&self, matched: Matched, units: impl Fn(&BucketStatus) -> u64) -> Result<(), AcquireError> {
-        // An acquire is all-or-nothing, so retry if concurrent requests take units after the peek.
-        for _attempt in 0..TAKE_AWAY_ATTEMPTS {
-            let status = self.peek(Matched { cost: 0, ..matched.clone() }).await?;
-            let cost = status.as_ref().map_or(0, &units);
-            if cost == 0 {
-                return Ok(());
-            }
-            let taken = Matched { cost, ..matched.clone() };
-            let options = AcquireOptions { hold_wait: self.buckets.hold_wait(Duration::ZERO), ..self.immediate() };
-            let taken = self.buckets.acquire_one(taken, options).await?;
-            if taken.answer.degraded && taken.share.is_none() {
-                return Err(AcquireError::Unavailable);
-            }
-            if taken.lets_pass() {
-                return Ok(());
-            }
-        }
-        Err(AcquireError::Overdue)
-    }
-
-    /// Returns the options of a peek or a charge, whose bucket may belong to an inline limit.
-    fn immediate(&self) -> AcquireOptions {
-        let options = AcquireOptions::new(self.limits.load().version());
-        AcquireOptions { has_older_peer: self.census.has_older_peer(), ..options }
-    }
-
-    /// Returns the buckets that a request's inline limits charge.
-    pub fn inline_buckets(&self, request: &Request<'_>) -> Vec<Matched> {
-        let mut matched = request.matching(&Limits::default());
-        if self.census.has_older_peer() {
-            use_base_key(request, &mut matched);
-        }
-        matched
-    }
-
-    /// State of one bucket of a limit.
-    pub fn peek(&self, matched: Matched) -> BoxFuture<'_, Result<Option<BucketStatus>, AcquireError>> {
-        Box::pin(async move {
-            check_placed(&matched)?;
-            let taken = self.buckets.acquire_one(matched, self.immediate()).await?;
-            if taken.answer.degraded { Err(AcquireError::Unavailable) } else { Ok(taken.status()) }
-        })
-    }
-
-    /// Refunds up to `matched.cost` units to an inline bucket, at most once. All nodes must support credits.
-    pub fn credit<'a>(&'a self, matched: &'a Matched) -> BoxFuture<'a, Result<Credited, AcquireError>> {
-        Box::pin(credits::send(&self.buckets, matched))
-    }
-}
-
-fn check_placed(matched: &Matched) -> Result<(), AcquireError> {
-    if matched.bucket.key == Key::UNPLACED { Err(AcquireError::RegionPending) } else { Ok(()) }
-}
-
-/// Counts a single unnamed inline limit where commit `29a42c8` does, so that all nodes use one bucket during a rolling
-/// upgrade.
-fn use_base_key(request: &Request<'_>, matched: &mut [Matched]) {
-    if matches!(request.inline, [only] if only.name == LimitName::inline())
-        && let Some(last) = matched.last_mut()
-        && let Some(base) = last.base_key()
-    {
-        last.bucket.key = base;
     }
 }

@@ -15,7 +15,7 @@ use tollgate_peers::peers::wire::Feature;
 use tollgate_shard::{Answer, Outcome, ShardRequest};
 
 use crate::all_or_none::coordinator::AllOrNone;
-use crate::leaders::bucket_client::{AcquireOptions, Take};
+use crate::leaders::acquire_options::{AcquireOptions, Take};
 use crate::leaders::limit_result::LimitResult;
 use crate::verdict::AcquireError;
 

@@ -15,7 +15,8 @@ use tollgate_peers::span::duration;
 
 use crate::all_or_none::attempt::Attempt;
 use crate::all_or_none::retry_deadline::RetryDeadline;
-use crate::leaders::bucket_client::{AcquireOptions, BucketClient, Take};
+use crate::leaders::acquire_options::{AcquireOptions, Take};
+use crate::leaders::bucket_client::BucketClient;
 use crate::leaders::limit_result::{LimitResult, with_turn};
 use crate::leaders::shard_client::{LOOK_AGAIN, ShardClient};
 use crate::outage::degraded::DegradedMode;

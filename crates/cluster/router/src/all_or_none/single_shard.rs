@@ -7,7 +7,8 @@ use tollgate_peers::census::Census;
 use tollgate_peers::peers::wire::Feature;
 use tollgate_shard::{Answer, RequestPart, ShardRequest};
 
-use crate::leaders::bucket_client::{AcquireOptions, BucketClient};
+use crate::leaders::acquire_options::AcquireOptions;
+use crate::leaders::bucket_client::BucketClient;
 use crate::leaders::limit_result::LimitResult;
 use crate::leaders::permit_claim::Claim;
 use crate::verdict::AcquireError;

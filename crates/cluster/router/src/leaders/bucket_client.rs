@@ -5,117 +5,23 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use tokio::time::Instant;
-use tollgate_limiter::{AcquireOrigin, BucketStatus, Matched, Planted, Refusal, ShardTime, TenantId};
+use tollgate_limiter::{BucketStatus, Matched, Planted, Refusal, ShardTime};
 use tollgate_peers::census::Census;
 use tollgate_peers::environment::Event;
 use tollgate_peers::shard::reply::Overloaded;
 use tollgate_peers::span::{duration, nanos};
-use tollgate_shard::{Acquire, Answer, HOLD_NS, HoldId, Outcome, ShardRequest};
+use tollgate_shard::{Answer, HOLD_NS, HoldId, Outcome};
 
 use crate::denial_cache::{DenialCache, RoundTrip};
+use crate::leaders::acquire_options::{AcquireOptions, Take};
 use crate::leaders::limit_result::LimitResult;
 use crate::leaders::permit_claim::Claim;
 use crate::leaders::shard_client::ShardClient;
 use crate::outage::charges::Charges;
 use crate::outage::degraded::DegradedMode;
 use crate::refunds::release_queue::Unreturned;
-use crate::request::ReserveOptions;
 use crate::slices::table::NodeSlices;
 use crate::verdict::AcquireError;
-
-/// What a bucket does with the units of a request that fits.
-#[derive(Clone, Copy, Eq, PartialEq)]
-pub enum Take {
-    /// It spends them.
-    Spend,
-    /// It holds them until they are confirmed.
-    Hold,
-    /// It leaves them, because another limit has denied the request.
-    Nothing,
-}
-
-/// Options of a request for units.
-#[derive(Clone, Copy)]
-pub struct AcquireOptions {
-    pub patience: Duration,
-    /// Maximum wait for open holds to end, if a denial depends on them.
-    pub hold_wait: Duration,
-    /// The request also matches other limits.
-    pub is_part: bool,
-    /// The caller retries if the shard has no leader.
-    pub is_asked_once: bool,
-    pub take: Take,
-    /// The request is never settled, so it may use this node's slices.
-    pub may_draw: bool,
-    /// Version of the limits that the request was matched with.
-    pub version: u64,
-    pub reserve: Option<ReserveOptions>,
-    /// Lifetime of the reservation; `None` if the request reserves nothing.
-    pub ttl_ns: Option<i64>,
-    /// A member runs commit `29a42c8`, which knows neither base keys nor tenants.
-    pub has_older_peer: bool,
-    pub tenant: Option<TenantId>,
-}
-
-impl AcquireOptions {
-    /// Returns the options of a request that never waits, for this limits version.
-    pub fn new(version: u64) -> Self {
-        let (patience, hold_wait) = (Duration::ZERO, Duration::ZERO);
-        Self {
-            patience,
-            hold_wait,
-            is_part: false,
-            is_asked_once: false,
-            take: Take::Spend,
-            may_draw: false,
-            version,
-            reserve: None,
-            ttl_ns: None,
-            has_older_peer: false,
-            tenant: None,
-        }
-    }
-
-    /// Builds the shard request for one limit. If `hold` is set, the bucket holds the units under that id.
-    pub fn acquire(&self, matched: &Matched, patience_ns: i64, claim: u128, hold: Option<HoldId>) -> ShardRequest {
-        let (acquire, origin) = self.parameters(matched, patience_ns, claim, hold);
-        if self.take == Take::Nothing {
-            ShardRequest::Check(acquire, origin)
-        } else if self.has_older_peer || origin == AcquireOrigin::default() {
-            ShardRequest::Acquire(acquire)
-        } else {
-            ShardRequest::AcquireFrom(acquire, origin)
-        }
-    }
-
-    pub(crate) fn parameters(
-        &self,
-        matched: &Matched,
-        patience_ns: i64,
-        claim: u128,
-        hold: Option<HoldId>,
-    ) -> (Acquire, AcquireOrigin) {
-        let Self { hold_wait, is_part, version, ttl_ns, reserve, .. } = *self;
-        let usable_ns = reserve.map_or(0, |reserve| nanos(reserve.usable));
-        let (&Matched { bucket, ref limit, cost }, base) = (matched, matched.base_key());
-        let (consistency, hold_wait_ns, inline) = (limit.consistency, nanos(hold_wait), base.map(|_| limit.algorithm));
-        let acquire = Acquire {
-            bucket,
-            cost,
-            consistency,
-            patience_ns,
-            version,
-            is_part,
-            hold,
-            hold_wait_ns,
-            ttl_ns,
-            claim,
-            inline,
-            usable_ns,
-        };
-        (acquire, AcquireOrigin { base, tenant: self.tenant })
-    }
-}
 
 /// The instant at which a bucket request is sent.
 #[derive(Clone, Copy)]

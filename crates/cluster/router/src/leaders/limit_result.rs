@@ -6,6 +6,7 @@ use tollgate_limiter::{Algorithm, BucketStatus, Key, Matched, Planted, Receipt, 
 use tollgate_shard::{Answer, Held, Outcome};
 
 use crate::outage::local_fallback::LocalReceipt;
+use crate::refunds::Refund;
 use crate::request::{ReserveOptions, ttl_ns};
 use crate::reservation::Part;
 use crate::slices::table::Drawn;
@@ -21,20 +22,6 @@ pub struct LimitResult {
     pub share: Option<LocalReceipt>,
     /// Units taken from one of this node's slices.
     pub drawn: Option<Drawn>,
-}
-
-/// A refund of units taken from a bucket.
-#[derive(Clone, Copy)]
-pub struct Refund {
-    pub receipt: Receipt,
-    /// The hold on the units, unless it was confirmed.
-    pub hold: Option<Held>,
-}
-
-impl From<&Part> for Refund {
-    fn from(part: &Part) -> Self {
-        Self { receipt: part.receipt, hold: None }
-    }
 }
 
 impl LimitResult {

@@ -2,14 +2,12 @@
 
 use futures::future::BoxFuture;
 use tokio::time::Instant;
-use tollgate_limiter::{Key, Receipt, Region, Unit};
+use tollgate_limiter::Region;
 
 use super::Router;
 use crate::direct::{Decisions, ReserveBuckets};
-use crate::leaders::limit_result::Refund;
-use crate::refunds::Refunds;
+use crate::refunds::{Refund, Refunds};
 use crate::request::Request;
-use crate::reservation::Part;
 use crate::verdict::{AcquireError, Verdict, VerdictView};
 use crate::yielding::TimeSlice;
 
@@ -124,36 +122,5 @@ impl Router {
             .iter()
             .filter_map(|(_, verdict)| verdict.map(VerdictView::to_verdict).map(Ok).or_else(|| routed.next()))
             .collect()
-    }
-
-    /// Makes a reservation settleable, and counts it against its tenant's share.
-    pub(super) async fn completed(&self, request: &Request<'_>, mut verdict: Verdict) -> Verdict {
-        debug_assert!(verdict.allowed || verdict.parts.is_empty(), "a denied request has taken units");
-        if request.reserve.is_some() && verdict.allowed && verdict.parts.is_empty() {
-            verdict.parts.push(Box::pin(self.part_of_nothing(verdict.ttl_ns)).await);
-        }
-        let is_settled_later = || request.reserve.is_some() || verdict.permit_ttl().is_some();
-        if let Some(tenant) =
-            request.tenant.filter(|_| !self.census.may_reserve() && verdict.allowed && is_settled_later())
-        {
-            let expires_ns = self.shards.environment.clock.mono_ns().saturating_add(verdict.ttl_ns);
-            self.reservation_shares.lock().add(tenant, verdict.parts.len() as u64, expires_ns);
-        }
-        verdict
-    }
-
-    /// Returns whether there is memory to settle a reservation with this many limits.
-    pub(super) fn may_reserve(&self, request: &Request<'_>, limits: usize) -> bool {
-        let clock = &self.shards.environment.clock;
-        let has_share = |tenant| self.reservation_shares.lock().has_room(tenant, limits as u64, clock.mono_ns());
-        self.census.may_reserve() || request.tenant.is_some_and(has_share)
-    }
-
-    /// Creates an empty part, so that a reservation without units is settled only once. Its bucket belongs to no limit
-    /// and lies in a random shard.
-    async fn part_of_nothing(&self, ttl_ns: i64) -> Part {
-        let receipt = Receipt::of_nothing(Key::from_bits(self.shards.environment.entropy.bits()));
-        let at = self.shards.shard_time(receipt.bucket.key).await;
-        Part { receipt, unit: Unit::default(), expires: at.map(|at| at.plus(ttl_ns)), inline: None }
     }
 }

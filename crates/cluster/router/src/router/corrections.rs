@@ -1,12 +1,18 @@
 //! Sends an operator's resets and corrections to shard leaders.
 
+use std::time::Duration;
+
 use futures::future::BoxFuture;
 use tokio::time::Instant;
 use tollgate_limiter::{Correction, Matched, Settled};
 use tollgate_shard::{SettleFailure, ShardRequest, ShardResponse, Unavailable};
 
-use super::{RESET_DEADLINE, Router, check_placed};
+use super::Router;
+use super::plan::check_placed;
 use crate::verdict::AcquireError;
+
+/// Timeout of a reset. It exceeds the time for which a deposed leader may still spend its grants.
+const RESET_DEADLINE: Duration = Duration::from_secs(3);
 
 impl Router {
     /// Refills one bucket completely. Waits up to `RESET_DEADLINE` while a deposed leader may still spend from it.

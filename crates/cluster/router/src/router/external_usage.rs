@@ -1,15 +1,54 @@
-//! Charges usage that has already happened, even beyond a bucket's capacity.
+//! Charges usage that has already happened: up to a bucket's remaining units, or beyond them as a debt.
 
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use tollgate_limiter::{Matched, Receipt, SettleError, Settlement, SettlementId};
+use tollgate_limiter::{BucketStatus, Matched, Receipt, SettleError, Settlement, SettlementId};
 use tollgate_shard::SettleFailure;
 
-use super::{Router, check_placed};
+use super::Router;
+use super::plan::check_placed;
+use crate::leaders::acquire_options::AcquireOptions;
 use crate::verdict::AcquireError;
 
+/// Maximum attempts to charge external usage against a bucket's remaining units.
+const TAKE_AWAY_ATTEMPTS: u32 = 10;
+
 impl Router {
+    /// Charges a bucket for units admitted outside Tollgate, up to its remaining units.
+    pub fn charge(&self, matched: Matched, units: u64) -> BoxFuture<'_, Result<(), AcquireError>> {
+        Box::pin(async move { self.take_away(matched, |status| units.min(status.remaining)).await })
+    }
+
+    /// Charges a bucket until its usage reaches `missing`. Does nothing if the usage is already that high.
+    pub fn charge_up_to(&self, matched: Matched, missing: u64) -> BoxFuture<'_, Result<(), AcquireError>> {
+        Box::pin(async move {
+            let more = |status: &BucketStatus| missing.saturating_sub(status.limit.saturating_sub(status.remaining));
+            self.take_away(matched, |status| more(status).min(status.remaining)).await
+        })
+    }
+
+    async fn take_away(&self, matched: Matched, units: impl Fn(&BucketStatus) -> u64) -> Result<(), AcquireError> {
+        // An acquire is all-or-nothing, so retry if concurrent requests take units after the peek.
+        for _attempt in 0..TAKE_AWAY_ATTEMPTS {
+            let status = self.peek(Matched { cost: 0, ..matched.clone() }).await?;
+            let cost = status.as_ref().map_or(0, &units);
+            if cost == 0 {
+                return Ok(());
+            }
+            let taken = Matched { cost, ..matched.clone() };
+            let options = AcquireOptions { hold_wait: self.buckets.hold_wait(Duration::ZERO), ..self.immediate() };
+            let taken = self.buckets.acquire_one(taken, options).await?;
+            if taken.answer.degraded && taken.share.is_none() {
+                return Err(AcquireError::Unavailable);
+            }
+            if taken.lets_pass() {
+                return Ok(());
+            }
+        }
+        Err(AcquireError::Overdue)
+    }
+
     /// Charges `matched.cost` units once, and waits for the commit. After an error, they may still have been charged.
     /// A leader that receives them later than `lifetime` from now ignores them.
     pub fn overdraw<'a>(&'a self, matched: &'a Matched, lifetime: Duration) -> BoxFuture<'a, Result<(), AcquireError>> {

@@ -8,7 +8,7 @@ use tollgate_limiter::{Planted, Region};
 
 use super::Router;
 use crate::direct::Deferred;
-use crate::leaders::limit_result::Refund;
+use crate::refunds::Refund;
 use crate::request::Request;
 use crate::verdict::{AcquireError, Verdict};
 

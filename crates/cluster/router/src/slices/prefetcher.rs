@@ -11,9 +11,9 @@ use tollgate_limiter::{Matched, Receipt, Settlement, SettlementId};
 use tollgate_peers::span::{duration, nanos};
 use tollgate_shard::{Answer, Outcome, SettleFailure};
 
-use crate::leaders::bucket_client::{AcquireOptions, BucketClient};
-use crate::leaders::limit_result::Refund;
-use crate::refunds::Refunds;
+use crate::leaders::acquire_options::AcquireOptions;
+use crate::leaders::bucket_client::BucketClient;
+use crate::refunds::{Refund, Refunds};
 use crate::request::ReserveOptions;
 use crate::slices::table::SliceRequest;
 

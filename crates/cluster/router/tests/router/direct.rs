@@ -9,7 +9,7 @@ use tollgate_limiter::{Algorithm, Costs, Limit, Limits, Unit};
 use tollgate_peers::peers::outbox::Outbox;
 use tollgate_peers::peers::wire::{RemoteAnswer, RemoteAsk};
 use tollgate_router::direct::Decisions;
-use tollgate_router::leaders::bucket_client::AcquireOptions;
+use tollgate_router::leaders::acquire_options::AcquireOptions;
 use tollgate_router::leaders::remote_caller::RemoteCaller;
 use tollgate_router::request::{InlineLimit, Request, ReserveOptions};
 use tollgate_router::reservation::Reservation;

@@ -1,0 +1,114 @@
+//! Selects the buckets of a deferred request, and checks that they can decide it before any is charged.
+
+use std::sync::Arc;
+
+use tollgate_limiter::{Key, LimitName, Matched, OnUnavailable, Region};
+
+use super::Router;
+use crate::direct::Deferred;
+use crate::leaders::acquire_options::AcquireOptions;
+use crate::leaders::limit_result::LimitResult;
+use crate::request::{Request, rank, ttl_ns};
+use crate::token::MAX_MATCHED;
+use crate::verdict::AcquireError;
+
+/// How a request continues once its limits are known.
+pub(super) enum Plan {
+    /// The leaders of these buckets decide it.
+    Ask(Vec<Matched>, AcquireOptions),
+    /// It needs no leader.
+    Decided(Vec<LimitResult>),
+}
+
+impl Router {
+    /// Matches a request to its limits, and checks that they can decide it.
+    pub(super) fn plan(
+        &self,
+        request: &Request<'_>,
+        deferred: Option<&Deferred<'_>>,
+        foreign: Option<&Region>,
+        has_lease: bool,
+    ) -> Result<Plan, AcquireError> {
+        let limits = self.limits.load();
+        let resolved = deferred.filter(|one| !one.buckets.is_empty() && one.limits.version() == limits.version());
+        let has_older_peer = self.census.has_older_peer();
+        let mut matched = match resolved.filter(|_| !has_older_peer) {
+            Some(deferred) => deferred.buckets.iter().map(|bucket| bucket.to_matched()).collect(),
+            None => request.matching(&limits),
+        };
+        if let Some(region) = foreign {
+            use_region(region, request, &mut matched);
+        }
+        matched.retain(|matched| !matched.limit.shadow || check_placed(matched).is_ok());
+        matched.iter().try_for_each(check_placed)?;
+        if has_older_peer {
+            use_base_key(request, &mut matched);
+        }
+        if !request.inline.is_empty() {
+            matched
+                .sort_by(|left, right| rank(&left.limit, left.bucket.key).cmp(&rank(&right.limit, right.bucket.key)));
+        }
+
+        if matched.len() > MAX_MATCHED {
+            return Err(AcquireError::TooManyMatches(matched.len()));
+        }
+        check_capacity(&matched)?;
+        let takes_permit =
+            |matched: &Matched| matched.cost > 0 && matched.limit.algorithm.is_of_permits() && !matched.limit.shadow;
+        let is_settled_later = request.reserve.is_some() || matched.iter().any(takes_permit);
+        if is_settled_later && !self.may_reserve(request, matched.len()) {
+            return Err(AcquireError::NoRoom);
+        }
+
+        // Without a lease, this node's limits may be stale.
+        if !has_lease && !self.degraded.quorums.is_meta_absent() {
+            return Err(AcquireError::Overdue);
+        }
+        if !has_lease || matched.is_empty() {
+            return self.degraded.decide_all(matched, request.tenant).map(Plan::Decided);
+        }
+
+        let Request { reserve, tenant, .. } = *request;
+        let ttl_ns = Some(ttl_ns(matched.iter().map(|matched| &*matched.limit), reserve));
+        let may_draw = !is_settled_later && foreign.is_none();
+        let options = AcquireOptions::new(limits.version());
+        Ok(Plan::Ask(matched, AcquireOptions { reserve, ttl_ns, has_older_peer, may_draw, tenant, ..options }))
+    }
+}
+
+/// Replaces the buckets of regional limits with those of another region.
+fn use_region(region: &Region, request: &Request<'_>, matched: &mut [Matched]) {
+    for Matched { bucket, limit, .. } in matched.iter_mut().filter(|matched| matched.limit.is_regional()) {
+        bucket.key = region.place(limit.key_with_id(bucket.limit, request.prefix, |name| request.label(name)));
+
+        // Only that region's nodes have a share of the bucket.
+        if limit.on_unavailable == OnUnavailable::Local {
+            Arc::make_mut(limit).on_unavailable = OnUnavailable::Deny;
+        }
+    }
+}
+
+/// Rejects a cost that exceeds any limit's capacity, before any limit is charged.
+fn check_capacity(matched: &[Matched]) -> Result<(), AcquireError> {
+    // A ban denies whatever the cost.
+    let enforced = matched.iter().filter(|matched| !matched.limit.shadow && !matched.limit.is_ban);
+    match enforced.into_iter().find(|matched| matched.cost > matched.limit.full_capacity()) {
+        None => Ok(()),
+        Some(Matched { limit, .. }) => Err(AcquireError::never_fits(limit, limit.full_capacity())),
+    }
+}
+
+pub(super) fn check_placed(matched: &Matched) -> Result<(), AcquireError> {
+    if matched.bucket.key == Key::UNPLACED { Err(AcquireError::RegionPending) } else { Ok(()) }
+}
+
+/// Counts a single unnamed inline limit where commit `29a42c8` does, so that all nodes use one bucket during a rolling
+/// upgrade.
+pub(super) fn use_base_key(request: &Request<'_>, matched: &mut [Matched]) {
+    if matches!(request.inline, [only] if only.name == LimitName::inline())
+        && let Some(last) = matched.last_mut()
+        && let Some(base) = last.base_key()
+    {
+        last.bucket.key = base;
+    }
+}
