@@ -7,24 +7,24 @@ use tollgate_limiter::{BucketId, BucketStatus, Key, Planted, ShardId};
 use crate::sync::{AtomicU64, Mutex, MutexGuard, Ordering};
 
 /// Number of cache slots, a power of two. A collision evicts the older entry, which costs one extra request.
-const PLACES: usize = 16_384;
+const SLOTS: usize = 16_384;
 
 /// Number of slots that share a lock.
-const PLACES_PER_LOCK: usize = 256;
+const SLOTS_PER_STRIPE: usize = 256;
 
 /// A cached response for one bucket.
 #[derive(Clone, Copy, Debug)]
-struct Remembered {
+struct Entry {
     bucket: BucketId,
     /// The denied cost, or 0 if the response was not a denial. A smaller cost may pass earlier, a larger one later.
     cost: u64,
     status: BucketStatus,
-    asked: RoundTrip,
+    round_trip: RoundTrip,
 }
 
-impl Remembered {
+impl Entry {
     /// Time for which the denial is valid.
-    fn holds_ns(&self) -> i64 {
+    fn valid_for_ns(&self) -> i64 {
         let times = if Planted::DenialsOutliveWait.is_made() { 2 } else { 1 };
         self.status.retry_after_ns.saturating_mul(times)
     }
@@ -39,15 +39,15 @@ pub struct RoundTrip {
 
 /// A node's cache of remote denials and bucket statuses.
 pub struct DenialCache {
-    places: Vec<Mutex<Vec<Option<Remembered>>>>,
+    stripes: Vec<Mutex<Vec<Option<Entry>>>>,
     /// Incremented on every invalidation.
     epoch: AtomicU64,
 }
 
 impl Default for DenialCache {
     fn default() -> Self {
-        let places = (0..PLACES / PLACES_PER_LOCK).map(|_| Mutex::default()).collect();
-        Self { places, epoch: AtomicU64::new(0) }
+        let stripes = (0..SLOTS / SLOTS_PER_STRIPE).map(|_| Mutex::default()).collect();
+        Self { stripes, epoch: AtomicU64::new(0) }
     }
 }
 
@@ -58,17 +58,17 @@ impl DenialCache {
     }
 
     /// Caches a denial of `cost` units, or only the bucket's status if `cost` is 0. Does nothing if `epoch` is stale.
-    pub fn remember(&self, epoch: u64, bucket: BucketId, cost: u64, status: BucketStatus, asked: RoundTrip) {
-        let (mut places, place) = self.place(bucket.key);
+    pub fn remember(&self, epoch: u64, bucket: BucketId, cost: u64, status: BucketStatus, round_trip: RoundTrip) {
+        let (mut stripe, slot) = self.lock_slot(bucket.key);
 
         // Check under the lock: an invalidation increments the epoch before it takes the lock.
         if epoch != self.epoch() {
             return;
         }
-        if places.is_empty() {
-            places.resize(PLACES_PER_LOCK, None);
+        if stripe.is_empty() {
+            stripe.resize(SLOTS_PER_STRIPE, None);
         }
-        places[place] = Some(Remembered { bucket, cost, status, asked });
+        stripe[slot] = Some(Entry { bucket, cost, status, round_trip });
     }
 
     /// Returns the bucket's status if a cached denial of `cost` units is still valid.
@@ -76,44 +76,44 @@ impl DenialCache {
     /// The denial expires `retry_after` after the request was sent, the earliest time at which a retry could pass. The
     /// reported wait counts from the response, which gives the latest such time.
     pub fn recall(&self, bucket: BucketId, cost: u64, mono_ns: i64) -> Option<BucketStatus> {
-        let (places, place) = self.place(bucket.key);
-        let denial = (*places.get(place)?)?;
+        let (stripe, slot) = self.lock_slot(bucket.key);
+        let denial = (*stripe.get(slot)?)?;
         let since = |then_mono_ns: i64| mono_ns.saturating_sub(then_mono_ns).max(0);
-        let passed_ns = since(denial.asked.heard_mono_ns);
-        let is_of_it = denial.bucket == bucket && denial.cost == cost && cost > 0;
-        let holds = is_of_it && since(denial.asked.asked_mono_ns) < denial.holds_ns();
-        holds.then(|| BucketStatus {
-            retry_after_ns: denial.status.retry_after_ns - passed_ns,
-            reset_after_ns: denial.status.reset_after_ns.saturating_sub(passed_ns).max(0),
+        let age_ns = since(denial.round_trip.heard_mono_ns);
+        let is_match = denial.bucket == bucket && denial.cost == cost && cost > 0;
+        let is_valid = is_match && since(denial.round_trip.asked_mono_ns) < denial.valid_for_ns();
+        is_valid.then(|| BucketStatus {
+            retry_after_ns: denial.status.retry_after_ns - age_ns,
+            reset_after_ns: denial.status.reset_after_ns.saturating_sub(age_ns).max(0),
             ..denial.status
         })
     }
 
     /// Returns a bucket's remaining units, assuming no usage since the cached response. Returns `None` if the bucket is
     /// not cached or may be full again. Ignores refill, except that a denied cost is available after its `retry_after`.
-    pub fn known_left(&self, bucket: BucketId, mono_ns: i64) -> Option<u64> {
-        let (places, place) = self.place(bucket.key);
-        let known = (*places.get(place)?)?;
-        let passed_ns = mono_ns.saturating_sub(known.asked.heard_mono_ns).max(0);
+    pub fn known_remaining(&self, bucket: BucketId, mono_ns: i64) -> Option<u64> {
+        let (stripe, slot) = self.lock_slot(bucket.key);
+        let known = (*stripe.get(slot)?)?;
+        let age_ns = mono_ns.saturating_sub(known.round_trip.heard_mono_ns).max(0);
         let BucketStatus { remaining, retry_after_ns, reset_after_ns, .. } = known.status;
-        let refilled = if passed_ns >= retry_after_ns { known.cost } else { 0 };
-        (known.bucket == bucket && passed_ns < reset_after_ns).then_some(remaining.max(refilled))
+        let refilled = if age_ns >= retry_after_ns { known.cost } else { 0 };
+        (known.bucket == bucket && age_ns < reset_after_ns).then_some(remaining.max(refilled))
     }
 
     /// Invalidates the entry of a bucket that has changed. An inline bucket may be cached under other parameters.
     pub fn forget(&self, bucket: BucketId) {
         self.epoch.fetch_add(1, Ordering::SeqCst);
-        let (mut places, place) = self.place(bucket.key);
-        if let Some(entry) = places.get_mut(place) {
+        let (mut stripe, slot) = self.lock_slot(bucket.key);
+        if let Some(entry) = stripe.get_mut(slot) {
             entry.take_if(|entry| entry.bucket.whatever_figures() == bucket.whatever_figures());
         }
     }
 
-    /// Stops repeating a bucket's denial, but keeps its status for [`DenialCache::known_left`].
+    /// Stops repeating a bucket's denial, but keeps its status for [`DenialCache::known_remaining`].
     pub fn end_denial(&self, bucket: BucketId) {
         self.epoch.fetch_add(1, Ordering::SeqCst);
-        let (mut places, place) = self.place(bucket.key);
-        if let Some(known) = places.get_mut(place).and_then(Option::as_mut).filter(|known| known.bucket == bucket) {
+        let (mut stripe, slot) = self.lock_slot(bucket.key);
+        if let Some(known) = stripe.get_mut(slot).and_then(Option::as_mut).filter(|known| known.bucket == bucket) {
             known.cost = 0;
         }
     }
@@ -121,24 +121,24 @@ impl DenialCache {
     /// Invalidates all entries after the limits have changed.
     pub fn clear(&self) {
         self.epoch.fetch_add(1, Ordering::SeqCst);
-        self.places.iter().for_each(|places| places.lock().clear());
+        self.stripes.iter().for_each(|stripe| stripe.lock().clear());
     }
 
     /// Invalidates all entries of `shard`. `shards` is the cluster's shard count.
     pub fn clear_shard(&self, shard: ShardId, shards: u32) {
         self.epoch.fetch_add(1, Ordering::SeqCst);
-        for places in &self.places {
-            let mut places = places.lock();
-            let is_of_it =
-                |denial: &Option<Remembered>| denial.is_some_and(|denial| denial.bucket.key.shard(shards) == shard);
-            places.iter_mut().filter(|place| is_of_it(place)).for_each(|place| *place = None);
+        for stripe in &self.stripes {
+            let mut stripe = stripe.lock();
+            let is_match =
+                |denial: &Option<Entry>| denial.is_some_and(|denial| denial.bucket.key.shard(shards) == shard);
+            stripe.iter_mut().filter(|slot| is_match(slot)).for_each(|slot| *slot = None);
         }
     }
 
-    fn place(&self, key: Key) -> (MutexGuard<'_, Vec<Option<Remembered>>>, usize) {
-        let place = (key.bits() % PLACES as u128) as usize;
-        let places = self.places[place / PLACES_PER_LOCK].lock();
-        (places, place % PLACES_PER_LOCK)
+    fn lock_slot(&self, key: Key) -> (MutexGuard<'_, Vec<Option<Entry>>>, usize) {
+        let slot = (key.bits() % SLOTS as u128) as usize;
+        let stripe = self.stripes[slot / SLOTS_PER_STRIPE].lock();
+        (stripe, slot % SLOTS_PER_STRIPE)
     }
 }
 
@@ -149,68 +149,68 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_denial_is_remembered_until_it_may_be_asked_again_and_for_no_other_cost() {
+    fn a_denial_is_cached_until_its_retry_after_and_only_for_its_cost() {
         let denials = DenialCache::default();
         let bucket = BucketId::new(LimitId(1), Key::from_bits(7));
         let status = BucketStatus { limit: 10, remaining: 2, retry_after_ns: 100, reset_after_ns: 900 };
-        let asked = RoundTrip { asked_mono_ns: 990, heard_mono_ns: 1_000 };
-        denials.remember(denials.epoch(), bucket, 3, status, asked);
+        let round_trip = RoundTrip { asked_mono_ns: 990, heard_mono_ns: 1_000 };
+        denials.remember(denials.epoch(), bucket, 3, status, round_trip);
         let cases = [
-            ("at once", bucket, 3, 1_000, Some(100)),
+            ("immediately", bucket, 3, 1_000, Some(100)),
             ("later", bucket, 3, 1_060, Some(40)),
             ("more units, which would have to wait longer", bucket, 4, 1_060, None),
             ("fewer units", bucket, 2, 1_060, None),
-            ("just before it may be asked again", bucket, 3, 1_089, Some(11)),
-            ("when it may be asked again, had it decided at once", bucket, 3, 1_090, None),
+            ("just before the retry_after", bucket, 3, 1_089, Some(11)),
+            ("at the retry_after, counted from the request", bucket, 3, 1_090, None),
             ("another limit", BucketId { limit: LimitId(2), ..bucket }, 3, 1_000, None),
             ("another bucket", BucketId { key: Key::from_bits(8), ..bucket }, 3, 1_000, None),
         ];
         for (claim, bucket, cost, at, expected) in cases {
-            let recalled = denials.recall(bucket, cost, at);
-            assert_eq!(recalled.map(|status| status.retry_after_ns), expected, "{claim}");
+            let cached = denials.recall(bucket, cost, at);
+            assert_eq!(cached.map(|status| status.retry_after_ns), expected, "{claim}");
         }
 
         denials.forget(bucket);
-        assert!(denials.recall(bucket, 3, 1_000).is_none(), "forgotten");
+        assert!(denials.recall(bucket, 3, 1_000).is_none(), "invalidated");
     }
 
     #[test]
-    fn a_bucket_is_known_to_have_little_until_it_may_be_whole_again() {
+    fn the_remaining_units_are_known_until_the_bucket_may_be_full() {
         let denials = DenialCache::default();
         let key = Key::from_bits(7);
-        let (denied, passed) = (BucketId::new(LimitId(1), key), BucketId::new(LimitId(2), key));
+        let (denied, admitted) = (BucketId::new(LimitId(1), key), BucketId::new(LimitId(2), key));
         let status = |retry_after_ns| BucketStatus { limit: 10, remaining: 2, retry_after_ns, reset_after_ns: 900 };
-        let asked = RoundTrip { asked_mono_ns: 990, heard_mono_ns: 1_000 };
+        let round_trip = RoundTrip { asked_mono_ns: 990, heard_mono_ns: 1_000 };
         let cases = [
-            ("denied, at once", denied, 3, 100, 1_000, Some(2)),
-            ("denied, just before it may be asked again", denied, 3, 100, 1_099, Some(2)),
-            ("denied, when it may be", denied, 3, 100, 1_100, Some(3)),
-            ("denied, when the bucket is whole", denied, 3, 100, 1_900, None),
-            ("passed", passed, 0, 0, 1_000, Some(2)),
-            ("passed, just before the bucket is whole", passed, 0, 0, 1_899, Some(2)),
-            ("passed, when the bucket is whole", passed, 0, 0, 1_900, None),
+            ("denied, immediately", denied, 3, 100, 1_000, Some(2)),
+            ("denied, just before the retry_after", denied, 3, 100, 1_099, Some(2)),
+            ("denied, at the retry_after", denied, 3, 100, 1_100, Some(3)),
+            ("denied, when the bucket is full", denied, 3, 100, 1_900, None),
+            ("admitted", admitted, 0, 0, 1_000, Some(2)),
+            ("admitted, just before the bucket is full", admitted, 0, 0, 1_899, Some(2)),
+            ("admitted, when the bucket is full", admitted, 0, 0, 1_900, None),
         ];
         for (claim, bucket, cost, retry_after_ns, at, expected) in cases {
-            denials.remember(denials.epoch(), bucket, cost, status(retry_after_ns), asked);
-            assert_eq!(denials.known_left(bucket, at), expected, "{claim}");
+            denials.remember(denials.epoch(), bucket, cost, status(retry_after_ns), round_trip);
+            assert_eq!(denials.known_remaining(bucket, at), expected, "{claim}");
         }
 
-        assert!(denials.recall(passed, 0, 1_000).is_none(), "nothing was denied");
-        assert!(denials.known_left(denied, 1_000).is_none(), "another bucket has its place");
+        assert!(denials.recall(admitted, 0, 1_000).is_none(), "nothing was denied");
+        assert!(denials.known_remaining(denied, 1_000).is_none(), "another bucket has its slot");
     }
 
     #[test]
-    fn what_is_remembered_of_a_shard_is_forgotten_and_of_no_other() {
+    fn clearing_a_shard_invalidates_only_its_entries() {
         let denials = DenialCache::default();
         let status = BucketStatus { limit: 10, remaining: 0, retry_after_ns: 100, reset_after_ns: 900 };
         let before = denials.epoch();
-        let asked = RoundTrip { asked_mono_ns: 0, heard_mono_ns: 0 };
+        let round_trip = RoundTrip { asked_mono_ns: 0, heard_mono_ns: 0 };
         let key = |bits: u128| Key::from_bits(bits << 64 | bits);
-        let remember = |epoch, bits| denials.remember(epoch, BucketId::new(LimitId(1), key(bits)), 1, status, asked);
-        (0..100).for_each(|bits| remember(before, bits));
+        let insert = |epoch, bits| denials.remember(epoch, BucketId::new(LimitId(1), key(bits)), 1, status, round_trip);
+        (0..100).for_each(|bits| insert(before, bits));
         let shard = key(7).shard(4);
         denials.clear_shard(shard, 4);
-        remember(before, 7);
+        insert(before, 7);
         for bits in 0..100 {
             let is_known = denials.recall(BucketId::new(LimitId(1), key(bits)), 1, 0).is_some();
             assert_eq!(is_known, key(bits).shard(4) != shard, "{bits}");
@@ -234,16 +234,17 @@ mod tests {
     }
 
     #[test]
-    fn a_change_of_the_limits_forgets_all() {
+    fn a_limit_change_invalidates_all_entries() {
         let denials = DenialCache::default();
         let status = BucketStatus { limit: 10, remaining: 0, retry_after_ns: 100, reset_after_ns: 900 };
         let before = denials.epoch();
-        let asked = RoundTrip { asked_mono_ns: 0, heard_mono_ns: 0 };
-        let remember =
-            |epoch, bits| denials.remember(epoch, BucketId::new(LimitId(1), Key::from_bits(bits)), 1, status, asked);
-        (0..100).for_each(|bits| remember(before, bits));
+        let round_trip = RoundTrip { asked_mono_ns: 0, heard_mono_ns: 0 };
+        let insert = |epoch, bits| {
+            denials.remember(epoch, BucketId::new(LimitId(1), Key::from_bits(bits)), 1, status, round_trip)
+        };
+        (0..100).for_each(|bits| insert(before, bits));
         denials.clear();
-        remember(before, 7);
+        insert(before, 7);
         assert!((0..100).all(|bits| denials.recall(BucketId::new(LimitId(1), Key::from_bits(bits)), 1, 0).is_none()));
     }
 
@@ -253,6 +254,6 @@ mod tests {
         let status = BucketStatus { limit: 10, remaining: 2, retry_after_ns: 100, reset_after_ns: 900 };
         denials.remember(denials.epoch(), bucket, 3, status, RoundTrip { asked_mono_ns: 0, heard_mono_ns: 0 });
         denials.end_denial(bucket);
-        assert_eq!((denials.recall(bucket, 3, 1), denials.known_left(bucket, 1)), (None, Some(2)));
+        assert_eq!((denials.recall(bucket, 3, 1), denials.known_remaining(bucket, 1)), (None, Some(2)));
     }
 }

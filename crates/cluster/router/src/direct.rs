@@ -18,10 +18,10 @@ use tollgate_bucket_actor::ShardSlot;
 use tollgate_limiter::{BucketStatus, Key, Limit, Limits, ShardId};
 use tollgate_shard::ShardResponse;
 
-use self::locked_shards::Shards;
+use self::locked_shards::LockedShards;
 use self::sets::{KeyFilter, ShardSet};
 use crate::locality::Locality;
-use crate::request::{Request, Resolved, rank, ttl_ns};
+use crate::request::{Request, Resolved, sort_key, ttl_ns};
 use crate::reservation::Part;
 use crate::verdict::{LimitVerdict, Verdict, VerdictView};
 
@@ -42,7 +42,7 @@ type BucketVerdict<'a> = LimitVerdict<&'a Arc<Limit>>;
 
 /// Reserves memory for this many buckets, not counting the first of each request, and returns whether it is available.
 /// It is called only for long lists with many limits.
-pub type ReserveBuckets<'a> = dyn FnMut(usize) -> bool + Send + 'a;
+pub type ReserveMemory<'a> = dyn FnMut(usize) -> bool + Send + 'a;
 
 /// The requests of a list, and the verdicts of those that were decided directly.
 pub struct Decisions<'a> {
@@ -70,7 +70,7 @@ pub struct Decisions<'a> {
 #[derive(Clone, Copy)]
 pub struct Deferred<'a> {
     pub request: &'a Request<'a>,
-    /// Whether [`ReserveBuckets`] has already reserved its memory.
+    /// Whether [`ReserveMemory`] has already reserved its memory.
     pub has_memory: bool,
     pub(crate) limits: &'a Limits,
     /// Its buckets in the order of its verdict, if they alone decide it. Otherwise empty.
@@ -101,7 +101,7 @@ enum EntryState {
     Open,
     Deferred,
     /// Admitted, unless a commit fails.
-    Charged,
+    AwaitingCommit,
     /// Deferred after a failed commit.
     Failed,
     Decided {
@@ -151,7 +151,7 @@ impl<'a> Decisions<'a> {
                 Some(entry) => (&self.buckets[entry.buckets.clone()], entry.state == EntryState::Failed),
                 None => (&[][..], false),
             };
-            let has_memory = needs_reservation(self.requests.len(), buckets.len());
+            let has_memory = must_reserve_memory(self.requests.len(), buckets.len());
             Some(Deferred {
                 request,
                 has_memory,
@@ -190,13 +190,13 @@ impl<'a> Decisions<'a> {
         slots: &[Arc<ShardSlot>],
         locality: &Locality,
         valid_time: &dyn Fn(u64) -> Option<i64>,
-        reserve: &mut ReserveBuckets<'_>,
+        reserve_memory: &mut ReserveMemory<'_>,
     ) -> bool {
-        let run = self.resolve_run(reserve);
+        let run = self.resolve_run(reserve_memory);
         let has_next = run.end < self.requests.len();
         let mut needed = self.add_verdicts(slots.len() as u32);
         if locality.spans_regions() || !needed.clone().all(|shard| slots[shard].is_open()) {
-            needed = self.defer_routed(run.clone(), slots, locality);
+            needed = self.defer_indirect(run.clone(), slots, locality);
         }
         if self.entries[run.clone()].iter().all(|entry| entry.state == EntryState::Deferred) {
             return has_next;
@@ -206,21 +206,21 @@ impl<'a> Decisions<'a> {
         let decide = AssertUnwindSafe(|| self.decide_locked(run, needed, slots, valid_time));
         let decided = catch_unwind(decide);
         if decided.is_err() {
-            self.fail_charged();
+            self.fail_uncommitted();
         }
         matches!(decided, Ok(Some(()))) && has_next
     }
 
     /// Adds the entries and buckets of the next run, and returns the range of its requests.
     #[inline]
-    fn resolve_run(&mut self, reserve: &mut ReserveBuckets<'_>) -> Range<usize> {
+    fn resolve_run(&mut self, reserve_memory: &mut ReserveMemory<'_>) -> Range<usize> {
         // Limits that cannot be indexed are scanned for every request, so use shorter runs if there are many limits.
         let length = if self.limits.len() > 1_000 { 8 } else { MAX_RUN_REQUESTS };
         let (start, requests) = (self.entries.len(), self.requests);
-        let (end, most_buckets) = (requests.len().min(start + length), self.buckets.len() + MAX_RUN_BUCKETS);
+        let (end, max_buckets) = (requests.len().min(start + length), self.buckets.len() + MAX_RUN_BUCKETS);
 
-        while self.entries.len() < end && self.buckets.len() < most_buckets {
-            let entry = self.resolve(&requests[self.entries.len()], reserve);
+        while self.entries.len() < end && self.buckets.len() < max_buckets {
+            let entry = self.resolve(&requests[self.entries.len()], reserve_memory);
             self.entries.push(entry);
         }
         start..self.entries.len()
@@ -228,23 +228,27 @@ impl<'a> Decisions<'a> {
 
     /// Returns an open entry for a request and adds its buckets, or defers it.
     #[inline]
-    fn resolve(&mut self, request: &'a Request<'a>, reserve: &mut ReserveBuckets<'_>) -> Entry {
+    fn resolve(&mut self, request: &'a Request<'a>, reserve_memory: &mut ReserveMemory<'_>) -> Entry {
         let first = self.buckets.len();
         request.resolve(self.limits, |bucket| self.buckets.push(bucket));
-        let own = &mut self.buckets[first..];
+        let request_buckets = &mut self.buckets[first..];
 
         let is_settled_later =
-            || request.reserve.is_some() || own.iter().any(|one| one.limit.algorithm.is_of_permits());
-        let is_simple =
-            own.len() <= MAX_LIMITS && own.iter().all(is_plain) && (self.needs_parts || !is_settled_later());
-        if !is_simple || needs_reservation(self.requests.len(), own.len()) && !reserve(own.len() - 1) {
-            self.deferred_keys.insert_all(own);
+            || request.reserve.is_some() || request_buckets.iter().any(|one| one.limit.algorithm.is_of_permits());
+        let is_simple = request_buckets.len() <= MAX_LIMITS
+            && request_buckets.iter().all(is_plain)
+            && (self.needs_parts || !is_settled_later());
+        if !is_simple
+            || must_reserve_memory(self.requests.len(), request_buckets.len())
+                && !reserve_memory(request_buckets.len() - 1)
+        {
+            self.deferred_keys.insert_all(request_buckets);
             self.buckets.truncate(first);
             return Entry { buckets: first..first, parts: 0..0, state: EntryState::Deferred };
         }
 
         if !request.inline.is_empty() {
-            own.sort_unstable_by_key(|resolved| rank(resolved.limit, resolved.bucket.key));
+            request_buckets.sort_unstable_by_key(|resolved| sort_key(resolved.limit, resolved.bucket.key));
         }
         Entry { buckets: first..self.buckets.len(), parts: 0..0, state: EntryState::Open }
     }
@@ -263,7 +267,7 @@ impl<'a> Decisions<'a> {
     }
 
     /// Defers the requests that need a slice or a shard that is not open here. Returns the shards of the others.
-    fn defer_routed(&mut self, run: Range<usize>, slots: &[Arc<ShardSlot>], locality: &Locality) -> ShardSet {
+    fn defer_indirect(&mut self, run: Range<usize>, slots: &[Arc<ShardSlot>], locality: &Locality) -> ShardSet {
         let mut needed = ShardSet::default();
         let is_direct = |verdict: &BucketVerdict<'_>| {
             !locality.takes_slices(verdict.limit) && slots[verdict.shard as usize].is_open()
@@ -296,7 +300,7 @@ impl<'a> Decisions<'a> {
 
         let version = self.limits.version();
         let mono_ns = valid_time(version)?;
-        let mut shards = Shards::with_capacity(locked.len());
+        let mut shards = LockedShards::with_capacity(locked.len());
         for (shard, lock) in &mut locked {
             if let Some(deciding) = lock.begin(mono_ns, version) {
                 shards.insert(*shard, deciding);
@@ -309,28 +313,29 @@ impl<'a> Decisions<'a> {
     }
 
     /// Decides or defers each open request of a run.
-    fn decide_open(&mut self, run: Range<usize>, shards: &mut Shards<'_>) {
+    fn decide_open(&mut self, run: Range<usize>, shards: &mut LockedShards<'_>) {
         let (entries, buckets, verdicts) = (&mut self.entries[run.clone()], &*self.buckets, &mut *self.verdicts);
         for (entry, request) in entries.iter_mut().zip(&self.requests[run]) {
             if entry.state != EntryState::Open {
                 continue;
             }
-            let (own, verdicts) = (&buckets[entry.buckets.clone()], &mut verdicts[entry.buckets.clone()]);
+            let (request_buckets, verdicts) = (&buckets[entry.buckets.clone()], &mut verdicts[entry.buckets.clone()]);
             let first_part = self.parts.len();
-            if !self.deferred_keys.may_contain_any(own)
-                && let Some(state) = shards.decide(request, own, verdicts, (&mut self.parts, self.needs_parts))
+            if !self.deferred_keys.may_contain_any(request_buckets)
+                && let Some(state) =
+                    shards.decide(request, request_buckets, verdicts, (&mut self.parts, self.needs_parts))
             {
                 (entry.state, entry.parts) = (state, first_part..self.parts.len());
-                self.decided += usize::from(state != EntryState::Charged);
+                self.decided += usize::from(state != EntryState::AwaitingCommit);
             } else {
-                self.deferred_keys.insert_all(own);
+                self.deferred_keys.insert_all(request_buckets);
             }
         }
     }
 }
 
 /// Returns whether a request with this many limits must reserve memory, in a list of this many requests.
-fn needs_reservation(requests: usize, limits: usize) -> bool {
+fn must_reserve_memory(requests: usize, limits: usize) -> bool {
     limits * requests.min(MAX_RUN_REQUESTS) > UNRESERVED_LIMITS * MAX_RUN_REQUESTS
 }
 

@@ -37,40 +37,40 @@ impl LimitChanges {
 
     /// Runs `attempt` with the rest of the request's maximum wait, and starts over after a change that concerns it.
     /// Dropping an attempt must refund its units.
-    pub(crate) async fn follow<F: Future<Output = Result<Verdict, AcquireError>>>(
+    pub(crate) async fn restart_on_change<F: Future<Output = Result<Verdict, AcquireError>>>(
         &self,
         limits: &ArcSwap<Limits>,
         request: &Request<'_>,
         attempt: impl Fn(Duration) -> F,
     ) -> Result<Verdict, AcquireError> {
         let until = Instant::now() + request.patience;
-        let (mut deciding, mut turn) = (Box::pin(attempt(request.patience)), None);
-        let (mut line, mut matched_with) = (self.0.load_full(), limits.load_full());
+        let (mut deciding, mut held_permit) = (Box::pin(attempt(request.patience)), None);
+        let (mut semaphore, mut matched_with) = (self.0.load_full(), limits.load_full());
         loop {
-            let mut next_turn = Box::pin(line.acquire_owned());
-            let mut is_concerned = false;
+            let mut next_permit = Box::pin(semaphore.acquire_owned());
+            let mut is_affected = false;
             let mut has_changed = || {
                 let current = limits.load();
-                if !is_concerned && current.version() != matched_with.version() {
-                    is_concerned = concerns(request, &matched_with, &current);
+                if !is_affected && current.version() != matched_with.version() {
+                    is_affected = affects(request, &matched_with, &current);
                     matched_with = Arc::clone(&current);
                 }
-                is_concerned
+                is_affected
             };
 
             let woken = poll_fn(|context| {
                 // An outdated attempt is never polled again, so its admission cannot become the response.
                 let decided = if has_changed() { Poll::Pending } else { deciding.poll_unpin(context) };
-                let next = next_turn.poll_unpin(context);
-                turn = None;
+                let next = next_permit.poll_unpin(context);
+                held_permit = None;
                 if decided.is_ready() { decided.map(Ok) } else { next.map(Err) }
             });
             match woken.await {
                 Ok(decided) => return decided,
-                Err(permit) => turn = permit.ok(),
+                Err(permit) => held_permit = permit.ok(),
             }
 
-            line = self.0.load_full();
+            semaphore = self.0.load_full();
             if has_changed() {
                 matched_with = limits.load_full();
                 deciding = Box::pin(attempt(until.saturating_duration_since(Instant::now())));
@@ -80,7 +80,7 @@ impl LimitChanges {
 }
 
 /// Returns whether a request matches other buckets after a change, or must be judged differently by one of them.
-fn concerns(request: &Request<'_>, before: &Limits, after: &Limits) -> bool {
+fn affects(request: &Request<'_>, before: &Limits, after: &Limits) -> bool {
     let (before, after) = (request.matching(before), request.matching(after));
     let is_same = before.len() == after.len() && before.iter().zip(&after).all(|(old, new)| is_same_queue(old, new));
     !is_same && !Planted::WaitersKeepOldLimits.is_made()
@@ -135,7 +135,7 @@ mod tests {
             before.put(limit("a", 1, 5));
             let mut after = before.clone();
             after.put(change.clone());
-            assert_eq!(concerns(&request, &before, &after), expected, "{change:?}");
+            assert_eq!(affects(&request, &before, &after), expected, "{change:?}");
         }
     }
 }

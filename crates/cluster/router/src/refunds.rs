@@ -41,7 +41,7 @@ impl Refunds {
     /// Permits are released at the shard's current leader, which is idempotent. A failed release is retried later,
     /// because the permit would otherwise stay taken until it expires.
     pub async fn refund_parts(&self, refunds: &[Refund]) {
-        refunds.iter().for_each(|refund| self.tell_refund(refund));
+        refunds.iter().for_each(|refund| self.send_refund(refund));
         let mut releases = Vec::new();
         for Refund { receipt, .. } in refunds.iter().filter(|refund| refund.receipt.is_of_permit()) {
             releases.push(Release { refunds: self, unconfirmed: Some(*receipt) }.run());
@@ -51,22 +51,22 @@ impl Refunds {
 
     /// Like [`Refunds::refund_parts`], but releases a permit in the background.
     pub fn abandon(&self, refund: &Refund) {
-        self.tell_refund(refund);
+        self.send_refund(refund);
         if refund.receipt.is_of_permit() {
             self.unreturned.add(refund.receipt);
         }
     }
 
     /// Releases a permit at its shard's leader. Returns `false` if no leader confirmed the release.
-    pub async fn return_permit(&self, receipt: Receipt) -> bool {
-        let again = |returned: &Result<(), Unavailable>| returned.is_err();
-        let returned = self.shards.ask(receipt.bucket.key, || ShardRequest::Return(receipt, None), again).await;
-        matches!(returned, Ok(Some(Ok(())))) || Planted::SilenceReleasesPermit.is_made()
+    pub async fn release_permit(&self, receipt: Receipt) -> bool {
+        let should_retry = |released: &Result<(), Unavailable>| released.is_err();
+        let released = self.shards.call(receipt.bucket.key, || ShardRequest::Return(receipt, None), should_retry).await;
+        matches!(released, Ok(Some(Ok(())))) || Planted::SilenceReleasesPermit.is_made()
     }
 
     /// Sends one refund without waiting for a response. It needs no valid lease if the units are held or were taken
     /// on this node.
-    pub fn tell_refund(&self, refund: &Refund) {
+    pub fn send_refund(&self, refund: &Refund) {
         let Refund { receipt, hold } = *refund;
         let shard = self.shards.shard(receipt.bucket.key);
         let (node, request) = match hold {
@@ -78,7 +78,7 @@ impl Refunds {
             None => (self.shards.leader(shard), ShardRequest::GiveBack(receipt)),
         };
         if let Some(node) = node {
-            self.shards.tell(node, shard, request);
+            self.shards.send(node, shard, request);
         }
     }
 }
@@ -92,7 +92,7 @@ struct Release<'a> {
 impl Release<'_> {
     async fn run(mut self) {
         if let Some(receipt) = self.unconfirmed
-            && self.refunds.return_permit(receipt).await
+            && self.refunds.release_permit(receipt).await
         {
             self.unconfirmed = None;
         }

@@ -123,7 +123,7 @@ impl Resolved<'_> {
 }
 
 /// Orders the limits of a request by name. Unnamed inline limits follow each other by the length of their windows.
-pub(crate) fn rank(limit: &Limit, key: Key) -> (&str, i64, Key) {
+pub(crate) fn sort_key(limit: &Limit, key: Key) -> (&str, i64, Key) {
     (limit.name.as_str(), limit.algorithm.window_ns(), key)
 }
 
@@ -204,17 +204,17 @@ impl<'a> Request<'a> {
 pub fn ttl_ns<'a>(limits: impl Iterator<Item = &'a Limit> + Clone, reserve: Option<ReserveOptions>) -> i64 {
     let permits = limits.clone().filter_map(permit_ttl_ns);
     let permits_ns = if Planted::ShortestTtlForAll.is_made() { permits.min() } else { permits.max() };
-    let of_units = limits.filter(|limit| !limit.algorithm.is_of_permits() || limit.shadow);
-    if let Some(permits_ns) = permits_ns.filter(|_| of_units.clone().next().is_none()) {
+    let unit_limits = limits.filter(|limit| !limit.algorithm.is_of_permits() || limit.shadow);
+    if let Some(permits_ns) = permits_ns.filter(|_| unit_limits.clone().next().is_none()) {
         return permits_ns;
     }
 
-    let named = of_units
+    let configured = unit_limits
         .filter(|limit| !limit.algorithm.is_of_permits())
         .map(|limit| limit.reservation_ttl_ns)
         .filter(|ttl_ns| *ttl_ns != DEFAULT_TTL_NS);
     let requested_ns = reserve.and_then(|reserve| reserve.ttl).map(nanos);
-    requested_ns.or(named.min()).unwrap_or(DEFAULT_TTL_NS).max(permits_ns.unwrap_or(0))
+    requested_ns.or(configured.min()).unwrap_or(DEFAULT_TTL_NS).max(permits_ns.unwrap_or(0))
 }
 
 /// The lifetime of a limit's permits in nanoseconds, if it has permits.

@@ -28,13 +28,13 @@ use tollgate_peers::quorum_watch::QuorumWatch;
 use tollgate_peers::shard::inbox::Inbox;
 use tollgate_raft::NodeId;
 
-use crate::all_or_none::coordinator::AllOrNone;
+use crate::all_or_none::coordinator::Coordinator;
 use crate::denial_cache::DenialCache;
 use crate::leaders::bucket_client::BucketClient;
 use crate::leaders::shard_client::ShardClient;
 use crate::limit_changes::LimitChanges;
 use crate::locality::Locality;
-use crate::outage::charge_barrier::Recovery;
+use crate::outage::charge_barrier::ChargeBarrier;
 use crate::outage::charges::Charges;
 use crate::outage::degraded::DegradedMode;
 use crate::outage::local_fallback::LocalFallback;
@@ -43,7 +43,7 @@ use crate::refunds::Refunds;
 use crate::refunds::release_queue::Unreturned;
 use crate::settlement::renewer::Renewer;
 use crate::settlement::settler::Settler;
-use crate::settlement::tenant_quotas::ReservationShares;
+use crate::settlement::tenant_quotas::TenantQuotas;
 use crate::slices::prefetcher::Prefetching;
 use crate::slices::table::NodeSlices;
 
@@ -88,9 +88,9 @@ pub struct Router {
     degraded: Arc<DegradedMode>,
     charges: Arc<Charges>,
     buckets: Arc<BucketClient>,
-    all_or_none: AllOrNone,
+    coordinator: Coordinator,
     renewer: Renewer,
-    reservation_shares: Mutex<ReservationShares>,
+    tenant_quotas: Mutex<TenantQuotas>,
     census: Arc<Census>,
     /// Set at shutdown, to reject requests that would queue.
     stopping: watch::Sender<bool>,
@@ -130,7 +130,7 @@ impl Router {
             shards: Arc::clone(&shards),
             degraded: Arc::clone(&degraded),
             settler: Arc::clone(&settler),
-            recovery: Recovery::new(Arc::clone(&degraded), Arc::clone(&census)),
+            recovery: ChargeBarrier::new(Arc::clone(&degraded), Arc::clone(&census)),
         });
 
         let buckets = Arc::new(BucketClient {
@@ -144,7 +144,7 @@ impl Router {
             next_hold: AtomicU64::new(0),
         });
 
-        let all_or_none = AllOrNone {
+        let coordinator = Coordinator {
             census: Arc::clone(&census),
             shards: Arc::clone(&shards),
             buckets: Arc::clone(&buckets),
@@ -165,11 +165,11 @@ impl Router {
             degraded,
             charges,
             buckets,
-            all_or_none,
+            coordinator,
             census,
             renewer,
             stopping,
-            reservation_shares: Mutex::new(ReservationShares::new(args.max_memory)),
+            tenant_quotas: Mutex::new(TenantQuotas::new(args.max_memory)),
         }
     }
 

@@ -55,7 +55,7 @@ mod tests {
     use crate::reservation::Reservation;
 
     #[test]
-    fn only_what_this_cluster_gave_is_a_token() {
+    fn only_tokens_signed_by_this_cluster_verify() {
         let reservation = Reservation::new(7, Costs::of_requests(1), Vec::new());
         let token = sign(&reservation, &[1; 32]);
         assert_eq!(verify(&token, &[1; 32]), Some(reservation));

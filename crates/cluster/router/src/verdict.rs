@@ -14,7 +14,7 @@ use crate::reservation::{Part, Reservation};
 use crate::token::MAX_MATCHED;
 
 /// Maximum delay before retrying for a permit, which its holder may release at any time.
-const PERMIT_PAUSE: Duration = Duration::from_secs(1);
+const MAX_PERMIT_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The decision on a request across all of its limits.
 #[derive(Clone, Debug)]
@@ -63,7 +63,7 @@ impl Verdict {
     pub fn wait(&self) -> Duration {
         let waits = self.denying().map(|denied| {
             let wait = Duration::from_nanos(denied.status.retry_after_ns.max(0).cast_unsigned());
-            if denied.limit.algorithm.is_of_permits() { wait.min(PERMIT_PAUSE) } else { wait }
+            if denied.limit.algorithm.is_of_permits() { wait.min(MAX_PERMIT_RETRY_DELAY) } else { wait }
         });
         waits.max().unwrap_or_default()
     }
@@ -119,8 +119,8 @@ impl<'a> VerdictView<'a> {
         self.limits.iter().filter(|limit| !limit.is_undecided).max_by_key(|limit| {
             let denies = !limit.allowed && !limit.limit.shadow;
             let wait_ns = if denies { limit.status.retry_after_ns } else { 0 };
-            let left = std::cmp::Reverse(limit.status.remaining);
-            (!limit.limit.shadow, denies, wait_ns, left, limit.status.reset_after_ns)
+            let scarcity = std::cmp::Reverse(limit.status.remaining);
+            (!limit.limit.shadow, denies, wait_ns, scarcity, limit.status.reset_after_ns)
         })
     }
 

@@ -8,49 +8,49 @@ use futures::stream::{FuturesOrdered, StreamExt};
 use tokio::time::Instant;
 
 /// Time after which a task yields.
-const SLICE: Duration = Duration::from_millis(2);
+const YIELD_AFTER: Duration = Duration::from_millis(2);
 
 /// Requests between clock reads. One read costs as much as a simple request.
-const REQUESTS_PER_LOOK: usize = 8;
+const REQUESTS_PER_CLOCK_READ: usize = 8;
 
 /// Tracks how long a task has run since it last yielded.
 #[derive(Default)]
 pub struct TimeSlice {
     requests: usize,
-    begun: Option<Instant>,
+    running_since: Option<Instant>,
 }
 
 impl TimeSlice {
-    /// Yields if the time slice is used up. Call it before each request.
+    /// Yields if the task has run for too long. Call it before each request.
     pub async fn take_turn(&mut self) {
         self.requests += 1;
-        if self.requests.is_multiple_of(REQUESTS_PER_LOOK) {
-            self.yield_if_used_up().await;
+        if self.requests.is_multiple_of(REQUESTS_PER_CLOCK_READ) {
+            self.yield_if_due().await;
         }
     }
 
-    pub(crate) async fn yield_if_used_up(&mut self) {
-        if self.begun.get_or_insert_with(Instant::now).elapsed() >= SLICE {
+    pub(crate) async fn yield_if_due(&mut self) {
+        if self.running_since.get_or_insert_with(Instant::now).elapsed() >= YIELD_AFTER {
             tokio::task::yield_now().await;
-            self.begun = Some(Instant::now());
+            self.running_since = Some(Instant::now());
         }
     }
 }
 
-/// Like `join_all`, but begins the futures one after the other, and yields in between.
+/// Like `join_all`, but starts the futures one after the other, and yields in between.
 pub async fn join_in_turns<F: Future>(futures: impl IntoIterator<Item = F>) -> Vec<F::Output> {
-    let (mut slice, mut begun) = (TimeSlice::default(), FuturesOrdered::new());
+    let (mut yielder, mut started) = (TimeSlice::default(), FuturesOrdered::new());
     let mut outputs = Vec::new();
     for future in futures {
-        slice.take_turn().await;
-        begun.push_back(future);
+        yielder.take_turn().await;
+        started.push_back(future);
 
         // This also polls the futures started earlier.
-        while let Poll::Ready(Some(output)) = poll_fn(|cx| Poll::Ready(begun.poll_next_unpin(cx))).await {
+        while let Poll::Ready(Some(output)) = poll_fn(|cx| Poll::Ready(started.poll_next_unpin(cx))).await {
             outputs.push(output);
         }
     }
-    while let Some(output) = begun.next().await {
+    while let Some(output) = started.next().await {
         outputs.push(output);
     }
     outputs
@@ -62,10 +62,10 @@ mod tests {
 
     #[tokio::test]
     #[expect(clippy::disallowed_methods, reason = "it stands for work that holds the thread")]
-    async fn other_tasks_run_while_slow_requests_are_begun() {
+    async fn other_tasks_run_while_slow_requests_start() {
         let other = tokio::spawn(async {});
         let slow = async |number| {
-            std::thread::sleep(SLICE);
+            std::thread::sleep(YIELD_AFTER);
             (number, other.is_finished())
         };
         let outputs = join_in_turns((0..20).map(slow)).await;

@@ -14,21 +14,21 @@ use tollgate_limiter::{Key, Matched, Planted, ShardId};
 use tollgate_peers::peers::wire::Feature;
 use tollgate_shard::{Answer, Outcome, ShardRequest};
 
-use crate::all_or_none::coordinator::AllOrNone;
+use crate::all_or_none::coordinator::Coordinator;
 use crate::leaders::acquire_options::{AcquireOptions, Take};
 use crate::leaders::limit_result::LimitResult;
 use crate::verdict::AcquireError;
 
 /// A request in flight. Dropping it refunds its units.
 pub(crate) struct Attempt<'a> {
-    services: &'a AllOrNone,
+    coordinator: &'a Coordinator,
     options: AcquireOptions,
     /// In the order of the verdict.
     parts: Vec<Part>,
     /// False once a leader could not decide the request in one step.
-    may_go_whole: bool,
+    may_send_whole: bool,
     /// Set once the request has its verdict or its error.
-    end: Option<Result<(), AcquireError>>,
+    outcome: Option<Result<(), AcquireError>>,
 }
 
 /// One limit of the request.
@@ -38,24 +38,24 @@ struct Part {
 }
 
 impl<'a> Attempt<'a> {
-    pub(crate) fn new(services: &'a AllOrNone, matched: Vec<Matched>, options: AcquireOptions) -> Self {
-        let options = AcquireOptions { is_part: matched.len() > 1, is_asked_once: true, ..options };
+    pub(crate) fn new(coordinator: &'a Coordinator, matched: Vec<Matched>, options: AcquireOptions) -> Self {
+        let options = AcquireOptions { is_part: matched.len() > 1, caller_retries: true, ..options };
         let parts = matched.into_iter().map(|matched| Part { matched, result: None }).collect();
-        Self { services, options, parts, may_go_whole: true, end: None }
+        Self { coordinator, options, parts, may_send_whole: true, outcome: None }
     }
 
     /// Adds a result that the request has obtained before the attempt.
-    pub(crate) fn include(&mut self, known: LimitResult) {
-        if let Some(part) = self.parts.iter_mut().find(|part| part.matched.bucket == known.matched.bucket) {
-            part.result = Some(Ok(known));
+    pub(crate) fn set_result(&mut self, result: LimitResult) {
+        if let Some(part) = self.parts.iter_mut().find(|part| part.matched.bucket == result.matched.bucket) {
+            part.result = Some(Ok(result));
         }
     }
 
     /// Treats the buckets of some shards as timed out, because the request has already waited for their commit.
-    pub(crate) fn include_overdue(&mut self, is_overdue: impl Fn(ShardId) -> bool) {
-        let AllOrNone { shards, buckets, .. } = self.services;
+    pub(crate) fn mark_overdue(&mut self, is_overdue: impl Fn(ShardId) -> bool) {
+        let Coordinator { shards, buckets, .. } = self.coordinator;
         for part in self.parts.iter_mut().filter(|part| is_overdue(shards.shard(part.matched.bucket.key))) {
-            part.result = Some(buckets.judge(part.matched.clone(), self.options, Answer::OVERDUE));
+            part.result = Some(buckets.limit_result(part.matched.clone(), self.options, Answer::OVERDUE));
         }
     }
 
@@ -64,9 +64,9 @@ impl<'a> Attempt<'a> {
     }
 
     /// The shards that had no reachable leader.
-    pub(crate) fn unreached(&self) -> impl Iterator<Item = ShardId> {
-        let unreached = self.results().filter(|result| result.is_unreached());
-        unreached.map(|result| self.services.shards.shard(result.matched.bucket.key))
+    pub(crate) fn unreachable(&self) -> impl Iterator<Item = ShardId> {
+        let unreachable = self.results().filter(|result| result.is_unreachable());
+        unreachable.map(|result| self.coordinator.shards.shard(result.matched.bucket.key))
     }
 
     /// Returns whether [`Attempt::finish`] needs no further decision of any bucket.
@@ -75,37 +75,37 @@ impl<'a> Attempt<'a> {
     }
 
     pub(crate) fn has_ended(&self) -> bool {
-        self.end.is_some()
+        self.outcome.is_some()
     }
 
     /// Returns the results of a request that has ended. Its units then stay spent.
     pub(crate) fn into_results(mut self) -> Result<Vec<LimitResult>, AcquireError> {
-        self.end.take().expect("the request has ended")?;
+        self.outcome.take().expect("the request has ended")?;
         std::mem::take(&mut self.parts).into_iter().filter_map(|part| part.result).collect()
     }
 
-    /// Asks every bucket that has no result, without waiting for other requests.
-    pub(crate) async fn ask(&mut self) {
-        let AllOrNone { shards, buckets, census, .. } = self.services;
+    /// Sends the request to every bucket that has no result, without waiting for other requests.
+    pub(crate) async fn send(&mut self) {
+        let Coordinator { shards, buckets, census, .. } = self.coordinator;
         let count = self.parts.len();
-        if self.may_go_whole && count > 1 && self.parts.iter().all(|part| part.result.is_none()) {
+        if self.may_send_whole && count > 1 && self.parts.iter().all(|part| part.result.is_none()) {
             let matched = || self.parts.iter().map(|part| &part.matched);
             if buckets.may_acquire_whole(matched(), census) {
                 let results = buckets.acquire_whole(matched().collect(), self.options).await;
-                self.may_go_whole = !results.is_empty();
+                self.may_send_whole = !results.is_empty();
                 return self.parts.iter_mut().zip(results).for_each(|(part, result)| part.result = Some(result));
             }
         }
 
         // Results that need no round trip come first, and decide what the other buckets take.
-        let passed = AtomicUsize::new(self.results().filter(|result| result.lets_pass()).count());
+        let passed = AtomicUsize::new(self.results().filter(|result| result.passes()).count());
         let is_denied = AtomicBool::new(self.results().any(LimitResult::denies));
         let (options, may_check) = (self.options, census.all_support(Feature::WholeRequests));
-        let mut open: Vec<_> = self.parts.iter_mut().filter(|part| part.result.is_none()).collect();
-        open.sort_by_cached_key(|part| {
+        let mut pending: Vec<_> = self.parts.iter_mut().filter(|part| part.result.is_none()).collect();
+        pending.sort_by_cached_key(|part| {
             (!buckets.is_known_to_deny(&part.matched), !shards.is_led_here(part.matched.bucket.key))
         });
-        let ask = async |part: &mut Part| {
+        let send = async |part: &mut Part| {
             let take = match is_denied.load(Relaxed) {
                 true if may_check => Take::Nothing,
                 // The response of the last bucket is final.
@@ -113,18 +113,18 @@ impl<'a> Attempt<'a> {
                 true | false => Take::Hold,
             };
             let result = buckets.acquire_one(part.matched.clone(), AcquireOptions { take, ..options }).await;
-            passed.fetch_add(result.as_ref().is_ok_and(LimitResult::lets_pass).into(), Relaxed);
+            passed.fetch_add(result.as_ref().is_ok_and(LimitResult::passes).into(), Relaxed);
             is_denied.fetch_or(result.as_ref().is_ok_and(LimitResult::denies), Relaxed);
             part.result = Some(result);
         };
-        let mut asking = Vec::with_capacity(open.len());
-        for part in open {
-            asking.push(ask(part));
+        let mut sending = Vec::with_capacity(pending.len());
+        for part in pending {
+            sending.push(send(part));
         }
-        join_all(asking).await;
+        join_all(sending).await;
     }
 
-    /// Ends the request after [`Attempt::ask`]. If it needs a retry instead, it is left without results.
+    /// Ends the request after [`Attempt::send`]. If it needs a retry instead, it is left without results.
     pub(crate) async fn finish(&mut self, may_retry: bool) {
         loop {
             if let Some(error) = self.error() {
@@ -137,26 +137,26 @@ impl<'a> Attempt<'a> {
             Box::pin(self.wait_at(contended)).await;
         }
 
-        if let Err(error) = self.decide_unreached() {
+        if let Err(error) = self.decide_unreachable() {
             return self.fail(error).await;
         }
         if self.results().any(LimitResult::denies) {
             // A cancellation during the refund must not repeat it.
-            self.end = Some(Ok(()));
-            return self.services.refund(self.results()).await;
+            self.outcome = Some(Ok(()));
+            return self.coordinator.refund(self.results()).await;
         } else if !self.confirm().await {
             return Box::pin(self.end_unconfirmed()).await;
         } else if !Planted::ShadowSkipsHolds.is_made() {
             self.retry_shadows().await;
         }
-        self.end = Some(Ok(()));
+        self.outcome = Some(Ok(()));
     }
 
     /// Undoes the attempt, so that it can be repeated after an earlier request of its list.
     pub(crate) async fn postpone(&mut self) {
         // A denial may rest on the units of other postponed requests. The leader's invalidation could arrive too late.
-        for denied in self.results().filter(|result| matches!(result.answer.outcome, Outcome::Denied(_))) {
-            self.services.buckets.denials.end_denial(denied.matched.bucket);
+        for denied in self.results().filter(|result| matches!(result.response.outcome, Outcome::Denied(_))) {
+            self.coordinator.buckets.denials.end_denial(denied.matched.bucket);
         }
         self.undo(|_| true).await;
     }
@@ -165,7 +165,7 @@ impl<'a> Attempt<'a> {
     async fn undo(&mut self, is_undone: impl Fn(&Matched) -> bool) {
         let undone = self.parts.iter_mut().filter(|part| is_undone(&part.matched));
         let results: Vec<_> = undone.filter_map(|part| part.result.take()?.ok()).collect();
-        self.services.refund(results.iter()).await;
+        self.coordinator.refund(results.iter()).await;
     }
 
     fn results(&self) -> impl Iterator<Item = &LimitResult> + Clone {
@@ -177,7 +177,7 @@ impl<'a> Attempt<'a> {
     }
 
     fn needs_retry(&self, may_retry: bool) -> bool {
-        self.parts.iter().any(|part| part.result.is_none()) || may_retry && self.unreached().next().is_some()
+        self.parts.iter().any(|part| part.result.is_none()) || may_retry && self.unreachable().next().is_some()
     }
 
     /// Returns the index of the lowest contended bucket, unless another limit denies the request anyway.
@@ -188,34 +188,34 @@ impl<'a> Attempt<'a> {
         first.filter(|_| !self.results().any(LimitResult::denies))
     }
 
-    /// Waits for the holds at a contended bucket, and then asks the higher buckets again.
+    /// Waits for the holds at a contended bucket, and then retries the higher buckets.
     async fn wait_at(&mut self, index: usize) {
-        let (buckets, matched) = (&self.services.buckets, self.parts[index].matched.clone());
+        let (buckets, matched) = (&self.coordinator.buckets, self.parts[index].matched.clone());
         self.undo(|other| other.bucket >= matched.bucket).await;
         let take = if self.options.is_part { Take::Hold } else { Take::Spend };
         let options = AcquireOptions { take, hold_wait: buckets.hold_wait(Duration::ZERO), ..self.options };
         self.parts[index].result = Some(buckets.acquire_one(matched, options).await);
-        self.ask().await;
+        self.send().await;
     }
 
     /// Applies `on_unavailable` to the limits that still have no leader.
-    fn decide_unreached(&mut self) -> Result<(), AcquireError> {
+    fn decide_unreachable(&mut self) -> Result<(), AcquireError> {
         let results = self.parts.iter_mut().filter_map(|part| part.result.as_mut()?.as_mut().ok());
-        for result in results.filter(|result| result.is_unreached()) {
-            *result = self.services.degraded.undecided(result.matched.clone(), self.options.tenant)?;
+        for result in results.filter(|result| result.is_unreachable()) {
+            *result = self.coordinator.degraded.decide_after_timeout(result.matched.clone(), self.options.tenant)?;
         }
         Ok(())
     }
 
     async fn fail(&mut self, error: AcquireError) {
         self.undo(|_| true).await;
-        self.end = Some(Err(error));
+        self.outcome = Some(Err(error));
     }
 
     /// Confirms all holds, so that their units stay spent. Returns `false` if one has expired or its node does not
     /// respond.
     async fn confirm(&mut self) -> bool {
-        let shards = &self.services.shards;
+        let shards = &self.coordinator.shards;
         let results = self.parts.iter_mut().filter_map(|part| part.result.as_mut()?.as_mut().ok());
         let mut confirming = Vec::new();
         for result in results {
@@ -223,7 +223,7 @@ impl<'a> Attempt<'a> {
             confirming.push(async move {
                 let request = ShardRequest::Confirm(hold.id);
                 let is_confirmed = shards.has_lease()
-                    && shards.ask_node(hold.holder, shard, request).await == Some(true)
+                    && shards.call_node(hold.holder, shard, request).await == Some(true)
                     || Planted::SilenceConfirmsHold.is_made();
                 result.hold.take_if(|_| is_confirmed).is_some()
             });
@@ -233,20 +233,20 @@ impl<'a> Attempt<'a> {
 
     /// Ends a request whose holds are not all confirmed. `on_unavailable` applies if a shard has lost its quorum.
     async fn end_unconfirmed(&mut self) {
-        let degraded = &self.services.degraded;
+        let degraded = &self.coordinator.degraded;
         self.fail(AcquireError::Overdue).await;
-        if self.parts.iter().any(|part| degraded.is_absent(&part.matched)) {
-            let alone = degraded.decide_all(self.parts.iter().map(|part| part.matched.clone()), self.options.tenant);
-            self.end = Some(alone.map(|results| results.into_iter().for_each(|result| self.include(result))));
+        if self.parts.iter().any(|part| degraded.is_quorum_absent(&part.matched)) {
+            let fallback = degraded.decide_all(self.parts.iter().map(|part| part.matched.clone()), self.options.tenant);
+            self.outcome = Some(fallback.map(|results| results.into_iter().for_each(|result| self.set_result(result))));
         }
     }
 
     /// Retries the contended shadow limits of an admitted request. Its own holds have ended, so it can wait for those
     /// of other requests. Otherwise a shadow limit would count and report differently from an enforced one.
     async fn retry_shadows(&mut self) {
-        let buckets = &self.services.buckets;
+        let buckets = &self.coordinator.buckets;
         for Part { matched, result } in &mut self.parts {
-            if matches!(result, Some(Ok(result)) if matches!(result.answer.outcome, Outcome::Contended(_))) {
+            if matches!(result, Some(Ok(result)) if matches!(result.response.outcome, Outcome::Contended(_))) {
                 let options = AcquireOptions { hold_wait: buckets.hold_wait(Duration::ZERO), ..self.options };
                 *result = Some(Box::pin(buckets.acquire_one(matched.clone(), options)).await);
             }
@@ -258,7 +258,7 @@ impl Drop for Attempt<'_> {
     fn drop(&mut self) {
         let is_refunded = self.has_ended() && self.results().any(LimitResult::denies);
         if !is_refunded {
-            self.services.abandon(self.results());
+            self.coordinator.abandon(self.results());
         }
     }
 }

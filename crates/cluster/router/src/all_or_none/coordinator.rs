@@ -17,8 +17,8 @@ use crate::all_or_none::attempt::Attempt;
 use crate::all_or_none::retry_deadline::RetryDeadline;
 use crate::leaders::acquire_options::{AcquireOptions, Take};
 use crate::leaders::bucket_client::BucketClient;
-use crate::leaders::limit_result::{LimitResult, with_turn};
-use crate::leaders::shard_client::{LOOK_AGAIN, ShardClient};
+use crate::leaders::limit_result::{LimitResult, with_queued_denial};
+use crate::leaders::shard_client::{LEADER_POLL_INTERVAL, ShardClient};
 use crate::outage::degraded::DegradedMode;
 use crate::refunds::Refunds;
 use crate::verdict::AcquireError;
@@ -27,7 +27,7 @@ use crate::verdict::AcquireError;
 const MAX_BACKOFF: Duration = Duration::from_millis(80);
 
 /// Charges all limits of a request or none.
-pub(crate) struct AllOrNone {
+pub(crate) struct Coordinator {
     pub(crate) shards: Arc<ShardClient>,
     pub(crate) buckets: Arc<BucketClient>,
     pub(crate) degraded: Arc<DegradedMode>,
@@ -35,72 +35,72 @@ pub(crate) struct AllOrNone {
     pub(crate) census: Arc<Census>,
 }
 
-impl AllOrNone {
+impl Coordinator {
     /// Ends the attempts of a list of requests that do not queue. Shards without a leader are retried until the deadline.
     pub(crate) async fn decide_in_order(&self, attempts: &mut [Attempt<'_>]) {
-        let (mut deadline, mut pause, mut window) = (RetryDeadline::default(), LOOK_AGAIN, attempts.len());
+        let (mut deadline, mut backoff, mut window) = (RetryDeadline::default(), LEADER_POLL_INTERVAL, attempts.len());
         loop {
             let mut round: Vec<_> = attempts.iter_mut().filter(|attempt| !attempt.has_ended()).take(window).collect();
             if round.is_empty() {
                 return;
             }
-            let mut asking = Vec::with_capacity(round.len());
+            let mut sending = Vec::with_capacity(round.len());
             for attempt in &mut round {
-                asking.push(attempt.ask());
+                sending.push(attempt.send());
             }
-            join_all(asking).await;
+            join_all(sending).await;
 
-            let unreached: Vec<_> = round.iter().flat_map(|attempt| attempt.unreached()).collect();
-            let may_retry = unreached.is_empty() || {
+            let unreachable: Vec<_> = round.iter().flat_map(|attempt| attempt.unreachable()).collect();
+            let may_retry = unreachable.is_empty() || {
                 let now = Instant::now();
-                let begun = deadline.begun(now);
-                unreached
+                let started_at = deadline.started_at(now);
+                unreachable
                     .iter()
-                    .filter_map(|shard| self.shards.deadline_of_handover(*shard, begun))
+                    .filter_map(|shard| self.shards.deadline_of_handover(*shard, started_at))
                     .for_each(|until| deadline.extend_to(until));
-                now < deadline.after_attempt(&unreached, self.shards.peers.timeouts(), now)
+                now < deadline.after_attempt(&unreachable, self.shards.peers.timeouts(), now)
             };
 
             // Undoing the whole rest of a contended list in every round would take quadratic time.
             window = 2 * finish_in_order(round, may_retry).await;
-            if may_retry && !unreached.is_empty() {
-                self.shards.look_again(pause).await;
-                pause = MAX_BACKOFF.min(pause * 2);
+            if may_retry && !unreachable.is_empty() {
+                self.shards.await_route_change(backoff).await;
+                backoff = MAX_BACKOFF.min(backoff * 2);
             }
         }
     }
 
     /// Decides a request with several limits that may queue until `until`. It queues at one limit at a time, and holds
     /// no units of the others meanwhile.
-    pub(crate) async fn decide_patiently(
+    pub(crate) async fn decide_queued(
         &self,
         matched: &[Matched],
         options: AcquireOptions,
         until: Instant,
     ) -> Result<Vec<LimitResult>, AcquireError> {
-        let mut turn = None;
+        let mut queued_result = None;
         loop {
             let mut attempt = Attempt::new(self, matched.to_vec(), options);
-            turn.take().into_iter().for_each(|turn| attempt.include(turn));
+            queued_result.take().into_iter().for_each(|queued_result| attempt.set_result(queued_result));
             self.decide_in_order(std::slice::from_mut(&mut attempt)).await;
             let results = attempt.into_results()?;
 
             // Queue at the limit with the longest `retry_after`. A permit may be released at any time.
-            let patience = until.saturating_duration_since(Instant::now());
+            let max_wait = until.saturating_duration_since(Instant::now());
             let wait = |result: &LimitResult| duration(result.status().map_or(0, |status| status.retry_after_ns));
-            let is_worthwhile = |result: &&LimitResult| {
-                !patience.is_zero() && (wait(result) <= patience || result.matched.limit.algorithm.is_of_permits())
+            let is_worth_queueing = |result: &&LimitResult| {
+                !max_wait.is_zero() && (wait(result) <= max_wait || result.matched.limit.algorithm.is_of_permits())
             };
             let longest = results.iter().filter(|result| result.denies()).max_by_key(|result| wait(result));
-            let Some(blocking) = longest.filter(is_worthwhile) else { return Ok(results) };
+            let Some(blocking) = longest.filter(is_worth_queueing) else { return Ok(results) };
 
-            let hold_wait = self.buckets.hold_wait(patience);
-            let options = AcquireOptions { patience, hold_wait, is_part: true, take: Take::Hold, ..options };
+            let hold_wait = self.buckets.hold_wait(max_wait);
+            let options = AcquireOptions { max_wait, hold_wait, is_part: true, take: Take::Hold, ..options };
             let result = self.buckets.acquire_one(blocking.matched.clone(), options).await?;
             if result.denies() {
-                return Ok(with_turn(results, result));
+                return Ok(with_queued_denial(results, result));
             }
-            turn = Some(result);
+            queued_result = Some(result);
         }
     }
 
@@ -111,7 +111,7 @@ impl AllOrNone {
         self.refunds.refund_parts(&refunds).await;
     }
 
-    /// Like [`AllOrNone::refund`], for a request whose caller is gone.
+    /// Like [`Coordinator::refund`], for a request whose caller is gone.
     pub(crate) fn abandon<'a>(&self, results: impl Iterator<Item = &'a LimitResult>) {
         for result in results {
             self.refund_locally(result);

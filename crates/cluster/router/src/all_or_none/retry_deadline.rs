@@ -10,36 +10,36 @@ const MAX_EXTENSIONS: u8 = 2;
 /// because shards are handed over one after another. A shard that stays unreachable extends nothing.
 #[derive(Default)]
 pub(crate) struct RetryDeadline {
-    begun: Option<Instant>,
+    started_at: Option<Instant>,
     until: Option<Instant>,
     /// The latest deadline that the handover of a shard has allowed.
-    for_handovers: Option<Instant>,
+    handover_deadline: Option<Instant>,
     awaited: Vec<ShardId>,
     extensions: u8,
 }
 
 impl RetryDeadline {
     /// Returns the time of the first undecided attempt.
-    pub(crate) fn begun(&mut self, now: Instant) -> Instant {
-        *self.begun.get_or_insert(now)
+    pub(crate) fn started_at(&mut self, now: Instant) -> Instant {
+        *self.started_at.get_or_insert(now)
     }
 
     pub(crate) fn extend_to(&mut self, until: Instant) {
-        self.for_handovers = self.for_handovers.max(Some(until));
+        self.handover_deadline = self.handover_deadline.max(Some(until));
     }
 
     /// Records an undecided attempt with the shards that it did not reach, and returns the deadline.
-    pub(crate) fn after_attempt(&mut self, unreached: &[ShardId], timeouts: &Timeouts, now: Instant) -> Instant {
+    pub(crate) fn after_attempt(&mut self, unreachable: &[ShardId], timeouts: &Timeouts, now: Instant) -> Instant {
         let until = self.until.get_or_insert_with(|| now + timeouts.deadline_of_several());
-        if !unreached.is_empty() {
-            let has_moved = !self.awaited.is_empty() && !self.awaited.iter().any(|shard| unreached.contains(shard));
+        if !unreachable.is_empty() {
+            let has_moved = !self.awaited.is_empty() && !self.awaited.iter().any(|shard| unreachable.contains(shard));
             if has_moved && self.extensions < MAX_EXTENSIONS {
                 self.extensions += 1;
                 *until += timeouts.handover_extension();
             }
-            self.awaited = unreached.to_vec();
+            self.awaited = unreachable.to_vec();
         }
-        self.for_handovers.map_or(*until, |for_handovers| for_handovers.max(*until))
+        self.handover_deadline.map_or(*until, |handover_deadline| handover_deadline.max(*until))
     }
 }
 
@@ -55,7 +55,7 @@ mod tests {
         let [round_trip, deadline] = [Some(round_trip), deadline].map(|ms| ms.map(Duration::from_millis));
         let timeouts = Timeouts::new(TimeoutSettings { round_trip, deadline });
         let (mut retries, now) = (RetryDeadline::default(), Instant::now());
-        let until = attempts.iter().fold(now, |_, unreached| retries.after_attempt(unreached, &timeouts, now));
+        let until = attempts.iter().fold(now, |_, unreachable| retries.after_attempt(unreachable, &timeouts, now));
         (until - now).as_millis()
     }
 

@@ -10,7 +10,7 @@ use tollgate_shard::{Answer, RequestPart, ShardRequest};
 use crate::leaders::acquire_options::AcquireOptions;
 use crate::leaders::bucket_client::BucketClient;
 use crate::leaders::limit_result::LimitResult;
-use crate::leaders::permit_claim::Claim;
+use crate::leaders::permit_claim::PermitClaim;
 use crate::verdict::AcquireError;
 
 impl BucketClient {
@@ -28,7 +28,7 @@ impl BucketClient {
                 && !self.degraded.locality.takes_slices(&matched.limit)
                 && !self.is_known_to_deny(matched)
         };
-        matched.all(is_plain) && self.is_calm(census) && census.all_support(Feature::WholeRequests)
+        matched.all(is_plain) && self.allows_fast_paths(census) && census.all_support(Feature::WholeRequests)
     }
 
     /// Makes one attempt, and returns each limit's result. Returns none if the limits must be acquired separately.
@@ -37,27 +37,27 @@ impl BucketClient {
         matched: Vec<&Matched>,
         options: AcquireOptions,
     ) -> Vec<Result<LimitResult, AcquireError>> {
-        let (shard, asked_at) = (self.shards.shard(matched[0].bucket.key), self.asked_now());
-        let mut claims: Vec<_> = matched.iter().map(|matched| Claim::of(self, matched)).collect();
+        let (shard, stamp) = (self.shards.shard(matched[0].bucket.key), self.send_stamp());
+        let mut claims: Vec<_> = matched.iter().map(|matched| PermitClaim::new(self, matched)).collect();
         let request = || {
-            let part = |(matched, claim): (&&Matched, &Claim<'_>)| {
+            let part = |(matched, claim): (&&Matched, &PermitClaim<'_>)| {
                 let (acquire, origin) = options.parameters(matched, 0, claim.next_attempt(), None);
                 RequestPart { acquire, origin, is_shadow: matched.limit.shadow }
             };
             ShardRequest::AcquireAll(matched.iter().zip(&claims).map(part).collect())
         };
-        let answers = match self.shards.ask_once(shard, Duration::ZERO, None, &request).await {
-            Ok(asked) => asked.answer.unwrap_or_else(|| vec![Answer::UNAVAILABLE; matched.len()]),
+        let responses = match self.shards.call_once(shard, Duration::ZERO, None, &request).await {
+            Ok(call) => call.response.unwrap_or_else(|| vec![Answer::UNAVAILABLE; matched.len()]),
             Err(_) => vec![Answer::OVERLOADED; matched.len()],
         };
-        if answers.iter().all(Answer::is_decision) {
-            claims.iter_mut().for_each(Claim::resolve);
+        if responses.iter().all(Answer::is_decision) {
+            claims.iter_mut().for_each(PermitClaim::resolve);
         }
 
-        let result = |(matched, answer): (&Matched, Answer)| {
-            self.remember_denial(matched, &answer, asked_at);
-            self.judge(matched.clone(), options, answer)
+        let result = |(matched, response): (&Matched, Answer)| {
+            self.cache_denial(matched, &response, stamp);
+            self.limit_result(matched.clone(), options, response)
         };
-        matched.into_iter().zip(answers).map(result).collect()
+        matched.into_iter().zip(responses).map(result).collect()
     }
 }

@@ -27,7 +27,7 @@ impl Decisions<'_> {
         self.commits.clear();
 
         let mut refunds = Vec::new();
-        for entry in self.entries.iter_mut().filter(|entry| entry.state == EntryState::Charged) {
+        for entry in self.entries.iter_mut().filter(|entry| entry.state == EntryState::AwaitingCommit) {
             if self.verdicts[entry.buckets.clone()].iter().any(|verdict| failed.contains(verdict.shard)) {
                 entry.state = EntryState::Failed;
                 refunds.extend_from_slice(&self.parts[entry.parts.clone()]);
@@ -40,14 +40,14 @@ impl Decisions<'_> {
     }
 
     /// Defers the requests that wait for a commit, after a panic has lost track of one. Their units stay spent.
-    pub(super) fn fail_charged(&mut self) {
-        let charged = self.entries.iter_mut().filter(|entry| entry.state == EntryState::Charged);
+    pub(super) fn fail_uncommitted(&mut self) {
+        let charged = self.entries.iter_mut().filter(|entry| entry.state == EntryState::AwaitingCommit);
         charged.for_each(|entry| entry.state = EntryState::Failed);
     }
 
     /// The units of the admissions that wait for a commit.
     pub(crate) fn uncommitted_parts(&self) -> impl Iterator<Item = &Part> {
-        let charged = self.entries.iter().filter(|entry| entry.state == EntryState::Charged);
+        let charged = self.entries.iter().filter(|entry| entry.state == EntryState::AwaitingCommit);
         charged.flat_map(|entry| &self.parts[entry.parts.clone()])
     }
 }

@@ -11,27 +11,27 @@ use crate::request::{Request, Resolved, ttl_ns};
 use crate::reservation::Part;
 
 /// The shards that are ready for decisions.
-pub(super) struct Shards<'a> {
+pub(super) struct LockedShards<'a> {
     deciding: SmallVec<[Deciding<'a>; USUAL_LIMITS]>,
     /// Each shard's index in `deciding`; out of range if the shard is not ready.
-    places: [u8; MAX_SHARDS as usize],
+    indexes: [u8; MAX_SHARDS as usize],
 }
 
-impl<'a> Shards<'a> {
+impl<'a> LockedShards<'a> {
     #[inline]
     pub(super) fn with_capacity(shards: usize) -> Self {
-        Self { deciding: SmallVec::with_capacity(shards), places: [u8::MAX; _] }
+        Self { deciding: SmallVec::with_capacity(shards), indexes: [u8::MAX; _] }
     }
 
     #[inline]
     pub(super) fn insert(&mut self, shard: usize, deciding: Deciding<'a>) {
-        self.places[shard] = self.deciding.len() as u8;
+        self.indexes[shard] = self.deciding.len() as u8;
         self.deciding.push(deciding);
     }
 
     #[inline]
     pub(super) fn get(&mut self, shard: u32) -> Option<&mut Deciding<'a>> {
-        self.deciding.get_mut(usize::from(self.places[shard as usize]))
+        self.deciding.get_mut(usize::from(self.indexes[shard as usize]))
     }
 
     /// Charges all buckets of a request or none. `None` defers the request.
@@ -51,7 +51,7 @@ impl<'a> Shards<'a> {
         let mut acquisition = Acquisition { request, buckets, parts, needs_parts, awaits_commit: false, ttl_ns: None };
         let decide = |index: usize, mode| acquisition.decide(self, mode, &buckets[index], &mut verdicts[index]);
         match charge_all_or_none(buckets.len(), decide)? {
-            true if acquisition.awaits_commit => Some(EntryState::Charged),
+            true if acquisition.awaits_commit => Some(EntryState::AwaitingCommit),
             allowed => (allowed || request.patience.is_zero()).then_some(EntryState::Decided { allowed }),
         }
     }
@@ -74,7 +74,7 @@ impl Acquisition<'_> {
     #[inline(always)]
     fn decide(
         &mut self,
-        shards: &mut Shards<'_>,
+        shards: &mut LockedShards<'_>,
         mode: DecisionMode,
         resolved: &Resolved<'_>,
         verdict: &mut BucketVerdict<'_>,

@@ -47,16 +47,16 @@ impl KeyFilter {
     pub(super) fn insert_all(&mut self, buckets: &[Resolved<'_>]) {
         if self.is_needed {
             self.present.resize(Self::SIZE, false);
-            buckets.iter().for_each(|resolved| self.present[Self::place(resolved)] = true);
+            buckets.iter().for_each(|resolved| self.present[Self::index(resolved)] = true);
         }
     }
 
     #[inline]
     pub(super) fn may_contain_any(&self, buckets: &[Resolved<'_>]) -> bool {
-        !self.present.is_empty() && buckets.iter().any(|resolved| self.present[Self::place(resolved)])
+        !self.present.is_empty() && buckets.iter().any(|resolved| self.present[Self::index(resolved)])
     }
 
-    fn place(resolved: &Resolved<'_>) -> usize {
+    fn index(resolved: &Resolved<'_>) -> usize {
         resolved.bucket.key.bits() as usize % Self::SIZE
     }
 }

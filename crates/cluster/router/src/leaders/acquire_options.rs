@@ -11,16 +11,16 @@ use crate::request::ReserveOptions;
 /// Options of a request for units.
 #[derive(Clone, Copy)]
 pub struct AcquireOptions {
-    pub patience: Duration,
+    pub max_wait: Duration,
     /// Maximum wait for open holds to end, if a denial depends on them.
     pub hold_wait: Duration,
     /// The request also matches other limits.
     pub is_part: bool,
     /// The caller retries if the shard has no leader.
-    pub is_asked_once: bool,
+    pub caller_retries: bool,
     pub take: Take,
     /// The request is never settled, so it may use this node's slices.
-    pub may_draw: bool,
+    pub may_use_slices: bool,
     /// Version of the limits that the request was matched with.
     pub version: u64,
     pub reserve: Option<ReserveOptions>,
@@ -45,14 +45,14 @@ pub enum Take {
 impl AcquireOptions {
     /// Returns the options of a request that never waits, for this limits version.
     pub fn new(version: u64) -> Self {
-        let (patience, hold_wait) = (Duration::ZERO, Duration::ZERO);
+        let (max_wait, hold_wait) = (Duration::ZERO, Duration::ZERO);
         Self {
-            patience,
+            max_wait,
             hold_wait,
             is_part: false,
-            is_asked_once: false,
+            caller_retries: false,
             take: Take::Spend,
-            may_draw: false,
+            may_use_slices: false,
             version,
             reserve: None,
             ttl_ns: None,
@@ -62,8 +62,8 @@ impl AcquireOptions {
     }
 
     /// Builds the shard request for one limit. If `hold` is set, the bucket holds the units under that id.
-    pub fn acquire(&self, matched: &Matched, patience_ns: i64, claim: u128, hold: Option<HoldId>) -> ShardRequest {
-        let (acquire, origin) = self.parameters(matched, patience_ns, claim, hold);
+    pub fn acquire(&self, matched: &Matched, max_wait_ns: i64, claim: u128, hold: Option<HoldId>) -> ShardRequest {
+        let (acquire, origin) = self.parameters(matched, max_wait_ns, claim, hold);
         if self.take == Take::Nothing {
             ShardRequest::Check(acquire, origin)
         } else if self.has_older_peer || origin == AcquireOrigin::default() {
@@ -76,7 +76,7 @@ impl AcquireOptions {
     pub(crate) fn parameters(
         &self,
         matched: &Matched,
-        patience_ns: i64,
+        max_wait_ns: i64,
         claim: u128,
         hold: Option<HoldId>,
     ) -> (Acquire, AcquireOrigin) {
@@ -88,7 +88,7 @@ impl AcquireOptions {
             bucket,
             cost,
             consistency,
-            patience_ns,
+            patience_ns: max_wait_ns,
             version,
             is_part,
             hold,

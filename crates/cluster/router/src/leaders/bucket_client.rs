@@ -15,7 +15,7 @@ use tollgate_shard::{Answer, HOLD_NS, HoldId, Outcome};
 use crate::denial_cache::{DenialCache, RoundTrip};
 use crate::leaders::acquire_options::{AcquireOptions, Take};
 use crate::leaders::limit_result::LimitResult;
-use crate::leaders::permit_claim::Claim;
+use crate::leaders::permit_claim::PermitClaim;
 use crate::leaders::shard_client::ShardClient;
 use crate::outage::charges::Charges;
 use crate::outage::degraded::DegradedMode;
@@ -25,7 +25,7 @@ use crate::verdict::AcquireError;
 
 /// The instant at which a bucket request is sent.
 #[derive(Clone, Copy)]
-pub struct AskedAt {
+pub struct SendStamp {
     /// Epoch of the cached denials.
     epoch: u64,
     mono_ns: i64,
@@ -56,14 +56,14 @@ impl BucketClient {
         let matched = Matched { cost: if never_fits { 0 } else { matched.cost }, ..matched };
 
         // Charge local fallback usage first, or the leader would admit the same remaining units again.
-        let decided = if self.charges.charge_first(&matched).await {
+        let decided = if self.charges.charge_before_use(&matched).await {
             self.decide(&matched, options).await
         } else {
             Ok(Answer::UNAVAILABLE)
         };
 
-        let answer = decided.unwrap_or(Answer::OVERLOADED);
-        self.judge(matched, options, if never_fits { answer.denied() } else { answer })
+        let response = decided.unwrap_or(Answer::OVERLOADED);
+        self.limit_result(matched, options, if never_fits { response.denied() } else { response })
     }
 
     /// Admits a request from this node's slices, if it holds enough units of the bucket.
@@ -73,7 +73,7 @@ impl BucketClient {
     }
 
     fn draw_sliced(&self, matched: &Matched, options: &AcquireOptions) -> Option<LimitResult> {
-        if !options.may_draw || matched.cost == 0 || matched.limit.is_ban {
+        if !options.may_use_slices || matched.cost == 0 || matched.limit.is_ban {
             return None;
         }
 
@@ -83,8 +83,8 @@ impl BucketClient {
             return None;
         }
         let (drawn, status) = self.slices.draw(matched, options.tenant, now_ns)?;
-        let answer = Answer::decided(Outcome::Admitted(status, None), ShardTime::MIN);
-        Some(LimitResult { drawn: Some(drawn), ..LimitResult::of(matched.clone(), answer) })
+        let response = Answer::decided(Outcome::Admitted(status, None), ShardTime::MIN);
+        Some(LimitResult { drawn: Some(drawn), ..LimitResult::new(matched.clone(), response) })
     }
 
     /// Returns the units of a request that was not admitted to this node's slices.
@@ -93,32 +93,32 @@ impl BucketClient {
     }
 
     /// Converts a bucket's response into the limit's result.
-    pub fn judge(
+    pub fn limit_result(
         &self,
         matched: Matched,
         options: AcquireOptions,
-        answer: Answer,
+        response: Answer,
     ) -> Result<LimitResult, AcquireError> {
-        match answer.outcome {
+        match response.outcome {
             // A shadow limit never denies a request, even if its shard does not respond.
-            _ if matched.limit.shadow => Ok(LimitResult::of(matched, answer)),
-            Outcome::Unavailable if options.is_asked_once => Ok(LimitResult::of(matched, answer)),
+            _ if matched.limit.shadow => Ok(LimitResult::new(matched, response)),
+            Outcome::Unavailable if options.caller_retries => Ok(LimitResult::new(matched, response)),
             // A leader of commit `2aff97bf` responds like this after the wait for holds.
             Outcome::Contended(status) if !options.hold_wait.is_zero() => {
-                Ok(LimitResult::of(matched, Answer { outcome: Outcome::Denied(status), ..answer }))
+                Ok(LimitResult::new(matched, Answer { outcome: Outcome::Denied(status), ..response }))
             }
             Outcome::Unavailable | Outcome::Unknown | Outcome::Overdue => {
-                self.degraded.undecided(matched, options.tenant)
+                self.degraded.decide_after_timeout(matched, options.tenant)
             }
             Outcome::Overloaded => Err(Overloaded.into()),
-            Outcome::Refused(Refusal::NoRoom) => self.degraded.without_room(matched),
+            Outcome::Refused(Refusal::NoRoom) => self.degraded.decide_at_capacity(matched),
             Outcome::Refused(Refusal::NeverFits { capacity }) => {
                 Err(AcquireError::never_fits(&matched.limit, capacity))
             }
             Outcome::Refused(Refusal::UnknownLimit)
             | Outcome::Admitted(..)
             | Outcome::Denied(_)
-            | Outcome::Contended(_) => Ok(LimitResult::of(matched, answer)),
+            | Outcome::Contended(_) => Ok(LimitResult::new(matched, response)),
         }
     }
 
@@ -128,92 +128,93 @@ impl BucketClient {
             return Ok(Answer::decided(Outcome::Denied(status), ShardTime::MIN));
         }
 
-        let patience = options.patience;
+        let max_wait = options.max_wait;
 
         // Avoid reading the clock on the hot path, where this node leads the shard.
-        let may_be_known = matched.cost > 0 && patience.is_zero() && !self.shards.is_led_here(matched.bucket.key);
-        let asked_at = may_be_known.then(|| self.asked_now());
-        if let Some(denied) = asked_at.and_then(|asked_at| self.recall_denial(matched, asked_at)) {
+        let may_be_cached = matched.cost > 0 && max_wait.is_zero() && !self.shards.is_led_here(matched.bucket.key);
+        let stamp = may_be_cached.then(|| self.send_stamp());
+        if let Some(denied) = stamp.and_then(|stamp| self.cached_denial(matched, stamp)) {
             return Ok(denied);
         }
 
         // Each attempt carries the remainder of the maximum wait.
-        let until = (!patience.is_zero()).then(|| Instant::now() + patience);
-        let mut claim = Claim::of(self, matched);
+        let until = (!max_wait.is_zero()).then(|| Instant::now() + max_wait);
+        let mut claim = PermitClaim::new(self, matched);
         let request = || {
-            let patience_ns = until.map_or(0, |until| nanos(until.saturating_duration_since(Instant::now())));
+            let max_wait_ns = until.map_or(0, |until| nanos(until.saturating_duration_since(Instant::now())));
 
             // An attempt without a response may still hold units, so each attempt gets a new hold id.
-            let hold = (options.take == Take::Hold).then(|| self.new_hold());
-            options.acquire(matched, patience_ns, claim.next_attempt(), hold)
+            let hold = (options.take == Take::Hold).then(|| self.new_hold_id());
+            options.acquire(matched, max_wait_ns, claim.next_attempt(), hold)
         };
 
-        let nobody = |answer: &Answer| {
-            matches!(answer.outcome, Outcome::Unavailable)
-                || Planted::TimedOutAcquireRetried.is_made() && matches!(answer.outcome, Outcome::Unknown)
+        let should_retry = |response: &Answer| {
+            matches!(response.outcome, Outcome::Unavailable)
+                || Planted::TimedOutAcquireRetried.is_made() && matches!(response.outcome, Outcome::Unknown)
         };
-        let asked = if options.is_asked_once {
+        let result = if options.caller_retries {
             let shard = self.shards.shard(matched.bucket.key);
-            self.shards.ask_once(shard, patience, Some(matched.bucket), &request).await.map(|asked| asked.answer)
+            self.shards.call_once(shard, max_wait, Some(matched.bucket), &request).await.map(|call| call.response)
         } else {
             let (bucket, unconfirmed) = (matched.bucket, || claim.unconfirmed());
-            self.shards.ask_patiently(bucket.key, patience, Some(bucket), &request, nobody, unconfirmed).await
+            self.shards.call_queued(bucket.key, max_wait, Some(bucket), &request, should_retry, unconfirmed).await
         };
 
         // Without a decision, the shard may still have issued the permit.
-        if asked.as_ref().map_or(true, |answer| answer.is_some_and(|answer| answer.is_decision())) {
+        if result.as_ref().map_or(true, |response| response.is_some_and(|response| response.is_decision())) {
             claim.resolve();
         }
-        let answer = asked?.unwrap_or(Answer::UNAVAILABLE);
-        if let Some(asked_at) = asked_at {
-            self.remember_denial(matched, &answer, asked_at);
+        let response = result?.unwrap_or(Answer::UNAVAILABLE);
+        if let Some(stamp) = stamp {
+            self.cache_denial(matched, &response, stamp);
         }
 
-        Ok(answer)
+        Ok(response)
     }
 
-    /// Returns false while requests need the extra steps of an outage's charges or of an upgrade from commit `29a42c8`.
-    pub(crate) fn is_calm(&self, census: &Census) -> bool {
+    /// Returns whether requests may be decided directly or forwarded whole. They may not while they need the extra steps
+    /// of an outage's charges or of an upgrade from commit `29a42c8`.
+    pub(crate) fn allows_fast_paths(&self, census: &Census) -> bool {
         !self.charges.is_any_owed() && !census.has_older_peer()
     }
 
     /// Returns the current time and denial cache epoch.
-    pub fn asked_now(&self) -> AskedAt {
-        AskedAt { epoch: self.denials.epoch(), mono_ns: self.shards.environment.clock.mono_ns() }
+    pub fn send_stamp(&self) -> SendStamp {
+        SendStamp { epoch: self.denials.epoch(), mono_ns: self.shards.environment.clock.mono_ns() }
     }
 
-    /// Returns whether the request would be denied without asking its shard.
+    /// Returns whether the request would be denied without a call to its shard.
     pub(crate) fn is_known_to_deny(&self, matched: &Matched) -> bool {
-        let is_cached = || self.denials.recall(matched.bucket, matched.cost, self.asked_now().mono_ns).is_some();
+        let is_cached = || self.denials.recall(matched.bucket, matched.cost, self.send_stamp().mono_ns).is_some();
         matched.limit.is_ban || matched.cost > 0 && !self.shards.is_led_here(matched.bucket.key) && is_cached()
     }
 
     /// Returns the cached denial of a remote bucket, or `None` if the request must go to the leader.
-    pub fn recall_denial(&self, matched: &Matched, asked_at: AskedAt) -> Option<Answer> {
-        if self.shards.is_led_here(matched.bucket.key) || !self.shards.lease.is_valid(asked_at.mono_ns) {
+    pub fn cached_denial(&self, matched: &Matched, stamp: SendStamp) -> Option<Answer> {
+        if self.shards.is_led_here(matched.bucket.key) || !self.shards.lease.is_valid(stamp.mono_ns) {
             return None;
         }
-        let status = self.denials.recall(matched.bucket, matched.cost, asked_at.mono_ns)?;
+        let status = self.denials.recall(matched.bucket, matched.cost, stamp.mono_ns)?;
         self.shards.environment.events.on(Event::DenialRecalled { shard: self.shards.shard(matched.bucket.key) });
         Some(Answer::decided(Outcome::Denied(status), ShardTime::MIN))
     }
 
     /// Caches a remote leader's response if it stays valid for some time.
-    pub fn remember_denial(&self, matched: &Matched, answer: &Answer, asked_at: AskedAt) {
-        let may_hold = matched.cost > 0 && !answer.degraded && !matched.limit.algorithm.is_of_permits();
-        if may_hold
-            && let Some((denied, status)) = self.worth_remembering(matched, &answer.outcome)
+    pub fn cache_denial(&self, matched: &Matched, response: &Answer, stamp: SendStamp) {
+        let may_cache = matched.cost > 0 && !response.degraded && !matched.limit.algorithm.is_of_permits();
+        if may_cache
+            && let Some((denied, status)) = self.cacheable_status(matched, &response.outcome)
             && !self.shards.is_led_here(matched.bucket.key)
         {
             let heard_mono_ns = self.shards.environment.clock.mono_ns();
-            let asked = RoundTrip { asked_mono_ns: asked_at.mono_ns, heard_mono_ns };
-            self.denials.remember(asked_at.epoch, matched.bucket, denied, status, asked);
+            let round_trip = RoundTrip { asked_mono_ns: stamp.mono_ns, heard_mono_ns };
+            self.denials.remember(stamp.epoch, matched.bucket, denied, status, round_trip);
         }
     }
 
     /// Returns the denied cost and status to cache for a remote bucket. The status after an
     /// admission is cached only if this node hosts no replica of the shard.
-    fn worth_remembering(&self, matched: &Matched, outcome: &Outcome) -> Option<(u64, BucketStatus)> {
+    fn cacheable_status(&self, matched: &Matched, outcome: &Outcome) -> Option<(u64, BucketStatus)> {
         match outcome {
             // A budget's refunds are large and frequent, and its callers size their next request by `remaining`.
             Outcome::Denied(status) if matched.limit.is_budget() => Some((0, *status)),
@@ -223,8 +224,8 @@ impl BucketClient {
             Outcome::Admitted(status, _) => {
                 // A local replica already knows the remaining units.
                 let group = || self.shards.routes.route(self.shards.shard(matched.bucket.key)).group;
-                let is_kept_here = || group().is_some_and(|group| self.degraded.open.load().contains_key(&group));
-                (status.remaining < status.limit && !is_kept_here()).then_some((0, *status))
+                let is_hosted_here = || group().is_some_and(|group| self.degraded.open.load().contains_key(&group));
+                (status.remaining < status.limit && !is_hosted_here()).then_some((0, *status))
             }
             Outcome::Contended(_)
             | Outcome::Refused(_)
@@ -236,13 +237,13 @@ impl BucketClient {
     }
 
     /// Returns a new id for a hold or a permit claim.
-    pub fn new_hold(&self) -> HoldId {
+    pub fn new_hold_id(&self) -> HoldId {
         HoldId { incarnation: self.incarnation, number: self.next_hold.fetch_add(1, Ordering::Relaxed) }
     }
 
     /// Maximum time that a request waits for other requests' holds, which may themselves wait for a slow commit. It lets
     /// the shard respond before the request times out. No hold stays open much longer than [`HOLD_NS`].
-    pub fn hold_wait(&self, patience: Duration) -> Duration {
-        patience.min(duration(HOLD_NS)).max(self.shards.peers.timeouts().commit_timeout() * 3 / 5)
+    pub fn hold_wait(&self, max_wait: Duration) -> Duration {
+        max_wait.min(duration(HOLD_NS)).max(self.shards.peers.timeouts().commit_timeout() * 3 / 5)
     }
 }

@@ -16,78 +16,86 @@ use tollgate_shard::{Answer, Requester, ShardRequest, ShardResponse};
 ///
 /// Dropping it early cancels the request, which frees its queue position immediately. The units of an unread response
 /// are refunded immediately too.
-pub struct AwaitedAnswer<'a, T: TryFrom<ShardResponse>> {
+pub struct PendingResponse<'a, T: TryFrom<ShardResponse>> {
     receiver: oneshot::Receiver<ShardResponse>,
-    asked: AskedOf<'a>,
+    destination: Destination<'a>,
     /// The bucket at which the request may wait; `None` if the request must complete even without a caller.
     waits_at: Option<BucketId>,
-    is_answered: bool,
+    has_response: bool,
     kind: PhantomData<fn() -> T>,
 }
 
 /// Destination of a request.
-pub enum AskedOf<'a> {
-    /// To the bucket actor of this node.
-    Here(&'a Inbox),
-    /// To another node, which knows the request by its number.
-    There { outbox: Arc<Outbox>, shard: ShardId, number: u64 },
+pub enum Destination<'a> {
+    /// The bucket actor of this node.
+    Local(&'a Inbox),
+    /// Another node, which knows the request by its number.
+    Remote { outbox: Arc<Outbox>, shard: ShardId, number: u64 },
 }
 
-impl AskedOf<'_> {
-    fn asker(&self) -> Requester {
+impl Destination<'_> {
+    fn requester(&self) -> Requester {
         match self {
-            Self::Here(_) => Requester::Local,
-            Self::There { outbox, number, .. } => outbox.asker(*number),
+            Self::Local(_) => Requester::Local,
+            Self::Remote { outbox, number, .. } => outbox.asker(*number),
         }
     }
 
-    fn tell(&self, request: ShardRequest) {
+    fn send(&self, request: ShardRequest) {
         match self {
-            Self::Here(inbox) => inbox.tell(request),
-            Self::There { outbox, shard, .. } => outbox.tell(*shard, request),
+            Self::Local(inbox) => inbox.tell(request),
+            Self::Remote { outbox, shard, .. } => outbox.tell(*shard, request),
         }
     }
 }
 
-impl<'a, T: TryFrom<ShardResponse>> AwaitedAnswer<'a, T> {
-    pub fn new(receiver: oneshot::Receiver<ShardResponse>, asked: AskedOf<'a>, waits_at: Option<BucketId>) -> Self {
-        Self { receiver, asked, waits_at, is_answered: false, kind: PhantomData }
+impl<'a, T: TryFrom<ShardResponse>> PendingResponse<'a, T> {
+    pub fn new(
+        receiver: oneshot::Receiver<ShardResponse>,
+        destination: Destination<'a>,
+        waits_at: Option<BucketId>,
+    ) -> Self {
+        Self { receiver, destination, waits_at, has_response: false, kind: PhantomData }
     }
 }
 
-impl<T: TryFrom<ShardResponse>> AwaitedAnswer<'_, T> {
+impl<T: TryFrom<ShardResponse>> PendingResponse<'_, T> {
     /// Sends a heartbeat for a forwarded request. The leader drops waiting requests whose heartbeats stop.
-    pub fn keep_waiting(&self) {
-        if let (AskedOf::There { outbox, shard, number }, Some(bucket)) = (&self.asked, self.waits_at) {
+    pub fn send_heartbeat(&self) {
+        if let (Destination::Remote { outbox, shard, number }, Some(bucket)) = (&self.destination, self.waits_at) {
             outbox.still_waits(*shard, *number, bucket);
         }
     }
 }
 
-impl<T: TryFrom<ShardResponse>> Future for AwaitedAnswer<'_, T> {
+impl<T: TryFrom<ShardResponse>> Future for PendingResponse<'_, T> {
     /// `None` if no response will arrive.
     type Output = Option<T>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<T>> {
-        let answer = Pin::new(&mut self.receiver).poll(context);
-        self.is_answered |= answer.is_ready();
+        let polled = Pin::new(&mut self.receiver).poll(context);
+        self.has_response |= polled.is_ready();
 
         // Treat a response of the wrong type as missing.
-        answer.map(|response| T::try_from(response.ok()?).ok())
+        polled.map(|response| T::try_from(response.ok()?).ok())
     }
 }
 
-impl<T: TryFrom<ShardResponse>> Drop for AwaitedAnswer<'_, T> {
+impl<T: TryFrom<ShardResponse>> Drop for PendingResponse<'_, T> {
     fn drop(&mut self) {
-        if self.is_answered {
+        if self.has_response {
             return;
         }
 
         // After this, delivery fails and the sender must undo the response.
         self.receiver.close();
         match (self.receiver.try_recv(), self.waits_at) {
-            (Ok(unread), _) => unread.answers().iter().filter_map(Answer::undo).for_each(|undo| self.asked.tell(undo)),
-            (Err(_), Some(bucket)) => self.asked.tell(ShardRequest::Departed(bucket, self.asked.asker())),
+            (Ok(unread), _) => {
+                unread.answers().iter().filter_map(Answer::undo).for_each(|undo| self.destination.send(undo))
+            }
+            (Err(_), Some(bucket)) => {
+                self.destination.send(ShardRequest::Departed(bucket, self.destination.requester()))
+            }
             (Err(_), None) => {}
         }
     }

@@ -1,4 +1,4 @@
-//! Names each requested permit, so that it can be released without its response.
+//! Gives each requested permit an id, so that it can be released without its response.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -11,7 +11,7 @@ use crate::leaders::bucket_client::BucketClient;
 ///
 /// Each attempt has its own claim id, and thus its own permit. Undoing a late response therefore cannot release the
 /// permit in use.
-pub(crate) struct Claim<'a> {
+pub(crate) struct PermitClaim<'a> {
     buckets: &'a BucketClient,
     /// `None` if the request needs no permit.
     bucket: Option<BucketId>,
@@ -20,15 +20,10 @@ pub(crate) struct Claim<'a> {
     is_resolved: bool,
 }
 
-impl<'a> Claim<'a> {
-    pub(crate) fn of(buckets: &'a BucketClient, matched: &Matched) -> Self {
-        let asks_for_permit = matched.cost > 0 && matched.limit.algorithm.is_of_permits();
-        Self {
-            buckets,
-            bucket: asks_for_permit.then_some(matched.bucket),
-            attempt: AtomicU64::new(0),
-            is_resolved: false,
-        }
+impl<'a> PermitClaim<'a> {
+    pub(crate) fn new(buckets: &'a BucketClient, matched: &Matched) -> Self {
+        let needs_permit = matched.cost > 0 && matched.limit.algorithm.is_of_permits();
+        Self { buckets, bucket: needs_permit.then_some(matched.bucket), attempt: AtomicU64::new(0), is_resolved: false }
     }
 
     /// Starts an attempt and returns its claim id, or 0 if the request needs no permit.
@@ -36,15 +31,15 @@ impl<'a> Claim<'a> {
         if self.bucket.is_none() {
             return 0;
         }
-        let attempt = self.buckets.new_hold().number | 1 << 63;
+        let attempt = self.buckets.new_hold_id().number | 1 << 63;
         self.attempt.store(attempt, Ordering::Relaxed);
-        self.name(attempt)
+        self.claim_id(attempt)
     }
 
     /// The permit that the last attempt may have been given.
     pub(crate) fn unconfirmed(&self) -> Option<Receipt> {
         let (bucket, attempt) = (self.bucket?, self.attempt.load(Ordering::Relaxed));
-        (attempt != 0).then(|| Receipt::of_claim(bucket, self.name(attempt)))
+        (attempt != 0).then(|| Receipt::of_claim(bucket, self.claim_id(attempt)))
     }
 
     /// Records that the last attempt has a decision, or was never sent.
@@ -52,12 +47,12 @@ impl<'a> Claim<'a> {
         self.is_resolved = true;
     }
 
-    fn name(&self, attempt: u64) -> u128 {
+    fn claim_id(&self, attempt: u64) -> u128 {
         u128::from(self.buckets.incarnation) << 64 | u128::from(attempt)
     }
 }
 
-impl Drop for Claim<'_> {
+impl Drop for PermitClaim<'_> {
     fn drop(&mut self) {
         if let Some(permit) = self.unconfirmed().filter(|_| !self.is_resolved) {
             self.buckets.unreturned.add(permit);

@@ -16,14 +16,14 @@ pub struct RemoteCaller {
 
 impl RemoteCaller {
     /// Passes each shard its requests, in the order in which they were sent.
-    pub fn serve(&self, mut asks: Vec<RemoteAsk>, inboxes: &[Arc<Inbox>]) {
+    pub fn serve(&self, mut calls: Vec<RemoteAsk>, inboxes: &[Arc<Inbox>]) {
         let address =
             |number| ReturnAddress { outbox: Arc::clone(&self.outbox), incarnation: self.incarnation, number };
-        asks.sort_by_key(|ask| ask.shard);
-        let mut asks = asks.into_iter().peekable();
-        while let Some(shard) = asks.peek().map(|ask| ask.shard) {
+        calls.sort_by_key(|call| call.shard);
+        let mut calls = calls.into_iter().peekable();
+        while let Some(shard) = calls.peek().map(|call| call.shard) {
             let mut requests = Vec::new();
-            while let Some(RemoteAsk { number, request, .. }) = asks.next_if(|ask| ask.shard == shard) {
+            while let Some(RemoteAsk { number, request, .. }) = calls.next_if(|call| call.shard == shard) {
                 tracing::debug!(target: "tollgate_node::node::dispatcher", from = self.node, shard, number, "received forwarded request");
                 requests.push((address(number), request));
             }

@@ -16,13 +16,13 @@ use tollgate_peers::shard::reply::Overloaded;
 use tollgate_raft::NodeId;
 use tollgate_shard::{Acquire, Answer, Outcome, ShardRequest, ShardResponse};
 
-use crate::leaders::pending_response::{AskedOf, AwaitedAnswer};
+use crate::leaders::pending_response::{Destination, PendingResponse};
 
 /// Poll interval for a shard without a leader. A route change ends the wait early.
-pub const LOOK_AGAIN: Duration = Duration::from_millis(5);
+pub const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Heartbeat interval of a request that waits for its turn at another node.
-const STILL_WAITS_EVERY: Duration = Duration::from_millis(500);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Sends requests to the leader of each shard.
 pub struct ShardClient {
@@ -38,17 +38,17 @@ pub struct ShardClient {
 }
 
 /// Result of one attempt.
-pub struct Asked<T> {
+pub struct CallResult<T> {
     /// `None` if no response arrived.
-    pub answer: Option<T>,
+    pub response: Option<T>,
     /// The remote node that the request was sent to.
-    pub of: Option<NodeId>,
+    pub remote: Option<NodeId>,
 }
 
 /// The location of a shard's leader.
 pub enum ShardLocation<'a> {
-    Here(&'a Inbox),
-    There(NodeId),
+    Local(&'a Inbox),
+    Remote(NodeId),
 }
 
 impl ShardClient {
@@ -57,188 +57,190 @@ impl ShardClient {
         self.peers.timeouts().deadline()
     }
 
-    /// Sends a request to the leader of the key's shard, and retries responses for which `again` is true.
-    pub async fn ask<T: TryFrom<ShardResponse>>(
+    /// Sends a request to the leader of the key's shard, and retries responses for which `should_retry` is true.
+    pub async fn call<T: TryFrom<ShardResponse>>(
         &self,
         key: Key,
         request: impl Fn() -> ShardRequest,
-        again: impl Fn(&T) -> bool,
+        should_retry: impl Fn(&T) -> bool,
     ) -> Result<Option<T>, Overloaded> {
-        self.ask_patiently(key, Duration::ZERO, None, request, again, || None).await
+        self.call_queued(key, Duration::ZERO, None, request, should_retry, || None).await
     }
 
-    /// Sends a request that may queue for up to `patience`. `again` identifies the responses of a node that is not the
+    /// Sends a request that may queue for up to `max_wait`. `should_retry` identifies the responses of a node that is not the
     /// leader, which are retried. Returns `None` on timeout.
     ///
     /// `unconfirmed` returns the permit that the last attempt may have acquired. It is released before the next
     /// attempt, which it could otherwise block.
-    pub async fn ask_patiently<T: TryFrom<ShardResponse>>(
+    pub async fn call_queued<T: TryFrom<ShardResponse>>(
         &self,
         key: Key,
-        patience: Duration,
+        max_wait: Duration,
         waits_at: Option<BucketId>,
         request: impl Fn() -> ShardRequest,
-        again: impl Fn(&T) -> bool,
+        should_retry: impl Fn(&T) -> bool,
         unconfirmed: impl Fn() -> Option<Receipt>,
     ) -> Result<Option<T>, Overloaded> {
         let shard = self.shard(key);
-        let asked = self.ask_once(shard, patience, waits_at, &request).await?;
-        if let Some(answer) = asked.answer.filter(|answer| !again(answer)) {
-            return Ok(Some(answer));
+        let first = self.call_once(shard, max_wait, waits_at, &request).await?;
+        if let Some(response) = first.response.filter(|response| !should_retry(response)) {
+            return Ok(Some(response));
         }
 
         // Box the rare retry path to keep this future small.
-        Box::pin(self.ask_again(shard, patience, waits_at, request, again, unconfirmed)).await
+        Box::pin(self.retry_call(shard, max_wait, waits_at, request, should_retry, unconfirmed)).await
     }
 
     /// Retries a request until it gets a final response or the deadline passes.
-    async fn ask_again<T: TryFrom<ShardResponse>>(
+    async fn retry_call<T: TryFrom<ShardResponse>>(
         &self,
         shard: ShardId,
-        patience: Duration,
+        max_wait: Duration,
         waits_at: Option<BucketId>,
         request: impl Fn() -> ShardRequest,
-        again: impl Fn(&T) -> bool,
+        should_retry: impl Fn(&T) -> bool,
         unconfirmed: impl Fn() -> Option<Receipt>,
     ) -> Result<Option<T>, Overloaded> {
-        let begun = Instant::now();
-        let mut until = begun + self.deadline();
+        let started_at = Instant::now();
+        let mut until = started_at + self.deadline();
         loop {
-            until = until.max(self.deadline_of_handover(shard, begun).unwrap_or(until));
+            until = until.max(self.deadline_of_handover(shard, started_at).unwrap_or(until));
             if Instant::now() >= until {
                 return Ok(None);
             }
-            self.look_again(LOOK_AGAIN).await;
-            let asked = Instant::now();
-            let returned = self.return_unconfirmed(shard, patience, waits_at, unconfirmed()).await;
-            let Asked { answer, of } = match returned.answer {
-                Some(ShardResponse::Done(Ok(()))) => self.ask_once(shard, patience, waits_at, &request).await?,
-                Some(_) | None => Asked { answer: None, of: returned.of },
+            self.await_route_change(LEADER_POLL_INTERVAL).await;
+            let sent_at = Instant::now();
+            let released = self.release_unconfirmed(shard, max_wait, waits_at, unconfirmed()).await;
+            let CallResult { response, remote } = match released.response {
+                Some(ShardResponse::Done(Ok(()))) => self.call_once(shard, max_wait, waits_at, &request).await?,
+                Some(_) | None => CallResult { response: None, remote: released.remote },
             };
 
             // A leader reports a lost release with the same response as a lost acquire.
-            let is_answered = answer.is_some() || matches!(returned.answer, Some(ShardResponse::Acquired(_)));
-            let has_moved = of.is_some() && self.routes.leader(shard) != of;
-            if let Some(answer) = answer.filter(|answer| !again(answer)) {
-                return Ok(Some(answer));
+            let has_response = response.is_some() || matches!(released.response, Some(ShardResponse::Acquired(_)));
+            let has_moved = remote.is_some() && self.routes.leader(shard) != remote;
+            if let Some(response) = response.filter(|response| !should_retry(response)) {
+                return Ok(Some(response));
             }
 
-            if !patience.is_zero() && (is_answered || has_moved) && asked.elapsed() > self.deadline() {
+            if !max_wait.is_zero() && (has_response || has_moved) && sent_at.elapsed() > self.deadline() {
                 // The request spent that time in a leader's queue, so restart the deadline for finding a leader.
                 until = Instant::now() + self.deadline();
             }
         }
     }
 
-    /// Returns the deadline of a request that has been retried since `begun`, while its shard is handed over or taken
+    /// Returns the deadline of a request that has been retried since `started_at`, while its shard is handed over or taken
     /// over. That takes commits, so it may take as long as a slow one.
-    pub(crate) fn deadline_of_handover(&self, shard: ShardId, begun: Instant) -> Option<Instant> {
+    pub(crate) fn deadline_of_handover(&self, shard: ShardId, started_at: Instant) -> Option<Instant> {
         // A lost leader stays in the route, and is silent. A running one rejects requests, or withdraws its claim.
         let route = self.routes.route(shard);
         let is_lost = route.leader.is_some_and(|leader| !self.peers.is_responsive(leader));
         let has_quorum = |group| self.peers.is_majority_responsive(&self.routes.members(group).into_iter().collect());
         let is_handed_over = route.is_moving || !is_lost && route.group.is_some_and(has_quorum);
-        let latest = begun + self.peers.timeouts().commit_timeout();
+        let latest = started_at + self.peers.timeouts().commit_timeout();
         is_handed_over.then(|| latest.min(Instant::now() + self.deadline()))
     }
 
     /// Releases the permit, if any, at the current leader. The response `Done(Ok(()))` confirms that it is free.
-    async fn return_unconfirmed(
+    async fn release_unconfirmed(
         &self,
         shard: ShardId,
-        patience: Duration,
+        max_wait: Duration,
         waits_at: Option<BucketId>,
         permit: Option<Receipt>,
-    ) -> Asked<ShardResponse> {
-        let Some(permit) = permit else { return Asked { answer: Some(ShardResponse::Done(Ok(()))), of: None } };
-        let returned = self.ask_once(shard, patience, waits_at, &|| ShardRequest::Return(permit, None)).await;
-        returned.unwrap_or(Asked { answer: None, of: None })
+    ) -> CallResult<ShardResponse> {
+        let Some(permit) = permit else {
+            return CallResult { response: Some(ShardResponse::Done(Ok(()))), remote: None };
+        };
+        let released = self.call_once(shard, max_wait, waits_at, &|| ShardRequest::Return(permit, None)).await;
+        released.unwrap_or(CallResult { response: None, remote: None })
     }
 
     /// Makes one attempt at the shard's current leader. `waits_at` is the bucket at which the request may wait.
-    pub async fn ask_once<T: TryFrom<ShardResponse>>(
+    pub async fn call_once<T: TryFrom<ShardResponse>>(
         &self,
         shard: ShardId,
-        patience: Duration,
+        max_wait: Duration,
         waits_at: Option<BucketId>,
         request: &impl Fn() -> ShardRequest,
-    ) -> Result<Asked<T>, Overloaded> {
+    ) -> Result<CallResult<T>, Overloaded> {
         Ok(match self.locate(shard) {
-            Some(ShardLocation::Here(inbox)) => {
-                let answer = AwaitedAnswer::new(inbox.ask(request())?, AskedOf::Here(inbox), waits_at);
-                Asked { answer: answer.await, of: None }
+            Some(ShardLocation::Local(inbox)) => {
+                let pending = PendingResponse::new(inbox.ask(request())?, Destination::Local(inbox), waits_at);
+                CallResult { response: pending.await, remote: None }
             }
-            Some(ShardLocation::There(node)) => {
+            Some(ShardLocation::Remote(node)) => {
                 // Box the remote path to keep the futures of local requests small.
-                let answer = Box::pin(self.ask_there(node, shard, patience, waits_at, request())).await?;
-                Asked { answer, of: Some(node) }
+                let response = Box::pin(self.call_remote(node, shard, max_wait, waits_at, request())).await?;
+                CallResult { response, remote: Some(node) }
             }
-            None => Asked { answer: None, of: None },
+            None => CallResult { response: None, remote: None },
         })
     }
 
     /// Sends a request to a shard on a particular node. Returns `None` if it does not respond.
-    pub(crate) async fn ask_node<T: TryFrom<ShardResponse>>(
+    pub(crate) async fn call_node<T: TryFrom<ShardResponse>>(
         &self,
         node: NodeId,
         shard: ShardId,
         request: ShardRequest,
     ) -> Option<T> {
         if node != self.me {
-            return self.ask_there(node, shard, Duration::ZERO, None, request).await.ok()?;
+            return self.call_remote(node, shard, Duration::ZERO, None, request).await.ok()?;
         }
         let inbox = &self.inboxes[shard as usize];
-        AwaitedAnswer::new(inbox.ask(request).ok()?, AskedOf::Here(inbox), None).await
+        PendingResponse::new(inbox.ask(request).ok()?, Destination::Local(inbox), None).await
     }
 
     /// Sends a request to the bucket actor of another node. Returns `None` if no response will arrive.
-    async fn ask_there<T: TryFrom<ShardResponse>>(
+    async fn call_remote<T: TryFrom<ShardResponse>>(
         &self,
         node: NodeId,
         shard: ShardId,
-        patience: Duration,
+        max_wait: Duration,
         waits_at: Option<BucketId>,
         request: ShardRequest,
     ) -> Result<Option<T>, Overloaded> {
         let outbox = self.outboxes.to(node);
-        let (receiver, number) = outbox.ask(shard, request, patience + self.deadline())?;
+        let (receiver, number) = outbox.ask(shard, request, max_wait + self.deadline())?;
         self.environment.events.on(Event::Forwarded { shard });
-        let answer = AwaitedAnswer::new(receiver, AskedOf::There { outbox, shard, number }, waits_at);
-        Ok(if patience.is_zero() { answer.await } else { self.answer_of_leader(shard, node, patience, answer).await })
+        let pending = PendingResponse::new(receiver, Destination::Remote { outbox, shard, number }, waits_at);
+        Ok(if max_wait.is_zero() { pending.await } else { self.await_queued(shard, node, max_wait, pending).await })
     }
 
-    /// Waits up to `pause` for any shard's leader to change.
-    pub async fn look_again(&self, pause: Duration) {
+    /// Waits up to `timeout` for any shard's leader to change.
+    pub async fn await_route_change(&self, timeout: Duration) {
         let mut changes = self.routes.changes();
         tokio::select! {
             _ = changes.changed() => {}
-            () = tokio::time::sleep(pause) => {}
+            () = tokio::time::sleep(timeout) => {}
         }
     }
 
     /// Waits for the response to a request queued on `node`. Returns `None` if that node dies or loses the leadership.
-    async fn answer_of_leader<T: TryFrom<ShardResponse>>(
+    async fn await_queued<T: TryFrom<ShardResponse>>(
         &self,
         shard: ShardId,
         node: NodeId,
-        patience: Duration,
-        mut answer: AwaitedAnswer<'_, T>,
+        max_wait: Duration,
+        mut pending: PendingResponse<'_, T>,
     ) -> Option<T> {
-        let (mut told, queued_until) = (Instant::now(), Instant::now() + patience + self.deadline());
+        let (mut last_heartbeat, queued_until) = (Instant::now(), Instant::now() + max_wait + self.deadline());
         loop {
             tokio::select! {
-                answered = &mut answer => return answered,
-                () = tokio::time::sleep(self.deadline().min(STILL_WAITS_EVERY)) => {
+                received = &mut pending => return received,
+                () = tokio::time::sleep(self.deadline().min(HEARTBEAT_INTERVAL)) => {
                     if self.routes.leader(shard) != Some(node) || !self.peers.is_alive(node) {
                         // A leader that is handing over still responds. A retry before then could be charged twice.
                         let grace = self.peers.timeouts().extend(Duration::ZERO, 4);
-                        return if grace.is_zero() { None } else { tokio::time::timeout(grace, answer).await.ok()? };
+                        return if grace.is_zero() { None } else { tokio::time::timeout(grace, pending).await.ok()? };
                     }
 
                     // The leader drops queued requests whose heartbeats stop. A wait for a commit needs none.
-                    if told.elapsed() >= STILL_WAITS_EVERY && Instant::now() < queued_until {
-                        told = Instant::now();
-                        answer.keep_waiting();
+                    if last_heartbeat.elapsed() >= HEARTBEAT_INTERVAL && Instant::now() < queued_until {
+                        last_heartbeat = Instant::now();
+                        pending.send_heartbeat();
                     }
                 }
             }
@@ -253,10 +255,10 @@ impl ShardClient {
         }
         let inbox = self.inboxes.get(shard as usize)?;
         if inbox.is_served() {
-            return Some(ShardLocation::Here(inbox));
+            return Some(ShardLocation::Local(inbox));
         }
         let leader = self.routes.leader(shard).filter(|leader| *leader != self.me)?;
-        Some(ShardLocation::There(leader))
+        Some(ShardLocation::Remote(leader))
     }
 
     pub fn is_led_here(&self, key: Key) -> bool {
@@ -270,13 +272,13 @@ impl ShardClient {
     /// Returns the shard's leader; `None` if it is unknown or this node has no valid lease.
     pub fn leader(&self, shard: ShardId) -> Option<NodeId> {
         self.locate(shard).map(|location| match location {
-            ShardLocation::Here(_) => self.me,
-            ShardLocation::There(leader) => leader,
+            ShardLocation::Local(_) => self.me,
+            ShardLocation::Remote(leader) => leader,
         })
     }
 
     /// Sends a request to a node's bucket actor without waiting for a response.
-    pub fn tell(&self, node: NodeId, shard: ShardId, request: ShardRequest) {
+    pub fn send(&self, node: NodeId, shard: ShardId, request: ShardRequest) {
         if node != self.me {
             self.outboxes.to(node).tell(shard, request);
         } else {
@@ -299,7 +301,7 @@ impl ShardClient {
         let until = Instant::now() + self.deadline();
         while Instant::now() < until {
             self.lease.want();
-            tokio::time::sleep(LOOK_AGAIN).await;
+            tokio::time::sleep(LEADER_POLL_INTERVAL).await;
             if self.has_lease() {
                 return true;
             }
@@ -310,7 +312,7 @@ impl ShardClient {
     /// Reads the clock of the key's shard from its leader. Returns `None` if no leader responds.
     pub async fn shard_time(&self, key: Key) -> Option<ShardTime> {
         let receipt = Receipt::of_nothing(key);
-        let look = Acquire {
+        let probe = Acquire {
             bucket: receipt.bucket,
             cost: 0,
             consistency: Consistency::Eventual,
@@ -326,8 +328,8 @@ impl ShardClient {
         };
 
         // Any decision carries the shard's time, regardless of its outcome.
-        let nobody = |answer: &Answer| matches!(answer.outcome, Outcome::Unavailable);
-        let answer = self.ask(key, || ShardRequest::Acquire(look), nobody).await.ok().flatten();
-        answer.map(|answer| answer.at).filter(|at| *at > ShardTime::MIN)
+        let should_retry = |response: &Answer| matches!(response.outcome, Outcome::Unavailable);
+        let response = self.call(key, || ShardRequest::Acquire(probe), should_retry).await.ok().flatten();
+        response.map(|response| response.at).filter(|at| *at > ShardTime::MIN)
     }
 }

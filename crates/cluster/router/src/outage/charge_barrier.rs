@@ -1,4 +1,4 @@
-//! Holds back `local` limits when a quorum returns, until the other nodes have charged what they admitted without it.
+//! Blocks `local` limits when a quorum returns, until the other nodes have charged what they admitted without it.
 //!
 //! Until then the leader would admit their shares a second time.
 
@@ -17,51 +17,51 @@ use tollgate_peers::peers::wire::Request;
 
 use crate::outage::degraded::DegradedMode;
 
-/// Longest hold once the quorum is back, which allows for an election. A peer that still owes then counts as cut off.
-const LONGEST_HOLD: Duration = Duration::from_secs(5);
+/// Longest block after the quorum returns. It allows for an election. A peer that still owes then counts as cut off.
+const MAX_BLOCK_TIME: Duration = Duration::from_secs(5);
 
 /// Timeout of a query to a peer.
-const TIMEOUT: Duration = Duration::from_millis(200);
+const QUERY_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// Interval at which a request checks whether its hold has ended.
-const POLL: Duration = Duration::from_millis(10);
+/// Interval at which a request checks whether its shard is still blocked.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The shards that this node has seen without a quorum, and whose charges may be outstanding.
-pub struct Recovery {
+pub struct ChargeBarrier {
     degraded: Arc<DegradedMode>,
     census: Arc<Census>,
-    /// When each held shard was last seen without a quorum.
-    held: Mutex<BTreeMap<ShardId, Instant>>,
-    is_any_held: AtomicBool,
+    /// When each blocked shard was last seen without a quorum.
+    blocked: Mutex<BTreeMap<ShardId, Instant>>,
+    is_any_blocked: AtomicBool,
 }
 
-impl Recovery {
-    /// Holds all shards if the node stopped during an outage, which its journal shows.
+impl ChargeBarrier {
+    /// Blocks all shards if the node stopped during an outage, which its journal shows.
     pub(crate) fn new(degraded: Arc<DegradedMode>, census: Arc<Census>) -> Self {
-        let recovery = Self { degraded, census, held: Mutex::default(), is_any_held: AtomicBool::new(false) };
-        recovery.hold(&|_| recovery.degraded.local.owes());
+        let recovery = Self { degraded, census, blocked: Mutex::default(), is_any_blocked: AtomicBool::new(false) };
+        recovery.block(&|_| recovery.degraded.local.owes());
         recovery.publish();
         recovery
     }
 
-    /// Returns whether any shard is held.
-    pub fn is_any_held(&self) -> bool {
-        self.is_any_held.load(Ordering::Relaxed)
+    /// Returns whether any shard is blocked.
+    pub fn is_any_blocked(&self) -> bool {
+        self.is_any_blocked.load(Ordering::Relaxed)
     }
 
-    /// Returns whether a shard that has its quorum again is still held.
+    /// Returns whether a shard that has its quorum again is still blocked.
     pub fn is_waiting(&self) -> bool {
-        self.is_any_held() && self.held.lock().keys().any(|shard| !self.is_absent(*shard))
+        self.is_any_blocked() && self.blocked.lock().keys().any(|shard| !self.is_quorum_absent(*shard))
     }
 
-    /// Waits for the end of a shard's hold. Returns false at the request deadline.
+    /// Waits until a shard is unblocked. Returns false at the request deadline.
     pub(crate) async fn wait(&self, shard: ShardId) -> bool {
         let deadline = Instant::now() + self.degraded.shards.deadline();
-        while self.held.lock().contains_key(&shard) {
+        while self.blocked.lock().contains_key(&shard) {
             if Instant::now() >= deadline {
                 return false;
             }
-            sleep(POLL).await;
+            sleep(POLL_INTERVAL).await;
         }
         true
     }
@@ -76,9 +76,9 @@ impl Recovery {
             .set_owed_shards((0..).zip(is_owed).filter_map(|(shard, is_owed)| is_owed.then_some(shard)).collect());
     }
 
-    /// Holds the shards without a quorum, and releases those that no reachable peer owes a charge.
+    /// Blocks the shards without a quorum, and unblocks those that no reachable peer owes a charge.
     pub(crate) async fn update(&self) {
-        self.hold(&|shard| self.is_absent(shard));
+        self.block(&|shard| self.is_quorum_absent(shard));
         if !self.is_waiting() {
             return;
         }
@@ -86,31 +86,32 @@ impl Recovery {
         let shards = &self.degraded.shards;
         if !shards.has_lease() {
             // The quorum is still forming, so the peers may not have checked in yet.
-            return self.held.lock().values_mut().for_each(|since| *since = Instant::now());
+            return self.blocked.lock().values_mut().for_each(|since| *since = Instant::now());
         }
-        let query = async |peer| match shards.peers.call::<Vec<ShardId>>(peer, &Request::OwedShards, TIMEOUT).await {
-            Err(PeerError::Call(_)) if shards.peers.is_alive(peer) => None,
-            response => Some(response.unwrap_or_default()),
-        };
+        let query =
+            async |peer| match shards.peers.call::<Vec<ShardId>>(peer, &Request::OwedShards, QUERY_TIMEOUT).await {
+                Err(PeerError::Call(_)) if shards.peers.is_alive(peer) => None,
+                response => Some(response.unwrap_or_default()),
+            };
         let responses = join_all(self.census.checked_peers().into_iter().map(query)).await;
 
-        let mut held = self.held.lock();
-        held.retain(|shard, since| {
+        let mut blocked = self.blocked.lock();
+        blocked.retain(|shard, since| {
             let may_be_owed = responses.iter().any(|owed| owed.as_ref().is_none_or(|owed| owed.contains(shard)));
-            self.is_absent(*shard) || may_be_owed && since.elapsed() < LONGEST_HOLD
+            self.is_quorum_absent(*shard) || may_be_owed && since.elapsed() < MAX_BLOCK_TIME
         });
-        self.is_any_held.store(!held.is_empty(), Ordering::Relaxed);
+        self.is_any_blocked.store(!blocked.is_empty(), Ordering::Relaxed);
     }
 
-    fn hold(&self, should_hold: &dyn Fn(ShardId) -> bool) {
+    fn block(&self, should_block: &dyn Fn(ShardId) -> bool) {
         let shards = (0..).take(self.degraded.shards.inboxes.len());
-        for shard in shards.filter(|shard| should_hold(*shard) && !Planted::ChargesNotAwaited.is_made()) {
-            self.held.lock().insert(shard, Instant::now());
-            self.is_any_held.store(true, Ordering::Relaxed);
+        for shard in shards.filter(|shard| should_block(*shard) && !Planted::ChargesNotAwaited.is_made()) {
+            self.blocked.lock().insert(shard, Instant::now());
+            self.is_any_blocked.store(true, Ordering::Relaxed);
         }
     }
 
-    fn is_absent(&self, shard: ShardId) -> bool {
+    fn is_quorum_absent(&self, shard: ShardId) -> bool {
         self.degraded.quorums.is_meta_absent() || self.degraded.quorums.is_shard_absent(shard)
     }
 }

@@ -9,7 +9,7 @@ use tollgate_limiter::{BucketId, Matched, OnUnavailable, SettleError, ShardId};
 use tollgate_shard::SettleFailure;
 
 use crate::leaders::shard_client::ShardClient;
-use crate::outage::charge_barrier::Recovery;
+use crate::outage::charge_barrier::ChargeBarrier;
 use crate::outage::degraded::DegradedMode;
 use crate::settlement::settler::Settler;
 
@@ -17,7 +17,7 @@ use crate::settlement::settler::Settler;
 const TICK: Duration = Duration::from_millis(100);
 
 /// Maximum number of concurrent charges.
-const AT_ONCE: usize = 64;
+const MAX_CONCURRENT_CHARGES: usize = 64;
 
 /// The background task that sends outstanding charges and sweeps fallback buckets. It stops when dropped.
 pub struct Charging(AbortHandle);
@@ -54,13 +54,13 @@ pub struct Charges {
     pub shards: Arc<ShardClient>,
     pub degraded: Arc<DegradedMode>,
     pub settler: Arc<Settler>,
-    pub recovery: Recovery,
+    pub recovery: ChargeBarrier,
 }
 
 impl Charges {
     /// Returns whether a charge of this node or of a peer may be outstanding.
     pub fn is_any_owed(&self) -> bool {
-        self.degraded.local.owes() || self.recovery.is_any_held()
+        self.degraded.local.owes() || self.recovery.is_any_blocked()
     }
 
     /// Sends the outstanding charges of all reachable shards.
@@ -68,21 +68,21 @@ impl Charges {
         if !self.degraded.local.owes() {
             return;
         }
-        let is_back =
+        let is_reachable =
             |shard: ShardId| !self.degraded.quorums.is_shard_absent(shard) && self.shards.locate(shard).is_some();
         let owed = self.degraded.local.owed();
-        let reachable: Vec<_> = owed.into_iter().filter(|bucket| is_back(self.shards.shard(bucket.key))).collect();
-        for some in reachable.chunks(AT_ONCE) {
-            join_all(some.iter().map(|bucket| self.charge(*bucket))).await;
+        let reachable: Vec<_> = owed.into_iter().filter(|bucket| is_reachable(self.shards.shard(bucket.key))).collect();
+        for batch in reachable.chunks(MAX_CONCURRENT_CHARGES) {
+            join_all(batch.iter().map(|bucket| self.charge(*bucket))).await;
         }
     }
 
     /// Sends a bucket's outstanding charge before this node acquires more from its shard. Returns whether no charge
     /// remains. While the quorum counts as absent, the node sends none and stays in local fallback, even if a leader
     /// exists.
-    pub async fn charge_first(&self, matched: &Matched) -> bool {
+    pub async fn charge_before_use(&self, matched: &Matched) -> bool {
         let owes = || self.degraded.local.owes_to(matched.bucket);
-        if owes() && !self.degraded.is_absent(matched) {
+        if owes() && !self.degraded.is_quorum_absent(matched) {
             Box::pin(self.charge(matched.bucket)).await;
         }
         if owes() {
@@ -91,10 +91,11 @@ impl Charges {
 
         // Peers can owe charges only to limits of which they admit a share.
         let has_shares = matched.limit.on_unavailable == OnUnavailable::Local && !matched.limit.is_ban;
-        if !self.recovery.is_any_held() || !has_shares {
+        if !self.recovery.is_any_blocked() || !has_shares {
             return true;
         }
-        !self.degraded.is_absent(matched) && Box::pin(self.recovery.wait(self.shards.shard(matched.bucket.key))).await
+        !self.degraded.is_quorum_absent(matched)
+            && Box::pin(self.recovery.wait(self.shards.shard(matched.bucket.key))).await
     }
 
     /// Sends a bucket's outstanding charge. Without a response, a later call retries the same charge.
@@ -103,14 +104,16 @@ impl Charges {
 
         // The shard deduplicates retries by this number.
         let number = self.shards.environment.entropy.bits();
-        let Some(charge) = self.degraded.local.charge(&self.degraded.limits.load(), bucket, number, at) else { return };
+        let Some(charge) = self.degraded.local.start_charge(&self.degraded.limits.load(), bucket, number, at) else {
+            return;
+        };
         // After a restart, a charge under a new number would count twice.
         if !self.degraded.journal.save(&self.degraded.local).await {
             return;
         }
         match self.settler.settle_part(charge).await {
             Ok(_) | Err(SettleFailure::Refused(SettleError::AlreadySettled(_))) => {
-                self.degraded.local.charged(bucket, &charge);
+                self.degraded.local.finish_charge(bucket, &charge);
             }
             Err(SettleFailure::Refused(SettleError::Expired)) => {
                 tracing::warn!(
@@ -118,7 +121,7 @@ impl Charges {
                     "failed to charge units admitted without a quorum: the charge expired"
                 );
 
-                self.degraded.local.charged(bucket, &charge);
+                self.degraded.local.finish_charge(bucket, &charge);
             }
             Err(SettleFailure::Refused(SettleError::UnderWay(_)) | SettleFailure::Unavailable(_)) => {}
         }

@@ -35,19 +35,23 @@ pub struct DegradedMode {
 
 impl DegradedMode {
     /// True if the quorum of the bucket's shard has been silent long enough for `on_unavailable` to apply.
-    pub fn is_absent(&self, matched: &Matched) -> bool {
+    pub fn is_quorum_absent(&self, matched: &Matched) -> bool {
         self.quorums.is_shard_absent(self.shards.shard(matched.bucket.key))
     }
 
     /// Handles a request that its shard did not decide in time. `on_unavailable` applies only if the quorum is absent.
     /// If the quorum is merely slow or electing a leader, the request is rejected.
-    pub fn undecided(&self, matched: Matched, tenant: Option<TenantId>) -> Result<LimitResult, AcquireError> {
-        if self.is_absent(&matched) { self.decide(matched, tenant) } else { Err(AcquireError::Overdue) }
+    pub fn decide_after_timeout(
+        &self,
+        matched: Matched,
+        tenant: Option<TenantId>,
+    ) -> Result<LimitResult, AcquireError> {
+        if self.is_quorum_absent(&matched) { self.decide(matched, tenant) } else { Err(AcquireError::Overdue) }
     }
 
     /// Decides a request whose bucket cannot be created because the node is full. `local` rejects the request, because
     /// a fallback bucket would need capacity too.
-    pub fn without_room(&self, matched: Matched) -> Result<LimitResult, AcquireError> {
+    pub fn decide_at_capacity(&self, matched: Matched) -> Result<LimitResult, AcquireError> {
         match matched.limit.on_unavailable {
             OnUnavailable::Local => Err(AcquireError::NoRoom),
             OnUnavailable::Deny | OnUnavailable::Allow => self.decide(matched, None),
@@ -57,8 +61,8 @@ impl DegradedMode {
     /// Decides a request according to the limit's `on_unavailable`.
     pub fn decide(&self, matched: Matched, tenant: Option<TenantId>) -> Result<LimitResult, AcquireError> {
         if let Some(status) = matched.limit.ban().or_else(|| matched.limit.too_much_for_now(matched.cost)) {
-            let answer = Answer::decided(Outcome::Denied(status), ShardTime::MIN);
-            return Ok(LimitResult::of(matched, answer));
+            let response = Answer::decided(Outcome::Denied(status), ShardTime::MIN);
+            return Ok(LimitResult::new(matched, response));
         }
 
         self.shards.environment.events.on(Event::Degraded { shard: self.shards.shard(matched.bucket.key) });
@@ -66,20 +70,21 @@ impl DegradedMode {
         let (limit, reset_after_ns) = (algorithm.capacity(), algorithm.window_ns());
 
         // A planted bug admits everything, which the simulation has to notice.
-        let wanted = matched.limit.on_unavailable;
-        let outcome = match if Planted::AloneAllows.is_made() { OnUnavailable::Allow } else { wanted } {
+        let policy = matched.limit.on_unavailable;
+        let outcome = match if Planted::AloneAllows.is_made() { OnUnavailable::Allow } else { policy } {
             OnUnavailable::Local => {
                 let nodes = if Planted::ShareIsTheWhole.is_made() { 1 } else { self.sharing_nodes(&matched) };
 
                 let limits = self.limits.load();
-                let left = self.known_left(&matched);
-                let request = LocalRequest { cost: matched.cost, nodes, left, inline: matched.inline(), tenant };
-                let (answer, share) = self.local.decide(&limits, matched.bucket, request);
-                if matches!(answer.outcome, Outcome::Refused(Refusal::NoRoom)) && !matched.limit.shadow {
+                let known_remaining = self.known_remaining(&matched);
+                let request =
+                    LocalRequest { cost: matched.cost, nodes, known_remaining, inline: matched.inline(), tenant };
+                let (response, share) = self.local.decide(&limits, matched.bucket, request);
+                if matches!(response.outcome, Outcome::Refused(Refusal::NoRoom)) && !matched.limit.shadow {
                     return Err(AcquireError::NoRoom);
                 }
 
-                return Ok(LimitResult { share, ..LimitResult::of(matched, answer) });
+                return Ok(LimitResult { share, ..LimitResult::new(matched, response) });
             }
             OnUnavailable::Deny => Outcome::Denied(BucketStatus {
                 limit,
@@ -92,7 +97,7 @@ impl DegradedMode {
             }
         };
 
-        Ok(LimitResult::of(matched, Answer { degraded: true, ..Answer::decided(outcome, ShardTime::MIN) }))
+        Ok(LimitResult::new(matched, Answer { degraded: true, ..Answer::decided(outcome, ShardTime::MIN) }))
     }
 
     /// Returns the number of nodes that admit a share of the bucket.
@@ -102,11 +107,11 @@ impl DegradedMode {
 
     /// Returns a bucket's remaining units, if known. Uses the local replica and counts all grants as spent. Without a
     /// replica, uses the leader's last response.
-    fn known_left(&self, matched: &Matched) -> Option<u64> {
+    fn known_remaining(&self, matched: &Matched) -> Option<u64> {
         let open = self.open.load();
         let groups = open.values().filter_map(KeptGroup::shard);
         let Some(hosted) = find_shard(groups, self.shards.shard(matched.bucket.key)) else {
-            return self.denials.known_left(matched.bucket, self.shards.environment.clock.mono_ns());
+            return self.denials.known_remaining(matched.bucket, self.shards.environment.clock.mono_ns());
         };
 
         // A late clock can only underestimate the remaining units.
@@ -127,14 +132,14 @@ impl DegradedMode {
         matched: impl IntoIterator<Item = Matched>,
         tenant: Option<TenantId>,
     ) -> Result<Vec<LimitResult>, AcquireError> {
-        let (taken, refused): (Vec<_>, Vec<_>) =
+        let (results, failed): (Vec<_>, Vec<_>) =
             matched.into_iter().map(|matched| self.decide(matched, tenant)).partition(Result::is_ok);
-        let taken: Vec<_> = taken.into_iter().filter_map(Result::ok).collect();
-        let refused = refused.into_iter().find_map(Result::err);
-        if refused.is_some() || taken.iter().any(LimitResult::denies) {
-            self.refund_shares(&taken);
+        let results: Vec<_> = results.into_iter().filter_map(Result::ok).collect();
+        let failed = failed.into_iter().find_map(Result::err);
+        if failed.is_some() || results.iter().any(LimitResult::denies) {
+            self.refund_shares(&results);
         }
-        refused.map_or(Ok(taken), Err)
+        failed.map_or(Ok(results), Err)
     }
 
     /// Withholds admissions from this node's shares until they are durable. If the disk is too slow they fail, and their units stay spent.
@@ -155,7 +160,7 @@ impl DegradedMode {
     }
 
     /// Refunds the units taken from this node's fallback shares.
-    pub fn refund_shares(&self, taken: &[LimitResult]) {
-        taken.iter().filter_map(|taken| taken.share).for_each(|share| self.local.refund(&share));
+    pub fn refund_shares(&self, results: &[LimitResult]) {
+        results.iter().filter_map(|result| result.share).for_each(|share| self.local.refund(&share));
     }
 }

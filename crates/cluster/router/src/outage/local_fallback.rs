@@ -14,7 +14,7 @@ use tollgate_limiter::{Algorithm, BucketId, LeaderOptions, Limits, Planted, Rece
 use tollgate_peers::environment::Clock;
 use tollgate_shard::Answer;
 
-use self::accounts::Books;
+use self::accounts::Accounts;
 use self::journal::Record;
 
 /// The `retry_after` of a denial caused only by an unavailable shard, in nanoseconds. The length of the outage is
@@ -25,7 +25,7 @@ pub const UNAVAILABLE_RETRY_NS: i64 = 1_000_000_000;
 pub struct LocalFallback {
     clock: Arc<dyn Clock>,
     options: LeaderOptions,
-    books: Mutex<Option<Books>>,
+    accounts: Mutex<Option<Accounts>>,
     /// Number of buckets that are owed a charge, read without the lock.
     owed: AtomicUsize,
 }
@@ -38,7 +38,7 @@ pub struct LocalRequest {
     /// Number of nodes that share the limit.
     pub nodes: u64,
     /// Units left in the bucket as last known to this node; `None` if unknown.
-    pub left: Option<u64>,
+    pub known_remaining: Option<u64>,
     /// Algorithm of the limit, if it is inline.
     pub inline: Option<Algorithm>,
     /// The tenant whose share of the fallback's buckets it uses.
@@ -48,61 +48,61 @@ pub struct LocalRequest {
 /// Receipt for units admitted by the local fallback.
 #[derive(Clone, Copy, Debug)]
 pub struct LocalReceipt {
-    of_share: Receipt,
+    share_receipt: Receipt,
     /// Receipt for the usage to charge later; `None` if it could not be recorded.
-    of_used: Option<Receipt>,
+    used_receipt: Option<Receipt>,
 }
 
 impl LocalReceipt {
     /// Units that a refund would return to the share.
     pub fn units(&self) -> u64 {
-        self.of_used.map_or(self.of_share.units, |receipt| receipt.units)
+        self.used_receipt.map_or(self.share_receipt.units, |receipt| receipt.units)
     }
 }
 
 impl LocalFallback {
     /// Creates a fallback with unused shares.
     pub fn new(clock: Arc<dyn Clock>, options: LeaderOptions) -> Self {
-        Self { clock, options, books: Mutex::default(), owed: AtomicUsize::new(0) }
+        Self { clock, options, accounts: Mutex::default(), owed: AtomicUsize::new(0) }
     }
 
     /// Continues from the records of an earlier process.
     pub fn restore(&self, limits: &Limits, records: Vec<Record>) {
         if !records.is_empty() && !Planted::RestartRefillsShare.is_made() {
-            let books = Books::restored(self.options.clone(), limits, records, self.clock.read());
-            self.publish(&books);
-            *self.books.lock() = Some(books);
+            let accounts = Accounts::restored(self.options.clone(), limits, records, self.clock.read());
+            self.publish(&accounts);
+            *self.accounts.lock() = Some(accounts);
         }
     }
 
     /// The records of all buckets that have changed since the last call.
     fn take_changes(&self) -> Vec<Record> {
-        self.books.lock().as_mut().map(|books| books.take_changes(self.clock.read())).unwrap_or_default()
+        self.accounts.lock().as_mut().map(|accounts| accounts.take_changes(self.clock.read())).unwrap_or_default()
     }
 
     /// Returns whether the journal lacks a change.
     pub fn has_changes(&self) -> bool {
-        self.books.lock().as_ref().is_some_and(|books| !books.changed.is_empty())
+        self.accounts.lock().as_ref().is_some_and(|accounts| !accounts.changed.is_empty())
     }
 
     /// Admits a request if it fits both this node's share and the bucket's remaining units. Returns a receipt for any
     /// units taken.
-    pub fn decide(&self, limits: &Limits, bucket: BucketId, ask: LocalRequest) -> (Answer, Option<LocalReceipt>) {
-        debug_assert!(ask.nodes > 0, "at least one node must share the limit");
+    pub fn decide(&self, limits: &Limits, bucket: BucketId, request: LocalRequest) -> (Answer, Option<LocalReceipt>) {
+        debug_assert!(request.nodes > 0, "at least one node must share the limit");
         let clocks = self.clock.read();
-        let mut books = self.books.lock();
-        let books = books.get_or_insert_with(|| Books::new(self.options.clone(), limits, clocks));
-        books.count_by(limits);
-        let (outcome, receipt) = books.decide(bucket, ask, clocks);
-        self.publish(books);
+        let mut accounts = self.accounts.lock();
+        let accounts = accounts.get_or_insert_with(|| Accounts::new(self.options.clone(), limits, clocks));
+        accounts.set_limits(limits);
+        let (outcome, receipt) = accounts.decide(bucket, request, clocks);
+        self.publish(accounts);
         (Answer { degraded: true, ..Answer::decided(outcome, ShardTime::from_nanos(clocks.wall_ns)) }, receipt)
     }
 
     /// Refunds the units just taken for a request that another limit denied.
     pub fn refund(&self, receipt: &LocalReceipt) {
         let clocks = self.clock.read();
-        if let Some(books) = &mut *self.books.lock() {
-            books.refund(receipt, clocks);
+        if let Some(accounts) = &mut *self.accounts.lock() {
+            accounts.refund(receipt, clocks);
         }
     }
 
@@ -114,22 +114,26 @@ impl LocalFallback {
     /// Returns whether a charge for the bucket is outstanding.
     pub fn owes_to(&self, bucket: BucketId) -> bool {
         self.owes()
-            && self.books.lock().as_ref().is_some_and(|books| books.owed.contains_key(&bucket.whatever_figures()))
+            && self
+                .accounts
+                .lock()
+                .as_ref()
+                .is_some_and(|accounts| accounts.owed.contains_key(&bucket.whatever_figures()))
     }
 
     /// The buckets that are owed a charge.
     pub fn owed(&self) -> Vec<BucketId> {
-        self.books.lock().as_ref().map(|books| books.owed.keys().copied().collect()).unwrap_or_default()
+        self.accounts.lock().as_ref().map(|accounts| accounts.owed.keys().copied().collect()).unwrap_or_default()
     }
 
     /// Returns the bucket's charge in flight, or creates one with this `number` at shard time `at`. Returns `None` if
     /// all admitted units have refilled.
-    pub fn charge(&self, limits: &Limits, bucket: BucketId, number: u128, at: ShardTime) -> Option<Settlement> {
-        let mut books = self.books.lock();
-        let books = books.as_mut()?;
-        books.count_by(limits);
-        let charge = books.charge(bucket, number, at, self.clock.read());
-        self.publish(books);
+    pub fn start_charge(&self, limits: &Limits, bucket: BucketId, number: u128, at: ShardTime) -> Option<Settlement> {
+        let mut accounts = self.accounts.lock();
+        let accounts = accounts.as_mut()?;
+        accounts.set_limits(limits);
+        let charge = accounts.start_charge(bucket, number, at, self.clock.read());
+        self.publish(accounts);
         charge
     }
 
@@ -137,21 +141,21 @@ impl LocalFallback {
     /// requests once the quorum is back.
     pub fn sweep(&self) {
         let clocks = self.clock.read();
-        if let Some(books) = &mut *self.books.lock() {
-            books.sweep(clocks);
+        if let Some(accounts) = &mut *self.accounts.lock() {
+            accounts.sweep(clocks);
         }
     }
 
     /// Records that a charge has committed or has failed permanently.
-    pub fn charged(&self, bucket: BucketId, charge: &Settlement) {
-        if let Some(books) = &mut *self.books.lock() {
-            books.charged(bucket, charge, self.clock.read());
-            self.publish(books);
+    pub fn finish_charge(&self, bucket: BucketId, charge: &Settlement) {
+        if let Some(accounts) = &mut *self.accounts.lock() {
+            accounts.finish_charge(bucket, charge, self.clock.read());
+            self.publish(accounts);
         }
     }
 
-    fn publish(&self, books: &Books) {
-        self.owed.store(books.owed.len(), Ordering::Relaxed);
+    fn publish(&self, accounts: &Accounts) {
+        self.owed.store(accounts.owed.len(), Ordering::Relaxed);
     }
 }
 
@@ -163,9 +167,9 @@ mod tests {
 
     use super::*;
 
-    struct Hand(AtomicI64);
+    struct ManualClock(AtomicI64);
 
-    impl Clock for Hand {
+    impl Clock for ManualClock {
         fn read(&self) -> ClockReading {
             let now = self.0.load(Ordering::SeqCst);
             ClockReading { mono_ns: now, wall_ns: now, boot: 1 }
@@ -174,42 +178,42 @@ mod tests {
 
     const SECOND: i64 = 1_000_000_000;
 
-    /// The shares of one limit, which a clock in hand goes by.
+    /// The fallback of one limit, with a manual clock.
     struct Fixture {
-        clock: Arc<Hand>,
-        share: LocalFallback,
+        clock: Arc<ManualClock>,
+        fallback: LocalFallback,
         limits: Limits,
         budget: Budget,
     }
 
     impl Fixture {
-        fn of(algorithm: Algorithm) -> Self {
-            Self::with_room_for(1_000, algorithm)
+        fn new(algorithm: Algorithm) -> Self {
+            Self::with_capacity(1_000, algorithm)
         }
 
-        fn with_room_for(max_buckets: u64, algorithm: Algorithm) -> Self {
-            let clock = Arc::new(Hand(AtomicI64::new(SECOND)));
+        fn with_capacity(max_buckets: u64, algorithm: Algorithm) -> Self {
+            let clock = Arc::new(ManualClock(AtomicI64::new(SECOND)));
             let budget = Budget::new(max_buckets);
             let options = LeaderOptions { horizon_lead_ns: 2 * SECOND, commit_ns: 1_000_000, budget: budget.clone() };
-            let share = LocalFallback::new(Arc::clone(&clock) as Arc<dyn Clock>, options);
+            let fallback = LocalFallback::new(Arc::clone(&clock) as Arc<dyn Clock>, options);
             let mut limits = Limits::default();
             limits.put(Limit::new(LimitName::new("a").expect("a valid name"), algorithm));
 
-            Self { clock, share, limits, budget }
+            Self { clock, fallback, limits, budget }
         }
 
-        /// Asks for one unit as one node of three.
-        fn ask(&self, bucket: u128) -> Option<LocalReceipt> {
-            self.ask_of(bucket, None)
+        /// Acquires one unit as one node of three.
+        fn acquire(&self, bucket: u128) -> Option<LocalReceipt> {
+            self.acquire_with_remaining(bucket, None)
         }
 
-        /// Asks for one unit where so many are left as far as the node knows.
-        fn ask_of(&self, bucket: u128, left: Option<u64>) -> Option<LocalReceipt> {
-            self.share
+        /// Acquires one unit, given the last known remaining units.
+        fn acquire_with_remaining(&self, bucket: u128, known_remaining: Option<u64>) -> Option<LocalReceipt> {
+            self.fallback
                 .decide(
                     &self.limits,
                     self.bucket(bucket),
-                    LocalRequest { cost: 1, nodes: 3, left, inline: None, tenant: None },
+                    LocalRequest { cost: 1, nodes: 3, known_remaining, inline: None, tenant: None },
                 )
                 .1
         }
@@ -219,55 +223,55 @@ mod tests {
             BucketId::new(id, Key::from_bits(bucket))
         }
 
-        /// The units of the charge that is to be made to bucket 7.
+        /// Starts the charge of bucket 7.
         fn charge(&self, number: u128) -> Option<Settlement> {
-            self.share.charge(&self.limits, self.bucket(7), number, ShardTime::from_nanos(0))
+            self.fallback.start_charge(&self.limits, self.bucket(7), number, ShardTime::from_nanos(0))
         }
 
         fn admitted(&self) -> usize {
-            std::iter::repeat_with(|| self.ask(7)).take_while(Option::is_some).count()
+            std::iter::repeat_with(|| self.acquire(7)).take_while(Option::is_some).count()
         }
 
-        fn pass(&self, span_ns: i64) {
+        fn advance(&self, span_ns: i64) {
             self.clock.0.fetch_add(span_ns, Ordering::SeqCst);
         }
     }
 
     #[test]
     fn a_node_admits_its_share_of_a_limit_and_of_its_rate() {
-        let fixture = Fixture::of(Algorithm::TokenBucket(Pace::new(10, SECOND, 30).expect("a legal pace")));
+        let fixture = Fixture::new(Algorithm::TokenBucket(Pace::new(10, SECOND, 30).expect("a legal pace")));
         assert_eq!(fixture.admitted(), 10, "a third of the burst");
-        fixture.pass(SECOND);
-        let taken = fixture.ask(7).expect("there is some again");
-        fixture.share.refund(&taken);
-        assert_eq!(fixture.admitted(), 3, "a third of the rate, 3.3 units, what was given back among them");
+        fixture.advance(SECOND);
+        let receipt = fixture.acquire(7).expect("the share has refilled");
+        fixture.fallback.refund(&receipt);
+        assert_eq!(fixture.admitted(), 3, "a third of the rate, 3.3 units, including the refunded one");
     }
 
     #[test]
-    fn a_node_gives_out_its_share_of_permits_again_when_they_come_back_or_expire() {
-        let fixture = Fixture::of(Algorithm::Concurrency { permits: 9, ttl_ns: 60 * SECOND });
-        let taken: Vec<_> = (0..3).filter_map(|_| fixture.ask(7)).collect();
-        assert_eq!((taken.len(), fixture.admitted()), (3, 0), "a third");
-        fixture.share.refund(&taken[0]);
-        assert_eq!(fixture.admitted(), 1, "one came back");
+    fn released_and_expired_permits_return_to_the_share() {
+        let fixture = Fixture::new(Algorithm::Concurrency { permits: 9, ttl_ns: 60 * SECOND });
+        let receipts: Vec<_> = (0..3).filter_map(|_| fixture.acquire(7)).collect();
+        assert_eq!((receipts.len(), fixture.admitted()), (3, 0), "a third");
+        fixture.fallback.refund(&receipts[0]);
+        assert_eq!(fixture.admitted(), 1, "one was released");
         for _minute in 0..4 {
-            fixture.pass(61 * SECOND);
+            fixture.advance(61 * SECOND);
             assert_eq!(fixture.admitted(), 3, "all have expired");
         }
     }
 
     #[test]
-    fn buckets_of_which_a_node_admitted_its_share_are_forgotten_when_they_are_whole() {
-        let fixture = Fixture::of(Algorithm::TokenBucket(Pace::new(10, SECOND, 30).expect("a legal pace")));
+    fn full_fallback_buckets_are_evicted() {
+        let fixture = Fixture::new(Algorithm::TokenBucket(Pace::new(10, SECOND, 30).expect("a legal pace")));
         for bucket in 1..=20_000 {
-            assert!(fixture.ask(bucket).is_some(), "bucket {bucket} has room");
-            fixture.pass(SECOND / 100);
+            assert!(fixture.acquire(bucket).is_some(), "bucket {bucket} has capacity");
+            fixture.advance(SECOND / 100);
         }
         assert!(fixture.budget.held() < 1_000, "{} are held", fixture.budget.held());
     }
 
     #[test]
-    fn buckets_of_which_a_node_admitted_its_share_are_forgotten_though_nobody_asks_for_any_more() {
+    fn a_sweep_evicts_full_fallback_buckets_without_further_requests() {
         let quota = Quota::new(30, 3 * SECOND).expect("a legal quota");
         let algorithms = [
             Algorithm::TokenBucket(Pace::new(10, SECOND, 30).expect("a legal pace")),
@@ -277,22 +281,25 @@ mod tests {
             Algorithm::Concurrency { permits: 9, ttl_ns: 3 * SECOND },
         ];
         for algorithm in algorithms {
-            let fixture = Fixture::with_room_for(8, algorithm);
-            (1..=8).for_each(|bucket| assert!(fixture.ask(bucket).is_some(), "{algorithm:?}: bucket {bucket}"));
+            let fixture = Fixture::with_capacity(8, algorithm);
+            (1..=8).for_each(|bucket| assert!(fixture.acquire(bucket).is_some(), "{algorithm:?}: bucket {bucket}"));
             assert_eq!(fixture.budget.held(), 8, "{algorithm:?}");
-            fixture.share.sweep();
-            assert_eq!(fixture.budget.held(), 8, "{algorithm:?}: none is whole");
-            fixture.pass(10 * SECOND);
-            fixture.share.sweep();
-            assert_eq!(fixture.budget.held(), 0, "{algorithm:?}: all are whole");
+            fixture.fallback.sweep();
+            assert_eq!(fixture.budget.held(), 8, "{algorithm:?}: none is full");
+            fixture.advance(10 * SECOND);
+            fixture.fallback.sweep();
+            assert_eq!(fixture.budget.held(), 0, "{algorithm:?}: all are full");
         }
     }
 
     #[test]
-    fn a_node_admits_no_more_than_its_share_of_what_it_last_knew_to_be_left() {
-        let fixture = Fixture::of(of_thirty()[2]);
-        let admitted =
-            |left| std::iter::repeat_with(|| fixture.ask_of(7, Some(left))).take_while(Option::is_some).count();
+    fn a_node_admits_at_most_its_share_of_the_last_known_remainder() {
+        let fixture = Fixture::new(algorithms_of_30_units()[2]);
+        let admitted = |known_remaining| {
+            std::iter::repeat_with(|| fixture.acquire_with_remaining(7, Some(known_remaining)))
+                .take_while(Option::is_some)
+                .count()
+        };
         assert_eq!(admitted(0), 0, "it knew that nothing was left");
         assert_eq!(admitted(6), 2);
         assert_eq!(admitted(15), 3, "what it has admitted itself is not left any more");
@@ -301,53 +308,53 @@ mod tests {
     }
 
     #[test]
-    fn what_was_admitted_alone_is_charged_once_as_far_as_it_has_not_refilled() {
-        let fixture = Fixture::of(Algorithm::TokenBucket(Pace::new(1, SECOND, 30).expect("a legal pace")));
-        assert_eq!((fixture.admitted(), fixture.share.owed().len()), (10, 1));
-        fixture.pass(4 * SECOND);
+    fn fallback_usage_that_has_not_refilled_is_charged_once() {
+        let fixture = Fixture::new(Algorithm::TokenBucket(Pace::new(1, SECOND, 30).expect("a legal pace")));
+        assert_eq!((fixture.admitted(), fixture.fallback.owed().len()), (10, 1));
+        fixture.advance(4 * SECOND);
         let charge = fixture.charge(1).expect("6 have not refilled");
         assert_eq!((charge.actual, charge.receipt.units), (6, 0));
-        assert_eq!(fixture.charge(2), Some(charge), "until it is answered the same is asked for");
-        assert!(fixture.ask_of(7, Some(18)).is_none(), "what is being charged is not left");
-        assert!(fixture.ask_of(7, Some(21)).is_some());
-        fixture.share.charged(fixture.bucket(7), &charge);
+        assert_eq!(fixture.charge(2), Some(charge), "a charge is retried unchanged until it has a response");
+        assert!(fixture.acquire_with_remaining(7, Some(18)).is_none(), "what is being charged is not left");
+        assert!(fixture.acquire_with_remaining(7, Some(21)).is_some());
+        fixture.fallback.finish_charge(fixture.bucket(7), &charge);
         let next = fixture.charge(3).expect("one was admitted meanwhile");
         assert_eq!(next.actual, 1);
         assert_ne!(next.id, charge.id);
-        fixture.share.charged(fixture.bucket(7), &next);
-        assert!(!fixture.share.owes() && fixture.charge(4).is_none(), "nothing is owed");
+        fixture.fallback.finish_charge(fixture.bucket(7), &next);
+        assert!(!fixture.fallback.owes() && fixture.charge(4).is_none(), "nothing is owed");
     }
 
     #[test]
-    fn what_came_back_or_has_refilled_is_not_charged() {
-        let fixture = Fixture::of(Algorithm::FixedWindow(Quota::new(30, 60 * SECOND).expect("a legal quota"), None));
-        let taken = fixture.ask(7).expect("there is a share");
-        fixture.share.refund(&taken);
+    fn refunded_and_refilled_units_are_not_charged() {
+        let fixture = Fixture::new(Algorithm::FixedWindow(Quota::new(30, 60 * SECOND).expect("a legal quota"), None));
+        let receipt = fixture.acquire(7).expect("there is a share");
+        fixture.fallback.refund(&receipt);
         assert_eq!(fixture.charge(1), None);
         assert_eq!(fixture.admitted(), 10);
-        fixture.pass(61 * SECOND);
+        fixture.advance(61 * SECOND);
         assert_eq!(fixture.charge(2), None, "the window is over");
-        assert!(!fixture.share.owes());
+        assert!(!fixture.fallback.owes());
     }
 
     #[test]
-    fn permits_that_were_given_alone_are_charged_unless_they_have_expired() {
-        let fixture = Fixture::of(Algorithm::Concurrency { permits: 9, ttl_ns: 60 * SECOND });
-        let taken = fixture.ask(7).expect("there is a share");
+    fn fallback_permits_are_charged_unless_they_have_expired() {
+        let fixture = Fixture::new(Algorithm::Concurrency { permits: 9, ttl_ns: 60 * SECOND });
+        let receipt = fixture.acquire(7).expect("there is a share");
         assert_eq!(fixture.admitted(), 2);
-        fixture.share.refund(&taken);
+        fixture.fallback.refund(&receipt);
         assert_eq!(fixture.charge(1).map(|charge| charge.actual), Some(2));
-        let expired = Fixture::of(Algorithm::Concurrency { permits: 9, ttl_ns: 60 * SECOND });
+        let expired = Fixture::new(Algorithm::Concurrency { permits: 9, ttl_ns: 60 * SECOND });
         assert_eq!(expired.admitted(), 3);
-        expired.pass(61 * SECOND);
-        assert_eq!((expired.charge(1), expired.share.owes()), (None, false));
+        expired.advance(61 * SECOND);
+        assert_eq!((expired.charge(1), expired.fallback.owes()), (None, false));
     }
 
-    fn admitted_of(fixture: &Fixture, left: u64) -> usize {
-        (0..100).filter_map(|_| fixture.ask_of(7, Some(left))).count()
+    fn admitted_with_remaining(fixture: &Fixture, known_remaining: u64) -> usize {
+        (0..100).filter_map(|_| fixture.acquire_with_remaining(7, Some(known_remaining))).count()
     }
 
-    fn of_thirty() -> [Algorithm; 4] {
+    fn algorithms_of_30_units() -> [Algorithm; 4] {
         let (pace, quota) =
             (Pace::new(30, 30 * SECOND, 30).expect("valid"), Quota::new(30, 3_600 * SECOND).expect("valid"));
         [
@@ -360,28 +367,28 @@ mod tests {
 
     #[test]
     fn a_node_admits_its_share_of_the_remainder_and_of_the_refill() {
-        for algorithm in of_thirty() {
-            assert_eq!(admitted_of(&Fixture::of(algorithm), 10), 3, "{algorithm:?}");
+        for algorithm in algorithms_of_30_units() {
+            assert_eq!(admitted_with_remaining(&Fixture::new(algorithm), 10), 3, "{algorithm:?}");
         }
 
-        let fixture = Fixture::of(of_thirty()[0]);
-        assert_eq!(admitted_of(&fixture, 9), 3);
+        let fixture = Fixture::new(algorithms_of_30_units()[0]);
+        assert_eq!(admitted_with_remaining(&fixture, 9), 3);
         fixture.clock.0.fetch_add(6 * SECOND, Ordering::SeqCst);
-        assert_eq!(admitted_of(&fixture, 15), 2);
+        assert_eq!(admitted_with_remaining(&fixture, 15), 2);
     }
 
     #[test]
     fn a_restart_keeps_the_spent_share_and_the_pending_charge() {
-        for algorithm in of_thirty() {
-            let (before, after) = (Fixture::of(algorithm), Fixture::of(algorithm));
-            assert_eq!(admitted_of(&before, 30), 10);
+        for algorithm in algorithms_of_30_units() {
+            let (before, after) = (Fixture::new(algorithm), Fixture::new(algorithm));
+            assert_eq!(admitted_with_remaining(&before, 30), 10);
             let charge = |fixture: &Fixture, number| {
-                fixture.share.charge(&fixture.limits, fixture.bucket(7), number, ShardTime::from_nanos(0))
+                fixture.fallback.start_charge(&fixture.limits, fixture.bucket(7), number, ShardTime::from_nanos(0))
             };
             let pending = charge(&before, 1).expect("units are owed");
 
-            after.share.restore(&after.limits, before.share.take_changes());
-            assert_eq!((admitted_of(&after, 30), charge(&after, 2)), (0, Some(pending)), "{algorithm:?}");
+            after.fallback.restore(&after.limits, before.fallback.take_changes());
+            assert_eq!((admitted_with_remaining(&after, 30), charge(&after, 2)), (0, Some(pending)), "{algorithm:?}");
         }
     }
 
@@ -391,43 +398,49 @@ mod tests {
             |seconds| Algorithm::counter(Quota::new(30, seconds * SECOND).expect("valid"), Expiry::FromFirstHit);
         let bucket = |seconds| BucketId::new(LimitId::inline(&counter(seconds)), Key::from_bits(7));
         let admits = |fixture: &Fixture, seconds| {
-            let request = LocalRequest { cost: 4, nodes: 3, left: None, inline: Some(counter(seconds)), tenant: None };
-            fixture.share.decide(&fixture.limits, bucket(seconds), request).1.is_some()
+            let request =
+                LocalRequest { cost: 4, nodes: 3, known_remaining: None, inline: Some(counter(seconds)), tenant: None };
+            fixture.fallback.decide(&fixture.limits, bucket(seconds), request).1.is_some()
         };
-        let (before, after) = (Fixture::of(of_thirty()[0]), Fixture::of(of_thirty()[0]));
+        let (before, after) = (Fixture::new(algorithms_of_30_units()[0]), Fixture::new(algorithms_of_30_units()[0]));
         assert!(admits(&before, 600) && admits(&before, 2));
 
-        after.pass(10 * SECOND);
-        after.share.restore(&after.limits, before.share.take_changes());
+        after.advance(10 * SECOND);
+        after.fallback.restore(&after.limits, before.fallback.take_changes());
         for fixture in [before, after] {
             assert!(!admits(&fixture, 600));
-            let charge = fixture.share.charge(&fixture.limits, bucket(2), 1, ShardTime::from_nanos(0));
+            let charge = fixture.fallback.start_charge(&fixture.limits, bucket(2), 1, ShardTime::from_nanos(0));
             assert_eq!(charge.map(|charge| (charge.actual, charge.inline)), Some((8, Some(counter(600)))));
         }
     }
 
     #[test]
     fn a_share_refills_while_the_node_is_down() {
-        let (before, after) = (Fixture::of(of_thirty()[0]), Fixture::of(of_thirty()[0]));
-        assert_eq!(admitted_of(&before, 30), 10);
+        let (before, after) = (Fixture::new(algorithms_of_30_units()[0]), Fixture::new(algorithms_of_30_units()[0]));
+        assert_eq!(admitted_with_remaining(&before, 30), 10);
         after.clock.0.fetch_add(6 * SECOND, Ordering::SeqCst);
-        after.share.restore(&after.limits, before.share.take_changes());
-        assert_eq!(admitted_of(&after, 30), 2);
+        after.fallback.restore(&after.limits, before.fallback.take_changes());
+        assert_eq!(admitted_with_remaining(&after, 30), 2);
     }
 
     #[test]
     fn a_tenant_cannot_take_all_buckets_of_the_fallback() {
         for max_buckets in [1_000, 1_000_000] {
-            let fixture = Fixture::with_room_for(
+            let fixture = Fixture::with_capacity(
                 max_buckets,
                 Algorithm::TokenBucket(Pace::new(1, 60 * SECOND, 9).expect("a valid pace")),
             );
             let is_admitted = |tenant: &str, bucket: u128| {
-                let request =
-                    LocalRequest { cost: 1, nodes: 3, left: None, inline: None, tenant: Some(TenantId::of(tenant)) };
+                let request = LocalRequest {
+                    cost: 1,
+                    nodes: 3,
+                    known_remaining: None,
+                    inline: None,
+                    tenant: Some(TenantId::of(tenant)),
+                };
                 fixture
-                    .share
-                    .decide(&fixture.limits, fixture.bucket(accounts::spread(bucket).bits()), request)
+                    .fallback
+                    .decide(&fixture.limits, fixture.bucket(accounts::spread_key(bucket).bits()), request)
                     .1
                     .is_some()
             };

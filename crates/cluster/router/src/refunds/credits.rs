@@ -25,11 +25,11 @@ pub(crate) async fn send(buckets: &BucketClient, matched: &Matched) -> Result<Cr
     debug_assert_eq!(credit.bucket(), matched.bucket, "only inline limits accept credits");
 
     // The credit may be for local fallback usage, which the leader must count first.
-    if !buckets.charges.charge_first(matched).await {
+    if !buckets.charges.charge_before_use(matched).await {
         return Err(AcquireError::Unavailable);
     }
 
-    let response = buckets.shards.ask(credit.key, || ShardRequest::Credit(credit), may_retry).await?;
+    let response = buckets.shards.call(credit.key, || ShardRequest::Credit(credit), should_retry).await?;
     match response {
         Some(ShardResponse::Credited { status, has_stale_denials }) => {
             buckets.denials.forget(matched.bucket);
@@ -41,7 +41,7 @@ pub(crate) async fn send(buckets: &BucketClient, matched: &Matched) -> Result<Cr
     }
 }
 
-fn may_retry(response: &ShardResponse) -> bool {
-    let ShardResponse::Acquired(answer) = response else { return false };
-    matches!(answer.outcome, Outcome::Unavailable) || Planted::CreditRetried.is_made()
+fn should_retry(response: &ShardResponse) -> bool {
+    let ShardResponse::Acquired(acquired) = response else { return false };
+    matches!(acquired.outcome, Outcome::Unavailable) || Planted::CreditRetried.is_made()
 }

@@ -9,13 +9,13 @@ use tokio::time::Instant;
 use tollgate_limiter::Receipt;
 
 /// How long a release is retried, which outlasts an election. After that, the permit is left to expire.
-const RETURN_FOR: Duration = Duration::from_secs(10);
+const RETRY_FOR: Duration = Duration::from_secs(10);
 
 /// Maximum queue length. Further permits are left to expire.
-const MAX_UNRETURNED: usize = 4_096;
+const MAX_QUEUED: usize = 4_096;
 
 /// Maximum number of concurrent releases.
-const AT_ONCE: usize = 64;
+const MAX_BATCH: usize = 64;
 
 /// Permits to release, each with its retry deadline.
 #[derive(Debug, Default)]
@@ -27,12 +27,12 @@ pub struct Unreturned {
 impl Unreturned {
     /// Queues an unused permit for release.
     pub fn add(&self, receipt: Receipt) {
-        self.add_until(receipt, Instant::now() + RETURN_FOR);
+        self.add_until(receipt, Instant::now() + RETRY_FOR);
     }
 
     pub fn add_until(&self, receipt: Receipt, until: Instant) {
         let mut permits = self.permits();
-        if permits.len() < MAX_UNRETURNED {
+        if permits.len() < MAX_QUEUED {
             permits.push_back((receipt, until));
             self.added.notify_one();
         }
@@ -42,8 +42,8 @@ impl Unreturned {
     pub fn take(&self, now: Instant) -> Vec<(Receipt, Instant)> {
         let mut permits = self.permits();
         permits.retain(|(_, until)| *until > now);
-        let some = permits.len().min(AT_ONCE);
-        permits.drain(..some).collect()
+        let count = permits.len().min(MAX_BATCH);
+        permits.drain(..count).collect()
     }
 
     /// Waits until a permit is added.
@@ -74,13 +74,13 @@ mod tests {
     fn permits_wait_for_a_bounded_time_and_in_bounded_numbers() {
         let unreturned = Unreturned::default();
         let now = Instant::now();
-        for number in 0..MAX_UNRETURNED as u128 + 5 {
+        for number in 0..MAX_QUEUED as u128 + 5 {
             unreturned.add(permit(number));
         }
         let first: Vec<_> = unreturned.take(now).into_iter().map(|(receipt, _)| receipt.bucket.key).collect();
-        assert_eq!(first, (0..AT_ONCE as u128).map(|number| permit(number).bucket.key).collect::<Vec<_>>());
-        assert_eq!(unreturned.permits().len(), MAX_UNRETURNED - AT_ONCE);
-        assert!(unreturned.take(now + 2 * RETURN_FOR).is_empty(), "they are given up");
+        assert_eq!(first, (0..MAX_BATCH as u128).map(|number| permit(number).bucket.key).collect::<Vec<_>>());
+        assert_eq!(unreturned.permits().len(), MAX_QUEUED - MAX_BATCH);
+        assert!(unreturned.take(now + 2 * RETRY_FOR).is_empty(), "they are dropped");
         assert!(unreturned.permits().is_empty());
     }
 }

@@ -14,7 +14,7 @@ use crate::refunds::Refunds;
 use crate::refunds::release_queue::Unreturned;
 
 /// Delay between attempts.
-const PAUSE: Duration = Duration::from_millis(250);
+const RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// The background task that retries permit releases. It stops when dropped.
 pub struct Returning(AbortHandle);
@@ -22,7 +22,7 @@ pub struct Returning(AbortHandle);
 impl Returning {
     pub fn start(refunds: &Arc<Refunds>) -> Self {
         let (unreturned, refunds) = (Arc::clone(&refunds.unreturned), Arc::downgrade(refunds));
-        Self(tokio::spawn(return_all(unreturned, refunds)).abort_handle())
+        Self(tokio::spawn(release_all(unreturned, refunds)).abort_handle())
     }
 }
 
@@ -32,23 +32,23 @@ impl Drop for Returning {
     }
 }
 
-async fn return_all(unreturned: Arc<Unreturned>, refunds: Weak<Refunds>) {
+async fn release_all(unreturned: Arc<Unreturned>, refunds: Weak<Refunds>) {
     loop {
-        let some = unreturned.take(Instant::now());
-        if some.is_empty() {
+        let batch = unreturned.take(Instant::now());
+        if batch.is_empty() {
             unreturned.added().await;
             continue;
         }
 
         let Some(refunds) = refunds.upgrade() else { return };
-        let refund = async |(receipt, until): (Receipt, Instant)| {
+        let release = async |(receipt, until): (Receipt, Instant)| {
             // Releasing a permit is idempotent.
-            if !refunds.return_permit(receipt).await {
+            if !refunds.release_permit(receipt).await {
                 unreturned.add_until(receipt, until);
             }
         };
 
-        join_all(some.into_iter().map(refund)).await;
-        tokio::time::sleep(PAUSE).await;
+        join_all(batch.into_iter().map(release)).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 }

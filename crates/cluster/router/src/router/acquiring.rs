@@ -5,7 +5,7 @@ use tokio::time::Instant;
 use tollgate_limiter::Region;
 
 use super::Router;
-use crate::direct::{Decisions, ReserveBuckets};
+use crate::direct::{Decisions, ReserveMemory};
 use crate::refunds::{Refund, Refunds};
 use crate::request::Request;
 use crate::verdict::{AcquireError, Verdict, VerdictView};
@@ -78,17 +78,17 @@ impl Router {
             self.decide_directly(&mut decisions, &mut |_| false).await;
         }
         let Some(deferred) = decisions.deferred().next() else {
-            return Ok(self.completed(request, decisions.take_verdict().expect("the request is decided")).await);
+            return Ok(self.complete(request, decisions.take_verdict().expect("the request is decided")).await);
         };
         Box::pin(self.forward(request, Some(&deferred), None)).await
     }
 
     /// Decides as many requests as possible on this thread, and waits for the commits that their admissions need. It
     /// yields during a long list.
-    pub async fn decide_directly(&self, decisions: &mut Decisions<'_>, reserve: &mut ReserveBuckets<'_>) {
-        let (mut slice, uncommitted) = (TimeSlice::default(), Uncommitted { decisions, refunds: &self.refunds });
-        while self.decide_run(uncommitted.decisions, reserve) {
-            slice.yield_if_used_up().await;
+    pub async fn decide_directly(&self, decisions: &mut Decisions<'_>, reserve_memory: &mut ReserveMemory<'_>) {
+        let (mut yielder, uncommitted) = (TimeSlice::default(), Uncommitted { decisions, refunds: &self.refunds });
+        while self.decide_run(uncommitted.decisions, reserve_memory) {
+            yielder.yield_if_due().await;
         }
         if uncommitted.decisions.awaits_commits() {
             let failed: Vec<_> = uncommitted.decisions.await_commits().await.iter().map(Refund::from).collect();
@@ -98,10 +98,10 @@ impl Router {
         }
     }
 
-    fn decide_run(&self, decisions: &mut Decisions<'_>, reserve: &mut ReserveBuckets<'_>) -> bool {
+    fn decide_run(&self, decisions: &mut Decisions<'_>, reserve_memory: &mut ReserveMemory<'_>) -> bool {
         let valid_time = |version| self.valid_time(version);
-        self.buckets.is_calm(&self.census)
-            && decisions.decide_run(&self.shards.slots, &self.degraded.locality, &valid_time, reserve)
+        self.buckets.allows_fast_paths(&self.census)
+            && decisions.decide_run(&self.shards.slots, &self.degraded.locality, &valid_time, reserve_memory)
     }
 
     /// The monotonic time, if the node may decide by this version of the limits.

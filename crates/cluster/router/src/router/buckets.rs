@@ -4,7 +4,7 @@ use futures::future::BoxFuture;
 use tollgate_limiter::{BucketStatus, Limits, Matched};
 
 use super::Router;
-use super::plan::{check_placed, use_base_key};
+use super::plan::{check_region_known, use_base_key};
 use crate::leaders::acquire_options::AcquireOptions;
 use crate::refunds::credits::{self, Credited};
 use crate::request::Request;
@@ -23,9 +23,9 @@ impl Router {
     /// State of one bucket of a limit.
     pub fn peek(&self, matched: Matched) -> BoxFuture<'_, Result<Option<BucketStatus>, AcquireError>> {
         Box::pin(async move {
-            check_placed(&matched)?;
-            let taken = self.buckets.acquire_one(matched, self.immediate()).await?;
-            if taken.answer.degraded { Err(AcquireError::Unavailable) } else { Ok(taken.status()) }
+            check_region_known(&matched)?;
+            let result = self.buckets.acquire_one(matched, self.immediate_options()).await?;
+            if result.response.degraded { Err(AcquireError::Unavailable) } else { Ok(result.status()) }
         })
     }
 
@@ -35,7 +35,7 @@ impl Router {
     }
 
     /// Returns the options of a peek or a charge, whose bucket may belong to an inline limit.
-    pub(super) fn immediate(&self) -> AcquireOptions {
+    pub(super) fn immediate_options(&self) -> AcquireOptions {
         let options = AcquireOptions::new(self.limits.load().version());
         AcquireOptions { has_older_peer: self.census.has_older_peer(), ..options }
     }

@@ -8,7 +8,7 @@ use tollgate_limiter::{Correction, Matched, Settled};
 use tollgate_shard::{SettleFailure, ShardRequest, ShardResponse, Unavailable};
 
 use super::Router;
-use super::plan::check_placed;
+use super::plan::check_region_known;
 use crate::verdict::AcquireError;
 
 /// Timeout of a reset. It exceeds the time for which a deposed leader may still spend its grants.
@@ -40,16 +40,16 @@ impl Router {
     where
         Result<T, E>: TryFrom<ShardResponse, Error = ShardResponse>,
     {
-        check_placed(matched)?;
+        check_region_known(matched)?;
         let (bucket, id) = (matched.bucket, self.shards.environment.entropy.bits());
-        let late = Instant::now() + self.shards.peers.timeouts().extend(RESET_DEADLINE, 4);
+        let deadline = Instant::now() + self.shards.peers.timeouts().extend(RESET_DEADLINE, 4);
         loop {
-            if let Some(Ok(done)) = self.shards.ask(bucket.key, || request(id), Result::<T, E>::is_err).await? {
+            if let Some(Ok(done)) = self.shards.call(bucket.key, || request(id), Result::<T, E>::is_err).await? {
                 self.denials.forget(bucket);
                 self.buckets.slices.revoke(bucket);
                 return Ok(done);
             }
-            if Instant::now() >= late {
+            if Instant::now() >= deadline {
                 return Err(AcquireError::Unavailable);
             }
         }

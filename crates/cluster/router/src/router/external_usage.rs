@@ -7,42 +7,47 @@ use tollgate_limiter::{BucketStatus, Matched, Receipt, SettleError, Settlement, 
 use tollgate_shard::SettleFailure;
 
 use super::Router;
-use super::plan::check_placed;
+use super::plan::check_region_known;
 use crate::leaders::acquire_options::AcquireOptions;
 use crate::verdict::AcquireError;
 
 /// Maximum attempts to charge external usage against a bucket's remaining units.
-const TAKE_AWAY_ATTEMPTS: u32 = 10;
+const MAX_CHARGE_ATTEMPTS: u32 = 10;
 
 impl Router {
     /// Charges a bucket for units admitted outside Tollgate, up to its remaining units.
     pub fn charge(&self, matched: Matched, units: u64) -> BoxFuture<'_, Result<(), AcquireError>> {
-        Box::pin(async move { self.take_away(matched, |status| units.min(status.remaining)).await })
+        Box::pin(async move { self.charge_remaining(matched, |status| units.min(status.remaining)).await })
     }
 
-    /// Charges a bucket until its usage reaches `missing`. Does nothing if the usage is already that high.
-    pub fn charge_up_to(&self, matched: Matched, missing: u64) -> BoxFuture<'_, Result<(), AcquireError>> {
+    /// Charges a bucket until its usage reaches `usage`. Does nothing if the usage is already that high.
+    pub fn charge_up_to(&self, matched: Matched, usage: u64) -> BoxFuture<'_, Result<(), AcquireError>> {
         Box::pin(async move {
-            let more = |status: &BucketStatus| missing.saturating_sub(status.limit.saturating_sub(status.remaining));
-            self.take_away(matched, |status| more(status).min(status.remaining)).await
+            let more = |status: &BucketStatus| usage.saturating_sub(status.limit.saturating_sub(status.remaining));
+            self.charge_remaining(matched, |status| more(status).min(status.remaining)).await
         })
     }
 
-    async fn take_away(&self, matched: Matched, units: impl Fn(&BucketStatus) -> u64) -> Result<(), AcquireError> {
+    async fn charge_remaining(
+        &self,
+        matched: Matched,
+        units: impl Fn(&BucketStatus) -> u64,
+    ) -> Result<(), AcquireError> {
         // An acquire is all-or-nothing, so retry if concurrent requests take units after the peek.
-        for _attempt in 0..TAKE_AWAY_ATTEMPTS {
+        for _attempt in 0..MAX_CHARGE_ATTEMPTS {
             let status = self.peek(Matched { cost: 0, ..matched.clone() }).await?;
             let cost = status.as_ref().map_or(0, &units);
             if cost == 0 {
                 return Ok(());
             }
-            let taken = Matched { cost, ..matched.clone() };
-            let options = AcquireOptions { hold_wait: self.buckets.hold_wait(Duration::ZERO), ..self.immediate() };
-            let taken = self.buckets.acquire_one(taken, options).await?;
-            if taken.answer.degraded && taken.share.is_none() {
+            let part = Matched { cost, ..matched.clone() };
+            let options =
+                AcquireOptions { hold_wait: self.buckets.hold_wait(Duration::ZERO), ..self.immediate_options() };
+            let result = self.buckets.acquire_one(part, options).await?;
+            if result.response.degraded && result.share.is_none() {
                 return Err(AcquireError::Unavailable);
             }
-            if taken.lets_pass() {
+            if result.passes() {
                 return Ok(());
             }
         }
@@ -53,7 +58,7 @@ impl Router {
     /// A leader that receives them later than `lifetime` from now ignores them.
     pub fn overdraw<'a>(&'a self, matched: &'a Matched, lifetime: Duration) -> BoxFuture<'a, Result<(), AcquireError>> {
         Box::pin(async move {
-            check_placed(matched)?;
+            check_region_known(matched)?;
             let (bucket, request) = (matched.bucket, self.shards.environment.entropy.bits());
             let now = self.shards.shard_time(bucket.key).await.ok_or(AcquireError::Unavailable)?;
 

@@ -16,7 +16,7 @@ use crate::request::Request;
 use crate::verdict::{AcquireError, Verdict};
 use crate::yielding::{TimeSlice, join_in_turns};
 
-type Decided = Result<Verdict, AcquireError>;
+type AcquireResult = Result<Verdict, AcquireError>;
 
 /// A run ends at about this many buckets, because it is sent without yielding.
 const MAX_RUN_BUCKETS: usize = 1_024;
@@ -25,15 +25,15 @@ impl Router {
     /// Decides deferred requests, each after the earlier ones. The results are in their order.
     ///
     /// A request that may queue splits the list into runs. They start in order, but do not wait for each other.
-    pub fn route_many<'a>(&'a self, requests: &'a [Deferred<'_>]) -> BoxFuture<'a, Vec<Decided>> {
+    pub fn route_many<'a>(&'a self, requests: &'a [Deferred<'_>]) -> BoxFuture<'a, Vec<AcquireResult>> {
         if let [only] = requests {
             return Box::pin(async move { vec![self.route(only).await] });
         }
         Box::pin(async move {
             let started = Instant::now();
             let mut runs = Vec::new();
-            let joins = |deferred: &Deferred<'_>| deferred.request.patience.is_zero();
-            for run in requests.chunk_by(|last, next| joins(last) && joins(next)) {
+            let is_immediate = |deferred: &Deferred<'_>| deferred.request.patience.is_zero();
+            for run in requests.chunk_by(|last, next| is_immediate(last) && is_immediate(next)) {
                 runs.push(async move {
                     if let [only] = run { vec![self.route(only).await] } else { self.forward_in_order(run).await }
                 });
@@ -44,7 +44,7 @@ impl Router {
         })
     }
 
-    async fn route(&self, deferred: &Deferred<'_>) -> Decided {
+    async fn route(&self, deferred: &Deferred<'_>) -> AcquireResult {
         if deferred.buckets.is_empty() {
             Box::pin(self.decide_with_fresh_permits(deferred.request, None)).await
         } else {
@@ -53,14 +53,14 @@ impl Router {
     }
 
     /// Decides requests that do not queue.
-    async fn forward_in_order(&self, requests: &[Deferred<'_>]) -> Vec<Decided> {
+    async fn forward_in_order(&self, requests: &[Deferred<'_>]) -> Vec<AcquireResult> {
         let (mut decided, mut attempts) = (Vec::with_capacity(requests.len()), Vec::with_capacity(requests.len()));
-        let (mut slice, mut has_lease) = (TimeSlice::default(), self.shards.await_lease().await);
+        let (mut yielder, mut has_lease) = (TimeSlice::default(), self.shards.await_lease().await);
         let (mut sent, mut buckets) = (0, 0);
         for deferred in requests {
-            slice.take_turn().await;
+            yielder.take_turn().await;
             decided.push(match self.plan(deferred.request, Some(deferred), None, has_lease) {
-                Ok(Plan::Ask(matched, options)) => {
+                Ok(Plan::Send(matched, options)) => {
                     buckets += matched.len();
                     attempts.push(self.attempt(matched, options, Some(deferred)));
                     None
@@ -69,16 +69,16 @@ impl Router {
                 Err(error) => Some(Err(error)),
             });
             if buckets >= MAX_RUN_BUCKETS {
-                self.all_or_none.decide_in_order(&mut attempts[sent..]).await;
+                self.coordinator.decide_in_order(&mut attempts[sent..]).await;
                 (sent, buckets, has_lease) = (attempts.len(), 0, self.shards.await_lease().await);
             }
         }
-        self.all_or_none.decide_in_order(&mut attempts[sent..]).await;
+        self.coordinator.decide_in_order(&mut attempts[sent..]).await;
 
         let mut results = attempts.into_iter().map(Attempt::into_results);
-        let verdict = |(decided, deferred): (Option<Decided>, &Deferred<'_>)| {
-            let mut asked = || results.next().expect("each remaining request has an attempt");
-            decided.unwrap_or_else(|| Ok(self.verdict(deferred.request, &asked()?, false)))
+        let verdict = |(decided, deferred): (Option<AcquireResult>, &Deferred<'_>)| {
+            let mut next_results = || results.next().expect("each remaining request has an attempt");
+            decided.unwrap_or_else(|| Ok(self.verdict(deferred.request, &next_results()?, false)))
         };
         let mut verdicts: Vec<_> = decided.into_iter().zip(requests).map(verdict).collect();
         self.degraded.persist(&mut verdicts).await;
@@ -86,7 +86,7 @@ impl Router {
         let mut completed = Vec::with_capacity(requests.len());
         for (verdict, deferred) in verdicts.into_iter().zip(requests) {
             completed.push(match verdict {
-                Ok(verdict) => Ok(self.completed(deferred.request, verdict).await),
+                Ok(verdict) => Ok(self.complete(deferred.request, verdict).await),
                 Err(error) => Err(error),
             });
         }
@@ -99,37 +99,43 @@ impl Router {
         request: &Request<'_>,
         deferred: Option<&Deferred<'_>>,
         foreign: Option<&Region>,
-    ) -> Decided {
+    ) -> AcquireResult {
         let mut decided = if request.patience.is_zero() {
-            self.ask_leaders(request, deferred, foreign).await
+            self.decide_at_leaders(request, deferred, foreign).await
         } else {
-            Box::pin(self.queue(request, deferred, foreign)).await
+            Box::pin(self.forward_queued(request, deferred, foreign)).await
         };
         self.degraded.persist(std::slice::from_mut(&mut decided)).await;
-        Ok(self.completed(request, decided?).await)
+        Ok(self.complete(request, decided?).await)
     }
 
     /// Decides a request that may queue. It starts over if its limits change, and ends if the node stops.
-    async fn queue(&self, request: &Request<'_>, deferred: Option<&Deferred<'_>>, foreign: Option<&Region>) -> Decided {
-        let attempt =
-            |patience| async move { self.ask_leaders(&Request { patience, ..*request }, deferred, foreign).await };
-        let mut stopping = self.stopping.subscribe();
-        tokio::select! {
-            biased;
-            decided = self.limit_changes.follow(&self.limits, request, attempt) => decided,
-            _ = stopping.wait_for(|stopping| *stopping) => Err(AcquireError::Stopping),
-        }
-    }
-
-    async fn ask_leaders(
+    async fn forward_queued(
         &self,
         request: &Request<'_>,
         deferred: Option<&Deferred<'_>>,
         foreign: Option<&Region>,
-    ) -> Decided {
+    ) -> AcquireResult {
+        let attempt = |max_wait| async move {
+            self.decide_at_leaders(&Request { patience: max_wait, ..*request }, deferred, foreign).await
+        };
+        let mut stopping = self.stopping.subscribe();
+        tokio::select! {
+            biased;
+            decided = self.limit_changes.restart_on_change(&self.limits, request, attempt) => decided,
+            _ = stopping.wait_for(|stopping| *stopping) => Err(AcquireError::Stopping),
+        }
+    }
+
+    async fn decide_at_leaders(
+        &self,
+        request: &Request<'_>,
+        deferred: Option<&Deferred<'_>>,
+        foreign: Option<&Region>,
+    ) -> AcquireResult {
         let has_lease = self.shards.await_lease().await;
         let (mut matched, options) = match self.plan(request, deferred, foreign, has_lease)? {
-            Plan::Ask(matched, options) => (matched, options),
+            Plan::Send(matched, options) => (matched, options),
             Plan::Decided(results) => return Ok(self.verdict(request, &results, !has_lease)),
         };
 
@@ -140,24 +146,24 @@ impl Router {
         let results = if matched.len() == 1 && !is_overdue {
             // A shadow limit never makes a request wait.
             let only = matched.remove(0);
-            let patience = Some(request.patience).filter(|_| !only.limit.shadow);
-            let hold_wait = patience.map_or(Duration::ZERO, |patience| self.buckets.hold_wait(patience));
-            let options = AcquireOptions { patience: patience.unwrap_or_default(), hold_wait, ..options };
+            let max_wait = Some(request.patience).filter(|_| !only.limit.shadow);
+            let hold_wait = max_wait.map_or(Duration::ZERO, |max_wait| self.buckets.hold_wait(max_wait));
+            let options = AcquireOptions { max_wait: max_wait.unwrap_or_default(), hold_wait, ..options };
             return Ok(self.verdict(request, &[self.buckets.acquire_one(only, options).await?], false));
         } else if request.patience.is_zero() || is_overdue {
             let mut attempt = self.attempt(matched, options, deferred);
-            Box::pin(self.all_or_none.decide_in_order(std::slice::from_mut(&mut attempt))).await;
+            Box::pin(self.coordinator.decide_in_order(std::slice::from_mut(&mut attempt))).await;
             attempt.into_results()?
         } else {
-            Box::pin(self.all_or_none.decide_patiently(&matched, options, Instant::now() + request.patience)).await?
+            Box::pin(self.coordinator.decide_queued(&matched, options, Instant::now() + request.patience)).await?
         };
         Ok(self.verdict(request, &results, false))
     }
 
     fn attempt(&self, matched: Vec<Matched>, options: AcquireOptions, deferred: Option<&Deferred<'_>>) -> Attempt<'_> {
-        let mut attempt = Attempt::new(&self.all_or_none, matched, options);
+        let mut attempt = Attempt::new(&self.coordinator, matched, options);
         if let Some(overdue) = deferred.and_then(|deferred| deferred.overdue) {
-            attempt.include_overdue(|shard| overdue.contains(shard));
+            attempt.mark_overdue(|shard| overdue.contains(shard));
         }
         attempt
     }

@@ -13,7 +13,7 @@ use crate::request::Request;
 use crate::verdict::{AcquireError, Verdict};
 
 /// Age up to which a permit needs no renewal before its response. It is no more than a network adds.
-const FRESH_PERMIT: Duration = Duration::from_millis(20);
+const MAX_FRESH_AGE: Duration = Duration::from_millis(20);
 
 /// The round trips that a request with a permit takes between regions.
 const ROUND_TRIPS: u32 = 4;
@@ -23,7 +23,7 @@ impl Router {
     pub(super) fn has_aged_permit(&self, decided: &Result<Verdict, AcquireError>, started: Instant) -> bool {
         let ttl = decided.as_ref().ok().and_then(Verdict::permit_ttl);
         ttl.is_some_and(|ttl| {
-            started.elapsed() > self.shards.peers.timeouts().extend(FRESH_PERMIT.max(ttl / 10), ROUND_TRIPS)
+            started.elapsed() > self.shards.peers.timeouts().extend(MAX_FRESH_AGE.max(ttl / 10), ROUND_TRIPS)
         })
     }
 
@@ -35,7 +35,7 @@ impl Router {
         started: Instant,
     ) {
         let may_queue = requests.len() > 1 && requests.iter().any(|deferred| !deferred.request.patience.is_zero());
-        let has_queued = may_queue && started.elapsed() >= FRESH_PERMIT;
+        let has_queued = may_queue && started.elapsed() >= MAX_FRESH_AGE;
         let mut refreshes = Vec::new();
         for (deferred, verdict) in requests.iter().zip(verdicts).filter(|_| !Planted::PermitAgesInList.is_made()) {
             if has_queued || self.has_aged_permit(verdict, started) {

@@ -8,14 +8,14 @@ use super::Router;
 use crate::direct::Deferred;
 use crate::leaders::acquire_options::AcquireOptions;
 use crate::leaders::limit_result::LimitResult;
-use crate::request::{Request, rank, ttl_ns};
+use crate::request::{Request, sort_key, ttl_ns};
 use crate::token::MAX_MATCHED;
 use crate::verdict::AcquireError;
 
 /// How a request continues once its limits are known.
 pub(super) enum Plan {
     /// The leaders of these buckets decide it.
-    Ask(Vec<Matched>, AcquireOptions),
+    Send(Vec<Matched>, AcquireOptions),
     /// It needs no leader.
     Decided(Vec<LimitResult>),
 }
@@ -39,14 +39,15 @@ impl Router {
         if let Some(region) = foreign {
             use_region(region, request, &mut matched);
         }
-        matched.retain(|matched| !matched.limit.shadow || check_placed(matched).is_ok());
-        matched.iter().try_for_each(check_placed)?;
+        matched.retain(|matched| !matched.limit.shadow || check_region_known(matched).is_ok());
+        matched.iter().try_for_each(check_region_known)?;
         if has_older_peer {
             use_base_key(request, &mut matched);
         }
         if !request.inline.is_empty() {
-            matched
-                .sort_by(|left, right| rank(&left.limit, left.bucket.key).cmp(&rank(&right.limit, right.bucket.key)));
+            matched.sort_by(|left, right| {
+                sort_key(&left.limit, left.bucket.key).cmp(&sort_key(&right.limit, right.bucket.key))
+            });
         }
 
         if matched.len() > MAX_MATCHED {
@@ -70,9 +71,9 @@ impl Router {
 
         let Request { reserve, tenant, .. } = *request;
         let ttl_ns = Some(ttl_ns(matched.iter().map(|matched| &*matched.limit), reserve));
-        let may_draw = !is_settled_later && foreign.is_none();
+        let may_use_slices = !is_settled_later && foreign.is_none();
         let options = AcquireOptions::new(limits.version());
-        Ok(Plan::Ask(matched, AcquireOptions { reserve, ttl_ns, has_older_peer, may_draw, tenant, ..options }))
+        Ok(Plan::Send(matched, AcquireOptions { reserve, ttl_ns, has_older_peer, may_use_slices, tenant, ..options }))
     }
 }
 
@@ -98,7 +99,7 @@ fn check_capacity(matched: &[Matched]) -> Result<(), AcquireError> {
     }
 }
 
-pub(super) fn check_placed(matched: &Matched) -> Result<(), AcquireError> {
+pub(super) fn check_region_known(matched: &Matched) -> Result<(), AcquireError> {
     if matched.bucket.key == Key::UNPLACED { Err(AcquireError::RegionPending) } else { Ok(()) }
 }
 

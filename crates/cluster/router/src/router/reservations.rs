@@ -16,29 +16,29 @@ impl Router {
     /// Returns whether there is memory to settle a reservation with this many limits.
     pub(super) fn may_reserve(&self, request: &Request<'_>, limits: usize) -> bool {
         let clock = &self.shards.environment.clock;
-        let has_share = |tenant| self.reservation_shares.lock().has_room(tenant, limits as u64, clock.mono_ns());
-        self.census.may_reserve() || request.tenant.is_some_and(has_share)
+        let has_quota = |tenant| self.tenant_quotas.lock().has_capacity(tenant, limits as u64, clock.mono_ns());
+        self.census.may_reserve() || request.tenant.is_some_and(has_quota)
     }
 
-    /// Makes a reservation settleable, and counts it against its tenant's share.
-    pub(super) async fn completed(&self, request: &Request<'_>, mut verdict: Verdict) -> Verdict {
+    /// Makes a reservation settleable, and counts it against its tenant's quota.
+    pub(super) async fn complete(&self, request: &Request<'_>, mut verdict: Verdict) -> Verdict {
         debug_assert!(verdict.allowed || verdict.parts.is_empty(), "a denied request has taken units");
         if request.reserve.is_some() && verdict.allowed && verdict.parts.is_empty() {
-            verdict.parts.push(Box::pin(self.part_of_nothing(verdict.ttl_ns)).await);
+            verdict.parts.push(Box::pin(self.empty_part(verdict.ttl_ns)).await);
         }
         let is_settled_later = || request.reserve.is_some() || verdict.permit_ttl().is_some();
         if let Some(tenant) =
             request.tenant.filter(|_| !self.census.may_reserve() && verdict.allowed && is_settled_later())
         {
             let expires_ns = self.shards.environment.clock.mono_ns().saturating_add(verdict.ttl_ns);
-            self.reservation_shares.lock().add(tenant, verdict.parts.len() as u64, expires_ns);
+            self.tenant_quotas.lock().add(tenant, verdict.parts.len() as u64, expires_ns);
         }
         verdict
     }
 
     /// Creates an empty part, so that a reservation without units is settled only once. Its bucket belongs to no limit
     /// and lies in a random shard.
-    async fn part_of_nothing(&self, ttl_ns: i64) -> Part {
+    async fn empty_part(&self, ttl_ns: i64) -> Part {
         let receipt = Receipt::of_nothing(Key::from_bits(self.shards.environment.entropy.bits()));
         let at = self.shards.shard_time(receipt.bucket.key).await;
         Part { receipt, unit: Unit::default(), expires: at.map(|at| at.plus(ttl_ns)), inline: None }

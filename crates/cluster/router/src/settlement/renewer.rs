@@ -68,8 +68,9 @@ impl Renewer {
         if self.census.has_older_peer() {
             return Err(RenewError::OlderPeer);
         }
-        let retry = |result: &Result<Settled, SettleFailure>| matches!(result, Err(SettleFailure::Unavailable(_)));
-        match self.shards.ask(receipt.bucket.key, || ShardRequest::Renew(receipt, ttl_ns), retry).await {
+        let should_retry =
+            |result: &Result<Settled, SettleFailure>| matches!(result, Err(SettleFailure::Unavailable(_)));
+        match self.shards.call(receipt.bucket.key, || ShardRequest::Renew(receipt, ttl_ns), should_retry).await {
             Ok(Some(Ok(_))) => Ok(()),
             Ok(Some(Err(SettleFailure::Refused(_)))) => Err(RenewError::Expired),
             Ok(Some(Err(SettleFailure::Unavailable(_))) | None) | Err(_) => Err(RenewError::Unavailable),

@@ -16,8 +16,8 @@ use crate::reservation::{DebtBound, PartSettlement, Reservation, UnitsSpent};
 use crate::settlement::renewer::Renewer;
 
 /// Duration and interval of the retries for a following part whose shard has no leader. They outlast an election.
-const FOLLOW_FOR: Duration = Duration::from_secs(10);
-const FOLLOW_AGAIN: Duration = Duration::from_millis(250);
+const FOLLOW_TIMEOUT: Duration = Duration::from_secs(10);
+const FOLLOW_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Maximum number of parts retried in the background. Any others complete when the client settles again.
 const MAX_FOLLOWING: usize = 1_024;
@@ -184,7 +184,7 @@ impl Settler {
         .await
     }
 
-    /// Retries a part in the background for up to `FOLLOW_FOR`, unless too many retries are running.
+    /// Retries a part in the background for up to `FOLLOW_TIMEOUT`, unless too many retries are running.
     fn follow_later(self: &Arc<Self>, settlement: Settlement) {
         debug_assert!(settlement.follows, "the deciding part must not be retried in the background");
         let Ok(permit) = Arc::clone(&self.following).try_acquire_owned() else {
@@ -195,9 +195,9 @@ impl Settler {
         let settler = Arc::clone(self);
         tokio::spawn(async move {
             let _permit = permit;
-            let until = Instant::now() + FOLLOW_FOR;
+            let until = Instant::now() + FOLLOW_TIMEOUT;
             while Instant::now() < until {
-                tokio::time::sleep(FOLLOW_AGAIN).await;
+                tokio::time::sleep(FOLLOW_INTERVAL).await;
                 if !matches!(settler.settle_part(settlement).await, Err(SettleFailure::Unavailable(_))) {
                     return;
                 }
@@ -230,9 +230,10 @@ impl Settler {
     }
 
     pub async fn settle_part(&self, settlement: Settlement) -> Result<tollgate_limiter::Settled, SettleFailure> {
-        let nobody = |settled: &Result<_, SettleFailure>| matches!(settled, Err(SettleFailure::Unavailable(_)));
-        let asked = self.shards.ask(settlement.receipt.bucket.key, || ShardRequest::Settle(settlement), nobody).await;
-        asked.ok().flatten().unwrap_or(Err(SettleFailure::Unavailable(Unavailable)))
+        let should_retry = |settled: &Result<_, SettleFailure>| matches!(settled, Err(SettleFailure::Unavailable(_)));
+        let response =
+            self.shards.call(settlement.receipt.bucket.key, || ShardRequest::Settle(settlement), should_retry).await;
+        response.ok().flatten().unwrap_or(Err(SettleFailure::Unavailable(Unavailable)))
     }
 
     /// Rejects a settlement that would exceed a limit's `max_debt`, before any part is settled.

@@ -21,7 +21,7 @@ use crate::slices::table::SliceRequest;
 const TICK: Duration = Duration::from_millis(10);
 
 /// Time after a slice's expiry within which its refund must arrive, in nanoseconds.
-const REFUNDED_WITHIN_NS: i64 = 10_000_000_000;
+const REFUND_WINDOW_NS: i64 = 10_000_000_000;
 
 /// Attempts to settle a slice. Each lasts for the deadline, so together they outlast a handover.
 const SETTLE_ATTEMPTS: u32 = 5;
@@ -89,12 +89,12 @@ impl Prefetcher {
     }
 
     async fn fetch(self, request: SliceRequest, version: u64) {
-        let (asked_at, mut admitted) = (self.buckets.asked_now(), None);
-        if let Some(answer) = self.ask(&request, version).await
-            && let Outcome::Admitted(status, receipt) = answer.outcome
+        let (stamp, mut admitted) = (self.buckets.send_stamp(), None);
+        if let Some(response) = self.call_leader(&request, version).await
+            && let Outcome::Admitted(status, receipt) = response.outcome
         {
             // The local fallback starts from the last known status.
-            self.buckets.remember_denial(&request.matched, &answer, asked_at);
+            self.buckets.cache_denial(&request.matched, &response, stamp);
             admitted = Some((status, receipt));
         }
         let now_ns = self.buckets.shards.environment.clock.mono_ns();
@@ -104,30 +104,30 @@ impl Prefetcher {
     }
 
     /// Makes one attempt at the leader. A slice never comes from the local fallback.
-    async fn ask(&self, request: &SliceRequest, version: u64) -> Option<Answer> {
+    async fn call_leader(&self, request: &SliceRequest, version: u64) -> Option<Answer> {
         let (SliceRequest { matched, tenant, usable_ns, .. }, shards) = (request, &self.buckets.shards);
-        if !self.buckets.charges.charge_first(matched).await {
+        if !self.buckets.charges.charge_before_use(matched).await {
             return None;
         }
         let options = AcquireOptions {
             reserve: Some(ReserveOptions { usable: duration(*usable_ns), ..ReserveOptions::default() }),
-            ttl_ns: Some(usable_ns.saturating_add(REFUNDED_WITHIN_NS)),
+            ttl_ns: Some(usable_ns.saturating_add(REFUND_WINDOW_NS)),
             tenant: *tenant,
             ..AcquireOptions::new(version)
         };
         let acquire = || options.acquire(matched, 0, 0, None);
         shards
-            .ask_once(shards.shard(matched.bucket.key), Duration::ZERO, Some(matched.bucket), &acquire)
+            .call_once(shards.shard(matched.bucket.key), Duration::ZERO, Some(matched.bucket), &acquire)
             .await
             .ok()?
-            .answer
+            .response
     }
 
     async fn refund(self, receipt: Receipt) {
         let BucketClient { shards, slices, charges, .. } = &*self.buckets;
         let leader = shards.leader(shards.shard(receipt.bucket.key));
         if !slices.is_closed() && leader.is_some_and(|leader| !shards.routes.is_draining(leader)) {
-            return self.refunds.tell_refund(&Refund { receipt, hold: None });
+            return self.refunds.send_refund(&Refund { receipt, hold: None });
         }
 
         // A plain refund would probably be lost, and only a settlement is safe to retry.
@@ -136,7 +136,7 @@ impl Prefetcher {
             id: SettlementId::new(request, receipt.bucket.key),
             receipt,
             actual: 0,
-            expires: Some(receipt.taken().plus(REFUNDED_WITHIN_NS)),
+            expires: Some(receipt.taken().plus(REFUND_WINDOW_NS)),
             request,
             follows: false,
             max_debt: 0,

@@ -143,16 +143,17 @@ impl NodeSlices {
         let (mut due, is_open) = (Due::default(), !self.is_closed());
         for stripe in &self.stripes {
             stripe.lock().retain(|_, entry| {
-                let stays = is_open && !entry.is_revoked && !entry.stock.is_idle(now_ns) && is_wanted(&entry.matched);
-                if !stays {
+                let is_retained =
+                    is_open && !entry.is_revoked && !entry.stock.is_idle(now_ns) && is_wanted(&entry.matched);
+                if !is_retained {
                     entry.stock.end(now_ns);
                 }
                 entry.expire(if is_open { now_ns } else { i64::MAX }, &mut due.refunds);
-                if stays {
+                if is_retained {
                     due.requests.extend(entry.request(now_ns, round_trip_ns));
                 }
-                entry.is_revoked = !stays;
-                stays || !entry.stock.is_empty()
+                entry.is_revoked = !is_retained;
+                is_retained || !entry.stock.is_empty()
             });
         }
         due

@@ -34,14 +34,14 @@ impl Process {
     }
 
     fn admits(&self, bucket: u128, cost: u64, tenant: Option<TenantId>) -> bool {
-        let request = LocalRequest { cost, nodes: 2, left: None, inline: None, tenant };
+        let request = LocalRequest { cost, nodes: 2, known_remaining: None, inline: None, tenant };
         self.local.decide(&self.limits, self.bucket(bucket), request).1.is_some()
     }
 
     /// Completes a bucket's charge, and returns its units.
     fn pay(&self, bucket: u128) -> Option<u64> {
-        let charge = self.local.charge(&self.limits, self.bucket(bucket), 1, ShardTime::from_nanos(0))?;
-        self.local.charged(self.bucket(bucket), &charge);
+        let charge = self.local.start_charge(&self.limits, self.bucket(bucket), 1, ShardTime::from_nanos(0))?;
+        self.local.finish_charge(self.bucket(bucket), &charge);
         Some(charge.actual)
     }
 

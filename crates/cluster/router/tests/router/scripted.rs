@@ -43,8 +43,8 @@ impl Runner for Script {
                 return;
             }
 
-            let patience = arguments.duration("cancel").unwrap_or(Duration::from_secs(60));
-            let result = timeout(patience, self.client.call(&command, &arguments)).await;
+            let cancel_after = arguments.duration("cancel").unwrap_or(Duration::from_secs(60));
+            let result = timeout(cancel_after, self.client.call(&command, &arguments)).await;
             result
                 .unwrap_or_else(|_| "cancelled".to_owned())
                 .lines()

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use tollgate_limiter::{BucketId, BucketStatus, Key, Limit, LimitId, Limits, Pattern, Receipt, Selector, ShardTime};
 use tollgate_peers::shard::inbox::Inbox;
 use tollgate_router::denial_cache::{DenialCache, RoundTrip};
-use tollgate_router::leaders::pending_response::{AskedOf, AwaitedAnswer};
+use tollgate_router::leaders::pending_response::{Destination, PendingResponse};
 use tollgate_router::refunds::release_queue::Unreturned;
 use tollgate_router::request::{InlineLimit, KeyedBucket, Request};
 use tollgate_router::token;
@@ -102,8 +102,8 @@ fn the_most_restrictive_limit_is_enforced_then_denying_then_slowest_then_empties
 #[test]
 fn the_denial_cache_uses_all_its_slots_and_ages_their_status() {
     let (cache, bucket) = (DenialCache::default(), |bits| BucketId::new(LimitId(1), Key::from_bits(bits)));
-    let asked = RoundTrip { asked_mono_ns: 0, heard_mono_ns: 0 };
-    (0..16_384).for_each(|bits| cache.remember(cache.epoch(), bucket(bits), 1, STATUS, asked));
+    let round_trip = RoundTrip { asked_mono_ns: 0, heard_mono_ns: 0 };
+    (0..16_384).for_each(|bits| cache.remember(cache.epoch(), bucket(bits), 1, STATUS, round_trip));
     let aged = BucketStatus { retry_after_ns: 70, reset_after_ns: 870, ..STATUS };
     assert!((0..16_384).all(|bits| cache.recall(bucket(bits), 1, 30) == Some(aged)));
 }
@@ -132,6 +132,6 @@ fn an_unread_admission_is_refunded() {
     receipt.units = 1;
     inbox.serve(Some(Box::new(|| ())));
     sender.send(Answer::decided(Outcome::Admitted(STATUS, Some(receipt)), ShardTime::MIN).into()).expect("a receiver");
-    drop(AwaitedAnswer::<Answer>::new(receiver, AskedOf::Here(&inbox), None));
+    drop(PendingResponse::<Answer>::new(receiver, Destination::Local(&inbox), None));
     assert!(matches!(inbox.drain()[..], [ShardCall { request: ShardRequest::GiveBack(_), .. }]));
 }

@@ -21,7 +21,7 @@ const OWED_PER_FREE: usize = 7;
 const CHARGE_LIFETIME_NS: i64 = 600_000_000_000;
 
 /// Units admitted by the node without a quorum.
-pub(super) struct Books {
+pub(super) struct Accounts {
     /// The limits that `share` and `used` enforce.
     limits: Limits,
     /// Enforces this node's share by counting each unit once per node.
@@ -29,18 +29,18 @@ pub(super) struct Books {
     /// Counts each unit once. Units that have not refilled here are owed to the replicated bucket.
     used: SoloShard,
     /// Buckets that are owed a charge, keyed by [`BucketId::whatever_figures`].
-    pub(super) owed: BTreeMap<BucketId, Owed>,
+    pub(super) owed: BTreeMap<BucketId, Account>,
     /// The number of those buckets that each tenant has added since the node started.
     tenants: BTreeMap<TenantId, usize>,
     /// The next key of a bucket in `used`: there, a bucket gets a new key after each charge.
     next_alias: u128,
     /// Buckets whose latest state the journal lacks, by [`BucketId::whatever_figures`].
-    pub(super) changed: BTreeMap<BucketId, Owed>,
+    pub(super) changed: BTreeMap<BucketId, Account>,
 }
 
 /// A bucket with local fallback usage.
 #[derive(Clone, Copy)]
-pub(super) struct Owed {
+pub(super) struct Account {
     /// The bucket, with the limit parameters of the last request. A counter's parameters cover all its requests.
     bucket: BucketId,
     /// Its bucket in `used`.
@@ -52,11 +52,11 @@ pub(super) struct Owed {
     tenant: Option<TenantId>,
 }
 
-impl Books {
+impl Accounts {
     pub(super) fn new(options: LeaderOptions, limits: &Limits, clocks: ClockReading) -> Self {
         // A charged bucket stays in `used` until it is full, beside its successor.
-        let of_used = LeaderOptions { budget: Budget::new(2 * MAX_OWED as u64), ..options.clone() };
-        let (share, used) = (SoloShard::new(options, limits, clocks), SoloShard::new(of_used, limits, clocks));
+        let used_options = LeaderOptions { budget: Budget::new(2 * MAX_OWED as u64), ..options.clone() };
+        let (share, used) = (SoloShard::new(options, limits, clocks), SoloShard::new(used_options, limits, clocks));
         Self {
             limits: limits.clone(),
             share,
@@ -75,43 +75,43 @@ impl Books {
         mut records: Vec<Record>,
         now: ClockReading,
     ) -> Self {
-        records.sort_unstable_by_key(|record| record.written(now).mono_ns);
-        let mut books = Self::new(options, limits, records.first().map_or(now, |first| first.written(now)));
+        records.sort_unstable_by_key(|record| record.written_at(now).mono_ns);
+        let mut accounts = Self::new(options, limits, records.first().map_or(now, |first| first.written_at(now)));
         for record in records {
-            let (Record { bucket, inline, .. }, clocks) = (record, record.written(now));
-            let Some(capacity) = books.algorithm(bucket, inline).map(|algorithm| algorithm.capacity()) else {
+            let (Record { bucket, inline, .. }, clocks) = (record, record.written_at(now));
+            let Some(capacity) = accounts.algorithm(bucket, inline).map(|algorithm| algorithm.capacity()) else {
                 continue;
             };
             let units = |units: u64| SoloAcquire { bucket, cost: units.min(capacity), inline };
-            take(&mut books.share, None, limits, clocks, units(record.share));
+            acquire(&mut accounts.share, None, limits, clocks, units(record.share));
             if record.is_owed() {
-                books.use_up(units(record.used), None, clocks);
-                books.owed.entry(bucket.whatever_figures()).and_modify(|owed| owed.charge = record.charge);
+                accounts.record_usage(units(record.used), None, clocks);
+                accounts.owed.entry(bucket.whatever_figures()).and_modify(|owed| owed.charge = record.charge);
             }
         }
-        books
+        accounts
     }
 
     pub(super) fn take_changes(&mut self, at: ClockReading) -> Vec<Record> {
         let changed = std::mem::take(&mut self.changed);
-        let record = |(account, Owed { bucket, inline, .. })| {
+        let record = |(account_id, Account { bucket, inline, .. })| {
             let status = self.share.status(&self.limits, at, (bucket, inline));
             let share = self
                 .algorithm(bucket, inline)
                 .zip(status)
                 .map_or(0, |(algorithm, status)| units_spent(algorithm, &status));
-            let owed = self.owed.get(&account).copied();
+            let owed = self.owed.get(&account_id).copied();
             let used = owed.map_or(0, |owed| self.spent((owed.alias, inline), at));
             Record { bucket, inline, at, share, used, charge: owed.and_then(|owed| owed.charge) }
         };
         changed.into_iter().map(record).collect()
     }
 
-    fn note_change(&mut self, bucket: BucketId) {
-        let account = bucket.whatever_figures();
+    fn mark_changed(&mut self, bucket: BucketId) {
+        let account_id = bucket.whatever_figures();
         // The bound is reached only while the disk takes no writes.
-        if let Some(owed) = self.owed.get(&account).filter(|_| self.changed.len() < 2 * MAX_OWED) {
-            self.changed.insert(account, *owed);
+        if let Some(owed) = self.owed.get(&account_id).filter(|_| self.changed.len() < 2 * MAX_OWED) {
+            self.changed.insert(account_id, *owed);
         }
     }
 
@@ -120,9 +120,9 @@ impl Books {
     }
 
     pub(super) fn refund(&mut self, receipt: &LocalReceipt, clocks: ClockReading) {
-        self.share.give_back(&self.limits, clocks, [receipt.of_share]);
-        self.used.give_back(&self.limits, clocks, receipt.of_used);
-        self.note_change(receipt.of_share.bucket);
+        self.share.give_back(&self.limits, clocks, [receipt.share_receipt]);
+        self.used.give_back(&self.limits, clocks, receipt.used_receipt);
+        self.mark_changed(receipt.share_receipt.bucket);
     }
 
     pub(super) fn sweep(&mut self, clocks: ClockReading) {
@@ -130,7 +130,7 @@ impl Books {
         self.used.tick(&self.limits, clocks);
     }
 
-    pub(super) fn count_by(&mut self, limits: &Limits) {
+    pub(super) fn set_limits(&mut self, limits: &Limits) {
         if self.limits.version() != limits.version() {
             self.limits = limits.clone();
         }
@@ -139,14 +139,21 @@ impl Books {
     pub(super) fn decide(
         &mut self,
         bucket: BucketId,
-        ask: LocalRequest,
+        request: LocalRequest,
         clocks: ClockReading,
     ) -> (Outcome, Option<LocalReceipt>) {
-        let LocalRequest { cost, nodes, left, inline, tenant } = ask;
-        let left =
-            left.map(|left| if Planted::ShareIsAllThatIsLeft.is_made() { left.saturating_mul(nodes) } else { left });
-        let free = left.map_or(u64::MAX, |left| (left / nodes).saturating_sub(self.outstanding(bucket, clocks)));
-        if cost > 0 && !self.owed.contains_key(&bucket.whatever_figures()) && !self.has_room(tenant) {
+        let LocalRequest { cost, nodes, known_remaining, inline, tenant } = request;
+        let known_remaining = known_remaining.map(|known_remaining| {
+            if Planted::ShareIsAllThatIsLeft.is_made() {
+                known_remaining.saturating_mul(nodes)
+            } else {
+                known_remaining
+            }
+        });
+        let free = known_remaining.map_or(u64::MAX, |known_remaining| {
+            (known_remaining / nodes).saturating_sub(self.outstanding(bucket, clocks))
+        });
+        if cost > 0 && !self.owed.contains_key(&bucket.whatever_figures()) && !self.has_capacity(tenant) {
             return (Outcome::Refused(Refusal::NoRoom), None);
         }
 
@@ -154,58 +161,67 @@ impl Books {
             return (Outcome::Refused(Refusal::UnknownLimit), None);
         };
 
-        let own = |status: BucketStatus| BucketStatus { remaining: (status.remaining / nodes).min(free), ..status };
-        let later = |status: BucketStatus| {
+        let as_share =
+            |status: BucketStatus| BucketStatus { remaining: (status.remaining / nodes).min(free), ..status };
+        let deny_for_outage = |status: BucketStatus| {
             let retry_after_ns = status.retry_after_ns.max(UNAVAILABLE_RETRY_NS);
-            Outcome::Denied(BucketStatus { retry_after_ns, ..own(status) })
+            Outcome::Denied(BucketStatus { retry_after_ns, ..as_share(status) })
         };
 
         // A request of cost 0 checks whether one unit would pass.
         if cost.max(1) > free {
-            return (later(before), None);
+            return (deny_for_outage(before), None);
         }
 
-        // A token bucket refills `left` and the outstanding units alike, so `free` counts the refill twice. Its share starts from `left` instead.
-        let spent_by_others = left.map_or(0, |left| before.remaining.saturating_sub(left));
+        // A token bucket refills `known_remaining` and the outstanding units alike, so `free` counts the refill twice.
+        // Its share starts from `known_remaining` instead.
+        let spent_by_others =
+            known_remaining.map_or(0, |known_remaining| before.remaining.saturating_sub(known_remaining));
         if spent_by_others > 0 && matches!(self.algorithm(bucket, inline), Some(Algorithm::TokenBucket(_))) {
-            take(&mut self.share, tenant, &self.limits, clocks, SoloAcquire { bucket, cost: spent_by_others, inline });
+            acquire(
+                &mut self.share,
+                tenant,
+                &self.limits,
+                clocks,
+                SoloAcquire { bucket, cost: spent_by_others, inline },
+            );
         }
 
         let units = cost.max(1).saturating_mul(nodes);
-        match take(&mut self.share, tenant, &self.limits, clocks, SoloAcquire { bucket, cost: units, inline }) {
-            Outcome::Admitted(_, of_share) if cost == 0 => {
-                self.share.give_back(&self.limits, clocks, of_share);
-                (Outcome::Admitted(own(before), None), None)
+        match acquire(&mut self.share, tenant, &self.limits, clocks, SoloAcquire { bucket, cost: units, inline }) {
+            Outcome::Admitted(_, share_receipt) if cost == 0 => {
+                self.share.give_back(&self.limits, clocks, share_receipt);
+                (Outcome::Admitted(as_share(before), None), None)
             }
-            Outcome::Admitted(status, of_share) => {
-                let of_used = self.use_up(SoloAcquire { bucket, cost, inline }, tenant, clocks);
-                self.note_change(bucket);
-                let remaining = own(status).remaining.min(free.saturating_sub(cost));
-                let receipt = of_share.map(|of_share| LocalReceipt { of_share, of_used });
+            Outcome::Admitted(status, share_receipt) => {
+                let used_receipt = self.record_usage(SoloAcquire { bucket, cost, inline }, tenant, clocks);
+                self.mark_changed(bucket);
+                let remaining = as_share(status).remaining.min(free.saturating_sub(cost));
+                let receipt = share_receipt.map(|share_receipt| LocalReceipt { share_receipt, used_receipt });
                 (Outcome::Admitted(BucketStatus { remaining, ..status }, None), receipt)
             }
-            Outcome::Denied(status) => (Outcome::Denied(own(status)), None),
+            Outcome::Denied(status) => (Outcome::Denied(as_share(status)), None),
 
             // A cost that exceeds this node's whole share may still pass once the quorum is back.
-            Outcome::Refused(Refusal::NeverFits { .. }) => (later(before), None),
-            refused => (refused, None),
+            Outcome::Refused(Refusal::NeverFits { .. }) => (deny_for_outage(before), None),
+            other => (other, None),
         }
     }
 
-    fn has_room(&self, tenant: Option<TenantId>) -> bool {
+    fn has_capacity(&self, tenant: Option<TenantId>) -> bool {
         let held = tenant.and_then(|tenant| self.tenants.get(&tenant)).copied().unwrap_or(0);
         held < OWED_PER_FREE * MAX_OWED.saturating_sub(self.owed.len())
     }
 
-    fn close_account(&mut self, account: BucketId) {
-        if let Some(Owed { tenant: Some(tenant), .. }) = self.owed.remove(&account) {
+    fn close_account(&mut self, account_id: BucketId) {
+        if let Some(Account { tenant: Some(tenant), .. }) = self.owed.remove(&account_id) {
             let rest = self.tenants.remove(&tenant).filter(|held| *held > 1);
             self.tenants.extend(rest.map(|held| (tenant, held - 1)));
         }
     }
 
     /// Records units to charge later.
-    fn use_up(&mut self, used: SoloAcquire, tenant: Option<TenantId>, clocks: ClockReading) -> Option<Receipt> {
+    fn record_usage(&mut self, used: SoloAcquire, tenant: Option<TenantId>, clocks: ClockReading) -> Option<Receipt> {
         let SoloAcquire { bucket, inline, .. } = used;
         let next = &mut self.next_alias;
         let owed = self.owed.entry(bucket.whatever_figures()).or_insert_with(|| {
@@ -213,15 +229,15 @@ impl Books {
             if let Some(tenant) = tenant {
                 *self.tenants.entry(tenant).or_default() += 1;
             }
-            Owed { bucket, alias: BucketId::new(bucket.limit, spread(*next)), inline, charge: None, tenant }
+            Account { bucket, alias: BucketId::new(bucket.limit, spread_key(*next)), inline, charge: None, tenant }
         });
 
         // The charge and the journal restart a counter's window, so a later, shorter window must not replace it.
         let covering = inline.zip(owed.inline).and_then(|(new, old)| new.counter_covering(old));
         let bucket = covering.map_or(bucket, |counter| BucketId::new(LimitId::inline(&counter), bucket.key));
         let inline = covering.or(inline);
-        *owed = Owed { bucket, alias: BucketId::new(bucket.limit, owed.alias.key), inline, ..*owed };
-        match take(&mut self.used, None, &self.limits, clocks, SoloAcquire { bucket: owed.alias, inline, ..used }) {
+        *owed = Account { bucket, alias: BucketId::new(bucket.limit, owed.alias.key), inline, ..*owed };
+        match acquire(&mut self.used, None, &self.limits, clocks, SoloAcquire { bucket: owed.alias, inline, ..used }) {
             Outcome::Admitted(_, receipt) => receipt,
             _ => None,
         }
@@ -241,25 +257,25 @@ impl Books {
         self.algorithm(alias, inline).map_or(0, |algorithm| units_spent(algorithm, &status))
     }
 
-    pub(super) fn charge(
+    pub(super) fn start_charge(
         &mut self,
         bucket: BucketId,
         number: u128,
         at: ShardTime,
         clocks: ClockReading,
     ) -> Option<Settlement> {
-        let account = bucket.whatever_figures();
-        let Owed { bucket, alias, inline, charge, tenant } = *self.owed.get(&account)?;
+        let account_id = bucket.whatever_figures();
+        let Account { bucket, alias, inline, charge, tenant } = *self.owed.get(&account_id)?;
         if charge.is_some() {
             return charge;
         }
 
-        self.note_change(bucket);
+        self.mark_changed(bucket);
 
         // Units that have refilled are not charged.
         let units = self.spent((alias, inline), clocks);
         if units == 0 {
-            self.close_account(account);
+            self.close_account(account_id);
             return None;
         }
 
@@ -278,36 +294,36 @@ impl Books {
 
         // Later admissions belong to the next charge.
         self.next_alias += 1;
-        let alias = BucketId::new(bucket.limit, spread(self.next_alias));
-        self.owed.insert(account, Owed { bucket, alias, inline, charge: Some(charge), tenant });
+        let alias = BucketId::new(bucket.limit, spread_key(self.next_alias));
+        self.owed.insert(account_id, Account { bucket, alias, inline, charge: Some(charge), tenant });
         Some(charge)
     }
 
-    pub(super) fn charged(&mut self, bucket: BucketId, charge: &Settlement, clocks: ClockReading) {
-        let account = bucket.whatever_figures();
-        self.note_change(bucket);
-        let Some(owed) = self.owed.get_mut(&account) else { return };
+    pub(super) fn finish_charge(&mut self, bucket: BucketId, charge: &Settlement, clocks: ClockReading) {
+        let account_id = bucket.whatever_figures();
+        self.mark_changed(bucket);
+        let Some(owed) = self.owed.get_mut(&account_id) else { return };
         owed.charge.take_if(|present| present.id == charge.id);
         if owed.charge.is_none() && self.outstanding(bucket, clocks) == 0 {
-            self.close_account(account);
+            self.close_account(account_id);
         }
     }
 }
 
 /// A key for a serial number. Tables expect keys that are spread like hashes.
-pub(super) fn spread(number: u128) -> Key {
+pub(super) fn spread_key(number: u128) -> Key {
     Key::from_bits(number.wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835))
 }
 
-fn take(
+fn acquire(
     shard: &mut SoloShard,
     tenant: Option<TenantId>,
     limits: &Limits,
     clocks: ClockReading,
     request: SoloAcquire,
 ) -> Outcome {
-    let answer = shard.acquire_for(tenant, limits, clocks, [request]).pop();
-    answer.map_or(Outcome::Unavailable, |answer| answer.outcome)
+    let response = shard.acquire_for(tenant, limits, clocks, [request]).pop();
+    response.map_or(Outcome::Unavailable, |response| response.outcome)
 }
 
 /// Returns the spent units of a bucket with this status.

@@ -51,7 +51,7 @@ impl Record {
     }
 
     /// When it was written, on the clocks of `now`. The wall clock measures its age only after a reboot.
-    pub(super) fn written(&self, now: ClockReading) -> ClockReading {
+    pub(super) fn written_at(&self, now: ClockReading) -> ClockReading {
         let age_ns = if self.at.boot == now.boot {
             now.mono_ns.saturating_sub(self.at.mono_ns)
         } else {
@@ -99,8 +99,8 @@ impl Journal {
         let mut merged: BTreeMap<BucketId, Record> = BTreeMap::new();
         for source in sources {
             for record in Self::open(source).await?.1.into_iter().filter(Record::is_owed) {
-                let account = merged.entry(record.bucket.whatever_figures());
-                account.and_modify(|other| *other = other.merge(record)).or_insert(record);
+                let entry = merged.entry(record.bucket.whatever_figures());
+                entry.and_modify(|other| *other = other.merge(record)).or_insert(record);
             }
         }
 
