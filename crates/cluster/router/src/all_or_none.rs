@@ -1,4 +1,7 @@
-//! Charges a request to all of its limits or none, through the leaders of their shards.
+//! Charges a deferred request to all of its limits or none, through the leaders of their shards.
+//!
+//! The [`coordinator`] runs the requests of a list in rounds, until their [`retry_deadline`]. Each request is an
+//! [`attempt`], which either travels whole to a [`single_shard`] or holds units at several.
 
 pub(crate) mod attempt;
 pub(crate) mod coordinator;

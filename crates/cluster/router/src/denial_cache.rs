@@ -1,6 +1,12 @@
 //! Caches denials from remote leaders for their `retry_after`, so that a flooded bucket causes no network traffic.
 //!
 //! The cache also stores the last known status of partly spent buckets, for the local fallback.
+//!
+//! # Invariants
+//!
+//! - The cache never admits a request.
+//! - A denial applies only to the same bucket and cost, and ends no later than the leader's would.
+//! - A response is not cached if an invalidation has happened since its request was sent.
 
 use tollgate_limiter::{BucketId, BucketStatus, Key, Planted, ShardId};
 

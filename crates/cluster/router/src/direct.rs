@@ -3,6 +3,13 @@
 //! The shards of a run of requests are locked together. A request with several limits checks all and then charges all, so it
 //! needs no holds. If it exceeds a grant, its verdict waits for the commit. Any other request is deferred: nothing is taken
 //! for it here, and the router sends it to the leaders of its shards.
+//!
+//! # Invariants
+//!
+//! - Shards are locked in ascending order. The lease and the version of the limits are checked under the locks.
+//! - No request overtakes a deferred request of its list at one of that request's buckets.
+//! - An admission that exceeds a grant has no verdict until all its commits succeed. If one fails, the request is
+//!   deferred.
 
 mod commits;
 mod locked_shards;

@@ -1,4 +1,8 @@
 //! Refunds the units of denied and cancelled requests.
+//!
+//! Most units return as their bucket refills, so their refund is sent once and may be lost. A permit would stay taken
+//! until it expires, so its release waits in the [`release_queue`], from which the [`release_task`] retries it.
+//! [`credits`] are refunds that a client requests without a receipt.
 
 pub mod credits;
 pub mod release_queue;

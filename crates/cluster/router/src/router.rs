@@ -1,4 +1,14 @@
 //! The [`Router`] and its components. Its operations are in the child modules.
+//!
+//! | Module | Operations |
+//! | --- | --- |
+//! | `acquiring` | Acquires units, directly if possible |
+//! | `plan`, `forwarding` | Check a deferred request, and send it to the leaders |
+//! | `fresh_permits` | Renews the permits of a delayed response |
+//! | `reservations` | Issues, settles and renews reservations |
+//! | `buckets` | Reads and credits a bucket |
+//! | `external_usage` | Charges usage that has already happened |
+//! | `corrections` | Resets and corrects a bucket |
 
 mod acquiring;
 mod buckets;

@@ -1,4 +1,4 @@
-//! Keeps a large batch from holding its thread: each of 1,000 requests may be matched against 10,000 limits.
+//! Keeps a long list from occupying its thread: each of 1,000 requests may be matched against 10,000 limits.
 
 use std::future::poll_fn;
 use std::task::Poll;

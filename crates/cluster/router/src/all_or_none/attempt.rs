@@ -2,9 +2,16 @@
 //!
 //! The attempt *holds* units at all buckets concurrently. It confirms the holds if every limit admits the request, and
 //! releases them otherwise. Buckets of a single shard need no holds, because their leader decides them in one step.
+//! Nor does the last bucket, if all others have admitted the request before it is sent.
 //!
-//! A bucket is *contended* if its denial depends on other requests' holds. The attempt then waits for those to end. It
-//! holds only lower buckets meanwhile, and all nodes order buckets identically, so waits cannot form a cycle.
+//! A bucket is *contended* if its denial depends on other requests' holds. The attempt then waits for those to end.
+//!
+//! # Invariants
+//!
+//! - The leaders admit a request only once every hold is confirmed. A hold without a response is not confirmed.
+//! - While the attempt waits at a contended bucket, it holds only lower buckets. All nodes order buckets identically,
+//!   so waits cannot form a cycle.
+//! - Units are refunded at most once: by a denial, by an undo, or when the attempt is dropped.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;

@@ -1,7 +1,12 @@
-//! Decides requests through their shards' leaders, and charges each to all of its limits or none.
+//! Runs the attempts of deferred requests: orders them, retries them, and queues them at their slowest limit.
 //!
 //! The requests of a list are sent together and in order, so each sees the units that the earlier ones have taken. If
 //! one needs a further round trip, the later requests for its buckets are undone and repeated after it.
+//!
+//! # Invariants
+//!
+//! - No request of a list finishes while an earlier one for the same bucket is undecided.
+//! - A request that queues at one limit holds no units of the others.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

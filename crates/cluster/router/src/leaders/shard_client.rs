@@ -1,4 +1,9 @@
-//! Calls to the leaders of shards, on this node or another.
+//! Finds the leader of a shard, calls it, and retries until the deadline.
+//!
+//! # Invariants
+//!
+//! - Without a valid lease, no leader is located, because this node's limits may be stale.
+//! - A permit that an earlier attempt may have acquired is released before the next attempt is sent.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -67,8 +72,8 @@ impl ShardClient {
         self.call_queued(key, Duration::ZERO, None, request, should_retry, || None).await
     }
 
-    /// Sends a request that may queue for up to `max_wait`. `should_retry` identifies the responses of a node that is not the
-    /// leader, which are retried. Returns `None` on timeout.
+    /// Sends a request that may queue for up to `max_wait`. `should_retry` identifies the responses of a node that is
+    /// not the leader, which are retried. Returns `None` on timeout.
     ///
     /// `unconfirmed` returns the permit that the last attempt may have acquired. It is released before the next
     /// attempt, which it could otherwise block.
@@ -130,8 +135,8 @@ impl ShardClient {
         }
     }
 
-    /// Returns the deadline of a request that has been retried since `started_at`, while its shard is handed over or taken
-    /// over. That takes commits, so it may take as long as a slow one.
+    /// Returns the deadline of a request that has been retried since `started_at`, while its shard is handed over or
+    /// taken over. That takes commits, so it may take as long as a slow one.
     pub(crate) fn deadline_of_handover(&self, shard: ShardId, started_at: Instant) -> Option<Instant> {
         // A lost leader stays in the route, and is silent. A running one rejects requests, or withdraws its claim.
         let route = self.routes.route(shard);

@@ -1,4 +1,10 @@
 //! Settles each part of a reservation once. Of competing settlements, the first one wins.
+//!
+//! # Invariants
+//!
+//! - The part with the smallest key decides which settlement wins. The other parts are sent only after it, and under
+//!   the winner's id. A reservation with a single holder has no competitors, so its parts are sent together.
+//! - A settlement that exceeds an enforced limit's `max_debt` is rejected before any part is settled.
 
 use std::iter;
 use std::sync::Arc;

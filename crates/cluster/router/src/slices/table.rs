@@ -1,6 +1,4 @@
-//! The slices that this node holds of global limits, if its cluster spans regions.
-//!
-//! A slice only admits. A request that finds none goes to the leader, so a missing slice costs only latency.
+//! The bounded table of this node's slices, which decides when to request and return them. It performs no I/O.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
