@@ -22,7 +22,7 @@ pub struct Credited {
 /// Refunds up to `matched.cost` units to an inline bucket, at most once.
 pub(crate) async fn send(buckets: &BucketClient, matched: &Matched) -> Result<Credited, AcquireError> {
     let credit = Credit { key: matched.bucket.key, algorithm: matched.limit.algorithm, units: matched.cost };
-    debug_assert_eq!(credit.bucket(), matched.bucket, "only inline limits accept credits");
+    assert_eq!(credit.bucket(), matched.bucket, "only inline limits accept credits");
 
     // The credit may be for local fallback usage, which the leader must count first.
     if !buckets.charges.charge_before_use(matched).await {
