@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use super::Leader;
 use super::credits::lower_arrival;
-use super::spending::Spending;
-use super::withheld::Freed;
+use super::limit_usage::Spending;
+use super::withheld_refunds::Freed;
 use crate::state::LimitState;
 use crate::window::WindowRule;
 use crate::{BucketId, Key, Planted, SettleError, Settled, SettlementId, SettlementRecord, ShardTime, State};

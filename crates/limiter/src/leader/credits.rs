@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Leader;
 use super::arrivals::Arrivals;
-use super::spending::Spending;
+use super::limit_usage::Spending;
 use crate::gcra::Ticks;
 use crate::refunds::{Refund, Refunds};
 use crate::state::LimitState;

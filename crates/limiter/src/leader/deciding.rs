@@ -2,13 +2,16 @@
 //!
 //! Invariant: no admission is reported before this leadership has committed a grant that covers its units.
 
-use super::context::{AcquireOrigin, DecisionContext, DecisionMode, Shortfall};
-use super::counted::Counter;
+use super::counters::Counter;
+use super::decision_context::{AcquireOrigin, DecisionContext, DecisionMode, Shortfall};
 use super::inline_limits::Prepared;
-use super::spending::Spending;
-use super::{Leader, paced};
+use super::limit_usage::Spending;
+use super::{Leader, token_buckets};
 use crate::window::WindowRule;
-use crate::{AcquireInput, Algorithm, Calendar, Charge, Consistency, Decision, Planted, Refusal, ShardTime, State};
+use crate::{
+    AcquireInput, Algorithm, BucketId, Calendar, Charge, Consistency, Decision, PermitId, Planted, Refusal, ShardTime,
+    State,
+};
 
 impl Leader {
     /// Decides one request at `now`, and charges it if `mode` takes units. Usage beyond the committed grants goes into
@@ -41,6 +44,19 @@ impl Leader {
         origin: AcquireOrigin,
     ) -> Decision {
         self.decide_with((mode, Shortfall::Wait), state, now, ask, origin).decision
+    }
+
+    /// Adds `units` to the bucket's next grant, for a request queued behind those that got
+    /// [`Decision::Wait`](crate::Decision::Wait) from [`Leader::decide`]. Callers of [`Leader::charge`] do not need it.
+    pub fn expect(&mut self, bucket: BucketId, units: u64) {
+        if self.stands_here(bucket) {
+            self.wanted.wait_for(bucket, units, 0);
+        }
+    }
+
+    /// Releases the permit that [`Leader::decide`] has requested for a cancelled request.
+    pub fn release(&mut self, bucket: BucketId, permit: PermitId) {
+        self.wanted.release(bucket, permit);
     }
 
     fn decide_with(
@@ -139,13 +155,13 @@ fn decide_by_algorithm(
     // The leader and the state use the same algorithm, except while a change is being applied.
     match (algorithm, spending) {
         (Algorithm::TokenBucket(pace), Spending::Paced(_, arrivals, refunds)) => {
-            context.decide_paced(*pace, paced::Passing::WithinBurst, arrivals, refunds)
+            context.decide_paced(*pace, token_buckets::Passing::WithinBurst, arrivals, refunds)
         }
         (Algorithm::LeakyBucket(pace), Spending::Paced(_, arrivals, refunds)) => {
             let passing = if Planted::LeakyBucketBursts.is_made() {
-                paced::Passing::WithinBurst
+                token_buckets::Passing::WithinBurst
             } else {
-                paced::Passing::OneByOne
+                token_buckets::Passing::OneByOne
             };
             context.decide_paced(*pace, passing, arrivals, refunds)
         }

@@ -11,7 +11,7 @@
 use std::collections::BTreeMap;
 
 use super::Leader;
-use super::spending::Spending;
+use super::limit_usage::Spending;
 use crate::state::{Grants, LimitState, Reset};
 use crate::{
     AcquireInput, Algorithm, BucketId, BucketStatus, Key, LimitId, Planted, Receipt, Settlement, ShardTime, State,

@@ -1,6 +1,6 @@
 //! Settings of a leader.
 
-use super::budget::Budget;
+use super::memory_cap::Budget;
 
 /// Settings of a leader.
 #[derive(Clone, Debug)]

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rustc_hash::FxHashMap;
 
-use super::withheld::Withheld;
+use super::withheld_refunds::Withheld;
 use crate::permits::{Permit, units_out};
 use crate::state::LimitState;
 use crate::window::SliceGrant;

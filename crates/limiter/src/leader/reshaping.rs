@@ -1,77 +1,61 @@
-//! Tracks a limit change between its proposal and its commit.
+//! Builds the commands that change a shard's limits.
 
-use std::collections::{BTreeMap, BTreeSet};
+use super::Leader;
+use super::limit_change::{Reshaping, Spent, spent_beyond_horizon};
+use crate::window::WindowRule;
+use crate::{Command, Grants, LimitId, LimitSpec, Stamp, State};
 
-use super::spending::Spending;
-use crate::{BucketId, LimitId, LimitSpec, ShardTime, State};
+/// Maximum number of bucket ceilings in a limit change. The rest go in earlier log entries.
+const MAX_RESHAPE_BUCKETS: usize = 65_536;
 
-/// A limit change in flight.
-#[derive(Debug)]
-pub(super) struct Reshaping {
-    /// Version of the limits.
-    version: u64,
-    /// The limits that are added, removed or given another algorithm.
-    pub(super) changed: BTreeSet<LimitId>,
-    /// One of the changed limits, used to detect that a change without a new version has been applied.
-    witness: Option<LimitSpec>,
-    /// The proposal time, at which the new limits take effect.
-    at: ShardTime,
-}
-
-impl Reshaping {
-    /// The change of `state` to `shapes`, proposed at `at`.
-    pub(super) fn new(state: &State, version: u64, shapes: &[LimitSpec], removed: &[LimitId], at: ShardTime) -> Self {
-        let differing = || shapes.iter().filter(|shape| !state.counts_by(shape));
-        let changed = differing().map(|shape| shape.id).chain(removed.iter().copied()).collect();
-        let change = Self { version, changed, witness: differing().next().copied(), at };
-        debug_assert!(version >= state.limits_version() && !change.is_applied(state), "{change:?} changes nothing");
-        change
-    }
-
-    pub(super) fn is_applied(&self, state: &State) -> bool {
-        state.limits_version() >= self.version && self.witness.is_none_or(|shape| state.counts_by(&shape))
-    }
-
-    /// Returns whether the change affects `limit`.
-    pub(super) fn changes(&self, limit: LimitId) -> bool {
-        self.changed.contains(&limit)
-    }
-
-    /// Returns the effective time of a refund or debt.
+impl Leader {
+    /// Returns the command that replaces the shard's limits with `shapes`. `version` must be later than the state's.
     ///
-    /// While the limit is changing, this is the proposal time. Usage is rescaled from that instant, so time elapsed
-    /// since must not count as units. Exact requests take nothing meanwhile.
-    pub(super) fn adjusted_at(in_flight: Option<&Self>, limit: LimitId, now: ShardTime) -> ShardTime {
-        in_flight.filter(|change| change.changes(limit)).map_or(now, |change| change.at)
-    }
-}
-
-/// A bucket whose rescaled usage extends beyond the horizon.
-pub(super) struct Spent {
-    pub(super) bucket: BucketId,
-    /// Arrival time under the old limit.
-    pub(super) before: ShardTime,
-    /// Arrival time under the new limit.
-    pub(super) after: ShardTime,
-}
-
-/// Returns the buckets whose usage is covered only by the horizon, and would exceed it under the new limits.
-pub(super) fn spent_beyond_horizon(
-    limits: &BTreeMap<LimitId, Spending>,
-    state: &State,
-    now: ShardTime,
-    shapes: &[LimitSpec],
-) -> Vec<Spent> {
-    let mut spent = Vec::new();
-    for shape in shapes {
-        let (Some(granted), Some(spending)) = (state.limit(shape.id), limits.get(&shape.id)) else { continue };
-
-        // Windows have no horizon, because slice grants cover all their usage.
-        let Some(new) = shape.algorithm.pace() else { continue };
-        for (key, before, after) in spending.rescaled_beyond(granted, now, new, state.horizon()) {
-            spent.push(Spent { bucket: BucketId::new(shape.id, key), before, after });
+    /// If the change needs too many ceilings for one log entry, this returns a preparatory command. Commit it and call
+    /// again.
+    ///
+    /// The command must be the only one in flight. Until [`Leader::sync_with`] sees the change applied, exact requests
+    /// for the changed limits wait and [`Leader::proposal`] returns `None`. This keeps grants for the old limits from
+    /// applying to the new ones.
+    pub fn reshape(&mut self, state: &State, stamp: Stamp, version: u64, shapes: Vec<LimitSpec>) -> Command {
+        let removed = state.missing_from(&shapes);
+        match self.amend(state, stamp, version, shapes, removed) {
+            Command::Amend { leadership, shapes, ceilings, .. } => {
+                Command::Reshape { leadership, stamp, version, shapes, ceilings }
+            }
+            before => before,
         }
     }
 
-    spent
+    /// Like [`Leader::reshape`], but changes only the limits in `shapes` and `removed`. `version` may equal the
+    /// state's.
+    pub fn amend(
+        &mut self,
+        state: &State,
+        stamp: Stamp,
+        version: u64,
+        mut shapes: Vec<LimitSpec>,
+        removed: Vec<LimitId>,
+    ) -> Command {
+        assert!(!self.close_allowances(), "cannot change limits while an allowance is open");
+        self.reshaping = Some(Reshaping::new(state, version, &shapes, &removed, stamp.at));
+
+        // Replicas do not look up calendars: their time zone databases may differ.
+        for shape in &mut shapes {
+            shape.home = WindowRule::of(&shape.algorithm).map(|rule| rule.slice(stamp.at));
+        }
+
+        let leadership = self.leadership;
+
+        // Buckets spent beyond the horizon need their own ceilings, which may not fit in one command.
+        let spent = spent_beyond_horizon(&self.limits, state, stamp.at, &shapes);
+        if spent.len() > MAX_RESHAPE_BUCKETS {
+            let first = spent.into_iter().take(MAX_RESHAPE_BUCKETS);
+            let ceilings = first.map(|Spent { bucket, before, .. }| (bucket, before)).collect();
+            return Command::Grant { leadership, stamp, grants: Grants { ceilings, ..Grants::default() } };
+        }
+
+        let ceilings = spent.into_iter().map(|Spent { bucket, after, .. }| (bucket, after)).collect();
+        Command::Amend { leadership, stamp, version, shapes, removed, ceilings }
+    }
 }

@@ -4,12 +4,12 @@
 //! A counter's grant also follows its usage in both directions.
 
 use super::allowances::Headroom;
-use super::bucket::Bucket;
-use super::counted::Counter;
+use super::bucket_grants::Bucket;
+use super::counters::Counter;
+use super::limit_usage::Spending;
 use super::options::LeaderOptions;
 use super::pending_grants::{PendingGrants, Want};
-use super::spending::Spending;
-use super::{paced, windowed};
+use super::{token_buckets, windows};
 use crate::gcra::Ticks;
 use crate::window::{SliceGrant, WindowRule, WindowUse};
 use crate::{Grants, Pace, ShardTime};
@@ -54,9 +54,14 @@ impl TightGrants<'_> {
         let headroom @ Headroom { most, .. } = bucket.headroom;
         let present = bucket.ceiling().unwrap_or(ShardTime::MIN);
         let ceiling = match want {
-            Some(want) if want.units > 0 || most > 0 && !want.is_only_behind => {
-                paced::with_headroom(pace, arrival, (want.units, want.usable_ns), headroom, self.options, self.now)
-            }
+            Some(want) if want.units > 0 || most > 0 && !want.is_only_behind => token_buckets::with_headroom(
+                pace,
+                arrival,
+                (want.units, want.usable_ns),
+                headroom,
+                self.options,
+                self.now,
+            ),
             Some(_) => pace.at(arrival),
             None => pace.at(pace.end(arrival, pace.ticks(self.now), most)).min(present),
         };
@@ -70,7 +75,7 @@ impl TightGrants<'_> {
     }
 
     fn fit_slices(&mut self, rule: WindowRule, used: &WindowUse, bucket: &Bucket<'_>, want: Option<Want>) {
-        let slices = windowed::tight_slices(rule, used, want, bucket, self.options.commit_ns, self.now);
+        let slices = windows::tight_slices(rule, used, want, bucket, self.options.commit_ns, self.now);
         if slices.is_empty() {
             return;
         }

@@ -3,7 +3,7 @@
 //! The last quarter of the budget is rationed: a tenant gets a bucket there only while it holds fewer than are still free
 //! (the dynamic threshold of Choudhury and Hahne, 1998). Only those buckets have a recorded owner.
 
-use super::budget::Budget;
+use super::memory_cap::Budget;
 use crate::{BucketId, LimitId, Table, TenantId};
 
 /// A tick checks this fraction of the rationed buckets, and at least this many.

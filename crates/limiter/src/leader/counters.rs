@@ -3,11 +3,11 @@
 //! A counter has one grant, which bounds both its count and the end of its window. A new leader starts from these
 //! bounds, so a crash can raise the count and prolong the window, but never the reverse.
 
-use super::bucket::Bucket;
-use super::context::DecisionContext;
+use super::bucket_grants::Bucket;
+use super::decision_context::DecisionContext;
 use super::pending_grants::{PendingGrants, Want};
-use super::window_uses::WindowUses;
-use super::windowed::units_by_rate;
+use super::window_usages::WindowUses;
+use super::windows::units_by_rate;
 use crate::counter::{COUNTER_START, Count, Expiry};
 use crate::state::LimitState;
 use crate::window::{Quota, SliceGrant, WindowRule, WindowUse};

@@ -2,10 +2,10 @@
 
 use std::borrow::Cow;
 
-use super::bucket::Bucket;
-use super::context::DecisionContext;
+use super::bucket_grants::Bucket;
+use super::decision_context::DecisionContext;
 use super::pending_grants::Want;
-use super::window_uses::WindowUses;
+use super::window_usages::WindowUses;
 use crate::window::{Slice, SliceGrant, WindowRule, WindowUse};
 use crate::{BucketStatus, Decision, Refusal, ShardTime, SpentAt};
 

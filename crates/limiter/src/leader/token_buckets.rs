@@ -4,7 +4,7 @@ use std::cell::LazyCell;
 
 use super::allowances::{Headroom, TOP_UP_UNITS};
 use super::arrivals::Arrivals;
-use super::context::DecisionContext;
+use super::decision_context::DecisionContext;
 use super::options::LeaderOptions;
 use crate::gcra::Ticks;
 use crate::refunds::Refunds;

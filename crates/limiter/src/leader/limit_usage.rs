@@ -1,13 +1,13 @@
 //! Tracks the leader's usage of one limit's buckets, for any algorithm.
 
 use super::arrivals::Arrivals;
-use super::bucket::Bucket;
+use super::bucket_grants::Bucket;
 use super::options::LeaderOptions;
 use super::pending_grants::Want;
 use super::receipt_ends::{earliest_end, has_passed, latest_end, named_end, slice_now};
-use super::window_uses::WindowUses;
-use super::withheld::Freed;
-use super::{paced, windowed};
+use super::window_usages::WindowUses;
+use super::withheld_refunds::Freed;
+use super::{token_buckets, windows};
 use crate::gcra::Rounding;
 use crate::refunds::{Moved, Refund, Refunds};
 use crate::state::LimitState;
@@ -268,7 +268,7 @@ impl Spending {
                     if is_pinned(key) {
                         return false;
                     }
-                    let is_spare = paced::is_spare(arrival, is_rounded, granted.start(key), now);
+                    let is_spare = token_buckets::is_spare(arrival, is_rounded, granted.start(key), now);
                     if !is_spare && is_trimmable(pace, arrival, granted, key, options) {
                         trimmable.push(key);
                     }
@@ -313,12 +313,13 @@ impl Spending {
                 };
 
                 // The horizon already covers part of the ceiling.
-                let lowered = paced::lowered_ceiling(pace, arrival, ceiling, most_unused, horizon, options, now);
+                let lowered =
+                    token_buckets::lowered_ceiling(pace, arrival, ceiling, most_unused, horizon, options, now);
                 lowered.map_or(Lowered::None, Lowered::Ceiling)
             }
             Self::Windowed(algorithm, uses) => {
                 let (Some(rule), Some(used)) = (WindowRule::of(algorithm), uses.get(key)) else { return Lowered::None };
-                Lowered::Slices(windowed::lowered_slices(
+                Lowered::Slices(windows::lowered_slices(
                     rule,
                     used,
                     granted.slices(key),
@@ -336,7 +337,8 @@ impl Spending {
         match self {
             Self::Paced(_, arrivals, _) => {
                 // The replicated state implies the usage of a bucket that has spent all its grants.
-                let is_spare = |arrival| paced::is_spare(arrival, arrivals.is_rounded(key), granted.start(key), now);
+                let is_spare =
+                    |arrival| token_buckets::is_spare(arrival, arrivals.is_rounded(key), granted.start(key), now);
                 if arrivals.rounded_up(key).is_some_and(is_spare) {
                     arrivals.remove(key);
                 }
@@ -369,11 +371,18 @@ impl Spending {
                 let arrival = known.unwrap_or_else(|| pace.ticks(granted.start(id.key)));
                 let right = bucket.ceiling().unwrap_or(ShardTime::MIN).max(covered);
                 // A slow bucket that has spent exactly its grant needs no entry in the leader's memory.
-                let is_slow = want.is_charged && want.units == 0 && !paced::uses_horizon(pace, options);
+                let is_slow = want.is_charged && want.units == 0 && !token_buckets::uses_horizon(pace, options);
                 let ceiling = if want.is_only_behind || is_slow {
                     pace.at(arrival)
                 } else {
-                    paced::with_headroom(pace, arrival, (want.units, want.usable_ns), bucket.headroom, options, now)
+                    token_buckets::with_headroom(
+                        pace,
+                        arrival,
+                        (want.units, want.usable_ns),
+                        bucket.headroom,
+                        options,
+                        now,
+                    )
                 };
 
                 // Without a table entry, the bucket would count as spent up to the new ceiling.
@@ -390,7 +399,7 @@ impl Spending {
                 let Some(rule) = WindowRule::of(algorithm) else { return };
                 let used = uses.expand(rule, id.key, bucket.slices());
                 used.prune(now);
-                let needed = windowed::slices_for(rule, used, want, bucket, options.commit_ns, now);
+                let needed = windows::slices_for(rule, used, want, bucket, options.commit_ns, now);
                 grants.slices.extend(needed.into_iter().map(|slice| (id, slice)));
             }
             Self::Permitted => {}
@@ -419,7 +428,7 @@ impl Spending {
                 let Some(rule) = WindowRule::of(algorithm) else { return };
                 let Some(used) = uses.unexpired(bucket.key, now) else { return };
                 if !used.is_empty() || granted.is_live(bucket.key, now) {
-                    let exact = windowed::exact_slices(rule, &used, granted.slices(bucket.key));
+                    let exact = windows::exact_slices(rule, &used, granted.slices(bucket.key));
                     grants.slices.extend(exact.into_iter().map(|slice| (bucket, slice)));
                 }
             }

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use super::Leader;
-use super::context::{DecisionContext, Shortfall};
+use super::decision_context::{DecisionContext, Shortfall};
 use crate::permits::{Permit, reset_ns, units_out, wait_ns};
 use crate::{BucketStatus, Decision, PermitId, Planted, Receipt, Refusal, ShardTime, SpentAt, State};
 

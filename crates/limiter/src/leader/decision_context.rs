@@ -3,11 +3,11 @@
 use serde::{Deserialize, Serialize};
 
 use super::allowances::Allowances;
-use super::budget::Holding;
 use super::durable_limits::DurableLimits;
+use super::memory_cap::Holding;
 use super::options::LeaderOptions;
 use super::pending_grants::PendingGrants;
-use super::shares::Owners;
+use super::tenant_shares::Owners;
 use crate::planted::Planted;
 use crate::state::LimitState;
 use crate::{AcquireInput, BucketStatus, Consistency, Decision, Key, Receipt, ShardTime, SpentAt, TenantId};

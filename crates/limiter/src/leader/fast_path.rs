@@ -2,9 +2,9 @@
 //! grants.
 
 use super::arrivals::Arrivals;
-use super::counted::{Counter, Cover, spendable};
-use super::paced::{has_ample_grant, inline_reach, is_far_within, is_renewal_due};
-use super::spending::Spending;
+use super::counters::{Counter, Cover, spendable};
+use super::limit_usage::Spending;
+use super::token_buckets::{has_ample_grant, inline_reach, is_far_within, is_renewal_due};
 use super::{DecisionMode, Leader};
 use crate::state::LimitState;
 use crate::{Algorithm, BucketId, BucketStatus, Calendar, Key, Pace, ShardTime, State};

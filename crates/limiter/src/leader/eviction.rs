@@ -1,0 +1,151 @@
+//! Evicts buckets from the leader's memory, and counts the rest against the node's memory cap.
+
+use super::Leader;
+use super::limit_usage::Spending;
+use super::memory_cap::Holding;
+use super::scan_steps::FEW_LIMITS;
+use crate::state::share_of;
+use crate::{BucketId, LimitId, Planted, ShardTime, State};
+
+/// Approximate number of buckets that a log entry sweeps when the budget is full.
+const SWEEP_WHEN_FULL: u32 = 65_536;
+
+/// Minimum interval between sweeps for a full budget, in nanoseconds.
+const SWEEP_PAUSE_NS: i64 = 100_000_000;
+
+impl Leader {
+    /// Drops expired resets and evicts buckets from memory. If the budget is nearly full, also requests a sweep of the
+    /// replicated state, even without traffic. Call this once a second.
+    pub fn tick(&mut self, state: &State, now: ShardTime, keys: usize) {
+        self.allowances.tick();
+        self.wanted.release_memory();
+        if self.reshaping.is_none() {
+            self.resets.forget(now);
+            self.sweep_inline(state, now);
+            self.owners.sweep(|BucketId { limit, key }| {
+                let limit = self.inline_limits.table_of(key).unwrap_or(limit);
+                state.limit(limit).is_some_and(|granted| granted.is_live(key, now))
+                    || self.limits.get(&limit).is_some_and(|spending| spending.has_spent(key, now))
+                    || self.wanted.is_asked(BucketId::new(limit, key))
+            });
+        }
+        let in_state = state.limits().map(|(_, limit)| limit.heap_bytes()).sum();
+        let in_leader: usize = self.limits.values().map(Spending::heap_bytes).sum();
+        self.heap_bytes = self.options.budget.replicated(in_state) + in_leader as u64;
+        self.count(state);
+
+        if self.may_forget_gradually() {
+            // An empty scan must not use up a limit's turn.
+            if keys > 0 {
+                self.forget(state, now, keys);
+            }
+            return;
+        }
+        self.forget_of_all(state, now, keys);
+        if !self.options.budget.is_nearly_full() {
+            return;
+        }
+        if state.granted_buckets() + state.settlements() > 0 {
+            self.ask_for_sweep(now);
+        }
+    }
+
+    /// Returns whether calls of [`Leader::forget`] can replace the scan of a [`Leader::tick`]. With many limits or a
+    /// nearly full budget, their rotation through the limits is too slow.
+    pub fn may_forget_gradually(&self) -> bool {
+        !self.options.budget.is_nearly_full() && self.limits.len() <= FEW_LIMITS
+    }
+
+    /// Scans about `keys` buckets and evicts the full ones. Half of the scan goes to the largest limit, and half
+    /// rotates through the limits.
+    ///
+    /// Does nothing while a limit change is in flight. The change applies from its proposal time, so a bucket that has
+    /// refilled since may not be full at the new pace.
+    pub fn forget(&mut self, state: &State, now: ShardTime, keys: usize) {
+        let Some(steps) = self.forgetting.steps_due(self.limits.len()).filter(|_| self.reshaping.is_none()) else {
+            return;
+        };
+        let keys = keys.saturating_mul(steps);
+        let largest = self.limits.iter().max_by_key(|(_, spending)| spending.len()).map(|(id, _)| *id);
+        let next = self.limits.range(self.sweep_next..).next().or_else(|| self.limits.iter().next());
+        let Some(next) = next.map(|(id, _)| *id) else { return };
+        self.sweep_next = LimitId(next.0.wrapping_add(1));
+        for id in largest.into_iter().chain([next]) {
+            self.forget_of(id, state, now, keys.div_ceil(2));
+        }
+    }
+
+    /// Scans about `keys` buckets, divided among the limits by size, and evicts the full ones.
+    fn forget_of_all(&mut self, state: &State, now: ShardTime, keys: usize) {
+        if self.reshaping.is_some() {
+            return;
+        }
+        let lengths: Vec<_> = self.limits.iter().map(|(id, spending)| (*id, spending.len())).collect();
+        let all = lengths.iter().map(|(_, length)| length).sum();
+        for (id, length) in lengths {
+            self.forget_of(id, state, now, share_of(keys, length, all));
+        }
+    }
+
+    fn forget_of(&mut self, id: LimitId, state: &State, now: ShardTime, keys: usize) {
+        if let (Some(granted), Some(spending)) = (state.limit(id), self.limits.get_mut(&id)) {
+            let is_pinned = |key| self.wanted.pins(BucketId::new(id, key));
+            let trimmable = spending.forget(granted, &self.options, now, keys, is_pinned);
+            self.wanted.trim(id, trimmable);
+        }
+    }
+
+    /// Evicts those of the buckets that the replicated state describes exactly.
+    pub(super) fn forget_if_spare(&mut self, buckets: &[BucketId], state: &State, now: ShardTime) {
+        for id in buckets.iter().filter(|bucket| !self.wanted.pins(**bucket)) {
+            if let (Some(granted), Some(spending)) = (state.limit(id.limit), self.limits.get_mut(&id.limit)) {
+                spending.forget_if_spare(granted, id.key, now);
+            }
+        }
+    }
+
+    /// Requests a sweep in the next log entry, unless one was requested recently.
+    pub(super) fn ask_for_sweep(&mut self, now: ShardTime) {
+        if now.since(self.swept) >= SWEEP_PAUSE_NS && !Planted::SweepOnlyOnApply.is_made() {
+            self.swept = now;
+            self.wanted.sweep(SWEEP_WHEN_FULL);
+        }
+    }
+
+    /// The number of buckets that the budget counts for this leader.
+    pub fn buckets(&self) -> u64 {
+        self.holding.buckets
+    }
+
+    /// Reports this shard's bucket count to the budget.
+    ///
+    /// Slow buckets are only in the replicated table, fast ones only in the leader's table, and those with advance
+    /// grants in both. A limit's buckets are usually of one kind, so the larger table gives the count. With mixed use,
+    /// up to half of them go uncounted.
+    pub fn report(&mut self, state: &State) {
+        // New buckets are counted as they are created, so the total may be slightly stale.
+        if self.counting.steps_due(self.limits.len()).is_some() {
+            self.count(state);
+        }
+    }
+
+    fn count(&mut self, state: &State) {
+        let budget = &self.options.budget;
+        let settlement_bytes = budget.settlement_bytes(state.settlements());
+        let mut holding = Holding { buckets: 0, bucket_bytes: self.heap_bytes, settlement_bytes };
+
+        // Merge the two sorted maps. With thousands of limits, most have no buckets in this shard.
+        let mut used = self.limits.iter().filter(|(_, spending)| spending.len() > 0).peekable();
+        for (id, granted) in state.limits() {
+            while used.next_if(|(other, _)| **other < id).is_some() {}
+            let known = used.next_if(|(other, _)| **other == id).map_or(0, |(_, spending)| spending.len());
+
+            // The leader's table already contains the buckets in flight.
+            let (asked, in_flight) = self.wanted.new_buckets(id);
+            let known = known.saturating_sub(in_flight);
+            let buckets = (granted.buckets() - usize::from(granted.has_allowance())).max(known) + asked + in_flight;
+            holding = holding.with_buckets(buckets as u64, budget.bucket_bytes(&granted.algorithm));
+        }
+        budget.replace(&mut self.holding, holding);
+    }
+}

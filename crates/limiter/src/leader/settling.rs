@@ -1,0 +1,154 @@
+//! Refunds receipts and settles reservations.
+
+use super::Leader;
+use super::limit_change::Reshaping;
+use super::withheld_refunds::Freed;
+use crate::{Algorithm, Planted, Receipt, SettleError, Settled, Settlement, ShardTime, SpentAt, State};
+
+impl Leader {
+    /// Refunds or charges the difference between the reserved and the actual cost, at most once.
+    ///
+    /// The settlement takes effect immediately, but must not be acknowledged until the next proposal commits. Returns
+    /// the units refunded and charged.
+    ///
+    /// # Errors
+    /// Returns an error if the reservation has expired, or if this or another request has already settled it.
+    pub fn settle(&mut self, state: &State, now: ShardTime, settlement: &Settlement) -> Result<Settled, SettleError> {
+        let committed = state.settlement(settlement.id);
+        if let Some(record) = committed.filter(|record| record.request == settlement.request) {
+            return Err(SettleError::AlreadySettled(record));
+        }
+
+        if let Some(record) = self.settling.get(&settlement.id) {
+            return Err(SettleError::UnderWay(*record));
+        }
+
+        if settlement.is_late(now) {
+            return Err(SettleError::Expired);
+        }
+
+        if let Some(record) = committed {
+            return Err(SettleError::AlreadySettled(record));
+        }
+
+        // A limit bounds how far a settlement may overdraw its bucket.
+        let most = settlement.receipt.units.saturating_add(settlement.max_debt);
+        let settled = self.adjust(state, now, settlement, settlement.actual.min(most));
+        debug_assert!(settled.returned <= settlement.receipt.units, "refund exceeds the reservation: {settled:?}");
+        debug_assert!(settled.charged <= settlement.max_debt, "charge exceeds max_debt: {settled:?}");
+        let record = settlement.record(settled, now);
+        self.settling.insert(settlement.id, record);
+        self.wanted.settle(settlement.id, record);
+        Ok(settled)
+    }
+
+    /// Refunds or charges the difference between the receipt's units and the actual cost.
+    fn adjust(&mut self, state: &State, now: ShardTime, settlement: &Settlement, actual: u64) -> Settled {
+        let receipt = &settlement.receipt;
+        let (unused, debt) = (receipt.units.saturating_sub(actual), actual.saturating_sub(receipt.units));
+        if debt > 0 && !receipt.is_of_permit() {
+            for heir in self.inline_limits.heirs_of(receipt.bucket.key) {
+                let mut inherited = *settlement;
+                inherited.receipt.bucket = heir;
+                self.charge_debt(state, now, &inherited, debt);
+            }
+            return Settled { returned: 0, charged: self.charge_debt(state, now, settlement, debt) };
+        }
+        let refund =
+            if receipt.is_durable() && !receipt.is_of_permit() { Self::refund_durably } else { Self::give_back };
+        Settled { returned: refund(self, state, now, receipt, unused), charged: 0 }
+    }
+
+    /// Charges units that were already used, even beyond the capacity. Returns the number charged.
+    fn charge_debt(&mut self, state: &State, now: ShardTime, settlement: &Settlement, units: u64) -> u64 {
+        let bucket = self.holder(state, now, settlement.receipt.bucket);
+        let (Some(granted), Some(spending)) = (state.limit(bucket.limit), self.limits.get_mut(&bucket.limit)) else {
+            return 0;
+        };
+
+        if let Algorithm::Concurrency { ttl_ns, .. } = settlement.inline.unwrap_or(granted.algorithm) {
+            // Permits issued without this Raft group count like any others, even beyond the capacity.
+            self.wanted.permit(bucket, units, now.plus(ttl_ns), 0);
+            return units;
+        }
+
+        let at = Reshaping::adjusted_at(self.reshaping.as_ref(), bucket.limit, now);
+        if !spending.charge_debt(granted, bucket.key, units, settlement.inline, at) {
+            return 0;
+        }
+
+        self.active = true;
+        self.wanted.owe(bucket);
+        units
+    }
+
+    /// Refunds up to `units` of a receipt, excluding units that have already refilled. Returns the number refunded.
+    ///
+    /// Except for permits, nothing is refunded if a leadership has since ended without a handover.
+    pub fn give_back(&mut self, state: &State, now: ShardTime, receipt: &Receipt, units: u64) -> u64 {
+        let Some(granted) = state.limit(receipt.bucket.limit) else { return 0 };
+        match receipt.spent {
+            // Permits are replicated, so any later leader can release one. A release is never partial.
+            SpentAt::Permit(permit) => {
+                let out = self.wanted.permit_units(receipt.bucket, permit, granted, now);
+                self.wanted.release(receipt.bucket, permit);
+                out
+            }
+            SpentAt::Claim(claim) => {
+                let permits = self.wanted.permits_of_claim(receipt.bucket, claim, granted);
+                let out = permits.iter().map(|id| self.wanted.permit_units(receipt.bucket, *id, granted, now)).sum();
+                permits.into_iter().for_each(|id| self.wanted.release(receipt.bucket, id));
+                out
+            }
+            SpentAt::Interval { .. } | SpentAt::Slice { .. } if state.honours(receipt.issuer()) => {
+                let back = self.refund(state, now, receipt, units).map_or(0, |(back, _)| back);
+                if back > 0 {
+                    self.wanted.leave_unused(receipt.bucket);
+                }
+                back
+            }
+            SpentAt::Interval { .. } | SpentAt::Slice { .. } | SpentAt::Nothing => 0,
+        }
+    }
+
+    /// Subtracts up to `units` of a receipt from the usage in memory, unless the receipt is void.
+    fn refund(&mut self, state: &State, now: ShardTime, receipt: &Receipt, units: u64) -> Option<(u64, Freed)> {
+        if self.resets.is_void(receipt) || self.was_moved(receipt) {
+            return None;
+        }
+        let limit = receipt.bucket.limit;
+        let at = Reshaping::adjusted_at(self.reshaping.as_ref(), limit, now);
+        let unseen_until = (!state.honours(receipt.issuer())).then(|| at.plus(state.deposed_ns(at)));
+        self.limits.get_mut(&limit)?.give_back(state.limit(limit)?, receipt, units.min(receipt.units), at, unseen_until)
+    }
+
+    /// Refunds a durable receipt in the log entry that records its settlement. Returns the units refunded.
+    fn refund_durably(&mut self, state: &State, now: ShardTime, receipt: &Receipt, units: u64) -> u64 {
+        let has_survived =
+            || self.durable.has_survived(state, receipt, now) && !Planted::CrashVoidsBudgetRefunds.is_made();
+        if !(state.honours(receipt.issuer()) || has_survived()) {
+            return 0;
+        }
+        let Some((back, freed)) = self.refund(state, now, receipt, units).filter(|(_, freed)| freed.amount > 0) else {
+            return 0;
+        };
+        if !Planted::RefundSpentBeforeCommit.is_made() {
+            self.wanted.withheld.add(receipt.bucket, freed);
+        }
+        self.wanted.owe(receipt.bucket);
+        self.wanted.leave_unused(receipt.bucket);
+        back
+    }
+
+    /// Returns whether a receipt may refer to an outstanding permit, whose release needs a commit. This stays true
+    /// until the release commits.
+    pub fn may_have_permit(&self, state: &State, receipt: &Receipt) -> bool {
+        match receipt.spent {
+            SpentAt::Permit(_) => true,
+            SpentAt::Claim(claim) => state
+                .limit(receipt.bucket.limit)
+                .is_some_and(|granted| !self.wanted.permits_of_claim(receipt.bucket, claim, granted).is_empty()),
+            SpentAt::Interval { .. } | SpentAt::Slice { .. } | SpentAt::Nothing => false,
+        }
+    }
+}
