@@ -13,7 +13,7 @@ pub(crate) const DAY_NS: i64 = 86_400_000_000_000;
 const TOLERANCE_NS: u64 = 5_000_000_000;
 
 /// If the calendar lags the wall clock by less than this many nanoseconds, an overdue window ends without a correction.
-const A_LITTLE_LATE_NS: i64 = DAY_NS / 24;
+const MAX_UNCORRECTED_LAG_NS: i64 = DAY_NS / 24;
 
 /// Aligns windows to the calendar of a time zone instead of to multiples of their length.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
@@ -23,21 +23,21 @@ pub struct Calendar {
     pub unit: CalendarUnit,
     /// Time zone in which windows begin at midnight; `None` for UTC.
     pub zone: Option<Zone>,
-    correction: Correction,
+    correction: ClockCorrection,
     /// Set only by [`Calendar::of_counter`].
     pub(crate) expiry: Option<Expiry>,
 }
 
 /// Offset between the wall clock and a shard's clock, which is never adjusted.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
-struct Correction {
+struct ClockCorrection {
     /// Nanoseconds by which the wall clock is ahead.
     offset_ns: i64,
     /// Wall-clock start of a window that began before the clock was set back. That window must not begin twice.
     begun: ShardTime,
 }
 
-impl Correction {
+impl ClockCorrection {
     const NONE: Self = Self { offset_ns: 0, begun: ShardTime::MIN };
 }
 
@@ -47,7 +47,7 @@ enum Encoded {
     Day(Option<Zone>),
     Week(Option<Zone>),
     Month(Option<Zone>),
-    Corrected(CalendarUnit, Option<Zone>, Correction),
+    Corrected(CalendarUnit, Option<Zone>, ClockCorrection),
     Counter(Expiry),
 }
 
@@ -57,7 +57,7 @@ impl From<Calendar> for Encoded {
             return Self::Counter(expiry);
         }
         match unit {
-            _ if correction != Correction::NONE => Self::Corrected(unit, zone, correction),
+            _ if correction != ClockCorrection::NONE => Self::Corrected(unit, zone, correction),
             CalendarUnit::Day => Self::Day(zone),
             CalendarUnit::Week => Self::Week(zone),
             CalendarUnit::Month => Self::Month(zone),
@@ -96,7 +96,7 @@ impl Calendar {
 
     /// Creates a calendar in `zone`, or in UTC if it is `None`.
     pub const fn new(unit: CalendarUnit, zone: Option<Zone>) -> Self {
-        Self { unit, zone, correction: Correction::NONE, expiry: None }
+        Self { unit, zone, correction: ClockCorrection::NONE, expiry: None }
     }
 
     /// Aligns windows to each bucket's hits instead of to dates. `Algorithm` is public and exhaustive, so it cannot gain
@@ -113,36 +113,39 @@ impl Calendar {
         if self.expiry.is_some() {
             return self;
         }
-        let kept = Self { correction: before.unwrap_or(self).correction, ..self };
-        let Some(wall) = wall_ns.map(ShardTime::from_nanos) else { return kept };
+        let unchanged = Self { correction: before.unwrap_or(self).correction, ..self };
+        let Some(wall) = wall_ns.map(ShardTime::from_nanos) else { return unchanged };
         let offset_ns = wall.since(now);
-        if offset_ns.abs_diff(kept.correction.offset_ns) <= TOLERANCE_NS {
-            return kept;
+        if offset_ns.abs_diff(unchanged.correction.offset_ns) <= TOLERANCE_NS {
+            return unchanged;
         }
 
         // Usage carries over into the corrected window. A slightly late shard must not carry a month's usage into the
         // next.
-        let (start, end) = kept.wall_window(now.plus(kept.correction.offset_ns));
-        if before.is_some() && wall >= end && offset_ns.saturating_sub(kept.correction.offset_ns) < A_LITTLE_LATE_NS {
-            return kept;
+        let (start, end) = unchanged.wall_window(now.plus(unchanged.correction.offset_ns));
+        if before.is_some()
+            && wall >= end
+            && offset_ns.saturating_sub(unchanged.correction.offset_ns) < MAX_UNCORRECTED_LAG_NS
+        {
+            return unchanged;
         }
 
         // If the clock is set back across midnight, the second midnight must not refill the day.
-        let begun = if end == kept.correction.begun { end } else { start };
+        let begun = if end == unchanged.correction.begun { end } else { start };
         let is_repeated = before.is_some() && self.wall_window(wall).1 == begun && !Planted::DayBeginsTwice.is_made();
         let begun = if is_repeated { begun } else { ShardTime::MIN };
-        Self { correction: Correction { offset_ns, begun }, ..self }
+        Self { correction: ClockCorrection { offset_ns, begun }, ..self }
     }
 
     /// Returns the corrected Unix time at shard time `now`, in nanoseconds, or `None` if the calendar has no
     /// correction.
     pub fn corrected_wall_ns(self, now: ShardTime) -> Option<i64> {
-        (self.correction != Correction::NONE).then(|| now.plus(self.correction.offset_ns).nanos())
+        (self.correction != ClockCorrection::NONE).then(|| now.plus(self.correction.offset_ns).nanos())
     }
 
     /// Returns the start and the exclusive end of the window that contains `at`.
     pub(crate) fn window(self, at: ShardTime) -> (ShardTime, ShardTime) {
-        let Correction { offset_ns, begun } = self.correction;
+        let ClockCorrection { offset_ns, begun } = self.correction;
         let wall = at.plus(offset_ns);
         let (start, end) = self.wall_window(wall);
         let start = if start == begun { self.wall_window(start.plus(-1)).0 } else { start };

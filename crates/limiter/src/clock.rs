@@ -77,12 +77,12 @@ impl ShardClock {
     ///
     /// The downtime is measured on the monotonic clock, or on the wall clock after a reboot. It is never negative.
     pub fn resume(stamp: Stamp, now: ClockReading) -> Self {
-        let away_ns = if stamp.reading.boot == now.boot {
+        let downtime_ns = if stamp.reading.boot == now.boot {
             now.mono_ns.saturating_sub(stamp.reading.mono_ns)
         } else {
             now.wall_ns.saturating_sub(stamp.reading.wall_ns)
         };
-        let resumed = stamp.at.plus(away_ns.max(0));
+        let resumed = stamp.at.plus(downtime_ns.max(0));
         debug_assert!(resumed >= stamp.at, "shard clock resumed before its last stamp");
         Self::anchored(resumed, now.mono_ns)
     }

@@ -50,7 +50,7 @@ pub enum Refusal {
         /// Capacity of the bucket.
         capacity: u64,
     },
-    /// The node has reached its bucket budget. Evicting a used bucket would refill it, so new buckets are rejected.
+    /// The node has reached its memory cap. Evicting a used bucket would refill it, so new buckets are rejected.
     #[error("no capacity for a new bucket under max_buckets or max_memory")]
     NoRoom,
     /// The limit does not exist in this shard.

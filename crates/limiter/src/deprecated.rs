@@ -61,11 +61,11 @@ impl Leader {
         &mut self,
         state: &State,
         now: ShardTime,
-        ask: &AcquireInput,
+        input: &AcquireInput,
     ) -> Option<(BucketStatus, Receipt)> {
-        let AcquireInput { bucket, cost, ahead: 0, inline: None, usable_ns: 0, .. } = *ask else { return None };
+        let AcquireInput { bucket, cost, ahead: 0, inline: None, usable_ns: 0, .. } = *input else { return None };
         self.admit_warm(DecisionMode::Check, state, now, bucket, cost)?;
-        match self.decide_in(DecisionMode::Immediate, state, now, ask, AcquireOrigin::default()) {
+        match self.decide_in(DecisionMode::Immediate, state, now, input, AcquireOrigin::default()) {
             Decision::Admitted(status, receipt) => Some((status, receipt)),
             Decision::Denied(_) | Decision::Wait(_) | Decision::Refused(_) => None,
         }

@@ -180,9 +180,9 @@ impl Pace {
     ///
     /// The part before `now` has already refilled and is not refunded: `arrival − min(n·interval, max(0, end − now))`.
     pub(crate) fn refunded(self, arrival: Ticks, end: Ticks, units: u64, now: Ticks) -> Ticks {
-        let back = self.span(units).min((end - now).max(0));
-        debug_assert!(back >= 0, "refunding {units} units would charge {back} ticks");
-        arrival - if Planted::NaiveRefund.is_made() { self.span(units) } else { back }
+        let refund = self.span(units).min((end - now).max(0));
+        debug_assert!(refund >= 0, "refunding {units} units would charge {refund} ticks");
+        arrival - if Planted::NaiveRefund.is_made() { self.span(units) } else { refund }
     }
 
     /// Returns whether the emission interval is longer than that of `other`.
@@ -292,7 +292,7 @@ mod tests {
             ((1, SECOND, u64::MAX), "burst_limit"),
         ];
         for ((rate, per_ns, burst), field) in cases {
-            let error = Pace::new(rate, per_ns, burst).expect_err("must be refused");
+            let error = Pace::new(rate, per_ns, burst).expect_err("must be rejected");
             assert_eq!(error.field, field, "{rate} per {per_ns} ns, burst {burst}: {error}");
         }
     }
@@ -364,7 +364,7 @@ mod tests {
         let pace = pace(1, SECOND, 10);
         let tick = |seconds: i64| pace.ticks(at(seconds * SECOND));
 
-        // (arrival, end of the reservation, units given back, now) → arrival
+        // (arrival, end of the reservation, units refunded, now) → arrival
         let cases = [
             ("all of it lies ahead", (20, 20, 4, 10), 16),
             ("half of it has refilled", (12, 12, 4, 10), 10),

@@ -23,7 +23,7 @@ impl LimitId {
 
     /// Returns the id of an inline limit: 63 bits of the BLAKE3 hash of its algorithm and parameters.
     pub fn inline(algorithm: &Algorithm) -> Self {
-        let hash = blake3::hash(algorithm.figures().as_bytes());
+        let hash = blake3::hash(algorithm.hashed_parameters().as_bytes());
         let bits = hash.as_bytes().first_chunk().expect("a hash has 32 bytes");
         Self(Self::FIRST_INLINE | u64::from_le_bytes(*bits))
     }

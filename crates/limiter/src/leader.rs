@@ -47,12 +47,12 @@ pub use options::LeaderOptions;
 use self::allowances::Allowances;
 use self::durable_limits::DurableLimits;
 use self::inline_limits::InlineLimits;
-use self::limit_change::Reshaping;
-use self::limit_usage::Spending;
-use self::memory_cap::Holding;
+use self::limit_change::LimitChange;
+use self::limit_usage::LimitUsage;
+use self::memory_cap::MemoryUsage;
 use self::pending_grants::PendingGrants;
 use self::resets::Resets;
-use self::scan_steps::Steps;
+use self::scan_steps::ScanSteps;
 use self::tenant_shares::Owners;
 use crate::{LimitId, Limits, Planted, SettlementId, SettlementRecord, ShardTime, State};
 
@@ -66,29 +66,29 @@ pub struct Leader {
     leadership: u64,
     options: LeaderOptions,
     /// True after the first sync with the replicated state.
-    has_begun: bool,
-    limits: BTreeMap<LimitId, Spending>,
-    wanted: PendingGrants,
+    has_synced: bool,
+    limits: BTreeMap<LimitId, LimitUsage>,
+    pending: PendingGrants,
     /// Settlements that are applied in memory but not yet committed.
     settling: BTreeMap<SettlementId, SettlementRecord>,
     resets: Resets,
     /// A change of the limits that is in flight.
-    reshaping: Option<Reshaping>,
+    limit_change: Option<LimitChange>,
     /// True if units were spent since the horizon was renewed.
     active: bool,
     /// The limit whose buckets are swept next.
     sweep_next: LimitId,
-    /// Time of the last sweep requested for a full budget.
-    swept: ShardTime,
+    /// Time of the last sweep requested at the memory cap.
+    last_sweep: ShardTime,
     /// Time of the last proposal.
-    proposed: ShardTime,
-    /// Buckets that the budget counts for this leader.
-    holding: Holding,
+    last_proposal: ShardTime,
+    /// The buckets and bytes that this leader counts against the memory cap.
+    memory_usage: MemoryUsage,
     /// Bytes of buckets outside their tables, as of the last tick.
     heap_bytes: u64,
     /// Steps since the last bucket count, and since the last eviction pass.
-    counting: Steps,
-    forgetting: Steps,
+    count_steps: ScanSteps,
+    eviction_steps: ScanSteps,
     inline_limits: InlineLimits,
     /// The owners of rationed buckets.
     owners: Owners,
@@ -103,20 +103,20 @@ impl Leader {
             leadership,
             owners: Owners::new(options.budget.clone()),
             options,
-            has_begun: false,
+            has_synced: false,
             limits: BTreeMap::new(),
-            wanted: PendingGrants::new(leadership),
+            pending: PendingGrants::new(leadership),
             settling: BTreeMap::new(),
             resets: Resets::default(),
-            reshaping: None,
+            limit_change: None,
             active: false,
             sweep_next: LimitId::default(),
-            swept: ShardTime::MIN,
-            proposed: ShardTime::MIN,
-            holding: Holding::default(),
+            last_sweep: ShardTime::MIN,
+            last_proposal: ShardTime::MIN,
+            memory_usage: MemoryUsage::default(),
             heap_bytes: 0,
-            counting: Steps::default(),
-            forgetting: Steps::default(),
+            count_steps: ScanSteps::default(),
+            eviction_steps: ScanSteps::default(),
             inline_limits: InlineLimits::default(),
             allowances: Allowances::default(),
             durable: DurableLimits::default(),
@@ -133,7 +133,7 @@ impl Leader {
     /// Sets whether the next [`Leader::proposal`] may open allowances, and the limits whose `max_loss` bounds them.
     /// Without allowances, a leader commits every unit before reporting it.
     pub fn permit_allowances(&mut self, limits: &Limits, is_permitted: bool) {
-        self.allowances.govern(limits, is_permitted, self.options.horizon_lead_ns);
+        self.allowances.configure(limits, is_permitted, self.options.horizon_lead_ns);
     }
 
     /// Sets the limits that determine which buckets belong to [budgets](crate::Limit::is_budget). A budget is granted at
@@ -156,19 +156,19 @@ impl Leader {
             return false;
         }
 
-        if !std::mem::replace(&mut self.has_begun, true) {
+        if !std::mem::replace(&mut self.has_synced, true) {
             // The initial state contains the previous leader's handover data.
-            self.limits = state.limits().map(|(id, limit)| (id, Spending::new(limit))).collect();
-            self.adopt_handed(state);
+            self.limits = state.limits().map(|(id, limit)| (id, LimitUsage::new(limit))).collect();
+            self.adopt_handover_data(state);
             self.locate_inline(state);
         }
 
         // Convert the existing usage to the new algorithm.
-        if let Some(Reshaping { changed, .. }) = self.reshaping.take_if(|change| change.is_applied(state)) {
+        if let Some(LimitChange { changed, .. }) = self.limit_change.take_if(|change| change.is_applied(state)) {
             for id in &changed {
                 let old = self.limits.remove(id);
                 if let Some(limit) = state.limit(*id) {
-                    self.limits.insert(*id, old.map_or_else(|| Spending::new(limit), |old| old.reshaped(limit)));
+                    self.limits.insert(*id, old.map_or_else(|| LimitUsage::new(limit), |old| old.converted(limit)));
                 }
             }
             self.resets.extend(state, &changed);
@@ -180,6 +180,6 @@ impl Leader {
 
 impl Drop for Leader {
     fn drop(&mut self) {
-        self.options.budget.replace(&mut self.holding, Holding::default());
+        self.options.budget.replace(&mut self.memory_usage, MemoryUsage::default());
     }
 }

@@ -217,8 +217,8 @@ impl Limit {
     /// Returns the maximum units that a settlement may charge beyond its reservation, or `None` for a concurrency
     /// limit.
     pub fn max_debt(&self) -> Option<u64> {
-        let most = self.max_debt.unwrap_or_else(|| self.algorithm.capacity().saturating_mul(MAX_DEBT_IN_BURSTS));
-        (!self.algorithm.is_of_permits()).then_some(most)
+        let max_debt = self.max_debt.unwrap_or_else(|| self.algorithm.capacity().saturating_mul(MAX_DEBT_IN_BURSTS));
+        (!self.algorithm.is_of_permits()).then_some(max_debt)
     }
 }
 
@@ -227,7 +227,7 @@ impl Limit {
     #[must_use]
     pub fn at_load(mut self, permille: u64) -> Self {
         if let Some(full) = &self.adaptive {
-            self.algorithm = full.cut(permille);
+            self.algorithm = full.scaled(permille);
         }
         self
     }
@@ -337,7 +337,7 @@ impl Algorithm {
     }
 
     /// Formats the parameters for hashing. The text must be identical on every node and in every version.
-    pub(crate) fn figures(&self) -> String {
+    pub(crate) fn hashed_parameters(&self) -> String {
         let pace = |pace: &Pace| format!("{}/{} {}", pace.rate(), pace.per_ns(), pace.burst());
         let quota = |quota: &Quota| format!("{}/{}", quota.units(), quota.window_ns());
         match self {
@@ -358,7 +358,7 @@ impl Algorithm {
     }
 
     /// Scales the algorithm to `permille` thousandths, between one unit and its full size.
-    fn cut(self, permille: u64) -> Self {
+    fn scaled(self, permille: u64) -> Self {
         if permille >= 1_000 {
             return self;
         }
@@ -368,8 +368,8 @@ impl Algorithm {
         let pace = |pace: Pace| {
             // Lengthen the period so that a small rate loses nothing to rounding.
             let longer = pace.rate().checked_mul(permille).zip(pace.per_ns().checked_mul(1_000));
-            let cut = longer.and_then(|(rate, per_ns)| Pace::new(rate, per_ns, part(pace.burst())).ok());
-            cut.or_else(|| Pace::new(part(pace.rate()), pace.per_ns(), part(pace.burst())).ok()).unwrap_or(pace)
+            let scaled = longer.and_then(|(rate, per_ns)| Pace::new(rate, per_ns, part(pace.burst())).ok());
+            scaled.or_else(|| Pace::new(part(pace.rate()), pace.per_ns(), part(pace.burst())).ok()).unwrap_or(pace)
         };
         let quota = |quota: Quota| Quota::new(part(quota.units()), quota.window_ns()).unwrap_or(quota);
         match self {
@@ -455,9 +455,9 @@ mod tests {
             (quota(5), 100, 1, None),
             (Algorithm::Concurrency { permits: 9, ttl_ns: 1 }, 500, 4, None),
         ] {
-            let cut = full.cut(permille);
+            let scaled = full.scaled(permille);
             assert_eq!(
-                (cut.capacity(), cut.pace().map(Pace::interval_ns)),
+                (scaled.capacity(), scaled.pace().map(Pace::interval_ns)),
                 (capacity, interval_ns),
                 "{full:?}, {permille}"
             );

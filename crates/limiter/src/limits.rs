@@ -16,7 +16,7 @@ use crate::{Algorithm, BucketId, Costs, Grouping, Key, Limit, LimitId, LimitName
 pub const MAX_LIMITS: usize = 10_000;
 
 /// Number of changes to retain. A shard that is further behind receives all limits.
-const REMEMBERED_CHANGES: usize = 1_024;
+const RETAINED_CHANGES: usize = 1_024;
 
 /// Number of requests to match before building an index, so that rapid limit changes do not waste builds.
 const UNINDEXED_REQUESTS: u32 = 64;
@@ -203,7 +203,7 @@ impl Limits {
     fn note_change(&mut self, id: LimitId, limit: Option<Arc<Limit>>) {
         self.version += 1;
         self.compiled = Arc::default();
-        if self.changes.len() == REMEMBERED_CHANGES {
+        if self.changes.len() == RETAINED_CHANGES {
             self.changes.pop_front();
         }
         self.changes.push_back((id, limit));
@@ -251,7 +251,7 @@ impl Limits {
         let candidates = candidates.as_deref();
         for number in 0..candidates.map_or(listed.len(), <[u32]>::len) {
             let listed @ Listed { limit, .. } = &listed[candidates.map_or(number, |all| all[number] as usize)];
-            if let Some(cost) = costs.of(&limit.unit).filter(|_| limit.meets(prefix, label)) {
+            if let Some(cost) = costs.of(&limit.unit).filter(|_| limit.matches(prefix, label)) {
                 let cost = if Planted::EveryUnitIsRequests.is_made() { costs.requests() } else { cost };
                 visit(Selected { listed, cost });
             }
@@ -300,7 +300,7 @@ impl Limits {
 
 impl Limit {
     /// Returns whether the prefix and labels match. The request must also have a cost in the limit's unit.
-    fn meets<'a>(&self, prefix: &str, label: impl Fn(&str) -> Option<&'a str>) -> bool {
+    fn matches<'a>(&self, prefix: &str, label: impl Fn(&str) -> Option<&'a str>) -> bool {
         self.prefix.as_deref().is_none_or(|only| only == prefix)
             && self.selectors.iter().all(|selector| label(&selector.label).is_some_and(|value| selector.takes(value)))
     }
@@ -368,7 +368,7 @@ mod tests {
         limits
     }
 
-    fn met(limits: &Limits, prefix: &str, labels: &[(&str, &str)]) -> Vec<String> {
+    fn matched(limits: &Limits, prefix: &str, labels: &[(&str, &str)]) -> Vec<String> {
         let label = |name: &str| labels.iter().find(|(label, _)| *label == name).map(|(_, value)| *value);
         limits.matching(prefix, Costs::of_requests(1), label).map(|matched| matched.limit.name.to_string()).collect()
     }
@@ -386,8 +386,8 @@ mod tests {
             (Costs::new(None, &tokens(0)), vec![("spent", 0)]),
         ] {
             let matching: Vec<_> = limits.matching("app", costs, |_| None).collect();
-            let met: Vec<_> = matching.iter().map(|matched| (matched.limit.name.as_str(), matched.cost)).collect();
-            assert_eq!(met, expected, "{costs:?}");
+            let matched: Vec<_> = matching.iter().map(|matched| (matched.limit.name.as_str(), matched.cost)).collect();
+            assert_eq!(matched, expected, "{costs:?}");
         }
     }
 
@@ -403,7 +403,7 @@ mod tests {
             ("batch", &[("endpoint", "users")], &["batch", "global"]),
         ];
         for (prefix, labels, expected) in cases {
-            assert_eq!(met(&sample(), prefix, labels), expected, "{prefix} {labels:?}");
+            assert_eq!(matched(&sample(), prefix, labels), expected, "{prefix} {labels:?}");
         }
     }
 
@@ -449,7 +449,7 @@ mod tests {
         assert_eq!(since(&limits, 3), Some(vec![(1, false), (3, true)]));
         assert_eq!((since(&limits, 6), since(&limits, 7)), (Some(vec![]), None));
 
-        (0..REMEMBERED_CHANGES).for_each(|_| limits.put(limit("global", &[], &[])));
+        (0..RETAINED_CHANGES).for_each(|_| limits.put(limit("global", &[], &[])));
         assert_eq!((since(&limits, 5), since(&limits, 6)), (None, Some(vec![(0, true)])));
     }
 
@@ -492,7 +492,7 @@ mod tests {
                 let found: Vec<_> =
                     limits.matching(prefix, Costs::of_requests(1), label).map(|matched| matched.bucket.limit).collect();
                 let expected: Vec<_> =
-                    limits.iter().filter(|(_, limit)| limit.meets(prefix, label)).map(|(id, _)| id).collect();
+                    limits.iter().filter(|(_, limit)| limit.matches(prefix, label)).map(|(id, _)| id).collect();
                 assert_eq!(found, expected, "{prefix} {labels:?}");
                 matches += found.len();
             }

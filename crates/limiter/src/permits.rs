@@ -23,20 +23,20 @@ pub(crate) struct Permit {
 }
 
 /// Returns the units of the permits that have not expired at `now`.
-pub(crate) fn units_out(permits: &[Permit], now: ShardTime) -> u64 {
+pub(crate) fn outstanding_units(permits: &[Permit], now: ShardTime) -> u64 {
     permits.iter().filter(|permit| permit.expires > now).fold(0, |sum, permit| sum.saturating_add(permit.units))
 }
 
 /// Nanoseconds until `units` fit in addition to the outstanding and `pending` units, assuming no releases.
 pub(crate) fn wait_ns(permits: &[Permit], capacity: u64, pending: u64, units: u64, now: ShardTime) -> i64 {
-    let mut out: Vec<_> = permits.iter().filter(|permit| permit.expires > now).collect();
-    out.sort_unstable_by_key(|permit| permit.expires);
+    let mut outstanding: Vec<_> = permits.iter().filter(|permit| permit.expires > now).collect();
+    outstanding.sort_unstable_by_key(|permit| permit.expires);
 
     // Expire permits in order until enough units are free.
-    let wanted = units_out(permits, now).saturating_add(pending).saturating_add(units);
-    let mut excess = wanted.saturating_sub(capacity);
+    let total = outstanding_units(permits, now).saturating_add(pending).saturating_add(units);
+    let mut excess = total.saturating_sub(capacity);
     let mut wait_ns = 0;
-    for permit in out {
+    for permit in outstanding {
         if excess == 0 {
             break;
         }

@@ -23,24 +23,24 @@ const MAX_RUNS: usize = 32;
 /// Each generation of a limit has its own axis and history. The history of an earlier generation never changes.
 #[derive(Debug, Default)]
 pub(crate) struct Refunds {
-    generations: BTreeMap<u32, Table<Moved>>,
+    generations: BTreeMap<u32, Table<RefundHistory>>,
 }
 
 /// The refund history of one bucket. It never expires while the bucket is in constant use, so refunds accumulate.
 /// Refunding a month's burst a few thousand times would overflow 64 bits of nanoseconds.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
-pub(crate) struct Moved {
+pub(crate) struct RefundHistory {
     /// Refunded intervals, the earliest first.
     runs: Vec<Run>,
     /// The latest nominal end in any receipt.
     until: Ticks,
     /// The slices that clients were granted, if any.
-    sliced: Option<Sliced>,
+    sliced: Option<SliceBounds>,
 }
 
 /// Upper bounds over all client slices of a bucket.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
-struct Sliced {
+struct SliceBounds {
     /// The nominal end of the last slice's interval.
     end: Ticks,
     /// The latest instant at which any slice may be used.
@@ -71,16 +71,16 @@ pub(crate) struct Refund {
 impl Refunds {
     /// Converts the actual end of a newly spent interval to the nominal end for its receipt.
     pub(crate) fn end_in_receipt(&mut self, generation: u32, key: Key, end: Ticks) -> Ticks {
-        let moved = self.generations.get_mut(&generation).and_then(|buckets| buckets.get_mut(key));
-        moved.map_or(end, |moved| moved.name(end))
+        let history = self.generations.get_mut(&generation).and_then(|buckets| buckets.get_mut(key));
+        history.map_or(end, |history| history.extend_to_nominal(end))
     }
 
     /// Records that the newly spent interval up to `end` is a client slice, usable until `last_use`.
     pub(crate) fn note_slice(&mut self, generation: u32, key: Key, end: Ticks, last_use: Ticks) {
         debug_assert!(end > last_use, "a slice refills only after its last use");
-        let moved = self.generations.entry(generation).or_default().get_or_insert_with(key, Moved::default);
-        let last_use = moved.sliced.map_or(last_use, |before| before.last_use.max(last_use));
-        moved.sliced = Some(Sliced { end: moved.name(end), last_use });
+        let history = self.generations.entry(generation).or_default().get_or_insert_with(key, RefundHistory::default);
+        let last_use = history.sliced.map_or(last_use, |before| before.last_use.max(last_use));
+        history.sliced = Some(SliceBounds { end: history.extend_to_nominal(end), last_use });
     }
 
     /// Returns the earliest refundable instant of the interval with the nominal end `end`.
@@ -93,21 +93,21 @@ impl Refunds {
     }
 
     /// Converts a receipt's nominal end to the interval's actual end.
-    pub(crate) fn end_now(&self, generation: u32, key: Key, end: Ticks) -> Ticks {
-        let moved = self.generations.get(&generation).and_then(|buckets| buckets.get(key));
-        end.saturating_sub(moved.map_or(0, |moved| moved.back_before(end)))
+    pub(crate) fn actual_end(&self, generation: u32, key: Key, end: Ticks) -> Ticks {
+        let history = self.generations.get(&generation).and_then(|buckets| buckets.get(key));
+        end.saturating_sub(history.map_or(0, |history| history.back_before(end)))
     }
 
     /// Records a refund at `now`.
     pub(crate) fn note(&mut self, generation: u32, key: Key, refund: Refund, now: Ticks) {
         let Refund { end, arrival, back } = refund;
         let buckets = self.generations.entry(generation).or_default();
-        let moved = buckets.get_or_insert_with(key, Moved::default);
-        moved.join_refilled(now);
+        let history = buckets.get_or_insert_with(key, RefundHistory::default);
+        history.join_refilled(now);
 
         // The arrival time bounds the ends of all receipts that predate this history.
-        moved.name(arrival);
-        moved.insert(end, back);
+        history.extend_to_nominal(arrival);
+        history.insert(end, back);
     }
 
     /// Drops a bucket's history after a reset, which voids its earlier receipts.
@@ -117,39 +117,39 @@ impl Refunds {
 
     /// Scans about `keys` buckets per generation, and drops those whose latest nominal end satisfies `has_passed`. Also
     /// drops empty generations.
-    pub(crate) fn forget(&mut self, keys: usize, has_passed: impl Fn(u32, Ticks) -> bool) {
+    pub(crate) fn drop_refilled(&mut self, keys: usize, has_passed: impl Fn(u32, Ticks) -> bool) {
         for (generation, buckets) in &mut self.generations {
-            buckets.sweep(keys, |_, moved| has_passed(*generation, moved.until));
+            buckets.sweep(keys, |_, history| has_passed(*generation, history.until));
         }
         self.generations.retain(|_, buckets| !buckets.is_empty());
     }
 
     /// All refunds, each with its generation and bucket.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (u32, Key, &Moved)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (u32, Key, &RefundHistory)> {
         self.generations
             .iter()
-            .flat_map(|(generation, buckets)| buckets.iter().map(move |(key, moved)| (*generation, key, moved)))
+            .flat_map(|(generation, buckets)| buckets.iter().map(move |(key, history)| (*generation, key, history)))
     }
 
     /// Adopts a bucket's history from an earlier leader.
-    pub(crate) fn adopt(&mut self, generation: u32, key: Key, moved: Moved) {
-        self.generations.entry(generation).or_default().insert(key, moved);
+    pub(crate) fn adopt(&mut self, generation: u32, key: Key, history: RefundHistory) {
+        self.generations.entry(generation).or_default().insert(key, history);
     }
 }
 
-impl Moved {
+impl RefundHistory {
     /// Size in a log entry, in bytes.
     pub(crate) fn bytes(&self) -> usize {
-        let sliced = 1 + self.sliced.map_or(0, |_| size_of::<Sliced>());
+        let sliced = 1 + self.sliced.map_or(0, |_| size_of::<SliceBounds>());
         size_of::<u64>() + size_of::<Ticks>() + size_of::<Run>() * self.runs.len() + sliced
     }
 
     /// Converts an actual end to a nominal end, and extends `until` to it.
-    fn name(&mut self, end: Ticks) -> Ticks {
-        let named = end + self.back();
-        debug_assert!(named >= end, "nominal end precedes the actual end");
-        self.until = self.until.max(named);
-        named
+    fn extend_to_nominal(&mut self, end: Ticks) -> Ticks {
+        let nominal = end + self.back();
+        debug_assert!(nominal >= end, "nominal end precedes the actual end");
+        self.until = self.until.max(nominal);
+        nominal
     }
 
     /// The sum of all refunds.
@@ -235,22 +235,22 @@ mod tests {
     #[test]
     fn a_refund_moves_what_was_spent_behind_it_and_nothing_before_it() {
         let (mut refunds, key) = (Refunds::default(), Key::from_bits(1));
-        // Intervals that end at 10, 20 and 30; the one in the middle is given back.
+        // Intervals that end at 10, 20 and 30; the one in the middle is refunded.
         refunds.note(0, key, refund(20, 30, 10), 0);
-        assert_eq!([10, 20, 30].map(|end| refunds.end_now(0, key, end)), [10, 20, 20]);
+        assert_eq!([10, 20, 30].map(|end| refunds.actual_end(0, key, end)), [10, 20, 20]);
         assert_eq!(refunds.end_in_receipt(0, key, 30), 40, "what is spent next");
         refunds.note(0, key, refund(10, 20, 10), 0);
-        assert_eq!([10, 30, 40].map(|end| refunds.end_now(0, key, end)), [10, 10, 20]);
+        assert_eq!([10, 30, 40].map(|end| refunds.actual_end(0, key, end)), [10, 10, 20]);
     }
 
     #[test]
     fn refunds_of_one_generation_move_nothing_of_another() {
         let (mut refunds, key) = (Refunds::default(), Key::from_bits(1));
         refunds.note(1, key, refund(20, 30, 10), 0);
-        assert_eq!((refunds.end_now(0, key, 30), refunds.end_now(1, key, 30)), (30, 20));
+        assert_eq!((refunds.actual_end(0, key, 30), refunds.actual_end(1, key, 30)), (30, 20));
         assert_eq!(refunds.end_in_receipt(2, key, 30), 30);
-        refunds.forget(100, |generation, until| generation == 1 && until <= 30);
-        assert_eq!(refunds.end_now(1, key, 30), 30, "every receipt names an end that has passed");
+        refunds.drop_refilled(100, |generation, until| generation == 1 && until <= 30);
+        assert_eq!(refunds.actual_end(1, key, 30), 30, "every receipt names an end that has passed");
     }
 
     #[test]
@@ -261,7 +261,7 @@ mod tests {
         }
         for end in (10..=2_010).step_by(20) {
             let exact = end - 10 * ((end - 1) / 20).min(100);
-            assert!(refunds.end_now(0, key, end) <= exact, "{end}");
+            assert!(refunds.actual_end(0, key, end) <= exact, "{end}");
         }
         assert_eq!(refunds.end_in_receipt(0, key, 0), 1_000);
     }
@@ -278,7 +278,7 @@ mod tests {
             }
 
             assert_eq!(
-                [10, 1_000].map(|end| refunds.end_now(0, key, end)),
+                [10, 1_000].map(|end| refunds.actual_end(0, key, end)),
                 [10, 20],
                 "what lies before them, and behind"
             );
@@ -290,8 +290,8 @@ mod tests {
         let (mut refunds, key) = (Refunds::default(), Key::from_bits(1));
         for number in 1..=100 {
             refunds.note(0, key, refund(number * 20, 10_000, 10), 0);
-            let (_, _, moved) = refunds.iter().next().expect("it was noted");
-            assert!(moved.runs.capacity() <= MAX_RUNS, "room for {} runs", moved.runs.capacity());
+            let (_, _, history) = refunds.iter().next().expect("it was noted");
+            assert!(history.runs.capacity() <= MAX_RUNS, "capacity for {} runs", history.runs.capacity());
         }
     }
 
@@ -306,11 +306,11 @@ mod tests {
 
         let now = 270;
         for end in (10..=1_000).step_by(10) {
-            let (ends, exactly) = (refunds.end_now(0, key, end), exact.end_now(0, key, end));
+            let (ends, exactly) = (refunds.actual_end(0, key, end), exact.actual_end(0, key, end));
             assert_eq!(ends.max(now), exactly.max(now), "what is named {end}");
         }
 
-        let runs = refunds.iter().map(|(_, _, moved)| moved.runs.len()).sum::<usize>();
+        let runs = refunds.iter().map(|(_, _, history)| history.runs.len()).sum::<usize>();
         assert!(runs < 6, "{runs} runs");
     }
 }

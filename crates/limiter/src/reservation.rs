@@ -169,29 +169,29 @@ pub struct SettlementRecord {
 
 /// How long a settlement record outlives its reservation, in nanoseconds. It exceeds the retry period of a request, and
 /// the clock skew between the deciding shard and a following one.
-const REMEMBERED_NS: i64 = 600_000_000_000;
+const RECORD_RETENTION_NS: i64 = 600_000_000_000;
 
 /// The lifetime assumed for a reservation with an unknown expiry, in nanoseconds: a day, the maximum that a client can
 /// request.
-const REMEMBERED_WITHOUT_END_NS: i64 = 86_400_000_000_000;
+const ASSUMED_LIFETIME_NS: i64 = 86_400_000_000_000;
 
 impl SettlementRecord {
     /// The record of a request that has reset or corrected a bucket.
     pub(crate) fn of_reset(request: u128, now: ShardTime) -> Self {
-        Self { request, until: now.plus(REMEMBERED_NS), ..Self::default() }
+        Self { request, until: now.plus(RECORD_RETENTION_NS), ..Self::default() }
     }
 }
 
 impl Settlement {
     /// Returns whether the settlement must be rejected because the reservation has expired.
-    pub(crate) fn is_late(&self, now: ShardTime) -> bool {
+    pub(crate) fn is_expired(&self, now: ShardTime) -> bool {
         !self.follows && self.expires.is_some_and(|expires| expires <= now)
     }
 
     /// The record of the settlement once it is done.
     pub(crate) fn record(&self, settled: Settled, now: ShardTime) -> SettlementRecord {
-        let end = self.expires.unwrap_or_else(|| now.plus(REMEMBERED_WITHOUT_END_NS));
-        let until = end.max(now).plus(REMEMBERED_NS);
+        let end = self.expires.unwrap_or_else(|| now.plus(ASSUMED_LIFETIME_NS));
+        let until = end.max(now).plus(RECORD_RETENTION_NS);
         debug_assert!(until >= now, "settlement record expires in the past");
         SettlementRecord { request: self.request, actual: self.actual, settled, until }
     }

@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 pub use command::{Applied, Command, Grants, LimitSpec};
-pub(crate) use command::{Handed, Reset};
-pub(crate) use limit_state::{Allowance, KEPT_NS, LimitState};
+pub(crate) use command::{HandoverData, Reset};
+pub(crate) use limit_state::{Allowance, CEILING_RETENTION_NS, LimitState};
 
 use crate::{Algorithm, BucketId, Key, LimitId, Planted, SettlementId, SettlementRecord, ShardTime, Stamp, Table};
 
@@ -41,7 +41,7 @@ pub struct State {
     is_handed_over: bool,
     /// Refunds and resets handed over by the leadership `handed_by`, until its successor has adopted them.
     handed_by: u64,
-    handed: Handed,
+    handed: HandoverData,
     /// The arrival time up to which a leader may spend from any bucket of a paced limit.
     horizon: ShardTime,
     /// The version of the cluster's limits that `limits` reflects.
@@ -89,7 +89,7 @@ impl State {
         let horizon = self.recovery_horizon(now, lead_ns);
         let is_prolonged = |shape: &LimitSpec| {
             let limit = self.limits.get(&shape.id).filter(|limit| limit.recovers(horizon, now));
-            limit.is_some_and(|limit| limit.algorithm != shape.algorithm && limit.counts_like(&shape.algorithm))
+            limit.is_some_and(|limit| limit.algorithm != shape.algorithm && limit.is_compatible_with(&shape.algorithm))
         };
         shapes.iter().any(is_prolonged)
     }
@@ -116,7 +116,7 @@ impl State {
     }
 
     /// Refunds and resets handed over by the previous leadership.
-    pub(crate) fn handed(&self) -> &Handed {
+    pub(crate) fn handover_data(&self) -> &HandoverData {
         &self.handed
     }
 
@@ -246,7 +246,7 @@ impl State {
         let now = self.stamp.at;
         if !self.is_handed_over {
             self.lossless_since = self.leadership;
-            self.handed = Handed::default();
+            self.handed = HandoverData::default();
             self.deposed = self.node.filter(|_| !is_own).map(|_| now).or(self.deposed);
         }
 
@@ -291,7 +291,7 @@ impl State {
         self.advance(stamp);
         if self.handed_by != leadership {
             // The successor has already loaded the handover data.
-            self.handed = Handed::default();
+            self.handed = HandoverData::default();
         }
         let applied = then(self);
         self.sweep(keys);
@@ -354,11 +354,11 @@ impl State {
         self.with_buckets(&grants.slices, |limit, bucket, slice| limit.set_slice(bucket.key, slice, now));
 
         for (bucket, permit) in &grants.permits {
-            self.with_limit(bucket.limit, |limit| limit.give_permit(bucket.key, *permit, now));
+            self.with_limit(bucket.limit, |limit| limit.issue_permit(bucket.key, *permit, now));
         }
 
         for (bucket, permit) in &grants.released {
-            self.with_limit(bucket.limit, |limit| limit.take_permit(bucket.key, *permit));
+            self.with_limit(bucket.limit, |limit| limit.release_permit(bucket.key, *permit));
         }
 
         // Settlements commit atomically with their debts.

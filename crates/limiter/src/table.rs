@@ -143,11 +143,11 @@ impl<V: Default> Table<V> {
         slots.filter(|(key, _)| *key != Key::VACANT).map(|(key, value)| (*key, value))
     }
 
-    /// Visits about `keys` keys, resuming after the last sweep, and removes those for which `forget` returns true.
+    /// Visits about `keys` keys, resuming after the last sweep, and removes those for which `should_remove` returns true.
     /// Returns the number removed.
     ///
     /// The number visited depends on the key distribution, but no key is visited twice.
-    pub fn sweep(&mut self, keys: usize, mut forget: impl FnMut(Key, &mut V) -> bool) -> usize {
+    pub fn sweep(&mut self, keys: usize, mut should_remove: impl FnMut(Key, &mut V) -> bool) -> usize {
         let before = self.len;
         let mut left = keys;
         let mut segments_left = SEGMENTS;
@@ -158,7 +158,7 @@ impl<V: Default> Table<V> {
             let last = first.saturating_add(arc_of(left, segment.used));
 
             // The cursor resumes where it stopped, so every key is eventually visited.
-            let (seen, removed) = segment.sweep(first, last, &mut forget);
+            let (seen, removed) = segment.sweep(first, last, &mut should_remove);
             left = left.saturating_sub(seen);
             self.len -= removed;
             if let Some(position) = last.checked_add(1) {
@@ -257,9 +257,9 @@ impl<'de, V: Default + Deserialize<'de>> Deserialize<'de> for Table<V> {
 /// Segments fill evenly. With equal sizes, they would all grow together and none could reuse the freed memory. From 256
 /// slots on, their sizes are staggered so that a segment can reuse a block that another has just freed.
 fn grown(slots: usize, index: usize) -> usize {
-    const APART_FROM: usize = 4 * SEGMENTS;
+    const STAGGERED_FROM: usize = 4 * SEGMENTS;
     let grown = slots + (slots / 4).max(MIN_SLOTS);
-    if slots < APART_FROM && grown >= APART_FROM { APART_FROM + index } else { grown }
+    if slots < STAGGERED_FROM && grown >= STAGGERED_FROM { STAGGERED_FROM + index } else { grown }
 }
 
 impl<V> Default for Segment<V> {
@@ -333,13 +333,13 @@ impl<V: Default> Segment<V> {
         taken
     }
 
-    /// Removes the keys at positions `first..=last` for which `forget` returns true. Returns the numbers visited and
+    /// Removes the keys at positions `first..=last` for which `should_remove` returns true. Returns the numbers visited and
     /// removed.
-    fn sweep(&mut self, first: u64, last: u64, forget: &mut impl FnMut(Key, &mut V) -> bool) -> (usize, usize) {
+    fn sweep(&mut self, first: u64, last: u64, should_remove: &mut impl FnMut(Key, &mut V) -> bool) -> (usize, usize) {
         let mut seen = 0;
         let due = self.due(first, last, &mut |key, value| {
             seen += 1;
-            forget(key, value)
+            should_remove(key, value)
         });
 
         // Removed by key, because each removal moves others.
@@ -356,9 +356,9 @@ impl<V: Default> Segment<V> {
         (seen, due.len())
     }
 
-    /// Returns the keys at positions `first..=last` for which `forget` returns true. They lie between the home slot of
+    /// Returns the keys at positions `first..=last` for which `should_remove` returns true. They lie between the home slot of
     /// `first` and the first vacant slot at or after the home slot of `last`.
-    fn due(&mut self, first: u64, last: u64, forget: &mut impl FnMut(Key, &mut V) -> bool) -> Vec<Key> {
+    fn due(&mut self, first: u64, last: u64, should_remove: &mut impl FnMut(Key, &mut V) -> bool) -> Vec<Key> {
         let slots = self.slots.len();
         let (from, to) = (slot_at(first, slots), slot_at(last, slots));
         let mut due = Vec::new();
@@ -370,7 +370,7 @@ impl<V: Default> Segment<V> {
                 if place >= to {
                     break;
                 }
-            } else if (first..=last).contains(&key.position()) && forget(*key, value) {
+            } else if (first..=last).contains(&key.position()) && should_remove(*key, value) {
                 due.push(*key);
             }
         }
@@ -499,7 +499,7 @@ mod tests {
             })
             .count();
         assert!(table.is_empty(), "{} keys left after {rounds} sweeps", table.len());
-        assert!(table.segments.iter().all(|segment| segment.slots.is_empty()), "memory is given back");
+        assert!(table.segments.iter().all(|segment| segment.slots.is_empty()), "memory is freed");
     }
 
     #[test]

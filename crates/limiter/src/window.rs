@@ -122,7 +122,7 @@ impl WindowRule {
     }
 
     /// Returns whether both rules have the same slice boundaries, so that usage carries over unchanged.
-    pub(crate) fn cuts_like(self, other: Self) -> bool {
+    pub(crate) fn has_same_slices(self, other: Self) -> bool {
         match (self, other) {
             (Self::Sliding(left), Self::Sliding(right)) => left.window_ns == right.window_ns,
             (Self::Fixed(left, left_calendar), Self::Fixed(right, right_calendar)) => {
@@ -152,23 +152,23 @@ pub(crate) type SliceGrants = SmallVec<[SliceGrant; 1]>;
 
 /// Units that a bucket has spent in the slices that still count.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct WindowUse {
+pub(crate) struct WindowUsage {
     /// Most buckets have one, which takes no allocation.
-    slices: SmallVec<[SliceUse; 1]>,
+    slices: SmallVec<[SliceUsage; 1]>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-struct SliceUse {
+struct SliceUsage {
     start: ShardTime,
     /// When the slice's most recent unit expires. All its units count until then.
     until: ShardTime,
     units: u64,
 }
 
-impl WindowUse {
+impl WindowUsage {
     /// Returns the worst-case usage for these grants: all units, spent at the latest possible time.
     pub(crate) fn from_grants(rule: WindowRule, grants: &[SliceGrant]) -> Self {
-        let taken = |grant: &SliceGrant| SliceUse {
+        let taken = |grant: &SliceGrant| SliceUsage {
             start: grant.start,
             until: rule.grant_counts_until(grant.end),
             units: grant.units,
@@ -287,7 +287,7 @@ impl WindowUse {
     /// Sets the value of a counter.
     #[inline]
     pub(crate) fn set_count(&mut self, Count { units, until }: Count) {
-        self.slices = SmallVec::from_buf([SliceUse { start: COUNTER_START, until, units }]);
+        self.slices = SmallVec::from_buf([SliceUsage { start: COUNTER_START, until, units }]);
     }
 
     /// Spends `units` at `now`.
@@ -303,24 +303,24 @@ impl WindowUse {
                 slice.until = slice.until.max(until);
                 slice.units = slice.units.saturating_add(units);
             }
-            None => self.slices.push(SliceUse { start, until, units }),
+            None => self.slices.push(SliceUsage { start, until, units }),
         }
     }
 
     /// Refunds up to `units` to the slice that begins at `start`, unless it has expired. Returns the number refunded.
-    pub(crate) fn give_back(&mut self, start: ShardTime, units: u64, now: ShardTime) -> u64 {
+    pub(crate) fn refund(&mut self, start: ShardTime, units: u64, now: ShardTime) -> u64 {
         self.prune(now);
         let Some(slice) = self.slices.iter_mut().find(|slice| slice.start == start) else { return 0 };
-        let back = units.min(slice.units);
-        slice.units -= back;
+        let refunded = units.min(slice.units);
+        slice.units -= refunded;
         self.slices.retain(|slice| slice.units > 0);
-        debug_assert!(back <= units, "refunded {back} of {units} units");
-        back
+        debug_assert!(refunded <= units, "refunded {refunded} of {units} units");
+        refunded
     }
 
     /// Returns one grant per slice, equal to its exact usage.
     pub(crate) fn as_grants(&self, rule: WindowRule) -> impl Iterator<Item = SliceGrant> {
-        self.slices.iter().map(move |&SliceUse { start, until, units }| match rule {
+        self.slices.iter().map(move |&SliceUsage { start, until, units }| match rule {
             WindowRule::Sliding(_) => SliceGrant { start, end: rule.slice(start).end, units },
             WindowRule::Fixed(..) | WindowRule::Counter(..) => SliceGrant { start, end: until, units },
         })
@@ -328,7 +328,7 @@ impl WindowUse {
 
     /// Heap bytes used outside the table.
     pub(crate) fn heap_bytes(&self) -> usize {
-        if self.slices.spilled() { self.slices.capacity() * size_of::<SliceUse>() } else { 0 }
+        if self.slices.spilled() { self.slices.capacity() * size_of::<SliceUsage>() } else { 0 }
     }
 }
 
@@ -359,12 +359,13 @@ mod tests {
             (WindowRule::Sliding(quota), &[SECOND - 1, 2 * SECOND - 1], false),
             (WindowRule::Fixed(quota, None), &[0, SECOND], false),
         ] {
-            let mut used = WindowUse::default();
+            let mut used = WindowUsage::default();
             spent_at.iter().for_each(|ns| used.spend(rule, 1, at(*ns)));
             assert_eq!(used.has_several_exact_times(rule), is_skipped, "{spent_at:?}");
 
             let grants: Vec<_> = used.as_grants(rule).collect();
-            let is_implied = used == WindowUse::from_grants(rule, &grants) || used.end_of_only(rule, &grants).is_some();
+            let is_implied =
+                used == WindowUsage::from_grants(rule, &grants) || used.end_of_only(rule, &grants).is_some();
             assert_eq!(is_implied, !is_skipped, "{spent_at:?}");
         }
     }
@@ -372,7 +373,7 @@ mod tests {
     #[test]
     fn units_of_a_fixed_window_count_to_its_edge_and_no_longer() {
         let rule = WindowRule::Fixed(Quota::new(5, SECOND).expect("legal"), None);
-        let mut used = WindowUse::default();
+        let mut used = WindowUsage::default();
         used.spend(rule, 5, at(SECOND - 1));
         assert_eq!(used.wait_ns(rule, 1, at(SECOND - 1)), 1);
         used.prune(at(SECOND));
@@ -382,7 +383,7 @@ mod tests {
     #[test]
     fn units_of_a_sliding_window_count_for_its_whole_length() {
         let rule = WindowRule::Sliding(Quota::new(5, SECOND).expect("legal"));
-        let mut used = WindowUse::default();
+        let mut used = WindowUsage::default();
         used.spend(rule, 3, at(100));
         used.spend(rule, 2, at(SECOND / 2));
         assert_eq!(used.wait_ns(rule, 1, at(SECOND / 2)), SECOND / 2 + 100);
@@ -403,7 +404,7 @@ mod tests {
             WindowRule::Fixed(Quota::new(MAX_UNITS, 1).expect("legal"), None),
         ] {
             for now in [ShardTime::MIN, at(0), ShardTime::MAX] {
-                let mut used = WindowUse::default();
+                let mut used = WindowUsage::default();
                 used.spend(rule, u64::MAX, now);
                 used.spend(rule, u64::MAX, now);
                 assert_eq!(used.units(), u64::MAX);

@@ -41,7 +41,7 @@ pub(super) struct Allowances {
 #[derive(Debug, Default)]
 struct Load {
     /// Maximum size of an allowance, in units.
-    max_units: u64,
+    max_allowance: u64,
     /// True for `max_loss: 0`: load does not enlarge the limit's grants.
     is_strict: bool,
     /// Requests and their units in this tick.
@@ -57,14 +57,15 @@ struct Load {
 /// Bounds on the spare units in a bucket's grant.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Headroom {
-    pub(super) least: u64,
-    pub(super) most: u64,
+    pub(super) min_units: u64,
+    pub(super) max_units: u64,
 }
 
 impl Headroom {
     /// Caps the spare units at those of a budget, if the limit is one.
     pub(super) fn within(self, max_spare: Option<u64>) -> Self {
-        max_spare.map_or(self, |spare| Self { least: self.least.min(spare), most: self.most.min(spare) })
+        max_spare
+            .map_or(self, |spare| Self { min_units: self.min_units.min(spare), max_units: self.max_units.min(spare) })
     }
 }
 
@@ -91,19 +92,20 @@ impl Allowances {
         let (load, capacity) = (self.loads.get(&limit), algorithm.capacity());
 
         // In a failover, grants and allowance together cost a bucket at most a tenth of its capacity.
-        let most = (capacity / 10).max(1).saturating_sub(load.map_or(0, |load| load.max_units));
+        let max_units = (capacity / 10).max(1).saturating_sub(load.map_or(0, |load| load.max_allowance));
         let is_topped_up = self.is_permitted
             && load.is_some_and(|load| load.is_busy && !load.is_strict && load.open.is_none())
             && algorithm.pace().is_some_and(|pace| pace.interval_ns() <= horizon_lead_ns);
-        Headroom { least: if is_topped_up { TOP_UP_UNITS.min(most) } else { 0 }, most }
+        Headroom { min_units: if is_topped_up { TOP_UP_UNITS.min(max_units) } else { 0 }, max_units }
     }
 
-    pub(super) fn govern(&mut self, limits: &Limits, is_permitted: bool, horizon_lead_ns: i64) {
+    pub(super) fn configure(&mut self, limits: &Limits, is_permitted: bool, horizon_lead_ns: i64) {
         self.is_permitted = is_permitted;
         if !self.loads.is_empty() && self.version.replace(limits.version()) != Some(limits.version()) {
             for (id, limit) in limits.iter() {
                 if let Some(load) = self.loads.get_mut(&id) {
-                    (load.max_units, load.is_strict) = (max_units(limit, horizon_lead_ns), limit.max_loss == Some(0));
+                    (load.max_allowance, load.is_strict) =
+                        (max_allowance(limit, horizon_lead_ns), limit.max_loss == Some(0));
                 }
             }
         }
@@ -125,10 +127,10 @@ impl Allowances {
 
     pub(super) fn tick(&mut self) {
         self.loads.retain(|_, load| {
-            let is_kept = load.requests > 0 || load.open.or(load.proposed).is_some();
+            let is_retained = load.requests > 0 || load.open.or(load.proposed).is_some();
             load.is_busy &= load.requests >= BUSY_REQUESTS / 4;
             (load.requests, load.units, load.last_key) = (0, 0, Key::VACANT);
-            is_kept
+            is_retained
         });
     }
 
@@ -136,11 +138,12 @@ impl Allowances {
     pub(super) fn propose(&mut self, grants: &mut Grants, state: &State, now: ShardTime, horizon_lead_ns: i64) {
         for (id, load) in &mut self.loads {
             let Some(granted) = state.limit(*id) else { continue };
-            let is_wanted = self.is_permitted && load.is_busy && load.max_units > 0;
-            let wanted = is_wanted.then(|| load.wanted(granted, state.leadership(), now, horizon_lead_ns)).flatten();
-            if wanted != load.open {
-                granted.grant_allowance(grants, *id, state.leadership(), wanted);
-                (load.open, load.proposed) = (wanted.and(load.open), wanted);
+            let should_open = self.is_permitted && load.is_busy && load.max_allowance > 0;
+            let target =
+                should_open.then(|| load.target_allowance(granted, state.leadership(), now, horizon_lead_ns)).flatten();
+            if target != load.open {
+                granted.grant_allowance(grants, *id, state.leadership(), target);
+                (load.open, load.proposed) = (target.and(load.open), target);
             }
         }
     }
@@ -168,25 +171,31 @@ impl Allowances {
 
 impl Load {
     /// The allowance for this load, which is never less than the open one.
-    fn wanted(&self, granted: &LimitState, leadership: u64, now: ShardTime, lead_ns: i64) -> Option<Allowance> {
+    fn target_allowance(
+        &self,
+        granted: &LimitState,
+        leadership: u64,
+        now: ShardTime,
+        lead_ns: i64,
+    ) -> Option<Allowance> {
         // Repeated failovers must not exhaust a quota.
         let affordable = (granted.algorithm.capacity() / 10).saturating_sub(granted.lost_units(leadership, now));
         let useful = (self.units / self.requests.max(1)).saturating_mul(MAX_REQUESTS);
-        let units = self.max_units.min(affordable).min(useful).max(self.open.map_or(0, |open| open.units));
+        let units = self.max_allowance.min(affordable).min(useful).max(self.open.map_or(0, |open| open.units));
 
-        let lasting = self
+        let unexpired_until = self
             .open
             .map(|open| open.until)
             .filter(|until| now.plus(lead_ns / 2) < *until || Planted::AllowanceCarriedOver.is_made());
         let reach =
             || WindowRule::of(&granted.algorithm).map_or(ShardTime::MAX, |rule| rule.slice(now.plus(lead_ns)).end);
-        (units > 0).then(|| Allowance { units, until: lasting.unwrap_or_else(reach) })
+        (units > 0).then(|| Allowance { units, until: unexpired_until.unwrap_or_else(reach) })
     }
 }
 
 /// Returns a limit's maximum allowance. A failover may cost a tenth of the capacity, half of which is reserved for the
 /// grants of hot buckets.
-fn max_units(limit: &Limit, horizon_lead_ns: i64) -> u64 {
+fn max_allowance(limit: &Limit, horizon_lead_ns: i64) -> u64 {
     let is_useful = match limit.algorithm {
         // In a faster bucket, the horizon already covers more than a tenth of the burst.
         Algorithm::TokenBucket(pace) => pace.tolerance_ns() / 10 >= horizon_lead_ns,

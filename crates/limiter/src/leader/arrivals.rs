@@ -92,17 +92,17 @@ impl Arrivals {
         self.whole.iter().map(|(key, whole)| (key, *whole))
     }
 
-    /// Scans about `keys` buckets and evicts those for which `forget` returns true, given the rounded-up arrival time
+    /// Scans about `keys` buckets and evicts those for which `should_evict` returns true, given the rounded-up arrival time
     /// and whether it was rounded.
-    pub(super) fn sweep(&mut self, keys: usize, mut forget: impl FnMut(Key, ShardTime, bool) -> bool) {
+    pub(super) fn sweep(&mut self, keys: usize, mut should_evict: impl FnMut(Key, ShardTime, bool) -> bool) {
         let earlier = &mut self.earlier;
         self.whole.sweep(keys, |key, whole| {
             let is_rounded = !earlier.is_empty() && earlier.get(key).is_some();
-            let is_forgotten = forget(key, *whole, is_rounded);
-            if is_forgotten && is_rounded {
+            let is_evicted = should_evict(key, *whole, is_rounded);
+            if is_evicted && is_rounded {
                 earlier.remove(key);
             }
-            is_forgotten
+            is_evicted
         });
     }
 

@@ -6,7 +6,7 @@ use crate::window::SliceGrant;
 use crate::{BucketId, ShardTime};
 
 /// A bucket and its committed grants.
-pub(super) struct Bucket<'a> {
+pub(super) struct BucketGrants<'a> {
     pub(super) id: BucketId,
     pub(super) granted: &'a LimitState,
     /// True if the log entry being built resets the bucket, which discards its grants.
@@ -14,7 +14,7 @@ pub(super) struct Bucket<'a> {
     pub(super) headroom: Headroom,
 }
 
-impl Bucket<'_> {
+impl BucketGrants<'_> {
     pub(super) fn ceiling(&self) -> Option<ShardTime> {
         self.granted.ceiling(self.id.key).filter(|_| !self.is_reset)
     }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Leader;
 use super::credits::lower_arrival;
-use super::limit_usage::Spending;
+use super::limit_usage::LimitUsage;
 use super::withheld_refunds::Freed;
 use crate::state::LimitState;
 use crate::window::WindowRule;
@@ -34,7 +34,7 @@ impl Leader {
     /// Returns whether a bucket can be corrected now. Otherwise its limit or usage is changing, or a deposed leader may
     /// still spend the units that a correction would free.
     pub fn may_correct(&self, state: &State, now: ShardTime, bucket: BucketId) -> bool {
-        let is_changing = self.reshaping.is_some() || self.is_resetting(bucket);
+        let is_changing = self.limit_change.is_some() || self.is_resetting(bucket);
         !is_changing && !state.has_deposed(now) && state.limit(bucket.limit).is_some()
     }
 
@@ -75,76 +75,77 @@ impl Leader {
         let settled = Settled { returned: before.saturating_sub(after), charged: after.saturating_sub(before) };
         let record = SettlementRecord { settled, ..SettlementRecord::of_reset(request, now) };
         self.settling.insert(id, record);
-        self.wanted.settle(id, record);
+        self.pending.settle(id, record);
         Ok(settled)
     }
 
     /// Returns a bucket's usage, including any debt beyond its capacity.
     fn usage(&self, state: &State, now: ShardTime, BucketId { limit, key }: BucketId) -> u64 {
-        let usage = |(granted, spending): (&LimitState, &Spending)| match spending {
-            Spending::Paced(algorithm, arrivals, _) => {
+        let units = |(granted, usage): (&LimitState, &LimitUsage)| match usage {
+            LimitUsage::Paced(algorithm, arrivals, _) => {
                 let pace = algorithm.pace()?;
                 let arrival = arrivals.get(pace, key).unwrap_or_else(|| pace.ticks(granted.start(key)));
                 Some(pace.nearest_units((arrival - pace.ticks(now)).max(0)))
             }
-            Spending::Windowed(algorithm, uses) => {
+            LimitUsage::Windowed(algorithm, usages) => {
                 let rule = WindowRule::of(algorithm)?;
-                let mut used = uses.get(key).cloned().unwrap_or_else(|| uses.by_grants(rule, key, granted.slices(key)));
+                let mut used =
+                    usages.get(key).cloned().unwrap_or_else(|| usages.by_grants(rule, key, granted.slices(key)));
                 used.prune(now);
                 Some(used.units())
             }
-            Spending::Permitted => None,
+            LimitUsage::Permits => None,
         };
-        state.limit(limit).zip(self.limits.get(&limit)).and_then(usage).unwrap_or(0)
+        state.limit(limit).zip(self.limits.get(&limit)).and_then(units).unwrap_or(0)
     }
 
     fn add_usage(&mut self, state: &State, now: ShardTime, bucket: BucketId, units: u64) {
-        if let Some((granted, spending)) = state.limit(bucket.limit).zip(self.limits.get_mut(&bucket.limit))
+        if let Some((granted, usage)) = state.limit(bucket.limit).zip(self.limits.get_mut(&bucket.limit))
             && units > 0
-            && spending.charge_debt(granted, bucket.key, units, None, now)
+            && usage.charge_debt(granted, bucket.key, units, None, now)
         {
             self.active = true;
-            self.wanted.owe(bucket);
+            self.pending.queue_debt(bucket);
         }
     }
 
     /// The units are withheld until the record commits, because a later leader would otherwise free them again.
     fn subtract_usage(&mut self, state: &State, now: ShardTime, bucket: BucketId, units: u64) {
-        let Some((granted, spending)) = state.limit(bucket.limit).zip(self.limits.get_mut(&bucket.limit)) else {
+        let Some((granted, usage)) = state.limit(bucket.limit).zip(self.limits.get_mut(&bucket.limit)) else {
             return;
         };
-        for freed in free_oldest(spending, granted, (bucket.key, units), now) {
-            self.wanted.withheld.add(bucket, freed);
-            self.wanted.owe(bucket);
-            self.wanted.leave_unused(bucket);
+        for freed in free_oldest(usage, granted, (bucket.key, units), now) {
+            self.pending.withheld.add(bucket, freed);
+            self.pending.queue_debt(bucket);
+            self.pending.mark_excess(bucket);
         }
     }
 }
 
 /// Subtracts up to `units` from the usage in memory. The oldest units go first, so that the rest expires no earlier.
-fn free_oldest(spending: &mut Spending, granted: &LimitState, (key, units): (Key, u64), now: ShardTime) -> Vec<Freed> {
+fn free_oldest(usage: &mut LimitUsage, granted: &LimitState, (key, units): (Key, u64), now: ShardTime) -> Vec<Freed> {
     let generation = granted.generation;
-    match spending {
-        Spending::Paced(algorithm, arrivals, refunds) => {
+    match usage {
+        LimitUsage::Paced(algorithm, arrivals, refunds) => {
             let Some(pace) = algorithm.pace() else { return Vec::new() };
-            let back = lower_arrival((pace, arrivals, refunds), granted, (key, units), now);
-            Vec::from_iter((back > 0).then_some(Freed { generation, slice: None, amount: back }))
+            let refunded = lower_arrival((pace, arrivals, refunds), granted, (key, units), now);
+            Vec::from_iter((refunded > 0).then_some(Freed { generation, slice: None, amount: refunded }))
         }
-        Spending::Windowed(algorithm, uses) => {
+        LimitUsage::Windowed(algorithm, usages) => {
             let Some(rule) = WindowRule::of(algorithm).filter(|_| units > 0) else { return Vec::new() };
-            let used = uses.expand(rule, key, granted.slices(key));
+            let used = usages.expand(rule, key, granted.slices(key));
 
             // A future slice holds the grant of an earlier leader, and may belong to the next window.
             let mut starts: Vec<_> = used.by_slice().map(|(start, _)| start).filter(|start| *start <= now).collect();
             starts.sort_unstable();
             let mut rest = units;
             let free = |start| {
-                let back = used.give_back(start, rest, now);
-                rest -= back;
-                (back > 0).then_some(Freed { generation, slice: Some(start), amount: back.into() })
+                let refunded = used.refund(start, rest, now);
+                rest -= refunded;
+                (refunded > 0).then_some(Freed { generation, slice: Some(start), amount: refunded.into() })
             };
             starts.into_iter().filter_map(free).collect()
         }
-        Spending::Permitted => Vec::new(),
+        LimitUsage::Permits => Vec::new(),
     }
 }

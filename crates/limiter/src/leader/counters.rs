@@ -3,14 +3,14 @@
 //! A counter has one grant, which bounds both its count and the end of its window. A new leader starts from these
 //! bounds, so a crash can raise the count and prolong the window, but never the reverse.
 
-use super::bucket_grants::Bucket;
+use super::bucket_grants::BucketGrants;
 use super::decision_context::DecisionContext;
-use super::pending_grants::{PendingGrants, Want};
-use super::window_usages::WindowUses;
+use super::pending_grants::{GrantRequest, PendingGrants};
+use super::window_usages::WindowUsages;
 use super::windows::units_by_rate;
 use crate::counter::{COUNTER_START, Count, Expiry};
 use crate::state::LimitState;
-use crate::window::{Quota, SliceGrant, WindowRule, WindowUse};
+use crate::window::{Quota, SliceGrant, WindowRule, WindowUsage};
 use crate::{BucketId, BucketStatus, Decision, Planted, Refusal, ShardTime, SpentAt};
 
 /// Minimum time by which a grant outlasts a window that has yet to start. The hit follows the commit, so this must
@@ -75,25 +75,25 @@ impl Counter {
         }
     }
 
-    /// Returns the bucket's next grant, or `None` if it needs no change. Without a `want`, the grant does not rise.
+    /// Returns the bucket's next grant, or `None` if it needs no change. Without a `request`, the grant does not rise.
     pub(super) fn grant_for(
         self,
         count: Option<Count>,
-        want: Option<Want>,
-        bucket: &Bucket<'_>,
+        request: Option<GrantRequest>,
+        bucket: &BucketGrants<'_>,
         commit_ns: i64,
         now: ShardTime,
     ) -> Option<SliceGrant> {
         let present = bucket.slices().first().copied().filter(|grant| grant.end > now);
-        let demand = want.map_or(0, |want| want.units);
+        let demand = request.map_or(0, |request| request.units);
         let next = if demand > 0 { Some(self.hit(count, demand, now, true)) } else { count };
         let Some(Count { until, .. }) = next else { return present.map(|grant| SliceGrant { units: 0, ..grant }) };
 
         let spent = count.map_or(0, |count| count.units);
-        let earlier = spent.saturating_sub(want.is_some_and(|want| want.is_charged).into());
-        let spare = self.spare(earlier, commit_ns).min(bucket.headroom.most);
+        let earlier = spent.saturating_sub(request.is_some_and(|request| request.is_charged).into());
+        let spare = self.spare(earlier, commit_ns).min(bucket.headroom.max_units);
         let units = spent + demand.saturating_add(spare).min(self.free(spent));
-        if want.is_none() {
+        if request.is_none() {
             return present.filter(|grant| units < grant.units).map(|grant| SliceGrant { units, ..grant });
         }
 
@@ -130,22 +130,27 @@ impl Counter {
 
 /// Returns the part of a counter's committed grant that the entry in flight does not revoke.
 #[inline]
-pub(super) fn spendable(granted: &LimitState, wanted: &PendingGrants, bucket: BucketId) -> Option<SliceGrant> {
+pub(super) fn spendable(granted: &LimitState, pending: &PendingGrants, bucket: BucketId) -> Option<SliceGrant> {
     let grant = granted.slices(bucket.key).first()?;
-    Some(SliceGrant { units: wanted.unlowered(bucket, COUNTER_START, grant.units), ..*grant })
+    Some(SliceGrant { units: pending.spendable_units(bucket, COUNTER_START, grant.units), ..*grant })
 }
 
 impl DecisionContext<'_> {
-    pub(super) fn decide_counted(&mut self, counter: Counter, uses: &mut WindowUses, has_deposed: bool) -> Decision {
-        let (key, cost, now) = (self.ask.bucket.key, self.ask.cost, self.now);
-        let (known, grants) = (uses.get(key), self.granted.slices(key));
+    pub(super) fn decide_counter(
+        &mut self,
+        counter: Counter,
+        usages: &mut WindowUsages,
+        has_deposed: bool,
+    ) -> Decision {
+        let (key, cost, now) = (self.input.bucket.key, self.input.cost, self.now);
+        let (known, grants) = (usages.get(key), self.granted.slices(key));
         let is_new = known.is_none() && grants.is_empty();
         let before =
-            known.map_or_else(|| WindowUse::from_grants(counter.rule(), grants).count(now), |used| used.count(now));
+            known.map_or_else(|| WindowUsage::from_grants(counter.rule(), grants).count(now), |used| used.count(now));
         let status = counter.status(before, now);
 
         // The units of requests queued ahead count as taken now.
-        let ahead = self.ask.ahead;
+        let ahead = self.input.ahead;
         let fits = self.units_to_fit().saturating_add(ahead) <= status.remaining;
         if !fits || ahead > 0 {
             let queued = Some(ahead.min(status.remaining)).filter(|units| *units > 0);
@@ -157,7 +162,7 @@ impl DecisionContext<'_> {
         if self.only_reads() {
             return self.admitted(status, 0, SpentAt::Nothing);
         }
-        if !self.has_room(is_new) {
+        if !self.fits_memory_cap(is_new) {
             return Decision::Refused(Refusal::NoRoom);
         }
 
@@ -169,9 +174,9 @@ impl DecisionContext<'_> {
             return self.admitted(status, 0, SpentAt::Nothing);
         }
         if is_new {
-            self.claim_room();
+            self.reserve_memory();
         }
-        uses.expand(counter.rule(), key, grants).set_count(after);
+        usages.expand(counter.rule(), key, grants).set_count(after);
         debug_assert!(after.units <= counter.quota.units(), "{after:?} exceeds {:?}", counter.quota);
 
         // The receipt is refundable until `last_use`, so it cannot lower the count of a later window.
@@ -181,17 +186,17 @@ impl DecisionContext<'_> {
 
     /// Returns whether the leader may raise the counter to `count`, and requests the next grant in advance.
     fn draw_on_counter(&mut self, counter: Counter, count: Count) -> bool {
-        let bucket = self.ask.bucket;
+        let bucket = self.input.bucket;
         let Some(withheld) = self.withheld(Some(COUNTER_START)).and_then(|units| u64::try_from(units).ok()) else {
             return false;
         };
         let count = Count { units: count.units.saturating_add(withheld), ..count };
-        match counter.cover(spendable(self.granted, self.wanted, bucket), count, self.options.commit_ns) {
+        match counter.cover(spendable(self.granted, self.pending, bucket), count, self.options.commit_ns) {
             Cover::Exceeded if self.needs_grant() => return false,
             _ if !self.takes() => {}
-            Cover::Exceeded => self.wanted.catch_up(bucket),
-            Cover::Low => self.wanted.ask_early(bucket),
-            Cover::Stale => self.wanted.ask_within(bucket, MIN_SLACK_NS / 4),
+            Cover::Exceeded => self.pending.request_urgently(bucket),
+            Cover::Low => self.pending.request_in_advance(bucket),
+            Cover::Stale => self.pending.request_within(bucket, MIN_SLACK_NS / 4),
             Cover::Ample => {}
         }
         true

@@ -9,11 +9,11 @@ use serde::{Deserialize, Serialize};
 
 use super::Leader;
 use super::arrivals::Arrivals;
-use super::limit_usage::Spending;
+use super::limit_usage::LimitUsage;
 use crate::gcra::Ticks;
 use crate::refunds::{Refund, Refunds};
 use crate::state::LimitState;
-use crate::window::{WindowRule, WindowUse};
+use crate::window::{WindowRule, WindowUsage};
 use crate::{
     AcquireInput, Algorithm, BucketId, BucketStatus, Consistency, Decision, Key, LimitId, Pace, ShardTime, State,
 };
@@ -45,10 +45,10 @@ impl Leader {
 
         // The usage is stored under the parameters of the bucket's last request.
         let bucket = self.location(credit.bucket());
-        if let (Some(granted), Some(spending)) = (state.limit(bucket.limit), self.limits.get_mut(&bucket.limit))
-            && lower_usage(spending, granted, credit, now)
+        if let (Some(granted), Some(usage)) = (state.limit(bucket.limit), self.limits.get_mut(&bucket.limit))
+            && lower_usage(usage, granted, credit, now)
         {
-            self.wanted.leave_unused(bucket);
+            self.pending.mark_excess(bucket);
         }
 
         let after = self.status_for(state, now, credit).unwrap_or(before);
@@ -76,23 +76,23 @@ impl Leader {
 }
 
 /// Subtracts a credit from the usage in memory. Returns `false`, and stores nothing, if no usage was refundable.
-fn lower_usage(spending: &mut Spending, granted: &LimitState, credit: &Credit, now: ShardTime) -> bool {
+fn lower_usage(usage: &mut LimitUsage, granted: &LimitState, credit: &Credit, now: ShardTime) -> bool {
     let Credit { key, units, .. } = *credit;
-    match spending {
-        Spending::Paced(algorithm, arrivals, refunds) => {
+    match usage {
+        LimitUsage::Paced(algorithm, arrivals, refunds) => {
             let Some(pace) = algorithm.pace() else { return false };
             lower_arrival((pace, arrivals, refunds), granted, (key, units), now) > 0
         }
-        Spending::Windowed(algorithm, uses) => {
+        LimitUsage::Windowed(algorithm, usages) => {
             let Some(rule) = WindowRule::of(algorithm) else { return false };
-            let mut used = uses.get(key).cloned().unwrap_or_else(|| uses.by_grants(rule, key, granted.slices(key)));
-            let back = refund_latest(&mut used, units, now);
-            if back > 0 {
-                uses.insert(key, used);
+            let mut used = usages.get(key).cloned().unwrap_or_else(|| usages.by_grants(rule, key, granted.slices(key)));
+            let refunded = refund_latest(&mut used, units, now);
+            if refunded > 0 {
+                usages.insert(key, used);
             }
-            back > 0
+            refunded > 0
         }
-        Spending::Permitted => false,
+        LimitUsage::Permits => false,
     }
 }
 
@@ -105,19 +105,19 @@ pub(super) fn lower_arrival(
 ) -> Ticks {
     let (generation, now) = (granted.generation, pace.ticks(now));
     let arrival = arrivals.get(pace, key).unwrap_or_else(|| pace.ticks(granted.start(key)));
-    let back = pace.span(units).min(arrival - refunds.refundable_from(generation, key, now, now)).max(0);
-    if back > 0 {
+    let refunded = pace.span(units).min(arrival - refunds.refundable_from(generation, key, now, now)).max(0);
+    if refunded > 0 {
         // The units have no interval of their own, so they shift those of all open receipts.
-        refunds.note(generation, key, Refund { end: now, arrival, back }, now);
-        arrivals.set(pace, key, arrival - back);
+        refunds.note(generation, key, Refund { end: now, arrival, back: refunded }, now);
+        arrivals.set(pace, key, arrival - refunded);
     }
-    back
+    refunded
 }
 
 /// Refunds up to `units` of a window, the most recent first. Returns the number refunded.
-fn refund_latest(used: &mut WindowUse, units: u64, now: ShardTime) -> u64 {
+fn refund_latest(used: &mut WindowUsage, units: u64, now: ShardTime) -> u64 {
     // A future slice holds the grant of an earlier leader, and may belong to the next window.
     let mut starts: Vec<_> = used.by_slice().map(|(start, _)| start).filter(|start| *start <= now).collect();
     starts.sort_unstable_by_key(|start| Reverse(*start));
-    starts.into_iter().fold(0, |back, start| back + used.give_back(start, units - back, now))
+    starts.into_iter().fold(0, |refunded, start| refunded + used.refund(start, units - refunded, now))
 }

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::allowances::Allowances;
 use super::durable_limits::DurableLimits;
-use super::memory_cap::Holding;
+use super::memory_cap::MemoryUsage;
 use super::options::LeaderOptions;
 use super::pending_grants::PendingGrants;
 use super::tenant_shares::Owners;
@@ -56,7 +56,7 @@ pub(super) enum Shortfall {
 /// The request and the leader state that one decision uses.
 pub(super) struct DecisionContext<'a> {
     pub(super) now: ShardTime,
-    pub(super) ask: &'a AcquireInput,
+    pub(super) input: &'a AcquireInput,
     pub(super) origin: AcquireOrigin,
     pub(super) mode: DecisionMode,
     pub(super) shortfall: Shortfall,
@@ -67,8 +67,8 @@ pub(super) struct DecisionContext<'a> {
     pub(super) leadership: u64,
     pub(super) options: &'a LeaderOptions,
     pub(super) granted: &'a LimitState,
-    pub(super) wanted: &'a mut PendingGrants,
-    pub(super) holding: &'a mut Holding,
+    pub(super) pending: &'a mut PendingGrants,
+    pub(super) memory_usage: &'a mut MemoryUsage,
     pub(super) allowances: &'a mut Allowances,
     pub(super) durable: &'a DurableLimits,
 }
@@ -76,40 +76,40 @@ pub(super) struct DecisionContext<'a> {
 impl DecisionContext<'_> {
     /// Units that must fit: the request's, or one for a peek.
     pub(super) fn units_to_fit(&self) -> u64 {
-        self.ask.cost.max(1)
+        self.input.cost.max(1)
     }
 
     /// Returns whether the limit alone decides the request, because no units will be taken.
     pub(super) fn only_reads(&self) -> bool {
-        self.ask.cost == 0 || self.mode == DecisionMode::Probe
+        self.input.cost == 0 || self.mode == DecisionMode::Probe
     }
 
     /// Returns whether units must be granted before they are spent.
     pub(super) fn needs_grant(&self) -> bool {
-        self.ask.consistency == Consistency::Exact
+        self.input.consistency == Consistency::Exact
     }
 
     /// The most units that the bucket may be granted in advance.
     pub(super) fn max_spare(&self) -> u64 {
-        self.durable.max_spare(self.ask.bucket.limit).unwrap_or(u64::MAX)
+        self.durable.max_spare(self.input.bucket.limit).unwrap_or(u64::MAX)
     }
 
     /// The refunds that the request must not spend yet, or `None` if it must wait for their commit.
     #[inline]
     pub(super) fn withheld(&self, slice: Option<ShardTime>) -> Option<i128> {
         if self.needs_grant() {
-            self.wanted.withheld.amount(self.ask.bucket, self.granted.generation, slice)
+            self.pending.withheld.amount(self.input.bucket, self.granted.generation, slice)
         } else {
             Some(0)
         }
     }
 
-    /// Returns whether the bucket already exists or fits in the budget.
-    pub(super) fn has_room(&self, is_new: bool) -> bool {
+    /// Returns whether the bucket already exists or fits in the memory cap.
+    pub(super) fn fits_memory_cap(&self, is_new: bool) -> bool {
         match self.mode {
             _ if !is_new => true,
             DecisionMode::MayWait | DecisionMode::Immediate => {
-                self.options.budget.has_room(self.origin.tenant) || self.wanted.is_wanted(self.ask.bucket)
+                self.options.budget.has_capacity(self.origin.tenant) || self.pending.is_queued(self.input.bucket)
             }
             // The request's other limits may need new buckets too.
             DecisionMode::Check => !self.options.budget.is_rationed(),
@@ -123,78 +123,78 @@ impl DecisionContext<'_> {
     }
 
     pub(super) fn note_load(&mut self) {
-        self.allowances.note(self.ask.bucket, self.ask.cost);
+        self.allowances.note(self.input.bucket, self.input.cost);
     }
 
     /// Maximum delay of a commit that no request waits for. It is well below half of the horizon's lead.
-    pub(super) fn patience_ns(&self) -> i64 {
+    pub(super) fn max_delay_ns(&self) -> i64 {
         self.options.horizon_lead_ns / 4
     }
 
     /// Spends from `allowance` if it covers the resulting `uncommitted` usage. Both arguments have the same unit.
     pub(super) fn draw_on_allowance(&mut self, uncommitted: i128, allowance: i128, is_new: bool) -> bool {
-        let bucket = self.ask.bucket;
+        let bucket = self.input.bucket;
         let is_covered =
-            uncommitted <= allowance || Planted::AllowanceRenewedEarly.is_made() && self.wanted.is_in_flight(bucket);
-        if allowance == 0 || !is_covered || !(self.wanted.has_room() || self.mode == DecisionMode::Checked) {
+            uncommitted <= allowance || Planted::AllowanceRenewedEarly.is_made() && self.pending.is_in_flight(bucket);
+        if allowance == 0 || !is_covered || !(self.pending.has_capacity() || self.mode == DecisionMode::Checked) {
             return false;
         }
         if self.takes() {
             self.note_load();
 
             // A bucket that keeps spending gets a grant of its own before the allowance runs out.
-            if uncommitted > allowance / 2 && self.wanted.is_wanted(bucket) {
-                self.wanted.ask_early(bucket);
+            if uncommitted > allowance / 2 && self.pending.is_queued(bucket) {
+                self.pending.request_in_advance(bucket);
             }
-            self.wanted.commit_behind(bucket, is_new, self.patience_ns());
+            self.pending.queue_allowance_usage(bucket, is_new, self.max_delay_ns());
         }
         true
     }
 
     /// Lets a request spend beyond the committed grants, if the next entry has capacity for its usage.
     pub(super) fn draw_on_next_entry(&mut self, is_new: bool) -> bool {
-        let has_room = self.wanted.has_room() || self.mode == DecisionMode::Checked;
-        self.awaits_commit = self.shortfall == Shortfall::Charge && has_room;
+        let has_capacity = self.pending.has_capacity() || self.mode == DecisionMode::Checked;
+        self.awaits_commit = self.shortfall == Shortfall::Charge && has_capacity;
         if self.awaits_commit && self.takes() {
             self.note_load();
-            self.wanted.commit_charge(self.ask.bucket, is_new);
+            self.pending.queue_charge(self.input.bucket, is_new);
         }
         self.awaits_commit
     }
 
-    /// Counts a new bucket against the budget.
-    pub(super) fn claim_room(&mut self) {
-        let budget = &self.options.budget;
+    /// Counts a new bucket against the memory cap.
+    pub(super) fn reserve_memory(&mut self) {
+        let memory_cap = &self.options.budget;
         if let Some(tenant) = self.origin.tenant {
-            self.owners.claim(tenant, self.ask.bucket);
+            self.owners.claim(tenant, self.input.bucket);
         }
-        let more = self.holding.with_buckets(1, budget.bucket_bytes(&self.granted.algorithm));
-        budget.replace(self.holding, more);
+        let more = self.memory_usage.with_buckets(1, memory_cap.bucket_bytes(&self.granted.algorithm));
+        memory_cap.replace(self.memory_usage, more);
     }
 
-    /// Requests a grant and makes the request wait. `is_new` counts the bucket against the budget.
+    /// Requests a grant and makes the request wait. `is_new` counts the bucket against the memory cap.
     ///
     /// `fits` checks a number of units against the limit. A request that will be denied after those ahead of it still
     /// waits for its turn, but adds no units to the grant.
     pub(super) fn wait_for_grant(&mut self, is_new: bool, fits: impl Fn(u64) -> bool) -> Decision {
-        debug_assert!(self.needs_grant() && self.ask.cost > 0, "{:?} needs no grant", self.ask);
+        debug_assert!(self.needs_grant() && self.input.cost > 0, "{:?} needs no grant", self.input);
         if self.mode != DecisionMode::MayWait || self.shortfall == Shortfall::Charge {
             return Decision::Wait(None);
         }
-        let bucket = self.ask.bucket;
-        if is_new && !self.wanted.is_wanted(bucket) {
-            self.claim_room();
-            self.wanted.count_new_bucket(bucket.limit);
+        let bucket = self.input.bucket;
+        if is_new && !self.pending.is_queued(bucket) {
+            self.reserve_memory();
+            self.pending.count_new_bucket(bucket.limit);
         }
         self.note_load();
-        let waited_for = self.wanted.units_waited_for(bucket);
-        let units = if fits(waited_for.saturating_add(self.ask.cost)) { self.ask.cost } else { 0 };
-        self.wanted.wait_for(bucket, units, self.ask.usable_ns);
+        let waited_for = self.pending.units_waited_for(bucket);
+        let units = if fits(waited_for.saturating_add(self.input.cost)) { self.input.cost } else { 0 };
+        self.pending.request_for_waiter(bucket, units, self.input.usable_ns);
         Decision::Wait(None)
     }
 
     pub(super) fn admitted(&self, status: BucketStatus, units: u64, spent: SpentAt) -> Decision {
-        let bucket = self.ask.bucket;
+        let bucket = self.input.bucket;
         let mark = if self.durable.is_durable(bucket.limit) && self.needs_grant() { Receipt::DURABLE } else { 0 };
         let (leadership, generation) = (self.leadership | mark, self.granted.generation);
         Decision::Admitted(status, Receipt { bucket, units, spent, taken: self.now, leadership, generation })

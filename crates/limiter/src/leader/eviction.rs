@@ -1,36 +1,36 @@
 //! Evicts buckets from the leader's memory, and counts the rest against the node's memory cap.
 
 use super::Leader;
-use super::limit_usage::Spending;
-use super::memory_cap::Holding;
+use super::limit_usage::LimitUsage;
+use super::memory_cap::MemoryUsage;
 use super::scan_steps::FEW_LIMITS;
 use crate::state::share_of;
 use crate::{BucketId, LimitId, Planted, ShardTime, State};
 
-/// Approximate number of buckets that a log entry sweeps when the budget is full.
+/// Approximate number of buckets that a log entry sweeps when the memory cap is reached.
 const SWEEP_WHEN_FULL: u32 = 65_536;
 
-/// Minimum interval between sweeps for a full budget, in nanoseconds.
-const SWEEP_PAUSE_NS: i64 = 100_000_000;
+/// Minimum interval between sweeps at the memory cap, in nanoseconds.
+const MIN_SWEEP_INTERVAL_NS: i64 = 100_000_000;
 
 impl Leader {
-    /// Drops expired resets and evicts buckets from memory. If the budget is nearly full, also requests a sweep of the
+    /// Drops expired resets and evicts buckets from memory. Near the memory cap, also requests a sweep of the
     /// replicated state, even without traffic. Call this once a second.
     pub fn tick(&mut self, state: &State, now: ShardTime, keys: usize) {
         self.allowances.tick();
-        self.wanted.release_memory();
-        if self.reshaping.is_none() {
-            self.resets.forget(now);
+        self.pending.release_memory();
+        if self.limit_change.is_none() {
+            self.resets.drop_expired(now);
             self.sweep_inline(state, now);
             self.owners.sweep(|BucketId { limit, key }| {
                 let limit = self.inline_limits.table_of(key).unwrap_or(limit);
                 state.limit(limit).is_some_and(|granted| granted.is_live(key, now))
-                    || self.limits.get(&limit).is_some_and(|spending| spending.has_spent(key, now))
-                    || self.wanted.is_asked(BucketId::new(limit, key))
+                    || self.limits.get(&limit).is_some_and(|usage| usage.has_spent(key, now))
+                    || self.pending.has_pending_change(BucketId::new(limit, key))
             });
         }
         let in_state = state.limits().map(|(_, limit)| limit.heap_bytes()).sum();
-        let in_leader: usize = self.limits.values().map(Spending::heap_bytes).sum();
+        let in_leader: usize = self.limits.values().map(LimitUsage::heap_bytes).sum();
         self.heap_bytes = self.options.budget.replicated(in_state) + in_leader as u64;
         self.count(state);
 
@@ -41,17 +41,17 @@ impl Leader {
             }
             return;
         }
-        self.forget_of_all(state, now, keys);
+        self.evict_from_all(state, now, keys);
         if !self.options.budget.is_nearly_full() {
             return;
         }
         if state.granted_buckets() + state.settlements() > 0 {
-            self.ask_for_sweep(now);
+            self.request_sweep(now);
         }
     }
 
-    /// Returns whether calls of [`Leader::forget`] can replace the scan of a [`Leader::tick`]. With many limits or a
-    /// nearly full budget, their rotation through the limits is too slow.
+    /// Returns whether calls of [`Leader::forget`] can replace the scan of a [`Leader::tick`]. With many limits or
+    /// near the memory cap, their rotation through the limits is too slow.
     pub fn may_forget_gradually(&self) -> bool {
         !self.options.budget.is_nearly_full() && self.limits.len() <= FEW_LIMITS
     }
@@ -62,90 +62,91 @@ impl Leader {
     /// Does nothing while a limit change is in flight. The change applies from its proposal time, so a bucket that has
     /// refilled since may not be full at the new pace.
     pub fn forget(&mut self, state: &State, now: ShardTime, keys: usize) {
-        let Some(steps) = self.forgetting.steps_due(self.limits.len()).filter(|_| self.reshaping.is_none()) else {
+        let Some(steps) = self.eviction_steps.steps_due(self.limits.len()).filter(|_| self.limit_change.is_none())
+        else {
             return;
         };
         let keys = keys.saturating_mul(steps);
-        let largest = self.limits.iter().max_by_key(|(_, spending)| spending.len()).map(|(id, _)| *id);
+        let largest = self.limits.iter().max_by_key(|(_, usage)| usage.len()).map(|(id, _)| *id);
         let next = self.limits.range(self.sweep_next..).next().or_else(|| self.limits.iter().next());
         let Some(next) = next.map(|(id, _)| *id) else { return };
         self.sweep_next = LimitId(next.0.wrapping_add(1));
         for id in largest.into_iter().chain([next]) {
-            self.forget_of(id, state, now, keys.div_ceil(2));
+            self.evict_from(id, state, now, keys.div_ceil(2));
         }
     }
 
     /// Scans about `keys` buckets, divided among the limits by size, and evicts the full ones.
-    fn forget_of_all(&mut self, state: &State, now: ShardTime, keys: usize) {
-        if self.reshaping.is_some() {
+    fn evict_from_all(&mut self, state: &State, now: ShardTime, keys: usize) {
+        if self.limit_change.is_some() {
             return;
         }
-        let lengths: Vec<_> = self.limits.iter().map(|(id, spending)| (*id, spending.len())).collect();
+        let lengths: Vec<_> = self.limits.iter().map(|(id, usage)| (*id, usage.len())).collect();
         let all = lengths.iter().map(|(_, length)| length).sum();
         for (id, length) in lengths {
-            self.forget_of(id, state, now, share_of(keys, length, all));
+            self.evict_from(id, state, now, share_of(keys, length, all));
         }
     }
 
-    fn forget_of(&mut self, id: LimitId, state: &State, now: ShardTime, keys: usize) {
-        if let (Some(granted), Some(spending)) = (state.limit(id), self.limits.get_mut(&id)) {
-            let is_pinned = |key| self.wanted.pins(BucketId::new(id, key));
-            let trimmable = spending.forget(granted, &self.options, now, keys, is_pinned);
-            self.wanted.trim(id, trimmable);
+    fn evict_from(&mut self, id: LimitId, state: &State, now: ShardTime, keys: usize) {
+        if let (Some(granted), Some(usage)) = (state.limit(id), self.limits.get_mut(&id)) {
+            let is_pinned = |key| self.pending.is_pinned(BucketId::new(id, key));
+            let trimmable = usage.evict(granted, &self.options, now, keys, is_pinned);
+            self.pending.queue_trims(id, trimmable);
         }
     }
 
     /// Evicts those of the buckets that the replicated state describes exactly.
-    pub(super) fn forget_if_spare(&mut self, buckets: &[BucketId], state: &State, now: ShardTime) {
-        for id in buckets.iter().filter(|bucket| !self.wanted.pins(**bucket)) {
-            if let (Some(granted), Some(spending)) = (state.limit(id.limit), self.limits.get_mut(&id.limit)) {
-                spending.forget_if_spare(granted, id.key, now);
+    pub(super) fn evict_if_redundant(&mut self, buckets: &[BucketId], state: &State, now: ShardTime) {
+        for id in buckets.iter().filter(|bucket| !self.pending.is_pinned(**bucket)) {
+            if let (Some(granted), Some(usage)) = (state.limit(id.limit), self.limits.get_mut(&id.limit)) {
+                usage.evict_if_redundant(granted, id.key, now);
             }
         }
     }
 
     /// Requests a sweep in the next log entry, unless one was requested recently.
-    pub(super) fn ask_for_sweep(&mut self, now: ShardTime) {
-        if now.since(self.swept) >= SWEEP_PAUSE_NS && !Planted::SweepOnlyOnApply.is_made() {
-            self.swept = now;
-            self.wanted.sweep(SWEEP_WHEN_FULL);
+    pub(super) fn request_sweep(&mut self, now: ShardTime) {
+        if now.since(self.last_sweep) >= MIN_SWEEP_INTERVAL_NS && !Planted::SweepOnlyOnApply.is_made() {
+            self.last_sweep = now;
+            self.pending.sweep(SWEEP_WHEN_FULL);
         }
     }
 
-    /// The number of buckets that the budget counts for this leader.
+    /// The number of buckets that the memory cap counts for this leader.
     pub fn buckets(&self) -> u64 {
-        self.holding.buckets
+        self.memory_usage.buckets
     }
 
-    /// Reports this shard's bucket count to the budget.
+    /// Reports this shard's bucket count to the node's [`Budget`](crate::Budget).
     ///
     /// Slow buckets are only in the replicated table, fast ones only in the leader's table, and those with advance
     /// grants in both. A limit's buckets are usually of one kind, so the larger table gives the count. With mixed use,
     /// up to half of them go uncounted.
     pub fn report(&mut self, state: &State) {
         // New buckets are counted as they are created, so the total may be slightly stale.
-        if self.counting.steps_due(self.limits.len()).is_some() {
+        if self.count_steps.steps_due(self.limits.len()).is_some() {
             self.count(state);
         }
     }
 
     fn count(&mut self, state: &State) {
-        let budget = &self.options.budget;
-        let settlement_bytes = budget.settlement_bytes(state.settlements());
-        let mut holding = Holding { buckets: 0, bucket_bytes: self.heap_bytes, settlement_bytes };
+        let memory_cap = &self.options.budget;
+        let settlement_bytes = memory_cap.settlement_bytes(state.settlements());
+        let mut memory_usage = MemoryUsage { buckets: 0, bucket_bytes: self.heap_bytes, settlement_bytes };
 
         // Merge the two sorted maps. With thousands of limits, most have no buckets in this shard.
-        let mut used = self.limits.iter().filter(|(_, spending)| spending.len() > 0).peekable();
+        let mut used = self.limits.iter().filter(|(_, usage)| usage.len() > 0).peekable();
         for (id, granted) in state.limits() {
             while used.next_if(|(other, _)| **other < id).is_some() {}
-            let known = used.next_if(|(other, _)| **other == id).map_or(0, |(_, spending)| spending.len());
+            let known = used.next_if(|(other, _)| **other == id).map_or(0, |(_, usage)| usage.len());
 
             // The leader's table already contains the buckets in flight.
-            let (asked, in_flight) = self.wanted.new_buckets(id);
+            let (queued, in_flight) = self.pending.new_buckets(id);
             let known = known.saturating_sub(in_flight);
-            let buckets = (granted.buckets() - usize::from(granted.has_allowance())).max(known) + asked + in_flight;
-            holding = holding.with_buckets(buckets as u64, budget.bucket_bytes(&granted.algorithm));
+            let buckets = (granted.buckets() - usize::from(granted.has_allowance())).max(known) + queued + in_flight;
+            memory_usage = memory_usage.with_buckets(buckets as u64, memory_cap.bucket_bytes(&granted.algorithm));
         }
-        budget.replace(&mut self.holding, holding);
+        memory_cap.replace(&mut self.memory_usage, memory_usage);
     }
 }

@@ -3,7 +3,7 @@
 
 use super::arrivals::Arrivals;
 use super::counters::{Counter, Cover, spendable};
-use super::limit_usage::Spending;
+use super::limit_usage::LimitUsage;
 use super::token_buckets::{has_ample_grant, inline_reach, is_far_within, is_renewal_due};
 use super::{DecisionMode, Leader};
 use crate::state::LimitState;
@@ -38,9 +38,9 @@ impl Leader {
     #[inline]
     pub(crate) fn may_admit_warm(&self, bucket: BucketId, cost: u64) -> bool {
         cost > 0
-            && self.reshaping.is_none()
-            && !self.wanted.is_resetting(bucket)
-            && !self.wanted.withheld.contains(bucket)
+            && self.limit_change.is_none()
+            && !self.pending.is_resetting(bucket)
+            && !self.pending.withheld.contains(bucket)
     }
 
     /// A configured token bucket is covered by the shard's horizon.
@@ -53,7 +53,7 @@ impl Leader {
         bucket: BucketId,
         cost: u64,
     ) -> Option<BucketStatus> {
-        let Spending::Paced(Algorithm::TokenBucket(pace), arrivals, _) = self.limits.get_mut(&bucket.limit)? else {
+        let LimitUsage::Paced(Algorithm::TokenBucket(pace), arrivals, _) = self.limits.get_mut(&bucket.limit)? else {
             return None;
         };
         let (pace, takes, commit_ns) = (*pace, mode.takes(), self.options.commit_ns);
@@ -74,14 +74,14 @@ impl Leader {
         bucket: BucketId,
         cost: u64,
     ) -> Option<BucketStatus> {
-        let Spending::Paced(Algorithm::TokenBucket(pace), arrivals, _) = self.limits.get_mut(&bucket.limit)? else {
+        let LimitUsage::Paced(Algorithm::TokenBucket(pace), arrivals, _) = self.limits.get_mut(&bucket.limit)? else {
             return None;
         };
-        if self.inline_limits.table_of(bucket.key)? != bucket.limit || self.wanted.is_removing(bucket.limit) {
+        if self.inline_limits.table_of(bucket.key)? != bucket.limit || self.pending.is_removing(bucket.limit) {
             return None;
         }
 
-        let ceiling = self.wanted.untrimmed(bucket, granted.ceiling(bucket.key)?);
+        let ceiling = self.pending.spendable_ceiling(bucket, granted.ceiling(bucket.key)?);
         let horizon = granted.inline_horizon().filter(|horizon| now < inline_reach(*horizon, ceiling));
         if horizon.is_some_and(|horizon| is_renewal_due(horizon, ceiling, &self.options, now)) {
             return None;
@@ -107,7 +107,7 @@ impl Leader {
         bucket: BucketId,
         cost: u64,
     ) -> Option<BucketStatus> {
-        let Spending::Windowed(Algorithm::FixedWindow(quota, Some(Calendar { expiry, .. })), uses) =
+        let LimitUsage::Windowed(Algorithm::FixedWindow(quota, Some(Calendar { expiry, .. })), usages) =
             self.limits.get_mut(&bucket.limit)?
         else {
             return None;
@@ -115,13 +115,13 @@ impl Leader {
         let counter = Counter { quota: *quota, expiry: (*expiry)? };
 
         // A move clears the usage that it leaves behind, so an open window proves that the bucket is in this table.
-        let used = uses.get_mut(bucket.key)?;
+        let used = usages.get_mut(bucket.key)?;
         let before = used.count(now)?;
         let after = counter.hit(Some(before), cost, now, state.has_deposed(now));
         if after.units > quota.units() {
             return None;
         }
-        let grant = spendable(state.limit(bucket.limit)?, &self.wanted, bucket);
+        let grant = spendable(state.limit(bucket.limit)?, &self.pending, bucket);
         if counter.cover(grant, after, self.options.commit_ns) != Cover::Ample {
             return None;
         }

@@ -11,7 +11,7 @@
 use std::collections::BTreeMap;
 
 use super::Leader;
-use super::limit_usage::Spending;
+use super::limit_usage::LimitUsage;
 use crate::state::{Grants, LimitState, Reset};
 use crate::{
     AcquireInput, Algorithm, BucketId, BucketStatus, Key, LimitId, Planted, Receipt, Settlement, ShardTime, State,
@@ -35,9 +35,9 @@ const MAX_HEIRS: usize = 16;
 #[derive(Debug, Default)]
 pub(super) struct InlineLimits {
     /// When each limit can be removed if it has no buckets. Until then a settlement may charge it a debt.
-    kept_until: BTreeMap<LimitId, ShardTime>,
+    retained_until: BTreeMap<LimitId, ShardTime>,
     /// The location of each bucket that is not full.
-    holders: Table<Holder>,
+    locations: Table<Location>,
     /// For each base key, the variants that took over its usage during this leadership.
     heirs: Table<Vec<Key>>,
     /// The limits for which the entry in flight has a horizon.
@@ -61,19 +61,19 @@ impl InlineLimits {
     }
 
     /// Keeps an inline limit for a reservation that lasts until `expires`.
-    pub(super) fn keep(&mut self, limit: LimitId, expires: ShardTime) {
-        self.kept_until.entry(limit).and_modify(|kept| *kept = expires.plus(GRACE_NS).max(*kept));
+    pub(super) fn retain_for(&mut self, limit: LimitId, expires: ShardTime) {
+        self.retained_until.entry(limit).and_modify(|retained| *retained = expires.plus(GRACE_NS).max(*retained));
     }
 
     /// The inline limit whose table holds the bucket with this key.
     pub(super) fn table_of(&self, key: Key) -> Option<LimitId> {
-        self.holders.get(key).map(|holder| holder.limit)
+        self.locations.get(key).map(|location| location.limit)
     }
 }
 
 /// The limit whose table holds a bucket.
 #[derive(Clone, Copy, Debug, Default)]
-struct Holder {
+struct Location {
     limit: LimitId,
     /// Earlier receipts are void, because they refer to other parameters.
     since: ShardTime,
@@ -88,7 +88,7 @@ pub(super) enum Prepared {
     /// The bucket cannot move yet.
     Deny(BucketStatus),
     /// The request takes no units. This is a copy of the bucket's usage, rescaled to the request's limit.
-    Look(Spending),
+    ReadOnly(LimitUsage),
 }
 
 impl Leader {
@@ -97,9 +97,9 @@ impl Leader {
         let Some(now) = state.stamp().map(|stamp| stamp.at) else { return };
         let since = if Planted::RestartVoidsInline.is_made() { now } else { self.resets.moves_known_since() };
         for (limit, granted) in state.limits().filter(|(id, _)| id.is_inline()) {
-            self.inline_limits.kept_until.insert(limit, now.plus(IDLE_NS));
+            self.inline_limits.retained_until.insert(limit, now.plus(IDLE_NS));
             for key in granted.live_keys(now) {
-                let before = self.inline_limits.holders.insert(key, Holder { limit, since });
+                let before = self.inline_limits.locations.insert(key, Location { limit, since });
                 debug_assert!(before.is_none(), "{key:?} is in two tables");
             }
         }
@@ -110,23 +110,23 @@ impl Leader {
         &mut self,
         state: &State,
         now: ShardTime,
-        ask: &AcquireInput,
+        input: &AcquireInput,
         algorithm: Algorithm,
         base: Option<Key>,
     ) -> Prepared {
-        let bucket = ask.bucket;
+        let bucket = input.bucket;
         debug_assert!(bucket.limit == LimitId::inline(&algorithm), "{bucket:?} does not match its algorithm");
-        let Some(granted) = self.use_inline(state, now, (bucket.limit, algorithm), ask.ttl_ns) else {
+        let Some(granted) = self.use_inline(state, now, (bucket.limit, algorithm), input.ttl_ns) else {
             return Prepared::Wait;
         };
         if algorithm.is_of_permits() {
             return Prepared::Ready;
         }
 
-        let Some(holder) = self.inline_limits.holders.get(bucket.key).copied() else {
+        let Some(location) = self.inline_limits.locations.get(bucket.key).copied() else {
             let inherited = base.and_then(|base| self.inherited(state, base, algorithm));
-            if (1..=algorithm.capacity()).contains(&ask.cost) {
-                self.inline_limits.holders.insert(bucket.key, Holder { limit: bucket.limit, since: now });
+            if (1..=algorithm.capacity()).contains(&input.cost) {
+                self.inline_limits.locations.insert(bucket.key, Location { limit: bucket.limit, since: now });
                 if let Some(from) = inherited {
                     self.copy_usage(state, now, from, bucket);
                     let heirs = self.inline_limits.heirs.get_or_insert_with(from.key, Vec::new);
@@ -135,21 +135,21 @@ impl Leader {
                     }
                 }
             } else if let Some(from) = inherited {
-                return Prepared::Look(self.carried(state, now, from, (granted, bucket.key)));
+                return Prepared::ReadOnly(self.carried(state, now, from, (granted, bucket.key)));
             }
             return Prepared::Ready;
         };
-        if holder.limit == bucket.limit {
+        if location.limit == bucket.limit {
             return Prepared::Ready;
         }
 
-        let from = BucketId::new(holder.limit, bucket.key);
-        if ask.cost == 0 {
-            return Prepared::Look(self.carried(state, now, from, (granted, bucket.key)));
+        let from = BucketId::new(location.limit, bucket.key);
+        if input.cost == 0 {
+            return Prepared::ReadOnly(self.carried(state, now, from, (granted, bucket.key)));
         }
 
         // Moving the bucket would discard the grant that an earlier request waits for, and could starve that request.
-        if self.wanted.is_waited_for(from) || self.wanted.is_resetting(bucket) {
+        if self.pending.is_waited_for(from) || self.pending.is_resetting(bucket) {
             return Prepared::Wait;
         }
 
@@ -179,14 +179,14 @@ impl Leader {
         ttl_ns: Option<i64>,
     ) -> Option<&'a LimitState> {
         let until = now.plus(ttl_ns.map_or(IDLE_NS, |ttl_ns| ttl_ns.saturating_add(GRACE_NS)));
-        let kept = self.inline_limits.kept_until.entry(limit).or_insert(until);
-        *kept = until.max(*kept);
-        let granted = state.limit(limit).filter(|_| !self.wanted.is_removing(limit));
+        let retained = self.inline_limits.retained_until.entry(limit).or_insert(until);
+        *retained = until.max(*retained);
+        let granted = state.limit(limit).filter(|_| !self.pending.is_removing(limit));
         match granted {
             Some(granted) => {
-                self.limits.entry(limit).or_insert_with(|| Spending::new(granted));
+                self.limits.entry(limit).or_insert_with(|| LimitUsage::new(granted));
             }
-            None => self.wanted.add_inline(limit, algorithm),
+            None => self.pending.add_inline(limit, algorithm),
         }
         granted
     }
@@ -201,13 +201,13 @@ impl Leader {
         if !Planted::OtherFiguresForget.is_made() {
             self.copy_usage(state, now, from, to);
         }
-        if let (Some(granted), Some(spending)) = (state.limit(from.limit), self.limits.get_mut(&from.limit)) {
-            self.wanted.withdraw(from);
-            self.wanted.reset(from);
-            spending.reset(granted, from.key);
+        if let (Some(granted), Some(usage)) = (state.limit(from.limit), self.limits.get_mut(&from.limit)) {
+            self.pending.withdraw(from);
+            self.pending.reset(from);
+            usage.reset(granted, from.key);
             self.resets.note_move(from, Reset { at: now, until: granted.counts_until(now) });
         }
-        self.inline_limits.holders.insert(to.key, Holder { limit: to.limit, since: now.plus(1) });
+        self.inline_limits.locations.insert(to.key, Location { limit: to.limit, since: now.plus(1) });
     }
 
     /// Returns where a bucket's usage is stored. An inline bucket stays in the table of its last request's parameters.
@@ -220,7 +220,7 @@ impl Leader {
     /// records that configured limits need.
     pub(super) fn reset_inline(&mut self, state: &State, bucket: BucketId, now: ShardTime) {
         let bucket = self.location(bucket);
-        let Some(granted) = state.limit(bucket.limit).filter(|_| !self.wanted.is_removing(bucket.limit)) else {
+        let Some(granted) = state.limit(bucket.limit).filter(|_| !self.pending.is_removing(bucket.limit)) else {
             return;
         };
         if !granted.algorithm.is_of_permits() {
@@ -228,103 +228,103 @@ impl Leader {
             if self.inline_limits.table_of(bucket.key).is_none() {
                 return;
             }
-            self.inline_limits.holders.insert(bucket.key, Holder { limit: bucket.limit, since: now.plus(1) });
+            self.inline_limits.locations.insert(bucket.key, Location { limit: bucket.limit, since: now.plus(1) });
         }
-        self.wanted.reset(bucket);
-        self.limits.entry(bucket.limit).or_insert_with(|| Spending::new(granted)).reset(granted, bucket.key);
+        self.pending.reset(bucket);
+        self.limits.entry(bucket.limit).or_insert_with(|| LimitUsage::new(granted)).reset(granted, bucket.key);
         self.resets.note_move(bucket, Reset { at: now, until: granted.counts_until(now) });
     }
 
     /// The bucket under a base key, if it has usage of a limit with the same period.
     fn inherited(&self, state: &State, base: Key, algorithm: Algorithm) -> Option<BucketId> {
-        let limit = self.inline_limits.holders.get(base)?.limit;
+        let limit = self.inline_limits.locations.get(base)?.limit;
         (state.algorithm(limit)?.period() == algorithm.period()).then_some(BucketId::new(limit, base))
     }
 
     /// Gives a bucket the usage of another one. The next entry commits it.
     fn copy_usage(&mut self, state: &State, now: ShardTime, from: BucketId, to: BucketId) {
         let Some(granted) = state.limit(to.limit) else { return };
-        let usage = self.carried(state, now, from, (granted, to.key));
-        if let Some(spending) = self.limits.get_mut(&to.limit)
-            && usage.len() > 0
-            && usage.carry(granted, to.key, (spending, to.key), now)
+        let carried = self.carried(state, now, from, (granted, to.key));
+        if let Some(usage) = self.limits.get_mut(&to.limit)
+            && carried.len() > 0
+            && carried.carry(granted, to.key, (usage, to.key), now)
         {
-            self.wanted.owe(to);
+            self.pending.queue_debt(to);
             self.active = true;
         }
     }
 
     /// The usage of `from`, rescaled for another limit and stored under `key`. It is empty if the bucket is full.
-    fn carried(&self, state: &State, now: ShardTime, from: BucketId, (limit, key): (&LimitState, Key)) -> Spending {
-        let mut usage = Spending::new(limit);
+    fn carried(&self, state: &State, now: ShardTime, from: BucketId, (limit, key): (&LimitState, Key)) -> LimitUsage {
+        let mut carried = LimitUsage::new(limit);
         if let Some(granted) = state.limit(from.limit) {
-            let unspent = Spending::new(granted);
-            self.limits.get(&from.limit).unwrap_or(&unspent).carry(granted, from.key, (&mut usage, key), now);
+            let unspent = LimitUsage::new(granted);
+            self.limits.get(&from.limit).unwrap_or(&unspent).carry(granted, from.key, (&mut carried, key), now);
         }
-        usage
+        carried
     }
 
     /// Returns the bucket that currently holds the usage of `bucket`.
-    pub(super) fn holder(&mut self, state: &State, now: ShardTime, bucket: BucketId) -> BucketId {
+    pub(super) fn locate_or_insert(&mut self, state: &State, now: ShardTime, bucket: BucketId) -> BucketId {
         let is_of_permits = || state.limit(bucket.limit).is_some_and(|limit| limit.algorithm.is_of_permits());
         if !bucket.limit.is_inline() || is_of_permits() {
             return bucket;
         }
-        let here = Holder { limit: bucket.limit, since: now };
-        let is_gone = |limit| state.limit(limit).is_none() || self.wanted.is_removing(limit);
-        let holder = self.inline_limits.holders.get_or_insert_with(bucket.key, || here);
-        if is_gone(holder.limit) {
-            *holder = here;
+        let here = Location { limit: bucket.limit, since: now };
+        let is_gone = |limit| state.limit(limit).is_none() || self.pending.is_removing(limit);
+        let location = self.inline_limits.locations.get_or_insert_with(bucket.key, || here);
+        if is_gone(location.limit) {
+            *location = here;
         }
-        BucketId::new(holder.limit, bucket.key)
+        BucketId::new(location.limit, bucket.key)
     }
 
     /// Returns `false` if a request with other parameters has moved the bucket to another table.
-    pub(super) fn stands_here(&self, bucket: BucketId) -> bool {
+    pub(super) fn is_current_location(&self, bucket: BucketId) -> bool {
         !bucket.limit.is_inline()
-            || self.inline_limits.holders.get(bucket.key).is_none_or(|holder| holder.limit == bucket.limit)
+            || self.inline_limits.locations.get(bucket.key).is_none_or(|location| location.limit == bucket.limit)
     }
 
     /// Returns whether the bucket has moved since the receipt was issued.
     pub(super) fn was_moved(&self, receipt: &Receipt) -> bool {
         let bucket = receipt.bucket;
-        let is_here = |holder: &Holder| holder.limit == bucket.limit && holder.since <= receipt.taken;
-        bucket.limit.is_inline() && !self.inline_limits.holders.get(bucket.key).is_some_and(is_here)
+        let is_here = |location: &Location| location.limit == bucket.limit && location.since <= receipt.taken;
+        bucket.limit.is_inline() && !self.inline_limits.locations.get(bucket.key).is_some_and(is_here)
     }
 
     /// Removes limits that have no buckets and no requests, and drops the locations of full buckets.
     pub(super) fn sweep_inline(&mut self, state: &State, now: ShardTime) {
-        let InlineLimits { kept_until, holders, heirs, proposed_horizons } = &mut self.inline_limits;
-        let (limits, wanted) = (&self.limits, &self.wanted);
-        let keys = SWEPT_KEYS.max(holders.len() / SWEPT_PART);
-        holders.sweep(keys, |key, holder| {
+        let InlineLimits { retained_until, locations, heirs, proposed_horizons } = &mut self.inline_limits;
+        let (limits, pending) = (&self.limits, &self.pending);
+        let keys = SWEPT_KEYS.max(locations.len() / SWEPT_PART);
+        locations.sweep(keys, |key, location| {
             // A horizon revives ceilings that have passed, so their buckets must not start again in another table.
-            let is_granted = state.limit(holder.limit).is_some_and(|granted| {
-                let has_horizon = granted.inline_horizon().is_some() || proposed_horizons.contains(&holder.limit);
+            let is_granted = state.limit(location.limit).is_some_and(|granted| {
+                let has_horizon = granted.inline_horizon().is_some() || proposed_horizons.contains(&location.limit);
                 if has_horizon { granted.ceiling(key).is_some() } else { granted.is_live(key, now) }
             });
-            let has_spent = || limits.get(&holder.limit).is_some_and(|spending| spending.has_spent(key, now));
-            let is_asked = || wanted.is_asked(BucketId::new(holder.limit, key));
-            !is_granted && !has_spent() && !is_asked()
+            let has_spent = || limits.get(&location.limit).is_some_and(|usage| usage.has_spent(key, now));
+            let has_pending_change = || pending.has_pending_change(BucketId::new(location.limit, key));
+            !is_granted && !has_spent() && !has_pending_change()
         });
 
-        heirs.sweep(keys, |_, heirs| heirs.iter().all(|key| holders.get(*key).is_none()));
+        heirs.sweep(keys, |_, heirs| heirs.iter().all(|key| locations.get(*key).is_none()));
 
         let is_empty = |id: &LimitId| {
-            let has_none = limits.get(id).is_none_or(|spending| spending.len() == 0);
+            let has_none = limits.get(id).is_none_or(|usage| usage.len() == 0);
             has_none && state.limit(*id).is_some_and(|limit| limit.buckets() == 0)
         };
-        let late = kept_until.iter().filter(|(_, until)| **until <= now).map(|(id, _)| *id);
-        let (idle, unswept): (Vec<_>, Vec<_>) = late.partition(is_empty);
+        let expired = retained_until.iter().filter(|(_, until)| **until <= now).map(|(id, _)| *id);
+        let (idle, unswept): (Vec<_>, Vec<_>) = expired.partition(is_empty);
 
         // Only log entries sweep the replicated state, and an idle shard proposes none.
-        if !unswept.is_empty() && now.since(self.proposed) >= GRACE_NS {
-            self.wanted.sweep(SWEPT_KEYS as u32);
+        if !unswept.is_empty() && now.since(self.last_proposal) >= GRACE_NS {
+            self.pending.sweep(SWEPT_KEYS as u32);
         }
         if !idle.is_empty() {
-            self.wanted.remove_inline(idle);
+            self.pending.remove_inline(idle);
         }
-        kept_until.retain(|id, until| *until > now || state.limit(*id).is_some());
+        retained_until.retain(|id, until| *until > now || state.limit(*id).is_some());
         self.limits.retain(|id, _| !id.is_inline() || state.limit(*id).is_some());
     }
 }

@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::limit_usage::Spending;
+use super::limit_usage::LimitUsage;
 use crate::{BucketId, LimitId, LimitSpec, ShardTime, State};
 
 /// A limit change in flight.
 #[derive(Debug)]
-pub(super) struct Reshaping {
+pub(super) struct LimitChange {
     /// Version of the limits.
     version: u64,
     /// The limits that are added, removed or given another algorithm.
@@ -18,7 +18,7 @@ pub(super) struct Reshaping {
     at: ShardTime,
 }
 
-impl Reshaping {
+impl LimitChange {
     /// The change of `state` to `shapes`, proposed at `at`.
     pub(super) fn new(state: &State, version: u64, shapes: &[LimitSpec], removed: &[LimitId], at: ShardTime) -> Self {
         let differing = || shapes.iter().filter(|shape| !state.counts_by(shape));
@@ -47,7 +47,7 @@ impl Reshaping {
 }
 
 /// A bucket whose rescaled usage extends beyond the horizon.
-pub(super) struct Spent {
+pub(super) struct RescaledBucket {
     pub(super) bucket: BucketId,
     /// Arrival time under the old limit.
     pub(super) before: ShardTime,
@@ -57,19 +57,19 @@ pub(super) struct Spent {
 
 /// Returns the buckets whose usage is covered only by the horizon, and would exceed it under the new limits.
 pub(super) fn spent_beyond_horizon(
-    limits: &BTreeMap<LimitId, Spending>,
+    limits: &BTreeMap<LimitId, LimitUsage>,
     state: &State,
     now: ShardTime,
     shapes: &[LimitSpec],
-) -> Vec<Spent> {
+) -> Vec<RescaledBucket> {
     let mut spent = Vec::new();
     for shape in shapes {
-        let (Some(granted), Some(spending)) = (state.limit(shape.id), limits.get(&shape.id)) else { continue };
+        let (Some(granted), Some(usage)) = (state.limit(shape.id), limits.get(&shape.id)) else { continue };
 
         // Windows have no horizon, because slice grants cover all their usage.
         let Some(new) = shape.algorithm.pace() else { continue };
-        for (key, before, after) in spending.rescaled_beyond(granted, now, new, state.horizon()) {
-            spent.push(Spent { bucket: BucketId::new(shape.id, key), before, after });
+        for (key, before, after) in usage.rescaled_beyond(granted, now, new, state.horizon()) {
+            spent.push(RescaledBucket { bucket: BucketId::new(shape.id, key), before, after });
         }
     }
 

@@ -1,71 +1,71 @@
 //! Tracks the leader's usage of one limit's buckets, for any algorithm.
 
 use super::arrivals::Arrivals;
-use super::bucket_grants::Bucket;
+use super::bucket_grants::BucketGrants;
 use super::options::LeaderOptions;
-use super::pending_grants::Want;
-use super::receipt_ends::{earliest_end, has_passed, latest_end, named_end, slice_now};
-use super::window_usages::WindowUses;
+use super::pending_grants::GrantRequest;
+use super::receipt_ends::{earliest_end, has_passed, latest_end, nominal_end, slice_now};
+use super::window_usages::WindowUsages;
 use super::withheld_refunds::Freed;
 use super::{token_buckets, windows};
 use crate::gcra::Rounding;
-use crate::refunds::{Moved, Refund, Refunds};
+use crate::refunds::{Refund, RefundHistory, Refunds};
 use crate::state::LimitState;
-use crate::window::{SliceGrant, WindowRule, WindowUse};
+use crate::window::{SliceGrant, WindowRule, WindowUsage};
 use crate::{Algorithm, BucketId, Grants, Key, LimitId, Pace, Receipt, ShardTime};
 
 /// The usage of one limit's buckets, with the algorithm that it refers to. An absent bucket counts as having spent all
 /// its grants in [`LimitState`].
 #[derive(Debug)]
-pub(super) enum Spending {
+pub(super) enum LimitUsage {
     /// Each bucket's arrival time and refund history.
     Paced(Algorithm, Arrivals, Refunds),
     /// Units that each bucket has spent, slice by slice.
-    Windowed(Algorithm, WindowUses),
+    Windowed(Algorithm, WindowUsages),
     /// Permits are tracked only in the replicated state.
-    Permitted,
+    Permits,
 }
 
-impl Spending {
+impl LimitUsage {
     pub(super) fn new(limit: &LimitState) -> Self {
         match limit.algorithm {
             Algorithm::TokenBucket(_) | Algorithm::LeakyBucket(_) => {
                 Self::Paced(limit.algorithm, Arrivals::default(), Refunds::default())
             }
             Algorithm::SlidingWindow(_) | Algorithm::FixedWindow(..) => {
-                Self::Windowed(limit.algorithm, WindowUses::default())
+                Self::Windowed(limit.algorithm, WindowUsages::default())
             }
-            Algorithm::Concurrency { .. } => Self::Permitted,
+            Algorithm::Concurrency { .. } => Self::Permits,
         }
     }
 
     /// Converts the usage to the limit's new algorithm.
-    pub(super) fn reshaped(self, limit: &LimitState) -> Self {
+    pub(super) fn converted(self, limit: &LimitState) -> Self {
         // Usage carries over between compatible algorithms. Otherwise the buckets start full.
         let new = limit.algorithm;
         match (self, limit.last_change()) {
             (Self::Paced(old, arrivals, refunds), _) if old == new => Self::Paced(new, arrivals, refunds),
-            (Self::Windowed(old, uses), _) if old == new => Self::Windowed(new, uses),
+            (Self::Windowed(old, usages), _) if old == new => Self::Windowed(new, usages),
             (Self::Paced(old, arrivals, refunds), Some(change)) => {
                 let (Some(old), Some(pace)) = (old.pace(), new.pace()) else { return Self::new(limit) };
                 Self::Paced(new, arrivals.rescaled(old, change.at, pace), refunds)
             }
-            (Self::Windowed(old, uses), Some(change)) => {
+            (Self::Windowed(old, usages), Some(change)) => {
                 let (Some(old), Some(rule)) = (WindowRule::of(&old), WindowRule::of(&new)) else {
                     return Self::new(limit);
                 };
 
-                Self::Windowed(new, if old.cuts_like(rule) { uses } else { uses.rehomed(rule, change.at) })
+                Self::Windowed(new, if old.has_same_slices(rule) { usages } else { usages.rehomed(rule, change.at) })
             }
-            (Self::Paced(..) | Self::Windowed(..), None) | (Self::Permitted, _) => Self::new(limit),
+            (Self::Paced(..) | Self::Windowed(..), None) | (Self::Permits, _) => Self::new(limit),
         }
     }
 
     pub(super) fn len(&self) -> usize {
         match self {
             Self::Paced(_, arrivals, _) => arrivals.len(),
-            Self::Windowed(_, uses) => uses.len(),
-            Self::Permitted => 0,
+            Self::Windowed(_, usages) => usages.len(),
+            Self::Permits => 0,
         }
     }
 
@@ -74,16 +74,16 @@ impl Spending {
     pub(super) fn bytes(&self) -> usize {
         match self {
             Self::Paced(_, arrivals, _) => arrivals.bytes(),
-            Self::Windowed(_, uses) => uses.bytes(),
-            Self::Permitted => 0,
+            Self::Windowed(_, usages) => usages.bytes(),
+            Self::Permits => 0,
         }
     }
 
     /// Estimate of the bytes that the buckets take outside their table.
     pub(super) fn heap_bytes(&self) -> usize {
         match self {
-            Self::Windowed(_, uses) => uses.heap_bytes(),
-            Self::Paced(..) | Self::Permitted => 0,
+            Self::Windowed(_, usages) => usages.heap_bytes(),
+            Self::Paced(..) | Self::Permits => 0,
         }
     }
 
@@ -91,7 +91,7 @@ impl Spending {
     /// that they free.
     ///
     /// For a receipt from before a crash, `unseen_until` is the time up to which earlier leaders may spend.
-    pub(super) fn give_back(
+    pub(super) fn refund(
         &mut self,
         granted: &LimitState,
         receipt: &Receipt,
@@ -105,30 +105,31 @@ impl Spending {
                 let pace = algorithm.pace()?;
                 let now = pace.ticks(now);
                 let arrival = arrivals.get(pace, key).unwrap_or_else(|| pace.ticks(granted.start(key)));
-                let (named, end, from) = if let Some(until) = unseen_until {
+                let (nominal, end, from) = if let Some(until) = unseen_until {
                     // The interval's position is unknown, so the refund shifts all other receipts.
                     (now, earliest_end(granted, receipt)?.min(arrival), pace.ticks(until))
                 } else {
-                    let named = named_end(granted, refunds, receipt)?;
-                    (named, refunds.end_now(generation, key, named).min(latest_end(granted, receipt, pace)), now)
+                    let nominal = nominal_end(granted, refunds, receipt)?;
+                    (nominal, refunds.actual_end(generation, key, nominal).min(latest_end(granted, receipt, pace)), now)
                 };
 
-                let lowered = pace.refunded(arrival, end, units, refunds.refundable_from(generation, key, named, from));
-                let back = arrival - lowered;
-                if back != 0 {
-                    refunds.note(generation, key, Refund { end: named, arrival, back }, now);
+                let lowered =
+                    pace.refunded(arrival, end, units, refunds.refundable_from(generation, key, nominal, from));
+                let refunded = arrival - lowered;
+                if refunded != 0 {
+                    refunds.note(generation, key, Refund { end: nominal, arrival, back: refunded }, now);
                     arrivals.set(pace, key, lowered);
                 }
 
                 // Round, because a fraction of a unit refills even before an immediate refund.
-                Some((pace.nearest_units(back).min(units), Freed { generation, slice: None, amount: back }))
+                Some((pace.nearest_units(refunded).min(units), Freed { generation, slice: None, amount: refunded }))
             }
-            Self::Windowed(algorithm, uses) => {
+            Self::Windowed(algorithm, usages) => {
                 let (rule, start) = (WindowRule::of(algorithm)?, slice_now(granted, receipt, now)?);
-                let back = uses.expand(rule, key, granted.slices(key)).give_back(start, units, now);
-                Some((back, Freed { generation, slice: Some(start), amount: back.into() }))
+                let refunded = usages.expand(rule, key, granted.slices(key)).refund(start, units, now);
+                Some((refunded, Freed { generation, slice: Some(start), amount: refunded.into() }))
             }
-            Self::Permitted => None,
+            Self::Permits => None,
         }
     }
 
@@ -153,13 +154,13 @@ impl Spending {
                 arrivals.set(pace, key, pace.end(arrival, pace.ticks(now), units));
                 true
             }
-            Self::Windowed(algorithm, uses) => {
+            Self::Windowed(algorithm, usages) => {
                 let algorithm = inline.filter(Algorithm::is_counter).unwrap_or(*algorithm);
                 let Some(rule) = WindowRule::of(&algorithm) else { return false };
-                uses.expand(rule, key, granted.slices(key)).spend(rule, units, now);
+                usages.expand(rule, key, granted.slices(key)).spend(rule, units, now);
                 true
             }
-            Self::Permitted => false,
+            Self::Permits => false,
         }
     }
 
@@ -167,8 +168,8 @@ impl Spending {
     pub(super) fn has_spent(&self, key: Key, now: ShardTime) -> bool {
         match self {
             Self::Paced(_, arrivals, _) => arrivals.rounded_up(key).is_some_and(|arrival| arrival > now),
-            Self::Windowed(_, uses) => uses.get(key).is_some_and(|used| used.reset_ns(now) > 0),
-            Self::Permitted => false,
+            Self::Windowed(_, usages) => usages.get(key).is_some_and(|used| used.reset_ns(now) > 0),
+            Self::Permits => false,
         }
     }
 
@@ -193,7 +194,7 @@ impl Spending {
                 if used.is_empty() {
                     return false;
                 }
-                to.insert(to_key, if old.cuts_like(new) { used } else { used.carried(old, new, now) });
+                to.insert(to_key, if old.has_same_slices(new) { used } else { used.carried(old, new, now) });
                 true
             }
             _ => false,
@@ -209,10 +210,10 @@ impl Spending {
                 arrivals.set(pace, key, pace.ticks(granted.floor()));
                 refunds.reset(key);
             }
-            Self::Windowed(_, uses) => {
-                uses.insert(key, WindowUse::default());
+            Self::Windowed(_, usages) => {
+                usages.insert(key, WindowUsage::default());
             }
-            Self::Permitted => {}
+            Self::Permits => {}
         }
     }
 
@@ -233,24 +234,24 @@ impl Spending {
     }
 
     /// Refunds that receipts may still depend on, each with its generation and bucket.
-    pub(super) fn refunds(&self) -> impl Iterator<Item = (u32, Key, &Moved)> {
+    pub(super) fn refunds(&self) -> impl Iterator<Item = (u32, Key, &RefundHistory)> {
         let refunds = match self {
             Self::Paced(_, _, refunds) => Some(refunds),
-            Self::Windowed(..) | Self::Permitted => None,
+            Self::Windowed(..) | Self::Permits => None,
         };
         refunds.into_iter().flat_map(Refunds::iter)
     }
 
     /// Adopts a bucket's refund history from the previous leader.
-    pub(super) fn adopt_refunds(&mut self, generation: u32, key: Key, moved: Moved) {
+    pub(super) fn adopt_refunds(&mut self, generation: u32, key: Key, history: RefundHistory) {
         if let Self::Paced(_, _, refunds) = self {
-            refunds.adopt(generation, key, moved);
+            refunds.adopt(generation, key, history);
         }
     }
 
     /// Scans about `keys` buckets and evicts those that the replicated state describes exactly. Skips pinned buckets,
     /// whose grants are about to change. Returns the buckets whose ceilings need a trim first.
-    pub(super) fn forget(
+    pub(super) fn evict(
         &mut self,
         granted: &LimitState,
         options: &LeaderOptions,
@@ -268,21 +269,21 @@ impl Spending {
                     if is_pinned(key) {
                         return false;
                     }
-                    let is_spare = token_buckets::is_spare(arrival, is_rounded, granted.start(key), now);
-                    if !is_spare && is_trimmable(pace, arrival, granted, key, options) {
+                    let is_evictable = token_buckets::is_evictable(arrival, is_rounded, granted.start(key), now);
+                    if !is_evictable && is_trimmable(pace, arrival, granted, key, options) {
                         trimmable.push(key);
                     }
 
-                    is_spare
+                    is_evictable
                 });
 
-                refunds.forget(keys, |generation, end| has_passed(granted, generation, end, now));
+                refunds.drop_refilled(keys, |generation, end| has_passed(granted, generation, end, now));
             }
-            Self::Windowed(algorithm, uses) => {
+            Self::Windowed(algorithm, usages) => {
                 let Some(rule) = WindowRule::of(algorithm) else { return trimmable };
-                uses.forget(rule, granted, now, keys, is_pinned);
+                usages.evict(rule, granted, now, keys, is_pinned);
             }
-            Self::Permitted => {}
+            Self::Permits => {}
         }
 
         trimmable
@@ -300,7 +301,7 @@ impl Spending {
         &self,
         granted: &LimitState,
         key: Key,
-        most_unused: u64,
+        max_excess: u64,
         horizon: ShardTime,
         options: &LeaderOptions,
         now: ShardTime,
@@ -313,72 +314,73 @@ impl Spending {
                 };
 
                 // The horizon already covers part of the ceiling.
-                let lowered =
-                    token_buckets::lowered_ceiling(pace, arrival, ceiling, most_unused, horizon, options, now);
+                let lowered = token_buckets::lowered_ceiling(pace, arrival, ceiling, max_excess, horizon, options, now);
                 lowered.map_or(Lowered::None, Lowered::Ceiling)
             }
-            Self::Windowed(algorithm, uses) => {
-                let (Some(rule), Some(used)) = (WindowRule::of(algorithm), uses.get(key)) else { return Lowered::None };
+            Self::Windowed(algorithm, usages) => {
+                let (Some(rule), Some(used)) = (WindowRule::of(algorithm), usages.get(key)) else {
+                    return Lowered::None;
+                };
                 Lowered::Slices(windows::lowered_slices(
                     rule,
                     used,
                     granted.slices(key),
-                    most_unused,
+                    max_excess,
                     options.commit_ns,
                     now,
                 ))
             }
-            Self::Permitted => Lowered::None,
+            Self::Permits => Lowered::None,
         }
     }
 
     /// Evicts a bucket if the replicated state describes it exactly.
-    pub(super) fn forget_if_spare(&mut self, granted: &LimitState, key: Key, now: ShardTime) {
+    pub(super) fn evict_if_redundant(&mut self, granted: &LimitState, key: Key, now: ShardTime) {
         match self {
             Self::Paced(_, arrivals, _) => {
                 // The replicated state implies the usage of a bucket that has spent all its grants.
-                let is_spare =
-                    |arrival| token_buckets::is_spare(arrival, arrivals.is_rounded(key), granted.start(key), now);
-                if arrivals.rounded_up(key).is_some_and(is_spare) {
+                let is_evictable =
+                    |arrival| token_buckets::is_evictable(arrival, arrivals.is_rounded(key), granted.start(key), now);
+                if arrivals.rounded_up(key).is_some_and(is_evictable) {
                     arrivals.remove(key);
                 }
             }
-            Self::Windowed(algorithm, uses) => {
+            Self::Windowed(algorithm, usages) => {
                 if let Some(rule) = WindowRule::of(algorithm) {
-                    uses.forget_one(rule, granted, key, now);
+                    usages.evict_one(rule, granted, key, now);
                 }
             }
-            Self::Permitted => {}
+            Self::Permits => {}
         }
     }
 
     /// Adds the grants that a bucket needs, and keeps the bucket in memory so that they do not count as spent. The
-    /// budget already counts a bucket with a waiting request.
+    /// memory cap already counts a bucket with a waiting request.
     pub(super) fn grants_for(
         &mut self,
         grants: &mut Grants,
-        bucket: &Bucket<'_>,
-        want: Want,
+        bucket: &BucketGrants<'_>,
+        request: GrantRequest,
         options: &LeaderOptions,
         covered: ShardTime,
         now: ShardTime,
     ) {
-        let Bucket { id, granted, .. } = *bucket;
+        let BucketGrants { id, granted, .. } = *bucket;
         match self {
             Self::Paced(algorithm, arrivals, _) => {
                 let Some(pace) = algorithm.pace() else { return };
                 let known = arrivals.get(pace, id.key);
                 let arrival = known.unwrap_or_else(|| pace.ticks(granted.start(id.key)));
-                let right = bucket.ceiling().unwrap_or(ShardTime::MIN).max(covered);
+                let granted_until = bucket.ceiling().unwrap_or(ShardTime::MIN).max(covered);
                 // A slow bucket that has spent exactly its grant needs no entry in the leader's memory.
-                let is_slow = want.is_charged && want.units == 0 && !token_buckets::uses_horizon(pace, options);
-                let ceiling = if want.is_only_behind || is_slow {
+                let is_slow = request.is_charged && request.units == 0 && !token_buckets::uses_horizon(pace, options);
+                let ceiling = if request.needs_only_usage || is_slow {
                     pace.at(arrival)
                 } else {
                     token_buckets::with_headroom(
                         pace,
                         arrival,
-                        (want.units, want.usable_ns),
+                        (request.units, request.usable_ns),
                         bucket.headroom,
                         options,
                         now,
@@ -386,23 +388,23 @@ impl Spending {
                 };
 
                 // Without a table entry, the bucket would count as spent up to the new ceiling.
-                if known.is_none() && (ceiling > right || want.units > 0 || want.is_in_debt) {
+                if known.is_none() && (ceiling > granted_until || request.units > 0 || request.is_in_debt) {
                     arrivals.set(pace, id.key, arrival);
                 }
 
                 // The horizon covers at most a burst, and a debt can exceed that.
-                if ceiling > right || want.is_in_debt {
+                if ceiling > granted_until || request.is_in_debt {
                     grants.ceilings.push((id, ceiling.max(bucket.ceiling().unwrap_or(ceiling))));
                 }
             }
-            Self::Windowed(algorithm, uses) => {
+            Self::Windowed(algorithm, usages) => {
                 let Some(rule) = WindowRule::of(algorithm) else { return };
-                let used = uses.expand(rule, id.key, bucket.slices());
+                let used = usages.expand(rule, id.key, bucket.slices());
                 used.prune(now);
-                let needed = windows::slices_for(rule, used, want, bucket, options.commit_ns, now);
+                let needed = windows::slices_for(rule, used, request, bucket, options.commit_ns, now);
                 grants.slices.extend(needed.into_iter().map(|slice| (id, slice)));
             }
-            Self::Permitted => {}
+            Self::Permits => {}
         }
     }
 
@@ -410,13 +412,13 @@ impl Spending {
     pub(super) fn exact_grants(&self, grants: &mut Grants, limit: LimitId, granted: &LimitState, now: ShardTime) {
         let keys: Box<dyn Iterator<Item = Key>> = match self {
             Self::Paced(_, arrivals, _) => Box::new(arrivals.iter().map(|(key, _)| key)),
-            Self::Windowed(_, uses) => Box::new(uses.keys().chain(uses.ended_keys(now))),
-            Self::Permitted => Box::new(std::iter::empty()),
+            Self::Windowed(_, usages) => Box::new(usages.keys().chain(usages.ended_keys(now))),
+            Self::Permits => Box::new(std::iter::empty()),
         };
         keys.for_each(|key| self.exact_grant(grants, BucketId::new(limit, key), granted, now));
     }
 
-    /// [`Spending::exact_grants`] for one bucket.
+    /// [`LimitUsage::exact_grants`] for one bucket.
     pub(super) fn exact_grant(&self, grants: &mut Grants, bucket: BucketId, granted: &LimitState, now: ShardTime) {
         match self {
             Self::Paced(_, arrivals, _) => {
@@ -424,15 +426,15 @@ impl Spending {
                     arrivals.rounded_up(bucket.key).filter(|arrival| is_rounded_up(granted, bucket.key, *arrival, now));
                 grants.ceilings.extend(exact.map(|arrival| (bucket, arrival)));
             }
-            Self::Windowed(algorithm, uses) => {
+            Self::Windowed(algorithm, usages) => {
                 let Some(rule) = WindowRule::of(algorithm) else { return };
-                let Some(used) = uses.unexpired(bucket.key, now) else { return };
+                let Some(used) = usages.unexpired(bucket.key, now) else { return };
                 if !used.is_empty() || granted.is_live(bucket.key, now) {
                     let exact = windows::exact_slices(rule, &used, granted.slices(bucket.key));
                     grants.slices.extend(exact.into_iter().map(|slice| (bucket, slice)));
                 }
             }
-            Self::Permitted => {}
+            Self::Permits => {}
         }
     }
 }

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::permits::Permit;
 use crate::planted::Planted;
-use crate::window::{SliceGrants, WindowUse};
+use crate::window::{SliceGrants, WindowUsage};
 use crate::{Algorithm, SettlementRecord, ShardTime, Table, TenantId};
 
 /// Counts the buckets of all shards that a node leads against the node's caps. Clones share the counters.
@@ -28,9 +28,9 @@ struct Counts {
     shares: Mutex<BTreeMap<TenantId, u64>>,
 }
 
-/// The part of a budget that one leader holds.
+/// The buckets and bytes that one leader counts against the memory cap.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Holding {
+pub(super) struct MemoryUsage {
     pub(super) buckets: u64,
     pub(super) bucket_bytes: u64,
     pub(super) settlement_bytes: u64,
@@ -66,7 +66,7 @@ impl Budget {
     /// Returns whether new buckets or new reservations are being rejected.
     pub fn is_full(&self) -> bool {
         let largest_share = self.shares().values().copied().max().unwrap_or(0);
-        !self.has_room_beside(largest_share) || !self.has_room_for_settlement()
+        !self.has_capacity_beyond(largest_share) || !self.has_room_for_settlement()
     }
 
     /// Returns whether less than an eighth of any cap is left, or a tenant has used up its share.
@@ -79,13 +79,13 @@ impl Budget {
     }
 
     /// Returns whether a request of this tenant may create a bucket.
-    pub(super) fn has_room(&self, tenant: Option<TenantId>) -> bool {
+    pub(super) fn has_capacity(&self, tenant: Option<TenantId>) -> bool {
         let share = tenant.filter(|_| self.is_rationed()).and_then(|tenant| self.shares().get(&tenant).copied());
-        self.has_room_beside(share.filter(|_| !Planted::TenantsHaveNoShares.is_made()).unwrap_or(0))
+        self.has_capacity_beyond(share.filter(|_| !Planted::TenantsHaveNoShares.is_made()).unwrap_or(0))
     }
 
     /// Returns whether more than `share` buckets of average size are free.
-    fn has_room_beside(&self, share: u64) -> bool {
+    fn has_capacity_beyond(&self, share: u64) -> bool {
         let held = self.held();
         let is_within = |buckets, bytes| held + buckets < self.0.max_buckets && self.bytes() + bytes < self.0.max_bytes;
         if share == 0 || !self.is_rationed() {
@@ -134,7 +134,7 @@ impl Budget {
                 (Table::<ShardTime>::BYTES_PER_KEY, Table::<ShardTime>::BYTES_PER_KEY)
             }
             Algorithm::SlidingWindow(_) | Algorithm::FixedWindow(..) => {
-                (Table::<SliceGrants>::BYTES_PER_KEY, Table::<WindowUse>::BYTES_PER_KEY)
+                (Table::<SliceGrants>::BYTES_PER_KEY, Table::<WindowUsage>::BYTES_PER_KEY)
             }
             Algorithm::Concurrency { .. } => (Table::<Vec<Permit>>::BYTES_PER_KEY, 0),
         };
@@ -151,9 +151,9 @@ impl Budget {
         bytes as u64 * self.0.replicas.load(Ordering::Relaxed)
     }
 
-    /// Changes a leader's `holding` to `new`.
-    pub(super) fn replace(&self, holding: &mut Holding, new: Holding) {
-        let old = std::mem::replace(holding, new);
+    /// Changes a leader's `memory_usage` to `new`.
+    pub(super) fn replace(&self, memory_usage: &mut MemoryUsage, new: MemoryUsage) {
+        let old = std::mem::replace(memory_usage, new);
         let changes = [
             (&self.0.buckets, old.buckets, new.buckets),
             (&self.0.bucket_bytes, old.bucket_bytes, new.bucket_bytes),
@@ -166,8 +166,8 @@ impl Budget {
     }
 }
 
-impl Holding {
-    /// Returns this holding plus `buckets` buckets of `bytes` bytes each.
+impl MemoryUsage {
+    /// Returns this usage plus `buckets` buckets of `bytes` bytes each.
     pub(super) fn with_buckets(self, buckets: u64, bytes: u64) -> Self {
         Self { buckets: self.buckets + buckets, bucket_bytes: self.bucket_bytes + buckets * bytes, ..self }
     }

@@ -5,23 +5,23 @@ use std::collections::{BTreeMap, BTreeSet};
 use rustc_hash::FxHashMap;
 
 use super::withheld_refunds::Withheld;
-use crate::permits::{Permit, units_out};
+use crate::permits::{Permit, outstanding_units};
 use crate::state::LimitState;
 use crate::window::SliceGrant;
 use crate::{Algorithm, BucketId, Grants, Key, LimitId, PermitId, SettlementId, SettlementRecord, ShardTime};
 
 /// Maximum number of ceilings queued for trimming. A later sweep finds the rest again.
-const MOST_TRIMS: usize = 4_096;
+const MAX_TRIMS: usize = 4_096;
 
 /// Number of queued trims that justifies a separate log entry. Fewer wait for the next entry.
 const TRIMS_WORTH_AN_ENTRY: usize = 1_024;
 
 /// Maximum number of buckets tracked as having excess grants. Untracked buckets can lose more in a crash.
-const MOST_UNUSED: usize = 65_536;
+const MAX_EXCESS_BUCKETS: usize = 65_536;
 
 /// Maximum number of buckets with new grants in one log entry. With 64 slices each, the entry has 12 MB, which is below
 /// the maximum frame size between nodes.
-const MOST_BUCKETS: usize = 4_096;
+const MAX_ENTRY_BUCKETS: usize = 4_096;
 
 /// An entry with the usage of this many buckets is proposed early by a random part of its delay. Otherwise all shards of a
 /// node build their entries at the same instant, and requests wait for the sum.
@@ -34,7 +34,7 @@ pub(super) struct PendingGrants {
     /// Number of the latest permit.
     serial: u64,
     /// Most decisions on rarely used buckets add to this map, and a tree would cost each several cache misses.
-    buckets: FxHashMap<BucketId, Want>,
+    buckets: FxHashMap<BucketId, GrantRequest>,
     /// True if a request waits for a grant in `buckets`.
     is_request_waiting: bool,
     /// True if a response waits for the next entry, because its request was charged beyond the grants.
@@ -42,7 +42,7 @@ pub(super) struct PendingGrants {
     /// True if a settlement waits for a debt in `buckets` to commit.
     is_debt_waiting: bool,
     /// Nanoseconds after the last log entry at which the most urgent grant is due.
-    patience_ns: i64,
+    max_delay_ns: i64,
     /// True once the jitter of the next entry is drawn.
     is_jittered: bool,
     /// Changes that go into the next log entry verbatim, such as permits, releases, settlements and resets.
@@ -67,16 +67,16 @@ pub(super) struct PendingGrants {
     trims: BTreeSet<BucketId>,
     trims_in_flight: BTreeMap<BucketId, ShardTime>,
     /// Buckets that may have excess grants after a refund or a cancelled request.
-    unused: BTreeSet<BucketId>,
+    excess: BTreeSet<BucketId>,
     /// Buckets with a large grant in flight.
-    much_in_flight: Vec<BucketId>,
+    large_grants_in_flight: Vec<BucketId>,
     /// Lowered slice grants in flight, by bucket.
     lowered_in_flight: BTreeMap<BucketId, Vec<SliceGrant>>,
     /// Number of new buckets per limit with a requested grant, and with a grant in flight.
     new_buckets: BTreeMap<LimitId, usize>,
     new_buckets_in_flight: BTreeMap<LimitId, usize>,
     /// Number of new buckets that have spent beyond their grants. Like those in flight, they are in the leader's table.
-    new_buckets_behind: BTreeMap<LimitId, usize>,
+    new_buckets_beyond_grants: BTreeMap<LimitId, usize>,
 }
 
 /// The effects of a committed log entry that the leader must handle.
@@ -84,12 +84,12 @@ pub(super) struct Committed {
     /// Buckets with released permits.
     pub(super) released: Vec<BucketId>,
     /// Buckets that may now be evictable, because they were reset, their grants were lowered or their usage is committed.
-    pub(super) spare: Vec<BucketId>,
+    pub(super) evictable: Vec<BucketId>,
 }
 
-/// Grant that a bucket needs.
+/// The grant that one bucket needs from the next log entry.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Want {
+pub(super) struct GrantRequest {
     /// Units that requests wait for.
     pub(super) units: u64,
     /// Maximum time for which a waiting request may use its units, in nanoseconds.
@@ -101,9 +101,9 @@ pub(super) struct Want {
     /// True if a response waits for the bucket's usage to commit.
     pub(super) is_charged: bool,
     /// True if the bucket has spent beyond its grants, so the next log entry must carry its usage.
-    pub(super) is_behind: bool,
+    pub(super) has_uncommitted_usage: bool,
     /// True if the grant needs to cover only the usage from the allowance.
-    pub(super) is_only_behind: bool,
+    pub(super) needs_only_usage: bool,
 }
 
 impl PendingGrants {
@@ -115,7 +115,7 @@ impl PendingGrants {
             is_request_waiting: false,
             has_charges: false,
             is_debt_waiting: false,
-            patience_ns: i64::MAX,
+            max_delay_ns: i64::MAX,
             is_jittered: false,
             grants: Grants::default(),
             withheld: Withheld::default(),
@@ -128,53 +128,60 @@ impl PendingGrants {
             releases_in_flight: Vec::new(),
             trims: BTreeSet::new(),
             trims_in_flight: BTreeMap::new(),
-            unused: BTreeSet::new(),
-            much_in_flight: Vec::new(),
+            excess: BTreeSet::new(),
+            large_grants_in_flight: Vec::new(),
             lowered_in_flight: BTreeMap::new(),
             new_buckets: BTreeMap::new(),
             new_buckets_in_flight: BTreeMap::new(),
-            new_buckets_behind: BTreeMap::new(),
+            new_buckets_beyond_grants: BTreeMap::new(),
         }
     }
 
     /// How long after the last entry the grants of buckets are due, in nanoseconds; `None` if no bucket needs one.
-    pub(super) fn patience_ns(&self) -> Option<i64> {
-        (!self.buckets.is_empty()).then_some(if self.buckets.len() < MOST_BUCKETS / 2 { self.patience_ns } else { 0 })
+    pub(super) fn max_delay_ns(&self) -> Option<i64> {
+        (!self.buckets.is_empty()).then_some(if self.buckets.len() < MAX_ENTRY_BUCKETS / 2 {
+            self.max_delay_ns
+        } else {
+            0
+        })
     }
 
     /// Returns whether the next entry can take the usage of another bucket.
-    pub(super) fn has_room(&self) -> bool {
-        self.buckets.len() < MOST_BUCKETS
+    pub(super) fn has_capacity(&self) -> bool {
+        self.buckets.len() < MAX_ENTRY_BUCKETS
     }
 
-    fn want(&mut self, bucket: BucketId, patience_ns: i64) -> &mut Want {
-        self.patience_ns = self.patience_ns.min(patience_ns);
-        let want = self.buckets.entry(bucket).or_default();
-        want.is_only_behind = false;
-        want
+    fn request_mut(&mut self, bucket: BucketId, max_delay_ns: i64) -> &mut GrantRequest {
+        self.max_delay_ns = self.max_delay_ns.min(max_delay_ns);
+        let request = self.buckets.entry(bucket).or_default();
+        request.needs_only_usage = false;
+        request
     }
 
     /// Queues the usage that a bucket spent from an allowance. `is_new` marks a newly created bucket.
-    pub(super) fn commit_behind(&mut self, bucket: BucketId, is_new: bool, patience_ns: i64) {
-        self.patience_ns = self.patience_ns.min(patience_ns);
-        self.buckets.entry(bucket).or_insert(Want { is_only_behind: true, ..Want::default() }).is_behind = true;
+    pub(super) fn queue_allowance_usage(&mut self, bucket: BucketId, is_new: bool, max_delay_ns: i64) {
+        self.max_delay_ns = self.max_delay_ns.min(max_delay_ns);
+        self.buckets
+            .entry(bucket)
+            .or_insert(GrantRequest { needs_only_usage: true, ..GrantRequest::default() })
+            .has_uncommitted_usage = true;
         if self.buckets.len() >= JITTERED_BUCKETS && !std::mem::replace(&mut self.is_jittered, true) {
             // A key is a hash, so its low byte serves as a random number.
-            let jitter_ns = patience_ns / 512 * i64::from(bucket.key.bits() as u8);
-            self.patience_ns = self.patience_ns.min(patience_ns - jitter_ns);
+            let jitter_ns = max_delay_ns / 512 * i64::from(bucket.key.bits() as u8);
+            self.max_delay_ns = self.max_delay_ns.min(max_delay_ns - jitter_ns);
         }
         if is_new {
-            *self.new_buckets_behind.entry(bucket.limit).or_default() += 1;
+            *self.new_buckets_beyond_grants.entry(bucket.limit).or_default() += 1;
         }
     }
 
     /// Queues the usage of a request whose response waits for the next entry. `is_new` marks a newly created bucket.
-    pub(super) fn commit_charge(&mut self, bucket: BucketId, is_new: bool) {
-        let want = self.want(bucket, 0);
-        (want.is_behind, want.is_charged) = (true, true);
+    pub(super) fn queue_charge(&mut self, bucket: BucketId, is_new: bool) {
+        let request = self.request_mut(bucket, 0);
+        (request.has_uncommitted_usage, request.is_charged) = (true, true);
         self.has_charges = true;
         if is_new {
-            *self.new_buckets_behind.entry(bucket.limit).or_default() += 1;
+            *self.new_buckets_beyond_grants.entry(bucket.limit).or_default() += 1;
         }
     }
 
@@ -183,9 +190,9 @@ impl PendingGrants {
         self.has_charges
     }
 
-    /// Requests an advance grant that can be delayed by up to `patience_ns`.
-    pub(super) fn ask_within(&mut self, bucket: BucketId, patience_ns: i64) {
-        self.want(bucket, patience_ns);
+    /// Requests an advance grant that can be delayed by up to `max_delay_ns`.
+    pub(super) fn request_within(&mut self, bucket: BucketId, max_delay_ns: i64) {
+        self.request_mut(bucket, max_delay_ns);
     }
 
     /// Returns whether the next log entry must not be delayed, because a caller waits for it or it reduces the loss in
@@ -194,15 +201,15 @@ impl PendingGrants {
         let is_trimming = self.trims.len() >= TRIMS_WORTH_AN_ENTRY;
         self.is_request_waiting
             || self.has_charges
-            || !self.has_room()
+            || !self.has_capacity()
             || self.is_debt_waiting
             || is_trimming
-            || !self.unused.is_empty()
+            || !self.excess.is_empty()
             || !self.grants.is_empty()
     }
 
     /// Returns whether a grant for the bucket is queued.
-    pub(super) fn is_wanted(&self, bucket: BucketId) -> bool {
+    pub(super) fn is_queued(&self, bucket: BucketId) -> bool {
         self.buckets.contains_key(&bucket)
     }
 
@@ -214,13 +221,13 @@ impl PendingGrants {
     }
 
     /// Returns whether a grant or reset for the bucket is queued or in flight.
-    pub(super) fn is_asked(&self, bucket: BucketId) -> bool {
-        self.is_wanted(bucket) || self.is_in_flight(bucket) || self.is_resetting(bucket)
+    pub(super) fn has_pending_change(&self, bucket: BucketId) -> bool {
+        self.is_queued(bucket) || self.is_in_flight(bucket) || self.is_resetting(bucket)
     }
 
     /// Returns whether the bucket must stay in the leader's memory until a commit.
-    pub(super) fn pins(&self, bucket: BucketId) -> bool {
-        self.buckets.get(&bucket).is_some_and(|want| want.is_behind)
+    pub(super) fn is_pinned(&self, bucket: BucketId) -> bool {
+        self.buckets.get(&bucket).is_some_and(|request| request.has_uncommitted_usage)
             || self.is_in_flight(bucket)
             || self.is_resetting(bucket)
     }
@@ -237,47 +244,47 @@ impl PendingGrants {
     }
 
     /// The spendable part of a ceiling: while a lower ceiling is in flight, no more than the lower one.
-    pub(super) fn untrimmed(&self, bucket: BucketId, ceiling: ShardTime) -> ShardTime {
+    pub(super) fn spendable_ceiling(&self, bucket: BucketId, ceiling: ShardTime) -> ShardTime {
         self.trims_in_flight.get(&bucket).map_or(ceiling, |trimmed| ceiling.min(*trimmed))
     }
 
     /// The spendable units of a granted slice: while a grant of fewer units is in flight, no more than those.
-    pub(super) fn unlowered(&self, bucket: BucketId, start: ShardTime, units: u64) -> u64 {
+    pub(super) fn spendable_units(&self, bucket: BucketId, start: ShardTime, units: u64) -> u64 {
         let lowered = self.lowered_in_flight.get(&bucket).into_iter().flatten();
         lowered.filter(|slice| slice.start == start).fold(units, |units, slice| units.min(slice.units))
     }
 
     /// Marks a bucket so that the next log entry lowers any excess grant.
-    pub(super) fn leave_unused(&mut self, bucket: BucketId) {
-        if self.unused.len() < MOST_UNUSED {
-            self.unused.insert(bucket);
+    pub(super) fn mark_excess(&mut self, bucket: BucketId) {
+        if self.excess.len() < MAX_EXCESS_BUCKETS {
+            self.excess.insert(bucket);
         }
     }
 
     /// Records a large grant. It is checked for excess after it commits and the waiting requests are decided.
-    pub(super) fn ask_for_much(&mut self, bucket: BucketId) {
-        self.much_in_flight.push(bucket);
+    pub(super) fn note_large_grant(&mut self, bucket: BucketId) {
+        self.large_grants_in_flight.push(bucket);
     }
 
     /// Takes the buckets that may have excess grants. Those with a new grant in this log entry are kept for the next
     /// one.
-    pub(super) fn take_unused(&mut self) -> Vec<BucketId> {
-        let (kept, taken) =
-            std::mem::take(&mut self.unused).into_iter().partition::<Vec<_>, _>(|bucket| self.is_in_flight(*bucket));
-        self.unused.extend(kept);
+    pub(super) fn take_excess(&mut self) -> Vec<BucketId> {
+        let (deferred, taken) =
+            std::mem::take(&mut self.excess).into_iter().partition::<Vec<_>, _>(|bucket| self.is_in_flight(*bucket));
+        self.excess.extend(deferred);
         taken.into_iter().filter(|bucket| !self.is_resetting(*bucket)).collect()
     }
 
     /// Records lowered slice grants as in flight.
-    pub(super) fn lowering(&mut self, bucket: BucketId, slices: Vec<SliceGrant>) {
+    pub(super) fn note_lowered_slices(&mut self, bucket: BucketId, slices: Vec<SliceGrant>) {
         let before = self.lowered_in_flight.insert(bucket, slices);
         debug_assert!(before.is_none(), "{bucket:?} is lowered twice in one entry");
     }
 
     /// Queues these buckets' ceilings for trimming in the next log entry.
-    pub(super) fn trim(&mut self, limit: LimitId, keys: Vec<Key>) {
-        let room = MOST_TRIMS.saturating_sub(self.trims.len());
-        self.trims.extend(keys.into_iter().take(room).map(|key| BucketId::new(limit, key)));
+    pub(super) fn queue_trims(&mut self, limit: LimitId, keys: Vec<Key>) {
+        let free = MAX_TRIMS.saturating_sub(self.trims.len());
+        self.trims.extend(keys.into_iter().take(free).map(|key| BucketId::new(limit, key)));
     }
 
     /// Counts a new bucket for which a grant is requested.
@@ -288,17 +295,17 @@ impl PendingGrants {
     /// Returns how many new buckets of a limit have a grant queued, and how many have one in flight.
     pub(super) fn new_buckets(&self, limit: LimitId) -> (usize, usize) {
         let of_limit = |buckets: &BTreeMap<LimitId, usize>| buckets.get(&limit).copied().unwrap_or(0);
-        (of_limit(&self.new_buckets), of_limit(&self.new_buckets_in_flight) + of_limit(&self.new_buckets_behind))
+        (of_limit(&self.new_buckets), of_limit(&self.new_buckets_in_flight) + of_limit(&self.new_buckets_beyond_grants))
     }
 
     /// Returns the units that the next log entry must grant for the bucket's waiting requests.
     pub(super) fn units_waited_for(&self, bucket: BucketId) -> u64 {
-        self.buckets.get(&bucket).map_or(0, |want| want.units)
+        self.buckets.get(&bucket).map_or(0, |request| request.units)
     }
 
     /// Returns the buckets overdrawn by settlements in the next log entry.
     pub(super) fn debts(&self) -> BTreeSet<BucketId> {
-        self.buckets.iter().filter(|(_, want)| want.is_in_debt).map(|(bucket, _)| *bucket).collect()
+        self.buckets.iter().filter(|(_, request)| request.is_in_debt).map(|(bucket, _)| *bucket).collect()
     }
 
     /// Queues the creation of an inline limit.
@@ -322,10 +329,10 @@ impl PendingGrants {
     }
 
     /// Requests `units` for a waiting request, which may use them for `usable_ns`.
-    pub(super) fn wait_for(&mut self, bucket: BucketId, units: u64, usable_ns: i64) {
-        let want = self.want(bucket, 0);
-        want.units = want.units.saturating_add(units);
-        want.usable_ns = want.usable_ns.max(usable_ns);
+    pub(super) fn request_for_waiter(&mut self, bucket: BucketId, units: u64, usable_ns: i64) {
+        let request = self.request_mut(bucket, 0);
+        request.units = request.units.saturating_add(units);
+        request.usable_ns = request.usable_ns.max(usable_ns);
         self.is_request_waiting = true;
     }
 
@@ -336,29 +343,29 @@ impl PendingGrants {
     }
 
     /// Requests an advance grant, for which no request waits yet.
-    pub(super) fn ask_early(&mut self, bucket: BucketId) {
-        self.want(bucket, 0);
+    pub(super) fn request_in_advance(&mut self, bucket: BucketId) {
+        self.request_mut(bucket, 0);
     }
 
     /// Requests an urgent grant for a bucket that overspent under eventual consistency. A crash before the commit loses
     /// that usage.
-    pub(super) fn catch_up(&mut self, bucket: BucketId) {
-        self.ask_early(bucket);
+    pub(super) fn request_urgently(&mut self, bucket: BucketId) {
+        self.request_in_advance(bucket);
         self.is_request_waiting = true;
     }
 
     /// Adds the bucket's debt or durable refund to the next log entry.
-    pub(super) fn owe(&mut self, bucket: BucketId) {
-        self.want(bucket, 0).is_in_debt = true;
+    pub(super) fn queue_debt(&mut self, bucket: BucketId) {
+        self.request_mut(bucket, 0).is_in_debt = true;
         self.is_debt_waiting = true;
     }
 
     /// Requests a grant for the next slice of the bucket's window.
-    pub(super) fn ask_next_slice(&mut self, bucket: BucketId) {
-        self.want(bucket, 0).next_slice = true;
+    pub(super) fn request_next_slice(&mut self, bucket: BucketId) {
+        self.request_mut(bucket, 0).next_slice = true;
     }
 
-    pub(super) fn permit(&mut self, bucket: BucketId, units: u64, expires: ShardTime, claim: u128) -> PermitId {
+    pub(super) fn queue_permit(&mut self, bucket: BucketId, units: u64, expires: ShardTime, claim: u128) -> PermitId {
         debug_assert!(units > 0, "requested a permit of zero units");
         self.serial += 1;
         let id = PermitId { leadership: self.leadership, serial: self.serial };
@@ -378,7 +385,8 @@ impl PendingGrants {
     ) -> bool {
         let is_released =
             self.grants.released.iter().chain(&self.releases_in_flight).any(|other| *other == (bucket, id));
-        let current = self.pending(bucket).iter().chain(granted.permits(bucket.key)).find(|permit| permit.id == id);
+        let current =
+            self.pending_permits(bucket).iter().chain(granted.permits(bucket.key)).find(|permit| permit.id == id);
         let Some(current) = current.filter(|permit| permit.expires > now && !is_released && !self.is_resetting(bucket))
         else {
             return false;
@@ -394,24 +402,24 @@ impl PendingGrants {
 
     /// Returns whether a permit is pending: requested and not known to be committed.
     pub(super) fn is_permit_pending(&self, bucket: BucketId, id: PermitId) -> bool {
-        self.pending(bucket).iter().any(|permit| permit.id == id)
+        self.pending_permits(bucket).iter().any(|permit| permit.id == id)
     }
 
     /// Returns the units of the bucket's uncommitted permits, including any that expired with a renewal pending.
     pub(super) fn pending_units(&self, bucket: BucketId, granted: &LimitState, now: ShardTime) -> u64 {
-        let (pending, known) = (self.pending(bucket), granted.permits(bucket.key));
+        let (pending, known) = (self.pending_permits(bucket), granted.permits(bucket.key));
         if pending.is_empty() {
             return 0;
         }
 
         // New permits need no search, which would make a burst of requests take cubic time.
         let newest = known.iter().map(|known| known.id).max();
-        let stands = |permit: &Permit| {
+        let is_committed = |permit: &Permit| {
             Some(permit.id) <= newest
                 && known.iter().any(|known| known.id == permit.id && (known.expires > now || known == permit))
         };
         let released = self.released(bucket);
-        let unknown = pending.iter().filter(|permit| !stands(permit) && !released.contains(&permit.id));
+        let unknown = pending.iter().filter(|permit| !is_committed(permit) && !released.contains(&permit.id));
         unknown.fold(0, |sum, permit| sum.saturating_add(permit.units))
     }
 
@@ -425,18 +433,18 @@ impl PendingGrants {
     /// Returns the units of an outstanding or pending permit, or 0 if it has expired or was released.
     pub(super) fn permit_units(&self, bucket: BucketId, id: PermitId, granted: &LimitState, now: ShardTime) -> u64 {
         let is_released = self.grants.released.contains(&(bucket, id));
-        let all = granted.permits(bucket.key).iter().chain(self.pending(bucket));
+        let all = granted.permits(bucket.key).iter().chain(self.pending_permits(bucket));
         let permit = all.copied().find(|permit| permit.id == id && !is_released);
-        units_out(permit.as_slice(), now)
+        outstanding_units(permit.as_slice(), now)
     }
 
     /// Returns the outstanding and pending permits with the caller-chosen id `claim`.
     pub(super) fn permits_of_claim(&self, bucket: BucketId, claim: u128, granted: &LimitState) -> BTreeSet<PermitId> {
-        let all = granted.permits(bucket.key).iter().chain(self.pending(bucket));
+        let all = granted.permits(bucket.key).iter().chain(self.pending_permits(bucket));
         all.filter(|permit| claim != 0 && permit.claim == claim).map(|permit| permit.id).collect()
     }
 
-    fn pending(&self, bucket: BucketId) -> &[Permit] {
+    fn pending_permits(&self, bucket: BucketId) -> &[Permit] {
         self.pending_permits.get(&bucket).map_or(&[], Vec::as_slice)
     }
 
@@ -469,7 +477,7 @@ impl PendingGrants {
         grants
     }
 
-    /// Frees the capacity that a burst has left.
+    /// Frees the map's spare capacity after a burst.
     pub(super) fn release_memory(&mut self) {
         if self.buckets.is_empty() {
             self.buckets.shrink_to_fit();
@@ -480,16 +488,18 @@ impl PendingGrants {
     ///
     /// If not all fit in one entry, every debt and all allowance usage are still taken. The next entry continues where
     /// this one ends.
-    pub(super) fn take_buckets(&mut self) -> Vec<(BucketId, Want)> {
+    pub(super) fn take_buckets(&mut self) -> Vec<(BucketId, GrantRequest)> {
         let mut taken: Vec<_> = self.buckets.drain().collect();
         self.buckets.shrink_to(2 * taken.len());
-        if taken.len() <= MOST_BUCKETS {
+        if taken.len() <= MAX_ENTRY_BUCKETS {
             self.new_buckets_in_flight = std::mem::take(&mut self.new_buckets);
         } else {
-            let may_wait = |want: &Want| !want.is_in_debt && !want.is_behind;
-            let count = taken.iter().filter(|(_, want)| !may_wait(want)).count().max(MOST_BUCKETS);
+            let may_wait = |request: &GrantRequest| !request.is_in_debt && !request.has_uncommitted_usage;
+            let count = taken.iter().filter(|(_, request)| !may_wait(request)).count().max(MAX_ENTRY_BUCKETS);
             if count < taken.len() {
-                let rank = |(bucket, want): &(BucketId, Want)| (may_wait(want), *bucket < self.take_next, *bucket);
+                let rank = |(bucket, request): &(BucketId, GrantRequest)| {
+                    (may_wait(request), *bucket < self.take_next, *bucket)
+                };
                 let (_, (next, _), _) = taken.select_nth_unstable_by_key(count, rank);
                 self.take_next = *next;
             }
@@ -499,17 +509,17 @@ impl PendingGrants {
         }
         taken.sort_unstable_by_key(|(bucket, _)| *bucket);
 
-        for (limit, count) in std::mem::take(&mut self.new_buckets_behind) {
+        for (limit, count) in std::mem::take(&mut self.new_buckets_beyond_grants) {
             *self.new_buckets_in_flight.entry(limit).or_default() += count;
         }
-        self.patience_ns = if self.buckets.is_empty() { i64::MAX } else { 0 };
+        self.max_delay_ns = if self.buckets.is_empty() { i64::MAX } else { 0 };
         (self.is_jittered, self.has_charges) = (false, false);
         self.is_request_waiting &= !self.buckets.is_empty();
         self.is_debt_waiting &= !self.buckets.is_empty();
         self.buckets_in_flight = taken.iter().map(|(bucket, _)| *bucket).collect();
         self.usage_in_flight = taken
             .iter()
-            .filter(|(_, want)| want.is_only_behind || want.is_charged)
+            .filter(|(_, request)| request.needs_only_usage || request.is_charged)
             .map(|(bucket, _)| *bucket)
             .collect();
         taken
@@ -525,7 +535,7 @@ impl PendingGrants {
     }
 
     /// Records a trimmed ceiling as in flight.
-    pub(super) fn trimming(&mut self, bucket: BucketId, ceiling: ShardTime) {
+    pub(super) fn note_trim(&mut self, bucket: BucketId, ceiling: ShardTime) {
         let before = self.trims_in_flight.insert(bucket, ceiling);
         debug_assert!(before.is_none(), "{bucket:?} is trimmed twice in one entry");
     }
@@ -548,24 +558,24 @@ impl PendingGrants {
             !permits.is_empty()
         });
 
-        self.buckets.values_mut().for_each(|want| (want.units, want.usable_ns) = (0, 0));
+        self.buckets.values_mut().for_each(|request| (request.units, request.usable_ns) = (0, 0));
         self.is_request_waiting = false;
-        self.is_debt_waiting = self.buckets.values().any(|want| want.is_in_debt);
+        self.is_debt_waiting = self.buckets.values().any(|request| request.is_in_debt);
         self.new_buckets_in_flight.clear();
         self.buckets_in_flight.clear();
         self.removals_in_flight.clear();
         self.withheld.committed();
 
         // Large grants may have left an excess, and buckets with lowered grants may now be evictable.
-        for bucket in std::mem::take(&mut self.much_in_flight) {
-            self.leave_unused(bucket);
+        for bucket in std::mem::take(&mut self.large_grants_in_flight) {
+            self.mark_excess(bucket);
         }
 
         let trimmed = std::mem::take(&mut self.trims_in_flight).into_keys();
         let lowered = std::mem::take(&mut self.lowered_in_flight).into_keys();
-        let mut spare = std::mem::take(&mut self.usage_in_flight);
-        spare.extend(trimmed.chain(lowered).chain(self.resets_in_flight.drain(..)));
-        Committed { released: self.releases_in_flight.drain(..).map(|(bucket, _)| bucket).collect(), spare }
+        let mut evictable = std::mem::take(&mut self.usage_in_flight);
+        evictable.extend(trimmed.chain(lowered).chain(self.resets_in_flight.drain(..)));
+        Committed { released: self.releases_in_flight.drain(..).map(|(bucket, _)| bucket).collect(), evictable }
     }
 }
 
@@ -579,9 +589,9 @@ mod tests {
         let delay = |first: u128, count: usize| {
             let mut pending = PendingGrants::new(1);
             for bits in (first..).take(count) {
-                pending.commit_behind(BucketId::new(LimitId(0), Key::from_bits(bits)), false, DELAY_NS);
+                pending.queue_allowance_usage(BucketId::new(LimitId(0), Key::from_bits(bits)), false, DELAY_NS);
             }
-            pending.patience_ns().unwrap()
+            pending.max_delay_ns().unwrap()
         };
         assert_eq!(delay(9, JITTERED_BUCKETS - 1), DELAY_NS);
 
@@ -593,17 +603,17 @@ mod tests {
     fn a_full_entry_takes_all_debts_and_usage_and_the_next_one_takes_the_rest() {
         let mut pending = PendingGrants::new(1);
         let all: Vec<_> =
-            (1..).take(MOST_BUCKETS + 10).map(|bits| BucketId::new(LimitId(0), Key::from_bits(bits))).collect();
-        let [.., in_debt, behind] = all[..] else { unreachable!("there are thousands") };
+            (1..).take(MAX_ENTRY_BUCKETS + 10).map(|bits| BucketId::new(LimitId(0), Key::from_bits(bits))).collect();
+        let [.., in_debt, uncommitted] = all[..] else { unreachable!("there are thousands") };
         let mut granted = BTreeSet::new();
         for _ in 0..2 {
-            all.iter().for_each(|bucket| pending.ask_early(*bucket));
-            pending.owe(in_debt);
-            pending.commit_behind(behind, false, 0);
+            all.iter().for_each(|bucket| pending.request_in_advance(*bucket));
+            pending.queue_debt(in_debt);
+            pending.queue_allowance_usage(uncommitted, false, 0);
 
             let taken: Vec<_> = pending.take_buckets().into_iter().map(|(bucket, _)| bucket).collect();
-            assert!(taken.len() == MOST_BUCKETS && taken.is_sorted() && taken.ends_with(&[in_debt, behind]));
-            assert!(all.iter().all(|bucket| pending.is_wanted(*bucket) != pending.is_in_flight(*bucket)));
+            assert!(taken.len() == MAX_ENTRY_BUCKETS && taken.is_sorted() && taken.ends_with(&[in_debt, uncommitted]));
+            assert!(all.iter().all(|bucket| pending.is_queued(*bucket) != pending.is_in_flight(*bucket)));
             granted.extend(taken);
             pending.grants_committed();
         }
@@ -614,15 +624,15 @@ mod tests {
     fn committed_usage_makes_a_bucket_evictable_unless_it_has_changed_since() {
         let mut pending = PendingGrants::new(1);
         let all @ [idle, spent, reset, busy] = [1, 2, 3, 4].map(|bits| BucketId::new(LimitId(0), Key::from_bits(bits)));
-        all.into_iter().for_each(|bucket| pending.commit_behind(bucket, true, 0));
-        pending.ask_early(busy);
+        all.into_iter().for_each(|bucket| pending.queue_allowance_usage(bucket, true, 0));
+        pending.request_in_advance(busy);
         pending.take_buckets();
-        assert!(pending.pins(idle));
+        assert!(pending.is_pinned(idle));
 
-        pending.commit_behind(spent, false, 0);
+        pending.queue_allowance_usage(spent, false, 0);
         pending.reset(reset);
-        let mut spare = pending.grants_committed().spare;
-        spare.retain(|bucket| !pending.pins(*bucket));
-        assert_eq!(spare, [idle]);
+        let mut evictable = pending.grants_committed().evictable;
+        evictable.retain(|bucket| !pending.is_pinned(*bucket));
+        assert_eq!(evictable, [idle]);
     }
 }

@@ -1,7 +1,7 @@
 //! Builds the next log entry, and records its commit.
 
 use super::Leader;
-use super::bucket_grants::Bucket;
+use super::bucket_grants::BucketGrants;
 use super::limit_usage::Lowered;
 use super::pending_grants::Committed;
 use super::tight_grants::TightGrants;
@@ -20,18 +20,18 @@ impl Leader {
     /// requests again immediately.
     pub fn proposal(&mut self, state: &State, stamp: Stamp) -> Option<Command> {
         debug_assert_eq!(state.leadership(), self.leadership, "the leadership is over");
-        if self.reshaping.is_some() {
+        if self.limit_change.is_some() {
             return None;
         }
 
         let mut horizon = if self.is_horizon_due(state, stamp.at) { self.next_horizon(state, stamp.at) } else { None };
         let is_early = self.next_early_proposal().is_some_and(|next| stamp.at < next);
-        if is_early && horizon.is_none() && !self.wanted.is_urgent() && !self.allowances.is_closing_due() {
+        if is_early && horizon.is_none() && !self.pending.is_urgent() && !self.allowances.is_closing_due() {
             return None;
         }
 
         // Under load every entry renews the horizon, so fewer buckets outrun it and wait for an entry of their own.
-        if self.active && self.allowances.is_any_busy() && self.wanted.patience_ns().is_some() {
+        if self.active && self.allowances.is_any_busy() && self.pending.max_delay_ns().is_some() {
             horizon = self.next_horizon(state, stamp.at);
         }
         debug_assert!(horizon.is_none_or(|horizon| horizon >= stamp.at), "horizon is in the past");
@@ -39,64 +39,64 @@ impl Leader {
         // Usage within the horizon needs no ceiling.
         let covered = state.horizon().max(horizon.unwrap_or(ShardTime::MIN));
         // An entry is needed even if the charged units have refilled: it shows that no other leader has spent them.
-        let is_awaited = self.wanted.has_charges();
-        let mut grants = self.wanted.take();
+        let is_awaited = self.pending.has_charges();
+        let mut grants = self.pending.take();
         grants.horizon = horizon;
-        self.grant_wanted(state, stamp.at, covered, &mut grants);
-        self.lower_unused(state, stamp.at, &mut grants);
+        self.grant_requested(state, stamp.at, covered, &mut grants);
+        self.lower_excess_grants(state, stamp.at, &mut grants);
         self.allowances.propose(&mut grants, state, stamp.at, self.options.horizon_lead_ns);
         self.allowances.propose_horizons(&mut grants, state, stamp.at, &self.options);
 
         // Piggyback pending ceiling trims on this entry.
-        for id in self.wanted.take_trims(!grants.is_empty()) {
-            let (Some(granted), Some(spending)) = (state.limit(id.limit), self.limits.get(&id.limit)) else { continue };
-            if let Some(ceiling) = spending.trimmed_ceiling(granted, id.key, &self.options) {
+        for id in self.pending.take_trims(!grants.is_empty()) {
+            let (Some(granted), Some(usage)) = (state.limit(id.limit), self.limits.get(&id.limit)) else { continue };
+            if let Some(ceiling) = usage.trimmed_ceiling(granted, id.key, &self.options) {
                 grants.ceilings.push((id, ceiling));
-                self.wanted.trimming(id, ceiling);
+                self.pending.note_trim(id, ceiling);
             }
         }
 
         if grants.is_empty() && !is_awaited {
-            self.wanted.propose_nothing();
+            self.pending.propose_nothing();
             return None;
         }
 
-        self.proposed = stamp.at;
+        self.last_proposal = stamp.at;
         self.inline_limits.note_proposal(&grants);
         Some(Command::Grant { leadership: self.leadership, stamp, grants })
     }
 
     /// Adds the grants that buckets have requested. `covered` is the horizon once the entry has committed.
-    fn grant_wanted(&mut self, state: &State, now: ShardTime, covered: ShardTime, grants: &mut Grants) {
-        for (id, want) in self.wanted.take_buckets() {
-            let (Some(granted), Some(spending)) = (state.limit(id.limit), self.limits.get_mut(&id.limit)) else {
+    fn grant_requested(&mut self, state: &State, now: ShardTime, covered: ShardTime, grants: &mut Grants) {
+        for (id, request) in self.pending.take_buckets() {
+            let (Some(granted), Some(usage)) = (state.limit(id.limit), self.limits.get_mut(&id.limit)) else {
                 continue;
             };
 
             let (options, max_spare) = (&self.options, self.durable.max_spare(id.limit));
             let headroom =
                 self.allowances.headroom(id.limit, &granted.algorithm, options.horizon_lead_ns).within(max_spare);
-            let bucket = Bucket { id, granted, headroom, is_reset: self.wanted.is_resetting(id) };
+            let bucket = BucketGrants { id, granted, headroom, is_reset: self.pending.is_resetting(id) };
             if max_spare.is_some() || granted.algorithm.is_counter() {
-                TightGrants { grants, wanted: &mut self.wanted, options, covered, now }.fit(
-                    spending,
+                TightGrants { grants, pending: &mut self.pending, options, covered, now }.fit(
+                    usage,
                     &bucket,
-                    Some(want),
+                    Some(request),
                 );
             } else {
-                spending.grants_for(grants, &bucket, want, options, id.limit.covered(covered), now);
+                usage.grants_for(grants, &bucket, request, options, id.limit.covered(covered), now);
             }
-            if want.units > max_spare.map_or(granted.algorithm.capacity() / 10, |_| 0) {
-                self.wanted.ask_for_much(id);
+            if request.units > max_spare.map_or(granted.algorithm.capacity() / 10, |_| 0) {
+                self.pending.note_large_grant(id);
             }
         }
     }
 
     /// Lowers grants that far exceed their buckets' needs, because a crash would lose the excess.
-    fn lower_unused(&mut self, state: &State, now: ShardTime, grants: &mut Grants) {
-        for id in self.wanted.take_unused() {
+    fn lower_excess_grants(&mut self, state: &State, now: ShardTime, grants: &mut Grants) {
+        for id in self.pending.take_excess() {
             // The limit may have been deleted.
-            let (Some(granted), Some(spending)) = (state.limit(id.limit), self.limits.get_mut(&id.limit)) else {
+            let (Some(granted), Some(usage)) = (state.limit(id.limit), self.limits.get_mut(&id.limit)) else {
                 continue;
             };
             let (options, max_spare) = (&self.options, self.durable.max_spare(id.limit));
@@ -104,20 +104,20 @@ impl Leader {
                 self.allowances.headroom(id.limit, &granted.algorithm, options.horizon_lead_ns).within(max_spare);
             let covered = id.limit.covered(state.horizon());
             if max_spare.is_some() || granted.algorithm.is_counter() {
-                let bucket = Bucket { id, granted, headroom, is_reset: false };
-                TightGrants { grants, wanted: &mut self.wanted, options, covered, now }.fit(spending, &bucket, None);
+                let bucket = BucketGrants { id, granted, headroom, is_reset: false };
+                TightGrants { grants, pending: &mut self.pending, options, covered, now }.fit(usage, &bucket, None);
                 continue;
             }
-            match spending.lowered(granted, id.key, headroom.most, covered, options, now) {
+            match usage.lowered(granted, id.key, headroom.max_units, covered, options, now) {
                 Lowered::None => {}
                 Lowered::Ceiling(ceiling) => {
                     grants.ceilings.push((id, ceiling));
-                    self.wanted.trimming(id, ceiling);
+                    self.pending.note_trim(id, ceiling);
                 }
                 Lowered::Slices(slices) if slices.is_empty() => {}
                 Lowered::Slices(slices) => {
                     grants.slices.extend(slices.iter().map(|slice| (id, *slice)));
-                    self.wanted.lowering(id, slices);
+                    self.pending.note_lowered_slices(id, slices);
                 }
             }
         }
@@ -131,9 +131,9 @@ impl Leader {
         let now = state.stamp().map_or(ShardTime::MIN, |stamp| stamp.at);
         self.allowances.committed();
         self.inline_limits.note_proposal(&Grants::default());
-        let Committed { released, spare } = self.wanted.grants_committed();
-        if self.reshaping.is_none() {
-            self.forget_if_spare(&spare, state, now);
+        let Committed { released, evictable } = self.pending.grants_committed();
+        if self.limit_change.is_none() {
+            self.evict_if_redundant(&evictable, state, now);
         }
         self.settling.retain(|id, record| !state.is_settled(*id) && record.until > now);
         released
@@ -141,13 +141,13 @@ impl Leader {
 
     /// Returns whether [`Leader::proposal`] may have a command before [`Leader::next_early_proposal`].
     pub fn is_proposal_due(&self, state: &State, now: ShardTime) -> bool {
-        self.is_horizon_due(state, now) || self.wanted.is_urgent()
+        self.is_horizon_due(state, now) || self.pending.is_urgent()
     }
 
     /// Returns when [`Leader::proposal`] will propose the pending advance grants, or `None` if there are none.
     pub fn next_early_proposal(&self) -> Option<ShardTime> {
-        let pause_ns = self.options.commit_ns.saturating_mul(COMMITS_PER_EARLY_ENTRY);
-        self.wanted.patience_ns().map(|patience_ns| self.proposed.plus(pause_ns.max(patience_ns)))
+        let min_interval_ns = self.options.commit_ns.saturating_mul(COMMITS_PER_EARLY_ENTRY);
+        self.pending.max_delay_ns().map(|max_delay_ns| self.last_proposal.plus(min_interval_ns.max(max_delay_ns)))
     }
 
     fn next_horizon(&mut self, state: &State, now: ShardTime) -> Option<ShardTime> {

@@ -7,26 +7,26 @@ use crate::window::WindowRule;
 use crate::{Pace, Receipt, ShardTime, SpentAt};
 
 /// An upper bound on the end of any valid receipt, low enough that additions cannot overflow.
-const MOST_TICKS: Ticks = Ticks::MAX / 4;
+const MAX_TICKS: Ticks = Ticks::MAX / 4;
 
 /// Rescales the end of a receipt's interval through each limit change to the current generation. Returns `None` if the
 /// interval had refilled by one of the changes, or if there were too many changes.
-pub(super) fn named_end(granted: &LimitState, refunds: &Refunds, receipt: &Receipt) -> Option<Ticks> {
+pub(super) fn nominal_end(granted: &LimitState, refunds: &Refunds, receipt: &Receipt) -> Option<Ticks> {
     let SpentAt::Interval { end } = receipt.spent else { return None };
     let mut pace = granted.algorithm_of(receipt.generation)?.pace()?;
-    let mut end = end.min(MOST_TICKS);
+    let mut end = end.min(MAX_TICKS);
     let mut latest = Some(pace.latest_end(receipt.taken));
     for (generation, change) in granted.changes_since(receipt.generation)? {
         let next = granted.algorithm_of(generation + 1)?.pace()?;
-        let real = refunds.end_now(generation, receipt.bucket.key, end);
+        let actual = refunds.actual_end(generation, receipt.bucket.key, end);
 
         // The refund history gives the exact end. If it was lost, the end is still at most one burst after `taken`.
-        let real = latest.take().map_or(real, |latest| real.min(latest));
-        if real <= pace.ticks(change.at) {
+        let actual = latest.take().map_or(actual, |latest| actual.min(latest));
+        if actual <= pace.ticks(change.at) {
             return None;
         }
 
-        end = pace.rescaled(real, change.at, next, Rounding::Down);
+        end = pace.rescaled(actual, change.at, next, Rounding::Down);
         pace = next;
     }
 
@@ -38,12 +38,12 @@ pub(super) fn named_end(granted: &LimitState, refunds: &Refunds, receipt: &Recei
 pub(super) fn earliest_end(granted: &LimitState, receipt: &Receipt) -> Option<Ticks> {
     let pace = granted.algorithm_of(receipt.generation)?.pace()?;
     let spent = SpentAt::Interval { end: pace.ticks(receipt.taken) + pace.span(receipt.units) };
-    named_end(granted, &Refunds::default(), &Receipt { spent, ..*receipt })
+    nominal_end(granted, &Refunds::default(), &Receipt { spent, ..*receipt })
 }
 
 /// The latest that a receipt's interval can end: within a burst of when it was taken, if the limit has not changed since.
 pub(super) fn latest_end(granted: &LimitState, receipt: &Receipt, pace: Pace) -> Ticks {
-    if receipt.generation == granted.generation { pace.latest_end(receipt.taken) } else { MOST_TICKS }
+    if receipt.generation == granted.generation { pace.latest_end(receipt.taken) } else { MAX_TICKS }
 }
 
 /// Returns whether an interval that ends at `end`, in a receipt of `generation`, has refilled by `now`.
@@ -53,7 +53,7 @@ pub(super) fn has_passed(granted: &LimitState, generation: u32, end: Ticks, now:
 
     // `end` is in the ticks of its generation. Replay the rescaling of each later change, rounding up to protect the
     // limit.
-    let mut end = end.min(MOST_TICKS);
+    let mut end = end.min(MAX_TICKS);
     for (generation, change) in changes {
         let Some(next) = granted.algorithm_of(generation + 1).and_then(|algorithm| algorithm.pace()) else {
             return true;
@@ -82,7 +82,7 @@ pub(super) fn slice_now(granted: &LimitState, receipt: &Receipt, now: ShardTime)
         // A change of window boundaries moves earlier units into the slice that contains the change.
         let old = WindowRule::of(&change.from)?;
         let new = WindowRule::of(&granted.algorithm_of(generation + 1)?)?;
-        if old.cuts_like(new) {
+        if old.has_same_slices(new) {
             continue;
         }
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::state::{Handed, Reset};
+use crate::state::{HandoverData, Reset};
 use crate::{BucketId, Key, LimitId, Receipt, ShardTime, State};
 
 /// Maximum number of recorded resets. Exceeding it voids all earlier receipts of the shard.
@@ -27,16 +27,16 @@ impl Default for Resets {
 
 impl Resets {
     /// Restores the resets that the previous leader handed over.
-    pub(super) fn adopted(handed: &Handed) -> Self {
-        let void_until = handed.void_until.unwrap_or(ShardTime::MIN);
-        Self { by_bucket: handed.resets.iter().copied().collect(), void_until }
+    pub(super) fn adopted(handover_data: &HandoverData) -> Self {
+        let void_until = handover_data.void_until.unwrap_or(ShardTime::MIN);
+        Self { by_bucket: handover_data.resets.iter().copied().collect(), void_until }
     }
 
     /// Records a bucket's reset.
     pub(super) fn note(&mut self, bucket: BucketId, reset: Reset) {
         debug_assert!(reset.at <= reset.until, "{bucket:?} is reset at {}, and counts until {}", reset.at, reset.until);
         if self.by_bucket.len() >= MAX_RESETS {
-            self.forget(reset.at);
+            self.drop_expired(reset.at);
         }
 
         // If there are still too many, void all earlier receipts.
@@ -74,7 +74,7 @@ impl Resets {
     }
 
     /// Drops each reset once all units taken before it have stopped counting.
-    pub(super) fn forget(&mut self, now: ShardTime) {
+    pub(super) fn drop_expired(&mut self, now: ShardTime) {
         self.by_bucket.retain(|_, reset| now < reset.until);
     }
 
@@ -85,9 +85,9 @@ impl Resets {
     }
 
     /// Returns handover data with these resets and no refunds.
-    pub(super) fn handed(&self) -> Handed {
+    pub(super) fn handover_data(&self) -> HandoverData {
         let void_until = Some(self.void_until).filter(|until| *until > ShardTime::MIN);
         let resets = self.by_bucket.iter().map(|(bucket, reset)| (*bucket, *reset)).collect();
-        Handed { refunds: Vec::new(), resets, void_until }
+        HandoverData { refunds: Vec::new(), resets, void_until }
     }
 }

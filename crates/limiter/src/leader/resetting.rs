@@ -14,19 +14,19 @@ impl Leader {
         if bucket.limit.is_inline() {
             return self.reset_inline(state, bucket, now);
         }
-        let (Some(granted), Some(spending)) = (state.limit(bucket.limit), self.limits.get_mut(&bucket.limit)) else {
+        let (Some(granted), Some(usage)) = (state.limit(bucket.limit), self.limits.get_mut(&bucket.limit)) else {
             return;
         };
 
         // From now on the bucket is full, and older receipts are void.
-        self.wanted.reset(bucket);
-        spending.reset(granted, bucket.key);
+        self.pending.reset(bucket);
+        usage.reset(granted, bucket.key);
         if Planted::ResetForgetsReceipts.is_made() {
             return;
         }
         self.resets.note(bucket, Reset { at: now, until: granted.counts_until(now) });
         if let Some((id, record)) = self.durable.reset_record(bucket, self.leadership, now) {
-            self.wanted.settle(id, record);
+            self.pending.settle(id, record);
         }
     }
 
@@ -42,12 +42,12 @@ impl Leader {
         self.reset(state, bucket, now);
         let record = SettlementRecord::of_reset(request, now);
         self.settling.insert(id, record);
-        self.wanted.settle(id, record);
+        self.pending.settle(id, record);
         true
     }
 
     /// Returns whether a reset of the bucket is not committed yet.
     pub fn is_resetting(&self, bucket: BucketId) -> bool {
-        self.wanted.is_resetting(bucket)
+        self.pending.is_resetting(bucket)
     }
 }

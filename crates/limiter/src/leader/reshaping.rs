@@ -1,7 +1,7 @@
 //! Builds the commands that change a shard's limits.
 
 use super::Leader;
-use super::limit_change::{Reshaping, Spent, spent_beyond_horizon};
+use super::limit_change::{LimitChange, RescaledBucket, spent_beyond_horizon};
 use crate::window::WindowRule;
 use crate::{Command, Grants, LimitId, LimitSpec, Stamp, State};
 
@@ -38,7 +38,7 @@ impl Leader {
         removed: Vec<LimitId>,
     ) -> Command {
         assert!(!self.close_allowances(), "cannot change limits while an allowance is open");
-        self.reshaping = Some(Reshaping::new(state, version, &shapes, &removed, stamp.at));
+        self.limit_change = Some(LimitChange::new(state, version, &shapes, &removed, stamp.at));
 
         // Replicas do not look up calendars: their time zone databases may differ.
         for shape in &mut shapes {
@@ -51,11 +51,11 @@ impl Leader {
         let spent = spent_beyond_horizon(&self.limits, state, stamp.at, &shapes);
         if spent.len() > MAX_RESHAPE_BUCKETS {
             let first = spent.into_iter().take(MAX_RESHAPE_BUCKETS);
-            let ceilings = first.map(|Spent { bucket, before, .. }| (bucket, before)).collect();
+            let ceilings = first.map(|RescaledBucket { bucket, before, .. }| (bucket, before)).collect();
             return Command::Grant { leadership, stamp, grants: Grants { ceilings, ..Grants::default() } };
         }
 
-        let ceilings = spent.into_iter().map(|Spent { bucket, after, .. }| (bucket, after)).collect();
+        let ceilings = spent.into_iter().map(|RescaledBucket { bucket, after, .. }| (bucket, after)).collect();
         Command::Amend { leadership, stamp, version, shapes, removed, ceilings }
     }
 }

@@ -1,7 +1,7 @@
 //! Refunds receipts and settles reservations.
 
 use super::Leader;
-use super::limit_change::Reshaping;
+use super::limit_change::LimitChange;
 use super::withheld_refunds::Freed;
 use crate::{Algorithm, Planted, Receipt, SettleError, Settled, Settlement, ShardTime, SpentAt, State};
 
@@ -23,7 +23,7 @@ impl Leader {
             return Err(SettleError::UnderWay(*record));
         }
 
-        if settlement.is_late(now) {
+        if settlement.is_expired(now) {
             return Err(SettleError::Expired);
         }
 
@@ -32,13 +32,13 @@ impl Leader {
         }
 
         // A limit bounds how far a settlement may overdraw its bucket.
-        let most = settlement.receipt.units.saturating_add(settlement.max_debt);
-        let settled = self.adjust(state, now, settlement, settlement.actual.min(most));
+        let max_actual = settlement.receipt.units.saturating_add(settlement.max_debt);
+        let settled = self.adjust(state, now, settlement, settlement.actual.min(max_actual));
         debug_assert!(settled.returned <= settlement.receipt.units, "refund exceeds the reservation: {settled:?}");
         debug_assert!(settled.charged <= settlement.max_debt, "charge exceeds max_debt: {settled:?}");
         let record = settlement.record(settled, now);
         self.settling.insert(settlement.id, record);
-        self.wanted.settle(settlement.id, record);
+        self.pending.settle(settlement.id, record);
         Ok(settled)
     }
 
@@ -61,24 +61,24 @@ impl Leader {
 
     /// Charges units that were already used, even beyond the capacity. Returns the number charged.
     fn charge_debt(&mut self, state: &State, now: ShardTime, settlement: &Settlement, units: u64) -> u64 {
-        let bucket = self.holder(state, now, settlement.receipt.bucket);
-        let (Some(granted), Some(spending)) = (state.limit(bucket.limit), self.limits.get_mut(&bucket.limit)) else {
+        let bucket = self.locate_or_insert(state, now, settlement.receipt.bucket);
+        let (Some(granted), Some(usage)) = (state.limit(bucket.limit), self.limits.get_mut(&bucket.limit)) else {
             return 0;
         };
 
         if let Algorithm::Concurrency { ttl_ns, .. } = settlement.inline.unwrap_or(granted.algorithm) {
             // Permits issued without this Raft group count like any others, even beyond the capacity.
-            self.wanted.permit(bucket, units, now.plus(ttl_ns), 0);
+            self.pending.queue_permit(bucket, units, now.plus(ttl_ns), 0);
             return units;
         }
 
-        let at = Reshaping::adjusted_at(self.reshaping.as_ref(), bucket.limit, now);
-        if !spending.charge_debt(granted, bucket.key, units, settlement.inline, at) {
+        let at = LimitChange::adjusted_at(self.limit_change.as_ref(), bucket.limit, now);
+        if !usage.charge_debt(granted, bucket.key, units, settlement.inline, at) {
             return 0;
         }
 
         self.active = true;
-        self.wanted.owe(bucket);
+        self.pending.queue_debt(bucket);
         units
     }
 
@@ -90,22 +90,23 @@ impl Leader {
         match receipt.spent {
             // Permits are replicated, so any later leader can release one. A release is never partial.
             SpentAt::Permit(permit) => {
-                let out = self.wanted.permit_units(receipt.bucket, permit, granted, now);
-                self.wanted.release(receipt.bucket, permit);
-                out
+                let released = self.pending.permit_units(receipt.bucket, permit, granted, now);
+                self.pending.release(receipt.bucket, permit);
+                released
             }
             SpentAt::Claim(claim) => {
-                let permits = self.wanted.permits_of_claim(receipt.bucket, claim, granted);
-                let out = permits.iter().map(|id| self.wanted.permit_units(receipt.bucket, *id, granted, now)).sum();
-                permits.into_iter().for_each(|id| self.wanted.release(receipt.bucket, id));
-                out
+                let permits = self.pending.permits_of_claim(receipt.bucket, claim, granted);
+                let released =
+                    permits.iter().map(|id| self.pending.permit_units(receipt.bucket, *id, granted, now)).sum();
+                permits.into_iter().for_each(|id| self.pending.release(receipt.bucket, id));
+                released
             }
             SpentAt::Interval { .. } | SpentAt::Slice { .. } if state.honours(receipt.issuer()) => {
-                let back = self.refund(state, now, receipt, units).map_or(0, |(back, _)| back);
-                if back > 0 {
-                    self.wanted.leave_unused(receipt.bucket);
+                let refunded = self.refund(state, now, receipt, units).map_or(0, |(refunded, _)| refunded);
+                if refunded > 0 {
+                    self.pending.mark_excess(receipt.bucket);
                 }
-                back
+                refunded
             }
             SpentAt::Interval { .. } | SpentAt::Slice { .. } | SpentAt::Nothing => 0,
         }
@@ -117,9 +118,9 @@ impl Leader {
             return None;
         }
         let limit = receipt.bucket.limit;
-        let at = Reshaping::adjusted_at(self.reshaping.as_ref(), limit, now);
+        let at = LimitChange::adjusted_at(self.limit_change.as_ref(), limit, now);
         let unseen_until = (!state.honours(receipt.issuer())).then(|| at.plus(state.deposed_ns(at)));
-        self.limits.get_mut(&limit)?.give_back(state.limit(limit)?, receipt, units.min(receipt.units), at, unseen_until)
+        self.limits.get_mut(&limit)?.refund(state.limit(limit)?, receipt, units.min(receipt.units), at, unseen_until)
     }
 
     /// Refunds a durable receipt in the log entry that records its settlement. Returns the units refunded.
@@ -129,15 +130,16 @@ impl Leader {
         if !(state.honours(receipt.issuer()) || has_survived()) {
             return 0;
         }
-        let Some((back, freed)) = self.refund(state, now, receipt, units).filter(|(_, freed)| freed.amount > 0) else {
+        let Some((refunded, freed)) = self.refund(state, now, receipt, units).filter(|(_, freed)| freed.amount > 0)
+        else {
             return 0;
         };
         if !Planted::RefundSpentBeforeCommit.is_made() {
-            self.wanted.withheld.add(receipt.bucket, freed);
+            self.pending.withheld.add(receipt.bucket, freed);
         }
-        self.wanted.owe(receipt.bucket);
-        self.wanted.leave_unused(receipt.bucket);
-        back
+        self.pending.queue_debt(receipt.bucket);
+        self.pending.mark_excess(receipt.bucket);
+        refunded
     }
 
     /// Returns whether a receipt may refer to an outstanding permit, whose release needs a commit. This stays true
@@ -147,7 +149,7 @@ impl Leader {
             SpentAt::Permit(_) => true,
             SpentAt::Claim(claim) => state
                 .limit(receipt.bucket.limit)
-                .is_some_and(|granted| !self.wanted.permits_of_claim(receipt.bucket, claim, granted).is_empty()),
+                .is_some_and(|granted| !self.pending.permits_of_claim(receipt.bucket, claim, granted).is_empty()),
             SpentAt::Interval { .. } | SpentAt::Slice { .. } | SpentAt::Nothing => false,
         }
     }

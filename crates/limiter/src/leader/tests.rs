@@ -1,6 +1,6 @@
 //! Tests that need the leader's private state.
 
-use super::limit_usage::Spending;
+use super::limit_usage::LimitUsage;
 use crate::{
     AcquireInput, AcquireOrigin, Algorithm, Applied, BucketId, Budget, ClockReading, Command, Consistency, Decision,
     DecisionMode, Key, Leader, LeaderOptions, LimitId, LimitName, LimitSpec, Pace, Quota, Settlement, SettlementId,
@@ -33,8 +33,8 @@ fn stamp(at: i64) -> Stamp {
     Stamp { at: ShardTime::from_nanos(at), reading: ClockReading::default() }
 }
 
-/// A shard that counts by one limit, and its leader.
-fn led(pace: Pace) -> (State, Leader) {
+/// Returns a shard with one limit, and its leader.
+fn shard_with_leader(pace: Pace) -> (State, Leader) {
     let mut state = State::default();
     let Applied::TookOver(leadership) = state.apply(&Command::TakeOver { stamp: stamp(SECOND), node: 1 }) else {
         unreachable!("a takeover never fails")
@@ -45,7 +45,7 @@ fn led(pace: Pace) -> (State, Leader) {
     (state, leader)
 }
 
-/// The limits change, and are numbered from 0 on.
+/// Replaces the limits, numbering them from 0.
 fn reshape(state: &mut State, leader: &mut Leader, paces: &[Pace]) {
     let shapes = (0..).map(LimitId).zip(paces).map(|(id, pace)| LimitSpec::new(id, Algorithm::TokenBucket(*pace)));
     let command = leader.reshape(state, stamp(SECOND), state.limits_version() + 1, shapes.collect());
@@ -56,19 +56,19 @@ fn reshape(state: &mut State, leader: &mut Leader, paces: &[Pace]) {
 #[test]
 fn only_requests_of_limits_that_a_change_in_flight_changes_wait_for_it() {
     let pace = |rate| Pace::new(rate, SECOND, 10).expect("a legal pace");
-    let (mut state, mut leader) = led(pace(1));
+    let (mut state, mut leader) = shard_with_leader(pace(1));
     let four = [pace(1); 4];
     reshape(&mut state, &mut leader, &four);
-    let ask = |limit, cost| exact(BucketId::new(LimitId(limit), key(1)), cost);
+    let input = |limit, cost| exact(BucketId::new(LimitId(limit), key(1)), cost);
 
     let now = ShardTime::from_nanos(SECOND);
 
     // Enough is granted to each of them.
-    (0..4).for_each(|limit| assert!(matches!(leader.decide(&state, now, &ask(limit, 5)), Decision::Wait(_))));
+    (0..4).for_each(|limit| assert!(matches!(leader.decide(&state, now, &input(limit, 5)), Decision::Wait(_))));
     let grants = leader.proposal(&state, stamp(SECOND)).expect("they are due");
     state.apply(&grants);
     leader.grants_committed(&state);
-    (0..4).for_each(|limit| assert!(leader.decide(&state, now, &ask(limit, 1)).spends()));
+    (0..4).for_each(|limit| assert!(leader.decide(&state, now, &input(limit, 1)).spends()));
     let (unchanged, paced, windowed) = (pace(1), pace(2), Quota::new(10, SECOND).expect("a legal quota"));
     let shapes = vec![
         LimitSpec::new(LimitId(0), Algorithm::TokenBucket(unchanged)),
@@ -77,7 +77,7 @@ fn only_requests_of_limits_that_a_change_in_flight_changes_wait_for_it() {
     ];
     let change = leader.reshape(&state, stamp(SECOND), state.limits_version() + 1, shapes);
     let waits = |leader: &mut Leader, state: &State, limit| {
-        matches!(leader.decide(state, now, &ask(limit, 1)), Decision::Wait(_))
+        matches!(leader.decide(state, now, &input(limit, 1)), Decision::Wait(_))
     };
 
     let waiting = [0, 1, 2, 3].map(|limit| waits(&mut leader, &state, limit));
@@ -93,14 +93,14 @@ fn a_new_bucket_counts_once_before_its_grant_commits_and_after() {
     let quota = Quota::new(10, 3_600 * SECOND).expect("a legal quota");
     let concurrency = Algorithm::Concurrency { permits: 10, ttl_ns: SECOND };
     for algorithm in [Algorithm::TokenBucket(pace), Algorithm::FixedWindow(quota, None), concurrency] {
-        let (mut state, mut leader) = led(pace);
+        let (mut state, mut leader) = shard_with_leader(pace);
         let shapes = vec![LimitSpec::new(LimitId(7), algorithm)];
         let change = leader.reshape(&state, stamp(SECOND), state.limits_version() + 1, shapes);
         state.apply(&change);
         leader.sync_with(&state);
-        let ask = exact(BucketId::new(LimitId(7), key(1)), 1);
+        let input = exact(BucketId::new(LimitId(7), key(1)), 1);
 
-        let decision = leader.decide(&state, ShardTime::from_nanos(SECOND), &ask);
+        let decision = leader.decide(&state, ShardTime::from_nanos(SECOND), &input);
         assert!(matches!(decision, Decision::Wait(_)), "{decision:?}");
         let mut held = Vec::new();
         let mut count = |leader: &mut Leader, state: &State| {
@@ -114,13 +114,13 @@ fn a_new_bucket_counts_once_before_its_grant_commits_and_after() {
         state.apply(&grants);
         leader.grants_committed(&state);
         count(&mut leader, &state);
-        assert_eq!(held, [1, 1, 1], "{algorithm:?}: asked for, in flight, granted");
+        assert_eq!(held, [1, 1, 1], "{algorithm:?}: queued, in flight, granted");
     }
 }
 
-/// A shard in which every bucket of a limit was used once, and the leader has looked at each since.
+/// A shard in which every bucket of a limit was used once, and the leader has scanned each since.
 fn used_once(algorithm: Algorithm) -> (State, Leader) {
-    let (mut state, mut leader) = led(Pace::new(1, SECOND, 10).expect("a legal pace"));
+    let (mut state, mut leader) = shard_with_leader(Pace::new(1, SECOND, 10).expect("a legal pace"));
     state.apply(&leader.reshape(&state, stamp(SECOND), 2, vec![LimitSpec::new(LimitId(0), algorithm)]));
     leader.sync_with(&state);
     for (batch, first) in (0..BUCKETS).step_by(500).enumerate() {
@@ -128,7 +128,7 @@ fn used_once(algorithm: Algorithm) -> (State, Leader) {
         for round in 0..2 {
             for number in first..first + 500 {
                 let consistency = Consistency::Exact;
-                let ask = AcquireInput {
+                let input = AcquireInput {
                     bucket: BucketId::new(LimitId(0), key(number)),
                     cost: 1,
                     consistency,
@@ -142,7 +142,7 @@ fn used_once(algorithm: Algorithm) -> (State, Leader) {
 
                 // The commit took a millisecond, so the interval ends before its ceiling does.
                 let decided = ShardTime::from_nanos(now + round * 1_000_000);
-                let decision = leader.decide(&state, decided, &ask);
+                let decision = leader.decide(&state, decided, &input);
                 assert_eq!(matches!(decision, Decision::Wait(_)), round == 0, "{decision:?}");
             }
 
@@ -161,24 +161,24 @@ fn used_once(algorithm: Algorithm) -> (State, Leader) {
 #[test]
 fn a_reset_is_remembered_for_as_long_as_what_was_taken_before_it_counts_whatever_else_changes() {
     let pace = |rate, burst| Pace::new(rate, SECOND, burst).expect("a legal pace");
-    let (mut state, mut leader) = led(pace(1_000, 1_000));
+    let (mut state, mut leader) = shard_with_leader(pace(1_000, 1_000));
     // A thousand units that were taken a moment ago, at the slower pace.
     reshape(&mut state, &mut leader, &[pace(1, 1_000), pace(1, 1)]);
     let now = ShardTime::from_nanos(SECOND);
     leader.reset(&state, BucketId::new(LimitId(0), key(1)), now);
     (2..5).for_each(|rate| reshape(&mut state, &mut leader, &[pace(1, 1_000), pace(rate, 1)]));
-    let until: Vec<_> = leader.resets.handed().resets.iter().map(|(_, reset)| reset.until).collect();
+    let until: Vec<_> = leader.resets.handover_data().resets.iter().map(|(_, reset)| reset.until).collect();
     assert_eq!(until, [now.plus(1_000 * SECOND)]);
 }
 
 #[test]
 fn a_window_that_is_seldom_used_costs_at_most_96_bytes_and_the_budget_counts_no_less() {
     let day = Quota::new(1_000, 86_400 * SECOND).expect("a legal quota");
-    for (algorithm, most) in [(Algorithm::FixedWindow(day, None), 64), (Algorithm::SlidingWindow(day), 96)] {
+    for (algorithm, max_bytes) in [(Algorithm::FixedWindow(day, None), 64), (Algorithm::SlidingWindow(day), 96)] {
         let (state, mut leader) = used_once(algorithm);
         leader.tick(&state, ShardTime::from_nanos(2 * SECOND), 2 * BUCKETS);
-        let bytes = state.bytes() + leader.limits.values().map(Spending::bytes).sum::<usize>();
-        assert!(leader.heap_bytes == 0 && bytes <= most * BUCKETS, "{algorithm:?}: {}", bytes / BUCKETS);
+        let bytes = state.bytes() + leader.limits.values().map(LimitUsage::bytes).sum::<usize>();
+        assert!(leader.heap_bytes == 0 && bytes <= max_bytes * BUCKETS, "{algorithm:?}: {}", bytes / BUCKETS);
         assert!(leader.options.budget.bytes() as usize >= bytes * 99 / 100, "{algorithm:?}");
     }
 }
@@ -188,7 +188,7 @@ fn a_bucket_that_is_seldom_used_costs_at_most_40_bytes_in_all() {
     for per in [3, 60, 3_600] {
         let (state, leader) = used_once(Algorithm::TokenBucket(Pace::new(1, per * SECOND, 10).expect("a legal pace")));
         assert_eq!(state.granted_buckets(), BUCKETS, "every bucket has a ceiling");
-        let of_leader: usize = leader.limits.values().map(Spending::bytes).sum();
+        let of_leader: usize = leader.limits.values().map(LimitUsage::bytes).sum();
         let bytes = state.bytes() + of_leader;
         assert!(bytes <= 40 * BUCKETS, "{} bytes a bucket, {of_leader} in all of the leader", bytes / BUCKETS);
     }
@@ -198,11 +198,12 @@ fn a_bucket_that_is_seldom_used_costs_at_most_40_bytes_in_all() {
 fn a_variant_inherits_the_usage_and_the_later_debts_of_its_base() {
     let pace = Pace::new(100, 86_400 * SECOND, 100).expect("a legal pace");
     let (algorithm, now) = (Algorithm::TokenBucket(pace), ShardTime::from_nanos(SECOND));
-    let (mut state, mut leader) = led(pace);
+    let (mut state, mut leader) = shard_with_leader(pace);
     let take = |state: &mut State, leader: &mut Leader, key, base| loop {
-        let ask = AcquireInput { inline: Some(algorithm), ..exact(BucketId::new(LimitId::inline(&algorithm), key), 1) };
+        let input =
+            AcquireInput { inline: Some(algorithm), ..exact(BucketId::new(LimitId::inline(&algorithm), key), 1) };
         if let Decision::Admitted(status, receipt) =
-            leader.decide_in(DecisionMode::MayWait, state, now, &ask, AcquireOrigin { base, tenant: None })
+            leader.decide_in(DecisionMode::MayWait, state, now, &input, AcquireOrigin { base, tenant: None })
         {
             return (status.remaining, receipt);
         }

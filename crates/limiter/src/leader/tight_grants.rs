@@ -4,20 +4,20 @@
 //! A counter's grant also follows its usage in both directions.
 
 use super::allowances::Headroom;
-use super::bucket_grants::Bucket;
+use super::bucket_grants::BucketGrants;
 use super::counters::Counter;
-use super::limit_usage::Spending;
+use super::limit_usage::LimitUsage;
 use super::options::LeaderOptions;
-use super::pending_grants::{PendingGrants, Want};
+use super::pending_grants::{GrantRequest, PendingGrants};
 use super::{token_buckets, windows};
 use crate::gcra::Ticks;
-use crate::window::{SliceGrant, WindowRule, WindowUse};
+use crate::window::{SliceGrant, WindowRule, WindowUsage};
 use crate::{Grants, Pace, ShardTime};
 
 /// The log entry that is being built.
 pub(super) struct TightGrants<'a> {
     pub(super) grants: &'a mut Grants,
-    pub(super) wanted: &'a mut PendingGrants,
+    pub(super) pending: &'a mut PendingGrants,
     pub(super) options: &'a LeaderOptions,
     /// The horizon once the entry has committed.
     pub(super) covered: ShardTime,
@@ -25,57 +25,67 @@ pub(super) struct TightGrants<'a> {
 }
 
 impl TightGrants<'_> {
-    /// Raises or lowers a bucket's grants. Without a `want`, it only removes an excess.
-    pub(super) fn fit(&mut self, spending: &mut Spending, bucket: &Bucket<'_>, want: Option<Want>) {
+    /// Raises or lowers a bucket's grants. Without a `request`, it only removes an excess.
+    pub(super) fn fit(&mut self, usage: &mut LimitUsage, bucket: &BucketGrants<'_>, request: Option<GrantRequest>) {
         // The bucket stays in memory, or its new grants would count as spent.
         let key = bucket.id.key;
-        match spending {
-            Spending::Paced(algorithm, arrivals, _) => {
+        match usage {
+            LimitUsage::Paced(algorithm, arrivals, _) => {
                 let Some(pace) = algorithm.pace() else { return };
                 let arrival = arrivals.get(pace, key).unwrap_or_else(|| pace.ticks(bucket.granted.start(key)));
                 arrivals.set(pace, key, arrival);
-                self.fit_ceiling(pace, arrival, bucket, want);
+                self.fit_ceiling(pace, arrival, bucket, request);
             }
-            Spending::Windowed(algorithm, uses) => {
+            LimitUsage::Windowed(algorithm, usages) => {
                 let Some(rule) = WindowRule::of(algorithm) else { return };
-                let used = uses.expand(rule, key, bucket.slices());
+                let used = usages.expand(rule, key, bucket.slices());
                 used.prune(self.now);
                 if let WindowRule::Counter(quota, expiry) = rule {
-                    self.fit_counter(Counter { quota, expiry }, used, bucket, want);
+                    self.fit_counter(Counter { quota, expiry }, used, bucket, request);
                 } else {
-                    self.fit_slices(rule, used, bucket, want);
+                    self.fit_slices(rule, used, bucket, request);
                 }
             }
-            Spending::Permitted => {}
+            LimitUsage::Permits => {}
         }
     }
 
-    fn fit_ceiling(&mut self, pace: Pace, arrival: Ticks, bucket: &Bucket<'_>, want: Option<Want>) {
-        let headroom @ Headroom { most, .. } = bucket.headroom;
+    fn fit_ceiling(&mut self, pace: Pace, arrival: Ticks, bucket: &BucketGrants<'_>, request: Option<GrantRequest>) {
+        let headroom @ Headroom { max_units, .. } = bucket.headroom;
         let present = bucket.ceiling().unwrap_or(ShardTime::MIN);
-        let ceiling = match want {
-            Some(want) if want.units > 0 || most > 0 && !want.is_only_behind => token_buckets::with_headroom(
-                pace,
-                arrival,
-                (want.units, want.usable_ns),
-                headroom,
-                self.options,
-                self.now,
-            ),
+        let ceiling = match request {
+            Some(request) if request.units > 0 || max_units > 0 && !request.needs_only_usage => {
+                token_buckets::with_headroom(
+                    pace,
+                    arrival,
+                    (request.units, request.usable_ns),
+                    headroom,
+                    self.options,
+                    self.now,
+                )
+            }
             Some(_) => pace.at(arrival),
-            None => pace.at(pace.end(arrival, pace.ticks(self.now), most)).min(present),
+            None => pace.at(pace.end(arrival, pace.ticks(self.now), max_units)).min(present),
         };
 
         // The horizon covers at most a burst, and a debt can exceed that.
-        if ceiling != present && (ceiling.max(present) > self.covered || want.is_some_and(|want| want.is_in_debt)) {
+        if ceiling != present
+            && (ceiling.max(present) > self.covered || request.is_some_and(|request| request.is_in_debt))
+        {
             self.grants.ceilings.push((bucket.id, ceiling));
             let spendable = pace.at(pace.ticks(ceiling) + self.deducted(bucket, None)).plus(-1).max(ceiling);
-            self.wanted.trimming(bucket.id, spendable);
+            self.pending.note_trim(bucket.id, spendable);
         }
     }
 
-    fn fit_slices(&mut self, rule: WindowRule, used: &WindowUse, bucket: &Bucket<'_>, want: Option<Want>) {
-        let slices = windows::tight_slices(rule, used, want, bucket, self.options.commit_ns, self.now);
+    fn fit_slices(
+        &mut self,
+        rule: WindowRule,
+        used: &WindowUsage,
+        bucket: &BucketGrants<'_>,
+        request: Option<GrantRequest>,
+    ) {
+        let slices = windows::tight_slices(rule, used, request, bucket, self.options.commit_ns, self.now);
         if slices.is_empty() {
             return;
         }
@@ -85,11 +95,17 @@ impl TightGrants<'_> {
             SliceGrant { units: slice.units.saturating_add(deducted), ..slice }
         };
         let spendable = slices.into_iter().map(spendable).collect();
-        self.wanted.lowering(bucket.id, spendable);
+        self.pending.note_lowered_slices(bucket.id, spendable);
     }
 
-    fn fit_counter(&mut self, counter: Counter, used: &WindowUse, bucket: &Bucket<'_>, want: Option<Want>) {
-        let Some(grant) = counter.grant_for(used.count(self.now), want, bucket, self.options.commit_ns, self.now)
+    fn fit_counter(
+        &mut self,
+        counter: Counter,
+        used: &WindowUsage,
+        bucket: &BucketGrants<'_>,
+        request: Option<GrantRequest>,
+    ) {
+        let Some(grant) = counter.grant_for(used.count(self.now), request, bucket, self.options.commit_ns, self.now)
         else {
             return;
         };
@@ -98,15 +114,15 @@ impl TightGrants<'_> {
         // Until the commit, a hit must fit both grants.
         match bucket.slices() {
             [present] if grant.end < present.end => {
-                self.wanted.lowering(bucket.id, vec![SliceGrant { units: 0, ..grant }])
+                self.pending.note_lowered_slices(bucket.id, vec![SliceGrant { units: 0, ..grant }])
             }
-            [present] if grant.units < present.units => self.wanted.lowering(bucket.id, vec![grant]),
+            [present] if grant.units < present.units => self.pending.note_lowered_slices(bucket.id, vec![grant]),
             _ => {}
         }
     }
 
     /// The refunds that the new grant already excludes. While it is in flight, decisions must not deduct them again.
-    fn deducted(&self, bucket: &Bucket<'_>, slice: Option<ShardTime>) -> i128 {
-        self.wanted.withheld.amount(bucket.id, bucket.granted.generation, slice).unwrap_or(0)
+    fn deducted(&self, bucket: &BucketGrants<'_>, slice: Option<ShardTime>) -> i128 {
+        self.pending.withheld.amount(bucket.id, bucket.granted.generation, slice).unwrap_or(0)
     }
 }

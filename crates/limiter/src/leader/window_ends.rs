@@ -34,8 +34,8 @@ impl WindowEnds {
         self.0.iter().map(|(key, end)| (key.mirrored(), *end))
     }
 
-    pub(super) fn sweep(&mut self, keys: usize, mut forget: impl FnMut(Key, ShardTime) -> bool) {
-        self.0.sweep(keys, |key, end| forget(key.mirrored(), *end));
+    pub(super) fn sweep(&mut self, keys: usize, mut should_evict: impl FnMut(Key, ShardTime) -> bool) {
+        self.0.sweep(keys, |key, end| should_evict(key.mirrored(), *end));
     }
 
     #[cfg(test)]

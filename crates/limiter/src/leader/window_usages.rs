@@ -2,7 +2,7 @@
 
 use super::window_ends::WindowEnds;
 use crate::state::LimitState;
-use crate::window::{SliceGrant, WindowRule, WindowUse};
+use crate::window::{SliceGrant, WindowRule, WindowUsage};
 use crate::{Key, ShardTime, Table};
 
 /// The usage of each bucket in the leader's memory. An absent bucket counts as having spent all its grants at the
@@ -12,34 +12,34 @@ use crate::{Key, ShardTime, Table};
 /// fully. A sliding window also needs the time of the last use, so `ends` stores only that, at half the size. A bucket
 /// is in at most one of the two tables.
 #[derive(Debug, Default)]
-pub(super) struct WindowUses {
-    full: Table<WindowUse>,
+pub(super) struct WindowUsages {
+    full: Table<WindowUsage>,
     ends: WindowEnds,
 }
 
-impl WindowUses {
+impl WindowUsages {
     /// Returns the bucket's usage, or `None` if it has spent exactly its grants.
-    pub(super) fn get(&self, key: Key) -> Option<&WindowUse> {
+    pub(super) fn get(&self, key: Key) -> Option<&WindowUsage> {
         self.full.get(key)
     }
 
-    /// Like [`WindowUses::get`], but mutable.
-    pub(super) fn get_mut(&mut self, key: Key) -> Option<&mut WindowUse> {
+    /// Like [`WindowUsages::get`], but mutable.
+    pub(super) fn get_mut(&mut self, key: Key) -> Option<&mut WindowUsage> {
         self.full.get_mut(key)
     }
 
     /// Returns the usage of a bucket that has spent exactly its `grants`.
-    pub(super) fn by_grants(&self, rule: WindowRule, key: Key, grants: &[SliceGrant]) -> WindowUse {
+    pub(super) fn by_grants(&self, rule: WindowRule, key: Key, grants: &[SliceGrant]) -> WindowUsage {
         implied(rule, grants, self.ends.get(key))
     }
 
     /// Stores the bucket's usage independently of its `grants`, and returns it. Call this before either changes.
-    pub(super) fn expand(&mut self, rule: WindowRule, key: Key, grants: &[SliceGrant]) -> &mut WindowUse {
+    pub(super) fn expand(&mut self, rule: WindowRule, key: Key, grants: &[SliceGrant]) -> &mut WindowUsage {
         self.full.get_or_insert_with(key, || implied(rule, grants, self.ends.remove(key)))
     }
 
     /// Sets the bucket's usage.
-    pub(super) fn insert(&mut self, key: Key, used: WindowUse) {
+    pub(super) fn insert(&mut self, key: Key, used: WindowUsage) {
         self.ends.remove(key);
         self.full.insert(key, used);
     }
@@ -54,9 +54,9 @@ impl WindowUses {
         self.ends.iter().filter(move |(_, end)| *end <= now).map(|(key, _)| key)
     }
 
-    /// Like [`WindowUses::get`], without the units that have expired but that no sweep has dropped yet.
-    pub(super) fn unexpired(&self, key: Key, now: ShardTime) -> Option<WindowUse> {
-        let ended = || self.ends.get(key).filter(|end| *end <= now).map(|_| WindowUse::default());
+    /// Like [`WindowUsages::get`], without the units that have expired but that no sweep has dropped yet.
+    pub(super) fn unexpired(&self, key: Key, now: ShardTime) -> Option<WindowUsage> {
+        let ended = || self.ends.get(key).filter(|end| *end <= now).map(|_| WindowUsage::default());
         let mut used = self.get(key).cloned().or_else(ended)?;
         used.prune(now);
         Some(used)
@@ -68,7 +68,7 @@ impl WindowUses {
     }
 
     /// Scans about `keys` buckets of each table, and drops the usage that the replicated state implies.
-    pub(super) fn forget(
+    pub(super) fn evict(
         &mut self,
         rule: WindowRule,
         granted: &LimitState,
@@ -82,7 +82,7 @@ impl WindowUses {
             debug_assert!(self.full.get(key).is_none(), "{key:?} is in both tables");
             let has_ended = end <= now;
             if has_ended && granted.is_live(key, now) {
-                self.full.insert(key, WindowUse::default());
+                self.full.insert(key, WindowUsage::default());
             }
             has_ended
         });
@@ -94,8 +94,8 @@ impl WindowUses {
         });
     }
 
-    /// Like [`WindowUses::forget`], for one bucket that is not pinned.
-    pub(super) fn forget_one(&mut self, rule: WindowRule, granted: &LimitState, key: Key, now: ShardTime) {
+    /// Like [`WindowUsages::evict`], for one bucket that is not pinned.
+    pub(super) fn evict_one(&mut self, rule: WindowRule, granted: &LimitState, key: Key, now: ShardTime) {
         let Some(used) = self.full.get_mut(key) else { return };
         used.prune(now);
         if !used.has_several_exact_times(rule) && condense(&mut self.ends, rule, granted, key, used, now) {
@@ -118,7 +118,7 @@ impl WindowUses {
         // The replicated state has already moved these units, including those that had just expired.
         for (key, end) in self.ends.iter() {
             if end <= changed {
-                rehomed.insert(key, WindowUse::default());
+                rehomed.insert(key, WindowUsage::default());
             } else if let WindowRule::Sliding(quota) = new {
                 rehomed.ends.insert(key, changed.plus(quota.window_ns()));
             }
@@ -128,7 +128,7 @@ impl WindowUses {
 
     /// Estimate of the bytes that the buckets take outside their tables.
     pub(super) fn heap_bytes(&self) -> usize {
-        self.full.estimate_sum(WindowUse::heap_bytes)
+        self.full.estimate_sum(WindowUsage::heap_bytes)
     }
 
     /// Memory used by the tables, in bytes.
@@ -144,11 +144,11 @@ fn condense(
     rule: WindowRule,
     granted: &LimitState,
     key: Key,
-    used: &WindowUse,
+    used: &WindowUsage,
     now: ShardTime,
 ) -> bool {
     let grants = granted.slices(key);
-    let mut by_grants = WindowUse::from_grants(rule, grants);
+    let mut by_grants = WindowUsage::from_grants(rule, grants);
     by_grants.prune(now);
     if *used == by_grants {
         return true;
@@ -160,8 +160,8 @@ fn condense(
 }
 
 /// The usage of a bucket that has spent exactly its `grants`, and has this entry in `ends`.
-fn implied(rule: WindowRule, grants: &[SliceGrant], end: Option<ShardTime>) -> WindowUse {
-    let mut used = WindowUse::from_grants(rule, grants);
+fn implied(rule: WindowRule, grants: &[SliceGrant], end: Option<ShardTime>) -> WindowUsage {
+    let mut used = WindowUsage::from_grants(rule, grants);
     if let Some(end) = end {
         used.end_by(end);
     }

@@ -14,18 +14,18 @@ use crate::limit::Limit;
 type Candidates = SmallVec<[u32; 16]>;
 
 /// Sorted pairs of a text's hash and a limit's index.
-type Places = Vec<(u64, u32)>;
+type Postings = Vec<(u64, u32)>;
 
 #[derive(Debug, Default)]
 pub(super) struct Index {
     /// The limits without an indexable condition.
-    unfiled: Vec<u32>,
-    filed: Vec<(Probe<String>, Places)>,
+    unindexed: Vec<u32>,
+    indexed: Vec<(RequestPart<String>, Postings)>,
 }
 
 /// A part of a request that is looked up.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
-struct Probe<Name> {
+struct RequestPart<Name> {
     /// `None` for the prefix.
     label: Option<Name>,
     /// The number of leading bytes; `None` for the whole value.
@@ -33,7 +33,7 @@ struct Probe<Name> {
 }
 
 /// An indexed condition. A matching request has one of these hashes.
-type Condition<'a> = Vec<(Probe<&'a str>, u64)>;
+type Condition<'a> = Vec<(RequestPart<&'a str>, u64)>;
 
 impl Index {
     pub(super) fn of<'a>(limits: impl Iterator<Item = &'a Limit>) -> Self {
@@ -41,31 +41,31 @@ impl Index {
         let mut uses: BTreeMap<u64, usize> = BTreeMap::new();
         conditions.iter().flatten().flatten().for_each(|(_, hash)| *uses.entry(*hash).or_default() += 1);
 
-        let (mut index, mut filed) = (Self::default(), BTreeMap::<_, Vec<_>>::new());
+        let (mut index, mut indexed) = (Self::default(), BTreeMap::<_, Vec<_>>::new());
         for (place, own) in (0..).zip(&conditions) {
             match own.iter().min_by_key(|condition| condition.iter().map(|(_, hash)| uses[hash]).max()) {
                 Some(rarest) => {
-                    rarest.iter().for_each(|(probe, hash)| filed.entry(*probe).or_default().push((*hash, place)))
+                    rarest.iter().for_each(|(part, hash)| indexed.entry(*part).or_default().push((*hash, place)))
                 }
-                None => index.unfiled.push(place),
+                None => index.unindexed.push(place),
             }
         }
-        for (Probe { label, bytes }, mut places) in filed {
-            places.sort_unstable();
-            index.filed.push((Probe { label: label.map(str::to_owned), bytes }, places));
+        for (RequestPart { label, bytes }, mut postings) in indexed {
+            postings.sort_unstable();
+            index.indexed.push((RequestPart { label: label.map(str::to_owned), bytes }, postings));
         }
         index
     }
 
     pub(super) fn candidates<'a>(&self, prefix: &'a str, label: &dyn Fn(&str) -> Option<&'a str>) -> Candidates {
-        let mut candidates = Candidates::from_slice(&self.unfiled);
-        for (probe, places) in &self.filed {
-            let value = probe.label.as_deref().map_or(Some(prefix), label);
-            let Some(sought) = value.and_then(|value| value.get(..probe.bytes.unwrap_or(value.len()))).map(hash) else {
+        let mut candidates = Candidates::from_slice(&self.unindexed);
+        for (part, postings) in &self.indexed {
+            let value = part.label.as_deref().map_or(Some(prefix), label);
+            let Some(sought) = value.and_then(|value| value.get(..part.bytes.unwrap_or(value.len()))).map(hash) else {
                 continue;
             };
-            let first = places.partition_point(|(hash, _)| *hash < sought);
-            places[first..]
+            let first = postings.partition_point(|(hash, _)| *hash < sought);
+            postings[first..]
                 .iter()
                 .take_while(|(hash, _)| *hash == sought)
                 .for_each(|(_, place)| candidates.push(*place));
@@ -79,16 +79,16 @@ impl Index {
 }
 
 fn conditions(limit: &Limit) -> Vec<Condition<'_>> {
-    let prefix = limit.prefix.as_deref().map(|prefix| vec![(Probe { label: None, bytes: None }, hash(prefix))]);
+    let prefix = limit.prefix.as_deref().map(|prefix| vec![(RequestPart { label: None, bytes: None }, hash(prefix))]);
     limit.selectors.iter().filter(|selector| selector.is_verbatim()).map(condition).chain(prefix).collect()
 }
 
 fn condition(selector: &Selector) -> Condition<'_> {
-    let filed = |pattern: &str| {
+    let indexed = |pattern: &str| {
         let bytes = pattern.find('*');
-        (Probe { label: Some(selector.label.as_str()), bytes }, hash(&pattern[..bytes.unwrap_or(pattern.len())]))
+        (RequestPart { label: Some(selector.label.as_str()), bytes }, hash(&pattern[..bytes.unwrap_or(pattern.len())]))
     };
-    selector.any_of.iter().map(|pattern| filed(pattern.as_str())).collect()
+    selector.any_of.iter().map(|pattern| indexed(pattern.as_str())).collect()
 }
 
 /// FNV-1a. A collision only adds a candidate.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::permits::Permit;
-use crate::refunds::Moved;
+use crate::refunds::RefundHistory;
 use crate::window::{Slice, SliceGrant};
 use crate::{Algorithm, BucketId, Key, LimitId, PermitId, SettlementId, SettlementRecord, ShardTime, Stamp};
 
@@ -151,16 +151,16 @@ pub struct Grants {
     /// Buckets whose grants are discarded, for example after an operator's reset.
     pub(crate) reset: Vec<BucketId>,
     /// Some or all of the refunds and resets of a handover.
-    pub(crate) handed: Handed,
+    pub(crate) handed: HandoverData,
     /// Approximate number of extra buckets to sweep across all limits, to free capacity for new ones.
     pub(crate) sweep: u32,
 }
 
 /// Refunds and resets that a successor needs to honour the receipts of a handed-over leadership.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
-pub(crate) struct Handed {
+pub(crate) struct HandoverData {
     /// Refund histories, each with its limit, generation and bucket.
-    pub(crate) refunds: Vec<Refund>,
+    pub(crate) refunds: Vec<BucketRefunds>,
     /// Buckets that were reset.
     pub(crate) resets: Vec<(BucketId, Reset)>,
     /// All receipts up to this time are void; `None` if `resets` is complete.
@@ -176,46 +176,46 @@ pub(crate) struct Reset {
 }
 
 /// A bucket's refund history, with its limit and generation.
-type Refund = (LimitId, u32, Key, Moved);
+type BucketRefunds = (LimitId, u32, Key, RefundHistory);
 
 /// Approximate bytes of refunds and resets per log entry, well below the maximum frame size between nodes.
-const HANDED_PART_BYTES: usize = 1 << 20;
+const HANDOVER_PART_BYTES: usize = 1 << 20;
 
-impl Handed {
+impl HandoverData {
     pub(super) fn is_empty(&self) -> bool {
         self.refunds.is_empty() && self.resets.is_empty() && self.void_until.is_none()
     }
 
     /// The bytes of a bucket's refunds in an entry.
-    pub(crate) fn bytes_of((_, _, _, moved): &Refund) -> usize {
-        size_of::<LimitId>() + size_of::<u32>() + size_of::<Key>() + moved.bytes()
+    pub(crate) fn bytes_of((_, _, _, history): &BucketRefunds) -> usize {
+        size_of::<LimitId>() + size_of::<u32>() + size_of::<Key>() + history.bytes()
     }
 
-    /// Splits the data into parts of at most `most` records and about a megabyte, which the state reassembles. Empty
+    /// Splits the data into parts of at most `max_len` records and about a megabyte, which the state reassembles. Empty
     /// data yields no parts.
-    pub(crate) fn parts(self, most: usize) -> Vec<Self> {
-        debug_assert!(most > 0, "part size must be positive");
+    pub(crate) fn parts(self, max_len: usize) -> Vec<Self> {
+        debug_assert!(max_len > 0, "part size must be positive");
         let mut parts = Vec::new();
         let mut part = Self { void_until: self.void_until, ..Self::default() };
         let (mut records, mut bytes) = (0, 0);
-        let mut room_for = |parts: &mut Vec<Self>, part: &mut Self, added: usize| {
-            if records >= most || bytes + added > HANDED_PART_BYTES {
+        let mut make_space = |parts: &mut Vec<Self>, part: &mut Self, added: usize| {
+            if records >= max_len || bytes + added > HANDOVER_PART_BYTES {
                 parts.push(std::mem::take(part));
                 (records, bytes) = (0, 0);
             }
 
             (records, bytes) = (records + 1, bytes + added);
-            debug_assert!(bytes <= HANDED_PART_BYTES, "one bucket's refunds take {bytes} bytes");
+            debug_assert!(bytes <= HANDOVER_PART_BYTES, "one bucket's refunds take {bytes} bytes");
         };
 
         // Start a new part when the next record does not fit.
         for refund in self.refunds {
-            room_for(&mut parts, &mut part, Self::bytes_of(&refund));
+            make_space(&mut parts, &mut part, Self::bytes_of(&refund));
             part.refunds.push(refund);
         }
 
         for reset in self.resets {
-            room_for(&mut parts, &mut part, size_of_val(&reset));
+            make_space(&mut parts, &mut part, size_of_val(&reset));
             part.resets.push(reset);
         }
 
@@ -248,16 +248,16 @@ impl Grants {
             && *sweep == 0
     }
 
-    /// Splits ceilings and slices into parts of at most `most` buckets each.
-    pub(crate) fn chunks(self, most: usize) -> Vec<Self> {
-        debug_assert!(most > 0, "chunk size must be positive");
+    /// Splits ceilings and slices into parts of at most `max_len` buckets each.
+    pub(crate) fn chunks(self, max_len: usize) -> Vec<Self> {
+        debug_assert!(max_len > 0, "chunk size must be positive");
         let mut ceilings = self.ceilings.into_iter().peekable();
         let mut slices = self.slices.into_iter().peekable();
         let mut chunks = Vec::new();
         while ceilings.peek().is_some() || slices.peek().is_some() {
             chunks.push(Self {
-                ceilings: ceilings.by_ref().take(most).collect(),
-                slices: slices.by_ref().take(most).collect(),
+                ceilings: ceilings.by_ref().take(max_len).collect(),
+                slices: slices.by_ref().take(max_len).collect(),
                 ..Self::default()
             });
         }

@@ -6,12 +6,12 @@ mod inline_horizon;
 use serde::{Deserialize, Serialize};
 
 use super::command::LimitSpec;
-use crate::permits::{Permit, units_out};
+use crate::permits::{Permit, outstanding_units};
 use crate::window::{Slice, SliceGrant, SliceGrants, WindowRule};
 use crate::{Algorithm, Key, PermitId, Planted, ShardTime, Table};
 
 pub(crate) use self::allowance::Allowance;
-pub(crate) use self::inline_horizon::KEPT_NS;
+pub(crate) use self::inline_horizon::CEILING_RETENTION_NS;
 
 /// Maximum number of limit changes that a receipt survives. Older receipts are non-refundable.
 pub(super) const MAX_CHANGES: usize = 8;
@@ -62,12 +62,12 @@ impl LimitState {
             self.changes.len(),
             self.generation
         );
-        debug_assert!(self.counts_like(&self.algorithm), "grants do not match algorithm {:?}", self.algorithm);
+        debug_assert!(self.is_compatible_with(&self.algorithm), "grants do not match algorithm {:?}", self.algorithm);
     }
 
     /// Returns whether the grants can carry over to `algorithm`: both are paced, both use windows, or both use permits.
-    pub(super) fn counts_like(&self, algorithm: &Algorithm) -> bool {
-        self.granted.counts_like(algorithm)
+    pub(super) fn is_compatible_with(&self, algorithm: &Algorithm) -> bool {
+        self.granted.is_compatible_with(algorithm)
     }
 
     /// Returns whether buckets still count an earlier leader's `horizon` as spent.
@@ -112,7 +112,7 @@ impl LimitState {
     }
 
     /// Adds or renews an outstanding permit.
-    pub(super) fn give_permit(&mut self, key: Key, permit: Permit, now: ShardTime) {
+    pub(super) fn issue_permit(&mut self, key: Key, permit: Permit, now: ShardTime) {
         debug_assert!(permit.units > 0, "permit has zero units");
         if let Granted::Permits(table) = &mut self.granted {
             let permits = table.get_or_insert_with(key, || Vec::with_capacity(1));
@@ -122,7 +122,7 @@ impl LimitState {
     }
 
     /// Removes a released permit.
-    pub(super) fn take_permit(&mut self, key: Key, permit: PermitId) {
+    pub(super) fn release_permit(&mut self, key: Key, permit: PermitId) {
         if let Granted::Permits(table) = &mut self.granted {
             let Some(permits) = table.get_mut(key) else { return };
             permits.retain(|old| old.id != permit);
@@ -161,8 +161,8 @@ impl LimitState {
     /// Returns each past generation from `generation` on, with the change that ended it. Returns `None` if that
     /// generation is too old, or a change has reset the buckets since.
     pub(crate) fn changes_since(&self, generation: u32) -> Option<impl Iterator<Item = (u32, Change)> + '_> {
-        let back = self.generation.checked_sub(generation)? as usize;
-        let first = self.changes.len().checked_sub(back)?;
+        let age = self.generation.checked_sub(generation)? as usize;
+        let first = self.changes.len().checked_sub(age)?;
         Some((generation..).zip(self.changes[first..].iter().copied()))
     }
 
@@ -194,7 +194,7 @@ impl LimitState {
         match &self.granted {
             Granted::Ceilings(ceilings) => ceilings.get(key).is_some_and(|ceiling| *ceiling > now),
             Granted::Slices(slices) => slices.get(key).is_some_and(|slices| self.is_any_live(slices, now)),
-            Granted::Permits(permits) => permits.get(key).is_some_and(|permits| units_out(permits, now) > 0),
+            Granted::Permits(permits) => permits.get(key).is_some_and(|permits| outstanding_units(permits, now) > 0),
         }
     }
 
@@ -273,7 +273,7 @@ impl LimitState {
                     .filter(counts)
                     .fold(0, |units, slice| units.saturating_add(slice.units))
             }
-            Granted::Permits(_) => units_out(self.permits(key), now),
+            Granted::Permits(_) => outstanding_units(self.permits(key), now),
         }
     }
 
@@ -313,7 +313,7 @@ impl LimitState {
         let spent_until = self.spent_until(now);
         let old = std::mem::replace(&mut self.algorithm, new);
         self.generation += 1;
-        if !self.granted.counts_like(&new) {
+        if !self.granted.is_compatible_with(&new) {
             self.granted = Granted::none(&new);
             (self.floor, self.spent_before) = (ShardTime::MIN, ShardTime::MIN);
             self.changes.clear();
@@ -345,7 +345,7 @@ impl LimitState {
             return;
         };
 
-        if old.cuts_like(new) {
+        if old.has_same_slices(new) {
             return;
         }
 
@@ -361,9 +361,9 @@ impl LimitState {
     pub(super) fn sweep(&mut self, now: ShardTime, keys: usize) {
         let rule = WindowRule::of(&self.algorithm);
         let counts = |slice: &SliceGrant| rule.is_some_and(|rule| rule.grant_counts_until(slice.end) > now);
-        let kept_ns = self.inline_horizon().map_or(0, |_| KEPT_NS);
+        let retention_ns = self.inline_horizon().map_or(0, |_| CEILING_RETENTION_NS);
         match &mut self.granted {
-            Granted::Ceilings(table) => table.sweep(keys, |_, ceiling| ceiling.plus(kept_ns) <= now),
+            Granted::Ceilings(table) => table.sweep(keys, |_, ceiling| ceiling.plus(retention_ns) <= now),
             Granted::Slices(table) => table.sweep(keys, |_, slices| {
                 // Most buckets keep all their slices, and reading them is cheaper than rewriting them.
                 if !slices.iter().all(counts) {
@@ -395,7 +395,7 @@ impl Granted {
         }
     }
 
-    fn counts_like(&self, algorithm: &Algorithm) -> bool {
+    fn is_compatible_with(&self, algorithm: &Algorithm) -> bool {
         std::mem::discriminant(self) == std::mem::discriminant(&Self::none(algorithm))
     }
 

@@ -2,14 +2,14 @@
 //!
 //! A new leader must know the parameters under which an inline bucket has spent. This horizon therefore covers only
 //! buckets with a ceiling in the limit's table, even an expired one. A takeover raises those ceilings to the horizon.
-//! While the table has a horizon, it retains expired ceilings for [`KEPT_NS`].
+//! While the table has a horizon, it retains expired ceilings for [`CEILING_RETENTION_NS`].
 
 use super::{Granted, LimitState};
 use crate::key::Key;
 use crate::planted::Planted;
 use crate::time::ShardTime;
 
-pub(crate) const KEPT_NS: i64 = 60_000_000_000;
+pub(crate) const CEILING_RETENTION_NS: i64 = 60_000_000_000;
 
 impl LimitState {
     /// The horizon, if this is an inline limit that has one.
