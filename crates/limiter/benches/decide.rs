@@ -42,7 +42,7 @@ impl Shard {
     }
 
     fn decide(&mut self, key: Key, now: ShardTime) -> Decision {
-        let ask = AcquireInput {
+        let input = AcquireInput {
             bucket: BucketId::new(LimitId(0), key),
             cost: 1,
             consistency: Consistency::Exact,
@@ -53,7 +53,7 @@ impl Shard {
             inline: None,
             usable_ns: 0,
         };
-        self.leader.decide(&self.state, now, &ask)
+        self.leader.decide(&self.state, now, &input)
     }
 
     fn commit(&mut self, stamp: Stamp) {

@@ -338,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn windows_begin_where_the_calendar_says() {
+    fn windows_begin_at_calendar_boundaries() {
         let cases = [
             (CalendarUnit::Month, FEB_29_2024, (FEB_29_2024 - 28, FEB_29_2024 + 1)),
             (CalendarUnit::Month, FEB_29_2024 + 1, (FEB_29_2024 + 1, FEB_29_2024 + 32)),
@@ -364,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn every_month_that_the_clock_knows_is_as_long_as_everybody_knows() {
+    fn every_month_in_the_range_of_the_clock_has_its_gregorian_length() {
         let mut first = -(1678..1970).flat_map(month_lengths).sum::<i64>();
         for length in (1678..2262).flat_map(month_lengths) {
             for day in first..first + length {

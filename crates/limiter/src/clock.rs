@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn resuming_counts_the_time_away_and_never_backwards() {
+    fn resuming_adds_the_downtime_and_never_goes_back() {
         let stamp = Stamp { at: ShardTime::from_nanos(1_000), reading: reading(500, 9_000, 1) };
         let cases = [
             ("same boot: monotonic, whatever the wall says", reading(700, 1, 1), 1_200),
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn time_counts_as_this_process_or_this_machine_saw_it_pass() {
+    fn elapsed_time_counts_only_if_this_process_or_machine_observed_it() {
         let stamp = Stamp { at: ShardTime::from_nanos(1_000), reading: reading(100, 5_000, 1) };
         let seen = |was_there, wall_ns| {
             Some(ArrivalWitness { at: reading(50, 0, 2), was_there, since: reading(1, wall_ns, 2) })

@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn impossible_paces_are_refused_by_name() {
+    fn an_invalid_pace_is_rejected_with_the_field_name() {
         let cases = [
             ((0, SECOND, 1), "rate"),
             ((1, 0, 1), "per"),
@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_period_refills_exactly_what_it_says_whatever_the_fraction() {
+    fn a_period_refills_exactly_the_rate_for_fractional_intervals() {
         // (rate, period, interval in whole nanoseconds, rounded up)
         let cases = [
             (3, SECOND, 333_333_334),
@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fraction_too_fine_for_ticks_is_slower_by_less_than_one_part_in_a_thousand_million_and_never_faster() {
+    fn a_rounded_pace_is_slower_by_under_one_part_per_billion_and_never_faster() {
         let year = 365 * crate::calendar::DAY_NS;
         for rate in [10_000_000_000_000_019_u64, 31_535_999_999_999_999, 9_999_999_999_999_937] {
             let pace = pace(rate, year, 1_000);
@@ -340,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn units_are_rounded_down_where_they_can_be_taken_and_to_the_nearest_where_they_are_told() {
+    fn available_units_round_down_and_reported_units_round_to_nearest() {
         let pace = pace(3, SECOND, 10);
 
         // Spans in thirds of a nanosecond, of which a unit takes a thousand million.
@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refund_gives_back_only_what_has_not_refilled() {
+    fn a_refund_excludes_refilled_units() {
         let pace = pace(1, SECOND, 10);
         let tick = |seconds: i64| pace.ticks(at(seconds * SECOND));
 
@@ -379,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn a_changed_pace_keeps_the_units_that_were_spent() {
+    fn a_changed_pace_preserves_usage() {
         let second = |seconds: i64| at(seconds * SECOND);
         let (slow, fast) = (pace(1, SECOND, 10), pace(10, SECOND, 10));
         assert_eq!(slow.rescaled_at(second(20), second(10), fast), second(11));
@@ -389,7 +389,7 @@ mod tests {
     }
 
     #[test]
-    fn a_changed_pace_rounds_what_is_spent_up_and_what_is_given_back_down() {
+    fn a_changed_pace_rounds_usage_up_and_refunds_down() {
         let (thirds, sevenths) = (pace(3, SECOND, 10), pace(7, SECOND, 10));
         // One tick of a third is no whole number of ticks of a seventh.
         let instant = thirds.ticks(at(0)) + 1;

@@ -442,7 +442,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_adaptive_limit_is_cut_to_its_part_and_never_above_it() {
+    fn an_adaptive_limit_scales_down_and_never_up() {
         let pace = |rate, burst| Algorithm::TokenBucket(Pace::new(rate, 1_000_000_000, burst).expect("a legal pace"));
         let quota = |units| Algorithm::FixedWindow(Quota::new(units, 60_000).expect("a legal quota"), None);
         for (full, permille, capacity, interval_ns) in [
@@ -465,7 +465,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_cannot_stand_in_a_path_are_refused() {
+    fn names_that_are_invalid_in_a_path_are_rejected() {
         for name in ["", "a b", "a/b", "ä", "a\n", &"x".repeat(65)] {
             assert!(LimitName::new(name).is_err(), "{name:?}");
         }

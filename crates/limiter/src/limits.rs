@@ -374,7 +374,7 @@ mod tests {
     }
 
     #[test]
-    fn a_limit_takes_the_cost_in_its_unit_and_meets_no_request_without_one() {
+    fn a_limit_matches_only_requests_with_a_cost_in_its_unit() {
         let mut limits = Limits::default();
         let tokens = Unit::new("tokens").expect("a valid name");
         limits.put(Limit { unit: tokens, ..limit("spent", &[], &[]) });
@@ -392,7 +392,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_meets_the_limits_whose_every_selector_fits() {
+    fn a_request_matches_a_limit_if_all_selectors_match() {
         type Case = (&'static str, &'static [(&'static str, &'static str)], &'static [&'static str]);
         let cases: [Case; 6] = [
             ("app", &[("endpoint", "users")], &["global"]),
@@ -408,7 +408,7 @@ mod tests {
     }
 
     #[test]
-    fn leaving_out_the_label_that_a_limit_counts_by_shares_one_bucket() {
+    fn requests_without_a_by_label_share_one_bucket() {
         let limits = sample();
         let (_, pro) = limits.get("pro").expect("it is in the sample");
         assert_eq!(pro.key("app", |_| None), pro.key("app", |_| None));
@@ -416,7 +416,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ban_keeps_how_the_limit_counted_unless_it_is_of_another_kind() {
+    fn a_ban_preserves_the_algorithm_unless_it_is_of_another_kind() {
         let pace = |rate, burst| Pace::new(rate, 60_000, burst).expect("a legal pace");
         let (hundred, one) = (Algorithm::TokenBucket(pace(100, 100)), Algorithm::TokenBucket(pace(1, 1)));
         let leaky = Algorithm::LeakyBucket(pace(1, 1));
@@ -438,7 +438,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_change_of_each_limit_is_known_for_a_while() {
+    fn recent_changes_are_retained() {
         let mut limits = sample();
         limits.put(limit("pro", &[], &[]));
         limits.remove(&LimitName::new("pro").expect("a valid name"));
@@ -454,7 +454,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replaced_limit_keeps_its_number_and_a_recreated_one_does_not() {
+    fn a_replaced_limit_keeps_its_id_and_a_recreated_one_does_not() {
         let mut limits = sample();
         let id = |limits: &Limits| limits.get("pro").expect("it is there").0;
         let before = id(&limits);

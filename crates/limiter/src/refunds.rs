@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refund_moves_what_was_spent_behind_it_and_nothing_before_it() {
+    fn a_refund_shifts_only_later_usage() {
         let (mut refunds, key) = (Refunds::default(), Key::from_bits(1));
         // Intervals that end at 10, 20 and 30; the one in the middle is refunded.
         refunds.note(0, key, refund(20, 30, 10), 0);
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn with_too_many_refunds_nothing_ends_later_than_it_does() {
+    fn merged_runs_never_overestimate_an_end() {
         let (mut refunds, key) = (Refunds::default(), Key::from_bits(1));
         for number in 1..=100 {
             refunds.note(0, key, refund(number * 20, 10_000, 10), 0);
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn refunds_one_behind_the_other_are_told_apart_from_what_lies_around_them_however_many() {
+    fn any_number_of_adjacent_refunds_is_tracked_exactly() {
         let key = Key::from_bits(1);
         let orders: [&mut dyn Iterator<Item = Ticks>; 3] =
             [&mut (2..=99), &mut (2..=99).rev(), &mut (2..=99).map(|number| 2 + number * 37 % 98)];
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bucket_has_at_most_32_runs_and_room_for_no_more() {
+    fn a_bucket_allocates_at_most_32_runs() {
         let (mut refunds, key) = (Refunds::default(), Key::from_bits(1));
         for number in 1..=100 {
             refunds.note(0, key, refund(number * 20, 10_000, 10), 0);
@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn refunds_that_have_refilled_take_one_run_and_still_move_what_lies_behind_them() {
+    fn refilled_refunds_merge_and_still_shift_later_usage() {
         let (mut refunds, mut exact, key) = (Refunds::default(), Refunds::default(), Key::from_bits(1));
         for number in 1..=30 {
             // Intervals of ten, of which every second comes back by the time that most before it have refilled.

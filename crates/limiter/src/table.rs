@@ -503,7 +503,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sweep_looks_at_no_more_keys_than_it_must() {
+    fn a_sweep_visits_no_more_keys_than_necessary() {
         let mut table = Table::default();
         for key in 1..=10_000 {
             table.insert(spread(key), 1_u64);
@@ -519,7 +519,7 @@ mod tests {
     }
 
     #[test]
-    fn a_restored_table_forgets_the_same_keys_in_the_same_order() {
+    fn a_restored_table_sweeps_the_same_keys_in_the_same_order() {
         let config = bincode::config::standard();
         let mut table = Table::default();
         for key in 1..=3_000 {

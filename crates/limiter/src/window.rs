@@ -381,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn units_of_a_sliding_window_count_for_its_whole_length() {
+    fn units_of_a_sliding_window_count_for_its_full_length() {
         let rule = WindowRule::Sliding(Quota::new(5, SECOND).expect("legal"));
         let mut used = WindowUsage::default();
         used.spend(rule, 3, at(100));

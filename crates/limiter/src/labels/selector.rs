@@ -112,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_star_stands_for_any_run_of_characters() {
+    fn a_star_matches_any_run_of_characters() {
         let cases = [
             ("search", "search", true),
             ("search", "searching", false),

@@ -54,7 +54,7 @@ fn reshape(state: &mut State, leader: &mut Leader, paces: &[Pace]) {
 }
 
 #[test]
-fn only_requests_of_limits_that_a_change_in_flight_changes_wait_for_it() {
+fn a_change_in_flight_delays_only_requests_for_the_changed_limits() {
     let pace = |rate| Pace::new(rate, SECOND, 10).expect("a legal pace");
     let (mut state, mut leader) = shard_with_leader(pace(1));
     let four = [pace(1); 4];
@@ -159,7 +159,7 @@ fn used_once(algorithm: Algorithm) -> (State, Leader) {
 }
 
 #[test]
-fn a_reset_is_remembered_for_as_long_as_what_was_taken_before_it_counts_whatever_else_changes() {
+fn a_reset_is_retained_while_earlier_usage_counts_despite_other_changes() {
     let pace = |rate, burst| Pace::new(rate, SECOND, burst).expect("a legal pace");
     let (mut state, mut leader) = shard_with_leader(pace(1_000, 1_000));
     // A thousand units that were taken a moment ago, at the slower pace.
@@ -172,7 +172,7 @@ fn a_reset_is_remembered_for_as_long_as_what_was_taken_before_it_counts_whatever
 }
 
 #[test]
-fn a_window_that_is_seldom_used_costs_at_most_96_bytes_and_the_budget_counts_no_less() {
+fn a_rarely_used_window_costs_at_most_96_bytes_and_the_memory_cap_counts_them() {
     let day = Quota::new(1_000, 86_400 * SECOND).expect("a legal quota");
     for (algorithm, max_bytes) in [(Algorithm::FixedWindow(day, None), 64), (Algorithm::SlidingWindow(day), 96)] {
         let (state, mut leader) = used_once(algorithm);
@@ -184,7 +184,7 @@ fn a_window_that_is_seldom_used_costs_at_most_96_bytes_and_the_budget_counts_no_
 }
 
 #[test]
-fn a_bucket_that_is_seldom_used_costs_at_most_40_bytes_in_all() {
+fn a_rarely_used_bucket_costs_at_most_40_bytes() {
     for per in [3, 60, 3_600] {
         let (state, leader) = used_once(Algorithm::TokenBucket(Pace::new(1, per * SECOND, 10).expect("a legal pace")));
         assert_eq!(state.granted_buckets(), BUCKETS, "every bucket has a ceiling");

@@ -5,7 +5,7 @@ use tollgate_limiter::{
     Quota, State, Unit,
 };
 
-use crate::shard::{Shard, ask, at, decoded, encoded};
+use crate::shard::{Shard, at, decoded, encoded, one_unit};
 
 const SECOND: i64 = 1_000_000_000;
 const YEAR: i64 = 365 * 86_400 * SECOND;
@@ -27,7 +27,7 @@ fn load(shard: &mut Shard, limit: &Limit) -> bool {
     let (first, mut commits) = (1_000 * shard.log.len() as u64, 0);
     for user in first..first + 40 {
         shard.leader.permit_allowances(&limits, true);
-        commits = shard.decide(ask(key(user))).1;
+        commits = shard.decide(one_unit(key(user))).1;
     }
     commits == 0
 }
@@ -36,7 +36,7 @@ fn load(shard: &mut Shard, limit: &Limit) -> bool {
 fn busy(limit: &Limit) -> Shard {
     let mut shard = Shard::of(limit.algorithm, at(SECOND));
     assert!(load(&mut shard, limit), "{limit:?}");
-    assert_eq!(shard.decide(AcquireInput { cost: 3, ..ask(key(1)) }).1, 0);
+    assert_eq!(shard.decide(AcquireInput { cost: 3, ..one_unit(key(1)) }).1, 0);
     shard
 }
 
@@ -132,7 +132,7 @@ fn crashes_in_a_row_cost_a_tenth_at_most() {
 fn a_refunded_grant_and_the_allowance_together_cost_a_tenth_at_most() {
     for limit in limits(1_000, YEAR) {
         let mut shard = busy(&limit);
-        let (Decision::Admitted(_, receipt), _) = shard.decide(AcquireInput { cost: 99, ..ask(key(2)) }) else {
+        let (Decision::Admitted(_, receipt), _) = shard.decide(AcquireInput { cost: 99, ..one_unit(key(2)) }) else {
             panic!("it fits")
         };
         shard.leader.give_back(&shard.state, shard.now, &receipt, 99);
@@ -192,7 +192,7 @@ fn random_history(limit: &Limit, seed: u64) -> Vec<(i64, u64)> {
                     .filter(|_| random.u8(..4) == 0)
                     .map_or((&mut shard.leader, &shard.state), |(leader, state)| (leader, state));
                 if let Decision::Admitted(_, receipt) =
-                    leader.decide(state, shard.now, &AcquireInput { cost: random.u64(1..4), ..ask(key(1)) })
+                    leader.decide(state, shard.now, &AcquireInput { cost: random.u64(1..4), ..one_unit(key(1)) })
                 {
                     let refunded = if random.u8(..10) == 0 {
                         leader.give_back(state, shard.now, &receipt, receipt.units)
@@ -236,7 +236,7 @@ fn inline(user: u64, rate: u64, cost: u64) -> AcquireInput {
         bucket: BucketId::new(LimitId::inline(&algorithm), key(user)),
         cost,
         inline: Some(algorithm),
-        ..ask(key(user))
+        ..one_unit(key(user))
     }
 }
 

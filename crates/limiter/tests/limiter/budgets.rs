@@ -8,7 +8,7 @@ use tollgate_limiter::{
 
 use crate::cluster::{Cluster, HORIZON_LEAD_NS, key};
 use crate::history::first_violation;
-use crate::shard::{Shard, ask, at};
+use crate::shard::{Shard, at, one_unit};
 use crate::takeover::{Step, run};
 
 const MS: i64 = 1_000_000;
@@ -61,7 +61,7 @@ impl Account {
     }
 
     fn reserve(&mut self) -> usize {
-        let (decision, _) = self.shard.decide(AcquireInput { cost: WORST, ..ask(key(0)) });
+        let (decision, _) = self.shard.decide(AcquireInput { cost: WORST, ..one_unit(key(0)) });
         let Decision::Admitted(_, receipt) = decision else { panic!("{decision:?}") };
         self.receipts.push(receipt);
         self.receipts.len() - 1
@@ -108,7 +108,10 @@ fn a_grant_whose_request_has_left_is_withdrawn() {
     for algorithm in algorithms(BUDGET, MONTH) {
         let mut account = Account::new("cost_micros", algorithm);
         let Shard { leader, state, now, .. } = &mut account.shard;
-        assert!(matches!(leader.decide(state, *now, &AcquireInput { cost: WORST, ..ask(key(0)) }), Decision::Wait(_)));
+        assert!(matches!(
+            leader.decide(state, *now, &AcquireInput { cost: WORST, ..one_unit(key(0)) }),
+            Decision::Wait(_)
+        ));
         while account.shard.commit() {}
         account.replace_leader(Shard::crash);
         account.shard.now = account.shard.now.plus(HORIZON_LEAD_NS);
@@ -121,7 +124,7 @@ fn continuous_settlements_do_not_starve_a_request() {
     for algorithm in algorithms(BUDGET, MONTH) {
         let mut account = Account::new("cost_micros", algorithm);
         let (first, second, request) =
-            (account.reserve(), account.reserve(), AcquireInput { cost: WORST, ..ask(key(0)) });
+            (account.reserve(), account.reserve(), AcquireInput { cost: WORST, ..one_unit(key(0)) });
         let admits = |shard: &mut Shard| {
             matches!(shard.leader.decide(&shard.state, shard.now, &request), Decision::Admitted(..))
         };
@@ -132,7 +135,7 @@ fn continuous_settlements_do_not_starve_a_request() {
 
 #[test]
 fn a_reset_or_a_new_window_voids_earlier_receipts_across_a_crash() {
-    let reset: fn(&mut Shard) = |shard| shard.leader.reset(&shard.state, ask(key(0)).bucket, shard.now);
+    let reset: fn(&mut Shard) = |shard| shard.leader.reset(&shard.state, one_unit(key(0)).bucket, shard.now);
     for refill in [reset, |shard| shard.now = shard.now.plus(MONTH / 29)] {
         for algorithm in &algorithms(BUDGET, MONTH / 30)[..2] {
             let mut account = Account::new("cost_micros", *algorithm);
@@ -222,7 +225,7 @@ proptest! {
 fn a_warm_receipt_is_durable_if_its_limit_is() {
     let pace = Pace::new(100_000, 1_000_000_000, 1_000).unwrap();
     let Account { mut shard, limits, .. } = Account::new("cost_micros", Algorithm::TokenBucket(pace));
-    let input = ask(key(0));
+    let input = one_unit(key(0));
     shard.decide(input);
     shard.commit();
     for is_durable in [false, true] {

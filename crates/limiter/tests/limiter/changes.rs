@@ -130,7 +130,7 @@ fn overflow_of_a_bucket(cluster: &Cluster) -> Option<String> {
 }
 
 #[test]
-fn ceilings_that_a_change_has_no_room_for_go_before_it_and_outlive_a_crash() {
+fn ceilings_that_exceed_one_change_commit_before_it_and_survive_a_crash() {
     const BUCKETS: u128 = 70_000;
     let pace = |rate, per_ns| Algorithm::TokenBucket(Pace::new(rate, per_ns, 10).expect("a legal pace"));
     let mut shard = Shard::of(pace(10, 1_000_000_000), at(1_000_000_000));
@@ -155,20 +155,20 @@ fn ceilings_that_a_change_has_no_room_for_go_before_it_and_outlive_a_crash() {
 
 /// A bucket that is whole by the old pace need not be so by the new one, which counts from when the change was proposed.
 #[test]
-fn nothing_is_forgotten_while_a_change_is_in_flight() {
+fn nothing_is_evicted_while_a_change_is_in_flight() {
     let fast = 3;
     let mut cluster = Cluster::new(&[0], &limits(), 1_000_000_000);
     cluster.acquire(0, LimitId(fast), 0, 2);
-    cluster.settle_down(0);
+    cluster.run_until_idle(0);
     change(&mut cluster, 0, fast as usize, 0);
     cluster.now = cluster.now.plus(1_000_000);
     limits().iter().for_each(|_| cluster.forget(0));
-    cluster.settle_down(0);
+    cluster.run_until_idle(0);
     assert_eq!(cluster.peek(0, LimitId(fast), 0).remaining, 8);
 }
 
 #[test]
-fn what_was_spent_above_the_burst_of_a_smaller_limit_is_not_forgotten_by_a_takeover() {
+fn usage_above_a_reduced_burst_survives_a_takeover() {
     use crate::takeover::Step;
     let mut cluster = Cluster::new(&[0, 0, 0], &limits(), 1_000_000_000);
     let steps = [
@@ -229,14 +229,14 @@ proptest! {
 
     /// A leader that is cut off while a limit changes may still spend what it was granted under the old one.
     #[test]
-    fn under_no_shape_of_a_limit_more_is_admitted_than_it_allows(steps in histories(3, 200)) {
+    fn no_version_of_a_limit_is_exceeded(steps in histories(3, 200)) {
         let mut cluster = Cluster::new(&[0, 0, 0], &limits(), 1_000_000_000);
         run(&mut cluster, &steps, change);
         prop_assert_eq!(violation_of_a_shape(&cluster), None);
     }
 
     #[test]
-    fn what_was_spent_before_a_change_stays_spent_after_it(
+    fn usage_survives_a_limit_change(
         steps in prop_oneof![histories(3, 200), histories_of_resets()],
     ) {
         let mut cluster = Cluster::new(&[0, 0, 0], &limits(), 1_000_000_000);

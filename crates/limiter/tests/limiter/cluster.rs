@@ -72,7 +72,7 @@ pub(crate) fn key(bucket: u8) -> Key {
     Key::from_bits(u128::from(bucket) + 1)
 }
 
-fn asked_for(limit: LimitId, bucket: u8, cost: u64) -> AcquireInput {
+fn exact_input(limit: LimitId, bucket: u8, cost: u64) -> AcquireInput {
     AcquireInput {
         bucket: BucketId::new(limit, key(bucket)),
         cost,
@@ -130,25 +130,25 @@ impl Cluster {
     }
 
     pub(crate) fn acquire(&mut self, node: usize, limit: LimitId, bucket: u8, cost: u64) {
-        let asked = self.clock(node);
-        self.decide(node, asked_for(limit, bucket, cost), asked);
+        let requested_at = self.clock(node);
+        self.decide(node, exact_input(limit, bucket, cost), requested_at);
     }
 
-    fn decide(&mut self, index: usize, ask: AcquireInput, asked: ShardTime) {
+    fn decide(&mut self, index: usize, input: AcquireInput, requested_at: ShardTime) {
         let now = self.clock(index);
         let node = &mut self.nodes[index];
         let Some(leader) = &mut node.leader else { return };
-        match leader.decide(&node.state, now, &ask) {
+        match leader.decide(&node.state, now, &input) {
             Decision::Admitted(_, receipt) => {
                 let version = node.state.limits_version();
-                let until = asked.plus(PERMIT_TTL_NS);
-                let admission = Admission { bucket: ask.bucket, at: now, units: receipt.units, until };
+                let until = requested_at.plus(PERMIT_TTL_NS);
+                let admission = Admission { bucket: input.bucket, at: now, units: receipt.units, until };
                 self.admitted.push(Taken { admission, receipt, version, returned: false });
             }
             Decision::Wait(permit) => {
                 // A permit lives from when it was asked for.
-                let asked = if permit != ask.permit { now } else { asked };
-                node.waiting.push((AcquireInput { permit: permit.or(ask.permit), ..ask }, asked));
+                let requested_at = if permit != input.permit { now } else { requested_at };
+                node.waiting.push((AcquireInput { permit: permit.or(input.permit), ..input }, requested_at));
             }
             Decision::Denied(_) | Decision::Refused(_) => {}
         }
@@ -269,7 +269,7 @@ impl Cluster {
 
     fn decide_waiting(&mut self, index: usize) {
         let waiting = std::mem::take(&mut self.nodes[index].waiting);
-        waiting.into_iter().for_each(|(ask, asked)| self.decide(index, ask, asked));
+        waiting.into_iter().for_each(|(input, requested_at)| self.decide(index, input, requested_at));
     }
 
     /// The node loses its memory; what it has proposed may still commit.
@@ -345,7 +345,7 @@ impl Cluster {
     }
 
     /// Proposes, commits and applies until nobody waits at the node; panics when that does not end.
-    pub(crate) fn settle_down(&mut self, index: usize) {
+    pub(crate) fn run_until_idle(&mut self, index: usize) {
         for _ in 0..20 {
             self.propose(index);
             self.commit(index);
@@ -386,10 +386,10 @@ impl Cluster {
     /// Status of the bucket by the node's leader.
     pub(crate) fn peek(&mut self, index: usize, limit: LimitId, bucket: u8) -> BucketStatus {
         let now = self.clock(index);
-        let ask = asked_for(limit, bucket, 0);
+        let input = exact_input(limit, bucket, 0);
         let node = &mut self.nodes[index];
-        match node.leader.as_mut().expect("the node leads").decide(&node.state, now, &ask) {
-            Decision::Admitted(standing, _) | Decision::Denied(standing) => standing,
+        match node.leader.as_mut().expect("the node leads").decide(&node.state, now, &input) {
+            Decision::Admitted(status, _) | Decision::Denied(status) => status,
             decision @ (Decision::Wait(_) | Decision::Refused(_)) => panic!("a peek is answered: {decision:?}"),
         }
     }

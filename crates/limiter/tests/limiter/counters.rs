@@ -6,7 +6,7 @@ use tollgate_limiter::{
 };
 
 use crate::cluster::key;
-use crate::shard::{Shard, ask, at, decoded, encoded};
+use crate::shard::{Shard, at, decoded, encoded, one_unit};
 
 const MS: i64 = 1_000_000;
 const SECOND: i64 = 1_000 * MS;
@@ -22,7 +22,12 @@ fn shard() -> Shard {
 
 fn input(algorithm: Algorithm, cost: u64) -> AcquireInput {
     let key = Limit::new(LimitName::inline(), algorithm).toggle_variant(key(1));
-    AcquireInput { bucket: BucketId::new(LimitId::inline(&algorithm), key), cost, inline: Some(algorithm), ..ask(key) }
+    AcquireInput {
+        bucket: BucketId::new(LimitId::inline(&algorithm), key),
+        cost,
+        inline: Some(algorithm),
+        ..one_unit(key)
+    }
 }
 
 /// Returns the count and the time to live.

@@ -3,7 +3,7 @@
 use tollgate_limiter::{AcquireInput, Algorithm, BucketId, Credit, Decision, LimitId, Pace, Quota, Receipt};
 
 use crate::cluster::key;
-use crate::shard::{Shard, ask, at};
+use crate::shard::{Shard, at, one_unit};
 
 const SECOND: i64 = 1_000_000_000;
 const HOUR: i64 = 3_600 * SECOND;
@@ -28,7 +28,7 @@ fn shard() -> Shard {
 
 fn take(shard: &mut Shard, algorithm: Algorithm, cost: u64) -> Option<Receipt> {
     let bucket = BucketId::new(LimitId::inline(&algorithm), key(1));
-    let (decision, _) = shard.decide(AcquireInput { bucket, cost, inline: Some(algorithm), ..ask(key(1)) });
+    let (decision, _) = shard.decide(AcquireInput { bucket, cost, inline: Some(algorithm), ..one_unit(key(1)) });
     if let Decision::Admitted(_, receipt) = decision { Some(receipt) } else { None }
 }
 
@@ -107,7 +107,7 @@ fn credit_spent_while_its_grant_is_lowered_stays_spent_after_a_crash() {
         let bucket = take(&mut shard, limit, 100).expect("the bucket is full").bucket;
         credit(&mut shard, limit, 50);
         let lowering = shard.leader.proposal(&shard.state, shard.stamp()).expect("the grant is excessive");
-        let one = AcquireInput { bucket, inline: Some(limit), ..ask(key(1)) };
+        let one = AcquireInput { bucket, inline: Some(limit), ..one_unit(key(1)) };
         let spent = (0..50)
             .filter(|_| matches!(shard.leader.decide(&shard.state, shard.now, &one), Decision::Admitted(..)))
             .count();

@@ -33,12 +33,12 @@ fn instants() -> [ShardTime; 7] {
     [i64::MIN, i64::MIN + 1, -1, 0, 1_700_000_000_000_000_000, end - 1, end].map(ShardTime::from_nanos)
 }
 
-fn asks() -> Vec<AcquireInput> {
-    let mut asks = Vec::new();
+fn inputs() -> Vec<AcquireInput> {
+    let mut inputs = Vec::new();
     for cost in [0, 1, CENTURY_NS as u64, u64::MAX] {
         for ahead in [0, u64::MAX] {
             for consistency in [Consistency::Exact, Consistency::Eventual] {
-                asks.push(AcquireInput {
+                inputs.push(AcquireInput {
                     bucket: BucketId::new(LimitId(0), key(0)),
                     cost,
                     consistency,
@@ -52,7 +52,7 @@ fn asks() -> Vec<AcquireInput> {
             }
         }
     }
-    asks
+    inputs
 }
 
 /// A leader whose options are as extreme as its limit.
@@ -93,15 +93,15 @@ impl Edge {
         }
     }
 
-    /// Asks, and asks again when what was due has committed; whatever is admitted is settled at `actual`.
-    fn ask(&mut self, ask: &AcquireInput, now: ShardTime, actual: u64) {
-        let first = self.leader.decide(&self.state, now, ask);
+    /// Decides a request before and after the next commit, and settles each admission at `actual`.
+    fn decide_and_settle(&mut self, input: &AcquireInput, now: ShardTime, actual: u64) {
+        let first = self.leader.decide(&self.state, now, input);
         let permit = match first {
             Decision::Wait(permit) => permit,
             Decision::Admitted(..) | Decision::Denied(_) | Decision::Refused(_) => None,
         };
         self.commit(now);
-        let second = self.leader.decide(&self.state, now, &AcquireInput { permit, ..*ask });
+        let second = self.leader.decide(&self.state, now, &AcquireInput { permit, ..*input });
         for (serial, decision) in [first, second].into_iter().enumerate() {
             if let Decision::Admitted(_, receipt) = decision {
                 let id = SettlementId::new(serial as u128, receipt.bucket.key);
@@ -137,9 +137,9 @@ fn nothing_overflows() {
             for commit_ns in [0, i64::MAX] {
                 let mut edge = Edge::new(algorithm, from, commit_ns);
                 for to in instants().into_iter().filter(|to| *to >= from) {
-                    for ask in asks() {
-                        edge.ask(&ask, to, 0);
-                        edge.ask(&ask, to, u64::MAX);
+                    for input in inputs() {
+                        edge.decide_and_settle(&input, to, 0);
+                        edge.decide_and_settle(&input, to, u64::MAX);
                     }
                     edge.leader.reset(&edge.state, BucketId::new(LimitId(0), key(0)), to);
                     edge.leader.forget(&edge.state, to, usize::MAX);
@@ -157,15 +157,15 @@ fn no_change_from_one_extreme_to_another_overflows() {
         for new in algorithms() {
             for now in instants() {
                 let mut edge = Edge::new(old, now, 1);
-                asks().iter().for_each(|ask| edge.ask(ask, now, u64::MAX));
+                inputs().iter().for_each(|input| edge.decide_and_settle(input, now, u64::MAX));
                 edge.reshape(new, now);
-                asks().iter().for_each(|ask| edge.ask(ask, now, 0));
+                inputs().iter().for_each(|input| edge.decide_and_settle(input, now, 0));
                 let leader = std::mem::replace(&mut edge.leader, leader(0, 1));
                 for command in leader.hand_over(&edge.state, stamp(now), 1) {
                     edge.state.apply(&command);
                 }
                 edge.take_over(now);
-                asks().iter().for_each(|ask| edge.ask(ask, now, 0));
+                inputs().iter().for_each(|input| edge.decide_and_settle(input, now, 0));
             }
         }
     }

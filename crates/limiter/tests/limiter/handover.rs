@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use tollgate_limiter::{AcquireInput, Algorithm, BucketStatus, Consistency, Decision, Key, LimitId, Pace, Quota};
 
 use crate::cluster::{COMMIT_NS, Cluster, HORIZON_LEAD_NS};
-use crate::shard::{Shard, ask, at, encoded};
+use crate::shard::{Shard, at, encoded, one_unit};
 use crate::takeover::{Step, histories, limits, run};
 
 /// A grant for requests that wait covers this many commits beyond what they ask for.
@@ -14,8 +14,8 @@ const COMMITS_PER_GRANT: i64 = 20;
 #[derive(Clone, Copy, PartialEq)]
 enum Waits {
     /// One is decided before the next comes, so that none is denied for which was granted.
-    Alone,
-    Together,
+    Sequential,
+    Concurrent,
 }
 
 /// A cluster in which node 0 took over after one history, has led undisturbed through another and has nothing in flight.
@@ -28,12 +28,12 @@ fn led_for_a_while(before: &[Step], steps: &[Step], waits: Waits) -> Cluster {
     };
     for step in steps.iter().filter(|step| !disturbs(step)) {
         run(&mut cluster, std::slice::from_ref(step), |_, _, _, _| {});
-        if waits == Waits::Alone {
-            cluster.settle_down(0);
+        if waits == Waits::Sequential {
+            cluster.run_until_idle(0);
         }
     }
-    cluster.settle_down(0);
-    cluster.settle_down(0);
+    cluster.run_until_idle(0);
+    cluster.run_until_idle(0);
     cluster
 }
 
@@ -41,14 +41,14 @@ fn led_for_a_while(before: &[Step], steps: &[Step], waits: Waits) -> Cluster {
 const SLICE_NS: i64 = 2_000_000_000 / 32;
 
 /// The same step with one request at a time.
-fn alone(step: Step) -> Step {
+fn sequential(step: Step) -> Step {
     match step {
         Step::Acquire { node, limit, bucket, cost, .. } => Step::Acquire { node, limit, bucket, cost, times: 1 },
         other => other,
     }
 }
 
-fn standings(cluster: &mut Cluster, node: usize) -> Vec<(LimitId, u8, BucketStatus)> {
+fn statuses(cluster: &mut Cluster, node: usize) -> Vec<(LimitId, u8, BucketStatus)> {
     let buckets = (0..limits().len() as u64).flat_map(|limit| (0..2).map(move |bucket| (LimitId(limit), bucket)));
     buckets.map(|(limit, bucket)| (limit, bucket, cluster.peek(node, limit, bucket))).collect()
 }
@@ -75,7 +75,7 @@ fn refunds_are_handed_over_in_entries_of_a_megabyte_and_all_of_them_count() {
     let buckets: Vec<_> = (1..=1_200).map(Key::from_bits).collect();
     let mut kept = Vec::new();
     for key in &buckets {
-        let eventual = AcquireInput { consistency: Consistency::Eventual, ..ask(*key) };
+        let eventual = AcquireInput { consistency: Consistency::Eventual, ..one_unit(*key) };
         let receipts: Vec<_> = (0..burst)
             .map(|_| match shard.decide(eventual).0 {
                 Decision::Admitted(_, receipt) => receipt,
@@ -122,15 +122,15 @@ proptest! {
 
     #[test]
     fn a_handover_loses_nothing(before in histories(2, 60), steps in histories(1, 120)) {
-        let mut cluster = led_for_a_while(&before, &steps, Waits::Together);
-        let before = standings(&mut cluster, 0);
+        let mut cluster = led_for_a_while(&before, &steps, Waits::Concurrent);
+        let before = statuses(&mut cluster, 0);
         // What is handed over is rounded up to whole nanoseconds.
         cluster.now = cluster.now.plus(1);
-        let later = standings(&mut cluster, 0);
+        let later = statuses(&mut cluster, 0);
         cluster.hand_over(0, usize::MAX);
         cluster.take_over(1);
         for (((limit, bucket, old), (_, _, later)), (_, _, new)) in
-            before.into_iter().zip(later).zip(standings(&mut cluster, 1))
+            before.into_iter().zip(later).zip(statuses(&mut cluster, 1))
         {
             let expected = old.remaining..=later.remaining;
             prop_assert!(expected.contains(&new.remaining), "limit {:?}, bucket {}: {:?}", limit, bucket, new);
@@ -138,17 +138,17 @@ proptest! {
     }
 
     #[test]
-    fn a_takeover_costs_no_more_than_what_was_granted_ahead(before in histories(2, 60), steps in histories(1, 120)) {
-        let alone: Vec<_> = steps.into_iter().map(alone).collect();
-        let mut cluster = led_for_a_while(&before, &alone, Waits::Alone);
-        let before = standings(&mut cluster, 0);
+    fn a_takeover_costs_at_most_the_advance_grants(before in histories(2, 60), steps in histories(1, 120)) {
+        let sequential: Vec<_> = steps.into_iter().map(sequential).collect();
+        let mut cluster = led_for_a_while(&before, &sequential, Waits::Sequential);
+        let before = statuses(&mut cluster, 0);
         cluster.take_over(1);
-        for ((limit, bucket, old), (_, _, new)) in before.iter().zip(standings(&mut cluster, 1)) {
+        for ((limit, bucket, old), (_, _, new)) in before.iter().zip(statuses(&mut cluster, 1)) {
             prop_assert!(new.remaining <= old.remaining, "limit {:?}, bucket {} was refilled", limit, bucket);
         }
         // What was granted in a slice counts to the slice's end.
         let later = Cluster { now: cluster.now.plus(SLICE_NS), ..cluster };
-        for ((limit, bucket, old), (_, _, new)) in before.into_iter().zip(standings(&mut { later }, 1)) {
+        for ((limit, bucket, old), (_, _, new)) in before.into_iter().zip(statuses(&mut { later }, 1)) {
             let algorithm = limits()[limit.0 as usize].1;
             let Some(bound) = bound(&algorithm) else { continue };
             let lost = old.remaining.saturating_sub(new.remaining);

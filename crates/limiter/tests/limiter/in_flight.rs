@@ -6,7 +6,7 @@ use tollgate_limiter::{
 };
 
 use crate::cluster::{Cluster, key};
-use crate::shard::{Shard, ask, at};
+use crate::shard::{Shard, at, one_unit};
 use crate::takeover::limits;
 
 const SECOND: i64 = 1_000_000_000;
@@ -15,8 +15,8 @@ fn hourly() -> Algorithm {
     Algorithm::TokenBucket(Pace::new(1, 3_600 * SECOND, 10).expect("a legal pace"))
 }
 
-fn decide(shard: &mut Shard, ask: &AcquireInput) -> Decision {
-    shard.leader.decide(&shard.state, shard.now, ask)
+fn decide(shard: &mut Shard, input: &AcquireInput) -> Decision {
+    shard.leader.decide(&shard.state, shard.now, input)
 }
 
 /// Proposes what is due, lets `meanwhile` happen, then commits it.
@@ -30,46 +30,48 @@ fn commit_after(shard: &mut Shard, meanwhile: impl FnOnce(&mut Leader, &Shard)) 
 }
 
 #[test]
-fn a_bucket_is_not_forgotten_while_a_grant_for_it_is_in_flight() {
+fn a_bucket_is_not_evicted_while_its_grant_is_in_flight() {
     let window = Algorithm::FixedWindow(Quota::new(5, 3_600 * SECOND).expect("a legal quota"), None);
     for algorithm in [hourly(), window] {
         let mut shard = Shard::of(algorithm, at(SECOND));
-        assert_eq!(decide(&mut shard, &ask(key(0))), Decision::Wait(None));
+        assert_eq!(decide(&mut shard, &one_unit(key(0))), Decision::Wait(None));
         commit_after(&mut shard, |leader, shard| leader.forget(&shard.state, shard.now, usize::MAX));
-        let decision = decide(&mut shard, &ask(key(0)));
+        let decision = decide(&mut shard, &one_unit(key(0)));
         assert!(matches!(decision, Decision::Admitted(..)), "{algorithm:?}: what was granted counts as spent");
     }
 }
 
 #[test]
-fn a_bucket_is_not_forgotten_while_its_grant_is_in_flight_whatever_was_asked_for_in_vain_before() {
+fn a_grant_in_flight_pins_its_bucket_despite_earlier_unneeded_requests() {
     let mut shard = Shard::of(hourly(), at(SECOND));
     let fast = Algorithm::TokenBucket(Pace::new(1_000, SECOND, 10_000).expect("a legal pace"));
     shard.set_limit(LimitId(1), fast);
     for bucket in 0..3 {
         let (limit, cost) = (LimitId(1), 1_995);
         let (Decision::Admitted(_, receipt), _) =
-            shard.decide(AcquireInput { bucket: BucketId::new(limit, key(bucket)), cost, ..ask(key(bucket)) })
+            shard.decide(AcquireInput { bucket: BucketId::new(limit, key(bucket)), cost, ..one_unit(key(bucket)) })
         else {
             panic!("the horizon reaches as far")
         };
         shard.leader.give_back(&shard.state, shard.now, &receipt, cost);
     }
     assert_eq!(shard.leader.proposal(&shard.state, shard.stamp()), None, "what was given back needs no grant");
-    assert_eq!(decide(&mut shard, &ask(key(0))), Decision::Wait(None));
+    assert_eq!(decide(&mut shard, &one_unit(key(0))), Decision::Wait(None));
     commit_after(&mut shard, |leader, shard| {
         for _limit in 0..2 {
             leader.forget(&shard.state, shard.now, usize::MAX);
         }
     });
-    assert!(matches!(decide(&mut shard, &ask(key(0))), Decision::Admitted(BucketStatus { remaining: 9, .. }, _)));
+    assert!(matches!(decide(&mut shard, &one_unit(key(0))), Decision::Admitted(BucketStatus { remaining: 9, .. }, _)));
 }
 
 #[test]
 fn a_request_that_is_decided_again_too_early_waits_for_the_same_permit() {
     let mut shard = Shard::of(Algorithm::Concurrency { permits: 3, ttl_ns: SECOND }, at(SECOND));
-    let Decision::Wait(Some(permit)) = decide(&mut shard, &ask(key(0))) else { panic!("a permit is committed first") };
-    let waiting = AcquireInput { permit: Some(permit), ..ask(key(0)) };
+    let Decision::Wait(Some(permit)) = decide(&mut shard, &one_unit(key(0))) else {
+        panic!("a permit is committed first")
+    };
+    let waiting = AcquireInput { permit: Some(permit), ..one_unit(key(0)) };
     assert_eq!(decide(&mut shard, &waiting), Decision::Wait(Some(permit)));
     commit_after(&mut shard, |leader, shard| {
         let decision = leader.decide(&shard.state, shard.now, &waiting);
@@ -89,11 +91,12 @@ fn requests_that_will_be_denied_reserve_nothing_that_a_crash_could_lose() {
         let mut shard = Shard::of(algorithm, at(SECOND));
         let costs = [2, 29, 29, 30, 1];
         for cost in costs {
-            assert_eq!(decide(&mut shard, &AcquireInput { cost, ..ask(key(0)) }), Decision::Wait(None));
+            assert_eq!(decide(&mut shard, &AcquireInput { cost, ..one_unit(key(0)) }), Decision::Wait(None));
         }
         assert!(shard.commit());
-        let admitted = costs
-            .map(|cost| matches!(decide(&mut shard, &AcquireInput { cost, ..ask(key(0)) }), Decision::Admitted(..)));
+        let admitted = costs.map(|cost| {
+            matches!(decide(&mut shard, &AcquireInput { cost, ..one_unit(key(0)) }), Decision::Admitted(..))
+        });
         assert_eq!(admitted, [true, false, false, false, true], "{algorithm:?}");
         shard.crash();
         let remaining = shard.peek(key(0)).remaining;
@@ -103,20 +106,20 @@ fn requests_that_will_be_denied_reserve_nothing_that_a_crash_could_lose() {
 
 /// A grant in flight for a request that has departed is lowered afterwards.
 #[test]
-fn what_was_granted_to_a_request_that_has_gone_is_lowered_by_the_next_entry() {
+fn the_next_entry_lowers_the_grant_of_a_cancelled_request() {
     let quota = Quota::new(30, 3_600 * SECOND).expect("a legal quota");
     let pace = Pace::new(30, 3_600 * SECOND, 30).expect("a legal pace");
     for algorithm in
         [Algorithm::FixedWindow(quota, None), Algorithm::SlidingWindow(quota), Algorithm::TokenBucket(pace)]
     {
         let mut shard = Shard::of(algorithm, at(SECOND));
-        assert_eq!(decide(&mut shard, &AcquireInput { cost: 20, ..ask(key(0)) }), Decision::Wait(None));
+        assert_eq!(decide(&mut shard, &AcquireInput { cost: 20, ..one_unit(key(0)) }), Decision::Wait(None));
         assert!(shard.commit());
         commit_after(&mut shard, |leader, shard| {
             // Of what is being lowered nothing more may be spent, and what a bucket keeps need not wait.
-            let more = AcquireInput { cost: 20, ..ask(key(0)) };
+            let more = AcquireInput { cost: 20, ..one_unit(key(0)) };
             assert_eq!(leader.decide(&shard.state, shard.now, &more), Decision::Wait(None));
-            assert!(matches!(leader.decide(&shard.state, shard.now, &ask(key(0))), Decision::Admitted(..)));
+            assert!(matches!(leader.decide(&shard.state, shard.now, &one_unit(key(0))), Decision::Admitted(..)));
         });
         shard.crash();
         let remaining = shard.peek(key(0)).remaining;
@@ -141,11 +144,11 @@ fn a_bucket_that_is_being_reset_spends_nothing_until_that_is_committed() {
     let mut shard = Shard::of(hourly(), at(SECOND));
     assert!(shard.acquire(key(0), 10).is_ok());
     shard.leader.reset(&shard.state, BucketId::new(LimitId(0), key(0)), shard.now);
-    assert_eq!(decide(&mut shard, &ask(key(0))), Decision::Wait(None));
-    let eventual = AcquireInput { consistency: Consistency::Eventual, ..ask(key(1)) };
+    assert_eq!(decide(&mut shard, &one_unit(key(0))), Decision::Wait(None));
+    let eventual = AcquireInput { consistency: Consistency::Eventual, ..one_unit(key(1)) };
     assert!(matches!(decide(&mut shard, &eventual), Decision::Admitted(..)));
     commit_after(&mut shard, |leader, shard| {
-        assert_eq!(leader.decide(&shard.state, shard.now, &ask(key(0))), Decision::Wait(None));
+        assert_eq!(leader.decide(&shard.state, shard.now, &one_unit(key(0))), Decision::Wait(None));
     });
     assert!(shard.acquire(key(0), 10).is_ok());
     shard.crash();
@@ -158,13 +161,13 @@ fn nothing_is_spent_by_an_old_pace_while_a_new_one_is_in_flight() {
     let mut faster = limits();
     faster[0].1 = Algorithm::TokenBucket(Pace::new(100, SECOND, 10).expect("a legal pace"));
     cluster.acquire(0, LimitId(0), 0, 1);
-    cluster.settle_down(0);
+    cluster.run_until_idle(0);
     cluster.reshape(0, &faster);
     cluster.now = cluster.now.plus(SECOND);
     cluster.acquire(0, LimitId(0), 0, 10);
-    cluster.settle_down(0);
+    cluster.run_until_idle(0);
     cluster.acquire(0, LimitId(0), 0, 9);
-    cluster.settle_down(0);
+    cluster.run_until_idle(0);
     let admitted: u64 = cluster.admissions().iter().map(|admission| admission.units).sum();
     assert_eq!(admitted, 1 + 10);
 }
@@ -172,21 +175,21 @@ fn nothing_is_spent_by_an_old_pace_while_a_new_one_is_in_flight() {
 #[test]
 fn nothing_is_proposed_while_a_change_is_in_flight() {
     let mut shard = Shard::of(hourly(), at(SECOND));
-    assert_eq!(decide(&mut shard, &ask(key(0))), Decision::Wait(None));
+    assert_eq!(decide(&mut shard, &one_unit(key(0))), Decision::Wait(None));
     let command = shard.leader.reshape(&shard.state, shard.stamp(), shard.state.limits_version() + 1, Vec::new());
     assert_eq!(shard.leader.proposal(&shard.state, shard.stamp()), None);
     shard.state.apply(&command);
     assert!(shard.leader.sync_with(&shard.state));
-    assert_eq!(decide(&mut shard, &ask(key(0))), Decision::Refused(Refusal::UnknownLimit));
+    assert_eq!(decide(&mut shard, &one_unit(key(0))), Decision::Refused(Refusal::UnknownLimit));
 }
 
 /// A thousand units that could have refilled by the old pace are a quarter of an hour of the new one.
 #[test]
-fn what_is_settled_while_a_slower_pace_is_in_flight_counts_from_when_that_was_proposed() {
+fn a_settlement_during_a_change_to_a_slower_pace_counts_from_the_proposal() {
     let pace = |rate, per_ns| Algorithm::TokenBucket(Pace::new(rate, per_ns, 1_000).expect("a legal pace"));
     for (actual, spent_ns) in [(12, 12 * SECOND), (7, 7 * SECOND)] {
         let mut shard = Shard::of(pace(1_000, SECOND), at(SECOND));
-        let (Decision::Admitted(_, receipt), _) = shard.decide(AcquireInput { cost: 10, ..ask(key(0)) }) else {
+        let (Decision::Admitted(_, receipt), _) = shard.decide(AcquireInput { cost: 10, ..one_unit(key(0)) }) else {
             panic!("the bucket is whole")
         };
         let shapes = vec![LimitSpec::new(LimitId(0), pace(60, 60 * SECOND))];
@@ -214,49 +217,50 @@ fn what_is_settled_while_a_slower_pace_is_in_flight_counts_from_when_that_was_pr
 fn a_bucket_whose_ceiling_is_being_trimmed_spends_nothing_by_the_old_one() {
     let mut shard = Shard::of(hourly(), at(SECOND));
     shard.commit_takes_ns = 1_000_000;
-    let (Decision::Admitted(_, receipt), 1) = shard.decide(ask(key(0))) else { panic!("one commit lets it pass") };
+    let (Decision::Admitted(_, receipt), 1) = shard.decide(one_unit(key(0))) else { panic!("one commit lets it pass") };
     shard.leader.forget(&shard.state, shard.now, usize::MAX);
-    assert_eq!(decide(&mut shard, &ask(key(1))), Decision::Wait(None), "its entry takes the trim along");
+    assert_eq!(decide(&mut shard, &one_unit(key(1))), Decision::Wait(None), "its entry takes the trim along");
     commit_after(&mut shard, |leader, shard| {
         let later = shard.now.plus(5_000_000);
         assert_eq!(leader.give_back(&shard.state, shard.now, &receipt, 1), 1);
-        assert_eq!(leader.decide(&shard.state, later, &ask(key(0))), Decision::Wait(None));
+        assert_eq!(leader.decide(&shard.state, later, &one_unit(key(0))), Decision::Wait(None));
     });
 }
 
 #[test]
-fn one_entry_asks_for_4096_buckets_and_the_others_have_their_turn_with_the_next() {
+fn an_entry_has_grants_for_4096_buckets_and_the_next_has_the_rest() {
     let mut shard = Shard::of(hourly(), at(SECOND));
     let mut waiting: Vec<_> = (1..=10_000).map(Key::from_bits).collect();
     for left in [5_904, 1_808, 0] {
-        waiting.iter().for_each(|key| assert_eq!(decide(&mut shard, &ask(*key)), Decision::Wait(None)));
+        waiting.iter().for_each(|key| assert_eq!(decide(&mut shard, &one_unit(*key)), Decision::Wait(None)));
         assert!(shard.commit());
-        waiting.retain(|key| shard.leader.decide(&shard.state, shard.now, &ask(*key)) == Decision::Wait(None));
+        waiting.retain(|key| shard.leader.decide(&shard.state, shard.now, &one_unit(*key)) == Decision::Wait(None));
         assert_eq!(waiting.len(), left);
     }
 }
 
 #[test]
-fn what_is_taken_and_given_back_without_end_leaves_a_bucket_as_it_was() {
+fn repeated_charges_and_refunds_leave_a_bucket_unchanged() {
     let day = Pace::new(1, 86_400 * SECOND, 30_000).expect("a legal pace");
     let mut shard = Shard::of(Algorithm::TokenBucket(day), at(SECOND));
     assert!(shard.acquire(key(0), 100).is_ok());
     for round in 0..2_000 {
-        let (Decision::Admitted(standing, receipt), _) = shard.decide(AcquireInput { cost: 500, ..ask(key(0)) }) else {
+        let (Decision::Admitted(status, receipt), _) = shard.decide(AcquireInput { cost: 500, ..one_unit(key(0)) })
+        else {
             panic!("round {round}: there are units enough")
         };
-        assert_eq!(standing.remaining, 29_400, "round {round}");
+        assert_eq!(status.remaining, 29_400, "round {round}");
         shard.leader.give_back(&shard.state, shard.now, &receipt, 500);
     }
     assert_eq!(shard.peek(key(0)).remaining, 29_900);
 }
 
 #[test]
-fn what_was_spent_behind_a_refund_refills_though_its_bucket_was_forgotten() {
+fn usage_after_a_refund_refills_although_its_bucket_was_evicted() {
     let tenth = SECOND / 10;
     let pace = Pace::new(10, SECOND, 2).expect("a legal pace");
     let mut shard = Shard::of(Algorithm::TokenBucket(pace), at(100 * SECOND));
-    let take = |shard: &mut Shard| match shard.decide(ask(key(0))).0 {
+    let take = |shard: &mut Shard| match shard.decide(one_unit(key(0))).0 {
         Decision::Admitted(_, receipt) => receipt,
         other => panic!("there is a unit: {other:?}"),
     };
@@ -271,20 +275,20 @@ fn what_was_spent_behind_a_refund_refills_though_its_bucket_was_forgotten() {
     let behind = take(&mut shard);
     pass(&mut shard, 2 * tenth);
     take(&mut shard);
-    let given_back = shard.leader.give_back(&shard.state, shard.now, &behind, 1);
-    let standing = shard.peek(key(0));
-    assert_eq!((given_back, standing.remaining), (0, 1), "what was spent two tenths ago has refilled");
+    let refunded = shard.leader.give_back(&shard.state, shard.now, &behind, 1);
+    let status = shard.peek(key(0));
+    assert_eq!((refunded, status.remaining), (0, 1), "what was spent two tenths ago has refilled");
 }
 
 /// Units come back, which lowers what is granted, and as many are charged before that has committed: the bucket has spent all that was
 /// granted again, and is not to be forgotten for it.
 #[test]
-fn a_bucket_is_not_forgotten_while_less_is_being_granted_to_it() {
+fn a_bucket_is_not_evicted_while_its_grant_is_being_lowered() {
     let slow = Algorithm::TokenBucket(Pace::new(1, 100 * SECOND, 10).expect("a legal pace"));
     let window = Algorithm::FixedWindow(Quota::new(10, 3_600 * SECOND).expect("a legal quota"), None);
     for algorithm in [slow, window] {
         let mut shard = Shard::of(algorithm, at(SECOND));
-        let taken = [3, 7].map(|cost| match shard.decide(AcquireInput { cost, ..ask(key(0)) }).0 {
+        let taken = [3, 7].map(|cost| match shard.decide(AcquireInput { cost, ..one_unit(key(0)) }).0 {
             Decision::Admitted(_, receipt) => receipt,
             decision => panic!("{decision:?} of a whole bucket"),
         });
@@ -314,7 +318,7 @@ fn a_bucket_is_not_forgotten_while_less_is_being_granted_to_it() {
 
 /// One that asked for each unit would cost an entry a request; and one that was granted all of it at once would lose it in a crash.
 #[test]
-fn a_bucket_that_spends_its_burst_asks_for_a_few_grants_and_loses_a_tenth_in_a_crash_at_most() {
+fn a_burst_needs_few_grants_and_loses_at_most_a_tenth_in_a_crash() {
     let pace = Pace::new(1, SECOND, 1_000).expect("a legal pace");
     let quota = Quota::new(1_000, 3_600 * SECOND).expect("a legal quota");
     for algorithm in
@@ -361,7 +365,7 @@ fn a_short_sliding_window_under_steady_load_takes_one_entry_for_each_slice() {
         let mut shard = Shard::of(Algorithm::SlidingWindow(quota), at(SECOND));
         let (before, mut waits) = (shard.log.len(), 0);
         for _request in 0..requests {
-            waits += shard.decide(ask(key(0))).1;
+            waits += shard.decide(one_unit(key(0))).1;
             shard.now = shard.now.plus(window_ns / requests);
             shard.commit();
         }
@@ -371,7 +375,7 @@ fn a_short_sliding_window_under_steady_load_takes_one_entry_for_each_slice() {
 }
 
 #[test]
-fn what_is_asked_for_early_waits_for_more_unless_somebody_waits_for_the_entry() {
+fn advance_grants_are_batched_unless_a_request_waits() {
     let quota = Quota::new(1_000, 3_600 * SECOND).expect("a legal quota");
     for somebody_waits in [false, true] {
         let mut shard = Shard::of(Algorithm::FixedWindow(quota, None), at(SECOND));
@@ -382,7 +386,7 @@ fn what_is_asked_for_early_waits_for_more_unless_somebody_waits_for_the_entry() 
         let due = shard.leader.next_early_proposal().expect("less than half of a grant is left");
         assert_eq!(due, shard.now.plus(5_000_000), "five commit times after the last entry");
         if somebody_waits {
-            assert_eq!(decide(&mut shard, &ask(key(1))), Decision::Wait(None));
+            assert_eq!(decide(&mut shard, &one_unit(key(1))), Decision::Wait(None));
         } else {
             assert!(!shard.commit(), "nobody waits");
             shard.now = due;

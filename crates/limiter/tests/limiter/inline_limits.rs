@@ -5,7 +5,7 @@ use tollgate_limiter::{
 };
 
 use crate::cluster::key;
-use crate::shard::{Shard, ask, at};
+use crate::shard::{Shard, at, one_unit};
 
 const SECOND: i64 = 1_000_000_000;
 
@@ -20,7 +20,7 @@ fn window(units: u64) -> Algorithm {
 /// Asks for units by these figures. Returns whether they are given, and how many are left.
 fn take(shard: &mut Shard, key: Key, algorithm: Algorithm, cost: u64) -> (bool, u64) {
     let bucket = BucketId::new(LimitId::inline(&algorithm), key);
-    match shard.decide(AcquireInput { bucket, cost, inline: Some(algorithm), ..ask(key) }).0 {
+    match shard.decide(AcquireInput { bucket, cost, inline: Some(algorithm), ..one_unit(key) }).0 {
         Decision::Admitted(status, _) => (true, status.remaining),
         Decision::Denied(status) => (false, status.remaining),
         other => panic!("{other:?}"),
@@ -28,7 +28,7 @@ fn take(shard: &mut Shard, key: Key, algorithm: Algorithm, cost: u64) -> (bool, 
 }
 
 #[test]
-fn a_bucket_keeps_what_it_has_spent_whatever_the_figures_of_its_requests() {
+fn a_bucket_keeps_its_usage_when_its_parameters_change() {
     for limit in [per_hour, window] {
         for crashes in [false, true] {
             let mut shard = Shard::of(per_hour(1), at(SECOND));
@@ -52,7 +52,7 @@ fn a_bucket_keeps_what_it_has_spent_whatever_the_figures_of_its_requests() {
 }
 
 #[test]
-fn a_crash_gives_nothing_back_whatever_the_figures_of_the_next_request() {
+fn a_crash_refunds_nothing_for_any_parameters_of_the_next_request() {
     for limit in [per_hour, window] {
         for restarts in [false, true] {
             let mut shard = Shard::of(per_hour(1), at(SECOND));
@@ -74,18 +74,18 @@ fn a_crash_gives_nothing_back_whatever_the_figures_of_the_next_request() {
 }
 
 #[test]
-fn requests_with_different_figures_at_once_take_a_commit_each_at_most() {
+fn concurrent_requests_with_different_parameters_need_at_most_one_commit_each() {
     for limit in [per_hour, window] {
         let mut shard = Shard::of(per_hour(1), at(SECOND));
-        let asks = [10, 11, 12, 11, 10, 12].map(limit).map(|algorithm| {
+        let inputs = [10, 11, 12, 11, 10, 12].map(limit).map(|algorithm| {
             let bucket = BucketId::new(LimitId::inline(&algorithm), key(1));
-            AcquireInput { bucket, inline: Some(algorithm), ..ask(key(1)) }
+            AcquireInput { bucket, inline: Some(algorithm), ..one_unit(key(1)) }
         });
-        let mut waiting = asks.to_vec();
+        let mut waiting = inputs.to_vec();
         // One entry more has the limits, and the last round decides what the last entry has granted.
-        for _ in 0..asks.len() + 2 {
+        for _ in 0..inputs.len() + 2 {
             let (state, now, leader) = (&shard.state, shard.now, &mut shard.leader);
-            waiting.retain(|ask| matches!(leader.decide(state, now, ask), Decision::Wait(_)));
+            waiting.retain(|input| matches!(leader.decide(state, now, input), Decision::Wait(_)));
             shard.commit();
         }
         assert_eq!(waiting, [], "{:?}", limit(1));
@@ -94,7 +94,7 @@ fn requests_with_different_figures_at_once_take_a_commit_each_at_most() {
 }
 
 #[test]
-fn a_bucket_refills_while_requests_with_different_figures_take_turns() {
+fn a_bucket_refills_while_its_parameters_alternate() {
     let second = |units| Algorithm::TokenBucket(Pace::new(units, 60 * SECOND, 10).expect("a legal pace"));
     let mut shard = Shard::of(per_hour(1), at(SECOND));
     assert_eq!(take(&mut shard, key(1), second(10), 10), (true, 0));
@@ -109,7 +109,7 @@ fn a_bucket_refills_while_requests_with_different_figures_take_turns() {
 }
 
 #[test]
-fn sliding_windows_of_different_lengths_give_their_units_back_although_they_take_turns() {
+fn units_expire_while_sliding_windows_of_different_lengths_alternate() {
     let window = |seconds| Algorithm::SlidingWindow(Quota::new(10, seconds * SECOND).expect("a legal quota"));
     let mut shard = Shard::of(per_hour(1), at(SECOND));
     assert_eq!(take(&mut shard, key(1), window(60), 10), (true, 0));
@@ -126,7 +126,7 @@ fn sliding_windows_of_different_lengths_give_their_units_back_although_they_take
 }
 
 #[test]
-fn what_was_admitted_without_a_quorum_is_charged_to_an_inline_limit_that_the_shard_did_not_know() {
+fn usage_without_a_quorum_is_charged_to_an_unknown_inline_limit() {
     let limit = per_hour(10);
     let mut shard = Shard::of(per_hour(1), at(SECOND));
     let mut receipt = Receipt::of_nothing(key(1));
@@ -151,7 +151,7 @@ fn what_was_admitted_without_a_quorum_is_charged_to_an_inline_limit_that_the_sha
 }
 
 #[test]
-fn while_a_deposed_leader_may_spend_no_faster_figures_let_more_pass() {
+fn a_faster_rate_admits_no_more_while_a_deposed_leader_may_spend() {
     let slow = Algorithm::TokenBucket(Pace::new(1, SECOND, 1_000).expect("a legal pace"));
     let fast = Algorithm::TokenBucket(Pace::new(1_000, SECOND, 1_000).expect("a legal pace"));
     let mut shard = Shard::of(per_hour(1), at(SECOND));
@@ -163,7 +163,7 @@ fn while_a_deposed_leader_may_spend_no_faster_figures_let_more_pass() {
 }
 
 #[test]
-fn a_crash_forgets_nothing_although_the_next_request_has_slower_figures() {
+fn usage_survives_a_crash_although_the_next_request_has_a_slower_rate() {
     let fast = Algorithm::TokenBucket(Pace::new(100, SECOND, 150).expect("a legal pace"));
     let slow = Algorithm::TokenBucket(Pace::new(1, 3_600 * SECOND, 150).expect("a legal pace"));
     for restarts in [false, true] {
@@ -181,7 +181,7 @@ fn a_crash_forgets_nothing_although_the_next_request_has_slower_figures() {
 }
 
 #[test]
-fn a_look_moves_nothing() {
+fn a_peek_moves_no_bucket() {
     let mut shard = Shard::of(per_hour(1), at(SECOND));
     assert_eq!(take(&mut shard, key(1), per_hour(10), 4), (true, 6));
     assert_eq!(take(&mut shard, key(1), per_hour(20), 0), (true, 16));
@@ -192,7 +192,7 @@ fn a_look_moves_nothing() {
 }
 
 #[test]
-fn permits_that_are_out_count_whatever_the_figures_of_the_next_request() {
+fn outstanding_permits_count_for_any_parameters_of_the_next_request() {
     let permits = |permits| Algorithm::Concurrency { permits, ttl_ns: 60 * SECOND };
     let mut shard = Shard::of(per_hour(1), at(SECOND));
     assert_eq!(take(&mut shard, key(1), permits(3), 2), (true, 1));

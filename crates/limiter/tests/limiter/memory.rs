@@ -1,4 +1,4 @@
-//! Tests the bucket budget, eviction, and when requests wait for a commit.
+//! Tests the memory cap, eviction, and when requests wait for a commit.
 
 use proptest::prelude::*;
 use tollgate_limiter::{
@@ -7,7 +7,7 @@ use tollgate_limiter::{
 };
 
 use crate::cluster::key;
-use crate::shard::{Shard, ask, at};
+use crate::shard::{Shard, at, one_unit};
 
 const MS: i64 = 1_000_000;
 const SECOND: i64 = 1_000 * MS;
@@ -33,14 +33,14 @@ fn bucket(number: u64) -> Key {
 }
 
 #[test]
-fn a_full_node_refuses_new_buckets_and_goes_on_with_those_it_holds() {
+fn a_full_node_rejects_new_buckets_and_serves_existing_ones() {
     for algorithm in algorithms() {
         let mut shard = capped(3, algorithm);
         for number in 1..=3 {
             assert!(shard.acquire(bucket(number), 1).is_ok(), "{algorithm:?}");
         }
         for number in 4..40 {
-            let (decision, _) = shard.decide(ask(bucket(number)));
+            let (decision, _) = shard.decide(one_unit(bucket(number)));
             assert_eq!(decision, Decision::Refused(Refusal::NoRoom), "{algorithm:?}");
         }
         while shard.commit() {}
@@ -50,13 +50,13 @@ fn a_full_node_refuses_new_buckets_and_goes_on_with_those_it_holds() {
             assert!(spent_once.is_err(), "a spent bucket was forgotten: {algorithm:?}");
             assert!(shard.acquire(bucket(number), 1).is_ok(), "{algorithm:?}");
         }
-        let (peek, _) = shard.decide(AcquireInput { cost: 0, ..ask(bucket(4)) });
+        let (peek, _) = shard.decide(AcquireInput { cost: 0, ..one_unit(bucket(4)) });
         assert!(matches!(peek, Decision::Admitted(..)), "a peek needs no room");
     }
 }
 
 #[test]
-fn room_comes_back_when_buckets_refill() {
+fn refilled_buckets_free_capacity() {
     for algorithm in algorithms() {
         let mut shard = capped(3, algorithm);
         for number in 1..=3 {
@@ -74,7 +74,7 @@ fn room_comes_back_when_buckets_refill() {
 }
 
 #[test]
-fn a_refused_bucket_has_the_group_look_for_room_at_most_ten_times_a_second() {
+fn rejected_buckets_cause_at_most_ten_sweeps_a_second() {
     for algorithm in algorithms() {
         let mut shard = capped(3, algorithm);
         for number in 1..=3 {
@@ -85,7 +85,7 @@ fn a_refused_bucket_has_the_group_look_for_room_at_most_ten_times_a_second() {
         let (mut admitted, mut sweeps) = (0, 0);
         for number in 4..=203 {
             shard.now = shard.now.plus(1_000_000);
-            if shard.decide(ask(bucket(number))).0 == Decision::Refused(Refusal::NoRoom) {
+            if shard.decide(one_unit(bucket(number))).0 == Decision::Refused(Refusal::NoRoom) {
                 sweeps += usize::from(shard.commit());
                 shard.leader.forget(&shard.state, shard.now, 100);
                 shard.leader.report(&shard.state);
@@ -114,7 +114,9 @@ fn the_limit_with_the_most_buckets_is_swept_with_every_entry() {
     shard.now = shard.now.plus(60 * SECOND);
     for number in 1..=20 {
         assert!(
-            shard.decide(AcquireInput { bucket: BucketId::new(LimitId(5), bucket(number)), ..ask(bucket(number)) }).1
+            shard
+                .decide(AcquireInput { bucket: BucketId::new(LimitId(5), bucket(number)), ..one_unit(bucket(number)) })
+                .1
                 < 10
         );
         shard.leader.forget(&shard.state, shard.now, 200);
@@ -130,7 +132,7 @@ fn the_limit_with_the_most_buckets_is_swept_with_every_entry() {
 
 /// The largest limit may hold nothing that could be forgotten.
 #[test]
-fn a_full_node_looks_for_room_in_every_limit() {
+fn a_full_node_sweeps_every_limit() {
     let pace = |per_ns| Algorithm::TokenBucket(Pace::new(1, per_ns, 1).expect("a legal pace"));
     for second in [3 * SECOND, SECOND / 10] {
         let mut shard = capped(5_400, pace(86_400 * SECOND));
@@ -138,7 +140,7 @@ fn a_full_node_looks_for_room_in_every_limit() {
         for number in 1..=5_400 {
             let limit = LimitId(if number <= 3_000 { 0 } else { 42 });
             let (decision, _) =
-                shard.decide(AcquireInput { bucket: BucketId::new(limit, bucket(number)), ..ask(bucket(number)) });
+                shard.decide(AcquireInput { bucket: BucketId::new(limit, bucket(number)), ..one_unit(bucket(number)) });
             assert!(matches!(decision, Decision::Admitted(..)), "{decision:?}");
         }
         while shard.commit() {}
@@ -157,7 +159,7 @@ fn a_full_node_looks_for_room_in_every_limit() {
 }
 
 #[test]
-fn a_leader_that_ends_gives_its_room_back() {
+fn a_dropped_leader_releases_its_capacity() {
     let mut shard = capped(3, algorithms()[0]);
     assert!(shard.acquire(bucket(1), 1).is_ok());
     assert_eq!(shard.options.budget.held(), 1);
@@ -166,7 +168,7 @@ fn a_leader_that_ends_gives_its_room_back() {
 }
 
 #[test]
-fn full_buckets_are_forgotten_a_few_at_a_time() {
+fn full_buckets_are_evicted_gradually() {
     let mut shard = capped(u64::MAX, Algorithm::TokenBucket(Pace::new(100, SECOND, 100).expect("a legal pace")));
     for number in 1..=1_000 {
         assert!(shard.acquire(bucket(number), 1).is_ok());
@@ -205,7 +207,7 @@ fn a_request_that_waits_is_decided_by_the_commit_it_waits_for_however_time_passe
         shard.commit_takes_ns = 3 * MS;
         for round in 0..200 {
             let cost = if round % 7 == 0 { algorithm.capacity().min(3) } else { 1 };
-            let (decision, commits) = shard.decide(AcquireInput { cost, ..ask(key(0)) });
+            let (decision, commits) = shard.decide(AcquireInput { cost, ..one_unit(key(0)) });
             assert!(commits <= 1, "{algorithm:?}: {decision:?} after {commits} commits at {}", shard.now);
             shard.now = shard.now.plus(if round % 3 == 0 { 4_000 * SECOND } else { 333_333 });
         }
@@ -217,7 +219,7 @@ fn a_bucket_in_steady_use_waits_for_nothing() {
     let mut shard = Shard::of(Algorithm::TokenBucket(Pace::new(100, SECOND, 1_000).expect("a legal pace")), at(SECOND));
     let mut waits = 0;
     for _ in 0..5_000 {
-        let (decision, commits) = shard.decide(ask(key(0)));
+        let (decision, commits) = shard.decide(one_unit(key(0)));
         assert!(!matches!(decision, Decision::Refused(_)));
         waits += commits;
         shard.commit();
@@ -227,7 +229,7 @@ fn a_bucket_in_steady_use_waits_for_nothing() {
 }
 
 #[test]
-fn a_trimmed_ceiling_leaves_a_bucket_what_it_had() {
+fn a_trimmed_ceiling_preserves_the_remaining_units() {
     let mut shard = Shard::of(Algorithm::TokenBucket(Pace::new(1, 6 * SECOND, 5).expect("a legal pace")), at(SECOND));
     shard.commit_takes_ns = MS;
     for number in 1..=2_000 {
@@ -241,7 +243,7 @@ fn a_trimmed_ceiling_leaves_a_bucket_what_it_had() {
 }
 
 #[test]
-fn the_budget_counts_each_replica_and_each_slice_of_a_busy_window_until_its_leader_ends() {
+fn the_memory_cap_counts_each_replica_and_each_slice_of_a_busy_window_until_its_leader_ends() {
     let mut shard = capped(9, Algorithm::SlidingWindow(Quota::new(8, 3_200 * SECOND).expect("a legal quota")));
     let budget = shard.options.budget.clone();
     budget.set_replicas(3);
@@ -289,14 +291,14 @@ fn window_steps() -> impl Strategy<Value = Vec<WindowStep>> {
 }
 
 /// The standing of a bucket after each step, at a leader that looks at so many `keys` in between to forget them.
-fn standings(steps: &[WindowStep], keys: usize) -> Vec<BucketStatus> {
+fn statuses(steps: &[WindowStep], keys: usize) -> Vec<BucketStatus> {
     let quota = |seconds| Quota::new(12, seconds * SECOND).expect("a legal quota");
     let mut shard = Shard::of(Algorithm::SlidingWindow(quota(32)), at(SECOND));
     let mut last_receipt = None;
     let mut standing_after = |step: &WindowStep| {
         match *step {
             WindowStep::Acquire(cost) => {
-                if let (Decision::Admitted(_, receipt), _) = shard.decide(AcquireInput { cost, ..ask(key(0)) }) {
+                if let (Decision::Admitted(_, receipt), _) = shard.decide(AcquireInput { cost, ..one_unit(key(0)) }) {
                     last_receipt = Some(receipt);
                 }
             }
@@ -306,7 +308,7 @@ fn standings(steps: &[WindowStep], keys: usize) -> Vec<BucketStatus> {
                 }
             }
             WindowStep::Reset if shard.state.has_deposed(shard.now) => {}
-            WindowStep::Reset => shard.leader.reset(&shard.state, ask(key(0)).bucket, shard.now),
+            WindowStep::Reset => shard.leader.reset(&shard.state, one_unit(key(0)).bucket, shard.now),
             WindowStep::Pass { ms } => shard.now = shard.now.plus(ms * MS),
             WindowStep::Slide { seconds } => shard.set_limit(LimitId(0), Algorithm::SlidingWindow(quota(seconds))),
             WindowStep::Fix { seconds } => shard.set_limit(LimitId(0), Algorithm::FixedWindow(quota(seconds), None)),
@@ -322,8 +324,8 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 2_000, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn what_a_leader_forgets_of_a_window_changes_no_answer(steps in window_steps()) {
-        prop_assert_eq!(standings(&steps, 100), standings(&steps, 0));
+    fn evicting_window_usage_changes_no_decision(steps in window_steps()) {
+        prop_assert_eq!(statuses(&steps, 100), statuses(&steps, 0));
     }
 }
 

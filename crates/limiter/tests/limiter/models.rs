@@ -5,7 +5,7 @@ use tollgate_limiter::{AcquireInput, Algorithm, BucketStatus, Decision, Pace, Qu
 
 use crate::cluster::key;
 use crate::history::{Admission, violation};
-use crate::shard::{Shard, ask, at};
+use crate::shard::{Shard, at, one_unit};
 
 #[derive(Clone, Debug)]
 enum Step {
@@ -18,11 +18,11 @@ enum Step {
 }
 
 /// Steps on a time scale of `unit_ns`: exact multiples of it, and fractions.
-fn steps(unit_ns: i64, most_cost: u64) -> impl Strategy<Value = Vec<Step>> {
+fn steps(unit_ns: i64, max_cost: u64) -> impl Strategy<Value = Vec<Step>> {
     let step = prop_oneof![
         2 => (0..4_i64).prop_map(move |units| Step::Pass(units * unit_ns)),
         2 => (0..=2 * unit_ns).prop_map(Step::Pass),
-        8 => prop_oneof![3 => Just(1), 1 => 1..=most_cost].prop_map(Step::AcquireInput),
+        8 => prop_oneof![3 => Just(1), 1 => 1..=max_cost].prop_map(Step::AcquireInput),
         2 => Just(Step::Honour),
         2 => (0..6_usize).prop_map(Step::Return),
     ];
@@ -30,8 +30,8 @@ fn steps(unit_ns: i64, most_cost: u64) -> impl Strategy<Value = Vec<Step>> {
 }
 
 /// The same, with nothing given back.
-fn steps_for_good(unit_ns: i64, most_cost: u64) -> impl Strategy<Value = Vec<Step>> {
-    steps(unit_ns, most_cost).prop_map(|mut steps| {
+fn unrefunded_steps(unit_ns: i64, max_cost: u64) -> impl Strategy<Value = Vec<Step>> {
+    steps(unit_ns, max_cost).prop_map(|mut steps| {
         steps.retain(|step| !matches!(step, Step::Return(_)));
         steps
     })
@@ -125,39 +125,44 @@ fn agrees(algorithm: Algorithm, steps: &[Step], models: &mut [(Bound, &mut dyn M
                 continue;
             }
             (Step::AcquireInput(cost), _) => (*cost).min(algorithm.capacity()),
-            (Step::Honour, Some((cost, standing))) => {
-                prop_assert!(standing.retry_after_ns > 0, "a denial without a time to wait: {:?}", standing);
-                shard.now = shard.now.plus(standing.retry_after_ns);
+            (Step::Honour, Some((cost, status))) => {
+                prop_assert!(status.retry_after_ns > 0, "a denial without a time to wait: {:?}", status);
+                shard.now = shard.now.plus(status.retry_after_ns);
                 cost
             }
             (Step::Honour | Step::Return(_), _) => continue,
         };
         let before = shard.peek(key(0));
         prop_assert_eq!(before, shard.peek(key(0)), "a peek changes something");
-        let answer = shard.acquire(key(0), cost);
-        prop_assert!(answer.is_ok() || !matches!(step, Step::Honour), "{} denied though it waited: {:?}", cost, answer);
-        if answer.is_err() {
+        let outcome = shard.acquire(key(0), cost);
+        prop_assert!(
+            outcome.is_ok() || !matches!(step, Step::Honour),
+            "{} denied though it waited: {:?}",
+            cost,
+            outcome
+        );
+        if outcome.is_err() {
             prop_assert_eq!(before, shard.peek(key(0)), "a denial changes something");
         }
         for (bound, model) in models.iter_mut() {
             let fits = model.fits(cost, shard.now.nanos());
             let allowed = match bound {
-                Bound::Exact => fits == answer.is_ok(),
-                Bound::Upper => fits || answer.is_err(),
-                Bound::Lower => !fits || answer.is_ok(),
+                Bound::Exact => fits == outcome.is_ok(),
+                Bound::Upper => fits || outcome.is_err(),
+                Bound::Lower => !fits || outcome.is_ok(),
             };
-            prop_assert!(allowed, "cost {} at {}: the model says {}, the limiter {:?}", cost, shard.now, fits, answer);
-            if answer.is_ok() {
+            prop_assert!(allowed, "cost {} at {}: the model says {}, the limiter {:?}", cost, shard.now, fits, outcome);
+            if outcome.is_ok() {
                 model.take(cost, shard.now.nanos());
             }
         }
-        denied = answer.err().map(|standing| (cost, standing));
+        denied = outcome.err().map(|status| (cost, status));
     }
     Ok(())
 }
 
 /// Runs steps with refunds, forgets all that can be whenever time passes, and checks what was used in the end.
-fn never_too_much(algorithm: Algorithm, steps: &[Step]) -> Result<(), TestCaseError> {
+fn check_limit_holds(algorithm: Algorithm, steps: &[Step]) -> Result<(), TestCaseError> {
     let mut shard = Shard::of(algorithm, at(1_000_000_000));
     let mut taken: Vec<(Receipt, Admission)> = Vec::new();
     for step in steps {
@@ -167,7 +172,8 @@ fn never_too_much(algorithm: Algorithm, steps: &[Step]) -> Result<(), TestCaseEr
                 shard.leader.forget(&shard.state, shard.now, usize::MAX);
             }
             Step::AcquireInput(cost) => {
-                if let Decision::Admitted(_, receipt) = shard.decide(AcquireInput { cost: *cost, ..ask(key(0)) }).0 {
+                if let Decision::Admitted(_, receipt) = shard.decide(AcquireInput { cost: *cost, ..one_unit(key(0)) }).0
+                {
                     let admission = Admission { bucket: receipt.bucket, at: shard.now, units: *cost, until: shard.now };
                     taken.push((receipt, admission));
                 }
@@ -198,7 +204,7 @@ proptest! {
         interval_ns in prop_oneof![Just(1_i64), 1..1_000_i64, Just(MS), Just(700 * MS), MS..10_000 * MS],
         burst in 1..40_u64,
         leaky in any::<bool>(),
-        steps in prop_oneof![steps_for_good(MS, 40), steps_for_good(700 * MS, 40), steps_for_good(3, 40)],
+        steps in prop_oneof![unrefunded_steps(MS, 40), unrefunded_steps(700 * MS, 40), unrefunded_steps(3, 40)],
     ) {
         let pace = Pace::new(1, interval_ns, burst).expect("a legal pace");
         let algorithm = if leaky { Algorithm::LeakyBucket(pace) } else { Algorithm::TokenBucket(pace) };
@@ -210,7 +216,7 @@ proptest! {
     fn slow_buckets_are_gcra_too(
         interval_ns in 20_000 * MS..10_000_000 * MS,
         burst in 1..40_u64,
-        steps in prop_oneof![steps_for_good(100_000 * MS, 40), steps_for_good(3_600_000 * MS, 40)],
+        steps in prop_oneof![unrefunded_steps(100_000 * MS, 40), unrefunded_steps(3_600_000 * MS, 40)],
     ) {
         let pace = Pace::new(1, interval_ns, burst).expect("a legal pace");
         let mut model = Gcra { interval: i128::from(interval_ns), burst: i128::from(burst), arrival: 0, leaky: false };
@@ -221,7 +227,7 @@ proptest! {
     fn a_sliding_window_lies_between_a_log_and_a_log_that_counts_a_slice_longer(
         window in prop_oneof![1..200_i64, Just(64 * MS), 100 * MS..100_000 * MS],
         quota in 1..60_u64,
-        steps in prop_oneof![steps_for_good(2 * MS, 60), steps_for_good(900 * MS, 60), steps_for_good(40, 60)],
+        steps in prop_oneof![unrefunded_steps(2 * MS, 60), unrefunded_steps(900 * MS, 60), unrefunded_steps(40, 60)],
     ) {
         let mut never_more = Log { taken: Vec::new(), window, quota };
         let mut never_less = Log { taken: Vec::new(), window: window + (window / 32).max(1), quota };
@@ -234,7 +240,7 @@ proptest! {
     fn a_fixed_window_is_a_count(
         window in prop_oneof![1..200_i64, 100 * MS..100_000 * MS],
         quota in 1..60_u64,
-        steps in prop_oneof![steps_for_good(2 * MS, 60), steps_for_good(900 * MS, 60), steps_for_good(40, 60)],
+        steps in prop_oneof![unrefunded_steps(2 * MS, 60), unrefunded_steps(900 * MS, 60), unrefunded_steps(40, 60)],
     ) {
         let mut model = Counts { counts: std::collections::BTreeMap::new(), window, quota };
         let algorithm = Algorithm::FixedWindow(Quota::new(quota, window).expect("a legal quota"), None);
@@ -245,18 +251,18 @@ proptest! {
     fn permits_are_a_list(
         permits in 1..10_u64,
         ttl in MS..5_000 * MS,
-        steps in prop_oneof![steps_for_good(700 * MS, 10), steps_for_good(MS, 10)],
+        steps in prop_oneof![unrefunded_steps(700 * MS, 10), unrefunded_steps(MS, 10)],
     ) {
         let mut model = Log { taken: Vec::new(), window: ttl, quota: permits };
         agrees(Algorithm::Concurrency { permits, ttl_ns: ttl }, &steps, &mut [(Bound::Exact, &mut model)])?;
     }
 
     #[test]
-    fn what_is_given_back_is_never_given_twice(burst in 1..12_u64, steps in steps(1_000 * MS, 12)) {
+    fn units_are_never_refunded_twice(burst in 1..12_u64, steps in steps(1_000 * MS, 12)) {
         let pace = Pace::new(1, 1_000 * MS, burst).expect("a legal pace");
-        never_too_much(Algorithm::TokenBucket(pace), &steps)?;
+        check_limit_holds(Algorithm::TokenBucket(pace), &steps)?;
         let quota = Quota::new(burst, 3_000 * MS).expect("a legal quota");
-        never_too_much(Algorithm::SlidingWindow(quota), &steps)?;
-        never_too_much(Algorithm::FixedWindow(quota, None), &steps)?;
+        check_limit_holds(Algorithm::SlidingWindow(quota), &steps)?;
+        check_limit_holds(Algorithm::FixedWindow(quota, None), &steps)?;
     }
 }

@@ -6,7 +6,7 @@ use tollgate_limiter::{
 };
 
 use crate::counters::counter;
-use crate::shard::{Shard, ask, at};
+use crate::shard::{Shard, at, one_unit};
 
 const SECOND_NS: i64 = 1_000_000_000;
 
@@ -41,7 +41,7 @@ proptest! {
         let is_inline = is_inline || algorithms(20)[kind].is_counter();
         let [mut probed, mut plain] = [(); 2].map(|()| Shard::of(algorithms(20)[kind % 4], at(0)));
         for (pause_ns, cost, is_lowered) in steps {
-            let mut input = AcquireInput { cost, ..ask(Key::from_bits(1)) };
+            let mut input = AcquireInput { cost, ..one_unit(Key::from_bits(1)) };
             if is_inline {
                 let algorithm = algorithms(if is_lowered { 10 } else { 20 })[kind];
                 (input.bucket, input.inline) = (BucketId::new(LimitId::inline(&algorithm), input.bucket.key), Some(algorithm));

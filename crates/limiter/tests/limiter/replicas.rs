@@ -36,6 +36,6 @@ fn states_that_hold_different_grants_are_not_equal() {
     let mut cluster = Cluster::new(&[0], &limits(), 1_000_000_000);
     let before = cluster.nodes[0].state.clone();
     cluster.acquire(0, limits()[1].0, 0, 1);
-    cluster.settle_down(0);
+    cluster.run_until_idle(0);
     assert_ne!(cluster.nodes[0].state, before);
 }

@@ -5,28 +5,28 @@ use tollgate_limiter::{
 };
 
 use crate::cluster::{Cluster, key};
-use crate::shard::{Shard, ask, at};
+use crate::shard::{Shard, at, one_unit};
 
 const SECOND: i64 = 1_000_000_000;
 
 /// A leader that was cut off spends by its horizon until that passes; before that its successor resets nothing.
 #[test]
-fn a_reset_after_a_takeover_gives_out_nothing_that_a_deposed_leader_may_still_spend() {
+fn a_reset_after_a_takeover_frees_no_units_that_a_deposed_leader_may_spend() {
     let (burst, rate) = (1_000_u64, 100_u64);
     let pace = Algorithm::TokenBucket(Pace::new(rate, SECOND, burst).expect("a legal pace"));
     let mut cluster = Cluster::new(&[0, 0], &[(LimitId(0), pace)], SECOND);
     // The horizon of node 0 reaches two seconds ahead.
     cluster.acquire(0, LimitId(0), 1, 1);
-    cluster.settle_down(0);
+    cluster.run_until_idle(0);
     cluster.take_over(1);
     cluster.reset(1, LimitId(0), 0);
-    cluster.settle_down(1);
+    cluster.run_until_idle(1);
     let before = cluster.admitted.len();
 
     for _request in 0..burst {
         cluster.acquire(0, LimitId(0), 0, 1);
         cluster.acquire(1, LimitId(0), 0, 1);
-        cluster.settle_down(1);
+        cluster.run_until_idle(1);
     }
     let admitted: u64 = cluster.admitted[before..].iter().map(|taken| taken.used().units).sum();
     assert!(admitted >= burst - 3 * rate, "{admitted} were admitted by both");
@@ -34,7 +34,7 @@ fn a_reset_after_a_takeover_gives_out_nothing_that_a_deposed_leader_may_still_sp
 }
 
 /// Ceilings and slices of a deposed leader, beyond the horizon.
-fn granted_in_vain() -> [Algorithm; 3] {
+fn algorithms_beyond_horizon() -> [Algorithm; 3] {
     let quota = Quota::new(100, 3_600 * SECOND).expect("a legal quota");
     let pace = Algorithm::TokenBucket(Pace::new(1, 3_600 * SECOND, 100).expect("a legal pace"));
     [Algorithm::FixedWindow(quota, None), Algorithm::SlidingWindow(quota), pace]
@@ -57,11 +57,11 @@ fn admitted_by_both(algorithm: Algorithm, after_ns: i64, resets: usize) -> u64 {
     }
     for _ in 0..resets {
         cluster.reset(1, LimitId(0), 0);
-        cluster.settle_down(1);
+        cluster.run_until_idle(1);
     }
     for _request in 0..100 {
         cluster.acquire(1, LimitId(0), 0, 1);
-        cluster.settle_down(1);
+        cluster.run_until_idle(1);
     }
     // The interval of the last of them would by now end behind the ceiling.
     cluster.acquire(0, LimitId(0), 0, 89);
@@ -70,8 +70,8 @@ fn admitted_by_both(algorithm: Algorithm, after_ns: i64, resets: usize) -> u64 {
 
 /// A ceiling or a slice that was granted to a leader is its own until its lease has run out, and a reset waits for that.
 #[test]
-fn a_reset_soon_after_a_takeover_waits_until_a_deposed_leader_has_spent_what_it_was_granted() {
-    for algorithm in granted_in_vain() {
+fn a_reset_soon_after_a_takeover_waits_until_the_deposed_leader_cannot_spend() {
+    for algorithm in algorithms_beyond_horizon() {
         for resets in [1, 2] {
             let admitted = admitted_by_both(algorithm, DEPOSED_SPENDS_NS - 1, resets);
             assert!((98..=100).contains(&admitted), "{admitted} of 100, {resets} resets: {algorithm:?}");
@@ -82,8 +82,8 @@ fn a_reset_soon_after_a_takeover_waits_until_a_deposed_leader_has_spent_what_it_
 
 /// Nobody spends by a leadership that was handed over, or that the same node has begun anew.
 #[test]
-fn a_reset_after_a_handover_or_a_restart_makes_a_bucket_whole_at_once() {
-    for algorithm in granted_in_vain() {
+fn a_reset_after_a_handover_or_a_restart_fills_the_bucket_immediately() {
+    for algorithm in algorithms_beyond_horizon() {
         for change_leaders in [Shard::restart, Shard::hand_over] {
             let mut shard = Shard::of(algorithm, at(SECOND));
             assert!(shard.acquire(key(0), 90).is_ok());
@@ -98,10 +98,10 @@ fn a_reset_after_a_handover_or_a_restart_makes_a_bucket_whole_at_once() {
 }
 
 #[test]
-fn a_reset_frees_every_permit_those_that_are_being_committed_among_them() {
+fn a_reset_frees_all_permits_including_uncommitted_ones() {
     for consistency in [Consistency::Exact, Consistency::Eventual] {
         let mut shard = Shard::of(Algorithm::Concurrency { permits: 10, ttl_ns: 600 * SECOND }, at(SECOND));
-        let one = AcquireInput { consistency, ..ask(key(0)) };
+        let one = AcquireInput { consistency, ..one_unit(key(0)) };
         // One permit is committed, one is in flight, and one is only asked for.
         shard.decide(one);
         while shard.commit() {}
@@ -120,9 +120,9 @@ fn a_reset_frees_every_permit_those_that_are_being_committed_among_them() {
 
 /// Whatever the state has applied and the leader has not been told yet.
 #[test]
-fn a_permit_counts_once_while_its_commit_is_under_way() {
+fn a_permit_counts_once_while_its_commit_is_in_flight() {
     let mut shard = Shard::of(Algorithm::Concurrency { permits: 2, ttl_ns: 600 * SECOND }, at(SECOND));
-    let one = AcquireInput { consistency: Consistency::Eventual, ..ask(key(0)) };
+    let one = AcquireInput { consistency: Consistency::Eventual, ..one_unit(key(0)) };
     assert!(matches!(shard.leader.decide(&shard.state, shard.now, &one), Decision::Admitted(..)));
     let command = shard.leader.proposal(&shard.state, shard.stamp()).expect("a permit is due");
     shard.state.apply(&command);

@@ -116,7 +116,7 @@ impl Player {
         match line.verb {
             "limit" => self.limit(&line),
             "acquire" => self.acquire(&line),
-            "peek" => self.ask(&line, 0),
+            "peek" => self.one_unit(&line, 0),
             "settle" => self.settle(&line),
             "release" => self.release(&line),
             "reset" => self.reset(&line),
@@ -164,15 +164,15 @@ impl Player {
 
     fn acquire(&mut self, line: &Line<'_>) -> String {
         let cost = line.number("cost", 1);
-        (1..line.number("times", 1)).for_each(|_| drop(self.ask(line, cost)));
-        self.ask(line, cost)
+        (1..line.number("times", 1)).for_each(|_| drop(self.one_unit(line, cost)));
+        self.one_unit(line, cost)
     }
 
-    fn ask(&mut self, line: &Line<'_>, cost: u64) -> String {
+    fn one_unit(&mut self, line: &Line<'_>, cost: u64) -> String {
         let bucket = self.bucket(line);
         let eventual = line.arguments.get("consistency") == Some(&"eventual");
         let consistency = if eventual { Consistency::Eventual } else { Consistency::Exact };
-        let ask = AcquireInput {
+        let input = AcquireInput {
             bucket,
             cost,
             consistency,
@@ -183,24 +183,24 @@ impl Player {
             inline: None,
             usable_ns: 0,
         };
-        let (decision, commits) = self.shard.decide(ask);
-        let (word, standing) = match decision {
-            Decision::Admitted(standing, receipt) => {
+        let (decision, commits) = self.shard.decide(input);
+        let (word, status) = match decision {
+            Decision::Admitted(status, receipt) => {
                 if let Some(name) = line.arguments.get("as") {
                     self.taken.insert((*name).to_owned(), receipt);
                 }
-                ("allowed", standing)
+                ("allowed", status)
             }
-            Decision::Denied(standing) => ("denied", standing),
+            Decision::Denied(status) => ("denied", status),
             Decision::Refused(refusal) => return format!("refused: {refusal}"),
             Decision::Wait(_) => unreachable!("it was decided"),
         };
-        let mut answer = format!("{word} remaining={} retry={}", standing.remaining, span(standing.retry_after_ns));
-        write!(answer, " reset={}", span(standing.reset_after_ns)).expect("a string takes all");
+        let mut outcome = format!("{word} remaining={} retry={}", status.remaining, span(status.retry_after_ns));
+        write!(outcome, " reset={}", span(status.reset_after_ns)).expect("a string takes all");
         if commits > 0 {
-            write!(answer, " commits={commits}").expect("a string takes all");
+            write!(outcome, " commits={commits}").expect("a string takes all");
         }
-        answer
+        outcome
     }
 
     fn settle(&mut self, line: &Line<'_>) -> String {
@@ -280,8 +280,8 @@ fn played(script: &str) -> String {
         if command.is_empty() || command.starts_with('#') {
             writeln!(out, "{line}").expect("a string takes all");
         } else {
-            let answer = player.play(command);
-            let separator = if answer == DONE { String::new() } else { format!(" -> {answer}") };
+            let outcome = player.play(command);
+            let separator = if outcome == DONE { String::new() } else { format!(" -> {outcome}") };
             writeln!(out, "{command}{separator}").expect("a string takes all");
         }
     }
@@ -297,7 +297,7 @@ fn scripts() -> Vec<PathBuf> {
 }
 
 #[test]
-fn every_script_comes_out_as_it_says() {
+fn every_script_produces_its_expected_output() {
     let update = std::env::var_os("UPDATE_SCRIPTS").is_some();
     let scripts = scripts();
     assert!(scripts.len() >= 10, "the scripts are gone");

@@ -6,12 +6,12 @@ use tollgate_limiter::{
 };
 
 use crate::cluster::key;
-use crate::shard::{Shard, ask, at};
+use crate::shard::{Shard, at, one_unit};
 
 const SECOND: i64 = 1_000_000_000;
 
 fn settlement(shard: &mut Shard, cost: u64, actual: u64) -> Settlement {
-    let (Decision::Admitted(_, receipt), _) = shard.decide(AcquireInput { cost, ..ask(key(0)) }) else {
+    let (Decision::Admitted(_, receipt), _) = shard.decide(AcquireInput { cost, ..one_unit(key(0)) }) else {
         panic!("the bucket is whole")
     };
     Settlement {
@@ -28,7 +28,7 @@ fn settlement(shard: &mut Shard, cost: u64, actual: u64) -> Settlement {
 
 /// A crash between the entries of a handover must not keep a settlement and lose its debt.
 #[test]
-fn a_handover_that_is_cut_short_never_keeps_a_settlement_without_its_debt() {
+fn an_interrupted_handover_never_commits_a_settlement_without_its_debt() {
     let slow = Algorithm::TokenBucket(Pace::new(1, 100 * SECOND, 10).expect("a legal pace"));
     let window = Algorithm::FixedWindow(Quota::new(10_000, 10 * SECOND).expect("a legal quota"), None);
     for algorithm in [slow, window] {
@@ -36,7 +36,8 @@ fn a_handover_that_is_cut_short_never_keeps_a_settlement_without_its_debt() {
         let settlement = settlement(&mut shard, 2, 9);
         for bucket in 1..20 {
             // The refund leaves a grant for the handover to lower.
-            let (Decision::Admitted(_, receipt), _) = shard.decide(AcquireInput { cost: 2, ..ask(key(bucket)) }) else {
+            let (Decision::Admitted(_, receipt), _) = shard.decide(AcquireInput { cost: 2, ..one_unit(key(bucket)) })
+            else {
                 panic!("the bucket is whole")
             };
             assert_eq!(shard.leader.give_back(&shard.state, shard.now, &receipt, 1), 1);
@@ -77,13 +78,13 @@ fn a_debt_outlives_a_restart_wherever_the_horizon_is() {
 }
 
 #[test]
-fn a_permit_comes_back_whole_and_nothing_is_charged_for_it() {
+fn a_permit_is_released_in_full_and_incurs_no_debt() {
     for (consistency, is_committed) in
         [(tollgate_limiter::Consistency::Exact, true), (tollgate_limiter::Consistency::Eventual, false)]
     {
         let mut shard = Shard::of(Algorithm::Concurrency { permits: 5, ttl_ns: 60 * SECOND }, at(SECOND));
         let (Decision::Admitted(_, receipt), commits) =
-            shard.decide(AcquireInput { cost: 3, consistency, ..ask(key(0)) })
+            shard.decide(AcquireInput { cost: 3, consistency, ..one_unit(key(0)) })
         else {
             panic!("five are free")
         };
@@ -106,7 +107,7 @@ fn a_permit_comes_back_whole_and_nothing_is_charged_for_it() {
 }
 
 #[test]
-fn what_is_settled_above_the_reserve_of_a_limit_that_is_gone_is_charged_to_nobody() {
+fn a_debt_of_a_deleted_limit_is_not_charged() {
     let mut shard = Shard::of(Algorithm::TokenBucket(Pace::new(1, SECOND, 10).expect("a legal pace")), at(SECOND));
     let settlement = settlement(&mut shard, 1, 5);
     let command = shard.leader.reshape(&shard.state, shard.stamp(), 9, Vec::new());
@@ -122,7 +123,7 @@ fn settle_by(shard: &mut Shard, settlement: &Settlement, request: u128) -> Resul
 }
 
 #[test]
-fn a_request_to_settle_that_is_repeated_is_told_what_it_did_and_another_that_it_was_done() {
+fn a_retried_settlement_gets_its_result_and_another_request_gets_already_settled() {
     let mut shard =
         Shard::of(Algorithm::TokenBucket(Pace::new(1, 100 * SECOND, 10).expect("a legal pace")), at(SECOND));
     let settlement = settlement(&mut shard, 6, 2);
@@ -145,7 +146,7 @@ fn a_request_to_settle_that_is_repeated_is_told_what_it_did_and_another_that_it_
 }
 
 #[test]
-fn after_its_end_a_reservation_is_settled_only_where_another_part_has_decided() {
+fn an_expired_reservation_settles_only_if_another_part_has_accepted() {
     let mut shard =
         Shard::of(Algorithm::TokenBucket(Pace::new(1, 100 * SECOND, 10).expect("a legal pace")), at(SECOND));
     let settlement = Settlement { expires: Some(at(5 * SECOND)), ..settlement(&mut shard, 6, 2) };
@@ -182,11 +183,11 @@ fn a_reservation_of_nothing_is_settled_once_and_changes_nothing() {
 
 /// A request whose answer got lost with its leader: its permit is told to nobody else, and comes back by its name.
 #[test]
-fn a_permit_is_known_by_the_name_that_it_was_asked_for() {
+fn a_permit_is_found_by_its_claim() {
     let permits = Algorithm::Concurrency { permits: 5, ttl_ns: 60 * SECOND };
     for change_leaders in [Shard::restart, Shard::hand_over] {
         let mut shard = Shard::of(permits, at(SECOND));
-        let claimed = |claim| AcquireInput { cost: 3, claim, ..ask(key(0)) };
+        let claimed = |claim| AcquireInput { cost: 3, claim, ..one_unit(key(0)) };
         assert!(matches!(shard.decide(claimed(7)).0, Decision::Admitted(..)));
         change_leaders(&mut shard);
         assert!(matches!(shard.decide(claimed(7)).0, Decision::Denied(_)), "a permit is told once");
@@ -194,7 +195,7 @@ fn a_permit_is_known_by_the_name_that_it_was_asked_for() {
         assert!(matches!(shard.decide(claimed(8)).0, Decision::Denied(_)), "it is another one");
 
         for (claim, returned) in [(8, 0), (7, 3), (7, 0)] {
-            let receipt = Receipt::of_claim(ask(key(0)).bucket, claim);
+            let receipt = Receipt::of_claim(one_unit(key(0)).bucket, claim);
             assert_eq!(shard.leader.give_back(&shard.state, shard.now, &receipt, 0), returned, "by the name {claim}");
             assert_eq!(shard.leader.may_have_permit(&shard.state, &receipt), returned > 0, "until that is committed");
             while shard.commit() {}

@@ -124,25 +124,25 @@ impl Shard {
     }
 
     /// Decides, waiting for as many commits as it takes; returns the number of commits, too.
-    pub(crate) fn decide(&mut self, ask: AcquireInput) -> (Decision, usize) {
+    pub(crate) fn decide(&mut self, input: AcquireInput) -> (Decision, usize) {
         for commits in 0..10 {
             let charge =
-                self.leader.charge(DecisionMode::MayWait, &self.state, self.now, &ask, AcquireOrigin::default());
+                self.leader.charge(DecisionMode::MayWait, &self.state, self.now, &input, AcquireOrigin::default());
             if matches!(charge.decision, Decision::Wait(_)) {
                 self.commit();
             } else {
-                assert!(!charge.awaits_commit || self.commit(), "no entry follows the charge of {ask:?}");
+                assert!(!charge.awaits_commit || self.commit(), "no entry follows the charge of {input:?}");
                 return (charge.decision, commits + usize::from(charge.awaits_commit));
             }
         }
-        panic!("{ask:?} still waits after ten commits");
+        panic!("{input:?} still waits after ten commits");
     }
 
     /// Asks limit 0 for units; `Err` with the standing when they are denied.
     pub(crate) fn acquire(&mut self, key: Key, cost: u64) -> Result<BucketStatus, BucketStatus> {
-        match self.decide(AcquireInput { cost, ..ask(key) }).0 {
-            Decision::Admitted(standing, _) => Ok(standing),
-            Decision::Denied(standing) => Err(standing),
+        match self.decide(AcquireInput { cost, ..one_unit(key) }).0 {
+            Decision::Admitted(status, _) => Ok(status),
+            Decision::Denied(status) => Err(status),
             decision @ (Decision::Wait(_) | Decision::Refused(_)) => {
                 panic!("{cost} units are not decided: {decision:?}")
             }
@@ -156,7 +156,7 @@ impl Shard {
 }
 
 /// A request for one unit of a bucket of limit 0.
-pub(crate) fn ask(key: Key) -> AcquireInput {
+pub(crate) fn one_unit(key: Key) -> AcquireInput {
     AcquireInput {
         bucket: BucketId::new(LimitId(0), key),
         cost: 1,

@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 use tollgate_limiter::{AcquireInput, Algorithm, Decision, Key, Pace, Quota, Receipt};
 
-use crate::shard::{Shard, ask, at};
+use crate::shard::{Shard, at, one_unit};
 
 const MS: i64 = 1_000_000;
 const SECOND: i64 = 1_000 * MS;
@@ -20,7 +20,7 @@ fn quota() -> Quota {
 }
 
 fn take(shard: &mut Shard, cost: u64, usable_ns: i64) -> Option<Receipt> {
-    match shard.decide(AcquireInput { cost, usable_ns, ..ask(Key::from_bits(1)) }).0 {
+    match shard.decide(AcquireInput { cost, usable_ns, ..one_unit(Key::from_bits(1)) }).0 {
         Decision::Admitted(_, receipt) => Some(receipt),
         Decision::Denied(_) | Decision::Wait(_) | Decision::Refused(_) => None,
     }
@@ -47,7 +47,7 @@ fn a_refund_of_earlier_units_does_not_refill_a_slice_that_is_in_use() {
 }
 
 #[test]
-fn the_last_slice_and_later_units_come_back_in_full() {
+fn the_last_slice_and_later_units_are_refunded_in_full() {
     let mut shard = Shard::of(bucket(), at(0));
     let slice = take(&mut shard, 10, 200 * MS).expect("the bucket is full");
     let later = take(&mut shard, 50, 0).expect("70 units are left");

@@ -231,7 +231,7 @@ pub(crate) fn run(cluster: &mut Cluster, steps: &[Step], mut changed: impl FnMut
 
 fn unchanged(_: &mut Cluster, _: usize, _: usize, _: usize) {}
 
-fn found_in(cluster: &Cluster) -> Option<String> {
+fn violation_in(cluster: &Cluster) -> Option<String> {
     first_violation(&limits(), &cluster.admissions(), &cluster.resets())
 }
 
@@ -248,7 +248,7 @@ proptest! {
         let steps: Vec<_> = steps.into_iter().filter(|step| !matches!(step, Step::Reset { .. })).collect();
         let mut cluster = Cluster::new(&ahead_ns, &limits(), start_ns);
         run(&mut cluster, &steps, unchanged);
-        prop_assert_eq!(found_in(&cluster), None);
+        prop_assert_eq!(violation_in(&cluster), None);
     }
 
     #[test]
@@ -258,18 +258,18 @@ proptest! {
     ) {
         let mut cluster = Cluster::new(&[0, 0, 0], &limits(), start_ns);
         run(&mut cluster, &steps, unchanged);
-        prop_assert_eq!(found_in(&cluster), None);
+        prop_assert_eq!(violation_in(&cluster), None);
     }
 
     #[test]
-    fn a_node_that_leads_undisturbed_answers_everybody(steps in histories(2, 80), start_ns in 0..10 * SECOND) {
+    fn an_undisturbed_leader_decides_every_request(steps in histories(2, 80), start_ns in 0..10 * SECOND) {
         let mut cluster = Cluster::new(&[0, 0], &limits(), start_ns);
         run(&mut cluster, &steps, unchanged);
         cluster.take_over(1);
         for limit in 0..limits().len() as u64 {
             (0..3).for_each(|bucket| cluster.acquire(1, LimitId(limit), bucket, 1));
         }
-        cluster.settle_down(1);
+        cluster.run_until_idle(1);
     }
 }
 
@@ -278,7 +278,7 @@ proptest! {
 
     /// The units that a node may admit alone are those that a new leader finds, which knows committed state only.
     #[test]
-    fn what_remains_by_the_state_alone_is_what_a_new_leader_finds(steps in histories(2, 120), later_ns in 0..3 * SECOND) {
+    fn a_new_leader_starts_from_the_replicated_state(steps in histories(2, 120), later_ns in 0..3 * SECOND) {
         let mut cluster = Cluster::new(&[0, 0], &limits(), SECOND);
         run(&mut cluster, &steps, unchanged);
         cluster.take_over(1);
@@ -302,7 +302,7 @@ fn finds(limit: usize, plant: impl Fn(&mut Cluster)) -> bool {
         let mut cluster = Cluster::new(&[0, 0, 0], &limits(), SECOND);
         plant(&mut cluster);
         run(&mut cluster, &steps, unchanged);
-        found_in(&cluster).is_some()
+        violation_in(&cluster).is_some()
     })
 }
 
@@ -312,7 +312,7 @@ fn the_checker_finds_a_takeover_that_is_skipped() {
 }
 
 #[test]
-fn the_checker_finds_units_that_are_given_back_twice() {
+fn the_checker_finds_units_that_are_refunded_twice() {
     assert!(finds(0, |cluster| cluster.refunds_twice = true));
 }
 

@@ -8,23 +8,23 @@ use tollgate_limiter::{
     AcquireInput, AcquireOrigin, Algorithm, BucketId, Decision, DecisionMode, Key, LimitId, Limits, Pace,
 };
 
-use crate::shard::{Shard, ask, at, encoded};
+use crate::shard::{Shard, at, encoded, one_unit};
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(100))]
 
     #[test]
-    fn the_shortcut_changes_no_decision_and_no_entry(
+    fn the_fast_path_changes_no_decision_and_no_entry(
         rate in prop_oneof![10..400_u64, whole_rates(10..400)],
         burst in 10..400_u64,
         steps in prop::collection::vec((0..60_000_000_i64, 0..10_u64, 0..40_u8), 200),
     ) {
-        compare(token_bucket(rate, burst), &steps, |_, _| ask(Key::from_bits(1)));
+        compare(token_bucket(rate, burst), &steps, |_, _| one_unit(Key::from_bits(1)));
     }
 
     /// One key depends on its ceiling. Several keys make the limit busy, which gives it a horizon.
     #[test]
-    fn the_shortcut_is_also_exact_for_inline_limits_whose_rate_changes(
+    fn the_fast_path_is_exact_for_inline_limits_whose_rate_changes(
         rate in prop_oneof![1_000..4_000_u64, whole_rates(1_000..4_000)],
         burst in 400..4_000_u64,
         keys in 1..4_usize,
@@ -33,17 +33,17 @@ proptest! {
         compare(token_bucket(rate, burst), &steps, |step, action| {
             let algorithm = token_bucket(if action == 3 { rate / 2 } else { rate }, burst);
             let key = Key::from_bits(1 + (step / 3 % keys) as u128);
-            AcquireInput { bucket: BucketId::new(LimitId::inline(&algorithm), key), inline: Some(algorithm), ..ask(key) }
+            AcquireInput { bucket: BucketId::new(LimitId::inline(&algorithm), key), inline: Some(algorithm), ..one_unit(key) }
         });
     }
 }
 
 #[test]
-fn the_shortcut_is_exact_for_costs_around_the_burst_and_beyond_63_bits() {
+fn the_fast_path_is_exact_for_costs_around_the_burst_and_beyond_63_bits() {
     for (rate, burst) in [(1_000, 40), (1_000, 3_000_000_000_000), (3_000, 40)] {
         let costs = [burst + 1, burst, burst - 1, 1 << 63, u64::MAX, u64::MAX / 1_000_000 + 1];
         let steps = costs.map(|cost| [(50_000_000, 1, 39), (50_000_000, cost, 39), (0, cost, 2), (0, 1, 39)]);
-        compare(token_bucket(rate, burst), steps.as_flattened(), |_, _| ask(Key::from_bits(1)));
+        compare(token_bucket(rate, burst), steps.as_flattened(), |_, _| one_unit(Key::from_bits(1)));
     }
 }
 
@@ -61,12 +61,12 @@ fn compare(algorithm: Algorithm, steps: &[(i64, u64, u8)], input: impl Fn(usize,
     let [mut short, mut general] = [(); 2].map(|()| Shard::of(algorithm, at(0)));
     let mut shortcuts = 0;
     for (step, &(pause_ns, cost, action)) in [(0, 1, 39); 12].iter().chain(steps).enumerate() {
-        let ask = AcquireInput { cost, ..input(step, action) };
+        let input = AcquireInput { cost, ..input(step, action) };
         for shard in [&mut short, &mut general] {
             shard.now = shard.now.plus(pause_ns);
             match action {
                 0 => shard.restart(),
-                1 if !shard.state.has_deposed(shard.now) => shard.leader.reset(&shard.state, ask.bucket, shard.now),
+                1 if !shard.state.has_deposed(shard.now) => shard.leader.reset(&shard.state, input.bucket, shard.now),
                 40 => {
                     shard.leader.tick(&shard.state, shard.now, 1_000);
                 }
@@ -78,17 +78,17 @@ fn compare(algorithm: Algorithm, steps: &[(i64, u64, u8)], input: impl Fn(usize,
 
         let mode = if action % 4 == 2 { DecisionMode::Check } else { DecisionMode::MayWait };
         let decide =
-            |shard: &mut Shard| shard.leader.decide_in(mode, &shard.state, shard.now, &ask, AcquireOrigin::default());
+            |shard: &mut Shard| shard.leader.decide_in(mode, &shard.state, shard.now, &input, AcquireOrigin::default());
         let expected = decide(&mut general);
         if action % 8 == 4
-            && let Some((status, receipt)) = short.leader.charge_warm(&short.state, short.now, &ask)
+            && let Some((status, receipt)) = short.leader.charge_warm(&short.state, short.now, &input)
         {
             assert_eq!(Decision::Admitted(status, receipt), expected);
             continue;
         }
-        let admitted = match short.leader.warm_buckets(&short.state, short.now, ask.bucket.limit, cost) {
-            Some(mut group) if action % 2 == 1 => group.admit(ask.bucket.key),
-            _ => short.leader.admit_warm(mode, &short.state, short.now, ask.bucket, cost),
+        let admitted = match short.leader.warm_buckets(&short.state, short.now, input.bucket.limit, cost) {
+            Some(mut group) if action % 2 == 1 => group.admit(input.bucket.key),
+            _ => short.leader.admit_warm(mode, &short.state, short.now, input.bucket, cost),
         };
         match admitted {
             Some(status) => {
@@ -108,33 +108,33 @@ fn compare(algorithm: Algorithm, steps: &[(i64, u64, u8)], input: impl Fn(usize,
 #[test]
 fn a_warm_receipt_accounts_for_earlier_refunds() {
     let [mut short, mut general] = [(); 2].map(|()| Shard::of(token_bucket(100_000, 1_000), at(0)));
-    let ask = AcquireInput { cost: 3, ..ask(Key::from_bits(1)) };
+    let input = AcquireInput { cost: 3, ..one_unit(Key::from_bits(1)) };
     for shard in [&mut short, &mut general] {
-        shard.leader.decide(&shard.state, shard.now, &ask);
+        shard.leader.decide(&shard.state, shard.now, &input);
         shard.commit();
-        let [first, _] = [(); 2].map(|()| shard.leader.decide(&shard.state, shard.now, &ask));
+        let [first, _] = [(); 2].map(|()| shard.leader.decide(&shard.state, shard.now, &input));
         let Decision::Admitted(_, receipt) = first else { panic!("{first:?}") };
         assert_eq!(shard.leader.give_back(&shard.state, shard.now, &receipt, 3), 3);
     }
 
-    for other in [AcquireInput { usable_ns: 1, ..ask }, AcquireInput { ahead: 1, ..ask }] {
+    for other in [AcquireInput { usable_ns: 1, ..input }, AcquireInput { ahead: 1, ..input }] {
         assert_eq!(short.leader.charge_warm(&short.state, short.now, &other), None);
     }
-    let (status, receipt) = short.leader.charge_warm(&short.state, short.now, &ask).expect("the bucket is warm");
-    assert_eq!(Decision::Admitted(status, receipt), general.leader.decide(&general.state, general.now, &ask));
+    let (status, receipt) = short.leader.charge_warm(&short.state, short.now, &input).expect("the bucket is warm");
+    assert_eq!(Decision::Admitted(status, receipt), general.leader.decide(&general.state, general.now, &input));
 }
 
 #[test]
 fn a_warm_receipt_follows_a_change_of_the_limit() {
     let [mut short, mut general] = [(); 2].map(|()| Shard::of(token_bucket(100_000, 1_000), at(0)));
-    let ask = AcquireInput { cost: 3, ..ask(Key::from_bits(1)) };
+    let input = AcquireInput { cost: 3, ..one_unit(Key::from_bits(1)) };
     for shard in [&mut short, &mut general] {
-        shard.decide(ask);
-        shard.set_limit(ask.bucket.limit, token_bucket(50_000, 500));
-        shard.decide(ask);
+        shard.decide(input);
+        shard.set_limit(input.bucket.limit, token_bucket(50_000, 500));
+        shard.decide(input);
     }
 
-    let (status, receipt) = short.leader.charge_warm(&short.state, short.now, &ask).expect("the bucket is warm");
+    let (status, receipt) = short.leader.charge_warm(&short.state, short.now, &input).expect("the bucket is warm");
     assert_eq!(status.limit, 500);
-    assert_eq!(Decision::Admitted(status, receipt), general.leader.decide(&general.state, general.now, &ask));
+    assert_eq!(Decision::Admitted(status, receipt), general.leader.decide(&general.state, general.now, &input));
 }
