@@ -1,4 +1,9 @@
 //! The shard clock, which is monotonic across leader changes and restarts.
+//!
+//! # Invariants
+//!
+//! - [`ShardClock::now`] never decreases, even if the node's monotonic clock does.
+//! - A clock that continues from a stamp never reads earlier than that stamp.
 
 use std::time::Duration;
 

@@ -1,4 +1,23 @@
 //! The in-memory state of a shard's leader. It decides requests within the committed grants and proposes new grants.
+//!
+//! Each job of [`Leader`] has a module:
+//!
+//! | Job | Modules |
+//! | --- | --- |
+//! | Decide a request | `deciding` and `fast_path`, then `token_buckets`, `windows`, `counters` or `permits` |
+//! | Refund or adjust usage | `settling`, `credits`, `corrections`, `resetting` |
+//! | Build a log entry | `proposing`, from the requests in `pending_grants` |
+//! | Change the limits | `reshaping`, and `inline_limits` for those defined in requests |
+//! | Bound memory | `eviction`, against the `memory_cap` |
+//! | End the leadership | `handover` |
+//!
+//! The usage itself is in `limit_usage`.
+//!
+//! # Invariants
+//!
+//! - A leader belongs to one leadership, and its commands carry that number.
+//! - At most one command is in flight. The caller upholds this.
+//! - Usage beyond the committed grants is queued or in flight in `pending`.
 
 mod allowances;
 mod arrivals;
@@ -137,7 +156,8 @@ impl Leader {
     }
 
     /// Sets the limits that determine which buckets belong to [budgets](crate::Limit::is_budget). A budget is granted at
-    /// most its `max_loss` in advance. If every node supports that, its receipts are also [durable](crate::Receipt::is_durable).
+    /// most its `max_loss` in advance. If every node supports that, its receipts are also
+    /// [durable](crate::Receipt::is_durable).
     pub fn follow_budgets(&mut self, limits: &Limits, supports_durable: bool) {
         self.durable.follow(limits, supports_durable);
     }

@@ -25,6 +25,15 @@
 //! A bucket may advance to the later of the two. A request that exceeds both is charged too, but its response waits
 //! until a ceiling for that usage commits.
 //!
+//! # Invariants
+//!
+//! - An exact admission may be reported only once its own leadership has committed a grant that covers it.
+//! - A bucket that is absent from the leader's memory counts as having spent all its grants. A new leader therefore
+//!   needs only the [`State`].
+//! - A command of a leadership that has ended changes nothing.
+//! - The shard's clock never goes back, even across leaders.
+//! - A unit that has refilled or expired is not refunded.
+//!
 //! # Terms
 //!
 //! - A **paced** limit is a token bucket or a leaky bucket. Window limits are granted units per **slice** of time
@@ -33,6 +42,8 @@
 //! - The **floor** is the arrival time up to which all buckets of a limit count as spent after a takeover.
 //! - An **allowance** lets every bucket of a busy limit spend a few units before that usage commits.
 //! - A **peek** is a request of cost 0.
+//! - A **budget** is a [limit on money or tokens](Limit::is_budget). The type [`Budget`] is unrelated: it is a node's
+//!   **memory cap**.
 #![deny(clippy::float_arithmetic, missing_docs)]
 
 mod bucket_status;

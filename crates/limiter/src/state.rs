@@ -1,4 +1,12 @@
 //! The replicated state of a shard, and how commands change it.
+//!
+//! # Invariants
+//!
+//! - The state depends only on the sequence of commands, so it is equal on all replicas.
+//! - Every command except a takeover is ignored unless it names the current leadership.
+//! - The leadership number and the time of the stamp never decrease.
+//! - Only a handover lowers the horizon.
+//! - A takeover counts all grants of earlier leaders as spent.
 
 mod command;
 mod limit_state;

@@ -143,8 +143,8 @@ impl<V: Default> Table<V> {
         slots.filter(|(key, _)| *key != Key::VACANT).map(|(key, value)| (*key, value))
     }
 
-    /// Visits about `keys` keys, resuming after the last sweep, and removes those for which `should_remove` returns true.
-    /// Returns the number removed.
+    /// Visits about `keys` keys, resuming after the last sweep, and removes those for which `should_remove` returns
+    /// true. Returns the number removed.
     ///
     /// The number visited depends on the key distribution, but no key is visited twice.
     pub fn sweep(&mut self, keys: usize, mut should_remove: impl FnMut(Key, &mut V) -> bool) -> usize {
@@ -333,8 +333,8 @@ impl<V: Default> Segment<V> {
         taken
     }
 
-    /// Removes the keys at positions `first..=last` for which `should_remove` returns true. Returns the numbers visited and
-    /// removed.
+    /// Removes the keys at positions `first..=last` for which `should_remove` returns true. Returns the numbers visited
+    /// and removed.
     fn sweep(&mut self, first: u64, last: u64, should_remove: &mut impl FnMut(Key, &mut V) -> bool) -> (usize, usize) {
         let mut seen = 0;
         let due = self.due(first, last, &mut |key, value| {
@@ -356,8 +356,8 @@ impl<V: Default> Segment<V> {
         (seen, due.len())
     }
 
-    /// Returns the keys at positions `first..=last` for which `should_remove` returns true. They lie between the home slot of
-    /// `first` and the first vacant slot at or after the home slot of `last`.
+    /// Returns the keys at positions `first..=last` for which `should_remove` returns true. They lie between the home
+    /// slot of `first` and the first vacant slot at or after the home slot of `last`.
     fn due(&mut self, first: u64, last: u64, should_remove: &mut impl FnMut(Key, &mut V) -> bool) -> Vec<Key> {
         let slots = self.slots.len();
         let (from, to) = (slot_at(first, slots), slot_at(last, slots));

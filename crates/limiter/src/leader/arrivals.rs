@@ -92,8 +92,8 @@ impl Arrivals {
         self.whole.iter().map(|(key, whole)| (key, *whole))
     }
 
-    /// Scans about `keys` buckets and evicts those for which `should_evict` returns true, given the rounded-up arrival time
-    /// and whether it was rounded.
+    /// Scans about `keys` buckets and evicts those for which `should_evict` returns true, given the rounded-up arrival
+    /// time and whether it was rounded.
     pub(super) fn sweep(&mut self, keys: usize, mut should_evict: impl FnMut(Key, ShardTime, bool) -> bool) {
         let earlier = &mut self.earlier;
         self.whole.sweep(keys, |key, whole| {

@@ -1,6 +1,11 @@
 //! Decides one request at one bucket.
 //!
-//! Invariant: no admission is reported before this leadership has committed a grant that covers its units.
+//! # Invariants
+//!
+//! - An exact admission is within the committed grants, or has `awaits_commit` set. The caller then reports it only
+//!   after the next proposal has committed.
+//! - A denial charges nothing.
+//! - No exact request spends from a bucket while its limit change or reset is uncommitted.
 
 use super::counters::Counter;
 use super::decision_context::{AcquireOrigin, DecisionContext, DecisionMode, Shortfall};

@@ -1,4 +1,10 @@
 //! Evicts buckets from the leader's memory, and counts the rest against the node's memory cap.
+//!
+//! # Invariants
+//!
+//! - Eviction loses no usage: a bucket leaves memory only if it is full or the replicated state implies its usage.
+//! - A bucket with uncommitted exact usage, a grant in flight or an uncommitted reset stays in memory.
+//! - This module evicts nothing while a limit change is in flight.
 
 use super::Leader;
 use super::limit_usage::LimitUsage;

@@ -1,4 +1,10 @@
 //! Ends a leadership without loss, and adopts what the previous one handed over.
+//!
+//! # Invariants
+//!
+//! - A handover consumes the leader, so nothing is spent after the grants are set to the usage.
+//! - A crash between the commands is safe. The first carries the pending settlements with their debts, and allowances
+//!   close only after the usage has committed.
 
 use super::Leader;
 use super::allowances::inline_horizons;

@@ -9,6 +9,8 @@ use crate::planted::Planted;
 use crate::window::{SliceGrants, WindowUsage};
 use crate::{Algorithm, SettlementRecord, ShardTime, Table, TenantId};
 
+/// A node's memory cap. It is unrelated to [budgets](crate::Limit::is_budget) of money or tokens.
+///
 /// Counts the buckets of all shards that a node leads against the node's caps. Clones share the counters.
 ///
 /// A node also hosts follower replicas, and cannot reject their leaders' commits. Keys are spread evenly, so each

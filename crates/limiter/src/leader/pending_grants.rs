@@ -1,4 +1,9 @@
 //! Collects the grants and other changes for the leader's next proposal, and tracks those in flight.
+//!
+//! # Invariants
+//!
+//! - An entry that cannot hold all buckets still takes every debt, charge and use of an allowance.
+//! - While a lower grant is in flight, only the lower one is spendable.
 
 use std::collections::{BTreeMap, BTreeSet};
 

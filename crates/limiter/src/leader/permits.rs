@@ -1,4 +1,9 @@
 //! Decides requests and renews permits for concurrency limits.
+//!
+//! # Invariants
+//!
+//! - Pending permits count against the capacity like committed ones.
+//! - An exact permit is reported only after it commits, and only to the request that it was issued for.
 
 use std::borrow::Cow;
 

@@ -1,4 +1,10 @@
 //! Builds the next log entry, and records its commit.
+//!
+//! # Invariants
+//!
+//! - An entry carries all charges, debts and allowance usage from before its proposal.
+//! - A grant that is being lowered counts as the lower one from its proposal on.
+//! - No grants are proposed while a limit change is in flight.
 
 use super::Leader;
 use super::bucket_grants::BucketGrants;

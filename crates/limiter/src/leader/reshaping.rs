@@ -1,4 +1,9 @@
 //! Builds the commands that change a shard's limits.
+//!
+//! # Invariants
+//!
+//! - No allowance is open when a change is proposed.
+//! - Usage that a slower pace stretches beyond the horizon gets a ceiling, in the change or in an earlier entry.
 
 use super::Leader;
 use super::limit_change::{LimitChange, RescaledBucket, spent_beyond_horizon};

@@ -1,4 +1,10 @@
 //! Refunds receipts and settles reservations.
+//!
+//! # Invariants
+//!
+//! - A settlement applies at most once. Its record stays in `settling` until the replicated state has it or it expires.
+//! - A settlement's record and its debt commit in the same log entry.
+//! - A takeover without a handover voids earlier receipts, except durable ones and those of permits.
 
 use super::Leader;
 use super::limit_change::LimitChange;

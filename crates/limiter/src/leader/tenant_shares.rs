@@ -1,7 +1,7 @@
 //! Tenants' shares of a node's buckets.
 //!
-//! The last quarter of the memory cap is rationed: a tenant gets a bucket there only while it holds fewer than are still free
-//! (the dynamic threshold of Choudhury and Hahne, 1998). Only those buckets have a recorded owner.
+//! The last quarter of the memory cap is rationed: a tenant gets a bucket there only while it holds fewer than are
+//! still free (the dynamic threshold of Choudhury and Hahne, 1998). Only those buckets have a recorded owner.
 
 use super::memory_cap::Budget;
 use crate::{BucketId, LimitId, Table, TenantId};

@@ -1,4 +1,9 @@
 //! Decides requests and sizes ceilings for token buckets and leaky buckets.
+//!
+//! # Invariants
+//!
+//! - A charge for an admission leaves a token bucket's arrival time at most one burst ahead of now.
+//! - A proposed ceiling is never below the bucket's arrival time.
 
 use std::cell::LazyCell;
 

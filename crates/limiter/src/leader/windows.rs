@@ -1,4 +1,9 @@
 //! Decides requests and sizes grants for sliding, fixed and calendar windows.
+//!
+//! # Invariants
+//!
+//! - An admission leaves the usage within the quota, including the allowances that earlier leaders may have spent.
+//! - A grant is never lowered below the usage of its slice.
 
 use std::borrow::Cow;
 
@@ -236,8 +241,8 @@ pub(super) fn slices_for(
     past.chain(present).chain(coming.flatten()).collect()
 }
 
-/// Returns the changes that set a budget's grants to its usage, its demand and at most its headroom. Without a `request`, no
-/// grant rises.
+/// Returns the changes that set a budget's grants to its usage, its demand and at most its headroom. Without a
+/// `request`, no grant rises.
 pub(super) fn tight_slices(
     rule: WindowRule,
     used: &WindowUsage,

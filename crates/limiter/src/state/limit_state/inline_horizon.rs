@@ -9,6 +9,7 @@ use crate::key::Key;
 use crate::planted::Planted;
 use crate::time::ShardTime;
 
+/// How long a table with a horizon retains an expired ceiling, in nanoseconds.
 pub(crate) const CEILING_RETENTION_NS: i64 = 60_000_000_000;
 
 impl LimitState {
