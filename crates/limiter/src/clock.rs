@@ -127,7 +127,7 @@ impl ShardClock {
     /// Returns the current shard time, which never decreases.
     pub fn now(&mut self, mono_ns: i64) -> ShardTime {
         let now = self.at(mono_ns);
-        debug_assert!(now >= self.latest, "the shard's clock went back from {} to {now}", self.latest);
+        assert!(now >= self.latest, "the shard's clock went back from {} to {now}", self.latest);
         self.latest = now;
         now
     }

@@ -7,7 +7,7 @@ use super::bucket_grants::BucketGrants;
 use super::decision_context::DecisionContext;
 use super::pending_grants::{GrantRequest, PendingGrants};
 use super::window_usages::WindowUsages;
-use super::windows::units_by_rate;
+use super::windows::{assert_within_quota, units_by_rate};
 use crate::counter::{COUNTER_START, Count, Expiry};
 use crate::state::LimitState;
 use crate::window::{Quota, SliceGrant, WindowRule, WindowUsage};
@@ -101,7 +101,7 @@ impl Counter {
         let latest = until.plus(self.slack_ns());
         let is_fixed = count.is_some() && self.expiry == Expiry::FromFirstHit;
         let end = if is_fixed { present.map_or(until, |grant| grant.end.clamp(until, latest)) } else { latest };
-        debug_assert!(count.is_none_or(|count| count.until <= end), "the grant ends before {count:?}");
+        assert!(count.is_none_or(|count| count.until <= end), "the proposed grant ends at {end}, before {count:?}");
         Some(SliceGrant { start: COUNTER_START, end, units }).filter(|grant| Some(*grant) != present)
     }
 
@@ -177,7 +177,7 @@ impl DecisionContext<'_> {
             self.reserve_memory();
         }
         usages.expand(counter.rule(), key, grants).set_count(after);
-        debug_assert!(after.units <= counter.quota.units(), "{after:?} exceeds {:?}", counter.quota);
+        assert_within_quota(after.units, counter.quota);
 
         // The receipt is refundable until `last_use`, so it cannot lower the count of a later window.
         let last_use = after.until.min(now.plus(counter.quota.window_ns())).plus(-1);

@@ -20,8 +20,11 @@ impl Leader {
     ///
     /// The commands set the grants to the exact usage, in chunks of at most `chunk_size` buckets, and then end the
     /// leadership. If all commit in order, the next leader loses no units and honours existing receipts.
+    ///
+    /// # Panics
+    /// Panics if the leadership has ended, which [`Leader::sync_with`] reports. May panic if a proposal is in flight.
     pub fn hand_over(mut self, state: &State, stamp: Stamp, chunk_size: usize) -> Vec<Command> {
-        debug_assert_eq!(state.leadership(), self.leadership, "only the current leader can hand over");
+        assert_eq!(state.leadership(), self.leadership, "cannot hand over a leadership that has ended");
         let first = self.due_at_handover(state, stamp.at);
         let mut rest = Grants::default();
         for (id, usage) in &self.limits {

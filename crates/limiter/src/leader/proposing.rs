@@ -24,8 +24,12 @@ impl Leader {
     ///
     /// Returns `None` if a limit change is in flight, or if nothing is due. In the latter case, decide any waiting
     /// requests again immediately.
+    ///
+    /// # Panics
+    /// Panics if the leadership has ended, which [`Leader::sync_with`] reports. May panic if the last proposal is still
+    /// in flight, or if [`horizon_lead_ns`](crate::LeaderOptions::horizon_lead_ns) is negative.
     pub fn proposal(&mut self, state: &State, stamp: Stamp) -> Option<Command> {
-        debug_assert_eq!(state.leadership(), self.leadership, "the leadership is over");
+        assert_eq!(state.leadership(), self.leadership, "cannot propose for a leadership that has ended");
         if self.limit_change.is_some() {
             return None;
         }
@@ -40,7 +44,7 @@ impl Leader {
         if self.active && self.allowances.is_any_busy() && self.pending.max_delay_ns().is_some() {
             horizon = self.next_horizon(state, stamp.at);
         }
-        debug_assert!(horizon.is_none_or(|horizon| horizon >= stamp.at), "horizon is in the past");
+        assert!(horizon.is_none_or(|horizon| horizon >= stamp.at), "the proposed horizon is in the past");
 
         // Usage within the horizon needs no ceiling.
         let covered = state.horizon().max(horizon.unwrap_or(ShardTime::MIN));

@@ -1,6 +1,7 @@
 //! Tests that need the leader's private state.
 
 use super::limit_usage::LimitUsage;
+use super::withheld_refunds::Freed;
 use crate::{
     AcquireInput, AcquireOrigin, Algorithm, Applied, BucketId, Budget, ClockReading, Command, Consistency, Decision,
     DecisionMode, Key, Leader, LeaderOptions, LimitId, LimitName, LimitSpec, Pace, Quota, Settlement, SettlementId,
@@ -226,4 +227,41 @@ fn a_variant_inherits_the_usage_and_the_later_debts_of_its_base() {
     };
     assert_eq!(leader.settle(&state, now, &settlement).map(|settled| settled.charged), Ok(50));
     assert_eq!(take(&mut state, &mut leader, key(2), Some(key(1))).0, 47);
+}
+
+fn shard_with_any_limit() -> (State, Leader) {
+    shard_with_leader(Pace::new(1, SECOND, 10).expect("a legal pace"))
+}
+
+#[test]
+#[should_panic(expected = "cannot propose for a leadership that has ended")]
+fn a_proposal_of_a_deposed_leader_panics() {
+    let (mut state, mut leader) = shard_with_any_limit();
+    state.apply(&Command::TakeOver { stamp: stamp(SECOND), node: 2 });
+    leader.proposal(&state, stamp(SECOND));
+}
+
+#[test]
+#[should_panic(expected = "cannot hand over a leadership that has ended")]
+fn a_handover_of_a_deposed_leader_panics() {
+    let (mut state, leader) = shard_with_any_limit();
+    state.apply(&Command::TakeOver { stamp: stamp(SECOND), node: 2 });
+    leader.hand_over(&state, stamp(SECOND), 100);
+}
+
+#[test]
+#[should_panic(expected = "an entry is proposed while another is in flight")]
+fn a_proposal_panics_while_withheld_refunds_are_in_flight() {
+    let (state, mut leader) = shard_with_any_limit();
+    leader.pending.withheld.add(BucketId::new(LimitId(0), key(1)), Freed { generation: 0, slice: None, amount: 1 });
+    leader.pending.withheld.propose();
+    leader.proposal(&state, stamp(SECOND));
+}
+
+#[test]
+#[should_panic(expected = "the proposed horizon is in the past")]
+fn a_horizon_in_the_past_panics() {
+    let (state, mut leader) = shard_with_any_limit();
+    (leader.active, leader.options.horizon_lead_ns) = (true, -1);
+    leader.proposal(&state, stamp(SECOND));
 }

@@ -90,7 +90,9 @@ impl DecisionContext<'_> {
             refunds.note_slice(self.granted.generation, key, end, self.last_use(pace));
         }
 
-        debug_assert!(pace.wait_ns(end, now) == 0 || passing == Passing::OneByOne || Planted::Canary.is_made());
+        if passing == Passing::WithinBurst && !Planted::Canary.is_made() {
+            assert_within_burst(pace, end, now);
+        }
         let spent = SpentAt::Interval { end: refunds.end_in_receipt(self.granted.generation, key, end) };
         self.admitted(self.paced_status(pace, passing, end, 0), self.input.cost, spent)
     }
@@ -217,6 +219,16 @@ impl DecisionContext<'_> {
     }
 }
 
+/// Panics if an admission has moved a token bucket's arrival time to an `end` beyond its burst.
+#[inline]
+fn assert_within_burst(pace: Pace, end: Ticks, now: Ticks) {
+    assert!(
+        end - now <= pace.tolerance(),
+        "an admission exceeds the burst: it ends {} ticks ahead in {pace:?}",
+        end - now
+    );
+}
+
 /// Returns whether a bucket can be evicted without loss, because it is full or has spent exactly its grants.
 ///
 /// Grants are whole nanoseconds, so they cannot describe an arrival time that `is_rounded`.
@@ -302,7 +314,7 @@ fn ceiling_for(
     let spare = units_per_grant(pace, arrival, options, now).saturating_sub(u64::from(units > 0));
     let latest = pace.ticks(latest_ceiling(pace, options, now));
     let ceiling = pace.end(arrival, by, units.saturating_add(spare)).min(latest).max(arrival);
-    debug_assert!(ceiling >= arrival, "ceiling is below the usage");
+    assert!(ceiling >= arrival, "the proposed ceiling {ceiling} is below the usage {arrival}");
     pace.at(ceiling)
 }
 
@@ -331,4 +343,17 @@ pub(super) fn with_headroom(
     let refill_ns = pace.interval_ns().max(options.horizon_lead_ns / 2);
     let topped_up = ahead(spare).min(latest_ceiling(pace, options, now).plus(refill_ns));
     ceiling.max(topped_up)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    #[should_panic(expected = "an admission exceeds the burst: it ends 10001 ticks ahead")]
+    fn an_admission_one_tick_beyond_the_burst_panics() {
+        let pace = Pace::new(1, 1_000, 10).expect("a legal pace");
+        assert_within_burst(pace, pace.span(10), 0);
+        assert_within_burst(pace, pace.span(10) + 1, 0);
+    }
 }

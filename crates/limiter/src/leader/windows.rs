@@ -11,7 +11,7 @@ use super::bucket_grants::BucketGrants;
 use super::decision_context::DecisionContext;
 use super::pending_grants::GrantRequest;
 use super::window_usages::WindowUsages;
-use crate::window::{Slice, SliceGrant, WindowRule, WindowUsage};
+use crate::window::{Quota, Slice, SliceGrant, WindowRule, WindowUsage};
 use crate::{BucketStatus, Decision, Refusal, ShardTime, SpentAt};
 
 /// A grant is sized to last this many commit latencies at the window's average rate.
@@ -76,7 +76,7 @@ impl DecisionContext<'_> {
 
         let last_use = rule.last_use(now, self.input.usable_ns);
         used.spend(rule, units, last_use);
-        debug_assert!(used.units() <= rule.quota().units(), "{} units are spent of {:?}", used.units(), rule.quota());
+        assert_within_quota(used.units(), rule.quota());
         self.admitted(self.window_status(rule, used, 0), units, SpentAt::Slice { start: slice.start, last_use })
     }
 
@@ -165,6 +165,12 @@ impl DecisionContext<'_> {
             reset_after_ns: used.reset_ns(self.now).max(ahead_ns),
         }
     }
+}
+
+/// Panics if an admission has raised a window's usage to more `units` than its quota.
+#[inline]
+pub(super) fn assert_within_quota(units: u64, quota: Quota) {
+    assert!(units <= quota.units(), "an admission exceeds the quota: {units} units are spent of {}", quota.units());
 }
 
 fn units_granted(slices: &[SliceGrant], start: ShardTime) -> u64 {
@@ -320,4 +326,17 @@ pub(super) fn exact_slices(rule: WindowRule, used: &WindowUsage, granted: &[Slic
     let granted_more = granted.iter().filter(|slice| used.units_in(slice.start) < slice.units);
     let lowered = granted_more.map(|slice| SliceGrant { units: used.units_in(slice.start), ..*slice });
     spent_more.chain(lowered).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    #[should_panic(expected = "an admission exceeds the quota: 11 units are spent of 10")]
+    fn an_admission_one_unit_beyond_the_quota_panics() {
+        let quota = Quota::new(10, 1_000).expect("a legal quota");
+        assert_within_quota(10, quota);
+        assert_within_quota(11, quota);
+    }
 }

@@ -57,7 +57,7 @@ impl Withheld {
 
     /// Marks the next entry's refunds as in flight.
     pub(super) fn propose(&mut self) {
-        debug_assert!(self.in_flight.is_empty(), "two entries are in flight");
+        assert!(self.in_flight.is_empty(), "an entry is proposed while another is in flight");
         self.in_flight = std::mem::take(&mut self.next);
     }
 
