@@ -12,7 +12,7 @@ use openraft::entry::RaftEntry;
 use openraft::raft::AppendResult;
 use tokio::time::{Instant, sleep_until};
 
-use crate::types::{AppendEntries, TypeConfig};
+use crate::type_config::{AppendEntries, TypeConfig};
 
 /// Sends `requests` and yields their results, up to the first one that is not fully accepted. While the follower accepts
 /// entries less than `follower_lag` apart, an empty request is held until that long after the last ones.
@@ -42,7 +42,7 @@ pub(crate) fn append_stream<E, F: Future<Output = Result<AppendResult<TypeConfig
                 biased;
                 result = sending => {
                     if last.is_some() {
-                        activity.note_entries(Instant::now(), follower_lag);
+                        activity.record_entries(Instant::now(), follower_lag);
                     }
                     let last = last.or(previous);
                     let is_accepted = matches!(result, Ok(Ok(matching)) if matching == last);
@@ -63,7 +63,7 @@ struct Activity {
 }
 
 impl Activity {
-    fn note_entries(&mut self, now: Instant, follower_lag: Duration) {
+    fn record_entries(&mut self, now: Instant, follower_lag: Duration) {
         let is_busy = self.last_entries.replace(now).is_some_and(|last| now - last < follower_lag);
         self.busy_until = is_busy.then(|| now + follower_lag);
     }
@@ -75,7 +75,7 @@ mod tests {
     use tokio::time::sleep;
 
     use super::*;
-    use crate::types::{Entry, LogId, Vote, leadership};
+    use crate::type_config::{Entry, LogId, Vote, leadership};
 
     const LAG: Duration = Duration::from_millis(20);
 
@@ -93,7 +93,7 @@ mod tests {
         }
     }
 
-    /// Sends each range to a slow follower that has room up to index 5. Returns the acknowledged indexes.
+    /// Sends each range to a slow follower that accepts entries up to index 5. Returns the acknowledged indexes.
     async fn acknowledged(ranges: &[(u64, u64)], spans_regions: bool) -> Vec<u64> {
         let requests = ranges.iter().map(|(previous, last)| request(*previous, *last));
         let send = |request: AppendEntries| async move {

@@ -22,14 +22,14 @@ pub struct Arrival<R> {
 
 impl<R: Copy> Arrival<R> {
     /// Inherits `is_from_proposer` from an earlier arrival, because the process has run continuously since then.
-    pub(crate) fn after(self, before: Option<Self>) -> Self {
-        let is_from_proposer = self.is_from_proposer || before.is_some_and(|before| before.is_from_proposer);
+    pub(crate) fn after(self, earlier: Option<Self>) -> Self {
+        let is_from_proposer = self.is_from_proposer || earlier.is_some_and(|earlier| earlier.is_from_proposer);
         Self { is_from_proposer, ..self }
     }
 }
 
 /// Records when log entries arrive.
-pub(crate) trait NoteArrivals: Send + Sync {
+pub(crate) trait RecordArrivals: Send + Sync {
     /// Records the arrival of entries. Each item is an index, and whether the entry came from the leader that proposed
     /// it.
     fn arrived(&self, entries: &[(u64, bool)]);
@@ -66,7 +66,7 @@ impl<R: Copy + Send + Sync> Arrivals<R> {
     }
 }
 
-impl<R: Copy + Send + Sync> NoteArrivals for Arrivals<R> {
+impl<R: Copy + Send + Sync> RecordArrivals for Arrivals<R> {
     fn arrived(&self, entries: &[(u64, bool)]) {
         debug_assert!(entries.is_sorted_by_key(|(index, _)| *index), "entries arrive in the order of the log");
         let now = self.now(false);

@@ -8,11 +8,11 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use crate::NodeId;
-use crate::types::{AppendEntries, SnapshotMeta, TypeConfig, Vote};
+use crate::type_config::{AppendEntries, SnapshotMeta, TypeConfig, Vote};
 use crate::wire::Candidacy;
 
 /// Timeout for sending one part of a snapshot.
-pub(crate) const SNAPSHOT_PART_DEADLINE: Duration = Duration::from_secs(5);
+pub(crate) const SNAPSHOT_PART_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Sends Raft requests to other nodes.
 pub trait Calls: Send + Sync + 'static {
@@ -43,7 +43,7 @@ pub enum CallFailure {
     NoAnswer(String),
     /// The peer rejected the request.
     #[error(transparent)]
-    Refused(#[from] RaftRefusal),
+    Rejected(#[from] RaftRefusal),
     /// This leader has suspended replication because no quorum has acknowledged it.
     #[error("leader has no quorum and has suspended replication")]
     CheckQuorum,
@@ -57,7 +57,7 @@ pub struct RaftCall(pub(crate) Call);
 pub(crate) enum Call {
     /// A request to one group's replica. The response is a `Result` of openraft's response and `RaftRefusal`.
     Group(u32, RaftRequest),
-    /// The heartbeats of the groups that the sender leads. The response has one `HeartbeatAnswer` for each, in order.
+    /// The heartbeats of the groups that the sender leads. The response has one `HeartbeatResponse` for each, in order.
     Heartbeats(Vec<(u32, AppendEntries)>),
 }
 

@@ -104,7 +104,7 @@ impl bincode::enc::write::Writer for Writer<'_> {
 /// # Errors
 /// Fails if the input is malformed or uses another encoding version.
 pub fn decode<T: DeserializeOwned>(mut bytes: &[u8]) -> Result<T, DecodeError> {
-    let value = decode_by(&mut bytes, configuration())?;
+    let value = decode_with_config(&mut bytes, configuration())?;
     if bytes.is_empty() { Ok(value) } else { Err(DecodeError::Trailing { extra: bytes.len() }) }
 }
 
@@ -117,13 +117,13 @@ pub(crate) fn decode_state<T: DeserializeOwned>(mut bytes: &[u8]) -> Result<T, D
 /// Decodes the first of several values, which may be of any size, and advances `bytes` past it.
 pub(crate) fn decode_next<T: DeserializeOwned>(bytes: &mut &[u8]) -> Result<T, DecodeError> {
     if bytes.len() > LARGE_STATE_BYTES {
-        decode_by(bytes, configuration().with_no_limit())
+        decode_with_config(bytes, configuration().with_no_limit())
     } else {
-        decode_by(bytes, configuration())
+        decode_with_config(bytes, configuration())
     }
 }
 
-fn decode_by<T: DeserializeOwned>(bytes: &mut &[u8], configuration: impl Config) -> Result<T, DecodeError> {
+fn decode_with_config<T: DeserializeOwned>(bytes: &mut &[u8], configuration: impl Config) -> Result<T, DecodeError> {
     let (version, body) = bytes.split_first().ok_or(DecodeError::Empty)?;
     if *version != VERSION {
         return Err(DecodeError::Version { found: *version });
@@ -143,19 +143,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_encoded_decodes() {
+    fn a_value_round_trips() {
         let value = (7_u64, "text".to_owned(), vec![Some(1_i64), None]);
         assert_eq!(decode::<(u64, String, Vec<Option<i64>>)>(&encode(&value)).expect("it decodes"), value);
     }
 
     #[test]
-    fn a_snapshot_beyond_the_bound_of_frames_decodes() {
+    fn a_state_above_the_allocation_limit_decodes() {
         let state = bytes::Bytes::from(vec![0; MAX_DECODED_BYTES + 1]);
         assert_eq!(decode_state::<bytes::Bytes>(&encode(&state)).expect("it decodes").len(), state.len());
     }
 
     #[test]
-    fn hostile_bytes_are_errors() {
+    fn malformed_input_is_an_error() {
         let huge_length = [&[VERSION][..], &u64::MAX.to_le_bytes()].concat();
         let mut trailing = encode(&1_u64);
         trailing.push(0);

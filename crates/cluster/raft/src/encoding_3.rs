@@ -17,7 +17,7 @@ use serde::de::DeserializeOwned;
 use tollgate_storage::{GroupId, Storage};
 
 use crate::codec::{self, DecodeError};
-use crate::types::{Entry, NodeId, SnapshotMeta};
+use crate::type_config::{Entry, NodeId, SnapshotMeta};
 
 pub(crate) const VERSION: u8 = 3;
 
@@ -128,7 +128,7 @@ pub async fn stored_members(storage: &dyn Storage, group: GroupId) -> io::Result
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::{LogId, leadership};
+    use crate::type_config::{LogId, leadership};
 
     #[test]
     fn old_entry_keeps_its_log_id_and_its_command() {

@@ -12,24 +12,24 @@ use serde::Serialize;
 
 use crate::calls::{Call, RaftCall, RaftRefusal, RaftRequest, SnapshotPart};
 use crate::codec::encode;
-use crate::heartbeats::HeartbeatAnswer;
+use crate::heartbeats::HeartbeatResponse;
+use crate::incoming_snapshot::{self, SnapshotPermits};
 use crate::plausible::{is_append_plausible, is_plausible};
-use crate::receiving::{self, Turns};
 use crate::replica::Replica;
-use crate::types::{AppendEntries, LogId, NodeId, SnapshotData, TypeConfig};
+use crate::type_config::{AppendEntries, LogId, NodeId, SnapshotData, TypeConfig};
 use crate::wire::AppendResponse;
 
 /// The replicas hosted by this node, indexed by group number.
 #[derive(Default)]
 pub struct HostedGroups {
     replicas: Mutex<BTreeMap<u32, Arc<Replica>>>,
-    turns: Turns,
+    snapshot_permits: SnapshotPermits,
 }
 
 impl HostedGroups {
     /// Sets the size of the largest snapshot that this node receives into memory. There is no limit by default.
     pub fn limit_snapshots(&self, max_bytes: u64) {
-        self.turns.set_max_bytes(max_bytes);
+        self.snapshot_permits.set_max_bytes(max_bytes);
     }
 
     /// Handles a request from the node `from` and returns the encoded response.
@@ -37,26 +37,26 @@ impl HostedGroups {
         match call.0 {
             Call::Group(group, request) => match self.replica(group) {
                 Some(replica) => {
-                    let turns = self.turns.clone();
-                    async move { answer(&replica, from, request, &turns).await }.boxed()
+                    let snapshot_permits = self.snapshot_permits.clone();
+                    async move { handle_request(&replica, from, request, &snapshot_permits).await }.boxed()
                 }
                 None => std::future::ready(encode(&Err::<(), _>(RaftRefusal::NotHosted))).boxed(),
             },
             // One message carries the heartbeats of all groups that share a leader. Handle them concurrently.
             Call::Heartbeats(heartbeats) => {
-                let answers: Vec<_> = heartbeats
+                let responses: Vec<_> = heartbeats
                     .into_iter()
                     .map(|(group, request)| {
                         let replica = self.replica(group);
                         async move {
                             let replica = replica.ok_or(RaftRefusal::NotHosted)?;
-                            check(&replica, from, is_append_plausible(from, replica.term(), &request))?;
+                            reject_implausible(&replica, from, is_append_plausible(from, replica.term(), &request))?;
                             append(&replica, request).await
                         }
                     })
                     .collect();
 
-                async move { encode(&join_all(answers).await) }.boxed()
+                async move { encode(&join_all(responses).await) }.boxed()
             }
         }
     }
@@ -80,40 +80,45 @@ impl HostedGroups {
 }
 
 /// Handles an append request or heartbeat, and records the commit position if the sender is the current leader.
-async fn append(group: &Replica, request: AppendEntries) -> HeartbeatAnswer {
+async fn append(replica: &Replica, request: AppendEntries) -> HeartbeatResponse {
     // Retried requests would otherwise accumulate in Raft while it waits for disk space.
-    if group.takes_nothing() {
+    if replica.takes_nothing() {
         return Err(RaftRefusal::DiskFull);
     }
 
-    if let Some(fence) = group.unset_fence() {
-        fence.set(&request).await.map_err(stopped)?;
+    if let Some(fence) = replica.unset_fence() {
+        fence.set(&request).await.map_err(reject_as_stopped)?;
     }
 
     // A heartbeat must not wait for a snapshot installation, which would delay the other groups in its batch.
-    let ((incoming, _), is_heartbeat) = (group.receiving(), request.entries.is_empty());
+    let ((incoming, _), is_heartbeat) = (replica.incoming_snapshot(), request.entries.is_empty());
     let _no_installation = if is_heartbeat { None } else { Some(incoming.read().await) };
     let committed = request.leader_commit;
-    let appended = group.raft().append_entries(request).await;
-    let answer = AppendResponse::of(&appended.map_err(stopped)?);
-    if answer.higher_vote().is_none() {
-        group.note_commit(committed);
-        group.check_fence().await;
+    let appended = replica.raft().append_entries(request).await;
+    let response = AppendResponse::of(&appended.map_err(reject_as_stopped)?);
+    if response.higher_vote().is_none() {
+        replica.record_commit(committed);
+        replica.check_fence().await;
     }
 
     // Openraft acknowledges a heartbeat without the disk, so the leader would keep a quorum that commits nothing.
-    if is_heartbeat && answer == AppendResponse::Success && group.is_stalled() {
+    if is_heartbeat && response == AppendResponse::Success && replica.is_stalled() {
         return Err(RaftRefusal::DiskFull);
     }
-    Ok(answer)
+    Ok(response)
 }
 
-async fn answer(replica: &Replica, from: NodeId, request: RaftRequest, turns: &Turns) -> Vec<u8> {
+async fn handle_request(
+    replica: &Replica,
+    from: NodeId,
+    request: RaftRequest,
+    snapshot_permits: &SnapshotPermits,
+) -> Vec<u8> {
     if replica.takes_nothing() {
         return encode(&Err::<(), _>(RaftRefusal::DiskFull));
     }
-    if let Err(refusal) = check(replica, from, is_plausible(from, replica.term(), &request)) {
-        return encode(&Err::<(), _>(refusal));
+    if let Err(rejection) = reject_implausible(replica, from, is_plausible(from, replica.term(), &request)) {
+        return encode(&Err::<(), _>(rejection));
     }
     let is_fenced = match &request {
         RaftRequest::Append(_) => false,
@@ -129,15 +134,15 @@ async fn answer(replica: &Replica, from: NodeId, request: RaftRequest, turns: &T
     let raft = replica.raft();
     match request {
         RaftRequest::Append(request) => encode(&append(replica, request).await),
-        RaftRequest::Vote(request) => encoded(raft.vote(request.into_request(replica.vote())).await),
-        RaftRequest::PreVote(request) => encoded(raft.pre_vote(request.into_request(replica.vote())).await),
-        RaftRequest::TransferLeader(request) => encoded(raft.handle_transfer_leader(request).await),
-        RaftRequest::Snapshot(part) => encode(&receive(replica, part, turns).await),
+        RaftRequest::Vote(request) => encode_response(raft.vote(request.into_request(replica.vote())).await),
+        RaftRequest::PreVote(request) => encode_response(raft.pre_vote(request.into_request(replica.vote())).await),
+        RaftRequest::TransferLeader(request) => encode_response(raft.handle_transfer_leader(request).await),
+        RaftRequest::Snapshot(part) => encode(&receive_snapshot_part(replica, part, snapshot_permits).await),
     }
 }
 
 /// Rejects a request that no valid replica could send and that could harm the group.
-fn check(replica: &Replica, from: NodeId, is_plausible: bool) -> Result<(), RaftRefusal> {
+fn reject_implausible(replica: &Replica, from: NodeId, is_plausible: bool) -> Result<(), RaftRefusal> {
     if is_plausible {
         return Ok(());
     }
@@ -145,35 +150,37 @@ fn check(replica: &Replica, from: NodeId, is_plausible: bool) -> Result<(), Raft
     Err(RaftRefusal::Implausible)
 }
 
-fn encoded<T: Serialize, E: std::fmt::Display>(answer: Result<T, E>) -> Vec<u8> {
-    encode(&answer.map_err(stopped))
+fn encode_response<T: Serialize, E: std::fmt::Display>(response: Result<T, E>) -> Vec<u8> {
+    encode(&response.map_err(reject_as_stopped))
 }
 
-fn stopped(error: impl std::fmt::Display) -> RaftRefusal {
+fn reject_as_stopped(error: impl std::fmt::Display) -> RaftRefusal {
     tracing::debug!(%error, "received request for stopped Raft group");
     RaftRefusal::Stopped
 }
 
 /// Receives a snapshot part, and installs the snapshot after the last one.
-async fn receive(
-    group: &Replica,
+async fn receive_snapshot_part(
+    replica: &Replica,
     part: SnapshotPart,
-    turns: &Turns,
+    snapshot_permits: &SnapshotPermits,
 ) -> Result<SnapshotResponse<TypeConfig>, RaftRefusal> {
     let vote = part.vote;
-    let (incoming, state) = group.receiving();
-    let Some((meta, snapshot, _locked)) = receiving::take(incoming, part, state, turns).await? else {
+    let (incoming, state) = replica.incoming_snapshot();
+    let Some((meta, snapshot, _locked)) =
+        incoming_snapshot::accept_part(incoming, part, state, snapshot_permits).await?
+    else {
         return Ok(SnapshotResponse::new(vote));
     };
 
     // The log may extend past the snapshot if append responses were delayed. The snapshot then only advances the commit
     // index (Ongaro and Ousterhout, 2014, figure 13, step 6). Installing it would move openraft's I/O progress
     // backwards and fail an assertion.
-    let answer = if let Some(last) = meta.last_log_id
-        && is_within_uncommitted_log(group, last).await?
+    let response = if let Some(last) = meta.last_log_id
+        && is_within_uncommitted_log(replica, last).await?
     {
         let commit = AppendEntries { vote, prev_log_id: Some(last), entries: Vec::new(), leader_commit: Some(last) };
-        match append(group, commit).await? {
+        match append(replica, commit).await? {
             AppendResponse::Success => SnapshotResponse::new(vote),
             AppendResponse::HigherVote(higher) => SnapshotResponse::new(higher),
             AppendResponse::Conflict | AppendResponse::PartialSuccess(_) => {
@@ -182,24 +189,24 @@ async fn receive(
         }
     } else {
         let snapshot = SnapshotOf::<TypeConfig, SnapshotData> { meta, snapshot };
-        group.raft().install_full_snapshot(vote, snapshot).await.map_err(stopped)?
+        replica.raft().install_full_snapshot(vote, snapshot).await.map_err(reject_as_stopped)?
     };
 
     // If the log already covers the snapshot, openraft skips the installation without syncing the log. Sync it here,
     // because the leader assumes durability.
-    group.synced().await.map_err(stopped)?;
-    group.check_fence().await;
-    Ok(answer)
+    replica.synced().await.map_err(reject_as_stopped)?;
+    replica.check_fence().await;
+    Ok(response)
 }
 
 /// Returns whether the log contains `entry` and later entries, and `entry` is not known to be committed. The result
 /// reflects all earlier Raft requests.
-async fn is_within_uncommitted_log(group: &Replica, entry: LogId) -> Result<bool, RaftRefusal> {
-    let is_within = group.raft().with_raft_state(move |state| {
+async fn is_within_uncommitted_log(replica: &Replica, entry: LogId) -> Result<bool, RaftRefusal> {
+    let is_within = replica.raft().with_raft_state(move |state| {
         let log = &state.log_ids;
         state.local_committed() < Some(&entry) && log.get(entry.index) == Some(entry) && log.last() > Some(&entry)
     });
-    is_within.await.map_err(stopped)
+    is_within.await.map_err(reject_as_stopped)
 }
 
 #[cfg(test)]
@@ -213,15 +220,15 @@ mod tests {
 
     use super::*;
     use crate::codec::decode;
-    use crate::machine::Nothing;
-    use crate::test_storage::Unheard;
-    use crate::types::{Entry, SnapshotMeta, StoredMembership, Vote, leadership};
+    use crate::machine::EmptyMachine;
+    use crate::test_storage::IgnoreEvents;
+    use crate::type_config::{Entry, SnapshotMeta, StoredMembership, Vote, leadership};
     use crate::wire::Candidacy;
     use crate::{CallFailure, Calls, Founding, Host, HostOptions};
 
-    struct Nobody;
+    struct UnresponsivePeers;
 
-    impl Calls for Nobody {
+    impl Calls for UnresponsivePeers {
         fn call(&self, _: NodeId, _: RaftCall, _: Duration) -> BoxFuture<'_, Result<Vec<u8>, CallFailure>> {
             std::future::pending().boxed()
         }
@@ -231,9 +238,9 @@ mod tests {
         Host::new(HostOptions {
             node: 2,
             storage: Arc::new(MemoryStorage::new()),
-            calls: Arc::new(Nobody),
+            calls: Arc::new(UnresponsivePeers),
             hosted: Arc::default(),
-            events: Arc::new(Unheard),
+            events: Arc::new(IgnoreEvents),
             snapshot_log_bytes: 1 << 20,
         })
     }
@@ -247,28 +254,35 @@ mod tests {
     }
 
     /// Appends the entries from the first up to `last`.
-    async fn append_until(group: &Replica, last: u64) {
+    async fn append_until(replica: &Replica, last: u64) {
         let entries = (0..=last).map(|index| Entry::new_blank(log_id(index))).collect();
         let request = AppendEntries { vote: vote(), prev_log_id: None, entries, leader_commit: None };
-        assert_eq!(append(group, request).await, Ok(AppendResponse::Success));
+        assert_eq!(append(replica, request).await, Ok(AppendResponse::Success));
     }
 
     #[tokio::test]
-    async fn a_snapshot_brings_a_replica_to_its_end_and_leaves_it_the_entries_behind() {
+    async fn a_snapshot_commits_its_last_entry_and_preserves_later_entries() {
         // The last entry that came before the snapshot, the last of an append that comes with it, and the end of the log.
-        for (before, late, kept) in [(1, 1, 3), (3, 3, 3), (5, 5, 5), (1, 5, 5), (3, 5, 5)] {
+        for (before, late, log_end) in [(1, 1, 3), (3, 3, 3), (5, 5, 5), (1, 5, 5), (3, 5, 5)] {
             let host = host();
-            let group = host.open::<Nothing>(GroupId(1), Founding::Joined, Arc::new(|| ())).await.expect("it opens");
-            append_until(&group, before).await;
+            let replica =
+                host.open::<EmptyMachine>(GroupId(1), Founding::Joined, Arc::new(|| ())).await.expect("it opens");
+            append_until(&replica, before).await;
 
             let meta = SnapshotMeta { last_log_id: Some(log_id(3)), ..SnapshotMeta::default() };
-            let data = encode(&(Nothing, meta.last_log_id, StoredMembership::default()));
-            let (part, turns) = (SnapshotPart { vote: vote(), meta, offset: 0, data, is_last: true }, Turns::default());
-            let (received, ()) = futures::future::join(receive(&group, part, &turns), append_until(&group, late)).await;
+            let data = encode(&(EmptyMachine, meta.last_log_id, StoredMembership::default()));
+            let (part, snapshot_permits) =
+                (SnapshotPart { vote: vote(), meta, offset: 0, data, is_last: true }, SnapshotPermits::default());
+            let (received, ()) = futures::future::join(
+                receive_snapshot_part(&replica, part, &snapshot_permits),
+                append_until(&replica, late),
+            )
+            .await;
             assert_eq!(received, Ok(SnapshotResponse::new(vote())), "after entries {before} and {late}");
-            let ends =
-                group.raft().with_raft_state(|state| (state.local_committed().copied(), state.log_ids.last().copied()));
-            assert_eq!(ends.await, Ok((Some(log_id(3)), Some(log_id(kept)))), "after entries {before} and {late}");
+            let ends = replica
+                .raft()
+                .with_raft_state(|state| (state.local_committed().copied(), state.log_ids.last().copied()));
+            assert_eq!(ends.await, Ok((Some(log_id(3)), Some(log_id(log_end)))), "after entries {before} and {late}");
         }
     }
 
@@ -276,32 +290,32 @@ mod tests {
     async fn a_replacement_ignores_the_memberships_of_its_predecessor_even_after_a_restart() {
         let host = host();
         let open =
-            async || host.open::<Nothing>(GroupId(1), Founding::Joined, Arc::new(|| ())).await.expect("it opens");
-        let grants_vote = async |group: &Replica, last| {
+            async || host.open::<EmptyMachine>(GroupId(1), Founding::Joined, Arc::new(|| ())).await.expect("it opens");
+        let grants_vote = async |replica: &Replica, last| {
             let request = RaftRequest::Vote(Candidacy {
                 vote: Vote::new(9, 3),
                 last_log_id: Some(log_id(last)),
                 is_transfer: false,
             });
             let response: Result<VoteResponse<TypeConfig>, RaftRefusal> =
-                decode(&answer(group, 3, request, &Turns::default()).await).expect("it decodes");
+                decode(&handle_request(replica, 3, request, &SnapshotPermits::default()).await).expect("it decodes");
             response.is_ok_and(|response| response.vote_granted)
         };
-        let mut group = open().await;
-        assert!(!grants_vote(&group, 500).await, "no leader has added it yet");
+        let mut replica = open().await;
+        assert!(!grants_vote(&replica, 500).await, "no leader has added it yet");
 
         // The first of 500 entries says that this node's number is the only voter.
         let entries = vec![Entry::new_membership(log_id(0), Membership::new_with_defaults(vec![[2].into()], []))];
         let request = AppendEntries { vote: vote(), prev_log_id: None, entries, leader_commit: Some(log_id(500)) };
-        assert_eq!(append(&group, request).await, Ok(AppendResponse::Success));
+        assert_eq!(append(&replica, request).await, Ok(AppendResponse::Success));
         for _start in 0..2 {
             tokio::time::sleep(Duration::from_secs(10)).await;
-            assert_eq!((group.leadership(), group.term()), (None, 1));
-            assert!(!grants_vote(&group, 499).await);
-            host.close(&group).await;
-            group = open().await;
+            assert_eq!((replica.leadership(), replica.term()), (None, 1));
+            assert!(!grants_vote(&replica, 499).await);
+            host.close(&replica).await;
+            replica = open().await;
         }
         tokio::time::sleep(Duration::from_secs(10)).await;
-        assert!(grants_vote(&group, 500).await);
+        assert!(grants_vote(&replica, 500).await);
     }
 }

@@ -16,7 +16,7 @@ use tollgate_storage::{GroupId, LogBatch, MetadataKey, Storage};
 
 use crate::codec::{decode, encode};
 use crate::planted::Planted;
-use crate::types::{AppendEntries, LogId};
+use crate::type_config::{AppendEntries, LogId};
 
 /// The fence of one replica. It is stored as an `Option<LogId>`, which is `None` until a leader has made contact.
 pub(crate) struct Fence {

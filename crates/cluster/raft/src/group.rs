@@ -15,7 +15,7 @@ use crate::replica::Replica;
 use crate::replicated::Replicated;
 use crate::sharded::Sharded;
 use crate::stored::Stored;
-use crate::types::{LeaderId, Payload};
+use crate::type_config::{LeaderId, Payload};
 
 /// This node's replica of a group that replicates an `M`.
 pub struct Group<M: Machine> {

@@ -9,31 +9,31 @@ use tokio::sync::oneshot;
 
 use crate::calls::{Call, CallFailure, Calls, RaftCall, RaftRefusal};
 use crate::codec::decode;
-use crate::types::{AppendEntries, NodeId};
+use crate::type_config::{AppendEntries, NodeId};
 use crate::wire::AppendResponse;
 
 /// How long the first heartbeat of a batch waits for the others.
-const GATHER: Duration = Duration::from_millis(1);
+const BATCH_DELAY: Duration = Duration::from_millis(1);
 
 /// The response to a heartbeat.
-pub(crate) type HeartbeatAnswer = Result<AppendResponse, RaftRefusal>;
+pub(crate) type HeartbeatResponse = Result<AppendResponse, RaftRefusal>;
 
 /// Batches the heartbeats of all groups.
 pub(crate) struct Heartbeats {
     calls: Arc<dyn Calls>,
-    waiting: Mutex<BTreeMap<NodeId, Vec<Waiting>>>,
+    queued: Mutex<BTreeMap<NodeId, Vec<QueuedHeartbeat>>>,
 }
 
 /// A heartbeat queued for the next batch.
-struct Waiting {
+struct QueuedHeartbeat {
     group: u32,
     request: AppendEntries,
-    answer: oneshot::Sender<HeartbeatAnswer>,
+    responder: oneshot::Sender<HeartbeatResponse>,
 }
 
 impl Heartbeats {
     pub(crate) fn new(calls: Arc<dyn Calls>) -> Self {
-        Self { calls, waiting: Mutex::default() }
+        Self { calls, queued: Mutex::default() }
     }
 
     /// Adds a heartbeat to the peer's batch, and waits for the response.
@@ -44,42 +44,42 @@ impl Heartbeats {
         request: AppendEntries,
         deadline: Duration,
     ) -> Result<AppendResponse, CallFailure> {
-        let (answer, answered) = oneshot::channel();
+        let (responder, response) = oneshot::channel();
         let is_first = {
-            let mut waiting = self.waiting.lock();
-            let waiting = waiting.entry(to).or_default();
-            waiting.push(Waiting { group, request, answer });
-            waiting.len() == 1
+            let mut queued = self.queued.lock();
+            let queued = queued.entry(to).or_default();
+            queued.push(QueuedHeartbeat { group, request, responder });
+            queued.len() == 1
         };
 
         // The first heartbeat for a peer starts a timer. Heartbeats queued before it fires share one request.
         if is_first {
-            let gathering = Arc::clone(self);
+            let heartbeats = Arc::clone(self);
             tokio::spawn(async move {
-                tokio::time::sleep(GATHER).await;
-                gathering.flush(to, deadline).await;
+                tokio::time::sleep(BATCH_DELAY).await;
+                heartbeats.flush(to, deadline).await;
             });
         }
 
-        let no_answer = |_| CallFailure::NoAnswer("no response to heartbeat".to_owned());
-        Ok(answered.await.map_err(no_answer)??)
+        let no_response = |_| CallFailure::NoAnswer("no response to heartbeat".to_owned());
+        Ok(response.await.map_err(no_response)??)
     }
 
     /// Sends the batch and distributes the responses. A caller without a response sees its channel close.
     async fn flush(&self, to: NodeId, deadline: Duration) {
-        let waiting = self.waiting.lock().remove(&to).unwrap_or_default();
-        let (requests, answers): (Vec<_>, Vec<_>) =
-            waiting.into_iter().map(|waiting| ((waiting.group, waiting.request), waiting.answer)).unzip();
-        let answered = self.calls.call(to, RaftCall(Call::Heartbeats(requests)), deadline).await;
-        let heard = answered.map_err(|error| error.to_string());
-        let heard = heard.and_then(|bytes| decode(&bytes).map_err(|error| error.to_string()));
-        let heard: Vec<HeartbeatAnswer> = heard.unwrap_or_else(|error| {
+        let queued = self.queued.lock().remove(&to).unwrap_or_default();
+        let (requests, responders): (Vec<_>, Vec<_>) =
+            queued.into_iter().map(|heartbeat| ((heartbeat.group, heartbeat.request), heartbeat.responder)).unzip();
+        let response = self.calls.call(to, RaftCall(Call::Heartbeats(requests)), deadline).await;
+        let responses = response.map_err(|error| error.to_string());
+        let responses = responses.and_then(|bytes| decode(&bytes).map_err(|error| error.to_string()));
+        let responses: Vec<HeartbeatResponse> = responses.unwrap_or_else(|error| {
             tracing::debug!(to, error, "heartbeat request failed");
             Vec::new()
         });
 
-        for (sender, answer) in answers.into_iter().zip(heard) {
-            drop(sender.send(answer));
+        for (responder, response) in responders.into_iter().zip(responses) {
+            drop(responder.send(response));
         }
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use tollgate_storage::{GroupId, RecordStorage, Storage};
 
-use crate::arrivals::{Arrivals, NoteArrivals, ReadClock};
+use crate::arrivals::{Arrivals, ReadClock, RecordArrivals};
 use crate::calls::Calls;
 use crate::check_quorum::CheckQuorum;
 use crate::encoding_3::NewOldState;
@@ -23,12 +23,12 @@ use crate::replica::{Founding, Replica, ReplicaParts};
 use crate::replicated::{Replicated, ReplicatedState};
 use crate::sharded::{FirstShards, Sharded};
 use crate::snapshot_parts::part_bytes;
-use crate::state_machine::{SnapshottedState, State, StateMachine};
+use crate::state_machine::{SnapshottedState, StateBackend, StateMachine};
 use crate::stored::Stored;
-use crate::types::NodeId;
+use crate::type_config::NodeId;
 
 /// The maximum number of groups opened concurrently. Each one reads its snapshot into memory.
-const OPENED_AT_ONCE: usize = 16;
+const MAX_CONCURRENT_OPENS: usize = 16;
 
 /// Dependencies and settings shared by all groups on a node.
 pub struct HostOptions {
@@ -64,7 +64,7 @@ impl Host {
     /// Creates a host without replicas.
     pub fn new(options: HostOptions) -> Self {
         let heartbeats = Arc::new(Heartbeats::new(Arc::clone(&options.calls)));
-        let (snapshots, opening) = (Arc::new(Semaphore::new(1)), Semaphore::new(OPENED_AT_ONCE));
+        let (snapshots, opening) = (Arc::new(Semaphore::new(1)), Semaphore::new(MAX_CONCURRENT_OPENS));
         Self(Arc::new(Shared { options, heartbeats, snapshots, opening }))
     }
 
@@ -124,7 +124,7 @@ impl Host {
         restore: impl FnOnce(Option<&[u8]>, Arc<Arrivals<M::Reading>>) -> std::io::Result<S>,
     ) -> Result<(Arc<Replica>, Arc<S>), GroupStartError> {
         // Opening reads a log and a snapshot, so limit concurrency to bound memory use at startup.
-        let _turn = self.0.opening.acquire().await;
+        let _permit = self.0.opening.acquire().await;
         let storage = &self.0.options.storage;
         let arrivals = Arc::new(Arrivals::new(clock));
         let snapshot = Planted::UnreadableSnapshotIsNone.swallow(storage.load_snapshot(id).await);
@@ -133,9 +133,9 @@ impl Host {
         let state = Arc::new(state.map_err(|error| unreadable(id, error))?);
         drop(snapshot);
 
-        let kept =
+        let backend =
             SnapshottedState { state: Arc::clone(&state) as _, storage: Arc::clone(storage), saving: Arc::default() };
-        let replica = self.start(id, founding, arrivals, State::InMemory(kept), M::FOLLOWER_LAG).await?;
+        let replica = self.start(id, founding, arrivals, StateBackend::InMemory(backend), M::FOLLOWER_LAG).await?;
         Ok((replica, state))
     }
 
@@ -150,12 +150,12 @@ impl Host {
         clock: ReadClock<M::Reading>,
         records: Arc<dyn RecordStorage>,
     ) -> Result<Arc<StoredGroup<M>>, GroupStartError> {
-        let _turn = self.0.opening.acquire().await;
+        let _permit = self.0.opening.acquire().await;
         let arrivals = Arc::new(Arrivals::new(clock));
         let state = Stored::<M>::open(records, Arc::clone(&arrivals)).map_err(|error| unreadable(id, error))?;
         let state = Arc::new(state);
-        let kept = State::InRecords(Arc::clone(&state) as _);
-        let replica = self.start(id, founding, arrivals, kept, Duration::ZERO).await?;
+        let backend = StateBackend::InRecords(Arc::clone(&state) as _);
+        let replica = self.start(id, founding, arrivals, backend, Duration::ZERO).await?;
         Ok(Arc::new(StoredGroup::new(replica, state)))
     }
 
@@ -163,8 +163,8 @@ impl Host {
         &self,
         id: GroupId,
         founding: Founding,
-        arrivals: Arc<dyn NoteArrivals>,
-        state: State,
+        arrivals: Arc<dyn RecordArrivals>,
+        state: StateBackend,
         follower_lag: Duration,
     ) -> Result<Arc<Replica>, GroupStartError> {
         let Shared { options, heartbeats, snapshots, .. } = &*self.0;
@@ -192,7 +192,7 @@ impl Host {
     /// Stops a replica and retains its data. Waits without a timeout if a write is blocked on a full disk.
     pub async fn close(&self, replica: &Replica) {
         self.0.options.hosted.remove(replica.id().0);
-        replica.stopped().await;
+        replica.shut_down().await;
     }
 }
 

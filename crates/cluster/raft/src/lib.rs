@@ -24,6 +24,7 @@ mod fence;
 mod group;
 mod heartbeats;
 mod host;
+mod incoming_snapshot;
 mod log_store;
 mod machine;
 mod machine_cell;
@@ -32,7 +33,6 @@ pub mod offline;
 mod planted;
 mod plausible;
 mod position;
-mod receiving;
 mod replica;
 mod replicated;
 mod seed;
@@ -45,7 +45,7 @@ mod stored;
 mod test_storage;
 #[cfg(test)]
 mod tests;
-mod types;
+mod type_config;
 mod wire;
 
 pub use arrivals::{Arrival, ReadClock};
@@ -66,4 +66,4 @@ pub use sharded::{
 };
 pub use state_copy::StateCopy;
 pub use stored::Stored;
-pub use types::{LeaderId, NodeId, leadership, term_of};
+pub use type_config::{LeaderId, NodeId, leadership, term_of};

@@ -16,19 +16,19 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tollgate_storage::{GroupId, LogBatch, MetadataKey, Storage, StorageError};
 
-use crate::arrivals::NoteArrivals;
+use crate::arrivals::RecordArrivals;
 use crate::codec::{decode, encode};
 use crate::encoding_3::{upgrade_entry, upgrade_value};
 use crate::events::{Events, GroupEvent};
 use crate::planted::Planted;
-use crate::types::{Entry, LogId, TypeConfig, Vote};
+use crate::type_config::{Entry, LogId, TypeConfig, Vote};
 
 /// The size of the cache of recent decoded entries. Raft reads each entry again as soon as it commits.
 const CACHE_BYTES: usize = 256 << 10;
 
 /// How long an append may wait for its sync before the disk counts as stalled. A slower sync exceeds the timeout of
 /// append requests several times over.
-const STALL: Duration = Duration::from_secs(1);
+const STALL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The log of one group. Clones share it.
 #[derive(Clone)]
@@ -40,16 +40,16 @@ pub(crate) struct LogStore {
 }
 
 struct Shared {
-    view: Mutex<View>,
+    cached_log: Mutex<CachedLog>,
     /// Bytes appended since the log was last purged.
     bytes: AtomicU64,
     /// Set while a write is blocked on the storage queue.
-    is_waiting: AtomicBool,
-    arrivals: Arc<dyn NoteArrivals>,
+    is_write_blocked: AtomicBool,
+    arrivals: Arc<dyn RecordArrivals>,
 }
 
 #[derive(Default)]
-struct View {
+struct CachedLog {
     vote: Option<Vote>,
     purged: Option<LogId>,
     last: Option<LogId>,
@@ -65,9 +65,9 @@ struct View {
     unsaved_commit: Option<LogId>,
 }
 
-impl View {
+impl CachedLog {
     /// Marks the log as durable up to `last`. Does nothing if that entry was removed, because its index may be reused.
-    fn note_durable(&mut self, last: LogId) {
+    fn mark_durable(&mut self, last: LogId) {
         if self.recent.get(&last.index).is_some_and(|(entry, _)| entry.log_id() == last) {
             self.durable = self.durable.max(last.index);
             self.trim();
@@ -110,8 +110,8 @@ impl View {
 
     fn purge_to(&mut self, log_id: LogId) {
         debug_assert!(self.purged <= Some(log_id), "purge position regressed from {:?} to {log_id}", self.purged);
-        let kept = self.recent.split_off(&(log_id.index + 1));
-        self.recent = kept;
+        let retained = self.recent.split_off(&(log_id.index + 1));
+        self.recent = retained;
         self.recent_bytes = self.recent.values().map(|(_, bytes)| bytes).sum();
         self.purged = Some(log_id);
         self.last = self.last.max(self.purged);
@@ -124,13 +124,13 @@ impl LogStore {
         group: GroupId,
         storage: Arc<dyn Storage>,
         events: Arc<dyn Events>,
-        arrivals: Arc<dyn NoteArrivals>,
+        arrivals: Arc<dyn RecordArrivals>,
     ) -> io::Result<Self> {
         let value = |key| storage.metadata(group, key);
         let vote = value(MetadataKey::Vote).map(|bytes| decode(&upgrade_value(&bytes))).transpose()?;
         let purged: Option<LogId> =
             value(MetadataKey::Purged).map(|bytes| decode(&upgrade_value(&bytes))).transpose()?;
-        let mut view = View { vote, purged, last: purged, ..View::default() };
+        let mut cached_log = CachedLog { vote, purged, last: purged, ..CachedLog::default() };
 
         // Read the last entry, because elections compare its term.
         if let Some(bounds) = storage.log_bounds(group) {
@@ -138,15 +138,15 @@ impl LogStore {
             let entries = storage.entries(group, last..last + 1).await;
             if entries.is_ok() || !Planted::UnreadableLogIsEmpty.is_made() {
                 let (_, bytes) = entries.map_err(io::Error::other)?.pop().ok_or_else(|| missing(last))?;
-                view.last = Some(decode::<Entry>(&upgrade_entry(&bytes))?.log_id());
-                view.durable = last;
+                cached_log.last = Some(decode::<Entry>(&upgrade_entry(&bytes))?.log_id());
+                cached_log.durable = last;
             }
         }
 
         let shared = Arc::new(Shared {
-            view: Mutex::new(view),
+            cached_log: Mutex::new(cached_log),
             bytes: AtomicU64::new(0),
-            is_waiting: AtomicBool::new(false),
+            is_write_blocked: AtomicBool::new(false),
             arrivals,
         });
 
@@ -159,29 +159,29 @@ impl LogStore {
     }
 
     /// Returns whether writes are blocked because the disk and the write queue are full.
-    pub(crate) fn is_waiting(&self) -> bool {
-        self.shared.is_waiting.load(Ordering::Relaxed)
+    pub(crate) fn is_write_blocked(&self) -> bool {
+        self.shared.is_write_blocked.load(Ordering::Relaxed)
     }
 
     /// Returns whether an append has waited so long for its sync that this replica cannot help to commit.
     pub(crate) fn is_stalled(&self) -> bool {
-        self.shared.view.lock().syncing.front().is_some_and(|began| began.elapsed() > STALL)
+        self.shared.cached_log.lock().syncing.front().is_some_and(|began| began.elapsed() > STALL_TIMEOUT)
     }
 
     /// Waits for capacity in the write queue, which blocks this Raft group. Writing to a full queue would stop the
     /// group permanently.
-    async fn room(&self) -> io::Result<()> {
+    async fn wait_for_capacity(&self) -> io::Result<()> {
         if Planted::FullDiskIsFatal.is_made() {
             return Ok(());
         }
-        let mut room = self.storage.room();
-        if let Some(answer) = (&mut room).now_or_never() {
-            return answer.map_err(io::Error::other);
+        let mut capacity = self.storage.room();
+        if let Some(result) = (&mut capacity).now_or_never() {
+            return result.map_err(io::Error::other);
         }
-        self.shared.is_waiting.store(true, Ordering::Relaxed);
-        let answer = room.await;
-        self.shared.is_waiting.store(false, Ordering::Relaxed);
-        answer.map_err(io::Error::other)
+        self.shared.is_write_blocked.store(true, Ordering::Relaxed);
+        let result = capacity.await;
+        self.shared.is_write_blocked.store(false, Ordering::Relaxed);
+        result.map_err(io::Error::other)
     }
 
     fn batch(&self, fill: impl FnOnce(&mut LogBatch, GroupId)) -> LogBatch {
@@ -198,7 +198,7 @@ impl LogStore {
     /// Writes the commit position if no append has carried it. Losing it only lengthens the replay, so the write is not
     /// awaited, and is skipped if the queue is full.
     pub(crate) fn save_commit_position(&self) {
-        let Some(committed) = self.shared.view.lock().unsaved_commit.take() else { return };
+        let Some(committed) = self.shared.cached_log.lock().unsaved_commit.take() else { return };
         if self.storage.room().now_or_never().is_some() {
             drop(self.storage.write(self.batch(|batch, group| {
                 batch.put_metadata(group, MetadataKey::Committed, encode(&committed));
@@ -206,7 +206,7 @@ impl LogStore {
         }
     }
 
-    async fn stored(&self, from: u64, to: u64) -> io::Result<Vec<Entry>> {
+    async fn read_from_storage(&self, from: u64, to: u64) -> io::Result<Vec<Entry>> {
         let stored = self.storage.entries(self.group, from..to).await.map_err(io::Error::other)?;
         stored.iter().map(|(_, bytes)| decode(&upgrade_entry(bytes)).map_err(io::Error::from)).collect()
     }
@@ -225,13 +225,13 @@ impl RaftLogReader<TypeConfig> for LogStore {
 
         // Serve recent entries from the cache. Read older ones from disk, outside the lock.
         let (recent, stored_to) = {
-            let view = self.shared.view.lock();
-            let end = view.last.map_or(0, |last| last.index + 1).min(to);
-            let start = view.purged.map_or(0, |purged| purged.index + 1).max(from);
-            let first_recent = view.recent.keys().next().copied().unwrap_or(end);
+            let cached_log = self.shared.cached_log.lock();
+            let end = cached_log.last.map_or(0, |last| last.index + 1).min(to);
+            let start = cached_log.purged.map_or(0, |purged| purged.index + 1).max(from);
+            let first_recent = cached_log.recent.keys().next().copied().unwrap_or(end);
             let cached = start.max(first_recent);
             let recent: Vec<_> = if cached < end {
-                view.recent.range(cached..end).map(|(_, (entry, _))| entry.clone()).collect()
+                cached_log.recent.range(cached..end).map(|(_, (entry, _))| entry.clone()).collect()
             } else {
                 Vec::new()
             };
@@ -243,13 +243,13 @@ impl RaftLogReader<TypeConfig> for LogStore {
             recent.first().is_none_or(|first| first.index() == stored_to.max(from)),
             "entries are missing between the stored and the recent ones"
         );
-        let mut entries = if from < stored_to { self.stored(from, stored_to).await? } else { Vec::new() };
+        let mut entries = if from < stored_to { self.read_from_storage(from, stored_to).await? } else { Vec::new() };
         entries.extend(recent);
         Ok(entries)
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
-        Ok(self.shared.view.lock().vote)
+        Ok(self.shared.cached_log.lock().vote)
     }
 }
 
@@ -271,8 +271,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, io::Error> {
-        let view = self.shared.view.lock();
-        Ok(LogState { last_purged_log_id: view.purged, last_log_id: view.last })
+        let cached_log = self.shared.cached_log.lock();
+        Ok(LogState { last_purged_log_id: cached_log.purged, last_log_id: cached_log.last })
     }
 
     async fn get_log_reader(&mut self) -> Self {
@@ -285,10 +285,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         });
 
         debug_assert!(
-            self.shared.view.lock().vote.is_none_or(|known| known.leader_id.term <= vote.leader_id.term),
+            self.shared.cached_log.lock().vote.is_none_or(|known| known.leader_id.term <= vote.leader_id.term),
             "vote has a stale term: {vote}"
         );
-        self.room().await?;
+        self.wait_for_capacity().await?;
         self.events.on(self.group.0, GroupEvent::Voting);
 
         // Sync the vote: a node that lost it in a crash could vote twice in one term.
@@ -299,7 +299,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             synced.await.map_err(io::Error::other)?;
         }
 
-        self.shared.view.lock().vote = Some(*vote);
+        self.shared.cached_log.lock().vote = Some(*vote);
         let (term, candidate) = (vote.leader_id.term, vote.leader_id.node_id);
         self.events.on(self.group.0, GroupEvent::Voted { term, candidate });
         Ok(())
@@ -307,13 +307,13 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
         // A write for each commit would wake the log's thread twice for each entry.
-        let mut view = self.shared.view.lock();
-        view.unsaved_commit = committed.or(view.unsaved_commit);
+        let mut cached_log = self.shared.cached_log.lock();
+        cached_log.unsaved_commit = committed.or(cached_log.unsaved_commit);
         Ok(())
     }
 
     async fn read_committed(&mut self) -> Result<Option<LogId>, io::Error> {
-        if let Some(committed) = self.shared.view.lock().unsaved_commit {
+        if let Some(committed) = self.shared.cached_log.lock().unsaved_commit {
             return Ok(Some(committed));
         }
         let bytes = self.storage.metadata(self.group, MetadataKey::Committed);
@@ -331,7 +331,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             return Ok(());
         };
 
-        self.room().await?;
+        self.wait_for_capacity().await?;
         let encoded: Vec<Vec<u8>> = entries.iter().map(encode).collect();
         let bytes: usize = encoded.iter().map(Vec::len).sum();
         self.shared.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
@@ -339,14 +339,14 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let committed = {
             // Openraft reads entries back before they are durable, so cache them immediately. The callback acknowledges
             // them after the sync.
-            let mut view = self.shared.view.lock();
-            let leader = view.vote.map(|vote| vote.leader_id);
+            let mut cached_log = self.shared.cached_log.lock();
+            let leader = cached_log.vote.map(|vote| vote.leader_id);
             let arrived: Vec<_> =
                 entries.iter().map(|entry| (entry.index(), Some(entry.log_id().leader_id) == leader)).collect();
             self.shared.arrivals.arrived(&arrived);
-            entries.into_iter().zip(&encoded).for_each(|(entry, encoded)| view.push(entry, encoded.len()));
-            view.syncing.push_back(began);
-            view.unsaved_commit.take()
+            entries.into_iter().zip(&encoded).for_each(|(entry, encoded)| cached_log.push(entry, encoded.len()));
+            cached_log.syncing.push_back(began);
+            cached_log.unsaved_commit.take()
         };
 
         let batch = self.batch(|batch, group| {
@@ -365,10 +365,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         };
         let (group, shared, events) = (self.group, Arc::clone(&self.shared), Arc::clone(&self.events));
         synced.on_resolved(move |result| {
-            shared.view.lock().syncing.pop_front();
+            shared.cached_log.lock().syncing.pop_front();
             let result = Planted::FailedSyncAcknowledged.swallow(result);
             if result.is_ok() {
-                shared.view.lock().note_durable(last);
+                shared.cached_log.lock().mark_durable(last);
                 let took_ns = i64::try_from(began.elapsed().as_nanos()).unwrap_or(i64::MAX);
                 events.on(group.0, GroupEvent::Stored { took_ns });
             }
@@ -384,9 +384,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let batch = self.batch(|batch, group| {
             batch.truncate_from(group, index);
         });
-        self.room().await?;
+        self.wait_for_capacity().await?;
         let written = self.storage.write(batch);
-        self.shared.view.lock().truncate_from(index, last_log_id);
+        self.shared.cached_log.lock().truncate_from(index, last_log_id);
         self.shared.arrivals.truncated_from(index);
         written.await.map_err(io::Error::other)?;
 
@@ -399,9 +399,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let batch = self.batch(|batch, group| {
             batch.put_metadata(group, MetadataKey::Purged, encode(&log_id)).purge_to(group, log_id.index);
         });
-        self.room().await?;
+        self.wait_for_capacity().await?;
         self.shared.bytes.store(0, Ordering::Relaxed);
-        self.shared.view.lock().purge_to(log_id);
+        self.shared.cached_log.lock().purge_to(log_id);
         self.storage.write(batch).await.map_err(io::Error::other)
     }
 }
@@ -412,12 +412,12 @@ mod tests {
 
     use super::*;
     use crate::arrivals::Arrivals;
-    use crate::test_storage::{TestStorage, Unheard};
-    use crate::types::leadership;
+    use crate::test_storage::{IgnoreEvents, TestStorage};
+    use crate::type_config::leadership;
 
     async fn open(storage: Arc<dyn Storage>) -> LogStore {
         let arrivals = Arc::new(Arrivals::new(Arc::new(|| ())));
-        LogStore::open(GroupId(1), storage, Arc::new(Unheard), arrivals).await.expect("memory does not fail")
+        LogStore::open(GroupId(1), storage, Arc::new(IgnoreEvents), arrivals).await.expect("memory does not fail")
     }
 
     fn log_id(term: u64, index: u64) -> LogId {
@@ -441,7 +441,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_was_appended_truncated_or_voted_outlives_a_loss_of_power() {
+    async fn appends_truncations_and_votes_survive_a_power_loss() {
         let storage = Arc::new(TestStorage::default());
         let mut log = open(Arc::clone(&storage) as _).await;
         append(&mut log, 1, 0..3).await;
@@ -477,16 +477,16 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_purged_log_remembers_where_it_ended() {
+    async fn a_purged_log_retains_its_last_log_id() {
         let storage = Arc::new(TestStorage::default());
         let mut log = open(Arc::clone(&storage) as _).await;
         append(&mut log, 1, 0..3).await;
 
         // An installed snapshot may lie beyond the log.
-        for (purged, left) in [(log_id(1, 1), &[(1, 2)][..]), (log_id(2, 7), &[])] {
+        for (purged, remaining) in [(log_id(1, 1), &[(1, 2)][..]), (log_id(2, 7), &[])] {
             log.purge(purged).await.expect("memory does not fail");
             log.synced().await.expect("memory does not fail");
-            check(&log, &storage, left).await;
+            check(&log, &storage, remaining).await;
             let mut restarted = open(Arc::new(storage.after_power_loss())).await;
             assert_eq!(restarted.get_log_state().await.expect("memory does not fail").last_purged_log_id, Some(purged));
         }

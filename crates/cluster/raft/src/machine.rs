@@ -70,10 +70,10 @@ pub trait StoredMachine: Send + Sync + 'static {
 /// An empty state machine for tests.
 #[cfg(test)]
 #[derive(Clone, Default, serde::Deserialize, Serialize)]
-pub(crate) struct Nothing;
+pub(crate) struct EmptyMachine;
 
 #[cfg(test)]
-impl Machine for Nothing {
+impl Machine for EmptyMachine {
     type Command = ();
     type Applied = ();
     type Reading = ();

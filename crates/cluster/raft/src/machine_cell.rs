@@ -49,13 +49,13 @@ impl<M: Machine> Migration<M> {
 }
 
 /// A copy of a machine for a snapshot.
-pub(crate) enum Copied<M> {
+pub(crate) enum MachineCopy<M> {
     Current(M),
     /// More old commands may follow, so a state that is not converted yet is saved in encoding 3.
     Old(Vec<u8>),
 }
 
-impl<M: Machine> Copied<M> {
+impl<M: Machine> MachineCopy<M> {
     /// Encodes the snapshot of a group whose only machine this is.
     pub(crate) fn into_snapshot(self, position: &Position, progress: Progress<'_>) -> Bytes {
         match self {
@@ -79,7 +79,7 @@ impl<M: Machine> Content<M> {
         Self { machine, arrival: None, migration: Migration::None }
     }
 
-    /// Decodes [`Copied::into_snapshot`]. The snapshot may be in encoding 3 if the group has an `old_state`.
+    /// Decodes [`MachineCopy::into_snapshot`]. The snapshot may be in encoding 3 if the group has an `old_state`.
     pub(crate) fn decode(snapshot: &[u8], old_state: Option<NewOldState>) -> Result<(Self, Position), DecodeError> {
         let Some(old_state) = old_state.filter(|_| encoding_3::is_old(snapshot)) else {
             return decode_state(snapshot).map(|(machine, position)| (Self::of(machine), position));
@@ -91,7 +91,7 @@ impl<M: Machine> Content<M> {
     }
 
     /// Records the arrival of a command that changes the machine.
-    pub(crate) fn note_arrival(&mut self, arrival: Option<Arrival<M::Reading>>) {
+    pub(crate) fn record_arrival(&mut self, arrival: Option<Arrival<M::Reading>>) {
         self.arrival = arrival.map(|arrival| arrival.after(self.arrival)).or(self.arrival);
     }
 
@@ -152,13 +152,13 @@ impl<M: Machine> MachineCell<M> {
     }
 
     /// Copies the machine for a snapshot. Readers continue meanwhile.
-    pub(crate) fn copy(&self) -> Copied<M> {
+    pub(crate) fn copy(&self) -> MachineCopy<M> {
         let mut current = self.0.write();
         if let Migration::Replaying { old, .. } = &current.migration {
-            return Copied::Old(old.save());
+            return MachineCopy::Old(old.save());
         }
         current.migration = Migration::None;
-        Copied::Current(RwLockWriteGuard::downgrade(current).machine.clone())
+        MachineCopy::Current(RwLockWriteGuard::downgrade(current).machine.clone())
     }
 
     /// Encodes a copy of the machine. Only the copying blocks its group.
@@ -173,7 +173,7 @@ impl<M: Machine> MachineCell<M> {
     }
 
     /// Locks the content, with its machine up to date.
-    fn current(&self) -> RwLockReadGuard<'_, Content<M>> {
+    fn read_refreshed(&self) -> RwLockReadGuard<'_, Content<M>> {
         let content = self.0.read();
         if !content.is_stale() {
             return content;
@@ -195,7 +195,7 @@ impl<M: Machine> MachineCell<M> {
 
     /// Reads the state under its lock. `read` blocks the group from applying commands, so it must be quick.
     pub fn read<T>(&self, read: impl FnOnce(&M) -> T) -> T {
-        read(&self.current().machine)
+        read(&self.read_refreshed().machine)
     }
 
     /// Locks the state for reading. Returns `None` if a writer holds or awaits the lock for `timeout`, or if the state
@@ -208,7 +208,7 @@ impl<M: Machine> MachineCell<M> {
 
     /// Reads the state, and the arrival of its last command, if that arrived while this process ran.
     pub fn read_arrival<T>(&self, read: impl FnOnce(&M) -> T) -> (T, Option<Arrival<M::Reading>>) {
-        let content = self.current();
+        let content = self.read_refreshed();
         (read(&content.machine), content.arrival)
     }
 }

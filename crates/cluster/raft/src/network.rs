@@ -20,28 +20,26 @@ use tokio::time::sleep;
 use tollgate_storage::GroupId;
 
 use crate::append_stream::append_stream;
-use crate::calls::{
-    Call, CallFailure, Calls, RaftCall, RaftRefusal, RaftRequest, SNAPSHOT_PART_DEADLINE, SnapshotPart,
-};
+use crate::calls::{Call, CallFailure, Calls, RaftCall, RaftRefusal, RaftRequest, SNAPSHOT_PART_TIMEOUT, SnapshotPart};
 use crate::check_quorum::CheckQuorum;
 use crate::codec::decode;
 use crate::heartbeats::Heartbeats;
-use crate::plausible::is_term;
+use crate::plausible::is_term_plausible;
 use crate::snapshot_parts::SnapshotParts;
-use crate::types::{NodeId, SnapshotData, TypeConfig, Vote};
+use crate::type_config::{NodeId, SnapshotData, TypeConfig, Vote};
 use crate::wire::{AppendResponse, Candidacy};
 
 /// The backoff for an unreachable node. It is short so that a healed partition is detected quickly, and a retry costs
 /// only one frame.
-const RETRY_FIRST: Duration = Duration::from_millis(20);
-const RETRY_LAST: Duration = Duration::from_millis(200);
+const MIN_BACKOFF: Duration = Duration::from_millis(20);
+const MAX_BACKOFF: Duration = Duration::from_millis(200);
 
 /// The wait for a snapshot part's response before probing the peer, and again before retrying. Doubles on each retry.
-const PART_PATIENCE: Duration = Duration::from_millis(250);
+const PART_RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// Returns the longest vote timeout that Raft allows. A voter syncs its vote before responding, so a shorter timeout
 /// could make elections fail repeatedly on a busy machine.
-fn vote_deadline(option: &RPCOption) -> Duration {
+fn vote_timeout(option: &RPCOption) -> Duration {
     option.hard_ttl()
 }
 
@@ -72,26 +70,26 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 }
 
 /// Rejects a response with an implausible vote, which Raft would otherwise trust.
-fn believe<A>(answer: A, own: &Vote, told: impl FnOnce(&A) -> Option<&Vote>) -> Result<A, CallFailure> {
-    let is_believed = told(&answer).is_none_or(|vote| is_term(own.leader_id.term(), vote));
-    if is_believed { Ok(answer) } else { Err(CallFailure::Refused(RaftRefusal::Implausible)) }
+fn validate_vote<A>(response: A, own_vote: &Vote, vote_of: impl FnOnce(&A) -> Option<&Vote>) -> Result<A, CallFailure> {
+    let is_plausible = vote_of(&response).is_none_or(|vote| is_term_plausible(own_vote.leader_id.term(), vote));
+    if is_plausible { Ok(response) } else { Err(CallFailure::Rejected(RaftRefusal::Implausible)) }
 }
 
 impl Remote {
     /// Returns whether this leader may be stale enough to mistake the target for the previous holder of its number.
     ///
     /// The replacement has an empty log and would accept any leader, so the other members must confirm this one first.
-    fn may_mean_predecessor(&self) -> bool {
+    fn may_mistake_for_predecessor(&self) -> bool {
         let Network { calls, check_quorum, .. } = &self.network;
         calls.replaced_at(self.target).is_some_and(|replaced| !check_quorum.is_confirmed_since(replaced))
     }
 
     async fn call<A: DeserializeOwned>(&self, request: RaftRequest, deadline: Duration) -> Result<A, CallFailure> {
         let call = RaftCall(Call::Group(self.network.group.0, request));
-        let answer = self.network.calls.call(self.target, call, deadline).await?;
-        let answer: Result<A, RaftRefusal> =
-            decode(&answer).map_err(|error| CallFailure::NoAnswer(error.to_string()))?;
-        Ok(answer?)
+        let response = self.network.calls.call(self.target, call, deadline).await?;
+        let response: Result<A, RaftRefusal> =
+            decode(&response).map_err(|error| CallFailure::NoAnswer(error.to_string()))?;
+        Ok(response?)
     }
 }
 
@@ -135,7 +133,7 @@ impl RaftNetworkV2<TypeConfig> for Remote {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.ask_for_vote(request.vote, RaftRequest::Vote(Candidacy::of(&request)), &option).await
+        self.request_vote(request.vote, RaftRequest::Vote(Candidacy::of(&request)), &option).await
     }
 
     async fn pre_vote(
@@ -143,7 +141,7 @@ impl RaftNetworkV2<TypeConfig> for Remote {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.ask_for_vote(request.vote, RaftRequest::PreVote(Candidacy::of(&request)), &option).await
+        self.request_vote(request.vote, RaftRequest::PreVote(Candidacy::of(&request)), &option).await
     }
 
     async fn full_snapshot(
@@ -169,12 +167,12 @@ impl RaftNetworkV2<TypeConfig> for Remote {
         request: TransferLeaderRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let answer = self.call(RaftRequest::TransferLeader(request), option.soft_ttl()).await;
-        answer.map_err(|error| unreachable(&error).into())
+        let response = self.call(RaftRequest::TransferLeader(request), option.soft_ttl()).await;
+        response.map_err(|error| unreachable(&error).into())
     }
 
     fn backoff(&self) -> Option<Backoff> {
-        let doubling = std::iter::successors(Some(RETRY_FIRST), |pause| Some((*pause * 2).min(RETRY_LAST)));
+        let doubling = std::iter::successors(Some(MIN_BACKOFF), |delay| Some((*delay * 2).min(MAX_BACKOFF)));
         Some(Backoff::new(doubling))
     }
 }
@@ -185,11 +183,11 @@ impl Remote {
         mut request: AppendEntriesRequest<TypeConfig>,
         deadline: Duration,
     ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
-        if self.network.check_quorum.is_silent() || self.may_mean_predecessor() {
+        if self.network.check_quorum.is_suspended() || self.may_mistake_for_predecessor() {
             return Err(unreachable(&CallFailure::CheckQuorum).into());
         }
 
-        let (own, previous) = (request.vote, request.prev_log_id);
+        let (own_vote, previous) = (request.vote, request.prev_log_id);
         let (response, last) = loop {
             let last = request.last_log_id();
             if request.entries.is_empty() {
@@ -200,29 +198,31 @@ impl Remote {
             // Halve the batch until it fits in a frame. Raft sends the remaining entries in a later request.
             let divisible = (request.entries.len() > 1).then(|| request.clone());
             match (self.call(RaftRequest::Append(request), deadline).await, divisible) {
-                (Err(CallFailure::TooLarge), Some(whole)) => {
-                    request = whole;
+                (Err(CallFailure::TooLarge), Some(unsent)) => {
+                    request = unsent;
                     request.entries.truncate(request.entries.len() / 2);
                 }
                 (response, _) => break (response, last),
             }
         };
         let result = response.and_then(|response| {
-            let response = believe(response, &own, AppendResponse::higher_vote)?;
+            let response = validate_vote(response, &own_vote, AppendResponse::higher_vote)?;
             response.into_result(previous, last).ok_or(RaftRefusal::Implausible.into())
         });
         result.map_err(|error| unreachable(&error).into())
     }
 
-    async fn ask_for_vote(
+    async fn request_vote(
         &self,
-        own: Vote,
+        own_vote: Vote,
         request: RaftRequest,
         option: &RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let answer = self.call(request, vote_deadline(option)).await;
-        let answer = answer.and_then(|answer: VoteResponse<TypeConfig>| believe(answer, &own, |told| Some(&told.vote)));
-        answer.map_err(|error| unreachable(&error).into())
+        let response = self.call(request, vote_timeout(option)).await;
+        let response = response.and_then(|response: VoteResponse<TypeConfig>| {
+            validate_vote(response, &own_vote, |response| Some(&response.vote))
+        });
+        response.map_err(|error| unreachable(&error).into())
     }
 
     async fn send_snapshot(
@@ -239,12 +239,13 @@ impl Remote {
 
             // A response with a higher vote deposes this leader.
             let part = SnapshotPart { vote, meta: meta.clone(), offset, data, is_last };
-            let answer = self.send_part(&part).await;
-            let answer =
-                answer.and_then(|answer: SnapshotResponse<TypeConfig>| believe(answer, &vote, |told| Some(&told.vote)));
-            let answer = answer.map_err(|error| NetworkError::new(&error))?;
-            if is_last || answer.vote > vote {
-                return Ok(answer);
+            let response = self.send_part(&part).await;
+            let response = response.and_then(|response: SnapshotResponse<TypeConfig>| {
+                validate_vote(response, &vote, |response| Some(&response.vote))
+            });
+            let response = response.map_err(|error| NetworkError::new(&error))?;
+            if is_last || response.vote > vote {
+                return Ok(response);
             }
 
             offset = end;
@@ -254,28 +255,28 @@ impl Remote {
     /// Sends a snapshot part, retries if it appears lost, and returns the first response. The deadline allows for a
     /// slow link or disk, so waiting for it would delay a node that has just reconnected.
     async fn send_part(&self, part: &SnapshotPart) -> Result<SnapshotResponse<TypeConfig>, CallFailure> {
-        let (mut sent, mut patience) = (FuturesUnordered::new(), PART_PATIENCE);
+        let (mut sent, mut retry_delay) = (FuturesUnordered::new(), PART_RETRY_DELAY);
         loop {
-            sent.push(self.call(RaftRequest::Snapshot(part.clone()), SNAPSHOT_PART_DEADLINE));
+            sent.push(self.call(RaftRequest::Snapshot(part.clone()), SNAPSHOT_PART_TIMEOUT));
             let seems_lost = async {
                 // A probe queues behind the part. Until one succeeds, a retry would also be lost, or would congest a
                 // slow link.
-                sleep(patience).await;
+                sleep(retry_delay).await;
                 while self
                     .network
                     .calls
-                    .call(self.target, RaftCall(Call::Heartbeats(Vec::new())), patience)
+                    .call(self.target, RaftCall(Call::Heartbeats(Vec::new())), retry_delay)
                     .await
                     .is_err()
                 {
-                    sleep(RETRY_FIRST).await;
+                    sleep(MIN_BACKOFF).await;
                 }
-                sleep(patience).await;
+                sleep(retry_delay).await;
             };
             tokio::select! {
                 biased;
-                Some(answer) = sent.next() => return answer,
-                () = seems_lost => patience *= 2,
+                Some(response) = sent.next() => return response,
+                () = seems_lost => retry_delay *= 2,
             }
         }
     }
@@ -288,7 +289,7 @@ mod tests {
 
     use super::*;
     use crate::codec::encode;
-    use crate::types::SnapshotMeta;
+    use crate::type_config::SnapshotMeta;
 
     /// A link to a node, with times in milliseconds from `start`.
     struct Link {
@@ -308,19 +309,20 @@ mod tests {
             *self.parts.lock() += u32::from(is_part);
             let takes_ms = self.free_from.saturating_sub(now) + if is_part { self.disk } else { 0 };
             let takes = if now < self.up_from { Duration::MAX } else { Duration::from_millis(takes_ms) };
-            let answer = encode(&Ok::<_, RaftRefusal>(SnapshotResponse::<TypeConfig>::new(Vote::new_committed(1, 1))));
-            let answered = timeout(deadline, sleep(takes));
-            answered
-                .map(|answered| answered.map(|()| answer).map_err(|late| CallFailure::NoAnswer(late.to_string())))
+            let response =
+                encode(&Ok::<_, RaftRefusal>(SnapshotResponse::<TypeConfig>::new(Vote::new_committed(1, 1))));
+            let completed = timeout(deadline, sleep(takes));
+            completed
+                .map(|completed| completed.map(|()| response).map_err(|late| CallFailure::NoAnswer(late.to_string())))
                 .boxed()
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_part_of_a_snapshot_is_repeated_when_its_node_answers_what_came_after_it() {
-        // Then: whether it is answered, when, and how often it was sent.
+    async fn a_snapshot_part_is_retried_only_after_a_later_probe_succeeds() {
+        // Expected: whether a response arrives, when, and how often the part was sent.
         for (claim, up_from, free_from, disk, expected) in [
-            ("all is well", 0, 0, 10, (true, 10, 1)),
+            ("no fault", 0, 0, 10, (true, 10, 1)),
             ("the node restarts", 200, 0, 10, (true, 510, 2)),
             ("a partition heals", 2_000, 0, 10, (true, 2_400, 2)),
             ("the node is gone", 9_000, 0, 10, (false, 5_000, 1)),
@@ -334,8 +336,8 @@ mod tests {
             let network = Network { group, calls, heartbeats, check_quorum, snapshot_part_bytes: 1, follower_lag };
             let (vote, meta) = (Vote::new_committed(1, 1), SnapshotMeta::default());
             let part = SnapshotPart { vote, meta, offset: 0, data: Vec::new(), is_last: true };
-            let answer = Remote { network, target: 2 }.send_part(&part).await;
-            assert_eq!((answer.is_ok(), link.start.elapsed().as_millis(), *link.parts.lock()), expected, "{claim}");
+            let response = Remote { network, target: 2 }.send_part(&part).await;
+            assert_eq!((response.is_ok(), link.start.elapsed().as_millis(), *link.parts.lock()), expected, "{claim}");
         }
     }
 }

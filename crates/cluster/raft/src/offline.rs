@@ -19,10 +19,10 @@ use crate::machine::{Machine, ShardMachine, StoredMachine};
 use crate::replicated::{GroupState, Replicated, ReplicatedState};
 use crate::sharded::{FirstShards, Sharded};
 use crate::stored::{Stored, StoredState};
-use crate::types::{Entry, LogId, term_of};
+use crate::type_config::{Entry, LogId, term_of};
 
 /// The number of entries that are in memory at a time.
-const ENTRIES_AT_ONCE: u64 = 64;
+const ENTRIES_PER_READ: u64 = 64;
 
 /// The position of a replica's last entry. Of two replicas of a group, the greater one is more up to date.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
@@ -156,8 +156,8 @@ fn unapplied(storage: &dyn Storage, group: GroupId, applied: Option<LogId>) -> i
     if log.start > from {
         return Err(io::Error::other("its snapshot is lost, and its log was compacted"));
     }
-    let starts = (from..log.end).step_by(ENTRIES_AT_ONCE as usize);
-    Ok(starts.map(|start| start..log.end.min(start + ENTRIES_AT_ONCE)).collect())
+    let starts = (from..log.end).step_by(ENTRIES_PER_READ as usize);
+    Ok(starts.map(|start| start..log.end.min(start + ENTRIES_PER_READ)).collect())
 }
 
 async fn entries(storage: &dyn Storage, group: GroupId, range: Range<u64>) -> io::Result<Vec<Entry>> {

@@ -3,7 +3,7 @@
 use openraft::EntryPayload;
 use serde::{Deserialize, Serialize};
 
-use crate::types::{EntryContent, LogId, SnapshotMeta, StoredMembership};
+use crate::type_config::{EntryContent, LogId, SnapshotMeta, StoredMembership};
 
 /// The last applied entry, and the membership at that entry.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]

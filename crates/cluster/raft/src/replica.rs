@@ -24,36 +24,36 @@ use crate::check_quorum::CheckQuorum;
 use crate::errors::{GroupStartError, ProposeError};
 use crate::events::{Events, GroupEvent};
 use crate::fence::Fence;
+use crate::incoming_snapshot::{SnapshotSlot, drop_abandoned};
 use crate::log_store::LogStore;
 use crate::network::Network;
 use crate::planted::Planted;
-use crate::receiving::{Receiving, drop_abandoned};
 use crate::replicated::GroupState;
-use crate::state_machine::{State, StateMachine};
-use crate::types::{LeaderId, LogId, NodeId, Payload, TypeConfig, Vote};
+use crate::state_machine::{StateBackend, StateMachine};
+use crate::type_config::{LeaderId, LogId, NodeId, Payload, TypeConfig, Vote};
 
 /// The log growth that triggers a snapshot. If the state is larger, its size is the threshold instead. This keeps
 /// restarts fast without writing more bytes for snapshots than for the log.
 pub const SNAPSHOT_LOG_BYTES: u64 = 4 << 20;
 
 /// Minimum log growth since the last purge before a storage request triggers a snapshot.
-const WORTH_A_SNAPSHOT_BYTES: u64 = 64 << 10;
+const MIN_SNAPSHOT_LOG_BYTES: u64 = 64 << 10;
 
 /// Entries retained after a snapshot for replicas that lag slightly. An entry may hold thousands of grants, so
 /// retaining more would make the storage request purges constantly.
-const KEPT_ENTRIES: u64 = 16;
+const RETAINED_ENTRIES: u64 = 16;
 
 /// Maximum attempts for a proposal made right after an election, before Raft recognizes the new leadership.
-const ELECTION_RETRIES: u32 = 50;
+const PROPOSAL_ATTEMPTS: u32 = 50;
 
 /// The same between regions, where one retransmission can delay the acknowledgement that Raft needs to accept writes.
-const DISTANT_RETRIES: u32 = 250;
+const CROSS_REGION_PROPOSAL_ATTEMPTS: u32 = 250;
 
 /// The delay between those attempts.
-const ELECTION_RETRY_PAUSE: Duration = Duration::from_millis(2);
+const PROPOSAL_RETRY_DELAY: Duration = Duration::from_millis(2);
 
 /// Timeout for stopping a group, which would otherwise wait for a full disk.
-const STOP_DEADLINE: Duration = Duration::from_secs(2);
+const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How a replica starts when this node has no data for its group.
 #[derive(Clone, Debug)]
@@ -84,8 +84,8 @@ pub struct Replica {
     log: LogStore,
     snapshot_log_bytes: u64,
     state: Arc<dyn GroupState>,
-    kept: State,
-    receiving: Receiving,
+    backend: StateBackend,
+    incoming_snapshot: SnapshotSlot,
     check_quorum: Arc<CheckQuorum>,
     calls: Arc<dyn Calls>,
     /// The replica's start time, on openraft's clock.
@@ -93,7 +93,7 @@ pub struct Replica {
     /// The first commit index that a leader reported after the start.
     first_commit: OnceLock<u64>,
     /// Held while the members are being changed.
-    changing: tokio::sync::Mutex<()>,
+    membership_change: tokio::sync::Mutex<()>,
     fence: Option<Fence>,
     /// False until the log has reached the fence.
     may_campaign: AtomicBool,
@@ -128,7 +128,7 @@ impl Replica {
             let ReplicaParts { node, founding, snapshot_log_bytes, storage, log, machine, network } = parts;
             let (id, state, check_quorum) = (machine.group, machine.state.clone(), Arc::clone(&network.check_quorum));
             // Check before starting openraft, so that the error names the lost snapshot.
-            check_complete(id, &*storage, &*state.shared())?;
+            check_no_log_gap(id, &*storage, &*state.group_state())?;
             let failed = |reason: String| GroupStartError::Raft { group: id, reason };
 
             let fence = Fence::open(id, storage, matches!(founding, Founding::Joined)).await;
@@ -145,14 +145,14 @@ impl Replica {
                 raft,
                 log,
                 snapshot_log_bytes,
-                state: state.shared(),
-                kept: state,
-                receiving: Receiving::default(),
+                state: state.group_state(),
+                backend: state,
+                incoming_snapshot: SnapshotSlot::default(),
                 check_quorum,
                 calls,
                 started: openraft::Instant::now(),
                 first_commit: OnceLock::new(),
-                changing: tokio::sync::Mutex::default(),
+                membership_change: tokio::sync::Mutex::default(),
                 may_campaign: AtomicBool::new(fence.is_none()),
                 is_dormant: AtomicBool::new(false),
                 has_ended: Arc::default(),
@@ -168,8 +168,8 @@ impl Replica {
     /// Initializes a new group. In an existing group, a sole voter campaigns without waiting for an election timeout.
     async fn bootstrap(&self, node: NodeId, founding: Founding) -> Result<(), String> {
         if self.raft.is_initialized().await.map_err(|fatal| fatal.to_string())? {
-            let alone = self.voters() == BTreeSet::from([node]) && self.may_campaign.load(Ordering::Relaxed);
-            let elected = if alone { self.raft.trigger().elect(false).await } else { Ok(()) };
+            let is_sole_voter = self.voters() == BTreeSet::from([node]) && self.may_campaign.load(Ordering::Relaxed);
+            let elected = if is_sole_voter { self.raft.trigger().elect(false).await } else { Ok(()) };
             return elected.map_err(|fatal| fatal.to_string());
         }
 
@@ -229,11 +229,11 @@ impl Replica {
     /// Returns this node's leadership, or `None` if it is not the leader.
     pub fn leadership(&self) -> Option<LeaderId> {
         // The metrics lag behind `as_leader`, and callers that learn of a leadership read them next.
-        let leads = self.leads();
-        self.raft.as_leader().ok().filter(|_| leads).map(|leader| leader.to_committed_leader_id())
+        let is_leader = self.is_leader();
+        self.raft.as_leader().ok().filter(|_| is_leader).map(|leader| leader.to_committed_leader_id())
     }
 
-    fn leads(&self) -> bool {
+    fn is_leader(&self) -> bool {
         self.raft.metrics().borrow_watched().state == ServerState::Leader
     }
 
@@ -253,7 +253,7 @@ impl Replica {
     }
 
     /// Records the commit position in a request from the current leader.
-    pub(crate) fn note_commit(&self, committed: Option<LogId>) {
+    pub(crate) fn record_commit(&self, committed: Option<LogId>) {
         if let Some(committed) = committed {
             self.first_commit.get_or_init(|| committed.index);
         }
@@ -261,7 +261,7 @@ impl Replica {
 
     /// Returns whether this replica leads, or has applied what was committed when a leader first reached it.
     pub fn has_recovered(&self) -> bool {
-        self.leads() || self.first_commit.get().is_some_and(|index| self.applied_index() >= *index)
+        self.is_leader() || self.first_commit.get().is_some_and(|index| self.applied_index() >= *index)
     }
 
     /// Returns the group's leader, if known.
@@ -281,14 +281,14 @@ impl Replica {
 
     /// Returns whether all entries committed by earlier leaders are applied locally. A leader knows this only after it
     /// applies an entry of its own.
-    fn knows_all(&self, leadership: LeaderId) -> bool {
+    fn is_caught_up(&self, leadership: LeaderId) -> bool {
         self.state.applied().0.is_some_and(|applied| *applied.committed_leader_id() >= leadership)
     }
 
     /// Waits until all entries committed by earlier leaders are applied locally.
     pub async fn caught_up(&self, leadership: LeaderId) {
         let mut changes = self.state.watch();
-        while !self.knows_all(leadership) && changes.changed().await.is_ok() {}
+        while !self.is_caught_up(leadership) && changes.changed().await.is_ok() {}
     }
 
     /// Transfers leadership to `to`, which starts an election without waiting for a timeout.
@@ -304,8 +304,8 @@ impl Replica {
     }
 
     /// Returns the incoming snapshot and the state that it will replace.
-    pub(crate) fn receiving(&self) -> (&Receiving, &State) {
-        (&self.receiving, &self.kept)
+    pub(crate) fn incoming_snapshot(&self) -> (&SnapshotSlot, &StateBackend) {
+        (&self.incoming_snapshot, &self.backend)
     }
 
     /// Calls `lead` when this node gains leadership and `follow` when it loses it, until the handle is dropped. The
@@ -335,11 +335,11 @@ impl Replica {
         command: &'a Payload,
     ) -> BoxFuture<'a, Result<Payload, ProposeError>> {
         Box::pin(async move {
-            let attempts = if self.calls.spans_regions() { DISTANT_RETRIES } else { ELECTION_RETRIES };
+            let attempts = if self.calls.spans_regions() { CROSS_REGION_PROPOSAL_ATTEMPTS } else { PROPOSAL_ATTEMPTS };
             for _ in 0..attempts {
                 match self.propose_once(leader, command.clone()).await {
                     Err(ProposeError::NotLeader) if self.leadership() == Some(leader) => {
-                        tokio::time::sleep(ELECTION_RETRY_PAUSE).await;
+                        tokio::time::sleep(PROPOSAL_RETRY_DELAY).await;
                     }
                     result => return result,
                 }
@@ -366,7 +366,7 @@ impl Replica {
 
     /// Returns whether a full disk and write queue prevent the group from accepting entries, votes and commands.
     pub fn takes_nothing(&self) -> bool {
-        self.log.is_waiting()
+        self.log.is_write_blocked()
     }
 
     /// Returns whether the disk has stopped completing this group's appends.
@@ -380,18 +380,18 @@ impl Replica {
     }
 
     /// Takes a snapshot if the log has grown enough, so that old entries can be purged. Snapshots earlier if the
-    /// storage requested a purge (`asked`) or the state was converted from encoding 3.
-    pub async fn compact(&self, asked: bool) {
-        drop_abandoned(&self.receiving);
+    /// storage requested a purge (`is_requested`) or the state was converted from encoding 3.
+    pub async fn compact(&self, is_requested: bool) {
+        drop_abandoned(&self.incoming_snapshot);
         let state_bytes = self.state.encoded_bytes() as u64;
         let grown = self.log.bytes_since_purge();
-        let enough = if asked { WORTH_A_SNAPSHOT_BYTES } else { self.snapshot_log_bytes.max(state_bytes) };
-        if grown > enough || self.state.has_unsaved_conversion() {
-            self.snapshot().await;
+        let threshold = if is_requested { MIN_SNAPSHOT_LOG_BYTES } else { self.snapshot_log_bytes.max(state_bytes) };
+        if grown > threshold || self.state.has_unsaved_conversion() {
+            self.trigger_snapshot().await;
         }
     }
 
-    async fn snapshot(&self) {
+    async fn trigger_snapshot(&self) {
         if let Err(error) = self.raft.trigger().snapshot().await {
             tracing::warn!(group = %self.id, %error, "failed to trigger snapshot");
         }
@@ -427,13 +427,13 @@ impl Replica {
 
     /// Stops the replica for process shutdown. Times out if the replica is blocked on a full disk.
     pub async fn stop(&self) {
-        if tokio::time::timeout(STOP_DEADLINE, self.stopped()).await.is_err() {
+        if tokio::time::timeout(STOP_TIMEOUT, self.shut_down()).await.is_err() {
             tracing::warn!(group = %self.id, "timed out stopping Raft group: blocked on disk");
         }
     }
 
     /// Stops the replica and waits for its writes to finish. Do not reopen the log before this returns.
-    pub(crate) async fn stopped(&self) {
+    pub(crate) async fn shut_down(&self) {
         // Use a separate task: cancelling this wait would panic other tasks that wait for openraft's core to stop.
         let raft = self.raft.clone();
         let stopping = tokio::spawn(async move { raft.shutdown().await });
@@ -451,7 +451,7 @@ async fn initialize(raft: &openraft::Raft<TypeConfig, StateMachine>, voters: BTr
 
 /// Rejects a state that lacks entries already purged from the log. The replica would otherwise run with undetected data
 /// loss.
-fn check_complete(group: GroupId, storage: &dyn Storage, state: &dyn GroupState) -> Result<(), GroupStartError> {
+fn check_no_log_gap(group: GroupId, storage: &dyn Storage, state: &dyn GroupState) -> Result<(), GroupStartError> {
     let Some(bounds) = storage.log_bounds(group) else { return Ok(()) };
     let first = *bounds.start();
     let next = state.applied().0.map_or(0, |applied| applied.index + 1);
@@ -467,7 +467,7 @@ fn config() -> Config {
         election_timeout_min: 300,
         election_timeout_max: 600,
         snapshot_policy: SnapshotPolicy::Never,
-        max_in_snapshot_log_to_keep: KEPT_ENTRIES,
+        max_in_snapshot_log_to_keep: RETAINED_ENTRIES,
         // A restarted leader would otherwise campaign without a pre-vote, and could depose its successor.
         enable_leader_restore: Some(false),
         enable_pre_vote: Some(true),

@@ -16,7 +16,7 @@ use crate::encoding_3::{self, NewOldState};
 use crate::machine::Machine;
 use crate::machine_cell::{Content, MachineCell};
 use crate::position::Position;
-use crate::types::{EntryContent, LogId, Payload, SnapshotMeta, StoredMembership};
+use crate::type_config::{EntryContent, LogId, Payload, SnapshotMeta, StoredMembership};
 
 /// The replicated state of a group.
 pub struct Replicated<M: Machine> {
@@ -124,26 +124,26 @@ impl<M: Machine> ReplicatedState for Replicated<M> {
         position.advance(log_id, content);
         let applied = match (content, self.old_state) {
             (EntryPayload::Normal(command), Some(old_state)) if encoding_3::is_old(&command.0) => {
-                let mut held = self.cell.write();
-                held.note_arrival(arrival);
-                held.replay(&command.0, old_state)?;
+                let mut locked = self.cell.write();
+                locked.record_arrival(arrival);
+                locked.replay(&command.0, old_state)?;
                 None
             }
             (EntryPayload::Normal(command), _) => {
                 // Decode before taking the lock, which blocks readers.
                 let command = decode(&command.0)?;
-                let mut held = self.cell.write();
-                held.note_arrival(arrival);
-                held.finish_replay()?;
-                Some(held.machine.apply(&command))
+                let mut locked = self.cell.write();
+                locked.record_arrival(arrival);
+                locked.finish_replay()?;
+                Some(locked.machine.apply(&command))
             }
             (EntryPayload::Blank | EntryPayload::Membership(_), _) => None,
         };
         drop(position);
 
         self.changes.send_modify(|count| *count += 1);
-        let returned = applied.filter(|_| is_wanted).map(|applied| Payload(Bytes::from(encode(&applied))));
-        Ok(returned.unwrap_or_default())
+        let result = applied.filter(|_| is_wanted).map(|applied| Payload(Bytes::from(encode(&applied))));
+        Ok(result.unwrap_or_default())
     }
 
     fn snapshot(&self, progress: Progress<'_>) -> (SnapshotMeta, Bytes) {
@@ -175,7 +175,7 @@ mod tests {
     use super::*;
     use crate::codec::DecodeError;
     use crate::encoding_3::OldState;
-    use crate::types::leadership;
+    use crate::type_config::leadership;
 
     /// Adds up its commands.
     #[derive(Clone, Default, Deserialize, Serialize)]

@@ -12,9 +12,9 @@ use tollgate_storage::{GroupId, LogBatch, MetadataKey, RecordStorage, Snapshot, 
 
 use crate::codec::encode;
 use crate::machine::{Machine, ShardMachine};
-use crate::machine_cell::Copied;
+use crate::machine_cell::MachineCopy;
 use crate::position::Position;
-use crate::types::{LogId, NodeId, StoredMembership, Vote, leadership};
+use crate::type_config::{LogId, NodeId, StoredMembership, Vote, leadership};
 use crate::{sharded, stored};
 
 /// The term in which every seeded group was compacted.
@@ -35,7 +35,7 @@ impl Seed<'_> {
     /// Fails if the storage does.
     pub async fn machine<M: Machine>(&self, group: GroupId, machine: M) -> io::Result<()> {
         let position = self.position(1)?;
-        self.save(group, &position, Copied::Current(machine).into_snapshot(&position, &mut |_| ())).await
+        self.save(group, &position, MachineCopy::Current(machine).into_snapshot(&position, &mut |_| ())).await
     }
 
     /// Creates a group of shards.

@@ -36,7 +36,7 @@ use crate::machine::ShardMachine;
 use crate::machine_cell::{Content, MachineCell};
 use crate::position::Position;
 use crate::replicated::{GroupState, Install, ReplicatedState};
-use crate::types::{EntryContent, LogId, Payload, SnapshotMeta, StoredMembership};
+use crate::type_config::{EntryContent, LogId, Payload, SnapshotMeta, StoredMembership};
 
 /// The shards of a group before its first entry. All replicas must agree on them.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -60,9 +60,9 @@ pub struct HostedShard<M: ShardMachine> {
 /// The replicated state of a group of shards.
 pub struct Sharded<M: ShardMachine> {
     /// Locked before any machine, and for as long as an entry is applied. Decisions lock only their machines.
-    log: RwLock<Log<M>>,
+    table: RwLock<ShardTable<M>>,
     /// The shard of bare commands.
-    own: Option<u32>,
+    own_shard: Option<u32>,
     arrivals: Arc<Arrivals<M::Reading>>,
     /// Incremented whenever the state changes.
     changes: watch::Sender<u64>,
@@ -72,14 +72,14 @@ pub struct Sharded<M: ShardMachine> {
     old_state: Option<NewOldState>,
 }
 
-struct Log<M: ShardMachine> {
+struct ShardTable<M: ShardMachine> {
     position: Position,
     is_shared: bool,
     /// Every shard that was ever here. One that has left keeps its count of moves.
     shards: BTreeMap<u32, Resident<M>>,
 }
 
-impl<M: ShardMachine> Log<M> {
+impl<M: ShardMachine> ShardTable<M> {
     fn resident(&mut self, shard: u32) -> &mut Resident<M> {
         self.shards.entry(shard).or_insert_with(|| Resident::new(Residence::default()))
     }
@@ -112,14 +112,14 @@ impl<M: ShardMachine> Sharded<M> {
         arrivals: Arc<Arrivals<M::Reading>>,
         old_state: Option<NewOldState>,
     ) -> io::Result<Self> {
-        let (own, shards) = match first {
+        let (own_shard, shards) = match first {
             FirstShards::Own(shard) => (Some(*shard), std::slice::from_ref(shard)),
             FirstShards::Shared(shards) => (None, &shards[..]),
         };
         let shards = shards.iter().map(|shard| (*shard, Resident::new(Residence::FIRST))).collect();
-        let log = RwLock::new(Log { position: Position::default(), is_shared: own.is_none(), shards });
+        let table = RwLock::new(ShardTable { position: Position::default(), is_shared: own_shard.is_none(), shards });
         let (changes, moves) = (watch::Sender::new(0), watch::Sender::new(()));
-        let state = Self { log, own, arrivals, changes, moves, old_state };
+        let state = Self { table, own_shard, arrivals, changes, moves, old_state };
         if let Some(snapshot) = snapshot {
             state.restore(state.decode_snapshot(snapshot)?, None);
         }
@@ -128,27 +128,27 @@ impl<M: ShardMachine> Sharded<M> {
 
     /// Eagerly converts a state replayed in encoding 3, so that the first reader does not have to.
     pub(crate) fn refresh(&self) -> io::Result<()> {
-        Ok(self.log.read().shards.values().try_for_each(|resident| resident.cell.write().refresh())?)
+        Ok(self.table.read().shards.values().try_for_each(|resident| resident.cell.write().refresh())?)
     }
 
     /// Returns whether the log has entries that only releases with encoding extension 9 can read.
     pub fn is_shared(&self) -> bool {
-        self.log.read().is_shared
+        self.table.read().is_shared
     }
 
     /// Returns whether the group has no shard, not even part of one.
     pub fn is_empty(&self) -> bool {
-        self.log.read().shards.values().all(|resident| resident.residence.stage == Stage::Away)
+        self.table.read().shards.values().all(|resident| resident.residence.stage == Stage::Away)
     }
 
     /// Returns a shard if its whole machine is here.
     pub fn shard(&self, shard: u32) -> Option<HostedShard<M>> {
-        hosted(shard, self.log.read().shards.get(&shard)?)
+        hosted(shard, self.table.read().shards.get(&shard)?)
     }
 
     /// Returns the shards whose whole machines are here.
     pub fn shards(&self) -> Vec<HostedShard<M>> {
-        self.log.read().shards.iter().filter_map(|(shard, resident)| hosted(*shard, resident)).collect()
+        self.table.read().shards.iter().filter_map(|(shard, resident)| hosted(*shard, resident)).collect()
     }
 
     /// Subscribes to the moves of shards into and out of this group.
@@ -158,41 +158,43 @@ impl<M: ShardMachine> Sharded<M> {
 
     /// Encodes a shard's machine if it is sealed after this many `moves`.
     pub fn export(&self, shard: u32, moves: u32) -> Option<Export> {
-        let log = self.log.read();
-        let Resident { residence, cell, .. } = log.shards.get(&shard)?;
+        let table = self.table.read();
+        let Resident { residence, cell, .. } = table.shards.get(&shard)?;
         let is_sealed = residence.moves == moves && matches!(residence.stage, Stage::Sealed { .. });
         let machine = is_sealed.then(|| cell.read(M::clone))?;
-        drop(log);
+        drop(table);
         Some(Export::new(encode_state(&machine, machine.encoded_bytes(), &mut |_| ())))
     }
 
     /// Returns the applied log index and a hash of the state, if `is_wanted` accepts that index. Returns `None` while a
     /// restored shard is ahead of the log.
     pub fn fingerprint(&self, is_wanted: impl FnOnce(u64) -> bool) -> Option<(u64, u128)> {
-        let log = self.log.read();
-        let is_level = log.shards.values().all(|resident| resident.restored_until <= log.position.next_index());
-        let index = log.position.applied.map(|applied| applied.index).filter(|index| is_level && is_wanted(*index))?;
+        let table = self.table.read();
+        let is_consistent =
+            table.shards.values().all(|resident| resident.restored_until <= table.position.next_index());
+        let index =
+            table.position.applied.map(|applied| applied.index).filter(|index| is_consistent && is_wanted(*index))?;
         let add = |bytes, (shard, Resident { residence, pieces, cell, .. }): (&u32, &Resident<M>)| {
             cell.read(|machine| encode_into(&(shard, residence, pieces, machine), bytes))
         };
-        Some((index, fingerprint(&log.shards.iter().fold(encode(&log.position), add))))
+        Some((index, fingerprint(&table.shards.iter().fold(encode(&table.position), add))))
     }
 
     /// Applies an entry that is a bare command.
     fn apply_bare(
         &self,
-        log: &mut Log<M>,
+        table: &mut ShardTable<M>,
         index: u64,
         command: &[u8],
         arrival: Option<Arrival<M::Reading>>,
     ) -> io::Result<Vec<Outcome<M>>> {
-        let resident = log.resident(self.own.ok_or_else(not_shared)?);
+        let resident = table.resident(self.own_shard.ok_or_else(unexpected_single_shard)?);
         if !resident.is_open(0) || index < resident.restored_until {
             return Ok(vec![Outcome::Resides(resident.residence)]);
         }
         if let Some(old_state) = self.old_state.filter(|_| encoding_3::is_old(command)) {
             let mut content = resident.cell.write();
-            content.note_arrival(arrival);
+            content.record_arrival(arrival);
             content.replay(command, old_state)?;
             return Ok(Vec::new());
         }
@@ -200,42 +202,42 @@ impl<M: ShardMachine> Sharded<M> {
         // Decode before taking the lock, which blocks readers.
         let command = decode(command)?;
         let mut content = resident.cell.write();
-        content.note_arrival(arrival);
+        content.record_arrival(arrival);
         content.finish_replay()?;
         Ok(vec![Outcome::Applied(content.machine.apply(&command))])
     }
 
-    fn decode_snapshot(&self, snapshot: &[u8]) -> io::Result<Restored<M>> {
+    fn decode_snapshot(&self, snapshot: &[u8]) -> io::Result<DecodedSnapshot<M>> {
         if let Some((position, shards)) = snapshot::decode(snapshot)? {
-            return Ok(Restored::Shared(position, shards));
+            return Ok(DecodedSnapshot::Shared(position, shards));
         }
         let (content, position) = Content::decode(snapshot, self.old_state)?;
-        Ok(Restored::Own(position, self.own.ok_or_else(not_shared)?, content))
+        Ok(DecodedSnapshot::Own(position, self.own_shard.ok_or_else(unexpected_single_shard)?, content))
     }
 
     /// Replaces the state. `arrival` is `None` for a snapshot from the disk.
-    fn restore(&self, restored: Restored<M>, arrival: Option<Arrival<M::Reading>>) {
-        let mut log = self.log.write();
-        let (position, is_shared, shards) = match restored {
-            Restored::Own(position, shard, content) => {
+    fn restore(&self, decoded: DecodedSnapshot<M>, arrival: Option<Arrival<M::Reading>>) {
+        let mut table = self.table.write();
+        let (position, is_shared, shards) = match decoded {
+            DecodedSnapshot::Own(position, shard, content) => {
                 (position, false, BTreeMap::from([(shard, (0, Residence::FIRST, Vec::new(), content))]))
             }
-            Restored::Shared(position, shards) => {
+            DecodedSnapshot::Shared(position, shards) => {
                 let content = |SavedShard { shard, until, residence, pieces, machine }| {
                     (shard, (until, residence, pieces, Content::of(machine)))
                 };
                 (position, true, shards.into_values().map(content).collect())
             }
         };
-        debug_assert!(log.position.applied <= position.applied, "installed snapshot is older than the state");
-        (log.position, log.is_shared) = (position, is_shared);
+        debug_assert!(table.position.applied <= position.applied, "installed snapshot is older than the state");
+        (table.position, table.is_shared) = (position, is_shared);
 
         // A shard from an earlier snapshot may be ahead of this one.
-        for (_, absent) in log.shards.extract_if(.., |shard, _| !shards.contains_key(shard)) {
+        for (_, absent) in table.shards.extract_if(.., |shard, _| !shards.contains_key(shard)) {
             absent.cell.replace(Content::default(), None);
         }
         for (shard, (until, residence, pieces, content)) in shards {
-            let resident = log.resident(shard);
+            let resident = table.resident(shard);
             (resident.restored_until, resident.residence, resident.pieces) = (until, residence, pieces);
             resident.cell.replace(content, arrival);
         }
@@ -251,7 +253,7 @@ pub(crate) fn first_snapshot<M: ShardMachine>(position: &Position, shards: BTree
 }
 
 /// A decoded snapshot.
-enum Restored<M: ShardMachine> {
+enum DecodedSnapshot<M: ShardMachine> {
     Own(Position, u32, Content<M>),
     Shared(Position, BTreeMap<u32, SavedShard<M>>),
 }
@@ -260,13 +262,13 @@ fn hosted<M: ShardMachine>(shard: u32, Resident { residence, cell, .. }: &Reside
     residence.is_here().then(|| HostedShard { shard, residence: *residence, state: Arc::clone(cell) })
 }
 
-fn not_shared() -> io::Error {
+fn unexpected_single_shard() -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, "data of a single shard in a group that was created for several")
 }
 
 impl<M: ShardMachine> GroupState for Sharded<M> {
     fn applied(&self) -> (Option<LogId>, StoredMembership) {
-        let position = &self.log.read().position;
+        let position = &self.table.read().position;
         (position.applied, position.membership.clone())
     }
 
@@ -274,7 +276,7 @@ impl<M: ShardMachine> GroupState for Sharded<M> {
         let bytes = |resident: &Resident<M>| {
             resident.cell.read(M::encoded_bytes) + resident.pieces.iter().map(Bytes::len).sum::<usize>()
         };
-        self.log.read().shards.values().map(bytes).sum()
+        self.table.read().shards.values().map(bytes).sum()
     }
 
     fn watch(&self) -> watch::Receiver<u64> {
@@ -282,7 +284,7 @@ impl<M: ShardMachine> GroupState for Sharded<M> {
     }
 
     fn has_unsaved_conversion(&self) -> bool {
-        self.log.read().shards.values().any(|resident| resident.cell.has_unsaved_conversion())
+        self.table.read().shards.values().any(|resident| resident.cell.has_unsaved_conversion())
     }
 }
 
@@ -293,14 +295,14 @@ impl<M: ShardMachine> ReplicatedState for Sharded<M> {
         let items = command.map(|command| entry::items::<M>(command)).transpose()?.flatten();
         let is_move = items.iter().flatten().any(|item| !matches!(item.operation, Operation::Command(_)));
 
-        let mut log = self.log.write();
-        log.position.advance(log_id, content);
+        let mut table = self.table.write();
+        table.position.advance(log_id, content);
         let outcomes = match (items, command) {
-            (Some(items), _) => log.apply_items(log_id.index, items, arrival)?,
-            (None, Some(command)) => self.apply_bare(&mut log, log_id.index, command, arrival)?,
+            (Some(items), _) => table.apply_items(log_id.index, items, arrival)?,
+            (None, Some(command)) => self.apply_bare(&mut table, log_id.index, command, arrival)?,
             (None, None) => Vec::new(),
         };
-        drop(log);
+        drop(table);
 
         self.changes.send_modify(|count| *count += 1);
         if is_move {
@@ -311,28 +313,28 @@ impl<M: ShardMachine> ReplicatedState for Sharded<M> {
 
     fn snapshot(&self, progress: Progress<'_>) -> (SnapshotMeta, Bytes) {
         let size_hint = self.encoded_bytes();
-        let log = self.log.read();
-        let position = log.position.clone();
-        if let Some(own) = log.shards.values().next().filter(|_| !log.is_shared) {
-            let copy = own.cell.copy();
-            drop(log);
+        let table = self.table.read();
+        let position = table.position.clone();
+        if let Some(own_shard) = table.shards.values().next().filter(|_| !table.is_shared) {
+            let copy = own_shard.cell.copy();
+            drop(table);
             return (position.snapshot_meta(), copy.into_snapshot(&position, progress));
         }
 
         // A shard that first arrives after this point has all its entries in the rest of the log.
-        let shards: Vec<u32> = log.shards.keys().copied().collect();
-        drop(log);
+        let shards: Vec<u32> = table.shards.keys().copied().collect();
+        drop(table);
         let copies = shards.into_iter().filter_map(|shard| {
-            let log = self.log.read();
-            Some(SavedShard::of(shard, log.shards.get(&shard)?, &log.position))
+            let table = self.table.read();
+            Some(SavedShard::of(shard, table.shards.get(&shard)?, &table.position))
         });
         (position.snapshot_meta(), snapshot::encode(&position, copies, size_hint, progress).into())
     }
 
     fn decode(self: Arc<Self>, snapshot: &[u8]) -> io::Result<Install> {
-        let restored = self.decode_snapshot(snapshot)?;
+        let decoded = self.decode_snapshot(snapshot)?;
         Ok(Box::new(move || {
-            self.restore(restored, Some(self.arrivals.now(false)));
+            self.restore(decoded, Some(self.arrivals.now(false)));
             self.changes.send_modify(|count| *count += 1);
             self.moves.send_replace(());
         }))

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use tollgate_storage::RecordView;
 
 use crate::codec::encode;
-use crate::types::SnapshotData;
+use crate::type_config::SnapshotData;
 
 /// The maximum size of a snapshot part. It is far below the frame limit, so that parts do not delay heartbeats.
 pub(crate) const MAX_PART_BYTES: u64 = 1 << 20;

@@ -18,10 +18,10 @@ use crate::events::{Events, GroupEvent};
 use crate::planted::Planted;
 use crate::replicated::{GroupState, ReplicatedState};
 use crate::stored::StoredState;
-use crate::types::{LogId, SnapshotData, SnapshotMeta, StoredMembership, TypeConfig};
+use crate::type_config::{LogId, SnapshotData, SnapshotMeta, StoredMembership, TypeConfig};
 
 /// Maximum entries that an on-disk state applies in one transaction.
-const APPLIED_AT_ONCE: usize = 256;
+const MAX_ENTRIES_PER_TRANSACTION: usize = 256;
 
 /// The state machine of one group. Clones share the state.
 #[derive(Clone)]
@@ -30,20 +30,20 @@ pub(crate) struct StateMachine {
     pub(crate) events: Arc<dyn Events>,
     /// One permit for all groups of the node.
     pub(crate) snapshots: Arc<Semaphore>,
-    pub(crate) state: State,
+    pub(crate) state: StateBackend,
 }
 
 /// A group's state, by storage type.
 #[derive(Clone)]
-pub(crate) enum State {
+pub(crate) enum StateBackend {
     /// Held in memory and persisted as snapshots.
     InMemory(SnapshottedState),
     /// Stored as records on disk.
     InRecords(Arc<dyn StoredState>),
 }
 
-impl State {
-    pub(crate) fn shared(&self) -> Arc<dyn GroupState> {
+impl StateBackend {
+    pub(crate) fn group_state(&self) -> Arc<dyn GroupState> {
         match self {
             Self::InMemory(state) => Arc::clone(&state.state) as _,
             Self::InRecords(state) => Arc::clone(state) as _,
@@ -95,27 +95,27 @@ impl SnapshottedState {
     }
 }
 
-type Built = SnapshotOf<TypeConfig, SnapshotData>;
+type RaftSnapshot = SnapshotOf<TypeConfig, SnapshotData>;
 
 impl RaftSnapshotBuilder<TypeConfig> for StateMachine {
     type SnapshotData = SnapshotData;
 
-    async fn build_snapshot(&mut self) -> Result<Built, io::Error> {
-        let _turn = self.snapshots.acquire().await.map_err(io::Error::other)?;
+    async fn build_snapshot(&mut self) -> Result<RaftSnapshot, io::Error> {
+        let _permit = self.snapshots.acquire().await.map_err(io::Error::other)?;
         let (meta, snapshot, bytes) = match &self.state {
-            State::InMemory(state) => {
+            StateBackend::InMemory(state) => {
                 let (meta, data) = state.build(self.group).await?;
                 let bytes = data.len();
                 (meta, SnapshotData::Encoded(data), bytes)
             }
             // The records are the snapshot.
-            State::InRecords(state) => {
-                let (meta, view) = Arc::clone(state).saved().await?;
+            StateBackend::InRecords(state) => {
+                let (meta, view) = Arc::clone(state).synced_view().await?;
                 (meta, SnapshotData::Records(view), 0)
             }
         };
         self.events.on(self.group.0, GroupEvent::SnapshotSaved { bytes });
-        Ok(Built { meta, snapshot })
+        Ok(RaftSnapshot { meta, snapshot })
     }
 }
 
@@ -124,7 +124,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     type SnapshotBuilder = Self;
 
     async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), io::Error> {
-        Ok(self.state.shared().applied())
+        Ok(self.state.group_state().applied())
     }
 
     async fn apply<Strm>(&mut self, mut entries: Strm) -> Result<(), io::Error>
@@ -132,8 +132,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         Strm: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + OptionalSend,
     {
         let state = match &self.state {
-            State::InRecords(state) => return apply_stored(state, entries).await,
-            State::InMemory(state) => &state.state,
+            StateBackend::InRecords(state) => return apply_stored(state, entries).await,
+            StateBackend::InMemory(state) => &state.state,
         };
         while let Some((entry, responder)) = entries.try_next().await? {
             let applied = state.apply(entry.log_id(), &entry.payload, responder.is_some())?;
@@ -150,17 +150,17 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: SnapshotData) -> Result<(), io::Error> {
         let bytes = match (&self.state, snapshot) {
-            (State::InMemory(state), SnapshotData::Encoded(snapshot)) => {
+            (StateBackend::InMemory(state), SnapshotData::Encoded(snapshot)) => {
                 let bytes = snapshot.len();
                 state.install(self.group, meta, snapshot).await?;
                 bytes
             }
-            (State::InRecords(state), SnapshotData::Received) => {
+            (StateBackend::InRecords(state), SnapshotData::Received) => {
                 Arc::clone(state).install().await?;
                 0
             }
-            (State::InMemory(_), SnapshotData::Records(_) | SnapshotData::Received)
-            | (State::InRecords(_), SnapshotData::Records(_) | SnapshotData::Encoded(_)) => {
+            (StateBackend::InMemory(_), SnapshotData::Records(_) | SnapshotData::Received)
+            | (StateBackend::InRecords(_), SnapshotData::Records(_) | SnapshotData::Encoded(_)) => {
                 return Err(io::Error::other("snapshot type does not match the state machine"));
             }
         };
@@ -168,16 +168,16 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         Ok(())
     }
 
-    async fn get_current_snapshot(&mut self) -> Result<Option<Built>, io::Error> {
+    async fn get_current_snapshot(&mut self) -> Result<Option<RaftSnapshot>, io::Error> {
         match &self.state {
-            State::InMemory(state) => {
+            StateBackend::InMemory(state) => {
                 let saved = state.storage.load_snapshot(self.group).await.map_err(io::Error::other)?;
                 let Some(Snapshot { meta, data }) = saved else { return Ok(None) };
-                Ok(Some(Built { meta: decode(&upgrade_value(&meta))?, snapshot: SnapshotData::Encoded(data) }))
+                Ok(Some(RaftSnapshot { meta: decode(&upgrade_value(&meta))?, snapshot: SnapshotData::Encoded(data) }))
             }
-            State::InRecords(state) => {
-                let (meta, view) = Arc::clone(state).saved().await?;
-                let snapshot = Built { meta, snapshot: SnapshotData::Records(view) };
+            StateBackend::InRecords(state) => {
+                let (meta, view) = Arc::clone(state).synced_view().await?;
+                let snapshot = RaftSnapshot { meta, snapshot: SnapshotData::Records(view) };
                 Ok(Some(snapshot).filter(|snapshot| snapshot.meta.last_log_id.is_some()))
             }
         }
@@ -189,7 +189,7 @@ async fn apply_stored<Strm>(state: &Arc<dyn StoredState>, entries: Strm) -> io::
 where
     Strm: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + OptionalSend,
 {
-    let mut chunks = entries.ready_chunks(APPLIED_AT_ONCE);
+    let mut chunks = entries.ready_chunks(MAX_ENTRIES_PER_TRANSACTION);
     while let Some(chunk) = chunks.next().await {
         let chunk = chunk.into_iter().collect::<io::Result<Vec<_>>>()?;
         let (entries, responders): (Vec<_>, Vec<_>) =
@@ -208,10 +208,10 @@ where
 mod tests {
     use super::*;
     use crate::arrivals::Arrivals;
-    use crate::machine::Nothing;
+    use crate::machine::EmptyMachine;
     use crate::replicated::Replicated;
-    use crate::test_storage::{TestStorage, Unheard};
-    use crate::types::leadership;
+    use crate::test_storage::{IgnoreEvents, TestStorage};
+    use crate::type_config::leadership;
 
     const GROUP: GroupId = GroupId(1);
 
@@ -219,27 +219,27 @@ mod tests {
         LogId::new(leadership(1, 1), index)
     }
 
-    /// An encoded state that has applied all up to `index`.
+    /// An encoded state that has applied all entries up to `index`.
     fn state_at(index: u64) -> Vec<u8> {
-        encode(&(Nothing, Some(log_id(index)), StoredMembership::default()))
+        encode(&(EmptyMachine, Some(log_id(index)), StoredMembership::default()))
     }
 
-    /// A state machine that has applied all up to `index`.
+    /// A state machine that has applied all entries up to `index`.
     fn machine_at(index: u64) -> StateMachine {
         let arrivals = Arc::new(Arrivals::new(Arc::new(|| ())));
-        let state = Replicated::<Nothing>::open(Some(&state_at(index)), arrivals, None).expect("it was encoded");
+        let state = Replicated::<EmptyMachine>::open(Some(&state_at(index)), arrivals, None).expect("it was encoded");
         let storage = Arc::new(TestStorage::default());
         let state = SnapshottedState { state: Arc::new(state), storage, saving: Arc::default() };
         StateMachine {
             group: GROUP,
-            events: Arc::new(Unheard),
+            events: Arc::new(IgnoreEvents),
             snapshots: Arc::new(Semaphore::new(1)),
-            state: State::InMemory(state),
+            state: StateBackend::InMemory(state),
         }
     }
 
     #[tokio::test]
-    async fn a_snapshot_that_is_installed_is_not_replaced_by_one_of_an_earlier_state() {
+    async fn an_older_snapshot_never_replaces_an_installed_one() {
         for is_built_first in [false, true] {
             let mut machine = machine_at(186);
             let mut builder = machine.clone();
@@ -254,9 +254,9 @@ mod tests {
 
             built.expect("memory does not fail");
             installed.expect("memory does not fail");
-            let kept = machine.get_current_snapshot().await.expect("memory does not fail").expect("one was saved");
-            assert_eq!(kept.meta.last_log_id, Some(log_id(224)), "built first: {is_built_first}");
-            assert_eq!(machine.state.shared().applied().0, Some(log_id(224)), "built first: {is_built_first}");
+            let current = machine.get_current_snapshot().await.expect("memory does not fail").expect("one was saved");
+            assert_eq!(current.meta.last_log_id, Some(log_id(224)), "built first: {is_built_first}");
+            assert_eq!(machine.state.group_state().applied().0, Some(log_id(224)), "built first: {is_built_first}");
         }
     }
 }

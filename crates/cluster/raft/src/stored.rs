@@ -21,14 +21,14 @@ use crate::machine::StoredMachine;
 use crate::planted::Planted;
 use crate::position::Position;
 use crate::replicated::GroupState;
-use crate::types::{Entry, LogId, Payload, SnapshotMeta, StoredMembership};
+use crate::type_config::{Entry, LogId, Payload, SnapshotMeta, StoredMembership};
 
 /// The key of the applied log position. All other keys are longer.
-const POSITION: &[u8] = &[0];
+const POSITION_KEY: &[u8] = &[0];
 
 /// Returns the log position and membership that the records reflect.
 fn read_position(records: &dyn Read) -> io::Result<Position> {
-    let position = records.get(POSITION).map_err(io::Error::other)?;
+    let position = records.get(POSITION_KEY).map_err(io::Error::other)?;
     Ok(position.as_deref().map(decode).transpose()?.unwrap_or_default())
 }
 
@@ -41,7 +41,7 @@ pub(crate) fn applied_index(records: &dyn RecordStorage) -> io::Result<u64> {
 /// Durably assigns the records to another log.
 pub(crate) async fn replace_position(records: &dyn RecordStorage, position: &Position) -> io::Result<()> {
     let encoded = encode(position);
-    let change = move |store: &mut dyn Store| store.put(POSITION, &encoded);
+    let change = move |store: &mut dyn Store| store.put(POSITION_KEY, &encoded);
     records.change(Box::new(change)).await.map_err(io::Error::other)?;
     records.sync().await.map_err(io::Error::other)
 }
@@ -118,7 +118,7 @@ pub(crate) trait StoredState: GroupState {
     fn apply(self: Arc<Self>, entries: Vec<(Entry, bool)>) -> BoxFuture<'static, io::Result<Vec<Payload>>>;
 
     /// Syncs the records and returns a point-in-time view of them.
-    fn saved(self: Arc<Self>) -> BoxFuture<'static, io::Result<(SnapshotMeta, RecordView)>>;
+    fn synced_view(self: Arc<Self>) -> BoxFuture<'static, io::Result<(SnapshotMeta, RecordView)>>;
 
     /// Stages a part of an incoming snapshot.
     fn receive(&self, part: IncomingRecords) -> BoxFuture<'static, io::Result<()>>;
@@ -157,19 +157,19 @@ impl<M: StoredMachine> StoredState for Stored<M> {
             let before = self.position.lock().0.clone();
             let (sender, applied) = oneshot::channel();
             let change = move |store: &mut dyn Store| {
-                let done = apply_all::<M>(store, before, &entries)?;
-                drop(sender.send(done));
+                let outcome = apply_all::<M>(store, before, &entries)?;
+                drop(sender.send(outcome));
                 Ok(())
             };
             self.records.change(Box::new(change)).await.map_err(io::Error::other)?;
-            let (position, returned) = applied.await.map_err(io::Error::other)?;
+            let (position, results) = applied.await.map_err(io::Error::other)?;
             self.advance(position, arrival);
-            Ok(returned)
+            Ok(results)
         }
         .boxed()
     }
 
-    fn saved(self: Arc<Self>) -> BoxFuture<'static, io::Result<(SnapshotMeta, RecordView)>> {
+    fn synced_view(self: Arc<Self>) -> BoxFuture<'static, io::Result<(SnapshotMeta, RecordView)>> {
         async move {
             // Take the view first, so that the sync covers everything in it.
             let view = self.records.view().map_err(io::Error::other)?;
@@ -205,7 +205,7 @@ fn apply_all<M: StoredMachine>(
     entries: &[(Entry, bool)],
 ) -> Result<(Position, Vec<Payload>), StoreError> {
     let unreadable = |error: crate::codec::DecodeError| StoreError::Failed { reason: error.to_string() };
-    let mut returned = Vec::with_capacity(entries.len());
+    let mut results = Vec::with_capacity(entries.len());
     for (entry, is_wanted) in entries {
         debug_assert!(position.applied < Some(entry.log_id), "{} is applied after {position:?}", entry.log_id);
         let mut applied = Payload::default();
@@ -223,12 +223,12 @@ fn apply_all<M: StoredMachine>(
             }
         }
         position.applied = Some(entry.log_id);
-        returned.push(applied);
+        results.push(applied);
     }
     // Only an injected simulation bug skips this write, on every second entry.
     let is_forgotten = Planted::PositionForgotten.is_made() && position.applied.is_some_and(|last| last.index % 2 == 0);
     if !is_forgotten {
-        store.put(POSITION, &encode(&position))?;
+        store.put(POSITION_KEY, &encode(&position))?;
     }
-    Ok((position, returned))
+    Ok((position, results))
 }

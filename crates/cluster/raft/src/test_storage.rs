@@ -9,9 +9,9 @@ use tollgate_storage::{
 
 use crate::events::{Events, GroupEvent};
 
-pub(crate) struct Unheard;
+pub(crate) struct IgnoreEvents;
 
-impl Events for Unheard {
+impl Events for IgnoreEvents {
     fn on(&self, _group: u32, _event: GroupEvent) {}
 }
 
@@ -21,7 +21,7 @@ pub(crate) struct TestStorage {
     written: MemoryStorage,
     synced: Mutex<MemoryStorage>,
     pub(crate) syncs: Gate,
-    pub(crate) room: Gate,
+    pub(crate) capacity: Gate,
     /// The number of log reads.
     pub(crate) reads: Mutex<u64>,
     /// Whether a write panics in its caller's task.
@@ -70,7 +70,7 @@ impl Storage for TestStorage {
     }
 
     fn room(&self) -> Completion {
-        self.room.pass()
+        self.capacity.pass()
     }
 
     fn entries(&self, group: GroupId, range: Range<u64>) -> Completion<Vec<(u64, Vec<u8>)>> {

@@ -6,7 +6,7 @@ use openraft::raft::{AppendError, AppendResult, VoteRequest};
 use openraft::vote::RaftLeaderId;
 use serde::{Deserialize, Serialize};
 
-use crate::types::{LogId, TypeConfig, Vote};
+use crate::type_config::{LogId, TypeConfig, Vote};
 
 /// A follower's response to entries or a heartbeat.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
@@ -81,7 +81,7 @@ impl Candidacy {
 mod tests {
     use super::*;
     use crate::codec::encode;
-    use crate::types::leadership;
+    use crate::type_config::leadership;
 
     #[test]
     fn the_layouts_are_those_of_earlier_releases() {

@@ -9,14 +9,14 @@ use tokio::time::Instant;
 
 use super::Replica;
 use crate::planted::Planted;
-use crate::types::{LeaderId, TypeConfig};
+use crate::type_config::{LeaderId, TypeConfig};
 
 impl Replica {
     /// Returns when a quorum last confirmed this node as leader. Returns `None` if it is not the leader, is
     /// unconfirmed, or has not applied its predecessors' entries.
     pub fn confirmed_at(&self) -> Option<Instant> {
         let leadership = self.leadership()?;
-        self.quorum_acked().filter(|_| self.knows_all(leadership) || Planted::ConfirmedBeforeCatchUp.is_made())
+        self.quorum_acked().filter(|_| self.is_caught_up(leadership) || Planted::ConfirmedBeforeCatchUp.is_made())
     }
 
     /// Stops or resumes heartbeats and elections. A dormant group costs no CPU, but the caller must wake its followers
@@ -51,11 +51,11 @@ impl Replica {
 
             let leadership = self.leadership();
             let acked = leadership.and_then(|_| self.quorum_acked());
-            let is_silent = self.check_quorum.is_due(leadership, acked, Instant::now());
+            let is_suspended = self.check_quorum.update(leadership, acked, Instant::now());
 
             // A group that has stopped is reported by `watch_failure`.
             if leadership.is_some()
-                && !is_silent
+                && !is_suspended
                 && let Err(error) = self.raft.trigger().heartbeat().await
             {
                 tracing::debug!(group = %self.id, %error, "failed to trigger heartbeat");

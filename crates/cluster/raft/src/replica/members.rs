@@ -10,13 +10,13 @@ use openraft::{BasicNode, ChangeMembers, RaftMetrics};
 use super::Replica;
 use crate::errors::MembershipError;
 use crate::planted::Planted;
-use crate::types::{NodeId, TypeConfig, term_of};
+use crate::type_config::{NodeId, TypeConfig, term_of};
 
 /// The timeout for a new voter to catch up. Replication continues after it, and the next attempt waits again.
-const CATCH_UP: Duration = Duration::from_secs(20);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The maximum lag, in entries, of a leadership transfer target. The target catches up during the transfer.
-const SMALL_LAG: u64 = 64;
+const MAX_SUCCESSOR_LAG: u64 = 64;
 
 impl Replica {
     /// Returns the other voters that are sufficiently up to date to take over leadership.
@@ -24,7 +24,8 @@ impl Replica {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let last = metrics.last_log_index.unwrap_or(0);
-        let up_to_date = |node: &NodeId| matched(&metrics, *node).is_some_and(|matched| matched + SMALL_LAG >= last);
+        let up_to_date =
+            |node: &NodeId| matched(&metrics, *node).is_some_and(|matched| matched + MAX_SUCCESSOR_LAG >= last);
         let voters = metrics.membership_config.voter_ids().filter(|node| *node != metrics.id);
 
         // A new leader needs several round trips to find the end of a follower's log. A transfer does not wait that long.
@@ -43,9 +44,11 @@ impl Replica {
         let membership = &metrics.membership_config;
         let is_committed = metrics.committed_membership_config == *membership;
         let changed = membership.log_id().map_or(0, |changed| changed.index);
-        let knows =
+        let has_membership =
             |node: &NodeId| *node == metrics.id || matched(&metrics, *node).is_some_and(|matched| matched >= changed);
-        is_committed && membership.get_joint_config().len() == 1 && membership.nodes().all(|(node, _)| knows(node))
+        is_committed
+            && membership.get_joint_config().len() == 1
+            && membership.nodes().all(|(node, _)| has_membership(node))
     }
 
     /// Returns whether decisions need a quorum of both the old and the new voters. If a leader fails in that state, it
@@ -57,7 +60,7 @@ impl Replica {
 
     /// Returns whether a call of [`Replica::change_members`] is in progress on this node.
     pub fn is_changing_members(&self) -> bool {
-        self.changing.try_lock().is_err()
+        self.membership_change.try_lock().is_err()
     }
 
     /// Sets the group's voters and learners. New voters catch up first. If more than one voter changes, decisions need a
@@ -73,25 +76,25 @@ impl Replica {
         };
         debug_assert!(!voters.is_empty(), "a group without voters never commits again");
         debug_assert!(voters.is_disjoint(learners), "a node cannot be both voter and learner");
-        let _one_at_a_time = self.changing.lock().await;
+        let _one_at_a_time = self.membership_change.lock().await;
         let wanted: BTreeSet<NodeId> = voters.union(learners).copied().collect();
-        let present = self.members();
+        let current = self.members();
 
         // New members catch up as learners first, so that the quorum never waits for them.
-        for node in wanted.difference(&present) {
+        for node in wanted.difference(&current) {
             self.raft.add_learner(*node, BasicNode::default(), false).await.map_err(failed)?;
         }
 
         if !Planted::PromotedBeforeCatchUp.is_made() {
-            self.followed_by(voters.difference(&self.voters()).copied().collect()).await?;
+            self.wait_for_catch_up(voters.difference(&self.voters()).copied().collect()).await?;
         }
         if self.voters() != *voters || self.is_joint() {
             self.raft.change_membership(ChangeMembers::ReplaceAllVoters(voters.clone()), true).await.map_err(failed)?;
         }
 
-        let gone: BTreeSet<NodeId> = self.members().difference(&wanted).copied().collect();
-        if !gone.is_empty() {
-            self.raft.change_membership(ChangeMembers::RemoveNodes(gone), true).await.map_err(failed)?;
+        let removed: BTreeSet<NodeId> = self.members().difference(&wanted).copied().collect();
+        if !removed.is_empty() {
+            self.raft.change_membership(ChangeMembers::RemoveNodes(removed), true).await.map_err(failed)?;
         }
 
         Ok(())
@@ -99,18 +102,18 @@ impl Replica {
 
     /// Waits until `nodes` have replicated the current log. A lagging node may not even host the group, and promoting
     /// such nodes could block commits permanently. Openraft's own wait treats any short log as caught up.
-    async fn followed_by(&self, nodes: Vec<NodeId>) -> Result<(), MembershipError> {
-        let reached = self.raft.metrics().borrow_watched().last_log_index.unwrap_or(0);
-        let follows = |metrics: &RaftMetrics<TypeConfig>, node: NodeId| {
-            node == metrics.id || matched(metrics, node).is_some_and(|matched| matched >= reached)
+    async fn wait_for_catch_up(&self, nodes: Vec<NodeId>) -> Result<(), MembershipError> {
+        let last_index = self.raft.metrics().borrow_watched().last_log_index.unwrap_or(0);
+        let has_caught_up = |metrics: &RaftMetrics<TypeConfig>, node: NodeId| {
+            node == metrics.id || matched(metrics, node).is_some_and(|matched| matched >= last_index)
         };
-        let is_over = |metrics: &RaftMetrics<TypeConfig>| {
-            metrics.replication.is_none() || nodes.iter().all(|node| follows(metrics, *node))
+        let is_done = |metrics: &RaftMetrics<TypeConfig>| {
+            metrics.replication.is_none() || nodes.iter().all(|node| has_caught_up(metrics, *node))
         };
-        let waited = self.raft.wait(Some(CATCH_UP)).metrics(is_over, "new voters catch up").await;
+        let waited = self.raft.wait(Some(CATCH_UP_TIMEOUT)).metrics(is_done, "new voters catch up").await;
         let metrics = waited.map_err(|error| MembershipError(error.to_string()))?;
-        let lead_on = metrics.replication.is_some();
-        if lead_on { Ok(()) } else { Err(lost_leadership()) }
+        let is_still_leader = metrics.replication.is_some();
+        if is_still_leader { Ok(()) } else { Err(lost_leadership()) }
     }
 }
 

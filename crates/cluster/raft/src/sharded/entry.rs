@@ -9,7 +9,7 @@ use crate::machine::ShardMachine;
 
 /// The first byte of an entry or snapshot of a shared log, where other data has its encoding version. A sequence of
 /// encoded values follows. This is encoding extension 9.
-pub(super) const SHARED: u8 = 0xff;
+pub(super) const SHARED_LOG_TAG: u8 = 0xff;
 
 /// One shard's part of an entry.
 #[derive(Debug, Deserialize, Serialize)]
@@ -64,7 +64,7 @@ pub enum Outcome<M: ShardMachine> {
 /// Starts an entry with several items.
 pub(super) fn begin() -> Vec<u8> {
     let mut entry = Vec::with_capacity(1_024);
-    entry.push(SHARED);
+    entry.push(SHARED_LOG_TAG);
     entry
 }
 
@@ -74,7 +74,7 @@ pub(super) fn append<M: ShardMachine>(entry: Vec<u8>, item: &Item<M>) -> Vec<u8>
 
 /// Decodes the items of an entry. Returns `None` if the entry is a bare command.
 pub(super) fn items<M: ShardMachine>(entry: &[u8]) -> Result<Option<Vec<Item<M>>>, DecodeError> {
-    let Some(mut rest) = entry.strip_prefix(&[SHARED]) else { return Ok(None) };
+    let Some(mut rest) = entry.strip_prefix(&[SHARED_LOG_TAG]) else { return Ok(None) };
     let next = || (!rest.is_empty()).then(|| decode_next(&mut rest));
     std::iter::from_fn(next).collect::<Result<_, _>>().map(Some)
 }

@@ -14,13 +14,13 @@ use crate::codec::{decode, encode};
 use crate::errors::ProposeError;
 use crate::group::ShardedGroup;
 use crate::machine::ShardMachine;
-use crate::types::{LeaderId, Payload};
+use crate::type_config::{LeaderId, Payload};
 
 /// An entry of this size takes no further item.
 const FULL_ENTRY_BYTES: usize = 512 << 10;
 
 /// [`Proposer::is_backlogged`] from this many items. A shard's leader proposes one item at a time, so it needs no bound.
-const BACKLOG: usize = 512;
+const BACKLOG_ITEMS: usize = 512;
 
 /// Receives the outcome of an item, on the proposer's task.
 type Completion<M> = Box<dyn FnOnce(Result<Outcome<M>, ProposeError>) + Send>;
@@ -56,7 +56,7 @@ impl<M: ShardMachine> Proposer<M> {
 
     /// Returns whether so many items wait that those from other nodes should be rejected.
     pub fn is_backlogged(&self) -> bool {
-        self.queue.lock().items.len() >= BACKLOG
+        self.queue.lock().items.len() >= BACKLOG_ITEMS
     }
 
     /// Adds an item to the next entry, and calls `completion` once that is applied. After an error, the next leader may

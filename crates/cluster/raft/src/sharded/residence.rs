@@ -94,7 +94,7 @@ impl<M: ShardMachine> Resident<M> {
         match operation {
             Operation::Command(command) if self.is_open(moves) => {
                 let mut content = self.cell.write();
-                content.note_arrival(arrival);
+                content.record_arrival(arrival);
                 return Outcome::Applied(content.machine.apply_shared(&command));
             }
             Operation::Seal { to } if self.is_open(moves) && self.cell.read(M::may_move) => {

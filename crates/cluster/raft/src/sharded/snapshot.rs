@@ -9,11 +9,11 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tollgate_storage::Progress;
 
-use super::entry::SHARED;
+use super::entry::SHARED_LOG_TAG;
 use super::residence::{Residence, Resident};
 use crate::codec::{DecodeError, decode_next, encode_into, encode_with};
 use crate::machine::ShardMachine;
-use crate::machine_cell::Copied;
+use crate::machine_cell::MachineCopy;
 use crate::position::Position;
 
 /// A copy of one shard.
@@ -29,7 +29,7 @@ pub(super) struct SavedShard<M> {
 
 impl<M: ShardMachine> SavedShard<M> {
     pub(super) fn of(shard: u32, resident: &Resident<M>, position: &Position) -> Self {
-        let Copied::Current(machine) = resident.cell.copy() else {
+        let MachineCopy::Current(machine) = resident.cell.copy() else {
             unreachable!("the first entry of a shared log converts the state")
         };
         let until = position.next_index().max(resident.restored_until);
@@ -45,7 +45,7 @@ pub(super) fn encode<M: ShardMachine>(
     progress: Progress<'_>,
 ) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(size_hint);
-    bytes.push(SHARED);
+    bytes.push(SHARED_LOG_TAG);
     shards.fold(encode_into(position, bytes), |bytes, shard| encode_with(&shard, bytes, progress))
 }
 
@@ -54,7 +54,7 @@ pub(super) type Decoded<M> = (Position, BTreeMap<u32, SavedShard<M>>);
 
 /// Returns `None` if the snapshot is not of a shared log.
 pub(super) fn decode<M: ShardMachine>(snapshot: &[u8]) -> Result<Option<Decoded<M>>, DecodeError> {
-    let Some(mut rest) = snapshot.strip_prefix(&[SHARED]) else { return Ok(None) };
+    let Some(mut rest) = snapshot.strip_prefix(&[SHARED_LOG_TAG]) else { return Ok(None) };
     let (position, mut shards) = (decode_next(&mut rest)?, BTreeMap::new());
     while !rest.is_empty() {
         let saved: SavedShard<M> = decode_next(&mut rest)?;

@@ -3,7 +3,7 @@
 use super::*;
 use crate::machine::Machine;
 use crate::tests::harness::Text;
-use crate::types::leadership;
+use crate::type_config::leadership;
 
 /// A text may move unless it ends in `!`.
 impl ShardMachine for Text {

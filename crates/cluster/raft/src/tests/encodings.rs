@@ -7,7 +7,7 @@ use tollgate_storage::{LogBatch, Storage};
 use super::harness::{GROUP, Node, commit, run};
 use crate::codec::{self, DecodeError};
 use crate::encoding_3;
-use crate::types::Payload;
+use crate::type_config::Payload;
 
 #[test]
 fn a_decoding_error_names_its_cause() {

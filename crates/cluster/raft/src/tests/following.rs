@@ -8,7 +8,7 @@ use tokio::time::timeout;
 
 use super::harness::{GROUP, Node, entries, log_id, ms, run, vote};
 use crate::calls::{Call, RaftRequest, SnapshotPart};
-use crate::types::{AppendEntries, Entry, LogId, SnapshotMeta, TypeConfig, Vote};
+use crate::type_config::{AppendEntries, Entry, LogId, SnapshotMeta, TypeConfig, Vote};
 use crate::wire::{AppendResponse, Candidacy};
 use crate::{Founding, RaftCall, RaftRefusal, leadership};
 
@@ -47,16 +47,16 @@ async fn votes_entries_and_snapshots_are_acknowledged_only_after_their_sync() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_full_disk_rejects_requests_until_it_has_room() {
+async fn a_full_disk_rejects_requests_until_it_has_capacity() {
     let node = Node::new();
     let group = node.open(Founding::LateFounder).await;
-    node.storage.room.close();
+    node.storage.capacity.close();
     let mut appending = node.append(entries(0..1)).boxed();
     assert!(timeout(ms(100), &mut appending).await.is_err() && group.takes_nothing());
     assert_eq!(node.heartbeat(vote()).await, Err(RaftRefusal::DiskFull));
     assert_eq!(node.receive::<()>(RaftRequest::Vote(candidacy(6))).await, Err(RaftRefusal::DiskFull));
 
-    node.storage.room.open(&Ok(()));
+    node.storage.capacity.open(&Ok(()));
     assert_eq!(appending.await, Ok(AppendResponse::Success));
     assert!(!group.takes_nothing());
 }

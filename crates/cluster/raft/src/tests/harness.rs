@@ -18,9 +18,9 @@ use tollgate_storage::GroupId;
 
 use crate::calls::{Call, RaftRequest};
 use crate::codec::{decode, encode};
-use crate::heartbeats::HeartbeatAnswer;
+use crate::heartbeats::HeartbeatResponse;
 use crate::test_storage::TestStorage;
-use crate::types::{AppendEntries, Entry, LogId, Payload, TypeConfig, Vote};
+use crate::type_config::{AppendEntries, Entry, LogId, Payload, TypeConfig, Vote};
 use crate::wire::AppendResponse;
 use crate::{
     CallFailure, Calls, Events, Founding, Group, GroupEvent, GroupStartError, Host, HostOptions, HostedGroups, Machine,
@@ -76,8 +76,9 @@ pub(super) struct Script {
 
 impl Script {
     fn respond(&self, call: &Call) -> Result<Vec<u8>, CallFailure> {
-        let appended =
-            || -> HeartbeatAnswer { Ok(self.higher_vote.map_or(AppendResponse::Success, AppendResponse::HigherVote)) };
+        let appended = || -> HeartbeatResponse {
+            Ok(self.higher_vote.map_or(AppendResponse::Success, AppendResponse::HigherVote))
+        };
         Ok(match call {
             Call::Heartbeats(heartbeats) => encode(&heartbeats.iter().map(|_| appended()).collect::<Vec<_>>()),
             Call::Group(_, RaftRequest::Append(request))
@@ -180,13 +181,13 @@ impl Node {
         decode(&self.hosted.answer(2, RaftCall(Call::Group(GROUP.0, request))).await).expect("the response decodes")
     }
 
-    pub(super) async fn append(&self, request: AppendEntries) -> HeartbeatAnswer {
+    pub(super) async fn append(&self, request: AppendEntries) -> HeartbeatResponse {
         self.receive(RaftRequest::Append(request)).await
     }
 
-    pub(super) async fn heartbeat(&self, vote: Vote) -> HeartbeatAnswer {
+    pub(super) async fn heartbeat(&self, vote: Vote) -> HeartbeatResponse {
         let call = RaftCall(Call::Heartbeats(vec![(GROUP.0, AppendEntries { vote, ..entries(0..0) })]));
-        decode::<Vec<HeartbeatAnswer>>(&self.hosted.answer(2, call).await).expect("the response decodes").remove(0)
+        decode::<Vec<HeartbeatResponse>>(&self.hosted.answer(2, call).await).expect("the response decodes").remove(0)
     }
 }
 

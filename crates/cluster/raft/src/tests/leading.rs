@@ -167,14 +167,14 @@ async fn a_panic_in_raft_is_reported_as_a_failure() {
 async fn stopping_times_out_on_a_full_disk_and_completes_later() {
     let node = Node::new();
     let group = node.found(1).await;
-    node.storage.room.close();
+    node.storage.capacity.close();
     assert!(timeout(ms(10), commit(&group, 100)).await.is_err());
 
     let began = Instant::now();
     group.stop().await;
     assert_eq!(began.elapsed(), ms(2_000));
 
-    node.storage.room.open(&Ok(()));
+    node.storage.capacity.open(&Ok(()));
     sleep(ms(10)).await;
     assert!(!group.is_running());
 }

@@ -10,8 +10,8 @@ use tokio::time::{sleep, timeout};
 use super::harness::{ENTRY_BYTES, GROUP, command, log_id, ms, vote};
 use crate::arrivals::Arrivals;
 use crate::log_store::LogStore;
-use crate::test_storage::{TestStorage, Unheard};
-use crate::types::Vote;
+use crate::test_storage::{IgnoreEvents, TestStorage};
+use crate::type_config::Vote;
 
 /// Exactly four entries of this size fit in the cache.
 const LARGE_BYTES: usize = 64 << 10;
@@ -25,8 +25,9 @@ struct Log {
 impl Log {
     async fn open(storage: Arc<TestStorage>) -> Self {
         let arrivals = Arc::new(Arrivals::new(Arc::new(|| ())));
-        let store =
-            LogStore::open(GROUP, storage.clone(), Arc::new(Unheard), arrivals.clone()).await.expect("the log opens");
+        let store = LogStore::open(GROUP, storage.clone(), Arc::new(IgnoreEvents), arrivals.clone())
+            .await
+            .expect("the log opens");
         Self { store, storage, arrivals }
     }
 
@@ -104,7 +105,7 @@ async fn the_commit_position_is_stored_unless_the_disk_is_full() {
     let mut log = Log::open(Arc::default()).await;
     log.store.save_committed(Some(log_id(3))).await.expect("the log is writable");
     log.store.save_commit_position();
-    log.storage.room.close();
+    log.storage.capacity.close();
     log.store.save_committed(Some(log_id(4))).await.expect("the write is skipped");
     log.store.save_commit_position();
 

@@ -17,7 +17,7 @@ use crate::check_quorum::CheckQuorum;
 use crate::heartbeats::Heartbeats;
 use crate::leadership;
 use crate::network::{Network, Remote};
-use crate::types::{SnapshotData, SnapshotMeta, TypeConfig, Vote};
+use crate::type_config::{SnapshotData, SnapshotMeta, TypeConfig, Vote};
 use crate::wire::AppendResponse::Success;
 
 async fn connect(script: Script) -> (Remote, Arc<Mutex<Script>>, Arc<CheckQuorum>) {
@@ -88,8 +88,8 @@ async fn a_leader_sends_nothing_without_a_quorum_or_before_it_is_confirmed_since
         let elected = Instant::now();
         let (mut remote, peers, check_quorum) =
             connect(Script { replaced_at: replaced.map(|at| elected + ms(at)), ..Script::default() }).await;
-        check_quorum.is_due(Some(leadership(5, 2)), None, elected);
-        check_quorum.is_due(Some(leadership(5, 2)), Some(elected + ms(confirmed)), elected + ms(now));
+        check_quorum.update(Some(leadership(5, 2)), None, elected);
+        check_quorum.update(Some(leadership(5, 2)), Some(elected + ms(confirmed)), elected + ms(now));
 
         assert_eq!(
             remote.append_entries(entries(0..1), option()).await.is_ok(),

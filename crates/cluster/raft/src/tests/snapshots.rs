@@ -11,7 +11,7 @@ use super::harness::{ENTRY_BYTES, GROUP, Node, SNAPSHOT_LOG_BYTES, Text, command
 use crate::calls::{RaftRequest, SnapshotPart};
 use crate::codec::{decode, encode};
 use crate::snapshot_parts::{SnapshotParts, part_bytes};
-use crate::types::{AppendEntries, SnapshotData, SnapshotMeta, StoredMembership, TypeConfig, Vote};
+use crate::type_config::{AppendEntries, SnapshotData, SnapshotMeta, StoredMembership, TypeConfig, Vote};
 use crate::{Founding, GroupEvent, GroupStartError, RaftRefusal, Replica};
 
 /// Returns whether a compaction saves a snapshot.

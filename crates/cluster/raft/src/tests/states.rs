@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tollgate_storage::{MemoryRecords, RecordStorages};
 
 use super::harness::{GROUP, Text, command, log_id, ms};
-use crate::arrivals::{Arrivals, NoteArrivals};
+use crate::arrivals::{Arrivals, RecordArrivals};
 use crate::replicated::{GroupState, ReplicatedState};
 use crate::stored::StoredState;
 use crate::{Replicated, Stored};
@@ -52,7 +52,7 @@ async fn fingerprints_are_equal_exactly_for_equal_states() {
 }
 
 #[tokio::test]
-async fn each_command_notifies_readers_and_inherits_the_witness_of_earlier_ones() {
+async fn each_command_notifies_readers_and_inherits_is_from_proposer() {
     for (count, is_from_proposer) in [(1, false), (2, true), (3, true)] {
         let commands = vec!["a"; count];
         let (memory, disk) = (in_memory(&commands), on_disk(&MemoryRecords::default(), &commands).await);
@@ -65,7 +65,7 @@ async fn each_command_notifies_readers_and_inherits_the_witness_of_earlier_ones(
 }
 
 #[test]
-fn an_installed_snapshot_notifies_readers_but_is_no_witness() {
+fn an_installed_snapshot_notifies_readers_but_is_not_from_the_proposer() {
     let (state, snapshot) = (in_memory(&[]), in_memory(&["a", "b"]).snapshot(&mut |_| ()).1);
     Arc::clone(&state).decode(&snapshot).expect("the snapshot decodes")();
 
@@ -79,7 +79,7 @@ fn an_installed_snapshot_notifies_readers_but_is_no_witness() {
 async fn saved_records_survive_a_crash_with_their_position() {
     for count in [1, 2] {
         let (disk, last) = (MemoryRecords::default(), Some(log_id(count as u64 - 1)));
-        let (meta, _) = on_disk(&disk, &vec!["a"; count]).await.saved().await.expect("the records sync");
+        let (meta, _) = on_disk(&disk, &vec!["a"; count]).await.synced_view().await.expect("the records sync");
         disk.crash();
         assert_eq!((meta.last_log_id, on_disk(&disk, &[]).await.applied().0), (last, last));
     }

@@ -19,25 +19,25 @@ use tollgate_storage::{GroupId, MemoryRecords, MemoryStorage, RecordStorages};
 
 const GROUP: GroupId = GroupId(3);
 
-/// Deadline for whatever a test waits for, on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(20);
+/// The maximum wait of a test. It allows for a busy machine.
+const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Heartbeats of a leader.
-const BEAT: Duration = Duration::from_millis(50);
+/// The time between a leader's heartbeats.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(50);
 
-/// A network in memory. A node that is not in it does not answer.
+/// A network in memory. A node that is not in it does not respond.
 #[derive(Clone, Default)]
 struct Network(Arc<Mutex<BTreeMap<NodeId, Arc<HostedGroups>>>>);
 
-/// The way of one node to the others.
-struct Way {
+/// Sends one node's requests through the network.
+struct NodeCalls {
     from: NodeId,
     network: Network,
 }
 
-impl Calls for Way {
+impl Calls for NodeCalls {
     fn call(&self, to: NodeId, call: RaftCall, _deadline: Duration) -> BoxFuture<'_, Result<Vec<u8>, CallFailure>> {
-        let hosted = self.network.0.lock().expect("nobody panics with it").get(&to).cloned();
+        let hosted = self.network.0.lock().expect("the lock is not poisoned").get(&to).cloned();
         async move {
             let hosted = hosted.ok_or_else(|| CallFailure::NoAnswer(format!("node {to} is away")))?;
             // As over a wire.
@@ -48,14 +48,14 @@ impl Calls for Way {
     }
 }
 
-struct Unheard;
+struct IgnoreEvents;
 
-impl Events for Unheard {
+impl Events for IgnoreEvents {
     fn on(&self, _group: u32, _event: GroupEvent) {}
 }
 
 /// A kind of state, which says how its groups are opened and changed.
-pub(crate) trait Kind: Send + Sync + 'static {
+pub(crate) trait StateKind: Send + Sync + 'static {
     type Group: Deref<Target = Replica> + Send + Sync + 'static;
     type Command: Debug + Sync;
     type Applied;
@@ -69,7 +69,7 @@ pub(crate) trait Kind: Send + Sync + 'static {
 /// A state in memory, with its clock.
 pub(crate) struct InMemory<M: Machine>(pub(crate) fn() -> M::Reading);
 
-impl<M: Machine> Kind for InMemory<M> {
+impl<M: Machine> StateKind for InMemory<M> {
     type Group = Group<M>;
     type Command = M::Command;
     type Applied = M::Applied;
@@ -86,7 +86,7 @@ impl<M: Machine> Kind for InMemory<M> {
 /// A state in records, with its clock.
 pub(crate) struct InRecords<M: StoredMachine>(pub(crate) fn() -> M::Reading);
 
-impl<M: StoredMachine> Kind for InRecords<M> {
+impl<M: StoredMachine> StateKind for InRecords<M> {
     type Group = StoredGroup<M>;
     type Command = M::Command;
     type Applied = M::Applied;
@@ -102,7 +102,7 @@ impl<M: StoredMachine> Kind for InRecords<M> {
 }
 
 /// Nodes, each with a replica of the group.
-pub(crate) struct Cluster<K: Kind> {
+pub(crate) struct Cluster<K: StateKind> {
     pub(crate) groups: BTreeMap<NodeId, Arc<K::Group>>,
     network: Network,
     storages: BTreeMap<NodeId, (MemoryStorage, MemoryRecords)>,
@@ -111,8 +111,8 @@ pub(crate) struct Cluster<K: Kind> {
     kind: K,
 }
 
-impl<K: Kind> Cluster<K> {
-    /// As many nodes, which found the group.
+impl<K: StateKind> Cluster<K> {
+    /// Starts `nodes` nodes, which found the group.
     pub(crate) async fn start(nodes: NodeId, kind: K) -> Self {
         let founders: BTreeSet<NodeId> = (1..=nodes).collect();
         let mut cluster = Self {
@@ -142,12 +142,12 @@ impl<K: Kind> Cluster<K> {
         let host = Host::new(HostOptions {
             node,
             storage: Arc::new(storage.clone()),
-            calls: Arc::new(Way { from: node, network: self.network.clone() }),
+            calls: Arc::new(NodeCalls { from: node, network: self.network.clone() }),
             hosted: Arc::clone(&hosted),
-            events: Arc::new(Unheard),
+            events: Arc::new(IgnoreEvents),
             snapshot_log_bytes: 1 << 20,
         });
-        self.network.0.lock().expect("nobody panics with it").insert(node, hosted);
+        self.network.0.lock().expect("the lock is not poisoned").insert(node, hosted);
 
         let after = if node == 1 { Duration::ZERO } else { Duration::from_millis(700) };
         let founding = if self.founders.contains(&node) {
@@ -160,7 +160,7 @@ impl<K: Kind> Cluster<K> {
         let heartbeat = tokio::spawn(async move {
             loop {
                 beating.beat().await;
-                sleep(BEAT).await;
+                sleep(HEARTBEAT_INTERVAL).await;
             }
         });
         self.heartbeats.insert(node, heartbeat);
@@ -169,7 +169,7 @@ impl<K: Kind> Cluster<K> {
 
     /// Stops a node. Its storage stays.
     pub(crate) async fn stop(&mut self, node: NodeId) {
-        self.network.0.lock().expect("nobody panics with it").remove(&node);
+        self.network.0.lock().expect("the lock is not poisoned").remove(&node);
         self.heartbeats.remove(&node).expect("it runs").abort();
         self.groups.remove(&node).expect("it runs").stop().await;
     }
@@ -182,19 +182,19 @@ impl<K: Kind> Cluster<K> {
 
     /// The node that leads the group and runs.
     pub(crate) async fn leader(&self) -> NodeId {
-        let late = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             if let Some((node, _)) = self.groups.iter().find(|(_, group)| group.confirmed_at().is_some()) {
                 return *node;
             }
-            assert!(Instant::now() < late, "nobody leads");
+            assert!(Instant::now() < deadline, "no leader was elected");
             sleep(Duration::from_millis(5)).await;
         }
     }
 
     /// Proposes a command to the leader until one has committed it, and returns what it returned.
     pub(crate) async fn propose(&self, command: K::Command) -> K::Applied {
-        let late = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let group = &self.groups[&self.leader().await];
             if let Some(leadership) = group.leadership()
@@ -202,15 +202,15 @@ impl<K: Kind> Cluster<K> {
             {
                 return applied;
             }
-            assert!(Instant::now() < late, "nobody commits {command:?}");
+            assert!(Instant::now() < deadline, "no leader committed {command:?}");
         }
     }
 
     /// Waits until something holds for every replica.
     pub(crate) async fn until(&self, what: &str, holds: impl Fn(&K::Group) -> bool) {
-        let late = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while !self.groups.values().all(|group| holds(group)) {
-            assert!(Instant::now() < late, "not so in time: {what}");
+            assert!(Instant::now() < deadline, "timed out: {what}");
             sleep(Duration::from_millis(5)).await;
         }
     }

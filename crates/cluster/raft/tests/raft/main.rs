@@ -82,7 +82,7 @@ fn has_lines(lines: u64) -> impl Fn(&StoredGroup<Pages>) -> bool {
 }
 
 #[tokio::test]
-async fn a_state_on_disk_goes_on_from_its_last_sync_and_the_log() {
+async fn a_state_on_disk_recovers_from_its_last_sync_and_the_log() {
     let mut cluster = Cluster::start(3, InRecords::<Pages>(|| ())).await;
     for number in 1..=5 {
         assert_eq!(cluster.propose(format!("line {number}")).await, number);
@@ -101,7 +101,7 @@ async fn a_state_on_disk_goes_on_from_its_last_sync_and_the_log() {
 }
 
 #[tokio::test]
-async fn a_leadership_does_not_count_as_a_command_that_arrived() {
+async fn a_leaders_blank_entry_records_no_arrival() {
     let cluster = Cluster::start(1, InRecords::<Pages>(|| ())).await;
     cluster.leader().await;
     let group = &cluster.groups[&1];
@@ -127,7 +127,7 @@ async fn a_new_member_is_sent_the_records_in_parts() {
 }
 
 #[tokio::test]
-async fn a_group_replicates_whatever_state_it_is_given() {
+async fn a_group_replicates_any_state_machine() {
     let sums = Cluster::start(3, InMemory::<Sum>(|| ())).await;
     assert_eq!(sums.propose(40).await, 40);
     assert_eq!(sums.propose(2).await, 42);
@@ -141,21 +141,21 @@ async fn a_group_replicates_whatever_state_it_is_given() {
 }
 
 #[tokio::test]
-async fn a_command_is_refused_unless_its_leadership_lasts() {
+async fn a_proposal_under_another_leadership_is_rejected() {
     let cluster = Cluster::start(3, InMemory::<Sum>(|| ())).await;
     let leader = cluster.leader().await;
     let group = &cluster.groups[&leader];
     let term = group.term();
     for (claim, other) in [("of a later term", leadership(term + 1, leader)), ("of another node", leadership(term, 99))]
     {
-        let refused = group.propose(other, &7).await;
-        assert!(matches!(refused, Err(ProposeError::NotLeader)), "{claim}: {refused:?}");
+        let rejected = group.propose(other, &7).await;
+        assert!(matches!(rejected, Err(ProposeError::NotLeader)), "{claim}: {rejected:?}");
     }
     assert_eq!(cluster.propose(1).await, 1, "none of them was applied");
 }
 
 #[tokio::test]
-async fn a_group_goes_on_without_its_leader_and_where_its_storage_left_it() {
+async fn a_group_survives_its_leader_which_catches_up_after_a_restart() {
     let mut cluster = Cluster::start(3, InMemory::<Sum>(|| ())).await;
     assert_eq!(cluster.propose(5).await, 5);
     let first = cluster.leader().await;
@@ -168,7 +168,7 @@ async fn a_group_goes_on_without_its_leader_and_where_its_storage_left_it() {
 }
 
 #[tokio::test]
-async fn a_new_member_is_sent_a_snapshot_of_what_the_log_has_purged() {
+async fn a_new_member_receives_purged_entries_as_a_snapshot() {
     let mut cluster = Cluster::start(1, InMemory::<Lines>(|| 0)).await;
     for number in 0..100 {
         cluster.propose(format!("{number:01000}")).await;
@@ -183,7 +183,7 @@ async fn a_new_member_is_sent_a_snapshot_of_what_the_log_has_purged() {
 }
 
 #[tokio::test]
-async fn a_state_remembers_when_its_last_command_arrived_until_the_process_ends() {
+async fn the_last_arrival_does_not_survive_a_restart() {
     let mut cluster = Cluster::start(1, InMemory::<Lines>(|| 7)).await;
     cluster.propose("one".to_owned()).await;
     let arrival = |cluster: &Cluster<InMemory<Lines>>| cluster.groups[&1].state().read_arrival(|lines| lines.0.len());
