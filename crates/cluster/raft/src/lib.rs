@@ -22,6 +22,7 @@ mod errors;
 mod events;
 mod fence;
 mod group;
+mod group_state;
 mod heartbeats;
 mod host;
 mod incoming_snapshot;

@@ -15,10 +15,11 @@ use tollgate_storage::{GroupId, MetadataKey, RecordStorage, Storage};
 use crate::arrivals::{Arrivals, ReadClock};
 use crate::codec::decode;
 use crate::encoding_3::{NewOldState, upgrade_entry, upgrade_value};
+use crate::group_state::{GroupState, ReplicatedState, StoredState};
 use crate::machine::{Machine, ShardMachine, StoredMachine};
-use crate::replicated::{GroupState, Replicated, ReplicatedState};
+use crate::replicated::Replicated;
 use crate::sharded::{FirstShards, Sharded};
-use crate::stored::{Stored, StoredState};
+use crate::stored::Stored;
 use crate::type_config::{Entry, LogId, term_of};
 
 /// The number of entries that are in memory at a time.

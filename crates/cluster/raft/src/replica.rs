@@ -1,76 +1,35 @@
 //! The local replica of a Raft group, independent of its state machine type.
 
+mod compacting;
 mod leading;
 mod members;
+mod proposing;
+mod starting;
+mod stopping;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
-use futures::future::BoxFuture;
 use openraft::alias::InstantOf;
 use openraft::async_runtime::WatchReceiver;
-use openraft::errors::{ClientWriteError, Fatal};
-use openraft::impls::ProgressResponder;
 use openraft::vote::RaftLeaderId;
-use openraft::{BasicNode, Config, ServerState, SnapshotPolicy, WatchChangeHandle};
-use tollgate_storage::{GroupId, Storage};
+use openraft::{ServerState, WatchChangeHandle};
+use tollgate_storage::GroupId;
 
+pub use self::compacting::SNAPSHOT_LOG_BYTES;
+pub use self::starting::Founding;
+pub(crate) use self::starting::ReplicaParts;
 use crate::calls::Calls;
 use crate::check_quorum::CheckQuorum;
-use crate::errors::{GroupStartError, ProposeError};
-use crate::events::{Events, GroupEvent};
 use crate::fence::Fence;
-use crate::incoming_snapshot::{SnapshotSlot, drop_abandoned};
+use crate::group_state::GroupState;
+use crate::incoming_snapshot::SnapshotSlot;
 use crate::log_store::LogStore;
-use crate::network::Network;
-use crate::planted::Planted;
-use crate::replicated::GroupState;
 use crate::state_machine::{StateBackend, StateMachine};
-use crate::type_config::{LeaderId, LogId, NodeId, Payload, TypeConfig, Vote};
-
-/// The log growth that triggers a snapshot. If the state is larger, its size is the threshold instead. This keeps
-/// restarts fast without writing more bytes for snapshots than for the log.
-pub const SNAPSHOT_LOG_BYTES: u64 = 4 << 20;
-
-/// Minimum log growth since the last purge before a storage request triggers a snapshot.
-const MIN_SNAPSHOT_LOG_BYTES: u64 = 64 << 10;
-
-/// Entries retained after a snapshot for replicas that lag slightly. An entry may hold thousands of grants, so
-/// retaining more would make the storage request purges constantly.
-const RETAINED_ENTRIES: u64 = 16;
-
-/// Maximum attempts for a proposal made right after an election, before Raft recognizes the new leadership.
-const PROPOSAL_ATTEMPTS: u32 = 50;
-
-/// The same between regions, where one retransmission can delay the acknowledgement that Raft needs to accept writes.
-const CROSS_REGION_PROPOSAL_ATTEMPTS: u32 = 250;
-
-/// The delay between those attempts.
-const PROPOSAL_RETRY_DELAY: Duration = Duration::from_millis(2);
-
-/// Timeout for stopping a group, which would otherwise wait for a full disk.
-const STOP_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// How a replica starts when this node has no data for its group.
-#[derive(Clone, Debug)]
-pub enum Founding {
-    /// Other nodes bootstrap the group, and its leader adds this node.
-    Joined,
-    /// This node is an initial member, and the other initial members have already bootstrapped the group.
-    LateFounder,
-    /// Each voter bootstraps the group with the same membership. The preferred voter starts immediately and usually
-    /// becomes the leader. The others start after a delay, in case it is down.
-    Voters {
-        /// The voters.
-        voters: BTreeSet<NodeId>,
-        /// How long this node waits for another voter to bootstrap the group.
-        after: Duration,
-    },
-}
+use crate::type_config::{LeaderId, LogId, NodeId, TypeConfig, Vote};
 
 /// A subscription to leadership changes. Dropping it cancels the subscription.
 pub struct LeadershipWatch(
@@ -109,87 +68,7 @@ impl fmt::Debug for Replica {
     }
 }
 
-/// The parts of a replica that openraft drives.
-pub(crate) struct ReplicaParts {
-    pub(crate) node: NodeId,
-    pub(crate) founding: Founding,
-    /// See [`SNAPSHOT_LOG_BYTES`].
-    pub(crate) snapshot_log_bytes: u64,
-    pub(crate) storage: Arc<dyn Storage>,
-    pub(crate) log: LogStore,
-    pub(crate) machine: StateMachine,
-    pub(crate) network: Network,
-}
-
 impl Replica {
-    /// Starts the replica, and bootstraps the group if it is new.
-    pub(crate) fn start(parts: ReplicaParts) -> BoxFuture<'static, Result<Self, GroupStartError>> {
-        Box::pin(async move {
-            let ReplicaParts { node, founding, snapshot_log_bytes, storage, log, machine, network } = parts;
-            let (id, state, check_quorum) = (machine.group, machine.state.clone(), Arc::clone(&network.check_quorum));
-            // Check before starting openraft, so that the error names the lost snapshot.
-            check_no_log_gap(id, &*storage, &*state.group_state())?;
-            let failed = |reason: String| GroupStartError::Raft { group: id, reason };
-
-            let fence = Fence::open(id, storage, matches!(founding, Founding::Joined)).await;
-            let fence = fence.map_err(|source| GroupStartError::Storage { group: id, source })?;
-            let config = Config { enable_elect: fence.is_none(), ..config() };
-            let config = Arc::new(config.validate().map_err(|error| failed(error.to_string()))?);
-            let calls = Arc::clone(&network.calls);
-            let raft = openraft::Raft::new(node, config, network, log.clone(), machine)
-                .await
-                .map_err(|error| failed(error.to_string()))?;
-
-            let replica = Self {
-                id,
-                raft,
-                log,
-                snapshot_log_bytes,
-                state: state.group_state(),
-                backend: state,
-                incoming_snapshot: SnapshotSlot::default(),
-                check_quorum,
-                calls,
-                started: openraft::Instant::now(),
-                first_commit: OnceLock::new(),
-                membership_change: tokio::sync::Mutex::default(),
-                may_campaign: AtomicBool::new(fence.is_none()),
-                is_dormant: AtomicBool::new(false),
-                has_ended: Arc::default(),
-                fence,
-            };
-            replica.check_fence().await;
-
-            replica.bootstrap(node, founding).await.map_err(failed)?;
-            Ok(replica)
-        })
-    }
-
-    /// Initializes a new group. In an existing group, a sole voter campaigns without waiting for an election timeout.
-    async fn bootstrap(&self, node: NodeId, founding: Founding) -> Result<(), String> {
-        if self.raft.is_initialized().await.map_err(|fatal| fatal.to_string())? {
-            let is_sole_voter = self.voters() == BTreeSet::from([node]) && self.may_campaign.load(Ordering::Relaxed);
-            let elected = if is_sole_voter { self.raft.trigger().elect(false).await } else { Ok(()) };
-            return elected.map_err(|fatal| fatal.to_string());
-        }
-
-        // The preferred founder initializes immediately. The others act only as a fallback.
-        let Founding::Voters { voters, after } = founding else { return Ok(()) };
-        if after.is_zero() {
-            return initialize(&self.raft, voters).await;
-        }
-
-        let (raft, group) = (self.raft.clone(), self.id);
-        tokio::spawn(async move {
-            tokio::time::sleep(after).await;
-            if let Err(error) = initialize(&raft, voters).await {
-                tracing::debug!(%group, error, "group already bootstrapped by another node");
-            }
-        });
-
-        Ok(())
-    }
-
     /// Returns whether this replica joined an existing group. False for data that `29a42c8` created.
     pub fn has_joined(&self) -> bool {
         self.fence.is_some()
@@ -328,42 +207,6 @@ impl Replica {
         LeadershipWatch(self.raft.on_leader_change(lead, follow))
     }
 
-    /// Proposes `command` only if the leadership `leader` is current, and waits until the command is applied.
-    pub(crate) fn propose<'a>(
-        &'a self,
-        leader: LeaderId,
-        command: &'a Payload,
-    ) -> BoxFuture<'a, Result<Payload, ProposeError>> {
-        Box::pin(async move {
-            let attempts = if self.calls.spans_regions() { CROSS_REGION_PROPOSAL_ATTEMPTS } else { PROPOSAL_ATTEMPTS };
-            for _ in 0..attempts {
-                match self.propose_once(leader, command.clone()).await {
-                    Err(ProposeError::NotLeader) if self.leadership() == Some(leader) => {
-                        tokio::time::sleep(PROPOSAL_RETRY_DELAY).await;
-                    }
-                    result => return result,
-                }
-            }
-            Err(ProposeError::NotLeader)
-        })
-    }
-
-    async fn propose_once(&self, leader: LeaderId, command: Payload) -> Result<Payload, ProposeError> {
-        let (responder, completed) = ProgressResponder::complete_only();
-        let stopped = |reason: String| ProposeError::Stopped(reason);
-        let write = self.raft.write(command).with_leader(leader).responder(responder);
-        write.await.map_err(|fatal| stopped(fatal.to_string()))?;
-        match completed.await {
-            Ok(Ok(response)) => Ok(response.data),
-            // A later leader may have truncated the entry. Only the leadership has ended: the group is still running.
-            Ok(Err(ClientWriteError::ForwardToLeader(_) | ClientWriteError::LogEntryDiscarded(_))) => {
-                Err(ProposeError::NotLeader)
-            }
-            Ok(Err(error)) => Err(stopped(error.to_string())),
-            Err(_) => Err(stopped("Raft dropped the proposal".to_owned())),
-        }
-    }
-
     /// Returns whether a full disk and write queue prevent the group from accepting entries, votes and commands.
     pub fn takes_nothing(&self) -> bool {
         self.log.is_write_blocked()
@@ -377,102 +220,5 @@ impl Replica {
     /// Returns the group's Raft metrics as text, for diagnostics.
     pub fn describe(&self) -> String {
         self.raft.metrics().borrow_watched().to_string()
-    }
-
-    /// Takes a snapshot if the log has grown enough, so that old entries can be purged. Snapshots earlier if the
-    /// storage requested a purge (`is_requested`) or the state was converted from encoding 3.
-    pub async fn compact(&self, is_requested: bool) {
-        drop_abandoned(&self.incoming_snapshot);
-        let state_bytes = self.state.encoded_bytes() as u64;
-        let grown = self.log.bytes_since_purge();
-        let threshold = if is_requested { MIN_SNAPSHOT_LOG_BYTES } else { self.snapshot_log_bytes.max(state_bytes) };
-        if grown > threshold || self.state.has_unsaved_conversion() {
-            self.trigger_snapshot().await;
-        }
-    }
-
-    async fn trigger_snapshot(&self) {
-        if let Err(error) = self.raft.trigger().snapshot().await {
-            tracing::warn!(group = %self.id, %error, "failed to trigger snapshot");
-        }
-    }
-
-    /// Emits an event when the group fails permanently.
-    pub(crate) fn watch_failure(&self, events: Arc<dyn Events>) {
-        let (mut server, metrics, group) = (self.raft.server_metrics(), self.raft.metrics(), self.id.0);
-        let has_ended = Arc::clone(&self.has_ended);
-        tokio::spawn(async move {
-            // The full metrics change several times for each entry. This channel is quiet, and closes when Raft ends.
-            while server.changed().await.is_ok() {}
-            has_ended.store(true, Ordering::Relaxed);
-
-            // Openraft publishes the reason for every end except a panic.
-            let reason = metrics.borrow_watched().running_state.clone().err();
-            match reason.unwrap_or(Fatal::Panicked) {
-                // A requested shutdown is not a failure.
-                Fatal::Stopped => {}
-                _ if Planted::FailedGroupUntold.is_made() => {}
-                fatal => {
-                    tracing::error!(group, %fatal, "a Raft group has stopped");
-                    events.on(group, GroupEvent::Failed);
-                }
-            }
-        });
-    }
-
-    /// Returns whether the replica is running.
-    pub fn is_running(&self) -> bool {
-        !self.has_ended.load(Ordering::Relaxed) && self.raft.metrics().borrow_watched().running_state.is_ok()
-    }
-
-    /// Stops the replica for process shutdown. Times out if the replica is blocked on a full disk.
-    pub async fn stop(&self) {
-        if tokio::time::timeout(STOP_TIMEOUT, self.shut_down()).await.is_err() {
-            tracing::warn!(group = %self.id, "timed out stopping Raft group: blocked on disk");
-        }
-    }
-
-    /// Stops the replica and waits for its writes to finish. Do not reopen the log before this returns.
-    pub(crate) async fn shut_down(&self) {
-        // Use a separate task: cancelling this wait would panic other tasks that wait for openraft's core to stop.
-        let raft = self.raft.clone();
-        let stopping = tokio::spawn(async move { raft.shutdown().await });
-        if let Ok(Err(error)) | Err(error) = stopping.await {
-            tracing::warn!(group = %self.id, %error, "failed to stop Raft group cleanly");
-        }
-        self.log.save_commit_position();
-    }
-}
-
-async fn initialize(raft: &openraft::Raft<TypeConfig, StateMachine>, voters: BTreeSet<NodeId>) -> Result<(), String> {
-    let members: BTreeMap<_, _> = voters.into_iter().map(|id| (id, BasicNode::default())).collect();
-    raft.initialize(members).await.map_err(|error| error.to_string())
-}
-
-/// Rejects a state that lacks entries already purged from the log. The replica would otherwise run with undetected data
-/// loss.
-fn check_no_log_gap(group: GroupId, storage: &dyn Storage, state: &dyn GroupState) -> Result<(), GroupStartError> {
-    let Some(bounds) = storage.log_bounds(group) else { return Ok(()) };
-    let first = *bounds.start();
-    let next = state.applied().0.map_or(0, |applied| applied.index + 1);
-    if first > next { Err(GroupStartError::SnapshotLost { group, first }) } else { Ok(()) }
-}
-
-fn config() -> Config {
-    Config {
-        cluster_name: "tollgate".to_owned(),
-        // `Replica::beat` sends the heartbeats, at a higher rate. `heartbeat_interval` sets only their timeout.
-        enable_heartbeat: false,
-        heartbeat_interval: 290,
-        election_timeout_min: 300,
-        election_timeout_max: 600,
-        snapshot_policy: SnapshotPolicy::Never,
-        max_in_snapshot_log_to_keep: RETAINED_ENTRIES,
-        // A restarted leader would otherwise campaign without a pre-vote, and could depose its successor.
-        enable_leader_restore: Some(false),
-        enable_pre_vote: Some(true),
-        // Statistics that are never read. The default takes 800 KiB for each group.
-        log_stage_capacity: Some(1),
-        ..Config::default()
     }
 }

@@ -1,4 +1,4 @@
-//! The in-memory state of a group with one machine, and the interfaces through which openraft uses any state.
+//! The in-memory state of a group with one machine.
 
 use std::io;
 use std::ops::Deref;
@@ -13,6 +13,7 @@ use tollgate_storage::Progress;
 use crate::arrivals::Arrivals;
 use crate::codec::{decode, encode, encode_state, fingerprint};
 use crate::encoding_3::{self, NewOldState};
+use crate::group_state::{GroupState, Install, ReplicatedState};
 use crate::machine::Machine;
 use crate::machine_cell::{Content, MachineCell};
 use crate::position::Position;
@@ -63,39 +64,6 @@ impl<M: Machine> Deref for Replicated<M> {
     fn deref(&self) -> &MachineCell<M> {
         &self.cell
     }
-}
-
-/// Replaces the state by that of a decoded snapshot.
-pub(crate) type Install = Box<dyn FnOnce() + Send>;
-
-/// The interface shared by in-memory and on-disk group states.
-pub(crate) trait GroupState: Send + Sync + 'static {
-    /// Returns the last applied log ID and the membership.
-    fn applied(&self) -> (Option<LogId>, StoredMembership);
-
-    /// Returns the approximate snapshot size in bytes.
-    fn encoded_bytes(&self) -> usize;
-
-    /// Subscribes to state changes.
-    fn watch(&self) -> watch::Receiver<u64>;
-
-    /// Returns whether the state was converted from encoding 3 since the last snapshot.
-    fn has_unsaved_conversion(&self) -> bool {
-        false
-    }
-}
-
-/// The type-erased interface through which openraft uses an in-memory state.
-pub(crate) trait ReplicatedState: GroupState {
-    /// Applies an entry. Returns the command's encoded result if `is_wanted` is set.
-    fn apply(&self, log_id: LogId, content: &EntryContent, is_wanted: bool) -> io::Result<Payload>;
-
-    /// Encodes a copy of the state. Only the copying blocks entries, and it is about a hundred times faster than
-    /// encoding. Both take too long for a thread that serves requests.
-    fn snapshot(&self, progress: Progress<'_>) -> (SnapshotMeta, Bytes);
-
-    /// Decodes a snapshot, and returns a closure that installs it.
-    fn decode(self: Arc<Self>, snapshot: &[u8]) -> io::Result<Install>;
 }
 
 impl<M: Machine> GroupState for Replicated<M> {

@@ -32,10 +32,10 @@ use self::snapshot::SavedShard;
 use crate::arrivals::{Arrival, Arrivals};
 use crate::codec::{DecodeError, decode, encode, encode_into, encode_state, fingerprint};
 use crate::encoding_3::{self, NewOldState};
+use crate::group_state::{GroupState, Install, ReplicatedState};
 use crate::machine::ShardMachine;
 use crate::machine_cell::{Content, MachineCell};
 use crate::position::Position;
-use crate::replicated::{GroupState, Install, ReplicatedState};
 use crate::type_config::{EntryContent, LogId, Payload, SnapshotMeta, StoredMembership};
 
 /// The shards of a group before its first entry. All replicas must agree on them.

@@ -15,9 +15,8 @@ use tollgate_storage::{GroupId, Progress, Snapshot, Storage};
 use crate::codec::{decode, encode};
 use crate::encoding_3::upgrade_value;
 use crate::events::{Events, GroupEvent};
+use crate::group_state::{GroupState, ReplicatedState, StoredState};
 use crate::planted::Planted;
-use crate::replicated::{GroupState, ReplicatedState};
-use crate::stored::StoredState;
 use crate::type_config::{LogId, SnapshotData, SnapshotMeta, StoredMembership, TypeConfig};
 
 /// Maximum entries that an on-disk state applies in one transaction.

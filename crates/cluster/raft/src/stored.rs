@@ -17,10 +17,10 @@ use tollgate_storage::{IncomingRecords, RecordStorage, RecordView, StorageError}
 
 use crate::arrivals::{Arrival, Arrivals};
 use crate::codec::{decode, encode};
+use crate::group_state::{GroupState, StoredState};
 use crate::machine::StoredMachine;
 use crate::planted::Planted;
 use crate::position::Position;
-use crate::replicated::GroupState;
 use crate::type_config::{Entry, LogId, Payload, SnapshotMeta, StoredMembership};
 
 /// The key of the applied log position. All other keys are longer.
@@ -110,21 +110,6 @@ impl<M: StoredMachine> Stored<M> {
         drop(position);
         self.changes.send_modify(|count| *count += 1);
     }
-}
-
-/// The type-erased interface through which openraft uses an on-disk state.
-pub(crate) trait StoredState: GroupState {
-    /// Applies entries in one transaction. Returns the result of each flagged entry, and empty payloads for the others.
-    fn apply(self: Arc<Self>, entries: Vec<(Entry, bool)>) -> BoxFuture<'static, io::Result<Vec<Payload>>>;
-
-    /// Syncs the records and returns a point-in-time view of them.
-    fn synced_view(self: Arc<Self>) -> BoxFuture<'static, io::Result<(SnapshotMeta, RecordView)>>;
-
-    /// Stages a part of an incoming snapshot.
-    fn receive(&self, part: IncomingRecords) -> BoxFuture<'static, io::Result<()>>;
-
-    /// Replaces the state with the staged snapshot.
-    fn install(self: Arc<Self>) -> BoxFuture<'static, io::Result<()>>;
 }
 
 impl<M: StoredMachine> GroupState for Stored<M> {

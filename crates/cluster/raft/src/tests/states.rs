@@ -6,8 +6,7 @@ use tollgate_storage::{MemoryRecords, RecordStorages};
 
 use super::harness::{GROUP, Text, command, log_id, ms};
 use crate::arrivals::{Arrivals, RecordArrivals};
-use crate::replicated::{GroupState, ReplicatedState};
-use crate::stored::StoredState;
+use crate::group_state::{GroupState, ReplicatedState, StoredState};
 use crate::{Replicated, Stored};
 
 /// Of three entries, only the second came from its proposer.
