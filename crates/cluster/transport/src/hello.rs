@@ -4,7 +4,7 @@
 //! `magic | u32 protocol | u128 cluster | u64 from | u64 to | u128 instance | u64 incarnation | u8 length | address`.
 //!
 //! `instance` identifies the sender's data directory, `incarnation` identifies its process, and `address` is its
-//! advertised address. The receiver responds with a verdict (see `refusal`), so both sides can report the reason for a
+//! advertised address. The receiver responds with a verdict (see `rejection`), so both sides can report the reason for a
 //! rejection.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};

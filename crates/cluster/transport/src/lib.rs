@@ -14,8 +14,8 @@ mod hello;
 mod memory;
 mod message;
 mod node;
-mod question;
-mod refusal;
+mod probe_frames;
+mod rejection;
 mod tcp;
 mod transport;
 
@@ -25,8 +25,8 @@ pub use cluster_key::{ClusterKey, ClusterKeys, JoinToken, KeyError};
 pub use hello::PROTOCOL_VERSION;
 pub use memory::{MemoryNetwork, MemoryTransport};
 pub use node::{ClusterId, Instance, Introduction, NodeId};
-pub use question::Introduced;
-pub use refusal::HelloRefusal;
+pub use probe_frames::Introduced;
+pub use rejection::HelloRefusal;
 pub use tcp::{
     BindError, CallerPort, ForeignCaller, Gatekeeper, PeerCertificates, PeerTrust, ProbeError, TcpOptions,
     TcpTransport, Welcome, join, probe,
@@ -44,8 +44,8 @@ pub fn read_as_stranger(bytes: &[u8]) {
         if let Ok(claim) = claim::Claim::decode(&first) {
             assert_eq!(claim::Claim::decode(&claim.encode()), Ok(claim));
         }
-        let _ = refusal::decode_verdict(&first);
-        let _ = question::decode_answer(first);
+        let _ = rejection::decode_verdict(&first);
+        let _ = probe_frames::decode_probe_response(first);
     }
     if let Ok(text) = std::str::from_utf8(bytes) {
         drop((text.parse::<JoinToken>(), text.parse::<ClusterKeys>()));

@@ -13,12 +13,12 @@ use futures::future::BoxFuture;
 
 use super::backlog::{self, Backlog};
 use super::data_directory::DataDirectory;
+use super::disk_records::DiskRecords;
 use super::log_engine::{LogEngine, RecoveredLog, guarded};
 use super::log_reader::{self, ReadRequest};
 use super::log_writer::{self, LogRequest, LogWriter};
-use super::record_keeper::DiskRecords;
 use super::shared::{Part, Shared};
-use super::snapshot_keeper::{self, OpenedSnapshots, SnapshotKeeper, SnapshotRequest};
+use super::snapshot_thread::{self, OpenedSnapshots, SnapshotRequest, SnapshotThread};
 use super::worker::Worker;
 use super::{DiskOptions, Notice, OpenError, directory_watch};
 use crate::log_view::{GroupView, LogView};
@@ -64,7 +64,7 @@ impl DiskStorage {
     /// Opens the data directory at `path`, and initializes it if it is missing or empty. Blocks for a few milliseconds
     /// on an empty directory, and otherwise until it has read the log (see [`DiskOptions`] for its size).
     ///
-    /// The notices describe problems found during recovery. The caller decides whether to continue.
+    /// The warnings describe problems found during recovery. The caller decides whether to continue.
     ///
     /// # Errors
     /// See [`OpenError`]. Damage to acknowledged data is an error and is never skipped.
@@ -96,14 +96,14 @@ impl DiskStorage {
         options: &DiskOptions,
     ) -> Result<(Self, Vec<Notice>), OpenError> {
         let (engine, recovered) = LogEngine::open(&directory, options)?;
-        let opened = snapshot_keeper::open(&directory, options)?;
-        let mut notices = recovered.notices.clone();
-        notices.extend(opened.notice.clone());
-        notices.extend(lost_snapshots(&recovered, &opened.generations));
-        let snapshot_lost = notices.iter().any(|notice| matches!(notice, Notice::SnapshotLost { .. }));
+        let opened = snapshot_thread::open(&directory, options)?;
+        let mut warnings = recovered.warnings.clone();
+        warnings.extend(opened.warning.clone());
+        warnings.extend(lost_snapshots(&recovered, &opened.generations));
+        let snapshot_lost = warnings.iter().any(|warning| matches!(warning, Notice::SnapshotLost { .. }));
         let parts = Parts { directory, engine, recovered, opened, options: options.clone(), snapshot_lost };
         let storage = parts.start().map_err(|error| OpenError::from_io(path, error))?;
-        Ok((storage, notices))
+        Ok((storage, warnings))
     }
 
     /// Returns whether any group's latest snapshot is missing or stale. Such a group can recover locally only if it has
@@ -113,7 +113,7 @@ impl DiskStorage {
     }
 }
 
-/// Returns a notice for each group whose snapshot is missing or older than the generation in its log.
+/// Returns a warning for each group whose snapshot is missing or older than the generation in its log.
 fn lost_snapshots(log: &RecoveredLog, generations: &BTreeMap<GroupId, u64>) -> Vec<Notice> {
     let groups = log.groups.iter();
     let lost = groups.filter(|(group, stored)| stored.snapshot_generation > generations.get(group).copied());
@@ -138,7 +138,7 @@ impl Parts {
         let _mark = Arc::clone(&engine.mark).keep_synced(&shared)?;
         let log = start_writer(&engine, &shared, self.options, self.recovered.next_record)?;
         let reader = start_reader(engine, &shared)?;
-        let snapshots = start_keeper(self.opened, &log, &shared, retry_interval)?;
+        let snapshots = start_snapshot_thread(self.opened, &log, &shared, retry_interval)?;
         let snapshot_lost = self.snapshot_lost;
         let directory = Arc::new(self.directory);
         let _watch = directory_watch::start(&directory, &shared)?;
@@ -180,7 +180,7 @@ fn start_reader(engine: Arc<LogEngine>, shared: &Arc<Shared>) -> io::Result<Work
     Worker::start("tollgate-read", log_reader::QUEUE_LIMIT, Part::Log, Arc::clone(shared), serve)
 }
 
-fn start_keeper(
+fn start_snapshot_thread(
     opened: OpenedSnapshots,
     log: &Arc<LogQueue>,
     shared: &Arc<Shared>,
@@ -188,16 +188,16 @@ fn start_keeper(
 ) -> io::Result<Worker<SnapshotRequest>> {
     let log = Arc::clone(log);
     // Do not wait for this write. Losing it only prevents the detection of a lost snapshot.
-    let note_saved = move |group, generation| drop(log.write(LogBatch::snapshot_saved(group, generation), false));
-    let keeper = SnapshotKeeper {
+    let on_saved = move |group, generation| drop(log.write(LogBatch::snapshot_saved(group, generation), false));
+    let snapshot_thread = SnapshotThread {
         store: opened.store,
         shared: Arc::clone(shared),
         retry_interval,
         sizes: BTreeMap::new(),
-        note_saved,
+        on_saved,
     };
-    let serve = move |requests, stop_signal| keeper.serve(&requests, &stop_signal);
-    Worker::start("tollgate-snap", snapshot_keeper::QUEUE_LIMIT, Part::Snapshots, Arc::clone(shared), serve)
+    let serve = move |requests, stop_signal| snapshot_thread.serve(&requests, &stop_signal);
+    Worker::start("tollgate-snap", snapshot_thread::QUEUE_LIMIT, Part::Snapshots, Arc::clone(shared), serve)
 }
 
 impl LogQueue {
@@ -223,9 +223,9 @@ impl LogQueue {
         if let Err(error) = self.backlog.add(bytes) {
             return request.reject(error);
         }
-        if let Err((request, refusal)) = self.writer.send(request) {
+        if let Err((request, rejection)) = self.writer.send(request) {
             self.backlog.remove(bytes);
-            request.reject(refusal.to_error(Part::Log, &self.shared, bytes));
+            request.reject(rejection.to_error(Part::Log, &self.shared, bytes));
         }
     }
 }
@@ -252,8 +252,8 @@ impl Storage for DiskStorage {
             return Completion::ready(Ok(entries));
         }
         let (promise, completion) = Completion::pending();
-        if let Err((request, refusal)) = self.reader.send(ReadRequest { group, range, promise }) {
-            request.promise.resolve(Err(refusal.to_error(Part::Log, &self.shared, 0)));
+        if let Err((request, rejection)) = self.reader.send(ReadRequest { group, range, promise }) {
+            request.promise.resolve(Err(rejection.to_error(Part::Log, &self.shared, 0)));
         }
         completion
     }
@@ -295,8 +295,8 @@ impl Storage for DiskStorage {
 
 impl DiskStorage {
     fn send_snapshot(&self, request: SnapshotRequest) {
-        if let Err((request, refusal)) = self.snapshots.send(request) {
-            request.reject(refusal.to_error(Part::Snapshots, &self.shared, 0));
+        if let Err((request, rejection)) = self.snapshots.send(request) {
+            request.reject(rejection.to_error(Part::Snapshots, &self.shared, 0));
         }
     }
 }

@@ -36,7 +36,7 @@ pub(super) struct RecoveredLog {
     pub(super) groups: BTreeMap<GroupId, StoredGroup>,
     /// The number that the next record gets.
     pub(super) next_record: u64,
-    pub(super) notices: Vec<Notice>,
+    pub(super) warnings: Vec<Notice>,
 }
 
 /// An error from writing the log.
@@ -67,7 +67,7 @@ impl LogEngine {
         let engine = opened.map_err(|error| open_error(directory, error))?;
         // raft-engine does not sync the directory entry of its first file, or of the directory itself.
         durable::sync_directory(directory).map_err(|error| OpenError::from_io(directory, error))?;
-        let recovered = recover(&engine, directory, verified.notices)?;
+        let recovered = recover(&engine, directory, verified.warnings)?;
 
         // Check again: if the scan found no records, the last record number may be in the rewrite queue.
         log_scan::check_length(recovered.next_record, synced, directory, 0)?;
@@ -157,10 +157,10 @@ fn wait_for_lock(directory: &Path) {
     drop(lock.unlock());
 }
 
-fn recover(engine: &Engine<LogFiles>, directory: &Path, notices: Vec<Notice>) -> Result<RecoveredLog, OpenError> {
+fn recover(engine: &Engine<LogFiles>, directory: &Path, warnings: Vec<Notice>) -> Result<RecoveredLog, OpenError> {
     let damaged =
         |reason: &str| OpenError::DamagedLog { file: directory.to_owned(), offset: 0, reason: reason.to_owned() };
-    let mut recovered = RecoveredLog { notices, ..RecoveredLog::default() };
+    let mut recovered = RecoveredLog { warnings, ..RecoveredLog::default() };
     for region in engine.raft_groups() {
         if let Ok(group) = u32::try_from(region) {
             let physical = engine.first_index(region).zip(engine.last_index(region));

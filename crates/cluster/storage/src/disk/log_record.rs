@@ -10,7 +10,7 @@
 //! footer  varint item count | items
 //! ```
 
-use super::one_byte;
+use super::changed_byte;
 
 const FILE_MAGIC: &[u8] = b"RAFT-LOG-FILE-HEADER-9986AB3E47F320B394C8E84916EB0ED5";
 const FILE_VERSION: u64 = 2;
@@ -212,7 +212,7 @@ impl<'a> Block<'a> {
         if checksum_changed {
             return Some((content.len() + difference.trailing_zeros() as usize / 8, content));
         }
-        let change = one_byte::find_changed_byte(self.content, self.stored_crc)?;
+        let change = changed_byte::find_changed_byte(self.content, self.stored_crc)?;
         content[change.position] ^= change.difference;
         Some((change.position, content))
     }

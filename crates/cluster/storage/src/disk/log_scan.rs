@@ -64,7 +64,7 @@ enum Rest {
 #[derive(Debug, Default)]
 pub(super) struct VerifiedLog {
     /// Reports of the unfinished writes that were truncated.
-    pub(super) notices: Vec<Notice>,
+    pub(super) warnings: Vec<Notice>,
     /// Reclaimed files that raft-engine ignores but never deletes.
     pub(super) obsolete: Vec<PathBuf>,
 }
@@ -81,7 +81,7 @@ pub(super) fn verify(directory: &Path, synced: u64) -> Result<VerifiedLog, OpenE
         remove_unwritten_end(&mut files)?;
         let obsolete = files.drain(..first_needed(&files));
         verified.obsolete.extend(obsolete.map(|file| file.path));
-        verified.notices.extend(verify_queue(&files, queue, synced)?);
+        verified.warnings.extend(verify_queue(&files, queue, synced)?);
     }
     Ok(verified)
 }

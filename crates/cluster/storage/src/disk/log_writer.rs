@@ -245,19 +245,19 @@ impl Writing {
 
     fn write_record(&mut self, record: &[LogBatch]) -> Result<(), NotWritten> {
         for part in [Part::Directory, Part::Log] {
-            if let StorageError::Failed { reason } = self.writer.shared.refusal(part) {
+            if let StorageError::Failed { reason } = self.writer.shared.rejection(part) {
                 return Err(NotWritten::Failed(reason));
             }
         }
         let number = self.writer.next_record;
-        let bytes = self.until_it_fits(|this| this.writer.engine.write(number, record, &this.written))?;
+        let bytes = self.retry_while_full(|this| this.writer.engine.write(number, record, &this.written))?;
         self.writer.next_record += 1;
         self.unreclaimed_bytes += bytes as u64;
         Ok(())
     }
 
     /// Runs `action`, retrying while the disk is full.
-    fn until_it_fits<T>(&self, action: impl Fn(&Self) -> Result<T, WriteError>) -> Result<T, NotWritten> {
+    fn retry_while_full<T>(&self, action: impl Fn(&Self) -> Result<T, WriteError>) -> Result<T, NotWritten> {
         loop {
             let reason = match action(self) {
                 Ok(done) => {

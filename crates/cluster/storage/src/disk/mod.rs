@@ -10,8 +10,10 @@
 //! ```
 
 mod backlog;
+mod changed_byte;
 mod data_directory;
 mod directory_watch;
+mod disk_records;
 mod disk_storage;
 mod durable;
 mod log_encoding;
@@ -21,23 +23,21 @@ mod log_reader;
 mod log_record;
 mod log_scan;
 mod log_writer;
-mod notice;
-mod one_byte;
 mod open_error;
+mod open_warning;
 mod options;
 mod pacer;
-mod patient_file;
-mod record_keeper;
 mod replacement;
+mod retrying_file;
 mod shared;
-mod snapshot_keeper;
 mod snapshot_store;
+mod snapshot_thread;
 mod sync_mark;
 mod worker;
 
 pub use data_directory::FORMAT_VERSION;
 pub use disk_storage::DiskStorage;
-pub use notice::Notice;
 pub use open_error::OpenError;
+pub use open_warning::Notice;
 pub use options::DiskOptions;
 pub use replacement::Replacement;

@@ -101,7 +101,7 @@ impl Shared {
     }
 
     /// Returns the error for an operation that `part` cannot accept.
-    pub(super) fn refusal(&self, part: Part) -> StorageError {
+    pub(super) fn rejection(&self, part: Part) -> StorageError {
         match self.health.lock().part(part) {
             StorageHealth::Failed { reason } => StorageError::Failed { reason: reason.clone() },
             StorageHealth::Healthy | StorageHealth::Full { .. } => StorageError::Stopped,

@@ -68,32 +68,32 @@ impl<Request: Send + 'static> Worker<Request> {
     }
 
     /// Queues the request. On failure, returns it with the reason.
-    pub(super) fn send(&self, request: Request) -> Result<(), (Request, Refusal)> {
+    pub(super) fn send(&self, request: Request) -> Result<(), (Request, SendError)> {
         let Some(queue) = &self.queue else {
-            return Err((request, Refusal::Ended));
+            return Err((request, SendError::Ended));
         };
         queue.try_send(request).map_err(|error| match error {
-            TrySendError::Full(request) => (request, Refusal::Full),
-            TrySendError::Disconnected(request) => (request, Refusal::Ended),
+            TrySendError::Full(request) => (request, SendError::Full),
+            TrySendError::Disconnected(request) => (request, SendError::Ended),
         })
     }
 }
 
 /// Why a request was not queued.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Refusal {
+pub(super) enum SendError {
     /// The queue is full.
     Full,
     /// The thread has exited.
     Ended,
 }
 
-impl Refusal {
+impl SendError {
     /// The error for the caller.
     pub(super) fn to_error(self, part: Part, shared: &Shared, waiting_bytes: usize) -> StorageError {
         match self {
             Self::Full => StorageError::Overloaded { waiting_bytes },
-            Self::Ended => shared.refusal(part),
+            Self::Ended => shared.rejection(part),
         }
     }
 }

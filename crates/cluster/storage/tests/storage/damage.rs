@@ -91,8 +91,8 @@ fn a_log_that_ends_in_the_middle_of_its_last_record_opens_without_it() {
     for (missing, zeros) in cuts {
         let log = [&log[..log.len() - missing], &vec![0; zeros]].concat();
         let (_copy, opened) = open_with_log(data.path(), &log);
-        let (storage, notices) = opened.expect("a torn log opens");
-        assert!(matches!(notices[..], [Notice::UnfinishedWrite { .. }]), "{missing} bytes: {notices:?}");
+        let (storage, warnings) = opened.expect("a torn log opens");
+        assert!(matches!(warnings[..], [Notice::UnfinishedWrite { .. }]), "{missing} bytes: {warnings:?}");
         assert_eq!(all_entries(&storage, GROUP), Ok(expected(LAST - 1)));
         append_synced(&storage, GROUP, LAST, entry(LAST));
     }
@@ -105,8 +105,8 @@ fn what_follows_the_last_record_does_no_harm() {
     let garbage: Vec<u8> = (0..5000u32).map(|position| (position.wrapping_mul(2_654_435_761) >> 24) as u8).collect();
     for (tail, is_told) in [(&garbage[..], true), (&garbage[..7], true), (&[0; 3000], false)] {
         let (copy, opened) = open_with_log(data.path(), &[&log, tail].concat());
-        let (storage, notices) = opened.expect("a log with garbage behind it opens");
-        assert_eq!(notices.len(), usize::from(is_told), "{} bytes: {notices:?}", tail.len());
+        let (storage, warnings) = opened.expect("a log with garbage behind it opens");
+        assert_eq!(warnings.len(), usize::from(is_told), "{} bytes: {warnings:?}", tail.len());
         assert_eq!(all_entries(&storage, GROUP), Ok(expected(LAST)));
         append_synced(&storage, GROUP, LAST + 1, entry(LAST + 1));
         drop(storage);
@@ -137,8 +137,8 @@ fn a_log_file_without_a_header_is_taken_for_one_that_was_just_begun() {
         let copy = temporary_directory();
         copy_directory(data.path(), copy.path());
         fs::write(copy.path().join("raft-log/0000000000000002.raftlog"), content).expect("a file can be written");
-        let (storage, notices) = open(copy.path());
-        assert_eq!(notices, []);
+        let (storage, warnings) = open(copy.path());
+        assert_eq!(warnings, []);
         assert_eq!(all_entries(&storage, GROUP), Ok(expected(LAST)));
         assert_eq!(storage.metadata(GROUP, MetadataKey::Vote), None);
     }

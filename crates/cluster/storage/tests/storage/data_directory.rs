@@ -8,7 +8,7 @@ use tollgate_test_support::small_disk::SmallDisk;
 
 use crate::support::{open_quietly, options, temporary_directory};
 
-fn refusal(path: &Path) -> OpenError {
+fn open_error(path: &Path) -> OpenError {
     DiskStorage::open(path, &options()).map(|_| ()).expect_err("the directory is refused")
 }
 
@@ -26,7 +26,7 @@ fn a_file_in_its_place_is_refused() {
     let file = directory.path().join("file");
     fs::write(&file, "text").expect("a file can be written");
     for path in [file.clone(), file.join("below")] {
-        let error = refusal(&path);
+        let error = open_error(&path);
         assert!(matches!(error, OpenError::NotADirectory { .. }), "{error:?}");
         assert!(error.to_string().contains("file"), "{error}");
     }
@@ -36,7 +36,7 @@ fn a_file_in_its_place_is_refused() {
 fn a_directory_with_something_else_in_it_is_left_alone() {
     let directory = temporary_directory();
     fs::write(directory.path().join("thesis.tex"), "text").expect("a file can be written");
-    assert!(matches!(refusal(directory.path()), OpenError::Foreign { .. }));
+    assert!(matches!(open_error(directory.path()), OpenError::Foreign { .. }));
     let names: Vec<_> = fs::read_dir(directory.path()).expect("it can be read").collect();
     assert_eq!(names.len(), 1);
 }
@@ -52,7 +52,7 @@ fn formats_are_told_apart() {
     for (content, expected) in cases {
         let directory = temporary_directory();
         fs::write(directory.path().join("format"), content).expect("a file can be written");
-        let error = refusal(directory.path()).to_string();
+        let error = open_error(directory.path()).to_string();
         assert!(error.contains(expected), "{content:?}: {error}");
     }
 }
@@ -61,7 +61,7 @@ fn formats_are_told_apart() {
 fn a_directory_in_use_is_refused_with_the_process_that_uses_it() {
     let directory = temporary_directory();
     let storage = open_quietly(directory.path());
-    let error = refusal(directory.path());
+    let error = open_error(directory.path());
     assert!(matches!(error, OpenError::Locked { pid: Some(pid), .. } if pid == std::process::id()), "{error:?}");
     assert!(error.to_string().contains(&directory.path().display().to_string()), "{error}");
     drop(storage);
@@ -75,7 +75,7 @@ fn a_read_only_disk_is_refused() {
     drop(open_quietly(&used));
     disk.make_read_only();
     for path in [used, disk.path().join("new")] {
-        let error = refusal(&path);
+        let error = open_error(&path);
         assert!(matches!(error, OpenError::NotWritable { .. }), "{}: {error:?}", path.display());
     }
 }
@@ -85,7 +85,7 @@ fn a_disk_without_space_is_refused() {
     let Some(disk) = SmallDisk::mount(4 << 20) else { return };
     fs::create_dir(disk.path().join("data")).expect("a directory can be made");
     disk.fill();
-    let error = refusal(&disk.path().join("data"));
+    let error = open_error(&disk.path().join("data"));
     assert!(matches!(error, OpenError::NoSpace { .. }), "{error:?}");
     disk.free();
     drop(open_quietly(&disk.path().join("data")));

@@ -46,9 +46,9 @@ fn lost_snapshots_are_told_and_new_ones_can_be_saved() {
         damage(data.path(), "conf", |content| content.fill(b'?')),
     ];
     for (case, damaged) in cases.iter().enumerate() {
-        let (storage, notices) = open(damaged.path());
-        assert!(storage.snapshot_lost(), "case {case}: {notices:?}");
-        assert!(notices.contains(&Notice::SnapshotLost { group: GROUP }), "case {case}: {notices:?}");
+        let (storage, warnings) = open(damaged.path());
+        assert!(storage.snapshot_lost(), "case {case}: {warnings:?}");
+        assert!(warnings.contains(&Notice::SnapshotLost { group: GROUP }), "case {case}: {warnings:?}");
         assert_eq!(all_entries(&storage, GROUP), Ok(vec![(1, b"entry".to_vec())]));
         assert_eq!(done(storage.load_snapshot(GROUP)), None);
         done(storage.save_snapshot(GROUP, snapshot()));
@@ -61,12 +61,12 @@ fn snapshots_that_do_not_open_are_moved_aside_each_to_a_name_of_its_own() {
     let data = data_directory();
     for number in 1..=2 {
         fs::write(data.path().join("state/conf"), "damaged, damaged, damaged").expect("the file can be written");
-        let (_storage, notices) = open(data.path());
+        let (_storage, warnings) = open(data.path());
         let expected = data.path().join(format!("state.damaged-{number}"));
-        let moved = notices
+        let moved = warnings
             .iter()
-            .any(|notice| matches!(notice, Notice::SnapshotsMovedAside { moved_to, .. } if *moved_to == expected));
-        assert!(moved && expected.join("db").exists(), "{notices:?}");
+            .any(|warning| matches!(warning, Notice::SnapshotsMovedAside { moved_to, .. } if *moved_to == expected));
+        assert!(moved && expected.join("db").exists(), "{warnings:?}");
     }
 }
 

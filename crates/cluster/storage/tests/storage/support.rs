@@ -28,8 +28,8 @@ pub(crate) fn open(path: &Path) -> (DiskStorage, Vec<Notice>) {
 
 /// Opens a storage about which there is nothing to tell.
 pub(crate) fn open_quietly(path: &Path) -> DiskStorage {
-    let (storage, notices) = open(path);
-    assert_eq!(notices, []);
+    let (storage, warnings) = open(path);
+    assert_eq!(warnings, []);
     storage
 }
 

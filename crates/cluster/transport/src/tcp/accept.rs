@@ -19,8 +19,8 @@ use super::stream::{ConnectionError, Ends, FrameReader, WriteEnd, write_frames};
 use super::trust::PeerTrust;
 use crate::claim::TokenClaim;
 use crate::hello::Hello;
-use crate::question::{encode_answer, is_question};
-use crate::refusal::encode_verdict;
+use crate::probe_frames::{encode_probe_response, is_probe};
+use crate::rejection::encode_verdict;
 use crate::{HelloRefusal, Instance, NodeId, Received};
 
 /// Backoff after `accept` fails, for example because of too many open files.
@@ -98,7 +98,9 @@ impl Acceptor {
                 return self.admit_joiner(ends, (token, instance), address).await;
             }
             Ok(HandshakeOutcome::Asker) => return tracing::debug!(%address, "responded to probe"),
-            Err(ConnectionError::RefusedHere(refusal)) => return self.peers.log_refusal((address.ip(), None), refusal),
+            Err(ConnectionError::RejectedHere(rejection)) => {
+                return self.peers.log_rejection((address.ip(), None), rejection);
+            }
             Err(error) => return self.peers.log_stranger(address.ip(), &error),
         };
         match ended {
@@ -123,18 +125,18 @@ impl Acceptor {
         // connection is now exempt from eviction.
         drop(handshake);
         if let Proof::Token(token) = proof {
-            let instance = joining_instance(&first).ok_or(ConnectionError::RefusedHere(HelloRefusal::NotANode))?;
+            let instance = joining_instance(&first).ok_or(ConnectionError::RejectedHere(HelloRefusal::NotANode))?;
             return Ok(HandshakeOutcome::Joiner(ends, token, instance));
         }
-        if is_question(&first) {
-            ends.write([encode_answer(self.peers.own())]).await?;
+        if is_probe(&first) {
+            ends.write([encode_probe_response(self.peers.own())]).await?;
             return Ok(HandshakeOutcome::Asker);
         }
 
         let admitted = self.admit(first, &proof, address).await;
         let verdict = admitted.as_ref().map(|_| ()).map_err(|error| *error);
         ends.write([encode_verdict(verdict)]).await?;
-        let guest = admitted.map_err(ConnectionError::RefusedHere)?;
+        let guest = admitted.map_err(ConnectionError::RejectedHere)?;
 
         // Allow full-size frames only now that the peer is identified.
         ends.reader.set_max_frame_bytes(self.peers.options().max_frame_bytes);
@@ -151,7 +153,7 @@ impl Acceptor {
                 Err(HelloRefusal::CopiedData) if begun.elapsed() < COPY_PATIENCE => sleep(COPY_PAUSE).await,
                 admitted => {
                     if let Ok(guest) = &admitted {
-                        self.peers.end_refusals(address.ip(), guest.node);
+                        self.peers.end_rejections(address.ip(), guest.node);
                     }
                     return admitted;
                 }

@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use super::stream::{Ends, MAX_HELLO_BYTES};
 use crate::claim::Claim;
 use crate::hello::Hello;
-use crate::refusal::encode_verdict;
+use crate::rejection::encode_verdict;
 use crate::{ClusterId, HelloRefusal, NodeId};
 
 /// Timeout for a caller's first frame, and for the introduction that follows a key handshake.

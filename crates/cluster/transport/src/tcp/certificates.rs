@@ -71,7 +71,7 @@ impl PeerCertificates {
             // The peer does not use TLS, or is still starting.
             ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset => ConnectionError::NoTls,
             _ if matches!(error.get_ref().and_then(|cause| cause.downcast_ref()), Some(Error::InvalidMessage(_))) => {
-                ConnectionError::RefusedThere(HelloRefusal::NotANode)
+                ConnectionError::RejectedByPeer(HelloRefusal::NotANode)
             }
             _ => error.into(),
         })?;
@@ -79,7 +79,7 @@ impl PeerCertificates {
         if let Some(node) = to
             && !shown.is_some_and(|certificate| names(certificate, host, node))
         {
-            return Err(ConnectionError::RefusedHere(HelloRefusal::OtherCertificate));
+            return Err(ConnectionError::RejectedHere(HelloRefusal::OtherCertificate));
         }
         Ok(Ends::tls(TlsStream::from(stream), MAX_HELLO_BYTES))
     }
@@ -88,7 +88,7 @@ impl PeerCertificates {
     pub(super) async fn accept(&self, stream: TcpStream) -> Result<(Ends, Proof), ConnectionError> {
         let stream = TlsAcceptor::from(Arc::clone(&self.accepts)).accept(stream).await?;
         let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first).cloned();
-        let shown = shown.ok_or(ConnectionError::RefusedHere(HelloRefusal::CertificateRequired))?;
+        let shown = shown.ok_or(ConnectionError::RejectedHere(HelloRefusal::CertificateRequired))?;
         Ok((Ends::tls(TlsStream::from(stream), MAX_HELLO_BYTES), Proof::Certificate(shown)))
     }
 }

@@ -17,7 +17,7 @@ use super::stream::{ConnectionError, Ends, MAX_HELLO_BYTES, write_frames};
 use super::trust::PeerTrust;
 use crate::address::host_and_port;
 use crate::hello::Hello;
-use crate::refusal::decode_verdict;
+use crate::rejection::decode_verdict;
 use crate::{HelloRefusal, Instance};
 
 /// Maintains a connection to one peer and sends its queued frames.
@@ -53,7 +53,7 @@ impl Connector {
                 }
                 Err(error) => {
                     self.failures.add(self.hello.to, &self.address, &error);
-                    if matches!(error, ConnectionError::RefusedThere(HelloRefusal::NoData)) {
+                    if matches!(error, ConnectionError::RejectedByPeer(HelloRefusal::NoData)) {
                         drop(tokio::time::timeout(self.options.handshake_timeout, self.name_cluster()).await);
                     }
                 }
@@ -80,7 +80,7 @@ impl Connector {
         let trust = self.trust.load_full();
         let mut ends = trust.connect(stream, host, Some(self.hello.to)).await?;
         ends.write([self.hello.encode()]).await?;
-        decode_verdict(&ends.reader.next().await?).map_err(ConnectionError::RefusedThere)?;
+        decode_verdict(&ends.reader.next().await?).map_err(ConnectionError::RejectedByPeer)?;
         Ok(ends)
     }
 

@@ -9,54 +9,54 @@ use crate::{HelloRefusal, NodeId};
 
 /// The peer's reason for rejecting the last connection attempt, if any. Clones share state.
 #[derive(Clone, Debug, Default)]
-pub(super) struct LastRefusal(Arc<Mutex<Option<HelloRefusal>>>);
+pub(super) struct LastRejection(Arc<Mutex<Option<HelloRefusal>>>);
 
-impl LastRefusal {
+impl LastRejection {
     pub(super) fn get(&self) -> Option<HelloRefusal> {
         *self.0.lock()
     }
 
-    fn set(&self, refusal: Option<HelloRefusal>) {
-        *self.0.lock() = refusal;
+    fn set(&self, rejection: Option<HelloRefusal>) {
+        *self.0.lock() = rejection;
     }
 }
 
 /// Logs connection failures for one peer. Repeats of the same failure are logged at debug level.
 pub(super) struct Failures {
-    last_refusal: LastRefusal,
+    last_rejection: LastRejection,
     /// The latest failure since the last successful connection.
     last: Option<String>,
 }
 
 impl Failures {
-    pub(super) fn new(last_refusal: LastRefusal) -> Self {
-        Self { last_refusal, last: None }
+    pub(super) fn new(last_rejection: LastRejection) -> Self {
+        Self { last_rejection, last: None }
     }
 
     pub(super) fn end(&mut self) {
-        self.last_refusal.set(None);
+        self.last_rejection.set(None);
         self.last = None;
     }
 
     pub(super) fn add(&mut self, peer: NodeId, address: &str, error: &ConnectionError) {
-        let refusal = match error {
-            ConnectionError::RefusedThere(refusal) => Some(*refusal),
+        let rejection = match error {
+            ConnectionError::RejectedByPeer(rejection) => Some(*rejection),
             _ => None,
         };
-        self.last_refusal.set(refusal);
-        if !self.is_news(error.to_string()) {
+        self.last_rejection.set(rejection);
+        if !self.should_log(error.to_string()) {
             tracing::debug!(%peer, address, %error, "still cannot connect to a peer");
-        } else if refusal.is_some() {
+        } else if rejection.is_some() {
             tracing::error!(%peer, address, %error, "cannot connect to a peer");
         } else {
             tracing::warn!(%peer, address, %error, "cannot connect to a peer");
         }
     }
 
-    fn is_news(&mut self, error: String) -> bool {
-        let is_news = self.last.as_ref() != Some(&error);
+    fn should_log(&mut self, error: String) -> bool {
+        let should_log = self.last.as_ref() != Some(&error);
         self.last = Some(error);
-        is_news
+        should_log
     }
 }
 
@@ -66,25 +66,25 @@ mod tests {
 
     #[test]
     fn only_a_failure_that_begins_or_changes_is_news() {
-        let mut failures = Failures::new(LastRefusal::default());
-        let news = ["refused", "refused", "lost", "refused"].map(|error| failures.is_news(error.to_owned()));
-        assert_eq!(news, [true, false, true, true]);
+        let mut failures = Failures::new(LastRejection::default());
+        let logged = ["refused", "refused", "lost", "refused"].map(|error| failures.should_log(error.to_owned()));
+        assert_eq!(logged, [true, false, true, true]);
         failures.end();
-        assert!(failures.is_news("refused".to_owned()));
+        assert!(failures.should_log("refused".to_owned()));
     }
 
     #[test]
-    fn a_refusal_is_remembered_until_the_next_attempt() {
-        let last_refusal = LastRefusal::default();
-        let mut failures = Failures::new(last_refusal.clone());
+    fn a_rejection_is_remembered_until_the_next_attempt() {
+        let last_rejection = LastRejection::default();
+        let mut failures = Failures::new(last_rejection.clone());
         let mut check = |error, expected| {
             failures.add(NodeId(1), "a:1", &error);
-            assert_eq!(last_refusal.get(), expected);
+            assert_eq!(last_rejection.get(), expected);
         };
-        check(ConnectionError::RefusedThere(HelloRefusal::OtherData), Some(HelloRefusal::OtherData));
+        check(ConnectionError::RejectedByPeer(HelloRefusal::OtherData), Some(HelloRefusal::OtherData));
         check(ConnectionError::ClosedByPeer, None);
-        check(ConnectionError::RefusedThere(HelloRefusal::Forgotten), Some(HelloRefusal::Forgotten));
+        check(ConnectionError::RejectedByPeer(HelloRefusal::Forgotten), Some(HelloRefusal::Forgotten));
         failures.end();
-        assert_eq!(last_refusal.get(), None);
+        assert_eq!(last_rejection.get(), None);
     }
 }

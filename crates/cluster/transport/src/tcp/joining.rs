@@ -10,11 +10,11 @@ use futures::future::BoxFuture;
 use tokio::net::TcpStream;
 
 use super::noise;
+use super::probing::{ProbeError, within};
 use super::stream::{ConnectionError, Ends};
-use super::who::{ProbeError, within};
 use crate::address::host_and_port;
 use crate::claim::{Claim, TokenClaim};
-use crate::refusal::{VERDICT_BYTES, decode_verdict, encode_verdict};
+use crate::rejection::{VERDICT_BYTES, decode_verdict, encode_verdict};
 use crate::{ClusterId, ClusterKeys, HelloRefusal, Instance, Introduced, Introduction, JoinToken, NodeId};
 
 const REQUEST: [u8; 8] = *b"tolljoin";
@@ -59,8 +59,8 @@ pub async fn join(
             answer => answer?,
         };
         let (verdict, welcome) = answer.split_at(VERDICT_BYTES.min(answer.len()));
-        decode_verdict(verdict).map_err(ConnectionError::RefusedThere)?;
-        decode_welcome(welcome).ok_or(ConnectionError::RefusedThere(HelloRefusal::NotANode))
+        decode_verdict(verdict).map_err(ConnectionError::RejectedByPeer)?;
+        decode_welcome(welcome).ok_or(ConnectionError::RejectedByPeer(HelloRefusal::NotANode))
     })
     .await
 }
@@ -83,7 +83,7 @@ pub(super) async fn answer_joiner(
         answer.put_slice(keys.expose().as_bytes());
     }
     ends.write([answer.freeze()]).await?;
-    admitted.map_err(ConnectionError::RefusedHere)
+    admitted.map_err(ConnectionError::RejectedHere)
 }
 
 /// Decodes a join request into the node's data directory ID. Returns `None` for any other frame.

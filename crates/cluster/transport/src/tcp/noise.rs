@@ -14,7 +14,7 @@ use super::proof::Proof;
 use super::sealed::{SealedReader, SealedWriter, TAG_BYTES};
 use super::stream::{ConnectionError, Ends, FrameReader, MAX_HELLO_BYTES, ReadEnd, WriteEnd};
 use crate::claim::{CLAIM_BYTES, Claim};
-use crate::refusal::{VERDICT_BYTES, decode_verdict, encode_verdict};
+use crate::rejection::{VERDICT_BYTES, decode_verdict, encode_verdict};
 use crate::{ClusterKeys, HelloRefusal};
 
 const PATTERN: &str = "Noise_NNpsk0_25519_ChaChaPoly_BLAKE2s";
@@ -34,7 +34,7 @@ pub(super) async fn initiate(stream: TcpStream, claim: Claim, secret: &[u8; 32])
     // The verdict is unauthenticated. Forging it only fails the connection, which an on-path attacker can do anyway.
     let answer = ends.reader.next().await?;
     let (verdict, message) = answer.split_at(VERDICT_BYTES.min(answer.len()));
-    decode_verdict(verdict).map_err(ConnectionError::RefusedThere)?;
+    decode_verdict(verdict).map_err(ConnectionError::RejectedByPeer)?;
     handshake.read_message(message, &mut [0; MESSAGE_BYTES])?;
     protect(ends, handshake.into_stateless_transport_mode()?)
 }
@@ -45,9 +45,9 @@ pub(super) async fn respond(stream: TcpStream, keys: &ClusterKeys) -> Result<(En
     let first = ends.reader.next().await?;
     let (message, session, proof) = match check(&first, keys) {
         Ok(checked) => checked,
-        Err(refusal) => {
-            ends.write([encode_verdict(Err(refusal))]).await?;
-            return Err(ConnectionError::RefusedHere(refusal));
+        Err(rejection) => {
+            ends.write([encode_verdict(Err(rejection))]).await?;
+            return Err(ConnectionError::RejectedHere(rejection));
         }
     };
     ends.write([Bytes::from([&encode_verdict(Ok(()))[..], &message].concat())]).await?;
@@ -84,7 +84,7 @@ fn builder<'a>(claim: &'a [u8], secret: &'a [u8; 32]) -> Result<Builder<'a>, sno
 /// Switches the connection to encrypted transport.
 fn protect(ends: Ends, session: StatelessTransportState) -> Result<Ends, ConnectionError> {
     let WriteEnd::Plain(writer) = ends.writer else { return Err(ConnectionError::SentAway) };
-    let stream = ends.reader.into_plain().ok_or(ConnectionError::RefusedHere(HelloRefusal::NotANode))?;
+    let stream = ends.reader.into_plain().ok_or(ConnectionError::RejectedHere(HelloRefusal::NotANode))?;
     let session = Arc::new(session);
     let reader = ReadEnd::Sealed(SealedReader::new(stream, Arc::clone(&session)));
     let writer = WriteEnd::Sealed(SealedWriter::new(writer, session));

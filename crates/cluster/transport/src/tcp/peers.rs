@@ -15,10 +15,10 @@ use tokio::task::AbortHandle;
 use super::TcpOptions;
 use super::callers::ForeignCaller;
 use super::connect::Connector;
-use super::failures::{Failures, LastRefusal};
+use super::failures::{Failures, LastRejection};
 use super::joining::Gatekeeper;
 use super::peer_queue::PeerQueue;
-use super::refusal_log::{Caller, RefusalLog};
+use super::rejection_log::{Caller, RejectionLog};
 use super::roster::{Admitted, Roster};
 use super::stream::ConnectionError;
 use super::trust::PeerTrust;
@@ -46,13 +46,13 @@ struct State {
     roster: Roster,
     /// The outbound connection to each known node.
     ways: BTreeMap<NodeId, Outbound>,
-    refusals: RefusalLog,
+    rejections: RejectionLog,
 }
 
 #[derive(Debug)]
 struct Outbound {
     queue: Arc<PeerQueue>,
-    last_refusal: LastRefusal,
+    last_rejection: LastRejection,
     is_connected: Arc<AtomicBool>,
     /// Notified when the peer is known to be up, to skip the backoff.
     hurry: Arc<Notify>,
@@ -69,7 +69,7 @@ impl Peers {
     /// Must be called within a tokio runtime.
     pub(super) fn new(own: Introduction, trust: PeerTrust, options: TcpOptions) -> Self {
         let roster = Roster::new(own.clone(), options.known_nodes);
-        let state = State { roster, ways: BTreeMap::new(), refusals: RefusalLog::default() };
+        let state = State { roster, ways: BTreeMap::new(), rejections: RejectionLog::default() };
         let (trust, gatekeeper) = (Arc::new(ArcSwap::from_pointee(trust)), ArcSwapOption::empty());
         let (runtime, foreign) = (Handle::current(), watch::Sender::new(None));
         Self { own, options, trust, gatekeeper, runtime, state: Mutex::new(state), foreign }
@@ -132,7 +132,7 @@ impl Peers {
     }
 
     pub(super) fn refusal(&self, peer: NodeId) -> Option<HelloRefusal> {
-        self.state().ways.get(&peer)?.last_refusal.get()
+        self.state().ways.get(&peer)?.last_rejection.get()
     }
 
     pub(super) fn is_one_way(&self, peer: NodeId) -> bool {
@@ -196,23 +196,23 @@ impl Peers {
     }
 
     /// Logs a rejection. Repeats are logged at debug level.
-    pub(super) fn log_refusal(&self, caller: Caller, refusal: HelloRefusal) {
+    pub(super) fn log_rejection(&self, caller: Caller, rejection: HelloRefusal) {
         let (address, node) = (caller.0, caller.1.map(|node| node.0));
         let has_other_credentials =
-            matches!(refusal, HelloRefusal::OtherKey | HelloRefusal::OtherCertificate | HelloRefusal::KeyRequired);
+            matches!(rejection, HelloRefusal::OtherKey | HelloRefusal::OtherCertificate | HelloRefusal::KeyRequired);
         if has_other_credentials && self.foreign.borrow().is_none() {
             self.foreign.send_replace(Some(ForeignCaller::Unnamed(address)));
         }
-        if self.state().refusals.is_news(caller, refusal) {
-            tracing::error!(%address, node, told = %refusal, "rejected peer connection");
+        if self.state().rejections.should_log(caller, rejection) {
+            tracing::error!(%address, node, told = %rejection, "rejected peer connection");
         } else {
-            tracing::debug!(%address, node, told = %refusal, "still rejecting peer connections");
+            tracing::debug!(%address, node, told = %rejection, "still rejecting peer connections");
         }
     }
 
     /// Logs an incomplete handshake. Repeats from the same address are logged at debug level.
     pub(super) fn log_stranger(&self, address: IpAddr, error: &ConnectionError) {
-        if self.state().refusals.is_news((address, None), HelloRefusal::NotANode) {
+        if self.state().rejections.should_log((address, None), HelloRefusal::NotANode) {
             tracing::warn!(%address, %error, "closed unauthenticated connection");
         } else {
             tracing::debug!(%address, %error, "closed another unauthenticated connection");
@@ -220,29 +220,29 @@ impl Peers {
     }
 
     /// Clears a node's rejection history after it is admitted, so that the next rejection is logged.
-    pub(super) fn end_refusals(&self, address: IpAddr, node: NodeId) {
+    pub(super) fn end_rejections(&self, address: IpAddr, node: NodeId) {
         let mut state = self.state();
-        state.refusals.end((address, Some(node)));
-        state.refusals.end((address, None));
+        state.rejections.end((address, Some(node)));
+        state.rejections.end((address, None));
     }
 
     /// Replaces a peer's connector with one for `address`. Queued frames go to the new address.
     fn lead(&self, ways: &mut BTreeMap<NodeId, Outbound>, peer: NodeId, address: String) {
         let queue = ways.get(&peer).map_or_else(|| Arc::new(self.new_queue()), |way| Arc::clone(&way.queue));
-        let (last_refusal, hurry) = (LastRefusal::default(), Arc::new(Notify::new()));
+        let (last_rejection, hurry) = (LastRejection::default(), Arc::new(Notify::new()));
         let is_connected = Arc::default();
         let connector = Connector {
             is_connected: Arc::clone(&is_connected),
             hello: Hello::new(&self.own, peer),
             address,
             queue: Arc::clone(&queue),
-            failures: Failures::new(last_refusal.clone()),
+            failures: Failures::new(last_rejection.clone()),
             hurry: Arc::clone(&hurry),
             options: self.options.clone(),
             trust: Arc::clone(&self.trust),
         };
         let connecting = self.runtime.spawn(connector.run()).abort_handle();
-        ways.insert(peer, Outbound { queue, last_refusal, is_connected, hurry, connecting });
+        ways.insert(peer, Outbound { queue, last_rejection, is_connected, hurry, connecting });
     }
 
     fn new_queue(&self) -> PeerQueue {

@@ -42,9 +42,9 @@ pub(super) enum ConnectionError {
     #[error("connection evicted: too many pending handshakes")]
     Evicted,
     #[error("rejected by this node: {0}")]
-    RefusedHere(HelloRefusal),
+    RejectedHere(HelloRefusal),
     #[error("rejected by peer: {0}")]
-    RefusedThere(HelloRefusal),
+    RejectedByPeer(HelloRefusal),
     #[error("peer was removed or replaced, or must authenticate again")]
     SentAway,
 }

@@ -7,7 +7,7 @@ use super::noise;
 use super::proof::Proof;
 use super::stream::{ConnectionError, Ends, MAX_HELLO_BYTES};
 use crate::claim::Claim;
-use crate::refusal::encode_verdict;
+use crate::rejection::encode_verdict;
 use crate::{ClusterKeys, HelloRefusal, NodeId};
 
 /// How a node and its peers authenticate each other.
@@ -44,12 +44,12 @@ impl PeerTrust {
         match (self, certificates::is_tls(&stream).await?) {
             (Self::Certificates(certificates), true) => certificates.accept(stream).await,
             (Self::Certificates(_), false) => {
-                let refusal = HelloRefusal::CertificateRequired;
-                Ends::plain(stream, MAX_HELLO_BYTES).write([encode_verdict(Err(refusal))]).await?;
-                Err(ConnectionError::RefusedHere(refusal))
+                let rejection = HelloRefusal::CertificateRequired;
+                Ends::plain(stream, MAX_HELLO_BYTES).write([encode_verdict(Err(rejection))]).await?;
+                Err(ConnectionError::RejectedHere(rejection))
             }
             // A TLS client could not parse a verdict, so none is sent.
-            (Self::Everybody | Self::Keys(_), true) => Err(ConnectionError::RefusedHere(HelloRefusal::NoCertificates)),
+            (Self::Everybody | Self::Keys(_), true) => Err(ConnectionError::RejectedHere(HelloRefusal::NoCertificates)),
             (Self::Keys(keys), false) => noise::respond(stream, keys).await,
             (Self::Everybody, false) => Ok((Ends::plain(stream, MAX_HELLO_BYTES), Proof::None)),
         }

@@ -3,7 +3,7 @@
 mod calls;
 mod membership;
 mod nodes;
+mod probes;
 mod strangers;
 mod tcp;
 mod trust;
-mod who;

@@ -63,8 +63,8 @@ impl Workload {
         // No write depends on a timer, so that each run makes the same calls.
         let linger = Duration::from_secs(600);
         let options = DiskOptions { log_file_bytes: 1024, log_reclaim_bytes: 2048, linger, ..DiskOptions::default() };
-        let (storage, notices) = DiskStorage::open(&root.join("data"), &options)?;
-        assert!(!storage.snapshot_lost(), "{notices:?}");
+        let (storage, warnings) = DiskStorage::open(&root.join("data"), &options)?;
+        assert!(!storage.snapshot_lost(), "{warnings:?}");
         let records = (self == Self::Records).then(|| block_on(storage.open_records(BUSY))).transpose();
         let records = records.inspect_err(|error| assert_failed(&storage, error))?;
         let apply = |step| match &records {

@@ -10,7 +10,7 @@ const POLYNOMIAL: u32 = 0xEDB8_8320;
 
 /// A change of one byte.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Change {
+pub(super) struct ByteChange {
     /// The offset from the start of the block.
     pub(super) position: usize,
     /// The XOR mask that restores the original byte.
@@ -19,13 +19,13 @@ pub(super) struct Change {
 
 /// Finds a single-byte change that gives `block` the checksum `stored_crc`. Returns the last one if there are several.
 /// The probability of a chance match is below `length / 2^24`.
-pub(super) fn find_changed_byte(block: &[u8], stored_crc: u32) -> Option<Change> {
+pub(super) fn find_changed_byte(block: &[u8], stored_crc: u32) -> Option<ByteChange> {
     let table = crc_table();
     let mut difference = crc32fast::hash(block) ^ stored_crc;
     for position in (0..block.len()).rev() {
         // With the later bytes' steps undone, a change at this position equals one table entry.
         if let Some(byte) = table.iter().position(|entry| *entry == difference) {
-            return (byte != 0).then_some(Change { position, difference: byte as u8 });
+            return (byte != 0).then_some(ByteChange { position, difference: byte as u8 });
         }
         difference = step_back(&table, difference);
     }
@@ -58,13 +58,13 @@ mod tests {
             for difference in [1u8, 0x80, 0xFF, 0x5A] {
                 let mut changed = block();
                 changed[position] ^= difference;
-                assert_eq!(find_changed_byte(&changed, crc), Some(Change { position, difference }));
+                assert_eq!(find_changed_byte(&changed, crc), Some(ByteChange { position, difference }));
             }
         }
     }
 
     #[test]
-    fn a_whole_block_and_a_torn_block_have_no_changed_byte() {
+    fn an_intact_block_and_a_torn_block_have_no_changed_byte() {
         let crc = crc32fast::hash(&block());
         assert_eq!(find_changed_byte(&block(), crc), None);
         for length in 1..block().len() - 4 {

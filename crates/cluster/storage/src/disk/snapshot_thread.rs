@@ -49,7 +49,7 @@ impl SnapshotRequest {
 pub(super) struct OpenedSnapshots {
     pub(super) store: SnapshotStore,
     pub(super) generations: BTreeMap<GroupId, u64>,
-    pub(super) notice: Option<Notice>,
+    pub(super) warning: Option<Notice>,
 }
 
 /// Opens the snapshot store, and moves a damaged one aside. The caller decides whether it can recover from the log or
@@ -57,13 +57,13 @@ pub(super) struct OpenedSnapshots {
 pub(super) fn open(directory: &DataDirectory, options: &DiskOptions) -> Result<OpenedSnapshots, OpenError> {
     let path = directory.state();
     match try_open(&path, options) {
-        Ok((store, generations)) => Ok(OpenedSnapshots { store, generations, notice: None }),
+        Ok((store, generations)) => Ok(OpenedSnapshots { store, generations, warning: None }),
         Err(StoreError::Damaged(reason)) => {
             let moved_to = directory.damaged_state();
             fs::rename(&path, &moved_to).map_err(|error| OpenError::from_io(&path, error))?;
             let (store, generations) = try_open(&path, options).map_err(|error| open_error(&path, error))?;
-            let notice = Some(Notice::SnapshotsMovedAside { moved_to, reason });
-            Ok(OpenedSnapshots { store, generations, notice })
+            let warning = Some(Notice::SnapshotsMovedAside { moved_to, reason });
+            Ok(OpenedSnapshots { store, generations, warning })
         }
         Err(error) => Err(open_error(&path, error)),
     }
@@ -88,17 +88,17 @@ fn open_error(path: &Path, error: StoreError) -> OpenError {
 }
 
 /// The state of the snapshot thread, which owns the store.
-pub(super) struct SnapshotKeeper<NoteSaved> {
+pub(super) struct SnapshotThread<OnSaved> {
     pub(super) store: SnapshotStore,
     pub(super) shared: Arc<Shared>,
     pub(super) retry_interval: Duration,
     /// The size of each group's last snapshot, in bytes.
     pub(super) sizes: BTreeMap<GroupId, u64>,
     /// Records the saved generation in the log, so that its loss can be detected.
-    pub(super) note_saved: NoteSaved,
+    pub(super) on_saved: OnSaved,
 }
 
-impl<NoteSaved: Fn(GroupId, u64)> SnapshotKeeper<NoteSaved> {
+impl<OnSaved: Fn(GroupId, u64)> SnapshotThread<OnSaved> {
     /// Serves requests until the queue closes.
     pub(super) fn serve(mut self, requests: &Receiver<SnapshotRequest>, stop_signal: &StopSignal) {
         let mut pacer = Pacer::new(requests);
@@ -148,7 +148,7 @@ impl<NoteSaved: Fn(GroupId, u64)> SnapshotKeeper<NoteSaved> {
             match self.store.save(group, snapshot, progress) {
                 Ok(generation) => {
                     self.shared.set_health(Part::Snapshots, StorageHealth::Healthy);
-                    (self.note_saved)(group, generation);
+                    (self.on_saved)(group, generation);
                     self.note_size(group, snapshot);
                     self.shared.groups_to_purge().remove(&group);
                     return Ok(());

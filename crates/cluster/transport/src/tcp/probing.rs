@@ -9,7 +9,7 @@ use tokio::net::TcpStream;
 use super::stream::ConnectionError;
 use super::trust::PeerTrust;
 use crate::address::host_and_port;
-use crate::question::{decode_answer, encode_question};
+use crate::probe_frames::{decode_probe_response, encode_probe};
 use crate::{HelloRefusal, Introduced, PROTOCOL_VERSION};
 
 /// An error from a probe or join request.
@@ -75,8 +75,8 @@ pub async fn probe(address: &str, trust: &PeerTrust, timeout: Duration) -> Resul
     within(address, timeout, async |stream: TcpStream| {
         let (host, _) = host_and_port(address).map_err(io::Error::other)?;
         let mut ends = trust.connect(stream, host, None).await?;
-        ends.write([encode_question()]).await?;
-        decode_answer(ends.reader.next().await?).map_err(ConnectionError::RefusedThere)
+        ends.write([encode_probe()]).await?;
+        decode_probe_response(ends.reader.next().await?).map_err(ConnectionError::RejectedByPeer)
     })
     .await
 }
@@ -90,19 +90,19 @@ pub(super) async fn within<T>(
     let exchanged = tokio::time::timeout(timeout, async {
         let connected = TcpStream::connect(address).await;
         let stream = connected.map_err(|source| ProbeError::CannotConnect { address: address.to_owned(), source })?;
-        exchange(stream).await.map_err(|error| not_answered(address, error))
+        exchange(stream).await.map_err(|error| probe_error(address, error))
     });
     exchanged.await.unwrap_or_else(|_| Err(ProbeError::Timeout { address: address.to_owned(), timeout }))
 }
 
-fn not_answered(address: &str, error: ConnectionError) -> ProbeError {
+fn probe_error(address: &str, error: ConnectionError) -> ProbeError {
     let address = address.to_owned();
     match error {
-        ConnectionError::RefusedThere(HelloRefusal::OtherProtocol { theirs }) => {
+        ConnectionError::RejectedByPeer(HelloRefusal::OtherProtocol { theirs }) => {
             ProbeError::OtherProtocol { address, theirs }
         }
-        ConnectionError::RefusedThere(HelloRefusal::NotANode) => ProbeError::NotANode { address },
-        ConnectionError::RefusedThere(refusal) => ProbeError::Refused { address, refusal },
+        ConnectionError::RejectedByPeer(HelloRefusal::NotANode) => ProbeError::NotANode { address },
+        ConnectionError::RejectedByPeer(refusal) => ProbeError::Refused { address, refusal },
         // A Tollgate node would have sent a valid response.
         ConnectionError::ClosedByPeer | ConnectionError::Frame(_) => ProbeError::NotANode { address },
         error => ProbeError::Failed { address, reason: error.to_string() },

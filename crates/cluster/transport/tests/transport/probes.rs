@@ -19,7 +19,7 @@ async fn listen() -> (TcpListener, String) {
 }
 
 /// Probe of something that answers with `bytes`, and closes the connection.
-async fn ask_what_says(bytes: Vec<u8>) -> Result<Introduced, ProbeError> {
+async fn probe_server_sending(bytes: Vec<u8>) -> Result<Introduced, ProbeError> {
     let (listener, address) = listen().await;
     let answering = async {
         let (mut stream, _) = listener.accept().await.expect("someone connects");
@@ -31,7 +31,7 @@ async fn ask_what_says(bytes: Vec<u8>) -> Result<Introduced, ProbeError> {
 }
 
 #[tokio::test]
-async fn a_node_tells_anyone_who_it_is() {
+async fn a_probe_returns_the_nodes_identity() {
     let (one, mut to_one) = start(ONE).await;
     let address = address_of(&one).to_string();
     for _ in 0..2 {
@@ -44,7 +44,7 @@ async fn a_node_tells_anyone_who_it_is() {
 }
 
 #[tokio::test]
-async fn nobody_is_there() {
+async fn a_closed_port_is_a_connection_error() {
     let (listener, address) = listen().await;
     drop(listener);
     let error = probe(&address, &PeerTrust::Everybody, LONG).await.expect_err("nothing listens there");
@@ -55,7 +55,7 @@ async fn nobody_is_there() {
 }
 
 #[tokio::test]
-async fn who_says_nothing_is_not_waited_for() {
+async fn a_silent_server_times_out() {
     // The system accepts connections for it, and nobody reads them.
     let (_listener, address) = listen().await;
     let error = probe(&address, &PeerTrust::Everybody, Duration::from_millis(10)).await.expect_err("nobody answers");
@@ -63,16 +63,16 @@ async fn who_says_nothing_is_not_waited_for() {
 }
 
 #[tokio::test]
-async fn what_is_no_node_is_told() {
+async fn a_server_that_is_not_a_node_is_reported() {
     for bytes in [&b""[..], b"HTTP/1.1 400 Bad Request\r\n\r\n", &[1, 0, 0, 0, 1], &[6, 0, 0, 0, 1, 0, 1, 0, 0, 0]] {
-        let asked = ask_what_says(bytes.to_vec()).await;
+        let asked = probe_server_sending(bytes.to_vec()).await;
         assert!(matches!(asked, Err(ProbeError::NotANode { .. })), "{asked:?} after {bytes:?}");
     }
 }
 
 #[tokio::test]
-async fn a_node_of_another_version_is_told() {
+async fn another_protocol_version_is_reported() {
     let answer = [&[13, 0, 0, 0, 1][..], b"tollhere", &[9, 0, 0, 0]].concat();
-    let asked = ask_what_says(answer).await;
+    let asked = probe_server_sending(answer).await;
     assert!(matches!(asked, Err(ProbeError::OtherProtocol { theirs: 9, .. })), "{asked:?}");
 }

@@ -153,15 +153,15 @@ impl HelloRefusal {
 
 /// Encodes the response to a hello.
 pub(crate) fn encode_verdict(verdict: Result<(), HelloRefusal>) -> Bytes {
-    let mut answer = BytesMut::new();
-    answer.put_u8(verdict.map_or_else(HelloRefusal::code, |()| WELCOME));
-    answer.put_u32_le(PROTOCOL_VERSION);
-    answer.freeze()
+    let mut response = BytesMut::new();
+    response.put_u8(verdict.map_or_else(HelloRefusal::code, |()| WELCOME));
+    response.put_u32_le(PROTOCOL_VERSION);
+    response.freeze()
 }
 
 /// Decodes the peer's verdict. Malformed input maps to `NotANode`.
-pub(crate) fn decode_verdict(answer: &[u8]) -> Result<(), HelloRefusal> {
-    let (code, rest) = answer.split_first().ok_or(HelloRefusal::NotANode)?;
+pub(crate) fn decode_verdict(response: &[u8]) -> Result<(), HelloRefusal> {
+    let (code, rest) = response.split_first().ok_or(HelloRefusal::NotANode)?;
     let protocol = rest.first_chunk().ok_or(HelloRefusal::NotANode)?;
     match *code {
         WELCOME => Ok(()),
@@ -174,25 +174,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn verdicts_arrive_as_they_were_given() {
+    fn verdicts_round_trip() {
         assert_eq!(decode_verdict(&encode_verdict(Ok(()))), Ok(()));
-        for refusal in HelloRefusal::ALL {
-            assert_eq!(decode_verdict(&encode_verdict(Err(refusal))), Err(refusal));
+        for rejection in HelloRefusal::ALL {
+            assert_eq!(decode_verdict(&encode_verdict(Err(rejection))), Err(rejection));
         }
     }
 
     #[test]
-    fn the_version_of_the_other_side_is_told() {
-        let refusal = decode_verdict(&[2, 9, 0, 0, 0]).expect_err("it is a refusal");
-        assert_eq!(refusal, HelloRefusal::OtherProtocol { theirs: 9 });
+    fn a_rejection_reports_the_peers_protocol_version() {
+        let rejection = decode_verdict(&[2, 9, 0, 0, 0]).expect_err("it is a rejection");
+        assert_eq!(rejection, HelloRefusal::OtherProtocol { theirs: 9 });
         let versions = format!("protocol version 9, but the local version is {PROTOCOL_VERSION}");
-        assert!(refusal.to_string().contains(&versions), "{refusal}");
+        assert!(rejection.to_string().contains(&versions), "{rejection}");
     }
 
     #[test]
-    fn what_is_no_verdict_comes_from_no_node() {
-        for answer in [&b""[..], &[0], &[0, 1, 0, 0], &[200, 1, 0, 0, 0], b"HTTP/1.1 400"] {
-            assert_eq!(decode_verdict(answer), Err(HelloRefusal::NotANode));
+    fn a_malformed_verdict_is_not_from_a_node() {
+        for response in [&b""[..], &[0], &[0, 1, 0, 0], &[200, 1, 0, 0, 0], b"HTTP/1.1 400"] {
+            assert_eq!(decode_verdict(response), Err(HelloRefusal::NotANode));
         }
     }
 }

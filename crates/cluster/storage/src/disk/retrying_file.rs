@@ -20,20 +20,20 @@ pub(super) type SharedStopSignal = Arc<Mutex<StopSignal>>;
 
 /// A file whose writes block while the disk is full. After a failed write, redb would lose unsynced changes and reject
 /// writes until reopened.
-pub(super) struct PatientFile {
+pub(super) struct RetryingFile {
     file: File,
     shared: Arc<Shared>,
     stop_signal: SharedStopSignal,
     retry_interval: Duration,
 }
 
-impl std::fmt::Debug for PatientFile {
+impl std::fmt::Debug for RetryingFile {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         std::fmt::Debug::fmt(&self.file, f)
     }
 }
 
-impl PatientFile {
+impl RetryingFile {
     /// Opens or creates the file.
     pub(super) fn open(
         path: &Path,
@@ -52,7 +52,7 @@ impl PatientFile {
         BackendError::Io(error)
     }
 
-    fn until_it_fits(&self, action: impl Fn() -> io::Result<()>) -> Result<(), BackendError> {
+    fn retry_while_full(&self, action: impl Fn() -> io::Result<()>) -> Result<(), BackendError> {
         loop {
             let error = match action() {
                 Err(error) if is_full(&error) => error,
@@ -66,7 +66,7 @@ impl PatientFile {
     }
 }
 
-impl StorageBackend for PatientFile {
+impl StorageBackend for RetryingFile {
     fn len(&self) -> Result<u64, BackendError> {
         Ok(self.file.metadata()?.len())
     }
@@ -76,14 +76,14 @@ impl StorageBackend for PatientFile {
     }
 
     fn set_len(&self, len: u64) -> Result<(), BackendError> {
-        self.until_it_fits(|| self.file.set_len(len))
+        self.retry_while_full(|| self.file.set_len(len))
     }
 
     fn sync_data(&self) -> Result<(), BackendError> {
-        self.until_it_fits(|| self.file.sync_data())
+        self.retry_while_full(|| self.file.sync_data())
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
-        self.until_it_fits(|| self.file.write_all_at(data, offset))
+        self.retry_while_full(|| self.file.write_all_at(data, offset))
     }
 }

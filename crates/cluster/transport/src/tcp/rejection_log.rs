@@ -13,22 +13,22 @@ pub(super) type Caller = (IpAddr, Option<NodeId>);
 
 /// Distinguishes new or changed rejections from those repeated by retries.
 #[derive(Debug, Default)]
-pub(super) struct RefusalLog {
-    told: BTreeMap<Caller, HelloRefusal>,
+pub(super) struct RejectionLog {
+    logged: BTreeMap<Caller, HelloRefusal>,
 }
 
-impl RefusalLog {
+impl RejectionLog {
     /// Records a rejection. Returns whether it differs from the caller's previous one.
-    pub(super) fn is_news(&mut self, caller: Caller, refusal: HelloRefusal) -> bool {
-        if self.told.len() >= MAX_REMEMBERED && !self.told.contains_key(&caller) {
-            self.told.clear();
+    pub(super) fn should_log(&mut self, caller: Caller, rejection: HelloRefusal) -> bool {
+        if self.logged.len() >= MAX_REMEMBERED && !self.logged.contains_key(&caller) {
+            self.logged.clear();
         }
-        self.told.insert(caller, refusal) != Some(refusal)
+        self.logged.insert(caller, rejection) != Some(rejection)
     }
 
     /// Clears the caller's last rejection.
     pub(super) fn end(&mut self, caller: Caller) {
-        self.told.remove(&caller);
+        self.logged.remove(&caller);
     }
 }
 
@@ -41,21 +41,21 @@ mod tests {
     const CALLER: Caller = (IpAddr::V4(Ipv4Addr::LOCALHOST), Some(NodeId(1)));
 
     #[test]
-    fn only_a_refusal_that_begins_or_changes_is_news() {
-        let mut log = RefusalLog::default();
-        let refusals = [HelloRefusal::OtherData, HelloRefusal::OtherData, HelloRefusal::Forgotten];
-        assert_eq!(refusals.map(|refusal| log.is_news(CALLER, refusal)), [true, false, true]);
-        assert!(log.is_news((CALLER.0, None), HelloRefusal::NotANode));
+    fn only_a_new_or_changed_rejection_is_logged() {
+        let mut log = RejectionLog::default();
+        let rejections = [HelloRefusal::OtherData, HelloRefusal::OtherData, HelloRefusal::Forgotten];
+        assert_eq!(rejections.map(|rejection| log.should_log(CALLER, rejection)), [true, false, true]);
+        assert!(log.should_log((CALLER.0, None), HelloRefusal::NotANode));
         log.end(CALLER);
-        assert!(log.is_news(CALLER, HelloRefusal::Forgotten));
+        assert!(log.should_log(CALLER, HelloRefusal::Forgotten));
     }
 
     #[test]
     fn what_is_remembered_is_bounded() {
-        let mut log = RefusalLog::default();
+        let mut log = RejectionLog::default();
         for number in 0..=MAX_REMEMBERED as u64 {
-            assert!(log.is_news((CALLER.0, Some(NodeId(number))), HelloRefusal::OtherData));
+            assert!(log.should_log((CALLER.0, Some(NodeId(number))), HelloRefusal::OtherData));
         }
-        assert_eq!(log.told.len(), 1);
+        assert_eq!(log.logged.len(), 1);
     }
 }

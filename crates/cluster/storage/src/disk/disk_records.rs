@@ -18,7 +18,7 @@ use tollgate_kv::{Read, Store, StoreError, Visit};
 use super::data_directory::DataDirectory;
 use super::durable;
 use super::log_engine::guarded;
-use super::patient_file::{PatientFile, SharedStopSignal};
+use super::retrying_file::{RetryingFile, SharedStopSignal};
 use super::shared::{Part, Shared};
 use super::worker::{StopSignal, Worker};
 use crate::{
@@ -82,10 +82,10 @@ impl DiskRecords {
         let visible = Arc::clone(&database);
         let serve = move |requests: Receiver<RecordRequest>, stop_signal: StopSignal| {
             let stop_signal = Arc::new(Mutex::new(stop_signal));
-            match RecordKeeper::open(files, stop_signal, visible) {
-                Ok(keeper) => {
+            match RecordThread::open(files, stop_signal, visible) {
+                Ok(record_thread) => {
                     promise.resolve(Ok(()));
-                    keeper.serve(&requests);
+                    record_thread.serve(&requests);
                 }
                 Err(error) => promise.resolve(Err(StorageError::Damaged { group, reason: error.to_string() })),
             }
@@ -97,8 +97,8 @@ impl DiskRecords {
 
     fn request(&self, request: impl FnOnce(Promise) -> RecordRequest) -> Completion {
         let (promise, completion) = Completion::pending();
-        if let Err((request, refusal)) = self.worker.send(request(promise)) {
-            request.promise().resolve(Err(refusal.to_error(Part::Records, &self.shared, 0)));
+        if let Err((request, rejection)) = self.worker.send(request(promise)) {
+            request.promise().resolve(Err(rejection.to_error(Part::Records, &self.shared, 0)));
         }
         completion
     }
@@ -114,7 +114,7 @@ impl RecordStorage for DiskRecords {
     }
 
     fn view(&self) -> Result<RecordView, StorageError> {
-        let database = self.database.lock().clone().ok_or_else(|| self.shared.refusal(Part::Records))?;
+        let database = self.database.lock().clone().ok_or_else(|| self.shared.rejection(Part::Records))?;
         let view = Records::open(database).map_err(|error| StorageError::Failed { reason: error.to_string() })?;
         Ok(Arc::new(view))
     }
@@ -176,7 +176,7 @@ impl Files {
 
     fn open(&self, path: &Path, stop_signal: &SharedStopSignal) -> Result<Database, StoreError> {
         let (shared, stop_signal) = (Arc::clone(&self.shared), Arc::clone(stop_signal));
-        let file = PatientFile::open(path, shared, stop_signal, self.retry_interval).map_err(failed)?;
+        let file = RetryingFile::open(path, shared, stop_signal, self.retry_interval).map_err(failed)?;
         let database = Builder::new().set_cache_size(CACHE_BYTES).create_with_backend(file).map_err(failed)?;
 
         // Create the table, because a read-only view cannot.
@@ -188,7 +188,7 @@ impl Files {
 }
 
 /// The state owned by the record thread.
-struct RecordKeeper {
+struct RecordThread {
     files: Files,
     stop_signal: SharedStopSignal,
     database: Arc<Database>,
@@ -197,7 +197,7 @@ struct RecordKeeper {
     incoming: Option<Database>,
 }
 
-impl RecordKeeper {
+impl RecordThread {
     fn open(files: Files, stop_signal: SharedStopSignal, visible: OpenDatabase) -> Result<Self, StoreError> {
         let database = guarded(|| files.open_current(&stop_signal)).unwrap_or_else(|panic| Err(failed(panic)))?;
         remove_if_present(&files.incoming())?;

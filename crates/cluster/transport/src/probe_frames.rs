@@ -1,0 +1,96 @@
+//! The wire format of the probe that identifies the node at an address.
+//!
+//! The request is only a magic value. The response is `magic | u32 protocol | u128 cluster | u64 node`, little-endian.
+//! The request, and the response up to its `protocol` field, are the same in all protocol versions.
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+
+use crate::rejection::decode_verdict;
+use crate::{ClusterId, HelloRefusal, Introduction, NodeId, PROTOCOL_VERSION};
+
+const REQUEST_MAGIC: [u8; 8] = *b"tollwho?";
+const RESPONSE_MAGIC: [u8; 8] = *b"tollhere";
+
+/// The identity of a probed node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Introduced {
+    /// The node's cluster.
+    pub cluster: ClusterId,
+    /// The node's number.
+    pub node: NodeId,
+}
+
+pub(crate) fn encode_probe() -> Bytes {
+    Bytes::from_static(&REQUEST_MAGIC)
+}
+
+/// Returns whether a connection's first frame is a probe. Ignores trailing bytes, which later versions may add.
+pub(crate) fn is_probe(frame: &[u8]) -> bool {
+    frame.starts_with(&REQUEST_MAGIC)
+}
+
+pub(crate) fn encode_probe_response(own: &Introduction) -> Bytes {
+    let mut response = BytesMut::new();
+    response.put_slice(&RESPONSE_MAGIC);
+    response.put_u32_le(PROTOCOL_VERSION);
+    response.put_u128_le(own.cluster.0);
+    response.put_u64_le(own.node.0);
+    response.freeze()
+}
+
+pub(crate) fn decode_probe_response(mut response: Bytes) -> Result<Introduced, HelloRefusal> {
+    if !response.starts_with(&RESPONSE_MAGIC) {
+        // A node that requires credentials responds to an unauthenticated probe with a rejection.
+        decode_verdict(&response)?;
+        return Err(HelloRefusal::NotANode);
+    }
+    response.advance(RESPONSE_MAGIC.len());
+    match response.try_get_u32_le() {
+        Ok(PROTOCOL_VERSION) => decode_fields(response).ok_or(HelloRefusal::NotANode),
+        Ok(theirs) => Err(HelloRefusal::OtherProtocol { theirs }),
+        Err(_) => Err(HelloRefusal::NotANode),
+    }
+}
+
+fn decode_fields(mut response: Bytes) -> Option<Introduced> {
+    Some(Introduced {
+        cluster: ClusterId(response.try_get_u128_le().ok()?),
+        node: NodeId(response.try_get_u64_le().ok()?),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Instance;
+
+    fn response() -> Bytes {
+        let (cluster, node) = (ClusterId(u128::MAX), NodeId(7));
+        let address = "a:7000".to_owned();
+        encode_probe_response(&Introduction { cluster, node, instance: Instance(1), incarnation: 1, address })
+    }
+
+    #[test]
+    fn a_response_round_trips() {
+        let introduced = Introduced { cluster: ClusterId(u128::MAX), node: NodeId(7) };
+        assert_eq!(decode_probe_response(response()), Ok(introduced));
+        assert!(is_probe(&encode_probe()) && !is_probe(&response()));
+    }
+
+    #[test]
+    fn a_truncated_response_is_not_from_a_node() {
+        for end in 0..response().len() {
+            assert_eq!(
+                decode_probe_response(response().slice(..end)),
+                Err(HelloRefusal::NotANode),
+                "after {end} bytes"
+            );
+        }
+    }
+
+    #[test]
+    fn another_protocol_version_is_reported() {
+        let other = Bytes::from([&RESPONSE_MAGIC[..], &[9, 0, 0, 0]].concat());
+        assert_eq!(decode_probe_response(other), Err(HelloRefusal::OtherProtocol { theirs: 9 }));
+    }
+}
