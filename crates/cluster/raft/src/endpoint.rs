@@ -1,4 +1,13 @@
 //! Dispatches incoming Raft requests to the replicas on this node.
+//!
+//! # Invariants
+//!
+//! - A request reaches openraft only if it is plausible, the fence allows it, and writes are not blocked on a full
+//!   disk.
+//! - The first append or heartbeat sets a joining replica's fence before openraft processes it.
+//! - No entries are appended while a snapshot is being installed. Heartbeats do not wait for that.
+//! - The last part of a snapshot is acknowledged only after the log is synced.
+//! - A replica whose disk has stalled confirms no leader.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,12 @@
 //! Assembles an incoming snapshot from its parts.
+//!
+//! # Invariants
+//!
+//! - A snapshot consists of consecutive parts with the same vote and metadata. A part at offset 0 starts a new one, and
+//!   any other part that does not continue it is rejected.
+//! - A node assembles at most [`MAX_CONCURRENT_SNAPSHOTS`] snapshots of several parts in memory. Only one of them is
+//!   large, and none exceeds the maximum size.
+//! - A transfer is never preempted by another group's.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

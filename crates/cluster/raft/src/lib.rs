@@ -7,9 +7,19 @@
 //!
 //! Commands and their results reach openraft as bytes, so openraft is compiled once for all state machines.
 //!
-//! Correct operation depends on one openraft setting and one rule:
-//! - `enable_pre_vote: true`. Otherwise, a partitioned node deposes a healthy leader when it reconnects.
-//! - Every proposal names its leadership, so it cannot be appended under a different one.
+//! Openraft drives three adapters: `log_store`, `state_machine` and `network`. Requests from peers enter at `endpoint`.
+//!
+//! # Invariants
+//!
+//! - Every proposal names its leadership, so it cannot be appended under a different one. After an error, the next
+//!   leader may still commit it.
+//! - A replica acknowledges a vote, an entry or a snapshot only once it is durable (`log_store`, `endpoint`).
+//! - The log is purged only up to a durable snapshot (`state_machine`). A replica with a gap between the two does not
+//!   start.
+//! - A replica that joins without data neither votes nor campaigns on a log that ends before its fence (`fence`).
+//! - A peer's request with an impossible term or log position never reaches openraft (`plausible`).
+//! - A shard is open in at most one group (`sharded::residence`).
+//! - Pre-vote is enabled. Otherwise, a partitioned node would depose a healthy leader when it reconnects.
 
 mod append_stream;
 mod arrivals;

@@ -1,4 +1,11 @@
 //! Implements openraft's log storage interface on top of the node's storage.
+//!
+//! # Invariants
+//!
+//! - A vote, an append and a truncation complete only after their sync.
+//! - The commit position is saved lazily, so the stored one may be behind. That only lengthens the replay.
+//! - The cache is a contiguous suffix of the log, and holds every entry that is not durable yet.
+//! - A write waits for capacity in the storage's queue, so a full disk blocks the group instead of stopping it.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Debug;

@@ -1,4 +1,9 @@
 //! One state machine under its lock, and its migration from [`encoding_3`].
+//!
+//! # Invariants
+//!
+//! - A reader never sees a machine that is behind the replayed commands in encoding 3.
+//! - The conversion is permanent: a command in encoding 3 can only continue an old state or begin an empty one.
 
 use std::mem;
 use std::time::Duration;

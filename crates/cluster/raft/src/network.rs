@@ -1,4 +1,11 @@
 //! Implements openraft's network interface on top of node-to-node calls.
+//!
+//! # Invariants
+//!
+//! - A response with an implausible vote never reaches openraft.
+//! - An append reports only the entries that were sent, even if it was halved to fit in a frame.
+//! - A leader sends no entries or heartbeats while `check_quorum` has suspended it. It sends none to a replaced node
+//!   until a quorum has confirmed it since the replacement.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,11 @@
 //! The local replica of a Raft group, independent of its state machine type.
+//!
+//! # Invariants
+//!
+//! - A replica with a fence campaigns only once its log reaches the fence.
+//! - A leader counts as confirmed only after it has applied an entry of its own, and so all that its predecessors
+//!   committed.
+//! - A proposal is retried only under the leadership that it names.
 
 mod compacting;
 mod leading;

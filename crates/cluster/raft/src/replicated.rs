@@ -1,4 +1,10 @@
 //! The in-memory state of a group with one machine.
+//!
+//! # Invariants
+//!
+//! - Entries are applied once each, in log order.
+//! - The position is locked before the machine and for the whole of an entry, so a snapshot or fingerprint has the
+//!   state at exactly its position.
 
 use std::io;
 use std::ops::Deref;

@@ -4,6 +4,12 @@
 //!
 //! A group that older releases can read holds exactly one shard. Its entries are bare commands, and its snapshots are
 //! those of a single machine. The first entry with items permanently converts the log to the *shared* format.
+//!
+//! # Invariants
+//!
+//! - A command changes a shard only while the shard is open, and only if it names the shard's count of moves.
+//! - A shard skips the entries that its snapshot already includes, so each takes effect once.
+//! - The shard table is locked before any machine.
 
 mod entry;
 mod export;

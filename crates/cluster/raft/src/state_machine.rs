@@ -1,4 +1,11 @@
 //! Implements openraft's state machine interface: applies entries, and builds and installs snapshots.
+//!
+//! # Invariants
+//!
+//! - A snapshot is durable before openraft learns of it, and so before the log is purged up to it.
+//! - An in-memory state saves a received snapshot before it installs it. An older snapshot never overwrites a newer
+//!   one.
+//! - A node builds one snapshot at a time, across all its groups.
 
 use std::io;
 use std::sync::Arc;

@@ -1,4 +1,10 @@
 //! A group's state stored as records on disk. Openraft applies entries to it, and the rest of the node reads it.
+//!
+//! # Invariants
+//!
+//! - Entries and the position after them are stored in one transaction. After a crash, the replay therefore resumes
+//!   exactly where the records end.
+//! - The records are their own snapshot. They are synced before openraft may purge the entries that they reflect.
 
 use std::io;
 use std::marker::PhantomData;

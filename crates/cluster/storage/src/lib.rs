@@ -5,6 +5,14 @@
 //! The [`Storage`] trait hides all disk I/O and storage threads, so a simulation can substitute its own disk.
 //! [`DiskStorage`] is the production implementation, and [`MemoryStorage`] is a non-persistent one. [`contract`]
 //! contains the conformance checks that every implementation must pass.
+//!
+//! # Invariants
+//!
+//! - The methods of [`Storage`] never block on the disk. Each operation returns a [`Completion`].
+//! - A [`LogBatch`] is atomic, and survives a crash only if all earlier ones do.
+//! - A write is durable only after a sync. A snapshot is durable once it is saved, and the previous one stays intact
+//!   until then.
+//! - A full disk is not an error: writes wait for space.
 
 mod batch;
 mod completion;

@@ -4,6 +4,12 @@
 //! [`TcpTransport`] is the production implementation and the only code that opens sockets between nodes.
 //! [`MemoryNetwork`] connects nodes within one process. The upper layer, [`Calls`], adds requests, responses, deadlines
 //! and one-way notices to any transport.
+//!
+//! # Invariants
+//!
+//! - Frames may be lost, duplicated or reordered.
+//! - Sending never waits. Each peer's queue is bounded, and drops its oldest frames.
+//! - A call accepts only its first response, and ignores one that arrives after its deadline.
 
 mod address;
 mod calls;

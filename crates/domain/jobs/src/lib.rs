@@ -10,6 +10,14 @@
 //! A job group replicates this state: [`apply`](fn@apply) executes each [`Command`] deterministically on every replica.
 //! The state lives in a [`Store`](tollgate_kv::Store). Each entry touches few records, so the state can exceed memory.
 //! Callers pass in time and IDs. [`views`] provides local reads, and [`query`] serves reads from other nodes.
+//!
+//! # Invariants
+//!
+//! - The same commands produce the same records on every replica. This crate reads no clock and performs no I/O of its
+//!   own.
+//! - The group's time never goes back, even across leader changes.
+//! - A lease's token is the index of the entry that granted it. A report without the current token has no effect.
+//! - After a store error, the caller discards the entry's changes and stops the replica.
 
 #![warn(missing_docs)]
 

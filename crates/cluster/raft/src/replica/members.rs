@@ -1,4 +1,9 @@
 //! Changes a group's voters and learners, and finds candidates for leadership transfer.
+//!
+//! # Invariants
+//!
+//! - A node becomes a voter only after it has caught up as a learner.
+//! - A replica runs one membership change at a time. Calling it again completes one that was interrupted.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -2,6 +2,11 @@
 //!
 //! One entry is in flight at a time. An idle group sends an item immediately, and a busy one sends everything that has
 //! accumulated when the last entry commits. Entries therefore grow with the load, without a timer.
+//!
+//! # Invariants
+//!
+//! - Items enter the log in the order of their submission, all under one leadership.
+//! - An item's completion runs after its entry is applied, or with the error of that entry's proposal.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

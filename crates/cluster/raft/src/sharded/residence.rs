@@ -4,6 +4,13 @@
 //! source   Open ─Seal─► Sealed ───────────────────────────Drop─► Away
 //! target   Away ────────────────Import─► Arriving ─Import─► Open
 //! ```
+//!
+//! # Invariants
+//!
+//! - A shard is open in at most one group. Only a sealed machine is exported, a seal is never lifted, and a group opens
+//!   a shard only once for each count of moves.
+//! - A late or repeated step changes nothing.
+//! - An imported machine opens only if its bytes match the hash of the export.
 
 use std::sync::Arc;
 
