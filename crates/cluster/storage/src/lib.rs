@@ -3,8 +3,8 @@
 //! A state that is too large for memory uses [`RecordStorage`] instead of snapshots.
 //!
 //! The [`Storage`] trait hides all disk I/O and storage threads, so a simulation can substitute its own disk.
-//! [`DiskStorage`] is the production implementation, and [`MemoryStorage`] is a non-persistent one. [`contract`]
-//! contains the conformance checks that every implementation must pass.
+//! [`DiskStorage`] is the production implementation. The feature `testing` adds `MemoryStorage`, `MemoryRecords`, and
+//! the conformance checks in `contract`, which every implementation must pass.
 //!
 //! # Invariants
 //!
@@ -16,6 +16,7 @@
 
 mod batch;
 mod completion;
+#[cfg(feature = "testing")]
 pub mod contract;
 mod disk;
 mod error;
@@ -23,7 +24,9 @@ mod group;
 mod health;
 mod log_bounds;
 mod log_view;
+#[cfg(feature = "testing")]
 mod memory;
+#[cfg(feature = "testing")]
 mod memory_records;
 mod metadata;
 mod records;
@@ -36,7 +39,9 @@ pub use disk::{DiskOptions, DiskStorage, FORMAT_VERSION, Notice, OpenError, Repl
 pub use error::{LogConflict, StorageError};
 pub use group::GroupId;
 pub use health::StorageHealth;
+#[cfg(feature = "testing")]
 pub use memory::MemoryStorage;
+#[cfg(feature = "testing")]
 pub use memory_records::MemoryRecords;
 pub use metadata::MetadataKey;
 pub use records::{IncomingRecords, RecordChange, RecordStorage, RecordStorages, RecordView};

@@ -1,4 +1,4 @@
-//! In-memory storage for tests and for nodes that do not need persistence.
+//! In-memory storage for tests and simulations.
 
 use std::collections::BTreeMap;
 use std::ops::{Range, RangeInclusive};

@@ -11,7 +11,7 @@ use crate::{Completion, GroupId, LogBatch, MetadataKey, Snapshot, SnapshotEncode
 /// Stores a log, metadata and one snapshot for each Raft group on a node.
 ///
 /// Methods never block on disk I/O. They start operations in call order and return a [`Completion`]. Every
-/// implementation passes the checks in [`contract`](crate::contract).
+/// implementation passes the checks in `contract`.
 ///
 /// - Batches are atomic, even across a crash.
 /// - Log writes are prefix-durable: if a batch survives a crash, so do all earlier batches.

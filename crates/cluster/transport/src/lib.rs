@@ -2,8 +2,9 @@
 //!
 //! The lower layer, [`Transport`], is one-way, unordered and lossy, so a simulated network can implement it.
 //! [`TcpTransport`] is the production implementation and the only code that opens sockets between nodes.
-//! [`MemoryNetwork`] connects nodes within one process. The upper layer, [`Calls`], adds requests, responses, deadlines
-//! and one-way notices to any transport.
+//! The upper layer, [`Calls`], adds requests, responses, deadlines and one-way notices to any transport.
+//!
+//! The feature `testing` adds `MemoryNetwork`, which connects nodes within one process.
 //!
 //! # Invariants
 //!
@@ -17,6 +18,7 @@ mod claim;
 mod cluster_key;
 mod frame;
 mod hello;
+#[cfg(feature = "testing")]
 mod memory;
 mod message;
 mod node;
@@ -29,6 +31,7 @@ pub use address::AddressError;
 pub use calls::{CallError, Calls, CallsOptions, Handler};
 pub use cluster_key::{ClusterKey, ClusterKeys, JoinToken, KeyError};
 pub use hello::PROTOCOL_VERSION;
+#[cfg(feature = "testing")]
 pub use memory::{MemoryNetwork, MemoryTransport};
 pub use node::{ClusterId, Instance, Introduction, NodeId};
 pub use probe_frames::Introduced;
