@@ -174,6 +174,7 @@ pub(crate) fn part(store: &dyn Read, id: FileId, part: u32) -> Result<Option<Byt
 }
 
 /// Sums the sizes of all stored parts, to audit the size counter.
+#[cfg(any(test, feature = "testing"))]
 pub(crate) fn stored_bytes(store: &dyn Read) -> Result<u64, StoreError> {
     let mut bytes = 0;
     PARTS.scan(store, &(), None, |_, part| {

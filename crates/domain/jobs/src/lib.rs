@@ -22,6 +22,7 @@
 #![warn(missing_docs)]
 
 mod apply;
+#[cfg(any(test, feature = "testing"))]
 mod audit;
 mod batch;
 mod clock;
@@ -64,6 +65,7 @@ mod webhook;
 mod workers;
 
 pub use apply::apply;
+#[cfg(any(test, feature = "testing"))]
 pub use audit::audit;
 pub use batch::{
     Batch, BatchPhase, Closed, Completion, Ended, IdempotencyKey, MAX_BATCH_BYTES, MAX_MESSAGES, NewBatch, Progress,
