@@ -6,18 +6,16 @@
 
 mod alerts;
 mod backup;
+mod forwarding;
 mod jobs;
-mod ledger;
-mod meta;
+mod metadata;
 mod node;
-mod peers;
+mod spend_ledger;
 
 pub use alerts::budget_holds::{BudgetHold, BudgetHolds};
-pub use alerts::receiver_tests::TestedAlready;
+pub use alerts::test_messages::TestedAlready;
 pub use backup::stream::{BackupError, FullBackup};
 pub use jobs::client::JobError;
-pub use ledger::client::LedgerError;
-pub use ledger::writer::LedgerWriter;
 pub use node::author::{acting_for, configuration_author};
 pub use node::dispatcher::PeerService;
 pub use node::fixed_settings::FixedSettings;
@@ -29,7 +27,9 @@ pub use node::options::{Bootstrap, Link, MAX_JOB_GROUPS, NodeOptions, NotReady, 
 pub use node::peer_calls::{PeerCalls, PeerMessage};
 pub use node::startup::{AppliedConfig, FileReview, Startup, StartupWait};
 pub use node::status::{ClusterStatus, Fingerprint, NodeStatus, ShardStatus};
-pub use node::stored::StoredCluster;
+pub use node::stored_cluster::StoredCluster;
+pub use spend_ledger::client::LedgerError;
+pub use spend_ledger::writer::LedgerWriter;
 pub use tollgate_ledger::{LedgerBatch, OTHER as FOLDED_LABEL};
 pub use tollgate_metadata::audit::{AuditEntry, AuditEvent, Author, BucketCorrection, BucketName};
 pub use tollgate_metadata::change::{ChangeError, ChangeFailure};

@@ -34,7 +34,7 @@ use tollgate_router::router::Router;
 use crate::alerts::attempts::Attempts;
 use crate::alerts::budget_holds::BudgetHolds;
 use crate::alerts::budget_survey::{BudgetSurvey, Surveyed};
-use crate::alerts::delivering::{ATTEMPT_ENDED_MS, Delivering, send_refresh};
+use crate::alerts::delivery_attempt::{ATTEMPT_ENDED_MS, Delivering, send_refresh};
 use crate::alerts::ledger::{LedgerClock, write};
 use crate::alerts::relay::{RelayNotifier, RelaySearch};
 use crate::alerts::samples::{Samples, Taken};

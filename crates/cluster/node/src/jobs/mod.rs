@@ -5,4 +5,4 @@ pub(crate) mod client;
 pub(crate) mod leader;
 pub(crate) mod msg;
 mod provider_batches;
-mod reading;
+mod queries;

@@ -16,7 +16,7 @@ use tollgate_raft::{Founding, NodeId};
 use tollgate_transport::{HelloRefusal, Instance, PeerAddress};
 
 use crate::Bootstrap;
-use crate::meta::propose::{CHANGE_DEADLINE, propose};
+use crate::metadata::propose::{CHANGE_DEADLINE, propose};
 use crate::node::fixed_settings::FixedSettings;
 use crate::node::hosting::GroupHost;
 use crate::node::identity::{IdentityError, NodeIdentity};

@@ -34,14 +34,14 @@ use crate::alerts::relay::RelayService;
 use crate::alerts::samples::Samples;
 use crate::backup::exports::Exports;
 use crate::jobs::leader::JobLeaders;
-use crate::meta::actor::{LimitPublisher, MetaArgs};
+use crate::metadata::actor::{LimitPublisher, MetaArgs};
 use crate::node::dispatcher::LocalServices;
 use crate::node::fixed_settings::FixedSettings;
 use crate::node::hosting::{GroupHost, Layout};
 use crate::node::leader_actor::LeadershipArgs;
-use crate::node::msg::SupervisorMsg;
 use crate::node::options::NodeOptions;
-use crate::node::report::Reporter;
+use crate::node::status_reporter::Reporter;
+use crate::node::supervisor_msg::SupervisorMsg;
 
 /// Shared dependencies of a node's actors and its router.
 pub(crate) struct Components {

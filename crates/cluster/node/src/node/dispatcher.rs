@@ -19,8 +19,8 @@ use tollgate_peers::census::Census;
 use tollgate_peers::environment::Clock;
 use tollgate_peers::groups::{ShardGroup, find_shard, seen_time};
 use tollgate_peers::peers::dedup_window::DedupWindow;
-use tollgate_peers::peers::heard_invalidations::HeardInvalidations;
 use tollgate_peers::peers::outbox::{Outbox, Outboxes};
+use tollgate_peers::peers::received_invalidations::HeardInvalidations;
 use tollgate_peers::peers::routes::Routes;
 use tollgate_peers::peers::wire::{
     Invalidations, JobFailure, JobRequest, JobResponse, LeaseGrant, MoveFailure, Notice, PeerBatch, PeerPart, Pong,
@@ -42,8 +42,8 @@ use crate::alerts::relay::RelayService;
 use crate::alerts::samples::Samples;
 use crate::backup::exports::Exports;
 use crate::jobs::leader::JobLeaders;
-use crate::meta::msg::{MetaMsg, Proposal};
-use crate::node::msg::SupervisorMsg;
+use crate::metadata::msg::{MetaMsg, Proposal};
+use crate::node::supervisor_msg::SupervisorMsg;
 
 /// A higher-level service that exchanges messages with its counterpart on other nodes.
 pub trait PeerService: Send + Sync + 'static {

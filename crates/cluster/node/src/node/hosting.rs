@@ -24,9 +24,9 @@ use tollgate_raft::{
 use tollgate_storage::GroupId;
 
 use crate::node::dispatcher::{RpcDispatcher, RpcHandler};
+use crate::node::instance_clock::OwnClock;
 use crate::node::migration;
 use crate::node::options::{Bootstrap, Link, NodeOptions, StartError};
-use crate::node::own_clock::OwnClock;
 
 /// Parts of a node that all of its groups share.
 #[derive(Clone)]

@@ -4,8 +4,8 @@
 //! After any change, [`Leaderships::sync`] starts what is missing and stops what is outdated. A shard has at most one
 //! actor on a node, so its next actor waits until the previous one has exited.
 
-mod announcing;
-mod moving;
+mod announcement;
+mod shard_moves;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,10 +24,10 @@ use tollgate_peers::groups::{KeptGroup, ShardProposer};
 use tollgate_peers::timeouts::DEADLINE_ROUND_TRIPS;
 use tollgate_raft::{LeaderId, NodeId, Proposer, Stage, term_of};
 
-pub(crate) use self::announcing::Announcement;
+pub(crate) use self::announcement::Announcement;
 use crate::node::leader_actor::{LeaderActor, LeaderRequest, LeadershipArgs};
-use crate::node::msg::SupervisorMsg;
 use crate::node::shard_move::ShardMove;
+use crate::node::supervisor_msg::SupervisorMsg;
 
 /// Delay before this node resumes a leadership that its successor failed to take over.
 const RESUME_AFTER: Duration = Duration::from_millis(500);

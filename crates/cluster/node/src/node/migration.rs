@@ -9,7 +9,7 @@ use tollgate_peers::groups::MetaGroup;
 use tollgate_raft::encoding_3;
 use tollgate_storage::{GroupId, Storage};
 
-use crate::meta::propose::propose;
+use crate::metadata::propose::propose;
 use crate::node::identity::{IdentityError, NodeIdentity};
 
 /// The delay between two checks of the metadata group.

@@ -15,8 +15,8 @@ use tollgate_peers::peers::wire::{LeadershipInfo, MoveFailure};
 use tollgate_raft::{Founding, GroupStartError, NodeId};
 
 use crate::node::hosting::{GroupHost, Layout};
-use crate::node::msg::SupervisorMsg;
-use crate::node::replica::{ReplicaActor, ReplicaArgs, ReplicaMsg};
+use crate::node::replica_actor::{ReplicaActor, ReplicaArgs, ReplicaMsg};
+use crate::node::supervisor_msg::SupervisorMsg;
 
 /// Delay before retrying a group that failed to open.
 const REOPEN_AFTER: Duration = Duration::from_secs(5);

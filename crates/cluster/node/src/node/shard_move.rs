@@ -21,7 +21,7 @@ use tollgate_peers::peers::wire::{Request, ShardImport};
 use tollgate_raft::{Item, Operation, Outcome, Planted, ProposeError, Residence, Stage};
 
 use crate::node::hosting::GroupHost;
-use crate::node::msg::SupervisorMsg;
+use crate::node::supervisor_msg::SupervisorMsg;
 
 /// Timeout of one piece on a local network. The piece is then sent again.
 const IMPORT_TIMEOUT: Duration = Duration::from_secs(1);

@@ -21,13 +21,13 @@ use tollgate_raft::NodeId;
 use tollgate_transport::{HelloRefusal, Instance, PeerAddress};
 
 use crate::alerts::actor::{AlertActor, AlertArgs, AlertMsg};
-use crate::node::lasting::Lasting;
+use crate::forwarding::actor::{PeerActor, PeerArgs};
+use crate::forwarding::msg::PeerMsg;
+use crate::node::condition_timers::Lasting;
 use crate::node::leader_actor::{LeaderRequest, LeadershipArgs};
 use crate::node::leaderships::{Announcement, Leaderships};
-use crate::node::msg::SupervisorMsg;
 use crate::node::replicas::Replicas;
-use crate::peers::actor::{PeerActor, PeerArgs};
-use crate::peers::msg::PeerMsg;
+use crate::node::supervisor_msg::SupervisorMsg;
 
 /// Interval between status announcements and leadership balancing checks.
 const TICK: Duration = Duration::from_millis(250);

@@ -2,8 +2,8 @@
 
 pub mod client;
 pub mod dedup_window;
-pub mod heard_invalidations;
 pub mod outbox;
 pub mod queue_fill;
+pub mod received_invalidations;
 pub mod routes;
 pub mod wire;

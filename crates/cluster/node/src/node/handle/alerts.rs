@@ -11,8 +11,8 @@ use tollgate_peers::peers::wire::Feature;
 use super::Node;
 use crate::alerts::budget_holds::BudgetHolds;
 use crate::alerts::budget_labels::label_names;
-use crate::alerts::receiver_tests::TestedAlready;
 use crate::alerts::relay::fetch_options;
+use crate::alerts::test_messages::TestedAlready;
 
 impl Node {
     /// Submits the node's measurements of the last second for alert evaluation.

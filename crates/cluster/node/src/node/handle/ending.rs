@@ -13,7 +13,7 @@ use tollgate_raft::NodeId;
 use super::{Node, PAUSE};
 use crate::alerts::attempts::Guard;
 use crate::node::identity::NodeIdentity;
-use crate::node::msg::SupervisorMsg;
+use crate::node::supervisor_msg::SupervisorMsg;
 
 /// Timeout for handing over leaderships.
 const HANDOVER_DEADLINE: Duration = Duration::from_secs(5);

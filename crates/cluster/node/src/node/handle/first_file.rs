@@ -12,7 +12,7 @@ use tollgate_peers::peers::wire::Feature;
 
 use super::Node;
 use crate::Startup;
-use crate::node::changes::LEADER_DEADLINE;
+use crate::node::change_client::LEADER_DEADLINE;
 
 /// Initial backoff after a failure to apply the configured limits. It doubles, up to [`LEADER_DEADLINE`].
 const APPLY_AGAIN: Duration = Duration::from_millis(100);

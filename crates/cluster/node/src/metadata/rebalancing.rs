@@ -16,8 +16,8 @@ use tollgate_peers::peers::wire::{MoveFailure, Request};
 use tollgate_raft::{MembershipError, NodeId};
 
 use crate::alerts::attempts::Attempts;
-use crate::meta::propose::propose;
-use crate::node::msg::SupervisorMsg;
+use crate::metadata::propose::propose;
+use crate::node::supervisor_msg::SupervisorMsg;
 
 /// Timeout of a step. It allows for sending a large group's state to a new replica.
 const STEP_DEADLINE: Duration = Duration::from_secs(60);

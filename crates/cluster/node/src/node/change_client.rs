@@ -18,8 +18,8 @@ use tollgate_peers::peers::client::{PeerError, Peers};
 use tollgate_peers::peers::wire::{Feature, Request};
 use tollgate_raft::NodeId;
 
-use crate::meta::msg::{MetaMsg, Proposal};
-use crate::meta::propose::CHANGE_DEADLINE;
+use crate::metadata::msg::{MetaMsg, Proposal};
+use crate::metadata::propose::CHANGE_DEADLINE;
 use crate::node::author::author;
 
 /// Maximum wait for a metadata leader, and the polling interval.

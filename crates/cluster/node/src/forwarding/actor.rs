@@ -13,8 +13,8 @@ use tollgate_peers::peers::wire::Notice;
 use tollgate_peers::wake::Wake;
 use tollgate_raft::NodeId;
 
-use crate::peers::msg::PeerMsg;
-use crate::peers::sender;
+use crate::forwarding::msg::PeerMsg;
+use crate::forwarding::sender;
 
 pub(crate) struct PeerArgs {
     pub(crate) peer: NodeId,

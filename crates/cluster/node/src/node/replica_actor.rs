@@ -8,7 +8,7 @@ use tollgate_peers::environment::Environment;
 use tollgate_peers::groups::KeptGroup;
 use tollgate_raft::LeadershipWatch;
 
-use crate::node::msg::SupervisorMsg;
+use crate::node::supervisor_msg::SupervisorMsg;
 
 /// Interval between checks for log compaction.
 const TICK: Duration = Duration::from_secs(1);

@@ -31,11 +31,11 @@ use tollgate_router::locality::Locality;
 use tollgate_router::rematching::LimitChanges;
 
 use crate::alerts::attempts::Attempts;
-use crate::meta::given_leases::GivenLeases;
-use crate::meta::mover;
-use crate::meta::msg::{ChangeReply, MetaMsg, Proposal};
-use crate::meta::propose::{CHANGE_DEADLINE, propose};
-use crate::node::msg::SupervisorMsg;
+use crate::metadata::granted_leases::GivenLeases;
+use crate::metadata::msg::{ChangeReply, MetaMsg, Proposal};
+use crate::metadata::propose::{CHANGE_DEADLINE, propose};
+use crate::metadata::rebalancing;
+use crate::node::supervisor_msg::SupervisorMsg;
 
 /// Maximum queued changes. Further changes are rejected immediately.
 const MAX_WAITING: usize = 256;
@@ -430,7 +430,8 @@ impl MetaState {
         if self.may_departed_node_decide(&view) {
             return;
         }
-        let Some(step) = self.steps.choose(mover::due_steps(&view, &self.group, &self.routes, &self.peers)) else {
+        let Some(step) = self.steps.choose(rebalancing::due_steps(&view, &self.group, &self.routes, &self.peers))
+        else {
             return;
         };
 
@@ -440,7 +441,7 @@ impl MetaState {
         let (attempts, myself) = (self.attempts.clone(), self.myself.clone());
         tokio::spawn(async move {
             tracing::info!(%step, "rebalancing cluster");
-            let is_done = mover::take(step.clone(), &group, &peers, &supervisor, &attempts).await;
+            let is_done = rebalancing::take(step.clone(), &group, &peers, &supervisor, &attempts).await;
             drop(myself.cast(MetaMsg::Moved { failed: (!is_done).then_some(step) }));
         });
     }

@@ -12,7 +12,7 @@ use tollgate_peers::span::nanos;
 use tollgate_raft::NodeId;
 
 use super::MetaState;
-use crate::meta::msg::MetaMsg;
+use crate::metadata::msg::MetaMsg;
 
 /// Age at which a lease is renewed.
 const RENEW_AFTER: Duration = Duration::from_millis(400);

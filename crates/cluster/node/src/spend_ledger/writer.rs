@@ -14,7 +14,7 @@ use tollgate_ledger::{
 
 use crate::Node;
 use crate::alerts::budget_holds::QueuedSpend;
-use crate::ledger::client::{LedgerClient, LedgerError};
+use crate::spend_ledger::client::{LedgerClient, LedgerError};
 
 /// How long entries accumulate if no caller waits for them.
 const LINGER: Duration = Duration::from_millis(100);

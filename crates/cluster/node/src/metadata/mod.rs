@@ -1,7 +1,7 @@
 //! The metadata group: cluster state changes, leases and shard rebalancing.
 
 pub(crate) mod actor;
-pub(crate) mod given_leases;
-pub(crate) mod mover;
+pub(crate) mod granted_leases;
 pub(crate) mod msg;
 pub(crate) mod propose;
+pub(crate) mod rebalancing;
