@@ -13,7 +13,7 @@ mod node;
 mod spend_ledger;
 
 pub use alerts::budget_holds::{BudgetHold, BudgetHolds};
-pub use alerts::test_messages::TestedAlready;
+pub use alerts::test_messages::AlreadyTested;
 pub use backup::stream::{BackupError, FullBackup};
 pub use jobs::client::JobError;
 pub use node::author::{acting_for, configuration_author};

@@ -33,16 +33,16 @@ use generations::Generations;
 use revisions::{Record, Revisions, StoredRecord};
 use wall_clocks::WallClocks;
 
-/// The delay between rounds starts short, so that peers soon notice a start, and doubles up to `PAUSE`. A peer can
+/// The delay between rounds starts short, so that peers soon notice a start, and doubles up to `ROUND_DELAY`. A peer can
 /// detect a copy after four rounds with the original.
-const FIRST_PAUSE: Duration = Duration::from_millis(20);
-const PAUSE: Duration = Duration::from_millis(500);
+const FIRST_ROUND_DELAY: Duration = Duration::from_millis(20);
+const ROUND_DELAY: Duration = Duration::from_millis(500);
 
 /// Timeout of a check-in, and how long its response stays valid.
-const FRESH: Duration = Duration::from_secs(2);
+const CHECK_IN_LIFETIME: Duration = Duration::from_secs(2);
 
 /// Retry delay for a release without check-in support, which logs every attempt.
-const OLDER_RELEASE_PAUSE: Duration = Duration::from_secs(30);
+const OLDER_RELEASE_DELAY: Duration = Duration::from_secs(30);
 
 /// The node's data is older than a peer remembers.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
@@ -57,7 +57,7 @@ pub struct Census {
     instance: u128,
     clock: Arc<dyn Clock>,
     storage: Arc<dyn Storage>,
-    known: Mutex<Known>,
+    known: Mutex<CensusState>,
     saving: tokio::sync::Mutex<()>,
     agreement: ArcSwap<Agreement>,
     may_reserve: AtomicBool,
@@ -67,7 +67,7 @@ pub struct Census {
 }
 
 #[derive(Default)]
-struct Known {
+struct CensusState {
     /// The persisted generations, and those that the next save will write.
     durable: Generations,
     next: Generations,
@@ -77,7 +77,7 @@ struct Known {
     checked: BTreeSet<NodeId>,
     awaited: BTreeSet<NodeId>,
     /// Each peer's last response and when it was requested. An older release yields `None`.
-    answers: BTreeMap<NodeId, (Instant, Option<Report>)>,
+    responses: BTreeMap<NodeId, (Instant, Option<Report>)>,
     revisions: Revisions,
     durable_revisions: Record,
     wall_clocks: WallClocks,
@@ -108,7 +108,14 @@ impl Census {
         // The previous process may have crashed between its write and its sync.
         storage.sync().await.map_err(io::Error::other)?;
         let outdated_by = watch::Sender::new(durable.outdated_by);
-        let known = Known { is_new, next: durable.clone(), durable, revisions, durable_revisions, ..Known::default() };
+        let known = CensusState {
+            is_new,
+            next: durable.clone(),
+            durable,
+            revisions,
+            durable_revisions,
+            ..CensusState::default()
+        };
         Ok(Arc::new(Self {
             me,
             instance,
@@ -158,7 +165,7 @@ impl Census {
 
     /// Returns whether all `nodes` have recently reported support for `max_loss`. A node that is down may restart with
     /// an older release.
-    pub fn know_max_loss(&self, mut nodes: impl Iterator<Item = NodeId>) -> bool {
+    pub fn all_report_max_loss(&self, mut nodes: impl Iterator<Item = NodeId>) -> bool {
         let (reports, known) = (self.reports(), self.known.lock());
         let is_recent = |revision| Feature::Allowances.is_in(revision);
         nodes.all(|node| {
@@ -235,16 +242,16 @@ impl Census {
     }
 
     /// Records a peer's check-in and returns the response.
-    pub fn answer(&self, peer: NodeId, check_in: &CheckIn) -> CheckIn {
-        self.hear(peer, check_in);
+    pub fn respond(&self, peer: NodeId, check_in: &CheckIn) -> CheckIn {
+        self.record_check_in(peer, check_in);
         self.check_in_for(peer)
     }
 
     /// Periodically checks in with all nodes and persists the results. Runs until dropped.
     pub async fn run(self: Arc<Self>, peers: Arc<Peers>, meta: Arc<MetaGroup>) {
-        let pauses = || std::iter::successors(Some(FIRST_PAUSE), |pause| Some(PAUSE.min(*pause * 2)));
+        let delays = || std::iter::successors(Some(FIRST_ROUND_DELAY), |delay| Some(ROUND_DELAY.min(*delay * 2)));
         let rounds = async {
-            for pause in pauses() {
+            for delay in delays() {
                 // A removed node stays in the metadata group for a while.
                 let mut nodes = meta.members();
                 meta.state().read(|state| nodes.extend(state.nodes().keys()));
@@ -258,14 +265,15 @@ impl Census {
                 for witness in witnesses {
                     tokio::spawn(Arc::clone(&self).fetch_revisions(witness, Arc::clone(&peers)));
                 }
-                sleep(pause).await;
+                sleep(delay).await;
             }
         };
 
         // Save in a separate loop, so that check-ins continue while the disk is full.
         let saves = async {
-            for pause in pauses().take_while(|pause| *pause < PAUSE || !Planted::GenerationCountsStarts.is_made()) {
-                sleep(pause).await;
+            for delay in delays().take_while(|delay| *delay < ROUND_DELAY || !Planted::GenerationCountsStarts.is_made())
+            {
+                sleep(delay).await;
                 if let Err(error) = self.save().await {
                     tracing::debug!(%error, "failed to save data generations");
                 }
@@ -275,40 +283,43 @@ impl Census {
     }
 
     /// Tries to persist that the data is outdated, so that later starts fail immediately.
-    pub async fn mark(&self, outdated: OutdatedData) -> OutdatedData {
-        if !matches!(timeout(FRESH, self.save()).await, Ok(Ok(()))) {
+    pub async fn mark_outdated(&self, outdated: OutdatedData) -> OutdatedData {
+        if !matches!(timeout(CHECK_IN_LIFETIME, self.save()).await, Ok(Ok(()))) {
             tracing::warn!(%outdated, "failed to mark data directory as outdated");
         }
         outdated
     }
 
     fn is_due(&self, node: NodeId) -> bool {
-        let is_older =
-            matches!(self.known.lock().answers.get(&node), Some((at, None)) if at.elapsed() < OLDER_RELEASE_PAUSE);
-        node != self.me && !is_older
+        let is_older_release =
+            matches!(self.known.lock().responses.get(&node), Some((at, None)) if at.elapsed() < OLDER_RELEASE_DELAY);
+        node != self.me && !is_older_release
     }
 
     async fn check_in(self: Arc<Self>, peer: NodeId, peers: Arc<Peers>) {
-        let asked = Instant::now();
+        let sent_at = Instant::now();
         let report = match self.exchange(peer, &peers).await {
-            Ok(answer) => {
-                peers.timeouts().record(peer, asked.elapsed());
-                self.hear(peer, &answer);
-                Some(Report { wall_lead_ns: answer.wall_ns.saturating_sub(self.clock.mono_ns()), fill: answer.fill })
+            Ok(response) => {
+                peers.timeouts().record(peer, sent_at.elapsed());
+                self.record_check_in(peer, &response);
+                Some(Report {
+                    wall_lead_ns: response.wall_ns.saturating_sub(self.clock.mono_ns()),
+                    fill: response.fill,
+                })
             }
-            Err(PeerError::Garbled(_)) => None,
+            Err(PeerError::Undecodable(_)) => None,
             Err(PeerError::Call(_)) => return,
         };
         {
             let mut known = self.known.lock();
             known.checked.insert(peer);
-            known.answers.insert(peer, (asked, report));
+            known.responses.insert(peer, (sent_at, report));
         }
         peers.measure(peer).await;
     }
 
     async fn fetch_revisions(self: Arc<Self>, witness: NodeId, peers: Arc<Peers>) {
-        if let Ok(record) = peers.call(witness, &Request::Revisions, FRESH).await {
+        if let Ok(record) = peers.call(witness, &Request::Revisions, CHECK_IN_LIFETIME).await {
             let mut known = self.known.lock();
             known.revisions.note_record(witness, record);
             self.publish(&known, self.agreement());
@@ -318,25 +329,25 @@ impl Census {
     /// Sends a check-in in the newest format that the peer supports.
     async fn exchange(&self, peer: NodeId, peers: &Peers) -> Result<CheckIn, PeerError> {
         if self.known.lock().revisions.reported(peer) != Some(0) {
-            match peers.call(peer, &Request::CheckInAt(self.check_in_for(peer), REVISION), FRESH).await {
-                Ok((answer, revision)) => {
+            match peers.call(peer, &Request::CheckInAt(self.check_in_for(peer), REVISION), CHECK_IN_LIFETIME).await {
+                Ok((response, revision)) => {
                     self.note_revision(peer, revision);
-                    return Ok(answer);
+                    return Ok(response);
                 }
-                Err(PeerError::Garbled(_)) => self.note_revision(peer, 0),
+                Err(PeerError::Undecodable(_)) => self.note_revision(peer, 0),
                 Err(error) => return Err(error),
             }
         }
-        peers.call(peer, &Request::CheckIn(self.check_in_for(peer)), FRESH).await
+        peers.call(peer, &Request::CheckIn(self.check_in_for(peer)), CHECK_IN_LIFETIME).await
     }
 
     fn check_in_for(&self, peer: NodeId) -> CheckIn {
         let known = self.known.lock();
         let mine = Generation { instance: self.instance, number: known.durable.own(peer) };
-        CheckIn { mine, yours: known.next.heard(peer), wall_ns: self.clock.read().wall_ns, fill: known.fill }
+        CheckIn { mine, yours: known.next.received(peer), wall_ns: self.clock.read().wall_ns, fill: known.fill }
     }
 
-    fn hear(&self, peer: NodeId, check_in: &CheckIn) {
+    fn record_check_in(&self, peer: NodeId, check_in: &CheckIn) {
         let mut known = self.known.lock();
         known.next.note(peer, check_in.mine);
         if let Some(remembered) = check_in.yours {
@@ -349,14 +360,14 @@ impl Census {
         known.checked.insert(peer);
 
         // A peer that checks in has been upgraded, so discard any record of its older release.
-        known.answers.retain(|node, (_, report)| *node != peer || report.is_some());
+        known.responses.retain(|node, (_, report)| *node != peer || report.is_some());
     }
 
     /// Returns the unexpired reports, including this node's.
     fn reports(&self) -> BTreeMap<NodeId, Report> {
         let (known, clocks) = (self.known.lock(), self.clock.read());
         let own = Report { wall_lead_ns: clocks.wall_ns.saturating_sub(clocks.mono_ns), fill: known.fill };
-        let fresh = known.answers.iter().filter(|(_, (at, _))| at.elapsed() < FRESH);
+        let fresh = known.responses.iter().filter(|(_, (at, _))| at.elapsed() < CHECK_IN_LIFETIME);
         fresh.filter_map(|(node, (_, report))| Some((*node, (*report)?))).chain([(self.me, own)]).collect()
     }
 
@@ -376,7 +387,7 @@ impl Census {
     }
 
     /// Updates the lock-free copies of the revisions. The lock on `known` serializes the updates.
-    fn publish(&self, known: &Known, agreement: Agreement) {
+    fn publish(&self, known: &CensusState, agreement: Agreement) {
         self.common_revision.store(known.revisions.common(), Ordering::Relaxed);
         self.has_older_peer.store(known.revisions.any_lacks(Feature::Renewals), Ordering::Relaxed);
         self.agreement.store(Arc::new(Agreement {
@@ -388,7 +399,7 @@ impl Census {
 
     async fn save(&self) -> Result<(), StorageError> {
         // Serialize saves, so that an older state cannot overwrite a newer one.
-        let _turn = self.saving.lock().await;
+        let _guard = self.saving.lock().await;
         self.storage.room().await?;
         let next = {
             let known = self.known.lock();

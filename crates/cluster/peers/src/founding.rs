@@ -10,7 +10,7 @@ use tollgate_transport::HelloRefusal;
 use crate::peers::wire::Pong;
 
 /// Delay before a founder initializes a group in place of its absent designated leader.
-pub const SECOND_CHANCE: Duration = Duration::from_millis(700);
+pub const FALLBACK_FOUNDING_DELAY: Duration = Duration::from_millis(700);
 
 /// The founders that must respond, all without data, before they create a cluster.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
@@ -37,31 +37,32 @@ pub enum FoundingStep {
 pub fn next_step(
     me: NodeId,
     founders: &BTreeSet<NodeId>,
-    answers: &BTreeMap<NodeId, Pong>,
-    refusing: &BTreeMap<NodeId, HelloRefusal>,
+    responses: &BTreeMap<NodeId, Pong>,
+    rejections: &BTreeMap<NodeId, HelloRefusal>,
     required: FoundingQuorum,
 ) -> FoundingStep {
-    debug_assert!(founders.contains(&me) && !answers.contains_key(&me), "node {me} is one of {founders:?}");
+    debug_assert!(founders.contains(&me) && !responses.contains_key(&me), "node {me} is one of {founders:?}");
     let quorum = founders.len() / 2 + 1;
 
     // A cluster that exists is joined, not founded again.
-    if answers.values().any(|pong| pong.formed) {
+    if responses.values().any(|pong| pong.formed) {
         return FoundingStep::Open(Founding::LateFounder);
     }
 
     // Only a member of an existing cluster remembers an earlier holder of this node's number.
-    let exists = refusing.values().any(|refusal| matches!(refusal, HelloRefusal::OtherData | HelloRefusal::Forgotten));
+    let exists =
+        rejections.values().any(|rejection| matches!(rejection, HelloRefusal::OtherData | HelloRefusal::Forgotten));
     let required = match required {
         FoundingQuorum::Majority => quorum,
         FoundingQuorum::All => founders.len(),
     };
-    if answers.len() + 1 >= required && !exists {
+    if responses.len() + 1 >= required && !exists {
         let voters = meta_voters(founders);
-        let after = if voters.first() == Some(&me) { Duration::ZERO } else { SECOND_CHANCE };
+        let after = if voters.first() == Some(&me) { Duration::ZERO } else { FALLBACK_FOUNDING_DELAY };
         return FoundingStep::Open(Founding::Voters { voters: voters.into_iter().collect(), after });
     }
 
-    if founders.len() - refusing.len() < quorum { FoundingStep::GiveUp } else { FoundingStep::Wait }
+    if founders.len() - rejections.len() < quorum { FoundingStep::GiveUp } else { FoundingStep::Wait }
 }
 
 #[cfg(test)]
@@ -69,10 +70,10 @@ mod tests {
     use super::*;
 
     /// The step of node 1 of five as a word, where these have answered, one of them perhaps as part of a cluster, and these refuse.
-    fn step(answers: &[(NodeId, bool)], refusing: &[NodeId]) -> String {
-        let answers = answers.iter().map(|(node, formed)| (*node, Pong { formed: *formed })).collect();
-        let refusing = refusing.iter().map(|node| (*node, HelloRefusal::OtherKey)).collect();
-        match next_step(1, &(1..=5).collect(), &answers, &refusing, FoundingQuorum::Majority) {
+    fn step(responses: &[(NodeId, bool)], rejections: &[NodeId]) -> String {
+        let responses = responses.iter().map(|(node, formed)| (*node, Pong { formed: *formed })).collect();
+        let rejections = rejections.iter().map(|node| (*node, HelloRefusal::OtherKey)).collect();
+        match next_step(1, &(1..=5).collect(), &responses, &rejections, FoundingQuorum::Majority) {
             FoundingStep::Open(Founding::Joined | Founding::LateFounder) => "join".to_owned(),
             FoundingStep::Open(Founding::Voters { voters, .. }) => format!("found with {} voters", voters.len()),
             FoundingStep::Wait => "wait".to_owned(),
@@ -99,18 +100,18 @@ mod tests {
             (Some(HelloRefusal::Forgotten), FoundingQuorum::Majority, true),
             (None, FoundingQuorum::All, true),
         ] {
-            let refusing = third.map(|refusal| (3, refusal)).into_iter().collect();
-            let step = next_step(1, &(1..=3).collect(), &[(2, Pong { formed: false })].into(), &refusing, required);
+            let rejections = third.map(|rejection| (3, rejection)).into_iter().collect();
+            let step = next_step(1, &(1..=3).collect(), &[(2, Pong { formed: false })].into(), &rejections, required);
             assert_eq!(matches!(step, FoundingStep::Wait), waits, "{third:?}, {required:?}");
         }
     }
 
     #[test]
-    fn one_founder_begins_and_the_others_give_it_time() {
+    fn one_founder_starts_immediately_and_the_others_wait() {
         let founders: BTreeSet<NodeId> = (1..=3).collect();
         let begins = |me: NodeId| {
-            let answers = founders.iter().filter(|node| **node != me).map(|node| (*node, Pong { formed: false }));
-            let step = next_step(me, &founders, &answers.collect(), &BTreeMap::new(), FoundingQuorum::All);
+            let responses = founders.iter().filter(|node| **node != me).map(|node| (*node, Pong { formed: false }));
+            let step = next_step(me, &founders, &responses.collect(), &BTreeMap::new(), FoundingQuorum::All);
             matches!(step, FoundingStep::Open(Founding::Voters { after, .. }) if after.is_zero())
         };
         assert_eq!(founders.iter().filter(|node| begins(**node)).count(), 1);

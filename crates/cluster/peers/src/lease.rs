@@ -70,11 +70,11 @@ impl Lease {
 pub struct LeaseTable {
     /// The current leadership and when it was first seen. Earlier leaders' leases expire within [`LEASE`] of that time.
     since: Option<(LeaderId, Instant)>,
-    leases: BTreeMap<NodeId, GivenLease>,
+    leases: BTreeMap<NodeId, GrantedLease>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct GivenLease {
+struct GrantedLease {
     /// The version of the limits that the node enforced.
     version: u64,
     until: Instant,
@@ -89,31 +89,31 @@ impl LeaseTable {
     }
 
     /// Records a lease granted to a node that enforces `version`.
-    pub fn give(&mut self, node: NodeId, version: u64, until: Instant) {
+    pub fn grant(&mut self, node: NodeId, version: u64, until: Instant) {
         debug_assert!(self.since.is_some(), "a lease was given without a leadership");
         debug_assert!(
-            self.leases.get(&node).is_none_or(|given| given.version <= version),
+            self.leases.get(&node).is_none_or(|granted| granted.version <= version),
             "node {node} reverted to an older version of the limits"
         );
-        let given = self.leases.entry(node).or_insert(GivenLease { version, until });
-        *given = GivenLease { version, until: until.max(given.until) };
+        let granted = self.leases.entry(node).or_insert(GrantedLease { version, until });
+        *granted = GrantedLease { version, until: until.max(granted.until) };
     }
 
     /// Returns when the last lease for a version older than `version` expires. Returns `None` if all have expired, or
     /// if this node has never led.
     pub fn outdated_until(&self, nodes: &BTreeSet<NodeId>, version: u64, now: Instant) -> Option<Instant> {
         let holders = nodes.union(&self.leases.keys().copied().collect()).copied().collect::<BTreeSet<_>>();
-        let is_outdated = |node: &NodeId| self.leases.get(node).is_none_or(|given| given.version < version);
-        holders.into_iter().filter(is_outdated).filter_map(|node| self.end_of(node)).max().filter(|end| *end > now)
+        let is_outdated = |node: &NodeId| self.leases.get(node).is_none_or(|granted| granted.version < version);
+        holders.into_iter().filter(is_outdated).filter_map(|node| self.expiry_of(node)).max().filter(|end| *end > now)
     }
 
     /// Returns the latest possible expiry of a node's lease from any leader, or `None` if this node has never led.
-    pub fn end_of(&self, node: NodeId) -> Option<Instant> {
+    pub fn expiry_of(&self, node: NodeId) -> Option<Instant> {
         let (_, since) = self.since?;
         if Planted::EarlierLeasesIgnored.is_made() && !self.leases.contains_key(&node) {
             return Some(since);
         }
-        Some(self.leases.get(&node).map_or(since + LEASE, |given| given.until) + DRIFT)
+        Some(self.leases.get(&node).map_or(since + LEASE, |granted| granted.until) + DRIFT)
     }
 }
 
@@ -125,48 +125,48 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     #[test]
-    fn a_change_waits_for_every_node_that_may_still_count_otherwise() {
+    fn a_change_waits_for_every_node_that_may_enforce_an_older_version() {
         let start = Instant::now();
         let nodes = BTreeSet::from([1, 2, 3]);
-        let mut given = LeaseTable::default();
-        given.lead(leadership(1, 1), start);
+        let mut granted = LeaseTable::default();
+        granted.lead(leadership(1, 1), start);
         let later = start + 10 * SECOND;
-        (1..=3).for_each(|node| given.give(node, 7, later + LEASE));
-        assert_eq!(given.outdated_until(&nodes, 7, later), None, "all count by it");
-        assert_eq!(given.outdated_until(&nodes, 8, later), Some(later + LEASE + DRIFT));
-        given.give(1, 8, later + LEASE + SECOND);
-        given.give(2, 8, later + LEASE + SECOND);
-        assert_eq!(given.outdated_until(&nodes, 8, later), Some(later + LEASE + DRIFT), "node 3 has not said so");
-        assert_eq!(given.outdated_until(&nodes, 8, later + LEASE + DRIFT), None, "its lease has run out");
-        given.give(3, 8, later + LEASE);
-        assert_eq!(given.outdated_until(&nodes, 8, later), None);
+        (1..=3).for_each(|node| granted.grant(node, 7, later + LEASE));
+        assert_eq!(granted.outdated_until(&nodes, 7, later), None, "all count by it");
+        assert_eq!(granted.outdated_until(&nodes, 8, later), Some(later + LEASE + DRIFT));
+        granted.grant(1, 8, later + LEASE + SECOND);
+        granted.grant(2, 8, later + LEASE + SECOND);
+        assert_eq!(granted.outdated_until(&nodes, 8, later), Some(later + LEASE + DRIFT), "node 3 has not said so");
+        assert_eq!(granted.outdated_until(&nodes, 8, later + LEASE + DRIFT), None, "its lease has run out");
+        granted.grant(3, 8, later + LEASE);
+        assert_eq!(granted.outdated_until(&nodes, 8, later), None);
     }
 
     #[test]
     fn a_new_leader_waits_for_the_leases_of_its_predecessor() {
         let start = Instant::now();
         let nodes = BTreeSet::from([1, 2]);
-        let mut given = LeaseTable::default();
-        given.lead(leadership(1, 1), start);
-        (1..=2).for_each(|node| given.give(node, 3, start + LEASE));
-        given.lead(leadership(2, 1), start + SECOND);
-        given.give(1, 3, start + LEASE);
-        assert_eq!(given.outdated_until(&nodes, 3, start + SECOND), Some(start + SECOND + LEASE + DRIFT));
-        given.lead(leadership(2, 1), start + 2 * SECOND);
-        assert_eq!(given.outdated_until(&nodes, 3, start + SECOND), Some(start + SECOND + LEASE + DRIFT));
+        let mut granted = LeaseTable::default();
+        granted.lead(leadership(1, 1), start);
+        (1..=2).for_each(|node| granted.grant(node, 3, start + LEASE));
+        granted.lead(leadership(2, 1), start + SECOND);
+        granted.grant(1, 3, start + LEASE);
+        assert_eq!(granted.outdated_until(&nodes, 3, start + SECOND), Some(start + SECOND + LEASE + DRIFT));
+        granted.lead(leadership(2, 1), start + 2 * SECOND);
+        assert_eq!(granted.outdated_until(&nodes, 3, start + SECOND), Some(start + SECOND + LEASE + DRIFT));
     }
 
     #[test]
-    fn a_node_that_was_forgotten_still_counts_until_its_lease_runs_out() {
+    fn a_removed_node_is_awaited_until_its_lease_expires() {
         let start = Instant::now();
-        let mut given = LeaseTable::default();
-        given.lead(leadership(1, 1), start);
-        given.give(9, 1, start + LEASE);
-        assert_eq!(given.outdated_until(&BTreeSet::new(), 2, start), Some(start + LEASE + DRIFT));
+        let mut granted = LeaseTable::default();
+        granted.lead(leadership(1, 1), start);
+        granted.grant(9, 1, start + LEASE);
+        assert_eq!(granted.outdated_until(&BTreeSet::new(), 2, start), Some(start + LEASE + DRIFT));
     }
 
     #[test]
-    fn a_lease_is_valid_until_it_ends_and_never_ends_earlier_for_a_late_answer() {
+    fn a_late_response_never_shortens_a_lease() {
         let lease = Lease::default();
         assert!(!lease.is_valid(0), "no lease was given");
         lease.renew(100);

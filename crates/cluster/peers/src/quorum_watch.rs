@@ -25,11 +25,11 @@ use crate::peers::wire::{GroupNumber, QuorumAge};
 const TICK: Duration = Duration::from_millis(100);
 
 /// Maximum running time counted per tick. A longer gap means that the process was not running.
-const MOST_PER_TICK: Duration = Duration::from_millis(150);
+const MAX_PER_TICK: Duration = Duration::from_millis(150);
 
 /// Timeout multiplier while a majority is reachable. After that, the members evidently cannot reach each other or elect
 /// a leader.
-const TIMEOUTS_OF_A_MAJORITY: u32 = 5;
+const MAJORITY_TIMEOUT_FACTOR: u32 = 5;
 
 /// Tracks the last contact with each group's quorum, in this process's running time.
 pub struct QuorumWatch {
@@ -39,9 +39,9 @@ pub struct QuorumWatch {
     /// The observed running time of the process, in milliseconds.
     running_ms: AtomicU64,
     /// The running time of the last quorum contact, indexed by group ID.
-    heard_ms: Vec<AtomicU64>,
+    quorum_contact_ms: Vec<AtomicU64>,
     /// The running time of the last two-way contact with each node that can commit, including this one.
-    talked_ms: Mutex<BTreeMap<NodeId, u64>>,
+    node_contact_ms: Mutex<BTreeMap<NodeId, u64>>,
 }
 
 impl QuorumWatch {
@@ -49,8 +49,15 @@ impl QuorumWatch {
     /// quorums.
     pub fn new(shards: u32, timeout: Duration, view: Arc<ArcSwap<View>>, routes: Arc<Routes>) -> Self {
         debug_assert!(!timeout.is_zero(), "quorum timeout must be positive");
-        let heard_ms = (0..=shards).map(|_| AtomicU64::new(0)).collect();
-        Self { timeout, view, routes, running_ms: AtomicU64::new(0), heard_ms, talked_ms: Mutex::default() }
+        let quorum_contact_ms = (0..=shards).map(|_| AtomicU64::new(0)).collect();
+        Self {
+            timeout,
+            view,
+            routes,
+            running_ms: AtomicU64::new(0),
+            quorum_contact_ms,
+            node_contact_ms: Mutex::default(),
+        }
     }
 
     /// Returns whether the quorum of the shard's group has timed out. A shard without a leader may be moving, and then
@@ -78,31 +85,31 @@ impl QuorumWatch {
     fn is_absent(&self, group: u32, members: impl FnOnce() -> Vec<NodeId>) -> bool {
         let silence = Duration::from_millis(self.age_ms(group));
         silence >= self.timeout
-            && (silence >= self.timeout * TIMEOUTS_OF_A_MAJORITY || !self.talks_with_majority(&members()))
+            && (silence >= self.timeout * MAJORITY_TIMEOUT_FACTOR || !self.reaches_majority(&members()))
     }
 
     /// Returns whether a majority of `members` can commit and was in contact within the timeout.
-    fn talks_with_majority(&self, members: &[NodeId]) -> bool {
+    fn reaches_majority(&self, members: &[NodeId]) -> bool {
         let running_ms = self.running_ms.load(Ordering::Relaxed);
-        let talked = self.talked_ms.lock();
+        let contacts = self.node_contact_ms.lock();
         let is_recent = |at: &u64| Duration::from_millis(running_ms.saturating_sub(*at)) < self.timeout;
-        let talks = members.iter().filter(|node| talked.get(*node).is_some_and(is_recent)).count();
-        talks * 2 > members.len()
+        let reached = members.iter().filter(|node| contacts.get(*node).is_some_and(is_recent)).count();
+        reached * 2 > members.len()
     }
 
     /// Records two-way contact with a node. One that cannot commit, such as on a full disk, counts toward no quorum.
-    pub fn talked(&self, node: NodeId, can_commit: bool) {
-        let mut talked = self.talked_ms.lock();
+    pub fn record_contact(&self, node: NodeId, can_commit: bool) {
+        let mut contacts = self.node_contact_ms.lock();
         if can_commit {
-            talked.insert(node, self.running_ms.load(Ordering::Relaxed));
+            contacts.insert(node, self.running_ms.load(Ordering::Relaxed));
         } else {
-            talked.remove(&node);
+            contacts.remove(&node);
         }
     }
 
     /// Records a response from a node, if it last reported that it can commit.
-    pub fn answered(&self, node: NodeId) {
-        if let Some(at) = self.talked_ms.lock().get_mut(&node) {
+    pub fn record_response(&self, node: NodeId) {
+        if let Some(at) = self.node_contact_ms.lock().get_mut(&node) {
             *at = self.running_ms.load(Ordering::Relaxed);
         }
     }
@@ -110,21 +117,22 @@ impl QuorumWatch {
     /// Returns the running time since the last quorum contact, in milliseconds. An unknown group never had contact.
     fn age_ms(&self, group: u32) -> u64 {
         let running_ms = self.running_ms.load(Ordering::Relaxed);
-        let heard_ms = self.heard_ms.get(group as usize).map_or(0, |heard| heard.load(Ordering::Relaxed));
-        running_ms.saturating_sub(heard_ms)
+        let quorum_contact_ms =
+            self.quorum_contact_ms.get(group as usize).map_or(0, |contact| contact.load(Ordering::Relaxed));
+        running_ms.saturating_sub(quorum_contact_ms)
     }
 
     /// Records a quorum contact that happened `age_ms` ago.
-    fn heard(&self, group: u32, age_ms: u64) {
+    fn record_quorum_contact(&self, group: u32, age_ms: u64) {
         let at_ms = self.running_ms.load(Ordering::Relaxed).saturating_sub(age_ms);
-        if let Some(heard) = self.heard_ms.get(group as usize) {
-            heard.fetch_max(at_ms, Ordering::Relaxed);
+        if let Some(contact) = self.quorum_contact_ms.get(group as usize) {
+            contact.fetch_max(at_ms, Ordering::Relaxed);
         }
     }
 
     /// Records the quorum ages reported by a leader that this node can reach.
     pub fn leader_heard(&self, quorums: &[QuorumAge]) {
-        quorums.iter().for_each(|quorum| self.heard(quorum.group, quorum.age_ms));
+        quorums.iter().for_each(|quorum| self.record_quorum_contact(quorum.group, quorum.age_ms));
     }
 
     /// Returns the quorum ages of locally led groups, for the status announcement.
@@ -134,22 +142,22 @@ impl QuorumWatch {
 
     /// Advances the running time, given the `gap` since the last tick.
     fn tick(&self, gap: Duration) {
-        let counted = gap.min(MOST_PER_TICK);
+        let counted = gap.min(MAX_PER_TICK);
         self.running_ms.fetch_add(counted.as_millis() as u64, Ordering::Relaxed);
     }
 }
 
 /// The last observed quorum acknowledgement of a locally led group.
 #[derive(Clone, Copy, Debug, PartialEq)]
-struct Led {
+struct Acknowledgement {
     leadership: LeaderId,
     /// The time of the last quorum acknowledgement, if any, measured from the group's start.
     acknowledged: Option<Duration>,
 }
 
-impl Led {
+impl Acknowledgement {
     /// Returns whether a quorum has elected or acknowledged this leader since `before`.
-    fn is_news(self, before: Option<Self>) -> bool {
+    fn has_advanced(self, before: Option<Self>) -> bool {
         before.is_none_or(|before| before.leadership != self.leadership || before.acknowledged < self.acknowledged)
     }
 }
@@ -163,7 +171,7 @@ impl QuorumTicker {
         let ticking = tokio::spawn(async move {
             let mut ticks = interval(TICK);
             ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-            let mut seen: BTreeMap<u32, Led> = BTreeMap::new();
+            let mut seen: BTreeMap<u32, Acknowledgement> = BTreeMap::new();
             let mut last = Instant::now();
             loop {
                 ticks.tick().await;
@@ -175,7 +183,7 @@ impl QuorumTicker {
                 let shards = open.load_full();
                 let led = shards.iter().map(|(shard, group)| (group_of(*shard).0, group.acknowledged()));
                 for (group, led) in led.chain([(0, meta.acknowledged())]) {
-                    let led = led.map(|(leadership, acknowledged)| Led { leadership, acknowledged });
+                    let led = led.map(|(leadership, acknowledged)| Acknowledgement { leadership, acknowledged });
                     note(&watch, &mut seen, group, led);
                 }
             }
@@ -186,13 +194,13 @@ impl QuorumTicker {
 }
 
 /// Records quorum contact if a group's leadership has advanced since it was last `seen`.
-fn note(watch: &QuorumWatch, seen: &mut BTreeMap<u32, Led>, group: u32, led: Option<Led>) {
+fn note(watch: &QuorumWatch, seen: &mut BTreeMap<u32, Acknowledgement>, group: u32, led: Option<Acknowledgement>) {
     let before = match led {
         Some(led) => seen.insert(group, led),
         None => seen.remove(&group),
     };
-    if led.is_some_and(|led| led.is_news(before)) {
-        watch.heard(group, 0);
+    if led.is_some_and(|led| led.has_advanced(before)) {
+        watch.record_quorum_contact(group, 0);
     }
 }
 
@@ -219,17 +227,17 @@ mod tests {
         /// Outcome after some ticks of so many milliseconds.
         Ticks(u32, u64),
         /// A leader elsewhere says that a quorum spoke so many milliseconds ago.
-        Told(u64),
+        Reported(u64),
         /// The node leads in this term, and a quorum acknowledged that so many milliseconds after the start.
         Leads(u64, Option<u64>),
         /// The node does not lead.
         Follows,
         /// Another node talks with this one, and can commit or not.
-        Talks(NodeId, bool),
+        Contact(NodeId, bool),
         /// It answers a request.
-        Answers(NodeId),
+        Responds(NodeId),
     }
-    use Step::{Answers, Follows, Leads, Talks, Ticks, Told};
+    use Step::{Contact, Follows, Leads, Reported, Responds, Ticks};
 
     /// The watch of node 1 of a cluster in which each of three nodes keeps every shard.
     fn watch_of(shards: u32) -> QuorumWatch {
@@ -244,16 +252,16 @@ mod tests {
         for step in steps {
             match *step {
                 Ticks(count, ms) => (0..count).for_each(|_| watch.tick(Duration::from_millis(ms))),
-                Told(age_ms) => watch.leader_heard(&[QuorumAge { group: 1, age_ms }]),
+                Reported(age_ms) => watch.leader_heard(&[QuorumAge { group: 1, age_ms }]),
                 Leads(term, acknowledged) => {
                     let acknowledged = acknowledged.map(Duration::from_millis);
-                    note(&watch, &mut seen, 1, Some(Led { leadership: leadership(term, 1), acknowledged }));
+                    note(&watch, &mut seen, 1, Some(Acknowledgement { leadership: leadership(term, 1), acknowledged }));
                 }
                 Follows => note(&watch, &mut seen, 1, None),
-                Talks(node, can_commit) => {
-                    [(1, true), (node, can_commit)].into_iter().for_each(|(node, can)| watch.talked(node, can))
+                Contact(node, can_commit) => {
+                    [(1, true), (node, can_commit)].into_iter().for_each(|(node, can)| watch.record_contact(node, can))
                 }
-                Answers(node) => watch.answered(node),
+                Responds(node) => watch.record_response(node),
             }
         }
 
@@ -265,27 +273,27 @@ mod tests {
         check("the node has just started", &[], false);
         check("nothing for nearly the timeout", &[Ticks(19, 100)], false);
         check("nothing for the timeout", &[Ticks(20, 100)], true);
-        check("a leader was heard", &[Ticks(30, 100), Told(0)], false);
-        check("what it heard was old", &[Ticks(30, 100), Told(2_000)], true);
-        check("and nothing since", &[Ticks(30, 100), Told(500), Ticks(15, 100)], true);
-        check("an older word takes nothing back", &[Ticks(30, 100), Told(0), Told(2_900)], false);
+        check("a leader was heard", &[Ticks(30, 100), Reported(0)], false);
+        check("what it heard was old", &[Ticks(30, 100), Reported(2_000)], true);
+        check("and nothing since", &[Ticks(30, 100), Reported(500), Ticks(15, 100)], true);
+        check("an older word takes nothing back", &[Ticks(30, 100), Reported(0), Reported(2_900)], false);
         check("the process was paused", &[Ticks(10, 100), Ticks(1, 60_000)], false);
         check("it is starved: no tick comes in time", &[Ticks(12, 5_000)], false);
         check("but silence through all of it counts", &[Ticks(14, 5_000)], true);
     }
 
     #[test]
-    fn a_majority_that_talks_with_the_node_gets_longer_to_elect_a_leader() {
-        check("one of two others talks", &[Ticks(20, 100), Talks(2, true), Ticks(19, 100)], false);
-        check("it has fallen silent", &[Ticks(20, 100), Talks(2, true), Ticks(20, 100)], true);
-        check("its disk is full", &[Ticks(20, 100), Talks(2, true), Talks(2, false)], true);
-        check("and it answers", &[Ticks(20, 100), Talks(2, false), Answers(2)], true);
-        check("who talks keeps no replica", &[Ticks(20, 100), Talks(4, true)], true);
-        check("no leader comes of it", &[Ticks(100, 100), Talks(2, true), Talks(3, true)], true);
+    fn a_reachable_majority_gets_longer_to_elect_a_leader() {
+        check("one of two others talks", &[Ticks(20, 100), Contact(2, true), Ticks(19, 100)], false);
+        check("it has fallen silent", &[Ticks(20, 100), Contact(2, true), Ticks(20, 100)], true);
+        check("its disk is full", &[Ticks(20, 100), Contact(2, true), Contact(2, false)], true);
+        check("and it answers", &[Ticks(20, 100), Contact(2, false), Responds(2)], true);
+        check("who talks keeps no replica", &[Ticks(20, 100), Contact(4, true)], true);
+        check("no leader comes of it", &[Ticks(100, 100), Contact(2, true), Contact(3, true)], true);
     }
 
     #[test]
-    fn a_leader_hears_its_quorum_by_new_acknowledgements() {
+    fn only_a_new_acknowledgement_counts_as_quorum_contact() {
         let elected = [Ticks(30, 100), Leads(1, None)];
         let after = |steps: &[Step]| [&elected, steps].concat();
         check("it was elected by a quorum", &elected, false);
@@ -298,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn the_silence_of_one_group_is_not_that_of_another() {
+    fn groups_time_out_independently() {
         let watch = watch_of(2);
         (0..20).for_each(|_| watch.tick(TICK));
         watch.leader_heard(&[QuorumAge { group: 2, age_ms: 300 }, QuorumAge { group: 77, age_ms: 0 }]);

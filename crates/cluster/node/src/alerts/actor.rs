@@ -18,7 +18,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 use tollgate_adaptive::BreakerState;
 use tollgate_alerts::{
-    AlertOptions, Applied as Ledgered, Content, Delivery, Entry, Evaluator, InheritedAttempts, Labels, Message,
+    AlertOptions, Applied as LedgerApplied, Content, Delivery, Entry, Evaluator, InheritedAttempts, Labels, Message,
     RecentTrips, Refreshes, Signal, Subject, Transition, Trip, Values, Watch, Window,
 };
 use tollgate_metadata::guard::{GuardChange, GuardSubject};
@@ -33,23 +33,23 @@ use tollgate_router::router::Router;
 
 use crate::alerts::attempts::Attempts;
 use crate::alerts::budget_holds::BudgetHolds;
-use crate::alerts::budget_survey::{BudgetSurvey, Surveyed};
-use crate::alerts::delivery_attempt::{ATTEMPT_ENDED_MS, Delivering, send_refresh};
+use crate::alerts::budget_survey::{BudgetSurvey, SurveyResult};
+use crate::alerts::delivery_attempt::{ATTEMPT_ENDED_MS, DeliveryAttempt, send_refresh};
 use crate::alerts::ledger::{LedgerClock, write};
 use crate::alerts::relay::{RelayNotifier, RelaySearch};
-use crate::alerts::samples::{Samples, Taken};
+use crate::alerts::samples::{QueuedSample, Samples};
 
 /// Interval between rule evaluations.
 const TICK: Duration = Duration::from_secs(1);
 
 /// Maximum transitions per entry. Notifications are planned only once no transition remains.
-const MOST_CHANGES: usize = 500;
+const MAX_TRANSITIONS: usize = 500;
 
 /// Delay between two messages to a receiver, to stay within its rate limit.
-const PAUSE: Duration = Duration::from_secs(1);
+const RECEIVER_DELAY: Duration = Duration::from_secs(1);
 
 /// Maximum time since a quorum confirmed the leader that sends a refresh.
-const CONFIRMED_WITHIN: Duration = Duration::from_secs(3);
+const MAX_CONFIRMATION_AGE: Duration = Duration::from_secs(3);
 
 #[derive(Debug)]
 pub(crate) enum AlertMsg {
@@ -100,8 +100,8 @@ struct Evaluation {
     trips: RecentTrips,
     refreshes: Refreshes,
     evaluator: Evaluator,
-    /// Changes that are not committed yet.
-    changes: VecDeque<Transition>,
+    /// Transitions that are not committed yet.
+    transitions: VecDeque<Transition>,
     /// Number of the entry that is being written.
     writing: Option<u64>,
     /// The ledger's advance count, as last seen by this evaluation.
@@ -109,7 +109,7 @@ struct Evaluation {
     /// Attempts of earlier leaders that may still arrive.
     inherited: InheritedAttempts,
     /// The survey of budgets that is running, and the values of the last one until they are evaluated.
-    survey: Option<JoinHandle<Surveyed>>,
+    survey: Option<JoinHandle<SurveyResult>>,
     budgets: Option<Values>,
 }
 
@@ -179,17 +179,17 @@ impl AlertState {
         let advances = self.args.group.state().read(|state| state.alerts().advances());
 
         // Wait for an entry in flight: it determines the alert state even if the configuration has changed.
-        let goes_on = |evaluation: &Evaluation| {
+        let may_continue = |evaluation: &Evaluation| {
             let is_known = evaluation.options == options && evaluation.advances == advances;
             Some(evaluation.leadership) == leadership && (evaluation.writing.is_some() || is_known)
         };
 
-        if self.evaluation.as_ref().is_some_and(goes_on) {
+        if self.evaluation.as_ref().is_some_and(may_continue) {
             return;
         }
 
         let before = self.evaluation.take().filter(|evaluation| Some(evaluation.leadership) == leadership);
-        self.evaluation = leadership.map(|leadership| self.begin(leadership, options, before));
+        self.evaluation = leadership.map(|leadership| self.start_evaluation(leadership, options, before));
     }
 
     /// Returns this node's settings, or the relay's. Returns `None` until it is known whether there is a relay.
@@ -214,7 +214,12 @@ impl AlertState {
     }
 
     /// Starts an evaluation from the committed state, keeping the samples of `before`.
-    fn begin(&self, leadership: LeaderId, options: AlertOptions, mut before: Option<Evaluation>) -> Evaluation {
+    fn start_evaluation(
+        &self,
+        leadership: LeaderId,
+        options: AlertOptions,
+        mut before: Option<Evaluation>,
+    ) -> Evaluation {
         let (latest_ms, advances, standing) = self.args.group.state().read(|state| {
             let standing = state.alerts().standing();
             let standing =
@@ -244,7 +249,7 @@ impl AlertState {
             refreshes: Refreshes::default(),
             window: before.map(|before| before.window).unwrap_or_default(),
             evaluator,
-            changes: unknown.into(),
+            transitions: unknown.into(),
             writing: None,
             advances,
             inherited,
@@ -256,8 +261,8 @@ impl AlertState {
     fn route_samples(&mut self) {
         let AlertArgs { me, group, peers, view, samples, .. } = &self.args;
         if let Some(evaluation) = &mut self.evaluation {
-            evaluation.expect(&view.load());
-            return samples.take().into_iter().for_each(|taken| evaluation.take(taken));
+            evaluation.expect_members(&view.load());
+            return samples.drain().into_iter().for_each(|queued| evaluation.add_sample(queued));
         }
 
         // A replica on a full or failed disk misses leader changes. Broadcast, so that the disk still raises an alert.
@@ -265,7 +270,7 @@ impl AlertState {
         let may_lead = |node: &NodeId| node != me && (is_stalled || group.leader() == Some(*node));
         let leaders: Vec<NodeId> = view.load().nodes.keys().copied().filter(may_lead).collect();
         if !leaders.is_empty() {
-            let own = samples.take().into_iter().filter(|taken| taken.node == *me).map(notice);
+            let own = samples.drain().into_iter().filter(|queued| queued.node == *me).map(notice);
             own.for_each(|notice| leaders.iter().for_each(|leader| peers.tell(*leader, &notice)));
         }
     }
@@ -275,7 +280,7 @@ impl AlertState {
         let is_idle = |evaluation: &&mut Evaluation| evaluation.survey.as_ref().is_none_or(JoinHandle::is_finished);
         let Some(evaluation) = self.evaluation.as_mut().filter(is_idle) else { return };
         let last = evaluation.survey.take().and_then(|survey| survey.now_or_never()?.ok());
-        let (values, buckets) = last.map(|Surveyed { values, next }| (values, next)).unzip();
+        let (values, buckets) = last.map(|SurveyResult { values, next }| (values, next)).unzip();
         evaluation.budgets = values;
 
         let AlertArgs { group, census, router, peers, view, budget_holds, .. } = &self.args;
@@ -318,12 +323,12 @@ impl AlertState {
         let Some(evaluation) = self.evaluation.as_mut().filter(|evaluation| evaluation.writing.is_none()) else {
             return;
         };
-        let overlooked = evaluation.look(&self.args);
-        if overlooked > 0 {
-            self.args.environment.events.on(Event::Overlooked { subjects: overlooked });
+        let skipped = evaluation.evaluate_signals(&self.args);
+        if skipped > 0 {
+            self.args.environment.events.on(Event::Overlooked { subjects: skipped });
         }
         if !self.write_digest() {
-            self.write_changes();
+            self.write_transitions();
         }
     }
 
@@ -346,11 +351,11 @@ impl AlertState {
     }
 
     /// Commits pending transitions. The last batch also carries the notifications.
-    fn write_changes(&mut self) {
+    fn write_transitions(&mut self) {
         let Some(evaluation) = &mut self.evaluation else { return };
-        let count = evaluation.changes.len().min(MOST_CHANGES);
-        let transitions: Vec<Transition> = evaluation.changes.drain(..count).collect();
-        let (at_ms, is_all) = (evaluation.clock.now_ms(), evaluation.changes.is_empty());
+        let count = evaluation.transitions.len().min(MAX_TRANSITIONS);
+        let transitions: Vec<Transition> = evaluation.transitions.drain(..count).collect();
+        let (at_ms, is_all) = (evaluation.clock.now_ms(), evaluation.transitions.is_empty());
         let AlertOptions { rules, policy, .. } = &evaluation.options;
 
         // Messages depend on the final ledger state, so plan them only with the last batch of transitions.
@@ -389,7 +394,7 @@ impl AlertState {
 
             // A separate task, so that a panic is reported as a failed write.
             let written = tokio::spawn(async move { write(&group, leadership, entry).await }).await;
-            let is_written = matches!(written, Ok(Some(Ledgered::Done)));
+            let is_written = matches!(written, Ok(Some(LedgerApplied::Done)));
             if is_written {
                 events.on(Event::Alerted);
             }
@@ -411,11 +416,11 @@ impl AlertState {
         // A failed write may still have changed the ledger, so reload it.
         if !is_written {
             let Some(before) = self.evaluation.take() else { return };
-            self.evaluation = Some(self.begin(leadership, before.options.clone(), Some(before)));
-        } else if evaluation.changes.is_empty() {
+            self.evaluation = Some(self.start_evaluation(leadership, before.options.clone(), Some(before)));
+        } else if evaluation.transitions.is_empty() {
             self.deliver();
         } else {
-            self.write_changes();
+            self.write_transitions();
         }
     }
 
@@ -425,22 +430,22 @@ impl AlertState {
         let due = self.args.group.state().read(|state| {
             let ledger = state.alerts();
             let due = ledger.due(evaluation.clock.now_ms(), &evaluation.inherited).into_iter();
-            let mut firsts = BTreeMap::new();
+            let mut first_by_receiver = BTreeMap::new();
             for (number, waiting) in due.filter_map(|number| Some((number, ledger.waiting(number)?))) {
                 let receiver = &waiting.message.receiver;
-                if !self.busy_receivers.contains(receiver) && !firsts.contains_key(receiver) {
-                    firsts.insert(receiver.clone(), (number, waiting.clone()));
+                if !self.busy_receivers.contains(receiver) && !first_by_receiver.contains_key(receiver) {
+                    first_by_receiver.insert(receiver.clone(), (number, waiting.clone()));
                 }
             }
 
-            firsts
+            first_by_receiver
         });
 
         for (receiver, (number, waiting)) in due {
-            let Some(under_way) = self.args.attempts.begin() else { return };
+            let Some(in_flight) = self.args.attempts.begin() else { return };
             let is_first = self.busy_receivers.insert(receiver.clone());
             debug_assert!(is_first, "{receiver} already has a delivery in flight");
-            let delivering = Delivering {
+            let attempt = DeliveryAttempt {
                 cluster: self.args.cluster,
                 group: Arc::clone(&self.args.group),
                 leadership: evaluation.leadership,
@@ -454,9 +459,9 @@ impl AlertState {
             let myself = self.myself.clone();
             tokio::spawn(async move {
                 // A separate task, so that a panic does not leave the receiver marked busy.
-                drop(tokio::spawn(delivering.attempt()).await);
-                drop(under_way);
-                sleep(PAUSE).await;
+                drop(tokio::spawn(attempt.run()).await);
+                drop(in_flight);
+                sleep(RECEIVER_DELAY).await;
                 drop(myself.cast(AlertMsg::Attempted(receiver)));
             });
         }
@@ -466,21 +471,21 @@ impl AlertState {
     /// Resends one rule's firing alerts to Alertmanager, if they are due and it is idle.
     fn refresh(&mut self) {
         // A refresh commits no claim, so only this check stops a leader that is cut off.
-        let is_confirmed = self.args.group.confirmed_at().is_some_and(|at| at.elapsed() < CONFIRMED_WITHIN);
+        let is_confirmed = self.args.group.confirmed_at().is_some_and(|at| at.elapsed() < MAX_CONFIRMATION_AGE);
         let may_send = is_confirmed && !self.busy_receivers.contains(Refreshes::RECEIVER);
         let Some(Evaluation { refreshes, options, clock, .. }) = self.evaluation.as_mut().filter(|_| may_send) else {
             return;
         };
         let due = self.args.group.state().read(|state| refreshes.take_due(state.alerts(), options, clock.now_ms()));
         let Some(message) = due else { return };
-        let Some(under_way) = self.args.attempts.begin() else { return };
+        let Some(in_flight) = self.args.attempts.begin() else { return };
 
         let (receiver, notifier, myself) = (message.receiver.clone(), self.notifier(), self.myself.clone());
         let delivery = Delivery { id: format!("{:032x}-refresh", self.args.cluster), message, may_be_repeat: false };
         self.busy_receivers.insert(receiver.clone());
         tokio::spawn(async move {
             drop(tokio::spawn(send_refresh(notifier, delivery)).await);
-            drop(under_way);
+            drop(in_flight);
             drop(myself.cast(AlertMsg::Attempted(receiver)));
         });
     }
@@ -493,19 +498,19 @@ impl AlertState {
 }
 
 impl Evaluation {
-    fn expect(&mut self, view: &View) {
+    fn expect_members(&mut self, view: &View) {
         let nodes: BTreeSet<NodeId> = view.nodes.keys().copied().collect();
         self.window.expect(&nodes, self.clock.mono_ms(Instant::now()));
     }
 
-    fn take(&mut self, Taken { node, sample, at }: Taken) {
+    fn add_sample(&mut self, QueuedSample { node, sample, at }: QueuedSample) {
         let now = Instant::now();
         let age_ms = now.saturating_duration_since(at).as_millis().try_into().unwrap_or(i64::MAX);
         self.window.take(node, sample, age_ms, self.clock.mono_ms(now));
     }
 
     /// Evaluates the current signals. Returns the number of subjects skipped for lack of capacity.
-    fn look(&mut self, AlertArgs { census, samples, group, view, .. }: &AlertArgs) -> u64 {
+    fn evaluate_signals(&mut self, AlertArgs { census, samples, group, view, .. }: &AlertArgs) -> u64 {
         let mut readings = self.window.read(self.clock.mono_ms(Instant::now()));
         let history: Vec<Trip> = group.state().read(|state| state.guard().changes().iter().filter_map(trip).collect());
         self.trips.attribute(&history, &mut readings, self.clock.now_ms());
@@ -522,7 +527,7 @@ impl Evaluation {
             readings.values.insert(Signal::BackupAge, [(Labels::default(), Some(hours))].into());
         }
         let before = self.evaluator.overlooked;
-        self.changes.extend(self.evaluator.evaluate(self.clock.now_ms(), &readings));
+        self.transitions.extend(self.evaluator.evaluate(self.clock.now_ms(), &readings));
         self.evaluator.overlooked - before
     }
 }
@@ -532,7 +537,7 @@ fn trip(change: &GuardChange) -> Option<Trip> {
     Some(Trip { lane: lane.clone(), at_ms: change.at_ms })
 }
 
-fn notice(Taken { sample, at, .. }: Taken) -> Notice {
+fn notice(QueuedSample { sample, at, .. }: QueuedSample) -> Notice {
     let age_ms = at.elapsed().as_millis().try_into().unwrap_or(u64::MAX);
     match sample.proxy_rejections {
         0 => Notice::Sample { age_ms, sample: Box::new(sample) },

@@ -9,12 +9,12 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 /// Maximum wait for attempts in flight, so that an unresponsive receiver cannot block shutdown.
-const END_DEADLINE: Duration = Duration::from_secs(2);
+const PAUSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Counts attempts and pauses by their live guards. Clones share the counts.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Attempts {
-    under_way: watch::Sender<()>,
+    in_flight: watch::Sender<()>,
     pauses: watch::Sender<()>,
 }
 
@@ -25,14 +25,14 @@ impl Attempts {
     /// Starts an attempt. Returns `None` while deliveries are paused.
     pub(crate) fn begin(&self) -> Option<Guard> {
         // Count the attempt before the check, so that a concurrent pause waits for it.
-        let attempt = self.under_way.subscribe();
+        let attempt = self.in_flight.subscribe();
         self.pauses.is_closed().then_some(attempt)
     }
 
-    /// Blocks new attempts, and waits up to [`END_DEADLINE`] for those in flight.
+    /// Blocks new attempts, and waits up to [`PAUSE_TIMEOUT`] for those in flight.
     pub(crate) async fn pause(&self) -> Guard {
         let pause = self.pauses.subscribe();
-        if timeout(END_DEADLINE, self.under_way.closed()).await.is_err() {
+        if timeout(PAUSE_TIMEOUT, self.in_flight.closed()).await.is_err() {
             tracing::warn!("alert delivery is still in flight; the next leader may send a duplicate");
         }
         pause
@@ -50,7 +50,7 @@ mod tests {
         let (attempts, began) = (Attempts::default(), Instant::now());
         let _hanging = attempts.begin().expect("there is no pause");
         let pause = attempts.pause().await;
-        assert_eq!(began.elapsed(), END_DEADLINE);
+        assert_eq!(began.elapsed(), PAUSE_TIMEOUT);
         assert!(attempts.begin().is_none());
         drop(pause);
         assert!(attempts.begin().is_some());

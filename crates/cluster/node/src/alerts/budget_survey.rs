@@ -45,7 +45,7 @@ pub(super) struct BudgetSurvey {
 
 /// The result of a survey.
 #[derive(Debug, Default)]
-pub(super) struct Surveyed {
+pub(super) struct SurveyResult {
     /// The spent percentage of each bucket.
     pub(super) values: Values,
     /// The buckets for the next survey: those in use, and those that may be above the threshold.
@@ -59,7 +59,7 @@ struct Reading<'a> {
 }
 
 impl BudgetSurvey {
-    pub(super) async fn run(mut self) -> Surveyed {
+    pub(super) async fn run(mut self) -> SurveyResult {
         self.buckets.extend(self.firing.keys().cloned());
         let statuses = self.read_buckets(self.buckets.iter()).await;
         let (held, is_complete) = self.collect_holds().await;
@@ -78,7 +78,7 @@ impl BudgetSurvey {
         let later = self.read_buckets(high.iter().map(|bucket| bucket.labels)).await;
         let later: BTreeMap<_, _> = later.into_iter().map(|bucket| (bucket.labels, bucket.status)).collect();
 
-        let mut surveyed = Surveyed::default();
+        let mut surveyed = SurveyResult::default();
         for Reading { labels, status, .. } in statuses {
             let value = status.filter(|_| is_complete).and_then(|status| match later.get(labels) {
                 None => Some(percent(labels, status, 0)),

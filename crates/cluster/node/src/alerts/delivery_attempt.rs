@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 use tollgate_alerts::retry::{self, NETWORK_LIFETIME};
 use tollgate_alerts::{
-    Applied as Ledgered, Attempt, Delivery, Entry, Message, Policy, RecordedOutcome, RetryLater, Waiting,
+    Applied as LedgerApplied, Attempt, Delivery, Entry, Message, Policy, RecordedOutcome, RetryLater, Waiting,
 };
 use tollgate_limiter::Planted;
 use tollgate_peers::environment::{Environment, Event, Notifier};
@@ -16,13 +16,13 @@ use tollgate_raft::LeaderId;
 use crate::alerts::ledger::{LedgerClock, write};
 
 /// Timeout of an attempt, measured from its claim. Later messages wait behind it.
-const LONGEST_ATTEMPT: Duration = Duration::from_secs(25);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(25);
 
 /// Time after its claim when an attempt has certainly ended, in milliseconds.
-pub(crate) const ATTEMPT_ENDED_MS: i64 = (LONGEST_ATTEMPT.as_secs() + NETWORK_LIFETIME.as_secs()) as i64 * 1_000;
+pub(crate) const ATTEMPT_ENDED_MS: i64 = (ATTEMPT_TIMEOUT.as_secs() + NETWORK_LIFETIME.as_secs()) as i64 * 1_000;
 
 /// One attempt to deliver a message.
-pub(crate) struct Delivering {
+pub(crate) struct DeliveryAttempt {
     pub(crate) cluster: u128,
     pub(crate) group: Arc<MetaGroup>,
     pub(crate) leadership: LeaderId,
@@ -34,19 +34,21 @@ pub(crate) struct Delivering {
     pub(crate) waiting: Waiting,
 }
 
-impl Delivering {
+impl DeliveryAttempt {
     /// Claims and makes the attempt. If the outcome cannot be committed, the next leader takes over.
-    pub(crate) async fn attempt(self) {
+    pub(crate) async fn run(self) {
         let events = &self.environment.events;
-        let until_ms = self.clock.now_ms().saturating_add(LONGEST_ATTEMPT.as_millis() as i64);
+        let until_ms = self.clock.now_ms().saturating_add(ATTEMPT_TIMEOUT.as_millis() as i64);
         let Some(may_be_repeat) = self.claim().await else { return };
-        let left_ms = until_ms.saturating_sub(self.clock.now_ms());
-        let Some(left) = u64::try_from(left_ms).ok().filter(|left_ms| *left_ms > 0).map(Duration::from_millis) else {
+        let remaining_ms = until_ms.saturating_sub(self.clock.now_ms());
+        let Some(remaining) =
+            u64::try_from(remaining_ms).ok().filter(|remaining_ms| *remaining_ms > 0).map(Duration::from_millis)
+        else {
             // The process was paused after its claim: by now another leader may count this attempt as over.
             return;
         };
 
-        debug_assert!(left <= LONGEST_ATTEMPT, "the ledger's time went back during a claim");
+        debug_assert!(remaining <= ATTEMPT_TIMEOUT, "the ledger's time went back during a claim");
         events.on(Event::Claimed { message: self.number });
         let delivery = Delivery {
             id: format!("{:032x}-{}", self.cluster, self.number),
@@ -54,18 +56,18 @@ impl Delivering {
             may_be_repeat: may_be_repeat && !Planted::RepeatsUnmarked.is_made(),
         };
 
-        let attempt = timeout(left, self.environment.notifier.deliver(delivery)).await;
+        let attempt = timeout(remaining, self.environment.notifier.deliver(delivery)).await;
         let attempt = attempt.unwrap_or_else(|_| {
             Attempt::Retry(RetryLater {
                 after: None,
                 may_have_arrived: true,
-                reason: format!("no response within {LONGEST_ATTEMPT:?}"),
+                reason: format!("no response within {ATTEMPT_TIMEOUT:?}"),
             })
         });
 
-        let may_be_on_its_way = matches!(attempt, Attempt::Retry(RetryLater { may_have_arrived: true, .. }));
+        let may_be_in_flight = matches!(attempt, Attempt::Retry(RetryLater { may_have_arrived: true, .. }));
         let outcome = self.recorded(attempt);
-        if may_be_on_its_way && matches!(outcome, RecordedOutcome::GivenUp(_)) {
+        if may_be_in_flight && matches!(outcome, RecordedOutcome::GivenUp(_)) {
             // The message may still be in flight. The episode's next message must not overtake it.
             sleep(NETWORK_LIFETIME).await;
         }
@@ -73,40 +75,39 @@ impl Delivering {
         events.on(Event::Delivering { message: self.number, outcome: outcome.kind() });
         let at_ms = self.clock.now_ms();
         let messages = self.notices(&outcome, at_ms);
-        let receipt =
-            Entry::Receipt { message: self.number, attempt: self.number_of_attempt(), at_ms, outcome, messages };
-        if self.write(receipt).await == Some(Ledgered::Done) {
+        let receipt = Entry::Receipt { message: self.number, attempt: self.attempt_number(), at_ms, outcome, messages };
+        if self.write(receipt).await == Some(LedgerApplied::Done) {
             events.on(Event::Delivered { message: self.number });
         }
     }
 
-    fn number_of_attempt(&self) -> u32 {
+    fn attempt_number(&self) -> u32 {
         self.waiting.attempts.saturating_add(1)
     }
 
     /// Claims the attempt. Returns whether the message may already have arrived, or `None` if the claim failed.
     async fn claim(&self) -> Option<bool> {
-        let claim = Entry::Claim { message: self.number, attempt: self.number_of_attempt() };
+        let claim = Entry::Claim { message: self.number, attempt: self.attempt_number() };
         let claimed = self.write(claim);
         if Planted::SendsBeforeClaim.is_made() {
             tokio::spawn(claimed);
             return Some(self.waiting.may_have_arrived);
         }
 
-        if claimed.await != Some(Ledgered::Done) {
+        if claimed.await != Some(LedgerApplied::Done) {
             return None;
         }
 
         // A successor may commit a deposed leader's claim much later, so check that this node still leads.
         let leads = self.group.leadership() == Some(self.leadership);
-        let attempt = self.number_of_attempt();
+        let attempt = self.attempt_number();
         self.group.state().read(|state| {
             let waiting = state.alerts().waiting(self.number)?;
             (leads && waiting.attempts == attempt).then_some(waiting.may_have_arrived)
         })
     }
 
-    fn write(&self, entry: Entry) -> impl Future<Output = Option<Ledgered>> + Send + 'static {
+    fn write(&self, entry: Entry) -> impl Future<Output = Option<LedgerApplied>> + Send + 'static {
         let (group, leadership) = (Arc::clone(&self.group), self.leadership);
         async move { write(&group, leadership, entry).await }
     }
@@ -117,8 +118,8 @@ impl Delivering {
         if let Attempt::Retry(RetryLater { reason, .. }) = &attempt {
             tracing::warn!(receiver, reason, "failed to deliver alert");
         }
-        let drawn = self.environment.entropy.bits();
-        let outcome = retry::recorded(&self.waiting, attempt, self.clock.now_ms(), drawn);
+        let random_bits = self.environment.entropy.bits();
+        let outcome = retry::recorded(&self.waiting, attempt, self.clock.now_ms(), random_bits);
         if let RecordedOutcome::GivenUp(reason) = &outcome {
             tracing::error!(receiver, reason, "abandoned alert delivery");
         }
@@ -134,7 +135,7 @@ impl Delivering {
 
 /// Sends a refresh. A failure is only logged, because the next refresh replaces it.
 pub(crate) async fn send_refresh(notifier: Arc<dyn Notifier>, delivery: Delivery) {
-    let reason = match timeout(LONGEST_ATTEMPT, notifier.deliver(delivery)).await {
+    let reason = match timeout(ATTEMPT_TIMEOUT, notifier.deliver(delivery)).await {
         Ok(Attempt::Delivered(_)) => return,
         Ok(Attempt::Retry(RetryLater { reason, .. }) | Attempt::GivenUp(reason)) => reason,
         Err(elapsed) => elapsed.to_string(),

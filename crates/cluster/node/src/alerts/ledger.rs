@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use tokio::time::Instant;
-use tollgate_alerts::{Applied as Ledgered, Entry};
+use tollgate_alerts::{Applied as LedgerApplied, Entry};
 use tollgate_metadata::state::{Applied, Command};
 use tollgate_peers::environment::Clock;
 use tollgate_peers::groups::MetaGroup;
@@ -40,9 +40,9 @@ impl LedgerClock {
 }
 
 /// Commits an entry under `leadership` only. Returns `None` if the commit is unconfirmed.
-pub(crate) async fn write(group: &MetaGroup, leadership: LeaderId, entry: Entry) -> Option<Ledgered> {
+pub(crate) async fn write(group: &MetaGroup, leadership: LeaderId, entry: Entry) -> Option<LedgerApplied> {
     match group.propose(leadership, &Command::Alerts(Box::new(entry))).await {
-        Ok(Applied::Alerts(ledgered)) => Some(ledgered),
+        Ok(Applied::Alerts(applied)) => Some(applied),
         Ok(_) => None,
         Err(error) => {
             tracing::warn!(%error, "failed to commit alert state");

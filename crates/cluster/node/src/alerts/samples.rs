@@ -11,11 +11,11 @@ use tollgate_raft::NodeId;
 
 /// Maximum queued samples: one minute of this node's while there is no metadata leader, plus a few seconds of every
 /// other node's. Overflow evicts the oldest.
-const MAX_WAITING: usize = 60 + 4 * MAX_NODES;
+const MAX_QUEUED: usize = 60 + 4 * MAX_NODES;
 
 /// A node's sample, and when it was taken.
 #[derive(Debug)]
-pub(crate) struct Taken {
+pub(crate) struct QueuedSample {
     pub(crate) node: NodeId,
     pub(crate) sample: Sample,
     pub(crate) at: Instant,
@@ -24,7 +24,7 @@ pub(crate) struct Taken {
 /// Samples awaiting evaluation, in arrival order.
 #[derive(Debug, Default)]
 pub(crate) struct Samples {
-    waiting: Mutex<VecDeque<Taken>>,
+    queue: Mutex<VecDeque<QueuedSample>>,
     /// The latest list of paused job queues. Every node lists all queues, so it is not forwarded.
     pub(crate) paused_queues: Mutex<Option<Values>>,
 }
@@ -34,17 +34,17 @@ impl Samples {
     pub(crate) fn add(&self, node: NodeId, sample: Sample, age_ms: u64) {
         let now = Instant::now();
         let at = now.checked_sub(std::time::Duration::from_millis(age_ms)).unwrap_or(now);
-        let mut waiting = self.waiting.lock();
-        if waiting.len() >= MAX_WAITING {
-            waiting.pop_front();
+        let mut queue = self.queue.lock();
+        if queue.len() >= MAX_QUEUED {
+            queue.pop_front();
         }
-        waiting.push_back(Taken { node, sample, at });
-        debug_assert!(waiting.len() <= MAX_WAITING, "{} samples wait", waiting.len());
+        queue.push_back(QueuedSample { node, sample, at });
+        debug_assert!(queue.len() <= MAX_QUEUED, "{} samples wait", queue.len());
     }
 
     /// Drains the queue.
-    pub(crate) fn take(&self) -> VecDeque<Taken> {
-        std::mem::take(&mut *self.waiting.lock())
+    pub(crate) fn drain(&self) -> VecDeque<QueuedSample> {
+        std::mem::take(&mut *self.queue.lock())
     }
 }
 
@@ -56,6 +56,6 @@ mod tests {
     fn an_overflow_evicts_the_oldest_samples() {
         let (samples, bound) = (Samples::default(), 60 + 4 * MAX_NODES as u64);
         (0..bound + 2).for_each(|node| samples.add(node, Sample::default(), 0));
-        assert!(samples.take().iter().map(|taken| taken.node).eq(2..bound + 2));
+        assert!(samples.drain().iter().map(|queued| queued.node).eq(2..bound + 2));
     }
 }

@@ -11,12 +11,12 @@ use tollgate_alerts::{Attempt, Content, Delivery, Message, RetryLater};
 use tollgate_peers::environment::Notifier;
 
 /// Minimum interval between tests of one receiver.
-const PAUSE: Duration = Duration::from_secs(1);
+const MIN_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A test of this receiver is in progress, or finished within the last second.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 #[error("is already being tested, or was tested within the last second")]
-pub struct TestedAlready;
+pub struct AlreadyTested;
 
 /// Receivers that are being tested, or were within the last second.
 #[derive(Default)]
@@ -33,9 +33,9 @@ impl ReceiverTests {
         id: String,
         at_ms: i64,
         notifier: &dyn Notifier,
-    ) -> Result<Attempt, TestedAlready> {
+    ) -> Result<Attempt, AlreadyTested> {
         if !self.0.lock().insert(receiver.to_owned()) {
-            return Err(TestedAlready);
+            return Err(AlreadyTested);
         }
         let message = Message { receiver: receiver.to_owned(), at_ms, content: Content::Test };
         let delivery = notifier.deliver(Delivery { id, message, may_be_repeat: false });
@@ -45,7 +45,7 @@ impl ReceiverTests {
         let (report, reported) = oneshot::channel();
         tokio::spawn(async move {
             drop(report.send(delivery.await));
-            sleep(PAUSE).await;
+            sleep(MIN_INTERVAL).await;
             tested.lock().remove(&receiver);
         });
         let stopped = |_| {
@@ -68,8 +68,8 @@ mod tests {
 
     impl Notifier for Slow {
         fn deliver(&self, _: Delivery) -> BoxFuture<'static, Attempt> {
-            let answered = sleep(Duration::from_secs(3));
-            answered.map(|()| Attempt::Delivered("ok".to_owned())).boxed()
+            let responded = sleep(Duration::from_secs(3));
+            responded.map(|()| Attempt::Delivered("ok".to_owned())).boxed()
         }
     }
 
@@ -78,9 +78,9 @@ mod tests {
         let tests = ReceiverTests::default();
         let test = || tests.send("slack", "1".to_owned(), 0, &Slow);
         assert!(timeout(Duration::from_secs(1), test()).await.is_err(), "the client disconnects");
-        assert_eq!(test().await, Err(TestedAlready));
+        assert_eq!(test().await, Err(AlreadyTested));
         sleep(Duration::from_millis(3_100)).await;
         assert_eq!(test().await, Ok(Attempt::Delivered("ok".to_owned())));
-        assert_eq!(test().await, Err(TestedAlready));
+        assert_eq!(test().await, Err(AlreadyTested));
     }
 }

@@ -19,11 +19,11 @@ pub(crate) const MAX_BACKUPS: usize = 2;
 const MAX_COPIES: usize = 4;
 
 /// A copy is dropped when no page was requested for this long, or up to twice as long.
-const IDLE: Duration = Duration::from_secs(60);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The longest wait for a quorum to confirm a leadership, and the polling interval.
-const CONFIRMATION: Duration = Duration::from_secs(2);
-const POLL: Duration = Duration::from_millis(5);
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The copies in progress.
 pub(crate) struct Exports {
@@ -107,10 +107,10 @@ impl Exports {
 
 /// Waits until a quorum has confirmed that this node still leads the group.
 async fn confirm(replica: &Replica) -> Option<()> {
-    let asked = Instant::now();
-    while replica.confirmed_at().is_none_or(|at| at < asked) {
-        replica.leadership().filter(|_| asked.elapsed() < CONFIRMATION)?;
-        sleep(POLL).await;
+    let requested_at = Instant::now();
+    while replica.confirmed_at().is_none_or(|at| at < requested_at) {
+        replica.leadership().filter(|_| requested_at.elapsed() < CONFIRMATION_TIMEOUT)?;
+        sleep(POLL_INTERVAL).await;
     }
     Some(())
 }
@@ -118,7 +118,7 @@ async fn confirm(replica: &Replica) -> Option<()> {
 async fn expire(exports: Weak<Exports>, copy: Weak<OpenCopy>) {
     let mut last_page = 0;
     loop {
-        sleep(IDLE).await;
+        sleep(IDLE_TIMEOUT).await;
         let Some((exports, copy)) = exports.upgrade().zip(copy.upgrade()) else { return };
         let page = copy.rest.lock().0;
         if std::mem::replace(&mut last_page, page) == page {

@@ -18,7 +18,7 @@ use crate::Node;
 
 /// How long a section may be without a leader that serves it, and the pause between attempts.
 const LEADER_WAIT: Duration = Duration::from_secs(15);
-const RETRY_PAUSE: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// The timeout of a page. The first one may wait for a snapshot, and for the encoding of a large shard.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -54,7 +54,7 @@ pub struct FullBackup {
     /// The source of the section's next page; `None` before its first.
     source: Option<Source>,
     restarts: u32,
-    _turn: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 enum Source {
@@ -69,7 +69,7 @@ impl Node {
     /// # Errors
     /// See [`BackupError`].
     pub async fn full_backup(self: &Arc<Self>, keys: Arc<MasterKeys>) -> Result<FullBackup, BackupError> {
-        let turn = Arc::clone(self.backup_turns()).try_acquire_owned().map_err(|_| BackupError::Busy)?;
+        let permit = Arc::clone(self.backup_permits()).try_acquire_owned().map_err(|_| BackupError::Busy)?;
         if !self.has_lease() {
             return Err(BackupError::Unavailable(Section::Metadata));
         }
@@ -88,7 +88,17 @@ impl Node {
         };
         let (encoder, start) = Encoder::start(&manifest);
         let (node, start, encoder) = (Arc::clone(self), Some(start), Some(encoder));
-        Ok(FullBackup { node, keys, manifest, start, encoder, next: (0, 0), source: None, restarts: 0, _turn: turn })
+        Ok(FullBackup {
+            node,
+            keys,
+            manifest,
+            start,
+            encoder,
+            next: (0, 0),
+            source: None,
+            restarts: 0,
+            _permit: permit,
+        })
     }
 
     /// Records that a full backup which began at this Unix millisecond is stored. Returns `false` if the upgrade is not
@@ -158,13 +168,13 @@ impl FullBackup {
             self.restarts += 1;
         }
 
-        let late = Instant::now() + LEADER_WAIT;
-        while self.restarts <= MAX_RESTARTS && Instant::now() < late {
+        let deadline = Instant::now() + LEADER_WAIT;
+        while self.restarts <= MAX_RESTARTS && Instant::now() < deadline {
             self.source = self.begin_copy(section);
             if let Some(page) = self.continue_copy().await {
                 return Ok((true, page));
             }
-            sleep(RETRY_PAUSE).await;
+            sleep(RETRY_DELAY).await;
         }
         Err(BackupError::Unavailable(section))
     }

@@ -65,7 +65,7 @@ impl Actor for PeerActor {
 
     async fn post_stop(&self, _myself: ActorRef<PeerMsg>, state: &mut PeerState) -> Result<(), ActorProcessingErr> {
         state.sender.abort();
-        state.outbox.end_service(&state.wake);
+        state.outbox.unregister(&state.wake);
         Ok(())
     }
 }

@@ -13,7 +13,7 @@ use tollgate_peers::peers::wire::PeerBatch;
 const TICK: Duration = Duration::from_millis(10);
 
 /// Maximum requests, and maximum responses, per batch: a megabyte or two, far below the maximum frame size.
-const MAX_IN_A_BATCH: usize = 8_192;
+const MAX_BATCH_ITEMS: usize = 8_192;
 
 /// Runs until it is dropped. `woken` must be notified when the outbox wakes its sender. `grace` returns how long
 /// requests may wait beyond their deadlines, given the first of those.
@@ -36,7 +36,7 @@ pub(super) async fn run(
             () = woken.notified() => yield_now().await,
         }
 
-        while let Some(batch) = outbox.take(MAX_IN_A_BATCH) {
+        while let Some(batch) = outbox.take(MAX_BATCH_ITEMS) {
             send(batch);
         }
         if !is_ticking && outbox.is_waiting() {
@@ -72,11 +72,11 @@ mod tests {
         for (request, within, grace) in [(confirm, 3 * TICK, Duration::ZERO), (release, 30 * TICK, 2 * TICK)] {
             sleep(100 * TICK).await;
             let started = Instant::now();
-            let asking = [(); 3].map(|()| {
+            let requests = [(); 3].map(|()| {
                 let (outbox, request) = (Arc::clone(&outbox), request.clone());
                 tokio::spawn(async move { outbox.ask(0, request, within).unwrap().0.await })
             });
-            for response in asking {
+            for response in requests {
                 let response = timeout(1_000 * TICK, response).await.unwrap().unwrap().unwrap();
                 assert!(
                     matches!(

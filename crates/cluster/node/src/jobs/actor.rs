@@ -49,13 +49,13 @@ impl Actor for JobActor {
     async fn pre_start(&self, myself: ActorRef<JobMsg>, args: JobArgs) -> Result<JobActorState, ActorProcessingErr> {
         let JobArgs { number, group, leadership, clock, leaders } = args;
         let leader = Arc::new(JobLeader::new(group, leadership, clock));
-        leaders.begin(number, Arc::clone(&leader));
+        leaders.register(number, Arc::clone(&leader));
         myself.send_interval(TICK, || JobMsg::Tick);
         Ok(JobActorState { number, leader, leaders })
     }
 
     async fn post_stop(&self, _myself: ActorRef<JobMsg>, state: &mut JobActorState) -> Result<(), ActorProcessingErr> {
-        state.leaders.end(state.number, &state.leader);
+        state.leaders.unregister(state.number, &state.leader);
         Ok(())
     }
 
@@ -66,10 +66,10 @@ impl Actor for JobActor {
         state: &mut JobActorState,
     ) -> Result<(), ActorProcessingErr> {
         match message {
-            JobMsg::Tick => state.leader.begin_tick(),
+            JobMsg::Tick => state.leader.spawn_tick(),
             // No state is lost, because the Raft group stores all of it.
             JobMsg::HandOver(done) => {
-                state.leaders.end(state.number, &state.leader);
+                state.leaders.unregister(state.number, &state.leader);
                 done.send(()).ok();
                 myself.stop(Some("handed over".to_owned()));
             }

@@ -13,13 +13,13 @@ use tollgate_peers::peers::wire::{Feature, JobFailure, JobRequest, JobResponse, 
 use crate::Node;
 
 /// Timeout of a change or query, including elections.
-const DEADLINE: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Delay before a retry when the group has no leader.
-const PAUSE: Duration = Duration::from_millis(50);
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// Grace period for a former leader's response. It suffices after a handover; a crashed leader never responds.
-const LAST_ANSWER: Duration = Duration::from_millis(250);
+const FORMER_LEADER_GRACE: Duration = Duration::from_millis(250);
 
 /// How long a change waits for members to report their revisions, which they do twice a second.
 const REVISION_WAIT: Duration = Duration::from_secs(2);
@@ -109,7 +109,7 @@ impl Node {
                 self.job_leaders().has_awaited_revisions.store(true, Ordering::Relaxed);
                 return false;
             }
-            sleep(PAUSE).await;
+            sleep(RETRY_DELAY).await;
         }
         true
     }
@@ -132,7 +132,7 @@ impl Node {
     /// [`JobError::Upgrading`].
     pub async fn change_jobs(&self, group: u8, change: Change) -> Result<Applied, JobError> {
         let change = self.encodable(change).await?;
-        match self.ask_jobs(group, &JobRequest::Change(change), DEADLINE).await? {
+        match self.call_job_group(group, &JobRequest::Change(change), REQUEST_TIMEOUT).await? {
             JobResponse::Applied(applied) => Ok(applied),
             JobResponse::Found(_) | JobResponse::ExtendedFound { .. } => Err(unexpected()),
         }
@@ -142,7 +142,7 @@ impl Node {
     pub(super) async fn query_page(&self, group: u8, query: Query) -> Result<Found, JobError> {
         let is_extended = self.has_job_extensions();
         let request = if is_extended { JobRequest::ExtendedQuery(query) } else { JobRequest::Query(query) };
-        match self.ask_jobs(group, &request, DEADLINE).await? {
+        match self.call_job_group(group, &request, REQUEST_TIMEOUT).await? {
             JobResponse::Found(mut found) => {
                 if let JobRequest::Query(query) = &request {
                     found.infer_extension(query);
@@ -164,35 +164,40 @@ impl Node {
     pub async fn lease_jobs(&self, request: &LeaseRequest, wait: Duration) -> Result<Applied, JobError> {
         let group = self.job_group_of(&request.queue)?;
         let request = JobRequest::Lease(request.clone(), wait.as_millis() as u64);
-        match self.ask_jobs(group, &request, wait + DEADLINE).await? {
+        match self.call_job_group(group, &request, wait + REQUEST_TIMEOUT).await? {
             JobResponse::Applied(applied) => Ok(applied),
             JobResponse::Found(_) | JobResponse::ExtendedFound { .. } => Err(unexpected()),
         }
     }
 
     /// Sends a request to the group's leader, retrying across leader changes.
-    fn ask_jobs<'a>(
+    fn call_job_group<'a>(
         &'a self,
         group: u8,
         request: &'a JobRequest,
         within: Duration,
     ) -> BoxFuture<'a, Result<JobResponse, JobError>> {
         Box::pin(async move {
-            let late = Instant::now() + within;
+            let deadline = Instant::now() + within;
             loop {
-                match self.ask_leader(group, request, within).await {
+                match self.call_job_leader(group, request, within).await {
                     Err(JobError::Unavailable(failure))
-                        if request.may_be_repeated(&failure) && Instant::now() < late =>
+                        if request.may_be_repeated(&failure) && Instant::now() < deadline =>
                     {
-                        sleep(PAUSE).await;
+                        sleep(RETRY_DELAY).await;
                     }
-                    answer => return answer,
+                    response => return response,
                 }
             }
         })
     }
 
-    async fn ask_leader(&self, group: u8, request: &JobRequest, within: Duration) -> Result<JobResponse, JobError> {
+    async fn call_job_leader(
+        &self,
+        group: u8,
+        request: &JobRequest,
+        within: Duration,
+    ) -> Result<JobResponse, JobError> {
         let identity = self.identity();
         if u32::from(group) >= identity.job_groups {
             return Err(JobError::Off);
@@ -201,20 +206,20 @@ impl Node {
         let leader = self.routes().leader(number).ok_or(JobFailure::NotLed)?;
         if leader == self.number() {
             // On a full disk, commits block until space is freed.
-            let answer = timeout(within, self.job_leaders().answer(number, request.clone())).await;
-            let late = |_| JobFailure::Unknown("commit timed out".to_owned());
-            return Ok(answer.map_err(late)??);
+            let response = timeout(within, self.job_leaders().serve(number, request.clone())).await;
+            let timed_out = |_| JobFailure::Unknown("commit timed out".to_owned());
+            return Ok(response.map_err(timed_out)??);
         }
         let request = Request::Jobs(number, Box::new(request.clone()));
         let is_deposed = async {
             let mut changes = self.routes().changes();
             drop(changes.wait_for(|_| self.routes().leader(number) != Some(leader)).await);
-            sleep(self.extend_timeout(LAST_ANSWER, 3)).await;
+            sleep(self.extend_timeout(FORMER_LEADER_GRACE, 3)).await;
         };
         tokio::select! {
             biased;
-            answer = self.peers().call::<Result<JobResponse, JobFailure>>(leader, &request, within) => {
-                Ok(answer.map_err(|error| JobFailure::Unknown(error.to_string()))??)
+            response = self.peers().call::<Result<JobResponse, JobFailure>>(leader, &request, within) => {
+                Ok(response.map_err(|error| JobFailure::Unknown(error.to_string()))??)
             }
             () = is_deposed => Err(JobFailure::Unknown(format!("node {leader} lost leadership of the group")).into()),
         }

@@ -38,12 +38,12 @@ pub(crate) struct JobLeaders {
 
 impl JobLeaders {
     /// Registers the group's leader.
-    pub(crate) fn begin(&self, group: ShardId, leader: Arc<JobLeader>) {
+    pub(crate) fn register(&self, group: ShardId, leader: Arc<JobLeader>) {
         self.leaders.lock().insert(group, leader);
     }
 
     /// Unregisters `leader`, unless a newer one has replaced it.
-    pub(crate) fn end(&self, group: ShardId, leader: &Arc<JobLeader>) {
+    pub(crate) fn unregister(&self, group: ShardId, leader: &Arc<JobLeader>) {
         let mut leaders = self.leaders.lock();
         if leaders.get(&group).is_some_and(|present| Arc::ptr_eq(present, leader)) {
             leaders.remove(&group);
@@ -56,7 +56,7 @@ impl JobLeaders {
     }
 
     /// Serves a request, if this node leads the group.
-    pub(crate) async fn answer(&self, group: ShardId, request: JobRequest) -> Result<JobResponse, JobFailure> {
+    pub(crate) async fn serve(&self, group: ShardId, request: JobRequest) -> Result<JobResponse, JobFailure> {
         let leader = self.leaders.lock().get(&group).cloned().ok_or(JobFailure::NotLed)?;
         match request {
             JobRequest::Change(change) => leader.propose(change).await.map(JobResponse::Applied),
@@ -76,7 +76,7 @@ pub(crate) struct JobLeader {
     leadership: LeaderId,
     clock: Arc<dyn Clock>,
     /// The group and node clocks at the start of this leadership. Set once all earlier entries are applied.
-    began: Mutex<Option<Began>>,
+    start: Mutex<Option<LeadershipStart>>,
     /// Whether a tick is running.
     is_ticking: AtomicBool,
     /// The batches that have ended since the last [`JobLeaders::take_ended`].
@@ -84,7 +84,7 @@ pub(crate) struct JobLeader {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Began {
+struct LeadershipStart {
     now_ms: i64,
     mono_ns: i64,
 }
@@ -95,7 +95,7 @@ impl JobLeader {
             group,
             leadership,
             clock,
-            began: Mutex::default(),
+            start: Mutex::default(),
             is_ticking: AtomicBool::new(false),
             ended: Mutex::default(),
         }
@@ -104,21 +104,21 @@ impl JobLeader {
     /// Returns the group's time: that of the last entry plus the time elapsed since. Uses the monotonic clock if this
     /// process saw the entry arrive, and the wall clock otherwise.
     async fn time(&self) -> Result<Time, JobFailure> {
-        let known = *self.began.lock();
-        let began = match known {
-            Some(began) => began,
+        let known = *self.start.lock();
+        let start = match known {
+            Some(start) => start,
             None => {
                 self.group.caught_up(self.leadership).await;
-                let began = self.begin()?;
-                *self.began.lock().get_or_insert(began)
+                let start = self.read_start()?;
+                *self.start.lock().get_or_insert(start)
             }
         };
         let reading = self.clock.read();
-        let passed_ms = (reading.mono_ns - began.mono_ns).max(0) / NS_PER_MS;
-        Ok(Time { now_ms: began.now_ms + passed_ms, unix_ms: reading.wall_ns / NS_PER_MS })
+        let passed_ms = (reading.mono_ns - start.mono_ns).max(0) / NS_PER_MS;
+        Ok(Time { now_ms: start.now_ms + passed_ms, unix_ms: reading.wall_ns / NS_PER_MS })
     }
 
-    fn begin(&self) -> Result<Began, JobFailure> {
+    fn read_start(&self) -> Result<LeadershipStart, JobFailure> {
         let last = last_time(&*self.view()?).map_err(unreadable)?;
         let reading = self.clock.read();
         let seen = self.group.state().last_arrival().filter(|arrival| arrival.is_from_proposer);
@@ -126,7 +126,7 @@ impl JobLeader {
             Some(arrival) => (reading.mono_ns - arrival.at.mono_ns) / NS_PER_MS,
             None => reading.wall_ns / NS_PER_MS - last.unix_ms,
         };
-        Ok(Began { now_ms: last.now_ms + passed_ms.max(0), mono_ns: reading.mono_ns })
+        Ok(LeadershipStart { now_ms: last.now_ms + passed_ms.max(0), mono_ns: reading.mono_ns })
     }
 
     fn view(&self) -> Result<RecordView, JobFailure> {
@@ -187,15 +187,15 @@ impl JobLeader {
                 return Ok(Applied::Leased(Vec::new()));
             }
             drop(view);
-            let is_over = !matches!(timeout_at(until, changes.changed()).await, Ok(Ok(())));
-            if is_over {
+            let has_timed_out = !matches!(timeout_at(until, changes.changed()).await, Ok(Ok(())));
+            if has_timed_out {
                 return Ok(Applied::Leased(Vec::new()));
             }
         }
     }
 
     /// Spawns a task that fires due timers, unless one is already running.
-    pub(crate) fn begin_tick(self: &Arc<Self>) {
+    pub(crate) fn spawn_tick(self: &Arc<Self>) {
         if self.is_ticking.swap(true, Ordering::Relaxed) {
             return;
         }

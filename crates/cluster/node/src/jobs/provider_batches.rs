@@ -18,12 +18,11 @@ impl Node {
     /// Lists a job group's provider batches. Returns `None` unless this node leads the group.
     pub async fn led_provider_batches(&self, group: u8) -> Option<Vec<FoundProviderBatch>> {
         let request = JobRequest::Query(Query::ProviderBatches);
-        let found =
-            match self.job_leaders().answer(self.identity().shards + ShardId::from(group), request).await.ok()? {
-                JobResponse::Found(found) => found,
-                JobResponse::ExtendedFound { found, .. } => found.0,
-                JobResponse::Applied(_) => return None,
-            };
+        let found = match self.job_leaders().serve(self.identity().shards + ShardId::from(group), request).await.ok()? {
+            JobResponse::Found(found) => found,
+            JobResponse::ExtendedFound { found, .. } => found.0,
+            JobResponse::Applied(_) => return None,
+        };
         if let Found::ProviderBatches(batches) = found { Some(batches) } else { None }
     }
 }

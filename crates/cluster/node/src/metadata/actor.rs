@@ -31,14 +31,14 @@ use tollgate_router::locality::Locality;
 use tollgate_router::rematching::LimitChanges;
 
 use crate::alerts::attempts::Attempts;
-use crate::metadata::granted_leases::GivenLeases;
+use crate::metadata::granted_leases::GrantedLeases;
 use crate::metadata::msg::{ChangeReply, MetaMsg, Proposal};
 use crate::metadata::propose::{CHANGE_DEADLINE, propose};
 use crate::metadata::rebalancing;
 use crate::node::supervisor_msg::SupervisorMsg;
 
 /// Maximum queued changes. Further changes are rejected immediately.
-const MAX_WAITING: usize = 256;
+const MAX_QUEUED_CHANGES: usize = 256;
 
 /// Maximum time that a limit change waits for shard failovers: an election plus the usual horizon.
 const RECOVERY_DEADLINE: Duration = Duration::from_secs(4);
@@ -53,7 +53,7 @@ const RESHAPE_DEADLINE: Duration = Duration::from_millis(500);
 const TICK: Duration = Duration::from_millis(100);
 
 /// Intervals, in ticks, between checks for misplaced shards and for log compaction.
-const MOVE_TICKS: u64 = 3;
+const REBALANCE_TICKS: u64 = 3;
 const COMPACT_TICKS: u64 = 10;
 
 /// A node that has found no quorum after this many ticks trusts the region in its own replica.
@@ -64,7 +64,7 @@ pub(crate) struct MetaArgs {
     pub(crate) group: Arc<MetaGroup>,
     pub(crate) peers: Arc<Peers>,
     pub(crate) supervisor: ActorRef<SupervisorMsg>,
-    pub(crate) publisher: LimitPublisher,
+    pub(crate) publisher: MetadataPublisher,
     pub(crate) lease: Arc<Lease>,
     pub(crate) routes: Arc<Routes>,
     pub(crate) attempts: Attempts,
@@ -73,7 +73,7 @@ pub(crate) struct MetaArgs {
 
 /// Publishes metadata to the node's components.
 #[derive(Clone)]
-pub(crate) struct LimitPublisher {
+pub(crate) struct MetadataPublisher {
     /// The bucket actors' limits, which are updated first.
     pub(crate) shards: watch::Sender<Arc<Limits>>,
     /// The router's limits. Updated once each locally led shard has committed them, or timed out and stopped deciding.
@@ -92,31 +92,31 @@ pub(crate) struct LimitPublisher {
     pub(crate) catalog: Arc<ArcSwap<Catalog>>,
 }
 
-pub(crate) struct MetaState {
+pub(crate) struct MetaActorState {
     me: NodeId,
     group: Arc<MetaGroup>,
     peers: Arc<Peers>,
     supervisor: ActorRef<SupervisorMsg>,
-    publisher: LimitPublisher,
+    publisher: MetadataPublisher,
     lease: Arc<Lease>,
     routes: Arc<Routes>,
     attempts: Attempts,
     environment: Environment,
     myself: ActorRef<MetaMsg>,
     /// The enforced version of the limits and tokens, and whether a newer one is being published.
-    in_force: u64,
-    publishing: bool,
+    enforced_version: u64,
+    is_publishing: bool,
     /// The leases granted by this node.
-    given: Arc<GivenLeases>,
+    granted: Arc<GrantedLeases>,
     suspends: SuspendWatch,
     /// The time of the last lease renewal, and whether a lease request is in flight.
     renewed: Option<Instant>,
-    asking: bool,
+    is_requesting_lease: bool,
     /// Whether a change is in progress. Others queue behind it, so they take effect in arrival order.
-    changing: bool,
-    waiting: VecDeque<(Proposal, ChangeReply)>,
+    is_changing: bool,
+    queued_changes: VecDeque<(Proposal, ChangeReply)>,
     /// Whether a rebalancing step is in progress.
-    moving: bool,
+    is_rebalancing: bool,
     steps: StepRotation,
     ticks: u64,
 }
@@ -132,15 +132,19 @@ impl MetaActor {
 
 impl Actor for MetaActor {
     type Msg = MetaMsg;
-    type State = MetaState;
+    type State = MetaActorState;
     type Arguments = MetaArgs;
 
-    async fn pre_start(&self, myself: ActorRef<MetaMsg>, args: MetaArgs) -> Result<MetaState, ActorProcessingErr> {
-        Ok(MetaState::new(myself, args))
+    async fn pre_start(&self, myself: ActorRef<MetaMsg>, args: MetaArgs) -> Result<MetaActorState, ActorProcessingErr> {
+        Ok(MetaActorState::new(myself, args))
     }
 
-    async fn post_start(&self, myself: ActorRef<MetaMsg>, state: &mut MetaState) -> Result<(), ActorProcessingErr> {
-        state.watch();
+    async fn post_start(
+        &self,
+        myself: ActorRef<MetaMsg>,
+        state: &mut MetaActorState,
+    ) -> Result<(), ActorProcessingErr> {
+        state.subscribe();
         state.applied();
         myself.send_interval(TICK, || MetaMsg::Tick);
         Ok(())
@@ -151,18 +155,18 @@ impl Actor for MetaActor {
         &self,
         _myself: ActorRef<MetaMsg>,
         message: MetaMsg,
-        state: &mut MetaState,
+        state: &mut MetaActorState,
     ) -> Result<(), ActorProcessingErr> {
         match message {
             MetaMsg::Change(proposal, reply) => state.change(*proposal, reply),
             MetaMsg::Changed => state.changed(),
             MetaMsg::Applied => state.applied(),
-            MetaMsg::InForce(version) => state.took_effect(version),
-            MetaMsg::Lease(node, version, reply) => drop(reply.send(state.give_lease(node, version))),
+            MetaMsg::Enforced(version) => state.enforced(version),
+            MetaMsg::Lease(node, version, reply) => drop(reply.send(state.grant_lease(node, version))),
             MetaMsg::Leader(reply) => drop(reply.send(state.leader())),
-            MetaMsg::LeaseWanted => state.ask_for_lease(),
-            MetaMsg::LeaseAsked => state.asking = false,
-            MetaMsg::Moved { failed } => state.moved(failed),
+            MetaMsg::LeaseWanted => state.request_lease(),
+            MetaMsg::LeaseRequestEnded => state.is_requesting_lease = false,
+            MetaMsg::Rebalanced { failed } => state.rebalanced(failed),
             MetaMsg::Tick => state.tick(),
         }
 
@@ -170,7 +174,7 @@ impl Actor for MetaActor {
     }
 }
 
-impl MetaState {
+impl MetaActorState {
     fn new(myself: ActorRef<MetaMsg>, args: MetaArgs) -> Self {
         let MetaArgs { me, group, peers, supervisor, publisher, lease, routes, attempts, environment } = args;
         Self {
@@ -185,21 +189,21 @@ impl MetaState {
             attempts,
             environment,
             myself,
-            in_force: 0,
-            publishing: false,
-            given: Arc::default(),
+            enforced_version: 0,
+            is_publishing: false,
+            granted: Arc::default(),
             renewed: None,
-            asking: false,
-            changing: false,
-            waiting: VecDeque::new(),
-            moving: false,
+            is_requesting_lease: false,
+            is_changing: false,
+            queued_changes: VecDeque::new(),
+            is_rebalancing: false,
             steps: StepRotation::default(),
             ticks: 0,
         }
     }
 
     /// Subscribes to metadata changes and to demands for a lease.
-    fn watch(&self) {
+    fn subscribe(&self) {
         let (mut changes, myself) = (self.group.state().changes(), self.myself.clone());
         tokio::spawn(async move { while changes.changed().await.is_ok() && myself.cast(MetaMsg::Applied).is_ok() {} });
         let (lease, myself) = (Arc::clone(&self.lease), self.myself.clone());
@@ -223,8 +227,8 @@ impl MetaState {
         if self.publisher.locality.region().is_none() {
             self.publish_locality();
         }
-        if self.ticks.is_multiple_of(MOVE_TICKS) {
-            self.move_on();
+        if self.ticks.is_multiple_of(REBALANCE_TICKS) {
+            self.rebalance();
         }
         if self.ticks.is_multiple_of(COMPACT_TICKS) {
             let group = Arc::clone(&self.group);
@@ -234,7 +238,7 @@ impl MetaState {
 }
 
 /// Publishing metadata.
-impl MetaState {
+impl MetaActorState {
     /// Publishes the applied state to the node's components.
     fn applied(&mut self) {
         let view = self.group.state().read(|state| View::of(state));
@@ -296,7 +300,7 @@ impl MetaState {
                 (limits.version() != known).then(|| Arc::new(self.publisher.locality.bind(limits.clone()))),
             )
         });
-        if self.publishing || version == self.in_force {
+        if self.is_publishing || version == self.enforced_version {
             return;
         }
 
@@ -304,75 +308,79 @@ impl MetaState {
         self.publish_tokens();
         self.publish_catalog();
         let Some(limits) = limits else {
-            self.in_force = version;
-            self.ask_for_lease();
+            self.enforced_version = version;
+            self.request_lease();
             return;
         };
 
-        self.publishing = true;
+        self.is_publishing = true;
         let (publisher, supervisor, myself) = (self.publisher.clone(), self.supervisor.clone(), self.myself.clone());
         tokio::spawn(async move {
             publisher.shards.send_replace(Arc::clone(&limits));
-            let (done, heeded) = oneshot::channel();
+            let (done, reshaped) = oneshot::channel();
             drop(supervisor.cast(SupervisorMsg::Reshape(done)));
 
             // Failure is safe: a stopped supervisor leads no shards, and a shard that cannot commit stops deciding.
-            drop(tokio::time::timeout(RESHAPE_DEADLINE, heeded).await);
+            drop(tokio::time::timeout(RESHAPE_DEADLINE, reshaped).await);
             publisher.router.store(limits);
             if !Planted::DenialsOutliveChange.is_made() {
                 publisher.denials.clear();
             }
             publisher.changes.announce();
 
-            drop(myself.cast(MetaMsg::InForce(version)));
+            drop(myself.cast(MetaMsg::Enforced(version)));
         });
     }
 
-    fn took_effect(&mut self, version: u64) {
-        debug_assert!(self.publishing, "limits took effect without being published");
-        debug_assert!(version >= self.in_force, "the limits go back from version {} to {version}", self.in_force);
-        self.publishing = false;
-        self.in_force = version;
+    fn enforced(&mut self, version: u64) {
+        debug_assert!(self.is_publishing, "limits took effect without being published");
+        debug_assert!(
+            version >= self.enforced_version,
+            "the limits go back from version {} to {version}",
+            self.enforced_version
+        );
+        self.is_publishing = false;
+        self.enforced_version = version;
         self.publish_limits();
-        self.ask_for_lease();
+        self.request_lease();
     }
 }
 
 /// Committing metadata changes.
-impl MetaState {
+impl MetaActorState {
     fn change(&mut self, proposal: Proposal, reply: ChangeReply) {
         let Some(leadership) = self.group.leadership() else {
             drop(reply.send(Err(ChangeFailure::NotLeader)));
             return;
         };
 
-        self.given.given().lead(leadership, Instant::now());
+        self.granted.table().lead(leadership, Instant::now());
         if !proposal.change.is_of_rules() {
             // Do not queue membership changes: a limit change ahead of them may be waiting for those nodes.
             let (group, Proposal { id, change, .. }) = (Arc::clone(&self.group), proposal);
             tokio::spawn(async move { drop(reply.send(propose(&group, Command::Change(id, change)).await)) });
-        } else if self.waiting.len() >= MAX_WAITING {
+        } else if self.queued_changes.len() >= MAX_QUEUED_CHANGES {
             drop(reply.send(Err(ChangeFailure::TooManyWaiting)));
         } else {
-            self.waiting.push_back((proposal, reply));
+            self.queued_changes.push_back((proposal, reply));
             self.start_next();
         }
     }
 
     fn changed(&mut self) {
-        debug_assert!(self.changing, "a change has ended that was not begun");
-        self.changing = false;
+        debug_assert!(self.is_changing, "a change has ended that was not begun");
+        self.is_changing = false;
         self.start_next();
     }
 
     fn start_next(&mut self) {
-        if self.changing {
+        if self.is_changing {
             return;
         }
 
-        let Some((Proposal { id, change, condition }, reply)) = self.waiting.pop_front() else { return };
-        self.changing = true;
-        let (group, given, myself) = (Arc::clone(&self.group), Arc::clone(&self.given), self.myself.clone());
+        let Some((Proposal { id, change, condition }, reply)) = self.queued_changes.pop_front() else { return };
+        self.is_changing = true;
+        let (group, granted, myself) = (Arc::clone(&self.group), Arc::clone(&self.granted), self.myself.clone());
         let (routes, peers) = (Arc::clone(&self.routes), Arc::clone(&self.peers));
         tokio::spawn(async move {
             let done = async {
@@ -382,8 +390,8 @@ impl MetaState {
                 if condition.as_deref().is_some_and(is_outdated) {
                     return Ok(Applied::Superseded);
                 }
-                let made = tokio::time::timeout(CHANGE_DEADLINE, make(&group, &given, command)).await;
-                made.unwrap_or(Err(ChangeFailure::NotEverywhere))
+                let result = tokio::time::timeout(CHANGE_DEADLINE, commit_and_enforce(&group, &granted, command)).await;
+                result.unwrap_or(Err(ChangeFailure::NotEverywhere))
             };
             drop(reply.send(done.await));
             drop(myself.cast(MetaMsg::Changed));
@@ -412,22 +420,26 @@ async fn prepare(
 }
 
 /// Commits a limit or token change, and waits until no node enforces an older version.
-async fn make(group: &MetaGroup, given: &GivenLeases, change: Command) -> Result<Applied, ChangeFailure> {
+async fn commit_and_enforce(
+    group: &MetaGroup,
+    granted: &GrantedLeases,
+    change: Command,
+) -> Result<Applied, ChangeFailure> {
     let applied = propose(group, change).await?;
     let version = group.state().read(|state| state.version());
-    given.wait_until_all_count_by(group, version).await;
+    granted.wait_until_enforced(group, version).await;
     Ok(applied)
 }
 
 /// Rebalancing shards, one at a time.
-impl MetaState {
-    fn move_on(&mut self) {
-        if self.moving || self.group.leadership().is_none() {
+impl MetaActorState {
+    fn rebalance(&mut self) {
+        if self.is_rebalancing || self.group.leadership().is_none() {
             return;
         }
 
         let view = self.publisher.view.load_full();
-        if self.may_departed_node_decide(&view) {
+        if self.may_removed_node_decide(&view) {
             return;
         }
         let Some(step) = self.steps.choose(rebalancing::due_steps(&view, &self.group, &self.routes, &self.peers))
@@ -436,18 +448,18 @@ impl MetaState {
         };
 
         // One step at a time: the next is planned from this one's result.
-        self.moving = true;
+        self.is_rebalancing = true;
         let (group, peers, supervisor) = (Arc::clone(&self.group), Arc::clone(&self.peers), self.supervisor.clone());
         let (attempts, myself) = (self.attempts.clone(), self.myself.clone());
         tokio::spawn(async move {
             tracing::info!(%step, "rebalancing cluster");
-            let is_done = rebalancing::take(step.clone(), &group, &peers, &supervisor, &attempts).await;
-            drop(myself.cast(MetaMsg::Moved { failed: (!is_done).then_some(step) }));
+            let is_done = rebalancing::run_step(step.clone(), &group, &peers, &supervisor, &attempts).await;
+            drop(myself.cast(MetaMsg::Rebalanced { failed: (!is_done).then_some(step) }));
         });
     }
 
-    fn moved(&mut self, failed: Option<Step>) {
-        self.moving = false;
+    fn rebalanced(&mut self, failed: Option<Step>) {
+        self.is_rebalancing = false;
         if let Some(step) = failed {
             self.steps.postpone(step);
         }

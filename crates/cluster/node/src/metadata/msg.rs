@@ -30,7 +30,7 @@ pub(crate) enum MetaMsg {
     /// From a task of this actor: the local metadata replica has changed.
     Applied,
     /// From a task of this actor: each locally led shard enforces this version, or timed out and stopped deciding.
-    InForce(u64),
+    Enforced(u64),
     /// From a joining node: return the metadata leader's ID and address.
     Leader(oneshot::Sender<Option<(NodeId, String)>>),
     /// From any node: request a lease for the version that it enforces.
@@ -38,9 +38,9 @@ pub(crate) enum MetaMsg {
     /// From a task of this actor: a request is waiting for a lease.
     LeaseWanted,
     /// From a task of this actor: the lease request has succeeded or failed.
-    LeaseAsked,
+    LeaseRequestEnded,
     /// From a task of this actor: a rebalancing step has finished.
-    Moved { failed: Option<Step> },
+    Rebalanced { failed: Option<Step> },
     /// From a timer of this actor.
     Tick,
 }

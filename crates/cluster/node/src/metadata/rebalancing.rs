@@ -24,10 +24,10 @@ const STEP_DEADLINE: Duration = Duration::from_secs(60);
 
 /// Timeout for the group leader's response, which may be lost. The step is then planned again. A retry during a move
 /// returns when that move completes.
-const ANSWER: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Interval between liveness checks of the node that runs a step.
-const LOOK: Duration = Duration::from_millis(100);
+const LIVENESS_POLL: Duration = Duration::from_millis(100);
 
 /// Returns the steps that the metadata leader can run now.
 pub(crate) fn due_steps(view: &View, group: &MetaGroup, routes: &Routes, peers: &Peers) -> Vec<Step> {
@@ -42,11 +42,11 @@ pub(crate) fn due_steps(view: &View, group: &MetaGroup, routes: &Routes, peers: 
         return vec![Step::MoveMeta { learners: &meta.all - &meta.voters, voters: meta.voters }];
     }
 
-    let kept = |group: GroupNumber| {
+    let members_of = |group: GroupNumber| {
         let (led, leader) = routes.led(group)?;
         Some(GroupMembers { leader, members: led.members.iter().copied().collect(), is_settled: led.settled })
     };
-    let groups: Vec<_> = (0..view.placement.groups()).map(kept).collect();
+    let groups: Vec<_> = (0..view.placement.groups()).map(members_of).collect();
     let alive = peers.alive(view.nodes.keys().copied());
     let may_lead = |node: &NodeId| view.duty(*node) == Some(Duty::Serving) && !routes.is_draining(*node);
     moves::due_steps(view, &meta, &groups, &alive, &alive.iter().copied().filter(may_lead).collect())
@@ -71,14 +71,14 @@ enum StepFailure {
 }
 
 /// Runs a rebalancing step. Returns `false` if it fails.
-pub(crate) async fn take(
+pub(crate) async fn run_step(
     step: Step,
     group: &MetaGroup,
     peers: &Peers,
     supervisor: &ActorRef<SupervisorMsg>,
     attempts: &Attempts,
 ) -> bool {
-    let taken = tokio::time::timeout(STEP_DEADLINE, async {
+    let result = tokio::time::timeout(STEP_DEADLINE, async {
         match step {
             Step::MoveMeta { voters, learners } => group.change_members(&voters, &learners).await?,
             Step::LeaveMeta { to } => {
@@ -95,7 +95,7 @@ pub(crate) async fn take(
     });
 
     // A failed step is planned again later.
-    match taken.await {
+    match result.await {
         Ok(Ok(())) => return true,
         Ok(Err(error)) => tracing::warn!(%error, "rebalancing step failed"),
         Err(_) => tracing::warn!("rebalancing step timed out after {STEP_DEADLINE:?}"),
@@ -114,13 +114,13 @@ async fn move_group(
     if leader == peers.me() {
         let (reply, moved) = tokio::sync::oneshot::channel();
         drop(supervisor.cast(SupervisorMsg::Move(group, replicas, reply)));
-        let moved = tokio::time::timeout(ANSWER, moved).await.map_err(|_| StepFailure::Unfinished(group))?;
+        let moved = tokio::time::timeout(RESPONSE_TIMEOUT, moved).await.map_err(|_| StepFailure::Unfinished(group))?;
         return Ok(moved.unwrap_or(Err(MoveFailure::NotRunning))?);
     }
 
     let request = Request::Move(group, replicas);
     tokio::select! {
-        moved = peers.call::<Result<(), MoveFailure>>(leader, &request, ANSWER) => Ok(moved??),
+        moved = peers.call::<Result<(), MoveFailure>>(leader, &request, RESPONSE_TIMEOUT) => Ok(moved??),
         () = wait_until_down(peers, leader) => Err(StepFailure::LeaderDown(leader)),
     }
 }
@@ -128,6 +128,6 @@ async fn move_group(
 /// Waits until a node is considered down.
 async fn wait_until_down(peers: &Peers, node: NodeId) {
     while peers.is_alive(node) {
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(LIVENESS_POLL).await;
     }
 }

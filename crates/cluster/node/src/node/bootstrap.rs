@@ -24,23 +24,23 @@ use crate::node::migration;
 use crate::node::options::{NodeOptions, START_DEADLINE, StartError};
 
 /// Timeout of a peer request during bootstrap. No round trip is measured yet, so it exceeds the longest supported one.
-const ANSWER: Duration = Duration::from_millis(300);
+const CALL_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// Timeout of a registration attempt. It is then retried, possibly with a new leader.
-const INTRODUCTION: Duration = Duration::from_secs(2);
-const PAUSE: Duration = Duration::from_millis(20);
+const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(2);
+const RETRY_DELAY: Duration = Duration::from_millis(20);
 
 /// Time for a removed node's number to become free: its shards move, and peers stay connected for five more seconds.
-const NUMBER_FREED: Duration = Duration::from_secs(20);
+const NUMBER_REUSE_WAIT: Duration = Duration::from_secs(20);
 
 /// How long a founder retries while its number is registered with other data. Peers remember a removed node for 5 s.
-const FOUNDER_FORGOTTEN: Duration = Duration::from_secs(8);
+const FOUNDER_NUMBER_REUSE_WAIT: Duration = Duration::from_secs(8);
 
 /// Ends the report of a wait that never ends for a removed node.
-const IF_REMOVED: &str = "; if this node was removed from the cluster, start it on an empty directory";
+const REMOVED_NODE_HINT: &str = "; if this node was removed from the cluster, start it on an empty directory";
 
 /// Determines how to open the metadata group. A founder first waits for a quorum.
-async fn begin(me: NodeId, options: &NodeOptions, peers: &Peers) -> Result<Founding, StartError> {
+async fn choose_founding(me: NodeId, options: &NodeOptions, peers: &Peers) -> Result<Founding, StartError> {
     match &options.forming {
         Bootstrap::Alone => Ok(Founding::Voters { voters: BTreeSet::from([me]), after: Duration::ZERO }),
         Bootstrap::Join { contact, address } => {
@@ -59,7 +59,7 @@ fn connect(peers: &Peers, node: NodeId, address: &str) {
 }
 
 /// Describes a peer that cannot connect to this node's `advertised` address.
-fn one_way(node: NodeId, advertised: &str) -> String {
+fn describe_one_way(node: NodeId, advertised: &str) -> String {
     format!(
         "node {node} cannot reach this node at {advertised}; check --advertise (cluster.advertise), --peer and the firewall"
     )
@@ -74,52 +74,54 @@ async fn wait_for_quorum(
 ) -> Result<Founding, StartError> {
     let all: BTreeSet<NodeId> = founders.keys().copied().collect();
     let others: Vec<NodeId> = all.iter().copied().filter(|node| *node != me).collect();
-    let standing = if meta_voters(&all).contains(&me) { Request::IsVoter } else { Request::IsMember };
-    let (begun, mut wait) = (Instant::now(), startup.wait());
+    let membership_request = if meta_voters(&all).contains(&me) { Request::IsVoter } else { Request::IsMember };
+    let (started, mut wait) = (Instant::now(), startup.wait());
     loop {
-        let ask = |node: NodeId| async move { Some((node, peers.call(node, &Request::Ping, ANSWER).await.ok()?)) };
-        let answers = futures::future::join_all(others.iter().copied().map(ask)).await;
-        let answers: BTreeMap<NodeId, Pong> = answers.into_iter().flatten().collect();
-        let refusals: BTreeMap<NodeId, HelloRefusal> =
+        let call =
+            |node: NodeId| async move { Some((node, peers.call(node, &Request::Ping, CALL_TIMEOUT).await.ok()?)) };
+        let responses = futures::future::join_all(others.iter().copied().map(call)).await;
+        let responses: BTreeMap<NodeId, Pong> = responses.into_iter().flatten().collect();
+        let rejections: BTreeMap<NodeId, HelloRefusal> =
             others.iter().filter_map(|node| Some((*node, peers.refusal(*node)?))).collect();
-        let may_be_freed =
-            refusals.values().all(|refusal| *refusal == HelloRefusal::OtherData) && begun.elapsed() < FOUNDER_FORGOTTEN;
+        let may_be_freed = rejections.values().all(|rejection| *rejection == HelloRefusal::OtherData)
+            && started.elapsed() < FOUNDER_NUMBER_REUSE_WAIT;
 
         // The decision logic is in `founding`, which does no I/O.
-        match founding::next_step(me, &all, &answers, &refusals, startup.quorum) {
+        match founding::next_step(me, &all, &responses, &rejections, startup.quorum) {
             FoundingStep::Open(Founding::LateFounder) => {
-                let formed = answers.iter().filter(|(_, pong)| pong.formed).map(|(node, _)| *node);
-                if let Some(founding) = late_or_replaced(formed.collect(), &standing, peers).await {
+                let formed = responses.iter().filter(|(_, pong)| pong.formed).map(|(node, _)| *node);
+                if let Some(founding) = late_or_replaced(formed.collect(), &membership_request, peers).await {
                     return Ok(founding);
                 }
             }
             FoundingStep::Open(founding) => return Ok(founding),
             FoundingStep::GiveUp if !may_be_freed => {
-                let reasons = refusals.iter().map(|(node, refusal)| (*node, refusal.to_string()));
+                let reasons = rejections.iter().map(|(node, rejection)| (*node, rejection.to_string()));
                 return Err(StartError::Refused(reasons.collect()));
             }
             FoundingStep::GiveUp | FoundingStep::Wait => {}
         }
 
-        let missing = others.iter().filter(|node| !answers.contains_key(node)).map(|node| match refusals.get(node) {
-            Some(refusal) => format!("; rejected by node {node}: {refusal}"),
-            None if peers.is_one_way(*node) => format!("; {}", one_way(*node, peer)),
-            None => format!("; no response from node {node} at {}", founders[node]),
-        });
+        let missing =
+            others.iter().filter(|node| !responses.contains_key(node)).map(|node| match rejections.get(node) {
+                Some(rejection) => format!("; rejected by node {node}: {rejection}"),
+                None if peers.is_one_way(*node) => format!("; {}", describe_one_way(*node, peer)),
+                None => format!("; no response from node {node} at {}", founders[node]),
+            });
         let required = if startup.quorum == FoundingQuorum::All { "all" } else { "a quorum of" };
         wait.report(&format!("waiting for {required} founding nodes{}", missing.collect::<String>()));
-        sleep(PAUSE).await;
+        sleep(RETRY_DELAY).await;
     }
 }
 
 /// Distinguishes a founder that starts late from the replacement of a removed founder, by the members'
-/// response to `standing`. Returns `None` if no member responds.
-async fn late_or_replaced(members: Vec<NodeId>, standing: &Request, peers: &Peers) -> Option<Founding> {
+/// response to `membership_request`. Returns `None` if no member responds.
+async fn late_or_replaced(members: Vec<NodeId>, membership_request: &Request, peers: &Peers) -> Option<Founding> {
     let mut founding = None;
     for member in members {
-        match peers.call(member, standing, ANSWER).await {
+        match peers.call(member, membership_request, CALL_TIMEOUT).await {
             Ok(Some(false)) => return Some(Founding::Joined),
-            Ok(Some(true)) | Err(PeerError::Garbled(_)) => founding = Some(Founding::LateFounder),
+            Ok(Some(true)) | Err(PeerError::Undecodable(_)) => founding = Some(Founding::LateFounder),
             Ok(None) | Err(PeerError::Call(_)) => {}
         }
     }
@@ -130,7 +132,7 @@ async fn late_or_replaced(members: Vec<NodeId>, standing: &Request, peers: &Peer
 pub(crate) async fn open_meta(options: &NodeOptions, hosting: &GroupHost) -> Result<Arc<MetaGroup>, StartError> {
     let GroupHost { me, peers, .. } = hosting;
     if options.identity.cluster.is_none() {
-        let founding = begin(*me, options, peers).await?;
+        let founding = choose_founding(*me, options, peers).await?;
         return Ok(hosting.open_meta(founding).await?);
     }
     let meta = hosting.open_meta(Founding::Joined).await?;
@@ -142,12 +144,12 @@ pub(crate) async fn open_meta(options: &NodeOptions, hosting: &GroupHost) -> Res
 }
 
 /// Waits until the cluster has an identity, and registers this node.
-pub(crate) async fn take_part(
+pub(crate) async fn join_cluster(
     options: &NodeOptions,
     meta: &MetaGroup,
     hosting: &GroupHost,
 ) -> Result<Identity, StartError> {
-    Joiner { options, meta, hosting }.take_part().await
+    Joiner { options, meta, hosting }.join_cluster().await
 }
 
 /// A node that is joining or rejoining its cluster.
@@ -158,13 +160,13 @@ struct Joiner<'a> {
 }
 
 impl Joiner<'_> {
-    async fn take_part(&self) -> Result<Identity, StartError> {
+    async fn join_cluster(&self) -> Result<Identity, StartError> {
         let NodeOptions { identity: known, forming, startup, .. } = self.options;
         let joins = matches!(forming, Bootstrap::Join { .. });
 
         // A joining node, or a founder's replacement, must register before it can receive the cluster's identity.
         if (joins || self.meta.has_joined()) && !self.has_been_member() {
-            self.introduce().await?;
+            self.register().await?;
         }
 
         let identity = self.identity().await?;
@@ -175,8 +177,8 @@ impl Joiner<'_> {
         // Bind the data directory to this cluster.
         let storage = &*self.hosting.environment.storage;
         NodeIdentity { cluster: Some(identity.cluster), ..*known }.save(storage).await?;
-        if !self.is_introduced() {
-            self.introduce().await?;
+        if !self.is_registered() {
+            self.register().await?;
         }
 
         Ok(migration::finish(self.meta, identity).await)
@@ -184,7 +186,7 @@ impl Joiner<'_> {
 
     /// Waits until the cluster has an identity. In a new cluster, the metadata leader creates it.
     async fn identity(&self) -> Result<Identity, StartError> {
-        let late = Instant::now() + START_DEADLINE;
+        let deadline = Instant::now() + START_DEADLINE;
         let mut wait = self.options.startup.wait();
         loop {
             if let Some(identity) = self.meta.state().read(|state| state.identity().cloned()) {
@@ -200,12 +202,14 @@ impl Joiner<'_> {
                 return Err(StartError::Founding(failure));
             }
 
-            if self.options.forming == Bootstrap::Alone && Instant::now() > late {
+            if self.options.forming == Bootstrap::Alone && Instant::now() > deadline {
                 return Err(StartError::NoLeader("the metadata group"));
             }
 
-            wait.report(&format!("waiting for the metadata leader, which needs a majority of the nodes{IF_REMOVED}"));
-            sleep(PAUSE).await;
+            wait.report(&format!(
+                "waiting for the metadata leader, which needs a majority of the nodes{REMOVED_NODE_HINT}"
+            ));
+            sleep(RETRY_DELAY).await;
         }
     }
 
@@ -213,9 +217,9 @@ impl Joiner<'_> {
     async fn founding(&self, founders: BTreeMap<NodeId, String>) -> Command {
         let GroupHost { me, peers, .. } = self.hosting;
         let others = founders.keys().filter(|node| *node != me && peers.is_alive(**node));
-        let revisions = others.map(|node| peers.call::<u32>(*node, &Request::Revision, ANSWER));
+        let revisions = others.map(|node| peers.call::<u32>(*node, &Request::Revision, CALL_TIMEOUT));
         let revisions = futures::future::join_all(revisions).await;
-        let has_older = revisions.iter().any(|revision| matches!(revision, Err(PeerError::Garbled(_))));
+        let has_older_release = revisions.iter().any(|revision| matches!(revision, Err(PeerError::Undecodable(_))));
 
         let bits = || self.hosting.environment.entropy.bits().to_le_bytes();
         let mut secret = [0; 32];
@@ -223,7 +227,7 @@ impl Joiner<'_> {
         secret[16..].copy_from_slice(&bits());
         let NodeOptions { cluster, shards, job_groups, replication, .. } = *self.options;
         let identity = Identity { cluster, secret, shards, job_groups, replication, founders };
-        if has_older || self.options.startup.has_own_groups {
+        if has_older_release || self.options.startup.has_own_groups {
             Command::Found(identity)
         } else {
             Command::FoundShared(identity)
@@ -231,14 +235,14 @@ impl Joiner<'_> {
     }
 
     /// Returns the change that registers this node.
-    fn introduction(&self) -> Change {
+    fn registration(&self) -> Change {
         let NodeOptions { identity, peer, http, .. } = self.options;
         let (peer, http) = (peer.clone(), http.clone());
         Change::Introduce { node: identity.node, peer, http, instance: identity.instance }
     }
 
     /// Returns whether this node's peer address and data directory are registered. The rest is updated after startup.
-    fn is_introduced(&self) -> bool {
+    fn is_registered(&self) -> bool {
         let NodeOptions { identity, peer, .. } = self.options;
         self.meta.state().read(|state| {
             state
@@ -259,14 +263,14 @@ impl Joiner<'_> {
     }
 
     /// Returns whether the metadata leader's copy of the membership has this node's number.
-    async fn is_listed_by(&self, leader: NodeId) -> Result<bool, IntroductionFailure> {
+    async fn is_listed_by(&self, leader: NodeId) -> Result<bool, RegistrationFailure> {
         if leader == self.hosting.me {
             self.meta.caught_up(self.meta.leadership().ok_or(ChangeFailure::NotLeader)?).await;
             return Ok(self.is_listed());
         }
-        match self.hosting.peers.call::<Option<bool>>(leader, &Request::IsMember, ANSWER).await {
+        match self.hosting.peers.call::<Option<bool>>(leader, &Request::IsMember, CALL_TIMEOUT).await {
             // An older release does not know the request, and must not block a change of address.
-            Err(PeerError::Garbled(_)) => Ok(true),
+            Err(PeerError::Undecodable(_)) => Ok(true),
             response => Ok(response?.ok_or(ChangeFailure::NotRunning)?),
         }
     }
@@ -278,22 +282,22 @@ impl Joiner<'_> {
     }
 
     /// Registers this node's addresses and data directory with the cluster.
-    async fn introduce(&self) -> Result<(), StartError> {
+    async fn register(&self) -> Result<(), StartError> {
         let id = self.hosting.environment.entropy.bits();
-        let begun = Instant::now();
+        let started = Instant::now();
         let mut wait = self.options.startup.wait();
 
         // This node may never learn that the leader was deposed during registration, so retries alternate between the
         // known leader and a lookup through the contact node.
-        let mut believes = true;
+        let mut uses_known_leader = true;
         loop {
-            let leader = self.meta.leader().filter(|_| believes);
-            let asked = timeout(INTRODUCTION, self.ask_leader(leader, id, self.introduction())).await;
-            let mut problem = match asked.unwrap_or(Err(IntroductionFailure::Late)) {
+            let leader = self.meta.leader().filter(|_| uses_known_leader);
+            let result = timeout(REGISTRATION_TIMEOUT, self.send_to_leader(leader, id, self.registration())).await;
+            let mut problem = match result.unwrap_or(Err(RegistrationFailure::TimedOut)) {
                 // Wait until the registration is applied locally, or the node would consider itself removed.
-                Ok(Applied::Done | Applied::Created) if self.is_introduced() => return Ok(()),
+                Ok(Applied::Done | Applied::Created) if self.is_registered() => return Ok(()),
                 Ok(Applied::Done | Applied::Created) => {
-                    sleep(PAUSE).await;
+                    sleep(RETRY_DELAY).await;
                     continue;
                 }
                 Ok(Applied::OtherData) => return Err(StartError::OtherData(self.hosting.me)),
@@ -301,33 +305,33 @@ impl Joiner<'_> {
                     checked(applied)?;
                     continue;
                 }
-                Err(IntroductionFailure::Settings(error)) => return Err(error),
-                Err(_) if self.is_introduced() => return Ok(()),
-                Err(_) if self.is_rejected_as_removed() => IntroductionFailure::NotMember,
+                Err(RegistrationFailure::Settings(error)) => return Err(error),
+                Err(_) if self.is_registered() => return Ok(()),
+                Err(_) if self.is_rejected_as_removed() => RegistrationFailure::NotMember,
                 Err(problem) => problem,
             };
 
             // Either copy of the membership may lag behind a recent join, so both must agree.
-            if matches!(problem, IntroductionFailure::NotMember) && !self.is_listed() {
+            if matches!(problem, RegistrationFailure::NotMember) && !self.is_listed() {
                 return Err(IdentityError::Left(self.hosting.me).into());
             }
 
-            believes = !believes;
+            uses_known_leader = !uses_known_leader;
             if let Bootstrap::Join { contact, .. } = &self.options.forming
-                && let Some(refusal) = self.hosting.peers.refusal(*contact)
+                && let Some(rejection) = self.hosting.peers.refusal(*contact)
             {
-                if refusal != HelloRefusal::OtherData || begun.elapsed() > NUMBER_FREED {
-                    return Err(StartError::Refused(BTreeMap::from([(*contact, refusal.to_string())])));
+                if rejection != HelloRefusal::OtherData || started.elapsed() > NUMBER_REUSE_WAIT {
+                    return Err(StartError::Refused(BTreeMap::from([(*contact, rejection.to_string())])));
                 }
-                problem = IntroductionFailure::NumberInUse;
+                problem = RegistrationFailure::NumberInUse;
             }
 
-            let advice = if self.has_been_member() { IF_REMOVED } else { "" };
+            let advice = if self.has_been_member() { REMOVED_NODE_HINT } else { "" };
             let problem = self
                 .unreachable_from()
-                .map_or_else(|| format!("{problem}{advice}"), |node| one_way(node, &self.options.peer));
+                .map_or_else(|| format!("{problem}{advice}"), |node| describe_one_way(node, &self.options.peer));
             wait.report(&format!("waiting for the cluster to register this node: {problem}"));
-            sleep(PAUSE).await;
+            sleep(RETRY_DELAY).await;
         }
     }
 
@@ -340,7 +344,7 @@ impl Joiner<'_> {
     }
 
     /// Looks up the metadata leader through the contact node or, for a founder's replacement, the other founders.
-    async fn find_leader(&self) -> Result<NodeId, IntroductionFailure> {
+    async fn find_leader(&self) -> Result<NodeId, RegistrationFailure> {
         let GroupHost { me, peers, .. } = self.hosting;
         let contacts = match &self.options.forming {
             Bootstrap::Join { contact, .. } => vec![*contact],
@@ -349,12 +353,12 @@ impl Joiner<'_> {
             }
             Bootstrap::Founders(_) | Bootstrap::Alone => return Err(ChangeFailure::NoLeader.into()),
         };
-        let ask = |contact: NodeId| async move {
-            (contact, peers.call::<Option<(NodeId, String)>>(contact, &Request::Leader, ANSWER).await)
+        let call = |contact: NodeId| async move {
+            (contact, peers.call::<Option<(NodeId, String)>>(contact, &Request::Leader, CALL_TIMEOUT).await)
         };
 
         let mut failure = ChangeFailure::NoLeader.into();
-        for (contact, response) in futures::future::join_all(contacts.into_iter().map(ask)).await {
+        for (contact, response) in futures::future::join_all(contacts.into_iter().map(call)).await {
             match response {
                 Ok(Some((leader, address))) => {
                     if leader != contact {
@@ -370,12 +374,12 @@ impl Joiner<'_> {
     }
 
     /// Sends a change to the metadata leader. If `leader` is `None`, a joining node looks it up through its contact.
-    async fn ask_leader(
+    async fn send_to_leader(
         &self,
         leader: Option<NodeId>,
         id: u128,
         change: Change,
-    ) -> Result<Applied, IntroductionFailure> {
+    ) -> Result<Applied, RegistrationFailure> {
         let peers = &self.hosting.peers;
         let leader = match leader {
             Some(leader) => leader,
@@ -384,7 +388,7 @@ impl Joiner<'_> {
 
         // A registration adds an unknown node, so it would undo a removal that this node has not persisted.
         if self.has_been_member() && !self.is_listed_by(leader).await? {
-            return Err(IntroductionFailure::NotMember);
+            return Err(RegistrationFailure::NotMember);
         }
 
         // A node that cannot stay must not register. An older leader does not know the request.
@@ -392,8 +396,8 @@ impl Joiner<'_> {
             && leader != self.hosting.me
             && self.options.startup.fixed != FixedSettings::default()
         {
-            match peers.call::<Option<[u32; 3]>>(leader, &Request::FixedSettings, ANSWER).await {
-                Err(PeerError::Garbled(_)) => {}
+            match peers.call::<Option<[u32; 3]>>(leader, &Request::FixedSettings, CALL_TIMEOUT).await {
+                Err(PeerError::Undecodable(_)) => {}
                 created => self.options.startup.fixed.check(created?.ok_or(ChangeFailure::NotRunning)?)?,
             }
         }
@@ -410,15 +414,15 @@ impl Joiner<'_> {
 
 /// The reason why a registration attempt failed.
 #[derive(Debug, thiserror::Error)]
-enum IntroductionFailure {
+enum RegistrationFailure {
     #[error(transparent)]
     Change(#[from] ChangeFailure),
     #[error(transparent)]
     Peer(#[from] PeerError),
     #[error(transparent)]
     Settings(#[from] StartError),
-    #[error("no response within {INTRODUCTION:?}")]
-    Late,
+    #[error("no response within {REGISTRATION_TIMEOUT:?}")]
+    TimedOut,
     #[error("node number belongs to another data directory; a removed node's number becomes free within seconds")]
     NumberInUse,
     #[error("the cluster does not list this node as a member")]

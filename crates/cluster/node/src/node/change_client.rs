@@ -24,14 +24,14 @@ use crate::node::author::author;
 
 /// Maximum wait for a metadata leader, and the polling interval.
 pub(crate) const LEADER_DEADLINE: Duration = Duration::from_secs(5);
-const LEADER_PAUSE: Duration = Duration::from_millis(10);
+const LEADER_POLL: Duration = Duration::from_millis(10);
 
 /// Timeout after which a change is retried, because the request or response may be lost.
-const ASK_AGAIN: Duration = Duration::from_secs(2);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Maximum wait for a committed change to be applied locally, and the polling interval.
-const KNOWN_DEADLINE: Duration = Duration::from_millis(500);
-const KNOWN_PAUSE: Duration = Duration::from_millis(2);
+const LOCAL_APPLY_TIMEOUT: Duration = Duration::from_millis(500);
+const LOCAL_APPLY_POLL: Duration = Duration::from_millis(2);
 
 /// Submits changes to the local or remote metadata leader.
 pub(crate) struct ChangeClient {
@@ -63,55 +63,55 @@ impl ChangeClient {
                 None => change,
             };
             let proposal = Proposal { id: self.environment.entropy.bits(), change, condition: condition.map(Box::new) };
-            let given_up = Instant::now() + CHANGE_DEADLINE + LEADER_DEADLINE;
-            let mut late = Instant::now() + LEADER_DEADLINE;
+            let deadline = Instant::now() + CHANGE_DEADLINE + LEADER_DEADLINE;
+            let mut leader_deadline = Instant::now() + LEADER_DEADLINE;
             loop {
                 let term = self.meta.term();
-                let made = match self.meta.leader() {
-                    Some(leader) if leader == self.peers.me() => self.change_here(proposal.clone()).await,
+                let result = match self.meta.leader() {
+                    Some(leader) if leader == self.peers.me() => self.change_locally(proposal.clone()).await,
                     // The metadata leader may change during the request. The change has an ID, so a retry cannot apply it twice.
-                    Some(there) => tokio::select! {
-                        made = self.change_there(there, proposal.clone()) => match made {
-                            Ok(made) => made,
-                            Err(_) if Instant::now() >= given_up => return Err(ChangeError::Unavailable(ChangeFailure::NoAnswer)),
+                    Some(remote) => tokio::select! {
+                        result = self.change_remotely(remote, proposal.clone()) => match result {
+                            Ok(result) => result,
+                            Err(_) if Instant::now() >= deadline => return Err(ChangeError::Unavailable(ChangeFailure::NoAnswer)),
                             Err(error) => {
-                                tracing::debug!(leader = there, %error, "retrying metadata change");
-                                sleep(LEADER_PAUSE).await;
+                                tracing::debug!(leader = remote, %error, "retrying metadata change");
+                                sleep(LEADER_POLL).await;
                                 continue;
                             }
                         },
-                        () = self.other_leadership(term) => {
-                            late = Instant::now() + LEADER_DEADLINE;
+                        () = self.await_new_leadership(term) => {
+                            leader_deadline = Instant::now() + LEADER_DEADLINE;
                             continue;
                         }
                     },
                     None => Err(ChangeFailure::NotLeader),
                 };
 
-                match made {
+                match result {
                     Ok(Applied::Superseded) if proposal.condition.is_some() => return Err(ChangeError::Superseded),
                     Ok(applied) => {
                         // Wait until the change is applied locally, so that the caller can read its own write.
                         self.await_local_apply(proposal.id).await;
                         return checked(applied);
                     }
-                    Err(ChangeFailure::NotLeader) if Instant::now() >= late => {
+                    Err(ChangeFailure::NotLeader) if Instant::now() >= leader_deadline => {
                         return Err(ChangeError::Unavailable(ChangeFailure::NoLeader));
                     }
-                    Err(ChangeFailure::NotLeader) => sleep(LEADER_PAUSE).await,
+                    Err(ChangeFailure::NotLeader) => sleep(LEADER_POLL).await,
                     Err(failure) => return Err(ChangeError::Unavailable(failure)),
                 }
             }
         })
     }
 
-    async fn change_here(&self, proposal: Proposal) -> Result<Applied, ChangeFailure> {
-        let (reply, made) = oneshot::channel();
+    async fn change_locally(&self, proposal: Proposal) -> Result<Applied, ChangeFailure> {
+        let (reply, result) = oneshot::channel();
         self.actor.cast(MetaMsg::Change(Box::new(proposal), reply)).map_err(|_| ChangeFailure::NotRunning)?;
-        made.await.map_err(|_| ChangeFailure::NotRunning)?
+        result.await.map_err(|_| ChangeFailure::NotRunning)?
     }
 
-    async fn change_there(
+    async fn change_remotely(
         &self,
         leader: NodeId,
         Proposal { id, change, condition }: Proposal,
@@ -121,25 +121,25 @@ impl ChangeClient {
             Some(condition) => Request::ChangeIf(id, Box::new(change), condition),
             None => Request::Change(id, change),
         };
-        self.peers.call(leader, &request, ASK_AGAIN).await
+        self.peers.call(leader, &request, ATTEMPT_TIMEOUT).await
     }
 
     /// Waits until the metadata group has a leader in a later term. Even a re-elected leader has dropped the request.
-    async fn other_leadership(&self, term: u64) {
+    async fn await_new_leadership(&self, term: u64) {
         while self.meta.leader().is_none() || self.meta.term() == term {
-            sleep(LEADER_PAUSE).await;
+            sleep(LEADER_POLL).await;
         }
     }
 
     /// Waits briefly until a committed change is applied locally.
     async fn await_local_apply(&self, id: u128) {
-        let known = async {
+        let applied = async {
             while !self.meta.state().read(|state| state.has_made(id)) {
-                sleep(KNOWN_PAUSE).await;
+                sleep(LOCAL_APPLY_POLL).await;
             }
         };
 
         // A timeout is not an error: the next local read is merely stale.
-        drop(timeout(self.peers.timeouts().extend(KNOWN_DEADLINE, 2), known).await);
+        drop(timeout(self.peers.timeouts().extend(LOCAL_APPLY_TIMEOUT, 2), applied).await);
     }
 }

@@ -34,13 +34,13 @@ use crate::alerts::relay::RelayService;
 use crate::alerts::samples::Samples;
 use crate::backup::exports::Exports;
 use crate::jobs::leader::JobLeaders;
-use crate::metadata::actor::{LimitPublisher, MetaArgs};
+use crate::metadata::actor::{MetaArgs, MetadataPublisher};
 use crate::node::dispatcher::LocalServices;
 use crate::node::fixed_settings::FixedSettings;
 use crate::node::hosting::{GroupHost, Layout};
 use crate::node::leader_actor::LeadershipArgs;
 use crate::node::options::NodeOptions;
-use crate::node::status_reporter::Reporter;
+use crate::node::status_reporter::StatusReporter;
 use crate::node::supervisor_msg::SupervisorMsg;
 
 /// Shared dependencies of a node's actors and its router.
@@ -52,9 +52,9 @@ pub(crate) struct Components {
     pub(crate) routes: Arc<Routes>,
     pub(crate) quorums: Arc<QuorumWatch>,
     pub(crate) lease: Arc<Lease>,
-    pub(crate) publisher: LimitPublisher,
+    pub(crate) publisher: MetadataPublisher,
     pub(crate) settings: BucketSettings,
-    pub(crate) budget: Budget,
+    pub(crate) memory_cap: Budget,
     pub(crate) samples: Arc<Samples>,
     pub(crate) budget_holds: Arc<BudgetHolds>,
     pub(crate) attempts: Attempts,
@@ -75,11 +75,11 @@ impl Components {
         let groups = identity.shards + identity.job_groups;
         let routes = Arc::new(Routes::new(groups));
         let quorums = QuorumWatch::new(groups, timeout, Arc::clone(&view), Arc::clone(&routes));
-        let budget = Budget::with_bytes(options.max_buckets, options.max_memory);
+        let memory_cap = Budget::with_bytes(options.max_buckets, options.max_memory);
         let leader = LeaderOptions {
             horizon_lead_ns: nanos(options.horizon_lead),
             commit_ns: nanos(Duration::from_millis(1)),
-            budget: budget.clone(),
+            budget: memory_cap.clone(),
         };
 
         Self {
@@ -90,7 +90,7 @@ impl Components {
             quorums: Arc::new(quorums),
             lease: Arc::default(),
             slices: Arc::default(),
-            publisher: LimitPublisher {
+            publisher: MetadataPublisher {
                 shards: watch::Sender::new(Arc::clone(&limits)),
                 router: Arc::new(ArcSwap::new(limits)),
                 denials: Arc::default(),
@@ -101,7 +101,7 @@ impl Components {
                 catalog: Arc::default(),
             },
             settings: BucketSettings { leader, nodes: Arc::new(AtomicU64::new(1)) },
-            budget,
+            memory_cap,
             samples: Arc::default(),
             budget_holds: Arc::new(BudgetHolds::new(options.location.region.clone().unwrap_or_default())),
             attempts: Attempts::default(),
@@ -112,8 +112,8 @@ impl Components {
     }
 
     /// Builds the reporter of node and cluster status.
-    pub(crate) fn reporter(&self, meta: &Arc<MetaGroup>, hosting: &GroupHost, open: &OpenGroups) -> Reporter {
-        Reporter {
+    pub(crate) fn reporter(&self, meta: &Arc<MetaGroup>, hosting: &GroupHost, open: &OpenGroups) -> StatusReporter {
+        StatusReporter {
             meta: Arc::clone(meta),
             open: Arc::clone(open),
             routes: Arc::clone(&self.routes),

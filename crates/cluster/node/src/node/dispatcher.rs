@@ -20,7 +20,7 @@ use tollgate_peers::environment::Clock;
 use tollgate_peers::groups::{ShardGroup, find_shard, seen_time};
 use tollgate_peers::peers::dedup_window::DedupWindow;
 use tollgate_peers::peers::outbox::{Outbox, Outboxes};
-use tollgate_peers::peers::received_invalidations::HeardInvalidations;
+use tollgate_peers::peers::received_invalidations::ReceivedInvalidations;
 use tollgate_peers::peers::routes::Routes;
 use tollgate_peers::peers::wire::{
     Invalidations, JobFailure, JobRequest, JobResponse, LeaseGrant, MoveFailure, Notice, PeerBatch, PeerPart, Pong,
@@ -54,20 +54,20 @@ pub trait PeerService: Send + Sync + 'static {
 /// The registry of components that peers can call. It is populated during startup.
 pub(crate) struct RpcDispatcher {
     /// Whether the node was a cluster member before this start.
-    is_known: bool,
+    was_member: bool,
     clock: Arc<dyn Clock>,
     census: Arc<Census>,
     groups: Arc<HostedGroups>,
     /// The hosted groups of shards, whose clocks peers can query.
     shard_groups: Mutex<BTreeMap<GroupNumber, Arc<ShardGroup>>>,
     outboxes: Arc<Outboxes>,
-    seen: Mutex<BTreeMap<NodeId, DedupWindow>>,
-    invalidations: Mutex<HeardInvalidations>,
+    seen_batches: Mutex<BTreeMap<NodeId, DedupWindow>>,
+    invalidations: Mutex<ReceivedInvalidations>,
     services: OnceLock<LocalServices>,
     meta: OnceLock<ActorRef<MetaMsg>>,
     supervisor: OnceLock<ActorRef<SupervisorMsg>>,
     /// Indexed by `PeerPart`.
-    parts: [OnceLock<Arc<dyn PeerService>>; PeerPart::COUNT],
+    peer_services: [OnceLock<Arc<dyn PeerService>>; PeerPart::COUNT],
     seen_messages: Mutex<BTreeMap<NodeId, DedupWindow>>,
 }
 
@@ -94,21 +94,21 @@ pub(crate) struct LocalServices {
 }
 
 impl RpcDispatcher {
-    /// `incarnation` uniquely identifies this run of the node. `is_known` is set if it was already a cluster member.
-    pub(crate) fn new(incarnation: u64, is_known: bool, clock: Arc<dyn Clock>, census: Arc<Census>) -> Self {
+    /// `incarnation` uniquely identifies this run of the node. `was_member` is set if it was already a cluster member.
+    pub(crate) fn new(incarnation: u64, was_member: bool, clock: Arc<dyn Clock>, census: Arc<Census>) -> Self {
         Self {
-            is_known,
+            was_member,
             clock,
             census,
             groups: Arc::default(),
             shard_groups: Mutex::default(),
             outboxes: Arc::new(Outboxes::new(incarnation)),
-            seen: Mutex::default(),
+            seen_batches: Mutex::default(),
             invalidations: Mutex::default(),
             services: OnceLock::new(),
             meta: OnceLock::new(),
             supervisor: OnceLock::new(),
-            parts: Default::default(),
+            peer_services: Default::default(),
             seen_messages: Mutex::default(),
         }
     }
@@ -143,7 +143,7 @@ impl RpcDispatcher {
 
     /// Registers the handler for a service's peer messages. Call once per service.
     pub(crate) fn open_service(&self, part: PeerPart, service: Arc<dyn PeerService>) {
-        let is_first = self.parts[part as usize].set(service).is_ok();
+        let is_first = self.peer_services[part as usize].set(service).is_ok();
         debug_assert!(is_first, "{part:?} has one service for its peers");
     }
 
@@ -158,12 +158,12 @@ impl RpcDispatcher {
             Request::Raft(call) if self.census.may_replicate_with(from) => self.groups.answer(from, call),
             // The peer has not checked in: respond as if no group were open yet.
             Request::Raft(call) => HostedGroups::default().answer(from, call),
-            Request::CheckIn(check_in) => ready(&self.census.answer(from, &check_in)),
+            Request::CheckIn(check_in) => ready(&self.census.respond(from, &check_in)),
             Request::CheckInAt(check_in, revision) => {
                 self.census.note_revision(from, revision);
-                ready(&(self.census.answer(from, &check_in), REVISION))
+                ready(&(self.census.respond(from, &check_in), REVISION))
             }
-            Request::Ping => ready(&Pong { formed: self.is_known || self.services.get().is_some() }),
+            Request::Ping => ready(&Pong { formed: self.was_member || self.services.get().is_some() }),
             Request::Revision => ready(&REVISION),
             Request::Revisions => ready(&self.census.revisions()),
             Request::OwedShards => ready(&self.census.owed_shards()),
@@ -179,7 +179,7 @@ impl RpcDispatcher {
             Request::IsMember => {
                 ready(&self.services.get().map(|services| services.view.load().nodes.contains_key(&from)))
             }
-            Request::Leader => ask_actor(&self.meta, MetaMsg::Leader, || None::<(NodeId, String)>),
+            Request::Leader => call_actor(&self.meta, MetaMsg::Leader, || None::<(NodeId, String)>),
             Request::Lease { version } => self.lease(from, version),
             Request::Change(id, change) => self.change(Proposal { id, change, condition: None }),
             Request::ChangeIf(id, change, condition) => {
@@ -196,7 +196,7 @@ impl RpcDispatcher {
                 ready(&hosted.map(|hosted| seen_time(&hosted.state, &*self.clock)))
             }
             Request::Import(import) => {
-                ask_actor(&self.supervisor, |reply| SupervisorMsg::Import(import, reply), || None)
+                call_actor(&self.supervisor, |reply| SupervisorMsg::Import(import, reply), || None)
             }
             Request::Move(group, replicas) => self.move_group(group, replicas),
             Request::Jobs(group, request) => self.jobs(group, *request),
@@ -206,7 +206,7 @@ impl RpcDispatcher {
             }
             Request::InvalidateDenial(bucket) => {
                 self.services.get().inspect(|services| services.slices.revoke(bucket));
-                self.undeny(bucket);
+                self.invalidate_denial(bucket);
                 ready(&())
             }
         }
@@ -223,49 +223,49 @@ impl RpcDispatcher {
     }
 
     fn change(&self, proposal: Proposal) -> BoxFuture<'static, Vec<u8>> {
-        ask_actor(&self.meta, |reply| MetaMsg::Change(Box::new(proposal), reply), || Err(ChangeFailure::NotRunning))
+        call_actor(&self.meta, |reply| MetaMsg::Change(Box::new(proposal), reply), || Err(ChangeFailure::NotRunning))
     }
 
     fn jobs(&self, group: ShardId, request: JobRequest) -> BoxFuture<'static, Vec<u8>> {
         let Some(jobs) = self.services.get().map(|services| Arc::clone(&services.jobs)) else {
             return ready(&Err::<JobResponse, _>(JobFailure::NotLed));
         };
-        async move { encode(&jobs.answer(group, request).await) }.boxed()
+        async move { encode(&jobs.serve(group, request).await) }.boxed()
     }
 
     fn move_group(&self, group: GroupNumber, replicas: BTreeSet<NodeId>) -> BoxFuture<'static, Vec<u8>> {
-        let unable = || Err::<(), _>(MoveFailure::NotRunning);
-        ask_actor(&self.supervisor, |reply| SupervisorMsg::Move(group, replicas, reply), unable)
+        let not_running = || Err::<(), _>(MoveFailure::NotRunning);
+        call_actor(&self.supervisor, |reply| SupervisorMsg::Move(group, replicas, reply), not_running)
     }
 
     fn lease(&self, from: NodeId, version: u64) -> BoxFuture<'static, Vec<u8>> {
-        ask_actor(&self.meta, |reply| MetaMsg::Lease(from, version, reply), || None::<LeaseGrant>)
+        call_actor(&self.meta, |reply| MetaMsg::Lease(from, version, reply), || None::<LeaseGrant>)
     }
 
     /// Records an invalidation's sequence number. A gap clears all cached denials of the shard.
     fn invalidated(&self, from: NodeId, shard: ShardId, number: u64) {
         if self.invalidations.lock().is_gap_before(from, shard, number) {
-            self.forget_denials_of(shard);
+            self.clear_denials_of(shard);
         }
     }
 
     /// Compares a leader's invalidation counts with those received, and clears the cached denials of shards with gaps.
     fn count_invalidations(&self, from: NodeId, invalidations: &[Invalidations]) {
         let gaps: Vec<ShardId> = {
-            let mut heard = self.invalidations.lock();
-            let gaps = invalidations.iter().filter(|sent| heard.is_behind(from, **sent));
+            let mut received = self.invalidations.lock();
+            let gaps = invalidations.iter().filter(|sent| received.is_behind(from, **sent));
             gaps.map(|sent| sent.shard).collect()
         };
-        gaps.into_iter().for_each(|shard| self.forget_denials_of(shard));
+        gaps.into_iter().for_each(|shard| self.clear_denials_of(shard));
     }
 
-    fn forget_denials_of(&self, shard: ShardId) {
+    fn clear_denials_of(&self, shard: ShardId) {
         if let Some(services) = self.services.get() {
             services.denials.clear_shard(shard, services.inboxes.len() as u32);
         }
     }
 
-    fn undeny(&self, bucket: BucketId) {
+    fn invalidate_denial(&self, bucket: BucketId) {
         if let Some(services) = self.services.get() {
             services.denials.forget(bucket);
         }
@@ -276,47 +276,48 @@ impl RpcDispatcher {
     fn status(&self, from: NodeId, status: Status, quorums: &[QuorumAge], claims: Option<Vec<ShardClaim>>) {
         let Some(services) = self.services.get() else { return };
         if status.reachable.contains(&services.me) {
-            services.quorums.talked(from, !status.draining);
+            services.quorums.record_contact(from, !status.draining);
             services.quorums.leader_heard(quorums);
         }
         if quorums.iter().any(QuorumAge::leads_meta) {
-            services.routes.leads_meta(from);
+            services.routes.set_meta_leader(from);
         }
         match claims {
-            Some(claims) => services.routes.heard_claims(from, status, claims),
+            Some(claims) => services.routes.update_with_claims(from, status, claims),
             None => services.routes.heard(from, status),
         }
     }
 
     /// Refunds the units of a cancelled or timed-out request. If the peer has lost leadership, the units stay spent,
     /// but a permit is released to the new leader.
-    fn give_back(&self, outbox: &Outbox, unwanted: &Answer) {
-        let (Some(services), Some(receipt), Some(undo)) = (self.services.get(), unwanted.receipt(), unwanted.undo())
+    fn refund(&self, outbox: &Outbox, undelivered: &Answer) {
+        let (Some(services), Some(receipt), Some(undo)) =
+            (self.services.get(), undelivered.receipt(), undelivered.undo())
         else {
             return;
         };
         if receipt.is_of_permit() {
             services.unreturned.add(receipt);
         }
-        if unwanted.held.is_some() || !receipt.is_of_permit() {
+        if undelivered.held.is_some() || !receipt.is_of_permit() {
             outbox.tell(receipt.bucket.key.shard(services.inboxes.len() as u32), undo);
         }
     }
 
     fn batch(&self, from: NodeId, batch: PeerBatch) {
         let PeerBatch { incarnation, sequence, asks, answers } = batch;
-        if !self.seen.lock().entry(from).or_default().is_new(incarnation, sequence) {
+        if !self.seen_batches.lock().entry(from).or_default().is_new(incarnation, sequence) {
             return;
         }
 
         let (outbox, services) = (self.outboxes.to(from), self.services.get());
         if !answers.is_empty() {
-            services.inspect(|services| services.quorums.answered(from));
+            services.inspect(|services| services.quorums.record_response(from));
             outbox
                 .answered(answers)
                 .iter()
                 .flat_map(ShardResponse::answers)
-                .for_each(|unwanted| self.give_back(&outbox, unwanted));
+                .for_each(|undelivered| self.refund(&outbox, undelivered));
         }
         let inboxes = services.map(|services| &*services.inboxes).unwrap_or_default();
         RemoteCaller { node: from, incarnation, outbox }.serve(asks, inboxes);
@@ -332,14 +333,14 @@ impl Handler for RpcHandler {
         from: tollgate_transport::NodeId,
         request: Bytes,
     ) -> impl Future<Output = Bytes> + Send + 'static {
-        let answer = match decode::<Request>(&request) {
+        let response = match decode::<Request>(&request) {
             Ok(request) => self.0.request(from.0, request),
             Err(error) => {
                 tracing::warn!(%from, %error, "failed to decode peer request");
                 ready(&())
             }
         };
-        answer.map(Bytes::from)
+        response.map(Bytes::from)
     }
 
     fn notice(&self, from: tollgate_transport::NodeId, notice: Bytes) {
@@ -354,12 +355,12 @@ impl Handler for RpcHandler {
                 self.0.count_invalidations(from.0, &invalidations);
             }
             Ok(Notice::InvalidateDenial { shard, number, bucket }) => {
-                self.0.undeny(bucket);
+                self.0.invalidate_denial(bucket);
                 self.0.invalidated(from.0, shard, number);
             }
             Ok(Notice::Service { part, incarnation, sequence, message }) => {
                 let is_new = self.0.seen_messages.lock().entry(from.0).or_default().is_new(incarnation, sequence);
-                if let Some(service) = self.0.parts[part as usize].get().filter(|_| is_new) {
+                if let Some(service) = self.0.peer_services[part as usize].get().filter(|_| is_new) {
                     service.hear(from.0, &message);
                 }
             }
@@ -380,17 +381,17 @@ impl Handler for RpcHandler {
 }
 
 /// Calls an actor, and responds with `otherwise` if it is not running.
-fn ask_actor<M: ractor::Message, T: Serialize + Send + 'static>(
+fn call_actor<M: ractor::Message, T: Serialize + Send + 'static>(
     actor: &OnceLock<ActorRef<M>>,
     message: impl FnOnce(oneshot::Sender<T>) -> M,
     otherwise: impl FnOnce() -> T + Send + 'static,
 ) -> BoxFuture<'static, Vec<u8>> {
     let Some(actor) = actor.get() else { return ready(&otherwise()) };
-    let (reply, answer) = oneshot::channel();
+    let (reply, response) = oneshot::channel();
     drop(actor.cast(message(reply)));
-    async move { encode(&answer.await.unwrap_or_else(|_| otherwise())) }.boxed()
+    async move { encode(&response.await.unwrap_or_else(|_| otherwise())) }.boxed()
 }
 
-fn ready(answer: &impl Serialize) -> BoxFuture<'static, Vec<u8>> {
-    std::future::ready(encode(answer)).boxed()
+fn ready(response: &impl Serialize) -> BoxFuture<'static, Vec<u8>> {
+    std::future::ready(encode(response)).boxed()
 }

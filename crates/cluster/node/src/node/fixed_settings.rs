@@ -22,9 +22,9 @@ impl FixedSettings {
     /// Checks the stated values against a cluster's.
     pub(crate) fn check(self, created: [u32; 3]) -> Result<(), StartError> {
         let stated = [("cluster.shards", self.shards), ("jobs.groups", self.job_groups)];
-        for ((key, asked), created) in stated.into_iter().zip(created) {
-            if let Some(asked) = asked.filter(|asked| *asked != created) {
-                return Err(StartError::OtherSetting { key, asked, created });
+        for ((key, configured), created) in stated.into_iter().zip(created) {
+            if let Some(configured) = configured.filter(|configured| *configured != created) {
+                return Err(StartError::OtherSetting { key, configured, created });
             }
         }
         Ok(())

@@ -78,14 +78,14 @@ use crate::node::hosting::GroupHost;
 use crate::node::identity::NodeIdentity;
 use crate::node::options::{Bootstrap, START_DEADLINE};
 use crate::node::status::{ClusterStatus, Fingerprint, ShardStatus};
-use crate::node::status_reporter::Reporter;
+use crate::node::status_reporter::StatusReporter;
 use crate::node::supervisor::{SupervisorActor, SupervisorArgs};
 use crate::node::supervisor_msg::SupervisorMsg;
 use crate::node::{bootstrap, hosting};
 use crate::{Link, NodeOptions, NotReady, StartError};
 
 /// Polling interval during startup and shutdown.
-const PAUSE: Duration = Duration::from_millis(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// A running node.
 pub struct Node {
@@ -96,7 +96,7 @@ pub struct Node {
     supervisor: ActorRef<SupervisorMsg>,
     router: Arc<Router>,
     changes: ChangeClient,
-    reporter: Reporter,
+    reporter: StatusReporter,
     view: Arc<ArcSwap<View>>,
     tokens: Arc<ArcSwap<Tokens>>,
     catalog: Arc<ArcSwap<Catalog>>,
@@ -120,7 +120,7 @@ pub struct Node {
     own: NodeIdentity,
     location: Location,
     identity: Identity,
-    budget: Budget,
+    memory_cap: Budget,
     census: Arc<Census>,
     inboxes: Arc<[Arc<Inbox>]>,
     samples: Arc<Samples>,
@@ -131,7 +131,7 @@ pub struct Node {
     environment: Environment,
     jobs: Arc<JobLeaders>,
     exports: Arc<Exports>,
-    backup_turns: Arc<Semaphore>,
+    backup_permits: Arc<Semaphore>,
 }
 
 impl Node {
@@ -151,7 +151,7 @@ impl Node {
             let census = Arc::clone(&hosting.census);
             tokio::select! {
                 biased;
-                outdated = census.outdated() => Err(census.mark(outdated).await.into()),
+                outdated = census.outdated() => Err(census.mark_outdated(outdated).await.into()),
                 started = Box::pin(Self::start_groups(options, hosting)) => started,
             }
         })
@@ -161,7 +161,7 @@ impl Node {
         let open = Arc::default();
         let meta = bootstrap::open_meta(&options, &hosting).await?;
         let heartbeat = Heartbeat::start(Arc::clone(&meta), Arc::clone(&open), &hosting);
-        let identity = bootstrap::take_part(&options, &meta, &hosting).await?;
+        let identity = bootstrap::join_cluster(&options, &meta, &hosting).await?;
         tracing::info!(node = hosting.me, shards = identity.shards, "joined cluster");
         let hosted = hosting::open_groups(&options, &identity, &meta, &hosting).await?;
         let node = Arc::new(Self::with_actors(&options, identity, meta, hosted, hosting, (open, heartbeat)).await?);
@@ -171,7 +171,7 @@ impl Node {
         }
         let forming_alone = options.forming == Bootstrap::Alone && node.view.load().nodes.len() == 1;
         if forming_alone {
-            until("every shard", || node.reporter.serves().is_ok()).await?;
+            wait_for_leader("every shard", || node.reporter.check_serving().is_ok()).await?;
             node.update_http(&options.http).await?;
             node.update_location().await?;
             if node.accepts_file(&options.startup).await {
@@ -232,7 +232,7 @@ impl Node {
 
         // Founders register in any order, so the first of two similar names may be the wrong one.
         let checks_region = options.startup.checks_region && (options.identity.cluster.is_some() || meta.has_joined());
-        let Components { inboxes, publisher, budget, samples, attempts, jobs, quorums, .. } = parts;
+        let Components { inboxes, publisher, memory_cap, samples, attempts, jobs, quorums, .. } = parts;
         Ok(Self {
             me,
             signing_key: signing_key(&identity, meta.state().read(|state| state.history())),
@@ -262,7 +262,7 @@ impl Node {
             own: NodeIdentity { cluster: Some(identity.cluster), ..options.identity },
             location: options.location.clone(),
             identity,
-            budget,
+            memory_cap,
             census,
             inboxes,
             samples,
@@ -273,7 +273,7 @@ impl Node {
             environment,
             jobs,
             exports: parts.exports,
-            backup_turns: Arc::new(Semaphore::new(MAX_BACKUPS)),
+            backup_permits: Arc::new(Semaphore::new(MAX_BACKUPS)),
         })
     }
 
@@ -356,8 +356,8 @@ impl Node {
         &self.exports
     }
 
-    pub(crate) fn backup_turns(&self) -> &Arc<Semaphore> {
-        &self.backup_turns
+    pub(crate) fn backup_permits(&self) -> &Arc<Semaphore> {
+        &self.backup_permits
     }
 
     /// Returns what has happened to the cluster since its creation.
@@ -400,9 +400,9 @@ impl Node {
         if matches!(self.storage_health(), StorageHealth::Failed { .. }) {
             return Err(NotReady::DiskFailed);
         }
-        self.reporter.serves()?;
+        self.reporter.check_serving()?;
         if !self.has_recovered.load(Ordering::Relaxed) {
-            self.reporter.has_recovered()?;
+            self.reporter.check_recovered()?;
             self.has_recovered.store(true, Ordering::Relaxed);
         }
         if self.is_region_pending() {
@@ -422,13 +422,13 @@ impl Node {
 
     /// Returns the status of each hosted shard.
     pub fn shard_status(&self) -> Vec<ShardStatus> {
-        let shards = self.reporter.kept_groups().into_iter();
+        let shards = self.reporter.hosted_statuses().into_iter();
         shards.filter(|group| group.id < self.identity.shards).collect()
     }
 
     /// Returns the status of each hosted job group.
     pub fn job_status(&self) -> Vec<ShardStatus> {
-        let groups = self.reporter.kept_groups().into_iter();
+        let groups = self.reporter.hosted_statuses().into_iter();
         groups.filter(|group| group.id >= self.identity.shards).collect()
     }
 
@@ -495,17 +495,17 @@ impl Node {
 
     /// Returns the number of buckets in memory.
     pub fn buckets_held(&self) -> u64 {
-        self.budget.held()
+        self.memory_cap.held()
     }
 
     /// Estimate of the bytes that count against `max_memory`.
     pub fn bucket_bytes(&self) -> u64 {
-        self.budget.bytes()
+        self.memory_cap.bytes()
     }
 
     /// Returns whether the node has reached `max_buckets` or `max_memory`. Stays true until an eighth is free again.
     pub fn is_full(&self) -> bool {
-        self.budget.is_full() || self.census.fill().is_full
+        self.memory_cap.is_full() || self.census.fill().is_full
     }
 }
 
@@ -532,13 +532,13 @@ fn failure_of<const N: usize>(ends: [JoinHandle<()>; N]) -> watch::Receiver<bool
     failed
 }
 
-async fn until(what: &'static str, holds: impl Fn() -> bool) -> Result<(), StartError> {
-    let late = Instant::now() + START_DEADLINE;
+async fn wait_for_leader(what: &'static str, holds: impl Fn() -> bool) -> Result<(), StartError> {
+    let deadline = Instant::now() + START_DEADLINE;
     while !holds() {
-        if Instant::now() > late {
+        if Instant::now() > deadline {
             return Err(StartError::NoLeader(what));
         }
-        sleep(PAUSE).await;
+        sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }

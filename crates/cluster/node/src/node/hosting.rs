@@ -14,7 +14,7 @@ use tollgate_metadata::view::View;
 use tollgate_migration::{first_members, job_founders, metadata_state, shard_state};
 use tollgate_peers::census::Census;
 use tollgate_peers::environment::{Environment, Event, Events};
-use tollgate_peers::founding::SECOND_CHANCE;
+use tollgate_peers::founding::FALLBACK_FOUNDING_DELAY;
 use tollgate_peers::groups::{JobGroup, KeptGroup, MetaGroup, ShardGroup, group_of};
 use tollgate_peers::peers::client::Peers;
 use tollgate_peers::timeouts::TimeoutSettings;
@@ -24,7 +24,7 @@ use tollgate_raft::{
 use tollgate_storage::GroupId;
 
 use crate::node::dispatcher::{RpcDispatcher, RpcHandler};
-use crate::node::instance_clock::OwnClock;
+use crate::node::instance_clock::InstanceClock;
 use crate::node::migration;
 use crate::node::options::{Bootstrap, Link, NodeOptions, StartError};
 
@@ -45,13 +45,13 @@ impl GroupHost {
         migration::begin(&options.identity, &*environment.storage).await?;
         let (me, instance) = (options.identity.node, options.identity.instance);
         let incarnation = environment.entropy.bits() as u64;
-        let clock = Arc::new(OwnClock { machine: environment.clock, instance });
+        let clock = Arc::new(InstanceClock { machine: environment.clock, instance });
         let environment = Environment { clock: Arc::clone(&clock) as _, ..environment };
-        let is_known = options.identity.cluster.is_some();
-        let census = Census::open(me, instance, !is_known, &environment).await;
+        let was_member = options.identity.cluster.is_some();
+        let census = Census::open(me, instance, !was_member, &environment).await;
         let census = census.map_err(|source| GroupStartError::Storage { group: GroupId(0), source })?;
 
-        let dispatcher = Arc::new(RpcDispatcher::new(incarnation, is_known, clock, Arc::clone(&census)));
+        let dispatcher = Arc::new(RpcDispatcher::new(incarnation, was_member, clock, Arc::clone(&census)));
         let peers = Peers::start(me, incarnation, link.transport, link.inbound, RpcHandler(Arc::clone(&dispatcher)));
         let timeouts = TimeoutSettings { round_trip: options.round_trip, deadline: options.deadline };
         let peers = Arc::new(peers.with_timeouts(timeouts));
@@ -218,7 +218,7 @@ fn plan_foundings(identity: &Identity, founders: &BTreeSet<NodeId>, me: NodeId, 
     let first = Placement::new(founders, identity.shards + identity.job_groups, identity.replication as usize);
     let plan = |(group, leader): (GroupNumber, Option<NodeId>)| {
         let voters: BTreeSet<NodeId> = first.replicas(group).iter().copied().collect();
-        let after = if leader == Some(me) { Duration::ZERO } else { SECOND_CHANCE };
+        let after = if leader == Some(me) { Duration::ZERO } else { FALLBACK_FOUNDING_DELAY };
         if may_found && voters.contains(&me) { Founding::Voters { voters, after } } else { Founding::Joined }
     };
     (0..).zip(first.leaders(|_| true)).map(plan).collect()

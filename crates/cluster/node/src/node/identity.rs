@@ -25,12 +25,14 @@ pub struct NodeIdentity {
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
     /// The data directory belongs to another node.
-    #[error("data directory belongs to node {found}, but cluster.node is {asked}; correct it or use another directory")]
+    #[error(
+        "data directory belongs to node {found}, but cluster.node is {configured}; correct it or use another directory"
+    )]
     OtherNode {
         /// The stored node ID.
         found: NodeId,
         /// The configured node ID.
-        asked: NodeId,
+        configured: NodeId,
     },
     /// The node was removed from its cluster.
     #[error("node {0} was removed from its cluster: start it with an empty directory and --join to rejoin")]
@@ -57,7 +59,7 @@ impl NodeIdentity {
             return Ok(identity);
         };
         match stored? {
-            Self { node: found, .. } if found != node => Err(IdentityError::OtherNode { found, asked: node }),
+            Self { node: found, .. } if found != node => Err(IdentityError::OtherNode { found, configured: node }),
             Self { left: true, .. } => Err(IdentityError::Left(node)),
             identity => Ok(identity),
         }
@@ -119,13 +121,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn data_stays_that_of_its_first_node_until_that_has_left() {
+    async fn a_data_directory_belongs_to_its_first_node_until_removal() {
         let storage = MemoryStorage::new();
         let of_data = async |node, bits| NodeIdentity::of_data(&storage, node, &Bits(bits)).await;
         let first = of_data(1, 7).await.expect("new data is anybody's");
         assert_eq!(first, NodeIdentity { node: 1, instance: 7, cluster: None, left: false });
         assert_eq!(of_data(1, 8).await.ok(), Some(first));
-        assert!(matches!(of_data(2, 8).await, Err(IdentityError::OtherNode { found: 1, asked: 2 })));
+        assert!(matches!(of_data(2, 8).await, Err(IdentityError::OtherNode { found: 1, configured: 2 })));
 
         NodeIdentity { cluster: Some(3), left: true, ..first }.save(&storage).await.expect("memory does not fail");
         assert!(matches!(of_data(1, 8).await, Err(IdentityError::Left(1))));

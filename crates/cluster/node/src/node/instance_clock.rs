@@ -10,12 +10,12 @@ use tollgate_limiter::{ClockReading, Planted};
 use tollgate_peers::environment::Clock;
 
 /// The machine's clock, with the data directory's ID mixed into the boot ID.
-pub(crate) struct OwnClock {
+pub(crate) struct InstanceClock {
     pub(crate) machine: Arc<dyn Clock>,
     pub(crate) instance: u128,
 }
 
-impl Clock for OwnClock {
+impl Clock for InstanceClock {
     fn read(&self) -> ClockReading {
         let reading = self.machine.read();
         if Planted::EqualBootsShareAClock.is_made() {
@@ -47,7 +47,7 @@ mod tests {
 
     #[test]
     fn readings_are_comparable_only_within_one_boot_and_directory() {
-        let boot = |(boot, instance)| OwnClock { machine: Arc::new(Boot(boot)), instance }.read().boot;
+        let boot = |(boot, instance)| InstanceClock { machine: Arc::new(Boot(boot)), instance }.read().boot;
         assert_eq!(BTreeSet::from([(1, 1), (1, 2), (2, 1), (u128::MAX, 1), (u128::MAX, 2), (1, 1)].map(boot)).len(), 5);
     }
 }

@@ -109,8 +109,8 @@ impl LeaderActor {
     }
 
     /// Sends the actor a request. The reply channel closes if the actor exits.
-    pub(crate) fn ask(&self, request: LeaderRequest) -> oneshot::Receiver<()> {
-        let (reply, answer) = oneshot::channel();
+    pub(crate) fn send(&self, request: LeaderRequest) -> oneshot::Receiver<()> {
+        let (reply, response) = oneshot::channel();
         match (self, request) {
             (Self::Shard(actor), LeaderRequest::Reshape) => drop(actor.cast(BucketMsg::Reshape(reply))),
             (Self::Shard(actor), LeaderRequest::HandOver) => drop(actor.cast(BucketMsg::HandOver(reply))),
@@ -118,6 +118,6 @@ impl LeaderActor {
             // Job groups enforce no limits.
             (Self::Jobs(_), LeaderRequest::Reshape) => drop(reply.send(())),
         }
-        answer
+        response
     }
 }

@@ -38,16 +38,16 @@ pub(crate) struct Leaderships {
     supervisor: ActorRef<SupervisorMsg>,
     groups: BTreeMap<GroupNumber, LedGroup>,
     /// By shard, or by the number of a job group.
-    actors: BTreeMap<ShardId, (Post, LeaderActor)>,
-    /// Posts whose actors have exited. They restart at a tick, so that an actor that keeps exiting cannot spin.
-    exited: BTreeMap<ShardId, Post>,
+    actors: BTreeMap<ShardId, (Assignment, LeaderActor)>,
+    /// Assignments whose actors have exited. They restart at a tick, so that an actor that keeps exiting cannot spin.
+    exited: BTreeMap<ShardId, Assignment>,
     /// Set during shutdown, when no new leadership starts.
     is_stopping: bool,
 }
 
 /// What an actor serves.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-struct Post {
+struct Assignment {
     group: GroupNumber,
     leadership: LeaderId,
     /// How often the shard had moved when it came to the group.
@@ -142,58 +142,63 @@ impl Leaderships {
     pub(crate) async fn sync(&mut self) -> Result<(), ActorProcessingErr> {
         self.follow_moves();
         let wanted = self.wanted();
-        for (shard, (post, actor)) in &self.actors {
-            if self.led(post).is_none() {
+        for (shard, (assignment, actor)) in &self.actors {
+            if self.led(assignment).is_none() {
                 actor.stop("the leadership has ended");
-            } else if post.moves < wanted.get(shard).map_or(self.args.routes.route(*shard).moves, |next| next.moves) {
+            } else if assignment.moves
+                < wanted.get(shard).map_or(self.args.routes.route(*shard).moves, |next| next.moves)
+            {
                 actor.stop("the shard has moved to another group");
             }
         }
 
-        for (shard, post) in wanted {
-            if !self.actors.contains_key(&shard) && self.exited.get(&shard) != Some(&post) {
-                self.start(shard, post).await?;
+        for (shard, assignment) in wanted {
+            if !self.actors.contains_key(&shard) && self.exited.get(&shard) != Some(&assignment) {
+                self.start(shard, assignment).await?;
             }
         }
         Ok(())
     }
 
-    /// Returns the posts that should have an actor. A group that lags may still list a shard that has left.
-    fn wanted(&self) -> BTreeMap<ShardId, Post> {
-        let mut wanted: BTreeMap<ShardId, Post> = BTreeMap::new();
+    /// Returns the assignments that should have an actor. A group that lags may still list a shard that has left.
+    fn wanted(&self) -> BTreeMap<ShardId, Assignment> {
+        let mut wanted: BTreeMap<ShardId, Assignment> = BTreeMap::new();
         for (group, led) in self.groups.iter().filter(|(_, led)| led.phase == Phase::Serving && !self.is_stopping) {
             for (shard, moves) in led.served(*group) {
                 if moves >= wanted.get(&shard).map_or(self.args.routes.route(shard).moves, |other| other.moves) {
-                    wanted.insert(shard, Post { group: *group, leadership: led.leadership, moves });
+                    wanted.insert(shard, Assignment { group: *group, leadership: led.leadership, moves });
                 }
             }
         }
         wanted
     }
 
-    /// Returns the group of a post, unless its leadership has ended.
-    fn led(&self, post: &Post) -> Option<&LedGroup> {
-        self.groups.get(&post.group).filter(|led| led.leadership == post.leadership)
+    /// Returns the group of an assignment, unless its leadership has ended.
+    fn led(&self, assignment: &Assignment) -> Option<&LedGroup> {
+        self.groups.get(&assignment.group).filter(|led| led.leadership == assignment.leadership)
     }
 
-    fn actors_of(&self, group: GroupNumber) -> impl Iterator<Item = (ShardId, &Post, &LeaderActor)> {
-        let actors = self.actors.iter().filter(move |(_, (post, _))| post.group == group && self.led(post).is_some());
-        actors.map(|(shard, (post, actor))| (*shard, post, actor))
+    fn actors_of(&self, group: GroupNumber) -> impl Iterator<Item = (ShardId, &Assignment, &LeaderActor)> {
+        let actors = self
+            .actors
+            .iter()
+            .filter(move |(_, (assignment, _))| assignment.group == group && self.led(assignment).is_some());
+        actors.map(|(shard, (assignment, actor))| (*shard, assignment, actor))
     }
 
-    async fn start(&mut self, shard: ShardId, post: Post) -> Result<(), ActorProcessingErr> {
-        let (led, supervisor) = (&self.groups[&post.group], self.supervisor.get_cell());
+    async fn start(&mut self, shard: ShardId, assignment: Assignment) -> Result<(), ActorProcessingErr> {
+        let (led, supervisor) = (&self.groups[&assignment.group], self.supervisor.get_cell());
         let actor = if let Some(group) = led.group.jobs() {
-            LeaderActor::start_jobs(&self.args, (shard, Arc::clone(group)), post.leadership, supervisor).await?
+            LeaderActor::start_jobs(&self.args, (shard, Arc::clone(group)), assignment.leadership, supervisor).await?
         } else if let Some(proposer) = led.proposer()
             && let Some(hosted) = proposer.group().state().shard(shard)
-            && hosted.residence.moves == post.moves
+            && hosted.residence.moves == assignment.moves
         {
             LeaderActor::start_shard(&self.args, hosted, Arc::clone(proposer), supervisor).await?
         } else {
             return Ok(());
         };
-        self.actors.insert(shard, (post, actor));
+        self.actors.insert(shard, (assignment, actor));
         Ok(())
     }
 
@@ -203,13 +208,13 @@ impl Leaderships {
         let (routes, me) = (Arc::clone(&self.args.routes), self.args.hosting.me);
         let is_superseded = |number, leadership| routes.is_superseded(number, (term_of(leadership), me));
         let resume_after = self.args.hosting.peers.timeouts().extend(RESUME_AFTER, 3);
-        let is_over = |(number, led): &(&GroupNumber, &LedGroup)| {
+        let has_ended = |(number, led): &(&GroupNumber, &LedGroup)| {
             let has_failed_to_leave = matches!(led.phase, Phase::Left(at) if at + resume_after <= now);
             let is_idle = self.actors_of(**number).next().is_none();
             is_superseded(**number, led.leadership) || has_failed_to_leave || is_idle && !led.is_held()
         };
-        let over: Vec<GroupNumber> = self.groups.iter().filter(is_over).map(|(number, _)| *number).collect();
-        over.iter().for_each(|number| drop(self.groups.remove(number)));
+        let ended: Vec<GroupNumber> = self.groups.iter().filter(has_ended).map(|(number, _)| *number).collect();
+        ended.iter().for_each(|number| drop(self.groups.remove(number)));
 
         for (number, group) in self.args.open.load_full().iter().filter(|(_, group)| group.is_running()) {
             if let Some(leadership) = group.leadership().filter(|leadership| !is_superseded(*number, *leadership)) {
@@ -218,7 +223,7 @@ impl Leaderships {
         }
 
         let groups = &self.groups;
-        self.exited.retain(|_, post| groups.get(&post.group).is_some_and(|led| !led.is_held()));
+        self.exited.retain(|_, assignment| groups.get(&assignment.group).is_some_and(|led| !led.is_held()));
         self.start_move();
         self.sync().await
     }
@@ -227,7 +232,9 @@ impl Leaderships {
     pub(crate) async fn ended(&mut self, actor: ActorId, failed: bool) -> Result<bool, ActorProcessingErr> {
         let ended = self.actors.iter().find(|(_, (_, running))| running.cell().get_id() == actor);
         let ended = ended.filter(|_| !failed || !Planted::FailedActorStays.is_made());
-        let Some((shard, post)) = ended.map(|(shard, (post, _))| (*shard, *post)) else { return Ok(false) };
+        let Some((shard, assignment)) = ended.map(|(shard, (assignment, _))| (*shard, *assignment)) else {
+            return Ok(false);
+        };
         self.actors.remove(&shard);
         let inbox = self.args.inboxes.get(shard as usize).cloned();
         inbox.iter().for_each(|inbox| inbox.serve(None));
@@ -238,10 +245,10 @@ impl Leaderships {
         }
 
         // A failed actor restarts from committed state, if this node still holds the same leadership.
-        if !failed || !self.led(&post).is_some_and(LedGroup::is_held) {
-            self.exited.insert(shard, post);
+        if !failed || !self.led(&assignment).is_some_and(LedGroup::is_held) {
+            self.exited.insert(shard, assignment);
         }
-        self.note_left(post.group);
+        self.note_left(assignment.group);
         self.sync().await?;
 
         // Reject requests that arrived after the actor drained its inbox.
@@ -258,14 +265,14 @@ impl Leaderships {
     }
 
     /// The groups that could be handed over.
-    pub(crate) fn staying(&self) -> Vec<Leadership> {
-        let staying = self.groups.iter().filter(|(_, led)| led.phase == Phase::Serving);
+    pub(crate) fn serving(&self) -> Vec<Leadership> {
+        let serving = self.groups.iter().filter(|(_, led)| led.phase == Phase::Serving);
         let describe = |(number, LedGroup { group, .. }): (&GroupNumber, &LedGroup)| Leadership {
             group: *number,
             voters: group.voters(),
             successors: group.successors(),
         };
-        staying.map(describe).collect()
+        serving.map(describe).collect()
     }
 
     /// Returns whether the requests that waited for this leadership may still be in flight between regions. Another
@@ -288,7 +295,7 @@ impl Leaderships {
         led.moves.clear();
         let (group, leadership) = (led.group.clone(), led.leadership);
 
-        let handed_over = join_all(self.actors_of(number).map(|(_, _, actor)| actor.ask(LeaderRequest::HandOver)));
+        let handed_over = join_all(self.actors_of(number).map(|(_, _, actor)| actor.send(LeaderRequest::HandOver)));
         self.note_left(number);
         let (done, transferred) = oneshot::channel();
         tokio::spawn(async move {
@@ -305,12 +312,12 @@ impl Leaderships {
     pub(crate) fn stop(&mut self) -> Vec<oneshot::Receiver<()>> {
         self.is_stopping = true;
         self.groups.values_mut().for_each(|led| led.moves.clear());
-        self.ask_all(LeaderRequest::HandOver)
+        self.send_to_all(LeaderRequest::HandOver)
     }
 
     /// Sends every actor a request. A reply channel closes if its actor exits.
-    pub(crate) fn ask_all(&self, request: LeaderRequest) -> Vec<oneshot::Receiver<()>> {
-        self.actors.values().map(|(_, actor)| actor.ask(request)).collect()
+    pub(crate) fn send_to_all(&self, request: LeaderRequest) -> Vec<oneshot::Receiver<()>> {
+        self.actors.values().map(|(_, actor)| actor.send(request)).collect()
     }
 
     /// True once the node is stopping.

@@ -120,18 +120,18 @@ pub enum StartError {
     NoLeader(&'static str),
     /// A setting that is fixed at the cluster's creation has another value.
     #[error(
-        "{key} is {asked}, but this cluster was created with {created}, which cannot be changed: set it to {created}, or omit it"
+        "{key} is {configured}, but this cluster was created with {created}, which cannot be changed: set it to {created}, or omit it"
     )]
     OtherSetting {
         /// The setting.
         key: &'static str,
         /// The configured value.
-        asked: u32,
+        configured: u32,
         /// The cluster's value.
         created: u32,
     },
     /// The contact node, or too many founders, rejected this node.
-    #[error("failed to join cluster: {}", refusals(.0))]
+    #[error("failed to join cluster: {}", describe_rejections(.0))]
     Refused(BTreeMap<NodeId, String>),
     /// The node number is registered with another data directory.
     #[error(
@@ -140,7 +140,7 @@ pub enum StartError {
     OtherData(NodeId),
     /// The cluster did not accept the node or its configured limits.
     #[error("failed to register this node or apply its limits: {0}")]
-    NotTaken(#[from] ChangeError),
+    Registration(#[from] ChangeError),
     /// The node's identity cannot be persisted.
     #[error(transparent)]
     Identity(#[from] IdentityError),
@@ -152,9 +152,9 @@ pub enum StartError {
     Actor(#[from] ractor::SpawnErr),
 }
 
-fn refusals(refusals: &BTreeMap<NodeId, String>) -> String {
+fn describe_rejections(rejections: &BTreeMap<NodeId, String>) -> String {
     let each: Vec<String> =
-        refusals.iter().map(|(node, refusal)| format!("rejected by node {node}: {refusal}")).collect();
+        rejections.iter().map(|(node, rejection)| format!("rejected by node {node}: {rejection}")).collect();
     each.join("; ")
 }
 

@@ -88,7 +88,7 @@ impl ReplicaState {
     /// Compacts the log if it has grown, or if the storage requests it.
     fn compact(&self) {
         let group = self.group.clone();
-        let asked = self.environment.storage.groups_to_purge().contains(&group.id());
-        tokio::spawn(async move { group.compact(asked).await });
+        let is_requested = self.environment.storage.groups_to_purge().contains(&group.id());
+        tokio::spawn(async move { group.compact(is_requested).await });
     }
 }

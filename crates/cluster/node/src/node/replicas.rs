@@ -67,8 +67,8 @@ impl Replicas {
         let open = self.open.load();
         for number in 0..view.placement.groups() {
             let is_ours = view.placement.replicas(number).contains(&self.hosting.me);
-            let is_away = !open.contains_key(&number) && !self.closing.contains(&number);
-            if is_ours && is_away && self.opening.insert(number) {
+            let is_closed = !open.contains_key(&number) && !self.closing.contains(&number);
+            if is_ours && is_closed && self.opening.insert(number) {
                 let (hosting, supervisor, layout) =
                     (self.hosting.clone(), self.supervisor.clone(), self.layout.clone());
                 tokio::spawn(async move {
@@ -118,8 +118,8 @@ impl Replicas {
         // Only the group's leader knows when the membership change is complete.
         let has_moved = |number: &GroupNumber| {
             let is_ours = view.placement.replicas(*number).contains(&me);
-            let told = routes.led(*number);
-            !is_ours && told.is_some_and(|(led, leader)| leader != me && led.settled && !led.members.contains(&me))
+            let announced = routes.led(*number);
+            !is_ours && announced.is_some_and(|(led, leader)| leader != me && led.settled && !led.members.contains(&me))
         };
 
         let moved: Vec<_> = self.open.load().iter().filter(|(number, _)| has_moved(number)).map(clone_pair).collect();
@@ -211,15 +211,15 @@ impl Replicas {
     ) {
         let me = self.hosting.me;
         let Some(group) = self.open.load().get(&number).cloned() else {
-            drop(reply.send(Err(MoveFailure::NotKept)));
+            drop(reply.send(Err(MoveFailure::NotHosted)));
             return;
         };
 
         // A node that missed a membership change may request a stale placement.
-        let kept = view.placement.replicas(number).iter().copied();
+        let placed = view.placement.replicas(number).iter().copied();
         let requested: BTreeSet<_> =
             replicas.iter().copied().chain(view.deferred_replica(number, me, &replicas)).collect();
-        if requested != kept.chain([me]).collect() {
+        if requested != placed.chain([me]).collect() {
             drop(reply.send(Err(MoveFailure::OtherPlacement)));
             return;
         }

@@ -27,7 +27,7 @@ use crate::node::supervisor_msg::SupervisorMsg;
 const IMPORT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The pause after a step that made no progress.
-const RETRY_PAUSE: Duration = Duration::from_millis(20);
+const RETRY_DELAY: Duration = Duration::from_millis(20);
 
 /// A running move. Dropping it stops the task.
 pub(crate) struct ShardMove {
@@ -76,7 +76,7 @@ impl Mover {
         let task = tokio::spawn(async move {
             if let Err(error) = self.run(departure).await {
                 tracing::debug!(shard = self.shard, %error, "shard move interrupted");
-                sleep(RETRY_PAUSE).await;
+                sleep(RETRY_DELAY).await;
             }
             ended.store(true, Ordering::Relaxed);
             drop(self.supervisor.cast(SupervisorMsg::ShardsChanged));
@@ -114,7 +114,7 @@ impl Mover {
                 Some(_) | None => {}
             }
             if sent <= before {
-                sleep(RETRY_PAUSE).await;
+                sleep(RETRY_DELAY).await;
             }
         }
 

@@ -19,7 +19,7 @@ use crate::node::options::NotReady;
 use crate::node::status::{ClusterStatus, Fingerprint, NodeStatus, ShardStatus};
 
 /// Reports this node's view of itself and its cluster.
-pub(crate) struct Reporter {
+pub(crate) struct StatusReporter {
     pub(crate) meta: Arc<MetaGroup>,
     pub(crate) open: OpenGroups,
     pub(crate) routes: Arc<Routes>,
@@ -28,9 +28,9 @@ pub(crate) struct Reporter {
     pub(crate) clock: Arc<dyn Clock>,
 }
 
-impl Reporter {
+impl StatusReporter {
     /// Checks that the node holds a lease and that every hosted shard has a leader.
-    pub(crate) fn serves(&self) -> Result<(), NotReady> {
+    pub(crate) fn check_serving(&self) -> Result<(), NotReady> {
         if !self.has_lease() {
             return Err(NotReady::NoLease);
         }
@@ -54,7 +54,7 @@ impl Reporter {
     }
 
     /// Checks that the replicas have caught up since the start. A replica that was moved away receives no entries.
-    pub(crate) fn has_recovered(&self) -> Result<(), NotReady> {
+    pub(crate) fn check_recovered(&self) -> Result<(), NotReady> {
         let is_member = |group| self.routes.led(group).is_none_or(|(led, _)| led.members.contains(&self.peers.me()));
         let open = self.open.load();
         let view = self.meta.state().read(|state| View::of(state));
@@ -73,7 +73,7 @@ impl Reporter {
     }
 
     /// Returns the status of each hosted shard and job group.
-    pub(crate) fn kept_groups(&self) -> Vec<ShardStatus> {
+    pub(crate) fn hosted_statuses(&self) -> Vec<ShardStatus> {
         let status = |(shard, group): &(ShardId, KeptGroup)| {
             let leader = self.routes.leader(*shard);
             let (leads, replicas) = (leader == Some(self.peers.me()), Vec::new());
@@ -131,7 +131,7 @@ impl Reporter {
     /// Returns whether `node` is this node, or has recently exchanged messages with it in both directions.
     fn is_connected(&self, node: NodeId) -> bool {
         let me = self.peers.me();
-        node == me || self.peers.is_alive(node) && self.routes.is_heard_by(me, node)
+        node == me || self.peers.is_alive(node) && self.routes.is_received_by(me, node)
     }
 
     fn shard(&self, id: ShardId) -> ShardStatus {
@@ -154,16 +154,18 @@ impl Reporter {
         add(0, self.meta.state().fingerprint(|index| is_wanted(0, index)));
 
         // This is slow, because it reads each state in full.
-        for (shard, kept) in self.open.load_full().iter() {
+        for (shard, hosted) in self.open.load_full().iter() {
             let group = group_of(*shard).0;
-            add(group, kept.fingerprint(|index| is_wanted(group, index)));
+            add(group, hosted.fingerprint(|index| is_wanted(group, index)));
         }
         fingerprints
     }
 
     /// Checks the consistency of the hosted job groups.
     pub(crate) fn audit_jobs(&self) -> Result<(), String> {
-        for (number, group) in self.open.load_full().iter().filter_map(|(number, kept)| Some((number, kept.jobs()?))) {
+        for (number, group) in
+            self.open.load_full().iter().filter_map(|(number, hosted)| Some((number, hosted.jobs()?)))
+        {
             let view = group.state().view().map_err(|error| error.to_string())?;
             tollgate_jobs::audit(&*view).map_err(|error| format!("group {number}: {error}"))?;
         }

@@ -89,9 +89,9 @@ impl StoredCluster {
         }
 
         for group in (0..identity.job_groups).map(|group| group_of(identity.shards + group)) {
-            let is_whole = storage.log_bounds(group).is_some_and(|bounds| *bounds.start() == 0);
+            let is_complete = storage.log_bounds(group).is_some_and(|bounds| *bounds.start() == 0);
             let commands = offline::commands::<tollgate_jobs::Command>(storage, group).await;
-            if !is_whole
+            if !is_complete
                 || !commands.is_ok_and(|commands| commands.iter().all(|command| matches!(command.change, Change::Tick)))
             {
                 return Some("batch jobs or LLM spend");

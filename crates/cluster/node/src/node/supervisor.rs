@@ -23,7 +23,7 @@ use tollgate_transport::{HelloRefusal, Instance, PeerAddress};
 use crate::alerts::actor::{AlertActor, AlertArgs, AlertMsg};
 use crate::forwarding::actor::{PeerActor, PeerArgs};
 use crate::forwarding::msg::PeerMsg;
-use crate::node::condition_timers::Lasting;
+use crate::node::condition_timers::ConditionTimers;
 use crate::node::leader_actor::{LeaderRequest, LeadershipArgs};
 use crate::node::leaderships::{Announcement, Leaderships};
 use crate::node::replicas::Replicas;
@@ -36,13 +36,13 @@ const TICK: Duration = Duration::from_millis(250);
 const MIN_UPTIME: Duration = Duration::from_secs(2);
 
 /// Time without traffic in one direction after which a peer is reconnected.
-const SILENT: Duration = Duration::from_secs(2);
+const RECONNECT_AFTER: Duration = Duration::from_secs(2);
 
 /// Time without a leader after which a group is logged. It spans several elections.
-const LEADERLESS: Duration = Duration::from_secs(5);
+const LEADERLESS_WARNING: Duration = Duration::from_secs(5);
 
 /// How long a removed node stays connected, so that it learns of its removal.
-const FAREWELL: Duration = Duration::from_secs(5);
+const REMOVAL_GRACE: Duration = Duration::from_secs(5);
 
 pub(crate) struct SupervisorArgs {
     pub(crate) leaderships: LeadershipArgs,
@@ -63,13 +63,13 @@ pub(crate) struct SupervisorState {
     alerts: Option<ActorRef<AlertMsg>>,
     /// The live nodes, as announced to peers, and how long each has been continuously alive.
     reachable: BTreeSet<NodeId>,
-    alive: Lasting<NodeId>,
+    alive: ConditionTimers<NodeId>,
     /// Nodes that are unreachable in at least one direction.
-    cut: Lasting<NodeId>,
+    partitioned: ConditionTimers<NodeId>,
     /// Removed nodes that are still connected.
-    departed: Lasting<NodeId>,
+    removed: ConditionTimers<NodeId>,
     /// Groups without a leader.
-    leaderless: Lasting<GroupNumber>,
+    leaderless: ConditionTimers<GroupNumber>,
     /// Whether the node transfers every leadership that has a successor.
     is_draining: bool,
 }
@@ -108,10 +108,10 @@ impl Actor for SupervisorActor {
             peers: BTreeMap::new(),
             alerts: None,
             reachable: BTreeSet::new(),
-            alive: Lasting::default(),
-            cut: Lasting::default(),
-            departed: Lasting::default(),
-            leaderless: Lasting::default(),
+            alive: ConditionTimers::default(),
+            partitioned: ConditionTimers::default(),
+            removed: ConditionTimers::default(),
+            leaderless: ConditionTimers::default(),
             is_draining: false,
         })
     }
@@ -146,7 +146,7 @@ impl Actor for SupervisorActor {
                 state.announce();
             }
             SupervisorMsg::Import(import, reply) => state.leaderships.import(*import, reply),
-            SupervisorMsg::Reshape(done) => answer_when_all(state.leaderships.ask_all(LeaderRequest::Reshape), done),
+            SupervisorMsg::Reshape(done) => reply_when_all(state.leaderships.send_to_all(LeaderRequest::Reshape), done),
             SupervisorMsg::PlacementChanged => state.follow_placement().await?,
             SupervisorMsg::Opened(group, opened) => {
                 state.replicas.opened(group, opened, &state.args.view.load_full()).await?
@@ -161,7 +161,7 @@ impl Actor for SupervisorActor {
                 state.replicas.move_group(group, replicas, &state.args.view.load(), reply);
             }
             SupervisorMsg::Drain(done) => state.drain(done),
-            SupervisorMsg::HandOver(done) => answer_when_all(state.leaderships.stop(), done),
+            SupervisorMsg::HandOver(done) => reply_when_all(state.leaderships.stop(), done),
             SupervisorMsg::Tick => state.tick().await?,
         }
 
@@ -250,8 +250,8 @@ impl SupervisorState {
             return if is_stopping || !is_member { Ok(()) } else { self.start_peer(peer).await };
         }
 
-        let is_of_alerts = self.alerts.as_ref().is_some_and(|alerts| alerts.get_id() == actor);
-        if is_of_alerts && !is_stopping { self.start_alerts().await } else { Ok(()) }
+        let is_alert_actor = self.alerts.as_ref().is_some_and(|alerts| alerts.get_id() == actor);
+        if is_alert_actor && !is_stopping { self.start_alerts().await } else { Ok(()) }
     }
 
     fn peer_of(&self, actor: ActorId) -> Option<NodeId> {
@@ -262,14 +262,14 @@ impl SupervisorState {
         let now = Instant::now();
         self.note_alive(now);
         self.note_leaderless(now);
-        self.note_room();
+        self.update_fill();
         self.leaderships.tick(now).await?;
         self.announce();
-        self.spread_leaderships(now);
+        self.balance_leaderships(now);
         self.replicas.resume_moves(&self.args.view.load());
         self.replicas.close_moved(&self.args.view.load(), &self.args.routes);
         self.replicas.update_dormancy(&self.args.view.load(), &self.args.routes);
-        self.disconnect_departed(now);
+        self.disconnect_removed(now);
         if self.has_missed_removal() {
             self.left.send_replace(true);
         }
@@ -291,24 +291,32 @@ impl SupervisorState {
         self.reachable = peers.alive(nodes.iter().copied());
         self.alive.note(&self.reachable, now);
 
-        let is_cut = |node: &NodeId| !self.reachable.contains(node) || self.args.routes.is_deaf_to(*node, me);
-        let cut = nodes.into_iter().filter(|node| *node != me && is_cut(node)).collect();
-        self.cut.take_due(&cut, SILENT, now).into_iter().for_each(|node| peers.reconnect(node));
+        let is_partitioned =
+            |node: &NodeId| !self.reachable.contains(node) || self.args.routes.cannot_receive_from(*node, me);
+        let partitioned = nodes.into_iter().filter(|node| *node != me && is_partitioned(node)).collect();
+        self.partitioned
+            .take_due(&partitioned, RECONNECT_AFTER, now)
+            .into_iter()
+            .for_each(|node| peers.reconnect(node));
     }
 
     /// Logs when the node is full, and when an eighth is free again. The hysteresis prevents flapping at the cap.
-    fn note_room(&self) {
-        let (budget, census) = (&self.args.settings.leader.budget, &self.args.hosting.census);
+    fn update_fill(&self) {
+        let (memory_cap, census) = (&self.args.settings.leader.budget, &self.args.hosting.census);
 
         // Taking over from a failed or drained node adds no replicas: this node already hosted those shards.
         let open = self.args.open.load();
         let hosted = open.values().filter_map(KeptGroup::shard).map(|group| group.state().shards().len()).sum();
         let led = self.args.inboxes.iter().filter(|inbox| inbox.is_served()).count();
-        budget.set_replicas(replicas_per_leadership(hosted, led, self.args.view.load().placement.replicas(0).len()));
+        memory_cap.set_replicas(replicas_per_leadership(
+            hosted,
+            led,
+            self.args.view.load().placement.replicas(0).len(),
+        ));
 
-        let (was_full, buckets, bytes) = (census.fill().is_full, budget.held(), budget.bytes());
-        let is_full = budget.is_full() || was_full && budget.is_nearly_full();
-        census.set_fill(Fill { is_full, is_full_of_settlements: !budget.has_room_for_settlement() });
+        let (was_full, buckets, bytes) = (census.fill().is_full, memory_cap.held(), memory_cap.bytes());
+        let is_full = memory_cap.is_full() || was_full && memory_cap.is_nearly_full();
+        census.set_fill(Fill { is_full, is_full_of_settlements: !memory_cap.has_room_for_settlement() });
         if is_full && !was_full {
             tracing::warn!(
                 buckets,
@@ -324,9 +332,9 @@ impl SupervisorState {
     fn note_leaderless(&mut self, now: Instant) {
         let open = self.args.open.load();
         let leaderless = open.keys().copied().filter(|group| self.args.routes.group_leader(*group).is_none()).collect();
-        for group in self.leaderless.take_due(&leaderless, LEADERLESS, now) {
+        for group in self.leaderless.take_due(&leaderless, LEADERLESS_WARNING, now) {
             let raft = open.get(&group).map(|group| group.describe());
-            tracing::warn!(group, raft, "group has had no leader for {LEADERLESS:?}");
+            tracing::warn!(group, raft, "group has had no leader for {LEADERLESS_WARNING:?}");
         }
     }
 
@@ -335,10 +343,10 @@ impl SupervisorState {
         let announced = self.leaderships.announced();
         let is_plain = announced.has_only_own_shards();
         let Announcement { leads, claims, invalidations } = announced;
-        let draining = self.is_draining || self.leaderships.is_stopping() || self.takes_no_writes();
+        let draining = self.is_draining || self.leaderships.is_stopping() || self.is_disk_unwritable();
         let status = Status { leads, draining, reachable: self.reachable.clone() };
-        self.args.quorums.talked(self.me(), !draining);
-        self.args.routes.heard_claims(self.me(), status.clone(), claims.clone());
+        self.args.quorums.record_contact(self.me(), !draining);
+        self.args.routes.update_with_claims(self.me(), status.clone(), claims.clone());
 
         let quorums = self.led_quorums();
         let notice = if is_plain {
@@ -362,12 +370,12 @@ impl SupervisorState {
 
     /// Returns whether the disk is full or has failed, so that other nodes should lead. An idle group would not detect
     /// it.
-    fn takes_no_writes(&self) -> bool {
+    fn is_disk_unwritable(&self) -> bool {
         !self.args.hosting.environment.storage.health().is_healthy()
     }
 
     /// Returns the nodes that are eligible to lead and satisfy `is_ready`.
-    fn fit_to_lead(&self, view: &View, is_ready: impl Fn(NodeId) -> bool) -> BTreeSet<NodeId> {
+    fn eligible_leaders(&self, view: &View, is_ready: impl Fn(NodeId) -> bool) -> BTreeSet<NodeId> {
         let may_lead = |node: &NodeId| {
             view.duty(*node) == Some(Duty::Serving) && !self.args.routes.is_draining(*node) && is_ready(*node)
         };
@@ -375,17 +383,18 @@ impl SupervisorState {
     }
 
     /// Hands over the groups that another node should lead.
-    fn spread_leaderships(&mut self, now: Instant) {
+    fn balance_leaderships(&mut self, now: Instant) {
         if self.leaderships.is_stopping() {
             return;
         }
         let (view, me) = (self.args.view.load_full(), self.me());
-        let may_lead_here = !self.is_draining && !self.takes_no_writes();
+        let may_lead_here = !self.is_draining && !self.is_disk_unwritable();
         let is_ready = |node| if node == me { may_lead_here } else { self.alive.has_lasted(node, MIN_UPTIME, now) };
-        let fit = self.fit_to_lead(&view, is_ready);
-        let led = self.leaderships.staying();
-        let due =
-            handovers(&view.placement, me, &fit, &led).into_iter().chain(interim_handovers(&view, me, &fit, &led));
+        let eligible = self.eligible_leaders(&view, is_ready);
+        let led = self.leaderships.serving();
+        let due = handovers(&view.placement, me, &eligible, &led)
+            .into_iter()
+            .chain(interim_handovers(&view, me, &eligible, &led));
         let due = due.filter(|(group, _)| !may_lead_here || !self.leaderships.is_recent(*group)).collect();
         drop(self.leaderships.hand_over(due));
     }
@@ -395,16 +404,16 @@ impl SupervisorState {
         self.is_draining = true;
         self.announce();
         let (view, me) = (self.args.view.load_full(), self.me());
-        let fit = self.fit_to_lead(&view, |node| node != me && self.args.hosting.peers.is_alive(node));
-        let due = handovers(&view.placement, me, &fit, &self.leaderships.staying());
-        answer_when_all(self.leaderships.hand_over(due), done);
+        let eligible = self.eligible_leaders(&view, |node| node != me && self.args.hosting.peers.is_alive(node));
+        let due = handovers(&view.placement, me, &eligible, &self.leaderships.serving());
+        reply_when_all(self.leaderships.hand_over(due), done);
     }
 
     /// Disconnects removed nodes after a grace period.
-    fn disconnect_departed(&mut self, now: Instant) {
+    fn disconnect_removed(&mut self, now: Instant) {
         let view = self.args.view.load_full();
-        let departed = self.peers.keys().copied().filter(|node| !view.nodes.contains_key(node)).collect();
-        for node in self.departed.take_due(&departed, FAREWELL, now) {
+        let removed = self.peers.keys().copied().filter(|node| !view.nodes.contains_key(node)).collect();
+        for node in self.removed.take_due(&removed, REMOVAL_GRACE, now) {
             self.args.hosting.peers.forget(node);
             if let Some(actor) = self.peers.remove(&node) {
                 actor.stop(Some("the node has left the cluster".to_owned()));
@@ -414,9 +423,9 @@ impl SupervisorState {
 }
 
 /// Signals `done` once every receiver has resolved or closed.
-fn answer_when_all(answers: Vec<oneshot::Receiver<()>>, done: oneshot::Sender<()>) {
+fn reply_when_all(replies: Vec<oneshot::Receiver<()>>, done: oneshot::Sender<()>) {
     tokio::spawn(async move {
-        futures::future::join_all(answers).await;
+        futures::future::join_all(replies).await;
         done.send(()).ok();
     });
 }
@@ -431,7 +440,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_budget_counts_the_replicas_of_a_node_however_many_of_them_it_leads() {
+    fn replicas_per_leadership_is_the_rounded_and_clamped_ratio() {
         for (claim, hosted, led, expected) in [
             ("a third, rounded down", 16, 5, 3),
             ("a third, rounded up", 16, 6, 3),

@@ -23,7 +23,7 @@ fn allowed(verdicts: Vec<Result<Verdict, AcquireError>>) -> Vec<bool> {
     verdicts.into_iter().map(|verdict| verdict.expect("decided").allowed).collect()
 }
 
-fn counting_alike() -> [Algorithm; 4] {
+fn equivalent_algorithms() -> [Algorithm; 4] {
     [
         token_bucket(10, HOUR, 10),
         Algorithm::FixedWindow(quota(10, HOUR), None),
@@ -34,7 +34,7 @@ fn counting_alike() -> [Algorithm; 4] {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_request_is_not_denied_by_one_that_is_itself_denied() {
-    for algorithm in counting_alike() {
+    for algorithm in equivalent_algorithms() {
         let fixture = Fixture::start(user_and_org(algorithm)).await;
         for number in 0..40 {
             let (org, a, b) = (format!("org{number}"), format!("a{number}"), format!("b{number}"));
@@ -46,7 +46,7 @@ async fn a_request_is_not_denied_by_one_that_is_itself_denied() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leaky_bucket_denies_nobody_for_one_that_is_itself_denied() {
+async fn a_denied_request_causes_no_denial_at_a_leaky_bucket() {
     let org = Limit { by: vec!["org".into()], ..limit("org", leaky_bucket(1, HOUR, 10)) };
     let fixture = Fixture::start(vec![limit("user", token_bucket(10, HOUR, 10)), org]).await;
     for number in 0..40 {
@@ -59,8 +59,8 @@ async fn a_leaky_bucket_denies_nobody_for_one_that_is_itself_denied() {
 
 /// A request that meets one limit alone is in a queue of its own beside those of several limits.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_request_of_one_limit_waits_for_what_another_holds() {
-    for algorithm in counting_alike() {
+async fn a_single_limit_request_waits_for_the_outcome_of_a_hold() {
+    for algorithm in equivalent_algorithms() {
         let org = Limit { by: vec!["org".into()], ..limit("org", algorithm) };
         let user = tollgate_limiter::Selector {
             label: "user".into(),
@@ -80,7 +80,7 @@ async fn a_request_of_one_limit_waits_for_what_another_holds() {
 
 /// However many ask at once, what is denied would not have fitted beside what was admitted.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn all_that_fits_is_admitted_however_many_ask_at_once() {
+async fn concurrent_requests_are_admitted_up_to_the_capacity() {
     let fixture = Fixture::start(user_and_org(token_bucket(10, HOUR, 10))).await;
     for number in 0..20 {
         let org = format!("org{number}");
@@ -97,7 +97,7 @@ async fn all_that_fits_is_admitted_however_many_ask_at_once() {
 
 /// The wait is that of what was admitted, with patience for it or without.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_denied_request_is_told_how_its_bucket_stands_without_what_another_only_held() {
+async fn a_denial_reports_the_bucket_without_released_holds() {
     let fixture = Fixture::start(user_and_org(token_bucket(10, 10 * SECOND, 10))).await;
     for number in 0..40 {
         let (org, a, b) = (format!("org{number}"), format!("a{number}"), format!("b{number}"));

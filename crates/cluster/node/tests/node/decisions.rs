@@ -8,7 +8,7 @@ use tollgate_limiter::Algorithm;
 use crate::harness::{Fixture, SECOND, limit, quota, token_bucket};
 
 #[tokio::test]
-async fn a_burst_passes_and_no_more() {
+async fn exactly_the_burst_is_admitted() {
     let fixture = Fixture::start(vec![limit("fast", token_bucket(10, SECOND, 20))]).await;
     assert_eq!(fixture.admitted("a").await, 20);
     assert_eq!(fixture.admitted("b").await, 20, "another user has a bucket of its own");
@@ -19,14 +19,14 @@ async fn a_burst_passes_and_no_more() {
 }
 
 #[tokio::test]
-async fn slow_buckets_pass_as_much_as_fast_ones() {
+async fn a_slow_bucket_admits_its_full_burst() {
     let slow = limit("slow", token_bucket(5, 86_400 * SECOND, 5));
     let fixture = Fixture::start(vec![slow]).await;
     assert_eq!(fixture.admitted("a").await, 5);
 }
 
 #[tokio::test]
-async fn every_algorithm_admits_its_limit_at_once() {
+async fn every_algorithm_admits_its_limit_immediately() {
     let cases = [
         (Algorithm::SlidingWindow(quota(7, SECOND)), 7),
         (Algorithm::FixedWindow(quota(7, SECOND), None), 7),
@@ -47,7 +47,7 @@ async fn every_algorithm_admits_its_limit_at_once() {
 }
 
 #[tokio::test]
-async fn a_warm_decision_asks_nobody() {
+async fn a_warm_decision_proposes_nothing() {
     let fixture = Fixture::start(vec![limit("fast", token_bucket(1_000, SECOND, 100))]).await;
     assert!(fixture.acquire("a", 1).await.allowed);
     let before = fixture.recorder.proposed.load(Ordering::SeqCst);
@@ -59,7 +59,7 @@ async fn a_warm_decision_asks_nobody() {
 
 /// The first has to wait for a grant, and a part of what the others ask for was granted before.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn requests_that_come_together_are_decided_in_their_order() {
+async fn concurrent_requests_are_decided_in_order() {
     let algorithms = [
         token_bucket(1_000, 10 * SECOND, 1_000),
         Algorithm::SlidingWindow(quota(1_000, SECOND)),
@@ -97,7 +97,7 @@ async fn an_honoured_retry_after_is_admitted() {
 }
 
 #[tokio::test]
-async fn looking_takes_nothing() {
+async fn a_request_without_cost_charges_nothing() {
     let fixture = Fixture::start(vec![limit("fast", token_bucket(10, SECOND, 3))]).await;
     for _ in 0..10 {
         let verdict = fixture.acquire("a", 0).await;
@@ -107,14 +107,14 @@ async fn looking_takes_nothing() {
 }
 
 #[tokio::test]
-async fn a_node_that_is_full_refuses_new_buckets_and_keeps_spent_ones() {
+async fn a_full_node_rejects_new_buckets_and_retains_spent_ones() {
     let slow = limit("slow", token_bucket(1, 3_600 * SECOND, 1));
-    let fixture = Fixture::start_with_room_for(10, vec![slow]).await;
+    let fixture = Fixture::start_with_max_buckets(10, vec![slow]).await;
     for user in 0..10 {
         assert!(fixture.acquire(&user.to_string(), 1).await.allowed, "user {user}");
     }
-    let refused = fixture.try_acquire("one too many", 1, std::time::Duration::ZERO).await;
-    assert_eq!(refused.err(), Some(tollgate_node::AcquireError::NoRoom));
+    let error = fixture.try_acquire("one too many", 1, std::time::Duration::ZERO).await;
+    assert_eq!(error.err(), Some(tollgate_node::AcquireError::NoRoom));
     for user in 0..10 {
         assert!(!fixture.acquire(&user.to_string(), 1).await.allowed, "user {user} is remembered");
     }

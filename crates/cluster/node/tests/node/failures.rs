@@ -12,7 +12,7 @@ use crate::harness::{Fixture, QUORUM_TIMEOUT, SECOND, limit, token_bucket};
 const HOUR: i64 = 3_600 * SECOND;
 
 #[tokio::test]
-async fn a_bucket_actor_that_fails_is_started_anew_from_committed_state() {
+async fn a_failed_bucket_actor_restarts_from_committed_state() {
     let fixture = Fixture::start(vec![limit("slow", token_bucket(1, HOUR, 10))]).await;
     for _ in 0..4 {
         assert!(fixture.acquire("a", 1).await.allowed);
@@ -26,19 +26,19 @@ async fn a_bucket_actor_that_fails_is_started_anew_from_committed_state() {
 }
 
 #[tokio::test]
-async fn a_node_whose_supervisor_fails_says_so() {
+async fn a_node_reports_the_failure_of_its_supervisor() {
     let fixture = Fixture::start(vec![limit("slow", token_bucket(1, HOUR, 10))]).await;
     let failed = async |within| tokio::time::timeout(within, fixture.node.failed()).await.is_ok();
     assert!(!failed(Duration::from_millis(50)).await);
     fixture.recorder.panic_at_restart.store(true, Ordering::SeqCst);
     fixture.recorder.panic_next.store(true, Ordering::SeqCst);
-    let refused = fixture.try_acquire("a", 1, Duration::ZERO).await.expect_err("nobody is left to decide");
-    assert_eq!(refused, AcquireError::Overdue);
+    let error = fixture.try_acquire("a", 1, Duration::ZERO).await.expect_err("nobody is left to decide");
+    assert_eq!(error, AcquireError::Overdue);
     assert!(failed(Duration::from_secs(5)).await);
 }
 
 #[tokio::test]
-async fn a_node_alone_whose_disk_is_slow_refuses_what_it_cannot_commit_and_decides_nothing_without_it() {
+async fn a_standalone_node_with_a_stalled_disk_rejects_requests_and_never_degrades() {
     let policies = [OnUnavailable::Local, OnUnavailable::Deny, OnUnavailable::Allow];
     let algorithms = [token_bucket(1, HOUR, 10), Algorithm::Concurrency { permits: 10, ttl_ns: HOUR }];
     for (on_unavailable, algorithm) in policies.into_iter().flat_map(|policy| algorithms.map(|kind| (policy, kind))) {
@@ -47,12 +47,12 @@ async fn a_node_alone_whose_disk_is_slow_refuses_what_it_cannot_commit_and_decid
         assert!(fixture.acquire("a", 1).await.allowed);
         fixture.storage.set_stuck(true);
         fixture.clock.pass(10 * SECOND);
-        let ask_for_long = async {
+        let keep_requesting = async {
             let until = Instant::now() + QUORUM_TIMEOUT + Duration::from_millis(500);
             while Instant::now() < until {
                 // More than the leader may have asked for ahead of need.
                 match fixture.try_acquire("a", 3, Duration::ZERO).await {
-                    Err(refused) => assert_eq!(refused, AcquireError::Overdue, "{on_unavailable:?}"),
+                    Err(error) => assert_eq!(error, AcquireError::Overdue, "{on_unavailable:?}"),
                     // Permits that are on their way count as out, also when nobody waits for them any more.
                     Ok(denied) => {
                         assert!(algorithm.is_of_permits() && !denied.allowed && !denied.degraded, "{denied:?}");
@@ -61,7 +61,7 @@ async fn a_node_alone_whose_disk_is_slow_refuses_what_it_cannot_commit_and_decid
             }
         };
         tokio::select! {
-            () = ask_for_long => {}
+            () = keep_requesting => {}
             () = tick(&fixture) => unreachable!("the clock is turned for ever"),
         }
         fixture.storage.set_stuck(false);
@@ -73,7 +73,7 @@ async fn a_node_alone_whose_disk_is_slow_refuses_what_it_cannot_commit_and_decid
 }
 
 #[tokio::test]
-async fn without_commits_a_settlement_is_neither_promised_nor_waited_for() {
+async fn a_settlement_that_cannot_commit_fails_and_applies_at_most_once() {
     let fixture = Fixture::start(vec![limit("slow", token_bucket(1, HOUR, 10))]).await;
     let token = fixture.reservation(&fixture.acquire("a", 8).await, 8);
     fixture.storage.set_stuck(true);
@@ -81,12 +81,12 @@ async fn without_commits_a_settlement_is_neither_promised_nor_waited_for() {
         let first = fixture.settle(&token, 3).await;
         (first, fixture.settle(&token, 3).await)
     };
-    let answers = tokio::select! {
-        answers = settle_twice => answers,
+    let results = tokio::select! {
+        results = settle_twice => results,
         () = tick(&fixture) => unreachable!("the clock is turned for ever"),
     };
     let unavailable = Err(SettleReservationError::Unavailable);
-    assert_eq!(answers, (unavailable.clone(), unavailable), "it is not settled before it is committed");
+    assert_eq!(results, (unavailable.clone(), unavailable), "it is not settled before it is committed");
     fixture.storage.set_stuck(false);
     let settled = fixture.settle(&token, 3).await;
     assert!(!matches!(settled, Ok(Settled { returned: 6.., .. })), "{settled:?}");

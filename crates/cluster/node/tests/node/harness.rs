@@ -72,9 +72,9 @@ impl Clock for TestClock {
 }
 
 /// Numbers that are not random, and differ.
-pub(crate) struct Numbers(pub(crate) AtomicU64);
+pub(crate) struct TestEntropy(pub(crate) AtomicU64);
 
-impl Entropy for Numbers {
+impl Entropy for TestEntropy {
     fn bits(&self) -> u128 {
         u128::from(self.0.fetch_add(0x9e37_79b9_7f4a_7c15, Ordering::SeqCst))
     }
@@ -112,24 +112,24 @@ impl Events for Recorder {
 
 /// A receiver of alerts, and what has arrived there.
 #[derive(Clone, Default)]
-pub(crate) struct Letters {
+pub(crate) struct TestNotifier {
     pub(crate) arrived: Arc<Mutex<Vec<Delivery>>>,
     /// The results of the next attempts, last first. Later attempts succeed.
     pub(crate) failures: Arc<parking_lot::Mutex<Vec<Attempt>>>,
     /// The receiver answers when it gets this lock.
-    pub(crate) answering: Arc<tokio::sync::Mutex<()>>,
+    pub(crate) response_lock: Arc<tokio::sync::Mutex<()>>,
 }
 
-impl Notifier for Letters {
+impl Notifier for TestNotifier {
     fn probe(&self) -> BoxFuture<'static, Vec<(String, Result<(), String>)>> {
         Box::pin(async { vec![("slack".to_owned(), Ok(()))] })
     }
 
     fn deliver(&self, delivery: Delivery) -> BoxFuture<'static, Attempt> {
         self.arrived.lock().expect("nobody panics with it").push(delivery);
-        let (answering, failure) = (Arc::clone(&self.answering), self.failures.lock().pop());
+        let (response_lock, failure) = (Arc::clone(&self.response_lock), self.failures.lock().pop());
         Box::pin(async move {
-            drop(answering.lock().await);
+            drop(response_lock.lock().await);
             failure.unwrap_or(Attempt::Delivered("ok".to_owned()))
         })
     }
@@ -137,7 +137,7 @@ impl Notifier for Letters {
 
 /// Memory that a test can make as slow as a full disk: while it is stuck, no sync completes.
 #[derive(Clone)]
-pub(crate) struct StickyStorage {
+pub(crate) struct FaultyStorage {
     inner: MemoryStorage,
     fault: Arc<parking_lot::Mutex<Option<StorageHealth>>>,
     stuck: tokio::sync::watch::Sender<bool>,
@@ -145,7 +145,7 @@ pub(crate) struct StickyStorage {
     pub(crate) unreadable: Arc<Mutex<Vec<GroupId>>>,
 }
 
-impl StickyStorage {
+impl FaultyStorage {
     pub(crate) fn new() -> Self {
         Self {
             inner: MemoryStorage::new(),
@@ -165,7 +165,7 @@ impl StickyStorage {
     }
 }
 
-impl Storage for StickyStorage {
+impl Storage for FaultyStorage {
     fn write(&self, batch: LogBatch) -> Completion {
         self.inner.write(batch)
     }
@@ -221,20 +221,20 @@ impl Storage for StickyStorage {
 pub(crate) struct Fixture {
     pub(crate) clock: Arc<TestClock>,
     pub(crate) recorder: Arc<Recorder>,
-    pub(crate) storage: StickyStorage,
+    pub(crate) storage: FaultyStorage,
     pub(crate) node: Arc<Node>,
     limits: Vec<Limit>,
 }
 
 impl Fixture {
     pub(crate) async fn start(limits: Vec<Limit>) -> Self {
-        let (clock, recorder, storage) = (TestClock::new(), Arc::new(Recorder::default()), StickyStorage::new());
+        let (clock, recorder, storage) = (TestClock::new(), Arc::new(Recorder::default()), FaultyStorage::new());
         let node = start(&limits, &clock, &recorder, &storage, 1_000_000).await;
         Self { clock, recorder, storage, node, limits }
     }
 
-    pub(crate) async fn start_with_room_for(max_buckets: u64, limits: Vec<Limit>) -> Self {
-        let (clock, recorder, storage) = (TestClock::new(), Arc::new(Recorder::default()), StickyStorage::new());
+    pub(crate) async fn start_with_max_buckets(max_buckets: u64, limits: Vec<Limit>) -> Self {
+        let (clock, recorder, storage) = (TestClock::new(), Arc::new(Recorder::default()), FaultyStorage::new());
         let node = start(&limits, &clock, &recorder, &storage, max_buckets).await;
         Self { clock, recorder, storage, node, limits }
     }
@@ -287,11 +287,11 @@ async fn start(
     limits: &[Limit],
     clock: &Arc<TestClock>,
     recorder: &Arc<Recorder>,
-    storage: &StickyStorage,
+    storage: &FaultyStorage,
     max_buckets: u64,
 ) -> Arc<Node> {
     // A process that is started anew draws other numbers than the one before.
-    let entropy: Arc<dyn Entropy> = Arc::new(Numbers(AtomicU64::new(BOOTS.fetch_add(1, Ordering::SeqCst))));
+    let entropy: Arc<dyn Entropy> = Arc::new(TestEntropy(AtomicU64::new(BOOTS.fetch_add(1, Ordering::SeqCst))));
     let identity = NodeIdentity::of_data(storage, 1, &*entropy).await.expect("the data is this node's");
     let options = NodeOptions {
         identity,
@@ -322,7 +322,7 @@ async fn start(
         events: Arc::clone(recorder) as Arc<dyn Events>,
         storage: Arc::new(storage.clone()),
         records: Arc::new(MemoryRecords::default()),
-        notifier: Arc::new(Letters::default()),
+        notifier: Arc::new(TestNotifier::default()),
     };
     let (transport, inbound) = MemoryNetwork::new().join(NodeId(1));
     let link = Link { transport: Arc::new(transport), inbound };
@@ -349,7 +349,7 @@ pub(crate) fn request<'a>(labels: &'a [Label<'a>], cost: u64) -> Request<'a> {
 }
 
 /// Lets timers fire, while the test clocks stand still.
-pub(crate) async fn pause(ms: u64) {
+pub(crate) async fn sleep_ms(ms: u64) {
     tokio::time::sleep(Duration::from_millis(ms)).await;
 }
 

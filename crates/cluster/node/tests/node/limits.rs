@@ -11,7 +11,7 @@ use crate::harness::{Fixture, SECOND, limit, quota, token_bucket};
 const HOUR: i64 = 3_600 * SECOND;
 
 #[tokio::test]
-async fn a_change_holds_from_the_next_decision_up_and_down() {
+async fn raising_or_lowering_a_limit_applies_to_the_next_decision() {
     // (before, units spent, after, units left at once)
     let cases = [
         (token_bucket(1, HOUR, 10), 10, token_bucket(1, HOUR, 15), 5),
@@ -39,7 +39,7 @@ async fn a_change_holds_from_the_next_decision_up_and_down() {
 }
 
 #[tokio::test]
-async fn a_faster_pace_refills_faster_at_once() {
+async fn a_higher_rate_applies_immediately() {
     let fixture = Fixture::start(vec![limit("only", token_bucket(1, HOUR, 10))]).await;
     assert_eq!(fixture.admitted("a").await, 10);
     fixture.node.put_limit(limit("only", token_bucket(10, SECOND, 10))).await.expect("committed");
@@ -48,7 +48,7 @@ async fn a_faster_pace_refills_faster_at_once() {
 }
 
 #[tokio::test]
-async fn a_limit_that_is_gone_limits_nobody_and_one_made_anew_starts_afresh() {
+async fn a_deleted_limit_stops_matching_and_a_recreated_one_starts_full() {
     let fixture = Fixture::start(vec![limit("only", token_bucket(1, HOUR, 2))]).await;
     assert_eq!(fixture.admitted("a").await, 2);
     let name = LimitName::new("only").expect("a valid name");
@@ -61,7 +61,7 @@ async fn a_limit_that_is_gone_limits_nobody_and_one_made_anew_starts_afresh() {
 }
 
 #[tokio::test]
-async fn a_bucket_that_is_reset_is_whole_even_after_a_crash() {
+async fn a_reset_bucket_is_full_even_after_a_crash() {
     let fixture = Fixture::start(vec![limit("only", token_bucket(1, HOUR, 5))]).await;
     assert_eq!(fixture.admitted("a").await, 5);
     let labels = BTreeMap::from([("user".to_owned(), "a".to_owned())]);
@@ -74,22 +74,22 @@ async fn a_bucket_that_is_reset_is_whole_even_after_a_crash() {
 }
 
 #[tokio::test]
-async fn a_look_is_not_denied_because_others_wait_for_the_change_too() {
+async fn a_peek_is_not_denied_while_requests_wait_for_a_limit_change() {
     let fixture = Fixture::start(vec![limit("only", token_bucket(1_000, SECOND, 100))]).await;
-    let mut looks = 0;
+    let mut peeks = 0;
     for change in 1..=20 {
         let algorithm = token_bucket(1_000, SECOND, 100 + change);
         let changing = fixture.node.put_limit(limit("only", algorithm));
         let mut changing = std::pin::pin!(changing);
         let mut done = None;
         while done.is_none() {
-            let user = looks.to_string();
-            let asked = join_all([1, 1, 1, 0].map(|cost| fixture.acquire(&user, cost)));
+            let user = peeks.to_string();
+            let requests = join_all([1, 1, 1, 0].map(|cost| fixture.acquire(&user, cost)));
             let changed = async { done = poll_immediate(&mut changing).await };
-            let (verdicts, ()) = tokio::join!(asked, changed);
-            let look = &verdicts[3];
-            assert!(look.allowed, "change {change}: {look:?}");
-            looks += 1;
+            let (verdicts, ()) = tokio::join!(requests, changed);
+            let peek = &verdicts[3];
+            assert!(peek.allowed, "change {change}: {peek:?}");
+            peeks += 1;
             tokio::task::yield_now().await;
         }
         done.expect("it is done").expect("committed");

@@ -23,7 +23,7 @@ async fn pass(fixture: &Fixture, span: Duration) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leaky_bucket_lets_requests_through_in_order_at_its_pace() {
+async fn a_leaky_bucket_admits_requests_in_order_at_its_rate() {
     let fixture = Arc::new(Fixture::start(vec![limit("queue", leaky_bucket(10, SECOND, 5))]).await);
     let (passed, mut order) = tokio::sync::mpsc::unbounded_channel();
     let mut tasks = Vec::new();
@@ -51,7 +51,7 @@ async fn a_leaky_bucket_lets_requests_through_in_order_at_its_pace() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_has_not_the_patience_is_told_at_once_how_long_it_takes() {
+async fn a_request_whose_maximum_wait_is_too_short_is_denied_immediately() {
     let fixture = Fixture::start(vec![limit("queue", leaky_bucket(10, SECOND, 5))]).await;
     assert!(fixture.acquire("a", 1).await.allowed);
     let denied = fixture.try_acquire("a", 1, Duration::from_millis(50)).await.expect("it is decided");
@@ -60,7 +60,7 @@ async fn who_has_not_the_patience_is_told_at_once_how_long_it_takes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_full_queue_takes_nobody_more() {
+async fn a_full_queue_denies_further_requests() {
     let fixture = Arc::new(Fixture::start(vec![limit("queue", leaky_bucket(1, SECOND, 2))]).await);
     assert!(fixture.acquire("a", 1).await.allowed);
     for _ in 0..2 {
@@ -76,7 +76,7 @@ async fn a_full_queue_takes_nobody_more() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_token_bucket_lets_wait_too() {
+async fn a_token_bucket_queues_requests_too() {
     let fixture = Arc::new(Fixture::start(vec![limit("bucket", token_bucket(10, SECOND, 3))]).await);
     assert_eq!(fixture.admitted("a").await, 3);
     let waiting = {
@@ -94,7 +94,7 @@ fn waiting(fixture: &Arc<Fixture>, patience: Duration) -> JoinHandle<Result<Verd
 }
 
 #[tokio::test(start_paused = true)]
-async fn more_may_wait_than_the_bucket_holds() {
+async fn a_queue_may_exceed_the_capacity_of_its_bucket() {
     let second = Duration::from_secs(1);
     let algorithms = [
         token_bucket(10, SECOND, 1),
@@ -117,7 +117,7 @@ async fn more_may_wait_than_the_bucket_holds() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_waits_for_a_permit_gets_it_when_another_is_settled() {
+async fn a_queued_request_gets_the_permit_that_a_settlement_releases() {
     let permits = Algorithm::Concurrency { permits: 1, ttl_ns: 3_600 * SECOND };
     let fixture = Arc::new(Fixture::start(vec![limit("permits", permits)]).await);
     let held = fixture.acquire("a", 1).await;
@@ -136,7 +136,7 @@ async fn who_waits_for_a_permit_gets_it_when_another_is_settled() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_waits_behind_others_is_answered_when_its_own_patience_ends() {
+async fn a_request_behind_others_is_denied_after_its_own_maximum_wait() {
     let permits = Algorithm::Concurrency { permits: 1, ttl_ns: 3_600 * SECOND };
     let fixture = Arc::new(Fixture::start(vec![limit("permits", permits)]).await);
     assert!(fixture.acquire("a", 1).await.allowed);
@@ -149,7 +149,7 @@ async fn who_waits_behind_others_is_answered_when_its_own_patience_ends() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_permit_is_waited_for_beside_other_limits_too() {
+async fn a_request_with_several_limits_can_wait_for_a_permit() {
     let permits = limit("permits", Algorithm::Concurrency { permits: 1, ttl_ns: 3_600 * SECOND });
     let fixture = Arc::new(Fixture::start(vec![limit("fast", token_bucket(1_000, SECOND, 1_000)), permits]).await);
     let held = fixture.acquire("a", 1).await;
@@ -162,7 +162,7 @@ async fn a_permit_is_waited_for_beside_other_limits_too() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_that_goes_away_while_it_waits_is_charged_nothing() {
+async fn a_request_that_is_cancelled_in_the_queue_is_not_charged() {
     let limits = vec![limit("every", token_bucket(1, SECOND, 1)), limit("other", token_bucket(1_000, SECOND, 1_000))];
     for limits in [limits[..1].to_vec(), limits] {
         let fixture = Arc::new(Fixture::start(limits).await);
@@ -176,7 +176,7 @@ async fn a_client_that_goes_away_while_it_waits_is_charged_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_stops_sheds_who_waits_and_charges_nobody() {
+async fn a_stopping_node_sheds_queued_requests_without_charging_them() {
     let limits = vec![limit("every", token_bucket(1, SECOND, 1)), limit("other", token_bucket(1_000, SECOND, 1_000))];
     for limits in [limits[..1].to_vec(), limits] {
         let fixture = Arc::new(Fixture::start(limits).await);
@@ -195,7 +195,7 @@ async fn a_node_that_stops_sheds_who_waits_and_charges_nobody() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn nobody_passes_a_queued_request_that_waits_for_its_grant() {
+async fn no_request_overtakes_a_queued_one_that_waits_for_its_grant() {
     let fixture = Arc::new(Fixture::start(vec![limit("bucket", token_bucket(10, SECOND, 100))]).await);
     assert!(fixture.acquire("a", 100).await.allowed);
     let large = {
@@ -212,7 +212,7 @@ async fn nobody_passes_a_queued_request_that_waits_for_its_grant() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_has_just_the_patience_that_it_takes_passes_before_those_behind() {
+async fn a_request_whose_maximum_wait_just_suffices_is_admitted_first() {
     let fixture = Arc::new(Fixture::start(vec![limit("bucket", token_bucket(10, SECOND, 1))]).await);
     assert!(fixture.acquire("a", 1).await.allowed);
     let first = waiting(&fixture, Duration::from_millis(100));
@@ -224,7 +224,7 @@ async fn who_has_just_the_patience_that_it_takes_passes_before_those_behind() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_fullest_queue_is_told_until_it_is_empty() {
+async fn the_fullest_queue_is_reported_until_it_is_empty() {
     let permits = Algorithm::Concurrency { permits: 1, ttl_ns: 3_600 * SECOND };
     let fixture = Arc::new(Fixture::start(vec![limit("permits", permits)]).await);
     assert!(fixture.acquire("a", 1).await.allowed);

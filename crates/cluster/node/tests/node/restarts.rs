@@ -39,7 +39,7 @@ async fn a_crash_costs_at_most_the_horizon() {
 }
 
 #[tokio::test]
-async fn stopping_in_order_loses_nothing() {
+async fn a_graceful_restart_loses_no_units() {
     let cases = [
         (token_bucket(10, SECOND, 100), 5, 95),
         (token_bucket(10, SECOND, 100), 60, 40),
@@ -74,7 +74,7 @@ async fn no_step_of_the_wall_clock_refills_or_starves() {
 }
 
 #[tokio::test]
-async fn time_away_counts_after_a_reboot_and_never_backwards() {
+async fn downtime_counts_after_a_reboot_and_is_never_negative() {
     let fixture = Fixture::start(vec![limit("slow", token_bucket(10, HOUR, 10))]).await;
     assert_eq!(fixture.admitted("a").await, 10);
     let fixture = fixture
@@ -94,7 +94,7 @@ async fn time_away_counts_after_a_reboot_and_never_backwards() {
 }
 
 #[tokio::test]
-async fn a_limit_that_a_call_made_survives_a_crash() {
+async fn a_limit_created_through_the_api_survives_a_crash() {
     let fixture = Fixture::start(vec![limit("file", token_bucket(1, HOUR, 3))]).await;
     assert!(fixture.node.put_limit(limit("call", token_bucket(1, HOUR, 2))).await.expect("committed"));
     assert!(!fixture.node.put_limit(limit("file", token_bucket(1, HOUR, 9))).await.expect("committed"));
@@ -118,7 +118,7 @@ async fn a_reservation_is_settled_once_whatever_happens_in_between() {
 }
 
 #[tokio::test]
-async fn a_reservation_of_before_a_crash_gives_nothing_back_and_says_so() {
+async fn a_reservation_from_before_a_crash_reports_no_refund() {
     let fixture = Fixture::start(vec![limit("slow", token_bucket(1, HOUR, 10))]).await;
     let token = fixture.reservation(&fixture.acquire("a", 6).await, 6);
     let fixture = fixture.crash_and_restart(|_| {}).await;

@@ -46,13 +46,13 @@ async fn while_time_passes<T>(fixture: &Fixture, what: impl Future<Output = T>) 
         }
     };
     tokio::select! {
-        answer = what => answer,
+        result = what => result,
         () = passes => unreachable!("the clock is turned for ever"),
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn of_settlements_at_once_one_wins_in_all_parts() {
+async fn one_of_concurrent_settlements_wins_in_all_parts() {
     let fixture = Fixture::start(vec![wide("a"), wide("b"), wide("c")]).await;
     for user in 0..40 {
         let user = format!("user{user}");
@@ -68,7 +68,7 @@ async fn of_settlements_at_once_one_wins_in_all_parts() {
 }
 
 #[tokio::test]
-async fn a_settlement_that_was_cut_short_is_completed_as_it_was_begun() {
+async fn an_interrupted_settlement_completes_with_one_amount_in_all_parts() {
     let fixture = Fixture::start(vec![wide("a"), wide("b"), wide("c")]).await;
     let token = fixture.reservation(&reserve(&fixture, "u", 10, None).await, 10);
     fixture.storage.set_stuck(true);
@@ -84,7 +84,7 @@ async fn a_settlement_that_was_cut_short_is_completed_as_it_was_begun() {
 
 /// The node gives up waiting for the commit once, and asks again by itself: that is no second settlement.
 #[tokio::test]
-async fn a_first_and_only_settlement_is_never_told_that_it_was_done_before() {
+async fn an_internal_retry_does_not_report_a_settlement_as_a_duplicate() {
     let fixture = Fixture::start(vec![wide("a")]).await;
     for user in 0..5 {
         let user = format!("user{user}");
@@ -96,9 +96,9 @@ async fn a_first_and_only_settlement_is_never_told_that_it_was_done_before() {
             tokio::time::sleep(Duration::from_millis(110)).await;
             fixture.storage.set_stuck(false);
         };
-        let (told, ()) = tokio::join!(fixture.settle(&token, 4), slow_disk);
+        let (reported, ()) = tokio::join!(fixture.settle(&token, 4), slow_disk);
         let done = settled(10, 4, 6, 0);
-        assert!(told == Ok(done) || told == Err(SettleReservationError::Unavailable), "{told:?}");
+        assert!(reported == Ok(done) || reported == Err(SettleReservationError::Unavailable), "{reported:?}");
         assert_eq!(fixture.settle(&token, 4).await, Err(SettleReservationError::AlreadySettled));
         assert_eq!(left(&fixture, &user).await, [96]);
     }
@@ -115,8 +115,8 @@ async fn a_settlement_charges_at_most_ten_bursts_unless_the_limit_says_otherwise
         let fixture = Fixture::start(vec![limit, wide("z")]).await;
         let token = fixture.reservation(&reserve(&fixture, "u", 10, None).await, 10);
         for actual in [10 + max_debt + 1, 1_000_000_000_000, u64::MAX] {
-            let refused = SettleReservationError::TooMuchDebt { limit: name.clone(), max_debt, unit: Unit::default() };
-            assert_eq!(fixture.settle(&token, actual).await, Err(refused), "{name} at {actual}");
+            let error = SettleReservationError::TooMuchDebt { limit: name.clone(), max_debt, unit: Unit::default() };
+            assert_eq!(fixture.settle(&token, actual).await, Err(error), "{name} at {actual}");
         }
         assert_eq!(left(&fixture, "u").await[1], 90, "nothing is settled");
         let charged = settled(10, 10 + max_debt, 0, max_debt);
@@ -125,7 +125,7 @@ async fn a_settlement_charges_at_most_ten_bursts_unless_the_limit_says_otherwise
 }
 
 #[tokio::test]
-async fn a_limit_in_shadow_refuses_no_settlement() {
+async fn a_shadow_limit_rejects_no_settlement() {
     let shadow = Limit { shadow: true, ..limit("shadow", token_bucket(1, HOUR, 10)) };
     let fixture = Fixture::start(vec![wide("a"), shadow]).await;
     let token = fixture.reservation(&reserve(&fixture, "u", 5, None).await, 5);
@@ -159,9 +159,9 @@ async fn a_reservation_lasts_at_least_as_long_as_its_permits() {
         ("as asked for", vec![named(wide("a"), 5 * SECOND)], Some(hour), hour),
         ("longer than the permit", vec![named(permits(SECOND), SECOND), named(wide("b"), HOUR)], Some(hour), hour),
     ];
-    for (claim, limits, asked, expected) in cases {
+    for (claim, limits, requested, expected) in cases {
         let fixture = Fixture::start(limits).await;
-        assert_eq!(Duration::from_nanos(reserve(&fixture, "u", 1, asked).await.ttl_ns as u64), expected, "{claim}");
+        assert_eq!(Duration::from_nanos(reserve(&fixture, "u", 1, requested).await.ttl_ns as u64), expected, "{claim}");
     }
 }
 
@@ -206,11 +206,11 @@ async fn a_reservation_that_took_nothing_is_settled_once_and_in_time() {
 }
 
 #[tokio::test]
-async fn a_reservation_has_one_end_in_all_its_limits() {
+async fn a_reservation_expires_at_one_time_in_all_its_limits() {
     let short = Limit { reservation_ttl_ns: 3 * SECOND, ..wide("short") };
     let fixture = Fixture::start(vec![wide("a"), short, wide("z")]).await;
-    let asked = Some(Duration::from_secs(30));
-    for (ttl, ttl_ns) in [(None, 3 * SECOND), (asked, 30 * SECOND)] {
+    let requested = Some(Duration::from_secs(30));
+    for (ttl, ttl_ns) in [(None, 3 * SECOND), (requested, 30 * SECOND)] {
         let verdict = reserve(&fixture, "u", 10, ttl).await;
         assert_eq!(verdict.ttl_ns, ttl_ns);
         let late = fixture.reservation(&verdict, 5);
@@ -227,13 +227,17 @@ async fn a_reservation_has_one_end_in_all_its_limits() {
 }
 
 #[tokio::test]
-async fn a_limit_in_shadow_is_listed_though_its_bucket_cannot_be_asked() {
+async fn a_shadow_limit_is_listed_even_if_its_shard_is_unavailable() {
     let shadow = Limit { shadow: true, ..limit("shadow", Algorithm::FixedWindow(quota(7, HOUR), None)) };
     let fixture = Fixture::start(vec![shadow]).await;
     fixture.storage.set_stuck(true);
     let verdict = while_time_passes(&fixture, fixture.acquire("u", 1)).await;
-    let [told] = verdict.limits.as_slice() else { panic!("it is listed: {verdict:?}") };
-    assert!(verdict.allowed && told.allowed && told.limit.shadow);
-    assert_eq!(told.status.limit, 7);
-    assert_eq!(told.is_undecided, verdict.limits[0].status.remaining == 0, "its figures are known or said not to be");
+    let [reported] = verdict.limits.as_slice() else { panic!("it is listed: {verdict:?}") };
+    assert!(verdict.allowed && reported.allowed && reported.limit.shadow);
+    assert_eq!(reported.status.limit, 7);
+    assert_eq!(
+        reported.is_undecided,
+        verdict.limits[0].status.remaining == 0,
+        "its figures are known or said not to be"
+    );
 }

@@ -36,7 +36,7 @@ async fn a_denied_request_consumes_none_of_its_limits() {
 }
 
 #[tokio::test]
-async fn a_denied_answer_tells_of_limits_that_did_not_deny_what_their_buckets_have() {
+async fn a_denial_reports_the_true_status_of_the_other_limits() {
     let hour = Algorithm::FixedWindow(quota(60, HOUR), None);
     let permits = Algorithm::Concurrency { permits: 60, ttl_ns: HOUR };
     for wide in [token_bucket(60, HOUR, 60), hour, Algorithm::SlidingWindow(quota(60, HOUR)), permits] {
@@ -44,19 +44,19 @@ async fn a_denied_answer_tells_of_limits_that_did_not_deny_what_their_buckets_ha
         for (cost, passes, left) in [(40, true, 20), (20, false, 20), (5, true, 15), (15, false, 15)] {
             let verdict = fixture.acquire("a", cost).await;
             assert_eq!(verdict.allowed, passes, "{cost} of {wide:?}");
-            let figures = &verdict.limits[1];
+            let decided = &verdict.limits[1];
             let labels = std::collections::BTreeMap::from([("user".to_owned(), "a".to_owned())]);
             let bucket = fixture.node.bucket("wide", "app", &labels).await.expect("decided").expect("there is one");
-            assert!(figures.allowed && figures.status.retry_after_ns == 0, "{figures:?}");
-            assert_eq!(figures.status.remaining, left, "{cost} of {wide:?}");
-            assert_eq!(figures.status.remaining, bucket.remaining, "{cost} of {wide:?}");
-            assert_eq!(figures.status.reset_after_ns, bucket.reset_after_ns, "{cost} of {wide:?}");
+            assert!(decided.allowed && decided.status.retry_after_ns == 0, "{decided:?}");
+            assert_eq!(decided.status.remaining, left, "{cost} of {wide:?}");
+            assert_eq!(decided.status.remaining, bucket.remaining, "{cost} of {wide:?}");
+            assert_eq!(decided.status.reset_after_ns, bucket.reset_after_ns, "{cost} of {wide:?}");
         }
     }
 }
 
 #[tokio::test]
-async fn a_limit_in_shadow_counts_and_reports_but_never_denies() {
+async fn a_shadow_limit_counts_and_reports_but_never_denies() {
     let shadow = Limit { shadow: true, ..limit("shadow", token_bucket(1, HOUR, 2)) };
     let fixture = Fixture::start(vec![shadow, limit("real", token_bucket(1, HOUR, 5))]).await;
     let mut verdicts = Vec::new();
@@ -70,7 +70,7 @@ async fn a_limit_in_shadow_counts_and_reports_but_never_denies() {
 }
 
 #[tokio::test]
-async fn a_cost_that_never_fits_a_limit_in_shadow_passes() {
+async fn a_cost_beyond_the_capacity_of_a_shadow_limit_is_admitted() {
     let shadow = Limit { shadow: true, ..limit("shadow", token_bucket(1, HOUR, 2)) };
     let fixture = Fixture::start(vec![shadow, limit("real", token_bucket(1, HOUR, 5))]).await;
     let verdict = fixture.acquire("a", 4).await;
@@ -144,7 +144,7 @@ async fn a_request_cannot_create_more_buckets_than_the_node_may_hold() {
     let full = Err(AcquireError::NoRoom);
     for (limits, earlier_users, expected) in [(3, 2, Ok(true)), (10, 0, Ok(true)), (6, 1, full.clone()), (20, 0, full)]
     {
-        let fixture = Fixture::start_with_room_for(10, (0..limits).map(eventual).collect()).await;
+        let fixture = Fixture::start_with_max_buckets(10, (0..limits).map(eventual).collect()).await;
         assert!(fixture.acquire("a", 0).await.allowed, "the shards are ready");
         for user in 0..earlier_users {
             assert!(fixture.acquire(&user.to_string(), 1).await.allowed);

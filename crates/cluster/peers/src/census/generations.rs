@@ -19,7 +19,7 @@ use crate::peers::wire::Generation;
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub(super) struct Generations {
     own: BTreeMap<NodeId, u64>,
-    heard: BTreeMap<NodeId, Generation>,
+    received: BTreeMap<NodeId, Generation>,
     /// A peer that has seen a later generation of this node's data.
     pub(super) outdated_by: Option<NodeId>,
 }
@@ -31,15 +31,15 @@ impl Generations {
     }
 
     /// Returns the latest generation that a peer has reported.
-    pub(super) fn heard(&self, peer: NodeId) -> Option<Generation> {
-        self.heard.get(&peer).copied()
+    pub(super) fn received(&self, peer: NodeId) -> Option<Generation> {
+        self.received.get(&peer).copied()
     }
 
     /// Records a peer's generation. Messages may arrive out of order.
-    pub(super) fn note(&mut self, peer: NodeId, told: Generation) {
-        let known = self.heard.entry(peer).or_insert(told);
-        if known.instance != told.instance || known.number < told.number {
-            *known = told;
+    pub(super) fn note(&mut self, peer: NodeId, reported: Generation) {
+        let known = self.received.entry(peer).or_insert(reported);
+        if known.instance != reported.instance || known.number < reported.number {
+            *known = reported;
         }
     }
 
@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn a_counter_rises_when_it_was_heard_and_is_outdated_by_a_higher_one() {
+    fn a_counter_advances_when_acknowledged_and_is_outdated_by_a_higher_one() {
         for (claim, remembered, expected) in [
             ("the peer has not heard it yet", generation(7, 4), (5, None)),
             ("the peer has heard it", generation(7, 5), (6, None)),
@@ -85,9 +85,9 @@ mod tests {
     #[test]
     fn the_generation_of_a_peer_goes_back_only_with_other_data() {
         let mut generations = Generations::default();
-        for (told, expected) in [((7, 5), (7, 5)), ((7, 6), (7, 6)), ((7, 2), (7, 6)), ((8, 0), (8, 0))] {
-            generations.note(2, generation(told.0, told.1));
-            assert_eq!(generations.heard(2), Some(generation(expected.0, expected.1)));
+        for (reported, expected) in [((7, 5), (7, 5)), ((7, 6), (7, 6)), ((7, 2), (7, 6)), ((8, 0), (8, 0))] {
+            generations.note(2, generation(reported.0, reported.1));
+            assert_eq!(generations.received(2), Some(generation(expected.0, expected.1)));
         }
     }
 }

@@ -20,10 +20,10 @@ use crate::peers::wire::{Notice, PeerPart, Pong, Request};
 use crate::timeouts::{MAX_ROUND_TRIP, MIN_SAMPLES, TimeoutSettings, Timeouts};
 
 /// A peer that is silent for this long is considered down. Nodes send their status four times a second.
-const ALIVE: Duration = Duration::from_millis(1_000);
+const DOWN_AFTER: Duration = Duration::from_millis(1_000);
 
 /// A replica that is silent for this long has missed several heartbeats, so no commit can count on it.
-const RESPONSIVE: Duration = Duration::from_millis(300);
+const UNRESPONSIVE_AFTER: Duration = Duration::from_millis(300);
 
 /// Round trips that a Raft call may take. After an idle period, TCP's slow start needs this many for a large entry.
 const RAFT_ROUND_TRIPS: u32 = 6;
@@ -37,7 +37,7 @@ pub enum PeerError {
     #[error(transparent)]
     Call(#[from] CallError),
     #[error("failed to decode peer response: {0}")]
-    Garbled(String),
+    Undecodable(String),
 }
 
 /// The client for all peers.
@@ -49,7 +49,7 @@ pub struct Peers {
     calls: Calls,
     timeouts: Timeouts,
     /// The sequence number of the last service message sent to each peer.
-    told: Mutex<BTreeMap<NodeId, u64>>,
+    sequences: Mutex<BTreeMap<NodeId, u64>>,
     /// One entry for each node number that this process has known.
     holders: Mutex<BTreeMap<NodeId, Holder>>,
 }
@@ -77,7 +77,7 @@ impl Peers {
             transport,
             calls,
             timeouts: Timeouts::default(),
-            told: Mutex::default(),
+            sequences: Mutex::default(),
             holders: Mutex::default(),
         }
     }
@@ -162,8 +162,8 @@ impl Peers {
         deadline: Duration,
     ) -> Result<A, PeerError> {
         let deadline = self.timeouts.extend(deadline, 1);
-        let answer = self.calls.call(tollgate_transport::NodeId(to), encode_request(request), deadline).await?;
-        decode(&answer).map_err(|error| PeerError::Garbled(error.to_string()))
+        let response = self.calls.call(tollgate_transport::NodeId(to), encode_request(request), deadline).await?;
+        decode(&response).map_err(|error| PeerError::Undecodable(error.to_string()))
     }
 
     /// Sends a one-way notice, which may be lost.
@@ -177,16 +177,16 @@ impl Peers {
     }
 
     /// Sends a message to a service on a peer. Delivery is at most once.
-    pub fn tell_part(&self, part: PeerPart, to: NodeId, message: Bytes) {
+    pub fn send_to_service(&self, part: PeerPart, to: NodeId, message: Bytes) {
         // Number and queue under one lock, because the receiver drops messages that arrive too far out of order.
-        let mut told = self.told.lock();
-        let sequence = *told.entry(to).and_modify(|last| *last += 1).or_insert(1);
+        let mut sequences = self.sequences.lock();
+        let sequence = *sequences.entry(to).and_modify(|last| *last += 1).or_insert(1);
         self.tell(to, &Notice::Service { part, incarnation: self.incarnation, sequence, message });
     }
 
     /// Returns whether the node has sent a message recently. Always true for this node.
     pub fn is_alive(&self, peer: NodeId) -> bool {
-        self.silence(peer) < ALIVE
+        self.silence(peer) < DOWN_AFTER
     }
 
     /// Returns whether the node has sent a message within a request's deadline. Always true for this node.
@@ -196,7 +196,7 @@ impl Peers {
 
     /// Returns whether a majority of `voters` responds to this node's heartbeats, even if their disks do not.
     pub fn is_majority_responsive(&self, voters: &BTreeSet<NodeId>) -> bool {
-        let longest = self.timeouts.extend(RESPONSIVE, 1);
+        let longest = self.timeouts.extend(UNRESPONSIVE_AFTER, 1);
         2 * voters.iter().filter(|voter| self.silence(**voter) < longest).count() > voters.len()
     }
 
@@ -240,10 +240,10 @@ impl tollgate_raft::Calls for Peers {
     fn call(&self, to: NodeId, call: RaftCall, deadline: Duration) -> BoxFuture<'_, Result<Vec<u8>, CallFailure>> {
         let request = encode_request(&Request::Raft(call));
         let deadline = self.timeouts.extend(deadline, RAFT_ROUND_TRIPS);
-        let answer = self.calls.call(tollgate_transport::NodeId(to), request, deadline);
+        let response = self.calls.call(tollgate_transport::NodeId(to), request, deadline);
         async move {
-            match answer.await {
-                Ok(answer) => Ok(answer.to_vec()),
+            match response.await {
+                Ok(response) => Ok(response.to_vec()),
                 Err(CallError::RequestTooLarge { .. }) => Err(CallFailure::TooLarge),
                 Err(error) => Err(CallFailure::NoAnswer(error.to_string())),
             }
@@ -278,20 +278,20 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn messages_of_many_threads_leave_in_the_order_of_their_numbers() {
+    async fn concurrent_messages_are_sent_in_sequence_order() {
         const THREADS: u64 = 8;
         const EACH: u64 = 100;
-        let (network, (heard, mut sequences)) = (MemoryNetwork::new(), tokio::sync::mpsc::unbounded_channel());
+        let (network, (received, mut sequences)) = (MemoryNetwork::new(), tokio::sync::mpsc::unbounded_channel());
         let [sender, _receiver] = [1, 2].map(|node| {
             let (transport, inbound) = network.join(tollgate_transport::NodeId(node));
-            Peers::start(node, 1, Arc::new(transport), inbound, Sequences(heard.clone()))
+            Peers::start(node, 1, Arc::new(transport), inbound, Sequences(received.clone()))
         });
 
         // Messages that take a while to copy give the other threads time to overtake.
         let message = Bytes::from(vec![0; 64 << 10]);
         std::thread::scope(|threads| {
             for _thread in 0..THREADS {
-                threads.spawn(|| (0..EACH).for_each(|_| sender.tell_part(PeerPart::Llm, 2, message.clone())));
+                threads.spawn(|| (0..EACH).for_each(|_| sender.send_to_service(PeerPart::Llm, 2, message.clone())));
             }
         });
         for expected in 1..=THREADS * EACH {

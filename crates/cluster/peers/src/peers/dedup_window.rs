@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_frame_of_each_run_is_new_once_in_whatever_order_they_come() {
+    fn each_frame_is_new_once_in_any_arrival_order() {
         let mut seen = DedupWindow::default();
         let cases = [
             (1, 1, true),
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn the_run_that_was_heard_last_is_remembered_however_many_there_were() {
+    fn the_most_recent_incarnation_is_never_evicted() {
         let mut seen = DedupWindow::default();
         for incarnation in 2..100 {
             assert!(seen.is_new(1, incarnation), "a frame of the one that runs");

@@ -15,11 +15,11 @@ use tollgate_shard::{Answer, Requester, ShardRequest, ShardResponse};
 
 use crate::peers::queue_fill::QueueFill;
 use crate::peers::wire::{PeerBatch, RemoteAnswer, RemoteAsk};
-use crate::shard::reply::{Admission, Overloaded, Reply};
+use crate::shard::reply::{InFlightCounter, Overloaded, Reply};
 use crate::wake::Wake;
 
 /// Maximum requests in flight to one peer. Further requests are rejected immediately.
-const MAX_UNDER_WAY: usize = 65_536;
+const MAX_IN_FLIGHT: usize = 65_536;
 
 /// Requests for which the table of awaited responses always keeps its memory.
 const IDLE_CAPACITY: usize = 256;
@@ -31,7 +31,7 @@ pub struct Outbox {
     state: Mutex<State>,
     /// Wakes the sending actor; `None` while the peer has no actor.
     actor: ArcSwapOption<Wake>,
-    under_way: Admission,
+    in_flight: InFlightCounter,
 }
 
 /// The queues to all other nodes.
@@ -67,7 +67,7 @@ struct State {
     awaited: FxHashMap<u64, Awaited>,
     /// Sequence counters. They survive a restart of the actor.
     batches: u64,
-    requests: u64,
+    next_number: u64,
 }
 
 /// A request that waits for the response of another node.
@@ -75,24 +75,24 @@ struct State {
 struct Awaited {
     reply: Reply,
     /// The response to use on timeout.
-    unanswered: ShardResponse,
+    timeout_response: ShardResponse,
     until: Instant,
     /// False for a confirmation. It needs no commit, and must fail while its hold can still be released.
     has_grace: bool,
 }
 
 /// Times out requests by their numbers, so that a simulation does not depend on the order of a hash table.
-fn give_up_in_order(requests: BTreeMap<u64, Awaited>) {
-    for Awaited { reply, unanswered, .. } in requests.into_values() {
-        reply.send(unanswered);
+fn time_out_in_order(requests: BTreeMap<u64, Awaited>) {
+    for Awaited { reply, timeout_response, .. } in requests.into_values() {
+        reply.send(timeout_response);
     }
 }
 
 impl State {
     /// Queues a request, and returns its number.
     fn push(&mut self, shard: ShardId, request: ShardRequest, awaited: Option<Awaited>) -> u64 {
-        let number = self.requests;
-        self.requests += 1;
+        let number = self.next_number;
+        self.next_number += 1;
         tracing::debug!(shard, number, "request forwarded");
         self.asks.push(RemoteAsk { number, shard, request });
         if let Some(awaited) = awaited {
@@ -106,16 +106,21 @@ impl State {
     }
 }
 
-/// Takes the first `most` items.
-fn take_first<T>(items: &mut Vec<T>, most: usize) -> Vec<T> {
-    let rest = if items.len() > most { items.split_off(most) } else { Vec::new() };
+/// Takes the first `max_items` items.
+fn take_first<T>(items: &mut Vec<T>, max_items: usize) -> Vec<T> {
+    let rest = if items.len() > max_items { items.split_off(max_items) } else { Vec::new() };
     std::mem::replace(items, rest)
 }
 
 impl Outbox {
     /// Creates an empty queue for this run of the node.
     pub fn new(incarnation: u64) -> Self {
-        Self { incarnation, state: Mutex::default(), actor: ArcSwapOption::empty(), under_way: Admission::default() }
+        Self {
+            incarnation,
+            state: Mutex::default(),
+            actor: ArcSwapOption::empty(),
+            in_flight: InFlightCounter::default(),
+        }
     }
 
     /// Queues a request with the timeout `within`. Returns the response channel and the request number.
@@ -125,10 +130,10 @@ impl Outbox {
         request: ShardRequest,
         within: Duration,
     ) -> Result<(oneshot::Receiver<ShardResponse>, u64), Overloaded> {
-        let (reply, receiver) = self.under_way.here(MAX_UNDER_WAY)?;
+        let (reply, receiver) = self.in_flight.admit_local(MAX_IN_FLIGHT)?;
         let awaited = request.unprocessed(Answer::UNKNOWN).map(|response| Awaited {
             reply,
-            unanswered: response,
+            timeout_response: response,
             until: Instant::now() + within,
             has_grace: !matches!(request, ShardRequest::Confirm(_)),
         });
@@ -153,10 +158,10 @@ impl Outbox {
 
     /// Returns the fill level, measured in requests in flight.
     pub fn fill(&self) -> QueueFill {
-        QueueFill::new(self.under_way.under_way(), MAX_UNDER_WAY)
+        QueueFill::new(self.in_flight.count(), MAX_IN_FLIGHT)
     }
 
-    /// Registers the sending actor and wakes it. Returns the handle to pass to `end_service`.
+    /// Registers the sending actor and wakes it. Returns the handle to pass to `unregister`.
     pub fn serve(&self, wake: Wake) -> Arc<Wake> {
         let wake = Arc::new(wake);
         self.actor.store(Some(Arc::clone(&wake)));
@@ -165,23 +170,23 @@ impl Outbox {
     }
 
     /// Unregisters an actor. Fails all pending requests, unless another actor has already replaced it.
-    pub fn end_service(&self, wake: &Arc<Wake>) {
+    pub fn unregister(&self, wake: &Arc<Wake>) {
         let served = self.actor.compare_and_swap(wake, None);
         if served.as_ref().is_some_and(|served| Arc::ptr_eq(served, wake)) {
-            self.give_all_up();
+            self.fail_all();
         }
     }
 
-    /// Takes the next batch, with up to `most` requests and `most` responses. The actor calls this until it gets
+    /// Takes the next batch, with up to `max_items` requests and `max_items` responses. The actor calls this until it gets
     /// `None`.
-    pub fn take(&self, most: usize) -> Option<PeerBatch> {
-        debug_assert!(most > 0, "batch size must be positive");
+    pub fn take(&self, max_items: usize) -> Option<PeerBatch> {
+        debug_assert!(max_items > 0, "batch size must be positive");
         let mut state = self.state.lock();
         if state.is_empty() {
             return None;
         }
 
-        let (asks, answers) = (take_first(&mut state.asks, most), take_first(&mut state.answers, most));
+        let (asks, answers) = (take_first(&mut state.asks, max_items), take_first(&mut state.answers, max_items));
 
         state.batches += 1;
         Some(PeerBatch { incarnation: self.incarnation, sequence: state.batches, asks, answers })
@@ -191,12 +196,13 @@ impl Outbox {
     pub fn answered(&self, responses: Vec<RemoteAnswer>) -> Vec<ShardResponse> {
         let mut state = self.state.lock();
         let ours = responses.into_iter().filter(|response| response.incarnation == self.incarnation);
-        let unwanted = ours.filter_map(|RemoteAnswer { number, response, .. }| match state.awaited.remove(&number) {
-            Some(awaited) => awaited.reply.deliver(response),
-            None if Planted::LateAdmissionKept.is_made() => None,
-            None => Some(response),
-        });
-        unwanted.collect()
+        let undelivered =
+            ours.filter_map(|RemoteAnswer { number, response, .. }| match state.awaited.remove(&number) {
+                Some(awaited) => awaited.reply.deliver(response),
+                None if Planted::LateAdmissionKept.is_made() => None,
+                None => Some(response),
+            });
+        undelivered.collect()
     }
 
     /// Returns the earliest deadline of the requests that wait for a response.
@@ -208,7 +214,7 @@ impl Outbox {
     pub fn give_up(&self, now: Instant, grace: Duration) {
         let is_due = |awaited: &Awaited| awaited.until + if awaited.has_grace { grace } else { Duration::ZERO } <= now;
         let mut state = self.state.lock();
-        give_up_in_order(state.awaited.extract_if(|_, awaited| is_due(awaited)).collect());
+        time_out_in_order(state.awaited.extract_if(|_, awaited| is_due(awaited)).collect());
 
         // This scan takes time in proportion to the capacity, which a burst may have left large.
         let needed = IDLE_CAPACITY.max(4 * state.awaited.len());
@@ -220,7 +226,7 @@ impl Outbox {
         !self.state.lock().awaited.is_empty()
     }
 
-    fn give_all_up(&self) {
+    fn fail_all(&self) {
         let mut state = self.state.lock();
         // A request that was not sent may be retried elsewhere.
         for unsent in std::mem::take(&mut state.asks) {
@@ -229,7 +235,7 @@ impl Outbox {
             }
         }
         state.answers = Vec::new();
-        give_up_in_order(std::mem::take(&mut state.awaited).into_iter().collect());
+        time_out_in_order(std::mem::take(&mut state.awaited).into_iter().collect());
     }
 
     /// Returns whether an actor sends to the node.
@@ -286,33 +292,36 @@ mod tests {
 
     const INCARNATION: u64 = 7;
 
-    fn answer(incarnation: u64, number: u64, response: impl Into<ShardResponse>) -> RemoteAnswer {
+    fn remote_response(incarnation: u64, number: u64, response: impl Into<ShardResponse>) -> RemoteAnswer {
         RemoteAnswer { incarnation, number, response: response.into() }
     }
 
     #[test]
-    fn an_answer_that_nobody_waits_for_any_more_is_returned_so_that_its_units_go_back() {
+    fn a_response_without_a_waiter_is_returned_for_a_refund() {
         let outbox = Outbox::new(INCARNATION);
         let late = Instant::now() + Duration::from_secs(1_000_000);
-        let mut asked = Vec::new();
+        let mut receivers = Vec::new();
         for number in 0..2 {
-            let (reply, receiver) = outbox.under_way.here(MAX_UNDER_WAY).expect("there is room");
-            outbox
-                .state
-                .lock()
-                .awaited
-                .insert(number, Awaited { reply, unanswered: Answer::UNKNOWN.into(), until: late, has_grace: true });
-            asked.push(receiver);
+            let (reply, receiver) = outbox.in_flight.admit_local(MAX_IN_FLIGHT).expect("there is room");
+            outbox.state.lock().awaited.insert(
+                number,
+                Awaited { reply, timeout_response: Answer::UNKNOWN.into(), until: late, has_grace: true },
+            );
+            receivers.push(receiver);
         }
 
-        asked.pop();
-        let given = |number| answer(INCARNATION, number, Answer::OVERLOADED);
-        assert_eq!(outbox.answered(vec![given(0)]).len(), 0, "it is heard");
-        assert!(asked.pop().is_some_and(|mut receiver| receiver.try_recv().is_ok()));
-        assert_eq!(outbox.answered(vec![given(1)]).len(), 1, "who asked has departed");
-        assert_eq!(outbox.answered(vec![given(2)]).len(), 1, "it was given up");
-        let confirmed = outbox.answered(vec![answer(INCARNATION, 3, true)]);
+        receivers.pop();
+        let overloaded = |number| remote_response(INCARNATION, number, Answer::OVERLOADED);
+        assert_eq!(outbox.answered(vec![overloaded(0)]).len(), 0, "it is heard");
+        assert!(receivers.pop().is_some_and(|mut receiver| receiver.try_recv().is_ok()));
+        assert_eq!(outbox.answered(vec![overloaded(1)]).len(), 1, "who asked has departed");
+        assert_eq!(outbox.answered(vec![overloaded(2)]).len(), 1, "it was given up");
+        let confirmed = outbox.answered(vec![remote_response(INCARNATION, 3, true)]);
         assert!(confirmed.iter().all(|response| response.answers().is_empty()), "it gives nothing");
-        assert_eq!(outbox.answered(vec![answer(8, 4, Answer::OVERLOADED)]).len(), 0, "it is of an earlier incarnation");
+        assert_eq!(
+            outbox.answered(vec![remote_response(8, 4, Answer::OVERLOADED)]).len(),
+            0,
+            "it is of an earlier incarnation"
+        );
     }
 }

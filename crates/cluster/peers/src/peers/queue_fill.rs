@@ -27,7 +27,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_fullest_queue_is_so_in_proportion_to_its_limit() {
+    fn the_fullest_queue_is_chosen_relative_to_its_capacity() {
         let fills = [(900, 16_384), (700, 1_024), (5_000, 65_536)].map(|(length, limit)| QueueFill::new(length, limit));
         assert_eq!(QueueFill::fullest(fills), QueueFill { length: 700, limit: 1_024 });
         assert_eq!(

@@ -18,7 +18,7 @@ const RECOVERY_POLL: Duration = Duration::from_millis(20);
 pub struct Routes {
     /// The shards, followed by the job groups. Every forwarded request reads this.
     shards: ArcSwap<Vec<Route>>,
-    told: Mutex<Told>,
+    announcements: Mutex<Announcements>,
     /// The last node to announce that it leads the metadata group with a quorum.
     meta_leader: ArcSwapOption<NodeId>,
     changed: watch::Sender<u64>,
@@ -38,7 +38,7 @@ pub struct Route {
 }
 
 #[derive(Default)]
-struct Told {
+struct Announcements {
     /// Each group's latest leadership, if that leader's last status still claims it.
     leaders: BTreeMap<GroupNumber, (LeadershipInfo, NodeId)>,
     /// The highest term and leader ever announced for each group. Lower claims are stale.
@@ -51,9 +51,9 @@ struct Told {
     claims: BTreeMap<NodeId, Vec<ShardClaim>>,
 }
 
-impl Told {
+impl Announcements {
     /// Records a node's status. Within one term, the leader with the higher node ID wins.
-    fn take(&mut self, node: NodeId, status: Status, claims: Vec<ShardClaim>) {
+    fn record(&mut self, node: NodeId, status: Status, claims: Vec<ShardClaim>) {
         for led in &status.leads {
             let latest = self.latest.entry(led.group).or_default();
             *latest = (*latest).max((led.term, node));
@@ -90,7 +90,7 @@ impl Routes {
     pub fn new(shards: u32) -> Self {
         Self {
             shards: ArcSwap::from_pointee(vec![Route::default(); shards as usize]),
-            told: Mutex::default(),
+            announcements: Mutex::default(),
             meta_leader: ArcSwapOption::empty(),
             changed: watch::Sender::new(0),
         }
@@ -114,21 +114,21 @@ impl Routes {
     /// Updates the table from the status of a node whose groups each hold their own shard.
     pub fn heard(&self, node: NodeId, status: Status) {
         let claims = status.leads.iter().map(|led| ShardClaim::own(led.group)).collect();
-        self.heard_claims(node, status, claims);
+        self.update_with_claims(node, status, claims);
     }
 
     /// Updates the table from a node's status and shards.
-    pub fn heard_claims(&self, node: NodeId, status: Status, claims: Vec<ShardClaim>) {
-        let mut told = self.told.lock();
-        if told.nodes.get(&node) == Some(&status) && told.claims.get(&node) == Some(&claims) {
+    pub fn update_with_claims(&self, node: NodeId, status: Status, claims: Vec<ShardClaim>) {
+        let mut announcements = self.announcements.lock();
+        if announcements.nodes.get(&node) == Some(&status) && announcements.claims.get(&node) == Some(&claims) {
             return;
         }
-        told.take(node, status, claims);
+        announcements.record(node, status, claims);
 
         // Swap the whole list, so that readers need no lock.
-        let routes = told.routes(&self.shards.load());
+        let routes = announcements.routes(&self.shards.load());
         self.shards.store(Arc::new(routes));
-        drop(told);
+        drop(announcements);
         self.changed.send_modify(|version| *version += 1);
     }
 
@@ -140,36 +140,36 @@ impl Routes {
     }
 
     fn have_recovered(&self, is_alive: impl Fn(NodeId) -> bool) -> bool {
-        let told = self.told.lock();
+        let announcements = self.announcements.lock();
         self.shards.load().iter().all(|route| {
-            let led = route.leader.and(route.group).and_then(|group| told.leaders.get(&group));
+            let led = route.leader.and(route.group).and_then(|group| announcements.leaders.get(&group));
             led.is_some_and(|(led, leader)| !led.recovering && is_alive(*leader))
         })
     }
 
     /// Returns the group's last announced leadership.
     pub fn led(&self, group: GroupNumber) -> Option<(LeadershipInfo, NodeId)> {
-        self.told.lock().leaders.get(&group).cloned()
+        self.announcements.lock().leaders.get(&group).cloned()
     }
 
     /// Returns the group's leader, if known.
     pub fn group_leader(&self, group: GroupNumber) -> Option<NodeId> {
-        self.told.lock().leaders.get(&group).map(|(_, leader)| *leader)
+        self.announcements.lock().leaders.get(&group).map(|(_, leader)| *leader)
     }
 
     /// Returns the group's last announced members, even while it has no leader; empty if none were announced.
     pub fn members(&self, group: GroupNumber) -> Vec<NodeId> {
-        self.told.lock().members.get(&group).cloned().unwrap_or_default()
+        self.announcements.lock().members.get(&group).cloned().unwrap_or_default()
     }
 
     /// Returns whether a later leadership than `(term, leader)` was announced. The old leader's replica may not know,
     /// because it misses later terms while its disk is unwritable.
     pub fn is_superseded(&self, group: GroupNumber, (term, leader): (u64, NodeId)) -> bool {
-        self.told.lock().latest.get(&group).is_some_and(|latest| *latest > (term, leader))
+        self.announcements.lock().latest.get(&group).is_some_and(|latest| *latest > (term, leader))
     }
 
     /// Records that `node` leads the metadata group with a quorum.
-    pub fn leads_meta(&self, node: NodeId) {
+    pub fn set_meta_leader(&self, node: NodeId) {
         self.meta_leader.store(Some(Arc::new(node)));
     }
 
@@ -180,17 +180,17 @@ impl Routes {
 
     /// Returns whether a node has announced that it is draining.
     pub fn is_draining(&self, node: NodeId) -> bool {
-        self.told.lock().nodes.get(&node).is_some_and(|status| status.draining)
+        self.announcements.lock().nodes.get(&node).is_some_and(|status| status.draining)
     }
 
     /// Returns whether `node` reports that it receives no messages from `other`.
-    pub fn is_deaf_to(&self, node: NodeId, other: NodeId) -> bool {
-        self.told.lock().nodes.get(&node).is_some_and(|status| !status.reachable.contains(&other))
+    pub fn cannot_receive_from(&self, node: NodeId, other: NodeId) -> bool {
+        self.announcements.lock().nodes.get(&node).is_some_and(|status| !status.reachable.contains(&other))
     }
 
     /// Returns whether `node` reports that it receives messages from `other`.
-    pub fn is_heard_by(&self, other: NodeId, node: NodeId) -> bool {
-        self.told.lock().nodes.get(&node).is_some_and(|status| status.reachable.contains(&other))
+    pub fn is_received_by(&self, other: NodeId, node: NodeId) -> bool {
+        self.announcements.lock().nodes.get(&node).is_some_and(|status| status.reachable.contains(&other))
     }
 }
 
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn all_have_recovered_where_every_shard_has_a_live_leader_that_has() {
+    fn recovery_needs_a_live_recovered_leader_for_every_shard() {
         let recovering = |shards: &[(ShardId, u64)], recovering: bool| {
             let mut status = status(shards);
             status.leads.iter_mut().for_each(|led| led.recovering = recovering);
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leadership_is_over_when_a_later_one_was_told_of_even_if_that_has_ended_too() {
+    fn a_later_leadership_supersedes_even_after_it_has_ended() {
         let routes = Routes::new(2);
         routes.heard(2, status(&[(0, 6)]));
         routes.heard(2, status(&[]));
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn the_latest_leadership_wins_whenever_it_is_told() {
+    fn the_latest_leadership_wins_in_any_announcement_order() {
         let routes = Routes::new(2);
         let cases = [
             (1, status(&[(0, 5), (1, 5)]), [Some(1), Some(1)]),

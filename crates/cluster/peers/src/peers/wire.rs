@@ -215,7 +215,7 @@ pub struct Pong {
 pub enum MoveFailure {
     /// The node hosts no replica of the shard.
     #[error("the node does not host the shard")]
-    NotKept,
+    NotHosted,
     /// The node's placement is newer or older than the requested one.
     #[error("the node has a different placement for the shard")]
     OtherPlacement,
@@ -293,7 +293,7 @@ pub enum JobFailure {
 #[derive(Clone, Copy, Debug, Deserialize, Serialize)]
 pub struct LeaseGrant {
     /// Lifetime in nanoseconds, measured from when the request was sent.
-    pub lasts_ns: i64,
+    pub lifetime_ns: i64,
 }
 
 /// A higher-level service that exchanges messages with its counterpart on other nodes.

@@ -7,18 +7,18 @@ use tollgate_shard::{Answer, MAX_QUEUED, ShardCall, ShardRequest, ShardResponse}
 
 use crate::peers::outbox::ReturnAddress;
 use crate::peers::queue_fill::QueueFill;
-use crate::shard::reply::{Admission, Overloaded, Reply};
+use crate::shard::reply::{InFlightCounter, Overloaded, Reply};
 use crate::sync::{ArcSwapOption, AtomicBool, AtomicU64, AtomicUsize, Mutex, Ordering};
 use crate::wake::Wake;
 
 /// Maximum requests in flight per shard, including queued ones. Further requests are rejected immediately, so overload
 /// does not increase memory use and latency.
-const MAX_UNDER_WAY: usize = 16_384;
+const MAX_IN_FLIGHT: usize = 16_384;
 
 /// Queue length at which one-way refunds are dropped, leaving their units spent. One-way requests from peers are
 /// dropped too, like network loss. Other messages are bounded, because each ends the hold or wait of an admitted
 /// request.
-const MAX_WAITING: usize = 4 * MAX_UNDER_WAY;
+const MAX_QUEUE_LENGTH: usize = 4 * MAX_IN_FLIGHT;
 
 /// The request queue of one shard's bucket actor, which drains it unless the sending thread does.
 #[derive(Default)]
@@ -30,7 +30,7 @@ pub struct Inbox {
     actor: ArcSwapOption<Wake>,
     /// Whether `actor` is set. Routing reads it several times for each request.
     is_served: AtomicBool,
-    under_way: Admission,
+    in_flight: InFlightCounter,
     /// Number of invalidations of remote denials since the node started.
     invalidations: AtomicU64,
     /// The peak length of any bucket's queue since the last read.
@@ -42,14 +42,14 @@ pub struct Inbox {
 impl Inbox {
     /// Queues a request and returns its response channel.
     pub fn ask(&self, request: ShardRequest) -> Result<oneshot::Receiver<ShardResponse>, Overloaded> {
-        let (reply, receiver) = self.under_way.here(MAX_UNDER_WAY)?;
+        let (reply, receiver) = self.in_flight.admit_local(MAX_IN_FLIGHT)?;
         self.push(ShardCall { request, waiter: Some(reply) });
         Ok(receiver)
     }
 
     /// Returns a reply handle for a thread that has decided requests itself, and counts it as in flight.
     pub fn reply_handle(&self) -> Result<(Reply, oneshot::Receiver<ShardResponse>), Overloaded> {
-        self.under_way.here(MAX_UNDER_WAY)
+        self.in_flight.admit_local(MAX_IN_FLIGHT)
     }
 
     /// Queues forwarded requests. Those over the limit are rejected immediately.
@@ -61,35 +61,35 @@ impl Inbox {
 
     /// Pairs a forwarded request with its reply handle. Returns `None` if it is rejected.
     fn remote_call(&self, address: ReturnAddress, request: ShardRequest) -> Option<ShardCall<Reply>> {
-        let Some(refusal) = request.unprocessed(Answer::OVERLOADED) else {
-            return self.has_room().then_some(ShardCall { request, waiter: None });
+        let Some(rejection) = request.unprocessed(Answer::OVERLOADED) else {
+            return self.has_capacity().then_some(ShardCall { request, waiter: None });
         };
 
-        let under_way = match request {
+        let in_flight = match request {
             // A keepalive refers to a request that is already counted.
-            ShardRequest::StillWaits(_) if self.has_room() => None,
+            ShardRequest::StillWaits(_) if self.has_capacity() => None,
             ShardRequest::StillWaits(_) => return None,
-            _ => match self.under_way.admit(MAX_UNDER_WAY) {
+            _ => match self.in_flight.admit(MAX_IN_FLIGHT) {
                 None => {
-                    address.send(refusal);
+                    address.send(rejection);
                     return None;
                 }
                 admitted => admitted,
             },
         };
 
-        Some(ShardCall { request, waiter: Some(Reply::there(address, under_way)) })
+        Some(ShardCall { request, waiter: Some(Reply::remote(address, in_flight)) })
     }
 
     /// Queues a one-way request.
     pub fn tell(&self, request: ShardRequest) {
-        if !matches!(request, ShardRequest::GiveBack(_)) || self.has_room() {
+        if !matches!(request, ShardRequest::GiveBack(_)) || self.has_capacity() {
             self.push(ShardCall { request, waiter: None });
         }
     }
 
-    fn has_room(&self) -> bool {
-        self.queue.lock().len() < MAX_WAITING
+    fn has_capacity(&self) -> bool {
+        self.queue.lock().len() < MAX_QUEUE_LENGTH
     }
 
     /// Records that a request queued at its bucket behind `length` others.
@@ -106,7 +106,7 @@ impl Inbox {
     pub fn fills(&self) -> [QueueFill; 2] {
         let standing = self.standing_queue.load(Ordering::Relaxed);
         let longest = self.longest_queue.swap(0, Ordering::Relaxed).max(standing);
-        [QueueFill::new(self.under_way.under_way(), MAX_UNDER_WAY), QueueFill::new(longest, MAX_QUEUED)]
+        [QueueFill::new(self.in_flight.count(), MAX_IN_FLIGHT), QueueFill::new(longest, MAX_QUEUED)]
     }
 
     /// Returns the next sequence number for an invalidation of peers' cached denials.
@@ -187,11 +187,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_full_inbox_drops_refunds_and_takes_the_end_of_a_hold() {
+    fn a_full_inbox_drops_refunds_but_accepts_confirmations() {
         let inbox = Inbox::default();
         inbox.serve(Some(Box::new(|| ())));
-        (0..2 * MAX_WAITING).for_each(|_| inbox.tell(ShardRequest::GiveBack(Receipt::of_nothing(Key::from_bits(1)))));
+        (0..2 * MAX_QUEUE_LENGTH)
+            .for_each(|_| inbox.tell(ShardRequest::GiveBack(Receipt::of_nothing(Key::from_bits(1)))));
         inbox.tell(ShardRequest::Confirm(HoldId { incarnation: 1, number: 1 }));
-        assert_eq!(inbox.drain().len(), MAX_WAITING + 1);
+        assert_eq!(inbox.drain().len(), MAX_QUEUE_LENGTH + 1);
     }
 }

@@ -13,22 +13,22 @@ use crate::peers::outbox::ReturnAddress;
 pub struct Reply {
     to: Destination,
     /// `None` for a keepalive, whose request is already counted.
-    _under_way: Option<UnderWay>,
+    _in_flight: Option<InFlight>,
 }
 
 /// The recipient of a response.
 #[derive(Debug)]
 enum Destination {
     /// A local task.
-    Here(oneshot::Sender<ShardResponse>),
+    Local(oneshot::Sender<ShardResponse>),
     /// Another node.
-    There(ReturnAddress),
+    Remote(ReturnAddress),
 }
 
 impl Reply {
     /// Creates the reply handle for a forwarded request.
-    pub fn there(address: ReturnAddress, under_way: Option<UnderWay>) -> Self {
-        Self { to: Destination::There(address), _under_way: under_way }
+    pub fn remote(address: ReturnAddress, in_flight: Option<InFlight>) -> Self {
+        Self { to: Destination::Remote(address), _in_flight: in_flight }
     }
 
     /// Sends a response that needs no refund if the requester is gone.
@@ -40,12 +40,12 @@ impl Reply {
     /// refunds its own cancelled requests, so its results are returned only if it is unreachable.
     pub fn deliver(self, response: impl Into<ShardResponse>) -> Option<ShardResponse> {
         match self.to {
-            Destination::Here(sender) => sender.send(response.into()).err(),
-            Destination::There(address) if address.is_reachable() => {
+            Destination::Local(sender) => sender.send(response.into()).err(),
+            Destination::Remote(address) if address.is_reachable() => {
                 address.send(response.into());
                 None
             }
-            Destination::There(_) => Some(response.into()),
+            Destination::Remote(_) => Some(response.into()),
         }
     }
 }
@@ -53,8 +53,8 @@ impl Reply {
 impl Waiter for Reply {
     fn requester(&self) -> Requester {
         match &self.to {
-            Destination::Here(_) => Requester::Local,
-            Destination::There(address) => {
+            Destination::Local(_) => Requester::Local,
+            Destination::Remote(address) => {
                 Requester::Remote { incarnation: address.incarnation, number: address.number }
             }
         }
@@ -62,17 +62,17 @@ impl Waiter for Reply {
 
     fn is_gone(&self) -> bool {
         match &self.to {
-            Destination::Here(sender) => sender.is_closed(),
-            Destination::There(_) => false,
+            Destination::Local(sender) => sender.is_closed(),
+            Destination::Remote(_) => false,
         }
     }
 }
 
 /// Counts one request as in flight until dropped.
 #[derive(Debug)]
-pub struct UnderWay(Arc<AtomicUsize>);
+pub struct InFlight(Arc<AtomicUsize>);
 
-impl Drop for UnderWay {
+impl Drop for InFlight {
     fn drop(&mut self) {
         let before = self.0.fetch_sub(1, Ordering::Relaxed);
         debug_assert!(before > 0, "more requests have ended than began");
@@ -81,28 +81,28 @@ impl Drop for UnderWay {
 
 /// Counts requests in flight, and rejects those over a limit.
 #[derive(Debug, Default)]
-pub struct Admission(Arc<AtomicUsize>);
+pub struct InFlightCounter(Arc<AtomicUsize>);
 
-impl Admission {
+impl InFlightCounter {
     /// Returns the number of requests in flight.
-    pub fn under_way(&self) -> usize {
+    pub fn count(&self) -> usize {
         self.0.load(Ordering::Relaxed)
     }
 
-    /// Admits a request, unless `most` are already in flight.
-    pub fn admit(&self, most: usize) -> Option<UnderWay> {
-        if self.0.fetch_add(1, Ordering::Relaxed) >= most {
+    /// Admits a request, unless `max` are already in flight.
+    pub fn admit(&self, max: usize) -> Option<InFlight> {
+        if self.0.fetch_add(1, Ordering::Relaxed) >= max {
             self.0.fetch_sub(1, Ordering::Relaxed);
             return None;
         }
-        Some(UnderWay(Arc::clone(&self.0)))
+        Some(InFlight(Arc::clone(&self.0)))
     }
 
     /// Admits a local request. Returns its reply handle and response channel.
-    pub fn here(&self, most: usize) -> Result<(Reply, oneshot::Receiver<ShardResponse>), Overloaded> {
-        let under_way = self.admit(most).ok_or(Overloaded)?;
+    pub fn admit_local(&self, max: usize) -> Result<(Reply, oneshot::Receiver<ShardResponse>), Overloaded> {
+        let in_flight = self.admit(max).ok_or(Overloaded)?;
         let (sender, receiver) = oneshot::channel();
-        Ok((Reply { to: Destination::Here(sender), _under_way: Some(under_way) }, receiver))
+        Ok((Reply { to: Destination::Local(sender), _in_flight: Some(in_flight) }, receiver))
     }
 }
 

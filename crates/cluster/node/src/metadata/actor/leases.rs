@@ -11,7 +11,7 @@ use tollgate_peers::peers::wire::{LeaseGrant, Request};
 use tollgate_peers::span::nanos;
 use tollgate_raft::NodeId;
 
-use super::MetaState;
+use super::MetaActorState;
 use crate::metadata::msg::MetaMsg;
 
 /// Age at which a lease is renewed.
@@ -20,49 +20,49 @@ const RENEW_AFTER: Duration = Duration::from_millis(400);
 /// Timeout of a lease request.
 const LEASE_DEADLINE: Duration = Duration::from_millis(300);
 
-impl MetaState {
+impl MetaActorState {
     pub(super) fn renew_lease(&mut self) {
         if let Some(leadership) = self.group.leadership() {
-            self.given.given().lead(leadership, Instant::now());
+            self.granted.table().lead(leadership, Instant::now());
         }
 
         // A lease runs from the leader's last confirmation, which can be two round trips old.
         let renew_after = RENEW_AFTER.saturating_sub(self.peers.timeouts().round_trip() * 2);
         if self.renewed.is_none_or(|renewed| renewed.elapsed() > renew_after) {
-            self.ask_for_lease();
+            self.request_lease();
         }
     }
 
     /// Reports the enforced version to the metadata leader and requests a lease.
-    pub(super) fn ask_for_lease(&mut self) {
-        if self.asking {
+    pub(super) fn request_lease(&mut self) {
+        if self.is_requesting_lease {
             return;
         }
 
-        let asked_mono_ns = self.environment.clock.mono_ns();
+        let requested_mono_ns = self.environment.clock.mono_ns();
 
         // A replica blocked on a full disk misses leader changes, but its limits may still be current.
         let leader = if self.group.takes_nothing() { self.routes.meta_leader() } else { self.group.leader() };
         match leader {
             None => {}
             Some(leader) if leader == self.me => {
-                if let Some(grant) = self.give_lease(self.me, self.in_force) {
+                if let Some(grant) = self.grant_lease(self.me, self.enforced_version) {
                     self.renewed = Some(Instant::now());
-                    self.lease.renew(asked_mono_ns.saturating_add(grant.lasts_ns));
+                    self.lease.renew(requested_mono_ns.saturating_add(grant.lifetime_ns));
                 }
             }
             Some(leader) => {
-                self.asking = true;
+                self.is_requesting_lease = true;
                 self.renewed = Some(Instant::now());
                 let (peers, lease, myself) = (Arc::clone(&self.peers), Arc::clone(&self.lease), self.myself.clone());
-                let request = Request::Lease { version: self.in_force };
+                let request = Request::Lease { version: self.enforced_version };
                 tokio::spawn(async move {
                     let grant = peers.call::<Option<LeaseGrant>>(leader, &request, LEASE_DEADLINE).await;
                     if let Ok(Some(grant)) = grant {
-                        lease.renew(asked_mono_ns.saturating_add(grant.lasts_ns));
+                        lease.renew(requested_mono_ns.saturating_add(grant.lifetime_ns));
                     }
 
-                    drop(myself.cast(MetaMsg::LeaseAsked));
+                    drop(myself.cast(MetaMsg::LeaseRequestEnded));
                 });
             }
         }
@@ -70,15 +70,15 @@ impl MetaState {
 
     /// Returns whether a removed node may still hold a lease. It stays in the metadata group until the lease expires,
     /// so that a later leader also waits for it.
-    pub(super) fn may_departed_node_decide(&self, view: &View) -> bool {
-        let (given, now) = (self.given.given(), Instant::now());
-        let mut departed = self.group.members().into_iter().filter(|node| !view.nodes.contains_key(node));
-        departed.any(|node| given.end_of(node).is_none_or(|end| end > now)) && !Planted::LeavesWithLease.is_made()
+    pub(super) fn may_removed_node_decide(&self, view: &View) -> bool {
+        let (granted, now) = (self.granted.table(), Instant::now());
+        let mut removed = self.group.members().into_iter().filter(|node| !view.nodes.contains_key(node));
+        removed.any(|node| granted.expiry_of(node).is_none_or(|end| end > now)) && !Planted::LeavesWithLease.is_made()
     }
 
     /// Grants a lease to a node that enforces the latest limits. The lease runs from the last quorum confirmation. A
     /// removed node gets none, because it stops receiving changes.
-    pub(super) fn give_lease(&mut self, node: NodeId, version: u64) -> Option<LeaseGrant> {
+    pub(super) fn grant_lease(&mut self, node: NodeId, version: u64) -> Option<LeaseGrant> {
         let awake_since = self.suspends.awake_since(Instant::now(), self.environment.clock.mono_ns());
         let (leadership, confirmed) = (self.group.leadership()?, self.group.confirmed_at()?);
         if confirmed < awake_since && !Planted::StaleLeaseAfterSuspend.is_made() {
@@ -95,11 +95,11 @@ impl MetaState {
             return None;
         }
 
-        let mut given = self.given.given();
-        given.lead(leadership, now);
-        given.give(node, version, until);
-        drop(given);
-        self.given.changed.send_replace(());
-        Some(LeaseGrant { lasts_ns: nanos(until.saturating_duration_since(now)) })
+        let mut granted = self.granted.table();
+        granted.lead(leadership, now);
+        granted.grant(node, version, until);
+        drop(granted);
+        self.granted.changed.send_replace(());
+        Some(LeaseGrant { lifetime_ns: nanos(until.saturating_duration_since(now)) })
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use tollgate_alerts::sample::Sample;
-use tollgate_alerts::{AlertOptions, Applied as Ledgered, Attempt, Ledger, Silence, Vocabulary};
+use tollgate_alerts::{AlertOptions, Applied as LedgerApplied, Attempt, Ledger, Silence, Vocabulary};
 use tollgate_metadata::change::{ChangeError, ChangeFailure};
 use tollgate_metadata::state::{Applied, Change};
 use tollgate_peers::peers::wire::Feature;
@@ -12,7 +12,7 @@ use super::Node;
 use crate::alerts::budget_holds::BudgetHolds;
 use crate::alerts::budget_labels::label_names;
 use crate::alerts::relay::fetch_options;
-use crate::alerts::test_messages::TestedAlready;
+use crate::alerts::test_messages::AlreadyTested;
 
 impl Node {
     /// Submits the node's measurements of the last second for alert evaluation.
@@ -61,7 +61,7 @@ impl Node {
     ///
     /// # Errors
     /// Fails if the receiver was tested within the last second.
-    pub async fn test_receiver(&self, receiver: &str) -> Result<Attempt, TestedAlready> {
+    pub async fn test_receiver(&self, receiver: &str) -> Result<Attempt, AlreadyTested> {
         let id = format!("{:032x}-{}", self.identity.cluster, self.environment.entropy.bits() as u64);
         self.receiver_tests.send(receiver, id, self.alert_time_ms(), &*self.environment.notifier).await
     }
@@ -106,7 +106,7 @@ impl Node {
     /// Fails if there are too many silences, or the metadata group cannot commit.
     pub async fn put_silence(&self, silence: Silence) -> Result<u64, ChangeError> {
         match self.changes.change(Change::PutSilence(silence, self.alert_time_ms())).await? {
-            Applied::Alerts(Ledgered::Silenced(number)) => Ok(number),
+            Applied::Alerts(LedgerApplied::Silenced(number)) => Ok(number),
             other => {
                 tracing::error!(?other, "unexpected result when creating silence");
                 Err(ChangeError::Unavailable(ChangeFailure::NoAnswer))

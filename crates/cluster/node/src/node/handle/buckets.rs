@@ -170,7 +170,7 @@ impl Node {
                 self.router.reset(&matched).await?;
 
                 // Peers may have cached a denial for this bucket.
-                self.have_forgotten(&matched).await;
+                self.invalidate_on_peers(&matched).await;
                 self.note_reset(limit, prefix, labels).await;
                 Ok(true)
             }
@@ -192,14 +192,14 @@ impl Node {
 
             // No node caches a counter's denial, so its reset need not wait for a peer that is down.
             if !matched.limit.algorithm.is_counter() {
-                self.have_forgotten(matched).await;
+                self.invalidate_on_peers(matched).await;
             }
         }
         Ok(buckets.len())
     }
 
     /// Invalidates the bucket's cached denial on all peers. An unresponsive peer may keep it until it expires.
-    pub(super) async fn have_forgotten(&self, matched: &Matched) {
+    pub(super) async fn invalidate_on_peers(&self, matched: &Matched) {
         self.invalidate_at(matched, |_| true).await;
     }
 
@@ -207,8 +207,8 @@ impl Node {
         let nodes: Vec<NodeId> =
             self.view.load().nodes.keys().copied().filter(|node| *node != self.me && includes(*node)).collect();
         let request = PeerRequest::InvalidateDenial(matched.bucket);
-        let ask = |node: NodeId| self.peers.call::<()>(node, &request, INVALIDATION_DEADLINE);
-        join_all(nodes.into_iter().map(ask)).await;
+        let invalidate = |node: NodeId| self.peers.call::<()>(node, &request, INVALIDATION_DEADLINE);
+        join_all(nodes.into_iter().map(invalidate)).await;
     }
 
     pub(super) fn matched(

@@ -85,7 +85,7 @@ impl Node {
         let (node, bucket, author) = (Arc::clone(self), bucket.clone(), author());
         let correcting = tokio::spawn(async move {
             let effect = node.router.correct(&matched, correction).await.ok()?;
-            node.have_forgotten(&matched).await;
+            node.invalidate_on_peers(&matched).await;
             let noted = Change::NoteCorrection(Box::new(BucketCorrection { bucket, correction, effect, ledger }));
             if let Some(author) = author
                 && let Err(error) = acting_for(author, node.changes.change(noted)).await

@@ -10,7 +10,7 @@ use tollgate_peers::census::OutdatedData;
 use tollgate_peers::groups::group_of;
 use tollgate_raft::NodeId;
 
-use super::{Node, PAUSE};
+use super::{Node, POLL_INTERVAL};
 use crate::alerts::attempts::Guard;
 use crate::node::identity::NodeIdentity;
 use crate::node::supervisor_msg::SupervisorMsg;
@@ -44,7 +44,7 @@ impl Node {
     /// Waits until a peer detects that this node's data is an old copy. The node then stays out of Raft and should
     /// exit.
     pub async fn outdated(&self) -> OutdatedData {
-        self.census.mark(self.census.outdated().await).await
+        self.census.mark_outdated(self.census.outdated().await).await
     }
 
     /// Stops without a handover, like a crash. The next leaders count all granted units as spent.
@@ -81,9 +81,10 @@ impl Node {
 
             // Keep serving requests until the successors lead.
             let leads_nothing = async {
-                let leads = || self.reporter.kept_groups().iter().any(|group| group.leader.is_none() || group.leads);
+                let leads =
+                    || self.reporter.hosted_statuses().iter().any(|group| group.leader.is_none() || group.leads);
                 while self.has_successors() && (leads() || self.meta.leader() == Some(self.me)) {
-                    sleep(PAUSE).await;
+                    sleep(POLL_INTERVAL).await;
                 }
             };
 
@@ -132,7 +133,7 @@ impl Node {
         let is_needed = || self.open.load().keys().any(|group| routes.group_leader(*group).is_some_and(is_stopping));
         let released = async {
             while is_needed() {
-                sleep(PAUSE).await;
+                sleep(POLL_INTERVAL).await;
             }
         };
         if timeout(PEER_HANDOVER_DEADLINE, released).await.is_err() {
@@ -155,8 +156,8 @@ impl Node {
 }
 
 /// Waits until the flag is set. Never returns if the sender is dropped first.
-async fn until_true(told: &watch::Receiver<bool>) {
-    if told.clone().wait_for(|is_true| *is_true).await.is_err() {
+async fn until_true(flag: &watch::Receiver<bool>) {
+    if flag.clone().wait_for(|is_true| *is_true).await.is_err() {
         std::future::pending().await
     }
 }

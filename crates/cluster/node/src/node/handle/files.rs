@@ -54,11 +54,11 @@ impl Node {
         self.omit_ignored(&mut file).await?;
         self.check_readable(&file.limits).await?;
         let is_first = !self.meta.state().read(|state| state.has_file_of(self.me));
-        let kept: BTreeSet<_> = file.limits.iter().map(|limit| &limit.name).collect();
+        let configured: BTreeSet<_> = file.limits.iter().map(|limit| &limit.name).collect();
         let removed: Vec<_> = self.meta.state().read(|state| {
             state
                 .limits_of_file(self.me)
-                .filter(|limit| !kept.contains(&limit.name))
+                .filter(|limit| !configured.contains(&limit.name))
                 .map(|limit| limit.name.clone())
                 .collect()
         });

@@ -15,7 +15,7 @@ use crate::Startup;
 use crate::node::change_client::LEADER_DEADLINE;
 
 /// Initial backoff after a failure to apply the configured limits. It doubles, up to [`LEADER_DEADLINE`].
-const APPLY_AGAIN: Duration = Duration::from_millis(100);
+const FIRST_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Polling interval for the first lease. It is short because readiness waits for the review.
 const LEASE_POLL: Duration = Duration::from_millis(10);
@@ -38,7 +38,7 @@ pub(super) async fn review(weak: &Weak<Node>, startup: &Startup, is_restart: boo
 
 /// Retries until the file is applied. A missing or older member delays only newer fields, never the limits themselves.
 pub(super) async fn apply(weak: Weak<Node>, file: LimitFile) {
-    let (mut pause, mut is_partial) = (APPLY_AGAIN, false);
+    let (mut backoff, mut is_partial) = (FIRST_BACKOFF, false);
 
     // A file that was applied in the meantime takes precedence.
     while let Some(node) = weak.upgrade().filter(|node| !node.file_applied.load(Ordering::Relaxed)) {
@@ -65,8 +65,8 @@ pub(super) async fn apply(weak: Weak<Node>, file: LimitFile) {
         let Err(error) = node.apply_file(readable).await else { break };
         tracing::warn!(%error, "failed to apply configured limits; retrying");
         drop(node);
-        sleep(pause).await;
-        pause = LEADER_DEADLINE.min(pause * 2);
+        sleep(backoff).await;
+        backoff = LEADER_DEADLINE.min(backoff * 2);
     }
 
     if is_partial {
@@ -112,10 +112,10 @@ impl Node {
 
         // A new cluster is not being upgraded, so it need not wait for its last founder.
         let members = self.meta.members();
-        let has_older = members.iter().any(|node| self.peer_lacks(*node, Feature::Regions));
+        let has_older_release = members.iter().any(|node| self.peer_lacks(*node, Feature::Regions));
         self.meta.state().read(|state| {
             let is_new = state.limits().version() == 0 && !members.iter().any(|node| state.has_file_of(*node));
-            state.topology().is_used() || state.limits().has_regional() || is_new && !has_older
+            state.topology().is_used() || state.limits().has_regional() || is_new && !has_older_release
         })
     }
 
@@ -123,6 +123,6 @@ impl Node {
         let is_extended = |limit: &Limit| limit.max_loss.is_some();
         !limits.iter().any(is_extended)
             || self.meta.state().read(|state| state.limits().iter().any(|(_, limit)| is_extended(limit)))
-            || self.census.know_max_loss(self.meta.members().into_iter())
+            || self.census.all_report_max_loss(self.meta.members().into_iter())
     }
 }

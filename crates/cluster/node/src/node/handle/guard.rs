@@ -109,6 +109,6 @@ impl Node {
 
     /// Sends a message to the service `part` on another node. Delivery is at most once.
     pub fn tell_peer(&self, part: PeerPart, node: NodeId, message: &impl Serialize) {
-        self.peers.tell_part(part, node, encode(message).into());
+        self.peers.send_to_service(part, node, encode(message).into());
     }
 }

@@ -18,7 +18,7 @@ use tollgate_raft::NodeId;
 use super::Node;
 
 /// Delay between attempts to update the registration.
-const RETRY: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 impl Node {
     /// Retries until the cluster has this node's HTTP address.
@@ -28,7 +28,7 @@ impl Node {
         {
             tracing::warn!(%error, "failed to announce the new HTTP address; retrying");
             drop(node);
-            sleep(RETRY).await;
+            sleep(RETRY_DELAY).await;
         }
     }
 
@@ -55,7 +55,7 @@ impl Node {
             let is_pending = node.is_location_pending();
             drop(node);
             if is_pending {
-                sleep(RETRY).await;
+                sleep(RETRY_DELAY).await;
             } else if changes.changed().await.is_err() {
                 return;
             }

@@ -10,7 +10,7 @@ use tollgate_router::verdict::Verdict;
 use super::Node;
 
 /// Grace period for settling an expired slice.
-const SETTLED_WITHIN: Duration = Duration::from_secs(10);
+const SETTLEMENT_GRACE: Duration = Duration::from_secs(10);
 
 /// Maximum delay that a slice adds to a response. It is well within the middleware's one-second timeout.
 const MAX_WAIT: Duration = Duration::from_millis(250);
@@ -34,10 +34,10 @@ struct Grantable {
 }
 
 impl Node {
-    /// After an allowed request, grants a slice for up to `most` further requests. All matching limits must enable
+    /// After an allowed request, grants a slice for up to `max_requests` further requests. All matching limits must enable
     /// slices. Settlement refunds the unused units.
-    pub async fn slice(&self, request: &Request<'_>, verdict: &Verdict, most: u64) -> Option<Slice> {
-        if most == 0 || !verdict.allowed || verdict.degraded {
+    pub async fn slice(&self, request: &Request<'_>, verdict: &Verdict, max_requests: u64) -> Option<Slice> {
+        if max_requests == 0 || !verdict.allowed || verdict.degraded {
             return None;
         }
 
@@ -45,13 +45,13 @@ impl Node {
         if verdict.limits.iter().any(|decided| self.router.is_distant(decided.shard)) {
             return None;
         }
-        let Grantable { requests, ttl_ns } = grantable(request.costs, verdict, most)?;
+        let Grantable { requests, ttl_ns } = grantable(request.costs, verdict, max_requests)?;
         let usable = Duration::from_nanos(ttl_ns.unsigned_abs());
         let all = |cost: u64| cost.saturating_mul(requests);
         let others: Vec<UnitCost<'_>> =
             request.costs.others().iter().map(|(unit, cost)| (unit.clone(), all(*cost))).collect();
         let costs = Costs::new(Some(all(request.costs.requests())), &others);
-        let reserve = Some(ReserveOptions { ttl: Some(usable + SETTLED_WITHIN), usable, only: None });
+        let reserve = Some(ReserveOptions { ttl: Some(usable + SETTLEMENT_GRACE), usable, only: None });
         let units = Request { costs, patience: Duration::ZERO, reserve, ..*request };
 
         // The request itself is already decided. On timeout, the slice's units are refunded like a cancelled request's.
@@ -66,13 +66,13 @@ impl Node {
 }
 
 /// Returns the largest slice that all limits can grant at these costs, or `None` if one of them grants none.
-fn grantable(costs: Costs<'_>, verdict: &Verdict, most: u64) -> Option<Grantable> {
+fn grantable(costs: Costs<'_>, verdict: &Verdict, max_requests: u64) -> Option<Grantable> {
     let mut grantable = None;
     for decided in &verdict.limits {
         let limit = &decided.limit;
         let SliceSize { units, ttl_ns } = limit.slices?.largest(&limit.algorithm, decided.status)?;
         let requests = units.checked_div(costs.of(&limit.unit)?)?;
-        let before = grantable.unwrap_or(Grantable { requests: most, ttl_ns: i64::MAX });
+        let before = grantable.unwrap_or(Grantable { requests: max_requests, ttl_ns: i64::MAX });
         grantable = Some(Grantable { requests: before.requests.min(requests), ttl_ns: before.ttl_ns.min(ttl_ns) });
     }
     grantable.filter(|grantable| grantable.requests > 0)

@@ -30,7 +30,7 @@ impl Leaderships {
         for (group, led) in self.groups.iter().filter(|(_, led)| led.phase == Phase::Serving) {
             let claim = |shard, moves, is_moving| ShardClaim { shard, group: *group, moves, is_moving };
             let served = self.actors_of(*group).filter(|(shard, ..)| !led.moves.contains_key(shard));
-            let served = served.map(|(shard, post, _)| claim(shard, post.moves, false));
+            let served = served.map(|(shard, assignment, _)| claim(shard, assignment.moves, false));
             let moving = led.moves.iter().map(|(shard, running)| claim(*shard, running.moves, true));
             let claims: Vec<ShardClaim> = served.chain(moving).collect();
 

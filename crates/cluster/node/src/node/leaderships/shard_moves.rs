@@ -38,14 +38,17 @@ impl Leaderships {
             return;
         }
 
-        let due = self.actors.iter().find(|(shard, (post, _))| {
+        let due = self.actors.iter().find(|(shard, (assignment, _))| {
             let to = view.group_of(**shard);
-            let is_serving = self.led(post).is_some_and(|led| led.phase == Phase::Serving);
-            to != post.group && is_serving && self.is_ready(to, &view) && self.args.slots[**shard as usize].is_leading()
+            let is_serving = self.led(assignment).is_some_and(|led| led.phase == Phase::Serving);
+            to != assignment.group
+                && is_serving
+                && self.is_ready(to, &view)
+                && self.args.slots[**shard as usize].is_leading()
         });
-        if let Some((shard, (post, actor))) = due {
-            let departure = Departure { to: view.group_of(*shard), handed_over: actor.ask(LeaderRequest::HandOver) };
-            self.run_move(post.group, *shard, post.moves, Some(departure));
+        if let Some((shard, (assignment, actor))) = due {
+            let departure = Departure { to: view.group_of(*shard), handed_over: actor.send(LeaderRequest::HandOver) };
+            self.run_move(assignment.group, *shard, assignment.moves, Some(departure));
         }
     }
 

@@ -49,7 +49,7 @@ fn reduced(_: u64) -> Sample {
 }
 
 fn arrived(cluster: &Cluster) -> Vec<Delivery> {
-    cluster.letters.arrived.lock().expect("no panic").clone()
+    cluster.notifier.arrived.lock().expect("no panic").clone()
 }
 
 #[tokio::test(start_paused = true)]
@@ -126,10 +126,10 @@ async fn hundreds_of_paused_queues_fire_in_one_evaluation() {
 #[tokio::test(start_paused = true)]
 async fn an_attempt_without_a_response_is_repeated_and_marked() {
     let cluster = watching(1, Vec::new(), Signal::Mode, 0.5).await;
-    let unanswered = Arc::clone(&cluster.letters.answering).lock_owned().await;
+    let response_guard = Arc::clone(&cluster.notifier.response_lock).lock_owned().await;
     observe(&cluster, 29, reduced).await;
     assert_eq!(arrived(&cluster).len(), 1);
-    drop(unanswered);
+    drop(response_guard);
     observe(&cluster, 6, reduced).await;
     assert_eq!(arrived(&cluster).iter().map(|delivery| delivery.may_be_repeat).collect::<Vec<_>>(), [false, true]);
     assert_eq!(cluster.recorder.rare.lock().iter().filter(|event| matches!(event, Event::Delivered { .. })).count(), 2);
@@ -138,10 +138,10 @@ async fn an_attempt_without_a_response_is_repeated_and_marked() {
 #[tokio::test(start_paused = true)]
 async fn a_new_leader_waits_for_the_attempt_of_its_predecessor() {
     let mut cluster = watching(3, Vec::new(), Signal::Mode, 0.5).await;
-    let unanswered = Arc::clone(&cluster.letters.answering).lock_owned().await;
+    let response_guard = Arc::clone(&cluster.notifier.response_lock).lock_owned().await;
     observe(&cluster, 3, reduced).await;
     cluster.kill(cluster.roles()[0]).await;
-    drop(unanswered);
+    drop(response_guard);
     for (seconds, deliveries) in [(29, 1), (12, 2)] {
         observe(&cluster, seconds, reduced).await;
         assert_eq!(arrived(&cluster).len(), deliveries);
@@ -153,7 +153,7 @@ async fn a_new_leader_waits_for_the_attempt_of_its_predecessor() {
 async fn an_abandoned_message_is_reported_to_the_other_receivers() {
     let cluster = watching(1, Vec::new(), Signal::Mode, 0.5).await;
     let retry = Attempt::Retry(RetryLater { after: None, may_have_arrived: false, reason: "busy".into() });
-    *cluster.letters.failures.lock() = vec![Attempt::GivenUp("gone".into()), retry];
+    *cluster.notifier.failures.lock() = vec![Attempt::GivenUp("gone".into()), retry];
     let began_ms = cluster.nodes[&1].wall_ms();
     observe(&cluster, 6, reduced).await;
     let [first, second, notice] = &arrived(&cluster)[..] else { panic!("{:?}", arrived(&cluster)) };

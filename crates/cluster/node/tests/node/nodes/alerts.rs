@@ -31,31 +31,31 @@ fn options() -> AlertOptions {
 }
 
 fn arrived(cluster: &Cluster) -> Vec<Delivery> {
-    cluster.letters.arrived.lock().expect("nobody panics with it").clone()
+    cluster.notifier.arrived.lock().expect("nobody panics with it").clone()
 }
 
 /// Messages, each as `status of episode`.
-fn told(cluster: &Cluster) -> Vec<String> {
-    let said = |content: Content| match content {
+fn notifications(cluster: &Cluster) -> Vec<String> {
+    let describe = |content: Content| match content {
         Content::Alerts(alerts) => format!("{:?} of {}", alerts.status, alerts.episode),
         Content::Digest(digest) => format!("digest of {}", digest.day),
         Content::Undelivered { .. } | Content::Test => "something else".to_owned(),
     };
-    arrived(cluster).into_iter().map(|delivery| said(delivery.message.content)).collect()
+    arrived(cluster).into_iter().map(|delivery| describe(delivery.message.content)).collect()
 }
 
 /// Has the nodes measure a mode, each second, until so many messages were told.
-async fn measure_until_told(cluster: &Cluster, modes: &BTreeMap<NodeId, u8>, messages: usize) {
+async fn measure_until_notified(cluster: &Cluster, modes: &BTreeMap<NodeId, u8>, messages: usize) {
     for _ in 0..60 {
         for (id, node) in &cluster.nodes {
             node.observe(Sample { mode: modes.get(id).copied().unwrap_or(0), ..Sample::default() });
         }
         sleep(Duration::from_millis(300)).await;
-        if told(cluster).len() >= messages {
+        if notifications(cluster).len() >= messages {
             return;
         }
     }
-    panic!("told {:?}, not {messages} messages", told(cluster));
+    panic!("told {:?}, not {messages} messages", notifications(cluster));
 }
 
 fn leader(cluster: &Cluster) -> NodeId {
@@ -74,16 +74,16 @@ fn silence(label: &str, until_ms: i64) -> Silence {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_one_node_measures_is_told_once_and_its_end_by_the_next_leader() {
+async fn an_alert_fires_once_and_the_next_leader_resolves_it() {
     let mut cluster = Cluster::start_with(3, Vec::new(), options()).await;
     let first = leader(&cluster);
     let other = cluster.nodes.keys().copied().find(|id| *id != first).expect("there are three");
-    measure_until_told(&cluster, &BTreeMap::from([(other, 1)]), 1).await;
+    measure_until_notified(&cluster, &BTreeMap::from([(other, 1)]), 1).await;
     cluster.kill(first).await;
     cluster.until("another leads", |cluster| cluster.nodes[&other].cluster_status().leader != Some(first)).await;
-    measure_until_told(&cluster, &BTreeMap::new(), 2).await;
-    measure_until_told(&cluster, &BTreeMap::new(), 2).await;
-    assert_eq!(told(&cluster), ["Firing of 1", "Resolved of 1"]);
+    measure_until_notified(&cluster, &BTreeMap::new(), 2).await;
+    measure_until_notified(&cluster, &BTreeMap::new(), 2).await;
+    assert_eq!(notifications(&cluster), ["Firing of 1", "Resolved of 1"]);
     let ids: Vec<String> = arrived(&cluster).into_iter().map(|delivery| delivery.id).collect();
     let (own, number) = ids[0].rsplit_once('-').expect("the cluster's name and a number");
     assert!(own.len() == 32 && number == "2", "{ids:?}");
@@ -91,14 +91,14 @@ async fn what_one_node_measures_is_told_once_and_its_end_by_the_next_leader() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_stops_or_is_removed_leaves_no_alert_on_its_way() {
+async fn a_leader_that_stops_or_is_removed_leaves_no_delivery_in_flight() {
     for (nodes, is_removed) in [(3, false), (1, false), (4, true)] {
         let mut cluster = Cluster::start_with(nodes, Vec::new(), options()).await;
-        let unanswered = Arc::clone(&cluster.letters.answering).lock_owned().await;
-        measure_until_told(&cluster, &BTreeMap::from([(1, 1)]), 1).await;
+        let response_guard = Arc::clone(&cluster.notifier.response_lock).lock_owned().await;
+        measure_until_notified(&cluster, &BTreeMap::from([(1, 1)]), 1).await;
         tokio::spawn(async move {
             sleep(Duration::from_millis(1_500)).await;
-            drop(unanswered);
+            drop(response_guard);
         });
 
         let first = leader(&cluster);
@@ -112,12 +112,12 @@ async fn a_leader_that_stops_or_is_removed_leaves_no_alert_on_its_way() {
         // The clocks stand still, so the next leader would wait for ever for an attempt without a receipt.
         let staying = &cluster.nodes[&(first % nodes + 1)];
         cluster.until("the receipt is known", |_| staying.read_alerts(|ledger| ledger.outbox().count()) == 0).await;
-        assert_eq!(told(&cluster), ["Firing of 1"], "{nodes} nodes");
+        assert_eq!(notifications(&cluster), ["Firing of 1"], "{nodes} nodes");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_silenced_by_any_node_is_told_when_the_silence_ends() {
+async fn a_silenced_alert_is_delivered_when_the_silence_ends() {
     let cluster = Cluster::start_with(3, Vec::new(), options()).await;
     let node = cluster.nodes.values().find(|node| node.cluster_status().leader.is_some()).expect("one knows");
     let number = node.put_silence(silence("rule", i64::MAX)).await.expect("there is room");
@@ -132,20 +132,20 @@ async fn what_is_silenced_by_any_node_is_told_when_the_silence_ends() {
             break;
         }
     }
-    assert!(stands(&cluster) && told(&cluster).is_empty(), "{:?}", told(&cluster));
+    assert!(stands(&cluster) && notifications(&cluster).is_empty(), "{:?}", notifications(&cluster));
     cluster.pass(SECOND);
     node.end_silence(number).await.expect("it lasts");
     assert_eq!(node.end_silence(number).await, Err(ChangeError::UnknownSilence));
-    measure_until_told(&cluster, &all_on, 1).await;
-    assert_eq!(told(&cluster), ["Firing of 2"]);
+    measure_until_notified(&cluster, &all_on, 1).await;
+    assert_eq!(notifications(&cluster), ["Firing of 2"]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn rules_that_are_configured_otherwise_end_what_they_would_not_say() {
+async fn removing_a_rule_resolves_its_alerts() {
     let cluster = Cluster::start_with(1, Vec::new(), options()).await;
-    measure_until_told(&cluster, &BTreeMap::from([(1, 1)]), 1).await;
+    measure_until_notified(&cluster, &BTreeMap::from([(1, 1)]), 1).await;
     cluster.nodes[&1].configure_alerts(AlertOptions { rules: Vec::new(), ..options() });
-    measure_until_told(&cluster, &BTreeMap::from([(1, 1)]), 2).await;
+    measure_until_notified(&cluster, &BTreeMap::from([(1, 1)]), 2).await;
     let last = arrived(&cluster).pop().expect("two were told").message.content;
     assert!(matches!(last, Content::Alerts(alerts) if alerts.status == Status::Resolved));
 }
@@ -161,14 +161,14 @@ async fn a_digest_is_sent_once_a_day_from_the_second_day_on() {
     cluster
         .until("the first day is noted", |cluster| cluster.nodes[&1].read_alerts(|ledger| ledger.digested().is_some()))
         .await;
-    assert_eq!(told(&cluster), [""; 0]);
+    assert_eq!(notifications(&cluster), [""; 0]);
     for days in 1..=2 {
         cluster.kill(1).await;
         cluster.pass(86_400 * SECOND);
         cluster.start_nodes(&[1]).await;
-        measure_until_told(&cluster, &BTreeMap::new(), days).await;
+        measure_until_notified(&cluster, &BTreeMap::new(), days).await;
     }
-    assert_eq!(told(&cluster), ["digest of 2026-01-02", "digest of 2026-01-03"]);
+    assert_eq!(notifications(&cluster), ["digest of 2026-01-02", "digest of 2026-01-03"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -179,15 +179,15 @@ async fn refreshes_leave_the_ledger_unchanged_also_through_a_relay() {
     let policy = Policy { receivers: vec![to.clone()], routes: Vec::new() };
     let digest = Some(DigestSchedule { to, at, time_zone: jiff::tz::TimeZone::UTC });
     cluster.nodes[&(leader % 3 + 1)].configure_alerts(AlertOptions { policy, digest, ..options() });
-    measure_until_told(&cluster, &modes, 1).await;
+    measure_until_notified(&cluster, &modes, 1).await;
 
     let ledger = || cluster.nodes[&leader].read_alerts(Clone::clone);
     cluster.until("the receipt is committed", |_| ledger().outbox().count() == 0).await;
     let before = ledger();
     for messages in 2..=3 {
         cluster.pass(60 * SECOND);
-        measure_until_told(&cluster, &modes, messages).await;
+        measure_until_notified(&cluster, &modes, messages).await;
     }
-    assert_eq!(told(&cluster), ["Firing of 1"; 3]);
+    assert_eq!(notifications(&cluster), ["Firing of 1"; 3]);
     assert_eq!(ledger(), before);
 }

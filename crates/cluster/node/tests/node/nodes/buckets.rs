@@ -6,7 +6,7 @@ use tollgate_limiter::{Algorithm, ClientSlices, Costs, Limit, Unit};
 use tollgate_node::{AcquireError, InlineLimit, RenewError, Request, Verdict};
 
 use super::cluster::{Cluster, slow, took};
-use crate::harness::{Fixture, SECOND, limit, pause, quota, request, user};
+use crate::harness::{Fixture, SECOND, limit, quota, request, sleep_ms, user};
 
 #[tokio::test(start_paused = true)]
 async fn external_usage_is_charged_up_to_the_capacity() {
@@ -25,7 +25,7 @@ async fn a_renewed_permit_outlives_its_first_expiry() {
     let token = fixture.reservation(&fixture.acquire("ann", 1).await, 1);
     for (seconds, expected) in [(8, Ok(10)), (8, Ok(10)), (11, Err(RenewError::Expired))] {
         fixture.clock.pass(seconds * SECOND);
-        pause(600).await;
+        sleep_ms(600).await;
         assert_eq!(fixture.node.renew(&token).await, expected.map(Duration::from_secs));
     }
 }
@@ -48,7 +48,7 @@ async fn a_slice_covers_the_cost_of_its_requests_and_can_be_settled_after_it_exp
         let slice = node.slice(&asked, &verdict, most).await.expect("a slice");
         assert_eq!((slice.requests, slice.ttl), (requests, Duration::from_secs(1)));
         fixture.clock.pass(seconds * SECOND);
-        pause(600).await;
+        sleep_ms(600).await;
         assert_eq!(
             node.settle(&slice.reservation, Costs::of_requests(0)).await.ok().map(|units| units[0].returned),
             returned
@@ -85,7 +85,7 @@ async fn a_lost_invalidation_is_detected_from_the_next_one_or_from_the_leaders_s
             let token = cluster.nodes[&id].reservation(&cluster.acquire(id, user, 10).await, Costs::of_requests(10));
             assert!(!cluster.acquire(id, user, 1).await.allowed);
             cluster.nodes[&id].settle(&token, Costs::of_requests(0)).await.expect("it is settled");
-            pause(300).await;
+            sleep_ms(300).await;
         };
         cluster.wires.lose(&["Refunded", "Status"]);
         deny_and_refund("ann").await;
@@ -122,7 +122,7 @@ async fn no_admission_or_change_is_acknowledged_before_a_majority_has_synced() {
     let user = cluster.user_led_by(leader);
     [second, third].into_iter().for_each(|id| cluster.set_stuck(id, true));
     let recover = async {
-        pause(150).await;
+        sleep_ms(150).await;
         cluster.set_stuck(second, false);
     };
     let (verdict, change, ()) = tokio::join!(

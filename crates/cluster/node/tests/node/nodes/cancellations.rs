@@ -13,9 +13,9 @@ use crate::harness::{SECOND, leaky_bucket, limit, token_bucket};
 const HOUR: i64 = 3_600 * SECOND;
 
 /// Longer than anybody waits in these tests.
-const PATIENCE: Duration = Duration::from_secs(100 * 3_600);
+const MAX_WAIT: Duration = Duration::from_secs(100 * 3_600);
 
-async fn ask(node: Arc<Node>, user: String, patience: Duration) -> Result<Verdict, AcquireError> {
+async fn acquire(node: Arc<Node>, user: String, patience: Duration) -> Result<Verdict, AcquireError> {
     let labels = [("user".into(), user.into())];
     let request = Request {
         prefix: "app",
@@ -33,33 +33,33 @@ async fn ask(node: Arc<Node>, user: String, patience: Duration) -> Result<Verdic
 
 /// A client that waits at a node.
 fn client(cluster: &Cluster, node: u64, user: &str) -> JoinHandle<Result<Verdict, AcquireError>> {
-    tokio::spawn(ask(Arc::clone(&cluster.nodes[&node]), user.to_owned(), PATIENCE))
+    tokio::spawn(acquire(Arc::clone(&cluster.nodes[&node]), user.to_owned(), MAX_WAIT))
 }
 
 /// The wait that a client without patience is told, in hours; polled until it is as expected, because a departure travels.
-async fn until_told(cluster: &Cluster, user: &str, hours: i64) {
-    let mut told = 0;
+async fn until_retry_after(cluster: &Cluster, user: &str, hours: i64) {
+    let mut retry_after_hours = 0;
     for node in (1..=3).cycle().take(600) {
-        told = cluster.acquire(node, user, 1).await.limits[0].status.retry_after_ns / HOUR;
-        if told == hours {
+        retry_after_hours = cluster.acquire(node, user, 1).await.limits[0].status.retry_after_ns / HOUR;
+        if retry_after_hours == hours {
             return;
         }
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
-    panic!("{user}: told {told} hours instead of {hours}");
+    panic!("{user}: told {retry_after_hours} hours instead of {hours}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_that_goes_away_leaves_its_place_to_the_others_at_once() {
+async fn a_cancelled_request_leaves_the_queue_immediately() {
     let cluster = Cluster::start(3, vec![limit("every", token_bucket(1, HOUR, 1))]).await;
     cluster.until_led().await;
     for user in ["a", "b", "c", "d"] {
         assert!(cluster.acquire(1, user, 1).await.allowed);
-        let ghosts: Vec<_> = (0..8).map(|number| client(&cluster, 1 + number % 3, user)).collect();
+        let cancelled: Vec<_> = (0..8).map(|number| client(&cluster, 1 + number % 3, user)).collect();
         // One at a node of its own, which forgets no denial of before.
-        until_told(&cluster, user, 9).await;
-        ghosts.iter().for_each(JoinHandle::abort);
-        until_told(&cluster, user, 1).await;
+        until_retry_after(&cluster, user, 9).await;
+        cancelled.iter().for_each(JoinHandle::abort);
+        until_retry_after(&cluster, user, 1).await;
     }
     cluster.pass(HOUR);
     for user in ["a", "b", "c", "d"] {
@@ -69,29 +69,29 @@ async fn a_client_that_goes_away_leaves_its_place_to_the_others_at_once() {
 
 /// The wait that a client of node 1 or 2 is told comes down to an hour, within several seconds.
 async fn until_free(cluster: &Cluster, user: &str) {
-    let mut told = 0;
+    let mut retry_after_hours = 0;
     for node in (1..=2).cycle().take(1_000) {
         // While its shard has no leader nothing is told.
         if let Ok(verdict) = cluster.try_acquire(node, user, 1).await {
-            told = verdict.limits[0].status.retry_after_ns / HOUR;
-            if told == 1 {
+            retry_after_hours = verdict.limits[0].status.retry_after_ns / HOUR;
+            if retry_after_hours == 1 {
                 return;
             }
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    panic!("{user}: told {told} hours");
+    panic!("{user}: told {retry_after_hours} hours");
 }
 
 #[tokio::test(start_paused = true)]
-async fn requests_of_a_node_that_dies_leave_their_places() {
+async fn requests_of_a_dead_node_leave_the_queue() {
     let mut cluster = Cluster::start(3, vec![limit("every", token_bucket(1, HOUR, 1))]).await;
     cluster.until_led().await;
     let users = ["a", "b", "c", "d"];
     for user in users {
         assert!(cluster.acquire(1, user, 1).await.allowed);
         (0..8).for_each(|_| drop(client(&cluster, 3, user)));
-        until_told(&cluster, user, 9).await;
+        until_retry_after(&cluster, user, 9).await;
     }
     cluster.kill(3).await;
     for user in users {
@@ -100,21 +100,21 @@ async fn requests_of_a_node_that_dies_leave_their_places() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_request_that_waits_longer_than_its_node_may_be_silent_keeps_its_place() {
+async fn a_request_stays_queued_beyond_the_keepalive_timeout() {
     let cluster = Cluster::start(3, vec![limit("every", token_bucket(1, HOUR, 1))]).await;
     cluster.until_led().await;
     for user in ["a", "b"] {
         assert!(cluster.acquire(1, user, 1).await.allowed);
         let waiting: Vec<_> = (1..=3).map(|node| client(&cluster, node, user)).collect();
-        until_told(&cluster, user, 4).await;
+        until_retry_after(&cluster, user, 4).await;
         tokio::time::sleep(Duration::from_secs(6)).await;
-        until_told(&cluster, user, 4).await;
+        until_retry_after(&cluster, user, 4).await;
         waiting.iter().for_each(JoinHandle::abort);
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_waiting_request_keeps_its_place_where_the_deadline_is_longer_than_its_node_may_be_silent() {
+async fn a_request_stays_queued_if_the_deadline_exceeds_the_keepalive_timeout() {
     let limits = vec![limit("every", token_bucket(1, 8 * SECOND, 1))];
     let cluster = Cluster::start_with_deadline(3, limits, Duration::from_secs(10)).await;
     cluster.until_led().await;
@@ -137,43 +137,43 @@ async fn a_waiting_request_keeps_its_place_where_the_deadline_is_longer_than_its
 }
 
 #[tokio::test(start_paused = true)]
-async fn clients_that_go_away_do_not_fill_a_leaky_bucket() {
+async fn cancelled_requests_do_not_fill_a_leaky_bucket() {
     let cluster = Cluster::start(3, vec![limit("queue", leaky_bucket(1, HOUR, 5))]).await;
     cluster.until_led().await;
     for user in ["a", "b", "c"] {
         assert!(cluster.acquire(1, user, 1).await.allowed);
-        let ghosts: Vec<_> = (0..5).map(|number| client(&cluster, 1 + number % 3, user)).collect();
-        until_told(&cluster, user, 6).await;
-        let refused = ask(Arc::clone(&cluster.nodes[&1]), user.to_owned(), PATIENCE).await.expect("decided");
-        assert!(!refused.allowed, "five wait already");
-        ghosts.iter().for_each(JoinHandle::abort);
-        until_told(&cluster, user, 1).await;
+        let cancelled: Vec<_> = (0..5).map(|number| client(&cluster, 1 + number % 3, user)).collect();
+        until_retry_after(&cluster, user, 6).await;
+        let denied = acquire(Arc::clone(&cluster.nodes[&1]), user.to_owned(), MAX_WAIT).await.expect("decided");
+        assert!(!denied.allowed, "five wait already");
+        cancelled.iter().for_each(JoinHandle::abort);
+        until_retry_after(&cluster, user, 1).await;
         let waits = client(&cluster, 2, user);
-        until_told(&cluster, user, 2).await;
+        until_retry_after(&cluster, user, 2).await;
         waits.abort();
-        until_told(&cluster, user, 1).await;
+        until_retry_after(&cluster, user, 1).await;
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_that_goes_away_while_it_waits_for_a_permit_gets_none() {
+async fn a_cancelled_request_gets_no_permit() {
     let cluster = Cluster::start(3, vec![limit("permits", Algorithm::Concurrency { permits: 1, ttl_ns: HOUR })]).await;
     cluster.until_led().await;
     for user in ["a", "b", "c", "d"] {
         let held = cluster.acquire(1, user, 1).await;
-        let ghosts = [1, 2, 3].map(|node| client(&cluster, node, user));
+        let cancelled = [1, 2, 3].map(|node| client(&cluster, node, user));
         // They are in the queue when one who comes later is told to wait for four.
         tokio::time::sleep(Duration::from_millis(50)).await;
-        ghosts.iter().for_each(JoinHandle::abort);
+        cancelled.iter().for_each(JoinHandle::abort);
         let token = cluster.nodes[&1].reservation(&held, Costs::of_requests(1));
         cluster.nodes[&1].settle(&token, Costs::of_requests(1)).await.expect("settled");
-        let next = ask(Arc::clone(&cluster.nodes[&2]), user.to_owned(), Duration::from_secs(5)).await;
+        let next = acquire(Arc::clone(&cluster.nodes[&2]), user.to_owned(), Duration::from_secs(5)).await;
         assert!(next.expect("decided").allowed, "{user}: the permit is out");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_late_answer_to_a_request_that_was_repeated_does_not_free_its_permit() {
+async fn a_late_response_to_a_retried_request_does_not_release_its_permit() {
     let permit = limit("permits", Algorithm::Concurrency { permits: 1, ttl_ns: HOUR });
     let cluster = Cluster::start(3, vec![permit]).await;
     cluster.until_led().await;
@@ -182,10 +182,10 @@ async fn the_late_answer_to_a_request_that_was_repeated_does_not_free_its_permit
     // One who waits hears that the answer is lost, and asks again.
     for (node, user) in (1..=3).flat_map(|node| ["a", "b", "c"].map(|user| (node, format!("{user}{node}")))) {
         cluster.set_delay(node, late);
-        let asked = client(&cluster, node, &user);
+        let request = client(&cluster, node, &user);
         tokio::time::sleep(Duration::from_millis(50)).await;
         cluster.set_delay(node, Duration::ZERO);
-        assert!(asked.await.expect("it ends").expect("it is decided").allowed, "{user} is denied by its own permit");
+        assert!(request.await.expect("it ends").expect("it is decided").allowed, "{user} is denied by its own permit");
 
         tokio::time::sleep(2 * late).await;
         assert!(!cluster.acquire(node, &user, 1).await.allowed, "{user} has two permits of one");
@@ -194,7 +194,7 @@ async fn the_late_answer_to_a_request_that_was_repeated_does_not_free_its_permit
 
 /// However early or late a client goes away: what it did not hear of is not charged.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_nobody_heard_of_goes_back() {
+async fn an_undelivered_admission_is_refunded() {
     let (wide, permits) = (token_bucket(1, HOUR, 1_000), Algorithm::Concurrency { permits: 1_000, ttl_ns: HOUR });
     for limits in [vec![("a", wide)], vec![("a", permits)], vec![("a", wide), ("b", wide), ("c", permits)]] {
         let names = limits.iter().map(|(name, _)| *name).collect::<Vec<_>>();
@@ -202,15 +202,18 @@ async fn what_nobody_heard_of_goes_back() {
         let cluster = Cluster::start(3, limits).await;
         cluster.until_led().await;
         for user in ["u", "v", "w"] {
-            let mut heard = 0;
+            let mut admitted = 0;
             for number in 0_u64..150 {
-                let asked =
-                    tokio::spawn(ask(Arc::clone(&cluster.nodes[&(1 + number % 3)]), user.to_owned(), Duration::ZERO));
+                let request = tokio::spawn(acquire(
+                    Arc::clone(&cluster.nodes[&(1 + number % 3)]),
+                    user.to_owned(),
+                    Duration::ZERO,
+                ));
                 tokio::time::sleep(Duration::from_micros(number % 50 * 20)).await;
-                asked.abort();
-                heard += u64::from(asked.await.is_ok_and(|verdict| verdict.expect("decided").allowed));
+                request.abort();
+                admitted += u64::from(request.await.is_ok_and(|verdict| verdict.expect("decided").allowed));
             }
-            until_left(&cluster, user, 1_000 - heard, &names).await;
+            until_left(&cluster, user, 1_000 - admitted, &names).await;
         }
     }
 }

@@ -59,7 +59,7 @@ async fn no_step_of_a_wall_clock_refills_a_bucket_when_all_processes_are_killed_
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_has_booted_anew_with_a_wrong_clock_asks_those_who_saw_the_time_pass() {
+async fn a_rebooted_node_with_a_wrong_clock_queries_the_replicas_that_observed_the_time() {
     let mut cluster = spent(3).await;
     for id in [2, 3] {
         cluster.kill(id).await;
@@ -73,7 +73,7 @@ async fn a_node_that_has_booted_anew_with_a_wrong_clock_asks_those_who_saw_the_t
 }
 
 #[tokio::test(start_paused = true)]
-async fn while_one_that_may_have_seen_it_is_silent_no_time_has_passed() {
+async fn no_time_passes_while_a_possible_witness_is_unreachable() {
     let mut cluster = spent(3).await;
     for id in [2, 3] {
         cluster.kill(id).await;
@@ -89,14 +89,14 @@ async fn while_one_that_may_have_seen_it_is_silent_no_time_has_passed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn when_all_have_booted_anew_their_wall_clocks_tell_how_long_that_took() {
+async fn wall_clocks_measure_the_downtime_after_all_nodes_reboot() {
     let mut cluster = spent(3).await;
     lose_power_for_three_units(&mut cluster).await;
     check_three_refilled(&cluster, "all had everything").await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_is_sent_the_last_stamp_by_a_later_leader_has_not_seen_time_pass_since() {
+async fn a_replica_that_gets_the_last_stamp_from_a_later_leader_is_no_witness() {
     let mut cluster = Cluster::start(3, vec![limit("slow", token_bucket(10, HOUR, 10))]).await;
     cluster.kill(1).await;
     cluster.until_led().await;

@@ -19,11 +19,11 @@ use tollgate_transport::{Inbound, MemoryNetwork};
 
 use super::wires::Wires;
 use crate::harness::{
-    Letters, Numbers, QUORUM_TIMEOUT, Recorder, SECOND, StickyStorage, TestClock, limit, request, token_bucket,
+    FaultyStorage, QUORUM_TIMEOUT, Recorder, SECOND, TestClock, TestEntropy, TestNotifier, limit, request, token_bucket,
 };
 
 /// Deadline of whatever is waited for: debug builds on busy machines elect slowly.
-const PATIENCE: Duration = Duration::from_secs(20);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Longest wait of a request for its shard: long enough for a busy machine.
 const DEADLINE: Duration = Duration::from_secs(1);
@@ -35,9 +35,9 @@ pub(crate) const SHARDS: u32 = 4;
 #[derive(Clone)]
 pub(crate) struct Machine {
     pub(crate) clock: Arc<TestClock>,
-    storage: StickyStorage,
+    storage: FaultyStorage,
     records: MemoryRecords,
-    entropy: Arc<Numbers>,
+    entropy: Arc<TestEntropy>,
     /// Delay of the frames that are sent to it now, in milliseconds.
     delay_ms: Arc<AtomicU64>,
 }
@@ -57,7 +57,7 @@ pub(crate) struct Cluster {
     deadline: Duration,
     job_groups: u32,
     /// Messages about alerts, by any node.
-    pub(crate) letters: Letters,
+    pub(crate) notifier: TestNotifier,
 }
 
 impl Machine {
@@ -68,9 +68,9 @@ impl Machine {
         clock.pass(id as i64 * 1_000_000_007);
         Self {
             clock,
-            storage: StickyStorage::new(),
+            storage: FaultyStorage::new(),
             records: MemoryRecords::default(),
-            entropy: Arc::new(Numbers(AtomicU64::new(id << 32))),
+            entropy: Arc::new(TestEntropy(AtomicU64::new(id << 32))),
             delay_ms: Arc::default(),
         }
     }
@@ -127,7 +127,7 @@ impl Cluster {
             alerts: AlertOptions::default(),
             deadline: DEADLINE,
             job_groups: 0,
-            letters: Letters::default(),
+            notifier: TestNotifier::default(),
         }
     }
 
@@ -151,7 +151,7 @@ impl Cluster {
     /// Returns a future's result, and the milliseconds of paused time that it took.
     pub(crate) async fn timed<T>(&self, future: impl Future<Output = T>) -> (T, u128) {
         let started = Instant::now();
-        let result = self.while_time_passes(tokio::time::timeout(3 * PATIENCE, future)).await;
+        let result = self.while_time_passes(tokio::time::timeout(3 * WAIT_TIMEOUT, future)).await;
         (result.expect("it completes"), started.elapsed().as_millis())
     }
 
@@ -175,7 +175,7 @@ impl Cluster {
         (0..100).map(|number| format!("user{number}")).find(is_led).expect("the node leads a shard")
     }
 
-    pub(crate) fn storage(&self, id: NodeId) -> &StickyStorage {
+    pub(crate) fn storage(&self, id: NodeId) -> &FaultyStorage {
         &self.machines[&id].storage
     }
 
@@ -211,7 +211,7 @@ impl Cluster {
     }
 
     async fn start_node(&self, id: NodeId, forming: Bootstrap) -> Arc<Node> {
-        tokio::time::timeout(PATIENCE, self.try_start(id, forming))
+        tokio::time::timeout(WAIT_TIMEOUT, self.try_start(id, forming))
             .await
             .unwrap_or_else(|_| panic!("node {id} does not start"))
             .unwrap_or_else(|error| panic!("node {id}: {error}"))
@@ -250,7 +250,7 @@ impl Cluster {
             events: Arc::clone(&self.recorder) as Arc<dyn Events>,
             storage: Arc::new(machine.storage) as Arc<dyn Storage>,
             records: Arc::new(machine.records),
-            notifier: Arc::new(self.letters.clone()),
+            notifier: Arc::new(self.notifier.clone()),
         };
         let (transport, inbound) = self.network.join(tollgate_transport::NodeId(id));
         let link = Link { transport: self.wires.attach(id, transport), inbound: delayed(inbound, machine.delay_ms) };
@@ -308,10 +308,10 @@ impl Cluster {
 
     /// Waits until something holds.
     pub(crate) async fn until(&self, what: &str, holds: impl Fn(&Self) -> bool) {
-        let late = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + WAIT_TIMEOUT;
         while !holds(self) {
             let status: Vec<_> = self.nodes.values().map(|node| node.cluster_status()).collect();
-            assert!(Instant::now() < late, "not so in time: {what}; {status:?}");
+            assert!(Instant::now() < deadline, "not so in time: {what}; {status:?}");
             sleep(Duration::from_millis(5)).await;
         }
     }
@@ -343,26 +343,26 @@ impl Cluster {
     }
 
     /// Waits until a node decides alone, in every shard.
-    pub(crate) async fn until_alone(&self, node: NodeId) {
+    pub(crate) async fn until_all_degraded(&self, node: NodeId) {
         self.until_degraded(node, true).await;
     }
 
     /// Waits until a node's answers say whether it decides alone. So many buckets are asked for a unit that each shard has some: without
     /// cost, the leader of a shard answers from memory.
     async fn until_degraded(&self, node: NodeId, is_degraded: bool) {
-        let late = Instant::now() + PATIENCE;
-        let until_so = async |user: u32| {
+        let deadline = Instant::now() + WAIT_TIMEOUT;
+        let until_matches = async |user: u32| {
             let user = format!("probe{user}");
-            let decides_so = || async {
+            let is_match = || async {
                 self.try_acquire(node, &user, 1).await.is_ok_and(|verdict| verdict.degraded == is_degraded)
             };
-            while !decides_so().await {
-                assert!(Instant::now() < late, "node {node}: answers are not degraded: {is_degraded}");
+            while !is_match().await {
+                assert!(Instant::now() < deadline, "node {node}: answers are not degraded: {is_degraded}");
                 // What is decided alone may be answered at once: others run in between.
                 sleep(Duration::from_millis(1)).await;
             }
         };
-        self.while_time_passes(join_all((0..32).map(until_so))).await;
+        self.while_time_passes(join_all((0..32).map(until_matches))).await;
     }
 
     /// Turns the clocks as real time passes, while something is done.
@@ -413,11 +413,11 @@ impl Cluster {
 
     /// Number of requests of one unit that pass until one is denied, asked of all nodes in turn; none of them may be degraded.
     pub(crate) async fn admitted(&self, user: &str) -> u64 {
-        for (asked, node) in self.nodes.keys().cycle().enumerate() {
+        for (admitted, node) in self.nodes.keys().cycle().enumerate() {
             let verdict = self.acquire(*node, user, 1).await;
             assert!(!verdict.degraded, "node {node} is cut off: {verdict:?}");
             if !verdict.allowed {
-                return asked as u64;
+                return admitted as u64;
             }
         }
         unreachable!("a cycle of nodes does not end")

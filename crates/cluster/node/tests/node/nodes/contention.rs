@@ -21,7 +21,7 @@ async fn acquire(cluster: &Cluster, node: u64, org: &str, user: &str, cost: u64)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_request_is_not_denied_by_one_that_is_itself_denied_whichever_nodes_they_ask() {
+async fn a_denied_request_causes_no_denial_on_another_node() {
     for algorithm in [token_bucket(10, HOUR, 10), Algorithm::FixedWindow(quota(10, HOUR), None)] {
         let cluster = Cluster::start(3, user_and_org(algorithm)).await;
         cluster.until_led().await;
@@ -39,7 +39,7 @@ async fn a_request_is_not_denied_by_one_that_is_itself_denied_whichever_nodes_th
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn all_that_fits_is_admitted_however_many_ask_at_once_at_all_nodes() {
+async fn concurrent_requests_on_all_nodes_are_admitted_up_to_the_capacity() {
     let cluster = Cluster::start(3, user_and_org(token_bucket(10, HOUR, 10))).await;
     cluster.until_led().await;
     for number in 0..10 {

@@ -12,7 +12,7 @@ use crate::harness::{SECOND, limit, quota, token_bucket};
 const HOUR: i64 = 3_600 * SECOND;
 
 #[tokio::test(start_paused = true)]
-async fn any_node_answers_and_all_together_admit_the_burst_and_no_more() {
+async fn all_nodes_together_admit_exactly_the_burst() {
     let cluster = Cluster::start(3, vec![limit("slow", token_bucket(10, HOUR, 12))]).await;
     for user in 0..20 {
         assert_eq!(cluster.admitted(&format!("user{user}")).await, 12, "user {user}");
@@ -51,15 +51,15 @@ async fn several_limits_are_charged_all_or_none_wherever_their_shards_are() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_denied_is_charged_nowhere_however_many_ask_at_once() {
+async fn concurrent_denied_requests_charge_no_limit() {
     let wide = limit("wide", token_bucket(10, HOUR, 1_000));
     let narrow = limit("narrow", token_bucket(10, HOUR, 5));
     let cluster = Cluster::start(3, vec![wide, narrow]).await;
     cluster.until_led().await;
     for user in 0..6 {
         let user = format!("user{user}");
-        let asked = (0..60).map(|number| cluster.acquire(1 + number % 3, &user, 1));
-        let verdicts = futures::future::join_all(asked).await;
+        let requests = (0..60).map(|number| cluster.acquire(1 + number % 3, &user, 1));
+        let verdicts = futures::future::join_all(requests).await;
         assert!(verdicts.iter().all(|verdict| !verdict.degraded), "{user}: all nodes are there");
         let allowed = verdicts.iter().filter(|verdict| verdict.allowed).count() as u64;
         assert_eq!(allowed, 5, "{user}");
@@ -68,14 +68,14 @@ async fn what_is_denied_is_charged_nowhere_however_many_ask_at_once() {
 }
 
 #[tokio::test]
-async fn what_is_denied_is_charged_nowhere_while_shards_are_handed_over() {
+async fn denied_requests_charge_no_limit_during_handovers() {
     let wide = limit("wide", token_bucket(10, HOUR, 1_000));
     let narrow = limit("narrow", token_bucket(10, HOUR, 20));
     let slots = limit("slots", Algorithm::Concurrency { permits: 1_000, ttl_ns: HOUR });
     let cluster = Cluster::start(3, vec![wide, narrow, slots]).await;
     cluster.until_led().await;
     let done = AtomicBool::new(false);
-    let ask = async |user: &str| {
+    let send_requests = async |user: &str| {
         let mut allowed = 0;
         let mut node = 0;
         while !done.load(Ordering::Relaxed) {
@@ -104,12 +104,12 @@ async fn what_is_denied_is_charged_nowhere_while_shards_are_handed_over() {
         drop(cluster.while_time_passes(has_finished).await);
     };
     let users: Vec<String> = (0..16).map(|user| format!("user{user}")).collect();
-    let ask_all = async {
-        let allowed = futures::future::join_all(users.iter().map(|user| ask(user))).await;
+    let request_all = async {
+        let allowed = futures::future::join_all(users.iter().map(|user| send_requests(user))).await;
         drop(finished);
         allowed
     };
-    let (allowed, ()) = tokio::join!(ask_all, hand_over);
+    let (allowed, ()) = tokio::join!(request_all, hand_over);
     cluster.until_led().await;
     for (user, allowed) in users.iter().zip(allowed) {
         assert_eq!(allowed, 20, "{user}");
@@ -131,7 +131,7 @@ async fn until_left<const N: usize>(cluster: &Cluster, user: &str, expected: [u6
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_killed_leader_costs_refill_and_never_lets_more_through() {
+async fn a_killed_leader_costs_refill_and_never_causes_overadmission() {
     let mut cluster = Cluster::start(3, vec![limit("slow", token_bucket(10, HOUR, 12))]).await;
     for user in 0..12 {
         for node in 1..=3 {
@@ -147,7 +147,7 @@ async fn a_killed_leader_costs_refill_and_never_lets_more_through() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_cannot_store_who_leads_now_asks_them_all_the_same() {
+async fn a_node_with_a_stalled_disk_still_forwards_to_the_new_leaders() {
     let cluster = Cluster::start(3, vec![limit("slow", token_bucket(10, HOUR, 100))]).await;
     cluster.until_led().await;
     cluster.set_stuck(1, true);
@@ -163,7 +163,7 @@ async fn a_node_that_cannot_store_who_leads_now_asks_them_all_the_same() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_stops_in_order_loses_no_token() {
+async fn a_rolling_restart_loses_no_units() {
     let mut cluster = Cluster::start(3, vec![limit("slow", token_bucket(10, HOUR, 12))]).await;
     for id in [1, 2, 3] {
         for user in 0..12 {
@@ -180,7 +180,7 @@ async fn a_node_that_stops_in_order_loses_no_token() {
 
 /// A deposed leader may still spend what was granted to it, so a reset waits; what it answers is true.
 #[tokio::test(start_paused = true)]
-async fn a_bucket_is_whole_when_its_reset_is_answered_though_its_leader_has_just_died() {
+async fn a_bucket_is_full_when_its_reset_returns_even_just_after_a_failover() {
     let window = Algorithm::FixedWindow(quota(100, 24 * HOUR), None);
     let mut cluster = Cluster::start(3, vec![limit("day", window)]).await;
     cluster.until_led().await;

@@ -14,18 +14,18 @@ use crate::harness::{QUORUM_TIMEOUT, SECOND, limit, quota, token_bucket};
 const HOUR: i64 = 3_600 * SECOND;
 
 /// Kills all nodes but the first, and waits until that decides alone.
-async fn leave_alone(cluster: &mut Cluster) {
+async fn lose_quorum(cluster: &mut Cluster) {
     for node in [2, 3] {
         cluster.kill(node).await;
     }
     let began = Instant::now();
-    cluster.until_alone(1).await;
+    cluster.until_all_degraded(1).await;
     // The last heartbeat was up to a status interval (250 ms) before the end of the others.
     assert!(began.elapsed() >= QUORUM_TIMEOUT - Duration::from_millis(500), "too soon: after {:?}", began.elapsed());
 }
 
 /// Number of requests of one unit that node 1 lets pass alone.
-async fn admitted_alone(cluster: &Cluster, user: &str) -> u64 {
+async fn admitted_degraded(cluster: &Cluster, user: &str) -> u64 {
     let mut admitted = 0;
     loop {
         let verdict = cluster.while_time_passes(cluster.acquire(1, user, 1)).await;
@@ -38,9 +38,9 @@ async fn admitted_alone(cluster: &Cluster, user: &str) -> u64 {
 }
 
 /// Number of requests of one unit that a node lets pass by its quorum, of several at once, as soon as that is back.
-async fn admitted_when_back(node: &Node, user: &str) -> u64 {
+async fn admitted_after_recovery(node: &Node, user: &str) -> u64 {
     let labels = [("user".into(), user.into())];
-    let ask = async |_| {
+    let send_requests = async |_| {
         let mut admitted = 0;
         loop {
             let request = Request {
@@ -63,11 +63,11 @@ async fn admitted_when_back(node: &Node, user: &str) -> u64 {
             tokio::task::yield_now().await;
         }
     };
-    join_all((0..16).map(ask)).await.iter().sum()
+    join_all((0..16).map(send_requests)).await.iter().sum()
 }
 
 #[tokio::test]
-async fn a_node_alone_admits_its_share_of_what_is_left_and_that_is_charged_when_the_quorum_is_back() {
+async fn the_local_fallback_admits_a_share_and_charges_it_after_recovery() {
     for algorithm in [token_bucket(1, HOUR, 30), Algorithm::SlidingWindow(quota(30, HOUR))] {
         let mut cluster = Cluster::start(3, vec![limit("slow", algorithm)]).await;
         cluster.until_led().await;
@@ -76,16 +76,16 @@ async fn a_node_alone_admits_its_share_of_what_is_left_and_that_is_charged_when_
             assert!(taken.allowed && !taken.degraded, "{user}: {taken:?}");
         }
         cluster.until_replicated(1).await;
-        leave_alone(&mut cluster).await;
+        lose_quorum(&mut cluster).await;
 
-        assert_eq!(admitted_alone(&cluster, "new").await, 10, "its share");
-        assert_eq!(admitted_alone(&cluster, "spent").await, 0, "it knew that nothing was left");
-        let nearly_spent = admitted_alone(&cluster, "nearly spent").await;
+        assert_eq!(admitted_degraded(&cluster, "new").await, 10, "its share");
+        assert_eq!(admitted_degraded(&cluster, "spent").await, 0, "it knew that nothing was left");
+        let nearly_spent = admitted_degraded(&cluster, "nearly spent").await;
         assert!(nearly_spent <= 1, "{nearly_spent} of 4 that were left");
 
         // Asked all the time: leaders are there before this node hears of its quorums.
         let node = Arc::clone(&cluster.nodes[&1]);
-        let (new, ()) = tokio::join!(admitted_when_back(&node, "new"), cluster.start_nodes(&[2, 3]));
+        let (new, ()) = tokio::join!(admitted_after_recovery(&node, "new"), cluster.start_nodes(&[2, 3]));
         assert_eq!(new, 20, "what was admitted alone is charged, first and once");
         cluster.until_exact(1).await;
         let rest = cluster.admitted_at(1, "nearly spent").await;
@@ -94,13 +94,13 @@ async fn a_node_alone_admits_its_share_of_what_is_left_and_that_is_charged_when_
 }
 
 #[tokio::test(start_paused = true)]
-async fn three_nodes_of_which_one_is_cut_off_admit_four_thirds_of_a_local_limit() {
+async fn three_nodes_with_one_partitioned_admit_four_thirds_of_a_local_limit() {
     let mut cluster = Cluster::start(3, vec![limit("slow", Algorithm::FixedWindow(quota(30, HOUR), None))]).await;
     cluster.until_led().await;
 
     // The two sides run one after the other: a node that is only cut off here can still send.
-    leave_alone(&mut cluster).await;
-    let alone = admitted_alone(&cluster, "new").await;
+    lose_quorum(&mut cluster).await;
+    let alone = admitted_degraded(&cluster, "new").await;
     cluster.kill(1).await;
     cluster.start_nodes(&[2, 3]).await;
     cluster.until_led().await;
@@ -113,7 +113,7 @@ async fn a_limit_that_denies_or_allows_does_so_only_without_a_quorum() {
         let policy = Limit { on_unavailable, ..limit("slow", token_bucket(1, HOUR, 30)) };
         let mut cluster = Cluster::start(3, vec![policy]).await;
         cluster.until_led().await;
-        leave_alone(&mut cluster).await;
+        lose_quorum(&mut cluster).await;
         let verdict = cluster.while_time_passes(cluster.acquire(1, "new", 30)).await;
         assert_eq!((verdict.allowed, verdict.degraded), (admitted, true), "{on_unavailable:?}");
         cluster.start_nodes(&[2, 3]).await;
@@ -124,7 +124,7 @@ async fn a_limit_that_denies_or_allows_does_so_only_without_a_quorum() {
 
 /// A node without a replica of a bucket falls back on the bucket's last reported state.
 #[tokio::test(start_paused = true)]
-async fn a_node_without_a_replica_admits_alone_no_more_than_it_was_told_to_be_left() {
+async fn a_node_without_a_replica_falls_back_on_the_last_reported_status() {
     let cluster = Cluster::start(5, vec![limit("slow", Algorithm::FixedWindow(quota(10, HOUR), None))]).await;
     cluster.until_led().await;
     let shards = cluster.nodes[&1].cluster_status().shards;
@@ -142,21 +142,21 @@ async fn a_node_without_a_replica_admits_alone_no_more_than_it_was_told_to_be_le
     assert!(cluster.acquire(1, admitted, 4).await.allowed);
 
     cluster.cut_off(1);
-    cluster.until_alone(1).await;
+    cluster.until_all_degraded(1).await;
     let verdict = cluster.while_time_passes(cluster.acquire(1, denied, 1)).await;
     assert!(!verdict.allowed, "it was denied, which holds for an hour: {verdict:?}");
-    assert_eq!(admitted_alone(&cluster, admitted).await, 1, "a fifth of the six that were left");
-    assert_eq!(admitted_alone(&cluster, new).await, 2, "its share");
+    assert_eq!(admitted_degraded(&cluster, admitted).await, 1, "a fifth of the six that were left");
+    assert_eq!(admitted_degraded(&cluster, new).await, 2, "its share");
 }
 
 /// They are out like all others, until they expire.
 #[tokio::test(start_paused = true)]
-async fn permits_that_were_given_alone_are_charged_when_the_quorum_is_back() {
+async fn permits_from_the_local_fallback_are_charged_after_recovery() {
     let mut cluster =
         Cluster::start(3, vec![limit("slots", Algorithm::Concurrency { permits: 60, ttl_ns: HOUR })]).await;
     cluster.until_led().await;
-    leave_alone(&mut cluster).await;
-    assert_eq!(admitted_alone(&cluster, "new").await, 20, "its share");
+    lose_quorum(&mut cluster).await;
+    assert_eq!(admitted_degraded(&cluster, "new").await, 20, "its share");
 
     cluster.start_nodes(&[2, 3]).await;
     cluster.until_exact(1).await;

@@ -97,7 +97,7 @@ async fn progress(cluster: &Cluster, node: u64, batch: BatchId) -> Progress {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_batch_goes_on_at_any_node_when_the_leader_of_its_group_dies() {
+async fn a_batch_continues_on_any_node_after_its_leader_dies() {
     let mut cluster = Cluster::start_with_jobs(3, 2).await;
     let group = cluster.nodes[&1].job_group_of(&queue()).expect("there are groups");
     let put = Change::PutQueue { queue: queue(), settings: Box::default(), exists: None };
@@ -139,7 +139,7 @@ async fn a_query_that_went_to_a_dead_leader_goes_to_the_next_as_soon_as_that_is_
 }
 
 #[tokio::test(start_paused = true)]
-async fn workers_are_not_added_again_when_the_leader_that_was_asked_falls_silent() {
+async fn adding_workers_is_not_retried_when_the_leader_stops_responding() {
     let cluster = Cluster::start_with_jobs(3, 1).await;
     let put = Change::PutQueue { queue: queue(), settings: Box::default(), exists: None };
     assert_eq!(change(&cluster, 1, 0, put).await, Applied::Created);
@@ -187,7 +187,7 @@ fn same_states(cluster: &Cluster) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_worker_is_given_messages_as_soon_as_there_are_some() {
+async fn a_waiting_worker_gets_messages_as_soon_as_they_are_ready() {
     let cluster = Cluster::start_with_jobs(1, 1).await;
     let put = Change::PutQueue { queue: queue(), settings: Box::default(), exists: None };
     change(&cluster, 1, 0, put).await;

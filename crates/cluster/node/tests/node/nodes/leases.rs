@@ -6,7 +6,7 @@ use futures::future::join_all;
 use tollgate_node::{ChangeError, ChangeFailure};
 
 use super::cluster::{Cluster, slow, took};
-use crate::harness::{SECOND, pause};
+use crate::harness::{SECOND, sleep_ms};
 
 #[tokio::test(start_paused = true)]
 async fn a_follower_renews_its_lease_twice_a_second_and_immediately_after_a_change() {
@@ -54,7 +54,7 @@ async fn a_lease_that_arrives_late_counts_from_its_request() {
     cluster.until("it requests a lease", |cluster| cluster.wires.take(&requests) > 0).await;
     cluster.wires.lose(&[&requests]);
     cluster.clock(late).pass(3 * SECOND);
-    pause(100).await;
+    sleep_ms(100).await;
     assert!(!cluster.nodes[&late].has_lease());
 }
 
@@ -62,9 +62,9 @@ async fn a_lease_that_arrives_late_counts_from_its_request() {
 async fn a_leader_that_was_suspended_grants_no_lease_until_its_quorum_responds() {
     let cluster = Cluster::settled(3, Vec::new(), |_| ()).await;
     cluster.wires.lose(&["Raft"]);
-    pause(10).await;
+    sleep_ms(10).await;
     cluster.pass(60 * SECOND);
-    pause(700).await;
+    sleep_ms(700).await;
     assert!(cluster.nodes.values().all(|node| !node.has_lease()));
 }
 
@@ -77,7 +77,7 @@ async fn a_lost_change_is_retried_for_fifteen_seconds() {
     assert_eq!(failure, Err(ChangeError::Unavailable(ChangeFailure::NoAnswer)));
 
     let mend = async {
-        pause(100).await;
+        sleep_ms(100).await;
         cluster.wires.lose(&[]);
     };
     assert_eq!(took(tokio::join!(cluster.timed(node.put_limit(slow("a"))), mend).0, 2_000..2_300), Ok(true));
@@ -112,9 +112,9 @@ async fn limit_changes_queue_in_order_up_to_a_bound_and_membership_changes_pass_
     cluster.set_stuck(1, true);
     let version = |number| tollgate_limiter::Limit { max_debt: Some(number), ..slow("a") };
     let recover = async {
-        pause(50).await;
+        sleep_ms(50).await;
         tokio::join!(node.set_draining(1, false), async {
-            pause(50).await;
+            sleep_ms(50).await;
             cluster.set_stuck(1, false);
         })
     };

@@ -15,7 +15,7 @@ fn of_burst(burst: u64) -> Limit {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_change_made_on_one_node_holds_on_all_from_the_next_decision() {
+async fn a_change_applies_to_the_next_decision_on_every_node() {
     let cluster = Cluster::start(3, vec![of_burst(10)]).await;
     for (round, burst) in [3, 30, 7, 100, 1].into_iter().enumerate() {
         let node = 1 + round as u64 % 3;
@@ -28,7 +28,7 @@ async fn a_change_made_on_one_node_holds_on_all_from_the_next_decision() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_remembered_denial_is_forgotten_when_the_limit_or_the_bucket_changes() {
+async fn a_limit_change_or_reset_invalidates_cached_denials() {
     let cluster = Cluster::start(3, vec![of_burst(2)]).await;
     for user in 0..8 {
         let user = format!("user{user}");
@@ -47,13 +47,13 @@ async fn a_remembered_denial_is_forgotten_when_the_limit_or_the_bucket_changes()
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_is_cut_off_does_not_count_by_the_limits_of_before_a_change() {
+async fn a_partitioned_node_does_not_enforce_outdated_limits() {
     let cluster = Cluster::start(3, vec![of_burst(1_000)]).await;
     cluster.until_led().await;
     cluster.cut_off(3);
     let change = cluster.nodes[&1].put_limit(of_burst(1));
     assert_eq!(cluster.while_time_passes(change).await, Ok(false));
-    cluster.until_alone(3).await;
+    cluster.until_all_degraded(3).await;
     for user in 0..8 {
         let verdict = cluster.acquire(3, &format!("user{user}"), 1).await;
         assert!(verdict.degraded && !verdict.allowed, "{verdict:?}");
@@ -61,7 +61,7 @@ async fn a_node_that_is_cut_off_does_not_count_by_the_limits_of_before_a_change(
 }
 
 #[tokio::test]
-async fn a_remembered_denial_is_forgotten_when_something_is_given_back() {
+async fn a_refund_invalidates_cached_denials() {
     let cluster = Cluster::start(3, vec![of_burst(4)]).await;
     for user in 0..8 {
         let user = format!("user{user}");
@@ -86,7 +86,7 @@ async fn a_remembered_denial_is_forgotten_when_something_is_given_back() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_remembered_denial_ends_although_one_batch_after_the_other_recalls_it() {
+async fn a_cached_denial_expires_although_every_batch_uses_it() {
     let cluster = Cluster::start(3, vec![limit("each_second", token_bucket(1, SECOND, 1))]).await;
     cluster.until_exact(1).await;
     let mut admitted = [0; 8];
@@ -120,7 +120,7 @@ async fn a_remembered_denial_ends_although_one_batch_after_the_other_recalls_it(
 async fn a_new_leader_waits_for_the_lease_of_a_node_that_has_just_left() {
     let cluster = Cluster::start(4, vec![of_burst(10)]).await;
     let leader = cluster.nodes[&1].leader().expect("the cluster is ready");
-    let (leaving, asked) = (leader % 4 + 1, (leader + 1) % 4 + 1);
+    let (leaving, target) = (leader % 4 + 1, (leader + 1) % 4 + 1);
     cluster.nodes[&leader].remove_node(leaving).await.expect("it may leave");
     cluster.until("it has left", |cluster| cluster.nodes[&leader].cluster_status().nodes.len() == 3).await;
     cluster.cut_off(leaving);
@@ -128,7 +128,7 @@ async fn a_new_leader_waits_for_the_lease_of_a_node_that_has_just_left() {
     // All nodes that stay renew their leases at the next leader, which never hears of the one that left.
     let change = async {
         cluster.nodes[&leader].drain().await;
-        cluster.nodes[&asked].put_limit(of_burst(1)).await
+        cluster.nodes[&target].put_limit(of_burst(1)).await
     };
     let left = tokio::time::Instant::now();
     assert_eq!(cluster.while_time_passes(change).await, Ok(false));
@@ -136,7 +136,7 @@ async fn a_new_leader_waits_for_the_lease_of_a_node_that_has_just_left() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_change_just_after_the_leader_died_waits_for_the_next_and_leaves_unused_buckets_whole() {
+async fn a_change_during_a_failover_waits_and_leaves_unused_buckets_full() {
     let mut cluster = Cluster::start(3, vec![limit("slow", token_bucket(100, SECOND, 1_000))]).await;
     cluster.until_led().await;
     for user in 0..8 {
@@ -146,11 +146,11 @@ async fn a_change_just_after_the_leader_died_waits_for_the_next_and_leaves_unuse
     cluster.kill(leader).await;
 
     // By the slower pace, what the dead node may have spent would count for days.
-    let asked = leader % 3 + 1;
-    assert_eq!(cluster.while_time_passes(cluster.nodes[&asked].put_limit(of_burst(1_000))).await, Ok(false));
-    cluster.until_exact(asked).await;
+    let target = leader % 3 + 1;
+    assert_eq!(cluster.while_time_passes(cluster.nodes[&target].put_limit(of_burst(1_000))).await, Ok(false));
+    cluster.until_exact(target).await;
     for user in 0..8 {
-        let verdict = cluster.acquire(asked, &format!("user{user}"), 1_000).await;
+        let verdict = cluster.acquire(target, &format!("user{user}"), 1_000).await;
         assert!(verdict.allowed, "user {user}: {verdict:?}");
     }
 }

@@ -9,14 +9,14 @@ const HOUR: i64 = 3_600 * SECOND;
 
 /// True if a node keeps some shard, or keeps none; neither while nobody says who keeps one of them.
 fn replicas_hold(cluster: &Cluster, node: NodeId, holds: bool) -> bool {
-    let asked = cluster.nodes.values().next().expect("a node runs");
-    let shards = asked.cluster_status().shards;
+    let target = cluster.nodes.values().next().expect("a node runs");
+    let shards = target.cluster_status().shards;
     let is_known = shards.iter().all(|shard| shard.leader.is_some());
     is_known && shards.iter().any(|shard| shard.replicas.contains(&node)) == holds
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_joins_takes_over_shards_and_one_that_leaves_gives_them_up_without_a_loss() {
+async fn joining_and_leaving_move_shards_without_losing_units() {
     let mut cluster = Cluster::start(3, vec![limit("slow", token_bucket(10, HOUR, 12))]).await;
     for user in 0..12 {
         assert!(cluster.acquire(1, &format!("user{user}"), 5).await.allowed);
@@ -53,8 +53,8 @@ async fn a_shard_that_failed_to_open_is_opened_again_although_nothing_changes() 
     cluster.fail_next_open(4, elsewhere as u32);
 
     cluster.nodes[&2].remove_node(1).await.expect("it may leave");
-    let keeps_all = |cluster: &Cluster| cluster.nodes[&4].shard_status().len() == shards.len();
-    cluster.until("node 4 has opened all shards", keeps_all).await;
+    let hosts_all = |cluster: &Cluster| cluster.nodes[&4].shard_status().len() == shards.len();
+    cluster.until("node 4 has opened all shards", hosts_all).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -73,7 +73,7 @@ async fn a_node_that_drains_leads_nothing_and_leads_again_when_that_ends() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn nodes_that_fail_while_shards_move_stop_no_move_for_ever() {
+async fn shard_moves_complete_despite_node_failures() {
     let mut cluster = Cluster::start(3, vec![limit("slow", token_bucket(10, HOUR, 12))]).await;
     for user in 0..12 {
         assert!(cluster.acquire(1, &format!("user{user}"), 5).await.allowed);
@@ -99,7 +99,7 @@ async fn nodes_that_fail_while_shards_move_stop_no_move_for_ever() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_cannot_be_changed_is_refused() {
+async fn invalid_membership_changes_are_rejected() {
     let cluster = Cluster::start(1, vec![]).await;
     assert_eq!(cluster.nodes[&1].remove_node(7).await, Err(ChangeError::UnknownNode));
     assert_eq!(cluster.nodes[&1].remove_node(1).await, Err(ChangeError::LastNode));
@@ -115,7 +115,7 @@ async fn a_derived_secret_is_the_same_at_all_nodes_and_serves_one_purpose() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_has_left_gets_no_lease_although_it_is_in_touch() {
+async fn a_removed_node_gets_no_lease_although_it_is_connected() {
     let cluster = Cluster::start(4, Vec::new()).await;
     let leaving = cluster.nodes[&1].leader().expect("the cluster is ready") % 4 + 1;
     let node = &cluster.nodes[&leaving];

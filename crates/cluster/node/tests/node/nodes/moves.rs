@@ -11,7 +11,7 @@ use tollgate_transport::HelloRefusal;
 
 use super::cluster::{Cluster, SHARDS, slow, took};
 use super::logs::Logs;
-use crate::harness::{Numbers, pause};
+use crate::harness::{TestEntropy, sleep_ms};
 
 fn hosted(node: &Node) -> Vec<u32> {
     node.shard_status().iter().map(|shard| shard.id).collect()
@@ -57,7 +57,7 @@ async fn a_shard_that_moves_away_is_closed_and_can_return() {
     assert_eq!([cluster.wires.take("forget 1>4"), cluster.wires.take("forget 1>")], [1, 0]);
     check_placement(&cluster).await;
     assert!(matches!(
-        NodeIdentity::of_data(cluster.storage(4), 4, &Numbers(0.into())).await,
+        NodeIdentity::of_data(cluster.storage(4), 4, &TestEntropy(0.into())).await,
         Err(IdentityError::Left(4))
     ));
 }
@@ -117,7 +117,7 @@ async fn only_the_leader_moves_a_shard_and_only_to_its_placement() {
         (cluster.nodes[&1].placement_of(0), cluster.nodes[&1].cluster_status().shards[0].leader.expect("a leader"));
     let other = |is_placed| (1..=4).find(|id| *id != leader && placed.contains(id) == is_placed).expect("a node");
     for (to, replicas, expected) in [
-        (other(false), placed.clone(), Err(MoveFailure::NotKept)),
+        (other(false), placed.clone(), Err(MoveFailure::NotHosted)),
         (leader, [leader].into(), Err(MoveFailure::OtherPlacement)),
         (leader, placed.clone(), Ok(())),
     ] {
@@ -167,9 +167,9 @@ async fn a_drain_returns_once_other_nodes_lead_everything() {
         assert_eq!(node.cluster_status().term > term, role == 0);
 
         took(cluster.timed(node.stop()).await, 0..50);
-        pause(100).await;
+        sleep_ms(100).await;
         cluster.wires.state().log.clear();
-        pause(1_000).await;
+        sleep_ms(1_000).await;
         assert_eq!(
             ["Status", "CheckIn", "Lease"].map(|kind| cluster.wires.take(&format!("{kind} {}", node.number()))),
             [0; 3]
@@ -188,10 +188,10 @@ async fn a_drain_does_not_wait_for_dead_or_draining_successors() {
 
     // The follower's vote is needed for the leader's handover.
     let stop_leader = async {
-        pause(1_000).await;
+        sleep_ms(1_000).await;
         cluster.nodes[&1].stop().await;
     };
-    pause(300).await;
+    sleep_ms(300).await;
     took(tokio::join!(cluster.timed(cluster.nodes[&2].stop()), stop_leader).0, 1_000..2_500);
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tollgate_node::{Node, NodeId, PeerCalls, PeerMessage, PeerPart, PeerService, decode};
 
 use super::cluster::{Cluster, took};
-use crate::harness::pause;
+use crate::harness::sleep_ms;
 
 /// Responds to a number with that number, after as many milliseconds.
 struct Echo {
@@ -21,7 +21,7 @@ impl PeerService for Echo {
         let completed = Arc::clone(&self.completed);
         match decode::<PeerMessage<u64, u64>>(message).expect("a message") {
             PeerMessage::Ask(number, ms) => self.calls.answer(&self.node, (from, number), async move {
-                pause(*ms).await;
+                sleep_ms(*ms).await;
                 completed.fetch_add(1, Ordering::Relaxed);
                 *ms
             }),
@@ -43,7 +43,7 @@ async fn a_call_gets_only_its_own_response_and_its_handler_ends_with_it() {
     let ask =
         |ms, is_wanted| cluster.timed(caller.calls.ask(&caller.node, 2, ms, Duration::from_secs(1), move || is_wanted));
     let interfere = async |node| {
-        pause(50).await;
+        sleep_ms(50).await;
         caller.calls.answered(node, 0, 7);
         callee.calls.forget(node);
     };

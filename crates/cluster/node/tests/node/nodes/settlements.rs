@@ -8,7 +8,7 @@ use super::cluster::Cluster;
 use crate::harness::{SECOND, limit, token_bucket};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn of_settlements_at_several_nodes_one_wins_in_all_parts() {
+async fn one_of_concurrent_settlements_on_several_nodes_wins_in_all_parts() {
     let limits = ["a", "b", "c"].map(|name| limit(name, token_bucket(1, 3_600 * SECOND, 100)));
     let cluster = Cluster::start(3, limits.to_vec()).await;
     cluster.until_led().await;

@@ -64,7 +64,7 @@ async fn requests_wait_for_a_slow_handover_but_not_for_a_lost_leader() {
 
     // The handover needs several round trips, which together exceed the deadline.
     (1..=3).for_each(|node| cluster.set_delay(node, Duration::from_millis(20)));
-    let ask = async {
+    let send_requests = async {
         let mut slowest_ms = 0;
         for _ in 0..40 {
             let started = Instant::now();
@@ -74,7 +74,7 @@ async fn requests_wait_for_a_slow_handover_but_not_for_a_lost_leader() {
         }
         slowest_ms
     };
-    let ((drained, slowest_ms), _) = cluster.timed(join(cluster.nodes[&1].set_draining(3, true), ask)).await;
+    let ((drained, slowest_ms), _) = cluster.timed(join(cluster.nodes[&1].set_draining(3, true), send_requests)).await;
     assert!(drained.is_ok() && slowest_ms > 100, "{drained:?}, {slowest_ms} ms");
 
     let leader = cluster.nodes[&1].leader_of(cluster.key_of(&user)).expect("the shard has a new leader");
@@ -156,6 +156,6 @@ async fn a_node_that_hosts_only_an_empty_group_falls_back_on_the_last_response()
         .expect("such a node exists");
     assert!(cluster.acquire(id, &user, 49).await.allowed);
     cluster.cut_off(id);
-    cluster.until_alone(id).await;
+    cluster.until_all_degraded(id).await;
     assert!(!cluster.acquire(id, &user, 1).await.allowed, "a fifth of one unit is left");
 }

@@ -10,7 +10,7 @@ use tollgate_transport::HelloRefusal;
 
 use super::cluster::{Cluster, slow, took};
 use super::logs::Logs;
-use crate::harness::pause;
+use crate::harness::sleep_ms;
 
 fn through(contact: u64) -> Bootstrap {
     Bootstrap::Join { contact, address: format!("memory:{contact}") }
@@ -59,7 +59,7 @@ async fn founders_keep_waiting_for_their_first_election() {
     let cluster = Cluster::new(3, Vec::new());
     cluster.wires.lose(&["Raft"]);
     let mend = async {
-        pause(35_000).await;
+        sleep_ms(35_000).await;
         cluster.wires.lose(&[]);
     };
     let start = |id| cluster.timed(cluster.try_start(id, cluster.as_founder()));
@@ -109,7 +109,7 @@ async fn a_joiner_finds_the_leader_through_a_follower_and_adopts_the_shard_count
     cluster.replace_machine(4);
     cluster.wires.lose(&["Change"]);
     let mend = async {
-        pause(500).await;
+        sleep_ms(500).await;
         cluster.wires.lose(&[]);
         [leader, contact, other].map(|id| cluster.wires.take(&format!("connect 4>{id}")))
     };
@@ -120,7 +120,7 @@ async fn a_joiner_finds_the_leader_through_a_follower_and_adopts_the_shard_count
     cluster.kill(other).await;
     cluster.configure = |options| options.startup.fixed.shards = Some(9);
     let restarted = cluster.try_start(other, cluster.as_founder()).await;
-    assert!(matches!(restarted, Err(StartError::OtherSetting { key: "cluster.shards", asked: 9, created: 4 })));
+    assert!(matches!(restarted, Err(StartError::OtherSetting { key: "cluster.shards", configured: 9, created: 4 })));
     assert!(!is_unmigrated_cluster(cluster.storage(other)).await.expect("memory does not fail"));
 }
 
@@ -207,7 +207,7 @@ async fn an_identity_in_encoding_3_is_rewritten_at_startup() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_restarted_node_is_not_ready_until_its_replicas_hear_from_their_leaders() {
+async fn a_restarted_node_is_not_ready_until_its_leaders_contact_its_replicas() {
     let mut cluster = Cluster::settled(3, Vec::new(), |_| ()).await;
     let [_, silent, restarted] = cluster.roles();
     cluster.stop(restarted).await;

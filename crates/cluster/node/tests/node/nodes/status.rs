@@ -10,7 +10,7 @@ use tollgate_storage::StorageHealth;
 
 use super::cluster::{Cluster, slow};
 use super::logs::Logs;
-use crate::harness::{Fixture, SECOND, pause, request, user};
+use crate::harness::{Fixture, SECOND, request, sleep_ms, user};
 
 fn lost_quorums(node: &Node) -> [bool; 3] {
     [node.lacks_metadata_quorum(), node.lacks_any_quorum(), node.lacks_quorum_for(Key::from_bits(1))]
@@ -134,9 +134,9 @@ async fn a_node_with_a_faulty_disk_leads_nothing_until_it_recovers() {
 
 #[tokio::test(start_paused = true)]
 async fn a_full_node_stays_full_until_an_eighth_is_free() {
-    let (logs, fixture) = (Logs::capture(), Fixture::start_with_room_for(16, vec![slow("a")]).await);
+    let (logs, fixture) = (Logs::capture(), Fixture::start_with_max_buckets(16, vec![slow("a")]).await);
     let observe = async || {
-        pause(600).await;
+        sleep_ms(600).await;
         (fixture.node.buckets_held(), fixture.node.is_full(), logs.take("is reached"), logs.take("available again"))
     };
     for (users, expected) in [(0..15, (15, false, 0, 0)), (15..16, (16, true, 1, 0))] {
