@@ -6,6 +6,9 @@
 //! A delivery attempt is committed before it starts, so a deposed leader cannot start one. Its outcome is committed
 //! afterwards, so the next leader knows which notifications may have arrived.
 
+mod deliveries;
+mod writes;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,16 +18,16 @@ use futures::FutureExt;
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 use tollgate_adaptive::BreakerState;
 use tollgate_alerts::{
-    AlertOptions, Applied as LedgerApplied, Content, Delivery, Entry, Evaluator, InheritedAttempts, Labels, Message,
-    RecentTrips, Refreshes, Signal, Subject, Transition, Trip, Values, Watch, Window,
+    AlertOptions, Evaluator, InheritedAttempts, Labels, RecentTrips, Refreshes, Signal, Subject, Transition, Trip,
+    Values, Watch, Window,
 };
 use tollgate_metadata::guard::{GuardChange, GuardSubject};
 use tollgate_metadata::view::View;
 use tollgate_peers::census::Census;
-use tollgate_peers::environment::{Environment, Event, Notifier};
+use tollgate_peers::environment::{Environment, Event};
 use tollgate_peers::groups::MetaGroup;
 use tollgate_peers::peers::client::Peers;
 use tollgate_peers::peers::wire::{Feature, Notice};
@@ -34,22 +37,13 @@ use tollgate_router::router::Router;
 use crate::alerts::attempts::Attempts;
 use crate::alerts::budget_holds::BudgetHolds;
 use crate::alerts::budget_survey::{BudgetSurvey, SurveyResult};
-use crate::alerts::delivery_attempt::{ATTEMPT_ENDED_MS, DeliveryAttempt, send_refresh};
-use crate::alerts::ledger::{LedgerClock, write};
-use crate::alerts::relay::{RelayNotifier, RelaySearch};
+use crate::alerts::delivery_attempt::ATTEMPT_ENDED_MS;
+use crate::alerts::ledger::LedgerClock;
+use crate::alerts::relay::RelaySearch;
 use crate::alerts::samples::{QueuedSample, Samples};
 
 /// Interval between rule evaluations.
 const TICK: Duration = Duration::from_secs(1);
-
-/// Maximum transitions per entry. Notifications are planned only once no transition remains.
-const MAX_TRANSITIONS: usize = 500;
-
-/// Delay between two messages to a receiver, to stay within its rate limit.
-const RECEIVER_DELAY: Duration = Duration::from_secs(1);
-
-/// Maximum time since a quorum confirmed the leader that sends a refresh.
-const MAX_CONFIRMATION_AGE: Duration = Duration::from_secs(3);
 
 #[derive(Debug)]
 pub(crate) enum AlertMsg {
@@ -206,13 +200,6 @@ impl AlertState {
         is_known.then(|| self.search.relay.as_ref().map_or(own, |(_, options)| options.clone()))
     }
 
-    fn notifier(&self) -> Arc<dyn Notifier> {
-        match self.search.relay {
-            Some((node, _)) => Arc::new(RelayNotifier { peers: Arc::clone(&self.args.peers), node }),
-            None => Arc::clone(&self.args.environment.notifier),
-        }
-    }
-
     /// Starts an evaluation from the committed state, keeping the samples of `before`.
     fn start_evaluation(
         &self,
@@ -330,170 +317,6 @@ impl AlertState {
         if !self.write_digest() {
             self.write_transitions();
         }
-    }
-
-    /// Commits the daily digest. Returns `false` if none is due.
-    fn write_digest(&mut self) -> bool {
-        let Some(evaluation) = &self.evaluation else { return false };
-        let Some(schedule) = &evaluation.options.digest else { return false };
-        let at_ms = evaluation.clock.now_ms();
-        let entry = self.args.group.state().read(|state| {
-            let ledger = state.alerts();
-            let day = schedule.due(at_ms, ledger.digested())?;
-
-            // A cluster's first entry only records the day. Digests start the day after.
-            let content = ledger.digested().map(|_| Content::Digest(ledger.digest(&day)));
-            let message = content.map(|content| Message { receiver: schedule.to.clone(), at_ms, content });
-            Some(Entry::Digest { day, messages: message.into_iter().collect() })
-        });
-
-        entry.map(|entry| self.write(entry)).is_some()
-    }
-
-    /// Commits pending transitions. The last batch also carries the notifications.
-    fn write_transitions(&mut self) {
-        let Some(evaluation) = &mut self.evaluation else { return };
-        let count = evaluation.transitions.len().min(MAX_TRANSITIONS);
-        let transitions: Vec<Transition> = evaluation.transitions.drain(..count).collect();
-        let (at_ms, is_all) = (evaluation.clock.now_ms(), evaluation.transitions.is_empty());
-        let AlertOptions { rules, policy, .. } = &evaluation.options;
-
-        // Messages depend on the final ledger state, so plan them only with the last batch of transitions.
-        let (after, messages) = self.args.group.state().read(|state| {
-            let ledger = state.alerts();
-            let after = ledger.advances();
-            let messages = match (is_all, transitions.is_empty()) {
-                (false, _) => Vec::new(),
-                (true, true) => ledger.plan(rules, policy, at_ms),
-                (true, false) => {
-                    let mut next = ledger.clone();
-                    let transitions = transitions.clone();
-                    next.apply(&Entry::Advance { after, at_ms, transitions, messages: Vec::new() });
-                    next.plan(rules, policy, at_ms)
-                }
-            };
-
-            (after, messages)
-        });
-
-        if !transitions.is_empty() || !messages.is_empty() {
-            self.write(Entry::Advance { after, at_ms, transitions, messages });
-        }
-    }
-
-    fn write(&mut self, entry: Entry) {
-        let Some(evaluation) = &mut self.evaluation else { return };
-        debug_assert!(evaluation.writing.is_none(), "another ledger write is in flight");
-        self.entries += 1;
-        let number = self.entries;
-        evaluation.writing = Some(number);
-        let (group, leadership) = (Arc::clone(&self.args.group), evaluation.leadership);
-        let (events, myself) = (Arc::clone(&self.args.environment.events), self.myself.clone());
-        tokio::spawn(async move {
-            events.on(Event::Alerting);
-
-            // A separate task, so that a panic is reported as a failed write.
-            let written = tokio::spawn(async move { write(&group, leadership, entry).await }).await;
-            let is_written = matches!(written, Ok(Some(LedgerApplied::Done)));
-            if is_written {
-                events.on(Event::Alerted);
-            }
-
-            drop(myself.cast(AlertMsg::Written(number, is_written)));
-        });
-    }
-
-    /// Handles the result of a write. After a failure, evaluation restarts from the committed state.
-    fn written(&mut self, number: u64, is_written: bool) {
-        // Ignore writes of an abandoned evaluation.
-        let is_awaited = |evaluation: &&mut Evaluation| evaluation.writing == Some(number);
-        let Some(evaluation) = self.evaluation.as_mut().filter(is_awaited) else { return };
-        let leadership = evaluation.leadership;
-
-        evaluation.writing = None;
-        evaluation.advances = self.args.group.state().read(|state| state.alerts().advances());
-
-        // A failed write may still have changed the ledger, so reload it.
-        if !is_written {
-            let Some(before) = self.evaluation.take() else { return };
-            self.evaluation = Some(self.start_evaluation(leadership, before.options.clone(), Some(before)));
-        } else if evaluation.transitions.is_empty() {
-            self.deliver();
-        } else {
-            self.write_transitions();
-        }
-    }
-
-    /// Delivers due messages, one at a time per receiver.
-    fn deliver(&mut self) {
-        let Some(evaluation) = &self.evaluation else { return };
-        let due = self.args.group.state().read(|state| {
-            let ledger = state.alerts();
-            let due = ledger.due(evaluation.clock.now_ms(), &evaluation.inherited).into_iter();
-            let mut first_by_receiver = BTreeMap::new();
-            for (number, waiting) in due.filter_map(|number| Some((number, ledger.waiting(number)?))) {
-                let receiver = &waiting.message.receiver;
-                if !self.busy_receivers.contains(receiver) && !first_by_receiver.contains_key(receiver) {
-                    first_by_receiver.insert(receiver.clone(), (number, waiting.clone()));
-                }
-            }
-
-            first_by_receiver
-        });
-
-        for (receiver, (number, waiting)) in due {
-            let Some(in_flight) = self.args.attempts.begin() else { return };
-            let is_first = self.busy_receivers.insert(receiver.clone());
-            debug_assert!(is_first, "{receiver} already has a delivery in flight");
-            let attempt = DeliveryAttempt {
-                cluster: self.args.cluster,
-                group: Arc::clone(&self.args.group),
-                leadership: evaluation.leadership,
-                clock: evaluation.clock.clone(),
-                policy: evaluation.options.policy.clone(),
-                environment: Environment { notifier: self.notifier(), ..self.args.environment.clone() },
-                number,
-                waiting,
-            };
-
-            let myself = self.myself.clone();
-            tokio::spawn(async move {
-                // A separate task, so that a panic does not leave the receiver marked busy.
-                drop(tokio::spawn(attempt.run()).await);
-                drop(in_flight);
-                sleep(RECEIVER_DELAY).await;
-                drop(myself.cast(AlertMsg::Attempted(receiver)));
-            });
-        }
-        self.refresh();
-    }
-
-    /// Resends one rule's firing alerts to Alertmanager, if they are due and it is idle.
-    fn refresh(&mut self) {
-        // A refresh commits no claim, so only this check stops a leader that is cut off.
-        let is_confirmed = self.args.group.confirmed_at().is_some_and(|at| at.elapsed() < MAX_CONFIRMATION_AGE);
-        let may_send = is_confirmed && !self.busy_receivers.contains(Refreshes::RECEIVER);
-        let Some(Evaluation { refreshes, options, clock, .. }) = self.evaluation.as_mut().filter(|_| may_send) else {
-            return;
-        };
-        let due = self.args.group.state().read(|state| refreshes.take_due(state.alerts(), options, clock.now_ms()));
-        let Some(message) = due else { return };
-        let Some(in_flight) = self.args.attempts.begin() else { return };
-
-        let (receiver, notifier, myself) = (message.receiver.clone(), self.notifier(), self.myself.clone());
-        let delivery = Delivery { id: format!("{:032x}-refresh", self.args.cluster), message, may_be_repeat: false };
-        self.busy_receivers.insert(receiver.clone());
-        tokio::spawn(async move {
-            drop(tokio::spawn(send_refresh(notifier, delivery)).await);
-            drop(in_flight);
-            drop(myself.cast(AlertMsg::Attempted(receiver)));
-        });
-    }
-
-    fn attempted(&mut self, receiver: &str) {
-        let was_busy = self.busy_receivers.remove(receiver);
-        debug_assert!(was_busy, "{receiver} had no delivery in flight");
-        self.deliver();
     }
 }
 

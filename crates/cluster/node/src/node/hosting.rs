@@ -8,7 +8,6 @@ use futures::future::{BoxFuture, try_join_all};
 use tokio::time::Instant;
 use tollgate_metadata::GroupNumber;
 use tollgate_metadata::placement::Placement;
-use tollgate_metadata::sharing::{Sharing, founding_groups};
 use tollgate_metadata::state::Identity;
 use tollgate_metadata::view::View;
 use tollgate_migration::{first_members, job_founders, metadata_state, shard_state};
@@ -25,8 +24,10 @@ use tollgate_storage::GroupId;
 
 use crate::node::dispatcher::{RpcDispatcher, RpcHandler};
 use crate::node::instance_clock::InstanceClock;
+use crate::node::layout::Layout;
 use crate::node::migration;
-use crate::node::options::{Bootstrap, Link, NodeOptions, StartError};
+use crate::node::options::{Bootstrap, Link, NodeOptions};
+use crate::node::start_error::StartError;
 
 /// Parts of a node that all of its groups share.
 #[derive(Clone)]
@@ -110,30 +111,6 @@ impl GroupHost {
     pub(crate) async fn close_group(&self, number: GroupNumber, group: &KeptGroup) {
         self.dispatcher.close_group(number);
         self.raft.close(group).await;
-    }
-}
-
-/// What each group held when the cluster was created.
-#[derive(Clone)]
-pub struct Layout {
-    shards: u32,
-    /// The first group of each shard, if the cluster began with shared groups.
-    shared: Option<Arc<[GroupNumber]>>,
-}
-
-impl Layout {
-    /// Derives the layout of a cluster.
-    pub fn new(identity: &Identity, sharing: Sharing) -> Self {
-        let shared = (sharing == Sharing::SinceFounding).then(|| founding_groups(identity).into());
-        Self { shards: identity.shards, shared }
-    }
-
-    /// Returns `None` for a job group.
-    pub fn first_shards(&self, number: GroupNumber) -> Option<FirstShards> {
-        let shards_of = |groups: &[GroupNumber]| {
-            FirstShards::Shared((0..).zip(groups).filter(|(_, group)| **group == number).map(|(n, _)| n).collect())
-        };
-        (number < self.shards).then(|| self.shared.as_deref().map_or(FirstShards::Own(number), shards_of))
     }
 }
 

@@ -19,7 +19,8 @@ use tollgate_raft::{HostedShard, LeaderId};
 use crate::jobs::actor::{JobActor, JobArgs};
 use crate::jobs::leader::JobLeaders;
 use crate::jobs::msg::JobMsg;
-use crate::node::hosting::{GroupHost, Layout};
+use crate::node::hosting::GroupHost;
+use crate::node::layout::Layout;
 
 /// Dependencies of the actors of the shards.
 #[derive(Clone)]

@@ -14,7 +14,8 @@ use tollgate_peers::peers::routes::Routes;
 use tollgate_peers::peers::wire::{LeadershipInfo, MoveFailure};
 use tollgate_raft::{Founding, GroupStartError, NodeId};
 
-use crate::node::hosting::{GroupHost, Layout};
+use crate::node::hosting::GroupHost;
+use crate::node::layout::Layout;
 use crate::node::replica_actor::{ReplicaActor, ReplicaArgs, ReplicaMsg};
 use crate::node::supervisor_msg::SupervisorMsg;
 

@@ -15,7 +15,7 @@ use tollgate_peers::peers::client::Peers;
 use tollgate_peers::peers::routes::Routes;
 use tollgate_raft::NodeId;
 
-use crate::node::options::NotReady;
+use crate::node::readiness::NotReady;
 use crate::node::status::{ClusterStatus, Fingerprint, NodeStatus, ShardStatus};
 
 /// Reports this node's view of itself and its cluster.

@@ -12,8 +12,8 @@ use tollgate_raft::{HostedShard, NodeId, encoding_3, offline};
 use tollgate_storage::{GroupId, Storage};
 
 use crate::node::author::configuration_author;
-use crate::node::hosting::Layout;
 use crate::node::identity::NodeIdentity;
+use crate::node::layout::Layout;
 
 /// The cluster that a data directory belongs to.
 pub struct StoredCluster {

@@ -2,26 +2,25 @@
 //!
 //! The supervisor restarts failed actors, follows shard placement, and announces this node's leaderships to its peers.
 
+mod balancing;
+mod peers;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use ractor::{Actor, ActorCell, ActorId, ActorProcessingErr, ActorRef, SupervisionEvent};
+use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SupervisionEvent};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tollgate_metadata::GroupNumber;
-use tollgate_metadata::handovers::{handovers, interim_handovers};
-use tollgate_metadata::state::Duty;
-use tollgate_metadata::view::View;
 use tollgate_peers::groups::{KeptGroup, group_of};
 use tollgate_peers::peers::wire::{Fill, Notice, QuorumAge, Status};
 use tollgate_raft::NodeId;
-use tollgate_transport::{HelloRefusal, Instance, PeerAddress};
+use tollgate_transport::{Instance, PeerAddress};
 
 use crate::alerts::actor::{AlertActor, AlertArgs, AlertMsg};
-use crate::forwarding::actor::{PeerActor, PeerArgs};
 use crate::forwarding::msg::PeerMsg;
 use crate::node::condition_timers::ConditionTimers;
 use crate::node::leader_actor::{LeaderRequest, LeadershipArgs};
@@ -32,17 +31,8 @@ use crate::node::supervisor_msg::SupervisorMsg;
 /// Interval between status announcements and leadership balancing checks.
 const TICK: Duration = Duration::from_millis(250);
 
-/// Minimum uptime before a node receives leaderships. A flapping node would only cause handovers.
-const MIN_UPTIME: Duration = Duration::from_secs(2);
-
-/// Time without traffic in one direction after which a peer is reconnected.
-const RECONNECT_AFTER: Duration = Duration::from_secs(2);
-
 /// Time without a leader after which a group is logged. It spans several elections.
 const LEADERLESS_WARNING: Duration = Duration::from_secs(5);
-
-/// How long a removed node stays connected, so that it learns of its removal.
-const REMOVAL_GRACE: Duration = Duration::from_secs(5);
 
 pub(crate) struct SupervisorArgs {
     pub(crate) leaderships: LeadershipArgs,
@@ -216,16 +206,6 @@ impl SupervisorState {
         Ok(())
     }
 
-    async fn start_peer(&mut self, peer: NodeId) -> Result<(), ActorProcessingErr> {
-        let hosting = &self.args.hosting;
-        debug_assert_ne!(peer, hosting.me, "a node cannot be its own peer");
-        debug_assert!(!self.peers.contains_key(&peer), "two actors send to node {peer}");
-        let (peers, outbox) = (Arc::clone(&hosting.peers), hosting.dispatcher.outboxes().to(peer));
-        let actor = PeerActor::spawn(PeerArgs { peer, peers, outbox }, self.myself.get_cell()).await?;
-        self.peers.insert(peer, actor);
-        Ok(())
-    }
-
     async fn start_alerts(&mut self) -> Result<(), ActorProcessingErr> {
         self.alerts = Some(AlertActor::spawn(self.alert_args.clone(), self.myself.get_cell()).await?);
         Ok(())
@@ -254,10 +234,6 @@ impl SupervisorState {
         if is_alert_actor && !is_stopping { self.start_alerts().await } else { Ok(()) }
     }
 
-    fn peer_of(&self, actor: ActorId) -> Option<NodeId> {
-        self.peers.iter().find(|(_, peer)| peer.get_id() == actor).map(|(peer, _)| *peer)
-    }
-
     async fn tick(&mut self) -> Result<(), ActorProcessingErr> {
         let now = Instant::now();
         self.note_alive(now);
@@ -274,30 +250,6 @@ impl SupervisorState {
             self.left.send_replace(true);
         }
         Ok(())
-    }
-
-    /// Returns whether this node was removed while it was down or partitioned. It receives no more entries, and would
-    /// otherwise use its local fallback forever. A single peer is no proof, because it may lag behind a join.
-    fn has_missed_removal(&self) -> bool {
-        let peers = &self.args.hosting.peers;
-        let rejections = self.peers.keys().filter(|node| peers.refusal(**node) == Some(HelloRefusal::Forgotten));
-        2 * rejections.count() > self.peers.len() && !self.peers.keys().any(|node| peers.is_alive(*node))
-    }
-
-    /// Updates peer liveness. Silence in either direction may mean a half-open connection, so it triggers a reconnect.
-    fn note_alive(&mut self, now: Instant) {
-        let (me, peers) = (self.me(), &self.args.hosting.peers);
-        let nodes: BTreeSet<NodeId> = self.args.view.load().nodes.keys().copied().collect();
-        self.reachable = peers.alive(nodes.iter().copied());
-        self.alive.note(&self.reachable, now);
-
-        let is_partitioned =
-            |node: &NodeId| !self.reachable.contains(node) || self.args.routes.cannot_receive_from(*node, me);
-        let partitioned = nodes.into_iter().filter(|node| *node != me && is_partitioned(node)).collect();
-        self.partitioned
-            .take_due(&partitioned, RECONNECT_AFTER, now)
-            .into_iter()
-            .for_each(|node| peers.reconnect(node));
     }
 
     /// Logs when the node is full, and when an eighth is free again. The hysteresis prevents flapping at the cap.
@@ -372,53 +324,6 @@ impl SupervisorState {
     /// it.
     fn is_disk_unwritable(&self) -> bool {
         !self.args.hosting.environment.storage.health().is_healthy()
-    }
-
-    /// Returns the nodes that are eligible to lead and satisfy `is_ready`.
-    fn eligible_leaders(&self, view: &View, is_ready: impl Fn(NodeId) -> bool) -> BTreeSet<NodeId> {
-        let may_lead = |node: &NodeId| {
-            view.duty(*node) == Some(Duty::Serving) && !self.args.routes.is_draining(*node) && is_ready(*node)
-        };
-        view.nodes.keys().copied().filter(may_lead).collect()
-    }
-
-    /// Hands over the groups that another node should lead.
-    fn balance_leaderships(&mut self, now: Instant) {
-        if self.leaderships.is_stopping() {
-            return;
-        }
-        let (view, me) = (self.args.view.load_full(), self.me());
-        let may_lead_here = !self.is_draining && !self.is_disk_unwritable();
-        let is_ready = |node| if node == me { may_lead_here } else { self.alive.has_lasted(node, MIN_UPTIME, now) };
-        let eligible = self.eligible_leaders(&view, is_ready);
-        let led = self.leaderships.serving();
-        let due = handovers(&view.placement, me, &eligible, &led)
-            .into_iter()
-            .chain(interim_handovers(&view, me, &eligible, &led));
-        let due = due.filter(|(group, _)| !may_lead_here || !self.leaderships.is_recent(*group)).collect();
-        drop(self.leaderships.hand_over(due));
-    }
-
-    /// Hands over every group that another node can lead, regardless of that node's uptime.
-    fn drain(&mut self, done: oneshot::Sender<()>) {
-        self.is_draining = true;
-        self.announce();
-        let (view, me) = (self.args.view.load_full(), self.me());
-        let eligible = self.eligible_leaders(&view, |node| node != me && self.args.hosting.peers.is_alive(node));
-        let due = handovers(&view.placement, me, &eligible, &self.leaderships.serving());
-        reply_when_all(self.leaderships.hand_over(due), done);
-    }
-
-    /// Disconnects removed nodes after a grace period.
-    fn disconnect_removed(&mut self, now: Instant) {
-        let view = self.args.view.load_full();
-        let removed = self.peers.keys().copied().filter(|node| !view.nodes.contains_key(node)).collect();
-        for node in self.removed.take_due(&removed, REMOVAL_GRACE, now) {
-            self.args.hosting.peers.forget(node);
-            if let Some(actor) = self.peers.remove(&node) {
-                actor.stop(Some("the node has left the cluster".to_owned()));
-            }
-        }
     }
 }
 

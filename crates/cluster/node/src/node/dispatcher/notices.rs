@@ -1,0 +1,93 @@
+//! Handles the notices of peers: statuses, invalidations of cached denials, and batches of forwarded requests.
+
+use tollgate_limiter::{BucketId, ShardId};
+use tollgate_peers::peers::outbox::Outbox;
+use tollgate_peers::peers::wire::{Invalidations, PeerBatch, QuorumAge, ShardClaim, Status};
+use tollgate_raft::NodeId;
+use tollgate_router::remote_caller::RemoteCaller;
+use tollgate_shard::{Answer, ShardResponse};
+
+use super::RpcDispatcher;
+
+impl RpcDispatcher {
+    /// Records an invalidation's sequence number. A gap clears all cached denials of the shard.
+    pub(super) fn invalidated(&self, from: NodeId, shard: ShardId, number: u64) {
+        if self.invalidations.lock().is_gap_before(from, shard, number) {
+            self.clear_denials_of(shard);
+        }
+    }
+
+    /// Compares a leader's invalidation counts with those received, and clears the cached denials of shards with gaps.
+    pub(super) fn count_invalidations(&self, from: NodeId, invalidations: &[Invalidations]) {
+        let gaps: Vec<ShardId> = {
+            let mut received = self.invalidations.lock();
+            let gaps = invalidations.iter().filter(|sent| received.is_behind(from, **sent));
+            gaps.map(|sent| sent.shard).collect()
+        };
+        gaps.into_iter().for_each(|shard| self.clear_denials_of(shard));
+    }
+
+    fn clear_denials_of(&self, shard: ShardId) {
+        if let Some(services) = self.services.get() {
+            services.denials.clear_shard(shard, services.inboxes.len() as u32);
+        }
+    }
+
+    pub(super) fn invalidate_denial(&self, bucket: BucketId) {
+        if let Some(services) = self.services.get() {
+            services.denials.forget(bucket);
+        }
+    }
+
+    /// Records a peer's status. Its quorums count only if this node can reach it, because requests would fail
+    /// otherwise.
+    pub(super) fn status(&self, from: NodeId, status: Status, quorums: &[QuorumAge], claims: Option<Vec<ShardClaim>>) {
+        let Some(services) = self.services.get() else { return };
+        if status.reachable.contains(&services.me) {
+            services.quorums.record_contact(from, !status.draining);
+            services.quorums.leader_heard(quorums);
+        }
+        if quorums.iter().any(QuorumAge::leads_meta) {
+            services.routes.set_meta_leader(from);
+        }
+        match claims {
+            Some(claims) => services.routes.update_with_claims(from, status, claims),
+            None => services.routes.heard(from, status),
+        }
+    }
+
+    /// Refunds the units of a cancelled or timed-out request. If the peer has lost leadership, the units stay spent,
+    /// but a permit is released to the new leader.
+    fn refund(&self, outbox: &Outbox, undelivered: &Answer) {
+        let (Some(services), Some(receipt), Some(undo)) =
+            (self.services.get(), undelivered.receipt(), undelivered.undo())
+        else {
+            return;
+        };
+        if receipt.is_of_permit() {
+            services.unreturned.add(receipt);
+        }
+        if undelivered.held.is_some() || !receipt.is_of_permit() {
+            outbox.tell(receipt.bucket.key.shard(services.inboxes.len() as u32), undo);
+        }
+    }
+
+    pub(super) fn batch(&self, from: NodeId, batch: PeerBatch) {
+        let PeerBatch { incarnation, sequence, asks, answers } = batch;
+        if !self.seen_batches.lock().entry(from).or_default().is_new(incarnation, sequence) {
+            return;
+        }
+
+        let (outbox, services) = (self.outboxes.to(from), self.services.get());
+        if !answers.is_empty() {
+            services.inspect(|services| services.quorums.record_response(from));
+            outbox
+                .answered(answers)
+                .iter()
+                .flat_map(ShardResponse::answers)
+                .for_each(|undelivered| self.refund(&outbox, undelivered));
+        }
+        let inboxes = services.map(|services| &*services.inboxes).unwrap_or_default();
+        RemoteCaller { node: from, incarnation, outbox }.serve(asks, inboxes);
+    }
+}
