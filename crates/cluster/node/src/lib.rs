@@ -1,8 +1,29 @@
-//! A cluster node: hosts a Raft group per shard and supervises the actors that serve requests.
+//! A cluster node: hosts Raft groups, and supervises the actors that serve requests.
 //!
-//! [`Node::acquire`] passes a request to the router, which finds the matching limits and calls the bucket actor of each
-//! bucket's shard. A bucket actor decides in memory (`tollgate_limiter`), within grants that its group has committed.
-//! Clocks, randomness, storage and observers are injected as an [`Environment`], and the network as a [`Link`].
+//! [`Node::acquire`] passes a request to the router, which matches its limits and has each bucket's shard decide it,
+//! here or on the node that leads the shard. A shard's leader decides in memory (`tollgate_limiter`), within grants
+//! that its group has committed. Clocks, randomness, storage and observers are injected as an [`Environment`], and the
+//! network as a [`Link`].
+//!
+//! | Module | Subject |
+//! | --- | --- |
+//! | `node` | Startup, the supervisor, replicas and leaderships, the handling of peers' messages, and [`Node`] |
+//! | `metadata` | The metadata group's actor: changes, leases and the rebalancing of replicas |
+//! | `forwarding` | One actor for each peer, which sends forwarded requests and their responses |
+//! | `alerts` | The evaluation of alert rules, and the delivery of notifications |
+//! | `jobs` | The leaders of job groups, and the routing of requests to them |
+//! | `spend_ledger` | The writer and the reader of LLM spend |
+//! | `backup` | Full backups |
+//!
+//! # Invariants
+//!
+//! - A data directory belongs to one node number and one cluster. It is rejected once its node has been removed.
+//! - A restarted node exchanges no Raft messages with a peer until the two have checked in.
+//! - A shard has at most one bucket actor on a node, and that actor serves one leadership.
+//! - A node gets a lease only for the latest limits. A change of limits returns only when no node has a lease for older
+//!   ones.
+//! - A metadata change keeps its ID across retries, so it is applied once.
+//! - A peer's batch of forwarded requests is handled at most once.
 
 mod alerts;
 mod backup;

@@ -1,8 +1,13 @@
 //! Periodic check-ins between all nodes, outside Raft.
 //!
 //! Check-ins detect a data directory restored from an old copy. They also establish whether all nodes support the
-//! encoding extensions, the majority's wall clock time, and which nodes are full. A restarted node exchanges no Raft
-//! messages with a peer until the two have checked in.
+//! encoding extensions, the majority's wall clock time, and which nodes are full.
+//!
+//! # Invariants
+//!
+//! - A restarted node exchanges no Raft messages with a peer until the two have checked in.
+//! - A node that learns that its data is an old copy exchanges no further Raft messages.
+//! - A node reports only a generation that it has persisted, so a crash cannot make its data look like a copy.
 
 mod generations;
 mod revisions;

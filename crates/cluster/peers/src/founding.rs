@@ -69,7 +69,7 @@ pub fn next_step(
 mod tests {
     use super::*;
 
-    /// The step of node 1 of five as a word, where these have answered, one of them perhaps as part of a cluster, and these refuse.
+    /// Describes the step of node 1 of five, given the nodes that respond, each with whether it has a cluster, and those that reject it.
     fn step(responses: &[(NodeId, bool)], rejections: &[NodeId]) -> String {
         let responses = responses.iter().map(|(node, formed)| (*node, Pong { formed: *formed })).collect();
         let rejections = rejections.iter().map(|node| (*node, HelloRefusal::OtherKey)).collect();
@@ -87,7 +87,7 @@ mod tests {
         assert_eq!(step(&[(2, false)], &[]), "wait", "two of five are no quorum");
         assert_eq!(step(&[(2, false), (3, false)], &[]), "found with 5 voters");
         assert_eq!(step(&[(4, true)], &[]), "join", "one that knows the cluster is enough");
-        assert_eq!(step(&[(2, false)], &[3, 4]), "wait", "the last may still answer");
+        assert_eq!(step(&[(2, false)], &[3, 4]), "wait", "the last may still respond");
         assert_eq!(step(&[(2, false)], &[3, 4, 5]), "give up");
     }
 

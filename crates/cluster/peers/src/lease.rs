@@ -7,6 +7,13 @@
 //! A lease expires a fixed time after a quorum last confirmed the metadata leader, so clocks only need to run at about
 //! the same rate. A partitioned leader cannot grant leases beyond that time. Its successor starts after that
 //! confirmation, and waits for those leases to expire before it acknowledges a change.
+//!
+//! # Invariants
+//!
+//! - A node starts without a lease, and a renewal never shortens one.
+//! - For a node that it has granted no lease, a leader assumes one that expires [`LEASE`] after its own leadership
+//!   began.
+//! - A leader counts every lease as [`DRIFT`] longer than it granted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -132,11 +139,15 @@ mod tests {
         granted.lead(leadership(1, 1), start);
         let later = start + 10 * SECOND;
         (1..=3).for_each(|node| granted.grant(node, 7, later + LEASE));
-        assert_eq!(granted.outdated_until(&nodes, 7, later), None, "all count by it");
+        assert_eq!(granted.outdated_until(&nodes, 7, later), None, "all enforce it");
         assert_eq!(granted.outdated_until(&nodes, 8, later), Some(later + LEASE + DRIFT));
         granted.grant(1, 8, later + LEASE + SECOND);
         granted.grant(2, 8, later + LEASE + SECOND);
-        assert_eq!(granted.outdated_until(&nodes, 8, later), Some(later + LEASE + DRIFT), "node 3 has not said so");
+        assert_eq!(
+            granted.outdated_until(&nodes, 8, later),
+            Some(later + LEASE + DRIFT),
+            "node 3 has not confirmed it"
+        );
         assert_eq!(granted.outdated_until(&nodes, 8, later + LEASE + DRIFT), None, "its lease has run out");
         granted.grant(3, 8, later + LEASE);
         assert_eq!(granted.outdated_until(&nodes, 8, later), None);

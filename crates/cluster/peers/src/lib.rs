@@ -1,8 +1,26 @@
-//! Communication between cluster nodes: request queues, peer messages, leases and failure detection.
+//! What a node's router and actors share: the protocol between nodes, the request queues, the types of the Raft groups,
+//! and the injected environment. The crate has no actors. `tollgate_node` owns those.
+//!
+//! | Subject | Modules |
+//! | --- | --- |
+//! | Messages between nodes | [`peers`]: the wire format, the client, the outboxes and the routing table |
+//! | Knowledge of other nodes | [`census`], [`quorum_watch`], [`timeouts`], [`founding`] |
+//! | The right to enforce limits | [`lease`], [`suspend`] |
+//! | This node's shards and groups | [`shard`]: the inboxes; [`groups`]: the state machines as Raft groups |
+//! | Clocks, randomness, storage and observers | [`environment`] |
+//! | Helpers | [`span`], [`sync`], [`wake`] |
 //!
 //! A request for a locally led shard waits in an [`Inbox`](shard::inbox::Inbox), and one for a remote leader in an
-//! [`Outbox`](peers::outbox::Outbox). A [`Wake`](wake::Wake) notifies the actor that drains the queue. Clocks,
-//! randomness, storage and observers are injected as an [`Environment`](environment::Environment).
+//! [`Outbox`](peers::outbox::Outbox). A [`Wake`](wake::Wake) notifies the actor that drains the queue.
+//!
+//! # Invariants
+//!
+//! - The network may lose, repeat and reorder messages. Batches, service messages and invalidations are therefore
+//!   numbered.
+//! - Each inbox and outbox bounds its requests in flight, and rejects further ones immediately.
+//! - A routing table may be stale. It only selects the node to try: a leader's committed grants decide what is
+//!   admitted.
+//! - Measured round trips extend timeouts, but never the lease.
 
 pub mod census;
 pub mod environment;

@@ -3,6 +3,11 @@
 //! A slow quorum indicates overload, and must not trigger degraded decisions. Silence is therefore measured in this
 //! process's running time, because a paused or starved process misses heartbeats. The timeout is also much longer while
 //! a majority of the group is reachable, because an election is then likely.
+//!
+//! # Invariants
+//!
+//! - The time of a group's last quorum contact never goes back.
+//! - A gap between ticks counts for at most 150 ms, so a pause of this process alone loses no quorum.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -226,20 +231,20 @@ mod tests {
     enum Step {
         /// Outcome after some ticks of so many milliseconds.
         Ticks(u32, u64),
-        /// A leader elsewhere says that a quorum spoke so many milliseconds ago.
+        /// A remote leader reports a quorum contact of this age, in milliseconds.
         Reported(u64),
         /// The node leads in this term, and a quorum acknowledged that so many milliseconds after the start.
         Leads(u64, Option<u64>),
         /// The node does not lead.
         Follows,
-        /// Another node talks with this one, and can commit or not.
+        /// Two-way contact with another node, and whether it can commit.
         Contact(NodeId, bool),
-        /// It answers a request.
+        /// That node responds to a request.
         Responds(NodeId),
     }
     use Step::{Contact, Follows, Leads, Reported, Responds, Ticks};
 
-    /// The watch of node 1 of a cluster in which each of three nodes keeps every shard.
+    /// The watch of node 1 of a cluster in which each of three nodes hosts every shard.
     fn watch_of(shards: u32) -> QuorumWatch {
         let placement = Placement::new(&BTreeSet::from([1, 2, 3]), shards, 3);
         let view = View { placement, ..View::default() };
@@ -273,10 +278,10 @@ mod tests {
         check("the node has just started", &[], false);
         check("nothing for nearly the timeout", &[Ticks(19, 100)], false);
         check("nothing for the timeout", &[Ticks(20, 100)], true);
-        check("a leader was heard", &[Ticks(30, 100), Reported(0)], false);
-        check("what it heard was old", &[Ticks(30, 100), Reported(2_000)], true);
+        check("a leader has reported", &[Ticks(30, 100), Reported(0)], false);
+        check("its report was old", &[Ticks(30, 100), Reported(2_000)], true);
         check("and nothing since", &[Ticks(30, 100), Reported(500), Ticks(15, 100)], true);
-        check("an older word takes nothing back", &[Ticks(30, 100), Reported(0), Reported(2_900)], false);
+        check("an older report changes nothing", &[Ticks(30, 100), Reported(0), Reported(2_900)], false);
         check("the process was paused", &[Ticks(10, 100), Ticks(1, 60_000)], false);
         check("it is starved: no tick comes in time", &[Ticks(12, 5_000)], false);
         check("but silence through all of it counts", &[Ticks(14, 5_000)], true);
@@ -284,11 +289,11 @@ mod tests {
 
     #[test]
     fn a_reachable_majority_gets_longer_to_elect_a_leader() {
-        check("one of two others talks", &[Ticks(20, 100), Contact(2, true), Ticks(19, 100)], false);
+        check("one of two others is reachable", &[Ticks(20, 100), Contact(2, true), Ticks(19, 100)], false);
         check("it has fallen silent", &[Ticks(20, 100), Contact(2, true), Ticks(20, 100)], true);
         check("its disk is full", &[Ticks(20, 100), Contact(2, true), Contact(2, false)], true);
-        check("and it answers", &[Ticks(20, 100), Contact(2, false), Responds(2)], true);
-        check("who talks keeps no replica", &[Ticks(20, 100), Contact(4, true)], true);
+        check("and it responds", &[Ticks(20, 100), Contact(2, false), Responds(2)], true);
+        check("the reachable node hosts no replica", &[Ticks(20, 100), Contact(4, true)], true);
         check("no leader comes of it", &[Ticks(100, 100), Contact(2, true), Contact(3, true)], true);
     }
 
@@ -297,10 +302,10 @@ mod tests {
         let elected = [Ticks(30, 100), Leads(1, None)];
         let after = |steps: &[Step]| [&elected, steps].concat();
         check("it was elected by a quorum", &elected, false);
-        check("it is alone", &after(&[Ticks(20, 100), Leads(1, None)]), true);
+        check("it has no quorum", &after(&[Ticks(20, 100), Leads(1, None)]), true);
         check("it was acknowledged", &after(&[Ticks(20, 100), Leads(1, Some(4_900))]), false);
         let acknowledged = after(&[Leads(1, Some(100)), Ticks(20, 100), Leads(1, Some(100))]);
-        check("the same acknowledgement again says nothing", &acknowledged, true);
+        check("the same acknowledgement again is no contact", &acknowledged, true);
         check("it was elected again", &after(&[Ticks(20, 100), Leads(2, None)]), false);
         check("it leads no longer", &after(&[Ticks(20, 100), Follows]), true);
     }

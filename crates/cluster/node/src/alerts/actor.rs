@@ -3,8 +3,13 @@
 //! The metadata leader evaluates the samples of all nodes, and commits state transitions and their notifications in one
 //! entry. Other nodes only forward their samples.
 //!
-//! A delivery attempt is committed before it starts, so a deposed leader cannot start one. Its outcome is committed
-//! afterwards, so the next leader knows which notifications may have arrived.
+//! # Invariants
+//!
+//! - An evaluation belongs to one confirmed leadership, and has at most one entry of transitions or a digest in flight.
+//!   After a failed write, it restarts from the committed state.
+//! - A delivery attempt is committed before it starts, so a deposed leader cannot start one. Its outcome is committed
+//!   afterwards, so the next leader knows which notifications may have arrived.
+//! - This actor has at most one delivery in flight to each receiver.
 
 mod deliveries;
 mod writes;

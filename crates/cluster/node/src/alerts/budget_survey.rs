@@ -68,7 +68,7 @@ impl BudgetSurvey {
             spent_percent(status, held, self.firing.get(labels).copied().unwrap_or(0.0))
         };
 
-        // Only a bucket that would fire is worth asking the job groups about. A provider batch may end meanwhile, so
+        // Only a bucket that would fire is worth a query to the job groups. A provider batch may end meanwhile, so
         // the bucket is read again afterwards.
         let is_high = |bucket: &&Reading<'_>| {
             bucket.status.is_some_and(|status| percent(bucket.labels, status, 0) > self.threshold)

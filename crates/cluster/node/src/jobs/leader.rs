@@ -1,4 +1,10 @@
 //! The leader of a job group: timestamps and proposes changes, and serves queries.
+//!
+//! # Invariants
+//!
+//! - Every proposal names one leadership, so a deposed leader commits nothing.
+//! - The group's time never goes back. A leadership continues from the last entry, and then follows the monotonic
+//!   clock.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,12 @@
 //! Drives the metadata group: commits changes on the leader, publishes them locally, and renews this node's lease.
+//!
+//! # Invariants
+//!
+//! - A node reports a version to the metadata leader only after its router uses those limits, tokens and providers.
+//! - A change of limits or tokens is acknowledged only when every lease for an older version has been replaced or has
+//!   expired.
+//! - At most one such change, one publication of limits and one rebalancing step are in progress.
+//! - No rebalancing step starts while a removed node may hold a lease.
 
 mod committing;
 mod leases;
@@ -220,7 +228,7 @@ impl MetaActorState {
     }
 }
 
-/// Rebalancing shards, one at a time.
+/// Rebalancing, one step at a time.
 impl MetaActorState {
     fn rebalance(&mut self) {
         if self.is_rebalancing || self.group.leadership().is_none() {

@@ -1,4 +1,4 @@
-//! The metadata group: cluster state changes, leases and shard rebalancing.
+//! The actor of the metadata group: changes of the cluster state, leases, and the rebalancing of replicas.
 
 pub(crate) mod actor;
 pub(crate) mod granted_leases;

@@ -1,4 +1,11 @@
-//! Bootstraps a node: standalone, as a founder of a new cluster, or by joining an existing one.
+//! Opens the metadata group: standalone, as a founder of a new cluster, by joining one, or from stored data.
+//!
+//! [`join_cluster`] then registers the node as a member.
+//!
+//! # Invariants
+//!
+//! - A founder creates the metadata group only if enough founders respond, and none of them belongs to a cluster.
+//! - A data directory that is bound to a cluster never founds another.
 
 mod registration;
 

@@ -1,4 +1,9 @@
 //! Submits cluster state changes to the metadata leader, with retries.
+//!
+//! # Invariants
+//!
+//! - All attempts of a change carry one ID, so the metadata group applies it once.
+//! - An error does not prove that the change had no effect: its response may have been lost.
 
 use std::sync::Arc;
 use std::time::Duration;

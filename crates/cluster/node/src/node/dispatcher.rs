@@ -1,4 +1,11 @@
-//! Dispatches requests and notices from peers to local components.
+//! Dispatches requests and notices from peers to local components, which register here as the node starts.
+//!
+//! # Invariants
+//!
+//! - A batch or a service message is handled at most once. Duplicates are dropped by their sequence numbers.
+//! - Raft calls reach a replica only if the census allows replication with their sender.
+//! - A message that cannot be decoded has no effect. A request then gets the response `()`, by which a newer release
+//!   recognizes that this one lacks it.
 
 mod notices;
 mod requests;

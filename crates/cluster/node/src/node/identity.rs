@@ -124,7 +124,7 @@ mod tests {
     async fn a_data_directory_belongs_to_its_first_node_until_removal() {
         let storage = MemoryStorage::new();
         let of_data = async |node, bits| NodeIdentity::of_data(&storage, node, &Bits(bits)).await;
-        let first = of_data(1, 7).await.expect("new data is anybody's");
+        let first = of_data(1, 7).await.expect("a new directory has no owner");
         assert_eq!(first, NodeIdentity { node: 1, instance: 7, cluster: None, left: false });
         assert_eq!(of_data(1, 8).await.ok(), Some(first));
         assert!(matches!(of_data(2, 8).await, Err(IdentityError::OtherNode { found: 1, configured: 2 })));

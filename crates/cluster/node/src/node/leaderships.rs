@@ -1,8 +1,15 @@
-//! Acts on the groups that this node leads.
+//! Runs the actors and shard moves of the groups that this node leads.
 //!
-//! Each open shard of such a group has a bucket actor, each sealed shard has a move, and each job group has a job actor.
-//! After any change, [`Leaderships::sync`] starts what is missing and stops what is outdated. A shard has at most one
-//! actor on a node, so its next actor waits until the previous one has exited.
+//! Each open shard of such a group has a bucket actor, each sealed shard has a move, and each job group has a job
+//! actor. After any change, [`Leaderships::sync`] starts what is missing and stops what is outdated.
+//!
+//! # Invariants
+//!
+//! - A shard has at most one actor on a node. Its next actor waits until the previous one has exited.
+//! - An actor serves one [`Assignment`]: a group, a leadership of it, and the shard's count of moves.
+//! - No actor starts for a shard that is known to have moved on, in a group that is being handed over, or during
+//!   shutdown.
+//! - A group is transferred only after all its actors have handed over or exited.
 
 mod announcement;
 mod shard_moves;

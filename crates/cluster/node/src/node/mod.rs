@@ -1,4 +1,10 @@
-//! Node startup, group hosting, supervision and the public handle.
+//! Starts a node, and keeps its groups and actors running.
+//!
+//! - Startup: `options`, `identity`, `bootstrap` and `components`. `handle` runs them, and returns the public `Node`.
+//! - Supervision: the `supervisor` opens `replicas` as the placement changes, and starts the actors of its
+//!   `leaderships`.
+//! - Peers: the `dispatcher` handles their messages, and `change_client` sends changes to the metadata leader.
+//! - Status: `status_reporter` builds the types in `status` and `readiness`.
 
 pub(crate) mod author;
 pub(crate) mod bootstrap;

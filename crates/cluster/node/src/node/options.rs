@@ -42,7 +42,7 @@ pub struct NodeOptions {
     pub shards: u32,
     /// Number of job groups, at most [`MAX_JOB_GROUPS`]; 0 disables batch jobs. Fixed at cluster creation.
     pub job_groups: u32,
-    /// Number of replicas per shard, at least 1. Fixed at cluster creation.
+    /// Number of replicas per shard in a new cluster, at least 1.
     pub replication: u32,
     /// How far ahead a leader may spend without a commit. Each bucket can lose this much refill in a failover.
     pub horizon_lead: Duration,

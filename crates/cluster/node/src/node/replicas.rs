@@ -1,4 +1,11 @@
 //! Opens, moves and closes this node's replicas as group placement changes.
+//!
+//! # Invariants
+//!
+//! - Only [`Replicas`] changes the set of open groups after startup.
+//! - A group finishes closing before it opens again.
+//! - A replica closes only if the placement excludes this node, and the group's leader announces a settled membership
+//!   without it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,7 +1,11 @@
 //! Moves a shard from a group that this node leads to another group: hand over, seal, copy, open, drop.
 //!
-//! The source group's log records the seal, so its next leader finishes an interrupted move. Every step can be repeated,
-//! and the task can be aborted at any point. `tollgate_raft::Residence` explains why the shard is never open twice.
+//! # Invariants
+//!
+//! - The shard is sealed in its source before it is copied, and is open in its target before the source drops it.
+//!   `tollgate_raft::Residence` explains why it is never open twice.
+//! - The source group's log records the seal, so its next leader finishes an interrupted move.
+//! - Every step can be repeated, and the task can be aborted at any point.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

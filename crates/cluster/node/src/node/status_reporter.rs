@@ -59,7 +59,7 @@ impl StatusReporter {
         let open = self.open.load();
         let view = self.meta.state().read(|state| View::of(state));
 
-        // The leader of an empty group sends nothing by which a replica could tell.
+        // The leader of an empty group sends nothing by which a replica could detect its lag.
         let holds = |number| (0..view.shards).any(|shard| self.routes.route(shard).group == Some(number));
         let is_used = |number: GroupNumber| number >= view.shards || view.has_shards(number) || holds(number);
         let lagging =

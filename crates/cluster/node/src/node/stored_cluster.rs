@@ -1,4 +1,4 @@
-//! What a data directory says about its cluster, read before the node starts.
+//! Reads the cluster's identity, members and contents from a data directory, before the node starts.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

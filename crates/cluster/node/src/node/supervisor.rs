@@ -1,6 +1,14 @@
 //! Supervises a node's actors: one per hosted replica, one per leadership and one per peer.
 //!
 //! The supervisor restarts failed actors, follows shard placement, and announces this node's leaderships to its peers.
+//!
+//! # Invariants
+//!
+//! - Only the supervisor starts replica, bucket, job, peer and alert actors. It restarts none once the node is
+//!   stopping.
+//! - A node that drains, stops or cannot write to its disk announces that it is draining, and peers then hand over no
+//!   group to it.
+//! - Nothing restarts the supervisor. If it fails, the node reports that through `Node::failed`.
 
 mod balancing;
 mod peers;

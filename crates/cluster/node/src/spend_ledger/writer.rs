@@ -1,4 +1,9 @@
 //! Commits a node's spend and pins in the background, and serves reads that include them.
+//!
+//! # Invariants
+//!
+//! - One batch is in flight at a time, and is retried until it commits. Replaying a batch is idempotent.
+//! - A commit delays an LLM call by at most a second, and not at all while commits are failing.
 
 use std::sync::Arc;
 use std::time::Duration;

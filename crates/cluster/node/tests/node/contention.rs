@@ -57,7 +57,7 @@ async fn a_denied_request_causes_no_denial_at_a_leaky_bucket() {
     }
 }
 
-/// A request that meets one limit alone is in a queue of its own beside those of several limits.
+/// A request that matches one limit queues separately from those that match several.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_single_limit_request_waits_for_the_outcome_of_a_hold() {
     for algorithm in equivalent_algorithms() {
@@ -78,7 +78,7 @@ async fn a_single_limit_request_waits_for_the_outcome_of_a_hold() {
     }
 }
 
-/// However many ask at once, what is denied would not have fitted beside what was admitted.
+/// A request is denied only if it does not fit beside the admitted ones.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn concurrent_requests_are_admitted_up_to_the_capacity() {
     let fixture = Fixture::start(user_and_org(token_bucket(10, HOUR, 10))).await;
@@ -95,7 +95,7 @@ async fn concurrent_requests_are_admitted_up_to_the_capacity() {
     }
 }
 
-/// The wait is that of what was admitted, with patience for it or without.
+/// The retry delay counts only admitted requests.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_denial_reports_the_bucket_without_released_holds() {
     let fixture = Fixture::start(user_and_org(token_bucket(10, 10 * SECOND, 10))).await;

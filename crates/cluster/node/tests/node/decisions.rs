@@ -57,7 +57,7 @@ async fn a_warm_decision_proposes_nothing() {
     assert_eq!(fixture.recorder.proposed.load(Ordering::SeqCst), before, "nothing was proposed to the group");
 }
 
-/// The first has to wait for a grant, and a part of what the others ask for was granted before.
+/// The first request waits for a grant, although earlier grants cover some of the others.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn concurrent_requests_are_decided_in_order() {
     let algorithms = [
@@ -120,5 +120,5 @@ async fn a_full_node_rejects_new_buckets_and_retains_spent_ones() {
     }
     let labels = std::collections::BTreeMap::from([("user".to_owned(), "3".to_owned())]);
     assert_eq!(fixture.node.reset_bucket("slow", "app", &labels).await, Ok(true));
-    assert!(fixture.acquire("one too many", 1).await.allowed, "a bucket that was reset leaves its room");
+    assert!(fixture.acquire("one too many", 1).await.allowed, "a reset frees the bucket's memory");
 }

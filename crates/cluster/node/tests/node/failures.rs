@@ -18,7 +18,7 @@ async fn a_failed_bucket_actor_restarts_from_committed_state() {
         assert!(fixture.acquire("a", 1).await.allowed);
     }
     fixture.recorder.panic_next.store(true, Ordering::SeqCst);
-    // The request that met the failure is asked again of the new actor.
+    // The request that hit the failure is retried at the new actor.
     let admitted = fixture.admitted("a").await;
     assert!(admitted <= 6, "{admitted} after 4 of 10");
     assert!(admitted >= 4, "{admitted}: no more is lost than what might have been spent");
@@ -32,7 +32,7 @@ async fn a_node_reports_the_failure_of_its_supervisor() {
     assert!(!failed(Duration::from_millis(50)).await);
     fixture.recorder.panic_at_restart.store(true, Ordering::SeqCst);
     fixture.recorder.panic_next.store(true, Ordering::SeqCst);
-    let error = fixture.try_acquire("a", 1, Duration::ZERO).await.expect_err("nobody is left to decide");
+    let error = fixture.try_acquire("a", 1, Duration::ZERO).await.expect_err("no actor is left to decide");
     assert_eq!(error, AcquireError::Overdue);
     assert!(failed(Duration::from_secs(5)).await);
 }
@@ -50,10 +50,10 @@ async fn a_standalone_node_with_a_stalled_disk_rejects_requests_and_never_degrad
         let keep_requesting = async {
             let until = Instant::now() + QUORUM_TIMEOUT + Duration::from_millis(500);
             while Instant::now() < until {
-                // More than the leader may have asked for ahead of need.
+                // More than the leader may have been granted in advance.
                 match fixture.try_acquire("a", 3, Duration::ZERO).await {
                     Err(error) => assert_eq!(error, AcquireError::Overdue, "{on_unavailable:?}"),
-                    // Permits that are on their way count as out, also when nobody waits for them any more.
+                    // Permits that await their commit count as held, even after their request has timed out.
                     Ok(denied) => {
                         assert!(algorithm.is_of_permits() && !denied.allowed && !denied.degraded, "{denied:?}");
                     }
@@ -62,7 +62,7 @@ async fn a_standalone_node_with_a_stalled_disk_rejects_requests_and_never_degrad
         };
         tokio::select! {
             () = keep_requesting => {}
-            () = tick(&fixture) => unreachable!("the clock is turned for ever"),
+            () = tick(&fixture) => unreachable!("the clock runs forever"),
         }
         fixture.storage.set_stuck(false);
         let late = Instant::now() + Duration::from_secs(10);
@@ -83,7 +83,7 @@ async fn a_settlement_that_cannot_commit_fails_and_applies_at_most_once() {
     };
     let results = tokio::select! {
         results = settle_twice => results,
-        () = tick(&fixture) => unreachable!("the clock is turned for ever"),
+        () = tick(&fixture) => unreachable!("the clock runs forever"),
     };
     let unavailable = Err(SettleReservationError::Unavailable);
     assert_eq!(results, (unavailable.clone(), unavailable), "it is not settled before it is committed");

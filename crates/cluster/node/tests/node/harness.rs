@@ -19,7 +19,7 @@ use tollgate_transport::{MemoryNetwork, NodeId};
 
 pub(crate) const SECOND: i64 = 1_000_000_000;
 
-/// For how long nodes wait for a quorum before they decide alone.
+/// How long nodes wait for a quorum before they use the local fallback.
 pub(crate) const QUORUM_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// No two boots, of whichever machine, have the same number.
@@ -49,12 +49,12 @@ impl TestClock {
         self.wall_ns.fetch_add(span_ns, Ordering::SeqCst);
     }
 
-    /// Steps the wall clock alone, as an operator or NTP does.
+    /// Steps only the wall clock, as an operator or NTP does.
     pub(crate) fn step_wall(&self, span_ns: i64) {
         self.wall_ns.fetch_add(span_ns, Ordering::SeqCst);
     }
 
-    /// The machine boots anew: its monotonic clock begins at 0.
+    /// Reboots the machine: its monotonic clock restarts at 0.
     pub(crate) fn reboot(&self) {
         self.mono_ns.store(0, Ordering::SeqCst);
         self.boot.store(BOOTS.fetch_add(1, Ordering::SeqCst), Ordering::SeqCst);
@@ -71,7 +71,7 @@ impl Clock for TestClock {
     }
 }
 
-/// Numbers that are not random, and differ.
+/// Distinct numbers that are not random.
 pub(crate) struct TestEntropy(pub(crate) AtomicU64);
 
 impl Entropy for TestEntropy {
@@ -80,7 +80,7 @@ impl Entropy for TestEntropy {
     }
 }
 
-/// Counts what happens, and makes the next bucket actor that decides fail when it is told to.
+/// Counts events, and can make the next bucket actor that decides panic.
 #[derive(Default)]
 pub(crate) struct Recorder {
     /// The events other than those of each decision and commit.
@@ -116,7 +116,7 @@ pub(crate) struct TestNotifier {
     pub(crate) arrived: Arc<Mutex<Vec<Delivery>>>,
     /// The results of the next attempts, last first. Later attempts succeed.
     pub(crate) failures: Arc<parking_lot::Mutex<Vec<Attempt>>>,
-    /// The receiver answers when it gets this lock.
+    /// The receiver responds when it gets this lock.
     pub(crate) response_lock: Arc<tokio::sync::Mutex<()>>,
 }
 
@@ -126,7 +126,7 @@ impl Notifier for TestNotifier {
     }
 
     fn deliver(&self, delivery: Delivery) -> BoxFuture<'static, Attempt> {
-        self.arrived.lock().expect("nobody panics with it").push(delivery);
+        self.arrived.lock().expect("the lock is not poisoned").push(delivery);
         let (response_lock, failure) = (Arc::clone(&self.response_lock), self.failures.lock().pop());
         Box::pin(async move {
             drop(response_lock.lock().await);
@@ -202,7 +202,8 @@ impl Storage for FaultyStorage {
     }
 
     fn load_snapshot(&self, group: GroupId) -> Completion<Option<Snapshot>> {
-        if self.unreadable.lock().expect("nobody panics with it").extract_if(.., |other| *other == group).count() > 0 {
+        if self.unreadable.lock().expect("the lock is not poisoned").extract_if(.., |other| *other == group).count() > 0
+        {
             return Completion::ready(Err(StorageError::Damaged { group, reason: "a planted failure".to_owned() }));
         }
         self.inner.load_snapshot(group)
@@ -239,7 +240,7 @@ impl Fixture {
         Self { clock, recorder, storage, node, limits }
     }
 
-    /// Kills the node, with nothing handed over, and starts it anew on the same storage.
+    /// Kills the node without a handover, and restarts it on the same storage.
     pub(crate) async fn crash_and_restart(mut self, away: impl FnOnce(&TestClock)) -> Self {
         self.node.crash().await;
         away(&self.clock);
@@ -247,7 +248,7 @@ impl Fixture {
         self
     }
 
-    /// Stops the node in order and starts it anew.
+    /// Stops the node gracefully, and restarts it.
     pub(crate) async fn stop_and_restart(mut self) -> Self {
         self.node.stop().await;
         self.node = start(&self.limits, &self.clock, &self.recorder, &self.storage, 1_000_000).await;
@@ -269,7 +270,7 @@ impl Fixture {
 
     pub(crate) async fn settle(&self, token: &str, actual: u64) -> Result<Settled, SettleReservationError> {
         let mut settled = self.node.settle(token, Costs::of_requests(actual)).await?;
-        assert_eq!(settled.len(), 1, "it is of requests alone");
+        assert_eq!(settled.len(), 1, "the only unit is requests");
         Ok(settled.remove(0))
     }
 
@@ -290,7 +291,7 @@ async fn start(
     storage: &FaultyStorage,
     max_buckets: u64,
 ) -> Arc<Node> {
-    // A process that is started anew draws other numbers than the one before.
+    // A restarted process draws different numbers.
     let entropy: Arc<dyn Entropy> = Arc::new(TestEntropy(AtomicU64::new(BOOTS.fetch_add(1, Ordering::SeqCst))));
     let identity = NodeIdentity::of_data(storage, 1, &*entropy).await.expect("the data is this node's");
     let options = NodeOptions {
@@ -358,7 +359,7 @@ pub(crate) fn settled(reserved: u64, actual: u64, returned: u64, charged: u64) -
     Settled { unit: Unit::default(), reserved, actual, returned, charged }
 }
 
-/// A limit by user that every request meets.
+/// A limit that is keyed by user and matches every request.
 pub(crate) fn limit(name: &str, algorithm: Algorithm) -> Limit {
     Limit {
         selectors: vec![Selector { label: "endpoint".into(), any_of: vec![Pattern::new("*")].into() }],

@@ -72,7 +72,7 @@ async fn a_full_queue_denies_further_requests() {
     }
     let denied = fixture.try_acquire("a", 1, Duration::from_secs(60)).await.expect("it is decided");
     assert!(!denied.allowed, "two wait already");
-    assert!(!fixture.acquire("a", 1).await.allowed, "nobody passes those who wait");
+    assert!(!fixture.acquire("a", 1).await.allowed, "no request overtakes the queue");
 }
 
 #[tokio::test(start_paused = true)]
@@ -132,7 +132,7 @@ async fn a_queued_request_gets_the_permit_that_a_settlement_releases() {
         assert!(next.await.expect("no panic").expect("decided").allowed);
     }
     pass(&fixture, patience).await;
-    assert!(!second.await.expect("no panic").expect("decided").allowed, "nobody settled for the second");
+    assert!(!second.await.expect("no panic").expect("decided").allowed, "no permit was released for the second");
 }
 
 #[tokio::test(start_paused = true)]
@@ -190,7 +190,7 @@ async fn a_stopping_node_sheds_queued_requests_without_charging_them() {
         let late = fixture.try_acquire("a", 1, Duration::from_secs(60)).await;
         assert_eq!(late.err(), Some(AcquireError::Stopping), "it would wait for a turn that never comes");
         pass(&fixture, Duration::from_secs(1)).await;
-        assert!(fixture.acquire("a", 1).await.allowed, "who was shed is charged");
+        assert!(fixture.acquire("a", 1).await.allowed, "a shed request is charged");
     }
 }
 

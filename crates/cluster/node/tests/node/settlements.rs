@@ -47,7 +47,7 @@ async fn while_time_passes<T>(fixture: &Fixture, what: impl Future<Output = T>) 
     };
     tokio::select! {
         result = what => result,
-        () = passes => unreachable!("the clock is turned for ever"),
+        () = passes => unreachable!("the clock runs forever"),
     }
 }
 
@@ -82,7 +82,7 @@ async fn an_interrupted_settlement_completes_with_one_amount_in_all_parts() {
     assert_eq!(fixture.settle(&token, 7).await, Err(SettleReservationError::AlreadySettled));
 }
 
-/// The node gives up waiting for the commit once, and asks again by itself: that is no second settlement.
+/// The node times out once while it waits for the commit, and retries. That is not a second settlement.
 #[tokio::test]
 async fn an_internal_retry_does_not_report_a_settlement_as_a_duplicate() {
     let fixture = Fixture::start(vec![wide("a")]).await;
@@ -156,7 +156,7 @@ async fn a_reservation_lasts_at_least_as_long_as_its_permits() {
             None,
             hour,
         ),
-        ("as asked for", vec![named(wide("a"), 5 * SECOND)], Some(hour), hour),
+        ("as requested", vec![named(wide("a"), 5 * SECOND)], Some(hour), hour),
         ("longer than the permit", vec![named(permits(SECOND), SECOND), named(wide("b"), HOUR)], Some(hour), hour),
     ];
     for (claim, limits, requested, expected) in cases {
@@ -238,6 +238,6 @@ async fn a_shadow_limit_is_listed_even_if_its_shard_is_unavailable() {
     assert_eq!(
         reported.is_undecided,
         verdict.limits[0].status.remaining == 0,
-        "its figures are known or said not to be"
+        "its status is known, or marked as undecided"
     );
 }

@@ -69,9 +69,9 @@ mod tests {
     #[test]
     fn a_counter_advances_when_acknowledged_and_is_outdated_by_a_higher_one() {
         for (claim, remembered, expected) in [
-            ("the peer has not heard it yet", generation(7, 4), (5, None)),
-            ("the peer has heard it", generation(7, 5), (6, None)),
-            ("the peer has heard a later one", generation(7, 6), (5, Some(2))),
+            ("the peer has not received it yet", generation(7, 4), (5, None)),
+            ("the peer has received it", generation(7, 5), (6, None)),
+            ("the peer has received a later one", generation(7, 6), (5, Some(2))),
             ("of the node that had this number before", generation(8, 99), (5, None)),
         ] {
             let mut generations = Generations { own: [(2, 5)].into(), ..Generations::default() };

@@ -40,7 +40,7 @@ mod tests {
         const SECOND: i64 = 1_000_000_000;
         let mut clocks = WallClocks::default();
 
-        // The time, the leads of those of four nodes that are heard, and the agreement, all in seconds.
+        // The time, the leads that four nodes have reported, and the agreement, all in seconds.
         let steps: [(i64, &[i64], Option<i64>); 9] = [
             (0, &[5, 5, 5, 5], None),
             (2, &[5, 5, 5, 5], None),

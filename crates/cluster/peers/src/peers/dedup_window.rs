@@ -90,7 +90,7 @@ mod tests {
             (1, 101, true),
             (1, 100, false),
             (2, 1, false),
-            // The first that is heard of a run that ended long ago.
+            // The first frame from a run that ended long ago.
             (9, 60, true),
             (2, 2, true),
             (9, 60, false),

@@ -1,4 +1,4 @@
-//! Peer messages, outgoing queues and the shard routing table.
+//! Messaging between nodes: the wire format, the client, the outgoing queues and the shard routing table.
 
 pub mod client;
 pub mod dedup_window;

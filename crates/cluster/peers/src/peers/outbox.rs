@@ -1,4 +1,11 @@
 //! The outgoing queue for a peer: forwarded requests, and responses to the peer's requests.
+//!
+//! # Invariants
+//!
+//! - The requests in flight are bounded. Further ones are rejected immediately.
+//! - A request that was sent and gets no response ends with an unknown outcome, because the peer may have decided it.
+//! - A response that has no waiter is returned to the caller, which refunds its units.
+//! - A response to an earlier run of this node is dropped.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -302,7 +309,7 @@ mod tests {
         let late = Instant::now() + Duration::from_secs(1_000_000);
         let mut receivers = Vec::new();
         for number in 0..2 {
-            let (reply, receiver) = outbox.in_flight.admit_local(MAX_IN_FLIGHT).expect("there is room");
+            let (reply, receiver) = outbox.in_flight.admit_local(MAX_IN_FLIGHT).expect("there is capacity");
             outbox.state.lock().awaited.insert(
                 number,
                 Awaited { reply, timeout_response: Answer::UNKNOWN.into(), until: late, has_grace: true },
@@ -312,10 +319,10 @@ mod tests {
 
         receivers.pop();
         let overloaded = |number| remote_response(INCARNATION, number, Answer::OVERLOADED);
-        assert_eq!(outbox.answered(vec![overloaded(0)]).len(), 0, "it is heard");
+        assert_eq!(outbox.answered(vec![overloaded(0)]).len(), 0, "it is delivered");
         assert!(receivers.pop().is_some_and(|mut receiver| receiver.try_recv().is_ok()));
-        assert_eq!(outbox.answered(vec![overloaded(1)]).len(), 1, "who asked has departed");
-        assert_eq!(outbox.answered(vec![overloaded(2)]).len(), 1, "it was given up");
+        assert_eq!(outbox.answered(vec![overloaded(1)]).len(), 1, "the requester has cancelled");
+        assert_eq!(outbox.answered(vec![overloaded(2)]).len(), 1, "it has timed out");
         let confirmed = outbox.answered(vec![remote_response(INCARNATION, 3, true)]);
         assert!(confirmed.iter().all(|response| response.answers().is_empty()), "it gives nothing");
         assert_eq!(

@@ -33,7 +33,7 @@ mod tests {
         assert_eq!(
             QueueFill::new(2_000, 1_024),
             QueueFill { length: 1_024, limit: 1_024 },
-            "one that is refused waits not"
+            "a rejected request is not queued"
         );
         assert_eq!(QueueFill::fullest([]), QueueFill::default());
     }

@@ -68,7 +68,7 @@ mod tests {
         assert!(received.is_behind(1, sent(7, 0)), "nothing is known of a leader that is new");
         assert!(!received.is_behind(1, sent(7, 0)));
         assert!(!received.is_gap_before(1, 3, 1));
-        assert!(!received.is_behind(1, sent(7, 1)), "it was heard of");
+        assert!(!received.is_behind(1, sent(7, 1)), "it was received");
         assert!(received.is_gap_before(1, 3, 3), "the second was lost");
         assert!(!received.is_gap_before(1, 3, 4));
         assert!(received.is_behind(1, sent(7, 5)), "the fifth was lost");
@@ -77,7 +77,7 @@ mod tests {
         assert!(!received.is_gap_before(1, 3, 5), "an invalidation that comes late");
         assert!(received.is_behind(2, sent(8, 0)), "another leader");
         assert!(!received.is_behind(1, sent(7, 9)), "it is deposed");
-        assert!(received.is_gap_before(1, 3, 9), "of one who is not known to lead");
-        assert!(received.is_behind(2, sent(9, 0)), "the same node leads anew");
+        assert!(received.is_gap_before(1, 3, 9), "from a node that is not known to lead");
+        assert!(received.is_behind(2, sent(9, 0)), "the same node leads again");
     }
 }

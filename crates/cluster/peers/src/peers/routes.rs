@@ -1,4 +1,11 @@
 //! The routing table from shards to leaders, built from the nodes' status announcements.
+//!
+//! # Invariants
+//!
+//! - A group's highest announced `(term, node)` wins. An earlier leadership never returns, even after the later one has
+//!   ended.
+//! - A shard's count of moves never decreases.
+//! - Looking up a shard's route takes no lock.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -241,8 +248,8 @@ mod tests {
             ("an earlier one of the same term", 0, (6, 1), true),
             ("the same", 0, (6, 2), false),
             ("a later one of the same term", 0, (6, 3), false),
-            ("a later one, which nobody has told of", 0, (7, 1), false),
-            ("of a shard of which nobody has told", 1, (1, 1), false),
+            ("a later one that was not announced", 0, (7, 1), false),
+            ("of a shard that was never announced", 1, (1, 1), false),
         ];
         for (claim, shard, leadership, expected) in cases {
             assert_eq!(routes.is_superseded(shard, leadership), expected, "{claim}");
@@ -258,7 +265,7 @@ mod tests {
             (2, status(&[(0, 6)]), [Some(2), Some(1)]),
             (1, status(&[(0, 5), (1, 5)]), [Some(2), Some(1)]),
             (1, status(&[(0, 7), (1, 5)]), [Some(1), Some(1)]),
-            // Node 2 has not said yet that it leads shard 0 no more; it does not, for node 1 has led it since.
+            // Node 2 still claims shard 0, but node 1 has led it since.
             (1, status(&[(1, 5)]), [None, Some(1)]),
             (1, status(&[]), [None, None]),
             (2, status(&[(0, 6), (7, 1)]), [None, None]),
@@ -273,6 +280,6 @@ mod tests {
             assert_eq!(routes.led(0).map(|(_, leader)| leader), expected[0], "step {step}");
         }
 
-        assert_eq!(routes.leader(7), None, "a shard that there is not");
+        assert_eq!(routes.leader(7), None, "an unknown shard");
     }
 }

@@ -1,4 +1,10 @@
 //! The messages between nodes. `tollgate_transport` provides the framing and calls that carry them.
+//!
+//! # Invariants
+//!
+//! - Variants and fields are encoded by position, so their order is part of the protocol. A new variant goes last.
+//! - A release responds to a request that it does not know with `()`. Each [`Feature`] names the first revision that
+//!   has its messages.
 
 use std::collections::BTreeSet;
 
@@ -65,7 +71,7 @@ impl Feature {
 pub enum Request {
     /// A call to a hosted replica, handled by `HostedGroups::answer`.
     Raft(RaftCall),
-    /// From a founding node. Returns [`Pong`].
+    /// Checks that a node responds, and whether it has a cluster. Returns [`Pong`].
     Ping,
     /// From a joining node. Returns `Option<(NodeId, String)>`: the metadata leader and its address.
     Leader,

@@ -1,4 +1,10 @@
 //! The bounded request queue of a shard's bucket actor.
+//!
+//! # Invariants
+//!
+//! - The requests in flight are bounded. Further ones are rejected immediately.
+//! - A request that enters an empty queue wakes the actor. Without an actor, it is rejected as unavailable.
+//! - A full queue drops refunds, keepalives and peers' one-way requests. It accepts all other local messages.
 
 use std::sync::Arc;
 

@@ -1,4 +1,10 @@
 //! Requests this node's metadata lease and, on the metadata leader, grants leases.
+//!
+//! # Invariants
+//!
+//! - Only a member that enforces the latest version gets a lease.
+//! - A lease runs from the leader's last quorum confirmation, and never from one before a suspend.
+//! - The holder counts the lease from when it sent its request, so a delayed response cannot extend it.
 
 use std::sync::Arc;
 use std::time::Duration;

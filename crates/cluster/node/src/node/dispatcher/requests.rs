@@ -1,4 +1,4 @@
-//! Serves the requests of peers. A component that has not started yet responds with its request's documented fallback.
+//! Serves the requests of peers. A request for a component that has not started gets an empty response or an error.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};

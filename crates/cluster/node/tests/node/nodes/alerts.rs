@@ -31,7 +31,7 @@ fn options() -> AlertOptions {
 }
 
 fn arrived(cluster: &Cluster) -> Vec<Delivery> {
-    cluster.notifier.arrived.lock().expect("nobody panics with it").clone()
+    cluster.notifier.arrived.lock().expect("the lock is not poisoned").clone()
 }
 
 /// Messages, each as `status of episode`.
@@ -44,7 +44,7 @@ fn notifications(cluster: &Cluster) -> Vec<String> {
     arrived(cluster).into_iter().map(|delivery| describe(delivery.message.content)).collect()
 }
 
-/// Has the nodes measure a mode, each second, until so many messages were told.
+/// Submits samples of these modes until `messages` notifications have arrived.
 async fn measure_until_notified(cluster: &Cluster, modes: &BTreeMap<NodeId, u8>, messages: usize) {
     for _ in 0..60 {
         for (id, node) in &cluster.nodes {
@@ -55,12 +55,12 @@ async fn measure_until_notified(cluster: &Cluster, modes: &BTreeMap<NodeId, u8>,
             return;
         }
     }
-    panic!("told {:?}, not {messages} messages", notifications(cluster));
+    panic!("received {:?}, not {messages} messages", notifications(cluster));
 }
 
 fn leader(cluster: &Cluster) -> NodeId {
     let node = cluster.nodes.values().next().expect("a node runs");
-    node.cluster_status().leader.expect("somebody leads group 0")
+    node.cluster_status().leader.expect("the metadata group has a leader")
 }
 
 fn silence(label: &str, until_ms: i64) -> Silence {
@@ -109,7 +109,7 @@ async fn a_leader_that_stops_or_is_removed_leaves_no_delivery_in_flight() {
             cluster.start_nodes(&[first]).await;
         }
 
-        // The clocks stand still, so the next leader would wait for ever for an attempt without a receipt.
+        // The clocks stand still, so the next leader would wait forever for an attempt without a receipt.
         let staying = &cluster.nodes[&(first % nodes + 1)];
         cluster.until("the receipt is known", |_| staying.read_alerts(|ledger| ledger.outbox().count()) == 0).await;
         assert_eq!(notifications(&cluster), ["Firing of 1"], "{nodes} nodes");
@@ -120,7 +120,7 @@ async fn a_leader_that_stops_or_is_removed_leaves_no_delivery_in_flight() {
 async fn a_silenced_alert_is_delivered_when_the_silence_ends() {
     let cluster = Cluster::start_with(3, Vec::new(), options()).await;
     let node = cluster.nodes.values().find(|node| node.cluster_status().leader.is_some()).expect("one knows");
-    let number = node.put_silence(silence("rule", i64::MAX)).await.expect("there is room");
+    let number = node.put_silence(silence("rule", i64::MAX)).await.expect("there is capacity");
     let all_on: BTreeMap<NodeId, u8> = cluster.nodes.keys().map(|id| (*id, 2)).collect();
     let stands = |cluster: &Cluster| {
         cluster.nodes.values().any(|node| node.read_alerts(|ledger| ledger.standing().count()) == 1)
@@ -146,7 +146,7 @@ async fn removing_a_rule_resolves_its_alerts() {
     measure_until_notified(&cluster, &BTreeMap::from([(1, 1)]), 1).await;
     cluster.nodes[&1].configure_alerts(AlertOptions { rules: Vec::new(), ..options() });
     measure_until_notified(&cluster, &BTreeMap::from([(1, 1)]), 2).await;
-    let last = arrived(&cluster).pop().expect("two were told").message.content;
+    let last = arrived(&cluster).pop().expect("two were delivered").message.content;
     assert!(matches!(last, Content::Alerts(alerts) if alerts.status == Status::Resolved));
 }
 

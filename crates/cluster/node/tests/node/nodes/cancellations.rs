@@ -12,7 +12,7 @@ use crate::harness::{SECOND, leaky_bucket, limit, token_bucket};
 
 const HOUR: i64 = 3_600 * SECOND;
 
-/// Longer than anybody waits in these tests.
+/// Longer than any request waits in these tests.
 const MAX_WAIT: Duration = Duration::from_secs(100 * 3_600);
 
 async fn acquire(node: Arc<Node>, user: String, patience: Duration) -> Result<Verdict, AcquireError> {
@@ -36,7 +36,7 @@ fn client(cluster: &Cluster, node: u64, user: &str) -> JoinHandle<Result<Verdict
     tokio::spawn(acquire(Arc::clone(&cluster.nodes[&node]), user.to_owned(), MAX_WAIT))
 }
 
-/// The wait that a client without patience is told, in hours; polled until it is as expected, because a departure travels.
+/// Polls until an immediate request's retry delay is this many hours, because a cancellation takes time to arrive.
 async fn until_retry_after(cluster: &Cluster, user: &str, hours: i64) {
     let mut retry_after_hours = 0;
     for node in (1..=3).cycle().take(600) {
@@ -46,7 +46,7 @@ async fn until_retry_after(cluster: &Cluster, user: &str, hours: i64) {
         }
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
-    panic!("{user}: told {retry_after_hours} hours instead of {hours}");
+    panic!("{user}: retry after {retry_after_hours} hours instead of {hours}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -63,15 +63,15 @@ async fn a_cancelled_request_leaves_the_queue_immediately() {
     }
     cluster.pass(HOUR);
     for user in ["a", "b", "c", "d"] {
-        assert_eq!(cluster.admitted(user).await, 1, "nobody is charged who has gone");
+        assert_eq!(cluster.admitted(user).await, 1, "a cancelled request is not charged");
     }
 }
 
-/// The wait that a client of node 1 or 2 is told comes down to an hour, within several seconds.
+/// Polls nodes 1 and 2 until the retry delay has dropped to an hour.
 async fn until_free(cluster: &Cluster, user: &str) {
     let mut retry_after_hours = 0;
     for node in (1..=2).cycle().take(1_000) {
-        // While its shard has no leader nothing is told.
+        // The request fails while its shard has no leader.
         if let Ok(verdict) = cluster.try_acquire(node, user, 1).await {
             retry_after_hours = verdict.limits[0].status.retry_after_ns / HOUR;
             if retry_after_hours == 1 {
@@ -80,7 +80,7 @@ async fn until_free(cluster: &Cluster, user: &str) {
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    panic!("{user}: told {retry_after_hours} hours");
+    panic!("{user}: retry after {retry_after_hours} hours");
 }
 
 #[tokio::test(start_paused = true)]
@@ -162,7 +162,7 @@ async fn a_cancelled_request_gets_no_permit() {
     for user in ["a", "b", "c", "d"] {
         let held = cluster.acquire(1, user, 1).await;
         let cancelled = [1, 2, 3].map(|node| client(&cluster, node, user));
-        // They are in the queue when one who comes later is told to wait for four.
+        // Let the requests reach the queue.
         tokio::time::sleep(Duration::from_millis(50)).await;
         cancelled.iter().for_each(JoinHandle::abort);
         let token = cluster.nodes[&1].reservation(&held, Costs::of_requests(1));
@@ -179,7 +179,7 @@ async fn a_late_response_to_a_retried_request_does_not_release_its_permit() {
     cluster.until_led().await;
     let late = Duration::from_secs(3);
 
-    // One who waits hears that the answer is lost, and asks again.
+    // A queued request learns that its response is lost, and is retried.
     for (node, user) in (1..=3).flat_map(|node| ["a", "b", "c"].map(|user| (node, format!("{user}{node}")))) {
         cluster.set_delay(node, late);
         let request = client(&cluster, node, &user);
@@ -192,7 +192,7 @@ async fn a_late_response_to_a_retried_request_does_not_release_its_permit() {
     }
 }
 
-/// However early or late a client goes away: what it did not hear of is not charged.
+/// Whenever a client cancels, it is charged only for the admissions that it received.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_undelivered_admission_is_refunded() {
     let (wide, permits) = (token_bucket(1, HOUR, 1_000), Algorithm::Concurrency { permits: 1_000, ttl_ns: HOUR });

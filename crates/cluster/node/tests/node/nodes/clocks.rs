@@ -69,7 +69,7 @@ async fn a_rebooted_node_with_a_wrong_clock_queries_the_replicas_that_observed_t
     // Node 1 saw the time pass. The others lead some of its shards when they are back.
     cluster.start_nodes(&[2, 3]).await;
     cluster.until_led().await;
-    check_nothing_refilled(&cluster, "two of three have booted anew").await;
+    check_nothing_refilled(&cluster, "two of three have rebooted").await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -105,7 +105,7 @@ async fn a_replica_that_gets_the_last_stamp_from_a_later_leader_is_no_witness() 
     check_three_refilled(&cluster, "one lacked what was spent").await;
 }
 
-/// All machines lose power, and boot anew when three units have refilled.
+/// All machines lose power, and reboot when three units have refilled.
 async fn lose_power_for_three_units(cluster: &mut Cluster) {
     for id in 1..=3 {
         cluster.kill(id).await;

@@ -22,7 +22,7 @@ use crate::harness::{
     FaultyStorage, QUORUM_TIMEOUT, Recorder, SECOND, TestClock, TestEntropy, TestNotifier, limit, request, token_bucket,
 };
 
-/// Deadline of whatever is waited for: debug builds on busy machines elect slowly.
+/// Timeout of every wait: debug builds on busy machines elect slowly.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Longest wait of a request for its shard: long enough for a busy machine.
@@ -31,7 +31,7 @@ const DEADLINE: Duration = Duration::from_secs(1);
 /// Shards of the clusters under test.
 pub(crate) const SHARDS: u32 = 4;
 
-/// Data that a node keeps when it is killed.
+/// The state that survives the crash of a node.
 #[derive(Clone)]
 pub(crate) struct Machine {
     pub(crate) clock: Arc<TestClock>,
@@ -270,7 +270,7 @@ impl Cluster {
 
     /// Has a node's next attempt to open a shard fail.
     pub(crate) fn fail_next_open(&self, id: NodeId, shard: u32) {
-        self.machines[&id].storage.unreadable.lock().expect("nobody panics with it").push(group_of(shard));
+        self.machines[&id].storage.unreadable.lock().expect("the lock is not poisoned").push(group_of(shard));
     }
 
     /// Delays the frames that are sent to a node from now on. Later ones overtake them once the delay is shorter.
@@ -297,7 +297,7 @@ impl Cluster {
         self.machines[&id].records.crash();
     }
 
-    /// Stops a node in order.
+    /// Stops a node gracefully.
     pub(crate) async fn stop(&mut self, id: NodeId) {
         if let Some(node) = self.nodes.remove(&id) {
             node.drain().await;
@@ -326,12 +326,12 @@ impl Cluster {
         .await;
     }
 
-    /// Asks one node for units of a user's bucket.
+    /// Requests units of a user's bucket through one node.
     pub(crate) async fn acquire(&self, node: NodeId, user: &str, cost: u64) -> Verdict {
         self.try_acquire(node, user, cost).await.expect("the request is decided")
     }
 
-    /// Asks one node for units of a user's bucket, and may be refused.
+    /// Like [`Cluster::acquire`], but returns errors.
     pub(crate) async fn try_acquire(&self, node: NodeId, user: &str, cost: u64) -> Result<Verdict, AcquireError> {
         let labels = [("user".into(), user.into())];
         self.nodes[&node].acquire(&request(&labels, cost)).await
@@ -342,13 +342,13 @@ impl Cluster {
         self.until_degraded(node, false).await;
     }
 
-    /// Waits until a node decides alone, in every shard.
+    /// Waits until a node's decisions are degraded in every shard.
     pub(crate) async fn until_all_degraded(&self, node: NodeId) {
         self.until_degraded(node, true).await;
     }
 
-    /// Waits until a node's answers say whether it decides alone. So many buckets are asked for a unit that each shard has some: without
-    /// cost, the leader of a shard answers from memory.
+    /// Waits until all of a node's verdicts have `is_degraded`. The probes cover every shard. Each costs a unit, because without a
+    /// cost, a shard's leader responds from memory.
     async fn until_degraded(&self, node: NodeId, is_degraded: bool) {
         let deadline = Instant::now() + WAIT_TIMEOUT;
         let until_matches = async |user: u32| {
@@ -357,8 +357,8 @@ impl Cluster {
                 self.try_acquire(node, &user, 1).await.is_ok_and(|verdict| verdict.degraded == is_degraded)
             };
             while !is_match().await {
-                assert!(Instant::now() < deadline, "node {node}: answers are not degraded: {is_degraded}");
-                // What is decided alone may be answered at once: others run in between.
+                assert!(Instant::now() < deadline, "node {node}: `degraded` is not {is_degraded}");
+                // A degraded decision may not suspend the task, so let the others run.
                 sleep(Duration::from_millis(1)).await;
             }
         };
@@ -375,7 +375,7 @@ impl Cluster {
         };
         tokio::select! {
             done = done => done,
-            () = passing => unreachable!("time passes for ever"),
+            () = passing => unreachable!("the clocks run forever"),
         }
     }
 
@@ -411,7 +411,7 @@ impl Cluster {
         }
     }
 
-    /// Number of requests of one unit that pass until one is denied, asked of all nodes in turn; none of them may be degraded.
+    /// Number of requests of one unit that pass until one is denied, sent to all nodes in turn; none of them may be degraded.
     pub(crate) async fn admitted(&self, user: &str) -> u64 {
         for (admitted, node) in self.nodes.keys().cycle().enumerate() {
             let verdict = self.acquire(*node, user, 1).await;
@@ -424,7 +424,7 @@ impl Cluster {
     }
 }
 
-/// The same frames, each as late as `delay_ms` says when it is sent.
+/// Delays each frame by the value that `delay_ms` has when it is sent.
 fn delayed(mut inbound: Inbound, delay_ms: Arc<AtomicU64>) -> Inbound {
     let (sender, delayed) = tokio::sync::mpsc::channel(inbound.max_capacity());
     tokio::spawn(async move {

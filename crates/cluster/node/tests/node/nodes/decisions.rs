@@ -45,7 +45,7 @@ async fn several_limits_are_charged_all_or_none_wherever_their_shards_are() {
         for node in 1..=3 {
             assert!(!cluster.acquire(node, &user, 1).await.allowed);
         }
-        // What another node holds is given back a moment after the answer.
+        // A hold on another node is released shortly after the response.
         until_left(&cluster, &user, [0, 95]).await;
     }
 }
@@ -80,7 +80,7 @@ async fn denied_requests_charge_no_limit_during_handovers() {
         let mut node = 0;
         while !done.load(Ordering::Relaxed) {
             node = node % 3 + 1;
-            // One that is not decided in time, because its shard is in nobody's hands on a busy machine, has taken nothing either.
+            // On a busy machine, a request may time out during a handover. It is not charged either.
             let Ok(verdict) = cluster.try_acquire(node, user, 1).await else { continue };
             assert!(!verdict.degraded, "{user}: all nodes are there");
             allowed += u64::from(verdict.allowed);
@@ -91,7 +91,7 @@ async fn denied_requests_charge_no_limit_during_handovers() {
     let hand_over = async {
         for node in [1, 2, 3] {
             for draining in [true, false] {
-                cluster.nodes[&1].set_draining(node, draining).await.expect("it can be told");
+                cluster.nodes[&1].set_draining(node, draining).await.expect("the change commits");
                 for _millisecond in 0..400 {
                     tokio::time::sleep(Duration::from_millis(1)).await;
                     cluster.pass(SECOND / 1_000);
@@ -178,7 +178,7 @@ async fn a_rolling_restart_loses_no_units() {
     }
 }
 
-/// A deposed leader may still spend what was granted to it, so a reset waits; what it answers is true.
+/// A deposed leader may still spend what was granted to it, so a reset waits before it returns.
 #[tokio::test(start_paused = true)]
 async fn a_bucket_is_full_when_its_reset_returns_even_just_after_a_failover() {
     let window = Algorithm::FixedWindow(quota(100, 24 * HOUR), None);

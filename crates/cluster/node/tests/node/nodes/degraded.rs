@@ -13,7 +13,7 @@ use crate::harness::{QUORUM_TIMEOUT, SECOND, limit, quota, token_bucket};
 
 const HOUR: i64 = 3_600 * SECOND;
 
-/// Kills all nodes but the first, and waits until that decides alone.
+/// Kills all nodes but the first, and waits until its decisions are degraded.
 async fn lose_quorum(cluster: &mut Cluster) {
     for node in [2, 3] {
         cluster.kill(node).await;
@@ -24,7 +24,7 @@ async fn lose_quorum(cluster: &mut Cluster) {
     assert!(began.elapsed() >= QUORUM_TIMEOUT - Duration::from_millis(500), "too soon: after {:?}", began.elapsed());
 }
 
-/// Number of requests of one unit that node 1 lets pass alone.
+/// Number of requests of one unit that node 1 admits without a quorum.
 async fn admitted_degraded(cluster: &Cluster, user: &str) -> u64 {
     let mut admitted = 0;
     loop {
@@ -83,10 +83,10 @@ async fn the_local_fallback_admits_a_share_and_charges_it_after_recovery() {
         let nearly_spent = admitted_degraded(&cluster, "nearly spent").await;
         assert!(nearly_spent <= 1, "{nearly_spent} of 4 that were left");
 
-        // Asked all the time: leaders are there before this node hears of its quorums.
+        // Send requests throughout: leaders exist before this node learns of their quorums.
         let node = Arc::clone(&cluster.nodes[&1]);
         let (new, ()) = tokio::join!(admitted_after_recovery(&node, "new"), cluster.start_nodes(&[2, 3]));
-        assert_eq!(new, 20, "what was admitted alone is charged, first and once");
+        assert_eq!(new, 20, "the fallback's usage is charged, first and once");
         cluster.until_exact(1).await;
         let rest = cluster.admitted_at(1, "nearly spent").await;
         assert!(rest + nearly_spent <= 4, "{rest} after {nearly_spent} of 4");

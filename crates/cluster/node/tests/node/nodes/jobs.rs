@@ -107,10 +107,10 @@ async fn a_batch_continues_on_any_node_after_its_leader_dies() {
     assert_eq!(first.len(), 8);
 
     // Each node dies once and comes back, the leader among them; what it had applied and not synced is in the log.
-    for (node, asked) in [(1, 2), (2, 3), (3, 1)] {
+    for (node, target) in [(1, 2), (2, 3), (3, 1)] {
         cluster.kill(node).await;
-        let leased = lease_again(&cluster, asked, 8 + node).await;
-        succeed(&cluster, asked, &leased).await;
+        let leased = lease_again(&cluster, target, 8 + node).await;
+        succeed(&cluster, target, &leased).await;
         cluster.start_nodes(&[node]).await;
     }
     succeed(&cluster, 1, &first).await;
@@ -133,9 +133,9 @@ async fn a_query_that_went_to_a_dead_leader_goes_to_the_next_as_soon_as_that_is_
     let leader = (1..=3).find(|node| cluster.nodes[node].leads_jobs(0)).expect("it has made changes");
     cluster.kill(leader).await;
 
-    let asked = tokio::time::Instant::now();
+    let sent = tokio::time::Instant::now();
     assert_eq!(progress(&cluster, leader % 3 + 1, batch).await.messages(), 2);
-    assert!(asked.elapsed() < Duration::from_secs(3), "after {:?}", asked.elapsed());
+    assert!(sent.elapsed() < Duration::from_secs(3), "after {:?}", sent.elapsed());
 }
 
 #[tokio::test(start_paused = true)]
@@ -146,7 +146,7 @@ async fn adding_workers_is_not_retried_when_the_leader_stops_responding() {
     let leader = (1..=3).find(|node| cluster.nodes[node].leads_jobs(0)).expect("it has made changes");
     cluster.cut_off(leader);
 
-    // To the node that asks, a request that was lost and an answer that was lost look alike.
+    // The caller cannot distinguish a lost request from a lost response.
     let other = leader % 3 + 1;
     let added = cluster.nodes[&other].change_jobs(0, Change::AddWorkers(queue(), 8)).await;
     assert!(added.is_err(), "{added:?}");
@@ -168,7 +168,7 @@ async fn a_query_waits_until_its_group_is_led_again() {
     assert_eq!(progress(&cluster, 1, batch).await.messages(), 2);
 }
 
-/// Asks for messages until the group is led again.
+/// Requests messages until the group is led again.
 async fn lease_again(cluster: &Cluster, node: u64, worker: u64) -> Vec<LeasedMessage> {
     loop {
         if let Ok(Applied::Leased(leased)) = cluster.nodes[&node].lease_jobs(&request(worker, 3), WAIT).await {

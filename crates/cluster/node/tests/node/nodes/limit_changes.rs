@@ -34,7 +34,7 @@ async fn a_limit_change_or_reset_invalidates_cached_denials() {
         let user = format!("user{user}");
         assert_eq!(cluster.admitted(&user).await, 2);
         for node in 1..=3 {
-            assert!(!cluster.acquire(node, &user, 1).await.allowed, "now every node has heard of it");
+            assert!(!cluster.acquire(node, &user, 1).await.allowed, "every node has cached the denial");
         }
         let labels = [("user".to_owned(), user.clone())].into();
         cluster.nodes[&3].reset_bucket("slow", "app", &labels).await.expect("it is reset");
@@ -69,11 +69,11 @@ async fn a_refund_invalidates_cached_denials() {
         assert!(reserved.allowed);
         let token = cluster.nodes[&1].reservation(&reserved, Costs::of_requests(4));
         for node in 1..=3 {
-            assert!(!cluster.acquire(node, &user, 1).await.allowed, "now every node has heard of it");
+            assert!(!cluster.acquire(node, &user, 1).await.allowed, "every node has cached the denial");
         }
         let settled = cluster.nodes[&2].settle(&token, Costs::of_requests(1)).await.expect("it is settled");
         assert_eq!(settled[0].returned, 3, "{user}");
-        // Whoever remembers the denial hears of it a moment later.
+        // Cached denials are invalidated shortly afterwards.
         let late = tokio::time::Instant::now() + Duration::from_secs(5);
         let mut admitted = 0;
         while admitted < 3 && tokio::time::Instant::now() < late {
@@ -125,14 +125,14 @@ async fn a_new_leader_waits_for_the_lease_of_a_node_that_has_just_left() {
     cluster.until("it has left", |cluster| cluster.nodes[&leader].cluster_status().nodes.len() == 3).await;
     cluster.cut_off(leaving);
 
-    // All nodes that stay renew their leases at the next leader, which never hears of the one that left.
+    // All nodes that stay renew their leases at the next leader, which gets no request from the removed one.
     let change = async {
         cluster.nodes[&leader].drain().await;
         cluster.nodes[&target].put_limit(of_burst(1)).await
     };
     let left = tokio::time::Instant::now();
     assert_eq!(cluster.while_time_passes(change).await, Ok(false));
-    assert!(left.elapsed() >= Duration::from_millis(1_500), "answered after {:?}", left.elapsed());
+    assert!(left.elapsed() >= Duration::from_millis(1_500), "returned after {:?}", left.elapsed());
 }
 
 #[tokio::test(start_paused = true)]

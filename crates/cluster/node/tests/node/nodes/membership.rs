@@ -7,7 +7,7 @@ use crate::harness::{SECOND, limit, token_bucket};
 
 const HOUR: i64 = 3_600 * SECOND;
 
-/// True if a node keeps some shard, or keeps none; neither while nobody says who keeps one of them.
+/// Returns whether `holds` equals whether the node hosts a shard. Returns `false` while a shard has no leader.
 fn replicas_hold(cluster: &Cluster, node: NodeId, holds: bool) -> bool {
     let target = cluster.nodes.values().next().expect("a node runs");
     let shards = target.cluster_status().shards;
@@ -22,7 +22,7 @@ async fn joining_and_leaving_move_shards_without_losing_units() {
         assert!(cluster.acquire(1, &format!("user{user}"), 5).await.allowed);
     }
     cluster.join(4).await;
-    cluster.until("node 4 keeps shards", |cluster| replicas_hold(cluster, 4, true)).await;
+    cluster.until("node 4 hosts shards", |cluster| replicas_hold(cluster, 4, true)).await;
     cluster
         .until("node 4 leads", |cluster| {
             cluster.nodes[&4].cluster_status().shards.iter().any(|shard| shard.leader == Some(4))
@@ -31,11 +31,11 @@ async fn joining_and_leaving_move_shards_without_losing_units() {
     cluster.nodes[&2].remove_node(1).await.expect("it may leave");
     let leaving = cluster.nodes[&1].clone();
     cluster
-        .until("node 1 keeps nothing", |cluster| {
+        .until("node 1 hosts nothing", |cluster| {
             !cluster.nodes[&2].cluster_status().shards.iter().any(|shard| shard.replicas.contains(&1))
         })
         .await;
-    tokio::time::timeout(std::time::Duration::from_secs(20), leaving.left()).await.expect("it hears of it");
+    tokio::time::timeout(std::time::Duration::from_secs(20), leaving.left()).await.expect("it learns of its removal");
     cluster.kill(1).await;
     cluster.until_led().await;
     assert!(!cluster.nodes[&2].cluster_status().nodes.iter().any(|node| node.id == 1), "it is forgotten");
@@ -49,7 +49,7 @@ async fn a_shard_that_failed_to_open_is_opened_again_although_nothing_changes() 
     let cluster = Cluster::start(4, vec![]).await;
     cluster.until_led().await;
     let shards = cluster.nodes[&4].cluster_status().shards;
-    let elsewhere = shards.iter().position(|shard| !shard.replicas.contains(&4)).expect("it keeps three of four");
+    let elsewhere = shards.iter().position(|shard| !shard.replicas.contains(&4)).expect("it hosts three of four");
     cluster.fail_next_open(4, elsewhere as u32);
 
     cluster.nodes[&2].remove_node(1).await.expect("it may leave");
@@ -80,17 +80,17 @@ async fn shard_moves_complete_despite_node_failures() {
     }
     cluster.join(4).await;
     // In the midst of its first shards.
-    cluster.until("node 4 keeps a shard", |cluster| replicas_hold(cluster, 4, true)).await;
+    cluster.until("node 4 hosts a shard", |cluster| replicas_hold(cluster, 4, true)).await;
     cluster.stop(4).await;
     cluster.start_nodes(&[4]).await;
     cluster.nodes[&1].remove_node(2).await.expect("it may leave");
     let is_empty = |cluster: &Cluster| replicas_hold(cluster, 2, false) && cluster.nodes[&1].survival().is_balanced;
-    cluster.until("node 2 keeps nothing", is_empty).await;
+    cluster.until("node 2 hosts nothing", is_empty).await;
     cluster.kill(2).await;
     cluster.kill(3).await;
     cluster.until_led().await;
     cluster.nodes[&1].remove_node(3).await.expect("it may leave, though it is dead");
-    cluster.until("node 3 keeps nothing", |cluster| replicas_hold(cluster, 3, false)).await;
+    cluster.until("node 3 hosts nothing", |cluster| replicas_hold(cluster, 3, false)).await;
     cluster.until_led().await;
     for user in 0..12 {
         let admitted = cluster.admitted(&format!("user{user}")).await;
