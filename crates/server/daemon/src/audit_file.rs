@@ -11,7 +11,7 @@ use tokio::fs::{self, OpenOptions};
 use tokio::io::AsyncWriteExt;
 use tokio::time::interval;
 use tollgate_api::AuditEntryAnswer;
-use tollgate_gateway::Gateway;
+use tollgate_api_service::ApiService;
 use tollgate_http::audit_entry;
 use tollgate_node::Node;
 
@@ -30,16 +30,16 @@ struct Line<'a> {
 /// Appends each audit entry of the cluster once, until aborted. After a restart, resumes at the file's last entry.
 ///
 /// Failures show in the node's health, and are retried.
-pub(crate) async fn write(path: PathBuf, gateway: Arc<Gateway>) {
+pub(crate) async fn write(path: PathBuf, api_service: Arc<ApiService>) {
     let (mut written, mut ticks) = (None, interval(PERIOD));
     loop {
         ticks.tick().await;
-        let result = catch_up(&path, gateway.node(), written).await;
+        let result = catch_up(&path, api_service.node(), written).await;
         let error = result.as_ref().err().map(|error| format!("cannot write {}: {error}", path.display()));
-        if let Some(error) = error.as_ref().filter(|_| error != gateway.telemetry().audit_file_error()) {
+        if let Some(error) = error.as_ref().filter(|_| error != api_service.telemetry().audit_file_error()) {
             tracing::error!(%error, "failed to write audit file");
         }
-        gateway.telemetry().set_audit_file_error(error);
+        api_service.telemetry().set_audit_file_error(error);
 
         // A failed write may have left part of a line, which a restart from the file's end removes.
         written = result.ok();

@@ -13,10 +13,10 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::Instant;
+use tollgate_api_service::ApiService;
 use tollgate_auth::AnonymousAccess;
 use tollgate_config::{ClientPort, Config};
 use tollgate_doctor::{CLOCK_TOPIC, FACTS_TOPIC, NodeFacts};
-use tollgate_gateway::Gateway;
 use tollgate_node::Node;
 
 use crate::config_review::ConfigStatus;
@@ -26,7 +26,7 @@ const PROBE_TTL: Duration = Duration::from_secs(10);
 
 /// Responds to the surveys of `GET /v1/doctor` until it is dropped.
 pub(crate) struct Checkup {
-    gateway: Arc<Gateway>,
+    api_service: Arc<ApiService>,
     data: PathBuf,
     anonymous: AnonymousAccess,
     /// The client ports that other machines can reach.
@@ -47,7 +47,7 @@ struct Probes {
 
 impl Checkup {
     pub(crate) fn start(
-        gateway: &Arc<Gateway>,
+        api_service: &Arc<ApiService>,
         config: &Config,
         anonymous: AnonymousAccess,
         exposed: Vec<ClientPort>,
@@ -55,7 +55,7 @@ impl Checkup {
     ) -> Arc<Self> {
         let (data, files) = (config.data.clone(), Mutex::new(certificates::Files::of(config)));
         let checkup = Arc::new(Self {
-            gateway: Arc::clone(gateway),
+            api_service: Arc::clone(api_service),
             data,
             anonymous,
             exposed: Mutex::new(exposed),
@@ -64,8 +64,8 @@ impl Checkup {
             replication: Mutex::new(stated_replication(config)),
             probes: Mutex::default(),
         });
-        let (weak, node) = (Arc::downgrade(&checkup), Arc::downgrade(gateway.node()));
-        let survey = gateway.telemetry().survey();
+        let (weak, node) = (Arc::downgrade(&checkup), Arc::downgrade(api_service.node()));
+        let survey = api_service.telemetry().survey();
         survey.serve(FACTS_TOPIC, move |_| serde_json::to_vec(&weak.upgrade()?.facts()).ok());
         survey.serve(CLOCK_TOPIC, move |_| serde_json::to_vec(&node.upgrade()?.wall_ms()).ok());
         checkup
@@ -87,7 +87,7 @@ impl Checkup {
     }
 
     fn other_replication(&self) -> Option<String> {
-        let actual = self.gateway.node().replication();
+        let actual = self.api_service.node().replication();
         let stated = self.replication.lock().filter(|stated| *stated != actual)?;
         Some(format!(
             "cluster.replication is {stated}, but the cluster's is {actual}: the setting applies only to a new cluster, so run `tollgate cluster replication {stated}`, or set it to {actual}"
@@ -96,10 +96,10 @@ impl Checkup {
 
     /// Blocks for up to a few seconds.
     fn facts(&self) -> NodeFacts {
-        let node = self.gateway.node();
+        let node = self.api_service.node();
         let Probes { sync, receivers, .. } = self.probes(node);
         let files = self.files.lock().clone();
-        let components = tollgate_http::node_health(&self.gateway).components.into_iter();
+        let components = tollgate_http::node_health(&self.api_service).components.into_iter();
         let mut ignored_settings = node.ignored_settings();
         ignored_settings.extend(self.other_replication());
         if let ConfigStatus::Rejected(reason) = &*self.config_status.borrow() {

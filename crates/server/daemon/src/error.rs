@@ -1,7 +1,7 @@
 //! The errors of `tollgate serve` and `tollgate config check`.
 
+use tollgate_api_service::SecretError;
 use tollgate_config::ConfigError;
-use tollgate_gateway::SecretError;
 use tollgate_node::StartError;
 use tollgate_notify::ReceiversError;
 use tollgate_redis::ServerError;

@@ -8,8 +8,8 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use tokio::sync::Mutex;
 use tollgate_api::JoinTokenAnswer;
+use tollgate_api_service::{JoinTokenError, JoinTokens};
 use tollgate_config::Address;
-use tollgate_gateway::{JoinTokenError, JoinTokens};
 use tollgate_node::{Clock, Entropy, Node};
 use tollgate_transport::{ClusterKeys, Gatekeeper, HelloRefusal, Instance, PeerTrust, TcpTransport};
 

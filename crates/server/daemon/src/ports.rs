@@ -7,9 +7,9 @@ use std::sync::Arc;
 use futures::FutureExt;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
+use tollgate_api_service::ApiService;
 use tollgate_auth::Scopes;
 use tollgate_config::{Address, ClientPort, Config};
-use tollgate_gateway::Gateway;
 use tollgate_http::Api;
 use tollgate_listener::{ConnectionTable, Listener, Port, Protocol, Tls};
 use tollgate_resp::Resp;
@@ -87,15 +87,19 @@ impl Ports {
     }
 
     /// Opens the optional ports. Adds the rate limit service to `api`, and returns the watch on its rules.
-    pub(crate) fn open(&mut self, gateway: &Arc<Gateway>, api: Api) -> Result<(Api, Option<RuleWatch>), ServeError> {
+    pub(crate) fn open(
+        &mut self,
+        api_service: &Arc<ApiService>,
+        api: Api,
+    ) -> Result<(Api, Option<RuleWatch>), ServeError> {
         if let Some((port, anonymous)) = self.resp.take() {
             self.serve(
                 listen(port, self.tls.of("resp"))?,
-                Arc::new(Resp::new(Arc::clone(gateway)).with_anonymous(anonymous)),
+                Arc::new(Resp::new(Arc::clone(api_service)).with_anonymous(anonymous)),
             );
         }
         let Some((port, rules)) = self.rls.take() else { return Ok((api, None)) };
-        let (service, watch) = rules.start(gateway)?;
+        let (service, watch) = rules.start(api_service)?;
         self.serve(listen(port, self.tls.of("rls"))?, Arc::clone(&service) as _);
         Ok((api.with_rls(service), Some(watch)))
     }

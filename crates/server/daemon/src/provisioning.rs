@@ -11,8 +11,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
+use tollgate_api_service::{ApiService, ProviderError, ProviderSecrets};
 use tollgate_config::{Config, ConfiguredCatalog, ConfiguredProvider};
-use tollgate_gateway::{Gateway, ProviderError, ProviderSecrets};
 use tollgate_llm::{Catalog, Configured, Route};
 use tollgate_node::file_review::{Entry, Section};
 use tollgate_node::{AppliedConfig, ChangeError, ChangeFailure, acting_for, configuration_author};
@@ -55,24 +55,28 @@ pub(crate) struct Provisioning {
 
 impl Provisioning {
     /// Applies the startup configuration once `state` reports it as accepted.
-    pub(crate) fn start(gateway: &Arc<Gateway>, config: &Config, state: ConfigState) -> Self {
-        Self { task: Mutex::new(follow(gateway, config, state.status.subscribe())), state }
+    pub(crate) fn start(api_service: &Arc<ApiService>, config: &Config, state: ConfigState) -> Self {
+        Self { task: Mutex::new(follow(api_service, config, state.status.subscribe())), state }
     }
 
     /// Applies a reloaded configuration.
-    pub(crate) fn accept(&self, gateway: &Arc<Gateway>, config: &Config) {
+    pub(crate) fn accept(&self, api_service: &Arc<ApiService>, config: &Config) {
         // The task of an earlier, rejected configuration must be gone before the status changes.
-        *self.task.lock() = follow(gateway, config, self.state.status.subscribe());
+        *self.task.lock() = follow(api_service, config, self.state.status.subscribe());
         self.state.accept(config);
     }
 }
 
 /// Spawns a task that applies the configuration once it is accepted. Dropping the handle cancels it.
-fn follow(gateway: &Arc<Gateway>, config: &Config, mut status: watch::Receiver<ConfigStatus>) -> AbortOnDropHandle<()> {
-    let now_ms = gateway.wall_ms();
-    let (gateway, wanted) = (Arc::clone(gateway), config.catalog.clone());
+fn follow(
+    api_service: &Arc<ApiService>,
+    config: &Config,
+    mut status: watch::Receiver<ConfigStatus>,
+) -> AbortOnDropHandle<()> {
+    let now_ms = api_service.wall_ms();
+    let (api_service, wanted) = (Arc::clone(api_service), config.catalog.clone());
     let age = config.modified_ms.map(|modified_ms| modified_ms.min(now_ms)..=now_ms);
-    let me = gateway.node().number();
+    let me = api_service.node().number();
     let author = configuration_author(me);
     AbortOnDropHandle::new(tokio::spawn(acting_for(author, async move {
         if status.wait_for(|status| *status == ConfigStatus::Accepted).await.is_err() {
@@ -80,18 +84,20 @@ fn follow(gateway: &Arc<Gateway>, config: &Config, mut status: watch::Receiver<C
         }
 
         // The last applied configuration is in the metadata, which is current only under a lease.
-        while !gateway.node().has_lease() {
+        while !api_service.node().has_lease() {
             tokio::time::sleep(PAUSE).await;
         }
         // A joining node records its first configuration without applying it. An existing record may belong to an
         // earlier node with the same ID.
-        let joined_as = gateway.node().joined_as();
-        let recorded_as = gateway.node().catalog().configured_by(me).and_then(|record| record.get(INSTANCE).copied());
+        let joined_as = api_service.node().joined_as();
+        let recorded_as =
+            api_service.node().catalog().configured_by(me).and_then(|record| record.get(INSTANCE).copied());
         let is_joining = joined_as.is_some() && joined_as != recorded_as;
         let age = age.filter(|_| !is_joining);
 
-        let fingerprint = |text: &[u8]| gateway.node().token_key().fingerprint(text);
-        let Some((mut steps, mut configured)) = plan(wanted, age, me, &gateway.node().catalog(), fingerprint) else {
+        let fingerprint = |text: &[u8]| api_service.node().token_key().fingerprint(text);
+        let Some((mut steps, mut configured)) = plan(wanted, age, me, &api_service.node().catalog(), fingerprint)
+        else {
             return tracing::warn!(
                 "the configuration file is older than one that the cluster has applied, so its providers and routes are ignored: update or touch it, or start with --force"
             );
@@ -108,13 +114,13 @@ fn follow(gateway: &Arc<Gateway>, config: &Config, mut status: watch::Receiver<C
 
         for step in steps {
             let name = name_of(&step);
-            if let Err(error) = until_taken(&gateway, step).await {
+            if let Err(error) = until_taken(&api_service, step).await {
                 tracing::error!(name, %error, "failed to apply configured provider or route");
                 configured.remove(&name);
             }
         }
-        if gateway.node().catalog().configured_by(me).cloned().unwrap_or_default() != configured {
-            match until_taken(&gateway, Step::Note(configured)).await {
+        if api_service.node().catalog().configured_by(me).cloned().unwrap_or_default() != configured {
+            match until_taken(&api_service, Step::Note(configured)).await {
                 Ok(()) => tracing::info!("applied configured providers and routes"),
                 Err(error) => tracing::error!(%error, "failed to record applied providers and routes"),
             }
@@ -231,10 +237,10 @@ fn name_of(step: &Step) -> String {
 }
 
 /// Retries a change until it commits or fails permanently.
-async fn until_taken(gateway: &Gateway, step: Step) -> Result<(), ProviderError> {
+async fn until_taken(api_service: &ApiService, step: Step) -> Result<(), ProviderError> {
     let mut pause = PAUSE;
     loop {
-        match make(gateway, &step).await {
+        match make(api_service, &step).await {
             Err(ProviderError::Change(ChangeError::UnknownProvider | ChangeError::UnknownRoute)) => return Ok(()),
             Err(ProviderError::Change(ChangeError::Unavailable(reason @ ChangeFailure::OlderLlmPeer))) => {
                 tracing::warn!(name = name_of(&step), %reason, "deferring configured provider or route");
@@ -248,13 +254,13 @@ async fn until_taken(gateway: &Gateway, step: Step) -> Result<(), ProviderError>
     }
 }
 
-async fn make(gateway: &Gateway, step: &Step) -> Result<(), ProviderError> {
-    let node = gateway.node();
+async fn make(api_service: &ApiService, step: &Step) -> Result<(), ProviderError> {
+    let node = api_service.node();
     match step {
         Step::PutProvider(wanted) => {
             let ConfiguredProvider { id, provider, api_key, proxy_credentials } = &**wanted;
             let secrets = ProviderSecrets { api_key: api_key.as_ref(), proxy_credentials: proxy_credentials.as_ref() };
-            if gateway.apply_provider(id, provider, secrets).await? {
+            if api_service.apply_provider(id, provider, secrets).await? {
                 tracing::info!(provider = id, "applied configured provider");
             }
         }

@@ -6,7 +6,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use tollgate_gateway::Gateway;
+use tollgate_api_service::ApiService;
 use tollgate_limiter::OnUnavailable;
 use tollgate_rls::{LoadError, Options, Rls, Rules};
 
@@ -50,14 +50,14 @@ impl LoadedRules {
     }
 
     /// Creates the service, and watches its rules until the returned handle is dropped.
-    pub(crate) fn start(self, gateway: &Arc<Gateway>) -> io::Result<(Arc<Rls>, RuleWatch)> {
+    pub(crate) fn start(self, api_service: &Arc<ApiService>) -> io::Result<(Arc<Rls>, RuleWatch)> {
         let Self { rules, path, files, options } = self;
-        let service = Arc::new(Rls::new(Arc::clone(gateway), rules, options.clone()));
+        let service = Arc::new(Rls::new(Arc::clone(api_service), rules, options.clone()));
 
         // One pending request is enough, because a reload reads the latest files.
         let (reload, requests) = sync_channel(1);
         if let Some(path) = path {
-            gateway.telemetry().rls_rules_loaded(true);
+            api_service.telemetry().rls_rules_loaded(true);
             let has_files = !files.is_empty();
             if !has_files {
                 tracing::warn!(path = %path.display(), "{NO_FILES}");
@@ -67,7 +67,7 @@ impl LoadedRules {
                 options,
                 has_files,
                 service: Arc::downgrade(&service),
-                gateway: Arc::downgrade(gateway),
+                api_service: Arc::downgrade(api_service),
             };
             // A dedicated thread, so that a hung file system blocks neither requests nor shutdown.
             std::thread::Builder::new()
@@ -94,7 +94,7 @@ struct Watcher {
     /// Whether the active rules came from at least one file.
     has_files: bool,
     service: Weak<Rls>,
-    gateway: Weak<Gateway>,
+    api_service: Weak<ApiService>,
 }
 
 impl Watcher {
@@ -118,16 +118,16 @@ impl Watcher {
     }
 
     fn apply(&mut self, contents: Contents) {
-        let Some((service, gateway)) = self.service.upgrade().zip(self.gateway.upgrade()) else { return };
+        let Some((service, api_service)) = self.service.upgrade().zip(self.api_service.upgrade()) else { return };
         match contents.and_then(|files| self.parse(&files)) {
             Ok(rules) => {
                 let (domains, limits) = (rules.domains(), rules.limits());
                 service.replace(rules);
-                gateway.telemetry().rls_rules_loaded(true);
+                api_service.telemetry().rls_rules_loaded(true);
                 tracing::info!(domains, limits, "reloaded rls.config");
             }
             Err(error) => {
-                gateway.telemetry().rls_rules_loaded(false);
+                api_service.telemetry().rls_rules_loaded(false);
                 tracing::error!(%error, "invalid rls.config; keeping the current rules");
             }
         }

@@ -6,8 +6,8 @@ use std::time::Duration;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::oneshot;
 use tokio::time::{interval, timeout};
+use tollgate_api_service::{ApiService, SecretStore};
 use tollgate_config::Config;
-use tollgate_gateway::{Gateway, SecretStore};
 use tollgate_node::{Clock, LimitFile};
 use tollgate_system::logging::warn;
 use tollgate_telemetry::Telemetry;
@@ -60,7 +60,7 @@ impl Signals {
 
 /// A running node and its reloadable components.
 pub(crate) struct Running {
-    pub(crate) gateway: Arc<Gateway>,
+    pub(crate) api_service: Arc<ApiService>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) telemetry: Arc<Telemetry>,
     pub(crate) alerting: Arc<Alerting>,
@@ -95,8 +95,8 @@ impl Running {
         called: impl Future<Output = String>,
     ) -> Result<(), ServeError> {
         let at_start = config.clone();
-        let left = self.gateway.node().left();
-        let ready = service_manager::report_when_ready(self.gateway.node());
+        let left = self.api_service.node().left();
+        let ready = service_manager::report_when_ready(self.api_service.node());
         tokio::pin!(left, ready, called);
         let mut has_started = false;
         let (mut renewal, mut validity) = (interval(RENEWAL), interval(VALIDITY));
@@ -134,8 +134,8 @@ impl Running {
                     read_in_time(&config, move |config| warn_of_certificates(config, now)).await;
                 }
                 caller = &mut called => return Err(ServeError::Called(caller)),
-                () = self.gateway.node().failed() => return Err(ServeError::Failed),
-                outdated = self.gateway.node().outdated() => return Err(ServeError::Node(outdated.into())),
+                () = self.api_service.node().failed() => return Err(ServeError::Failed),
+                outdated = self.api_service.node().outdated() => return Err(ServeError::Node(outdated.into())),
                 // Removed by an operator: exit with success, or a service manager would start it again.
                 () = &mut left => {
                     tracing::warn!("this node was removed from its cluster; its data directory cannot be reused");
@@ -178,7 +178,8 @@ impl Running {
                 return old;
             }
         };
-        if let Some(doubt) = config_review::doubt(&new, &at_start.data, &self.gateway.node().applied_config().await) {
+        if let Some(doubt) = config_review::doubt(&new, &at_start.data, &self.api_service.node().applied_config().await)
+        {
             tracing::error!("keeping the current configuration; {doubt}");
             self.provisioning.state.reject(doubt);
             return old;
@@ -192,18 +193,18 @@ impl Running {
         }
 
         // Alerts go first: without a quorum, applying limits is slow, and operators need alerts during that time.
-        if let Err(error) = self.alerting.reconfigure(&new.alerts, self.gateway.node()) {
+        if let Err(error) = self.alerting.reconfigure(&new.alerts, self.api_service.node()) {
             tracing::error!(%error, "failed to apply alert settings; keeping the current ones");
         }
 
-        if let Err(error) = self.gateway.node().apply_file(limit_file(&new)).await {
+        if let Err(error) = self.api_service.node().apply_file(limit_file(&new)).await {
             tracing::error!(%error, "failed to apply limits; keeping the current ones");
             return old;
         }
 
-        self.provisioning.accept(&self.gateway, &new);
-        self.telemetry.know(&self.gateway.node().limits());
-        tracing::info!(limits = self.gateway.node().limits().len(), "reloaded configuration");
+        self.provisioning.accept(&self.api_service, &new);
+        self.telemetry.know(&self.api_service.node().limits());
+        tracing::info!(limits = self.api_service.node().limits().len(), "reloaded configuration");
         new
     }
 }

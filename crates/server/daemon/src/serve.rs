@@ -9,9 +9,9 @@ use rustix::fs::Mode;
 use rustix::process::{Resource, Rlimit, setrlimit, umask};
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
+use tollgate_api_service::{AccessControl, ApiService, SecretError, SecretStore};
 use tollgate_auth::AnonymousAccess;
 use tollgate_config::{Auth, Config, ConfiguredProvider, Flags};
-use tollgate_gateway::{AccessControl, Gateway, SecretError, SecretStore};
 use tollgate_http::{AdminSocket, Api, Console, Http, Pages, TrustedProxies};
 use tollgate_job_service::{JobDesk, start_workers};
 use tollgate_llm_proxy::{LlmProxy, ProxyOptions, RecordOptions, SpanOptions, Spans};
@@ -134,20 +134,20 @@ async fn run(config: Config, on_start: Option<OnStart<'_>>) -> Result<(), ServeE
     let invitations = peering.invitations(&config, Arc::clone(&clock));
     let access = AccessControl::new(anonymous_access(&config, addresses), Arc::clone(&clock), Arc::new(OsEntropy));
     let access = (access, Arc::clone(&secrets));
-    let gateway = Gateway::new(Arc::clone(&node), access, lanes, Arc::clone(&telemetry), Arc::clone(&analytics));
-    let gateway = gateway.joined_by(Arc::new(invitations)).with_inline_limits(config.inline_limits);
-    let (answers, llm) = answers(&config, gateway, redis.as_ref(), &clock)?;
-    let checkup = start_checkup(llm.gateway(), &config, addresses, &config_state.status);
-    let (answers, rules) = ports.open(llm.gateway(), answers.with_cluster_stats(&llm, config.tls.is_some()))?;
+    let api_service = ApiService::new(Arc::clone(&node), access, lanes, Arc::clone(&telemetry), Arc::clone(&analytics));
+    let api_service = api_service.joined_by(Arc::new(invitations)).with_inline_limits(config.inline_limits);
+    let (answers, llm) = answers(&config, api_service, redis.as_ref(), &clock)?;
+    let checkup = start_checkup(llm.api_service(), &config, addresses, &config_state.status);
+    let (answers, rules) = ports.open(llm.api_service(), answers.with_cluster_stats(&llm, config.tls.is_some()))?;
     let workers = start_workers(&llm, &clock, Arc::new(OsEntropy), batch_notifier(&config)?, config.jobs.max_in_flight);
-    let _audit_file = write_audit_file(&config, llm.gateway());
+    let _audit_file = write_audit_file(&config, llm.api_service());
     drop(api.send_replace(answers));
     on_start.map_or_else(|| welcome(&config, &url, addresses, &node), |notify| notify(&url, Arc::clone(&llm)));
-    let provisioning = Provisioning::start(llm.gateway(), &config, config_state);
-    let (gateway, Peers { transport, callers, .. }) = (Arc::clone(llm.gateway()), peering);
+    let provisioning = Provisioning::start(llm.api_service(), &config, config_state);
+    let (api_service, Peers { transport, callers, .. }) = (Arc::clone(llm.api_service()), peering);
     let called = lost_member::after_founding(callers, Arc::clone(&transport), Arc::clone(&node), config.data.clone());
     let running =
-        Running { gateway, clock, telemetry, alerting, checkup, transport, secrets, tls, provisioning, rules };
+        Running { api_service, clock, telemetry, alerting, checkup, transport, secrets, tls, provisioning, rules };
     running.until_told(&mut signals, config, credentials, called).await?;
 
     // Other nodes take over this node's job messages and leaderships. It keeps serving requests in the meantime.
@@ -191,13 +191,13 @@ pub(crate) fn secret_store(config: &Config) -> Result<Arc<SecretStore>, ServeErr
 }
 
 fn start_checkup(
-    gateway: &Arc<Gateway>,
+    api_service: &Arc<ApiService>,
     config: &Config,
     addresses: Addresses,
     status: &watch::Sender<ConfigStatus>,
 ) -> Arc<Checkup> {
     Checkup::start(
-        gateway,
+        api_service,
         config,
         anonymous_access(config, addresses),
         addresses.exposed(config).into_iter().map(|(port, _)| port).collect(),
@@ -217,19 +217,21 @@ fn start_redis(
 /// Builds the HTTP API and the LLM proxy.
 fn answers(
     config: &Config,
-    gateway: Gateway,
+    api_service: ApiService,
     redis: Option<&Arc<RedisAdapter>>,
     clock: &Arc<dyn Clock>,
 ) -> Result<(Api, Arc<LlmProxy>), ServeError> {
-    let gateway = gateway.with_bytes_in_flight(config.connections.max_in_flight_mb << 20);
-    let gateway = match redis {
-        Some(redis) => gateway.observed_by(redis.observer()).sharing(redis.shared_limits()).importing(redis.importer()),
-        None => gateway,
+    let api_service = api_service.with_bytes_in_flight(config.connections.max_in_flight_mb << 20);
+    let api_service = match redis {
+        Some(redis) => {
+            api_service.observed_by(redis.observer()).sharing(redis.shared_limits()).importing(redis.importer())
+        }
+        None => api_service,
     };
     let options = proxy_options(config, spans(config, clock)?);
-    let llm = LlmProxy::new(Arc::new(gateway), Arc::clone(clock), Arc::new(OsEntropy), options)?;
+    let llm = LlmProxy::new(Arc::new(api_service), Arc::clone(clock), Arc::new(OsEntropy), options)?;
     let llm = Arc::new(llm);
-    let jobs = JobDesk::new(Arc::clone(llm.gateway()), batch_notifier(config)?, &config.data);
+    let jobs = JobDesk::new(Arc::clone(llm.api_service()), batch_notifier(config)?, &config.data);
     Ok((Api::new(Arc::clone(&llm), jobs, pages(config), trusted_proxies(config), &config.forward_auth), llm))
 }
 
@@ -302,9 +304,9 @@ impl Peers {
 }
 
 /// Writes the audit file, if one is configured, until the returned handle is dropped.
-fn write_audit_file(config: &Config, gateway: &Arc<Gateway>) -> Option<AbortOnDropHandle<()>> {
+fn write_audit_file(config: &Config, api_service: &Arc<ApiService>) -> Option<AbortOnDropHandle<()>> {
     let file = config.audit.file.clone()?;
-    Some(AbortOnDropHandle::new(tokio::spawn(audit_file::write(file, Arc::clone(gateway)))))
+    Some(AbortOnDropHandle::new(tokio::spawn(audit_file::write(file, Arc::clone(api_service)))))
 }
 
 /// Serves the admin socket until the returned handle is dropped. The caller must have locked the data directory.

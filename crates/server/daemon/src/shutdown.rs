@@ -28,12 +28,12 @@ pub(crate) async fn drain(
     workers: impl Future<Output = ()>,
     signals: &mut Signals,
 ) {
-    let node = llm.gateway().node();
+    let node = llm.api_service().node();
     let requests = async {
         service_manager::stopping();
         node.drain().await;
         ports.close();
-        llm.gateway().telemetry().survey().close();
+        llm.api_service().telemetry().survey().close();
         if timeout(LAST_TURNS, ports.closed()).await.is_err() {
             node.shed_waiting();
             if llm.calls_in_flight() == 0 {
@@ -89,7 +89,7 @@ async fn drain_calls(llm: &LlmProxy, expired: impl Future<Output = ()>, signals:
         () = idle(llm) => return,
         () = expired => "llm.drain_timeout expired",
         () = signalled => "received a second signal",
-        () = llm.gateway().node().failed() => "a component failed",
+        () = llm.api_service().node().failed() => "a component failed",
     };
     tracing::warn!(calls = llm.calls_in_flight(), "cancelling LLM calls: {reason}");
 }

@@ -15,8 +15,8 @@ use axum::http::{HeaderMap, Method};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use tollgate_api::Problem;
+use tollgate_api_service::{AccessError, ApiService, Caller, unless_revoked};
 use tollgate_auth::{Credential, Scope};
-use tollgate_gateway::{AccessError, Caller, Gateway, unless_revoked};
 use tollgate_node::acting_for;
 use tollgate_rls::Rls;
 
@@ -114,13 +114,13 @@ fn changes_cluster(method: &Method, path: &str) -> bool {
     !matches!((method, path), (&Method::GET | &Method::HEAD, _) | (_, "/v1/alerts/test" | "/v1/drain"))
 }
 
-/// Adds authorization to a router. Handlers find the [`Grant`](tollgate_gateway::Grant) in the request extensions.
-pub(crate) fn guard(router: Router, gateway: Arc<Gateway>, proxies: Arc<TrustedProxies>) -> Router {
-    router.layer(from_fn_with_state((gateway, proxies), check))
+/// Adds authorization to a router. Handlers find the [`Grant`](tollgate_api_service::Grant) in the request extensions.
+pub(crate) fn guard(router: Router, api_service: Arc<ApiService>, proxies: Arc<TrustedProxies>) -> Router {
+    router.layer(from_fn_with_state((api_service, proxies), check))
 }
 
 async fn check(
-    State((gateway, proxies)): State<(Arc<Gateway>, Arc<TrustedProxies>)>,
+    State((api_service, proxies)): State<(Arc<ApiService>, Arc<TrustedProxies>)>,
     request: Request,
     next: Next,
 ) -> Response {
@@ -129,7 +129,7 @@ async fn check(
     let caller = caller_of(&request, credential.as_deref(), &proxies);
     let is_for_rls = request.uri().path() == "/json";
     let rls = is_for_rls.then(|| request.extensions().get::<Arc<Rls>>().cloned()).flatten();
-    answer(&gateway, (caller, scope), request, next).await.unwrap_or_else(|error| {
+    answer(&api_service, (caller, scope), request, next).await.unwrap_or_else(|error| {
         // Callers of `/json` take 429 for a request that is over its limit.
         let is_ambiguous = is_for_rls && matches!(error, AccessError::TooManyFailures(_));
         let response = if is_ambiguous { unauthorized(&error) } else { refusal(&error) };
@@ -153,30 +153,30 @@ pub(crate) fn caller_of<'a>(request: &Request, credential: Option<&'a str>, prox
 
 /// Serves a request if its caller has `scope`, and checks again after steps that may be slow.
 async fn answer(
-    gateway: &Arc<Gateway>,
+    api_service: &Arc<ApiService>,
     (caller, scope): (Caller<'_>, Scope),
     request: Request,
     next: Next,
 ) -> Result<Response, AccessError> {
     // Authorize from the head, so that the body of an unauthorized request is never buffered.
     let is_filtered = scope == Scope::Read && filters_by_token(request.uri().path());
-    let (grant, scope) = match gateway.authorize(caller, scope) {
+    let (grant, scope) = match api_service.authorize(caller, scope) {
         // A token that can spend can read its own budget and spend.
         Err(error @ AccessError::Scope(Scope::Read | Scope::Llm))
             if matches!(request.uri().path(), "/v1/budget" | "/v1/spend") =>
         {
-            let authorize = |scope| Some((gateway.authorize(caller, scope).ok()?, scope));
+            let authorize = |scope| Some((api_service.authorize(caller, scope).ok()?, scope));
             [Scope::Llm, Scope::Jobs].into_iter().find_map(authorize).ok_or(error)?
         }
         // A client needs the limits for its local fallback, and can read the statistics that it reported.
         Err(error @ AccessError::Scope(_)) if is_filtered => {
-            (gateway.authorize(caller, Scope::Acquire).map_err(|_| error)?, Scope::Acquire)
+            (api_service.authorize(caller, Scope::Acquire).map_err(|_| error)?, Scope::Acquire)
         }
         authorized => (authorized?, scope),
     };
 
     if scope == Scope::Admin && changes_cluster(request.method(), request.uri().path()) {
-        gateway.check_contact(caller)?;
+        api_service.check_contact(caller)?;
     }
 
     // A bound token must not read data that covers other prefixes or labels.
@@ -188,15 +188,15 @@ async fn answer(
     let is_large = calls::is_call(path) || has_messages(path) || matches!(path, "/v1/restore" | "/v1/replay");
     let largest_body = if is_large { body::MAX_CALL_BYTES } else { body::MAX_BYTES };
 
-    let confirmation = Confirmation::new(gateway, &grant, caller, scope, request.extensions().get().cloned());
+    let confirmation = Confirmation::new(api_service, &grant, caller, scope, request.extensions().get().cloned());
 
     // The body may take seconds to arrive, and the token may be revoked in that time.
     let (mut request, meter, _held) = if is_upload(request.method(), path) {
-        let (mut request, meter) = UploadMeter::attach(request, gateway.in_flight());
+        let (mut request, meter) = UploadMeter::attach(request, api_service.in_flight());
         request.extensions_mut().insert(confirmation.clone());
         (request, Some(meter), None)
     } else {
-        match body::receive(request, largest_body, gateway.in_flight()).await {
+        match body::receive(request, largest_body, api_service.in_flight()).await {
             Ok((request, held)) => (request, None, Some(held)),
             Err(problem) => return Ok(unread(version, problem)),
         }

@@ -11,7 +11,7 @@ use http_body_util::BodyExt;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, timeout, timeout_at};
 use tollgate_api::{Problem, parse_json};
-use tollgate_gateway::{BudgetExhausted, ByteBudget, FREE_BYTES, HeldBytes};
+use tollgate_api_service::{BudgetExhausted, ByteBudget, FREE_BYTES, HeldBytes};
 
 mod compressed;
 

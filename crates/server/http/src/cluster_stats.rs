@@ -25,15 +25,15 @@ type Reporter = fn(&LlmProxy, &[u8], &'static str) -> Option<Vec<u8>>;
 /// Starts replying to the members' surveys, and returns the state of the routes. `scheme` is that of this node's URL.
 pub(crate) fn start(llm: &Arc<LlmProxy>, scheme: &'static str) -> ClusterStats {
     let reporters: [(_, Reporter); 5] = [
-        (node_report::TOPIC, |llm, _, scheme| Some(encode(&NodeReport::of(llm.gateway(), scheme)))),
-        (history::TOPIC, |llm, request, _| history::report(llm.gateway(), request)),
-        (lanes::TOPIC, |llm, _, _| Some(lanes::report(llm.gateway()))),
+        (node_report::TOPIC, |llm, _, scheme| Some(encode(&NodeReport::of(llm.api_service(), scheme)))),
+        (history::TOPIC, |llm, request, _| history::report(llm.api_service(), request)),
+        (lanes::TOPIC, |llm, _, _| Some(lanes::report(llm.api_service()))),
         (crate::llm::stats::TOPIC, |llm, _, _| crate::llm::stats::report(llm)),
-        (PROXIES_TOPIC, |llm, _, _| serde_json::to_vec(&llm.gateway().telemetry().client_addresses().facts()).ok()),
+        (PROXIES_TOPIC, |llm, _, _| serde_json::to_vec(&llm.api_service().telemetry().client_addresses().facts()).ok()),
     ];
     for (topic, report) in reporters {
         let proxy = Arc::downgrade(llm);
-        llm.gateway().telemetry().survey().serve(topic, move |request| report(&*proxy.upgrade()?, request, scheme));
+        llm.api_service().telemetry().survey().serve(topic, move |request| report(&*proxy.upgrade()?, request, scheme));
     }
-    ClusterStats::new(Arc::clone(llm.gateway()), scheme)
+    ClusterStats::new(Arc::clone(llm.api_service()), scheme)
 }

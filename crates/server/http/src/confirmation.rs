@@ -10,8 +10,8 @@ use axum::response::Response;
 use futures::future::ready;
 use futures::stream::{BoxStream, Stream, StreamExt, unfold};
 use tollgate_api::headers::retry_after;
+use tollgate_api_service::{AccessError, ApiService, Caller, Grant, unless_revoked};
 use tollgate_auth::{Scope, Session};
-use tollgate_gateway::{AccessError, Caller, Gateway, Grant, unless_revoked};
 
 use crate::respond::{FullResponse, RETRY_AFTER, problem};
 
@@ -40,7 +40,7 @@ pub(crate) fn unauthorized(error: &AccessError) -> FullResponse {
 /// Reauthorizes the caller of a request that takes time.
 #[derive(Clone)]
 pub(crate) struct Confirmation {
-    gateway: Arc<Gateway>,
+    api_service: Arc<ApiService>,
     grant: Grant,
     /// Credential and address; `None` for the operator.
     client: Option<(Option<String>, IpAddr)>,
@@ -52,7 +52,7 @@ pub(crate) struct Confirmation {
 impl Confirmation {
     /// Records the caller of a request.
     pub(crate) fn new(
-        gateway: &Arc<Gateway>,
+        api_service: &Arc<ApiService>,
         grant: &Grant,
         caller: Caller<'_>,
         scope: Scope,
@@ -62,7 +62,7 @@ impl Confirmation {
             Caller::Operator => None,
             Caller::Client { credential, address } => Some((credential.map(str::to_owned), address)),
         };
-        Self { gateway: Arc::clone(gateway), grant: grant.clone(), client, scope, session }
+        Self { api_service: Arc::clone(api_service), grant: grant.clone(), client, scope, session }
     }
 
     /// Checks that the caller is still authorized.
@@ -72,12 +72,12 @@ impl Confirmation {
             Some((credential, address)) => Caller::Client { credential: credential.as_deref(), address: *address },
         };
         let has_ended = |session: &Session| {
-            self.gateway.node().tokens().has(&session.id) || session.expires_ms <= self.gateway.wall_ms()
+            self.api_service.node().tokens().has(&session.id) || session.expires_ms <= self.api_service.wall_ms()
         };
         if self.session.as_ref().is_some_and(has_ended) {
             return Err(AccessError::TokenRequired(self.scope));
         }
-        self.gateway.confirm(&self.grant, caller, self.scope)
+        self.api_service.confirm(&self.grant, caller, self.scope)
     }
 
     /// Ends a stream with an error once the caller is no longer authorized.

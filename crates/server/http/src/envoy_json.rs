@@ -8,7 +8,7 @@ use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Extension, Router};
-use tollgate_gateway::{Gateway, Grant};
+use tollgate_api_service::{ApiService, Grant};
 use tollgate_rls::{JsonResponse, Rls, RlsError};
 
 use crate::admin::observe;
@@ -18,7 +18,7 @@ use crate::erased::erased;
 use crate::respond::{JSON, ProblemResponse, not_found, problem};
 
 /// Returns the routes. `/json` needs the service in the request extensions.
-pub(crate) fn router() -> Router<Arc<Gateway>> {
+pub(crate) fn router() -> Router<Arc<ApiService>> {
     Router::new().route("/json", post(erased!(decide))).route("/healthcheck", get(erased!(healthcheck)))
 }
 
@@ -45,6 +45,6 @@ fn failure(error: &RlsError) -> Response {
     ProblemResponse(problem(status, error.to_string())).into_response()
 }
 
-async fn healthcheck(gateway: State<Arc<Gateway>>) -> Result<&'static str, ProblemResponse> {
-    observe::ready(gateway).await.map(|_| "OK")
+async fn healthcheck(api_service: State<Arc<ApiService>>) -> Result<&'static str, ProblemResponse> {
+    observe::ready(api_service).await.map(|_| "OK")
 }

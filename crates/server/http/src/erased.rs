@@ -9,24 +9,26 @@ use axum::extract::Request;
 use axum::handler::Handler;
 use axum::response::Response;
 use futures::future::BoxFuture;
-use tollgate_gateway::Gateway;
+use tollgate_api_service::ApiService;
 
 /// Any handler, behind a function pointer. axum boxes the future of every handler, so this allocates nothing more.
 #[derive(Clone, Copy)]
-pub(crate) struct ErasedHandler(pub(crate) fn(Request, Arc<Gateway>) -> BoxFuture<'static, Response>);
+pub(crate) struct ErasedHandler(pub(crate) fn(Request, Arc<ApiService>) -> BoxFuture<'static, Response>);
 
-impl Handler<(), Arc<Gateway>> for ErasedHandler {
+impl Handler<(), Arc<ApiService>> for ErasedHandler {
     type Future = BoxFuture<'static, Response>;
 
-    fn call(self, request: Request, gateway: Arc<Gateway>) -> Self::Future {
-        (self.0)(request, gateway)
+    fn call(self, request: Request, api_service: Arc<ApiService>) -> Self::Future {
+        (self.0)(request, api_service)
     }
 }
 
 /// The [`ErasedHandler`] of a handler function.
 macro_rules! erased {
     ($handler:expr) => {
-        $crate::erased::ErasedHandler(|request, gateway| axum::handler::Handler::call($handler, request, gateway))
+        $crate::erased::ErasedHandler(|request, api_service| {
+            axum::handler::Handler::call($handler, request, api_service)
+        })
     };
 }
 
@@ -39,7 +41,7 @@ macro_rules! documented {
         pub(crate) struct $table;
 
         impl $table {
-            fn add_to(router: Router<Arc<Gateway>>) -> Router<Arc<Gateway>> {
+            fn add_to(router: Router<Arc<ApiService>>) -> Router<Arc<ApiService>> {
                 router$(.route($path, axum::routing::$method($crate::erased::erased!($module::$handler))))+
             }
 

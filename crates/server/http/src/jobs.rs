@@ -24,7 +24,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use tollgate_api::Problem;
-use tollgate_gateway::Gateway;
+use tollgate_api_service::ApiService;
 use tower_http::compression::CompressionLayer;
 use tower_http::compression::predicate::{DefaultPredicate, NotForContentType, Predicate};
 
@@ -37,13 +37,13 @@ pub(crate) fn compression() -> CompressionLayer<impl Predicate> {
 }
 
 /// The batch APIs of OpenAI and Anthropic.
-pub(crate) fn provider_protocols() -> Router<Arc<Gateway>> {
+pub(crate) fn provider_protocols() -> Router<Arc<ApiService>> {
     let router = openai::router().merge(anthropic::router());
     router.layer(compression())
 }
 
 /// The native API of the batch service.
-pub(crate) fn router() -> Router<Arc<Gateway>> {
+pub(crate) fn router() -> Router<Arc<ApiService>> {
     Jobs::add_to(Router::new()).layer(compression())
 }
 

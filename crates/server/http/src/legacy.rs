@@ -18,7 +18,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{delete, get, patch, post};
 use serde_json::{Value, json};
 use tollgate_api::Problem;
-use tollgate_gateway::Gateway;
+use tollgate_api_service::ApiService;
 
 use crate::erased::erased;
 
@@ -29,7 +29,7 @@ const ROOT: &str = "/api/v1";
 const MAX_PROBLEM_BYTES: usize = 1 << 20;
 
 /// Returns the routes of the legacy API.
-pub(super) fn router() -> Router<Arc<Gateway>> {
+pub(super) fn router() -> Router<Arc<ApiService>> {
     let calls = Router::new()
         .route("/message/batch", post(erased!(messages::submit_batch)))
         .route("/message/create", post(erased!(messages::submit)))

@@ -57,7 +57,7 @@ pub use proxies::TrustedProxies;
 #[derive(Clone)]
 pub struct Api {
     router: Router,
-    /// The LLM proxy and its gateway, for the fast path. `None` until the node has joined its cluster.
+    /// The LLM proxy and its API service, for the fast path. `None` until the node has joined its cluster.
     llm: Option<Arc<LlmProxy>>,
     pages: Arc<Pages>,
     proxies: Arc<TrustedProxies>,
@@ -68,7 +68,7 @@ impl Api {
     /// Builds the full API. `llm` serves LLM calls and `jobs` serves batch jobs. `pages` restricts browser requests,
     /// and `proxies` determines client addresses. `labels` describes forward auth requests.
     pub fn new(llm: Arc<LlmProxy>, jobs: JobDesk, pages: Pages, proxies: TrustedProxies, labels: &ForwardAuth) -> Self {
-        Self::guarding(routes::router(Arc::clone(llm.gateway())), llm, jobs, pages, proxies, labels)
+        Self::guarding(routes::router(Arc::clone(llm.api_service())), llm, jobs, pages, proxies, labels)
     }
 
     fn guarding(
@@ -79,17 +79,17 @@ impl Api {
         proxies: TrustedProxies,
         labels: &ForwardAuth,
     ) -> Self {
-        let (gateway, pages, proxies) = (Arc::clone(llm.gateway()), Arc::new(pages), Arc::new(proxies));
+        let (api_service, pages, proxies) = (Arc::clone(llm.api_service()), Arc::new(pages), Arc::new(proxies));
         let sessions = Sessions { console: pages.console, proxies: Arc::clone(&proxies) };
         let routes = routes.layer(Extension(sessions.clone()));
         let router = calls::router(Arc::clone(&llm))
             .merge(routes.layer(Extension(Arc::clone(&llm))).layer(Extension(Arc::new(jobs))));
-        let router = stale_reads::guard(router, Arc::clone(&gateway));
-        let router = access::guard(router, Arc::clone(&gateway), Arc::clone(&proxies));
-        let router = console::middleware::add_to(router, sessions, Arc::clone(&gateway));
-        let router = pages::guard(router, Arc::clone(&pages), Arc::clone(&gateway));
+        let router = stale_reads::guard(router, Arc::clone(&api_service));
+        let router = access::guard(router, Arc::clone(&api_service), Arc::clone(&proxies));
+        let router = console::middleware::add_to(router, sessions, Arc::clone(&api_service));
+        let router = pages::guard(router, Arc::clone(&pages), Arc::clone(&api_service));
         let forward_auth = Arc::new(ForwardAuthService::new(labels, Arc::clone(&proxies)));
-        let router = forward_auth::route::add_to(router, Arc::clone(&forward_auth), gateway);
+        let router = forward_auth::route::add_to(router, Arc::clone(&forward_auth), api_service);
         let router = call_errors::with_errors_of_providers(protocol::guard(router));
         Self { router, llm: Some(llm), pages, proxies, forward_auth }
     }

@@ -14,7 +14,7 @@ use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use tollgate_api::Problem;
-use tollgate_gateway::Gateway;
+use tollgate_api_service::ApiService;
 use tower_http::cors::{AllowHeaders, AllowMethods, CorsLayer};
 
 use crate::respond::{ProblemResponse, problem};
@@ -116,9 +116,9 @@ pub(crate) fn is_same_origin(uri: &Uri, headers: &HeaderMap) -> bool {
 }
 
 /// Adds the host and origin checks, and CORS, to a router.
-pub(crate) fn guard(router: Router, pages: Arc<Pages>, gateway: Arc<Gateway>) -> Router {
+pub(crate) fn guard(router: Router, pages: Arc<Pages>, api_service: Arc<ApiService>) -> Router {
     let origins = pages.origins.clone();
-    let router = router.layer(from_fn_with_state((pages, gateway), check));
+    let router = router.layer(from_fn_with_state((pages, api_service), check));
     if origins.is_empty() {
         return router;
     }
@@ -126,10 +126,14 @@ pub(crate) fn guard(router: Router, pages: Arc<Pages>, gateway: Arc<Gateway>) ->
     router.layer(cors.allow_methods(AllowMethods::mirror_request()).allow_headers(AllowHeaders::mirror_request()))
 }
 
-async fn check(State((pages, gateway)): State<(Arc<Pages>, Arc<Gateway>)>, request: Request, next: Next) -> Response {
+async fn check(
+    State((pages, api_service)): State<(Arc<Pages>, Arc<ApiService>)>,
+    request: Request,
+    next: Next,
+) -> Response {
     let (method, headers) = (request.method(), request.headers());
     let may_be_shown = method.is_safe() || headers.contains_key(ORIGIN) || headers.contains_key(FETCH_SITE);
-    let refusal = pages.refusal(method, request.uri(), headers, !gateway.open_scopes().is_empty());
+    let refusal = pages.refusal(method, request.uri(), headers, !api_service.open_scopes().is_empty());
     let mut response = match refusal {
         Some(problem) => ProblemResponse(problem).into_response(),
         None => next.run(request).await,

@@ -4,7 +4,7 @@ use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderName, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use tollgate_api::Problem;
-use tollgate_gateway::{BudgetExhausted, NotDecided};
+use tollgate_api_service::{BudgetExhausted, NotDecided};
 use tollgate_limiter::Unit;
 use tollgate_node::{AcquireError, ChangeError, SettleReservationError};
 

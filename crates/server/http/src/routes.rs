@@ -6,7 +6,7 @@ use axum::Router;
 use axum::http::{Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use tollgate_api::Problem;
-use tollgate_gateway::Gateway;
+use tollgate_api_service::ApiService;
 
 use crate::admin::{
     alerts, analytics, audit, backup, cluster, doctor, full_backup, observe, redis, replication, restore, silences,
@@ -134,7 +134,7 @@ documented! {
 }
 
 /// All routes but those of LLM calls in the providers' own formats.
-pub(crate) fn router(gateway: Arc<Gateway>) -> Router {
+pub(crate) fn router(api_service: Arc<ApiService>) -> Router {
     Management::add_to(Decisions::add_to(jobs::router()))
         .route("/openapi.json", axum::routing::get(erased!(index::document)))
         .route("/", axum::routing::get(erased!(index::calls)))
@@ -143,7 +143,7 @@ pub(crate) fn router(gateway: Arc<Gateway>) -> Router {
         .merge(legacy::router().layer(jobs::compression()))
         .method_not_allowed_fallback(method_not_allowed)
         .fallback(not_found)
-        .with_state(gateway)
+        .with_state(api_service)
 }
 
 async fn not_found(uri: Uri) -> Response {

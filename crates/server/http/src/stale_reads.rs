@@ -8,7 +8,7 @@ use axum::http::header::CACHE_CONTROL;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
-use tollgate_gateway::Gateway;
+use tollgate_api_service::ApiService;
 
 use crate::respond::{ProblemResponse, problem};
 
@@ -23,8 +23,8 @@ const REJECTED: [&str; 8] = ["alerts", "audit", "mode", "prices", "providers", "
 const ALWAYS_CURRENT: [&str; 6] = ["/", "/health", "/healthcheck", "/ready", "/metrics", "/openapi.json"];
 
 /// Adds the stale read check to a router.
-pub(crate) fn guard(router: Router, gateway: Arc<Gateway>) -> Router {
-    router.layer(from_fn_with_state(gateway, check))
+pub(crate) fn guard(router: Router, api_service: Arc<ApiService>) -> Router {
+    router.layer(from_fn_with_state(api_service, check))
 }
 
 /// Returns whether a stale read of `path` is rejected by default.
@@ -33,9 +33,9 @@ pub(crate) fn is_rejected(path: &str) -> bool {
     resource.is_some_and(|resource| REJECTED.contains(&resource))
 }
 
-async fn check(State(gateway): State<Arc<Gateway>>, request: Request, next: Next) -> Response {
+async fn check(State(api_service): State<Arc<ApiService>>, request: Request, next: Next) -> Response {
     let is_read = matches!(*request.method(), Method::GET | Method::HEAD) || request.uri().path() == "/v1/explain";
-    if !is_read || gateway.node().has_lease() || ALWAYS_CURRENT.contains(&request.uri().path()) {
+    if !is_read || api_service.node().has_lease() || ALWAYS_CURRENT.contains(&request.uri().path()) {
         return next.run(request).await;
     }
 

@@ -7,7 +7,7 @@ use axum::extract::Request;
 use axum::http::Version;
 use futures::{StreamExt, stream};
 use parking_lot::Mutex;
-use tollgate_gateway::{BudgetExhausted, ByteBudget, HeldBytes};
+use tollgate_api_service::{BudgetExhausted, ByteBudget, HeldBytes};
 
 use crate::body::{OVERHEAD_BYTES, discard};
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use smallvec::SmallVec;
 use tollgate_api::{AcquireRequest, MAX_TTL_MS, MIN_TTL_MS, UnitCosts, validate_labels};
-use tollgate_gateway::{Gateway, Grant, to_decide};
+use tollgate_api_service::{ApiService, Grant, to_decide};
 use tollgate_limiter::{TenantId, Unit, UnitCost};
 use tollgate_node::{Label, Request, ReserveOptions, VerdictView};
 
@@ -26,7 +26,7 @@ pub(crate) struct AcquireCall<'a> {
 impl<'a> AcquireCall<'a> {
     /// Parses the arguments of `command`, and binds the request to the caller's token.
     pub(crate) fn parse(
-        gateway: &Gateway,
+        api_service: &ApiService,
         grant: &'a Grant,
         command: Command,
         mut words: Words<'a>,
@@ -55,14 +55,14 @@ impl<'a> AcquireCall<'a> {
         request.costs = unit_costs(units)?;
         let reserve = is_reserve.then(|| ReserveOptions { ttl, ..ReserveOptions::default() });
         let mut call = Self { request, labels, reserve };
-        call.bind(gateway, grant)?;
+        call.bind(api_service, grant)?;
 
-        gateway.check(call.request.validate())?;
-        gateway.check(validate_labels(call.labels.iter().map(|(name, value)| (name, value))))?;
+        api_service.check(call.request.validate())?;
+        api_service.check(validate_labels(call.labels.iter().map(|(name, value)| (name, value))))?;
         Ok(call)
     }
 
-    fn bind(&mut self, gateway: &Gateway, grant: &'a Grant) -> Result<(), CommandError> {
+    fn bind(&mut self, api_service: &ApiService, grant: &'a Grant) -> Result<(), CommandError> {
         let Self { request, labels, .. } = self;
         labels.sort_unstable();
         if let Some(pair) = labels.windows(2).find(|pair| pair[0].0 == pair[1].0) {
@@ -78,7 +78,7 @@ impl<'a> AcquireCall<'a> {
 
         // Labels with a special meaning need the full checks.
         labels[..sent].iter().for_each(|(name, value)| request.labels.set(name, value));
-        gateway.bind(grant, &request.prefix, &mut request.labels)?;
+        api_service.bind(grant, &request.prefix, &mut request.labels)?;
         *labels = request.labels.iter().cloned().collect();
         Ok(())
     }

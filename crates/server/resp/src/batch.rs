@@ -1,7 +1,7 @@
 //! Decides consecutive rate limit commands together.
 
 use smallvec::SmallVec;
-use tollgate_gateway::{BudgetExhausted, Gateway, Grant, NotDecided, Outcome};
+use tollgate_api_service::{ApiService, BudgetExhausted, Grant, NotDecided, Outcome};
 use tollgate_node::{AcquireError, Request, VerdictView};
 use tollgate_telemetry::FrontError;
 
@@ -20,7 +20,7 @@ const HEADROOM_BYTES: usize = 1 << 20;
 
 /// Parsed commands in their order. A batch of one does not allocate.
 pub(crate) struct Batch<'a> {
-    gateway: &'a Gateway,
+    api_service: &'a ApiService,
     grant: &'a Grant,
     /// One entry per command. `None` stands for the next of `acquires`, which are much larger.
     calls: SmallVec<[Option<(KeyedCall<'a>, LimitIndex)>; 1]>,
@@ -49,8 +49,8 @@ impl From<CommandError> for Unbatched<'_> {
 
 impl<'a> Batch<'a> {
     #[inline]
-    pub(crate) fn new(gateway: &'a Gateway, grant: &'a Grant, capacity: usize) -> Self {
-        Self { gateway, grant, calls: SmallVec::with_capacity(capacity), acquires: SmallVec::new() }
+    pub(crate) fn new(api_service: &'a ApiService, grant: &'a Grant, capacity: usize) -> Self {
+        Self { api_service, grant, calls: SmallVec::with_capacity(capacity), acquires: SmallVec::new() }
     }
 
     /// Parses a frame and adds its command, or returns a command that must run after this batch.
@@ -61,7 +61,7 @@ impl<'a> Batch<'a> {
             Command::CellThrottle => throttle::parse_redis_cell(words)?,
             Command::Throttle => throttle::parse_throttlecrab(words)?,
             command @ (Command::Acquire | Command::Peek | Command::Reserve) => {
-                let call = AcquireCall::parse(self.gateway, self.grant, command, words)?;
+                let call = AcquireCall::parse(self.api_service, self.grant, command, words)?;
                 if call.may_wait() {
                     return Err(Unbatched::Waiting(Box::new(call)));
                 }
@@ -71,7 +71,7 @@ impl<'a> Batch<'a> {
             command => return Err(Unbatched::Other(command, words)),
         };
 
-        let limit = match buckets.limit(self.gateway, self.grant, call.shape) {
+        let limit = match buckets.limit(self.api_service, self.grant, call.shape) {
             Err(error)
                 if error.kind == FrontError::Unavailable && matches!(call.shape.dialect, Dialect::Counter(_)) =>
             {
@@ -98,7 +98,7 @@ impl<'a> Batch<'a> {
 
     /// Decides the commands and writes their replies.
     pub(crate) async fn decide(&self, buckets: &KeyedBuckets, replies: &mut Replies) {
-        let (gateway, count) = (self.gateway, self.calls.len());
+        let (api_service, count) = (self.api_service, self.calls.len());
         let keyed: SmallVec<[_; 1]> =
             self.calls.iter().flatten().map(|(call, limit)| [buckets.bucket(call, *limit)]).collect();
 
@@ -115,15 +115,15 @@ impl<'a> Batch<'a> {
         let mut calls = self.calls.iter();
         let mut render = |request: &Request<'_>, outcome: Outcome<'_>| {
             let keyed = calls.next().expect("each call has one outcome").as_ref().map(|(call, _)| call);
-            if let Err(error) = reply(gateway, keyed, request, outcome, replies) {
-                replies.error(gateway, &error);
+            if let Err(error) = reply(api_service, keyed, request, outcome, replies) {
+                replies.error(api_service, &error);
             }
         };
-        let is_together = count > 1 && gateway.in_flight().hold(HEADROOM_BYTES).is_ok();
+        let is_together = count > 1 && api_service.in_flight().hold(HEADROOM_BYTES).is_ok();
         let mut undecided = requests.as_slice();
         while !undecided.is_empty() {
             let (run, later) = undecided.split_at(if is_together { run_length(undecided) } else { 1 });
-            gateway.acquire_each(self.grant, run, &mut render).await;
+            api_service.acquire_each(self.grant, run, &mut render).await;
             undecided = later;
         }
     }
@@ -131,7 +131,7 @@ impl<'a> Batch<'a> {
 
 #[inline]
 fn reply(
-    gateway: &Gateway,
+    api_service: &ApiService,
     keyed: Option<&KeyedCall<'_>>,
     request: &Request<'_>,
     outcome: Outcome<'_>,
@@ -150,7 +150,7 @@ fn reply(
         Outcome::Direct(verdict) => write(verdict, None),
         Outcome::Routed(Ok(verdict)) => {
             let is_reserved = verdict.allowed && request.reserve.is_some() || verdict.holds_permit();
-            let reservation = is_reserved.then(|| gateway.node().reservation(&verdict, request.costs));
+            let reservation = is_reserved.then(|| api_service.node().reservation(&verdict, request.costs));
             verdict.view(|verdict| write(verdict, reservation.as_deref()))
         }
         Outcome::Routed(Err(error)) => Err(error.into()),

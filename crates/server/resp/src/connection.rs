@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
-use tollgate_gateway::Gateway;
+use tollgate_api_service::ApiService;
 use tollgate_listener::{Admission, Client, ClientIo, SharedStream, unless};
 use tollgate_telemetry::FrontError;
 
@@ -33,20 +33,20 @@ const STOP_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Serves a client until the connection ends.
 pub(crate) async fn serve(port: &Resp, client: Client, id: u64) -> io::Result<()> {
-    let (Client { io, socket, admission, stopping }, gateway) = (client, &port.gateway);
-    let session = Session::new(gateway, port.anonymous, id, socket.client_address());
-    let mut executor = Executor::new(gateway, &socket, io, session);
+    let (Client { io, socket, admission, stopping }, api_service) = (client, &port.api_service);
+    let session = Session::new(api_service, port.anonymous, id, socket.client_address());
+    let mut executor = Executor::new(api_service, &socket, io, session);
     let close = if admission == Admission::Reserve {
         Close::Rejected(CommandError::new(FrontError::Unavailable, "ERR", &"max number of clients reached"))
     } else {
-        let serving = pin!(serve_commands(gateway, &mut executor, &socket, &stopping));
+        let serving = pin!(serve_commands(api_service, &mut executor, &socket, &stopping));
         let ended = unless(serving, pin!(idle_at_stop(&socket, stopping.clone()))).await;
         ended.map_or(Close::Normal, |Err(close)| close)
     };
 
     match close {
         Close::Normal => {}
-        Close::Rejected(error) => executor.replies.error(gateway, &error),
+        Close::Rejected(error) => executor.replies.error(api_service, &error),
         Close::Broken(error) => return Err(error),
     }
     executor.flush().await?;
@@ -55,13 +55,13 @@ pub(crate) async fn serve(port: &Resp, client: Client, id: u64) -> io::Result<()
 }
 
 async fn serve_commands(
-    gateway: &Gateway,
+    api_service: &ApiService,
     executor: &mut Executor<'_>,
     socket: &SharedStream,
     stopping: &watch::Receiver<bool>,
 ) -> Result<Infallible, Close> {
     let (mut input, mut frames) = (Vec::with_capacity(INPUT_BYTES), Frames::default());
-    let (mut held, mut deadline) = (gateway.in_flight().nothing(), None);
+    let (mut held, mut deadline) = (api_service.in_flight().nothing(), None);
     socket.enable_keepalive();
     loop {
         socket.keep_idle(executor.keep_idle());
@@ -90,7 +90,7 @@ async fn serve_commands(
         }
         if input.len() < INPUT_BYTES {
             input.shrink_to(INPUT_BYTES);
-            held = gateway.in_flight().nothing();
+            held = api_service.in_flight().nothing();
         } else if input.len() == input.capacity() {
             // The buffer doubles, and the reply to `ECHO` is as large again.
             executor.session.authorize().map_err(Close::Rejected)?;

@@ -1,9 +1,9 @@
-//! Error replies, and their mapping from the errors of the gateway.
+//! Error replies, and their mapping from the errors of the API service.
 
 use std::fmt::Display;
 
 use tollgate_api::FieldError;
-use tollgate_gateway::{AccessError, BudgetExhausted, NotDecided};
+use tollgate_api_service::{AccessError, BudgetExhausted, NotDecided};
 use tollgate_node::{AcquireError, SettleReservationError};
 use tollgate_telemetry::FrontError;
 

@@ -6,7 +6,7 @@ use std::pin::pin;
 use futures::future::BoxFuture;
 use tokio::io::AsyncWriteExt;
 use tokio::time::Instant;
-use tollgate_gateway::{Gateway, Grant, unless_revoked};
+use tollgate_api_service::{ApiService, Grant, unless_revoked};
 use tollgate_listener::{ClientIo, KeepIdle, SharedStream, attend_decision};
 use tollgate_telemetry::Front;
 
@@ -27,7 +27,7 @@ const FLUSH_BYTES: usize = 16 << 10;
 
 /// The state of a connection, except for its unparsed input.
 pub(crate) struct Executor<'a> {
-    gateway: &'a Gateway,
+    api_service: &'a ApiService,
     socket: &'a SharedStream,
     pub(crate) io: ClientIo,
     pub(crate) session: Session<'a>,
@@ -66,8 +66,13 @@ impl<E: Into<CommandError>> From<E> for Failure {
 }
 
 impl<'a> Executor<'a> {
-    pub(crate) fn new(gateway: &'a Gateway, socket: &'a SharedStream, io: ClientIo, session: Session<'a>) -> Self {
-        Self { gateway, socket, io, session, replies: Replies::default(), transaction: None }
+    pub(crate) fn new(
+        api_service: &'a ApiService,
+        socket: &'a SharedStream,
+        io: ClientIo,
+        session: Session<'a>,
+    ) -> Self {
+        Self { api_service, socket, io, session, replies: Replies::default(), transaction: None }
     }
 
     /// Returns the condition under which the connection outlasts the idle timeout. There is none within a transaction,
@@ -111,14 +116,14 @@ impl<'a> Executor<'a> {
 
     /// Runs the next batch of decisions, and the command that ends it.
     async fn run_next(&mut self, pending: &mut Pending<'_>) -> Result<(), Close> {
-        let (gateway, count) = (self.gateway, pending.len());
+        let (api_service, count) = (self.api_service, pending.len());
         let done = match self.session.authorize() {
             Ok(grant) if self.transaction.is_none() => {
                 let buckets = &mut self.session.buckets;
                 buckets.evict(Instant::now());
-                let mut batch = Batch::new(gateway, &grant, count);
+                let mut batch = Batch::new(api_service, &grant, count);
                 let unbatched = pending.find_map(|words| batch.push(buckets, words).err());
-                gateway.telemetry().protocols().requests(Front::Resp, (count - pending.len()) as u64);
+                api_service.telemetry().protocols().requests(Front::Resp, (count - pending.len()) as u64);
                 batch.decide(buckets, &mut self.replies).await;
 
                 let Some(unbatched) = unbatched else { return Ok(()) };
@@ -132,7 +137,7 @@ impl<'a> Executor<'a> {
 
         match done {
             Ok(()) => {}
-            Err(Failure::Command(error)) => self.replies.error(gateway, &error),
+            Err(Failure::Command(error)) => self.replies.error(api_service, &error),
             Err(Failure::Close(close)) => return Err(close),
         }
         Ok(())
@@ -147,14 +152,14 @@ impl<'a> Executor<'a> {
         Box::pin(async move {
             match unbatched {
                 Unbatched::Refund(call, limit) => {
-                    let status = self.gateway.refund(grant, self.session.buckets.bucket(&call, limit)).await?;
+                    let status = self.api_service.refund(grant, self.session.buckets.bucket(&call, limit)).await?;
                     call.reply(true, &status, &mut self.replies);
                     Ok(())
                 }
                 Unbatched::EarlyCounter(call) => {
-                    self.gateway.await_counters().await;
-                    let mut batch = Batch::new(self.gateway, grant, 1);
-                    batch.push_keyed(call, self.session.buckets.limit(self.gateway, grant, call.shape)?);
+                    self.api_service.await_counters().await;
+                    let mut batch = Batch::new(self.api_service, grant, 1);
+                    batch.push_keyed(call, self.session.buckets.limit(self.api_service, grant, call.shape)?);
                     batch.decide(&self.session.buckets, &mut self.replies).await;
                     Ok(())
                 }
@@ -171,7 +176,7 @@ impl<'a> Executor<'a> {
         'a: 'b,
     {
         self.flush().await.map_err(|error| Failure::Close(Close::Broken(error)))?;
-        let mut batch = Batch::new(self.gateway, grant, 1);
+        let mut batch = Batch::new(self.api_service, grant, 1);
         batch.push_acquire(call);
         let Self { session, replies, socket, .. } = self;
         let decided = {
@@ -204,11 +209,11 @@ impl<'a> Executor<'a> {
                         self.replies.status("QUEUED");
                         return Ok(());
                     };
-                    transaction.abort(self.gateway.in_flight());
+                    transaction.abort(self.api_service.in_flight());
                     Err(error)
                 }
             };
-            self.gateway.telemetry().protocols().requests(Front::Resp, 1);
+            self.api_service.telemetry().protocols().requests(Front::Resp, 1);
             self.run_other(command?, words).await
         })
     }
@@ -216,9 +221,9 @@ impl<'a> Executor<'a> {
     async fn run_other(&mut self, command: Command, words: Words<'_>) -> Result<(), Failure> {
         let replies = &mut self.replies;
         match command {
-            Command::Settle => settle(self.gateway, words, replies).await?,
+            Command::Settle => settle(self.api_service, words, replies).await?,
             Command::Key(command) => {
-                let keys = Keys { gateway: self.gateway, buckets: &self.session.buckets };
+                let keys = Keys { api_service: self.api_service, buckets: &self.session.buckets };
                 Box::pin(keys.run(command, words, replies)).await?;
             }
             Command::Auth => self.session.auth(words, replies)?,
@@ -250,7 +255,7 @@ impl<'a> Executor<'a> {
         if self.transaction.is_some() {
             return Err(CommandError::invalid("MULTI calls can not be nested"));
         }
-        self.transaction = Some(Transaction::new(self.gateway.in_flight()));
+        self.transaction = Some(Transaction::new(self.api_service.in_flight()));
         self.replies.status("OK");
         Ok(())
     }

@@ -1,7 +1,7 @@
 //! Maps the keys and limits in a connection's commands to buckets.
 
 use tokio::time::Instant;
-use tollgate_gateway::{Gateway, Grant, KEYED_LIMIT_LIFETIME, KeySpace, KeyedBucket};
+use tollgate_api_service::{ApiService, Grant, KEYED_LIMIT_LIFETIME, KeySpace, KeyedBucket};
 use tollgate_limiter::{Limit, LimitError, LimitName};
 use tollgate_node::InlineLimit;
 
@@ -46,17 +46,22 @@ impl KeyedBuckets {
 
     /// Finds or creates the limit of a shape.
     #[inline]
-    pub(crate) fn limit(&mut self, gateway: &Gateway, grant: &Grant, shape: Shape) -> Result<LimitIndex, CommandError> {
+    pub(crate) fn limit(
+        &mut self,
+        api_service: &ApiService,
+        grant: &Grant,
+        shape: Shape,
+    ) -> Result<LimitIndex, CommandError> {
         match self.limits.iter().position(|(cached, _)| *cached == shape) {
             Some(index) => Ok(LimitIndex(index)),
-            None => self.insert(gateway, grant, shape),
+            None => self.insert(api_service, grant, shape),
         }
     }
 
     #[cold]
-    fn insert(&mut self, gateway: &Gateway, grant: &Grant, shape: Shape) -> Result<LimitIndex, CommandError> {
+    fn insert(&mut self, api_service: &ApiService, grant: &Grant, shape: Shape) -> Result<LimitIndex, CommandError> {
         let limit = Limit::new(LimitName::inline(), shape.algorithm().map_err(out_of_range)?);
-        self.limits.push((shape, gateway.keyed_limit(grant, limit)?));
+        self.limits.push((shape, api_service.keyed_limit(grant, limit)?));
         Ok(LimitIndex(self.limits.len() - 1))
     }
 

@@ -3,7 +3,7 @@
 //! A key exists while its counter's window is open, or one of its token buckets is not full.
 
 use futures::future::try_join;
-use tollgate_gateway::{Gateway, KeyedKind, KeyedUsage, NotDecided};
+use tollgate_api_service::{ApiService, KeyedKind, KeyedUsage, NotDecided};
 use tollgate_telemetry::FrontError;
 
 use crate::error::CommandError;
@@ -28,7 +28,7 @@ pub(crate) enum KeyCommand {
 
 /// The keys of one caller in its selected database.
 pub(crate) struct Keys<'a> {
-    pub(crate) gateway: &'a Gateway,
+    pub(crate) api_service: &'a ApiService,
     pub(crate) buckets: &'a KeyedBuckets,
 }
 
@@ -81,7 +81,7 @@ impl Keys<'_> {
 
     /// Returns the usage of the key's counter, or else that of a token bucket.
     async fn usage(&self, key: &[u8]) -> Result<Option<KeyedUsage>, NotDecided> {
-        if let Some(counter) = self.gateway.keyed_usage(self.buckets.counters(), KeyedKind::Counter, key).await? {
+        if let Some(counter) = self.api_service.keyed_usage(self.buckets.counters(), KeyedKind::Counter, key).await? {
             return Ok(Some(counter));
         }
         Ok(self.token_buckets(key).await?.into_iter().flatten().next())
@@ -90,21 +90,21 @@ impl Keys<'_> {
     /// Returns the key's usage in each of [`KeyedBuckets::token_buckets`].
     async fn token_buckets(&self, key: &[u8]) -> Result<[Option<KeyedUsage>; 2], NotDecided> {
         let [first, second] =
-            self.buckets.token_buckets().map(|space| self.gateway.keyed_usage(space, KeyedKind::TokenBucket, key));
+            self.buckets.token_buckets().map(|space| self.api_service.keyed_usage(space, KeyedKind::TokenBucket, key));
         Ok(try_join(first, second).await?.into())
     }
 
     /// Resets all buckets of a key, and returns whether it existed.
     async fn delete(&self, key: &[u8]) -> Result<bool, NotDecided> {
-        let (gateway, counters) = (self.gateway, self.buckets.counters());
+        let (api_service, counters) = (self.api_service, self.buckets.counters());
         let (counter, token_buckets) =
-            try_join(gateway.keyed_usage(counters, KeyedKind::Counter, key), self.token_buckets(key)).await?;
+            try_join(api_service.keyed_usage(counters, KeyedKind::Counter, key), self.token_buckets(key)).await?;
 
         // A counter also seems absent while an earlier `DEL` is uncommitted, so its retry needs a commit too.
-        gateway.reset_keyed(counters, KeyedKind::Counter, key).await?;
+        api_service.reset_keyed(counters, KeyedKind::Counter, key).await?;
         for (space, usage) in self.buckets.token_buckets().into_iter().zip(token_buckets) {
             if usage.is_some() {
-                gateway.reset_keyed(space, KeyedKind::TokenBucket, key).await?;
+                api_service.reset_keyed(space, KeyedKind::TokenBucket, key).await?;
             }
         }
         Ok(counter.is_some() || token_buckets.iter().any(Option::is_some))

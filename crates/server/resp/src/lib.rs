@@ -1,6 +1,6 @@
 //! Serves rate limit commands to Redis clients, in RESP2 and RESP3.
 //!
-//! A connection splits its input into frames and parses them into commands. The gateway decides consecutive rate limit
+//! A connection splits its input into frames and parses them into commands. The API service decides consecutive rate limit
 //! commands as one batch, and their replies are sent in one write.
 
 #![warn(missing_docs)]
@@ -30,21 +30,21 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures::future::BoxFuture;
+use tollgate_api_service::ApiService;
 use tollgate_auth::Scopes;
-use tollgate_gateway::Gateway;
 use tollgate_listener::{Client, Protocol};
 
 /// The Redis protocol front end of a node.
 pub struct Resp {
-    gateway: Arc<Gateway>,
+    api_service: Arc<ApiService>,
     anonymous: Option<Scopes>,
     next_client_id: AtomicU64,
 }
 
 impl Resp {
-    /// Creates a front end that passes its requests to `gateway`.
-    pub fn new(gateway: Arc<Gateway>) -> Self {
-        Self { gateway, anonymous: None, next_client_id: AtomicU64::new(1) }
+    /// Creates a front end that passes its requests to `api_service`.
+    pub fn new(api_service: Arc<ApiService>) -> Self {
+        Self { api_service, anonymous: None, next_client_id: AtomicU64::new(1) }
     }
 
     /// Sets the scopes of clients without a token. With `None`, the node's setting applies.

@@ -1,9 +1,9 @@
 //! Splits a batch into runs, so that each command observes the earlier commands of its connection.
 //!
-//! Within one list, the gateway preserves the order of similar requests. A read, a reservation or a request with
+//! Within one list, the API service preserves the order of similar requests. A read, a reservation or a request with
 //! another limit can overtake a request that waits for a commit.
 
-use tollgate_gateway::KeyedBucket;
+use tollgate_api_service::KeyedBucket;
 use tollgate_limiter::LimitId;
 use tollgate_node::Request;
 

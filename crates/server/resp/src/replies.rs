@@ -1,6 +1,6 @@
 //! Encodes replies in RESP2 or RESP3.
 
-use tollgate_gateway::Gateway;
+use tollgate_api_service::ApiService;
 use tollgate_telemetry::Front;
 
 use crate::error::CommandError;
@@ -21,9 +21,9 @@ impl Replies {
 
     /// Writes an error, and counts it in the metrics unless it is expected.
     #[cold]
-    pub(crate) fn error(&mut self, gateway: &Gateway, error: &CommandError) {
+    pub(crate) fn error(&mut self, api_service: &ApiService, error: &CommandError) {
         if !error.is_expected {
-            gateway.telemetry().protocols().error(Front::Resp, error.kind);
+            api_service.telemetry().protocols().error(Front::Resp, error.kind);
         }
 
         // A line break in a quoted argument would end the reply early.

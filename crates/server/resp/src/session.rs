@@ -4,8 +4,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use tokio::time::Instant;
+use tollgate_api_service::{AccessError, ApiService, Caller, Grant};
 use tollgate_auth::{Credential, Scope, Scopes};
-use tollgate_gateway::{AccessError, Caller, Gateway, Grant};
 use tollgate_listener::KeepIdle;
 use tollgate_telemetry::FrontError;
 
@@ -24,7 +24,7 @@ pub(crate) const DATABASES: u8 = 16;
 
 /// The caller on one connection.
 pub(crate) struct Session<'a> {
-    gateway: &'a Arc<Gateway>,
+    api_service: &'a Arc<ApiService>,
     /// The scopes of clients without a token, if the port sets its own.
     anonymous: Option<Scopes>,
     id: u64,
@@ -48,15 +48,15 @@ enum Identity {
 }
 
 impl<'a> Session<'a> {
-    pub(crate) fn new(gateway: &'a Arc<Gateway>, anonymous: Option<Scopes>, id: u64, address: IpAddr) -> Self {
+    pub(crate) fn new(api_service: &'a Arc<ApiService>, anonymous: Option<Scopes>, id: u64, address: IpAddr) -> Self {
         let buckets = KeyedBuckets::new(&Grant::default(), 0, Instant::now());
         let is_open: KeepIdle = match anonymous {
             Some(scopes) => Arc::new(move || scopes.allow(Scope::Acquire)),
-            None => while_authorized(gateway, None),
+            None => while_authorized(api_service, None),
         };
         let keep_idle = is_open().then_some(is_open);
         Self {
-            gateway,
+            api_service,
             anonymous,
             id,
             address,
@@ -84,7 +84,7 @@ impl<'a> Session<'a> {
     /// Checks that `grant` still holds.
     pub(crate) fn confirm(&self, grant: &Grant) -> Result<(), AccessError> {
         let credential = if let Identity::Token(credential) = &self.identity { Some(&**credential) } else { None };
-        self.gateway.confirm_on_port(
+        self.api_service.confirm_on_port(
             self.anonymous,
             grant,
             Caller::Client { credential, address: self.address },
@@ -93,7 +93,7 @@ impl<'a> Session<'a> {
     }
 
     fn grant(&self, credential: Option<&str>) -> Result<Grant, CommandError> {
-        Ok(self.gateway.authorize_on_port(
+        Ok(self.api_service.authorize_on_port(
             self.anonymous,
             Caller::Client { credential, address: self.address },
             Scope::Acquire,
@@ -111,14 +111,14 @@ impl<'a> Session<'a> {
     }
 
     fn authenticate(&mut self, password: &[u8]) -> Result<(), CommandError> {
-        // The gateway would treat any other password as an anonymous caller.
+        // The API service would treat any other password as an anonymous caller.
         let Some(credential) = str::from_utf8(password).ok().filter(|text| Credential::is_claimed(text)) else {
             let reason = "the password must be a Tollgate token, which starts with tg_";
             return Err(CommandError::new(FrontError::Unauthorized, "WRONGPASS", &reason));
         };
         self.buckets = KeyedBuckets::new(&self.grant(Some(credential))?, self.database, Instant::now());
         self.identity = Identity::Token(credential.to_owned());
-        self.keep_idle = Some(while_authorized(self.gateway, Some(credential.to_owned())));
+        self.keep_idle = Some(while_authorized(self.api_service, Some(credential.to_owned())));
         Ok(())
     }
 
@@ -194,9 +194,9 @@ impl<'a> Session<'a> {
     }
 }
 
-fn while_authorized(gateway: &Arc<Gateway>, credential: Option<String>) -> KeepIdle {
-    let gateway = Arc::clone(gateway);
-    Arc::new(move || gateway.may_open(credential.as_deref(), Scope::Acquire))
+fn while_authorized(api_service: &Arc<ApiService>, credential: Option<String>) -> KeepIdle {
+    let api_service = Arc::clone(api_service);
+    Arc::new(move || api_service.may_open(credential.as_deref(), Scope::Acquire))
 }
 
 /// Parses the argument of `SELECT`, with Redis's error messages.

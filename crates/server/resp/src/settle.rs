@@ -1,7 +1,7 @@
 //! `TG.SETTLE`: settles a reservation.
 
 use tollgate_api::SettleRequest;
-use tollgate_gateway::Gateway;
+use tollgate_api_service::ApiService;
 use tollgate_limiter::Costs;
 use tollgate_node::Settled;
 
@@ -12,10 +12,14 @@ use crate::frames::Words;
 use crate::replies::Replies;
 
 /// Replies with `[reserved, actual, returned, charged]` in requests, followed by a nested array for each other unit.
-pub(crate) async fn settle(gateway: &Gateway, words: Words<'_>, replies: &mut Replies) -> Result<(), CommandError> {
+pub(crate) async fn settle(
+    api_service: &ApiService,
+    words: Words<'_>,
+    replies: &mut Replies,
+) -> Result<(), CommandError> {
     let request = parse(words)?;
     let actuals = Costs::new(request.actual_requests(), request.actuals.others());
-    let settled = gateway.node().settle(&request.reservation, actuals).await?;
+    let settled = api_service.node().settle(&request.reservation, actuals).await?;
 
     let (requests, others): (Vec<_>, Vec<_>) = settled.into_iter().partition(|each| each.unit.is_requests());
     let amounts = |each: &Settled| [each.reserved, each.actual, each.returned, each.charged];

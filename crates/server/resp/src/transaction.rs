@@ -1,6 +1,6 @@
 //! Queues the commands between `MULTI` and `EXEC`. redis-py wraps every pipeline in these by default.
 
-use tollgate_gateway::{ByteBudget, HeldBytes};
+use tollgate_api_service::{ByteBudget, HeldBytes};
 use tollgate_telemetry::FrontError;
 
 use crate::error::CommandError;

@@ -1,6 +1,6 @@
 //! The buckets of one request, and the rule that combines their results.
 
-use tollgate_gateway::{KeySpace, KeyedBucket};
+use tollgate_api_service::{KeySpace, KeyedBucket};
 use tollgate_limiter::BucketStatus;
 
 use crate::messages::RateLimitRequest;

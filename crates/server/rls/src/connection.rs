@@ -13,8 +13,8 @@ use hyper::server::conn::http2;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::sync::Semaphore;
+use tollgate_api_service::Caller;
 use tollgate_auth::Scope;
-use tollgate_gateway::Caller;
 use tollgate_listener::{Admission, Client, Protocol, SharedStream, bearer_token};
 use tonic::body::Body;
 use tonic::codegen::Service;
@@ -65,7 +65,7 @@ struct Connection {
 
 async fn serve(rls: Arc<Rls>, client: Client) -> io::Result<()> {
     let Client { io, socket, admission, mut stopping } = client;
-    let readiness = Readiness { node: Arc::clone(rls.gateway.node()), stopping: stopping.clone() };
+    let readiness = Readiness { node: Arc::clone(rls.api_service.node()), stopping: stopping.clone() };
     let auxiliary_calls = Arc::new(Semaphore::new(MAX_AUXILIARY_CALLS));
     let shared = Arc::new(Connection { rls, socket: socket.clone(), admission, readiness, auxiliary_calls });
     let service = service_fn(move |request| Arc::clone(&shared).respond(request));
@@ -114,23 +114,23 @@ impl Connection {
         if self.admission == Admission::Reserve {
             return Err(RlsError::Unavailable("too many connections".to_owned()));
         }
-        let (_in_use, gateway, (head, body)) = (self.socket.in_use(), &self.rls.gateway, request.into_parts());
+        let (_in_use, api_service, (head, body)) = (self.socket.in_use(), &self.rls.api_service, request.into_parts());
         let caller = Caller::Client { credential: credential(&head.headers), address: self.socket.client_address() };
         let anonymous = self.rls.options.anonymous;
-        let grant = gateway.authorize_on_port(anonymous, caller, Scope::Acquire)?;
+        let grant = api_service.authorize_on_port(anonymous, caller, Scope::Acquire)?;
 
-        let mut held = gateway.in_flight().hold(unary::CALL_BYTES)?;
+        let mut held = api_service.in_flight().hold(unary::CALL_BYTES)?;
         let request = RateLimitRequest::decode_bounded(unary::receive(body, &mut held).await?)?;
 
         // The message may take seconds to arrive, and the token may be revoked in that time.
-        gateway.confirm_on_port(anonymous, &grant, caller, Scope::Acquire)?;
+        api_service.confirm_on_port(anonymous, &grant, caller, Scope::Acquire)?;
         self.sample_client_address(&request);
         Ok(unary::respond(&self.rls.decide(&grant, request).await?))
     }
 
     /// Lets `tollgate doctor` find a proxy whose visitors share an address.
     fn sample_client_address(&self, request: &RateLimitRequest) {
-        let addresses = self.rls.gateway.telemetry().client_addresses();
+        let addresses = self.rls.api_service.telemetry().client_addresses();
         if addresses.is_due()
             && let Some(client) = request.remote_address()
         {

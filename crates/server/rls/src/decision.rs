@@ -7,7 +7,7 @@ use std::slice;
 use std::sync::Arc;
 
 use smallvec::SmallVec;
-use tollgate_gateway::{BudgetExhausted, Gateway, Grant, KeySpace, Outcome};
+use tollgate_api_service::{ApiService, BudgetExhausted, Grant, KeySpace, Outcome};
 use tollgate_limiter::{BucketStatus, OnUnavailable};
 use tollgate_node::{Request, VerdictView};
 
@@ -19,7 +19,7 @@ const UNDECIDED: &str = "a shard has no quorum, or a node has reached max_bucket
 
 /// The context of one request.
 pub(crate) struct Decision<'a> {
-    pub gateway: &'a Gateway,
+    pub api_service: &'a ApiService,
     pub debts: &'a Arc<Debts>,
     pub grant: &'a Grant,
     pub space: &'a KeySpace,
@@ -36,7 +36,7 @@ struct Reading {
 }
 
 impl Decision<'_> {
-    /// Sets the status of every claim. An ordinary request takes a single call to the gateway.
+    /// Sets the status of every claim. An ordinary request takes a single call to the API service.
     pub(crate) async fn apply(&self, claims: &mut Claims<'_>) -> Result<(), RlsError> {
         let is_ordinary = claims.all.iter().all(|claim| {
             claim.action == Action::Charge && claim.bucket.cost() <= claim.prepared.rate.algorithm.capacity()
@@ -120,7 +120,7 @@ impl Decision<'_> {
     async fn refund(&self, claims: &mut Claims<'_>) -> Result<(), RlsError> {
         let refunds: Vec<_> = claims.applying(Action::Refund).collect();
         for claim in refunds.into_iter().filter(|claim| claim.prepared.rate.capacity() > 0) {
-            let status = self.gateway.refund(self.grant, claim.bucket).await?;
+            let status = self.api_service.refund(self.grant, claim.bucket).await?;
             claim.status = Some(self.with_window_end(claim, status));
         }
         Ok(())
@@ -162,7 +162,7 @@ impl Decision<'_> {
                 failure = Some(error);
             }
         };
-        self.gateway.acquire_each(self.grant, requests, &mut render).await;
+        self.api_service.acquire_each(self.grant, requests, &mut render).await;
         failure.map_or(Ok(readings), Err)
     }
 }

@@ -35,7 +35,7 @@ impl Decision<'_> {
         if self.debts.is_pending(ceiling.bucket.key) {
             return true;
         }
-        let usage = self.gateway.node().usage(ceiling).await;
+        let usage = self.api_service.node().usage(ceiling).await;
         !usage.is_ok_and(|usage| usage <= rate.capacity())
     }
 
@@ -92,7 +92,7 @@ impl Decision<'_> {
             return Ok(0);
         }
         let buckets = [claim.bucket.with_cost(units)];
-        let verdicts = self.gateway.node().acquire_many(&[self.space.request(&buckets)]).await;
+        let verdicts = self.api_service.node().acquire_many(&[self.space.request(&buckets)]).await;
         let verdict = verdicts.into_iter().next().ok_or(AcquireError::Unavailable)??;
         let limit = verdict.limits.first().ok_or(AcquireError::Unavailable)?;
         if verdict.degraded && !claim.is_degraded {

@@ -1,6 +1,6 @@
 //! The errors of a request, and their gRPC statuses.
 
-use tollgate_gateway::{AccessError, BudgetExhausted, NotDecided};
+use tollgate_api_service::{AccessError, BudgetExhausted, NotDecided};
 use tollgate_telemetry::FrontError;
 use tonic::{Code, Status};
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use smallvec::SmallVec;
+use tollgate_api_service::{ApiService, Grant};
 use tollgate_descriptors::{Domain, Match, Name, Rate, Rule, Rules, TimeUnit};
-use tollgate_gateway::{Gateway, Grant};
 use tollgate_limiter::{Limit, LimitName, OnUnavailable};
 use tollgate_node::InlineLimit;
 use tollgate_telemetry::RuleMetrics;
@@ -19,7 +19,7 @@ const INVALID_UNIT: &str = "the unit of a limit override must be SECOND, MINUTE,
 
 /// One version of the rules.
 pub(crate) struct RuleSet {
-    gateway: Arc<Gateway>,
+    api_service: Arc<ApiService>,
     on_unavailable: OnUnavailable,
     rules: Rules,
     /// Parallel to `rules.all()`; `None` for an unlimited rule.
@@ -61,7 +61,7 @@ impl Lookup<'_> {
 }
 
 impl RuleSet {
-    pub(crate) fn new(gateway: &Arc<Gateway>, rules: Rules, on_unavailable: OnUnavailable) -> Self {
+    pub(crate) fn new(api_service: &Arc<ApiService>, rules: Rules, on_unavailable: OnUnavailable) -> Self {
         for warning in rules.warnings() {
             tracing::warn!(%warning, "possible mistake in the rate limit service rules");
         }
@@ -72,11 +72,17 @@ impl RuleSet {
         let prepare = |rule: &Rule| {
             let rate = rule.rate?;
             let limit = Limit { shadow: rule.shadow_mode, ..limit_of(&rate, on_unavailable) }.into();
-            let metrics = gateway.telemetry().rls_rule(&rule.domain, &rule.path);
+            let metrics = api_service.telemetry().rls_rule(&rule.domain, &rule.path);
             Some(Prepared { rate, limit, metrics, is_checked: Arc::default() })
         };
         let prepared = rules.all().iter().map(prepare).collect();
-        Self { gateway: Arc::clone(gateway), on_unavailable, rules, prepared, is_override_checked: Arc::default() }
+        Self {
+            api_service: Arc::clone(api_service),
+            on_unavailable,
+            rules,
+            prepared,
+            is_override_checked: Arc::default(),
+        }
     }
 
     /// Looks up the descriptors, in order. Returns `None` for an unknown domain.
@@ -109,14 +115,14 @@ impl RuleSet {
         (name, domain): (&str, &Domain),
         descriptor: &Descriptor,
     ) -> Result<Lookup<'_>, RlsError> {
-        let telemetry = self.gateway.telemetry();
+        let telemetry = self.api_service.telemetry();
         let entries: SmallVec<[_; 8]> = descriptor.entries.iter().map(|entry| (&*entry.key, &*entry.value)).collect();
         let detail = |metric: &Name| telemetry.rls_detail(name, &String::from_utf8_lossy(metric));
 
         if let Some(limit) = &descriptor.limit {
             let unit = TimeUnit::from_number(limit.unit).ok_or_else(|| RlsError::Invalid(INVALID_UNIT.to_owned()))?;
             let rate = Rate::fixed_window(limit.requests_per_unit, unit);
-            let limit = self.gateway.keyed_limit(grant, limit_of(&rate, self.on_unavailable))?;
+            let limit = self.api_service.keyed_limit(grant, limit_of(&rate, self.on_unavailable))?;
             let Match { bucket, metric, .. } = domain.overridden(&entries);
             let metrics = detail(&metric).unwrap_or_else(|| telemetry.rls_rule(name, "other"));
             let prepared = Prepared { rate, limit, metrics, is_checked: Arc::clone(&self.is_override_checked) };

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use tollgate_api_service::{AccessError, ApiService, Grant, KeySpace};
 use tollgate_descriptors::Rules;
-use tollgate_gateway::{AccessError, Gateway, Grant, KeySpace};
 use tollgate_listener::Warning;
 use tollgate_telemetry::{Front, RlsCalls};
 
@@ -26,7 +26,7 @@ const MAX_LOGGED_BYTES: usize = 128;
 
 /// Envoy's rate limit service.
 pub struct Rls {
-    pub(crate) gateway: Arc<Gateway>,
+    pub(crate) api_service: Arc<ApiService>,
     rules: ArcSwap<RuleSet>,
     pub(crate) options: Options,
     pub(crate) calls: RlsCalls,
@@ -46,12 +46,12 @@ pub struct JsonResponse {
 
 impl Rls {
     /// Creates the service with its initial rules.
-    pub fn new(gateway: Arc<Gateway>, rules: Rules, options: Options) -> Self {
+    pub fn new(api_service: Arc<ApiService>, rules: Rules, options: Options) -> Self {
         Self {
-            rules: ArcSwap::from_pointee(RuleSet::new(&gateway, rules, options.on_unavailable)),
-            calls: gateway.telemetry().rls_calls(),
-            debts: Arc::new(Debts::new(Arc::clone(gateway.node()))),
-            gateway,
+            rules: ArcSwap::from_pointee(RuleSet::new(&api_service, rules, options.on_unavailable)),
+            calls: api_service.telemetry().rls_calls(),
+            debts: Arc::new(Debts::new(Arc::clone(api_service.node()))),
+            api_service,
             options,
             domain_warning: Warning::default(),
             token_warning: Warning::default(),
@@ -60,7 +60,7 @@ impl Rls {
 
     /// Replaces the rules. Buckets keep their usage, and requests in flight finish under the previous rules.
     pub fn replace(&self, rules: Rules) {
-        self.rules.store(Arc::new(RuleSet::new(&self.gateway, rules, self.options.on_unavailable)));
+        self.rules.store(Arc::new(RuleSet::new(&self.api_service, rules, self.options.on_unavailable)));
     }
 
     /// Decides a `RateLimitRequest` in the protobuf JSON mapping.
@@ -92,7 +92,7 @@ impl Rls {
 
         // Envoy cancels a call after 20 ms by default. A task counts the reported usage even then.
         let (service, grant) = (Arc::clone(self), grant.clone());
-        let mut held = self.gateway.in_flight().nothing_owned();
+        let mut held = self.api_service.in_flight().nothing_owned();
         held.grow_to(unary::CALL_BYTES + prost::Message::encoded_len(&request))?;
         let task = tokio::spawn(async move {
             let _held = held;
@@ -102,16 +102,16 @@ impl Rls {
     }
 
     async fn apply(&self, grant: &Grant, request: &RateLimitRequest) -> Result<RateLimitResponse, RlsError> {
-        let (gateway, options) = (&*self.gateway, &self.options);
-        let _held = gateway.in_flight().hold(request.working_bytes())?;
+        let (api_service, options) = (&*self.api_service, &self.options);
+        let _held = api_service.in_flight().hold(request.working_bytes())?;
 
         let rules = self.rules.load_full();
         let lookups = rules.look_up(grant, request)?.unwrap_or_else(|| self.without_domain(request));
         let space = &KeySpace::new(grant, NAME);
         let mut claims = Claims::new(space, request, &lookups, options);
 
-        let (on_unavailable, wall_ns) = (options.on_unavailable, gateway.wall_ms().saturating_mul(1_000_000));
-        Decision { gateway, debts: &self.debts, grant, space, on_unavailable, wall_ns }.apply(&mut claims).await?;
+        let (on_unavailable, wall_ns) = (options.on_unavailable, api_service.wall_ms().saturating_mul(1_000_000));
+        Decision { api_service, debts: &self.debts, grant, space, on_unavailable, wall_ns }.apply(&mut claims).await?;
 
         statistics::count(&lookups, &claims, options.near_limit_ratio);
         if options.shadow_mode && claims.deny() {
@@ -131,11 +131,11 @@ impl Rls {
     }
 
     pub(crate) fn count_request(&self) {
-        self.gateway.telemetry().protocols().requests(Front::Rls, 1);
+        self.api_service.telemetry().protocols().requests(Front::Rls, 1);
     }
 
     pub(crate) fn count_error(&self, error: &RlsError) {
-        self.gateway.telemetry().protocols().error(Front::Rls, error.reason());
+        self.api_service.telemetry().protocols().error(Front::Rls, error.reason());
         self.calls.failed(error.reason());
         if matches!(error, RlsError::Access(_)) && self.token_warning.is_due() {
             tracing::warn!(%error, "the rate limit service rejected a proxy's request");

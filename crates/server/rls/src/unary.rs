@@ -11,7 +11,7 @@ use http::{HeaderMap, HeaderValue, Response};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::{Body, Frame};
 use prost::Message;
-use tollgate_gateway::HeldBytes;
+use tollgate_api_service::HeldBytes;
 use tonic::Status;
 
 use crate::error::RlsError;

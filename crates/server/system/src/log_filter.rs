@@ -1,9 +1,10 @@
 //! Converts the `log.filter` setting to `RUST_LOG` directives.
 
 /// Log targets of commit `29a42c8` and their current names. A filter on the old name also applies to the new one.
-const RENAMED_TARGETS: [(&str, &str); 13] = [
+const RENAMED_TARGETS: [(&str, &str); 14] = [
     ("tollgate_analytics", "tollgate_telemetry::analytics"),
     ("tollgate_cluster", "tollgate_node"),
+    ("tollgate_gateway", "tollgate_api_service"),
     ("tollgate_http::admin_socket", "tollgate_http::conn::admin_socket"),
     ("tollgate_http::cluster", "tollgate_http::admin::cluster"),
     ("tollgate_http::connection_table", "tollgate_listener::connection_table"),

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use tollgate_gateway::NotDecided;
+use tollgate_api_service::NotDecided;
 use tollgate_jobs::{CallResult, CallSummary, WaitCause};
 use tollgate_llm::{Failure, ProviderError, RetryRules, usage_of_answer};
 use tollgate_llm_proxy::{Answer, AnswerBody, CallCost, CallError};

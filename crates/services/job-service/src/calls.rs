@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tollgate_api::{DEFAULT_PREFIX, Labels};
-use tollgate_gateway::TOKEN_LABEL;
+use tollgate_api_service::TOKEN_LABEL;
 use tollgate_job_workers::{Called, Task};
 use tollgate_jobs::query::{Found, FoundMessage, Query};
 use tollgate_jobs::{
@@ -91,7 +91,7 @@ impl MessageCalls {
         attempt: &Attempt<'_>,
     ) -> Result<MessageRequest, Box<CallResult>> {
         let Task { settings, message: found, .. } = task;
-        if let Some(reason) = missing_destination(&self.proxy.gateway().node().catalog(), settings) {
+        if let Some(reason) = missing_destination(&self.proxy.api_service().node().catalog(), settings) {
             return Err(attempt.account_trouble(&reason).into());
         }
         let request = MessageRequest::of(found, settings)
@@ -117,7 +117,7 @@ impl MessageCalls {
             tenant: format!("{prefix}/jobs"),
             owner: serde_json::json!(found.labels).to_string(),
             response_owner: response_owner(prefix, &found.labels),
-            is_bound: is_bound(self.proxy.gateway().node(), prefix, &found.labels),
+            is_bound: is_bound(self.proxy.api_service().node(), prefix, &found.labels),
             // Every cluster mode admits a call without an explicit priority.
             priority: request.priority,
             ..anonymous_call(&request.fields, &request.body, queue, settings, limit_wait)
@@ -125,7 +125,7 @@ impl MessageCalls {
     }
 
     pub(crate) fn max_cost<'a>(&'a self, task: &'a Task) -> Option<MaxCost<'a>> {
-        task.message.details.has_max_cost.then(|| MaxCost { node: self.proxy.gateway().node(), task })
+        task.message.details.has_max_cost.then(|| MaxCost { node: self.proxy.api_service().node(), task })
     }
 
     /// Returns how long a message may wait for a limit, and the permit for a long wait.
@@ -145,7 +145,7 @@ impl MessageCalls {
     }
 
     pub(crate) fn record_attempt(&self, queue: &QueueName, message: MessageId, is_last: bool, result: &CallResult) {
-        let (telemetry, queue) = (self.proxy.gateway().telemetry(), queue.as_str());
+        let (telemetry, queue) = (self.proxy.api_service().telemetry(), queue.as_str());
         let (outcome, call, is_final) = match result {
             CallResult::Succeeded(call, _) => (JobOutcome::Answered, call, true),
             CallResult::Failed { call, retry_in_ms, .. } => {

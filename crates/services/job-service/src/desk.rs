@@ -11,7 +11,7 @@ use std::sync::Arc;
 use tollgate_api::{
     FieldError, QueueAnswer, QueueChange, RedriveRequest, WorkerAnswer, WorkerList, WorkerLog, WorkerLogLine,
 };
-use tollgate_gateway::{Gateway, Grant};
+use tollgate_api_service::{ApiService, Grant};
 use tollgate_jobs::query::{Found, Query};
 use tollgate_jobs::{
     Applied, Change, LogLine, Queue, QueueLoad, QueueName, QueuePhase, QueueSettings, Redrive, Refusal, Selection,
@@ -33,7 +33,7 @@ const MAX_LISTED: usize = 1_000;
 /// The batch service's entry point. Validates requests and routes them to the job groups.
 #[derive(Clone)]
 pub struct JobDesk {
-    gateway: Arc<Gateway>,
+    api_service: Arc<ApiService>,
     notifier: BatchNotifier,
     /// The directory that buffers uploads too large for memory.
     folder: Arc<Path>,
@@ -44,8 +44,8 @@ pub struct JobDesk {
 impl JobDesk {
     /// Creates the entry point for a node. `notifier` validates webhook URLs, and `folder` buffers uploads that are too
     /// large for memory.
-    pub fn new(gateway: Arc<Gateway>, notifier: BatchNotifier, folder: &Path) -> Self {
-        Self { gateway, notifier, folder: folder.into(), grant: Grant::default() }
+    pub fn new(api_service: Arc<ApiService>, notifier: BatchNotifier, folder: &Path) -> Self {
+        Self { api_service, notifier, folder: folder.into(), grant: Grant::default() }
     }
 
     /// The folder for uploads that are too large for memory.
@@ -60,7 +60,7 @@ impl JobDesk {
     }
 
     fn node(&self) -> &Arc<Node> {
-        self.gateway.node()
+        self.api_service.node()
     }
 
     /// The cluster's default webhook signing secret.

@@ -1,7 +1,7 @@
 //! The errors of the batch service.
 
 use tollgate_api::{FieldError, InvalidLine};
-use tollgate_gateway::{AccessError, SecretError};
+use tollgate_api_service::{AccessError, SecretError};
 use tollgate_jobs::Refusal;
 use tollgate_node::{JobError, Node};
 use tollgate_storage::StorageHealth;

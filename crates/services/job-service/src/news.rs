@@ -1,7 +1,7 @@
 //! Builds and sends the completion webhooks of batches.
 
 use serde::Serialize;
-use tollgate_gateway::{Gateway, SecretStore};
+use tollgate_api_service::{ApiService, SecretStore};
 use tollgate_job_workers::News;
 use tollgate_jobs::query::{Found, Query};
 use tollgate_jobs::{AttemptOutcome, Change, NewBatch, SCHEDULE_MS, Webhook};
@@ -33,8 +33,13 @@ pub(crate) fn cluster_secret(node: &Node) -> WebhookSecret {
 }
 
 /// Makes one attempt to deliver a completion webhook.
-pub(crate) async fn tell(gateway: &Gateway, notifier: &BatchNotifier, news: &News, now_ms: i64) -> AttemptOutcome {
-    let outcome = post(gateway, notifier, news, now_ms).await;
+pub(crate) async fn tell(
+    api_service: &ApiService,
+    notifier: &BatchNotifier,
+    news: &News,
+    now_ms: i64,
+) -> AttemptOutcome {
+    let outcome = post(api_service, notifier, news, now_ms).await;
     let (NewBatch { id: batch, queue, .. }, attempt) = (&news.batch.submitted, news.attempt);
     let (event, error) = match &outcome {
         AttemptOutcome::Delivered => (JobEvent::WebhookDelivered, None),
@@ -44,7 +49,7 @@ pub(crate) async fn tell(gateway: &Gateway, notifier: &BatchNotifier, news: &New
             (if is_last { JobEvent::WebhookGivenUp } else { JobEvent::WebhookFailed }, Some(error.as_str()))
         }
     };
-    gateway.telemetry().job_event(queue.as_str(), event);
+    api_service.telemetry().job_event(queue.as_str(), event);
     if let Some(error) = error {
         // The path and the query of the URL may contain a secret.
         let (receiver, will_retry) = (news.webhook.origin(), event == JobEvent::WebhookFailed);
@@ -53,15 +58,15 @@ pub(crate) async fn tell(gateway: &Gateway, notifier: &BatchNotifier, news: &New
     outcome
 }
 
-async fn post(gateway: &Gateway, notifier: &BatchNotifier, news: &News, now_ms: i64) -> AttemptOutcome {
+async fn post(api_service: &ApiService, notifier: &BatchNotifier, news: &News, now_ms: i64) -> AttemptOutcome {
     let News { batch, ended, ending, webhook, .. } = news;
     let mut data = documents::batch(batch, ended);
     data.webhook = None;
     let timestamp = documents::time(ended.ended_unix_ms.unwrap_or(now_ms));
     let event = Event { r#type: format!("batch.{}", data.status), timestamp, batch_id: data.id.clone(), data };
     let body = serde_json::to_string(&event).expect("an event serializes to JSON");
-    let secrets = match secrets_of(gateway.secrets(), webhook) {
-        Ok(own) => own.unwrap_or_else(|| vec![cluster_secret(gateway.node())]),
+    let secrets = match secrets_of(api_service.secrets(), webhook) {
+        Ok(own) => own.unwrap_or_else(|| vec![cluster_secret(api_service.node())]),
         Err(reason) => return AttemptOutcome::Failed(reason),
     };
     let id = format!("{}_{ending}", batch.submitted.id);
@@ -78,8 +83,8 @@ async fn post(gateway: &Gateway, notifier: &BatchNotifier, news: &News, now_ms: 
 ///
 /// # Errors
 /// Fails if a job group is unavailable. Earlier secrets stay rotated.
-pub async fn rotate_webhook_secrets(gateway: &Gateway) -> Result<usize, JobError> {
-    let (node, mut rotated) = (gateway.node(), 0);
+pub async fn rotate_webhook_secrets(api_service: &ApiService) -> Result<usize, JobError> {
+    let (node, mut rotated) = (api_service.node(), 0);
     for group in 0..node.job_groups() as u8 {
         let mut after = None;
         while let Found::Batches(page) = node.query_jobs(group, Query::Batches(after, ROTATION_PAGE)).await?
@@ -87,7 +92,7 @@ pub async fn rotate_webhook_secrets(gateway: &Gateway) -> Result<usize, JobError
         {
             for (batch, _) in page {
                 after = Some(batch.submitted.id);
-                let Some(secrets) = rewrapped(gateway.secrets(), &batch.submitted) else { continue };
+                let Some(secrets) = rewrapped(api_service.secrets(), &batch.submitted) else { continue };
                 node.change_jobs(group, Change::SetWebhookSecrets(batch.submitted.id, secrets)).await?;
                 rotated += 1;
             }

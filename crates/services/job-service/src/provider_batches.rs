@@ -59,7 +59,14 @@ impl ProxyBatchApi {
         {
             let batch = task.message.id.batch;
             let step = ProviderStep::Linger(batch, verdict.wait().as_millis() as i64);
-            drop(calls.proxy.gateway().node().change_jobs(batch.group(), Change::ProviderBatch(Box::new(step))).await);
+            drop(
+                calls
+                    .proxy
+                    .api_service()
+                    .node()
+                    .change_jobs(batch.group(), Change::ProviderBatch(Box::new(step)))
+                    .await,
+            );
         }
 
         let BatchRequest { destination, bytes, worst_case, holds, receipt, admission } = prepared.map_err(|error| {

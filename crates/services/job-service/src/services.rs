@@ -27,7 +27,7 @@ pub fn start_workers(
     max_in_flight: u32,
 ) -> Arc<WorkerPool> {
     let (proxy, clock) = (Arc::clone(proxy), Arc::clone(clock));
-    let node = Arc::clone(proxy.gateway().node());
+    let node = Arc::clone(proxy.api_service().node());
     let calls =
         MessageCalls { proxy, clock: Arc::clone(&clock), entropy: Arc::clone(&entropy), long_wait: Semaphore::new(1) };
     WorkerPool::start(node, Arc::new(Services { calls: Arc::new(calls), notifier }), clock, entropy, max_in_flight)
@@ -44,8 +44,8 @@ impl Outside for Services {
     }
 
     fn tell<'a>(&'a self, news: &'a News) -> BoxFuture<'a, AttemptOutcome> {
-        let (gateway, now_ms) = (self.calls.proxy.gateway(), self.calls.clock.wall_ms());
-        news::tell(gateway, &self.notifier, news, now_ms).boxed()
+        let (api_service, now_ms) = (self.calls.proxy.api_service(), self.calls.clock.wall_ms());
+        news::tell(api_service, &self.notifier, news, now_ms).boxed()
     }
 
     fn batch_api(&self) -> Option<Arc<dyn BatchApi>> {
@@ -62,15 +62,15 @@ impl Outside for Services {
             has_trouble: queue.trouble.is_some(),
         };
         let loads = queues.iter().map(|(name, queue)| (name.to_string(), load(queue))).collect();
-        let gateway = self.calls.proxy.gateway();
-        gateway.telemetry().job_queues(&loads);
-        for (queue, closed) in gateway.node().take_ended_batches() {
+        let api_service = self.calls.proxy.api_service();
+        api_service.telemetry().job_queues(&loads);
+        for (queue, closed) in api_service.node().take_ended_batches() {
             let event = match closed {
                 None => JobEvent::BatchCompleted,
                 Some(Closed::Cancelled) => JobEvent::BatchCancelled,
                 Some(Closed::Expired) => JobEvent::BatchExpired,
             };
-            gateway.telemetry().job_event(queue.as_str(), event);
+            api_service.telemetry().job_event(queue.as_str(), event);
         }
     }
 }

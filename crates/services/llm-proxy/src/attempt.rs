@@ -128,7 +128,7 @@ impl Caller {
         let key = self.open_key(id, provider).map_err(|error| Failed::new(Failure::Account, error))?;
         let mut bill = self.reserve(plan, candidate, prepared).await?;
         self.live_keys
-            .check_call(self.gateway.node(), plan.call)
+            .check_call(self.api_service.node(), plan.call)
             .map_err(|error| Failed::new(Failure::Unfit, error))?;
         prepared.cap_translated(plan.call.operation, self.options.default_max_tokens);
         reserve_cost(plan, candidate, prepared, &self.options, &mut bill.held_micros).await?;
@@ -138,7 +138,7 @@ impl Caller {
         let lane = lane.for_tenant(tenant.as_ref());
 
         // Check the breaker after reserving, so that every permitted probe is actually sent.
-        let permitted = Permitted::ask(&self.gateway, lane).await;
+        let permitted = Permitted::ask(&self.api_service, lane).await;
         let permitted = permitted.map_err(|left| Failed::new(Failure::LeftAlone, CallError::Open(id.clone(), left)))?;
 
         let (started, should_finish) = (Instant::now(), bill.should_finish());

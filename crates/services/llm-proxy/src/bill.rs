@@ -7,7 +7,7 @@ use http::HeaderMap;
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
-use tollgate_gateway::TOKEN_LABEL;
+use tollgate_api_service::TOKEN_LABEL;
 use tollgate_llm::{
     COST_UNIT, Candidate, Charge, ProviderKind, SpendAmount, SpendLabels, TEAM_LABEL, Tariff, USER_LABEL, Usage,
     WireForm, rate_headers,

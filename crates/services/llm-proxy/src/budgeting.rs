@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use tollgate_api::AcquireRequest;
-use tollgate_gateway::to_decide;
+use tollgate_api_service::to_decide;
 use tollgate_limiter::{Costs, Limit, Matched, OnUnavailable};
 use tollgate_llm::{COST_UNIT, Candidate, Charge, Failure, MIN_OUTPUT_CAP, ProviderKind, output_cap};
 use tollgate_node::{AcquireError, LimitVerdict, Request, ReserveOptions, Verdict};
@@ -131,7 +131,7 @@ impl Caller {
         let request = to_decide(plan.call.tenant_id(), request, &[], Some(options));
         let every_unit = Charge::default().settled_costs();
         let mut budgets =
-            Request { costs: Costs::new(None, &every_unit), ..request }.matching(&self.gateway.node().limits());
+            Request { costs: Costs::new(None, &every_unit), ..request }.matching(&self.api_service.node().limits());
         let is_money = |budget: &Matched| budget.limit.unit.as_str() == COST_UNIT;
         budgets.retain(|budget| !(is_money(budget) && prepared.tariff.is_some_and(|tariff| tariff.is_free())));
         if budgets.is_empty() || prepared.operation.is_free() {
@@ -144,7 +144,7 @@ impl Caller {
         }
 
         // The budget alert must also check the buckets of denied calls.
-        let holds = self.gateway.node().budget_holds();
+        let holds = self.api_service.node().budget_holds();
         drop(holds.add(&request, &budgets, |_| 0));
 
         let sizing = self.sizing(plan, candidate, prepared, &budgets);
@@ -222,7 +222,7 @@ impl Caller {
 
         // A batch message can wait for its budget, so it is not shortened to the remainder.
         sizing.may_cap &= !plan.call.is_single();
-        let (telemetry, calls, mut rounds) = (self.gateway.telemetry(), request.costs.requests(), 0);
+        let (telemetry, calls, mut rounds) = (self.api_service.telemetry(), request.costs.requests(), 0);
         loop {
             let (requested, costs, started) = (sizing.worst, sizing.worst.reserved_costs(), Instant::now());
             let request = Request { costs: Costs::new(None, &costs), ..request };
@@ -271,13 +271,13 @@ impl Caller {
     async fn decide(&self, request: &Request<'_>, deadline: Instant) -> Result<Verdict, Failed> {
         let until = deadline.min(Instant::now() + DECISION_TIMEOUT);
         loop {
-            match self.gateway.node().acquire(request).await {
+            match self.api_service.node().acquire(request).await {
                 Ok(verdict) => return Ok(verdict),
                 Err(AcquireError::Overdue | AcquireError::Unavailable) if Instant::now() < until => {
                     tokio::time::sleep(DECISION_PAUSE.mul_f64(self.entropy.chance())).await;
                 }
                 Err(error) => {
-                    self.gateway.telemetry().refused(request.endpoint, &error);
+                    self.api_service.telemetry().refused(request.endpoint, &error);
                     return Err(undecided(error.into()));
                 }
             }
@@ -290,7 +290,7 @@ impl Caller {
             let Some(denied) = verdict.denying().find(|denied| denied.limit.name == limit.name) else { continue };
             let missing = sizing.worst.of(limit.unit.as_str()).saturating_sub(denied.status.remaining);
             let needed = if sizing.may_cap { 1 } else { missing.max(1) };
-            if self.gateway.node().budget_holds().of(bucket.key) < needed
+            if self.api_service.node().budget_holds().of(bucket.key) < needed
                 && self.sharing.held(bucket.key).await < needed
             {
                 return false;

@@ -94,7 +94,7 @@ impl Caller {
             epoch: epochs.of(&call.context, &call.tags),
         };
         let identity = tenant_key(call.tenant_id(), call_identity(sharers, &call.cache, call.operation, plan.body));
-        let stale = match self.gateway.node().mode() {
+        let stale = match self.api_service.node().mode() {
             Mode::Normal => Duration::ZERO,
             Mode::Reduced => STALE_IN_REDUCED,
             Mode::Emergency => STALE_IN_EMERGENCY,
@@ -113,7 +113,7 @@ impl Caller {
     async fn charge_reuse(&self, plan: &Plan<'_>, answer: impl FnOnce() -> Answer) -> Result<Answer, CallError> {
         let wait_ms = if plan.call.is_single() { plan.limit_wait_ms() } else { 0 };
         let request = AcquireRequest { wait_ms, ..plan.request() };
-        let verdict = self.gateway.acquire_for(plan.call.tenant_id(), &request, None, |_| false).await?;
+        let verdict = self.api_service.acquire_for(plan.call.tenant_id(), &request, None, |_| false).await?;
         if !verdict.allowed {
             return Err(CallError::Denied(Box::new(verdict)));
         }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tollgate_gateway::NotDecided;
+use tollgate_api_service::NotDecided;
 use tollgate_llm::{CallBodyError, CallFailure, ResolveError, Untranslatable};
 use tollgate_node::{AcquireError, Verdict};
 

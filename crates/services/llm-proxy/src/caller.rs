@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
-use tollgate_gateway::Gateway;
+use tollgate_api_service::ApiService;
 use tollgate_llm::{Estimator, Provider};
 use tollgate_node::{Clock, Entropy};
 
@@ -33,7 +33,7 @@ const MAX_DETACHED: usize = 10_000;
 
 /// Calls providers.
 pub(crate) struct Caller {
-    pub(crate) gateway: Arc<Gateway>,
+    pub(crate) api_service: Arc<ApiService>,
     pub(crate) client: provider_client::Client,
     pub(crate) estimator: Mutex<Estimator>,
     pub(crate) under_way: UnderWay,
@@ -65,14 +65,14 @@ pub(crate) struct Caller {
 
 impl Caller {
     pub(crate) fn new(
-        gateway: Arc<Gateway>,
+        api_service: Arc<ApiService>,
         clock: Arc<dyn Clock>,
         entropy: Arc<dyn Entropy>,
         options: ProxyOptions,
     ) -> Result<Self, std::io::Error> {
-        let node = || Arc::clone(gateway.node());
+        let node = || Arc::clone(api_service.node());
         Ok(Self {
-            client: provider_client::client(Arc::clone(&gateway)).map_err(std::io::Error::other)?,
+            client: provider_client::client(Arc::clone(&api_service)).map_err(std::io::Error::other)?,
             estimator: Mutex::default(),
             under_way: UnderWay::default(),
             sharing: Sharing::start(node(), &*entropy, &options),
@@ -87,10 +87,10 @@ impl Caller {
             complaints: Complaints::default(),
             histories: Histories::default(),
             feedback: Feedback::new(node()),
-            tracker: Tracker::start(Arc::clone(&gateway), Arc::clone(&clock), options.records.clone()),
+            tracker: Tracker::start(Arc::clone(&api_service), Arc::clone(&clock), options.records.clone()),
             stopping: watch::Sender::new(false),
             unsettled: Arc::default(),
-            gateway,
+            api_service,
             options,
             clock,
             entropy,
@@ -99,7 +99,7 @@ impl Caller {
 
     /// Decrypts a provider's API key.
     pub(crate) fn open_key(&self, id: &str, provider: &Provider) -> Result<CallKey, CallError> {
-        let key = provider.api_key.as_ref().map(|key| self.gateway.secrets().open(key)).transpose();
+        let key = provider.api_key.as_ref().map(|key| self.api_service.secrets().open(key)).transpose();
         key.map(CallKey).map_err(|error| {
             tracing::error!(provider = %id, %error, "failed to decrypt provider API key");
             CallError::NeedsReconfiguration(id.to_owned())

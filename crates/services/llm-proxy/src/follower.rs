@@ -135,7 +135,7 @@ impl Follower {
             sleep((started.elapsed() / 10).clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL)).await;
 
             // The provider's key may have been rotated.
-            if let Some(current) = self.caller.gateway.node().catalog().providers().get(&self.host.id)
+            if let Some(current) = self.caller.api_service.node().catalog().providers().get(&self.host.id)
                 && current.base_url == self.host.provider.base_url
             {
                 self.host.provider = Arc::clone(current);

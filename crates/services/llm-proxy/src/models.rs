@@ -14,7 +14,7 @@ impl LlmProxy {
     /// Maps each `model` that is valid in a call like this one to the route or provider that serves it.
     pub fn models<'a>(&'a self, call: &'a Call<'a>) -> BoxFuture<'a, BTreeMap<String, String>> {
         Box::pin(async move {
-            let catalog = self.caller.gateway.node().catalog();
+            let catalog = self.caller.api_service.node().catalog();
             self.caller.model_lists.retain(&catalog);
             let mut lists = Vec::new();
             for (id, provider) in catalog.providers() {
@@ -30,7 +30,7 @@ impl LlmProxy {
     /// Returns the route or provider that serves `wanted`, if the caller may use it and the model is known to exist.
     pub fn model<'a>(&'a self, call: &'a Call<'a>, wanted: &'a str) -> BoxFuture<'a, Option<String>> {
         Box::pin(async move {
-            let catalog = self.caller.gateway.node().catalog();
+            let catalog = self.caller.api_service.node().catalog();
             self.caller.model_lists.retain(&catalog);
             let Resolved { route, settings, model, candidates } = callable(&catalog, call, wanted)?;
             if catalog.routes().contains_key(wanted) {

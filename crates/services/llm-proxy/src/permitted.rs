@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use tokio::runtime::Handle;
 use tollgate_adaptive::CallKind;
-use tollgate_gateway::Gateway;
+use tollgate_api_service::ApiService;
 use tollgate_upstreams::{CallReport, LaneName};
 
 /// A circuit breaker's permission for one call. If dropped without a report, for example on client disconnect, it
 /// records no outcome and releases any probe slot.
 pub(crate) struct Permitted {
-    gateway: Arc<Gateway>,
+    api_service: Arc<ApiService>,
     lane: LaneName,
     kind: CallKind,
     report: Option<CallReport>,
@@ -23,11 +23,11 @@ impl Permitted {
     ///
     /// # Errors
     /// Returns the retry delay if the breaker is open.
-    pub(crate) async fn ask(gateway: &Arc<Gateway>, lane: LaneName) -> Result<Self, Duration> {
-        let gateway = Arc::clone(gateway);
+    pub(crate) async fn ask(api_service: &Arc<ApiService>, lane: LaneName) -> Result<Self, Duration> {
+        let api_service = Arc::clone(api_service);
         let mut asking = Box::pin(async move {
-            let kind = gateway.lanes().permit_call(&lane).await?;
-            Ok(Self { gateway, lane, kind, report: None })
+            let kind = api_service.lanes().permit_call(&lane).await?;
+            Ok(Self { api_service, lane, kind, report: None })
         });
         if let Poll::Ready(permitted) = futures::poll!(&mut asking) {
             return permitted;
@@ -55,8 +55,8 @@ impl Drop for Permitted {
             return;
         }
         let Ok(runtime) = Handle::try_current() else { return };
-        let (gateway, lane, kind) = (Arc::clone(&self.gateway), self.lane.clone(), self.kind);
-        let mut observing = Box::pin(async move { gateway.lanes().observe_call(&lane, kind, report).await });
+        let (api_service, lane, kind) = (Arc::clone(&self.api_service), self.lane.clone(), self.kind);
+        let mut observing = Box::pin(async move { api_service.lanes().observe_call(&lane, kind, report).await });
         if futures::FutureExt::now_or_never(&mut observing).is_none() {
             runtime.spawn(observing);
         }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use futures::stream::{self, StreamExt};
-use tollgate_gateway::TOKEN_LABEL;
+use tollgate_api_service::TOKEN_LABEL;
 use tollgate_llm::{ALLOWED_MODELS_LABEL, CallBody, ItemReferences, ResponsePin, WireForm};
 
 use crate::caller::Caller;
@@ -20,7 +20,7 @@ const MAX_REPEATED_ITEMS: usize = 8;
 
 const CONCURRENT_LOOKUPS: usize = 16;
 
-/// Identifies the owner of stored responses from a token's prefix and [labels](tollgate_gateway::Grant::labels).
+/// Identifies the owner of stored responses from a token's prefix and [labels](tollgate_api_service::Grant::labels).
 ///
 /// Tokens with the same bound labels, such as the keys of one team, are one owner. Other tokens are identified by
 /// name. In both cases a rotated key keeps its responses.
@@ -60,7 +60,7 @@ impl Caller {
         }
         let has_choice = || {
             let wanted = call.model.map_or_else(|| body.model().unwrap_or_default(), str::to_owned);
-            !self.gateway.node().catalog().resolve(&wanted).is_ok_and(|found| found.candidates.len() == 1)
+            !self.api_service.node().catalog().resolve(&wanted).is_ok_and(|found| found.candidates.len() == 1)
         };
         if let Some(id) = thread {
             return Box::pin(self.own_pin(call, &id, has_choice())).await;

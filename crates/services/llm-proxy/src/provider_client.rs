@@ -18,7 +18,7 @@ use hyper_util::rt::{TokioExecutor, TokioTimer};
 use parking_lot::Mutex;
 use percent_encoding::percent_decode_str;
 use tokio_rustls::rustls;
-use tollgate_gateway::Gateway;
+use tollgate_api_service::ApiService;
 use tollgate_llm::{MAX_PROVIDERS, OutboundProxy, Provider, ProviderKind, WireForm};
 use zeroize::Zeroizing;
 
@@ -41,7 +41,7 @@ type ProxyIdentity = (String, Option<String>);
 /// A client for all providers. Clones share their connections.
 #[derive(Clone)]
 pub(crate) struct Client {
-    gateway: Arc<Gateway>,
+    api_service: Arc<ApiService>,
     connector: Direct,
     direct: Pool<Direct>,
     /// At most [`MAX_PROVIDERS`] pools. Beyond that some are obsolete, so all are dropped and rebuilt on demand.
@@ -61,10 +61,10 @@ pub(crate) struct Outbound<'a> {
     pub(crate) body: Vec<u8>,
 }
 
-/// Creates a client. The gateway decrypts proxy credentials.
-pub(crate) fn client(gateway: Arc<Gateway>) -> Result<Client, rustls::Error> {
+/// Creates a client. The API service decrypts proxy credentials.
+pub(crate) fn client(api_service: Arc<ApiService>) -> Result<Client, rustls::Error> {
     let connector = connector::direct()?;
-    Ok(Client { gateway, direct: pool(connector.clone()), connector, proxied: Arc::default() })
+    Ok(Client { api_service, direct: pool(connector.clone()), connector, proxied: Arc::default() })
 }
 
 fn pool<C: Connect + Clone>(connector: C) -> Pool<C> {
@@ -105,7 +105,7 @@ impl Client {
     fn authorization(&self, proxy: &OutboundProxy) -> Result<Option<HeaderValue>, SendError> {
         let Some(sealed) = &proxy.credentials else { return Ok(None) };
         let unreadable = SendError::Proxy("this node's master key cannot decrypt its credentials");
-        let encoded = self.gateway.secrets().open(sealed).map_err(|_| unreadable)?;
+        let encoded = self.api_service.secrets().open(sealed).map_err(|_| unreadable)?;
         let empty_password = (!encoded.contains(':')).then_some(b':');
         let credentials = Zeroizing::new(percent_decode_str(&encoded).chain(empty_password).collect::<Vec<u8>>());
 

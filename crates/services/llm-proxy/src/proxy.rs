@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use tokio::time::Instant;
 use tollgate_adaptive::Mode;
-use tollgate_gateway::Gateway;
+use tollgate_api_service::ApiService;
 use tollgate_llm::{
     CallBody, CallRecord, CallStats, Catalog, OnLimit, Operation, ResolveError, Resolved, ResponsePin, Route,
     is_stateful,
@@ -50,18 +50,18 @@ pub struct LlmProxy {
 }
 
 impl LlmProxy {
-    /// Creates a proxy that enforces limits through `gateway`. Call once per node.
+    /// Creates a proxy that enforces limits through `api_service`. Call once per node.
     ///
     /// # Errors
     /// Fails if the TLS client cannot be configured.
     pub fn new(
-        gateway: Arc<Gateway>,
+        api_service: Arc<ApiService>,
         clock: Arc<dyn Clock>,
         entropy: Arc<dyn Entropy>,
         options: ProxyOptions,
     ) -> Result<Self, std::io::Error> {
-        let caller = Arc::new(Caller::new(gateway, clock, entropy, options)?);
-        let programs = Programs::new(Arc::clone(caller.gateway.node()), Arc::clone(&caller.sharing));
+        let caller = Arc::new(Caller::new(api_service, clock, entropy, options)?);
+        let programs = Programs::new(Arc::clone(caller.api_service.node()), Arc::clone(&caller.sharing));
         Ok(Self { caller, programs })
     }
 
@@ -80,17 +80,17 @@ impl LlmProxy {
         Arc::strong_count(&self.caller.in_flight) - 1
     }
 
-    /// The gateway that enforces the proxy's limits.
-    pub fn gateway(&self) -> &Arc<Gateway> {
-        &self.caller.gateway
+    /// The API service that enforces the proxy's limits.
+    pub fn api_service(&self) -> &Arc<ApiService> {
+        &self.caller.api_service
     }
 
-    /// Checks the key that submitted a batch message, given the message's [tenant](Gateway::job_tenant) and labels.
+    /// Checks the key that submitted a batch message, given the message's [tenant](ApiService::job_tenant) and labels.
     ///
     /// # Errors
     /// Fails if the key is revoked and has no limits left, or with status 503 if this node may have missed its creation.
     pub fn check_job_key(&self, tenant: &str, labels: &BTreeMap<String, String>) -> Result<(), CallError> {
-        self.caller.live_keys.check_job(self.caller.gateway.node(), tenant, labels)
+        self.caller.live_keys.check_job(self.caller.api_service.node(), tenant, labels)
     }
 
     /// Serves a call from the cache, from an identical in-flight call, or from a provider with the route's retries.
@@ -154,7 +154,7 @@ impl LlmProxy {
             Err(error) if continues_thread => return Ok(threads::not_found(&error.to_string())),
             pin => pin?,
         };
-        let catalog = self.caller.gateway.node().catalog();
+        let catalog = self.caller.api_service.node().catalog();
         let resolved = self.resolve(&catalog, call, &body, pin.as_ref())?;
         trace.asks(&resolved.model);
         call.check_other_models(&body, &resolved.route)?;
@@ -166,7 +166,7 @@ impl LlmProxy {
 
         // Sum the timeouts, so that a hanging provider leaves time for fallback.
         let all: Duration = candidates.iter().map(|candidate| candidate.provider.timeout).sum();
-        if !admits(self.caller.gateway.node().mode(), call.priority) {
+        if !admits(self.caller.api_service.node().mode(), call.priority) {
             return Err(CallError::Mode);
         }
         let patience = settings.deadline.unwrap_or(all);
@@ -216,7 +216,7 @@ impl LlmProxy {
         pin: Option<&ResponsePin>,
     ) -> Result<Resolved, CallError> {
         if omitted_model::is_omitted(call, body) {
-            return omitted_model::resolve((catalog, &self.caller.gateway.node().limits()), (call, body), pin);
+            return omitted_model::resolve((catalog, &self.caller.api_service.node().limits()), (call, body), pin);
         }
         let wanted = call.model.map_or_else(|| body.model_for(call.operation), |model| Ok(model.to_owned()))?;
         Ok(match (call.resolve(catalog, &wanted), pin) {
@@ -227,7 +227,7 @@ impl LlmProxy {
 
     /// Returns whether the call may be hedged. Both requests are billed, so their responses must be interchangeable.
     fn may_hedge(&self, call: &Call<'_>, body: &CallBody, settings: &Route) -> bool {
-        let is_normal = || self.caller.gateway.node().mode() == Mode::Normal;
+        let is_normal = || self.caller.api_service.node().mode() == Mode::Normal;
         settings.hedge
             && is_normal()
             && call.cache.keeps(body, call.operation).is_some()

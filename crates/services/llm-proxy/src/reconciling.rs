@@ -69,7 +69,7 @@ async fn reconcile_once(
     bucket: (Option<&Region>, &BucketName),
     is_dry_run: bool,
 ) -> Result<ReconcileAnswer, ReconcileError> {
-    let node = proxy.gateway().node();
+    let node = proxy.api_service().node();
     let view = LedgerView::new(limit, bucket.1, node.agreed_wall_ms().unwrap_or_else(|| node.wall_ms()))?;
     let usage = node.measure_budget(bucket).await?;
     let reconciling = async {

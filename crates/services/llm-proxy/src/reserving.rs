@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use tollgate_api::{AcquireRequest, MAX_TTL_MS};
-use tollgate_gateway::NotDecided;
+use tollgate_api_service::NotDecided;
 use tollgate_limiter::Limit;
 use tollgate_llm::{CacheReads, Candidate, Charge, Estimate, Failure, Operation, PROVIDER_LABEL, may_queue};
 use tollgate_node::{AcquireError, ReserveOptions, Verdict};
@@ -67,8 +67,8 @@ impl Caller {
 
         let mut estimate = self.estimate(candidate, prepared).await;
         let mut budgets = None;
-        if self.gateway.node().limits().has_budget() {
-            self.gateway.check(request.validate()).map_err(|error| undecided(error.into()))?;
+        if self.api_service.node().limits().has_budget() {
+            self.api_service.check(request.validate()).map_err(|error| undecided(error.into()))?;
             let reserving = self.reserve_budgets(plan, candidate, prepared, &request, terms.budget_ttl);
             if let Some(reserved) = Box::pin(reserving).await? {
                 estimate.output = estimate.output.min(reserved.amount.output);
@@ -80,7 +80,7 @@ impl Caller {
 
     /// Takes over the units of a verdict that admitted one request of `amount`.
     pub(crate) fn reserved(&self, verdict: Verdict, amount: Charge) -> Reserved {
-        let (node, unsettled) = (Arc::clone(self.gateway.node()), Arc::clone(&self.unsettled));
+        let (node, unsettled) = (Arc::clone(self.api_service.node()), Arc::clone(&self.unsettled));
         Reserved::new(node, unsettled, (self.entropy.bits(), self.now_ms()), verdict, amount)
     }
 
@@ -143,7 +143,7 @@ impl Caller {
                         may_queue(&denied.limit, Duration::from_nanos(denied.status.retry_after_ns.unsigned_abs()))
                     })
             };
-            match self.gateway.acquire_for(plan.call.tenant_id(), &request, Some(options), will_queue).await {
+            match self.api_service.acquire_for(plan.call.tenant_id(), &request, Some(options), will_queue).await {
                 Ok(verdict) if verdict.allowed => return Ok(self.reserved(verdict, amount)),
                 Ok(verdict) if will_queue(&verdict) => request.wait_ms = wait_ms,
                 Ok(verdict) => return Err(Failed::new(Failure::Limited, CallError::Denied(Box::new(verdict)))),

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use parking_lot::{Mutex, MutexGuard};
-use tollgate_gateway::TOKEN_LABEL;
+use tollgate_api_service::TOKEN_LABEL;
 use tollgate_limiter::Selector;
 use tollgate_llm::TEAM_LABEL;
 use tollgate_node::Node;

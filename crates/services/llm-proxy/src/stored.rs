@@ -46,7 +46,7 @@ impl LlmProxy {
                 return Err(CallError::Rejected { status: 400, field: None, message });
             }
             let (caller, _in_flight) = (&self.caller, Arc::clone(&self.caller.in_flight));
-            let catalog = caller.gateway.node().catalog();
+            let catalog = caller.api_service.node().catalog();
             let mut hosts = hosts(&catalog);
             let has_choice = hosts.len() > 1;
             if let Some(id) = request.provider {

@@ -7,7 +7,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tollgate_gateway::Gateway;
+use tollgate_api_service::ApiService;
 use tollgate_llm::{AnswerSource, CallFailure, CallRecord, CallStats};
 use tollgate_node::Clock;
 use tollgate_telemetry::LlmCall;
@@ -28,7 +28,7 @@ const EXTENSION: &str = "jsonl";
 /// Aggregates and stores a node's call records.
 pub(crate) struct Tracker {
     /// Counts the calls for `/metrics`.
-    gateway: Option<Arc<Gateway>>,
+    api_service: Option<Arc<ApiService>>,
     stats: Mutex<CallStats>,
     waiting: Mutex<Vec<CallRecord>>,
     options: RecordOptions,
@@ -36,9 +36,9 @@ pub(crate) struct Tracker {
 
 impl Tracker {
     /// Starts the writer task, which runs until the tracker is dropped.
-    pub(crate) fn start(gateway: Arc<Gateway>, clock: Arc<dyn Clock>, options: RecordOptions) -> Arc<Self> {
-        let gateway = Some(gateway);
-        let tracker = Arc::new(Self { gateway, stats: Mutex::default(), waiting: Mutex::default(), options });
+    pub(crate) fn start(api_service: Arc<ApiService>, clock: Arc<dyn Clock>, options: RecordOptions) -> Arc<Self> {
+        let api_service = Some(api_service);
+        let tracker = Arc::new(Self { api_service, stats: Mutex::default(), waiting: Mutex::default(), options });
         tokio::spawn(write_on(Arc::downgrade(&tracker), clock));
         tracker
     }
@@ -51,8 +51,8 @@ impl Tracker {
 
     /// Counts and stores a record without adding it to the statistics, which describe latency.
     pub(crate) fn store(&self, record: CallRecord, is_slow: Option<bool>) {
-        if let Some(gateway) = &self.gateway {
-            gateway.telemetry().llm_call(&LlmCall { is_slow, ..counted(&record) });
+        if let Some(api_service) = &self.api_service {
+            api_service.telemetry().llm_call(&LlmCall { is_slow, ..counted(&record) });
         }
         let mut waiting = self.waiting.lock();
         if waiting.len() < MAX_WAITING {
@@ -148,7 +148,7 @@ mod tests {
     async fn records_are_kept_for_a_while() {
         let folder = tempfile::tempdir().expect("a folder can be made");
         let options = RecordOptions { folder: folder.path().join("calls"), retention: Duration::from_secs(2 * 3_600) };
-        let tracker = Tracker { gateway: None, stats: Mutex::default(), waiting: Mutex::default(), options };
+        let tracker = Tracker { api_service: None, stats: Mutex::default(), waiting: Mutex::default(), options };
         assert_eq!(tracker.clean_up(0).ok(), Some(0));
         for hour in 0..5 {
             tracker.note(CallRecord { at_ms: hour * HOUR_MS + 1, ..CallRecord::default() });

@@ -8,7 +8,7 @@ use redis::{Pipeline, RedisError, RedisResult, Value};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use tollgate_api::{RedisImportAnswer, RedisImportRequest};
-use tollgate_gateway::RedisImport;
+use tollgate_api_service::RedisImport;
 use tollgate_node::{Clock, Node};
 use tollgate_telemetry::Telemetry;
 

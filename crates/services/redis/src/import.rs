@@ -9,7 +9,7 @@ use futures::future::{BoxFuture, join_all};
 use redis::{FromRedisValue, Pipeline, RedisError, RedisResult, Value, cmd};
 use tokio::time::timeout;
 use tollgate_api::{FieldError, RedisImportAnswer, RedisImportRequest, RedisKey, validate_labels, validate_prefix};
-use tollgate_gateway::{ImportError, RedisImport};
+use tollgate_api_service::{ImportError, RedisImport};
 use tollgate_limiter::{Algorithm, BucketId, Costs, Limit, Limits, Matched};
 use tollgate_node::{Clock, Node};
 

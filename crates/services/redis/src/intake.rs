@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::time::Instant;
-use tollgate_gateway::{Decided, DecisionObserver};
+use tollgate_api_service::{Decided, DecisionObserver};
 use tollgate_limiter::Matched;
 use tollgate_node::{Clock, Request};
 use tollgate_telemetry::BatchOutcome;

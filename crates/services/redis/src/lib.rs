@@ -43,7 +43,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 use tollgate_api::Secret;
-use tollgate_gateway::{DecisionObserver, RedisImport, SharedLimits};
+use tollgate_api_service::{DecisionObserver, RedisImport, SharedLimits};
 use tollgate_node::{Clock, Node};
 use tollgate_telemetry::Telemetry;
 

@@ -10,7 +10,7 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use redis::{Pipeline, cmd};
 use tokio::time::{Instant, timeout};
-use tollgate_gateway::{SharedDecision, SharedLimits, SharedUnits};
+use tollgate_api_service::{SharedDecision, SharedLimits, SharedUnits};
 use tollgate_limiter::{BucketStatus, Limit};
 use tollgate_node::{Clock, Request};
 

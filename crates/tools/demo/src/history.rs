@@ -24,7 +24,7 @@ pub(crate) fn record(application: &Application, llm: &LlmProxy) {
     let (model, input_price, output_price) =
         if application.large_model { ("example-large", 3, 15) } else { ("example-small", 1, 4) };
     let usual_calls = DAY_MS.unsigned_abs() / application.interval_ms;
-    let now_ms = llm.gateway().node().wall_ms();
+    let now_ms = llm.api_service().node().wall_ms();
 
     for days_ago in 0..DAYS {
         let at_ms = now_ms - days_ago * DAY_MS;
@@ -66,6 +66,6 @@ pub(crate) async fn charge_budgets(application: &Application, api: &Api, llm: &L
     let request: AcquireRequest<'_> = serde_json::from_str(&request).expect("the request is valid");
 
     // Only the LLM proxy may charge a key, so this cannot use HTTP. After a failure, the budget starts unused.
-    drop(llm.gateway().acquire_for(None, &request, None, |_| false).await);
+    drop(llm.api_service().acquire_for(None, &request, None, |_| false).await);
     Ok(())
 }

@@ -13,7 +13,7 @@ use tollgate_api::{
     AlertRoute, AlertRuleList, AlertSeverity, AlertsAnswer, ExplainAnswer, ExplainedMetric, FiringAlert, Problem,
     RecentAlert, TestAlertAnswer, TestAlertRequest, UndeliveredMessage, WaitingMessage, validate_labels,
 };
-use tollgate_gateway::Gateway;
+use tollgate_api_service::ApiService;
 
 use crate::body::Json;
 use crate::place::Parameters;
@@ -33,11 +33,11 @@ const RULE: &str = "rule";
     get, path = "/v1/alerts",
     responses((status = 200, description = "The cluster's alerts, as known to this node", body = AlertsAnswer))
 ))]
-pub(crate) async fn list(State(gateway): State<Arc<Gateway>>) -> axum::Json<AlertsAnswer> {
-    let options = gateway.node().alert_options();
-    let evaluator = gateway.node().leader();
-    let now_ms = gateway.node().alert_time_ms();
-    axum::Json(gateway.node().read_alerts(|ledger| answer(ledger, &options, evaluator, now_ms)))
+pub(crate) async fn list(State(api_service): State<Arc<ApiService>>) -> axum::Json<AlertsAnswer> {
+    let options = api_service.node().alert_options();
+    let evaluator = api_service.node().leader();
+    let now_ms = api_service.node().alert_time_ms();
+    axum::Json(api_service.node().read_alerts(|ledger| answer(ledger, &options, evaluator, now_ms)))
 }
 
 fn answer(ledger: &Ledger, options: &AlertOptions, evaluator: Option<u64>, now_ms: i64) -> AlertsAnswer {
@@ -140,11 +140,11 @@ fn alert_severity(severity: Severity) -> AlertSeverity {
     )
 ))]
 pub(crate) async fn test(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     Json(request): Json<TestAlertRequest>,
 ) -> Result<axum::Json<TestAlertAnswer>, ProblemResponse> {
     let receiver = request.receiver;
-    let AlertOptions { policy, .. } = gateway.node().alert_options();
+    let AlertOptions { policy, .. } = api_service.node().alert_options();
     if !policy.receivers.contains(&receiver) {
         let known = if policy.receivers.is_empty() { "none".to_owned() } else { policy.receivers.join(", ") };
         let hint = hint(&receiver, &policy.receivers.iter().map(String::as_str).collect::<Vec<_>>());
@@ -152,7 +152,7 @@ pub(crate) async fn test(
     }
 
     // A failed delivery is an upstream error, so return 502 with the receiver's reason.
-    let tested = gateway.node().test_receiver(&receiver).await;
+    let tested = api_service.node().test_receiver(&receiver).await;
     let tested = tested.map_err(|error| problem(StatusCode::TOO_MANY_REQUESTS, format!("{receiver} {error}")));
     match tested.map_err(ProblemResponse)? {
         Attempt::Delivered(receipt) => Ok(axum::Json(TestAlertAnswer { receiver, receipt })),
@@ -176,11 +176,11 @@ pub(crate) async fn test(
     )
 ))]
 pub(crate) async fn explain(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     Parameters(parameters): Parameters,
 ) -> Result<axum::Json<ExplainAnswer>, ProblemResponse> {
     let subject = subject(parameters)?;
-    let options = gateway.node().alert_options();
+    let options = api_service.node().alert_options();
     if !options.rules.iter().any(|rule| rule.name == subject.rule) {
         let mut known: Vec<&str> = options.rules.iter().map(|rule| rule.name.as_str()).collect();
         known.dedup();
@@ -191,7 +191,7 @@ pub(crate) async fn explain(
             known.join(", ")
         )));
     }
-    Ok(axum::Json(explanation(&gateway, &options, subject)))
+    Ok(axum::Json(explanation(&api_service, &options, subject)))
 }
 
 /// Lists the alert rules and routes.
@@ -201,10 +201,11 @@ pub(crate) async fn explain(
     get, path = "/v1/alerts/rules",
     responses((status = 200, description = "The rules and routes", body = AlertRuleList))
 ))]
-pub(crate) async fn rules(State(gateway): State<Arc<Gateway>>) -> axum::Json<AlertRuleList> {
-    let options = gateway.node().alert_options();
+pub(crate) async fn rules(State(api_service): State<Arc<ApiService>>) -> axum::Json<AlertRuleList> {
+    let options = api_service.node().alert_options();
     let names: BTreeSet<String> = options.rules.iter().map(|rule| rule.name.clone()).collect();
-    let rules = names.into_iter().map(|rule| explanation(&gateway, &options, Subject { rule, labels: Labels::new() }));
+    let rules =
+        names.into_iter().map(|rule| explanation(&api_service, &options, Subject { rule, labels: Labels::new() }));
     let route = |route: &Route| AlertRoute {
         matchers: route.matchers.iter().map(|matcher| (matcher.label.clone(), matcher.any_of.clone())).collect(),
         receivers: route.to.clone(),
@@ -216,12 +217,12 @@ fn hint(written: &str, known: &[&str]) -> String {
     suggestion(written, known).map(|suggestion| format!(" ({suggestion})")).unwrap_or_default()
 }
 
-fn explanation(gateway: &Gateway, options: &AlertOptions, subject: Subject) -> ExplainAnswer {
+fn explanation(api_service: &ApiService, options: &AlertOptions, subject: Subject) -> ExplainAnswer {
     let of_name: Vec<&Rule> = options.rules.iter().filter(|rule| rule.name == subject.rule).collect();
-    let now_ms = gateway.node().alert_time_ms();
+    let now_ms = api_service.node().alert_time_ms();
 
     // Read the ledger once, so that the explanation is consistent.
-    let metrics = gateway.node().read_alerts(|ledger| {
+    let metrics = api_service.node().read_alerts(|ledger| {
         let hidden = ledger.suppressions_at(now_ms);
         let is_one_of_several = of_name.len() > 1;
         of_name.iter().map(|rule| explained(rule, &subject, is_one_of_several, options, &hidden)).collect()

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::http::StatusCode;
 use tollgate_api::{ANALYTICS_SCHEMA, AnalyticsAnswer};
-use tollgate_gateway::Gateway;
+use tollgate_api_service::ApiService;
 
 use crate::place::Parameters;
 use crate::respond::{ProblemResponse, bad_field, problem};
@@ -26,15 +26,15 @@ use crate::respond::{ProblemResponse, bad_field, problem};
     )
 ))]
 pub(crate) async fn get(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     parameters: Parameters,
 ) -> Result<axum::Json<AnalyticsAnswer>, ProblemResponse> {
     let [from_ms, until_ms] = parameters.only(["from_ms", "until_ms"])?;
     let (from_ms, until_ms) = (time("from_ms", from_ms, 0)?, time("until_ms", until_ms, i64::MAX)?);
-    let read = gateway.analytics().read(from_ms, until_ms).await;
+    let read = api_service.analytics().read(from_ms, until_ms).await;
     let (intervals, next_ms) =
         read.map_err(|error| problem(StatusCode::INTERNAL_SERVER_ERROR, format!("failed to read analytics: {error}")))?;
-    let node = gateway.node().number();
+    let node = api_service.node().number();
     Ok(axum::Json(AnalyticsAnswer { schema_version: ANALYTICS_SCHEMA, node, intervals, next_ms }))
 }
 

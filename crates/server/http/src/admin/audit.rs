@@ -6,8 +6,8 @@ use std::sync::Arc;
 use axum::extract::State;
 use serde_json::{Value, json};
 use tollgate_api::{AuditEntryAnswer, AuditList};
+use tollgate_api_service::ApiService;
 use tollgate_config::document_from_limit;
-use tollgate_gateway::Gateway;
 use tollgate_limiter::{Correction, Limit};
 use tollgate_llm::CacheScope;
 use tollgate_node::{AuditEntry, AuditEvent, BucketCorrection, BucketName};
@@ -146,7 +146,7 @@ fn limit(limit: Option<&Limit>) -> Option<Value> {
     )
 ))]
 pub(crate) async fn get(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     parameters: Parameters,
 ) -> Result<axum::Json<AuditList>, ProblemResponse> {
     let [before, limit] = parameters.only(["before", "limit"])?;
@@ -159,7 +159,7 @@ pub(crate) async fn get(
     if !(1..=MAX_ENTRIES).contains(&limit) {
         return Err(bad_field("limit", format!("must be from 1 to {MAX_ENTRIES}")));
     }
-    let entries = gateway
+    let entries = api_service
         .node()
         .audited(|entries| entries.rev().filter(|entry| entry.number < before).take(limit).map(audit_entry).collect());
     Ok(axum::Json(AuditList { entries }))

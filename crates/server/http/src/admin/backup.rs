@@ -6,9 +6,9 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use serde_json::json;
 use tollgate_api::{BACKUP_FORMAT, Backup, BackupProvider, Problem, TokenAnswer};
+use tollgate_api_service::{ApiService, SecretError};
 use tollgate_auth::{Scope, Tokens};
 use tollgate_config::{document_from_limit, document_from_provider, document_from_route};
-use tollgate_gateway::{Gateway, SecretError};
 use tollgate_llm::{Provider, StoredKey};
 use tollgate_node::Definitions;
 
@@ -30,13 +30,13 @@ pub(crate) const CLOSED_ID: &str = "000000000000";
         (status = 503, description = "This node has no quorum, so its state may be stale"),
     )
 ))]
-pub(crate) async fn get(State(gateway): State<Arc<Gateway>>) -> Result<axum::Json<Backup>, ProblemResponse> {
-    let Definitions { at_ms, limits, tokens, catalog } = definitions(&gateway)?;
+pub(crate) async fn get(State(api_service): State<Arc<ApiService>>) -> Result<axum::Json<Backup>, ProblemResponse> {
+    let Definitions { at_ms, limits, tokens, catalog } = definitions(&api_service)?;
 
     // Restoring a provider recreates its limits. A route without providers is invalid and could not be restored.
     let limits = limits.iter().filter(|(_, limit)| limit.name.provider().is_none());
     let routes = catalog.routes().iter().filter(|(_, route)| !route.providers.is_empty());
-    let providers = catalog.providers().iter().map(|(id, provider)| backup_provider(&gateway, id, provider));
+    let providers = catalog.providers().iter().map(|(id, provider)| backup_provider(&api_service, id, provider));
     Ok(axum::Json(Backup {
         format: BACKUP_FORMAT,
         version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -45,7 +45,7 @@ pub(crate) async fn get(State(gateway): State<Arc<Gateway>>) -> Result<axum::Jso
         providers: providers.collect::<Result<_, _>>()?,
         routes: routes.map(|(name, route)| document_from_route(name, route)).collect(),
         tokens: tokens.iter().map(|(id, token)| tokens::answer(id, token)).chain(closed_marker(&tokens)).collect(),
-        size_bounds: size_bounds::all(&gateway),
+        size_bounds: size_bounds::all(&api_service),
     }))
 }
 
@@ -57,12 +57,12 @@ fn closed_marker(tokens: &Tokens) -> Option<TokenAnswer> {
 }
 
 /// The cluster's current definitions.
-pub(crate) fn definitions(gateway: &Gateway) -> Result<Definitions, Problem> {
+pub(crate) fn definitions(api_service: &ApiService) -> Result<Definitions, Problem> {
     let stale = |reason| problem(StatusCode::SERVICE_UNAVAILABLE, format!("{reason}; use a node that is ready"));
-    gateway.node().definitions().map_err(stale)
+    api_service.node().definitions().map_err(stale)
 }
 
-fn backup_provider(gateway: &Gateway, id: &str, provider: &Provider) -> Result<BackupProvider, Problem> {
+fn backup_provider(api_service: &ApiService, id: &str, provider: &Provider) -> Result<BackupProvider, Problem> {
     let encode = |what: &str, sealed: Result<Option<StoredKey>, SecretError>| match sealed {
         Ok(sealed) => Ok(sealed.map(|sealed| serde_json::to_string(&sealed).expect("a sealed key is JSON"))),
         Err(error) => Err(problem(
@@ -70,10 +70,10 @@ fn backup_provider(gateway: &Gateway, id: &str, provider: &Provider) -> Result<B
             format!("cannot read the {what} of provider {id}: {error}; use another node, or set the {what} again"),
         )),
     };
-    let credentials = provider.proxy.as_ref().map_or(Ok(None), |proxy| gateway.export_proxy_credentials(id, proxy));
+    let credentials = provider.proxy.as_ref().map_or(Ok(None), |proxy| api_service.export_proxy_credentials(id, proxy));
     Ok(BackupProvider {
         provider: document_from_provider(id, provider),
-        sealed_key: encode("key", gateway.export_key(id, provider))?,
+        sealed_key: encode("key", api_service.export_key(id, provider))?,
         sealed_proxy_credentials: encode("proxy credentials", credentials)?,
     })
 }

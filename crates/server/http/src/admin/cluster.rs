@@ -6,7 +6,7 @@ use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use tollgate_api::{AddNodeRequest, ClusterAnswer, NodeAnswer, NodeDuty, Problem, ShardAnswer, SurvivalAnswer};
-use tollgate_gateway::{Gateway, JoinTokenError};
+use tollgate_api_service::{ApiService, JoinTokenError};
 use tollgate_node::{ChangeError, ClusterStatus, Duty, NodeId, NodeStatus, ShardStatus, Survival};
 
 use crate::body::{Json, OptionalJson};
@@ -51,8 +51,8 @@ fn shard_answer(shard: ShardStatus) -> ShardAnswer {
 }
 
 /// Returns this node's current view of the cluster.
-fn now(gateway: &Gateway) -> axum::Json<ClusterAnswer> {
-    axum::Json(cluster_answer(gateway.node().cluster_status(), gateway.node().survival()))
+fn now(api_service: &ApiService) -> axum::Json<ClusterAnswer> {
+    axum::Json(cluster_answer(api_service.node().cluster_status(), api_service.node().survival()))
 }
 
 fn node_id(Name(text): &Name) -> Result<NodeId, ProblemResponse> {
@@ -75,8 +75,8 @@ fn refused(id: NodeId, error: &ChangeError) -> ProblemResponse {
     get, path = "/v1/cluster",
     responses((status = 200, description = "The cluster status", body = ClusterAnswer))
 ))]
-pub(crate) async fn get(State(gateway): State<Arc<Gateway>>) -> axum::Json<ClusterAnswer> {
-    now(&gateway)
+pub(crate) async fn get(State(api_service): State<Arc<ApiService>>) -> axum::Json<ClusterAnswer> {
+    now(&api_service)
 }
 
 /// Registers a node.
@@ -94,14 +94,14 @@ pub(crate) async fn get(State(gateway): State<Arc<Gateway>>) -> axum::Json<Clust
     )
 ))]
 pub(crate) async fn add(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     Json(request): Json<AddNodeRequest>,
 ) -> Result<Response, ProblemResponse> {
     request.validate().map_err(Problem::from)?;
     let AddNodeRequest { id, peer } = request;
-    let created = gateway.node().add_node(id, peer).await.map_err(|error| refused(id, &error))?;
+    let created = api_service.node().add_node(id, peer).await.map_err(|error| refused(id, &error))?;
     let status = if created { StatusCode::CREATED } else { StatusCode::OK };
-    Ok((status, now(&gateway)).into_response())
+    Ok((status, now(&api_service)).into_response())
 }
 
 /// Removes a node.
@@ -123,7 +123,7 @@ pub(crate) async fn add(
     )
 ))]
 pub(crate) async fn remove(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     name: Name,
     uri: Uri,
 ) -> Result<Response, ProblemResponse> {
@@ -131,13 +131,13 @@ pub(crate) async fn remove(
 
     // For compatibility, this route accepts unknown query parameters.
     let is_forced = uri.query().unwrap_or_default().split('&').any(|pair| pair == "force=true");
-    if !is_forced && let Some(risk) = gateway.node().removal_risk(id).await {
+    if !is_forced && let Some(risk) = api_service.node().removal_risk(id).await {
         let detail =
             format!("without node {id}, {risk}; start or add a node first, or confirm with --force (`?force=true`)");
         return Err(problem(StatusCode::CONFLICT, detail).into());
     }
-    gateway.node().remove_node(id).await.map_err(|error| refused(id, &error))?;
-    Ok((StatusCode::ACCEPTED, now(&gateway)).into_response())
+    api_service.node().remove_node(id).await.map_err(|error| refused(id, &error))?;
+    Ok((StatusCode::ACCEPTED, now(&api_service)).into_response())
 }
 
 /// Drains a node.
@@ -155,12 +155,12 @@ pub(crate) async fn remove(
     )
 ))]
 pub(crate) async fn drain(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     name: Name,
 ) -> Result<axum::Json<ClusterAnswer>, ProblemResponse> {
     let id = node_id(&name)?;
-    gateway.node().set_draining(id, true).await.map_err(|error| refused(id, &error))?;
-    Ok(now(&gateway))
+    api_service.node().set_draining(id, true).await.map_err(|error| refused(id, &error))?;
+    Ok(now(&api_service))
 }
 
 /// Stops draining a node, or cancels its removal.
@@ -177,12 +177,12 @@ pub(crate) async fn drain(
     )
 ))]
 pub(crate) async fn undrain(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     name: Name,
 ) -> Result<axum::Json<ClusterAnswer>, ProblemResponse> {
     let id = node_id(&name)?;
-    gateway.node().resume_node(id).await.map_err(|error| refused(id, &error))?;
-    Ok(now(&gateway))
+    api_service.node().resume_node(id).await.map_err(|error| refused(id, &error))?;
+    Ok(now(&api_service))
 }
 
 /// The body of a request that cannot be undone, so that an option such as `dry_run` is not ignored.
@@ -204,13 +204,13 @@ pub(crate) struct NoOptions {}
     )
 ))]
 pub(crate) async fn finalize(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     parameters: Parameters,
     OptionalJson(NoOptions {}): OptionalJson<NoOptions>,
 ) -> Result<Response, ProblemResponse> {
     let [] = parameters.only([])?;
-    let is_new = gateway.node().finalize_upgrade().await.map_err(|error| change_problem(&error))?;
-    Ok((if is_new { StatusCode::ACCEPTED } else { StatusCode::OK }, now(&gateway)).into_response())
+    let is_new = api_service.node().finalize_upgrade().await.map_err(|error| change_problem(&error))?;
+    Ok((if is_new { StatusCode::ACCEPTED } else { StatusCode::OK }, now(&api_service)).into_response())
 }
 
 /// Drains this node until its process exits.
@@ -220,10 +220,10 @@ pub(crate) async fn finalize(
     post, path = "/v1/drain",
     responses((status = 200, description = "The node has transferred all leadership that other nodes can take", body = ClusterAnswer))
 ))]
-pub(crate) async fn drain_process(State(gateway): State<Arc<Gateway>>) -> axum::Json<ClusterAnswer> {
+pub(crate) async fn drain_process(State(api_service): State<Arc<ApiService>>) -> axum::Json<ClusterAnswer> {
     tracing::info!("draining until the process ends");
-    gateway.node().drain().await;
-    now(&gateway)
+    api_service.node().drain().await;
+    now(&api_service)
 }
 
 /// Creates a join token.
@@ -237,8 +237,8 @@ pub(crate) async fn drain_process(State(gateway): State<Arc<Gateway>>) -> axum::
         (status = 503, description = "The node cannot listen for peers, or the token could not be committed"),
     )
 ))]
-pub(crate) async fn make_token(State(gateway): State<Arc<Gateway>>) -> Result<Response, ProblemResponse> {
-    let made = gateway.make_join_token().await.map_err(|error| {
+pub(crate) async fn make_token(State(api_service): State<Arc<ApiService>>) -> Result<Response, ProblemResponse> {
+    let made = api_service.make_join_token().await.map_err(|error| {
         let status = match error {
             JoinTokenError::ByCertificates | JoinTokenError::WithoutKey => StatusCode::CONFLICT,
             JoinTokenError::CannotOpen { .. } | JoinTokenError::NotNoted(_) => StatusCode::SERVICE_UNAVAILABLE,

@@ -33,8 +33,8 @@ pub(crate) async fn get(Extension(stats): Extension<Arc<ClusterStats>>) -> JsonB
 }
 
 async fn gather(stats: &ClusterStats) -> Facts {
-    let node = stats.gateway.node();
-    let reports = stats.gateway.telemetry().survey().ask(node, FACTS_TOPIC, Vec::new(), DEADLINE).await;
+    let node = stats.api_service.node();
+    let reports = stats.api_service.telemetry().survey().ask(node, FACTS_TOPIC, Vec::new(), DEADLINE).await;
     let Gathered { replies: nodes, mut missing } = reports.decode(|bytes| serde_json::from_slice(bytes).ok());
     for member in &mut missing {
         if member.reason == MissingReason::Timeout && node.peer_lacks(member.node, Feature::Regions) {

@@ -10,7 +10,7 @@ use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use futures::stream::{StreamExt, unfold};
 use tollgate_api::{FullBackupAnswer, FullBackupReport};
-use tollgate_gateway::{Gateway, SecretError};
+use tollgate_api_service::{ApiService, SecretError};
 use tollgate_node::{BackupError, FullBackup};
 
 use crate::body::Json;
@@ -35,24 +35,24 @@ const MAX_SKEW_MS: i64 = 600_000;
     )
 ))]
 pub(crate) async fn get(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     parameters: Parameters,
 ) -> Result<Response, ProblemResponse> {
     let [] = parameters.only([])?;
-    let Some(keys) = gateway.secrets().keys() else {
+    let Some(keys) = api_service.secrets().keys() else {
         let detail = format!("a full backup is encrypted with the master key, but {}", SecretError::NoMasterKey);
         return Err(problem(StatusCode::UNPROCESSABLE_ENTITY, detail).into());
     };
 
     // The cluster's real key could not open the backup.
-    let catalog = gateway.node().catalog();
+    let catalog = api_service.node().catalog();
     let stored = || catalog.providers().values().filter_map(|provider| provider.api_key.as_ref());
-    if stored().next().is_some() && stored().all(|key| gateway.secrets().open(key).is_err()) {
+    if stored().next().is_some() && stored().all(|key| api_service.secrets().open(key).is_err()) {
         let detail = "this node's master key is not the cluster's: it decrypts none of the providers' API keys";
         return Err(problem(StatusCode::UNPROCESSABLE_ENTITY, detail).into());
     }
 
-    let backup = gateway.node().full_backup(keys).await.map_err(|error| {
+    let backup = api_service.node().full_backup(keys).await.map_err(|error| {
         let status = match error {
             BackupError::Busy => StatusCode::CONFLICT,
             BackupError::Upgrading | BackupError::Unavailable(_) => StatusCode::SERVICE_UNAVAILABLE,
@@ -80,10 +80,10 @@ pub(crate) async fn get(
     )
 ))]
 pub(crate) async fn report(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     Json(FullBackupReport { cluster, taken_ms }): Json<FullBackupReport>,
 ) -> Result<axum::Json<FullBackupAnswer>, ProblemResponse> {
-    let node = gateway.node();
+    let node = api_service.node();
     if cluster != format!("{:032x}", node.cluster()) {
         return Err(bad_field("cluster", "is not the ID of this cluster"));
     }

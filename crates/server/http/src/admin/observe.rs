@@ -9,7 +9,7 @@ use axum::http::header::{CONNECTION, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use tollgate_alerts::sample::Redis;
 use tollgate_api::{ComponentHealth, Health, HealthStatus, Problem};
-use tollgate_gateway::Gateway;
+use tollgate_api_service::ApiService;
 use tollgate_node::{Node, NotReady};
 use tollgate_storage::StorageHealth;
 use tollgate_telemetry::Figures;
@@ -24,8 +24,8 @@ use crate::respond::ProblemResponse;
         (status = 503, description = "The node cannot serve requests", body = Health),
     )
 ))]
-pub(crate) async fn health(State(gateway): State<Arc<Gateway>>) -> Response {
-    let health = node_health(&gateway);
+pub(crate) async fn health(State(api_service): State<Arc<ApiService>>) -> Response {
+    let health = node_health(&api_service);
     let status = match health.status {
         HealthStatus::Ok | HealthStatus::Degraded => StatusCode::OK,
         HealthStatus::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
@@ -42,18 +42,18 @@ pub(crate) async fn health_at_start(State(detail): State<String>) -> Response {
 }
 
 /// Returns the health of a node and its components.
-pub fn node_health(gateway: &Gateway) -> Health {
-    let node = gateway.node();
+pub fn node_health(api_service: &ApiService) -> Health {
+    let node = api_service.node();
     let needed = [("raft", raft_health(node)), ("store", store_health(node))];
     let can_serve = needed.iter().all(|(_, component)| component.status == HealthStatus::Ok);
 
     // The node can serve requests without Redis.
-    let redis = gateway.telemetry().parts().redis.map(|redis| ("redis", redis_health(redis)));
+    let redis = api_service.telemetry().parts().redis.map(|redis| ("redis", redis_health(redis)));
     // Decisions do not depend on job queues either.
-    let jobs = (node.job_groups() > 0).then(|| ("jobs", job_health(gateway)));
+    let jobs = (node.job_groups() > 0).then(|| ("jobs", job_health(api_service)));
     // A full node still serves its existing buckets.
     let memory = node.is_full().then(|| ("memory", no_room(node)));
-    let audit = gateway.telemetry().audit_file_error().map(|error| ("audit", component(Some(error))));
+    let audit = api_service.telemetry().audit_file_error().map(|error| ("audit", component(Some(error))));
     let beside: Vec<_> = redis.into_iter().chain(jobs).chain(memory).chain(audit).collect();
     let misses_one = beside.iter().any(|(_, component)| component.status != HealthStatus::Ok);
     let status = match (can_serve, misses_one) {
@@ -82,12 +82,12 @@ fn component(wrong: Option<String>) -> ComponentHealth {
     ComponentHealth { status, detail: wrong }
 }
 
-fn job_health(gateway: &Gateway) -> ComponentHealth {
-    let silent = gateway.node().unserved_job_groups();
+fn job_health(api_service: &ApiService) -> ComponentHealth {
+    let silent = api_service.node().unserved_job_groups();
     let wrong = if silent > 0 {
         Some(format!("{silent} job groups have no leader that can commit"))
     } else {
-        let queue = gateway.telemetry().queue_without_workers();
+        let queue = api_service.telemetry().queue_without_workers();
         queue.map(|queue| format!("queue {queue} has waiting messages but no live workers"))
     };
     component(wrong)
@@ -125,13 +125,13 @@ fn store_health(node: &Node) -> ComponentHealth {
         (status = 503, description = "The node is not ready"),
     )
 ))]
-pub(crate) async fn ready(State(gateway): State<Arc<Gateway>>) -> Result<&'static str, ProblemResponse> {
+pub(crate) async fn ready(State(api_service): State<Arc<ApiService>>) -> Result<&'static str, ProblemResponse> {
     let status = StatusCode::SERVICE_UNAVAILABLE.as_u16();
     let not_ready = |reason: NotReady| {
-        let doubt = gateway.node().region_doubt().filter(|_| reason == NotReady::RegionPending);
+        let doubt = api_service.node().region_doubt().filter(|_| reason == NotReady::RegionPending);
         Problem::new(status, "Not ready", doubt.unwrap_or_else(|| reason.to_string()))
     };
-    Ok(gateway.node().readiness().map(|()| "ready\n").map_err(not_ready)?)
+    Ok(api_service.node().readiness().map(|()| "ready\n").map_err(not_ready)?)
 }
 
 /// Returns Prometheus metrics.
@@ -141,22 +141,22 @@ pub(crate) async fn ready(State(gateway): State<Arc<Gateway>>) -> Result<&'stati
     get, path = "/metrics",
     responses((status = 200, description = "The metrics in Prometheus text format", body = String, content_type = "text/plain"))
 ))]
-pub(crate) async fn metrics(State(gateway): State<Arc<Gateway>>) -> Response {
+pub(crate) async fn metrics(State(api_service): State<Arc<ApiService>>) -> Response {
     let figures = Figures {
-        buckets: gateway.node().buckets_held(),
-        bucket_bytes: gateway.node().bucket_bytes(),
-        is_full: gateway.node().is_full(),
-        limits: gateway.node().limits().len(),
-        shards_led: gateway.node().shard_status().iter().filter(|shard| shard.leads).count(),
-        store_healthy: gateway.node().storage_health().is_healthy(),
-        last_backup_ms: gateway.node().history().last_backup_ms,
+        buckets: api_service.node().buckets_held(),
+        bucket_bytes: api_service.node().bucket_bytes(),
+        is_full: api_service.node().is_full(),
+        limits: api_service.node().limits().len(),
+        shards_led: api_service.node().shard_status().iter().filter(|shard| shard.leads).count(),
+        store_healthy: api_service.node().storage_health().is_healthy(),
+        last_backup_ms: api_service.node().history().last_backup_ms,
     };
 
     // The sampler sets the gauge too, but up to a second after the first degraded response.
-    if gateway.node().lacks_any_quorum() {
-        gateway.telemetry().fallback(true);
+    if api_service.node().lacks_any_quorum() {
+        api_service.telemetry().fallback(true);
     }
-    gateway.telemetry().know(&gateway.node().limits());
-    let text = gateway.telemetry().render(&figures);
+    api_service.telemetry().know(&api_service.node().limits());
+    let text = api_service.telemetry().render(&figures);
     ([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text).into_response()
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::http::StatusCode;
 use tollgate_api::{Problem, RedisImportAnswer, RedisImportRequest};
-use tollgate_gateway::{Gateway, ImportError};
+use tollgate_api_service::{ApiService, ImportError};
 
 use crate::body::Json;
 use crate::respond::{ProblemResponse, problem};
@@ -23,10 +23,10 @@ use crate::respond::{ProblemResponse, problem};
     )
 ))]
 pub(crate) async fn import(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     Json(request): Json<RedisImportRequest>,
 ) -> Result<axum::Json<RedisImportAnswer>, ProblemResponse> {
-    gateway.import(&request).await.map(axum::Json).map_err(|error| match error {
+    api_service.import(&request).await.map(axum::Json).map_err(|error| match error {
         ImportError::Invalid(error) => Problem::from(error).into(),
         ImportError::Absent | ImportError::Busy => problem(StatusCode::CONFLICT, error.to_string()).into(),
         ImportError::Unavailable | ImportError::Late | ImportError::Failed(_) => {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::http::StatusCode;
 use tollgate_api::{ReplicationAnswer, ReplicationRequest};
-use tollgate_gateway::Gateway;
+use tollgate_api_service::ApiService;
 use tollgate_node::{Duty, MAX_REPLICATION};
 
 use crate::body::Json;
@@ -20,8 +20,8 @@ const REDUNDANT: u32 = 3;
     get, path = "/v1/cluster/replication",
     responses((status = 200, description = "The replication factor", body = ReplicationAnswer))
 ))]
-pub(crate) async fn get(State(gateway): State<Arc<Gateway>>) -> axum::Json<ReplicationAnswer> {
-    let node = gateway.node();
+pub(crate) async fn get(State(api_service): State<Arc<ApiService>>) -> axum::Json<ReplicationAnswer> {
+    let node = api_service.node();
     axum::Json(ReplicationAnswer { replication: node.replication(), is_balanced: node.survival().is_balanced })
 }
 
@@ -40,11 +40,11 @@ pub(crate) async fn get(State(gateway): State<Arc<Gateway>>) -> axum::Json<Repli
     )
 ))]
 pub(crate) async fn put(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     parameters: Parameters,
     Json(ReplicationRequest { replication, force }): Json<ReplicationRequest>,
 ) -> Result<(StatusCode, axum::Json<ReplicationAnswer>), ProblemResponse> {
-    let ([], node) = (parameters.only([])?, gateway.node());
+    let ([], node) = (parameters.only([])?, api_service.node());
     if !(1..=MAX_REPLICATION).contains(&replication) {
         return Err(bad_field("replication", format!("must be from 1 to {MAX_REPLICATION}")));
     }

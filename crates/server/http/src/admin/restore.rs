@@ -12,12 +12,12 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::http::StatusCode;
 use tollgate_api::{BackupProvider, FieldError, Problem, RestoreAnswer, Secret};
+use tollgate_api_service::{ApiService, ProviderSecrets, SecretError};
 use tollgate_auth::ENDED_SESSION;
 use tollgate_config::{
     ConfiguredProvider, document_from_limit, document_from_provider, limit_from_document, provider_from_document,
     proxy_credentials, route_from_document,
 };
-use tollgate_gateway::{Gateway, ProviderSecrets, SecretError};
 use tollgate_limiter::Limit;
 use tollgate_llm::{MAX_PROVIDERS, MAX_ROUTES, Route, StoredKey};
 use tollgate_node::{ChangeError, Definitions, MAX_LIMITS, SizeBounds};
@@ -55,7 +55,7 @@ use crate::respond::{ProblemResponse, bad_field, change_problem, problem};
     )
 ))]
 pub(crate) async fn post(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     parameters: Parameters,
     Raw(body): Raw,
 ) -> Result<axum::Json<RestoreAnswer>, ProblemResponse> {
@@ -70,13 +70,13 @@ pub(crate) async fn post(
     backup.tokens.retain(|token| !token.id.starts_with(ENDED_SESSION));
     let limits = each("limits", &backup.limits, |limit| &limit.name, limit_from_document)?;
     let providers =
-        each("providers", &backup.providers, |entry| &entry.provider.id, |entry| read_provider(&gateway, entry))?;
+        each("providers", &backup.providers, |entry| &entry.provider.id, |entry| read_provider(&api_service, entry))?;
     let routes = each("routes", &backup.routes, |route| &route.name, route_from_document)?;
     let bounds = each("size_bounds", &backup.size_bounds, |entry| &entry.lane, size_bounds::read)?;
-    let tokens = each("tokens", &backup.tokens, |token| &token.id, |token| NewToken::read(&gateway, token))?;
+    let tokens = each("tokens", &backup.tokens, |token| &token.id, |token| NewToken::read(&api_service, token))?;
 
     // Routes need their providers. Tokens come last: their secrets are lost if a later step fails.
-    let present = backup::definitions(&gateway)?;
+    let present = backup::definitions(&api_service)?;
     let catalog = &present.catalog;
     let new_limits = limits.iter().filter(|limit| present.limits.get(limit.name.as_str()).is_none()).count();
     let new_providers = providers.iter().filter(|entry| catalog.provider(&entry.id).is_none()).count();
@@ -88,14 +88,14 @@ pub(crate) async fn post(
         return Err(change_problem(&ChangeError::TooManyProviders).into());
     }
 
-    let mut restore = Restore { gateway: &gateway, present, replaces, answer: RestoreAnswer::default() };
+    let mut restore = Restore { api_service: &api_service, present, replaces, answer: RestoreAnswer::default() };
     restore.limits(limits).await?;
     restore.providers(providers).await?;
     restore.routes(routes).await?;
     restore.size_bounds(bounds).await?;
-    reissue::issue(&gateway, tokens, includes_revoked, &mut restore.answer).await?;
+    reissue::issue(&api_service, tokens, includes_revoked, &mut restore.answer).await?;
 
-    let (limits, catalog) = (gateway.node().limits(), gateway.node().catalog());
+    let (limits, catalog) = (api_service.node().limits(), api_service.node().catalog());
     restore.answer.skipped.extend(omissions.iter().filter_map(|omission| omission.report(&limits, &catalog)));
     Ok(axum::Json(restore.answer))
 }
@@ -122,11 +122,11 @@ fn each<D, T>(
     Ok(values)
 }
 
-fn read_provider(gateway: &Gateway, entry: &BackupProvider) -> Result<ConfiguredProvider, FieldError> {
+fn read_provider(api_service: &ApiService, entry: &BackupProvider) -> Result<ConfiguredProvider, FieldError> {
     let (id, provider) = provider_from_document(&entry.provider).map_err(|error| error.within("provider"))?;
-    let api_key = unseal("sealed_key", entry.sealed_key.as_deref(), |key| gateway.import_key(&id, &provider, key))?;
+    let api_key = unseal("sealed_key", entry.sealed_key.as_deref(), |key| api_service.import_key(&id, &provider, key))?;
     let credentials = unseal("sealed_proxy_credentials", entry.sealed_proxy_credentials.as_deref(), |sealed| {
-        gateway.import_proxy_credentials(&id, &provider, sealed)
+        api_service.import_proxy_credentials(&id, &provider, sealed)
     })?;
     Ok(ConfiguredProvider {
         id,
@@ -153,7 +153,7 @@ fn unseal(
 
 /// A restore in progress.
 struct Restore<'a> {
-    gateway: &'a Gateway,
+    api_service: &'a ApiService,
     /// The cluster's definitions before the restore.
     present: Definitions,
     /// True if definitions that differ are replaced.
@@ -179,10 +179,10 @@ impl Restore<'_> {
             let present = self.present.limits.get(limit.name.as_str());
             let is_equal = present.map(|(_, present)| document_from_limit(present) == document_from_limit(&limit));
             if self.writes(format!("limit {}", limit.name), is_equal) {
-                self.gateway.node().put_limit(limit).await.map_err(|error| change_problem(&error))?;
+                self.api_service.node().put_limit(limit).await.map_err(|error| change_problem(&error))?;
             }
         }
-        self.gateway.telemetry().know(&self.gateway.node().limits());
+        self.api_service.telemetry().know(&self.api_service.node().limits());
         Ok(())
     }
 
@@ -197,7 +197,7 @@ impl Restore<'_> {
             if self.writes(format!("provider {id}"), is_equal) {
                 let secrets =
                     ProviderSecrets { api_key: api_key.as_ref(), proxy_credentials: proxy_credentials.as_ref() };
-                self.gateway.apply_provider(&id, &provider, secrets).await.map_err(|error| refused(&error))?;
+                self.api_service.apply_provider(&id, &provider, secrets).await.map_err(|error| refused(&error))?;
             }
         }
         Ok(())
@@ -207,7 +207,7 @@ impl Restore<'_> {
         for (name, route) in routes {
             let is_equal = self.present.catalog.routes().get(&name).map(|present| *present == route);
             if self.writes(format!("route {name}"), is_equal) {
-                self.gateway.node().put_route(name, route).await.map_err(|error| change_problem(&error))?;
+                self.api_service.node().put_route(name, route).await.map_err(|error| change_problem(&error))?;
             }
         }
         Ok(())
@@ -215,9 +215,9 @@ impl Restore<'_> {
 
     async fn size_bounds(&mut self, lanes: Vec<(String, SizeBounds)>) -> Result<(), ProblemResponse> {
         for (lane, bounds) in lanes {
-            let is_equal = self.gateway.node().guard().size_bounds().get(&lane).map(|present| *present == bounds);
+            let is_equal = self.api_service.node().guard().size_bounds().get(&lane).map(|present| *present == bounds);
             if self.writes(format!("size bounds of {lane}"), is_equal) {
-                size_bounds::commit(self.gateway, &lane, Some(bounds)).await?;
+                size_bounds::commit(self.api_service, &lane, Some(bounds)).await?;
             }
         }
         Ok(())

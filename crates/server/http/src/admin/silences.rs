@@ -13,7 +13,7 @@ use tollgate_node::ChangeError;
 use crate::body::Json;
 use crate::place::Name;
 use crate::respond::{ProblemResponse, bad_field, change_problem, not_found};
-use tollgate_gateway::Gateway;
+use tollgate_api_service::ApiService;
 
 /// Maximum time until a silence ends, in milliseconds. Disable a rule to mute its alerts permanently.
 const LONGEST_MS: i64 = 366 * 24 * 60 * 60 * 1_000;
@@ -33,22 +33,22 @@ const LONGEST_MS: i64 = 366 * 24 * 60 * 60 * 1_000;
     )
 ))]
 pub(crate) async fn add(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     Json(request): Json<SilenceRequest>,
 ) -> Result<Response, ProblemResponse> {
     request.validate().map_err(Problem::from)?;
-    let now_ms = gateway.node().alert_time_ms();
+    let now_ms = api_service.node().alert_time_ms();
     let silence = silence(request, now_ms)?;
 
     // A custom rule may be configured only on other nodes.
-    let mut vocabulary = gateway.node().alert_vocabulary();
+    let mut vocabulary = api_service.node().alert_vocabulary();
     if vocabulary.check(&silence.matchers).is_err() {
-        let rules = gateway.node().peer_alert_rules().await;
+        let rules = api_service.node().peer_alert_rules().await;
         vocabulary.rules.extend(rules);
     }
     let checked = vocabulary.check(&silence.matchers);
     checked.map_err(|Unmatchable { label, problem }| bad_field(&format!("matchers.{label}"), problem))?;
-    let id = gateway.node().put_silence(silence.clone()).await.map_err(|error| change_problem(&error))?;
+    let id = api_service.node().put_silence(silence.clone()).await.map_err(|error| change_problem(&error))?;
     let answer = silence_answer(id, silence, now_ms);
     Ok((StatusCode::CREATED, [(LOCATION, format!("/v1/silences/{id}"))], axum::Json(answer)).into_response())
 }
@@ -89,14 +89,14 @@ fn silence_answer(id: u64, silence: Silence, now_ms: i64) -> SilenceAnswer {
 
 /// Lists active and scheduled silences.
 #[cfg_attr(test, utoipa::path(get, path = "/v1/silences", responses((status = 200, description = "The silences", body = SilenceList))))]
-pub(crate) async fn list(State(gateway): State<Arc<Gateway>>) -> axum::Json<SilenceList> {
-    axum::Json(SilenceList { silences: all(&gateway) })
+pub(crate) async fn list(State(api_service): State<Arc<ApiService>>) -> axum::Json<SilenceList> {
+    axum::Json(SilenceList { silences: all(&api_service) })
 }
 
-fn all(gateway: &Gateway) -> Vec<SilenceAnswer> {
-    let now_ms = gateway.node().alert_time_ms();
+fn all(api_service: &ApiService) -> Vec<SilenceAnswer> {
+    let now_ms = api_service.node().alert_time_ms();
     let answer = |(id, silence): (u64, &Silence)| silence_answer(id, silence.clone(), now_ms);
-    gateway.node().read_alerts(|ledger| ledger.silences(now_ms).map(answer).collect())
+    api_service.node().read_alerts(|ledger| ledger.silences(now_ms).map(answer).collect())
 }
 
 /// Returns an active or scheduled silence.
@@ -109,11 +109,11 @@ fn all(gateway: &Gateway) -> Vec<SilenceAnswer> {
     )
 ))]
 pub(crate) async fn get(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     name: Name,
 ) -> Result<axum::Json<SilenceAnswer>, ProblemResponse> {
     let id = number(&name)?;
-    let silence = all(&gateway).into_iter().find(|silence| silence.id == id);
+    let silence = all(&api_service).into_iter().find(|silence| silence.id == id);
     silence.map(axum::Json).ok_or_else(|| unknown(id))
 }
 
@@ -127,9 +127,12 @@ pub(crate) async fn get(
         (status = 503, description = "The change could not be committed"),
     )
 ))]
-pub(crate) async fn delete(State(gateway): State<Arc<Gateway>>, name: Name) -> Result<StatusCode, ProblemResponse> {
+pub(crate) async fn delete(
+    State(api_service): State<Arc<ApiService>>,
+    name: Name,
+) -> Result<StatusCode, ProblemResponse> {
     let id = number(&name)?;
-    let ended = gateway.node().end_silence(id).await;
+    let ended = api_service.node().end_silence(id).await;
     ended.map_err(|error| match error {
         ChangeError::UnknownSilence => unknown(id),
         error => change_problem(&error).into(),

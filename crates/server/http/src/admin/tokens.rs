@@ -6,8 +6,8 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use tollgate_api::{Problem, TokenAnswer, TokenList, TokenRequest, TokenScope};
+use tollgate_api_service::ApiService;
 use tollgate_auth::{Scope, Scopes, Token};
-use tollgate_gateway::Gateway;
 
 use crate::body::Json;
 use crate::llm::keys;
@@ -62,17 +62,17 @@ pub(crate) fn answer(id: &str, token: &Token) -> TokenAnswer {
     )
 ))]
 pub(crate) async fn create(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     Json(request): Json<TokenRequest>,
 ) -> Result<Response, ProblemResponse> {
     request.validate().map_err(Problem::from)?;
-    if keys::exists(&gateway, &request.name) {
+    if keys::exists(&api_service, &request.name) {
         let detail = "a key has this name, and the token would share its budgets; choose another name";
         return Err(problem(StatusCode::CONFLICT, detail).with_field("name").into());
     }
     let prefixes = request.bound_prefixes();
     let scopes: Scopes = request.scopes.into_iter().map(scope).collect();
-    let made = gateway.make_token(request.name, scopes, |token| {
+    let made = api_service.make_token(request.name, scopes, |token| {
         token.prefixes = prefixes;
         token.labels = request.labels;
         token.expires_ms = request.ttl_ms.map(|ttl_ms| token.created_ms.saturating_add_unsigned(ttl_ms));
@@ -84,8 +84,8 @@ pub(crate) async fn create(
 
 /// Lists API tokens, without their secrets.
 #[cfg_attr(test, utoipa::path(get, path = "/v1/tokens", responses((status = 200, description = "All tokens", body = TokenList))))]
-pub(crate) async fn list(State(gateway): State<Arc<Gateway>>) -> axum::Json<TokenList> {
-    let tokens = gateway.node().tokens();
+pub(crate) async fn list(State(api_service): State<Arc<ApiService>>) -> axum::Json<TokenList> {
+    let tokens = api_service.node().tokens();
     axum::Json(TokenList { tokens: tokens.iter().map(|(id, token)| answer(id, token)).collect() })
 }
 
@@ -100,7 +100,10 @@ pub(crate) async fn list(State(gateway): State<Arc<Gateway>>) -> axum::Json<Toke
         (status = 503, description = "The change could not be committed"),
     )
 ))]
-pub(crate) async fn revoke(State(gateway): State<Arc<Gateway>>, Name(id): Name) -> Result<StatusCode, ProblemResponse> {
-    gateway.node().revoke_token(id).await.map_err(|error| change_problem(&error))?;
+pub(crate) async fn revoke(
+    State(api_service): State<Arc<ApiService>>,
+    Name(id): Name,
+) -> Result<StatusCode, ProblemResponse> {
+    api_service.node().revoke_token(id).await.map_err(|error| change_problem(&error))?;
     Ok(StatusCode::NO_CONTENT)
 }

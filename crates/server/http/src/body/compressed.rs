@@ -6,7 +6,7 @@ use axum::http::header::CONTENT_ENCODING;
 use axum::http::{HeaderMap, StatusCode};
 use flate2::bufread::MultiGzDecoder;
 use tollgate_api::Problem;
-use tollgate_gateway::{FREE_BYTES, HeldBytes};
+use tollgate_api_service::{FREE_BYTES, HeldBytes};
 
 use super::{MAX_CALL_BYTES, OVERHEAD_BYTES, too_large};
 use crate::respond::{over_budget, problem};

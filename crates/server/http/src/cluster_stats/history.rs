@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::Extension;
 use tollgate_alerts::sample::Requests;
 use tollgate_api::OverviewHistory;
-use tollgate_gateway::Gateway;
+use tollgate_api_service::ApiService;
 use tollgate_node::{NodeId, decode, encode};
 use tollgate_telemetry::Gathered;
 
@@ -49,14 +49,14 @@ pub(crate) async fn get(
     Ok(render_latest(history, seconds.div_ceil(step_s)))
 }
 
-pub(super) fn report(gateway: &Gateway, request: &[u8]) -> Option<Vec<u8>> {
+pub(super) fn report(api_service: &ApiService, request: &[u8]) -> Option<Vec<u8>> {
     let [age_s, step_s] = decode::<[u8; 2]>(request).ok()?.map(usize::from);
-    Some(encode(&gateway.telemetry().timeline().points(age_s..age_s + step_s * MAX_POINTS, step_s)))
+    Some(encode(&api_service.telemetry().timeline().points(age_s..age_s + step_s * MAX_POINTS, step_s)))
 }
 
 async fn gather(stats: &ClusterStats, step_s: usize) -> OverviewHistory {
     // Points end at multiples of the step, so that a plot keeps its shape from one request to the next.
-    let node = stats.gateway.node();
+    let node = stats.api_service.node();
     let now_s = node.wall_ms() / 1_000;
     let age_s = now_s.rem_euclid(step_s as i64);
     let gathered = stats.ask(TOPIC, encode(&[age_s as u8, step_s as u8])).await;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::Extension;
 use serde::{Deserialize, Serialize};
 use tollgate_api::{BreakerStats, LaneAnswer, LaneList, QueueStats};
-use tollgate_gateway::Gateway;
+use tollgate_api_service::ApiService;
 use tollgate_node::{Node, NodeId, SizeBounds, decode, encode};
 use tollgate_telemetry::Gathered;
 use tollgate_telemetry::analytics::documents;
@@ -54,16 +54,17 @@ pub(crate) async fn list(
     parameters: Parameters,
 ) -> Result<JsonBody, ProblemResponse> {
     let [] = parameters.only([])?;
-    Ok(stats.lanes.get(async { render(stats.ask(TOPIC, Vec::new()).await, stats.gateway.node()) }).await)
+    Ok(stats.lanes.get(async { render(stats.ask(TOPIC, Vec::new()).await, stats.api_service.node()) }).await)
 }
 
-pub(super) fn report(gateway: &Gateway) -> Vec<u8> {
-    let lanes = gateway.lanes();
+pub(super) fn report(api_service: &ApiService) -> Vec<u8> {
+    let lanes = api_service.lanes();
     lanes.restore_open_breakers();
     let mut statuses = lanes.statuses();
     statuses.sort_unstable_by_key(|(_, status)| Reverse((status.breaker as u8, status.calls)));
 
-    let bounds = |name: &LaneName| gateway.node().size_bounds(&name.to_string()).unwrap_or(lanes.options().bounds());
+    let bounds =
+        |name: &LaneName| api_service.node().size_bounds(&name.to_string()).unwrap_or(lanes.options().bounds());
     let lane = |(name, status)| Lane { goodput: lanes.goodput(&name), bounds: bounds(&name), name, status };
     encode(&LaneReport {
         law: format!("{:?}", lanes.options().sizing).to_ascii_lowercase(),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use tollgate_alerts::sample::{DeniedKey, Requests};
-use tollgate_gateway::Gateway;
+use tollgate_api_service::ApiService;
 
 use crate::admin::observe::node_health;
 
@@ -36,14 +36,14 @@ pub(super) struct NodeReport {
 }
 
 impl NodeReport {
-    pub(super) fn of(gateway: &Gateway, scheme: &str) -> Self {
-        let (node, timeline) = (gateway.node(), gateway.telemetry().timeline());
+    pub(super) fn of(api_service: &ApiService, scheme: &str) -> Self {
+        let (node, timeline) = (api_service.node(), api_service.telemetry().timeline());
         let (denied_limits, denied_keys, disk_fill) = {
-            let history = gateway.telemetry().history();
+            let history = api_service.telemetry().history();
             (history.denials(), history.denied_keys(), history.disk_fill())
         };
         let not_ready = node.readiness().err().map(|reason| reason.to_string());
-        let impairment = || node_health(gateway).components.into_values().find_map(|component| component.detail);
+        let impairment = || node_health(api_service).components.into_values().find_map(|component| component.detail);
 
         Self {
             version: env!("CARGO_PKG_VERSION").to_owned(),

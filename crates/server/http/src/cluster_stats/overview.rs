@@ -73,7 +73,7 @@ struct Subscriber {
 
 impl Subscriber {
     async fn next_event(self) -> Option<(Result<Vec<u8>, Infallible>, Self)> {
-        if timeout(self.delay, self.stats.gateway.telemetry().survey().closed()).await.is_ok() {
+        if timeout(self.delay, self.stats.api_service.telemetry().survey().closed()).await.is_ok() {
             return None;
         }
         let JsonBody(json) = current(&self.stats).await.body;
@@ -91,7 +91,7 @@ pub(super) fn current(stats: &ClusterStats) -> BoxFuture<'_, RenderedOverview> {
 }
 
 fn answer(stats: &ClusterStats, Gathered { replies, missing }: Gathered<NodeReport>) -> OverviewAnswer {
-    let node = stats.gateway.node();
+    let node = stats.api_service.node();
     let (cluster, guard, at_ms) = (node.cluster_status(), node.guard(), node.wall_ms());
     let is_alive = |id: &u64| cluster.nodes.iter().any(|member| member.id == *id && member.alive);
     let reports = || replies.iter().map(|(_, report)| report);

@@ -10,7 +10,7 @@ use futures::future::BoxFuture;
 use serde::Serialize;
 use tokio::sync::Semaphore;
 use tollgate_api::OverviewHistory;
-use tollgate_gateway::Gateway;
+use tollgate_api_service::ApiService;
 use tollgate_telemetry::{Cached, Gathered};
 
 /// Maximum wait for a member. Longer than the second after which a silent peer counts as down.
@@ -24,7 +24,7 @@ pub(super) const STEPS_S: [usize; 4] = [1, 2, 5, 10];
 
 /// The state of the routes for cluster-wide statistics.
 pub(crate) struct ClusterStats {
-    pub(crate) gateway: Arc<Gateway>,
+    pub(crate) api_service: Arc<ApiService>,
     /// `http` or `https`.
     pub(super) scheme: &'static str,
     pub(super) streams: Arc<Semaphore>,
@@ -43,10 +43,10 @@ pub(super) struct RenderedOverview {
 }
 
 impl ClusterStats {
-    pub(super) fn new(gateway: Arc<Gateway>, scheme: &'static str) -> Self {
+    pub(super) fn new(api_service: Arc<ApiService>, scheme: &'static str) -> Self {
         let (overview, histories, lanes, llm, doctor) = Default::default();
         Self {
-            gateway,
+            api_service,
             scheme,
             streams: Arc::new(Semaphore::new(MAX_STREAMS)),
             overview,
@@ -59,7 +59,7 @@ impl ClusterStats {
 
     /// Surveys all members.
     pub(crate) fn ask(&self, topic: &str, request: Vec<u8>) -> BoxFuture<'_, Gathered<Vec<u8>>> {
-        self.gateway.telemetry().survey().ask(self.gateway.node(), topic, request, DEADLINE)
+        self.api_service.telemetry().survey().ask(self.api_service.node(), topic, request, DEADLINE)
     }
 }
 

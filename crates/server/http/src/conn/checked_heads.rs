@@ -14,7 +14,7 @@ use bytes::{Buf, BytesMut};
 use httparse::{Request, Status};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tollgate_api::Problem;
-use tollgate_gateway::{ByteBudget, FREE_BYTES, HeldBytes};
+use tollgate_api_service::{ByteBudget, FREE_BYTES, HeldBytes};
 
 use crate::body::OVERHEAD_BYTES;
 use crate::respond::problem;

@@ -6,7 +6,7 @@ use axum::extract::{Extension, RawQuery, State};
 use axum::http::StatusCode;
 use bytes::Bytes;
 use futures::FutureExt;
-use tollgate_gateway::{Caller, Grant};
+use tollgate_api_service::{Caller, Grant};
 use tollgate_llm::Operation;
 use tollgate_llm_proxy::LlmProxy;
 use tollgate_node::acting_for;
@@ -32,13 +32,13 @@ pub(super) struct FastCall<'a> {
 impl FastCall<'_> {
     /// Runs the handler and writes its response to `renderer`.
     pub(super) async fn respond(&self, renderer: &mut Renderer) -> OtherBody {
-        let (gateway, grant, body) = (self.llm.gateway(), self.grant, &self.received[self.head.body.clone()]);
+        let (api_service, grant, body) = (self.llm.api_service(), self.grant, &self.received[self.head.body.clone()]);
         let (state, extension, raw) =
-            (|| State(Arc::clone(gateway)), || Extension(grant.clone()), || Raw(Bytes::copy_from_slice(body)));
+            (|| State(Arc::clone(api_service)), || Extension(grant.clone()), || Raw(Bytes::copy_from_slice(body)));
         let either = |result: Result<_, ProblemResponse>| result.unwrap_or_else(|problem| problem.0.into());
         let handler = match self.head.call {
             Call::Requests(format) => {
-                acquire::answer(Exchange { gateway, grant, format, renderer }, body).await;
+                acquire::answer(Exchange { api_service, grant, format, renderer }, body).await;
                 return None;
             }
             Call::Llm(operation) => {

@@ -13,8 +13,8 @@ use futures::future::{Either, select};
 use tokio::io::AsyncReadExt;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
+use tollgate_api_service::{ApiService, Caller, HeldBytes, unless_revoked};
 use tollgate_auth::Scope;
-use tollgate_gateway::{Caller, Gateway, HeldBytes, unless_revoked};
 use tollgate_listener::{SharedStream, unless};
 use tollgate_llm_proxy::{AnswerBody, LlmProxy};
 
@@ -46,7 +46,7 @@ pub(crate) type Unserved<'a> = (BytesMut, HeldBytes<'a>);
 
 /// The state that the fast path needs to serve one connection.
 pub(crate) struct FastPath<'a> {
-    pub(crate) gateway: &'a Arc<Gateway>,
+    pub(crate) api_service: &'a Arc<ApiService>,
     pub(crate) llm: &'a LlmProxy,
     pub(crate) pages: &'a Pages,
     pub(crate) proxies: &'a TrustedProxies,
@@ -82,7 +82,7 @@ impl<'a> FastPath<'a> {
     async fn serve_calls(&self, mut output: Output<'_>, mut received: BytesMut) -> io::Result<Option<Unserved<'a>>> {
         let (mut renderer, mut heads) = (Renderer::default(), HeadCache::default());
         let (mut body_until, mut in_use, mut is_answering) = (None, None, false);
-        let mut held = self.gateway.in_flight().nothing();
+        let mut held = self.api_service.in_flight().nothing();
         loop {
             let next = if received.is_empty() { Received::Partial } else { heads.parse(&received, self.rules()) };
             if let Received::Call(head) = &next
@@ -94,7 +94,7 @@ impl<'a> FastPath<'a> {
                 let body = self.decide(head, &received, &mut renderer, &mut output).await?;
 
                 received.advance(head.body.end);
-                (body_until, held) = (None, self.gateway.in_flight().nothing());
+                (body_until, held) = (None, self.api_service.in_flight().nothing());
                 if head.body.end > KEPT_BYTES {
                     received = BytesMut::from(&received[..]);
                 }
@@ -131,7 +131,7 @@ impl<'a> FastPath<'a> {
                     // request.
                     in_use.get_or_insert_with(|| self.socket.in_use());
                     if held.grow_to(received.len()).is_err()
-                        || !self.gateway.may_open(text(&received, credential), call.scope())
+                        || !self.api_service.may_open(text(&received, credential), call.scope())
                     {
                         return Ok(Some((received, held)));
                     }
@@ -157,7 +157,7 @@ impl<'a> FastPath<'a> {
     }
 
     fn rules(&self) -> Rules<'_> {
-        Rules { pages: self.pages, is_open: !self.gateway.open_scopes().is_empty() }
+        Rules { pages: self.pages, is_open: !self.api_service.open_scopes().is_empty() }
     }
 
     /// Authorizes and handles a complete request, and writes the response to `renderer`.
@@ -175,19 +175,20 @@ impl<'a> FastPath<'a> {
         let address = self.proxies.client(self.socket.client_address(), text(received, head.forwarded.clone()));
         let caller = Caller::Client { credential: text(received, head.credential.clone()), address };
         let scope = head.call.scope();
-        renderer.response = match self.gateway.authorize(caller, scope) {
+        renderer.response = match self.api_service.authorize(caller, scope) {
             Err(error) => refusal(&error),
             Ok(grant) => {
                 let call = FastCall { llm: self.llm, grant: &grant, caller, head, received };
                 // The LLM proxy checks the token before each attempt, and a call that is paid for gets its response.
-                let confirm = || if scope == Scope::Llm { Ok(()) } else { self.gateway.confirm(&grant, caller, scope) };
+                let confirm =
+                    || if scope == Scope::Llm { Ok(()) } else { self.api_service.confirm(&grant, caller, scope) };
                 let decided = {
                     let responding = pin!(call.respond(renderer));
                     self.await_decision(pin!(unless_revoked(confirm, responding)), output).await?
                 };
                 match decided {
                     Some(Ok(Some(AnswerBody::Events(events)))) => {
-                        let confirmation = Confirmation::new(self.gateway, &grant, caller, scope, None);
+                        let confirmation = Confirmation::new(self.api_service, &grant, caller, scope, None);
                         return Ok(Some(AnswerBody::Events(confirmation.guard_events(events))));
                     }
                     Some(Ok(body)) => return Ok(body),
@@ -207,7 +208,7 @@ impl<'a> FastPath<'a> {
         let mut subrequest = self.forward_auth.subrequest(self.socket.client_address());
         fast_forward_auth::read(head, &mut subrequest);
         renderer.borrow_buffers();
-        let deciding = pin!(self.forward_auth.respond(self.gateway, &subrequest, &mut renderer.response));
+        let deciding = pin!(self.forward_auth.respond(self.api_service, &subrequest, &mut renderer.response));
         self.await_decision(deciding, output).await?.ok_or_else(|| io::ErrorKind::ConnectionAborted.into())
     }
 

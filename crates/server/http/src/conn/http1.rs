@@ -48,7 +48,8 @@ impl Http1<'_> {
         let ends_hyper = |head: &[u8]| fast_path.takes(head) || must_watch(head);
         while let Some((unserved, held)) = fast_path.serve(wire, received).await? {
             let may_return = !must_watch(&unserved);
-            let mut heads = CheckedHeads::new(unserved, Some(held), &mut *wire).within(fast_path.gateway.in_flight());
+            let mut heads =
+                CheckedHeads::new(unserved, Some(held), &mut *wire).within(fast_path.api_service.in_flight());
             if may_return {
                 heads = heads.until(&ends_hyper);
             }
@@ -62,7 +63,16 @@ impl Http1<'_> {
     fn fast_path(&self) -> Option<FastPath<'_>> {
         let Self { api: Api { llm, pages, proxies, forward_auth, .. }, socket, stopping, is_secure, admission } = *self;
         let llm = llm.as_deref().filter(|_| admission == Admission::Regular)?;
-        Some(FastPath { gateway: llm.gateway(), llm, pages, proxies, forward_auth, socket, stopping, is_secure })
+        Some(FastPath {
+            api_service: llm.api_service(),
+            llm,
+            pages,
+            proxies,
+            forward_auth,
+            socket,
+            stopping,
+            is_secure,
+        })
     }
 
     /// Returns the buffered input if it begins with a head for the fast path, and `None` if the connection ends.

@@ -1,7 +1,7 @@
 //! Grows a connection's input buffer within the memory budget.
 
 use bytes::BytesMut;
-use tollgate_gateway::{FREE_BYTES, HeldBytes};
+use tollgate_api_service::{FREE_BYTES, HeldBytes};
 
 /// Minimum free capacity for a read.
 const READ_BYTES: usize = 4 << 10;
@@ -30,7 +30,7 @@ fn grow(buffer: &mut BytesMut, missing_bytes: usize, held: &mut HeldBytes<'_>) -
 
 #[cfg(test)]
 mod tests {
-    use tollgate_gateway::ByteBudget;
+    use tollgate_api_service::ByteBudget;
 
     use super::*;
 

@@ -3,8 +3,8 @@
 use axum::extract::Request;
 use axum::http::header::COOKIE;
 use axum::http::{HeaderMap, HeaderValue};
+use tollgate_api_service::ApiService;
 use tollgate_auth::{SESSION_LIFETIME_MS, Session};
-use tollgate_gateway::Gateway;
 
 use crate::pages::{CONSOLE_HEADER, is_same_origin};
 
@@ -12,26 +12,26 @@ use crate::pages::{CONSOLE_HEADER, is_same_origin};
 const MAX_CANDIDATES: usize = 4;
 
 /// Cookies are not isolated by port, so each cluster needs its own name.
-fn name(gateway: &Gateway) -> String {
-    format!("tollgate_session_{:08x}", gateway.node().token_key().fingerprint(b"cookie name") >> 96)
+fn name(api_service: &ApiService) -> String {
+    format!("tollgate_session_{:08x}", api_service.node().token_key().fingerprint(b"cookie name") >> 96)
 }
 
 /// Builds the `Set-Cookie` value that stores `session`, or that removes the cookie for `None`.
-pub(super) fn set(gateway: &Gateway, session: Option<&str>, is_secure: bool) -> HeaderValue {
+pub(super) fn set(api_service: &ApiService, session: Option<&str>, is_secure: bool) -> HeaderValue {
     let (value, seconds) = session.map_or(("", 0), |session| (session, SESSION_LIFETIME_MS / 1_000));
     let secure = if is_secure { "; Secure" } else { "" };
     // With `Strict`, a page that is opened from a shared link would get the security policy of an anonymous caller.
-    let cookie = format!("{}={value}; Path=/; Max-Age={seconds}; HttpOnly; SameSite=Lax{secure}", name(gateway));
+    let cookie = format!("{}={value}; Path=/; Max-Age={seconds}; HttpOnly; SameSite=Lax{secure}", name(api_service));
     HeaderValue::try_from(cookie).expect("a session is hexadecimal")
 }
 
 /// Returns the request's session, if it has a valid one.
-pub(super) fn session(gateway: &Gateway, headers: &HeaderMap) -> Option<Session> {
-    let name = name(gateway);
+pub(super) fn session(api_service: &ApiService, headers: &HeaderMap) -> Option<Session> {
+    let name = name(api_service);
     // Other applications' cookies need not be text.
     let pairs = headers.get_all(COOKIE).iter().flat_map(|header| header.as_bytes().split(|byte| *byte == b';'));
     let sessions = pairs.filter_map(|pair| str::from_utf8(pair).ok()?.trim().strip_prefix(&name)?.strip_prefix('='));
-    sessions.take(MAX_CANDIDATES).find_map(|session| gateway.resume_session(session))
+    sessions.take(MAX_CANDIDATES).find_map(|session| api_service.resume_session(session))
 }
 
 /// Returns whether a cookie may authenticate the request. Reads need no extra header, so that download links work.

@@ -7,8 +7,8 @@ use axum::http::StatusCode;
 use axum::http::header::{CACHE_CONTROL, SET_COOKIE};
 use axum::response::{IntoResponse, Response};
 use tollgate_api::{SessionAnswer, SessionRequest};
+use tollgate_api_service::{ApiService, Caller};
 use tollgate_auth::{Credential, Scope, Scopes};
-use tollgate_gateway::{Caller, Gateway};
 use tollgate_node::ChangeError;
 
 use crate::access::{caller_of, credential_of, refusal};
@@ -61,11 +61,11 @@ impl Sessions {
     )
 ))]
 pub(crate) async fn get(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     Extension(sessions): Extension<Sessions>,
     request: Request,
 ) -> Result<Response, FullResponse> {
-    describe(&gateway, caller_of(&request, credential_of(request.headers()), &sessions.proxies))
+    describe(&api_service, caller_of(&request, credential_of(request.headers()), &sessions.proxies))
 }
 
 /// Signs a browser in to the console.
@@ -85,7 +85,7 @@ pub(crate) async fn get(
     )
 ))]
 pub(crate) async fn create(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     Extension(sessions): Extension<Sessions>,
     request: Request,
 ) -> Result<Response, ProblemResponse> {
@@ -95,15 +95,15 @@ pub(crate) async fn create(
         return Err(problem(StatusCode::BAD_REQUEST, "the admin socket needs no session").into());
     };
 
-    let (request, _held) = body::receive(request, MAX_BODY_BYTES, gateway.in_flight()).await?;
+    let (request, _held) = body::receive(request, MAX_BODY_BYTES, api_service.in_flight()).await?;
     let Json(SessionRequest { token }) = Json::from_request(request, &()).await?;
     let credential = token.expose().trim();
     if !Credential::is_claimed(credential) {
         return Err(bad_field("token", "must be a Tollgate token or key, which starts with `tg_`"));
     }
 
-    let described = describe(&gateway, Caller::Client { credential: Some(credential), address });
-    let cookie = || cookie::set(&gateway, Some(&gateway.start_session(credential)), is_secure);
+    let described = describe(&api_service, Caller::Client { credential: Some(credential), address });
+    let cookie = || cookie::set(&api_service, Some(&api_service.start_session(credential)), is_secure);
     Ok(described.map(|response| ([(SET_COOKIE, cookie())], response)).into_response())
 }
 
@@ -120,14 +120,14 @@ pub(crate) async fn create(
     )
 ))]
 pub(crate) async fn delete(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     Extension(sessions): Extension<Sessions>,
     request: Request,
 ) -> Result<Response, ProblemResponse> {
     sessions.check(&request)?;
-    let cookie = cookie::set(&gateway, None, sessions.is_secure(&request));
-    let ended = match cookie::session(&gateway, request.headers()) {
-        Some(session) => gateway.end_session(&session).await,
+    let cookie = cookie::set(&api_service, None, sessions.is_secure(&request));
+    let ended = match cookie::session(&api_service, request.headers()) {
+        Some(session) => api_service.end_session(&session).await,
         None => Ok(()),
     };
     let outcome = ended.map(|()| StatusCode::NO_CONTENT).map_err(|error| {
@@ -143,13 +143,13 @@ pub(crate) async fn delete(
     Ok(([(SET_COOKIE, cookie)], outcome).into_response())
 }
 
-fn describe(gateway: &Gateway, caller: Caller<'_>) -> Result<Response, FullResponse> {
-    let grant = gateway.identify(caller).map_err(|error| refusal(&error))?;
+fn describe(api_service: &ApiService, caller: Caller<'_>) -> Result<Response, FullResponse> {
+    let grant = api_service.identify(caller).map_err(|error| refusal(&error))?;
     let token = grant.token();
     let scopes = match (caller, token) {
         (Caller::Operator, _) => Scopes::from_iter([Scope::Admin]),
         (_, Some(token)) => token.scopes,
-        (_, None) => gateway.open_scopes(),
+        (_, None) => api_service.open_scopes(),
     };
     let answer = SessionAnswer {
         signed_in: token.is_some(),
@@ -160,7 +160,7 @@ fn describe(gateway: &Gateway, caller: Caller<'_>) -> Result<Response, FullRespo
         prefixes: token.map(|token| token.prefixes.clone()).unwrap_or_default(),
         labels: token.map(|token| token.labels.clone()).unwrap_or_default(),
         bound: grant.is_bound(),
-        node: gateway.node().number(),
+        node: api_service.node().number(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
     };
     Ok(([(CACHE_CONTROL, "no-store")], axum::Json(answer)).into_response())

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::Router;
 use axum::extract::Request;
 use futures::FutureExt;
-use tollgate_gateway::Gateway;
+use tollgate_api_service::ApiService;
 
 use crate::access::Origin;
 use crate::body::discard;
@@ -16,15 +16,15 @@ use crate::respond::FullResponse;
 
 /// Adds the routes. They bypass the router's existing middleware, which would take the visitor's `Authorization`,
 /// `Host` and `Origin` for the caller's.
-pub(crate) fn add_to(router: Router, service: Arc<ForwardAuthService>, gateway: Arc<Gateway>) -> Router {
-    let handler = axum::routing::any(move |request: Request| respond(service, gateway, request).boxed());
+pub(crate) fn add_to(router: Router, service: Arc<ForwardAuthService>, api_service: Arc<ApiService>) -> Router {
+    let handler = axum::routing::any(move |request: Request| respond(service, api_service, request).boxed());
     ["", "/", "/{*path}"].iter().fold(router, |router, rest| router.route(&format!("{ROUTE}{rest}"), handler.clone()))
 }
 
-async fn respond(service: Arc<ForwardAuthService>, gateway: Arc<Gateway>, request: Request) -> FullResponse {
+async fn respond(service: Arc<ForwardAuthService>, api_service: Arc<ApiService>, request: Request) -> FullResponse {
     // An early response resets the HTTP/2 stream, which some clients report as a failure.
     let (head, mut body) = request.into_parts();
-    discard(&mut body, head.version, gateway.in_flight()).await;
+    discard(&mut body, head.version, api_service.in_flight()).await;
 
     let mut subrequest = service.subrequest(match head.extensions.get() {
         Some(Origin::Client(address)) => *address,
@@ -40,6 +40,6 @@ async fn respond(service: Arc<ForwardAuthService>, gateway: Arc<Gateway>, reques
     }
 
     let mut response = FullResponse::default();
-    service.respond(&gateway, &subrequest, &mut response).await;
+    service.respond(&api_service, &subrequest, &mut response).await;
     response
 }

@@ -7,9 +7,9 @@ use std::time::Duration;
 use axum::http::StatusCode;
 use smallvec::SmallVec;
 use tollgate_api::Problem;
+use tollgate_api_service::{AccessError, ApiService, BudgetExhausted, Caller, Grant, Outcome};
 use tollgate_auth::Scope;
 use tollgate_config::{ForwardAuth, LabelSource};
-use tollgate_gateway::{AccessError, BudgetExhausted, Caller, Gateway, Grant, Outcome};
 use tollgate_limiter::Costs;
 use tollgate_listener::Warning;
 use tollgate_node::{Label, Request, VerdictView};
@@ -50,11 +50,16 @@ impl ForwardAuthService {
     }
 
     /// Decides a request and overwrites `response`.
-    pub(crate) async fn respond(&self, gateway: &Gateway, subrequest: &Subrequest<'_>, response: &mut FullResponse) {
-        let metrics = gateway.telemetry().protocols();
+    pub(crate) async fn respond(
+        &self,
+        api_service: &ApiService,
+        subrequest: &Subrequest<'_>,
+        response: &mut FullResponse,
+    ) {
+        let metrics = api_service.telemetry().protocols();
         metrics.requests(Front::ForwardAuth, 1);
-        if let Some(grant) = self.authorize(gateway, subrequest) {
-            if let Err(problem) = self.decide(gateway, &grant, subrequest, response).await {
+        if let Some(grant) = self.authorize(api_service, subrequest) {
+            if let Err(problem) = self.decide(api_service, &grant, subrequest, response).await {
                 if self.request_warning.is_due() {
                     tracing::warn!(address = %subrequest.peer, reason = %problem.detail, "forward auth rejected a request");
                 }
@@ -82,13 +87,13 @@ impl ForwardAuthService {
 
     async fn decide(
         &self,
-        gateway: &Gateway,
+        api_service: &ApiService,
         grant: &Grant,
         subrequest: &Subrequest<'_>,
         response: &mut FullResponse,
     ) -> Result<(), Problem> {
         self.check(subrequest)?;
-        let addresses = gateway.telemetry().client_addresses();
+        let addresses = api_service.telemetry().client_addresses();
         if addresses.is_due() {
             addresses.record(subrequest.peer, subrequest.visitor_address());
         }
@@ -108,7 +113,7 @@ impl ForwardAuthService {
             reserve: None,
         };
         let mut render = |_: &Request<'_>, outcome: Outcome<'_>| self.render(outcome, response);
-        gateway.acquire_each(grant, &[request], &mut render).await;
+        api_service.acquire_each(grant, &[request], &mut render).await;
         Ok(())
     }
 
@@ -131,15 +136,15 @@ impl ForwardAuthService {
     }
 
     /// Checks the proxy's token. A failure is logged and raises an alert.
-    fn authorize(&self, gateway: &Gateway, subrequest: &Subrequest<'_>) -> Option<Grant> {
+    fn authorize(&self, api_service: &ApiService, subrequest: &Subrequest<'_>) -> Option<Grant> {
         let address = subrequest.peer;
-        let authorize = |credential| gateway.authorize(Caller::Client { credential, address }, Scope::Acquire);
+        let authorize = |credential| api_service.authorize(Caller::Client { credential, address }, Scope::Acquire);
         let error = match authorize(subrequest.token.and_then(|token| str::from_utf8(token).ok())) {
             Ok(grant) => return Some(grant),
             Err(error) => error,
         };
 
-        gateway.telemetry().protocols().error(Front::ForwardAuth, FrontError::Unauthorized);
+        api_service.telemetry().protocols().error(Front::ForwardAuth, FrontError::Unauthorized);
         if self.token_warning.is_due() {
             let reason = match error {
                 AccessError::TokenRequired(_) => "the header has no API token".to_owned(),

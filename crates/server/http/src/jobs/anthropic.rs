@@ -16,7 +16,7 @@ use axum::{Extension, Json, Router};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tollgate_api::{BatchRequest, RawJson, RawObject};
-use tollgate_gateway::Gateway;
+use tollgate_api_service::ApiService;
 use tollgate_job_service::{JobDesk, JobRequestError, RawMessage, Submitted, json_line};
 use tollgate_jobs::query::FoundMessage;
 use tollgate_jobs::{Batch, BatchId, BatchPhase, CallSummary, Closed, MessagePhase, Outcome, Progress, Refusal};
@@ -39,7 +39,7 @@ const MAX_LISTED: usize = 1_000;
 const USUAL_LIMIT: usize = 20;
 
 /// Returns the routes of the Message Batches API.
-pub(super) fn router() -> Router<Arc<Gateway>> {
+pub(super) fn router() -> Router<Arc<ApiService>> {
     Router::new()
         .route("/anthropic/v1/messages/batches", post(erased!(create)).get(erased!(list)))
         .route("/anthropic/v1/messages/batches/{batch}", get(erased!(find)).delete(erased!(delete)))

@@ -6,7 +6,7 @@ use axum::Extension;
 use axum::extract::FromRequestParts;
 use axum::extract::rejection::ExtensionRejection;
 use axum::http::request::Parts;
-use tollgate_gateway::Grant;
+use tollgate_api_service::Grant;
 use tollgate_job_service::JobDesk;
 
 /// The batch service, restricted to the caller's permissions.

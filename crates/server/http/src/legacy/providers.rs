@@ -17,8 +17,8 @@ use tollgate_api::{
     ModelDocument, Problem, ProviderDocument, ProviderKind, ProviderLimitsDocument, QueueAnswer, QueueChange,
     RawObject, Secret, parse_json,
 };
+use tollgate_api_service::ApiService;
 use tollgate_config::document_from_provider;
-use tollgate_gateway::Gateway;
 use tollgate_node::JobError;
 
 use super::forms::{done, or_default};
@@ -77,8 +77,8 @@ impl OlderProvider {
     }
 
     /// Rejects model parameters while the cluster has a node that would not send them.
-    async fn check_supported(&self, gateway: &Gateway) -> Result<(), ProblemResponse> {
-        let is_supported = self.config.parameters.is_empty() || gateway.node().await_job_extensions().await;
+    async fn check_supported(&self, api_service: &ApiService) -> Result<(), ProblemResponse> {
+        let is_supported = self.config.parameters.is_empty() || api_service.node().await_job_extensions().await;
         if is_supported { Ok(()) } else { Err(refused(JobError::Upgrading.into())) }
     }
 
@@ -146,12 +146,12 @@ fn base_url(kind: ProviderKind, endpoint: &str) -> String {
 }
 
 /// Derives an unused provider ID from a name.
-fn new_id(gateway: &Gateway, name: &str) -> String {
+fn new_id(api_service: &ApiService, name: &str) -> String {
     let fits = |character: char| character.is_ascii_alphanumeric() || matches!(character, '_' | '-');
     let id = name.chars().take(MAX_ID_CHARACTERS).map(|character| if fits(character) { character } else { '-' });
     let id = id.collect::<String>().to_ascii_lowercase();
     let id = if id.is_empty() { "provider".to_owned() } else { id };
-    let catalog = gateway.node().catalog();
+    let catalog = api_service.node().catalog();
     let numbered = (2..).map(|number| format!("{id}-{number}"));
     let mut ids = [id.clone()].into_iter().chain(numbered);
     ids.find(|id| !catalog.providers().contains_key(id)).expect("there are fewer providers than numbers")
@@ -159,27 +159,27 @@ fn new_id(gateway: &Gateway, name: &str) -> String {
 
 /// Adds a provider for a queue whose messages request `model`. Returns the provider ID.
 pub(super) async fn add(
-    gateway: &Gateway,
+    api_service: &ApiService,
     provider: &OlderProvider,
     queue: &str,
     model: Option<&str>,
 ) -> Result<String, ProblemResponse> {
-    provider.check_supported(gateway).await?;
-    let document = provider.document(new_id(gateway, &provider.provider_name), queue, model)?;
-    add_provider(gateway, &document).await
+    provider.check_supported(api_service).await?;
+    let document = provider.document(new_id(api_service, &provider.provider_name), queue, model)?;
+    add_provider(api_service, &document).await
 }
 
 /// Deletes providers and logs any failure. An operator can delete the remaining ones later.
-pub(super) async fn remove(gateway: &Gateway, ids: &[String]) {
+pub(super) async fn remove(api_service: &ApiService, ids: &[String]) {
     for id in ids {
-        if let Err(error) = gateway.node().delete_provider(id.clone()).await {
+        if let Err(error) = api_service.node().delete_provider(id.clone()).await {
             tracing::warn!(provider = id, %error, "failed to delete orphaned provider");
         }
     }
 }
 
-fn shown(gateway: &Gateway, id: &str) -> Option<Value> {
-    let catalog = gateway.node().catalog();
+fn shown(api_service: &ApiService, id: &str) -> Option<Value> {
+    let catalog = api_service.node().catalog();
     let document = document_from_provider(id, catalog.provider(id)?);
     let mut config = ProviderConfig::of(catalog.provider(id)?).shown();
     let (name, queue) = (config.remove(NAME), config.remove(QUEUE));
@@ -200,27 +200,27 @@ pub(super) fn has(queue: &QueueAnswer, id: &str) -> bool {
 }
 
 /// The providers of a queue.
-pub(super) fn of_queue(gateway: &Gateway, queue: &QueueAnswer) -> Vec<Value> {
-    queue.settings.providers.iter().flatten().filter_map(|id| shown(gateway, id)).collect()
+pub(super) fn of_queue(api_service: &ApiService, queue: &QueueAnswer) -> Vec<Value> {
+    queue.settings.providers.iter().flatten().filter_map(|id| shown(api_service, id)).collect()
 }
 
 /// Ids of the providers that were made for a queue.
-pub(super) fn made_for(gateway: &Gateway, queue: &str) -> Vec<String> {
-    let catalog = gateway.node().catalog();
-    let is_of_queue = |id: &&String| shown(gateway, id).is_some_and(|provider| provider[QUEUE] == queue);
+pub(super) fn made_for(api_service: &ApiService, queue: &str) -> Vec<String> {
+    let catalog = api_service.node().catalog();
+    let is_of_queue = |id: &&String| shown(api_service, id).is_some_and(|provider| provider[QUEUE] == queue);
     catalog.providers().keys().filter(is_of_queue).cloned().collect()
 }
 
 /// All providers.
-pub(super) async fn list(State(gateway): State<Arc<Gateway>>) -> Json<Value> {
-    let catalog = gateway.node().catalog();
-    let providers: Vec<Value> = catalog.providers().keys().filter_map(|id| shown(&gateway, id)).collect();
+pub(super) async fn list(State(api_service): State<Arc<ApiService>>) -> Json<Value> {
+    let catalog = api_service.node().catalog();
+    let providers: Vec<Value> = catalog.providers().keys().filter_map(|id| shown(&api_service, id)).collect();
     done("", json!({"providers": providers}))
 }
 
 /// Adds a provider, to a queue if one is named.
 pub(super) async fn create(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     Desk(desk): Desk,
     Raw(body): Raw,
 ) -> Result<Response, ProblemResponse> {
@@ -236,33 +236,33 @@ pub(super) async fn create(
     let mut warnings = Warnings::default();
     provider.warn(&mut warnings, "", &parse_json(&body).map_err(Problem::from)?, applied);
 
-    let id = add(&gateway, &provider, provider.queue_id.as_deref().unwrap_or_default(), model).await?;
+    let id = add(&api_service, &provider, provider.queue_id.as_deref().unwrap_or_default(), model).await?;
     if let Some((queue, name)) = queue.zip(provider.queue_id.as_deref()) {
-        let catalog = gateway.node().catalog();
+        let catalog = api_service.node().catalog();
         let others = queue.settings.providers.into_iter().flatten().filter(|id| catalog.provider(id).is_some());
         let providers = others.chain([id.clone()]).collect();
         let model = queue.settings.model.or_else(|| provider.model().map(str::to_owned));
         let change = QueueChange { providers: Some(providers), model, system_prompt, ..QueueChange::default() };
         if let Err(error) = desk.change_queue(name, &change).await {
-            remove(&gateway, &[id]).await;
+            remove(&api_service, &[id]).await;
             return Err(refused(error));
         }
     }
-    let provider = shown(&gateway, &id).unwrap_or_default();
+    let provider = shown(&api_service, &id).unwrap_or_default();
     Ok((StatusCode::CREATED, done("provider created", warnings.attach(provider))).into_response())
 }
 
 /// Changes the given fields of a provider.
 pub(super) async fn update(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     Desk(desk): Desk,
     Name(id): Name,
     Raw(body): Raw,
 ) -> Result<Json<Value>, ProblemResponse> {
     let change: RawObject = parse_json(&body).map_err(Problem::from)?;
-    let after = changed(&gateway, &id, &change)?;
+    let after = changed(&api_service, &id, &change)?;
     if change.get("config").is_some() {
-        after.check_supported(&gateway).await?;
+        after.check_supported(&api_service).await?;
     }
 
     // A queue's first provider determines its model name. The other providers use that name as an alias.
@@ -280,12 +280,15 @@ pub(super) async fn update(
         before.clone()
     };
     let keeps_key = change.get("api_key").is_none() && !after.config.settings.contains_key("api_key");
-    replace(&gateway, after.document(id.clone(), &name, model.as_deref())?, keeps_key).await?;
+    replace(&api_service, after.document(id.clone(), &name, model.as_deref())?, keeps_key).await?;
     if model != before {
         for other in of_queue.iter().filter(|other| **other != id) {
-            let document =
-                changed(&gateway, other, &RawObject::default())?.document(other.clone(), &name, model.as_deref())?;
-            replace(&gateway, document, true).await?;
+            let document = changed(&api_service, other, &RawObject::default())?.document(
+                other.clone(),
+                &name,
+                model.as_deref(),
+            )?;
+            replace(&api_service, document, true).await?;
         }
         desk.change_queue(&name, &QueueChange { model, ..QueueChange::default() }).await.map_err(refused)?;
     }
@@ -301,29 +304,33 @@ pub(super) async fn update(
     if change.get(QUEUE).and_then(|queue| queue.parse::<String>()).is_some_and(|queue| queue != name) {
         warnings.ignore("", QUEUE);
     }
-    Ok(done("provider updated", warnings.attach(shown(&gateway, &id).unwrap_or_default())))
+    Ok(done("provider updated", warnings.attach(shown(&api_service, &id).unwrap_or_default())))
 }
 
 /// Replaces a provider, but keeps its prices, proxy and stream settings, which the legacy format lacks.
-async fn replace(gateway: &Gateway, mut document: ProviderDocument, keeps_key: bool) -> Result<(), ProblemResponse> {
-    if let Some(before) = gateway.node().catalog().provider(&document.id) {
+async fn replace(
+    api_service: &ApiService,
+    mut document: ProviderDocument,
+    keeps_key: bool,
+) -> Result<(), ProblemResponse> {
+    if let Some(before) = api_service.node().catalog().provider(&document.id) {
         let ProviderDocument { prices, stream_usage, idle_timeout_ms, .. } =
             document_from_provider(&document.id, before);
         document = ProviderDocument { prices, stream_usage, idle_timeout_ms, ..document };
     }
-    replace_provider(gateway, &document.id, &document, Kept { api_key: keeps_key, proxy: true }).await
+    replace_provider(api_service, &document.id, &document, Kept { api_key: keeps_key, proxy: true }).await
 }
 
 /// Returns the provider with `change` applied. `config` is merged instead of replaced.
-fn changed(gateway: &Gateway, id: &str, change: &RawObject) -> Result<OlderProvider, ProblemResponse> {
-    let before = shown(gateway, id).ok_or_else(|| not_found(format!("provider {id:?} not found")))?;
+fn changed(api_service: &ApiService, id: &str, change: &RawObject) -> Result<OlderProvider, ProblemResponse> {
+    let before = shown(api_service, id).ok_or_else(|| not_found(format!("provider {id:?} not found")))?;
     let mut fields = before.as_object().cloned().unwrap_or_default();
     fields.extend(change.iter().map(|(name, value)| (name.to_owned(), value.parse().unwrap_or_default())));
     fields.insert(QUEUE.to_owned(), before[QUEUE].clone());
     fields.remove("config");
     let after: OlderProvider = parse_json(Value::Object(fields).to_string().as_bytes()).map_err(Problem::from)?;
 
-    let mut config = gateway.node().catalog().provider(id).map(ProviderConfig::of).unwrap_or_default();
+    let mut config = api_service.node().catalog().provider(id).map(ProviderConfig::of).unwrap_or_default();
     if let Some(change) = change.get("config").filter(|config| !config.is_null()) {
         let change = change.parse().ok_or_else(|| bad_field("config", "must be a JSON object"))?;
         config = config.merged(&change).map_err(|error| Problem::from(error.within("config")))?;
@@ -333,7 +340,7 @@ fn changed(gateway: &Gateway, id: &str, change: &RawObject) -> Result<OlderProvi
 
 /// Removes a provider, unless it is the only one of a queue.
 pub(super) async fn delete(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     Desk(desk): Desk,
     Name(id): Name,
 ) -> Result<Json<Value>, ProblemResponse> {
@@ -347,7 +354,7 @@ pub(super) async fn delete(
         let change = QueueChange { providers: Some(others), ..QueueChange::default() };
         desk.change_queue(&name, &change).await.map_err(refused)?;
     }
-    gateway.node().delete_provider(id.clone()).await.map_err(|error| change_problem(&error))?;
+    api_service.node().delete_provider(id.clone()).await.map_err(|error| change_problem(&error))?;
     Ok(done("provider deleted", json!({"provider_id": id})))
 }
 

@@ -14,7 +14,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use tokio::time::{Instant, sleep};
 use tollgate_api::{Problem, QueueAnswer, QueueChange, RawObject, WorkerCount, parse_json};
-use tollgate_gateway::Gateway;
+use tollgate_api_service::ApiService;
 use tollgate_job_service::{JobDesk, JobRequestError};
 use tollgate_jobs::{QueuePhase, Refusal};
 
@@ -45,13 +45,13 @@ struct NewQueue {
     metadata: Map<String, Value>,
 }
 
-fn shown(gateway: &Gateway, queue: &QueueAnswer) -> Value {
+fn shown(api_service: &ApiService, queue: &QueueAnswer) -> Value {
     let settings = &queue.settings;
     json!({
         "queue_id": settings.name,
         "name": settings.name,
         "status": queue.state,
-        "providers": providers::of_queue(gateway, queue),
+        "providers": providers::of_queue(api_service, queue),
         "pending": queue.waiting,
         "processing": queue.in_flight,
         "failed": queue.dead,
@@ -62,27 +62,27 @@ fn shown(gateway: &Gateway, queue: &QueueAnswer) -> Value {
 
 /// All queues.
 pub(super) async fn list(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     Desk(desk): Desk,
 ) -> Result<Json<Value>, ProblemResponse> {
     let queues = desk.queues().await.map_err(refused)?;
-    let queues: Vec<Value> = queues.iter().map(|queue| shown(&gateway, queue)).collect();
+    let queues: Vec<Value> = queues.iter().map(|queue| shown(&api_service, queue)).collect();
     Ok(done("", json!({"queues": queues})))
 }
 
 /// A queue.
 pub(super) async fn get(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     Desk(desk): Desk,
     Name(queue): Name,
 ) -> Result<Json<Value>, ProblemResponse> {
     let queue = desk.queue(&queue).await.map_err(refused)?;
-    Ok(done("", shown(&gateway, &queue)))
+    Ok(done("", shown(&api_service, &queue)))
 }
 
 /// Creates a queue and its providers.
 pub(super) async fn create(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     Desk(desk): Desk,
     Raw(body): Raw,
 ) -> Result<Response, ProblemResponse> {
@@ -101,10 +101,10 @@ pub(super) async fn create(
 
     let mut added = Vec::new();
     for (index, provider) in providers.iter().enumerate() {
-        match providers::add(&gateway, provider, &name, model.as_deref()).await {
+        match providers::add(&api_service, provider, &name, model.as_deref()).await {
             Ok(id) => added.push(id),
             Err(ProblemResponse(problem)) => {
-                providers::remove(&gateway, &added).await;
+                providers::remove(&api_service, &added).await;
                 let field = format!("providers[{index}].{}", problem.field.as_deref().unwrap_or("provider_name"));
                 return Err(problem.with_field(field).into());
             }
@@ -120,10 +120,11 @@ pub(super) async fn create(
     };
     match desk.create_queue(&change).await {
         Ok(queue) => {
-            Ok((StatusCode::CREATED, done("queue created", warnings.attach(shown(&gateway, &queue)))).into_response())
+            Ok((StatusCode::CREATED, done("queue created", warnings.attach(shown(&api_service, &queue))))
+                .into_response())
         }
         Err(error) => {
-            providers::remove(&gateway, &added).await;
+            providers::remove(&api_service, &added).await;
             Err(refused(error))
         }
     }
@@ -143,11 +144,11 @@ fn unused(sent: &RawObject, providers: &[OlderProvider], system_prompt: Option<&
 
 /// Cancels a queue's batches, then deletes the queue and the providers created for it.
 pub(super) async fn delete(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     Desk(desk): Desk,
     Name(queue): Name,
 ) -> Result<Json<Value>, ProblemResponse> {
-    let mut own = providers::made_for(&gateway, &queue);
+    let mut own = providers::made_for(&api_service, &queue);
     // Drain first, so that no new batch arrives during the cancellation.
     desk.set_phase(&queue, QueuePhase::Draining).await.map_err(refused)?;
     desk.clear_queue(&queue).await.map_err(refused)?;
@@ -162,7 +163,7 @@ pub(super) async fn delete(
     // Keep the providers that another queue uses.
     let others = desk.queues().await.map_err(refused)?;
     own.retain(|id| !others.iter().any(|other| providers::has(other, id)));
-    providers::remove(&gateway, &own).await;
+    providers::remove(&api_service, &own).await;
     Ok(done("queue deleted", json!({"queue_id": queue})))
 }
 

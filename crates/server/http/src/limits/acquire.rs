@@ -9,7 +9,7 @@ use serde_json::value::RawValue;
 use tollgate_api::{
     AcquireManyRequest, AcquireRequest, FieldError, MAX_REQUESTS, Problem, SliceAnswer, frames, parse_json,
 };
-use tollgate_gateway::{Gateway, Grant, costs_of};
+use tollgate_api_service::{ApiService, Grant, costs_of};
 use tollgate_node::Slice;
 
 use crate::access::refusal;
@@ -37,11 +37,11 @@ fn slice_answer(Slice { requests, ttl, reservation }: Slice) -> SliceAnswer {
     )
 ))]
 pub(crate) async fn acquire(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     Extension(grant): Extension<Grant>,
     Raw(body): Raw,
 ) -> FullResponse {
-    response(&gateway, &grant, Format::Single, &body).await
+    response(&api_service, &grant, Format::Single, &body).await
 }
 
 /// Acquires units for up to 1000 independent requests.
@@ -56,17 +56,17 @@ pub(crate) async fn acquire(
     )
 ))]
 pub(crate) async fn acquire_many(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     Extension(grant): Extension<Grant>,
     Raw(body): Raw,
 ) -> FullResponse {
-    response(&gateway, &grant, Format::List, &body).await
+    response(&api_service, &grant, Format::List, &body).await
 }
 
 /// The response to a body, for a handler of the router.
-pub(super) async fn response(gateway: &Gateway, grant: &Grant, format: Format, body: &[u8]) -> FullResponse {
+pub(super) async fn response(api_service: &ApiService, grant: &Grant, format: Format, body: &[u8]) -> FullResponse {
     let mut renderer = Renderer::with_own_buffers();
-    Box::pin(answer(Exchange { gateway, grant, format, renderer: &mut renderer }, body)).await;
+    Box::pin(answer(Exchange { api_service, grant, format, renderer: &mut renderer }, body)).await;
     renderer.response
 }
 
@@ -81,27 +81,27 @@ pub(crate) async fn answer(mut exchange: Exchange<'_>, body: &[u8]) {
 }
 
 async fn parse_and_decide(exchange: &mut Exchange<'_>, body: &[u8]) -> Result<(), FullResponse> {
-    let Exchange { gateway, grant, .. } = *exchange;
-    let bind = |request: &mut AcquireRequest<'_>| gateway.bind(grant, &request.prefix, &mut request.labels);
+    let Exchange { api_service, grant, .. } = *exchange;
+    let bind = |request: &mut AcquireRequest<'_>| api_service.bind(grant, &request.prefix, &mut request.labels);
     match exchange.format {
         Format::Single => {
-            let mut request = gateway.check(parse_json(body)).map_err(Problem::from)?;
+            let mut request = api_service.check(parse_json(body)).map_err(Problem::from)?;
             bind(&mut request).map_err(|error| refusal(&error))?;
-            let verdict = gateway.acquire(grant, &request, None).await.map_err(acquire_problem)?;
+            let verdict = api_service.acquire(grant, &request, None).await.map_err(acquire_problem)?;
             exchange.describe(&verdict, costs_of(&request));
-            exchange.renderer.document.slice = gateway.slice(grant, &request, &verdict).await.map(slice_answer);
+            exchange.renderer.document.slice = api_service.slice(grant, &request, &verdict).await.map(slice_answer);
             verdict.view(|verdict| exchange.renderer.respond(verdict));
         }
         Format::List => {
             // One request that the token does not cover rejects all: the client has the wrong token.
             let mut requests: Vec<_> =
-                gateway.check(parse_list(body))?.into_iter().map(|parsed| gateway.check(parsed)).collect();
+                api_service.check(parse_list(body))?.into_iter().map(|parsed| api_service.check(parsed)).collect();
             requests.iter_mut().flatten().try_for_each(bind).map_err(|error| refusal(&error))?;
             exchange.decide_parsed(requests).await;
         }
         Format::Frame => {
             // Unrelated callers share a frame, so a request that the token does not cover is rejected alone.
-            let parsed = gateway.check(frames::read_requests(body));
+            let parsed = api_service.check(frames::read_requests(body));
             let requests = parsed.map_err(|error| problem(StatusCode::BAD_REQUEST, error.to_string()))?;
             let bound = |mut request| {
                 bind(&mut request).map(|()| request).map_err(|error| problem(StatusCode::FORBIDDEN, error.to_string()))

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::{Extension, State};
 use tollgate_api::{ActivityAnswer, DecisionList, Problem, validate_labels, validate_prefix};
-use tollgate_gateway::{Gateway, Grant};
+use tollgate_api_service::{ApiService, Grant};
 use tollgate_telemetry::recorder::{ClusterRecording, DecisionFilter, Outcome, Viewer};
 
 use crate::place::Parameters;
@@ -20,13 +20,17 @@ const MAX_DECISIONS: usize = 200;
 const LABEL: &str = "label.";
 
 /// Returns the part of the cluster's recording that the caller may read.
-pub(super) fn recording<'a>(gateway: &'a Gateway, grant: &Grant) -> ClusterRecording<'a> {
+pub(super) fn recording<'a>(api_service: &'a ApiService, grant: &Grant) -> ClusterRecording<'a> {
     let viewer = grant.token().filter(|token| token.is_bound()).map(|token| Viewer {
         prefixes: token.prefixes.clone(),
         labels: token.labels.clone(),
         token: Some(token.name.clone()),
     });
-    ClusterRecording { telemetry: gateway.telemetry(), node: gateway.node(), viewer: viewer.unwrap_or_default() }
+    ClusterRecording {
+        telemetry: api_service.telemetry(),
+        node: api_service.node(),
+        viewer: viewer.unwrap_or_default(),
+    }
 }
 
 /// Returns the recent verdicts and top keys of limits.
@@ -45,7 +49,7 @@ pub(super) fn recording<'a>(gateway: &'a Gateway, grant: &Grant) -> ClusterRecor
     )
 ))]
 pub(crate) async fn get(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     Extension(grant): Extension<Grant>,
     parameters: Parameters,
 ) -> Result<Json<ActivityAnswer>, ProblemResponse> {
@@ -56,8 +60,8 @@ pub(crate) async fn get(
     }
     match limit {
         Some(_) if !names.is_empty() => Err(bad_field("names", "cannot be combined with `limit`")),
-        Some(limit) => Ok(Json(recording(&gateway, &grant).limit_activity(limit).await)),
-        None => Ok(Json(recording(&gateway, &grant).activity(names).await)),
+        Some(limit) => Ok(Json(recording(&api_service, &grant).limit_activity(limit).await)),
+        None => Ok(Json(recording(&api_service, &grant).activity(names).await)),
     }
 }
 
@@ -79,14 +83,14 @@ pub(crate) async fn get(
     )
 ))]
 pub(crate) async fn decisions(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     Extension(grant): Extension<Grant>,
     parameters: Parameters,
 ) -> Result<Json<DecisionList>, ProblemResponse> {
     let (mut filter, count) = parse_filter(parameters)?;
 
     // As in a bucket lookup, any address of a network selects the network's bucket.
-    let limits = gateway.node().limits();
+    let limits = api_service.node().limits();
     if let Some((_, limit)) = filter.limit.as_ref().and_then(|name| limits.get(name)) {
         for by in limit.groupings() {
             if let Some(value) = filter.labels.get_mut(by.label) {
@@ -94,7 +98,7 @@ pub(crate) async fn decisions(
             }
         }
     }
-    Ok(Json(recording(&gateway, &grant).decisions(filter, count).await))
+    Ok(Json(recording(&api_service, &grant).decisions(filter, count).await))
 }
 
 fn parse_filter(Parameters(mut parameters): Parameters) -> Result<(DecisionFilter, usize), ProblemResponse> {

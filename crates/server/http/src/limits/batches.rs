@@ -11,7 +11,7 @@ use tollgate_api::{
     AcquireBatchAnswer, AcquireRequest, FieldError, HoldReason, Labels, OutcomesAnswer, OutcomesRequest, Problem,
     ReportAnswer, ReportRequest, parse_json,
 };
-use tollgate_gateway::{BatchNotDecided, Gateway, Grant, NotReported};
+use tollgate_api_service::{ApiService, BatchNotDecided, Grant, NotReported};
 use tollgate_telemetry::analytics::documents;
 use tollgate_upstreams::{BatchError, BatchGrant, Hold, ReportError};
 
@@ -44,26 +44,26 @@ struct BatchResponse {
     )
 ))]
 pub(crate) async fn acquire(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     Extension(grant): Extension<Grant>,
     Raw(body): Raw,
 ) -> FullResponse {
-    let BatchBody { mut request, limit, limits } = match gateway.check(parse_json(&body)) {
+    let BatchBody { mut request, limit, limits } = match api_service.check(parse_json(&body)) {
         Ok(body) => body,
         Err(error) => return Problem::from(error).into(),
     };
-    if let Err(error) = gateway.bind(&grant, &request.prefix, &mut request.labels) {
+    if let Err(error) = api_service.bind(&grant, &request.prefix, &mut request.labels) {
         return refusal(&error);
     }
 
     let carrier = AcquireRequest { limit, limits, ..AcquireRequest::new(&*request.endpoint) };
-    let validated = gateway.check(carrier.validate()).map_err(Into::into);
-    let inline = match validated.and_then(|()| gateway.inline_limits(&grant, &carrier, None)) {
+    let validated = api_service.check(carrier.validate()).map_err(Into::into);
+    let inline = match validated.and_then(|()| api_service.inline_limits(&grant, &carrier, None)) {
         Ok(inline) => inline,
         Err(error) => return acquire_problem(error).into(),
     };
 
-    match gateway.acquire_batch(&grant, &request, &inline).await {
+    match api_service.acquire_batch(&grant, &request, &inline).await {
         Ok(grant) => {
             let answer = BatchResponse { degraded: grant.is_degraded, answer: answer(request.items, grant) };
             FullResponse::json(serde_json::to_vec(&answer).expect("the response serializes to JSON"))
@@ -142,7 +142,7 @@ fn hold_reason_of(hold: Hold) -> HoldReason {
     )
 ))]
 pub(crate) async fn report(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     Extension(grant): Extension<Grant>,
     RawQuery(query): RawQuery,
     Raw(body): Raw,
@@ -157,7 +157,7 @@ pub(crate) async fn report(
         Ok(request) => request,
         Err(error) => return Problem::from(error).into(),
     };
-    match gateway.report(&grant, &request, is_isolating).await {
+    match api_service.report(&grant, &request, is_isolating).await {
         Ok(size) => {
             let answer = ReportAnswer { batch_size: u64::from(size) };
             FullResponse::json(serde_json::to_vec(&answer).expect("the response serializes to JSON"))
@@ -190,14 +190,14 @@ pub(crate) async fn report(
     )
 ))]
 pub(crate) async fn outcomes(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     Extension(grant): Extension<Grant>,
     Raw(body): Raw,
 ) -> Result<axum::Json<OutcomesAnswer>, FullResponse> {
     let request: OutcomesRequest = parse_json(&body).map_err(Problem::from)?;
-    gateway.bind(&grant, &request.prefix, &mut Labels::default()).map_err(|error| refusal(&error))?;
+    api_service.bind(&grant, &request.prefix, &mut Labels::default()).map_err(|error| refusal(&error))?;
     let recorded = request.failed.len() as u64;
-    match gateway.record_outcomes(&grant, request).await {
+    match api_service.record_outcomes(&grant, request).await {
         Ok(()) => Ok(axum::Json(OutcomesAnswer { recorded })),
         Err(NotReported::Invalid(error)) => Err(Problem::from(error).into()),
         Err(NotReported::Refused(error)) => Err(problem(StatusCode::SERVICE_UNAVAILABLE, error.to_string()).into()),

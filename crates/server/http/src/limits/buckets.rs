@@ -15,7 +15,7 @@ use crate::body::Raw;
 use crate::place::{Name, Parameters};
 use crate::render::wait_ms;
 use crate::respond::{FullResponse, ProblemResponse, acquire_problem, bad_field, millis, not_found, problem, refusal};
-use tollgate_gateway::{AccessError, Gateway, Grant, TOKEN_LABEL};
+use tollgate_api_service::{AccessError, ApiService, Grant, TOKEN_LABEL};
 
 /// The bucket key from a query string.
 pub(super) struct BucketName {
@@ -51,25 +51,26 @@ impl BucketName {
     /// Returns the region that the labels name for a regional limit. If they name none, adds this node's to them.
     pub(super) fn resolve_region(
         &mut self,
-        gateway: &Gateway,
+        api_service: &ApiService,
         limit: &Limit,
     ) -> Result<Option<Region>, ProblemResponse> {
         if !limit.is_regional() {
             return Ok(None);
         }
         let Some(name) = self.labels.get(Region::LABEL) else {
-            let own = gateway.node().router().region().filter(|own| !own.name().is_empty());
+            let own = api_service.node().router().region().filter(|own| !own.name().is_empty());
             self.labels.extend(own.map(|own| (Region::LABEL.to_owned(), own.name().to_owned())));
             return Ok(None);
         };
         let unknown = || bad_field(Region::LABEL, "no node has this region; `tollgate cluster` lists the regions");
-        let has_unnamed = || gateway.node().cluster_status().nodes.iter().any(|node| node.location.region.is_none());
-        gateway.node().region(name).filter(|_| !name.is_empty() || has_unnamed()).map(Some).ok_or_else(unknown)
+        let has_unnamed =
+            || api_service.node().cluster_status().nodes.iter().any(|node| node.location.region.is_none());
+        api_service.node().region(name).filter(|_| !name.is_empty() || has_unnamed()).map(Some).ok_or_else(unknown)
     }
 }
 
-pub(super) fn find(gateway: &Gateway, name: &str) -> Result<Arc<Limit>, ProblemResponse> {
-    let limits = gateway.node().limits();
+pub(super) fn find(api_service: &ApiService, name: &str) -> Result<Arc<Limit>, ProblemResponse> {
+    let limits = api_service.node().limits();
     let found = limits.get(name).map(|(_, limit)| Arc::clone(limit));
     found.ok_or_else(|| not_found(format!("limit {name:?} not found")))
 }
@@ -93,22 +94,22 @@ pub(super) fn find(gateway: &Gateway, name: &str) -> Result<Arc<Limit>, ProblemR
     )
 ))]
 pub(crate) async fn get(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     Extension(grant): Extension<Grant>,
     Name(name): Name,
     Parameters(parameters): Parameters,
 ) -> Result<axum::Json<BucketAnswer>, ProblemResponse> {
-    let limit = find(&gateway, &name)?;
+    let limit = find(&api_service, &name)?;
     if grant.view_of(&limit).is_none() {
         return Err(problem(StatusCode::FORBIDDEN, AccessError::Bound.to_string()).into());
     }
     let bucket = BucketName::from_query(&limit, parameters)?;
-    read(&gateway, &grant, &limit, bucket).await.map(axum::Json)
+    read(&api_service, &grant, &limit, bucket).await.map(axum::Json)
 }
 
 /// Reads a bucket of a limit that the caller can see, unless the bucket belongs to another tenant.
 pub(super) async fn read(
-    gateway: &Gateway,
+    api_service: &ApiService,
     grant: &Grant,
     limit: &Limit,
     mut bucket: BucketName,
@@ -118,12 +119,12 @@ pub(super) async fn read(
         .check_bucket(limit, &bucket.prefix, &bucket.labels)
         .map_err(|error| problem(StatusCode::FORBIDDEN, error.to_string()))?;
     if grant.is_bound()
-        && bucket.labels.get(TOKEN_LABEL).is_some_and(|name| gateway.is_other_token(grant, &bucket.prefix, name))
+        && bucket.labels.get(TOKEN_LABEL).is_some_and(|name| api_service.is_other_token(grant, &bucket.prefix, name))
     {
         return Err(problem(StatusCode::FORBIDDEN, AccessError::Bound.to_string()).into());
     }
-    let region = bucket.resolve_region(gateway, limit)?;
-    let status = gateway.node().bucket_in(region.as_ref(), &name, &bucket.prefix, &bucket.labels).await;
+    let region = bucket.resolve_region(api_service, limit)?;
+    let status = api_service.node().bucket_in(region.as_ref(), &name, &bucket.prefix, &bucket.labels).await;
     let status = status.map_err(|error| refusal(&error))?;
     let status = status.ok_or_else(|| not_found(format!("limit {name:?} not found")))?;
     Ok(BucketAnswer {
@@ -156,14 +157,14 @@ pub(super) async fn read(
     )
 ))]
 pub(crate) async fn reset(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     Name(name): Name,
     Parameters(parameters): Parameters,
 ) -> Result<StatusCode, ProblemResponse> {
-    let limit = find(&gateway, &name)?;
+    let limit = find(&api_service, &name)?;
     let mut bucket = BucketName::from_query(&limit, parameters)?;
-    let region = bucket.resolve_region(&gateway, &limit)?;
-    let known = gateway.node().reset_bucket_in(region.as_ref(), &name, &bucket.prefix, &bucket.labels).await;
+    let region = bucket.resolve_region(&api_service, &limit)?;
+    let known = api_service.node().reset_bucket_in(region.as_ref(), &name, &bucket.prefix, &bucket.labels).await;
     match known.map_err(|error| refusal(&error))? {
         true => Ok(StatusCode::NO_CONTENT),
         false => Err(not_found(format!("limit {name:?} not found"))),
@@ -183,12 +184,12 @@ pub(crate) async fn reset(
     )
 ))]
 pub(crate) async fn reset_inline(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     Extension(grant): Extension<Grant>,
     Raw(body): Raw,
 ) -> Result<axum::Json<ResetAnswer>, FullResponse> {
     let mut request: AcquireRequest<'_> = parse_json(&body).map_err(Problem::from)?;
-    gateway.bind(&grant, &request.prefix, &mut request.labels).map_err(|error| access::refusal(&error))?;
-    let buckets = gateway.reset_inline(&grant, &request).await.map_err(acquire_problem)?;
+    api_service.bind(&grant, &request.prefix, &mut request.labels).map_err(|error| access::refusal(&error))?;
+    let buckets = api_service.reset_inline(&grant, &request).await.map_err(acquire_problem)?;
     Ok(axum::Json(ResetAnswer { buckets: buckets as u64 }))
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::extract::{Extension, State};
 use axum::http::StatusCode;
 use tollgate_api::{CorrectionAnswer, CorrectionRequest, Problem, ReconcileAnswer, ReconcileRequest};
-use tollgate_gateway::{Gateway, Grant};
+use tollgate_api_service::{ApiService, Grant};
 use tollgate_limiter::{Correction, Limit, Region};
 use tollgate_llm_proxy::{LedgerError, LlmProxy, ReconcileError};
 use tollgate_node::CorrectionError;
@@ -38,19 +38,20 @@ use crate::respond::{ProblemResponse, bad_field, bad_request, problem, refusal};
     )
 ))]
 pub(crate) async fn correct(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     Extension(grant): Extension<Grant>,
     Name(name): Name,
     Parameters(parameters): Parameters,
     Json(request): Json<CorrectionRequest>,
 ) -> Result<axum::Json<CorrectionAnswer>, ProblemResponse> {
-    let (limit, region, bucket) = select(&gateway, &name, parameters)?;
+    let (limit, region, bucket) = select(&api_service, &name, parameters)?;
     let correction = correction_of(&request, limit.algorithm.capacity())?;
-    let effect = gateway.node().correct_bucket((region.as_ref(), &bucket), correction, None).await;
+    let effect = api_service.node().correct_bucket((region.as_ref(), &bucket), correction, None).await;
     let effect = effect.map_err(|error| correction_problem(&error))?;
 
     // The correction has succeeded even if this read fails.
-    let bucket = buckets::read(&gateway, &grant, &limit, BucketName { prefix: bucket.prefix, labels: bucket.labels });
+    let bucket =
+        buckets::read(&api_service, &grant, &limit, BucketName { prefix: bucket.prefix, labels: bucket.labels });
     Ok(axum::Json(CorrectionAnswer { freed: effect.returned, charged: effect.charged, bucket: bucket.await.ok() }))
 }
 
@@ -82,19 +83,19 @@ pub(crate) async fn reconcile(
     Parameters(parameters): Parameters,
     OptionalJson(ReconcileRequest { dry_run }): OptionalJson<ReconcileRequest>,
 ) -> Result<axum::Json<ReconcileAnswer>, ProblemResponse> {
-    let (limit, region, bucket) = select(proxy.gateway(), &name, parameters)?;
+    let (limit, region, bucket) = select(proxy.api_service(), &name, parameters)?;
     let reconciled = tollgate_llm_proxy::reconcile(&proxy, &limit, (region.as_ref(), &bucket), dry_run).await;
     Ok(axum::Json(reconciled.map_err(|error| reconcile_problem(&error))?))
 }
 
 fn select(
-    gateway: &Gateway,
+    api_service: &ApiService,
     name: &str,
     parameters: BTreeMap<String, String>,
 ) -> Result<(Arc<Limit>, Option<Region>, tollgate_node::BucketName), ProblemResponse> {
-    let limit = buckets::find(gateway, name)?;
+    let limit = buckets::find(api_service, name)?;
     let mut bucket = BucketName::from_query(&limit, parameters)?;
-    let region = bucket.resolve_region(gateway, &limit)?;
+    let region = bucket.resolve_region(api_service, &limit)?;
     if limit.algorithm.is_of_permits() || limit.is_ban {
         let detail = format!("limit {name} is a concurrency limit or a ban, so its buckets can only be reset");
         return Err(problem(StatusCode::UNPROCESSABLE_ENTITY, detail).into());

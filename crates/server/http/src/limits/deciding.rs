@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use axum::http::StatusCode;
 use tollgate_api::{AcquireRequest, AcquireResult, Problem, frames};
-use tollgate_gateway::{BudgetExhausted, Gateway, Grant, NotDecided, Outcome, to_decide};
+use tollgate_api_service::{ApiService, BudgetExhausted, Grant, NotDecided, Outcome, to_decide};
 use tollgate_limiter::Costs;
 use tollgate_node::{Request, Verdict, VerdictView};
 
@@ -25,7 +25,7 @@ pub(crate) enum Format {
 
 /// The context for handling one request body.
 pub(crate) struct Exchange<'a> {
-    pub(crate) gateway: &'a Gateway,
+    pub(crate) api_service: &'a ApiService,
     pub(crate) grant: &'a Grant,
     pub(crate) format: Format,
     pub(crate) renderer: &'a mut Renderer,
@@ -40,7 +40,7 @@ impl Exchange<'_> {
             Format::List => plain.read_list(body)?,
             Format::Frame => plain.read_frame(body)?,
         }
-        let requests = plain.requests(|text| self.gateway.inline_limits_of_text(self.grant, text))?;
+        let requests = plain.requests(|text| self.api_service.inline_limits_of_text(self.grant, text))?;
         self.decide(&requests, VecDeque::new()).await;
         Some(())
     }
@@ -49,8 +49,8 @@ impl Exchange<'_> {
     pub(super) async fn decide_parsed(&mut self, parsed: Vec<Result<AcquireRequest<'_>, Problem>>) {
         let (mut valid, mut problems) = (Vec::with_capacity(parsed.len()), VecDeque::new());
         let convert = |request: &AcquireRequest<'_>| -> Result<_, NotDecided> {
-            self.gateway.check(request.validate())?;
-            self.gateway.inline_limits(self.grant, request, None)
+            self.api_service.check(request.validate())?;
+            self.api_service.inline_limits(self.grant, request, None)
         };
         for (place, request) in parsed.into_iter().enumerate() {
             match request.and_then(|request| Ok((convert(&request).map_err(acquire_problem)?, request))) {
@@ -79,7 +79,7 @@ impl Exchange<'_> {
             response.body.extend_from_slice(opening);
         }
 
-        let (gateway, grant, mut place) = (self.gateway, self.grant, 0);
+        let (api_service, grant, mut place) = (self.api_service, self.grant, 0);
         let mut render = |request: &Request<'_>, outcome: Outcome<'_>| {
             while let Some((_, problem)) = problems.pop_front_if(|(other, _)| *other == place) {
                 self.write_problem(place, problem);
@@ -93,7 +93,7 @@ impl Exchange<'_> {
             }
             place += 1;
         };
-        gateway.acquire_each(grant, requests, &mut render).await;
+        api_service.acquire_each(grant, requests, &mut render).await;
         problems.into_iter().for_each(|(place, problem)| self.write_problem(place, problem));
         self.renderer.response.body.extend_from_slice(closing);
     }
@@ -101,7 +101,7 @@ impl Exchange<'_> {
     /// Fills the response document from a verdict. Includes a reservation if it holds a permit, because the client must
     /// settle to release it.
     pub(super) fn describe(&mut self, verdict: &Verdict, costs: Costs<'_>) {
-        let reservation = verdict.holds_permit().then(|| self.gateway.node().reservation(verdict, costs));
+        let reservation = verdict.holds_permit().then(|| self.api_service.node().reservation(verdict, costs));
         self.renderer.describe_reserved(verdict, reservation);
     }
 

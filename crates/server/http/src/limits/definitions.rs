@@ -8,8 +8,8 @@ use axum::http::header::ETAG;
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use tollgate_api::{FieldError, LimitDocument, LimitList, Problem};
+use tollgate_api_service::{ApiService, Grant};
 use tollgate_config::{document_from_limit, limit_from_document};
-use tollgate_gateway::{Gateway, Grant};
 use tollgate_limiter::{Limit, LimitName, Limits};
 use tollgate_node::ChangeError;
 
@@ -27,10 +27,11 @@ use crate::respond::{ProblemResponse, bad_field, change_problem, not_found};
     responses((status = 200, description = "All limits, or those that the requests of a bound token can match", body = LimitList))
 ))]
 pub(crate) async fn list(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     Extension(grant): Extension<Grant>,
 ) -> axum::Json<LimitList> {
-    let limits = gateway.node().limits().iter().filter_map(|(_, limit)| listed(&gateway, &grant, limit)).collect();
+    let limits =
+        api_service.node().limits().iter().filter_map(|(_, limit)| listed(&api_service, &grant, limit)).collect();
     axum::Json(LimitList { limits })
 }
 
@@ -45,11 +46,11 @@ pub(crate) async fn list(
     )
 ))]
 pub(crate) async fn get(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     Name(name): Name,
     Extension(grant): Extension<Grant>,
 ) -> Result<Response, ProblemResponse> {
-    let limits = gateway.node().limits();
+    let limits = api_service.node().limits();
     let limit = limits.get(&name).and_then(|(_, limit)| grant.view_of(limit)).ok_or_else(|| unknown(&name))?;
     let document = document_from_limit(&limit);
     Ok(([(ETAG, entity_tag(&document))], axum::Json(document)).into_response())
@@ -116,13 +117,13 @@ fn named(document: LimitDocument, name: &str) -> Result<LimitDocument, ProblemRe
     )
 ))]
 pub(crate) async fn check(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     Name(name): Name,
     parameters: Parameters,
     Json(document): Json<LimitDocument>,
 ) -> Result<axum::Json<LimitDocument>, ProblemResponse> {
     let scope = OmittedScope::parse(parameters.only(["replace"])?[0].as_deref())?;
-    let limit = resolve(&gateway.node().limits(), named(document, &name)?, scope).map_err(Problem::from)?;
+    let limit = resolve(&api_service.node().limits(), named(document, &name)?, scope).map_err(Problem::from)?;
     Ok(axum::Json(document_from_limit(&limit)))
 }
 
@@ -151,7 +152,7 @@ pub(crate) async fn check(
     )
 ))]
 pub(crate) async fn put(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     Name(name): Name,
     uri: Uri,
     headers: HeaderMap,
@@ -160,15 +161,15 @@ pub(crate) async fn put(
     // For compatibility, this route accepts unknown query parameters.
     let replace = uri.query().unwrap_or_default().split('&').find_map(|pair| pair.strip_prefix("replace="));
     let (scope, document) = (OmittedScope::parse(replace)?, named(document, &name)?);
-    let limit = resolve(&gateway.node().limits(), document, scope).map_err(Problem::from)?;
+    let limit = resolve(&api_service.node().limits(), document, scope).map_err(Problem::from)?;
     let mut document = document_from_limit(&limit);
-    let put = |condition| gateway.node().put_limit_if(limit.clone(), condition);
+    let put = |condition| api_service.node().put_limit_if(limit.clone(), condition);
     let created =
-        conditionally(gateway.node(), &limit.name, &headers, put).await?.map_err(|error| change_problem(&error))?;
+        conditionally(api_service.node(), &limit.name, &headers, put).await?.map_err(|error| change_problem(&error))?;
 
     // If the set of `by` labels is unchanged, the stored limit keeps their original order.
     let mut tag = entity_tag(&document);
-    if let Some((_, held)) = gateway.node().limits().get(&name) {
+    if let Some((_, held)) = api_service.node().limits().get(&name) {
         document.by.sort_by_key(|label| held.by.iter().position(|other| other == label));
 
         // A stored ban inherits the period of the limit that it replaces.
@@ -176,7 +177,7 @@ pub(crate) async fn put(
     }
 
     // Register the limit's metric series before its first request.
-    gateway.telemetry().know_one(&limit);
+    api_service.telemetry().know_one(&limit);
     let status = if created { StatusCode::CREATED } else { StatusCode::OK };
     Ok((status, [(ETAG, tag)], axum::Json(document)).into_response())
 }
@@ -192,13 +193,13 @@ pub(crate) async fn put(
     )
 ))]
 pub(crate) async fn delete(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     Name(name): Name,
     headers: HeaderMap,
 ) -> Result<StatusCode, ProblemResponse> {
     let known = LimitName::new(name.as_str()).map_err(|_| unknown(&name))?;
-    let delete = |condition| gateway.node().delete_limit_if(known.clone(), condition);
-    let deleted = conditionally(gateway.node(), &known, &headers, delete).await?;
+    let delete = |condition| api_service.node().delete_limit_if(known.clone(), condition);
+    let deleted = conditionally(api_service.node(), &known, &headers, delete).await?;
     deleted.map_err(|error| match error {
         ChangeError::UnknownLimit => unknown(&name),
         error => change_problem(&error).into(),

@@ -7,7 +7,7 @@ use axum::extract::{Extension, State};
 use axum::response::{IntoResponse, Response};
 use tokio::sync::Semaphore;
 use tollgate_api::{AcquireRequest, Problem, parse_json};
-use tollgate_gateway::{Gateway, Grant};
+use tollgate_api_service::{ApiService, Grant};
 
 use crate::access::refusal;
 use crate::body::Raw;
@@ -29,7 +29,7 @@ static TURN: Semaphore = Semaphore::const_new(1);
     )
 ))]
 pub(crate) async fn post(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     Extension(grant): Extension<Grant>,
     Raw(body): Raw,
 ) -> Response {
@@ -37,14 +37,14 @@ pub(crate) async fn post(
     #[expect(clippy::disallowed_methods, reason = "the simulation has no HTTP server")]
     let work = tokio::task::spawn_blocking(move || {
         let _turn = turn;
-        explain(&gateway, &grant, &body).unwrap_or_else(IntoResponse::into_response)
+        explain(&api_service, &grant, &body).unwrap_or_else(IntoResponse::into_response)
     });
     work.await.expect("explaining a request does not panic")
 }
 
-fn explain(gateway: &Gateway, grant: &Grant, body: &[u8]) -> Result<Response, FullResponse> {
+fn explain(api_service: &ApiService, grant: &Grant, body: &[u8]) -> Result<Response, FullResponse> {
     let mut request: AcquireRequest<'_> = parse_json(body).map_err(Problem::from)?;
     let sent = request.labels.clone();
-    gateway.bind(grant, &request.prefix, &mut request.labels).map_err(|error| refusal(&error))?;
-    Ok(Json(gateway.explain(grant, &request, &sent).map_err(Problem::from)?).into_response())
+    api_service.bind(grant, &request.prefix, &mut request.labels).map_err(|error| refusal(&error))?;
+    Ok(Json(api_service.explain(grant, &request, &sent).map_err(Problem::from)?).into_response())
 }

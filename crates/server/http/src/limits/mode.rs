@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::extract::State;
 use tollgate_adaptive::Mode;
 use tollgate_api::{ModeAnswer, ModeRequest, NodeMode, Problem, SizingRequest};
-use tollgate_gateway::Gateway;
+use tollgate_api_service::ApiService;
 use tollgate_telemetry::analytics::documents;
 
 use crate::body::Json;
@@ -15,8 +15,8 @@ use crate::respond::{ProblemResponse, change_problem};
 ///
 /// Includes recent changes of the mode and of circuit breakers.
 #[cfg_attr(test, utoipa::path(get, path = "/v1/mode", responses((status = 200, description = "The operating mode and its history", body = ModeAnswer))))]
-pub(crate) async fn get(State(gateway): State<Arc<Gateway>>) -> axum::Json<ModeAnswer> {
-    axum::Json(answer(&gateway))
+pub(crate) async fn get(State(api_service): State<Arc<ApiService>>) -> axum::Json<ModeAnswer> {
+    axum::Json(answer(&api_service))
 }
 
 /// Overrides the operating mode temporarily.
@@ -31,7 +31,7 @@ pub(crate) async fn get(State(gateway): State<Arc<Gateway>>) -> axum::Json<ModeA
     )
 ))]
 pub(crate) async fn put(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     Json(request): Json<ModeRequest>,
 ) -> Result<axum::Json<ModeAnswer>, ProblemResponse> {
     request.validate().map_err(Problem::from)?;
@@ -40,9 +40,10 @@ pub(crate) async fn put(
         NodeMode::Reduced => Mode::Reduced,
         NodeMode::Emergency => Mode::Emergency,
     };
-    let chosen = gateway.lanes().choose_mode(mode, std::time::Duration::from_millis(request.ttl_ms), request.by).await;
+    let chosen =
+        api_service.lanes().choose_mode(mode, std::time::Duration::from_millis(request.ttl_ms), request.by).await;
     chosen.map_err(|error| change_problem(&error))?;
-    Ok(axum::Json(answer(&gateway)))
+    Ok(axum::Json(answer(&api_service)))
 }
 
 /// Freezes or resumes adaptive batch sizing.
@@ -57,17 +58,17 @@ pub(crate) async fn put(
     )
 ))]
 pub(crate) async fn put_sizing(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     Json(request): Json<SizingRequest>,
 ) -> Result<axum::Json<ModeAnswer>, ProblemResponse> {
     request.validate().map_err(Problem::from)?;
-    let frozen = gateway.lanes().freeze_sizes(request.frozen, request.by).await;
+    let frozen = api_service.lanes().freeze_sizes(request.frozen, request.by).await;
     frozen.map_err(|error| change_problem(&error))?;
-    Ok(axum::Json(answer(&gateway)))
+    Ok(axum::Json(answer(&api_service)))
 }
 
-fn answer(gateway: &Gateway) -> ModeAnswer {
-    let guard = gateway.node().guard();
+fn answer(api_service: &ApiService) -> ModeAnswer {
+    let guard = api_service.node().guard();
     let mode = guard.mode();
     ModeAnswer {
         mode: documents::mode(mode.status.mode),

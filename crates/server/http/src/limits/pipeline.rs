@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::extract::{Extension, State};
-use tollgate_gateway::{Gateway, Grant};
+use tollgate_api_service::{ApiService, Grant};
 
 use crate::body::Raw;
 use crate::limits::acquire::response;
@@ -30,9 +30,9 @@ struct Frame(Vec<u8>);
     )
 ))]
 pub(crate) async fn pipeline(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     Extension(grant): Extension<Grant>,
     Raw(body): Raw,
 ) -> FullResponse {
-    response(&gateway, &grant, Format::Frame, &body).await
+    response(&api_service, &grant, Format::Frame, &body).await
 }

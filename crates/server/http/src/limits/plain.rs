@@ -12,7 +12,7 @@ use tollgate_api::{
     DEFAULT_PREFIX, MAX_LABELS, MAX_REQUESTS, MAX_WAIT_MS, UnitCosts, validate_endpoint, validate_labels,
     validate_prefix,
 };
-use tollgate_gateway::Grant;
+use tollgate_api_service::Grant;
 use tollgate_limiter::{Costs, Unit, UnitCost};
 use tollgate_node::{InlineLimit, Label, Request};
 
@@ -220,7 +220,7 @@ fn set_once<T>(field: &mut Option<T>, value: T) -> Option<()> {
 #[cfg(test)]
 mod tests {
     use tollgate_api::{AcquireManyRequest, AcquireRequest, frames, parse_json};
-    use tollgate_gateway::to_decide;
+    use tollgate_api_service::to_decide;
 
     use super::*;
 

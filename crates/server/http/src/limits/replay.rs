@@ -10,7 +10,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::Instant;
 use tollgate_api::{FieldError, Problem, RecordingCoverage, ReplayAnswer, ReplayRequest, parse_json};
-use tollgate_gateway::{Gateway, Grant, TOKEN_LABEL};
+use tollgate_api_service::{ApiService, Grant, TOKEN_LABEL};
 use tollgate_limiter::{Costs, Limit, ShardTime};
 use tollgate_replay::{ReplayedRequest, WhatIf};
 use tollgate_telemetry::recorder::{RETENTION_S, Record};
@@ -45,7 +45,7 @@ const TIME_LIMIT: Duration = Duration::from_secs(20);
     )
 ))]
 pub(crate) async fn post(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     Extension(grant): Extension<Grant>,
     parameters: Parameters,
     Raw(body): Raw,
@@ -59,21 +59,22 @@ pub(crate) async fn post(
     #[expect(clippy::disallowed_methods, reason = "the simulation has no HTTP server")]
     tokio::task::spawn_blocking(move || {
         let (_turn, started) = (turn, Instant::now());
-        let answer = replay(&gateway, &grant, &body, scope, &|| sender.is_closed() || started.elapsed() > TIME_LIMIT);
+        let answer =
+            replay(&api_service, &grant, &body, scope, &|| sender.is_closed() || started.elapsed() > TIME_LIMIT);
         drop(sender.send(answer));
     });
     Ok(Json(result.await.map_err(|_| problem(StatusCode::INTERNAL_SERVER_ERROR, "the replay failed"))??))
 }
 
 fn replay(
-    gateway: &Gateway,
+    api_service: &ApiService,
     grant: &Grant,
     body: &[u8],
     scope: OmittedScope,
     is_overdue: &dyn Fn() -> bool,
 ) -> Result<ReplayAnswer, Problem> {
     let ReplayRequest { limit, seconds, log } = parse_json(body)?;
-    let limits = gateway.node().limits();
+    let limits = api_service.node().limits();
     let limit = resolve(&limits, limit, scope).map_err(|error| error.within("limit"))?;
     let what_if = WhatIf::new(&limits, limit.clone(), is_overdue)?;
 
@@ -81,9 +82,9 @@ fn replay(
         (Some(log), None) => what_if.replay_log(&log)?,
         (None, None | Some(1..=RETENTION_S)) => {
             let seconds = seconds.unwrap_or(RETENTION_S);
-            let (records, coverage) = Handle::current().block_on(recording(gateway, grant).records(seconds));
+            let (records, coverage) = Handle::current().block_on(recording(api_service, grant).records(seconds));
             let notes = recording_notes(&coverage, &records, &limit);
-            let mut answer = replay_records(gateway, what_if, records);
+            let mut answer = replay_records(api_service, what_if, records);
             answer.notes.extend(notes);
             ReplayAnswer { coverage: Some(coverage), ..answer }
         }
@@ -94,15 +95,16 @@ fn replay(
     // Proposing to key a limit by a secret must not reveal it.
     let present = limits.get(limit.name.as_str());
     for (name, value) in answer.keys.iter_mut().flat_map(|key| &mut key.labels) {
-        let names_token = name == TOKEN_LABEL && gateway.node().tokens().iter().any(|(_, token)| token.name == *value);
+        let names_token =
+            name == TOKEN_LABEL && api_service.node().tokens().iter().any(|(_, token)| token.name == *value);
         *value =
             tollgate_text::redact(name, value, names_token || present.is_some_and(|(_, limit)| limit.counts_by(name)));
     }
     Ok(answer)
 }
 
-fn replay_records(gateway: &Gateway, mut what_if: WhatIf<'_>, mut records: Vec<Record>) -> ReplayAnswer {
-    let nodes = gateway.node().cluster_status().nodes;
+fn replay_records(api_service: &ApiService, mut what_if: WhatIf<'_>, mut records: Vec<Record>) -> ReplayAnswer {
+    let nodes = api_service.node().cluster_status().nodes;
     records.sort_by_key(|record| record.at_us);
     let replayable = records.iter().filter(|record| !record.is_denied_regardless());
     for (record, item) in replayable.flat_map(|record| (0..record.items).map(move |item| (record, item))) {

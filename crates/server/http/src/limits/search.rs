@@ -6,9 +6,9 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::{Extension, State};
 use tollgate_api::{LimitDocument, LimitPage, LimitSource};
+use tollgate_api_service::{ApiService, Grant};
 use tollgate_auth::Scope;
 use tollgate_config::document_from_limit;
-use tollgate_gateway::{Gateway, Grant};
 use tollgate_limiter::Limit;
 
 use crate::place::Parameters;
@@ -38,7 +38,7 @@ const MAX_WORDS: usize = 16;
     )
 ))]
 pub(crate) async fn get(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     Extension(grant): Extension<Grant>,
     parameters: Parameters,
 ) -> Result<Json<LimitPage>, ProblemResponse> {
@@ -57,7 +57,7 @@ pub(crate) async fn get(
         let view = if is_restricted { grant.view_of(limit).map(Cow::Owned) } else { Some(Cow::Borrowed(limit)) };
         view.is_some_and(|view| mentions(&view, &words))
     };
-    let limits = gateway.node().limits();
+    let limits = api_service.node().limits();
     let found = limits.iter().map(|(_, limit)| &**limit).filter(|limit| is_found(limit)).collect();
     let mut found = move_to_front(found, first.as_deref().unwrap_or_default());
     match order.as_deref() {
@@ -66,16 +66,16 @@ pub(crate) async fn get(
         Some(_) => return Err(bad_field("order", "must be `asc` or `desc`")),
     }
 
-    let page = found.iter().skip(offset).take(count).filter_map(|limit| listed(&gateway, &grant, limit));
+    let page = found.iter().skip(offset).take(count).filter_map(|limit| listed(&api_service, &grant, limit));
     Ok(Json(LimitPage { limits: page.collect(), total: found.len() as u64 }))
 }
 
 /// Returns the caller's view of a limit, with its source.
-pub(super) fn listed(gateway: &Gateway, grant: &Grant, limit: &Limit) -> Option<LimitDocument> {
+pub(super) fn listed(api_service: &ApiService, grant: &Grant, limit: &Limit) -> Option<LimitDocument> {
     let document = document_from_limit(&grant.view_of(limit)?);
     let source = match limit.name.provider() {
         Some(_) => LimitSource::Provider,
-        None if gateway.node().is_from_file(limit) => LimitSource::File,
+        None if api_service.node().is_from_file(limit) => LimitSource::File,
         None => LimitSource::Api,
     };
     Some(LimitDocument { source: Some(source), ..document })

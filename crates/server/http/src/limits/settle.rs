@@ -14,7 +14,7 @@ use crate::body::{Json, Raw};
 use crate::render::verdict_response;
 use crate::respond::{FullResponse, ProblemResponse, acquire_problem, problem, settle_problem};
 use axum::http::StatusCode;
-use tollgate_gateway::{Gateway, Grant, costs_of};
+use tollgate_api_service::{ApiService, Grant, costs_of};
 use tollgate_limiter::{Costs, Unit};
 
 /// Reserves an estimated cost.
@@ -32,20 +32,20 @@ use tollgate_limiter::{Costs, Unit};
     )
 ))]
 pub(crate) async fn reserve(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     Extension(grant): Extension<Grant>,
     Raw(body): Raw,
 ) -> Result<FullResponse, ProblemResponse> {
-    let request: ReserveRequest<'_> = gateway.check(parse_json(&body)).map_err(Problem::from)?;
-    let (mut request, ttl) = gateway.check(request.into_acquire()).map_err(Problem::from)?;
-    if let Err(error) = gateway.bind(&grant, &request.prefix, &mut request.labels) {
+    let request: ReserveRequest<'_> = api_service.check(parse_json(&body)).map_err(Problem::from)?;
+    let (mut request, ttl) = api_service.check(request.into_acquire()).map_err(Problem::from)?;
+    if let Err(error) = api_service.bind(&grant, &request.prefix, &mut request.labels) {
         return Ok(refusal(&error));
     }
-    let verdict = gateway
+    let verdict = api_service
         .acquire(&grant, &request, Some(ReserveOptions { ttl, ..ReserveOptions::default() }))
         .await
         .map_err(acquire_problem)?;
-    let reservation = verdict.allowed.then(|| gateway.node().reservation(&verdict, costs_of(&request)));
+    let reservation = verdict.allowed.then(|| api_service.node().reservation(&verdict, costs_of(&request)));
     Ok(verdict_response(&verdict, reservation))
 }
 
@@ -65,10 +65,10 @@ pub(crate) async fn reserve(
     )
 ))]
 pub(crate) async fn renew(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     Json(request): Json<RenewRequest>,
 ) -> Result<axum::Json<RenewAnswer>, ProblemResponse> {
-    let ttl = gateway.node().renew(&request.reservation).await.map_err(|error| {
+    let ttl = api_service.node().renew(&request.reservation).await.map_err(|error| {
         let status = match error {
             RenewError::Unknown => StatusCode::NOT_FOUND,
             RenewError::Expired => StatusCode::GONE,
@@ -97,13 +97,14 @@ pub(crate) async fn renew(
     )
 ))]
 pub(crate) async fn settle(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     Raw(body): Raw,
 ) -> Result<FullResponse, ProblemResponse> {
     let request: SettleRequest = parse_json(&body).map_err(Problem::from)?;
     request.validate().map_err(Problem::from)?;
     let actuals = Costs::new(request.actual_requests(), request.actuals.others());
-    let settled = gateway.node().settle(&request.reservation, actuals).await.map_err(|error| settle_problem(&error))?;
+    let settled =
+        api_service.node().settle(&request.reservation, actuals).await.map_err(|error| settle_problem(&error))?;
     let mut units: BTreeMap<String, SettledUnits> = settled.into_iter().map(settled_units).collect();
 
     // Every reservation has a cost in requests.

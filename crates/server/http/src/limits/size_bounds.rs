@@ -7,7 +7,7 @@ use axum::http::StatusCode;
 use tollgate_api::{
     FieldError, Problem, SizeBoundsAnswer, SizeBoundsList, SizeBoundsRequest, validate_endpoint, validate_prefix,
 };
-use tollgate_gateway::Gateway;
+use tollgate_api_service::ApiService;
 use tollgate_node::{ChangeError, MAX_BOUNDED_LANES, SizeBounds};
 use tollgate_upstreams::LaneName;
 
@@ -20,13 +20,13 @@ use crate::respond::{ProblemResponse, change_problem, problem};
     get, path = "/v1/sizing/bounds",
     responses((status = 200, description = "The bounds", body = SizeBoundsList))
 ))]
-pub(crate) async fn list(State(gateway): State<Arc<Gateway>>) -> axum::Json<SizeBoundsList> {
-    axum::Json(SizeBoundsList { bounds: all(&gateway) })
+pub(crate) async fn list(State(api_service): State<Arc<ApiService>>) -> axum::Json<SizeBoundsList> {
+    axum::Json(SizeBoundsList { bounds: all(&api_service) })
 }
 
 /// Returns the bounds of all lanes.
-pub(crate) fn all(gateway: &Gateway) -> Vec<SizeBoundsAnswer> {
-    gateway.node().guard().size_bounds().iter().map(|(lane, bounds)| answer(lane, *bounds)).collect()
+pub(crate) fn all(api_service: &ApiService) -> Vec<SizeBoundsAnswer> {
+    api_service.node().guard().size_bounds().iter().map(|(lane, bounds)| answer(lane, *bounds)).collect()
 }
 
 /// Validates an entry of a backup.
@@ -51,13 +51,13 @@ pub(crate) fn read(entry: &SizeBoundsAnswer) -> Result<(String, SizeBounds), Fie
     )
 ))]
 pub(crate) async fn put(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     Name(lane): Name,
     Json(request): Json<SizeBoundsRequest>,
 ) -> Result<axum::Json<SizeBoundsAnswer>, ProblemResponse> {
     request.validate().map_err(Problem::from)?;
     let bounds = SizeBounds { min: request.min_size as u32, max: request.max_size as u32 };
-    commit(&gateway, &lane, Some(bounds)).await?;
+    commit(&api_service, &lane, Some(bounds)).await?;
     Ok(axum::Json(answer(&lane, bounds)))
 }
 
@@ -74,16 +74,20 @@ pub(crate) async fn put(
     )
 ))]
 pub(crate) async fn delete(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     Name(lane): Name,
 ) -> Result<StatusCode, ProblemResponse> {
-    commit(&gateway, &lane, None).await?;
+    commit(&api_service, &lane, None).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
-pub(crate) async fn commit(gateway: &Gateway, lane: &str, bounds: Option<SizeBounds>) -> Result<(), ProblemResponse> {
+pub(crate) async fn commit(
+    api_service: &ApiService,
+    lane: &str,
+    bounds: Option<SizeBounds>,
+) -> Result<(), ProblemResponse> {
     validate_lane(lane).map_err(Problem::from)?;
-    match gateway.node().set_size_bounds(lane.to_owned(), bounds).await {
+    match api_service.node().set_size_bounds(lane.to_owned(), bounds).await {
         Err(ChangeError::Superseded) => {
             Err(problem(StatusCode::CONFLICT, format!("at most {MAX_BOUNDED_LANES} lanes can have bounds")).into())
         }

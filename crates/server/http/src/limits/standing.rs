@@ -7,8 +7,8 @@ use axum::Json;
 use axum::extract::{Extension, State};
 use axum::http::StatusCode;
 use tollgate_api::{BucketList, ListedBucket, Problem, validate_labels, validate_prefix};
+use tollgate_api_service::{AccessError, ApiService, Grant};
 use tollgate_config::document_from_limit;
-use tollgate_gateway::{AccessError, Gateway, Grant};
 use tollgate_limiter::Limit;
 
 use super::buckets::{BucketName, read};
@@ -32,7 +32,7 @@ const MAX_BUCKETS: usize = 50;
     )
 ))]
 pub(crate) async fn list(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     Extension(grant): Extension<Grant>,
     Parameters(mut labels): Parameters,
 ) -> Result<Json<BucketList>, ProblemResponse> {
@@ -47,7 +47,7 @@ pub(crate) async fn list(
     }
 
     let mut found = Vec::new();
-    for (_, limit) in gateway.node().limits().iter() {
+    for (_, limit) in api_service.node().limits().iter() {
         let Some(conditions) = conditions(limit, &prefix, &labels) else { continue };
         if !grant.is_bound() || grant.view_of(limit).is_some() {
             found.push((Arc::clone(limit), conditions));
@@ -62,7 +62,7 @@ pub(crate) async fn list(
         let Some(view) = grant.view_of(&limit) else { continue };
         let mut name = BucketName { prefix: prefix.clone(), labels: labels.clone() };
         name.labels.retain(|label, _| limit.counts_by(label));
-        let bucket = read(&gateway, &grant, &limit, name).await?;
+        let bucket = read(&api_service, &grant, &limit, name).await?;
         buckets.push(ListedBucket { definition: document_from_limit(&view), bucket, conditions });
     }
     Ok(Json(BucketList { buckets, total }))

@@ -12,7 +12,7 @@ use tollgate_telemetry::analytics::documents;
 
 use crate::place::Parameters;
 use crate::respond::{ProblemResponse, not_found};
-use tollgate_gateway::Gateway;
+use tollgate_api_service::ApiService;
 use tollgate_telemetry::{History, PartsStatus, Rolling, Window};
 use tollgate_upstreams::{LaneName, LaneStatus};
 
@@ -32,24 +32,24 @@ use tollgate_upstreams::{LaneName, LaneStatus};
     )
 ))]
 pub(crate) async fn get(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     parameters: Parameters,
 ) -> Result<axum::Json<StatsAnswer>, ProblemResponse> {
     let [endpoint, prefix] = parameters.only(["endpoint", "prefix"])?;
     let prefix = prefix.unwrap_or_else(|| DEFAULT_PREFIX.to_owned());
     let lane = match &endpoint {
-        Some(endpoint) => gateway.lanes().status(LaneName { prefix, endpoint: endpoint.clone() }).await,
+        Some(endpoint) => api_service.lanes().status(LaneName { prefix, endpoint: endpoint.clone() }).await,
         None => None,
     };
 
     // An endpoint that receives batches has batch statistics even if no limit names it.
     if let (Some(endpoint), None) = (&endpoint, &lane) {
-        gateway.telemetry().know(&gateway.node().limits());
-        check_known(endpoint, &gateway.telemetry().endpoints())?;
+        api_service.telemetry().know(&api_service.node().limits());
+        check_known(endpoint, &api_service.telemetry().endpoints())?;
     }
 
-    let (history, parts) = (gateway.telemetry().history(), gateway.telemetry().parts());
-    Ok(axum::Json(with_lane(stats(gateway.node().number(), endpoint, &history, &parts), lane)))
+    let (history, parts) = (api_service.telemetry().history(), api_service.telemetry().parts());
+    Ok(axum::Json(with_lane(stats(api_service.node().number(), endpoint, &history, &parts), lane)))
 }
 
 /// Adds the status of the endpoint's lane, as reported by the node that owns it.

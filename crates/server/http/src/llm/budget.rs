@@ -7,8 +7,8 @@ use axum::extract::State;
 use axum::{Extension, Json};
 use jiff::Timestamp;
 use tollgate_api::{BudgetAnswer, KeyLimit, Problem, validate_labels};
+use tollgate_api_service::{ApiService, Grant, TOKEN_LABEL};
 use tollgate_config::document_from_limit;
-use tollgate_gateway::{Gateway, Grant, TOKEN_LABEL};
 use tollgate_limiter::{Algorithm, BUDGET_UNITS, BucketStatus, Limit, Pattern, Selector, ShardTime};
 use tollgate_llm::{ALLOWED_MODELS_LABEL, COST_UNIT, MODEL_LABEL, PROVIDER_LABEL, ROUTE_LABEL, TEAM_LABEL, USER_LABEL};
 use tollgate_llm_proxy::{dollars, user_label};
@@ -40,7 +40,7 @@ const CLOCK_SKEW_NS: i64 = 7_200 * SECOND_NS;
     )
 ))]
 pub(crate) async fn get(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     Extension(grant): Extension<Grant>,
     parameters: Parameters,
 ) -> Result<Json<BudgetAnswer>, ProblemResponse> {
@@ -60,7 +60,7 @@ pub(crate) async fn get(
         }
     }
 
-    let limits = holder.read(&gateway, holder.limits(&gateway)).await?;
+    let limits = holder.read(&api_service, holder.limits(&api_service)).await?;
     let (team, models) = (holder.bound.get(TEAM_LABEL).cloned(), allowed_models(&holder.bound));
     Ok(Json(BudgetAnswer { key, team, models, limits }))
 }
@@ -85,8 +85,8 @@ impl Holder {
     }
 
     /// The enforced limits that the holder's calls can match, with money limits first.
-    pub(super) fn limits(&self, gateway: &Gateway) -> Vec<Arc<Limit>> {
-        let all = gateway.node().limits();
+    pub(super) fn limits(&self, api_service: &ApiService) -> Vec<Arc<Limit>> {
+        let all = api_service.node().limits();
         let mut limits: Vec<_> =
             all.iter().map(|(_, limit)| limit).filter(|limit| self.matches(limit)).cloned().collect();
         limits.sort_by_key(|limit| limit.unit.as_str() != COST_UNIT);
@@ -149,18 +149,22 @@ impl Holder {
     }
 
     /// Describes limits, with the usage of those in which the holder's labels select one bucket.
-    pub(super) async fn read(&self, gateway: &Gateway, limits: Vec<Arc<Limit>>) -> Result<Vec<KeyLimit>, Problem> {
+    pub(super) async fn read(
+        &self,
+        api_service: &ApiService,
+        limits: Vec<Arc<Limit>>,
+    ) -> Result<Vec<KeyLimit>, Problem> {
         let mut described = Vec::new();
         for limit in limits {
             let (mut entry, labels) = (self.describe(&limit), self.labels_for(&limit));
             if entry.by.iter().all(|label| labels.contains_key(label)) {
-                let status = gateway.node().bucket(&entry.name, &self.prefix, labels).await;
+                let status = api_service.node().bucket(&entry.name, &self.prefix, labels).await;
                 let Some(status) = status.map_err(|error| refusal(&error))? else { continue };
                 let remaining = status.remaining.min(entry.limit);
                 let spent = entry.limit - remaining;
                 (entry.spent, entry.spent_usd) = (Some(spent), in_dollars(&limit, spent));
                 (entry.remaining, entry.remaining_usd) = (Some(remaining), in_dollars(&limit, remaining));
-                entry.resets_at = reset_time(&limit, &status, gateway.node().wall_ms());
+                entry.resets_at = reset_time(&limit, &status, api_service.node().wall_ms());
             }
             described.push(entry);
         }

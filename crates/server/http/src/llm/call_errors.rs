@@ -10,7 +10,7 @@ use axum::response::Response;
 use serde::Deserialize;
 use tollgate_api::headers::retry_after;
 use tollgate_api::{Problem, QuotaExceeded};
-use tollgate_gateway::NotDecided;
+use tollgate_api_service::NotDecided;
 use tollgate_llm::{COST_UNIT, WireForm};
 use tollgate_llm_proxy::{CallError, dollars, exceeds_capacity};
 use tollgate_node::{AcquireError, Verdict};

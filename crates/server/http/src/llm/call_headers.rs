@@ -1,7 +1,7 @@
 //! Builds an LLM call from a request's token and headers.
 
 use tollgate_api::{FieldError, Labels, validate_labels};
-use tollgate_gateway::{Grant, NotDecided, TOKEN_LABEL};
+use tollgate_api_service::{Grant, NotDecided, TOKEN_LABEL};
 use tollgate_llm::{CacheControl, Operation, WireForm};
 use tollgate_llm_proxy::{Attempts, Call, CallError, FORWARDED_HEADERS, LlmProxy, response_owner};
 
@@ -42,7 +42,7 @@ pub(super) fn read_call<'a>(
         labels.set(TOKEN_LABEL, name);
     }
     let prefix = grant.prefix();
-    let bound = proxy.gateway().bind(grant, prefix, &mut labels);
+    let bound = proxy.api_service().bind(grant, prefix, &mut labels);
     bound.map_err(|error| CallError::Rejected { status: 403, field: None, message: error.to_string() })?;
 
     let cache = CacheControl::parse(&String::from_utf8_lossy(headers(CACHE).unwrap_or_default()));

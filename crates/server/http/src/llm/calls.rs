@@ -13,7 +13,7 @@ use axum::routing::post;
 use futures::StreamExt;
 use percent_encoding::percent_decode_str;
 use tollgate_api::MAX_LABEL_VALUE_BYTES;
-use tollgate_gateway::Grant;
+use tollgate_api_service::Grant;
 use tollgate_llm::{CallBodyError, Operation};
 use tollgate_llm_proxy::{Answer, AnswerBody, Call, LlmProxy};
 

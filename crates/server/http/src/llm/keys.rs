@@ -15,8 +15,8 @@ use futures::future::try_join_all;
 use tollgate_api::{
     DEFAULT_PREFIX, KeyAnswer, KeyChange, KeyLimit, KeyList, KeyRequest, KeyRevocation, KeyRotation, Problem,
 };
+use tollgate_api_service::{ApiService, Grant};
 use tollgate_auth::{Scope, Token};
-use tollgate_gateway::{Gateway, Grant};
 use tollgate_job_service::JobDesk;
 use tollgate_llm::TEAM_LABEL;
 
@@ -34,8 +34,8 @@ const OPEN_WARNING: &str = "this node accepts calls without a key, and those byp
     authentication, run `tollgate tokens create --name admin --scope admin` and leave the setting `auth` unset";
 
 /// Returns whether a key has this name.
-pub(crate) fn exists(gateway: &Gateway, name: &str) -> bool {
-    gateway.node().tokens().iter().any(|(_, token)| token.name == name && Key::of(token).is_some())
+pub(crate) fn exists(api_service: &ApiService, name: &str) -> bool {
+    api_service.node().tokens().iter().any(|(_, token)| token.name == name && Key::of(token).is_some())
 }
 
 /// Creates an LLM key with its budgets and rate limits.
@@ -52,11 +52,11 @@ pub(crate) fn exists(gateway: &Gateway, name: &str) -> bool {
     )
 ))]
 pub(crate) async fn create(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     Json(request): Json<KeyRequest>,
 ) -> Result<(StatusCode, axum::Json<KeyAnswer>), ProblemResponse> {
-    let (secret, id, token) = changes::create(&gateway, &request).await?;
-    Ok((StatusCode::CREATED, axum::Json(KeyAnswer { token: Some(secret), ..changed(&gateway, &id, &token) })))
+    let (secret, id, token) = changes::create(&api_service, &request).await?;
+    Ok((StatusCode::CREATED, axum::Json(KeyAnswer { token: Some(secret), ..changed(&api_service, &id, &token) })))
 }
 
 /// Lists LLM keys with the usage of their own and their team's limits.
@@ -69,11 +69,11 @@ pub(crate) async fn create(
     )
 ))]
 pub(crate) async fn list(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     parameters: Parameters,
 ) -> Result<axum::Json<KeyList>, ProblemResponse> {
     let [team] = parameters.only(["team"])?;
-    let present = current(&gateway)?;
+    let present = current(&api_service)?;
     let mut found: Vec<_> = changes::all(&present).collect();
     found.retain(|(_, _, key)| team.as_ref().is_none_or(|team| team == key.team));
     found.sort_by_key(|(_, _, key)| key.name);
@@ -83,9 +83,9 @@ pub(crate) async fn list(
         let mut reads = Vec::new();
         for (id, token, key) in chunk {
             let limits = [key.own_limits(&present.limits), key.team_limits(&present.limits)].concat();
-            let gateway = &gateway;
+            let api_service = &api_service;
             reads.push(async move {
-                Ok::<_, Problem>(answer(gateway, id, token, holder(token).read(gateway, limits).await?))
+                Ok::<_, Problem>(answer(api_service, id, token, holder(token).read(api_service, limits).await?))
             });
         }
         keys.extend(try_join_all(reads).await?);
@@ -103,14 +103,14 @@ pub(crate) async fn list(
     )
 ))]
 pub(crate) async fn get(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     Name(name): Name,
 ) -> Result<axum::Json<KeyAnswer>, ProblemResponse> {
-    let present = current(&gateway)?;
+    let present = current(&api_service)?;
     let (id, token, _) = find(&present, &name)?;
     let holder = holder(token);
-    let limits = holder.read(&gateway, holder.limits(&gateway)).await?;
-    Ok(axum::Json(answer(&gateway, id, token, limits)))
+    let limits = holder.read(&api_service, holder.limits(&api_service)).await?;
+    Ok(axum::Json(answer(&api_service, id, token, limits)))
 }
 
 /// Changes the budgets and rate limits of an LLM key.
@@ -129,14 +129,14 @@ pub(crate) async fn get(
     )
 ))]
 pub(crate) async fn update(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     Name(name): Name,
     Json(change): Json<KeyChange>,
 ) -> Result<axum::Json<KeyAnswer>, ProblemResponse> {
-    let present = current(&gateway)?;
+    let present = current(&api_service)?;
     let (id, token, _) = find(&present, &name)?;
-    locked(&gateway, &name, Box::pin(changes::update(&gateway, &name, &change))).await?;
-    Ok(axum::Json(changed(&gateway, id, token)))
+    locked(&api_service, &name, Box::pin(changes::update(&api_service, &name, &change))).await?;
+    Ok(axum::Json(changed(&api_service, id, token)))
 }
 
 /// Replaces the secret of an LLM key.
@@ -155,13 +155,14 @@ pub(crate) async fn update(
     )
 ))]
 pub(crate) async fn rotate(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     Name(name): Name,
     Json(rotation): Json<KeyRotation>,
 ) -> Result<axum::Json<KeyAnswer>, ProblemResponse> {
-    find(&current(&gateway)?, &name)?;
-    let (secret, id, token) = locked(&gateway, &name, Box::pin(changes::rotate(&gateway, &name, &rotation))).await?;
-    Ok(axum::Json(KeyAnswer { token: Some(secret), ..changed(&gateway, &id, &token) }))
+    find(&current(&api_service)?, &name)?;
+    let (secret, id, token) =
+        locked(&api_service, &name, Box::pin(changes::rotate(&api_service, &name, &rotation))).await?;
+    Ok(axum::Json(KeyAnswer { token: Some(secret), ..changed(&api_service, &id, &token) }))
 }
 
 /// Revokes an LLM key and deletes its limits.
@@ -178,12 +179,12 @@ pub(crate) async fn rotate(
     )
 ))]
 pub(crate) async fn revoke(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     Extension(desk): Extension<Arc<JobDesk>>,
     Extension(grant): Extension<Grant>,
     Name(name): Name,
 ) -> Result<axum::Json<KeyRevocation>, ProblemResponse> {
-    Ok(axum::Json(changes::revoke(&gateway, &desk.open_for(grant), &name).await?))
+    Ok(axum::Json(changes::revoke(&api_service, &desk.open_for(grant), &name).await?))
 }
 
 fn holder(token: &Token) -> Holder {
@@ -191,13 +192,13 @@ fn holder(token: &Token) -> Holder {
 }
 
 /// Describes a key after a change. It reads no bucket, so that an unavailable shard cannot lose a new secret.
-fn changed(gateway: &Gateway, id: &str, token: &Token) -> KeyAnswer {
+fn changed(api_service: &ApiService, id: &str, token: &Token) -> KeyAnswer {
     let holder = holder(token);
-    answer(gateway, id, token, holder.limits(gateway).iter().map(|limit| holder.describe(limit)).collect())
+    answer(api_service, id, token, holder.limits(api_service).iter().map(|limit| holder.describe(limit)).collect())
 }
 
-fn answer(gateway: &Gateway, id: &str, token: &Token, limits: Vec<KeyLimit>) -> KeyAnswer {
-    let open = gateway.open_scopes();
+fn answer(api_service: &ApiService, id: &str, token: &Token, limits: Vec<KeyLimit>) -> KeyAnswer {
+    let open = api_service.open_scopes();
     let is_open = open.allow(Scope::Llm) || open.allow(Scope::Jobs);
     KeyAnswer {
         name: token.name.clone(),

@@ -10,7 +10,7 @@ use axum::{Json, Router};
 use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use tollgate_gateway::Grant;
+use tollgate_api_service::Grant;
 use tollgate_llm::{Operation, WireForm};
 use tollgate_llm_proxy::{CallError, LlmProxy};
 

@@ -8,7 +8,7 @@ use axum::http::HeaderMap;
 use axum::response::Response;
 use serde_json::Value;
 use tollgate_api::{LlmCacheWishes, LlmCallKind, LlmCallRequest, Problem};
-use tollgate_gateway::Grant;
+use tollgate_api_service::Grant;
 use tollgate_llm::{CacheControl, Operation};
 use tollgate_llm_proxy::{Call, LlmProxy};
 

@@ -4,21 +4,21 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use tollgate_api::{BuiltInPrice, PriceList, ProviderPrice};
+use tollgate_api_service::ApiService;
 use tollgate_config::{document_from_price, document_kind};
-use tollgate_gateway::Gateway;
 use tollgate_llm::{PRICES_DATE, PriceOverride, Provider, built_in_prices};
 
 /// Lists the built-in model prices and the providers' overrides.
 ///
 /// To override a price, set `prices` with `PATCH /v1/providers/{id}`.
 #[cfg_attr(test, utoipa::path(get, path = "/v1/prices", responses((status = 200, description = "All prices", body = PriceList))))]
-pub(crate) async fn list(State(gateway): State<Arc<Gateway>>) -> axum::Json<PriceList> {
+pub(crate) async fn list(State(api_service): State<Arc<ApiService>>) -> axum::Json<PriceList> {
     let built_in = built_in_prices().map(|(kind, model, prices)| BuiltInPrice {
         kind: document_kind(kind),
         model: model.to_owned(),
         prices: document_from_price(&prices),
     });
-    let catalog = gateway.node().catalog();
+    let catalog = api_service.node().catalog();
     let overrides = catalog.providers().iter().flat_map(|(id, provider)| overrides(id, provider)).collect();
     axum::Json(PriceList { date: PRICES_DATE.to_owned(), built_in: built_in.collect(), overrides })
 }

@@ -7,8 +7,8 @@ use axum::http::StatusCode;
 use tollgate_api::{
     LlmCheckAnswer, LlmCheckRequest, LlmProgramList, LlmProgramReport, LlmReportAnswer, Problem, validate_prefix,
 };
+use tollgate_api_service::{AccessError, Grant};
 use tollgate_auth::Scope;
-use tollgate_gateway::{AccessError, Grant};
 use tollgate_llm_proxy::{InvalidationError, LlmProxy, ProgramFilter, ProgramTenant};
 use tollgate_telemetry::analytics::documents;
 
@@ -47,7 +47,7 @@ pub(crate) async fn check(
 ) -> Result<axum::Json<LlmCheckAnswer>, ProblemResponse> {
     request.validate().map_err(Problem::from)?;
     let epoch = proxy.programs().epoch(&tenant(&grant, Some(&request.prefix))?, &request.context, &request.tags);
-    Ok(axum::Json(LlmCheckAnswer { epoch, mode: documents::mode(proxy.gateway().node().mode()) }))
+    Ok(axum::Json(LlmCheckAnswer { epoch, mode: documents::mode(proxy.api_service().node().mode()) }))
 }
 
 /// Invalidates the LLM responses that the caller's programs have cached.
@@ -97,7 +97,7 @@ pub(crate) async fn report(
 ) -> Result<axum::Json<LlmReportAnswer>, ProblemResponse> {
     report.validate().map_err(Problem::from)?;
     proxy.programs().report(tenant(&grant, Some(&report.prefix))?, grant.tenant(), report);
-    Ok(axum::Json(LlmReportAnswer { version: proxy.gateway().node().catalog().version() }))
+    Ok(axum::Json(LlmReportAnswer { version: proxy.api_service().node().catalog().version() }))
 }
 
 /// Lists the LLM call statistics that programs reported to any node.

@@ -2,8 +2,8 @@
 
 use axum::http::StatusCode;
 use tollgate_api::{Problem, ProviderDocument};
+use tollgate_api_service::{ApiService, ProviderError, ProviderSecrets};
 use tollgate_config::{provider_from_document, proxy_credentials};
-use tollgate_gateway::{Gateway, ProviderError, ProviderSecrets};
 use tollgate_llm::Provider;
 
 use crate::respond::{ProblemResponse, bad_field, change_problem, not_found, problem};
@@ -35,24 +35,27 @@ pub(crate) fn refused(error: &ProviderError) -> ProblemResponse {
 }
 
 /// Adds a provider; returns its id.
-pub(crate) async fn add_provider(gateway: &Gateway, document: &ProviderDocument) -> Result<String, ProblemResponse> {
+pub(crate) async fn add_provider(
+    api_service: &ApiService,
+    document: &ProviderDocument,
+) -> Result<String, ProblemResponse> {
     let (id, provider) = provider_from_document(document).map_err(Problem::from)?;
-    if gateway.node().catalog().providers().contains_key(&id) {
+    if api_service.node().catalog().providers().contains_key(&id) {
         let detail = format!("provider {id:?} already exists; update it with PATCH, or choose another `id`");
         return Err(ProblemResponse(problem(StatusCode::CONFLICT, detail).with_field("id")));
     }
-    store(gateway, &id, (None, provider), document).await?;
+    store(api_service, &id, (None, provider), document).await?;
     Ok(id)
 }
 
 /// Replaces a provider.
 pub(crate) async fn replace_provider(
-    gateway: &Gateway,
+    api_service: &ApiService,
     id: &str,
     document: &ProviderDocument,
     kept: Kept,
 ) -> Result<(), ProblemResponse> {
-    let catalog = gateway.node().catalog();
+    let catalog = api_service.node().catalog();
     let before = catalog.provider(id).ok_or_else(|| unknown_provider(id))?;
     let (new_id, mut provider) = provider_from_document(document).map_err(Problem::from)?;
     if new_id != id {
@@ -66,17 +69,17 @@ pub(crate) async fn replace_provider(
         let detail = "is required when the host changes, or the proxy of an http:// provider: both can read the key";
         return Err(ProblemResponse(problem(StatusCode::UNPROCESSABLE_ENTITY, detail).with_field("api_key")));
     }
-    store(gateway, id, (Some(before.clone()), provider), document).await
+    store(api_service, id, (Some(before.clone()), provider), document).await
 }
 
 /// Commits a provider with the secrets in its document.
 async fn store(
-    gateway: &Gateway,
+    api_service: &ApiService,
     id: &str,
     (before, after): (Option<Provider>, Provider),
     document: &ProviderDocument,
 ) -> Result<(), ProblemResponse> {
     let credentials = proxy_credentials(document);
     let secrets = ProviderSecrets { api_key: document.api_key.as_ref(), proxy_credentials: credentials.as_ref() };
-    gateway.put_provider(id, before, after, secrets).await.map_err(|error| refused(&error))
+    api_service.put_provider(id, before, after, secrets).await.map_err(|error| refused(&error))
 }

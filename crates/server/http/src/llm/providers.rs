@@ -11,8 +11,8 @@ use tollgate_api::{
     Problem, ProviderAnswer, ProviderDocument, ProviderList, ProviderStatus, RotationAnswer, RouteDocument, RouteList,
     parse_json,
 };
+use tollgate_api_service::ApiService;
 use tollgate_config::{check_route_models, document_from_provider, document_from_route, route_from_document};
-use tollgate_gateway::Gateway;
 use tollgate_job_service::rotate_webhook_secrets;
 use tollgate_llm::{CacheScope, Provider};
 
@@ -21,9 +21,9 @@ use crate::jobs::problems;
 use crate::place::{Name, Parameters};
 use crate::respond::{ProblemResponse, bad_field, change_problem, not_found};
 
-fn answer(gateway: &Gateway, id: &str, provider: &Provider) -> ProviderAnswer {
+fn answer(api_service: &ApiService, id: &str, provider: &Provider) -> ProviderAnswer {
     let document = document_from_provider(id, provider);
-    let is_ready = gateway.is_provider_ready(provider);
+    let is_ready = api_service.is_provider_ready(provider);
     ProviderAnswer {
         id: document.id,
         kind: document.kind,
@@ -48,17 +48,17 @@ fn answer(gateway: &Gateway, id: &str, provider: &Provider) -> ProviderAnswer {
 }
 
 /// Renders a provider's current state.
-fn shown(gateway: &Gateway, id: &str) -> Result<axum::Json<ProviderAnswer>, ProblemResponse> {
-    let catalog = gateway.node().catalog();
+fn shown(api_service: &ApiService, id: &str) -> Result<axum::Json<ProviderAnswer>, ProblemResponse> {
+    let catalog = api_service.node().catalog();
     let provider = catalog.provider(id).ok_or_else(|| unknown_provider(id))?;
-    Ok(axum::Json(answer(gateway, id, provider)))
+    Ok(axum::Json(answer(api_service, id, provider)))
 }
 
 /// Lists LLM providers.
 #[cfg_attr(test, utoipa::path(get, path = "/v1/providers", responses((status = 200, description = "All providers", body = ProviderList))))]
-pub(crate) async fn list(State(gateway): State<Arc<Gateway>>) -> axum::Json<ProviderList> {
-    let catalog = gateway.node().catalog();
-    let providers = catalog.providers().iter().map(|(id, provider)| answer(&gateway, id, provider));
+pub(crate) async fn list(State(api_service): State<Arc<ApiService>>) -> axum::Json<ProviderList> {
+    let catalog = api_service.node().catalog();
+    let providers = catalog.providers().iter().map(|(id, provider)| answer(&api_service, id, provider));
     axum::Json(ProviderList { providers: providers.collect() })
 }
 
@@ -71,10 +71,10 @@ pub(crate) async fn list(State(gateway): State<Arc<Gateway>>) -> axum::Json<Prov
     )
 ))]
 pub(crate) async fn get(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     Name(id): Name,
 ) -> Result<axum::Json<ProviderAnswer>, ProblemResponse> {
-    shown(&gateway, &id)
+    shown(&api_service, &id)
 }
 
 /// Adds a provider.
@@ -93,11 +93,11 @@ pub(crate) async fn get(
     )
 ))]
 pub(crate) async fn add(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     Json(document): Json<ProviderDocument>,
 ) -> Result<Response, ProblemResponse> {
-    let id = add_provider(&gateway, &document).await?;
-    Ok((StatusCode::CREATED, shown(&gateway, &id)?).into_response())
+    let id = add_provider(&api_service, &document).await?;
+    Ok((StatusCode::CREATED, shown(&api_service, &id)?).into_response())
 }
 
 /// Updates a provider.
@@ -117,23 +117,23 @@ pub(crate) async fn add(
     )
 ))]
 pub(crate) async fn change(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     Name(id): Name,
     Json(patch): Json<Map<String, Value>>,
 ) -> Result<axum::Json<ProviderAnswer>, ProblemResponse> {
-    change_provider(&gateway, &id, patch).await?;
-    shown(&gateway, &id)
+    change_provider(&api_service, &id, patch).await?;
+    shown(&api_service, &id)
 }
 
 /// Applies a merge patch to a provider.
-async fn change_provider(gateway: &Gateway, id: &str, patch: Map<String, Value>) -> Result<(), ProblemResponse> {
-    let catalog = gateway.node().catalog();
+async fn change_provider(api_service: &ApiService, id: &str, patch: Map<String, Value>) -> Result<(), ProblemResponse> {
+    let catalog = api_service.node().catalog();
     let before = catalog.provider(id).ok_or_else(|| unknown_provider(id))?;
     let kept = Kept { api_key: !patch.contains_key("api_key"), proxy: !patch.contains_key("proxy") };
     let mut document = serde_json::to_value(document_from_provider(id, before)).expect("a document is JSON");
     merge(&mut document, Value::Object(patch));
     let document: ProviderDocument = parse_json(document.to_string().as_bytes()).map_err(Problem::from)?;
-    replace_provider(gateway, id, &document, kept).await
+    replace_provider(api_service, id, &document, kept).await
 }
 
 /// Applies a merge patch, as RFC 7396 defines it.
@@ -166,15 +166,18 @@ fn merge(target: &mut Value, patch: Value) {
         (status = 503, description = "The change could not be committed"),
     )
 ))]
-pub(crate) async fn delete(State(gateway): State<Arc<Gateway>>, Name(id): Name) -> Result<StatusCode, ProblemResponse> {
-    gateway.node().delete_provider(id).await.map_err(|error| change_problem(&error))?;
+pub(crate) async fn delete(
+    State(api_service): State<Arc<ApiService>>,
+    Name(id): Name,
+) -> Result<StatusCode, ProblemResponse> {
+    api_service.node().delete_provider(id).await.map_err(|error| change_problem(&error))?;
     Ok(StatusCode::NO_CONTENT)
 }
 
 /// Lists LLM routes.
 #[cfg_attr(test, utoipa::path(get, path = "/v1/routes", responses((status = 200, description = "All routes", body = RouteList))))]
-pub(crate) async fn list_routes(State(gateway): State<Arc<Gateway>>) -> axum::Json<RouteList> {
-    let catalog = gateway.node().catalog();
+pub(crate) async fn list_routes(State(api_service): State<Arc<ApiService>>) -> axum::Json<RouteList> {
+    let catalog = api_service.node().catalog();
     let routes = catalog.routes().iter().map(|(name, route)| document_from_route(name, route));
     axum::Json(RouteList { routes: routes.collect() })
 }
@@ -188,10 +191,10 @@ pub(crate) async fn list_routes(State(gateway): State<Arc<Gateway>>) -> axum::Js
     )
 ))]
 pub(crate) async fn get_route(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     Name(name): Name,
 ) -> Result<axum::Json<RouteDocument>, ProblemResponse> {
-    let catalog = gateway.node().catalog();
+    let catalog = api_service.node().catalog();
     let route = catalog.routes().get(&name).ok_or_else(|| not_found(format!("route {name:?} not found")))?;
     Ok(axum::Json(document_from_route(&name, route)))
 }
@@ -210,7 +213,7 @@ pub(crate) async fn get_route(
     )
 ))]
 pub(crate) async fn put_route(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     Name(name): Name,
     Json(mut document): Json<RouteDocument>,
 ) -> Result<Response, ProblemResponse> {
@@ -223,7 +226,7 @@ pub(crate) async fn put_route(
             format!("the name {:?} in the body differs from {name:?} in the path", document.name),
         ));
     }
-    let catalog = gateway.node().catalog();
+    let catalog = api_service.node().catalog();
     let unknown = document.providers.iter().position(|provider| !catalog.providers().contains_key(&provider.id));
     if let Some(index) = unknown {
         let detail = format!("provider {:?} not found", document.providers[index].id);
@@ -239,7 +242,7 @@ pub(crate) async fn put_route(
         return Err(bad_field("larger_model", "must be a model that one of the route's providers serves"));
     }
     let shown = document_from_route(&name, &route);
-    let is_new = gateway.node().put_route(name, route).await.map_err(|error| change_problem(&error))?;
+    let is_new = api_service.node().put_route(name, route).await.map_err(|error| change_problem(&error))?;
     Ok((if is_new { StatusCode::CREATED } else { StatusCode::OK }, axum::Json(shown)).into_response())
 }
 
@@ -253,10 +256,10 @@ pub(crate) async fn put_route(
     )
 ))]
 pub(crate) async fn delete_route(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     Name(name): Name,
 ) -> Result<StatusCode, ProblemResponse> {
-    gateway.node().delete_route(name).await.map_err(|error| change_problem(&error))?;
+    api_service.node().delete_route(name).await.map_err(|error| change_problem(&error))?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -272,10 +275,10 @@ pub(crate) async fn delete_route(
     )
 ))]
 pub(crate) async fn rotate_secrets(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
 ) -> Result<axum::Json<RotationAnswer>, ProblemResponse> {
-    let rotated = gateway.rotate_secrets().await.map_err(|error| refused(&error))?;
-    let webhooks = rotate_webhook_secrets(&gateway).await.map_err(|error| problems::refused(error.into()))?;
+    let rotated = api_service.rotate_secrets().await.map_err(|error| refused(&error))?;
+    let webhooks = rotate_webhook_secrets(&api_service).await.map_err(|error| problems::refused(error.into()))?;
     Ok(axum::Json(RotationAnswer { rotated: rotated + webhooks }))
 }
 
@@ -295,7 +298,7 @@ pub(crate) async fn rotate_secrets(
     )
 ))]
 pub(crate) async fn invalidate_answers(
-    State(gateway): State<Arc<Gateway>>,
+    State(api_service): State<Arc<ApiService>>,
     parameters: Parameters,
 ) -> Result<StatusCode, ProblemResponse> {
     let scope = match parameters.only(["context", "tag"])? {
@@ -304,7 +307,7 @@ pub(crate) async fn invalidate_answers(
         [None, Some(tag)] => CacheScope::Tag(tag),
         [Some(_), Some(_)] => return Err(bad_field("tag", "cannot be combined with `context`; send two requests")),
     };
-    gateway.node().invalidate_answers(scope).await.map_err(|error| change_problem(&error))?;
+    api_service.node().invalidate_answers(scope).await.map_err(|error| change_problem(&error))?;
     Ok(StatusCode::NO_CONTENT)
 }
 

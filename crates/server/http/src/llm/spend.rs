@@ -12,8 +12,8 @@ use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use jiff::Timestamp;
 use tollgate_api::{Problem, SpendAnswer, SpendGroup};
+use tollgate_api_service::{ApiService, Grant, TOKEN_LABEL};
 use tollgate_auth::{Scope, Token};
-use tollgate_gateway::{Gateway, Grant, TOKEN_LABEL};
 use tollgate_llm::{ALLOWED_MODELS_LABEL, SpendAmount, SpendDimension, SpendQuery, SpendRow, TEAM_LABEL, USER_LABEL};
 use tollgate_llm_proxy::{LedgerError, LlmProxy, dollars, user_label};
 
@@ -74,10 +74,10 @@ pub(crate) async fn get(
         parameters.only(["by", "since", "until", "format", "team", "key", "user", "model", "provider", "prefix"])?;
     let is_csv = wants_csv(format.as_deref(), &headers)?;
     let names: Vec<_> = by.as_deref().unwrap_or("team").split(',').map(|name| name.trim().to_owned()).collect();
-    let now = Timestamp::from_millisecond(proxy.gateway().node().wall_ms()).unwrap_or_default();
+    let now = Timestamp::from_millisecond(proxy.api_service().node().wall_ms()).unwrap_or_default();
     let days = days::range(since.as_deref(), until.as_deref(), now).map_err(Problem::from)?;
 
-    let mut filters = visible(proxy.gateway(), &grant, scope)?;
+    let mut filters = visible(proxy.api_service(), &grant, scope)?;
     let values = [team, key, user.map(user_label), model, provider, prefix];
     filters.extend(DIMENSIONS.into_iter().zip(values).filter_map(|((_, by), value)| Some((by, vec![value?]))));
     let query = SpendQuery { days, by: dimensions(&names)?, filters };
@@ -122,7 +122,7 @@ fn dimensions(names: &[String]) -> Result<Vec<SpendDimension>, ProblemResponse> 
 }
 
 /// The filters that confine a report to the calls that the caller may see.
-fn visible(gateway: &Gateway, grant: &Grant, scope: Scope) -> Result<Filters, Problem> {
+fn visible(api_service: &ApiService, grant: &Grant, scope: Scope) -> Result<Filters, Problem> {
     let Some(token) = grant.token() else { return Ok(Vec::new()) };
     let is_recorded = |label: &String| RECORDED_LABELS.iter().any(|(recorded, _)| recorded == label);
     let (labels, prefixes) = if scope == Scope::Read && token.labels.keys().all(is_recorded) {
@@ -137,7 +137,7 @@ fn visible(gateway: &Gateway, grant: &Grant, scope: Scope) -> Result<Filters, Pr
                 && token.labels.keys().chain(other.labels.keys()).any(differs)
                 && !token.labels.keys().any(|label| is_recorded(label) && differs(label))
         };
-        if gateway.node().tokens().iter().any(|(_, other)| is_confused(other)) {
+        if api_service.node().tokens().iter().any(|(_, other)| is_confused(other)) {
             let detail = "the token's spend is recorded under a name that is not unique; use a key instead";
             return Err(problem(StatusCode::FORBIDDEN, detail));
         }

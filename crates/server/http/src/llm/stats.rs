@@ -62,7 +62,7 @@ pub(crate) async fn get(
     Extension(proxy): Extension<Arc<LlmProxy>>,
     Parameters(parameters): Parameters,
 ) -> Result<JsonBody, ProblemResponse> {
-    let node = cluster.gateway.node();
+    let node = cluster.api_service.node();
     match parameters.get("scope").map(String::as_str) {
         None | Some("node") => Ok(JsonBody::of(&answer(node, models(&proxy)))),
         Some("cluster") => Ok(cluster.llm.get(async { render_sum(node, cluster.ask(TOPIC, Vec::new()).await) }).await),

@@ -8,7 +8,7 @@ use axum::http::{HeaderMap, Method, Uri};
 use axum::response::Response;
 use axum::routing::{MethodFilter, on};
 use percent_encoding::percent_decode_str;
-use tollgate_gateway::Grant;
+use tollgate_api_service::Grant;
 use tollgate_llm::{Operation, WireForm};
 use tollgate_llm_proxy::{LlmProxy, StoredRequest};
 

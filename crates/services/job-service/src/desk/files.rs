@@ -92,7 +92,7 @@ impl JobDesk {
         let file = NewFile {
             id: self.node().new_file_id()?,
             name: name.chars().take(MAX_NAME_CHARACTERS).collect(),
-            tenant: self.gateway.job_tenant(&self.grant),
+            tenant: self.api_service.job_tenant(&self.grant),
             labels: self.grant.labels(),
             life_ms: 0,
         };

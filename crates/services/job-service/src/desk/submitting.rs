@@ -56,7 +56,7 @@ impl JobDesk {
                 let expected = "must be whsec_ followed by 24 to 64 bytes in base64, or two space-separated secrets";
                 return Err(FieldError::new("webhook.secret", expected).into());
             }
-            let stored = self.gateway.secrets().store_of("webhook", secret.expose());
+            let stored = self.api_service.secrets().store_of("webhook", secret.expose());
             stored.map(|stored| encode(&stored)).map_err(JobRequestError::NoMasterKey)
         });
         let events = webhook.events.iter().copied().map(documents::event).collect();
@@ -97,7 +97,7 @@ impl JobDesk {
         let batch = NewBatch {
             id: self.node().new_batch_id(&name)?,
             queue: name,
-            tenant: self.gateway.job_tenant(&self.grant),
+            tenant: self.api_service.job_tenant(&self.grant),
             labels: self.grant.labels(),
             priority: request.priority.unwrap_or(queue.settings.priority),
             delay_ms: 0,

@@ -32,13 +32,13 @@ impl LlmProxy {
             let charge = Charge { input, exempt_input: 0, output, cost_micros };
 
             // A recovered or restored cluster may never have charged the reservation.
-            let reservation = reservation.filter(|_| cluster == self.gateway().node().cluster());
+            let reservation = reservation.filter(|_| cluster == self.api_service().node().cluster());
             settlements.extend(reservation.map(|reservation| Settlement::new(reservation, calls, charge)));
             let unpriced_calls = u64::from(tariff.is_none());
             spend.extend(amount.map(|amount| (at_ms, labels, SpendAmount { unpriced_calls, ..amount })));
         }
 
-        let (node, deadline) = (self.gateway().node(), Instant::now() + SETTLE_TIMEOUT);
+        let (node, deadline) = (self.api_service().node(), Instant::now() + SETTLE_TIMEOUT);
         let settle = |settlement: Settlement| async move { drop(settlement.commit(node, deadline).await) };
         stream::iter(settlements).for_each_concurrent(CONCURRENT_SETTLEMENTS, settle).await;
         let recorded = node.record_spend_once(id, spend).await;

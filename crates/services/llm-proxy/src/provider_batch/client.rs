@@ -79,7 +79,7 @@ impl LlmProxy {
     /// Fails if the provider no longer exists, or its key cannot be decrypted.
     pub fn batch_client(&self, destination: &str) -> Result<BatchClient, CallError> {
         let (destination, operation, requested) = Destination::parse(destination)?;
-        let (id, catalog) = (&destination.provider, self.gateway().node().catalog());
+        let (id, catalog) = (&destination.provider, self.api_service().node().catalog());
         let provider = Arc::clone(catalog.providers().get(id).ok_or_else(|| {
             let message = format!("the provider `{id}` was removed; add it again to continue its batches");
             CallError::Rejected { status: 404, field: None, message }

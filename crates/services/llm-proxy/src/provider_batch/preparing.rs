@@ -112,7 +112,7 @@ impl LlmProxy {
         let caller = &self.caller;
         let mut body = CallBody::parse(call.body)?;
         let pin = caller.pinned(call, &mut body).await?;
-        let resolved = self.resolve(&caller.gateway.node().catalog(), call, &body, pin.as_ref())?;
+        let resolved = self.resolve(&caller.api_service.node().catalog(), call, &body, pin.as_ref())?;
         call.check_other_models(&body, &resolved.route)?;
         let Resolved { route, settings, model, candidates } = with_batch_api(eligible(resolved, call, pin.as_ref())?)?;
         let mut candidates = order(candidates, settings.strategy, || caller.entropy.chance(), |_| 0);
@@ -165,7 +165,7 @@ impl Caller {
         let mut prepared = prepare(plan.call, plan.body, candidate, plan.translates).map_err(unfit)?;
         let destination = destination(plan, candidate, prepared.operation).map_err(unfit)?;
         let (budgets, rates) = Box::pin(self.reserve_units(plan, candidate, &mut prepared, TERMS)).await?;
-        self.live_keys.check_call(self.gateway.node(), plan.call).map_err(unfit)?;
+        self.live_keys.check_call(self.api_service.node(), plan.call).map_err(unfit)?;
         prepared.cap_translated(plan.call.operation, self.options.default_max_tokens);
         reserve_cost(plan, candidate, &mut prepared, &self.options, &mut None).await?;
 
@@ -197,7 +197,7 @@ impl Caller {
             at_ms,
             labels: spend_labels(plan, candidate),
             reservation,
-            cluster: self.gateway.node().cluster(),
+            cluster: self.api_service.node().cluster(),
         };
         Ok(BatchRequest {
             destination,

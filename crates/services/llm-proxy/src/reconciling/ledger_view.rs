@@ -2,7 +2,7 @@
 //!
 //! The ledger has whole UTC days and few labels. Where a budget is finer than that, the total is an upper bound.
 
-use tollgate_gateway::TOKEN_LABEL;
+use tollgate_api_service::TOKEN_LABEL;
 use tollgate_limiter::{Algorithm, COST_UNIT, Limit, Selector, ShardTime};
 use tollgate_llm::{
     PROVIDER_LABEL, SpendAmount, SpendDimension, SpendLabels, SpendQuery, SpendRow, TEAM_LABEL, USER_LABEL,

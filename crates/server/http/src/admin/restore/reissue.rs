@@ -6,8 +6,8 @@
 use std::collections::BTreeSet;
 
 use tollgate_api::{FieldError, Problem, RestoreAnswer, TokenAnswer, TokenRequest, TokenScope};
+use tollgate_api_service::ApiService;
 use tollgate_auth::{Credential, MAX_TOKENS, Scope, Token};
-use tollgate_gateway::Gateway;
 use tollgate_node::{ChangeError, Node};
 
 use crate::admin::backup::CLOSED_ID;
@@ -24,16 +24,16 @@ pub(super) struct NewToken {
 }
 
 impl NewToken {
-    pub(super) fn read(gateway: &Gateway, entry: &TokenAnswer) -> Result<Self, FieldError> {
+    pub(super) fn read(api_service: &ApiService, entry: &TokenAnswer) -> Result<Self, FieldError> {
         let TokenAnswer { id, name, scopes, prefixes, labels, created_ms, expires_ms, .. } = entry.clone();
         let request = TokenRequest { name, scopes, prefixes, labels, ttl_ms: None };
         request.validate()?;
         let credential =
-            gateway.new_credential(&id).ok_or_else(|| FieldError::new("id", "must be 12 letters or digits"))?;
+            api_service.new_credential(&id).ok_or_else(|| FieldError::new("id", "must be 12 letters or digits"))?;
 
         let parsed = Credential::parse(&credential).expect("a generated credential is well-formed");
         let scopes = request.scopes.into_iter().map(tokens::scope).collect();
-        let mut token = Token::new(request.name, scopes, created_ms, &parsed, gateway.node().token_key());
+        let mut token = Token::new(request.name, scopes, created_ms, &parsed, api_service.node().token_key());
         (token.prefixes, token.labels, token.expires_ms) =
             (request.prefixes.into_iter().collect(), request.labels, expires_ms);
         Ok(Self { id, credential, token })
@@ -57,12 +57,12 @@ impl NewToken {
 
 /// Issues the tokens that the cluster lacks, and records them in `answer`.
 pub(super) async fn issue(
-    gateway: &Gateway,
+    api_service: &ApiService,
     mut wanted: Vec<NewToken>,
     includes_revoked: bool,
     answer: &mut RestoreAnswer,
 ) -> Result<(), Problem> {
-    let (node, present) = (gateway.node(), backup::definitions(gateway)?);
+    let (node, present) = (api_service.node(), backup::definitions(api_service)?);
 
     let is_live = |token: &Token| token.expires_ms.is_none_or(|end| end > present.at_ms);
     let was_closed = wanted.iter().any(|new| new.token.scopes.allow(Scope::Admin));

@@ -13,17 +13,17 @@ use std::sync::Arc;
 
 use axum::routing::{get, post};
 use axum::{Extension, Router};
-use tollgate_gateway::Gateway;
+use tollgate_api_service::ApiService;
 
 use crate::erased::erased;
 
 /// Returns the routes for files and batches.
-pub(super) fn router() -> Router<Arc<Gateway>> {
+pub(super) fn router() -> Router<Arc<ApiService>> {
     // Azure's clients omit the version.
     below("/openai/v1").merge(below("/openai")).layer(Extension(result_file::Sizes::default()))
 }
 
-fn below(root: &str) -> Router<Arc<Gateway>> {
+fn below(root: &str) -> Router<Arc<ApiService>> {
     let path = |rest| [root, rest].concat();
     // The batch service enforces its own file size limit.
     let files = post(erased!(files::create)).get(erased!(file_list::list));

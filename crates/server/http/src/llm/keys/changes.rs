@@ -6,8 +6,8 @@ use std::hash::{BuildHasher, RandomState};
 use axum::http::StatusCode;
 use futures::future::BoxFuture;
 use tollgate_api::{DEFAULT_PREFIX, FieldError, KeyChange, KeyRequest, KeyRevocation, KeyRotation, Problem};
+use tollgate_api_service::{ApiService, TOKEN_LABEL};
 use tollgate_auth::{Scope, Token};
-use tollgate_gateway::{Gateway, TOKEN_LABEL};
 use tollgate_job_service::JobDesk;
 use tollgate_limiter::{Limit, LimitName};
 use tollgate_llm::ALLOWED_MODELS_LABEL;
@@ -27,22 +27,22 @@ const NAME_SPREAD: u64 = 1_000;
 pub(super) type Issued = (String, String, Token);
 
 /// Creates a key under its requested name, or under the first free default name.
-pub(super) async fn create(gateway: &Gateway, request: &KeyRequest) -> Result<Issued, Problem> {
+pub(super) async fn create(api_service: &ApiService, request: &KeyRequest) -> Result<Issued, Problem> {
     validate_name("team", &request.team, MAX_TEAM_BYTES)?;
     validate_ttl(request.ttl_ms)?;
     if let Some(name) = &request.name {
         validate_name("name", name, MAX_NAME_BYTES)?;
-        let created = locked(gateway, name, Box::pin(create_named(gateway, name, request))).await?;
+        let created = locked(api_service, name, Box::pin(create_named(api_service, name, request))).await?;
         let taken = || conflict(format!("a key or token named {name:?} exists; choose another name, or update it"));
         return created.ok_or_else(|| taken().with_field("name"));
     }
 
     let mut number = 0;
     for _ in 0..NAME_ATTEMPTS {
-        let name = next_free_name(&current(gateway)?, &request.team, &mut number);
+        let name = next_free_name(&current(api_service)?, &request.team, &mut number);
         number += RandomState::new().hash_one(&name) % NAME_SPREAD;
-        let Some(lock) = KeyLock::take(gateway.node(), &name).await? else { continue };
-        let created = Box::pin(create_named(gateway, &name, request)).await;
+        let Some(lock) = KeyLock::take(api_service.node(), &name).await? else { continue };
+        let created = Box::pin(create_named(api_service, &name, request)).await;
         lock.release().await;
         if let Some(issued) = created? {
             return Ok(issued);
@@ -64,9 +64,9 @@ fn next_free_name(present: &Definitions, team: &str, number: &mut u64) -> String
 }
 
 /// Commits the limits and then the token. Returns `None` if the name is taken.
-async fn create_named(gateway: &Gateway, name: &str, request: &KeyRequest) -> Result<Option<Issued>, Problem> {
+async fn create_named(api_service: &ApiService, name: &str, request: &KeyRequest) -> Result<Option<Issued>, Problem> {
     let KeyRequest { team, budgets, team_budgets, user_budgets, tpm, rpm, models, jobs, ttl_ms, .. } = request.clone();
-    let (key, present) = (Key { name, team: &team }, current(gateway)?);
+    let (key, present) = (Key { name, team: &team }, current(api_service)?);
     let models = models.as_deref().map(models_label).transpose()?;
     let change = KeyChange { budgets, team_budgets, user_budgets, tpm, rpm, remove: Vec::new() };
     let limits = key.limits_to_put(&change, &present.limits)?;
@@ -84,11 +84,11 @@ async fn create_named(gateway: &Gateway, name: &str, request: &KeyRequest) -> Re
         }
     }
 
-    if let Err(error) = put_limits(gateway, limits).await {
-        return Err(undo_creation(gateway, key, &error).await);
+    if let Err(error) = put_limits(api_service, limits).await {
+        return Err(undo_creation(api_service, key, &error).await);
     }
     let scopes = [Scope::Llm].into_iter().chain(jobs.then_some(Scope::Jobs)).collect();
-    let issued = gateway.make_token(name.to_owned(), scopes, |token| {
+    let issued = api_service.make_token(name.to_owned(), scopes, |token| {
         (token.prefixes, token.labels) = (vec![DEFAULT_PREFIX.to_owned()], key.labels(models.as_deref()));
         token.expires_ms = ttl_ms.map(|ttl_ms| token.created_ms.saturating_add_unsigned(ttl_ms));
     });
@@ -96,22 +96,22 @@ async fn create_named(gateway: &Gateway, name: &str, request: &KeyRequest) -> Re
         Ok(issued) => Ok(Some(issued)),
         // The token may still commit, so its limits must stay.
         Err(error @ ChangeError::Unavailable(_)) => Err(change_problem(&error)),
-        Err(error) => Err(undo_creation(gateway, key, &error).await),
+        Err(error) => Err(undo_creation(api_service, key, &error).await),
     }
 }
 
 /// Deletes the limits of a key that got no token. Team budgets stay, because another key may rely on them.
-async fn undo_creation(gateway: &Gateway, key: Key<'_>, cause: &ChangeError) -> Problem {
-    let names = key.own_limits(&gateway.node().limits()).iter().map(|limit| limit.name.clone()).collect();
-    if let Err(error) = delete_limits(gateway, names).await {
+async fn undo_creation(api_service: &ApiService, key: Key<'_>, cause: &ChangeError) -> Problem {
+    let names = key.own_limits(&api_service.node().limits()).iter().map(|limit| limit.name.clone()).collect();
+    if let Err(error) = delete_limits(api_service, names).await {
         tracing::warn!(key = key.name, %error, "failed to delete the limits of an incomplete key");
     }
     change_problem(cause)
 }
 
 /// Sets and removes limits. The caller holds the key's lock.
-pub(super) async fn update(gateway: &Gateway, name: &str, change: &KeyChange) -> Result<(), Problem> {
-    let present = current(gateway)?;
+pub(super) async fn update(api_service: &ApiService, name: &str, change: &KeyChange) -> Result<(), Problem> {
+    let present = current(api_service)?;
     let (_, _, key) = find(&present, name)?;
     let limits = key.limits_to_put(change, &present.limits)?;
     let removed = change.remove.iter().map(|text| key.limit_to_remove(text, &present.limits));
@@ -123,33 +123,33 @@ pub(super) async fn update(gateway: &Gateway, name: &str, change: &KeyChange) ->
         return Err(problem(StatusCode::BAD_REQUEST, "nothing to change: set or remove a budget, `tpm` or `rpm`"));
     }
 
-    put_limits(gateway, limits).await.map_err(|error| change_problem(&error))?;
-    delete_limits(gateway, removed).await.map_err(|error| change_problem(&error))
+    put_limits(api_service, limits).await.map_err(|error| change_problem(&error))?;
+    delete_limits(api_service, removed).await.map_err(|error| change_problem(&error))
 }
 
 /// Issues a new token, and then revokes the earlier ones. The caller holds the key's lock.
-pub(super) async fn rotate(gateway: &Gateway, name: &str, rotation: &KeyRotation) -> Result<Issued, Problem> {
+pub(super) async fn rotate(api_service: &ApiService, name: &str, rotation: &KeyRotation) -> Result<Issued, Problem> {
     validate_ttl(rotation.ttl_ms)?;
     let models = rotation.models.as_deref().map(models_label).transpose()?;
-    let present = current(gateway)?;
+    let present = current(api_service)?;
     let (_, old, _) = find(&present, name)?;
     let expires_ms = rotation.ttl_ms.map(|ttl_ms| present.at_ms.saturating_add_unsigned(ttl_ms)).or(old.expires_ms);
     if expires_ms.is_some_and(|end_ms| end_ms <= present.at_ms) {
         return Err(FieldError::new("ttl_ms", "is required, because the key has expired").into());
     }
 
-    let issued = gateway.make_token(name.to_owned(), old.scopes, |token| {
+    let issued = api_service.make_token(name.to_owned(), old.scopes, |token| {
         (token.prefixes, token.labels, token.expires_ms) = (old.prefixes.clone(), old.labels.clone(), expires_ms);
         token.labels.extend(models.map(|models| (ALLOWED_MODELS_LABEL.to_owned(), models)));
     });
     let issued = issued.await.map_err(|error| change_problem(&error))?;
-    revoke_tokens(gateway, &present, name).await?;
+    revoke_tokens(api_service, &present, name).await?;
     Ok(issued)
 }
 
 /// Revokes a key, and deletes its limits unless batch jobs may need them.
-pub(super) async fn revoke(gateway: &Gateway, desk: &JobDesk, name: &str) -> Result<KeyRevocation, Problem> {
-    let present = current(gateway)?;
+pub(super) async fn revoke(api_service: &ApiService, desk: &JobDesk, name: &str) -> Result<KeyRevocation, Problem> {
+    let present = current(api_service)?;
     // The limits can outlast the token, and their names do not depend on the team.
     let key = Key { name, team: "" };
     let has_jobs = match find(&present, name) {
@@ -159,19 +159,19 @@ pub(super) async fn revoke(gateway: &Gateway, desk: &JobDesk, name: &str) -> Res
     };
 
     // A held lock must not keep a leaked secret valid.
-    revoke_tokens(gateway, &present, key.name).await?;
+    revoke_tokens(api_service, &present, key.name).await?;
     let finish = async {
         // A concurrent rotation may have issued another token.
-        let present = current(gateway)?;
-        revoke_tokens(gateway, &present, key.name).await?;
+        let present = current(api_service)?;
+        revoke_tokens(api_service, &present, key.name).await?;
         let names: Vec<_> = key.own_limits(&present.limits).iter().map(|limit| limit.name.clone()).collect();
         if has_jobs {
             return Ok(KeyRevocation { kept_limits: names.iter().map(LimitName::to_string).collect() });
         }
-        delete_limits(gateway, names).await.map_err(|error| change_problem(&error))?;
+        delete_limits(api_service, names).await.map_err(|error| change_problem(&error))?;
         Ok(KeyRevocation::default())
     };
-    locked(gateway, key.name, Box::pin(finish)).await
+    locked(api_service, key.name, Box::pin(finish)).await
 }
 
 async fn has_running_batch(desk: &JobDesk, key: &str) -> Result<bool, Problem> {
@@ -190,11 +190,11 @@ async fn has_running_batch(desk: &JobDesk, key: &str) -> Result<bool, Problem> {
 
 /// Runs `change` while holding the lock of the key `name`.
 pub(super) async fn locked<T>(
-    gateway: &Gateway,
+    api_service: &ApiService,
     name: &str,
     change: BoxFuture<'_, Result<T, Problem>>,
 ) -> Result<T, Problem> {
-    let lock = KeyLock::take(gateway.node(), name).await?.ok_or_else(|| {
+    let lock = KeyLock::take(api_service.node(), name).await?.ok_or_else(|| {
         let unlock = format!("tollgate limits delete {}", KeyLock::limit_name(name));
         conflict(format!("another request is changing the key {name:?}; retry, or run `{unlock}` if its node failed"))
     })?;
@@ -204,8 +204,8 @@ pub(super) async fn locked<T>(
 }
 
 /// The definitions, including every acknowledged change.
-pub(super) fn current(gateway: &Gateway) -> Result<Definitions, Problem> {
-    gateway.node().definitions().map_err(|error| problem(StatusCode::SERVICE_UNAVAILABLE, error.to_string()))
+pub(super) fn current(api_service: &ApiService) -> Result<Definitions, Problem> {
+    api_service.node().definitions().map_err(|error| problem(StatusCode::SERVICE_UNAVAILABLE, error.to_string()))
 }
 
 /// Every key, with its token's ID and its token.
@@ -221,10 +221,10 @@ pub(super) fn find<'a>(present: &'a Definitions, name: &str) -> Result<(&'a str,
 }
 
 /// Revokes all tokens of a key. An interrupted rotation leaves two.
-async fn revoke_tokens(gateway: &Gateway, present: &Definitions, name: &str) -> Result<(), Problem> {
+async fn revoke_tokens(api_service: &ApiService, present: &Definitions, name: &str) -> Result<(), Problem> {
     let ids: Vec<_> = all(present).filter(|(_, _, key)| key.name == name).map(|(id, ..)| id.to_owned()).collect();
     for id in ids {
-        match gateway.node().revoke_token(id).await {
+        match api_service.node().revoke_token(id).await {
             Ok(()) | Err(ChangeError::UnknownToken) => {}
             Err(error) => return Err(change_problem(&error)),
         }
@@ -232,17 +232,17 @@ async fn revoke_tokens(gateway: &Gateway, present: &Definitions, name: &str) -> 
     Ok(())
 }
 
-async fn put_limits(gateway: &Gateway, limits: Vec<Limit>) -> Result<(), ChangeError> {
+async fn put_limits(api_service: &ApiService, limits: Vec<Limit>) -> Result<(), ChangeError> {
     for limit in limits {
-        gateway.node().put_limit(limit.clone()).await?;
-        gateway.telemetry().know_one(&limit);
+        api_service.node().put_limit(limit.clone()).await?;
+        api_service.telemetry().know_one(&limit);
     }
     Ok(())
 }
 
-async fn delete_limits(gateway: &Gateway, names: Vec<LimitName>) -> Result<(), ChangeError> {
+async fn delete_limits(api_service: &ApiService, names: Vec<LimitName>) -> Result<(), ChangeError> {
     for name in names {
-        match gateway.node().delete_limit(name).await {
+        match api_service.node().delete_limit(name).await {
             Ok(()) | Err(ChangeError::UnknownLimit) => {}
             Err(error) => return Err(error),
         }

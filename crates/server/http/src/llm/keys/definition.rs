@@ -7,9 +7,9 @@ use tollgate_api::{
     Algorithm, Calendar, DEFAULT_PREFIX, FieldError, KeyChange, LimitDocument, MAX_LABEL_VALUE_BYTES, OnUnavailable,
     Period, PeriodUnit,
 };
+use tollgate_api_service::TOKEN_LABEL;
 use tollgate_auth::Token;
 use tollgate_config::{document_from_limit, limit_from_document};
-use tollgate_gateway::TOKEN_LABEL;
 use tollgate_limiter::{Limit, LimitName, Limits, Pattern};
 use tollgate_llm::{ALLOWED_MODELS_LABEL, COST_UNIT, TEAM_LABEL, USER_LABEL};
 

@@ -5,7 +5,7 @@ use tollgate_auth::secrets::UnsealError;
 use tollgate_llm::{OutboundProxy, Provider, StoredKey};
 use tollgate_node::ChangeError;
 
-use crate::{Gateway, SecretError};
+use crate::{ApiService, SecretError};
 
 /// Why a provider was not added or changed.
 #[derive(Debug, thiserror::Error)]
@@ -33,7 +33,7 @@ pub struct ProviderSecrets<'a> {
     pub proxy_credentials: Option<&'a Secret>,
 }
 
-impl Gateway {
+impl ApiService {
     /// Adds a provider, or replaces it if it still equals `before`. `secrets` override those in `after`.
     ///
     /// # Errors
@@ -63,7 +63,7 @@ impl Gateway {
     /// key, keeps the stored one unless its audience changes.
     ///
     /// # Errors
-    /// Fails like [`Gateway::put_provider`], or if this node cannot decrypt the stored key.
+    /// Fails like [`ApiService::put_provider`], or if this node cannot decrypt the stored key.
     pub async fn apply_provider(
         &self,
         id: &str,
@@ -109,7 +109,7 @@ impl Gateway {
         provider.api_key.as_ref().map(reseal).transpose()
     }
 
-    /// Decrypts a key from [`Gateway::export_key`].
+    /// Decrypts a key from [`ApiService::export_key`].
     ///
     /// # Errors
     /// Fails if the master key differs, or the key is corrupt or belongs to another provider or host.
@@ -126,7 +126,7 @@ impl Gateway {
         proxy.credentials.as_ref().map(reseal).transpose()
     }
 
-    /// Decrypts credentials from [`Gateway::export_proxy_credentials`].
+    /// Decrypts credentials from [`ApiService::export_proxy_credentials`].
     ///
     /// # Errors
     /// Fails if the master key differs, or the credentials are corrupt or belong to another provider or proxy.

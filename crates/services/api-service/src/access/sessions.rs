@@ -4,9 +4,9 @@ use tollgate_auth::{Scope, Session, SessionKey};
 use tollgate_node::ChangeError;
 
 use super::{AccessError, Caller, Grant};
-use crate::Gateway;
+use crate::ApiService;
 
-impl Gateway {
+impl ApiService {
     /// Authenticates a caller without requiring a scope. An anonymous caller gets a grant without a token.
     ///
     /// # Errors

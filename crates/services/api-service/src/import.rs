@@ -3,7 +3,7 @@
 use futures::future::BoxFuture;
 use tollgate_api::{FieldError, RedisImportAnswer, RedisImportRequest};
 
-use crate::Gateway;
+use crate::ApiService;
 
 /// A backend that imports the usage that legacy rate limiters recorded in Redis.
 pub trait RedisImport: Send + Sync + 'static {
@@ -34,7 +34,7 @@ pub enum ImportError {
     Failed(String),
 }
 
-impl Gateway {
+impl ApiService {
     /// Imports legacy usage from the configured Redis.
     ///
     /// # Errors

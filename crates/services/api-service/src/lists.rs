@@ -5,7 +5,7 @@ use tollgate_node::{Decisions, Request, TimeSlice, Verdict, VerdictView};
 
 use crate::byte_budget::HeldBytes;
 use crate::observer::Decided;
-use crate::{Gateway, Grant, NotDecided};
+use crate::{ApiService, Grant, NotDecided};
 
 /// Measured memory use of a pending request, and of each matching limit after the first.
 const REQUEST_BYTES: usize = 2 << 10;
@@ -21,7 +21,7 @@ pub enum Outcome<'a> {
     OverBudget,
 }
 
-impl Gateway {
+impl ApiService {
     /// Decides independent, validated requests and passes the results to `render` in order. Completes immediately
     /// unless the list is long, or a request waits or is forwarded.
     pub async fn acquire_each(
@@ -37,7 +37,7 @@ impl Gateway {
         }
     }
 
-    /// Like [`Gateway::acquire_each`], by the limits alone.
+    /// Like [`ApiService::acquire_each`], by the limits alone.
     pub(crate) async fn decide_each(
         &self,
         requests: &[Request<'_>],

@@ -7,9 +7,9 @@ use tollgate_api::FieldError;
 use tollgate_limiter::{Costs, Limit, TenantId};
 use tollgate_node::{AcquireError, Feature, InlineLimit, KeyedBucket, Request};
 
-use crate::{Gateway, Grant, NotDecided};
+use crate::{ApiService, Grant, NotDecided};
 
-/// How long a tenant may reuse the result of [`Gateway::keyed_limit`]. Its shape stays counted for much longer.
+/// How long a tenant may reuse the result of [`ApiService::keyed_limit`]. Its shape stays counted for much longer.
 pub const KEYED_LIMIT_LIFETIME: Duration = Duration::from_secs(1);
 
 /// Separates the hashes of keyed buckets from all others. Keys are stored, so this text must never change.
@@ -57,7 +57,7 @@ impl KeySpace {
         KeyedBucket::new(limit, u128::from_le_bytes(*bits), cost)
     }
 
-    /// Builds a request for [`Gateway::acquire_each`] that charges all of `buckets` or none. Its verdict lists the
+    /// Builds a request for [`ApiService::acquire_each`] that charges all of `buckets` or none. Its verdict lists the
     /// limits in the same order. The caller must merge buckets with the same [`KeyedBucket::id`].
     ///
     /// - A cost of 0 reads a bucket. An exhausted bucket denies it, and with it the whole request.
@@ -81,7 +81,7 @@ impl KeySpace {
     }
 }
 
-impl Gateway {
+impl ApiService {
     /// Waits briefly until the node knows whether all members support counters. That is unknown just after a node has
     /// started or joined. At other times, this returns immediately.
     pub async fn await_counters(&self) {
@@ -95,7 +95,7 @@ impl Gateway {
     ///
     /// # Errors
     /// Fails for a concurrency limit, or if too many different limits are in use. A counter fails unless every node
-    /// supports counters: see [`Gateway::await_counters`].
+    /// supports counters: see [`ApiService::await_counters`].
     pub fn keyed_limit(&self, grant: &Grant, mut limit: Limit) -> Result<InlineLimit, NotDecided> {
         if limit.algorithm.is_of_permits() {
             return Err(FieldError::new(

@@ -18,7 +18,7 @@ use tollgate_llm::PROVIDER_LABEL;
 use tollgate_node::{Author, ChangeError, Clock, Entropy, Label, Node};
 use tollgate_upstreams::Tenant;
 
-use crate::Gateway;
+use crate::ApiService;
 
 /// Minimum interval between updates of a token's last-use time, in milliseconds. Each update needs a commit.
 const USE_INTERVAL_MS: i64 = 3_600_000;
@@ -119,7 +119,7 @@ impl Grant {
         self.token.iter().flat_map(|token| &token.labels)
     }
 
-    /// Returns whether [`Gateway::bind`] would do nothing to such a request but add [`Grant::bound_labels`].
+    /// Returns whether [`ApiService::bind`] would do nothing to such a request but add [`Grant::bound_labels`].
     #[inline]
     pub fn binds_plainly(&self, prefix: &str, labels: &[Label<'_>]) -> bool {
         let is_plain = |name: &str| {
@@ -287,7 +287,7 @@ impl AccessControl {
     }
 }
 
-impl Gateway {
+impl ApiService {
     /// Returns this node's wall clock time, in Unix milliseconds.
     pub fn wall_ms(&self) -> i64 {
         self.access.now_ms()
@@ -418,7 +418,7 @@ impl Gateway {
         self.authorize_on_port(None, caller, scope)
     }
 
-    /// Like [`Gateway::authorize`], for a port that may open its own `anonymous` scopes instead of the node's.
+    /// Like [`ApiService::authorize`], for a port that may open its own `anonymous` scopes instead of the node's.
     ///
     /// # Errors
     /// Fails if the token is invalid or the caller lacks the scope.

@@ -9,7 +9,7 @@ use tollgate_api::FieldError;
 use tollgate_limiter::{Algorithm, Expiry, Limit, LimitName, MAX_UNITS, Matched, OnUnavailable, Pace, Quota};
 use tollgate_node::{AcquireError, Feature, InlineLimit};
 
-use crate::{Gateway, KeySpace, NotDecided};
+use crate::{ApiService, KeySpace, NotDecided};
 
 /// The period of the constant limits. Any value works, because they are never charged.
 const PERIOD_NS: i64 = 1_000_000_001;
@@ -67,7 +67,7 @@ impl Probe {
     }
 }
 
-impl Gateway {
+impl ApiService {
     /// Reads a key's usage from its shard leader, or returns `None` if its bucket is full. This is not a decision, so
     /// it counts neither in the metrics nor toward `inline_limits`.
     ///

@@ -10,7 +10,7 @@ use tollgate_upstreams::{
     BatchError, BatchGrant, BatchRequest, CallReport, ItemCosts, LaneName, PROVIDER_PREFIX, ReportError, Tenant,
 };
 
-use crate::{Decided, Gateway, Grant};
+use crate::{ApiService, Decided, Grant};
 
 /// Why a batch was not decided.
 #[derive(Debug, thiserror::Error)]
@@ -37,7 +37,7 @@ pub enum NotReported {
     Refused(#[from] ReportError),
 }
 
-impl Gateway {
+impl ApiService {
     /// Grants units for as many items as fit.
     ///
     /// # Errors

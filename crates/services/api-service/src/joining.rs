@@ -4,7 +4,7 @@ use futures::future::BoxFuture;
 use tollgate_api::JoinTokenAnswer;
 use tollgate_node::ChangeError;
 
-use crate::Gateway;
+use crate::ApiService;
 
 /// A backend that creates join tokens.
 pub trait JoinTokens: Send + Sync + 'static {
@@ -36,7 +36,7 @@ pub enum JoinTokenError {
     },
 }
 
-impl Gateway {
+impl ApiService {
     /// Creates a token that lets one node join.
     ///
     /// # Errors

@@ -4,10 +4,10 @@ use tollgate_api::AcquireRequest;
 use tollgate_limiter::{Costs, Unit};
 use tollgate_node::{Request, Slice, Verdict};
 
-use super::{Decided, Gateway, to_decide};
+use super::{ApiService, Decided, to_decide};
 use crate::Grant;
 
-impl Gateway {
+impl ApiService {
     /// Grants a slice after an allowed request, if the client requested one and all matching limits allow slices.
     pub async fn slice(&self, grant: &Grant, request: &AcquireRequest<'_>, verdict: &Verdict) -> Option<Slice> {
         if request.slice == 0 {

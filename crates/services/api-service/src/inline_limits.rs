@@ -9,13 +9,13 @@ use tollgate_limit_spec::inline_limit_from_document;
 use tollgate_limiter::{Costs, Key, Limit, Pattern, Selector, Unit, UnitCost};
 use tollgate_node::{InlineLimit, Request, ReserveOptions};
 
-use crate::{Gateway, Grant, NotDecided, to_decide};
+use crate::{ApiService, Grant, NotDecided, to_decide};
 
 const SAME_BUCKET: &str = "differs from another inline limit of this request only in rate or burst: give each a `name`";
 
 const NOTHING_TO_RESET: &str = "is missing: to reset a configured limit, use `DELETE /v1/buckets/{limit}`";
 
-impl Gateway {
+impl ApiService {
     /// The inline limits of a request, counted against the share of its tenant.
     ///
     /// # Errors
@@ -29,7 +29,7 @@ impl Gateway {
         self.admit_shapes(grant, self.check(convert(grant, request, self.lanes.guard().permille()))?, reserve)
     }
 
-    /// Like [`Gateway::inline_limits`], from the JSON of `limit` (an object) or `limits` (an array). `None` stands for any error.
+    /// Like [`ApiService::inline_limits`], from the JSON of `limit` (an object) or `limits` (an array). `None` stands for any error.
     pub fn inline_limits_of_text(&self, grant: &Grant, text: &str) -> Option<Arc<[InlineLimit]>> {
         let permille = self.lanes.guard().permille();
         self.inline_cache.get(grant.tenant(), permille, text, Instant::now(), || {

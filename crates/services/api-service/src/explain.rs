@@ -10,10 +10,10 @@ use std::collections::BTreeSet;
 use tollgate_api::{AcquireRequest, ExplainedLimit, Explanation, FieldError, Labels};
 use tollgate_limiter::Limit;
 
-use crate::{Gateway, Grant, inline_limits, to_decide};
+use crate::{ApiService, Grant, inline_limits, to_decide};
 
-impl Gateway {
-    /// Explains a request that has passed [`Gateway::bind`]. `sent` holds its labels from before that call.
+impl ApiService {
+    /// Explains a request that has passed [`ApiService::bind`]. `sent` holds its labels from before that call.
     ///
     /// # Errors
     /// The request is invalid.

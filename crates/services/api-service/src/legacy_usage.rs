@@ -5,9 +5,9 @@ use futures::future::{BoxFuture, join_all};
 use tollgate_limiter::Limit;
 use tollgate_node::Request;
 
-use crate::Gateway;
+use crate::ApiService;
 
-impl Gateway {
+impl ApiService {
     /// Announces the shared inline buckets of `requests` to the observer. If the earlier usage of any is not charged
     /// yet, returns a future that the caller must await before it decides.
     #[inline]

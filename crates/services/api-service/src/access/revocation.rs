@@ -9,12 +9,12 @@ use tokio::time::{Instant, MissedTickBehavior, interval_at};
 use tollgate_auth::{Scope, Scopes};
 
 use super::{AccessError, Caller, Grant};
-use crate::Gateway;
+use crate::ApiService;
 
 /// Interval at which work that makes no progress is checked.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-impl Gateway {
+impl ApiService {
     /// Checks that a caller is still authorized, such as after an upload or during a wait. A failure is not throttled,
     /// because the caller has not guessed its token.
     ///
@@ -24,10 +24,10 @@ impl Gateway {
         self.confirm_on_port(None, grant, caller, scope)
     }
 
-    /// Like [`Gateway::confirm`], for a grant from [`Gateway::authorize_on_port`].
+    /// Like [`ApiService::confirm`], for a grant from [`ApiService::authorize_on_port`].
     ///
     /// # Errors
-    /// Fails like [`Gateway::confirm`].
+    /// Fails like [`ApiService::confirm`].
     pub fn confirm_on_port(
         &self,
         anonymous: Option<Scopes>,

@@ -4,9 +4,9 @@ use tollgate_api::FieldError;
 use tollgate_limiter::BucketStatus;
 use tollgate_node::{Feature, KeyedBucket};
 
-use crate::{Gateway, Grant, NotDecided};
+use crate::{ApiService, Grant, NotDecided};
 
-impl Gateway {
+impl ApiService {
     /// Refunds the bucket's cost, at most its current usage, and returns its new status. The cost may exceed the
     /// capacity. The bucket must come from the key space of the grant, which confines the refund to that caller.
     ///

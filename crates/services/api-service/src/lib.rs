@@ -56,7 +56,7 @@ pub use shared::{SharedDecision, SharedLimits, SharedUnits};
 pub use tollgate_node::KeyedBucket;
 
 /// Decides requests independently of their protocol.
-pub struct Gateway {
+pub struct ApiService {
     node: Arc<Node>,
     access: AccessControl,
     secrets: Arc<SecretStore>,
@@ -86,8 +86,8 @@ pub enum NotDecided {
     TooManyLimits,
 }
 
-impl Gateway {
-    /// Creates a gateway for `node` and its lanes, without any optional backends.
+impl ApiService {
+    /// Creates the service for `node` and its lanes, without any optional backends.
     pub fn new(
         node: Arc<Node>,
         (access, secrets): (AccessControl, Arc<SecretStore>),
@@ -207,12 +207,12 @@ impl Gateway {
         decided
     }
 
-    /// Like [`Gateway::acquire`], on behalf of a tenant whose token is not available. It checks no breaker or
+    /// Like [`ApiService::acquire`], on behalf of a tenant whose token is not available. It checks no breaker or
     /// penalty, because the LLM proxy has a breaker for each provider and model. The metrics omit a denial for which
     /// `will_retry` returns `true`.
     ///
     /// # Errors
-    /// As for [`Gateway::acquire`].
+    /// As for [`ApiService::acquire`].
     pub async fn acquire_for(
         &self,
         tenant: Option<TenantId>,

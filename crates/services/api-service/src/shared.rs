@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use tollgate_limiter::{BucketStatus, Limit, Matched, OnUnavailable, ShardId};
 use tollgate_node::{AcquireError, Deferred, LimitVerdict, Request, Verdict};
 
-use crate::Gateway;
+use crate::ApiService;
 
 /// An external backend that enforces shared limits.
 pub trait SharedLimits: Send + Sync + 'static {
@@ -66,7 +66,7 @@ impl Drop for Held<'_> {
 /// A decision, and the sequence number of its first unit if the shared backend counted the units.
 pub(crate) type Counted = (Result<Verdict, AcquireError>, Option<u64>);
 
-impl Gateway {
+impl ApiService {
     /// Decides a request, checking any shared limit first.
     pub(crate) async fn decide(&self, request: &Request<'_>) -> Counted {
         match self.shared_limit(request) {

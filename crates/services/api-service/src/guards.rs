@@ -9,9 +9,9 @@ use tollgate_node::{Request, Verdict};
 use tollgate_upstreams::{Blocked, LaneName};
 
 use crate::batches::lane_tenant;
-use crate::{Gateway, Grant, NotDecided, NotReported, Outcome, shared};
+use crate::{ApiService, Grant, NotDecided, NotReported, Outcome, shared};
 
-impl Gateway {
+impl ApiService {
     /// Records the outcomes of admitted requests in the endpoint's circuit breaker.
     ///
     /// # Errors
