@@ -11,10 +11,11 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep_until};
-use tollgate_descriptors::Rate;
 use tollgate_limiter::{Key, Matched};
 use tollgate_listener::Warning;
 use tollgate_node::{AcquireError, Node};
+
+use crate::descriptors::Rate;
 
 /// Maximum number of buckets with hits to write. Further hits are logged and dropped.
 const MAX_BUCKETS: usize = 10_000;

@@ -3,8 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use tollgate_descriptors::{RepeatedDomains, Rules, RulesError};
-
+use crate::descriptors::{RepeatedDomains, Rules, RulesError};
 use crate::options::Options;
 
 /// Bounds on the files, which are read again to detect changes. The first also ends a cycle of symbolic links.

@@ -4,8 +4,8 @@ use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
-use tollgate_descriptors::TimeUnit;
 
+use crate::descriptors::TimeUnit;
 use crate::error::RlsError;
 use crate::messages::{
     Descriptor, DescriptorStatus, Entry, MAX_DESCRIPTORS, OK, Override, RateLimitRequest, RateLimitResponse,

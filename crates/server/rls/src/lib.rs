@@ -1,8 +1,9 @@
 //! Serves Envoy's rate limit service v3 over gRPC and JSON, in place of
 //! [envoyproxy/ratelimit](https://github.com/envoyproxy/ratelimit), called the reference service here.
 //!
-//! `rule_set` finds the limit of each descriptor, `decision` charges the buckets, `denied_hits` counts reported usage
-//! that did not fit, `debts` writes it, and `response` and `statistics` report the result.
+//! `descriptors` parses and matches the rules, `rule_set` finds the limit of each descriptor, `decision` charges the
+//! buckets, `denied_hits` counts reported usage that did not fit, `debts` writes it, and `response` and `statistics`
+//! report the result.
 
 #![warn(missing_docs)]
 
@@ -11,6 +12,7 @@ mod connection;
 mod debts;
 mod decision;
 mod denied_hits;
+mod descriptors;
 mod error;
 mod files;
 mod health;
@@ -25,8 +27,8 @@ mod service;
 mod statistics;
 mod unary;
 
+pub use descriptors::Rules;
 pub use error::RlsError;
 pub use files::{LoadError, parse, read};
 pub use options::Options;
 pub use service::{JsonResponse, Rls};
-pub use tollgate_descriptors::Rules;

@@ -3,8 +3,8 @@
 use prost_types::value::Kind;
 use prost_types::{ListValue, Struct};
 use serde_json::{Map, Value, json};
-use tollgate_descriptors::{Rule, TimeUnit};
 
+use crate::descriptors::{Rule, TimeUnit};
 use crate::messages::{Descriptor, RateLimitRequest};
 
 /// Describes the request, and merges the metadata of the rules that it `passed`.

@@ -5,8 +5,9 @@ use prost_types::{
     DescriptorProto, EnumDescriptorProto, EnumValueDescriptorProto, FieldDescriptorProto, FileDescriptorProto,
     FileDescriptorSet, MessageOptions, MethodDescriptorProto, OneofDescriptorProto, ServiceDescriptorProto,
 };
-use tollgate_descriptors::TimeUnit;
 use tonic_reflection::server::Builder;
+
+use crate::descriptors::TimeUnit;
 
 const SERVICE: &str = "envoy.service.ratelimit.v3";
 const COMMON: &str = "envoy.extensions.common.ratelimit.v3";

@@ -6,11 +6,11 @@ use std::sync::atomic::AtomicBool;
 
 use smallvec::SmallVec;
 use tollgate_api_service::{ApiService, Grant};
-use tollgate_descriptors::{Domain, Match, Name, Rate, Rule, Rules, TimeUnit};
 use tollgate_limiter::{Limit, LimitName, OnUnavailable};
 use tollgate_node::InlineLimit;
 use tollgate_telemetry::RuleMetrics;
 
+use crate::descriptors::{Domain, Match, Name, Rate, Rule, Rules, TimeUnit};
 use crate::error::RlsError;
 use crate::messages::{Descriptor, RateLimitRequest};
 use crate::options::Options;

@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use tollgate_api_service::{AccessError, ApiService, Grant, KeySpace};
-use tollgate_descriptors::Rules;
 use tollgate_listener::Warning;
 use tollgate_telemetry::{Front, RlsCalls};
 
 use crate::claims::Claims;
 use crate::debts::Debts;
 use crate::decision::Decision;
+use crate::descriptors::Rules;
 use crate::error::RlsError;
 use crate::messages::{OVER_LIMIT, RateLimitRequest, RateLimitResponse};
 use crate::options::Options;

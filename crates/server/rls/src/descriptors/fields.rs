@@ -2,16 +2,16 @@
 
 use serde_json::{Map, Value};
 
-use crate::yaml::Node;
+use super::yaml::Node;
 
 /// A kind of map, and the keys that it takes.
-pub(crate) struct Section {
+pub(super) struct Section {
     place: &'static str,
     keys: &'static [&'static str],
 }
 
-pub(crate) const ROOT: Section = Section { place: "at the top level", keys: &["domain", "descriptors"] };
-pub(crate) const DESCRIPTOR: Section = Section {
+pub(super) const ROOT: Section = Section { place: "at the top level", keys: &["domain", "descriptors"] };
+pub(super) const DESCRIPTOR: Section = Section {
     place: "in a descriptor",
     keys: &[
         "key",
@@ -26,22 +26,22 @@ pub(crate) const DESCRIPTOR: Section = Section {
         "metadata",
     ],
 };
-pub(crate) const RATE_LIMIT: Section = Section {
+pub(super) const RATE_LIMIT: Section = Section {
     place: "under rate_limit",
     keys: &["unit", "requests_per_unit", "unlimited", "name", "replaces", "algorithm", "burst_limit", "count_denied"],
 };
-pub(crate) const REPLACES: Section = Section { place: "under replaces", keys: &["name"] };
+pub(super) const REPLACES: Section = Section { place: "under replaces", keys: &["name"] };
 
 /// The reference service ignores a known key in the wrong section. Ignoring one of these would drop or change a limit.
 const NEVER_IGNORED: [&str; 7] =
     ["descriptors", "rate_limit", "unit", "requests_per_unit", "algorithm", "burst_limit", "count_denied"];
 
 /// A map whose keys are valid.
-pub(crate) struct Fields<'a>(&'a [(Node, Node)]);
+pub(super) struct Fields<'a>(&'a [(Node, Node)]);
 
 impl<'a> Fields<'a> {
     /// Checks `node` as a map of `section`, and adds a warning for each key that has no effect there.
-    pub(crate) fn new(node: &'a Node, section: &Section, warnings: &mut Vec<String>) -> Result<Self, String> {
+    pub(super) fn new(node: &'a Node, section: &Section, warnings: &mut Vec<String>) -> Result<Self, String> {
         let Node::Map(pairs) = node else {
             return Err(format!("error loading config file: expected a map {}, found '{node}'", section.place));
         };
@@ -70,36 +70,36 @@ impl<'a> Fields<'a> {
     }
 
     /// Returns the value of `key`, unless it is missing or null.
-    pub(crate) fn get(&self, key: &str) -> Option<&'a Node> {
+    pub(super) fn get(&self, key: &str) -> Option<&'a Node> {
         self.0.iter().find(|(name, value)| name.text() == Some(key) && !value.is_null()).map(|(_, value)| value)
     }
 
     /// Returns whether `key` is present, even without a value.
-    pub(crate) fn has(&self, key: &str) -> bool {
+    pub(super) fn has(&self, key: &str) -> bool {
         self.0.iter().any(|(name, _)| name.text() == Some(key))
     }
 
-    pub(crate) fn text(&self, key: &str) -> Result<&'a str, String> {
+    pub(super) fn text(&self, key: &str) -> Result<&'a str, String> {
         self.get(key).map_or(Ok(""), |node| node.text().ok_or_else(|| wrong_type(key, "a string", node)))
     }
 
-    pub(crate) fn flag(&self, key: &str) -> Result<bool, String> {
+    pub(super) fn flag(&self, key: &str) -> Result<bool, String> {
         let Some(node) = self.get(key) else { return Ok(false) };
         node.to_json().as_bool().ok_or_else(|| wrong_type(key, "true or false", node))
     }
 
-    pub(crate) fn count(&self, key: &str) -> Result<Option<u32>, String> {
+    pub(super) fn count(&self, key: &str) -> Result<Option<u32>, String> {
         let Some(node) = self.get(key) else { return Ok(None) };
         let count = node.to_json().as_u64().and_then(|count| u32::try_from(count).ok());
         count.map(Some).ok_or_else(|| wrong_type(key, "an unquoted integer from 0 to 4294967295", node))
     }
 
-    pub(crate) fn object(&self, key: &str) -> Result<Map<String, Value>, String> {
+    pub(super) fn object(&self, key: &str) -> Result<Map<String, Value>, String> {
         let Some(node) = self.get(key) else { return Ok(Map::new()) };
         if let Value::Object(object) = node.to_json() { Ok(object) } else { Err(wrong_type(key, "a map", node)) }
     }
 
-    pub(crate) fn maps(&self, key: &str) -> Result<&'a [Node], String> {
+    pub(super) fn maps(&self, key: &str) -> Result<&'a [Node], String> {
         let Some(node) = self.get(key) else { return Ok(&[]) };
         let Node::List(items) = node else { return Err(wrong_type(key, "a list", node)) };
         match items.iter().find(|item| !matches!(item, Node::Map(_))) {

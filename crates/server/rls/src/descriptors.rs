@@ -3,8 +3,6 @@
 //! The file format, the matching order and the error texts are those of
 //! [envoyproxy/ratelimit](https://github.com/envoyproxy/ratelimit), called the reference service here.
 
-#![warn(missing_docs)]
-
 mod fields;
 mod parse;
 mod rate;
@@ -13,6 +11,7 @@ mod rules;
 mod tests;
 mod yaml;
 
-pub use parse::{RepeatedDomains, RulesError};
-pub use rate::{Rate, TimeUnit};
-pub use rules::{Domain, Entry, Match, Name, Rule, Rules};
+pub(crate) use parse::{RepeatedDomains, RulesError};
+pub(crate) use rate::{Rate, TimeUnit};
+pub use rules::Rules;
+pub(crate) use rules::{Domain, Match, Name, Rule};

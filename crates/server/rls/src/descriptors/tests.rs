@@ -1,4 +1,4 @@
-use crate::{Match, RepeatedDomains, Rules, RulesError};
+use super::{Match, RepeatedDomains, Rules, RulesError};
 
 fn parse_files(texts: &[&str], repeated: RepeatedDomains) -> Result<Rules, RulesError> {
     let files: Vec<_> = texts.iter().map(|text| ("web.yaml".to_owned(), (*text).to_owned())).collect();

@@ -2,16 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use crate::fields::{DESCRIPTOR, Fields, RATE_LIMIT, REPLACES, ROOT};
-use crate::rate::{Rate, TimeUnit};
-use crate::rules::{Descriptor, Domain, Level, Rule, Rules};
-use crate::yaml::{self, Node};
+use super::fields::{DESCRIPTOR, Fields, RATE_LIMIT, REPLACES, ROOT};
+use super::rate::{Rate, TimeUnit};
+use super::rules::{Descriptor, Domain, Level, Rule, Rules};
+use super::yaml::{self, Node};
 
 const EMPTY_DOMAIN: &str = "config file cannot have empty domain";
 
 /// The policy for a domain that several files define.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum RepeatedDomains {
+pub(crate) enum RepeatedDomains {
     /// The second definition is an error.
     Reject,
     /// The domain has the top-level descriptors of all its files.
@@ -31,7 +31,7 @@ impl Rules {
     ///
     /// # Errors
     /// Returns the first error in the first invalid file.
-    pub fn parse(files: &[(String, String)], repeated: RepeatedDomains) -> Result<Self, RulesError> {
+    pub(crate) fn parse(files: &[(String, String)], repeated: RepeatedDomains) -> Result<Self, RulesError> {
         let mut rules = Self::default();
         for (file, text) in files {
             let warnings =

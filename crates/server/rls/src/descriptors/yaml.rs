@@ -16,7 +16,7 @@ const NODE_BYTES: usize = 64;
 
 /// A YAML node. Aliases share their target.
 #[derive(Clone, Debug)]
-pub(crate) enum Node {
+pub(super) enum Node {
     /// An unquoted scalar, whose type depends on its text.
     Plain(Rc<str>),
     /// A scalar that is always a string.
@@ -27,12 +27,12 @@ pub(crate) enum Node {
 }
 
 impl Node {
-    pub(crate) fn is_null(&self) -> bool {
+    pub(super) fn is_null(&self) -> bool {
         matches!(self, Self::Plain(text) if matches!(&**text, "" | "~" | "null" | "Null" | "NULL"))
     }
 
     /// Returns the text of a scalar.
-    pub(crate) fn text(&self) -> Option<&str> {
+    pub(super) fn text(&self) -> Option<&str> {
         match self {
             Self::Plain(text) | Self::Quoted(text) => Some(text),
             Self::List(_) | Self::Map(_) => None,
@@ -40,7 +40,7 @@ impl Node {
     }
 
     /// Resolves the types of scalars by YAML 1.1, as the reference service does.
-    pub(crate) fn to_json(&self) -> Value {
+    pub(super) fn to_json(&self) -> Value {
         match self {
             Self::Plain(_) if self.is_null() => Value::Null,
             Self::Plain(text) => match &**text {
@@ -83,7 +83,7 @@ struct Subtree {
 }
 
 /// Parses the documents of a file, without the empty ones.
-pub(crate) fn documents(text: &str) -> Result<Vec<Node>, String> {
+pub(super) fn documents(text: &str) -> Result<Vec<Node>, String> {
     // The anchor and the children of each unfinished collection.
     let mut open: Vec<(usize, Vec<Subtree>)> = Vec::new();
     let mut anchors: BTreeMap<usize, Subtree> = BTreeMap::new();

@@ -7,7 +7,7 @@ const CEILING: u64 = 10;
 
 /// The period of a rate. The discriminants are those of Envoy's `RateLimit.Unit`.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
-pub enum TimeUnit {
+pub(crate) enum TimeUnit {
     /// One second.
     Second = 1,
     /// 60 seconds.
@@ -26,20 +26,21 @@ pub enum TimeUnit {
 
 impl TimeUnit {
     /// All units, ordered by their numbers.
-    pub const ALL: [Self; 7] = [Self::Second, Self::Minute, Self::Hour, Self::Day, Self::Month, Self::Year, Self::Week];
+    pub(crate) const ALL: [Self; 7] =
+        [Self::Second, Self::Minute, Self::Hour, Self::Day, Self::Month, Self::Year, Self::Week];
 
     /// Finds a unit by its name, in any case.
-    pub fn from_name(name: &str) -> Option<Self> {
+    pub(crate) fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|unit| unit.name().eq_ignore_ascii_case(name))
     }
 
     /// Finds a unit by its protobuf number.
-    pub fn from_number(number: i32) -> Option<Self> {
+    pub(crate) fn from_number(number: i32) -> Option<Self> {
         Self::ALL.into_iter().find(|unit| *unit as i32 == number)
     }
 
     /// Returns the protobuf name.
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Second => "SECOND",
             Self::Minute => "MINUTE",
@@ -52,7 +53,7 @@ impl TimeUnit {
     }
 
     /// Returns the length in nanoseconds.
-    pub fn length_ns(self) -> i64 {
+    pub(crate) fn length_ns(self) -> i64 {
         let seconds = match self {
             Self::Second => 1,
             Self::Minute => 60,
@@ -68,23 +69,23 @@ impl TimeUnit {
 
 /// A number of requests per unit of time.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Rate {
+pub(crate) struct Rate {
     /// The number of requests; 0 denies all of them.
-    pub requests_per_unit: u32,
+    pub(crate) requests_per_unit: u32,
     /// The period.
-    pub unit: TimeUnit,
+    pub(crate) unit: TimeUnit,
     /// The algorithm. For a rate of 0 it has a rate of 1, because no algorithm is empty: see [`Rate::capacity`].
-    pub algorithm: Algorithm,
+    pub(crate) algorithm: Algorithm,
 }
 
 impl Rate {
     /// Creates a rate whose windows begin at multiples of `unit` since the Unix epoch.
-    pub fn fixed_window(requests_per_unit: u32, unit: TimeUnit) -> Self {
+    pub(crate) fn fixed_window(requests_per_unit: u32, unit: TimeUnit) -> Self {
         Self { requests_per_unit, unit, algorithm: Algorithm::FixedWindow(quota(requests_per_unit, unit), None) }
     }
 
     /// Creates a rate with the named algorithm. An empty name selects the fixed window.
-    pub(crate) fn new(requests_per_unit: u32, unit: TimeUnit, name: &str, burst: Option<u32>) -> Result<Self, String> {
+    pub(super) fn new(requests_per_unit: u32, unit: TimeUnit, name: &str, burst: Option<u32>) -> Result<Self, String> {
         let quota = quota(requests_per_unit, unit);
         let pace = || {
             Pace::new(quota.units(), quota.window_ns(), burst.map_or(quota.units(), u64::from))
@@ -107,13 +108,13 @@ impl Rate {
     }
 
     /// Returns the most hits that one request can be granted.
-    pub fn capacity(&self) -> u64 {
+    pub(crate) fn capacity(&self) -> u64 {
         if self.requests_per_unit == 0 { 0 } else { self.algorithm.capacity() }
     }
 
     /// Returns the algorithm whose capacity is the usage at which a bucket stops counting denied hits. Reading a bucket
     /// with it reveals usage beyond the limit.
-    pub fn ceiling(&self) -> Algorithm {
+    pub(crate) fn ceiling(&self) -> Algorithm {
         let rate = u64::from(self.requests_per_unit.max(1));
         let window = || Quota::new(rate * CEILING, self.unit.length_ns()).expect("the quota has 36 bits");
         match self.algorithm {
@@ -127,7 +128,7 @@ impl Rate {
     }
 
     /// Returns how many of `hits` denied hits a bucket with this `usage` counts.
-    pub fn countable(&self, hits: u64, usage: u64) -> u64 {
+    pub(crate) fn countable(&self, hits: u64, usage: u64) -> u64 {
         let headroom = self.ceiling().capacity().saturating_sub(usage);
         match self.algorithm {
             // A window forgets any excess, but a token bucket must refill all of it.
@@ -138,7 +139,7 @@ impl Rate {
     }
 
     /// Returns whether usage is counted in fixed windows.
-    pub fn is_fixed_window(&self) -> bool {
+    pub(crate) fn is_fixed_window(&self) -> bool {
         matches!(self.algorithm, Algorithm::FixedWindow(..))
     }
 }

@@ -5,25 +5,25 @@ use std::collections::BTreeMap;
 use serde_json::{Map, Value};
 use smallvec::SmallVec;
 
-use crate::rate::Rate;
+use super::rate::Rate;
 
 /// The key and the value of a request's descriptor entry. Values come from visitors and need not be UTF-8.
-pub type Entry<'a> = (&'a [u8], &'a [u8]);
+pub(crate) type Entry<'a> = (&'a [u8], &'a [u8]);
 
 /// The name of a bucket or a metric. Typical names need no allocation.
-pub type Name = SmallVec<[u8; 128]>;
+pub(crate) type Name = SmallVec<[u8; 128]>;
 
 /// The rules of all domains.
 #[derive(Clone, Debug, Default)]
 pub struct Rules {
-    pub(crate) domains: BTreeMap<String, Domain>,
-    pub(crate) all: Vec<Rule>,
-    pub(crate) warnings: Vec<String>,
+    pub(super) domains: BTreeMap<String, Domain>,
+    pub(super) all: Vec<Rule>,
+    pub(super) warnings: Vec<String>,
 }
 
 impl Rules {
     /// Finds a domain by its name.
-    pub fn domain(&self, name: &str) -> Option<&Domain> {
+    pub(crate) fn domain(&self, name: &str) -> Option<&Domain> {
         self.domains.get(name)
     }
 
@@ -38,7 +38,7 @@ impl Rules {
     }
 
     /// Returns all rules, in file order.
-    pub fn all(&self) -> &[Rule] {
+    pub(crate) fn all(&self) -> &[Rule] {
         &self.all
     }
 
@@ -50,48 +50,48 @@ impl Rules {
 
 /// The limit of a descriptor.
 #[derive(Clone, Debug)]
-pub struct Rule {
+pub(crate) struct Rule {
     /// The name of its domain.
-    pub domain: String,
+    pub(crate) domain: String,
     /// The composite keys that lead to it, joined by dots.
-    pub path: String,
+    pub(crate) path: String,
     /// The rate; `None` if the rule is unlimited.
-    pub rate: Option<Rate>,
+    pub(crate) rate: Option<Rate>,
     /// The name by which other rules replace this one; may be empty.
-    pub name: String,
+    pub(crate) name: String,
     /// The names of the rules that do not apply to a request that matches this one.
-    pub replaces: Vec<String>,
+    pub(crate) replaces: Vec<String>,
     /// The rule counts hits but never denies.
-    pub shadow_mode: bool,
+    pub(crate) shadow_mode: bool,
     /// The rule denies a request only if all of the request's quota rules do.
-    pub quota_mode: bool,
+    pub(crate) quota_mode: bool,
     /// The rule counts the hits of a denied request that states its cost.
-    pub count_denied: bool,
+    pub(crate) count_denied: bool,
     /// Dynamic metadata for requests within the limit.
-    pub metadata: Map<String, Value>,
+    pub(crate) metadata: Map<String, Value>,
 }
 
 /// The descriptors of one domain.
 #[derive(Clone, Debug)]
-pub struct Domain {
-    pub(crate) name: String,
-    pub(crate) top: Level,
+pub(crate) struct Domain {
+    pub(super) name: String,
+    pub(super) top: Level,
 }
 
 /// The rule and the bucket of a request's descriptor.
 #[derive(Debug)]
-pub struct Match {
+pub(crate) struct Match {
     /// The index in [`Rules::all`]; `None` if the request carries its own limit.
-    pub rule: Option<usize>,
+    pub(crate) rule: Option<usize>,
     /// Identifies the bucket among those of all domains. Usage is stored under its hash, so it must never change.
-    pub bucket: Name,
+    pub(crate) bucket: Name,
     /// The name for metrics if it depends on the request. Otherwise it is empty, and [`Rule::path`] is the name.
-    pub metric: Name,
+    pub(crate) metric: Name,
 }
 
 impl Domain {
     /// Finds the rule at exactly the depth of `entries`. A match at one level is final: there is no backtracking.
-    pub fn find(&self, entries: &[Entry<'_>]) -> Option<Match> {
+    pub(crate) fn find(&self, entries: &[Entry<'_>]) -> Option<Match> {
         let mut path: SmallVec<[&Descriptor; 8]> = SmallVec::new();
         for entry in entries {
             path.push(path.last().map_or(&self.top, |parent| &parent.children).find(*entry)?);
@@ -121,7 +121,7 @@ impl Domain {
     }
 
     /// Returns the bucket of a descriptor that carries its own limit. Its metric omits the values, which no rule bounds.
-    pub fn overridden(&self, entries: &[Entry<'_>]) -> Match {
+    pub(crate) fn overridden(&self, entries: &[Entry<'_>]) -> Match {
         let mut found = Match::new(&self.name, None);
         for &(key, value) in entries {
             found.add_to_bucket(&[key, value]);
@@ -160,30 +160,30 @@ impl Match {
 
 /// A configured descriptor.
 #[derive(Clone, Debug)]
-pub(crate) struct Descriptor {
+pub(super) struct Descriptor {
     /// `key_value`, or the key alone.
-    pub(crate) composite: String,
-    pub(crate) rule: Option<usize>,
-    pub(crate) detailed_metric: bool,
-    pub(crate) share_threshold: bool,
-    pub(crate) value_to_metric: bool,
-    pub(crate) children: Level,
+    pub(super) composite: String,
+    pub(super) rule: Option<usize>,
+    pub(super) detailed_metric: bool,
+    pub(super) share_threshold: bool,
+    pub(super) value_to_metric: bool,
+    pub(super) children: Level,
 }
 
 /// Sibling descriptors.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Level {
+pub(super) struct Level {
     by_composite: BTreeMap<Box<[u8]>, Descriptor>,
     /// The composite keys that contain `*`, in file order.
     patterns: Vec<Box<[u8]>>,
 }
 
 impl Level {
-    pub(crate) fn get(&self, composite: &[u8]) -> Option<&Descriptor> {
+    pub(super) fn get(&self, composite: &[u8]) -> Option<&Descriptor> {
         self.by_composite.get(composite)
     }
 
-    pub(crate) fn add(&mut self, descriptor: Descriptor) {
+    pub(super) fn add(&mut self, descriptor: Descriptor) {
         let composite: Box<[u8]> = descriptor.composite.as_bytes().into();
         if composite.contains(&b'*') {
             self.patterns.push(composite.clone());
