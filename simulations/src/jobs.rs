@@ -59,7 +59,7 @@ pub(crate) struct Seen {
 
 /// The record of client requests and their responses.
 #[derive(Debug, Default)]
-pub(crate) struct Ledger {
+pub(crate) struct JobHistory {
     queues: BTreeSet<usize>,
     pub(crate) submitted: Vec<Submitted>,
     /// Batches whose last part somebody has sent.
@@ -88,7 +88,7 @@ pub(crate) struct Jobs {
     keys: u64,
     /// True if failed messages are run again.
     pub(crate) redrives: bool,
-    pub(crate) ledger: Arc<Mutex<Ledger>>,
+    pub(crate) history: Arc<Mutex<JobHistory>>,
     /// Contradictions in a group's state.
     pub(crate) broken: Vec<String>,
 }
@@ -112,7 +112,7 @@ impl Jobs {
         let client = |number| Client { random: Random::new(seed, &format!("jobs {number}")), due: CLIENTS_BEGIN };
         let clients = if scenario.job_groups > 0 { (0..CLIENTS).map(client).collect() } else { Vec::new() };
         let redrives = Random::new(seed, "redrives").happens(300_000);
-        Self { clients, keys: 0, redrives, ledger: Arc::default(), broken: Vec::new() }
+        Self { clients, keys: 0, redrives, history: Arc::default(), broken: Vec::new() }
     }
 
     /// Has whoever is due act. To be called before a window of time.
@@ -131,8 +131,8 @@ impl Jobs {
         for Client { random, due } in clients.iter_mut().filter(|client| world.now >= client.due) {
             *due = world.now + random.within(1..=PAUSE);
             let node = *random.one_of(&nodes);
-            if self.ledger.lock().queues.len() < QUEUES.len() {
-                make_queues(world, node, &self.ledger);
+            if self.history.lock().queues.len() < QUEUES.len() {
+                make_queues(world, node, &self.history);
                 continue;
             }
             match random.within(0..=99) {
@@ -175,14 +175,14 @@ impl Jobs {
         let nodes: Vec<NodeId> = world.machines.keys().copied().collect();
         let again = upload.key.map(|_| *random.one_of(&nodes));
         for node in [node].into_iter().chain(again) {
-            let (upload, ledger) = (Arc::clone(&upload), Arc::clone(&self.ledger));
+            let (upload, history) = (Arc::clone(&upload), Arc::clone(&self.history));
             world.machines[&node].spawn(move |node| async move {
-                if let Ok(Some(batch)) = upload.send(&node, &ledger).await {
+                if let Ok(Some(batch)) = upload.send(&node, &history).await {
                     let (messages, key) = (upload.messages.len() as u32, upload.key);
-                    let mut ledger = ledger.lock();
+                    let mut history = history.lock();
                     // Those that come while all are read may not be among them.
-                    if ledger.before.is_none() {
-                        ledger.submitted.push(Submitted { batch, messages, key });
+                    if history.before.is_none() {
+                        history.submitted.push(Submitted { batch, messages, key });
                     }
                 }
             });
@@ -190,11 +190,11 @@ impl Jobs {
     }
 
     fn cancel(&self, world: &World, node: NodeId, random: &mut Random) {
-        let ledger = self.ledger.lock();
-        if ledger.submitted.is_empty() {
+        let history = self.history.lock();
+        if history.submitted.is_empty() {
             return;
         }
-        let Submitted { batch, messages, .. } = *random.one_of(&ledger.submitted);
+        let Submitted { batch, messages, .. } = *random.one_of(&history.submitted);
         let message = batch.message(random.within(0..=u64::from(messages) - 1) as u32);
         let change = if random.happens(500_000) { Change::Cancel(batch) } else { Change::CancelMessage(message) };
         world.machines[&node].spawn(move |node| async move {
@@ -206,11 +206,11 @@ impl Jobs {
     fn read(&self, world: &World, stays: impl Fn(NodeId) -> bool) {
         let machine = world.machines.values().find(|machine| stays(machine.id) && machine.node().is_some());
         let Some(machine) = machine else { return };
-        let (ledger, callees) = (Arc::clone(&self.ledger), &world.settings.callees);
-        ledger.lock().before = Some(Before { calls: callees.calls(), news: callees.news() });
+        let (history, callees) = (Arc::clone(&self.history), &world.settings.callees);
+        history.lock().before = Some(Before { calls: callees.calls(), news: callees.news() });
         machine.spawn(move |node| async move {
             let seen = read_all(&node).await.ok();
-            ledger.lock().seen = seen;
+            history.lock().seen = seen;
         });
     }
 }
@@ -219,8 +219,8 @@ fn queue(index: usize) -> QueueName {
     QueueName::new(QUEUES[index]).expect("a legal name")
 }
 
-fn make_queues(world: &World, node: NodeId, ledger: &Arc<Mutex<Ledger>>) {
-    let ledger = Arc::clone(ledger);
+fn make_queues(world: &World, node: NodeId, history: &Arc<Mutex<JobHistory>>) {
+    let history = Arc::clone(history);
     world.machines[&node].spawn(move |node| async move {
         for index in 0..QUEUES.len() {
             let quota = Quota { messages: Some(QUOTA), tokens: None };
@@ -228,7 +228,7 @@ fn make_queues(world: &World, node: NodeId, ledger: &Arc<Mutex<Ledger>>) {
             let change = Change::PutQueue { queue: queue(index), settings, exists: None };
             let Ok(group) = node.job_group_of(&queue(index)) else { return };
             if node.change_jobs(group, change).await.is_ok() {
-                ledger.lock().queues.insert(index);
+                history.lock().queues.insert(index);
             }
         }
     });
@@ -271,7 +271,7 @@ fn messages(random: &mut Random) -> Vec<NewMessage> {
 
 impl Upload {
     /// Sends all parts. Returns the batch as it was told, or `None` if it was given up or refused.
-    async fn send(&self, node: &Node, ledger: &Mutex<Ledger>) -> Result<Option<BatchId>, JobError> {
+    async fn send(&self, node: &Node, history: &Mutex<JobHistory>) -> Result<Option<BatchId>, JobError> {
         let id = node.new_batch_id(&self.queue)?;
         let webhook =
             Webhook { url: "http://client.example/".to_owned(), secrets: Vec::new(), events: BTreeSet::new() };
@@ -296,7 +296,7 @@ impl Upload {
                 return Ok(None);
             }
             if is_last {
-                ledger.lock().completed.insert(id);
+                history.lock().completed.insert(id);
             }
             let idempotency = self.key.map(|key| IdempotencyKey { key: key.to_string(), digest: [0; 32] });
             let completion = is_last.then_some(Completion { idempotency });

@@ -15,26 +15,26 @@ use tollgate_node::NodeId;
 use super::Violation;
 use crate::callees::ProviderCall;
 use crate::chaos::Chaos;
-use crate::jobs::{Jobs, Ledger, QUOTA, Seen, TENANTS};
+use crate::jobs::{JobHistory, Jobs, QUOTA, Seen, TENANTS};
 use crate::kernel::World;
 
 pub(super) fn judge(world: &World, jobs: &Jobs, chaos: &Chaos) -> Vec<Violation> {
     if world.settings.scenario.job_groups == 0 {
         return Vec::new();
     }
-    let ledger = jobs.ledger.lock();
+    let history = jobs.history.lock();
     let callees = &world.settings.callees;
     let (calls, news) = (callees.calls(), callees.news());
-    let (Some(seen), Some(before)) = (&ledger.seen, &ledger.before) else {
+    let (Some(seen), Some(before)) = (&history.seen, &history.before) else {
         return vec![violation("jobs answer after all has healed", "no group listed its batches".to_owned())];
     };
 
     let mut violations: Vec<Violation> =
         jobs.broken.iter().map(|how| violation("jobs do not contradict themselves", how.clone())).collect();
-    violations.extend(submissions(&ledger, seen));
+    violations.extend(submissions(&history, seen));
     violations.extend(unfinished(seen, |node| chaos.may_be_removed(node)));
     violations.extend(seen.values().filter_map(|seen| untold(seen, &before.news, &news)));
-    violations.extend(uploads(&ledger, &calls));
+    violations.extend(uploads(&history, &calls));
     violations.extend(answers(seen, &calls));
     violations.extend(keys(seen, &calls));
     if !jobs.redrives {
@@ -53,11 +53,11 @@ fn violation(promise: &'static str, how: String) -> Violation {
 }
 
 /// An acknowledged batch is there with all of its messages, and one that was submitted again is the same.
-fn submissions(ledger: &Ledger, seen: &BTreeMap<BatchId, Seen>) -> Vec<Violation> {
+fn submissions(history: &JobHistory, seen: &BTreeMap<BatchId, Seen>) -> Vec<Violation> {
     let promise = "an acknowledged batch is kept";
     let mut by_key: BTreeMap<u64, BatchId> = BTreeMap::new();
     let mut violations = Vec::new();
-    for submitted in &ledger.submitted {
+    for submitted in &history.submitted {
         let found = seen.get(&submitted.batch).map(|seen| seen.messages.len() as u32);
         if found != Some(submitted.messages) {
             let how = format!("{} had {} messages, and there are {found:?}", submitted.batch, submitted.messages);
@@ -117,8 +117,8 @@ fn untold(
 }
 
 /// No message is run before all of its batch is there.
-fn uploads(ledger: &Ledger, calls: &[ProviderCall]) -> Option<Violation> {
-    let early = calls.iter().find(|call| !ledger.completed.contains(&call.message.batch))?;
+fn uploads(history: &JobHistory, calls: &[ProviderCall]) -> Option<Violation> {
+    let early = calls.iter().find(|call| !history.completed.contains(&call.message.batch))?;
     let how = format!("{} was called at {}, but its upload was abandoned", early.message, early.began);
     Some(violation("an upload is run once it is complete", how))
 }

@@ -1,16 +1,16 @@
-//! Derives the default memory budget from machine and cgroup limits.
+//! Derives the default of `max_memory` from machine and cgroup limits.
 
 use std::path::Path;
 
 /// Returns the default `max_memory`: a quarter of available memory. Snapshots copy the buckets, and requests need
 /// memory too.
-pub(crate) fn default_budget() -> u64 {
+pub(crate) fn default_max_memory() -> u64 {
     available(|path| std::fs::read_to_string(path).ok()).map_or(u64::MAX, |bytes| bytes / 4)
 }
 
 /// Returns half of available memory. A larger snapshot would not fit beside its decoded state.
 pub(crate) fn largest_snapshot() -> u64 {
-    default_budget().saturating_mul(2)
+    default_max_memory().saturating_mul(2)
 }
 
 /// Returns the minimum of physical memory and the limits of all enclosing cgroups, in bytes (proc(5), cgroups(7)).

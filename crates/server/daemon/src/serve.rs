@@ -359,7 +359,7 @@ async fn start_node(
             round_trip: config.cluster.round_trip,
             quorum_timeout: config.cluster.quorum_timeout,
             max_buckets: config.max_buckets,
-            max_memory: config.max_memory.unwrap_or_else(memory::default_budget),
+            max_memory: config.max_memory.unwrap_or_else(memory::default_max_memory),
             max_snapshot_bytes: memory::largest_snapshot(),
             snapshot_log_bytes: SNAPSHOT_LOG_BYTES,
             limits: running::limit_file(config),

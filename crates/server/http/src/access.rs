@@ -24,7 +24,7 @@ use crate::body;
 use crate::llm::call_paths::missing_root;
 use crate::llm::calls;
 use crate::proxies::{FORWARDED_FOR, TrustedProxies};
-use crate::respond::{ProblemResponse, over_budget};
+use crate::respond::{ProblemResponse, memory_exhausted};
 use crate::upload_meter::UploadMeter;
 
 /// Headers that can carry a token, including those that the providers' SDKs use.
@@ -217,7 +217,7 @@ async fn answer(
     if !response.status().is_success()
         && let Some(Err(error)) = meter.as_ref().map(UploadMeter::outcome)
     {
-        return Ok(unread(version, over_budget(error)));
+        return Ok(unread(version, memory_exhausted(error)));
     }
 
     Ok(confirmation.guard_response(response))

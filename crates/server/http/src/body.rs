@@ -11,12 +11,12 @@ use http_body_util::BodyExt;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, timeout, timeout_at};
 use tollgate_api::{Problem, parse_json};
-use tollgate_api_service::{BudgetExhausted, ByteBudget, FREE_BYTES, HeldBytes};
+use tollgate_api_service::{FREE_BYTES, HeldBytes, MemoryExhausted, MemoryPool};
 
 mod compressed;
 
 use self::compressed::decompress;
-use crate::respond::{ProblemResponse, over_budget, problem};
+use crate::respond::{ProblemResponse, memory_exhausted, problem};
 
 /// Maximum size of an ordinary request body.
 pub(crate) const MAX_BYTES: usize = 1 << 20;
@@ -82,11 +82,11 @@ impl<S: Send + Sync> FromRequest<S> for Raw {
     }
 }
 
-/// Buffers a request body of up to `max_bytes`. The caller must hold the returned budget until it responds.
+/// Buffers a request body of up to `max_bytes`. The caller must hold the returned memory until it responds.
 pub(crate) async fn receive(
     request: Request,
     max_bytes: usize,
-    budget: &ByteBudget,
+    pool: &MemoryPool,
 ) -> Result<(Request, HeldBytes<'_>), Problem> {
     let (head, mut body) = request.into_parts();
     let announced = head.headers.get(CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse().ok());
@@ -97,7 +97,7 @@ pub(crate) async fn receive(
         let late = |_| {
             problem(StatusCode::REQUEST_TIMEOUT, format!("the body did not arrive within {} s", DEADLINE.as_secs()))
         };
-        let held = hold_stream(head.version, budget).map_err(over_budget)?;
+        let held = hold_stream(head.version, pool).map_err(memory_exhausted)?;
         let is_large = announced.is_some_and(|bytes| bytes > FREE_BYTES);
         match timeout(DEADLINE, collect(&mut body, most, is_large, held)).await.map_err(late)? {
             Ok((bytes, mut held)) => {
@@ -112,16 +112,16 @@ pub(crate) async fn receive(
     } else {
         too_large(max_bytes)
     };
-    discard(&mut body, head.version, budget).await;
+    discard(&mut body, head.version, pool).await;
     Err(problem)
 }
 
-fn hold_stream(version: Version, budget: &ByteBudget) -> Result<HeldBytes<'_>, BudgetExhausted> {
-    budget.hold(if version == Version::HTTP_2 { STREAM_BYTES } else { 0 })
+fn hold_stream(version: Version, pool: &MemoryPool) -> Result<HeldBytes<'_>, MemoryExhausted> {
+    pool.hold(if version == Version::HTTP_2 { STREAM_BYTES } else { 0 })
 }
 
 /// Returns whether a rejection must close its connection without reading the rest of the body. Reading it would keep
-/// hyper's buffers, for which the budget has no room.
+/// hyper's buffers, for which the pool has no room.
 pub(crate) fn must_close(version: Version, problem: &Problem) -> bool {
     version < Version::HTTP_2 && problem.status == StatusCode::SERVICE_UNAVAILABLE.as_u16()
 }
@@ -145,7 +145,7 @@ async fn collect<'a>(
 ) -> Result<(Vec<u8>, HeldBytes<'a>), Problem> {
     let (mut bytes, mut is_slow, slow_at) = (Vec::new(), false, Instant::now() + SLOW_AFTER);
     if is_large {
-        held.grow_to(OVERHEAD_BYTES).map_err(over_budget)?;
+        held.grow_to(OVERHEAD_BYTES).map_err(memory_exhausted)?;
     }
     loop {
         let frame = if is_slow { Ok(body.frame().await) } else { timeout_at(slow_at, body.frame()).await };
@@ -162,8 +162,8 @@ async fn collect<'a>(
 
         let capacity = length.next_power_of_two().min(max_bytes);
         if is_slow || capacity > FREE_BYTES {
-            // The largest body must fit the smallest budget.
-            held.grow_to((capacity + OVERHEAD_BYTES).min(MAX_CALL_BYTES)).map_err(over_budget)?;
+            // The largest body must fit the smallest pool.
+            held.grow_to((capacity + OVERHEAD_BYTES).min(MAX_CALL_BYTES)).map_err(memory_exhausted)?;
         }
         bytes.reserve_exact(capacity - bytes.len());
         bytes.extend_from_slice(&data);
@@ -171,8 +171,8 @@ async fn collect<'a>(
 }
 
 /// Briefly discards the rest of a body, so that the client can finish writing and read the response.
-pub(crate) async fn discard(body: &mut Body, version: Version, budget: &ByteBudget) {
-    let Ok(_held) = hold_stream(version, budget) else { return };
+pub(crate) async fn discard(body: &mut Body, version: Version, pool: &MemoryPool) {
+    let Ok(_held) = hold_stream(version, pool) else { return };
     discard_uncharged(body).await;
 }
 
@@ -209,21 +209,21 @@ mod tests {
             for (sent, capacity) in [(1, 1), (FREE_BYTES, FREE_BYTES), (70_000, 128 << 10), (MAX_BYTES - 1, MAX_BYTES)]
             {
                 let total = 3 * (capacity + OVERHEAD_BYTES) + STREAM_BYTES;
-                let budget = ByteBudget::new(total);
-                let results = join_all((0..4).map(|_| receive(stalled(sent, version), MAX_BYTES, &budget))).await;
+                let pool = MemoryPool::new(total);
+                let results = join_all((0..4).map(|_| receive(stalled(sent, version), MAX_BYTES, &pool))).await;
                 let mut statuses: Vec<_> = results.into_iter().map(|result| result.unwrap_err().status).collect();
                 statuses.sort_unstable();
                 assert_eq!(statuses, [408, 408, 408, 503], "{sent} bytes over {version:?}");
-                assert!(budget.hold(total).is_ok(), "the budget is released");
+                assert!(pool.hold(total).is_ok(), "the memory is released");
             }
         }
     }
 
     #[tokio::test]
-    async fn a_small_body_needs_no_budget_and_the_largest_fits_the_smallest_budget() {
-        for (bytes, budget) in [(FREE_BYTES, 0), (MAX_CALL_BYTES, MAX_CALL_BYTES)] {
+    async fn a_small_body_needs_no_pool_and_the_largest_fits_the_smallest_pool() {
+        for (bytes, pool) in [(FREE_BYTES, 0), (MAX_CALL_BYTES, MAX_CALL_BYTES)] {
             let request = Request::new(Body::from(vec![0; bytes]));
-            assert!(receive(request, MAX_CALL_BYTES, &ByteBudget::new(budget)).await.is_ok(), "{bytes}");
+            assert!(receive(request, MAX_CALL_BYTES, &MemoryPool::new(pool)).await.is_ok(), "{bytes}");
         }
     }
 }

@@ -4,7 +4,7 @@ use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderName, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use tollgate_api::Problem;
-use tollgate_api_service::{BudgetExhausted, NotDecided};
+use tollgate_api_service::{MemoryExhausted, NotDecided};
 use tollgate_limiter::Unit;
 use tollgate_node::{AcquireError, ChangeError, SettleReservationError};
 
@@ -131,8 +131,8 @@ pub(crate) fn acquire_problem(error: NotDecided) -> Problem {
     }
 }
 
-/// Builds the 503 for an exhausted memory budget.
-pub(crate) fn over_budget(error: BudgetExhausted) -> Problem {
+/// Builds the 503 for an exhausted memory pool.
+pub(crate) fn memory_exhausted(error: MemoryExhausted) -> Problem {
     problem(StatusCode::SERVICE_UNAVAILABLE, error.to_string())
 }
 

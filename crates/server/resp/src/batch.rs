@@ -1,7 +1,7 @@
 //! Decides consecutive rate limit commands together.
 
 use smallvec::SmallVec;
-use tollgate_api_service::{ApiService, BudgetExhausted, Grant, NotDecided, Outcome};
+use tollgate_api_service::{ApiService, Grant, MemoryExhausted, NotDecided, Outcome};
 use tollgate_node::{AcquireError, Request, VerdictView};
 use tollgate_telemetry::FrontError;
 
@@ -15,7 +15,7 @@ use crate::ordering::run_length;
 use crate::replies::Replies;
 use crate::{increx, throttle};
 
-/// Free memory budget that the largest batch needs. With less, commands are decided one by one, which needs none.
+/// Free memory that the largest batch needs. With less, commands are decided one by one, which needs none.
 const HEADROOM_BYTES: usize = 1 << 20;
 
 /// Parsed commands in their order. A batch of one does not allocate.
@@ -154,6 +154,6 @@ fn reply(
             verdict.view(|verdict| write(verdict, reservation.as_deref()))
         }
         Outcome::Routed(Err(error)) => Err(error.into()),
-        Outcome::OverBudget => Err(BudgetExhausted.into()),
+        Outcome::MemoryExhausted => Err(MemoryExhausted.into()),
     }
 }

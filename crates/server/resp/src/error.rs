@@ -3,7 +3,7 @@
 use std::fmt::Display;
 
 use tollgate_api::FieldError;
-use tollgate_api_service::{AccessError, BudgetExhausted, NotDecided};
+use tollgate_api_service::{AccessError, MemoryExhausted, NotDecided};
 use tollgate_node::{AcquireError, SettleReservationError};
 use tollgate_telemetry::FrontError;
 
@@ -44,8 +44,8 @@ impl From<FieldError> for CommandError {
     }
 }
 
-impl From<BudgetExhausted> for CommandError {
-    fn from(error: BudgetExhausted) -> Self {
+impl From<MemoryExhausted> for CommandError {
+    fn from(error: MemoryExhausted) -> Self {
         Self::unavailable(&error)
     }
 }

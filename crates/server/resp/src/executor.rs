@@ -76,7 +76,7 @@ impl<'a> Executor<'a> {
     }
 
     /// Returns the condition under which the connection outlasts the idle timeout. There is none within a transaction,
-    /// because it holds memory of the shared budget.
+    /// because it holds memory of the shared pool.
     pub(crate) fn keep_idle(&self) -> Option<KeepIdle> {
         if self.transaction.is_some() { None } else { self.session.keep_idle.clone() }
     }

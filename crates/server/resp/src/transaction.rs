@@ -1,6 +1,6 @@
 //! Queues the commands between `MULTI` and `EXEC`. redis-py wraps every pipeline in these by default.
 
-use tollgate_api_service::{ByteBudget, HeldBytes};
+use tollgate_api_service::{HeldBytes, MemoryPool};
 use tollgate_telemetry::FrontError;
 
 use crate::error::CommandError;
@@ -20,8 +20,8 @@ pub(crate) struct Transaction<'a> {
 }
 
 impl<'a> Transaction<'a> {
-    pub(crate) fn new(budget: &'a ByteBudget) -> Self {
-        Self { queued: Replies::default(), count: 0, held: budget.nothing(), is_aborted: false }
+    pub(crate) fn new(pool: &'a MemoryPool) -> Self {
+        Self { queued: Replies::default(), count: 0, held: pool.nothing(), is_aborted: false }
     }
 
     /// Queues a frame. The caller must abort the transaction on an error.
@@ -39,8 +39,8 @@ impl<'a> Transaction<'a> {
     }
 
     /// Releases the queued commands, and makes `EXEC` fail.
-    pub(crate) fn abort(&mut self, budget: &'a ByteBudget) {
-        *self = Self { is_aborted: true, ..Self::new(budget) };
+    pub(crate) fn abort(&mut self, pool: &'a MemoryPool) {
+        *self = Self { is_aborted: true, ..Self::new(pool) };
     }
 
     /// Returns the number of queued commands and their frames.

@@ -31,7 +31,7 @@ const SHOULD_RATE_LIMIT: &str = "/envoy.service.ratelimit.v3.RateLimitService/Sh
 /// Maximum concurrent calls on a connection. Envoy opens another connection beyond it.
 const MAX_STREAMS: u32 = 1_024;
 
-/// The unread data that a call can have in memory, outside the budget. hyper's default is 1 MiB.
+/// The unread data that a call can have in memory, outside the pool. hyper's default is 1 MiB.
 const STREAM_WINDOW_BYTES: u32 = 64 << 10;
 
 /// Maximum concurrent health and reflection calls on a connection. They need no token and can stay open.

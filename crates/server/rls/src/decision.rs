@@ -7,7 +7,7 @@ use std::slice;
 use std::sync::Arc;
 
 use smallvec::SmallVec;
-use tollgate_api_service::{ApiService, BudgetExhausted, Grant, KeySpace, Outcome};
+use tollgate_api_service::{ApiService, Grant, KeySpace, MemoryExhausted, Outcome};
 use tollgate_limiter::{BucketStatus, OnUnavailable};
 use tollgate_node::{Request, VerdictView};
 
@@ -156,7 +156,7 @@ impl Decision<'_> {
                 Outcome::Direct(verdict) => collect(verdict),
                 Outcome::Routed(Ok(verdict)) => verdict.view(&mut collect),
                 Outcome::Routed(Err(error)) => Err(error.into()),
-                Outcome::OverBudget => Err(BudgetExhausted.into()),
+                Outcome::MemoryExhausted => Err(MemoryExhausted.into()),
             };
             if let Err(error) = collected {
                 failure = Some(error);

@@ -1,6 +1,6 @@
 //! The errors of a request, and their gRPC statuses.
 
-use tollgate_api_service::{AccessError, BudgetExhausted, NotDecided};
+use tollgate_api_service::{AccessError, MemoryExhausted, NotDecided};
 use tollgate_telemetry::FrontError;
 use tonic::{Code, Status};
 
@@ -63,8 +63,8 @@ impl From<NotDecided> for RlsError {
     }
 }
 
-impl From<BudgetExhausted> for RlsError {
-    fn from(error: BudgetExhausted) -> Self {
+impl From<MemoryExhausted> for RlsError {
+    fn from(error: MemoryExhausted) -> Self {
         Self::Unavailable(error.to_string())
     }
 }

@@ -1,6 +1,6 @@
 //! Receives and sends the single message of a unary gRPC call.
 //!
-//! tonic's codec has no deadline or shared memory budget for a request, and allocates two 8 KiB buffers per call.
+//! tonic's codec has no deadline or shared memory pool for a request, and allocates two 8 KiB buffers per call.
 
 use std::pin::pin;
 use std::time::Duration;

@@ -42,7 +42,7 @@ impl ApiService {
             match &outcome {
                 Outcome::Direct(verdict) if !verdict.allowed => self.count_denial(grant, request),
                 Outcome::Routed(decided) => self.count_if_denied(grant, request, decided),
-                Outcome::Direct(_) | Outcome::OverBudget => {}
+                Outcome::Direct(_) | Outcome::MemoryExhausted => {}
             }
             render(request, outcome);
         };

@@ -4,7 +4,6 @@
 
 mod access;
 mod batches;
-mod byte_budget;
 mod explain;
 mod guards;
 mod import;
@@ -16,6 +15,7 @@ mod keyed;
 mod keyed_usage;
 mod legacy_usage;
 mod lists;
+mod memory_pool;
 mod observer;
 mod providers;
 mod refund;
@@ -43,12 +43,12 @@ use crate::inline_shapes::InlineShapes;
 
 pub use access::{AccessControl, AccessError, Caller, Grant, TOKEN_LABEL, unless_revoked};
 pub use batches::{BatchNotDecided, NotReported};
-pub use byte_budget::{BudgetExhausted, ByteBudget, FREE_BYTES, HeldBytes};
 pub use import::{ImportError, RedisImport};
 pub use joining::{JoinTokenError, JoinTokens};
 pub use keyed::{KEYED_LIMIT_LIFETIME, KeySpace};
 pub use keyed_usage::{KeyedKind, KeyedUsage};
 pub use lists::Outcome;
+pub use memory_pool::{FREE_BYTES, HeldBytes, MemoryExhausted, MemoryPool};
 pub use observer::{Decided, DecisionObserver};
 pub use providers::{ProviderError, ProviderSecrets};
 pub use secret_store::{SecretError, SecretStore};
@@ -69,7 +69,7 @@ pub struct ApiService {
     join_tokens: Option<Arc<dyn JoinTokens>>,
     inline_shapes: Mutex<InlineShapes>,
     inline_cache: InlineCache,
-    in_flight: ByteBudget,
+    in_flight: MemoryPool,
 }
 
 /// The reason why a request was not decided.
@@ -110,7 +110,7 @@ impl ApiService {
             join_tokens,
             inline_shapes: Mutex::new(InlineShapes::new(DEFAULT_INLINE_LIMITS)),
             inline_cache: InlineCache::default(),
-            in_flight: ByteBudget::new(usize::MAX),
+            in_flight: MemoryPool::new(usize::MAX),
         }
     }
 
@@ -124,7 +124,7 @@ impl ApiService {
     /// Bounds the memory of the requests in flight.
     #[must_use]
     pub fn with_bytes_in_flight(mut self, most: usize) -> Self {
-        self.in_flight = ByteBudget::new(most);
+        self.in_flight = MemoryPool::new(most);
         self
     }
 
@@ -161,8 +161,8 @@ impl ApiService {
         &self.node
     }
 
-    /// The memory budget for requests in flight.
-    pub fn in_flight(&self) -> &ByteBudget {
+    /// The memory pool for requests in flight.
+    pub fn in_flight(&self) -> &MemoryPool {
         &self.in_flight
     }
 

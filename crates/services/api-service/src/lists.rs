@@ -3,7 +3,7 @@
 use tokio::time::Instant;
 use tollgate_node::{Decisions, Request, TimeSlice, Verdict, VerdictView};
 
-use crate::byte_budget::HeldBytes;
+use crate::memory_pool::HeldBytes;
 use crate::observer::Decided;
 use crate::{ApiService, Grant, NotDecided};
 
@@ -17,8 +17,8 @@ pub enum Outcome<'a> {
     Direct(VerdictView<'a>),
     /// The request was routed to the bucket actors.
     Routed(Result<Verdict, NotDecided>),
-    /// The memory budget was exhausted. Nothing was charged.
-    OverBudget,
+    /// The memory pool was exhausted. Nothing was charged.
+    MemoryExhausted,
 }
 
 impl ApiService {
@@ -45,7 +45,7 @@ impl ApiService {
     ) {
         let mut bytes = requests.len() * REQUEST_BYTES;
         let Ok(mut held) = self.in_flight.hold(bytes) else {
-            return requests.iter().for_each(|request| render(request, Outcome::OverBudget));
+            return requests.iter().for_each(|request| render(request, Outcome::MemoryExhausted));
         };
         if let Some(charging) = self.legacy_usage(requests) {
             charging.await;
@@ -74,7 +74,7 @@ impl ApiService {
         for (request, verdict) in decisions.iter() {
             match verdict {
                 Some(verdict) => render(request, Outcome::Direct(verdict)),
-                None => render(request, routed.next().flatten().map_or(Outcome::OverBudget, Outcome::Routed)),
+                None => render(request, routed.next().flatten().map_or(Outcome::MemoryExhausted, Outcome::Routed)),
             }
         }
     }
@@ -91,8 +91,8 @@ impl ApiService {
         }
     }
 
-    /// Routes the requests that have their memory, and as many leading others as fit in the budget in addition to `bytes`.
-    /// The rest get `None`. A list that exceeds the whole budget can thus still make progress.
+    /// Routes the requests that have their memory, and as many leading others as fit in the pool in addition to `bytes`.
+    /// The rest get `None`. A list that exceeds the whole pool can thus still make progress.
     async fn route_within(
         &self,
         decisions: &Decisions<'_>,

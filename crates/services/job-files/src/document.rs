@@ -15,7 +15,7 @@ use crate::row::MAX_COLUMNS;
 /// Maximum size of the batch settings. Parsing can multiply their memory use.
 const MAX_SETTINGS_BYTES: usize = 1 << 20;
 
-/// Size of the parser's buffer, by which the budgets are inexact.
+/// Size of the parser's buffer, by which the size limits are inexact.
 const BUFFER_BYTES: usize = 8 << 10;
 
 /// The members of a JSON object, in order and unchanged. At most 1,024.
@@ -71,10 +71,10 @@ pub fn read_document(
     list: &'static str,
     take: &mut dyn FnMut(Box<RawValue>) -> Result<(), InputError>,
 ) -> Result<Members, InputError> {
-    let budget = Cell::new(MAX_SETTINGS_BYTES);
-    let reader = BufReader::with_capacity(BUFFER_BYTES, Budgeted { reader, budget: &budget });
+    let bytes_left = Cell::new(MAX_SETTINGS_BYTES);
+    let reader = BufReader::with_capacity(BUFFER_BYTES, BoundedReader { reader, bytes_left: &bytes_left });
     let mut deserializer = serde_json::Deserializer::from_reader(reader);
-    let mut elements = Elements { budget: &budget, take, failure: None };
+    let mut elements = Elements { bytes_left: &bytes_left, take, failure: None };
     let parsed = deserializer.deserialize_any(Root { list, elements: &mut elements });
     let parsed = parsed.and_then(|members| deserializer.end().map(|()| members));
     match (parsed, elements.failure) {
@@ -85,21 +85,21 @@ pub fn read_document(
     }
 }
 
-/// A reader that fails when the budget for the current part of the document is exhausted.
-struct Budgeted<'a> {
+/// A reader that fails when the current part of the document exceeds its size limit.
+struct BoundedReader<'a> {
     reader: &'a mut dyn Read,
-    budget: &'a Cell<usize>,
+    bytes_left: &'a Cell<usize>,
 }
 
-impl Read for Budgeted<'_> {
+impl Read for BoundedReader<'_> {
     fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
-        if self.budget.get() == 0 {
+        if self.bytes_left.get() == 0 {
             let (message, settings) = (MAX_RECORD_BYTES >> 20, MAX_SETTINGS_BYTES >> 20);
             let problem = format!("a message exceeds {message} MiB, or the batch settings exceed {settings} MiB");
             return Err(io::Error::new(io::ErrorKind::FileTooLarge, problem));
         }
         let read = self.reader.read(bytes)?;
-        self.budget.set(self.budget.get().saturating_sub(read));
+        self.bytes_left.set(self.bytes_left.get().saturating_sub(read));
         Ok(read)
     }
 }
@@ -136,9 +136,9 @@ impl<'de> Visitor<'de> for Root<'_, '_> {
     }
 }
 
-/// Visits the list. Each element has its own budget.
+/// Visits the list. Each element has its own size limit.
 struct Elements<'a> {
-    budget: &'a Cell<usize>,
+    bytes_left: &'a Cell<usize>,
     take: &'a mut dyn FnMut(Box<RawValue>) -> Result<(), InputError>,
     /// The callback's error, which cannot pass through the parser.
     failure: Option<InputError>,
@@ -160,14 +160,14 @@ impl<'de> Visitor<'de> for &mut Elements<'_> {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut elements: A) -> Result<(), A::Error> {
-        self.budget.set(MAX_RECORD_BYTES);
+        self.bytes_left.set(MAX_RECORD_BYTES);
         while let Some(element) = elements.next_element()? {
             if let Err(failure) = (self.take)(element) {
                 return Err(de::Error::custom(self.failure.insert(failure)));
             }
-            self.budget.set(MAX_RECORD_BYTES);
+            self.bytes_left.set(MAX_RECORD_BYTES);
         }
-        self.budget.set(MAX_SETTINGS_BYTES);
+        self.bytes_left.set(MAX_SETTINGS_BYTES);
         Ok(())
     }
 }

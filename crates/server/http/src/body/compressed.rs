@@ -1,4 +1,4 @@
-//! Decompresses a request body, within its size limit and the memory budget.
+//! Decompresses a request body, within its size limit and the memory pool.
 
 use std::io::Read;
 
@@ -9,7 +9,7 @@ use tollgate_api::Problem;
 use tollgate_api_service::{FREE_BYTES, HeldBytes};
 
 use super::{MAX_CALL_BYTES, OVERHEAD_BYTES, too_large};
-use crate::respond::{over_budget, problem};
+use crate::respond::{memory_exhausted, problem};
 
 /// Other tasks run after this much output.
 const STEP_BYTES: u64 = 256 << 10;
@@ -43,7 +43,7 @@ pub(super) async fn decompress(
         }
         if content.capacity() > FREE_BYTES {
             let bytes = body.capacity() + content.capacity() + OVERHEAD_BYTES;
-            held.grow_to(bytes.min(MAX_CALL_BYTES)).map_err(over_budget)?;
+            held.grow_to(bytes.min(MAX_CALL_BYTES)).map_err(memory_exhausted)?;
         }
         tokio::task::yield_now().await;
     }

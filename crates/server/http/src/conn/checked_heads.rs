@@ -14,7 +14,7 @@ use bytes::{Buf, BytesMut};
 use httparse::{Request, Status};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tollgate_api::Problem;
-use tollgate_api_service::{ByteBudget, FREE_BYTES, HeldBytes};
+use tollgate_api_service::{FREE_BYTES, HeldBytes, MemoryPool};
 
 use crate::body::OVERHEAD_BYTES;
 use crate::respond::problem;
@@ -43,7 +43,7 @@ enum Defect {
     Length,
     LongTarget,
     LargeHead,
-    OverBudget,
+    MemoryExhausted,
 }
 
 const DEFECTS: [(Defect, StatusCode, &str); 6] = [
@@ -57,7 +57,7 @@ const DEFECTS: [(Defect, StatusCode, &str); 6] = [
     (Defect::LongTarget, StatusCode::URI_TOO_LONG, "the request target is longer than 65534 bytes"),
     (Defect::LargeHead, StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, "the request head exceeds 100 headers or 80 KiB"),
     (
-        Defect::OverBudget,
+        Defect::MemoryExhausted,
         StatusCode::SERVICE_UNAVAILABLE,
         "overloaded: the request head does not fit connections.max_in_flight_mb",
     ),
@@ -99,9 +99,9 @@ type HeadFilter<'a> = &'a (dyn Fn(&[u8]) -> bool + Sync);
 pub(crate) struct CheckedHeads<'a, R> {
     wire: R,
     received: BytesMut,
-    /// Memory budget for the bytes received before the handover. Released once hyper has read them.
+    /// Memory held for the bytes received before the handover. Released once hyper has read them.
     held: Option<HeldBytes<'a>>,
-    /// Memory budget for the largest head so far, because hyper keeps the buffer that held it.
+    /// Memory held for the largest head so far, because hyper keeps the buffer that held it.
     held_for_head: Option<HeldBytes<'a>>,
     cleared: Cleared,
     /// Length of the incomplete next part at the last check.
@@ -128,9 +128,9 @@ impl<'a, R> CheckedHeads<'a, R> {
         }
     }
 
-    /// Charges large heads to `budget`.
-    pub(crate) fn within(self, budget: &'a ByteBudget) -> Self {
-        Self { held_for_head: Some(budget.nothing()), ..self }
+    /// Charges large heads to `pool`.
+    pub(crate) fn within(self, pool: &'a MemoryPool) -> Self {
+        Self { held_for_head: Some(pool.nothing()), ..self }
     }
 
     /// Reports EOF to hyper before the next head that matches `ends_at`. The first head is exempt.
@@ -170,7 +170,7 @@ impl<'a, R> CheckedHeads<'a, R> {
             .filter(|_| bytes > FREE_BYTES)
             .map(|held| held.grow_to(2 * bytes + OVERHEAD_BYTES))
         {
-            Some(Err(_)) if is_head => Ok(Some(self.reject(Defect::OverBudget))),
+            Some(Err(_)) if is_head => Ok(Some(self.reject(Defect::MemoryExhausted))),
             Some(Err(error)) => Err(io::Error::other(error)),
             Some(Ok(())) | None => Ok(checked),
         }
@@ -388,16 +388,16 @@ mod tests {
 
     #[tokio::test]
     async fn a_large_head_is_charged_whether_or_not_it_is_complete() {
-        for (bytes, end, budget, is_rejected) in [
+        for (bytes, end, pool, is_rejected) in [
             (16_000, "\r\n\r\n", 0, false),
             (60_000, "\r\n\r\n", 200_000, false),
             (60_000, "\r\n\r\n", 150_000, true),
             (60_000, "", 150_000, true),
         ] {
-            let (sent, budget) = (format!("GET / HTTP/1.1\r\na: {}{end}", "b".repeat(bytes)), ByteBudget::new(budget));
+            let (sent, pool) = (format!("GET / HTTP/1.1\r\na: {}{end}", "b".repeat(bytes)), MemoryPool::new(pool));
             let mut passed = String::new();
             CheckedHeads::new(BytesMut::new(), None, sent.as_bytes())
-                .within(&budget)
+                .within(&pool)
                 .read_to_string(&mut passed)
                 .await
                 .unwrap();

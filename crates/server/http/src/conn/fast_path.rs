@@ -41,7 +41,7 @@ const BODY_DEADLINE: Duration = Duration::from_secs(1);
 /// Interval at which a busy connection is polled during shutdown.
 const STOP_PAUSE: Duration = Duration::from_millis(5);
 
-/// The buffered input to hand over to hyper, and the memory budget that it holds.
+/// The buffered input to hand over to hyper, and the memory that it holds.
 pub(crate) type Unserved<'a> = (BytesMut, HeldBytes<'a>);
 
 /// The state that the fast path needs to serve one connection.

@@ -1,4 +1,4 @@
-//! Grows a connection's input buffer within the memory budget.
+//! Grows a connection's input buffer within the memory pool.
 
 use bytes::BytesMut;
 use tollgate_api_service::{FREE_BYTES, HeldBytes};
@@ -6,7 +6,7 @@ use tollgate_api_service::{FREE_BYTES, HeldBytes};
 /// Minimum free capacity for a read.
 const READ_BYTES: usize = 4 << 10;
 
-/// Prepares for a read of a request that lacks at most `missing_bytes`. Returns `false` if the budget is exhausted.
+/// Prepares for a read of a request that lacks at most `missing_bytes`. Returns `false` if the pool is exhausted.
 #[inline]
 pub(super) fn reserve(buffer: &mut BytesMut, missing_bytes: usize, held: &mut HeldBytes<'_>) -> bool {
     buffer.try_reclaim(missing_bytes.min(READ_BYTES)) || grow(buffer, missing_bytes, held)
@@ -30,7 +30,7 @@ fn grow(buffer: &mut BytesMut, missing_bytes: usize, held: &mut HeldBytes<'_>) -
 
 #[cfg(test)]
 mod tests {
-    use tollgate_api_service::ByteBudget;
+    use tollgate_api_service::MemoryPool;
 
     use super::*;
 
@@ -44,9 +44,9 @@ mod tests {
             (20_000, 5, 20_005),
         ] {
             let mut buffer = BytesMut::zeroed(length);
-            let is_free = reserve(&mut buffer, missing_bytes, &mut ByteBudget::new(capacity - 1).nothing());
+            let is_free = reserve(&mut buffer, missing_bytes, &mut MemoryPool::new(capacity - 1).nothing());
             assert_eq!(is_free, capacity <= FREE_BYTES);
-            assert!(reserve(&mut buffer, missing_bytes, &mut ByteBudget::new(capacity).nothing()));
+            assert!(reserve(&mut buffer, missing_bytes, &mut MemoryPool::new(capacity).nothing()));
             assert_eq!((buffer.len(), buffer.capacity()), (length, capacity));
         }
     }

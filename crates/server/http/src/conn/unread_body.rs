@@ -18,7 +18,7 @@ use crate::body::discard_uncharged;
 
 /// Discards the unread bodies of one connection. While one is being discarded, the HTTP/2 streams of others are reset.
 ///
-/// The client may have no token, so it must not use up the memory budget. The connection limit bounds these requests.
+/// The client may have no token, so it must not use up the memory pool. The connection limit bounds these requests.
 #[derive(Default)]
 pub(super) struct UnreadBodies {
     turn: Mutex<()>,

@@ -7,7 +7,7 @@ use std::time::Duration;
 use axum::http::StatusCode;
 use smallvec::SmallVec;
 use tollgate_api::Problem;
-use tollgate_api_service::{AccessError, ApiService, BudgetExhausted, Caller, Grant, Outcome};
+use tollgate_api_service::{AccessError, ApiService, Caller, Grant, MemoryExhausted, Outcome};
 use tollgate_auth::Scope;
 use tollgate_config::{ForwardAuth, LabelSource};
 use tollgate_limiter::Costs;
@@ -18,7 +18,7 @@ use tollgate_telemetry::{Front, FrontError};
 use crate::forward_auth::subrequest::{Ambiguous, Subrequest};
 use crate::proxies::TrustedProxies;
 use crate::render::write_visitor_headers;
-use crate::respond::{FullResponse, acquire_problem, over_budget, problem};
+use crate::respond::{FullResponse, acquire_problem, memory_exhausted, problem};
 
 /// The body of a 429. Unlike that of `POST /v1/acquire`, it reveals nothing about the cluster.
 const DENIAL: &[u8] =
@@ -191,7 +191,7 @@ impl ForwardAuthService {
                 verdict.view(|verdict| write_verdict(verdict, response));
             }
             Outcome::Routed(Err(error)) => *response = acquire_problem(error).into(),
-            Outcome::OverBudget => *response = over_budget(BudgetExhausted).into(),
+            Outcome::MemoryExhausted => *response = memory_exhausted(MemoryExhausted).into(),
         }
     }
 }

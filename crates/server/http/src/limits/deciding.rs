@@ -4,13 +4,13 @@ use std::collections::VecDeque;
 
 use axum::http::StatusCode;
 use tollgate_api::{AcquireRequest, AcquireResult, Problem, frames};
-use tollgate_api_service::{ApiService, BudgetExhausted, Grant, NotDecided, Outcome, to_decide};
+use tollgate_api_service::{ApiService, Grant, MemoryExhausted, NotDecided, Outcome, to_decide};
 use tollgate_limiter::Costs;
 use tollgate_node::{Request, Verdict, VerdictView};
 
 use crate::limits::plain::PlainRequests;
 use crate::render::{ANSWER_BYTES, Renderer, write_compact_result};
-use crate::respond::{JSON, acquire_problem, over_budget};
+use crate::respond::{JSON, acquire_problem, memory_exhausted};
 
 /// The format of a request body and its response.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -89,7 +89,7 @@ impl Exchange<'_> {
                 // Passing the verdict by value would cause a store-forwarding stall.
                 Outcome::Direct(ref verdict) => self.write_direct(place, verdict),
                 Outcome::Routed(decided) => self.write_routed(place, request, decided),
-                Outcome::OverBudget => self.write_problem(place, over_budget(BudgetExhausted)),
+                Outcome::MemoryExhausted => self.write_problem(place, memory_exhausted(MemoryExhausted)),
             }
             place += 1;
         };
