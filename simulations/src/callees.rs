@@ -10,7 +10,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::time::sleep;
-use tollgate_job_workers::{BatchApi, Called, News, ObservedQueue, Outside, Task};
+use tollgate_job_workers::{BatchApi, Called, CompletionEvent, ObservedQueue, Task, WorkerBackend};
 use tollgate_jobs::{AttemptOutcome, BatchId, CallResult, CallSummary, MessageId, QueueName, WaitCause};
 use tollgate_node::Node;
 
@@ -43,8 +43,8 @@ struct State {
     /// Until then limits have no room for anything.
     limited_until: Ms,
     calls: Vec<ProviderCall>,
-    /// News that arrived, by batch and number of its ending.
-    news: BTreeMap<(BatchId, u32), u32>,
+    /// Webhooks that arrived, by batch and number of its ending.
+    webhooks: BTreeMap<(BatchId, u32), u32>,
     /// Most open messages that a queue was seen to have.
     most_open: u64,
     /// If set, every queue uses it.
@@ -66,9 +66,9 @@ enum Fate {
 
 impl Callees {
     pub(crate) fn new(seed: u64) -> Arc<Self> {
-        let (random, calls, news) = (Random::new(seed, "callees"), Vec::new(), BTreeMap::new());
+        let (random, calls, webhooks) = (Random::new(seed, "callees"), Vec::new(), BTreeMap::new());
         let state =
-            State { random, are_well: false, limited_until: 0, calls, news, most_open: 0, batch_provider: None };
+            State { random, are_well: false, limited_until: 0, calls, webhooks, most_open: 0, batch_provider: None };
         Arc::new(Self(Mutex::new(state)))
     }
 
@@ -78,7 +78,7 @@ impl Callees {
     }
 
     /// Returns what a node's workers call.
-    pub(crate) fn reached_from(self: &Arc<Self>, node: &Arc<Node>) -> Arc<dyn Outside> {
+    pub(crate) fn reached_from(self: &Arc<Self>, node: &Arc<Node>) -> Arc<dyn WorkerBackend> {
         match &self.0.lock().batch_provider {
             Some(server) => Arc::new(WithBatchApi(Arc::clone(self), server.reached_from(node))),
             None => Arc::clone(self) as _,
@@ -95,9 +95,9 @@ impl Callees {
         self.0.lock().calls.clone()
     }
 
-    /// Number of times that news of each ending of a batch arrived.
-    pub(crate) fn news(&self) -> BTreeMap<(BatchId, u32), u32> {
-        self.0.lock().news.clone()
+    /// Number of times that the webhook of each ending of a batch arrived.
+    pub(crate) fn webhooks(&self) -> BTreeMap<(BatchId, u32), u32> {
+        self.0.lock().webhooks.clone()
     }
 
     /// Most open messages that a queue was seen to have.
@@ -143,14 +143,14 @@ impl Callees {
         }
     }
 
-    async fn take_news(&self, news: &News) -> AttemptOutcome {
+    async fn receive_webhook(&self, completion: &CompletionEvent) -> AttemptOutcome {
         let (arrives, is_heard) = {
             let State { random, are_well, .. } = &mut *self.0.lock();
             (*are_well || random.happens(800_000), *are_well || random.happens(800_000))
         };
         sleep(Duration::from_millis(10)).await;
         if arrives {
-            *self.0.lock().news.entry((news.batch.submitted.id, news.ending)).or_default() += 1;
+            *self.0.lock().webhooks.entry((completion.batch.submitted.id, completion.ending)).or_default() += 1;
         }
         if arrives && is_heard { AttemptOutcome::Delivered } else { AttemptOutcome::Failed("no answer".to_owned()) }
     }
@@ -179,15 +179,15 @@ impl State {
     }
 }
 
-impl Outside for Callees {
+impl WorkerBackend for Callees {
     fn call<'a>(&'a self, task: &'a Task) -> BoxFuture<'a, Called> {
         // Some reports wait for others, as they do behind a provider's limit.
         let limit_wait = Duration::from_millis(if task.lease.is_multiple_of(4) { 100 } else { 0 });
         self.take_call(task).map(move |result| Called { result, limit_wait }).boxed()
     }
 
-    fn tell<'a>(&'a self, news: &'a News) -> BoxFuture<'a, AttemptOutcome> {
-        self.take_news(news).boxed()
+    fn send_webhook<'a>(&'a self, completion: &'a CompletionEvent) -> BoxFuture<'a, AttemptOutcome> {
+        self.receive_webhook(completion).boxed()
     }
 
     fn observe(&self, queues: &BTreeMap<QueueName, ObservedQueue>) {
@@ -197,13 +197,13 @@ impl Outside for Callees {
     }
 }
 
-impl Outside for WithBatchApi {
+impl WorkerBackend for WithBatchApi {
     fn call<'a>(&'a self, task: &'a Task) -> BoxFuture<'a, Called> {
         self.0.call(task)
     }
 
-    fn tell<'a>(&'a self, news: &'a News) -> BoxFuture<'a, AttemptOutcome> {
-        self.0.tell(news)
+    fn send_webhook<'a>(&'a self, completion: &'a CompletionEvent) -> BoxFuture<'a, AttemptOutcome> {
+        self.0.send_webhook(completion)
     }
 
     fn observe(&self, queues: &BTreeMap<QueueName, ObservedQueue>) {

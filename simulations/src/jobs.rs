@@ -53,8 +53,8 @@ pub(crate) struct Seen {
     pub(crate) batch: Batch,
     pub(crate) progress: Progress,
     pub(crate) messages: Vec<FoundMessage>,
-    /// News of its endings, from the first on.
-    pub(crate) news: Vec<Option<Delivery>>,
+    /// Webhooks of its endings, from the first on.
+    pub(crate) webhooks: Vec<Option<Delivery>>,
 }
 
 /// The record of client requests and their responses.
@@ -74,7 +74,7 @@ pub(crate) struct JobHistory {
 #[derive(Clone, Debug)]
 pub(crate) struct Before {
     pub(crate) calls: Vec<ProviderCall>,
-    pub(crate) news: BTreeMap<(BatchId, u32), u32>,
+    pub(crate) webhooks: BTreeMap<(BatchId, u32), u32>,
 }
 
 struct Client {
@@ -207,7 +207,7 @@ impl Jobs {
         let machine = world.machines.values().find(|machine| stays(machine.id) && machine.node().is_some());
         let Some(machine) = machine else { return };
         let (history, callees) = (Arc::clone(&self.history), &world.settings.callees);
-        history.lock().before = Some(Before { calls: callees.calls(), news: callees.news() });
+        history.lock().before = Some(Before { calls: callees.calls(), webhooks: callees.webhooks() });
         machine.spawn(move |node| async move {
             let seen = read_all(&node).await.ok();
             history.lock().seen = seen;
@@ -327,13 +327,13 @@ async fn read_all(node: &Node) -> Result<BTreeMap<BatchId, Seen>, JobError> {
                 let id = batch.submitted.id;
                 let query = Query::Messages { batch: id, after: None, most: 1_000, with_contents: true };
                 let Found::Messages(messages) = node.query_jobs(group, query).await? else { continue };
-                let mut news = Vec::new();
+                let mut webhooks = Vec::new();
                 for ending in 1..=progress.endings {
                     if let Found::Delivery(found) = node.query_jobs(group, Query::Delivery(id, ending)).await? {
-                        news.push(found);
+                        webhooks.push(found);
                     }
                 }
-                seen.insert(id, Seen { batch, progress, messages, news });
+                seen.insert(id, Seen { batch, progress, messages, webhooks });
             }
         }
     }

@@ -25,7 +25,7 @@ use crate::network::Network;
 use crate::random::Random;
 use crate::receivers::{NodeCourier, Receivers};
 use crate::scenario::{Groups, Scenario};
-use crate::{batches, interposer, log, troubles};
+use crate::{alert_conditions, batches, interposer, log};
 
 /// For how long nodes wait for a quorum before they decide alone: the default, which is longer than an election.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(2);
@@ -408,7 +408,7 @@ impl NodeProcess {
             max_snapshot_bytes: u64::MAX,
             snapshot_log_bytes: scenario.snapshot_log_bytes,
             limits: scenario.configured_limits().into(),
-            alerts: troubles::options(),
+            alerts: alert_conditions::options(),
         };
 
         let environment = Environment {

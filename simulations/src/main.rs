@@ -1,6 +1,7 @@
 //! Simulates a cluster for one seed. Prints the trace if requested, and then a one-line JSON summary.
 
 mod access;
+mod alert_conditions;
 mod batch_provider;
 mod batches;
 mod callees;
@@ -29,7 +30,6 @@ mod stories;
 mod swarm;
 mod trace;
 mod tripwires;
-mod troubles;
 mod wiretap;
 mod workload;
 
@@ -40,7 +40,7 @@ use std::thread;
 use clap::Parser;
 use serde_json::json;
 
-use planted::Mistake;
+use planted::PlantedBug;
 use run::Plan;
 use trace::{Detail, Trace};
 
@@ -63,8 +63,8 @@ struct Arguments {
     #[arg(long, value_enum, default_value_t)]
     trace: Detail,
     /// Name of the planted bug to enable.
-    #[arg(long, value_parser = Mistake::named)]
-    planted: Option<Mistake>,
+    #[arg(long, value_parser = PlantedBug::named)]
+    planted: Option<PlantedBug>,
     /// List the planted bugs and exit.
     #[arg(long)]
     list_planted: bool,
@@ -100,13 +100,13 @@ fn say(line: &str) {
 
 fn simulate(arguments: &Arguments) -> ExitCode {
     if arguments.list_planted {
-        Mistake::all().for_each(|(_, name)| say(name));
+        PlantedBug::all().for_each(|(_, name)| say(name));
         return ExitCode::SUCCESS;
     }
 
     tripwires::watch_panics();
     let canary_sings = arguments.seed.is_multiple_of(CANARY_SEEDS);
-    if let Some(planted) = arguments.planted.filter(|planted| *planted != Mistake::CANARY || canary_sings) {
+    if let Some(planted) = arguments.planted.filter(|planted| *planted != PlantedBug::CANARY || canary_sings) {
         planted.plant();
     }
 

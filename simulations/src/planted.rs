@@ -8,7 +8,7 @@ use tollgate_slices as slices;
 
 /// A planted bug.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) enum Mistake {
+pub(crate) enum PlantedBug {
     Cluster(Planted),
     Raft(raft::Planted),
     Jobs(jobs::Planted),
@@ -16,11 +16,11 @@ pub(crate) enum Mistake {
     Slices(slices::Planted),
 }
 
-impl Mistake {
+impl PlantedBug {
     /// Shows only on some seeds: see `CANARY_SEEDS`.
     pub(crate) const CANARY: Self = Self::Cluster(Planted::Canary);
 
-    /// All mistakes, each with its name.
+    /// All bugs, each with its name.
     pub(crate) fn all() -> impl Iterator<Item = (Self, &'static str)> {
         let of_raft = raft::Planted::ALL.iter().map(|(planted, name)| (Self::Raft(*planted), *name));
         let of_jobs = jobs::Planted::ALL.iter().map(|(planted, name)| (Self::Jobs(*planted), *name));
@@ -33,16 +33,16 @@ impl Mistake {
             .chain(Planted::ALL.iter().map(|(planted, name)| (Self::Cluster(*planted), *name)))
     }
 
-    /// The mistake of this name.
+    /// The bug of this name.
     ///
     /// # Errors
-    /// No mistake has the name.
+    /// No bug has the name.
     pub(crate) fn named(name: &str) -> Result<Self, String> {
         let named = Self::all().find(|(_, its_name)| *its_name == name);
-        named.map(|(mistake, _)| mistake).ok_or_else(|| format!("unknown planted bug: {name}"))
+        named.map(|(bug, _)| bug).ok_or_else(|| format!("unknown planted bug: {name}"))
     }
 
-    /// Makes the mistake from here on.
+    /// Plants the bug from here on.
     pub(crate) fn plant(self) {
         match self {
             Self::Cluster(planted) => planted.plant(),

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use tollgate_node::Event;
 
 use crate::access::Access;
+use crate::alert_conditions::AlertConditions;
 use crate::batches::Batches;
 use crate::chaos::Chaos;
 use crate::fault::Fault;
@@ -20,7 +21,6 @@ use crate::stories::Story;
 use crate::swarm;
 use crate::trace::Trace;
 use crate::tripwires;
-use crate::troubles::Troubles;
 use crate::workload::Workload;
 
 /// Interval at which it is looked whether somebody has started a thread.
@@ -55,7 +55,7 @@ impl Plan {
         let mut world = World::new(self.seed, &self.scenario, trace.clone());
         let mut workload = Workload::new(self.seed, &self.scenario);
         let mut chaos = Chaos::new(self.faults.iter().map(|(_, fault)| fault.clone()).collect(), power_fails);
-        let troubles = Troubles::new(self.seed, &self.scenario);
+        let alert_conditions = AlertConditions::new(self.seed, &self.scenario);
         let mut batches = Batches::new(self.seed, &self.scenario);
         let mut access = Access::new(self.seed);
         let mut providers = Providers::new(self.seed, &self.scenario);
@@ -79,7 +79,7 @@ impl Plan {
             slices.act(&world);
             scripts.act(&world);
             jobs.act(&world, |node| !chaos.may_be_removed(node));
-            troubles.measure(&world);
+            alert_conditions.measure(&world);
             if self.scenario.is_probed_at(world.now) {
                 workload.probe(&world, |node| !chaos.may_be_removed(node));
             }
@@ -107,7 +107,7 @@ impl Plan {
             &world,
             &workload.history,
             &chaos,
-            (&troubles, &batches, &access, &providers, &slices, &jobs),
+            (&alert_conditions, &batches, &access, &providers, &slices, &jobs),
         );
         let verdicts = workload.history.operations.iter().filter_map(|operation| operation.verdict());
         let admitted = verdicts.filter(|(_, told)| told.allowed).count() as u64;

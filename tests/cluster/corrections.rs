@@ -5,7 +5,7 @@ use tollgate_test_support::cluster::{Cluster, READY};
 use tollgate_test_support::provider::Provider;
 use tollgate_test_support::wait::until;
 
-use crate::estate::{add_key, budget, chat, places_in};
+use crate::durable_state::{add_key, budget, chat, places_in};
 use crate::load::Load;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

@@ -12,7 +12,7 @@ use tollgate_test_support::llm::MASTER_KEY;
 use tollgate_test_support::node::Home;
 use tollgate_test_support::wait::until;
 
-use crate::estate::{Estate, PROVIDER_KEY, interrupt_until_done, join, offline, output, places_in};
+use crate::durable_state::{DurableState, PROVIDER_KEY, interrupt_until_done, join, offline, output, places_in};
 use crate::load::Load;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
@@ -20,7 +20,7 @@ async fn a_backup_survives_a_crash_and_restores_into_a_cluster_of_another_size()
     let temporary = tempfile::tempdir().unwrap();
     let folder = temporary.path();
     let mut old = Cluster::of(&places_in(folder, "old", 3)).await;
-    let (estate, load) = (Estate::build(&old).await, Load::start(&old).await);
+    let (durable_state, load) = (DurableState::build(&old).await, Load::start(&old).await);
     load.answers_resume(&[1, 2, 3]).await;
 
     let mut backup = offline(folder, &format!("backup --full full --url {}", old.urls()[0]));
@@ -35,7 +35,7 @@ async fn a_backup_survives_a_crash_and_restores_into_a_cluster_of_another_size()
     drop(old);
 
     let file = fs::read(folder.join("full")).unwrap();
-    for secret in [&estate.key, PROVIDER_KEY, "secret prompt"] {
+    for secret in [&durable_state.key, PROVIDER_KEY, "secret prompt"] {
         assert!(!file.windows(secret.len()).any(|bytes| bytes == secret.as_bytes()), "{secret}");
     }
     assert!(output(&mut offline(folder, "backup --verify full"), 0).contains("providers: 1"));
@@ -47,7 +47,7 @@ async fn a_backup_survives_a_crash_and_restores_into_a_cluster_of_another_size()
     let mut new = Cluster::of(&places[..1]).await;
     let second = join(&mut new, (2, &places[1]), &places[0]).await;
     new.balanced().await;
-    estate.assert_continues(&new, second).await;
+    durable_state.assert_continues(&new, second).await;
 }
 
 fn assert_damage_is_rejected(folder: &Path, file: &[u8]) {

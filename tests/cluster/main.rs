@@ -2,7 +2,7 @@
 //! then verifies that no bucket admitted more than `burst + rate × time`.
 
 mod checker;
-mod estate;
+mod durable_state;
 mod history;
 mod load;
 mod machine;

@@ -10,7 +10,7 @@ use tollgate_test_support::cluster::{Cluster, READY};
 use tollgate_test_support::provider::Provider;
 use tollgate_test_support::wait::until;
 
-use crate::estate::{Estate, chat, interrupt_until_done, join, offline, output, places_in};
+use crate::durable_state::{DurableState, chat, interrupt_until_done, join, offline, output, places_in};
 use crate::load::Load;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
@@ -18,7 +18,7 @@ async fn one_disk_of_three_keeps_a_key_its_budget_its_spend_and_a_batch() {
     let temporary = tempfile::tempdir().unwrap();
     let (folder, places) = (temporary.path(), places_in(temporary.path(), "old", 3));
     let mut cluster = Cluster::of(&places).await;
-    let (estate, load) = (Estate::build(&cluster).await, Load::start(&cluster).await);
+    let (durable_state, load) = (DurableState::build(&cluster).await, Load::start(&cluster).await);
     load.answers_resume(&[1, 2, 3]).await;
     let recover = || offline(folder, "recover --data old-1 --confirm");
     assert!(output(&mut recover(), 2).contains("old-1"), "a running node keeps its directory");
@@ -50,7 +50,7 @@ async fn one_disk_of_three_keeps_a_key_its_budget_its_spend_and_a_batch() {
     load.checked().await;
     cluster.kill(1);
     cluster.exact().await;
-    estate.assert_continues(&cluster, second).await;
+    durable_state.assert_continues(&cluster, second).await;
     assert!(cluster.get(second, "/v1/audit").await.body.to_string().contains("cluster_recovered"));
 }
 

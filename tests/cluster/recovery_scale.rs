@@ -12,7 +12,7 @@ use tollgate_test_support::node::{Home, Node};
 use tollgate_test_support::provider::Provider;
 use tollgate_test_support::wait::until;
 
-use crate::estate::output;
+use crate::durable_state::output;
 
 const BATCH: usize = 10_000;
 

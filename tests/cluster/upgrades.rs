@@ -3,9 +3,9 @@
 //! The ordinary tests read fixtures that the first build of version 0.2.0 wrote. The tests of mixed clusters run an older
 //! binary and are ignored: `cargo xtask upgrade` builds each release and runs them with it.
 
+mod baseline_data;
+mod baseline_frames;
 mod contents;
-mod kept_data;
-mod kept_frames;
 mod rolling;
 
 use std::path::{Path, PathBuf};

@@ -9,7 +9,7 @@ mod command_line;
 mod contract;
 mod crashes;
 mod echo;
-mod older;
+mod legacy;
 mod packages;
 mod parameters;
 mod results;

@@ -36,8 +36,11 @@ async fn the_end_of_a_batch_is_told_with_a_signature_until_it_is_taken() {
     let seen = capture.seen_by("hook");
     let ids = [0, 1].map(|attempt| header(&seen[attempt].head, "webhook-id"));
     assert_eq!(ids, [&format!("{id}_1"); 2], "a repeat can be known");
-    for news in &seen {
-        assert_eq!((&news.body["type"], &news.body["data"]["succeeded"]), (&json!("batch.completed"), &json!(1)));
+    for received in &seen {
+        assert_eq!(
+            (&received.body["type"], &received.body["data"]["succeeded"]),
+            (&json!("batch.completed"), &json!(1))
+        );
     }
     let (timestamp, signature) =
         (header(&seen[1].head, "webhook-timestamp"), header(&seen[1].head, "webhook-signature"));

@@ -7,10 +7,10 @@ use tollgate_alerts::{Content, DeliveryOutcome, Ledger, Message, Status, Waiting
 use tollgate_node::{Event, NodeId};
 
 use super::Violation;
+use crate::alert_conditions::{AlertConditions, LAST_RULE, RECEIVERS};
 use crate::kernel::{Ms, World};
 use crate::receivers::Arrival;
 use crate::scenario::{FAULTS_UNTIL, LENGTH};
-use crate::troubles::{LAST_RULE, RECEIVERS, Troubles};
 
 const PROMISE: &str = "alerts arrive, once";
 
@@ -64,7 +64,12 @@ impl Alerts {
     }
 
     /// Judges what has arrived.
-    pub(super) fn judge(&self, world: &World, arrivals: &[Arrival], troubles: &Troubles) -> Vec<Violation> {
+    pub(super) fn judge(
+        &self,
+        world: &World,
+        arrivals: &[Arrival],
+        alert_conditions: &AlertConditions,
+    ) -> Vec<Violation> {
         let running = world.machines.values().filter_map(|machine| machine.node());
         let Some(ledger) = running.map(|node| node.read_alerts(Clone::clone)).max_by_key(Ledger::advances) else {
             return Vec::new();
@@ -76,9 +81,9 @@ impl Alerts {
             .chain(self.lost(&ledger, arrivals))
             .chain(stuck(&ledger, arrivals))
             .chain(disordered(&ledger, arrivals))
-            .chain(unfounded(arrivals, troubles))
+            .chain(unfounded(arrivals, alert_conditions))
             .chain(untold(arrivals))
-            .chain(unfounded_in_the_end(&ledger, troubles));
+            .chain(unfounded_in_the_end(&ledger, alert_conditions));
 
         how.map(|how| Violation { promise: PROMISE, how }).collect()
     }
@@ -178,12 +183,12 @@ fn episode(message: &Message) -> Option<u64> {
 }
 
 /// Alerts of what was never wrong.
-fn unfounded(arrivals: &[Arrival], troubles: &Troubles) -> Vec<String> {
+fn unfounded(arrivals: &[Arrival], alert_conditions: &AlertConditions) -> Vec<String> {
     let is_unfounded = |arrival: &&Arrival| match &arrival.message.content {
         // A node that is down is so by a fault.
         Content::Alerts(alerts) if alerts.rule == "node_down" => false,
         Content::Alerts(alerts) => {
-            !troubles.0.iter().any(|trouble| trouble.rule == alerts.rule && trouble.from <= arrival.at)
+            !alert_conditions.0.iter().any(|condition| condition.rule == alerts.rule && condition.from <= arrival.at)
         }
         Content::Undelivered { .. } => false,
         Content::Digest(_) | Content::Test => true,
@@ -203,8 +208,10 @@ fn untold(arrivals: &[Arrival]) -> Vec<String> {
 }
 
 /// Alerts that still stand long after their cause was over.
-fn unfounded_in_the_end(ledger: &Ledger, troubles: &Troubles) -> Vec<String> {
-    let is_on = |rule: &str| troubles.0.iter().any(|trouble| trouble.rule == rule && trouble.until + SETTLED > LENGTH);
+fn unfounded_in_the_end(ledger: &Ledger, alert_conditions: &AlertConditions) -> Vec<String> {
+    let is_on = |rule: &str| {
+        alert_conditions.0.iter().any(|condition| condition.rule == rule && condition.until + SETTLED > LENGTH)
+    };
     // A node that was removed, or is slow to come back, is down by a fault.
     let standing = ledger.standing().filter(|(subject, _)| subject.rule != "node_down" && !is_on(&subject.rule));
     standing.map(|(subject, standing)| format!("{subject:?} is unresolved: {standing:?}")).collect()

@@ -24,7 +24,7 @@ pub(super) fn judge(world: &World, jobs: &Jobs, chaos: &Chaos) -> Vec<Violation>
     }
     let history = jobs.history.lock();
     let callees = &world.settings.callees;
-    let (calls, news) = (callees.calls(), callees.news());
+    let (calls, webhooks) = (callees.calls(), callees.webhooks());
     let (Some(seen), Some(before)) = (&history.seen, &history.before) else {
         return vec![violation("jobs answer after all has healed", "no group listed its batches".to_owned())];
     };
@@ -33,7 +33,7 @@ pub(super) fn judge(world: &World, jobs: &Jobs, chaos: &Chaos) -> Vec<Violation>
         jobs.broken.iter().map(|how| violation("jobs do not contradict themselves", how.clone())).collect();
     violations.extend(submissions(&history, seen));
     violations.extend(unfinished(seen, |node| chaos.may_be_removed(node)));
-    violations.extend(seen.values().filter_map(|seen| untold(seen, &before.news, &news)));
+    violations.extend(seen.values().filter_map(|seen| untold(seen, &before.webhooks, &webhooks)));
     violations.extend(uploads(&history, &calls));
     violations.extend(answers(seen, &calls));
     violations.extend(keys(seen, &calls));
@@ -98,18 +98,18 @@ fn unfinished(seen: &BTreeMap<BatchId, Seen>, may_be_removed: impl Fn(NodeId) ->
 fn untold(
     seen: &Seen,
     before: &BTreeMap<(BatchId, u32), u32>,
-    news: &BTreeMap<(BatchId, u32), u32>,
+    webhooks: &BTreeMap<(BatchId, u32), u32>,
 ) -> Option<Violation> {
     seen.batch.submitted.webhook.as_ref()?;
     let id = seen.batch.submitted.id;
-    let problem = (1..).zip(&seen.news).find_map(|(ending, delivery)| {
+    let problem = (1..).zip(&seen.webhooks).find_map(|(ending, delivery)| {
         let arrived = before.get(&(id, ending)).copied().unwrap_or_default();
         match delivery {
             None => Some(format!("no webhook for completion {ending} of {id}")),
             Some(delivery) if arrived > delivery.attempts => {
                 Some(format!("webhook {ending} of {id} arrived {arrived} times in {} attempts", delivery.attempts))
             }
-            Some(delivery) => (delivery.phase == DeliveryPhase::Delivered && !news.contains_key(&(id, ending)))
+            Some(delivery) => (delivery.phase == DeliveryPhase::Delivered && !webhooks.contains_key(&(id, ending)))
                 .then(|| format!("webhook {ending} of {id} is marked delivered but never arrived")),
         }
     });

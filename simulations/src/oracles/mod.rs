@@ -4,23 +4,23 @@
 mod access;
 mod admission;
 mod alerts;
-mod alone;
 mod batches;
 mod calendars;
 mod charges;
 mod commits;
+mod degraded;
 pub(crate) mod durability;
+mod failover_cost;
 mod groups;
 mod jobs;
 mod liveness;
 mod members;
 pub(crate) mod placement;
-mod price;
-mod promises;
 mod providers;
 mod queues;
 mod registers;
 mod replicas;
+mod reservations;
 mod restores;
 mod retries;
 mod settlements;
@@ -32,6 +32,7 @@ use std::fmt;
 use tollgate_node::{Event, NodeId};
 
 use crate::access::Access;
+use crate::alert_conditions::AlertConditions;
 use crate::batches::Batches;
 use crate::chaos::Chaos;
 use crate::history::History;
@@ -40,7 +41,6 @@ use crate::kernel::{Ms, World};
 use crate::providers::Providers;
 use crate::scenario::Scenario;
 use crate::slices::SlicedClients;
-use crate::troubles::Troubles;
 
 /// After how long a change that was not answered is not made any more: what a node takes to give it up, and a leader that it waits for.
 const GIVEN_UP_AFTER: Ms = 30_000;
@@ -122,8 +122,8 @@ impl<'a> Oracles<'a> {
         world: &World,
         history: &History,
         chaos: &Chaos,
-        (troubles, batches, access, providers, slices, jobs): (
-            &Troubles,
+        (alert_conditions, batches, access, providers, slices, jobs): (
+            &AlertConditions,
             &Batches,
             &Access,
             &Providers,
@@ -141,7 +141,7 @@ impl<'a> Oracles<'a> {
             &admission::before_freezes(history, &chaos.freezes),
             &self.leaders,
         ));
-        judged.extend(promises::judge(history));
+        judged.extend(reservations::judge(history));
         judged.extend(settlements::judge(self.scenario, history));
         judged.extend(liveness::judge(world, history, chaos));
 
@@ -150,21 +150,21 @@ impl<'a> Oracles<'a> {
             return judged;
         }
         judged.extend(calendars::judge(self.scenario, world, history));
-        judged.extend(alone::judge(self.scenario, history, chaos.fewest_nodes(self.scenario.nodes)));
+        judged.extend(degraded::judge(self.scenario, history, chaos.fewest_nodes(self.scenario.nodes)));
         judged.extend(access::judge(access));
         judged.extend(providers::judge(providers, &self.leaders));
         judged.extend(slices::judge(slices, &self.leaders));
         judged.extend(jobs::judge(world, jobs, chaos));
         judged.extend(batches::judge(self.scenario, world, batches, &self.leaders));
         let buckets = charges::buckets(self.scenario, history, &self.leaders);
-        judged.extend(price::judge(self.scenario, &buckets, &self.leaders));
+        judged.extend(failover_cost::judge(self.scenario, &buckets, &self.leaders));
         judged.extend(retries::judge(&buckets, &self.leaders));
         judged
             .extend(queues::judge(history, &buckets, &self.leaders, |operation| !chaos.may_be_removed(operation.node)));
         judged.extend(self.commits.judge(world, history, &self.leaders));
         judged.extend(members::judge(self.scenario.nodes, history));
         judged.extend(registers::judge(history));
-        judged.extend(self.alerts.judge(world, &world.settings.receivers.arrivals(), troubles));
+        judged.extend(self.alerts.judge(world, &world.settings.receivers.arrivals(), alert_conditions));
         judged
     }
 }

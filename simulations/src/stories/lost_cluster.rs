@@ -1,4 +1,4 @@
-//! A cluster with usage, spend and a half-done batch loses its quorum for good. Its successor is recovered from survivors
+//! A cluster with usage, spend and a half-done batch permanently loses its quorum. Its successor is recovered from survivors
 //! or restored from a full backup, and grows to three nodes. It may admit again only what its source could not know.
 
 mod successor;

@@ -22,7 +22,7 @@ const PACE: u64 = 40;
 
 /// An older limiter that is asked for a while.
 fn start_older(mut command: Command, redis: &Redis, endpoint: &str) -> Child {
-    command.arg(repository("tests/e2e/redis/older_limiter.py"));
+    command.arg(repository("tests/e2e/redis/legacy_limiter.py"));
     command.args([&redis.port.to_string(), endpoint, &LIMIT.to_string(), &PACE.to_string(), "4"]);
     command.stdout(Stdio::piped()).spawn().expect("Python starts")
 }

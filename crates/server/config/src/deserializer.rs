@@ -17,15 +17,15 @@ use super::yaml;
 /// # Errors
 /// Reports the first unknown key, missing key or value of the wrong type.
 pub(super) fn read<T: DeserializeOwned>(node: &Node) -> Result<T, FieldError> {
-    T::deserialize(node).map_err(|Mistake(error)| error)
+    T::deserialize(node).map_err(|DeserializeError(error)| error)
 }
 
 /// A deserialization error, with a path relative to the current node.
 #[derive(Debug, thiserror::Error)]
 #[error(transparent)]
-pub(super) struct Mistake(FieldError);
+pub(super) struct DeserializeError(FieldError);
 
-impl Mistake {
+impl DeserializeError {
     fn new(field: impl Into<String>, problem: impl Into<String>) -> Self {
         Self(FieldError::new(field, problem))
     }
@@ -35,7 +35,7 @@ impl Mistake {
     }
 }
 
-impl de::Error for Mistake {
+impl de::Error for DeserializeError {
     fn custom<T: fmt::Display>(problem: T) -> Self {
         Self::new("", problem.to_string())
     }
@@ -99,8 +99,8 @@ pub(super) fn nearest<'a>(written: &str, known: &[&'a str]) -> Option<&'a str> {
 
 impl Node {
     /// Parses the value of an environment variable or flag as YAML.
-    fn parsed(&self, text: &str) -> Result<Self, Mistake> {
-        yaml::read_value(&self.place, text).map_err(|error| Mistake::new("", error.problem))
+    fn parsed(&self, text: &str) -> Result<Self, DeserializeError> {
+        yaml::read_value(&self.place, text).map_err(|error| DeserializeError::new("", error.problem))
     }
 
     fn unexpected(&self) -> Unexpected<'_> {
@@ -115,9 +115,9 @@ impl Node {
 }
 
 impl<'de> Deserializer<'de> for &Node {
-    type Error = Mistake;
+    type Error = DeserializeError;
 
-    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mistake> {
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DeserializeError> {
         match &self.value {
             Value::Null => visitor.visit_unit(),
             Value::Bool(value) => visitor.visit_bool(*value),
@@ -131,26 +131,30 @@ impl<'de> Deserializer<'de> for &Node {
         }
     }
 
-    fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mistake> {
+    fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DeserializeError> {
         match &self.value {
             Value::Unparsed(text) => visitor.visit_str(text),
             _ => self.deserialize_any(visitor),
         }
     }
 
-    fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mistake> {
+    fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DeserializeError> {
         self.deserialize_str(visitor)
     }
 
-    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mistake> {
+    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DeserializeError> {
         visitor.visit_some(self)
     }
 
-    fn deserialize_newtype_struct<V: Visitor<'de>>(self, _: &'static str, visitor: V) -> Result<V::Value, Mistake> {
+    fn deserialize_newtype_struct<V: Visitor<'de>>(
+        self,
+        _: &'static str,
+        visitor: V,
+    ) -> Result<V::Value, DeserializeError> {
         visitor.visit_newtype_struct(self)
     }
 
-    fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mistake> {
+    fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DeserializeError> {
         match &self.value {
             Value::Map(_) => self.deserialize_any(visitor),
             Value::Unparsed(text) => self.parsed(text)?.deserialize_map(visitor),
@@ -164,7 +168,7 @@ impl<'de> Deserializer<'de> for &Node {
         _: &'static str,
         _: &'static [&'static str],
         visitor: V,
-    ) -> Result<V::Value, Mistake> {
+    ) -> Result<V::Value, DeserializeError> {
         self.deserialize_map(visitor)
     }
 
@@ -173,15 +177,15 @@ impl<'de> Deserializer<'de> for &Node {
         _: &'static str,
         variants: &'static [&'static str],
         visitor: V,
-    ) -> Result<V::Value, Mistake> {
+    ) -> Result<V::Value, DeserializeError> {
         match &self.value {
             Value::Text(text) | Value::Unparsed(text) => visitor.visit_enum(text.as_str().into_deserializer()),
             Value::Null => Err(de::Error::invalid_type(Unexpected::Unit, &visitor)),
-            _ => Err(Mistake::new("", one_of(variants))),
+            _ => Err(DeserializeError::new("", one_of(variants))),
         }
     }
 
-    fn deserialize_identifier<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mistake> {
+    fn deserialize_identifier<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DeserializeError> {
         self.deserialize_str(visitor)
     }
 
@@ -198,9 +202,9 @@ struct Elements<'a> {
 }
 
 impl<'de> SeqAccess<'de> for Elements<'_> {
-    type Error = Mistake;
+    type Error = DeserializeError;
 
-    fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>, Mistake> {
+    fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>, DeserializeError> {
         let Some((node, rest)) = self.rest.split_first() else { return Ok(None) };
         let element = seed.deserialize(node).map_err(|error| error.within(&format!("[{}]", self.index)))?;
         *self = Self { rest, index: self.index + 1 };
@@ -216,20 +220,20 @@ struct Entries<'a> {
 }
 
 impl<'de> MapAccess<'de> for Entries<'_> {
-    type Error = Mistake;
+    type Error = DeserializeError;
 
-    fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, Mistake> {
+    fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, DeserializeError> {
         let Some((entry, rest)) = self.rest.split_first() else { return Ok(None) };
         *self = Self { rest, value: Some(entry) };
         let (key, node) = entry;
         let key_node = Node::unparsed(node.place.clone(), key.as_str());
 
         // An unknown-key error already names the key.
-        let name = |error: Mistake| if error.0.field.is_empty() { error.within(key) } else { error };
+        let name = |error: DeserializeError| if error.0.field.is_empty() { error.within(key) } else { error };
         seed.deserialize(&key_node).map(Some).map_err(name)
     }
 
-    fn next_value_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<T::Value, Mistake> {
+    fn next_value_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<T::Value, DeserializeError> {
         let (key, node) = self.value.take().expect("serde reads a value only after its key");
         seed.deserialize(node).map_err(|error| error.within(key))
     }

@@ -12,7 +12,7 @@ use tollgate_api::Secret;
 use super::address::Address;
 use super::error::{ConfigError, Place};
 use super::node::Node;
-use super::{older_names, optimiser_names};
+use super::{legacy_limiter_variables, legacy_optimizer_variables};
 
 const PREFIX: &str = "TOLLGATE_";
 /// Names the configuration file if `--config` is not set.
@@ -120,8 +120,8 @@ fn is_setting(name: &str) -> bool {
     let is_ours = name.starts_with(PREFIX) && !OF_COMMANDS.contains(&name) && !is_service_link(name);
     is_ours
         || ALIASES.iter().any(|(alias, _)| *alias == name)
-        || older_names::NAMES.contains(&name)
-        || optimiser_names::is_known(name)
+        || legacy_limiter_variables::NAMES.contains(&name)
+        || legacy_optimizer_variables::is_known(name)
 }
 
 /// True if Kubernetes sets this variable in every pod for a service whose name begins with `tollgate`.
@@ -131,7 +131,7 @@ fn is_service_link(name: &str) -> bool {
 }
 
 fn warning(name: &str) -> Option<String> {
-    if name.starts_with(optimiser_names::PREFIX) && !optimiser_names::is_known(name) {
+    if name.starts_with(legacy_optimizer_variables::PREFIX) && !legacy_optimizer_variables::is_known(name) {
         return Some(format!("{name} has no effect: there is no equivalent setting"));
     }
     if name.starts_with(GATEWAY_PREFIX) {

@@ -12,8 +12,8 @@ use super::environment::Environment;
 use super::error::{ConfigError, Place};
 use super::node::{Node, Value};
 use super::{
-    Config, ConfiguredCatalog, Flags, Lines, LogFormat, Provenance, Rls, deserializer, older_names, optimiser_names,
-    secret_file, text_file, yaml,
+    Config, ConfiguredCatalog, Flags, Lines, LogFormat, Provenance, Rls, deserializer, legacy_limiter_variables,
+    legacy_optimizer_variables, secret_file, text_file, yaml,
 };
 
 /// Maximum size of the configuration file. It bounds memory use and is far above any realistic size.
@@ -131,11 +131,11 @@ impl Sources {
                 .map_err(|error| ConfigError::of_key(tree.place_of(&error.field).clone(), error))?;
         }
         let mut warnings = self.environment.warnings.clone();
-        warnings.extend(older_names::set_limit(&self.environment, &mut tree)?);
+        warnings.extend(legacy_limiter_variables::set_limit(&self.environment, &mut tree)?);
         set_default_tiers(&mut tree)?;
-        optimiser_names::set_keys(&self.environment, &mut tree)?;
+        legacy_optimizer_variables::set_keys(&self.environment, &mut tree)?;
         self.environment.apply(&mut tree)?;
-        older_names::set_expiry(&self.environment, &mut tree)?;
+        legacy_limiter_variables::set_expiry(&self.environment, &mut tree)?;
         self.flags.apply(&mut tree)?;
         secret_file::read_all(&mut tree)?;
         Ok((tree, warnings))

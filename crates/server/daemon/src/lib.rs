@@ -2,6 +2,7 @@
 
 mod alerting;
 mod audit_file;
+mod banner;
 mod batching;
 mod check;
 mod checkup;
@@ -10,9 +11,8 @@ mod copied_data;
 mod credentials;
 mod data_directory;
 mod error;
-mod greeting;
 mod https;
-mod invitations;
+mod join_tokens;
 mod lost_member;
 mod master_keys;
 mod memory;

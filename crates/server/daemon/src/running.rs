@@ -35,7 +35,7 @@ pub(crate) struct Signals {
 }
 
 /// The action that a signal requests.
-pub(crate) enum Asked {
+pub(crate) enum SignalAction {
     Reload,
     Stop,
 }
@@ -49,11 +49,11 @@ impl Signals {
         })
     }
 
-    pub(crate) async fn next(&mut self) -> Asked {
+    pub(crate) async fn next(&mut self) -> SignalAction {
         tokio::select! {
-            _ = self.hangup.recv() => Asked::Reload,
-            _ = self.terminate.recv() => Asked::Stop,
-            _ = self.interrupt.recv() => Asked::Stop,
+            _ = self.hangup.recv() => SignalAction::Reload,
+            _ = self.terminate.recv() => SignalAction::Stop,
+            _ = self.interrupt.recv() => SignalAction::Stop,
         }
     }
 }
@@ -107,7 +107,7 @@ impl Running {
                     self.checkup.warn_about_replication();
                 }
                 asked = signals.next() => match asked {
-                    Asked::Reload => {
+                    SignalAction::Reload => {
                         service_manager::reloading();
                         self.rules.iter().for_each(RuleWatch::reload);
                         config = tokio::select! {
@@ -122,7 +122,7 @@ impl Running {
                             service_manager::ready();
                         }
                     }
-                    Asked::Stop => return Ok(()),
+                    SignalAction::Stop => return Ok(()),
                 },
                 _ = renewal.tick() => {
                     if credentials.has_changed() {

@@ -12,8 +12,8 @@ use tokio_util::task::AbortOnDropHandle;
 use tollgate_api_service::{AccessControl, ApiService, SecretError, SecretStore};
 use tollgate_auth::AnonymousAccess;
 use tollgate_config::{Auth, Config, ConfiguredProvider, Flags};
-use tollgate_http::{AdminSocket, Api, Console, Http, Pages, TrustedProxies};
-use tollgate_job_service::{JobDesk, start_workers};
+use tollgate_http::{AdminSocket, Api, BrowserPolicy, Console, Http, TrustedProxies};
+use tollgate_job_service::{JobService, start_workers};
 use tollgate_llm_proxy::{LlmProxy, ProxyOptions, RecordOptions, SpanOptions, Spans};
 use tollgate_node::{Clock, Environment, Link, Node, NodeOptions, SNAPSHOT_LOG_BYTES, Startup, StoredCluster};
 use tollgate_notify::BatchNotifier;
@@ -26,19 +26,19 @@ use tollgate_transport::TcpTransport;
 use tollgate_upstreams::Lanes;
 
 use crate::alerting::{Alerting, CountingNotifier};
+use crate::banner::{announce_console, print_banner, warn_of_anonymous_access};
 use crate::batching::{self, lane_options};
 use crate::checkup::Checkup;
 use crate::config_review::{ConfigState, ConfigStatus, StartupReview};
 use crate::credentials::certificates;
 use crate::error::ServeError;
-use crate::greeting::{announce_console, greet, tell_what_is_open};
 use crate::https::PortCertificates;
-use crate::invitations::{Gate, Invitations};
+use crate::join_tokens::{Gate, JoinTokenIssuer};
 use crate::lost_member::{self, CallerWatch};
 use crate::peering::{self, Peering};
 use crate::ports::{Addresses, Ports};
 use crate::provisioning::Provisioning;
-use crate::running::{Asked, Running, Signals};
+use crate::running::{Running, SignalAction, Signals};
 use crate::{audit_file, data_directory, master_keys, memory, running, service_manager, shutdown};
 
 /// Name of the admin socket in the data directory.
@@ -131,11 +131,11 @@ async fn run(config: Config, on_start: Option<OnStart<'_>>) -> Result<(), ServeE
     let analytics = Analytics::start(measured, Arc::clone(&clock), samples, &config.data, config.metrics.retention);
 
     let redis = redis.map(|servers| start_redis(servers, &config, (&node, &clock, &telemetry)));
-    let invitations = peering.invitations(&config, Arc::clone(&clock));
+    let join_token_issuer = peering.join_token_issuer(&config, Arc::clone(&clock));
     let access = AccessControl::new(anonymous_access(&config, addresses), Arc::clone(&clock), Arc::new(OsEntropy));
     let access = (access, Arc::clone(&secrets));
     let api_service = ApiService::new(Arc::clone(&node), access, lanes, Arc::clone(&telemetry), Arc::clone(&analytics));
-    let api_service = api_service.joined_by(Arc::new(invitations)).with_inline_limits(config.inline_limits);
+    let api_service = api_service.joined_by(Arc::new(join_token_issuer)).with_inline_limits(config.inline_limits);
     let (answers, llm) = answers(&config, api_service, redis.as_ref(), &clock)?;
     let checkup = start_checkup(llm.api_service(), &config, addresses, &config_state.status);
     let (answers, rules) = ports.open(llm.api_service(), answers.with_cluster_stats(&llm, config.tls.is_some()))?;
@@ -231,8 +231,8 @@ fn answers(
     let options = proxy_options(config, spans(config, clock)?);
     let llm = LlmProxy::new(Arc::new(api_service), Arc::clone(clock), Arc::new(OsEntropy), options)?;
     let llm = Arc::new(llm);
-    let jobs = JobDesk::new(Arc::clone(llm.api_service()), batch_notifier(config)?, &config.data);
-    Ok((Api::new(Arc::clone(&llm), jobs, pages(config), trusted_proxies(config), &config.forward_auth), llm))
+    let jobs = JobService::new(Arc::clone(llm.api_service()), batch_notifier(config)?, &config.data);
+    Ok((Api::new(Arc::clone(&llm), jobs, browser_policy(config), trusted_proxies(config), &config.forward_auth), llm))
 }
 
 fn batch_notifier(config: &Config) -> Result<BatchNotifier, ServeError> {
@@ -266,12 +266,12 @@ fn proxy_options(config: &Config, spans: Option<Arc<Spans>>) -> ProxyOptions {
 
 /// Prints the startup banner, with a warning if the node allows anonymous network access by default.
 fn welcome(config: &Config, url: &str, addresses: Addresses, node: &Node) {
-    greet(url, addresses);
+    print_banner(url, addresses);
     let name = |address: SocketAddr| if address == addresses.http { url.to_owned() } else { address.to_string() };
     let by_default = addresses.exposed(config).into_iter().filter(|(port, _)| port.anonymous.is_none());
     let exposed: Vec<String> = by_default.map(|(_, address)| name(address)).collect();
     if config.auth == Auth::ByAddress && !exposed.is_empty() && !node.tokens().is_closed() {
-        tell_what_is_open(&exposed.join(" or "), &config.data.join(ADMIN_SOCKET));
+        warn_of_anonymous_access(&exposed.join(" or "), &config.data.join(ADMIN_SOCKET));
     }
     if config.console {
         announce_console(url);
@@ -288,8 +288,8 @@ struct Peers {
 
 impl Peers {
     /// Creates the issuer of join tokens.
-    fn invitations(&self, config: &Config, clock: Arc<dyn Clock>) -> Invitations {
-        Invitations {
+    fn join_token_issuer(&self, config: &Config, clock: Arc<dyn Clock>) -> JoinTokenIssuer {
+        JoinTokenIssuer {
             transport: Arc::clone(&self.transport),
             callers: Arc::clone(&self.callers),
             listens_at: config.cluster.listens_at(),
@@ -381,8 +381,8 @@ async fn start_node(
                 service_manager::waiting(&cause);
             }
             asked = signals.next() => match asked {
-                Asked::Reload => tracing::warn!("ignoring SIGHUP: the node is still starting"),
-                Asked::Stop => return Ok(None),
+                SignalAction::Reload => tracing::warn!("ignoring SIGHUP: the node is still starting"),
+                SignalAction::Stop => return Ok(None),
             },
         }
     }
@@ -414,10 +414,10 @@ fn trusted_proxies(config: &Config) -> TrustedProxies {
 }
 
 /// Returns the allowed host names and CORS origins.
-fn pages(config: &Config) -> Pages {
+fn browser_policy(config: &Config) -> BrowserPolicy {
     // `GET /v1/cluster` sends clients to the advertised host.
     let own = [config.http.host().to_owned(), config.cluster.advertised().host().to_owned()];
-    Pages::new(config.hosts.iter().cloned().chain(own), &config.cors).with_console(console(config))
+    BrowserPolicy::new(config.hosts.iter().cloned().chain(own), &config.cors).with_console(console(config))
 }
 
 fn console(config: &Config) -> Console {

@@ -7,7 +7,7 @@ use tokio::time::{sleep, timeout};
 use tollgate_llm_proxy::LlmProxy;
 
 use crate::ports::Ports;
-use crate::running::{Asked, Signals};
+use crate::running::{SignalAction, Signals};
 use crate::service_manager;
 
 /// How long queued requests may keep waiting. Without LLM calls, the whole shutdown takes at most 10 s.
@@ -81,7 +81,7 @@ async fn drain_calls(llm: &LlmProxy, expired: impl Future<Output = ()>, signals:
     tracing::info!(calls, "waiting for LLM calls to end; send the signal again to cancel them");
 
     let signalled = async {
-        while let Asked::Reload = signals.next().await {
+        while let SignalAction::Reload = signals.next().await {
             tracing::warn!("ignoring SIGHUP: the node is stopping");
         }
     };

@@ -1,7 +1,7 @@
 //! Connections: HTTP/1, HTTP/2, and the fast path that bypasses hyper.
 
 pub(crate) mod admin_socket;
-pub(crate) mod attended;
+pub(crate) mod cancelling_service;
 pub(crate) mod checked_heads;
 mod fast_calls;
 mod fast_forward_auth;

@@ -1,9 +1,9 @@
 //! The HTTP API for batch jobs: the native routes, and the OpenAI and Anthropic batch APIs.
 
 mod anthropic;
+pub(crate) mod authorized_jobs;
 pub(crate) mod batches;
 mod dead_letters;
-pub(crate) mod desk;
 mod document;
 pub(crate) mod file;
 mod form;

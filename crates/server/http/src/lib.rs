@@ -3,6 +3,7 @@
 mod access;
 mod admin;
 mod body;
+mod browser_policy;
 mod cluster_stats;
 mod confirmation;
 mod conn;
@@ -17,8 +18,7 @@ mod limits;
 mod llm;
 #[cfg(test)]
 mod openapi;
-mod pages;
-mod place;
+mod parameters;
 mod proxies;
 mod render;
 mod respond;
@@ -34,7 +34,7 @@ use axum::http::header::{CONNECTION, RETRY_AFTER};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Router};
 use tollgate_config::ForwardAuth;
-use tollgate_job_service::JobDesk;
+use tollgate_job_service::JobService;
 use tollgate_llm_proxy::LlmProxy;
 use tollgate_rls::Rls;
 
@@ -47,10 +47,10 @@ use respond::ProblemResponse;
 
 pub use admin::audit::audit_entry;
 pub use admin::observe::node_health;
+pub use browser_policy::{BrowserPolicy, Console};
 pub use conn::admin_socket::AdminSocket;
 pub use conn::server::Http;
 pub use forward_auth::limit_warnings::forward_auth_warnings;
-pub use pages::{Console, Pages};
 pub use proxies::TrustedProxies;
 
 /// A node's HTTP API: its routes and middleware.
@@ -59,39 +59,46 @@ pub struct Api {
     router: Router,
     /// The LLM proxy and its API service, for the fast path. `None` until the node has joined its cluster.
     llm: Option<Arc<LlmProxy>>,
-    pages: Arc<Pages>,
+    browser_policy: Arc<BrowserPolicy>,
     proxies: Arc<TrustedProxies>,
     forward_auth: Arc<ForwardAuthService>,
 }
 
 impl Api {
-    /// Builds the full API. `llm` serves LLM calls and `jobs` serves batch jobs. `pages` restricts browser requests,
+    /// Builds the full API. `llm` serves LLM calls and `jobs` serves batch jobs. `browser_policy` restricts browser requests,
     /// and `proxies` determines client addresses. `labels` describes forward auth requests.
-    pub fn new(llm: Arc<LlmProxy>, jobs: JobDesk, pages: Pages, proxies: TrustedProxies, labels: &ForwardAuth) -> Self {
-        Self::guarding(routes::router(Arc::clone(llm.api_service())), llm, jobs, pages, proxies, labels)
+    pub fn new(
+        llm: Arc<LlmProxy>,
+        jobs: JobService,
+        browser_policy: BrowserPolicy,
+        proxies: TrustedProxies,
+        labels: &ForwardAuth,
+    ) -> Self {
+        Self::guarding(routes::router(Arc::clone(llm.api_service())), llm, jobs, browser_policy, proxies, labels)
     }
 
     fn guarding(
         routes: Router,
         llm: Arc<LlmProxy>,
-        jobs: JobDesk,
-        pages: Pages,
+        jobs: JobService,
+        browser_policy: BrowserPolicy,
         proxies: TrustedProxies,
         labels: &ForwardAuth,
     ) -> Self {
-        let (api_service, pages, proxies) = (Arc::clone(llm.api_service()), Arc::new(pages), Arc::new(proxies));
-        let sessions = Sessions { console: pages.console, proxies: Arc::clone(&proxies) };
+        let (api_service, browser_policy, proxies) =
+            (Arc::clone(llm.api_service()), Arc::new(browser_policy), Arc::new(proxies));
+        let sessions = Sessions { console: browser_policy.console, proxies: Arc::clone(&proxies) };
         let routes = routes.layer(Extension(sessions.clone()));
         let router = calls::router(Arc::clone(&llm))
             .merge(routes.layer(Extension(Arc::clone(&llm))).layer(Extension(Arc::new(jobs))));
         let router = stale_reads::guard(router, Arc::clone(&api_service));
         let router = access::guard(router, Arc::clone(&api_service), Arc::clone(&proxies));
         let router = console::middleware::add_to(router, sessions, Arc::clone(&api_service));
-        let router = pages::guard(router, Arc::clone(&pages), Arc::clone(&api_service));
+        let router = browser_policy::guard(router, Arc::clone(&browser_policy), Arc::clone(&api_service));
         let forward_auth = Arc::new(ForwardAuthService::new(labels, Arc::clone(&proxies)));
         let router = forward_auth::route::add_to(router, Arc::clone(&forward_auth), api_service);
         let router = call_errors::with_errors_of_providers(protocol::guard(router));
-        Self { router, llm: Some(llm), pages, proxies, forward_auth }
+        Self { router, llm: Some(llm), browser_policy, proxies, forward_auth }
     }
 
     /// Serves the statistics of the whole cluster, and reports this node's part to its peers.
@@ -120,7 +127,7 @@ impl Api {
         Self {
             router: protocol::guard(router),
             llm: None,
-            pages: Arc::default(),
+            browser_policy: Arc::default(),
             proxies: Arc::default(),
             forward_auth: Arc::default(),
         }

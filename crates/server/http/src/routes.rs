@@ -16,8 +16,8 @@ use crate::cluster_stats::{history, lanes, overview};
 use crate::console::session;
 use crate::erased::{documented, erased};
 use crate::limits::{
-    acquire, activity, batches, buckets, corrections, definitions, explain, mode, pipeline, replay, search, settle,
-    size_bounds, standing, stats,
+    acquire, activity, batches, bucket_list, buckets, corrections, definitions, explain, mode, pipeline, replay,
+    search, settle, size_bounds, stats,
 };
 use crate::llm::call_paths::missing_root;
 use crate::llm::{budget, keys, neutral_call, prices, programs, providers, spend, stats as llm_stats};
@@ -54,7 +54,7 @@ documented! {
         get "/v1/decisions" => activity::decisions,
         post "/v1/replay" => replay::post,
         get "/v1/limit_search" => search::get,
-        get "/v1/buckets" => standing::list,
+        get "/v1/buckets" => bucket_list::list,
         get "/v1/buckets/{limit}" => buckets::get,
         delete "/v1/buckets/{limit}" => buckets::reset,
         patch "/v1/buckets/{limit}" => corrections::correct,

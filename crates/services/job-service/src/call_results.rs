@@ -6,7 +6,7 @@ use bytes::Bytes;
 use tollgate_api_service::NotDecided;
 use tollgate_jobs::{CallResult, CallSummary, WaitCause};
 use tollgate_llm::{Failure, ProviderError, RetryRules, usage_of_answer};
-use tollgate_llm_proxy::{Answer, AnswerBody, CallCost, CallError};
+use tollgate_llm_proxy::{CallCost, CallError, ClientResponse, ResponseBody};
 use tollgate_node::{AcquireError, Verdict};
 
 use crate::response::details_of;
@@ -43,28 +43,28 @@ pub(crate) struct Attempt<'a> {
 
 impl Attempt<'_> {
     /// Classifies a provider's response.
-    pub(crate) fn answered(&self, answer: Answer, mut call: CallSummary) -> CallResult {
-        call.provider = answer.header("x-tollgate-provider").unwrap_or_default().to_owned();
-        call.status = answer.status;
-        call.usage.cost_micros = answer.cost_micros;
-        let asked = answer.header("retry-after").and_then(|seconds| seconds.parse().ok()).map(Duration::from_secs);
+    pub(crate) fn answered(&self, response: ClientResponse, mut call: CallSummary) -> CallResult {
+        call.provider = response.header("x-tollgate-provider").unwrap_or_default().to_owned();
+        call.status = response.status;
+        call.usage.cost_micros = response.cost_micros;
+        let asked = response.header("retry-after").and_then(|seconds| seconds.parse().ok()).map(Duration::from_secs);
         // With a delay, the header may be the proxy's advice to SDKs. A batch message can wait longer than they do.
         let should_retry =
-            answer.header("x-should-retry").and_then(|value| value.parse().ok()).filter(|_| asked.is_none());
-        let AnswerBody::Whole(body) = answer.body else {
+            response.header("x-should-retry").and_then(|value| value.parse().ok()).filter(|_| asked.is_none());
+        let ResponseBody::Whole(body) = response.body else {
             return failure(call, "provider", "the provider returned an unexpected stream", None);
         };
         if let Ok(Some(usage)) = usage_of_answer(&body) {
             (call.usage.input_tokens, call.usage.output_tokens) = (usage.input, usage.output);
         }
-        if answer.status < 300 {
+        if response.status < 300 {
             call.details = details_of(&body);
             return CallResult::Succeeded(call, body);
         }
 
         // A response that an identical call shared has no parsed error.
-        let error = answer.error.map_or_else(|| ProviderError::of_response(answer.status, &body), |error| *error);
-        let status = format!("the provider `{}` returned status {}", call.provider, answer.status);
+        let error = response.error.map_or_else(|| ProviderError::of_response(response.status, &body), |error| *error);
+        let status = format!("the provider `{}` returned status {}", call.provider, response.status);
         let reason = if error.message.is_empty() { status.clone() } else { format!("{status}: {}", error.message) };
         let class = match error.failure() {
             Failure::Account => return self.account_trouble(&reason),
@@ -72,13 +72,13 @@ impl Attempt<'_> {
                 let wait = asked.unwrap_or_else(|| self.backoff(true, self.postponements + 1));
                 return waiting(wait, WaitCause::Provider, &reason);
             }
-            _ if answer.status == 429 => "rate_limit",
+            _ if response.status == 429 => "rate_limit",
             Failure::Passing => "provider",
             _ => "invalid",
         };
         (call.class, call.error) =
             (class.to_owned(), bounded(if error.message.is_empty() { &status } else { &error.message }));
-        let delay = self.backoff(answer.status == 429, self.number).max(asked.unwrap_or_default().min(LONGEST_WAIT));
+        let delay = self.backoff(response.status == 429, self.number).max(asked.unwrap_or_default().min(LONGEST_WAIT));
         let retry_in_ms =
             should_retry.unwrap_or(error.failure() == Failure::Passing).then_some(delay.as_millis() as i64);
         CallResult::Failed { call, answer: body, retry_in_ms }

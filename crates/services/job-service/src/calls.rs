@@ -63,13 +63,13 @@ impl MessageCalls {
         };
         let (limit_wait, _long_wait) = self.limit_wait(task);
         let (call, max_cost) = (self.call(task, &request, limit_wait), self.max_cost(task));
-        let CallOutcome { answer, cost, waited } =
+        let CallOutcome { response, cost, waited } =
             Box::pin(self.proxy.call_within(&call, max_cost.as_ref().map(|limit| limit as _))).await;
 
         let took_ms = ((self.clock.mono_ns() - began) / 1_000_000).max(0).cast_unsigned();
         let summary = CallSummary { model: request.fields.model.clone(), took_ms, ..CallSummary::default() };
-        let result = match answer {
-            Ok(answer) => attempt.answered(answer, summary),
+        let result = match response {
+            Ok(response) => attempt.answered(response, summary),
             Err(error) => attempt.failed(&error, summary, |provider| self.proxy.last_error_of(provider)),
         };
         Called { result: with_cost(result, cost), limit_wait: waited }

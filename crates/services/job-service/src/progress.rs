@@ -8,8 +8,8 @@ use tokio::time::{Instant, sleep};
 use tollgate_api::{BatchAnswer, BatchProgress};
 use tollgate_jobs::Refusal;
 
-use crate::desk::JobDesk;
 use crate::error::JobRequestError;
+use crate::job_service::JobService;
 
 /// The poll interval.
 const LOOK: Duration = Duration::from_secs(1);
@@ -39,7 +39,7 @@ impl Pace {
 }
 
 struct Watch {
-    desk: JobDesk,
+    job_service: JobService,
     pace: Pace,
     looked: Instant,
     /// The batch as of the last poll.
@@ -66,7 +66,7 @@ impl Watch {
     async fn look(&mut self) -> Option<()> {
         loop {
             sleep(LOOK).await;
-            match self.desk.batch(&self.batch.id).await {
+            match self.job_service.batch(&self.batch.id).await {
                 Ok(batch) => {
                     self.pace.observe(batch.response_count, self.looked.elapsed());
                     self.looked = Instant::now();
@@ -82,9 +82,9 @@ impl Watch {
 }
 
 /// Streams a batch's progress every second until it ends.
-pub(crate) fn watch(desk: JobDesk, batch: BatchAnswer) -> BoxStream<'static, BatchProgress> {
+pub(crate) fn watch(job_service: JobService, batch: BatchAnswer) -> BoxStream<'static, BatchProgress> {
     let pace = Pace { ended: batch.response_count, rate: None };
-    let watch = Watch { desk, pace, looked: Instant::now(), batch, is_told: false };
+    let watch = Watch { job_service, pace, looked: Instant::now(), batch, is_told: false };
     stream::unfold(watch, Watch::next).boxed()
 }
 

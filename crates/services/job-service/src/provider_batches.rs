@@ -226,11 +226,11 @@ impl Provider {
         Ok(Some((Line::Own(member, outcome.map(|outcome| self.result(outcome))), lines)))
     }
 
-    fn result(&self, BatchOutcome { answer, amount }: BatchOutcome) -> CallResult {
+    fn result(&self, BatchOutcome { response, amount }: BatchOutcome) -> CallResult {
         let took_ms = (self.calls.clock.wall_ms() - self.batch.opened_unix_ms).max(0).cast_unsigned();
         let summary = CallSummary { took_ms, ..self.summary() };
-        let mut result = match answer {
-            Ok(answer) => ATTEMPT.answered(answer, summary),
+        let mut result = match response {
+            Ok(response) => ATTEMPT.answered(response, summary),
             Err(error) => ATTEMPT.failed(&error, summary, |_| None),
         };
         if let CallResult::Succeeded(call, _) | CallResult::Failed { call, .. } = &mut result {

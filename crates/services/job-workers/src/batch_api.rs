@@ -7,7 +7,7 @@ use futures::stream::BoxStream;
 use tollgate_jobs::query::FoundMessage;
 use tollgate_jobs::{CallResult, CallSummary, Member, ProviderBatch, QueueSettings, Rejection};
 
-use crate::outside::Task;
+use crate::backend::Task;
 
 /// Prepares messages for provider batches, and charges them. Simulations provide their own implementation.
 pub trait BatchApi: Send + Sync + 'static {

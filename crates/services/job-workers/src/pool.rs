@@ -14,13 +14,13 @@ use tollgate_jobs::query::{Found, Query};
 use tollgate_jobs::{Change, Queue, QueueLoad, QueueName, WorkerBeat, WorkerId, Workers};
 use tollgate_node::{Clock, Entropy, Node, NodeId};
 
+use crate::backend::{ObservedQueue, WorkerBackend};
 use crate::calls_in_flight::CallsInFlight;
-use crate::courier::Courier;
-use crate::outside::{ObservedQueue, Outside};
+use crate::paused_queues::PausedQueues;
 use crate::payloads::PayloadMemory;
 use crate::provider_batches::ProviderBatches;
 use crate::reporter;
-use crate::troubles::Troubles;
+use crate::webhook_dispatcher::WebhookDispatcher;
 use crate::worker::{Worker, WorkerContext};
 use crate::worker_log::WorkerLog;
 
@@ -34,7 +34,7 @@ const CHECK: Duration = Duration::from_secs(5);
 const HEARTBEAT: Duration = Duration::from_secs(15);
 
 /// The heartbeat interval while log lines are pending.
-const HEARTBEAT_WITH_NEWS: Duration = Duration::from_secs(3);
+const HEARTBEAT_WITH_LOG_LINES: Duration = Duration::from_secs(3);
 
 /// Maximum heartbeats per log entry, each with up to twenty log lines.
 const BEATS_AT_ONCE: usize = 25;
@@ -47,7 +47,7 @@ pub struct WorkerPool {
     context: Arc<WorkerContext>,
     entropy: Arc<dyn Entropy>,
     crew: Mutex<Crew>,
-    courier: Arc<Courier>,
+    webhook_dispatcher: Arc<WebhookDispatcher>,
     /// The node's call slots, shared by all queues.
     places: Arc<Semaphore>,
     max_in_flight: u32,
@@ -97,22 +97,22 @@ impl WorkerPool {
     /// Starts workers for all current and future queues, with up to `max_in_flight` concurrent calls.
     pub fn start(
         node: Arc<Node>,
-        outside: Arc<dyn Outside>,
+        backend: Arc<dyn WorkerBackend>,
         clock: Arc<dyn Clock>,
         entropy: Arc<dyn Entropy>,
         max_in_flight: u32,
     ) -> Arc<Self> {
-        let courier = Arc::new(Courier::new(Arc::clone(&node), Arc::clone(&outside)));
+        let webhook_dispatcher = Arc::new(WebhookDispatcher::new(Arc::clone(&node), Arc::clone(&backend)));
         let reporters = (0..node.job_groups()).map(|group| reporter::start(Arc::clone(&node), group as u8));
         let reporters = reporters.collect();
         let places = Arc::new(Semaphore::new(max_in_flight as usize));
         let (is_draining, stopping) = (AtomicBool::new(false), watch::Sender::new(false));
         let memory = PayloadMemory::new();
         let drive = |api| ProviderBatches::new(Arc::clone(&node), api, Arc::clone(&clock), Arc::clone(&entropy));
-        let provider_batches = outside.batch_api().map(drive).map(Arc::new);
+        let provider_batches = backend.batch_api().map(drive).map(Arc::new);
         let context = Arc::new(WorkerContext {
             node,
-            outside,
+            backend,
             clock,
             memory,
             provider_batches,
@@ -124,7 +124,7 @@ impl WorkerPool {
             context,
             entropy,
             crew: Mutex::default(),
-            courier,
+            webhook_dispatcher,
             places,
             max_in_flight,
             alive: Mutex::default(),
@@ -164,7 +164,7 @@ impl WorkerPool {
     }
 
     async fn look_after(self: Arc<Self>) {
-        let mut troubles = Troubles::default();
+        let mut paused_queues = PausedQueues::default();
         let mut checked: BTreeMap<u8, Instant> = BTreeMap::new();
         let mut stopping = self.context.stopping.subscribe();
         while !*stopping.borrow_and_update() {
@@ -176,7 +176,7 @@ impl WorkerPool {
                 }
                 let Some(queues) = self.queues(group).await else { continue };
                 self.adjust(group, &queues);
-                troubles.observe(&self.context.node, group, &queues).await;
+                paused_queues.observe(&self.context.node, group, &queues).await;
                 if self.context.node.leads_jobs(group) {
                     let Ok(Found::ReadyQueues(ready)) = self.context.node.query_jobs(group, Query::ReadyQueues).await
                     else {
@@ -190,9 +190,9 @@ impl WorkerPool {
                     }));
                 }
             }
-            troubles.report(&self.context.node);
-            self.context.outside.observe(&observed);
-            self.courier.deliver_due().await;
+            paused_queues.report(&self.context.node);
+            self.context.backend.observe(&observed);
+            self.webhook_dispatcher.deliver_due().await;
             if let Some(batches) = &self.context.provider_batches {
                 batches.refresh().await;
             }
@@ -263,8 +263,8 @@ impl WorkerPool {
     }
 
     /// Returns whether any worker has pending log lines.
-    fn has_news(&self) -> bool {
-        self.crew.lock().all().any(|(_, running)| running.log.has_news())
+    fn has_new_lines(&self) -> bool {
+        self.crew.lock().all().any(|(_, running)| running.log.has_new_lines())
     }
 
     /// Builds the heartbeats of the running workers, by job group.
@@ -283,7 +283,7 @@ impl WorkerPool {
         let mut heard = Instant::now();
         while !*self.context.stopping.borrow() {
             sleep(LOOK).await;
-            if heard.elapsed() >= if self.has_news() { HEARTBEAT_WITH_NEWS } else { HEARTBEAT } {
+            if heard.elapsed() >= if self.has_new_lines() { HEARTBEAT_WITH_LOG_LINES } else { HEARTBEAT } {
                 heard = Instant::now();
                 join_all(self.alive_workers().into_iter().map(|(group, beats)| self.beat(group, beats))).await;
             }

@@ -205,7 +205,7 @@ impl<'a> Driver<'a> {
         self.all.clock.wall_ms() - self.found.batch.opened_unix_ms > MAX_AGE_MS
     }
 
-    /// Shows a problem in the batch. Gives up on a provider that is gone for good, so that the batch can end.
+    /// Shows a problem in the batch. Gives up on a provider that is permanently gone, so that the batch can end.
     async fn fail(&mut self, problem: String) -> Option<ProviderPhase> {
         if self.failing_since.is_none() {
             tracing::warn!(batch = %self.found.id.batch, tag = %self.found.id, problem, "provider batch is delayed");

@@ -9,8 +9,8 @@ use tokio::time::{Instant, sleep, timeout_at};
 use tollgate_jobs::{CallResult, Change, Report, WorkerId};
 use tollgate_node::Node;
 
+use crate::backend::Called;
 use crate::calls_in_flight::CallInFlight;
-use crate::outside::Called;
 
 /// Maximum reports per log entry.
 const REPORTS_AT_ONCE: usize = 200;

@@ -18,9 +18,9 @@ use tollgate_jobs::{
 };
 use tollgate_node::{Clock, Node};
 
+use crate::backend::{Called, Task, WorkerBackend};
 use crate::calls_in_flight::{CallInFlight, CallsInFlight};
 use crate::contents;
-use crate::outside::{Called, Outside, Task};
 use crate::payloads::{Payload, PayloadMemory};
 use crate::provider_batches::{self, ProviderBatches};
 use crate::reporter::{FromWorker, linger};
@@ -47,7 +47,7 @@ const RETURNED: CallResult = CallResult::Postponed { wait_ms: 0, is_limited: fal
 /// Dependencies of the workers of a node.
 pub(crate) struct WorkerContext {
     pub(crate) node: Arc<Node>,
-    pub(crate) outside: Arc<dyn Outside>,
+    pub(crate) backend: Arc<dyn WorkerBackend>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) memory: PayloadMemory,
     pub(crate) provider_batches: Option<Arc<ProviderBatches>>,
@@ -211,7 +211,7 @@ impl WorkerContext {
             return Box::pin(provider_batches::join(batches, task)).await.map(Called::from);
         }
         place.begin();
-        Some(self.outside.call(task).await)
+        Some(self.backend.call(task).await)
     }
 
     /// Queues a message's result for commit. The reporter runs until the process exits.

@@ -51,7 +51,7 @@ impl WorkerLog {
     }
 
     /// Returns whether any output is pending.
-    pub(crate) fn has_news(&self) -> bool {
+    pub(crate) fn has_new_lines(&self) -> bool {
         let pending = self.0.lock();
         pending.answered > 0 || !pending.lines.is_empty()
     }
@@ -81,7 +81,7 @@ mod tests {
         log.note_result(2, message, 4, &failed);
         let texts: Vec<String> = log.take(3).into_iter().map(|line| line.text).collect();
         assert_eq!(texts, [format!("{message} failed at attempt 4: timeout: late"), "3 messages succeeded".to_owned()]);
-        assert!(!log.has_news());
+        assert!(!log.has_new_lines());
 
         (0..100).for_each(|number| log.note(number, "x"));
         let lines = log.take(0);

@@ -9,12 +9,12 @@ use tollgate_api::MAX_LABEL_VALUE_BYTES;
 use tollgate_llm::{Candidate, Failure, ProviderKind};
 use tollgate_upstreams::{CallReport, LaneName, PROVIDER_PREFIX, Tenant};
 
-use crate::answer::Answer;
+use crate::breaker_permit::BreakerPermit;
 use crate::call_error::CallError;
 use crate::caller::Caller;
+use crate::client_response::ClientResponse;
 use crate::cost_limit::reserve_cost;
 use crate::exchange::Exchange;
-use crate::permitted::Permitted;
 use crate::plan::Plan;
 use crate::prepared::Prepared;
 use crate::rejection::Failed;
@@ -31,7 +31,11 @@ const MIN_HALVED_CAP: u64 = 256;
 
 impl Caller {
     /// Calls a provider. If it rejects a field that Tollgate added, repeats the request without it.
-    pub(crate) async fn attempt(self: &Arc<Self>, plan: &Plan<'_>, candidate: &Candidate) -> Result<Answer, Failed> {
+    pub(crate) async fn attempt(
+        self: &Arc<Self>,
+        plan: &Plan<'_>,
+        candidate: &Candidate,
+    ) -> Result<ClientResponse, Failed> {
         let Candidate { provider, model, .. } = candidate;
         let key = |field: &'static str| [&provider.base_url, &model.name, field].map(str::as_bytes);
         let (mut rejected, mut dropped, mut largest_cap) = (Vec::new(), Vec::<&str>::new(), u64::MAX);
@@ -48,11 +52,11 @@ impl Caller {
                 prepared.body.to_mut().remove(field);
             }
             let failed = match self.attempt_once(plan, candidate, &mut prepared, asks_usage).await {
-                Ok(answer) => {
+                Ok(response) => {
                     for field in rejected {
                         self.rejected_fields.insert(&key(field));
                     }
-                    return Ok(answer);
+                    return Ok(response);
                 }
                 Err(failed) => failed,
             };
@@ -103,7 +107,7 @@ impl Caller {
         candidate: &Candidate,
         prepared: &mut Prepared<'_>,
         asks_usage: bool,
-    ) -> Result<Answer, Failed> {
+    ) -> Result<ClientResponse, Failed> {
         let Candidate { id, provider, model, .. } = candidate;
 
         let lane = LaneName { prefix: PROVIDER_PREFIX.to_owned(), endpoint: [id, "/", &model.name].concat() };
@@ -118,7 +122,7 @@ impl Caller {
         account.extend(scopes.flat_map(|(_, scope)| ["#", &scope[..scope.floor_char_boundary(MAX_LABEL_VALUE_BYTES)]]));
         if let Some(left) = self.sharing.paused(&account) {
             return Err(Failed {
-                asked: Some(left),
+                retry_after: Some(left),
                 ..Failed::new(Failure::Limited, CallError::Paused(id.clone(), left))
             });
         }
@@ -138,8 +142,8 @@ impl Caller {
         let lane = lane.for_tenant(tenant.as_ref());
 
         // Check the breaker after reserving, so that every permitted probe is actually sent.
-        let permitted = Permitted::ask(&self.api_service, lane).await;
-        let permitted = permitted.map_err(|left| Failed::new(Failure::LeftAlone, CallError::Open(id.clone(), left)))?;
+        let permit = BreakerPermit::acquire(&self.api_service, lane).await;
+        let permit = permit.map_err(|left| Failed::new(Failure::LeftAlone, CallError::Open(id.clone(), left)))?;
 
         let (started, should_finish) = (Instant::now(), bill.should_finish());
         let running = Exchange::new(plan, candidate, prepared, (bill, key), asks_usage).run().boxed();
@@ -151,9 +155,9 @@ impl Caller {
         });
         match &answered {
             Ok(_) => plan.history.lock().answered(started.elapsed()),
-            Err(failed) => self.complaints.record(id, failed),
+            Err(failed) => self.last_errors.record(id, failed),
         }
-        self.observe(plan, (permitted, account), started.elapsed(), answered.as_ref().err());
+        self.observe(plan, (permit, account), started.elapsed(), answered.as_ref().err());
         answered
     }
 
@@ -161,16 +165,16 @@ impl Caller {
     fn observe(
         &self,
         plan: &Plan<'_>,
-        (permitted, account): (Permitted, String),
+        (permit, account): (BreakerPermit, String),
         latency: Duration,
         failed: Option<&Failed>,
     ) {
         let failure = failed.map(|failed| failed.failure);
         let is_repeated = failed.is_some_and(|failed| self.is_repeated(plan, &account, failed));
-        if failure == Some(Failure::Late) || is_repeated && !permitted.is_probe() {
+        if failure == Some(Failure::Late) || is_repeated && !permit.is_probe() {
             return;
         }
-        let pause = failed.filter(|_| failure == Some(Failure::Limited)).and_then(|failed| failed.asked);
+        let pause = failed.filter(|_| failure == Some(Failure::Limited)).and_then(|failed| failed.retry_after);
         let report = CallReport {
             // A provider that rejects an invalid request is healthy.
             succeeded: u32::from(!matches!(failure, Some(Failure::Passing | Failure::Limited))),
@@ -184,7 +188,7 @@ impl Caller {
         if let Some(pause) = pause {
             self.sharing.pause(account, pause);
         }
-        permitted.end(report);
+        permit.end(report);
     }
 
     /// Records a transient failure. Returns whether the request has already failed at this provider.

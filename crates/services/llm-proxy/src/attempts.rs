@@ -8,14 +8,14 @@ use futures::future::{Either, select};
 use tokio::time::{Instant, sleep_until};
 use tollgate_llm::{Backoff, Candidate, Failure, OnLimit};
 
-use crate::answer::Answer;
 use crate::call_error::CallError;
 use crate::caller::Caller;
+use crate::client_response::ClientResponse;
 use crate::plan::Plan;
 use crate::rejection::Failed;
 
 /// A response and the ID of its provider, or why there is none.
-type Outcome = Result<(Answer, String), CallError>;
+type Outcome = Result<(ClientResponse, String), CallError>;
 
 impl Caller {
     /// Retries until an attempt succeeds or no retry is allowed. Returns the response and the provider's ID.
@@ -39,34 +39,34 @@ impl Caller {
             let (of, attempted) = self.attempt_next(plan, &candidates, place, made).await;
             place = of;
             let id = candidates[place].id.clone();
-            let Failed { failure, asked, is_final, told } = match attempted {
-                Ok(answer) => {
+            let Failed { failure, retry_after, is_final, result } = match attempted {
+                Ok(response) => {
                     plan.trace.provider(&id);
-                    return Ok((with_origin(answer, &id, made), id));
+                    return Ok((with_origin(response, &id, made), id));
                 }
                 Err(failed) => failed,
             };
-            let told = told.map(|answer| (with_origin(answer, &id, made), id));
-            let told = unless_missing(told, failure, || answered.take().or_else(|| soonest.take().map(Err)));
+            let result = result.map(|response| (with_origin(response, &id, made), id));
+            let result = unless_missing(result, failure, || answered.take().or_else(|| soonest.take().map(Err)));
 
             // Account trouble pauses a batch, so another provider's failure takes precedence.
-            let is_unpriced = matches!(told, Err(CallError::Unpriced { .. } | CallError::UnpricedMaxCost(..)));
+            let is_unpriced = matches!(result, Err(CallError::Unpriced { .. } | CallError::UnpricedMaxCost(..)));
             if plan.call.is_single() && (failure == Failure::Account || is_unpriced) {
                 candidates.remove(place);
                 if place < candidates.len() {
                     continue;
                 }
-                return answered.or(soonest.map(Err)).unwrap_or(told);
+                return answered.or(soonest.map(Err)).unwrap_or(result);
             }
 
             // Any wait for a Tollgate limit has already happened.
-            let is_denied = matches!(&told, Err(error) if error.verdict().is_some());
-            let told = told.map_err(|error| sooner(error, soonest.take()));
+            let is_denied = matches!(&result, Err(error) if error.verdict().is_some());
+            let result = result.map_err(|error| sooner(error, soonest.take()));
             let stays = failure == Failure::Limited && plan.on_limit != OnLimit::Fallback && !is_final;
             let ends = stays && (is_denied || plan.on_limit == OnLimit::Fail);
-            let is_asked = !matches!(&told, Err(error) if error.is_before_call());
-            if ends || !backoff.may_retry(failure, asked) {
-                return if is_asked { told } else { answered.unwrap_or(told) };
+            let was_sent = !matches!(&result, Err(error) if error.is_before_call());
+            if ends || !backoff.may_retry(failure, retry_after) {
+                return if was_sent { result } else { answered.unwrap_or(result) };
             }
 
             // Fall back immediately. Do not retry a provider that would fail in the same way.
@@ -79,12 +79,12 @@ impl Caller {
             is_retryable |= !is_denied && !is_final && matches!(failure, Failure::Passing | Failure::Limited);
             let is_over = candidates.is_empty() || (!has_next && (is_denied || !is_retryable));
             if is_over || (plan.call.is_single() && !has_next) {
-                return if is_asked { told } else { answered.unwrap_or(told) };
+                return if was_sent { result } else { answered.unwrap_or(result) };
             }
             if has_next {
-                match told {
-                    Err(error) if !is_asked => soonest = Some(error),
-                    told => answered = Some(told),
+                match result {
+                    Err(error) if !was_sent => soonest = Some(error),
+                    result => answered = Some(result),
                 }
                 continue;
             }
@@ -92,17 +92,17 @@ impl Caller {
             // No fallback remains, so retry after a backoff, within the retry budget. An undecided call was never sent
             // and uses no budget.
             place %= candidates.len();
-            let uses_budget = failure != Failure::Limited && !matches!(told, Err(CallError::NotDecided(_)));
+            let uses_budget = failure != Failure::Limited && !matches!(result, Err(CallError::NotDecided(_)));
             let left = plan.deadline.saturating_duration_since(Instant::now());
-            let pause = backoff.pause(failure, asked, left, self.entropy.chance());
+            let pause = backoff.pause(failure, retry_after, left, self.entropy.chance());
             match pause
                 .filter(|_| !uses_budget || self.retry_budgets.retry(&plan.call.entitled(), &candidates[place].id))
             {
                 Some(pause) => tokio::time::sleep(pause).await,
-                None => return if is_asked { told } else { answered.unwrap_or(told) },
+                None => return if was_sent { result } else { answered.unwrap_or(result) },
             }
-            if is_asked {
-                answered = Some(told);
+            if was_sent {
+                answered = Some(result);
             }
         }
     }
@@ -114,7 +114,7 @@ impl Caller {
         candidates: &[Candidate],
         place: usize,
         number: u32,
-    ) -> (usize, Result<Answer, Failed>) {
+    ) -> (usize, Result<ClientResponse, Failed>) {
         match plan.hedge_after.filter(|_| number == 1) {
             Some(patience) => Box::pin(self.attempt_twice(plan, candidates, patience)).await,
             None => (place, self.attempt(plan, &candidates[place]).await),
@@ -128,7 +128,7 @@ impl Caller {
         plan: &Plan<'_>,
         candidates: &[Candidate],
         patience: Duration,
-    ) -> (usize, Result<Answer, Failed>) {
+    ) -> (usize, Result<ClientResponse, Failed>) {
         let mut first = pin!(self.attempt(plan, &candidates[0]));
         let is_slow = async {
             // Measure from sending: until then the call may be waiting for units, and a hedge would need more.
@@ -158,9 +158,9 @@ impl Caller {
 }
 
 /// Prefers an `earlier` failure to that of a fallback that lacks the model or the endpoint, which would hide an outage.
-fn unless_missing(told: Outcome, failure: Failure, earlier: impl FnOnce() -> Option<Outcome>) -> Outcome {
-    let is_missing = failure == Failure::Unfit && matches!(&told, Ok((answer, _)) if answer.status == 404);
-    is_missing.then(earlier).flatten().unwrap_or(told)
+fn unless_missing(result: Outcome, failure: Failure, earlier: impl FnOnce() -> Option<Outcome>) -> Outcome {
+    let is_missing = failure == Failure::Unfit && matches!(&result, Ok((response, _)) if response.status == 404);
+    is_missing.then(earlier).flatten().unwrap_or(result)
 }
 
 /// Picks the error to return. If both providers were skipped, prefers the one that becomes available first.
@@ -174,11 +174,11 @@ fn sooner(later: CallError, earlier: Option<CallError>) -> CallError {
 }
 
 /// Adds the response headers for cache status, provider and attempt count.
-fn with_origin(mut answer: Answer, provider: &str, attempts: u32) -> Answer {
-    answer.headers.push(("x-tollgate-cache", "miss".to_owned()));
-    answer.headers.push(("x-tollgate-provider", provider.to_owned()));
-    answer.headers.push(("x-tollgate-attempts", attempts.to_string()));
-    answer
+fn with_origin(mut response: ClientResponse, provider: &str, attempts: u32) -> ClientResponse {
+    response.headers.push(("x-tollgate-cache", "miss".to_owned()));
+    response.headers.push(("x-tollgate-provider", provider.to_owned()));
+    response.headers.push(("x-tollgate-attempts", attempts.to_string()));
+    response
 }
 
 #[cfg(test)]
@@ -195,8 +195,8 @@ mod tests {
             (Some(paused("a", 1)), timeout(), "`b`"),
             (None, timeout(), "`b`"),
         ] {
-            let told = sooner(later, earlier).to_string();
-            assert!(told.contains(expected), "{told}");
+            let result = sooner(later, earlier).to_string();
+            assert!(result.contains(expected), "{result}");
         }
     }
 }

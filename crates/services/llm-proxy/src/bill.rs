@@ -13,7 +13,7 @@ use tollgate_llm::{
     WireForm, rate_headers,
 };
 
-use crate::answer::dollars;
+use crate::client_response::dollars;
 
 use crate::caller::Caller;
 use crate::follower::Follower;

@@ -9,9 +9,9 @@ use tollgate_limiter::{Costs, Limit, Matched, OnUnavailable};
 use tollgate_llm::{COST_UNIT, Candidate, Charge, Failure, MIN_OUTPUT_CAP, ProviderKind, output_cap};
 use tollgate_node::{AcquireError, LimitVerdict, Request, ReserveOptions, Verdict};
 
-use crate::answer::dollars;
 use crate::call_error::CallError;
 use crate::caller::Caller;
+use crate::client_response::dollars;
 use crate::plan::Plan;
 use crate::prepared::Prepared;
 use crate::rejection::Failed;

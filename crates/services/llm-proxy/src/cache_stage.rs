@@ -8,15 +8,15 @@ use tollgate_adaptive::Mode;
 use tollgate_api::AcquireRequest;
 use tollgate_llm::{CacheEpochs, Candidate, Catalog, Charge, Route, Sharers, call_identity, rate_headers};
 
-use crate::answer::Answer;
-use crate::answer_desk::Wishes;
 use crate::bill::{CAP_HEADER, COMMIT_WAIT};
 use crate::call_error::CallError;
 use crate::caller::Caller;
+use crate::client_response::ClientResponse;
 use crate::fair_cache::tenant_key;
 use crate::millis;
 use crate::plan::Plan;
-use crate::shared_answer::SharedAnswer;
+use crate::response_cache::JoinOptions;
+use crate::shared_response::SharedResponse;
 use crate::sharing::Part;
 
 /// How long past its TTL a cached response may be served in reduced and emergency mode.
@@ -30,36 +30,36 @@ impl Caller {
         plan: &Plan<'_>,
         candidates: Vec<Candidate>,
         (catalog, settings): (&Catalog, &Route),
-    ) -> Result<Answer, CallError> {
+    ) -> Result<ClientResponse, CallError> {
         let (call, trace, form) = (plan.call, plan.trace, plan.call.operation.form());
 
         // Check before reserving, because a cached or shared response costs no tokens.
         let lead = match self.join(plan, &candidates, catalog.epochs(), settings).await {
-            Part::Answered(answer, origin) => {
-                let reused = self.charge_reuse(plan, || answer.to_answer(origin)).await?;
-                trace.answered_by(origin.source(), &answer.provider, answer.usage());
+            Part::Responded(response, origin) => {
+                let reused = self.charge_reuse(plan, || response.to_response(origin)).await?;
+                trace.answered_by(origin.source(), &response.provider, response.usage());
                 return Ok(reused);
             }
             Part::Follows(stream, provider) => {
-                return self.charge_reuse(plan, || stream.to_answer(provider, form, trace.clone())).await;
+                return self.charge_reuse(plan, || stream.to_response(provider, form, trace.clone())).await;
             }
             Part::Leads(lead) => Some(lead),
             Part::Alone => None,
         };
 
-        let (answer, provider) = self.with_model_fallback(plan, candidates, (catalog, settings)).await?;
+        let (response, provider) = self.with_model_fallback(plan, candidates, (catalog, settings)).await?;
 
         // Errors that any identical call would get are shared with waiters, but not cached.
-        let is_final = matches!(answer.status, 200..=299 | 400 | 404 | 413 | 422);
-        let Some(lead) = lead.filter(|_| is_final) else { return Ok(answer) };
+        let is_final = matches!(response.status, 200..=299 | 400 | 404 | 413 | 422);
+        let Some(lead) = lead.filter(|_| is_final) else { return Ok(response) };
 
         // A response that was shortened for a nearly spent budget must not outlive that budget.
-        let cap = answer.header(CAP_HEADER).and_then(|cap| cap.parse::<u64>().ok());
+        let cap = response.header(CAP_HEADER).and_then(|cap| cap.parse::<u64>().ok());
         let is_shortened = cap.is_some_and(|cap| cap < self.options.default_max_tokens);
-        let is_kept = self.keeps(settings) && answer.error.is_none() && !is_shortened;
+        let is_kept = self.keeps(settings) && response.error.is_none() && !is_shortened;
         let fresh = call.cache.keeps(plan.body, call.operation).filter(|_| is_kept).unwrap_or_default();
-        let shared = SharedAnswer {
-            status: answer.status,
+        let shared = SharedResponse {
+            status: response.status,
             is_stream: false,
             body: Bytes::new(),
             provider,
@@ -67,7 +67,7 @@ impl Caller {
             made_ms: self.now_ms(),
             fresh_ms: millis(fresh),
         };
-        Ok(lead.share(answer, trace.clone(), (shared, form)))
+        Ok(lead.share(response, trace.clone(), (shared, form)))
     }
 
     /// Returns whether the route uses the response cache.
@@ -99,18 +99,22 @@ impl Caller {
             Mode::Reduced => STALE_IN_REDUCED,
             Mode::Emergency => STALE_IN_EMERGENCY,
         };
-        let wishes = Wishes {
+        let join_options = JoinOptions {
             call: plan.id,
             shares,
             max_age_ms: if keeps { call.cache.max_age.map(millis) } else { window.map(millis) },
             stale_ms: millis(stale),
             now_ms: self.now_ms(),
         };
-        self.sharing.join(identity, wishes, plan.deadline).await
+        self.sharing.join(identity, join_options, plan.deadline).await
     }
 
     /// Charges the client one request for a cached or shared response. Provider limits are not charged.
-    async fn charge_reuse(&self, plan: &Plan<'_>, answer: impl FnOnce() -> Answer) -> Result<Answer, CallError> {
+    async fn charge_reuse(
+        &self,
+        plan: &Plan<'_>,
+        response: impl FnOnce() -> ClientResponse,
+    ) -> Result<ClientResponse, CallError> {
         let wait_ms = if plan.call.is_single() { plan.limit_wait_ms() } else { 0 };
         let request = AcquireRequest { wait_ms, ..plan.request() };
         let verdict = self.api_service.acquire_for(plan.call.tenant_id(), &request, None, |_| false).await?;
@@ -119,14 +123,14 @@ impl Caller {
         }
 
         // The call is already complete, so release its permits.
-        let (mut answer, free) = (answer(), Charge::default());
+        let (mut response, free) = (response(), Charge::default());
         let mut reserved = self.reserved(verdict, free);
         if let Some(release) = reserved.start_settlement(&tokio::runtime::Handle::current(), 1, free) {
             drop(tokio::time::timeout(COMMIT_WAIT, release).await);
         }
         let tightest = |unit: &str| reserved.tightest(unit, &free);
-        answer.headers.extend(rate_headers(plan.call.operation.form(), tightest, |_| None, self.now_ms()));
-        answer.set_cost(0);
-        Ok(answer)
+        response.headers.extend(rate_headers(plan.call.operation.form(), tightest, |_| None, self.now_ms()));
+        response.set_cost(0);
+        Ok(response)
     }
 }

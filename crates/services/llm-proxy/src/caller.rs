@@ -10,9 +10,10 @@ use tollgate_llm::{Estimator, Provider};
 use tollgate_node::{Clock, Entropy};
 
 use crate::call_error::CallError;
-use crate::complaints::Complaints;
+use crate::calls_in_flight::CallsInFlight;
 use crate::feedback::Feedback;
 use crate::histories::Histories;
+use crate::last_errors::LastErrors;
 use crate::ledger::Ledger;
 use crate::model_lists::ModelLists;
 use crate::options::ProxyOptions;
@@ -23,7 +24,6 @@ use crate::retry_budgets::RetryBudgets;
 use crate::revocation::LiveKeys;
 use crate::sharing::Sharing;
 use crate::tracker::Tracker;
-use crate::under_way::UnderWay;
 
 /// How long a failed request, and a server's rejection of a field, are remembered.
 const MEMORY: Duration = Duration::from_secs(900);
@@ -36,7 +36,7 @@ pub(crate) struct Caller {
     pub(crate) api_service: Arc<ApiService>,
     pub(crate) client: provider_client::Client,
     pub(crate) estimator: Mutex<Estimator>,
-    pub(crate) under_way: UnderWay,
+    pub(crate) calls_in_flight: CallsInFlight,
     pub(crate) sharing: Arc<Sharing>,
     pub(crate) options: ProxyOptions,
     pub(crate) ledger: Arc<Ledger>,
@@ -51,7 +51,7 @@ pub(crate) struct Caller {
     pub(crate) detached: Arc<Semaphore>,
     /// Cloned by each call until it ends.
     pub(crate) in_flight: Arc<()>,
-    pub(crate) complaints: Complaints,
+    pub(crate) last_errors: LastErrors,
     pub(crate) histories: Histories,
     pub(crate) feedback: Feedback,
     pub(crate) tracker: Arc<Tracker>,
@@ -74,7 +74,7 @@ impl Caller {
         Ok(Self {
             client: provider_client::client(Arc::clone(&api_service)).map_err(std::io::Error::other)?,
             estimator: Mutex::default(),
-            under_way: UnderWay::default(),
+            calls_in_flight: CallsInFlight::default(),
             sharing: Sharing::start(node(), &*entropy, &options),
             ledger: Ledger::start(node(), Arc::clone(&clock), &*entropy, options.records.folder.clone()),
             live_keys: LiveKeys::default(),
@@ -84,7 +84,7 @@ impl Caller {
             rejected_fields: Recent::new(MEMORY),
             detached: Arc::new(Semaphore::new(MAX_DETACHED)),
             in_flight: Arc::default(),
-            complaints: Complaints::default(),
+            last_errors: LastErrors::default(),
             histories: Histories::default(),
             feedback: Feedback::new(node()),
             tracker: Tracker::start(Arc::clone(&api_service), Arc::clone(&clock), options.records.clone()),

@@ -10,19 +10,19 @@ use tollgate_llm::{
     unseen_output, usage_of_answer, usage_of_failure,
 };
 
-use crate::answer::Answer;
 use crate::bill::{Bill, Spent};
 use crate::call_error::CallError;
+use crate::calls_in_flight::InFlightGuard;
+use crate::client_response::ClientResponse;
 use crate::follower::Follower;
 use crate::plan::Plan;
 use crate::prepared::Prepared;
 use crate::provider_client::{Outbound, Response};
+use crate::provider_response::{MAX_RESPONSE_BYTES, ReadError, has_type, media_type, passed_back, read};
 use crate::redaction::CallKey;
 use crate::rejection::{Failed, rejection};
-use crate::response::{MAX_ANSWER_BYTES, ReadError, has_type, media_type, passed_back, read};
 use crate::streamed::Streamed;
 use crate::threads::ThreadMessage;
-use crate::under_way::Counted;
 
 /// A request to a provider.
 pub(crate) struct Exchange {
@@ -51,7 +51,7 @@ pub(crate) struct Exchange {
     headers: Vec<(&'static str, String)>,
     body: Vec<u8>,
     #[expect(dead_code, reason = "counts the call as in flight until dropped")]
-    counted: Counted,
+    counted: InFlightGuard,
 }
 
 impl Exchange {
@@ -83,7 +83,7 @@ impl Exchange {
             content_type: body.content_type().to_owned(),
             headers: plan.call.headers.clone(),
             body: prepared.encode(&candidate.model.name, asks_usage),
-            counted: caller.under_way.count(&candidate.id),
+            counted: caller.calls_in_flight.count(&candidate.id),
             bill,
         }
     }
@@ -110,7 +110,7 @@ impl Exchange {
     }
 
     /// Sends the request. Reads the entire response, or a stream up to its first output.
-    pub(crate) async fn run(mut self) -> Result<Answer, Failed> {
+    pub(crate) async fn run(mut self) -> Result<ClientResponse, Failed> {
         let mut response = match self.send().await {
             Ok(response) => response,
             Err(failed) => {
@@ -172,8 +172,8 @@ impl Exchange {
         Err(Box::pin(rejection(&self.candidate.id, self.form, self.is_translated(), &self.key, response, now_ms)).await)
     }
 
-    async fn read_whole(&mut self, response: &mut Response) -> Result<Answer, Failed> {
-        let body = match timeout_at(self.deadline, read(response, MAX_ANSWER_BYTES)).await {
+    async fn read_whole(&mut self, response: &mut Response) -> Result<ClientResponse, Failed> {
+        let body = match timeout_at(self.deadline, read(response, MAX_RESPONSE_BYTES)).await {
             Ok(Ok(body)) => self.key.redact(body),
             Ok(Err(error)) => return Err(self.unreadable(error)),
             Err(_) => return Err(self.timed_out()),
@@ -186,11 +186,13 @@ impl Exchange {
         };
         let partial = (self.measure == OutputMeasure::Tokenless).then(Usage::default);
         self.bill.spent = Spent::Unreported { partial, output, max_output };
-        let mut answer = Answer::json(response.status().as_u16(), passed_back(response), body.clone());
+        let mut client_response = ClientResponse::json(response.status().as_u16(), passed_back(response), body.clone());
         match if has_type(response, "json") { usage_of_answer(&body) } else { Err(Fault::NotJson) } {
             Ok(Some(usage)) if !self.measure.accepts(usage) => {}
             Ok(usage) => self.bill.spent = usage.map_or(self.bill.spent, Spent::Reported),
-            Err(Fault::NotJson) if !self.operation.returns_json() => answer.content_type = media_type(response),
+            Err(Fault::NotJson) if !self.operation.returns_json() => {
+                client_response.content_type = media_type(response)
+            }
             Err(Fault::NotJson) => return Err(self.unreadable(ReadError::NotJson)),
             Err(Fault::Error) => {
                 self.bill.spent = usage_of_failure(&body).map_or(Spent::Rejected, Spent::Reported);
@@ -198,7 +200,7 @@ impl Exchange {
                     &self.candidate.id,
                     self.form,
                     (ProviderError::of_event(&body), None),
-                    answer.headers,
+                    client_response.headers,
                 ));
             }
         }
@@ -207,15 +209,15 @@ impl Exchange {
         if self.is_translated() {
             let translated = translate_response(self.form, &body, self.bill.caller.now_ms() / 1_000);
             let translated = translated.map_err(|error| self.garbled(&format!("cannot be translated: {error}")))?;
-            answer = Answer::json(answer.status, answer.headers, translated.into());
+            client_response = ClientResponse::json(client_response.status, client_response.headers, translated.into());
         }
         if self.is_pending() {
             self.bill.spent = Spent::Unreported { partial: None, output, max_output: None };
         } else if let Some(micros) = self.bill.cost_micros() {
-            answer.set_cost(micros);
+            client_response.set_cost(micros);
         }
-        answer.headers.extend(self.bill.headers(self.form, response.headers()));
-        Ok(answer)
+        client_response.headers.extend(self.bill.headers(self.form, response.headers()));
+        Ok(client_response)
     }
 
     /// Shows a response, or the data of an event, to the call's span and follower.

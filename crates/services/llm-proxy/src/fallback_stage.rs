@@ -6,10 +6,10 @@ use tollgate_llm::{
     Backoff, CallFailure, Candidate, Catalog, Failure, Operation, Resolved, ResponsePin, RetryRules, Route, order,
 };
 
-use crate::answer::{Answer, AnswerBody};
 use crate::call::Call;
 use crate::call_error::CallError;
 use crate::caller::Caller;
+use crate::client_response::{ClientResponse, ResponseBody};
 use crate::plan::Plan;
 use crate::prepared::{Prepared, operation_at};
 
@@ -63,7 +63,7 @@ impl Caller {
         plan: &Plan<'_>,
         candidates: Vec<Candidate>,
         (catalog, settings): (&Catalog, &Route),
-    ) -> Result<(Answer, String), CallError> {
+    ) -> Result<(ClientResponse, String), CallError> {
         let translated = if plan.translates { candidates.clone() } else { Vec::new() };
         let mut made = self.call_route(plan, candidates, settings).await;
         explain_failover(plan, &translated, &mut made);
@@ -91,9 +91,9 @@ impl Caller {
         plan: &Plan<'_>,
         candidates: Vec<Candidate>,
         settings: &Route,
-    ) -> Result<(Answer, String), CallError> {
-        let Caller { entropy, under_way, .. } = &**self;
-        let candidates = order(candidates, settings.strategy, || entropy.chance(), |id| under_way.of(id));
+    ) -> Result<(ClientResponse, String), CallError> {
+        let Caller { entropy, calls_in_flight, .. } = &**self;
+        let candidates = order(candidates, settings.strategy, || entropy.chance(), |id| calls_in_flight.of(id));
         let default = RetryRules::default();
         let attempts = settings.attempts.unwrap_or(default.attempts);
         let attempts = if plan.call.is_single() {
@@ -107,7 +107,7 @@ impl Caller {
         let rules = plan.history.lock().adapt(rules, candidates.len());
         let answered = self.retry(plan, candidates, Backoff::new(rules)).await;
         let has_failed = match &answered {
-            Ok((answer, _)) => answer.status >= 500,
+            Ok((response, _)) => response.status >= 500,
             // No request was sent.
             Err(CallError::Open(..)) => return answered,
             Err(error) => matches!(error.class(), CallFailure::Provider | CallFailure::Timeout),
@@ -118,11 +118,15 @@ impl Caller {
 }
 
 /// Extends the message of a provider failure with the reason why another provider could not take over.
-fn explain_failover(plan: &Plan<'_>, candidates: &[Candidate], answered: &mut Result<(Answer, String), CallError>) {
+fn explain_failover(
+    plan: &Plan<'_>,
+    candidates: &[Candidate],
+    answered: &mut Result<(ClientResponse, String), CallError>,
+) {
     let reason =
         || candidates.iter().find_map(|candidate| Prepared::of(plan.call, plan.body, candidate, plan.translates).err());
     match answered {
-        Ok((Answer { status, error: Some(error), body: AnswerBody::Whole(body), .. }, _)) => {
+        Ok((ClientResponse { status, error: Some(error), body: ResponseBody::Whole(body), .. }, _)) => {
             if let Some(reason) = reason().filter(|_| error.failure() != Failure::Request) {
                 let message = format!("{}; no failover: {reason}", error.message);
                 *body = plan.call.operation.form().error(*status, &message, reason.field()).into();

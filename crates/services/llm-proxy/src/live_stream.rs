@@ -12,10 +12,10 @@ use tokio::sync::Mutex as AsyncMutex;
 use tokio::time::Instant;
 use tollgate_llm::{AnswerSource, CallFailure, Usage, WireForm};
 
-use crate::answer::Answer;
-use crate::answer_desk::Progress;
+use crate::client_response::ClientResponse;
 use crate::millis;
-use crate::shared_answer::{MAX_SHARED_BYTES, Origin, SharedAnswer};
+use crate::response_cache::Progress;
+use crate::shared_response::{MAX_SHARED_BYTES, Origin, SharedResponse};
 use crate::sharing::Lead;
 use crate::trace::Trace;
 
@@ -69,11 +69,11 @@ struct Source {
     /// True while new readers can join.
     is_joinable: bool,
     /// The handle that publishes the response, and the response's metadata. `None` for a stream from another node.
-    lead: Option<(Lead, SharedAnswer)>,
+    lead: Option<(Lead, SharedResponse)>,
 }
 
 impl LiveStream {
-    pub(crate) fn new(events: BoxStream<'static, Read>, lead: Option<(Lead, SharedAnswer)>) -> Self {
+    pub(crate) fn new(events: BoxStream<'static, Read>, lead: Option<(Lead, SharedResponse)>) -> Self {
         let source = Source { events, begun: Instant::now(), is_joinable: true, lead };
         Self { written: Mutex::default(), source: AsyncMutex::new(source) }
     }
@@ -108,12 +108,12 @@ impl LiveStream {
             Read::Nothing => {}
             end => {
                 // On failure, dropping the lead lets a waiter take over.
-                if let (&Read::End(input, output), Some((lead, answer))) = (&end, source.lead.take()) {
-                    lead.end(Progress::Answered(SharedAnswer {
+                if let (&Read::End(input, output), Some((lead, response))) = (&end, source.lead.take()) {
+                    lead.end(Progress::Responded(SharedResponse {
                         body: written.bytes.clone().into(),
                         tokens: (input, output),
-                        made_ms: answer.made_ms.saturating_add(millis(source.begun.elapsed())),
-                        ..answer
+                        made_ms: response.made_ms.saturating_add(millis(source.begun.elapsed())),
+                        ..response
                     }));
                 }
                 written.end = Some(end);
@@ -125,7 +125,7 @@ impl LiveStream {
     }
 
     /// Builds the response for a client that follows this stream, and records the outcome in `trace`.
-    pub(crate) fn to_answer(self: &Arc<Self>, provider: String, form: WireForm, trace: Trace) -> Answer {
+    pub(crate) fn to_response(self: &Arc<Self>, provider: String, form: WireForm, trace: Trace) -> ClientResponse {
         let headers = Origin::Shared.headers(&provider);
         trace.answered_by(AnswerSource::Shared, &provider, Usage::default());
         trace.end(Some(CallFailure::Abandoned));
@@ -135,7 +135,7 @@ impl LiveStream {
             }
             _ => trace.end(Some(CallFailure::BrokenOff)),
         };
-        Answer::events(headers, self.to_body(form, on_end))
+        ClientResponse::events(headers, self.to_body(form, on_end))
     }
 
     /// Returns one client's stream, with errors in its API format. Calls `on_end` unless the client disconnects.

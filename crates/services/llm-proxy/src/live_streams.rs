@@ -7,8 +7,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
-use crate::answer_desk::ROUND;
 use crate::live_stream::{LiveStream, Read};
+use crate::response_cache::ROUND;
 
 /// How long a stream stays open for a remote node that has stopped reading.
 const PATIENCE: Duration = Duration::from_secs(10);

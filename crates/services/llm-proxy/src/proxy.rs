@@ -15,10 +15,10 @@ use tollgate_llm::{
 use tollgate_node::{Clock, Entropy};
 use tollgate_upstreams::admits;
 
-use crate::answer::{Answer, AnswerBody};
 use crate::call::{Attempts, Call, CallCost, CostLimit};
 use crate::call_error::{CallError, class_of};
 use crate::caller::Caller;
+use crate::client_response::{ClientResponse, ResponseBody};
 use crate::client_stream::bounded;
 use crate::fallback_stage::eligible;
 use crate::ledger::Ledger;
@@ -32,7 +32,7 @@ use crate::trace::Trace;
 /// The result of [`LlmProxy::call_within`].
 pub struct CallOutcome {
     /// The response, or why there is none.
-    pub answer: Result<Answer, CallError>,
+    pub response: Result<ClientResponse, CallError>,
     /// The cost to charge to the cost limit.
     pub cost: CallCost,
     /// The time until the last attempt was sent, which is mostly the wait for limits.
@@ -97,13 +97,13 @@ impl LlmProxy {
     ///
     /// # Errors
     /// Fails if the call is invalid, a limit denies it, or no provider returns a usable response.
-    pub fn call<'a>(&'a self, call: &'a Call<'a>) -> BoxFuture<'a, Result<Answer, CallError>> {
-        Box::pin(async move { self.call_and_record(call, None).await.answer })
+    pub fn call<'a>(&'a self, call: &'a Call<'a>) -> BoxFuture<'a, Result<ClientResponse, CallError>> {
+        Box::pin(async move { self.call_and_record(call, None).await.response })
     }
 
     /// Returns a provider's last transient error on this node, if it is recent.
     pub fn last_error_of(&self, provider: &str) -> Option<String> {
-        self.caller.complaints.last(provider)
+        self.caller.last_errors.last(provider)
     }
 
     /// Like [`LlmProxy::call`], but reserves every request from `cost_limit`.
@@ -125,26 +125,26 @@ impl LlmProxy {
         let trace = Trace::new(Some(Arc::clone(&self.caller.tracker)), Arc::clone(&self.caller.in_flight), record);
         let mut stopping = self.caller.stopping.subscribe();
         let answered = tokio::select! {
-            answered = self.answer(call, cost_limit, &trace) => answered,
+            answered = self.respond(call, cost_limit, &trace) => answered,
             _ = stopping.wait_for(|stopping| *stopping) => Err(CallError::Stopping),
         };
         match &answered {
             Err(error) => trace.end(Some(error.class())),
-            Ok(Answer { error: Some(error), .. }) => trace.end(Some(class_of(error.status))),
-            Ok(answer) if answer.status >= 400 => trace.end(Some(class_of(answer.status))),
-            Ok(Answer { body: AnswerBody::Whole(_), .. }) => trace.end(None),
+            Ok(ClientResponse { error: Some(error), .. }) => trace.end(Some(class_of(error.status))),
+            Ok(response) if response.status >= 400 => trace.end(Some(class_of(response.status))),
+            Ok(ClientResponse { body: ResponseBody::Whole(_), .. }) => trace.end(None),
             // A stream records its own outcome.
             Ok(_) => {}
         }
-        CallOutcome { answer: answered, cost: trace.cost(), waited: trace.waited() }
+        CallOutcome { response: answered, cost: trace.cost(), waited: trace.waited() }
     }
 
-    async fn answer(
+    async fn respond(
         &self,
         call: &Call<'_>,
         cost_limit: Option<&dyn CostLimit>,
         trace: &Trace,
-    ) -> Result<Answer, CallError> {
+    ) -> Result<ClientResponse, CallError> {
         let mut body = CallBody::parse_as(call.content_type, call.body)?;
         if let Some(spans) = &self.caller.options.spans {
             trace.set_span(spans.start(call.operation, &body, call.traceparent));
@@ -196,15 +196,15 @@ impl LlmProxy {
             trace,
         };
 
-        let answer =
+        let response =
             self.caller.with_cache(&plan, candidates, (&catalog, &settings)).await.map_err(omitted_model::explain);
-        let mut answer = if let Some(replay) = replay { replay.or(answer) } else { answer }?;
-        if let AnswerBody::Events(events) = answer.body {
+        let mut response = if let Some(replay) = replay { replay.or(response) } else { response }?;
+        if let ResponseBody::Events(events) = response.body {
             let stopping = self.caller.stopping.subscribe();
-            answer.body =
-                AnswerBody::Events(bounded(events, (deadline, stopping), call.operation.form(), trace.clone()));
+            response.body =
+                ResponseBody::Events(bounded(events, (deadline, stopping), call.operation.form(), trace.clone()));
         }
-        Ok(answer)
+        Ok(response)
     }
 
     /// Finds the route and the model of a call.

@@ -7,11 +7,11 @@ use serde::de::IgnoredAny;
 use tokio::time::timeout;
 use tollgate_llm::{Failure, ProviderError, WireForm};
 
-use crate::answer::Answer;
 use crate::call_error::{CallError, LONGEST_CLIENT_WAIT};
+use crate::client_response::ClientResponse;
 use crate::provider_client::Response;
+use crate::provider_response::{SHOULD_RETRY, passed_back, read, requested_delay};
 use crate::redaction::CallKey;
-use crate::response::{SHOULD_RETRY, passed_back, read, requested_delay};
 
 /// Maximum size of an error body, and the timeout for reading it.
 const MAX_ERROR_BYTES: usize = 1 << 20;
@@ -21,51 +21,57 @@ const ERROR_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) struct Failed {
     pub(crate) failure: Failure,
     /// The retry delay that the provider requested.
-    pub(crate) asked: Option<Duration>,
+    pub(crate) retry_after: Option<Duration>,
     /// Whether the provider asked not to retry. Another provider may still succeed.
     pub(crate) is_final: bool,
     /// The result to return to the client if the call is not retried.
-    pub(crate) told: Result<Answer, CallError>,
+    pub(crate) result: Result<ClientResponse, CallError>,
 }
 
 impl Failed {
     pub(crate) fn new(failure: Failure, error: CallError) -> Self {
-        Self { failure, asked: None, is_final: false, told: Err(error) }
+        Self { failure, retry_after: None, is_final: false, result: Err(error) }
     }
 
-    /// An attempt that the provider failed with `error`. The client would get `answer`.
-    pub(crate) fn by_provider(error: ProviderError, asked: Option<Duration>, mut answer: Answer) -> Self {
-        let asked = asked.or_else(|| error.retry_delay());
-        let should_retry = answer.header(SHOULD_RETRY).and_then(|value| value.parse::<bool>().ok());
+    /// An attempt that the provider failed with `error`. The client would get `client_response`.
+    pub(crate) fn by_provider(
+        error: ProviderError,
+        retry_after: Option<Duration>,
+        mut client_response: ClientResponse,
+    ) -> Self {
+        let retry_after = retry_after.or_else(|| error.retry_delay());
+        let should_retry = client_response.header(SHOULD_RETRY).and_then(|value| value.parse::<bool>().ok());
         let failure = match error.failure() {
             Failure::Request if should_retry == Some(true) => Failure::Passing,
             failure => failure,
         };
 
-        answer.headers.extend(asked.map(|asked| ("retry-after", asked.as_secs_f64().ceil().to_string())));
-        if asked.is_some_and(|asked| asked > LONGEST_CLIENT_WAIT) {
-            answer.headers.retain(|(name, _)| *name != SHOULD_RETRY);
-            answer.headers.push((SHOULD_RETRY, "false".to_owned()));
+        client_response
+            .headers
+            .extend(retry_after.map(|retry_after| ("retry-after", retry_after.as_secs_f64().ceil().to_string())));
+        if retry_after.is_some_and(|retry_after| retry_after > LONGEST_CLIENT_WAIT) {
+            client_response.headers.retain(|(name, _)| *name != SHOULD_RETRY);
+            client_response.headers.push((SHOULD_RETRY, "false".to_owned()));
         }
-        answer.error = Some(Box::new(error));
-        Self { failure, asked, is_final: should_retry == Some(false), told: Ok(answer) }
+        client_response.error = Some(Box::new(error));
+        Self { failure, retry_after, is_final: should_retry == Some(false), result: Ok(client_response) }
     }
 
     /// An attempt whose error arrived in a 2xx response. The client would get an error status instead.
     pub(crate) fn in_body(
         id: &str,
         form: WireForm,
-        (error, asked): (ProviderError, Option<Duration>),
+        (error, retry_after): (ProviderError, Option<Duration>),
         headers: Vec<(&'static str, String)>,
     ) -> Self {
         let status = if matches!(error.status, 400 | 402..=499) { error.status } else { 502 };
         let body = restated(id, form, status, &error);
-        Self::by_provider(error, asked, Answer::json(status, headers, body))
+        Self::by_provider(error, retry_after, ClientResponse::json(status, headers, body))
     }
 
     /// The provider's error, if it returned one.
     pub(crate) fn provider_error(&self) -> Option<&ProviderError> {
-        self.told.as_ref().ok()?.error.as_deref()
+        self.result.as_ref().ok()?.error.as_deref()
     }
 }
 
@@ -82,7 +88,7 @@ pub(crate) async fn rejection(
     if response.status().is_redirection() {
         return Failed::new(Failure::Account, CallError::Redirected(id.to_owned()));
     }
-    let asked = requested_delay(&response, now_ms);
+    let retry_after = requested_delay(&response, now_ms);
     let body = timeout(ERROR_TIMEOUT, read(&mut response, MAX_ERROR_BYTES)).await;
     let body = key.redact(body.ok().and_then(Result::ok).unwrap_or_default());
     let error = ProviderError::of_response(status, &body);
@@ -96,7 +102,7 @@ pub(crate) async fn rejection(
     // A proxy in front of the provider may use its own error format.
     let is_readable = !is_translated && serde_json::from_slice::<IgnoredAny>(&body).is_ok();
     let body = if is_readable { body } else { restated(id, form, status, &error) };
-    let failed = Failed::by_provider(error, asked, Answer::json(status, passed_back(&response), body));
+    let failed = Failed::by_provider(error, retry_after, ClientResponse::json(status, passed_back(&response), body));
 
     // A provider of the client's own format may accept what the translation got wrong.
     let is_unfit = is_translated && failed.failure == Failure::Request;

@@ -12,10 +12,10 @@ use tollgate_llm::{Catalog, EventSplitter, Provider, ProviderKind, WireForm};
 
 use crate::caller::Caller;
 use crate::provider_client::{Outbound, Response, next_chunk};
+use crate::provider_response::{MAX_RESPONSE_BYTES, ReadError, has_type, passed_back, read};
 use crate::redaction::CallKey;
 use crate::rejection::rejection;
-use crate::response::{MAX_ANSWER_BYTES, ReadError, has_type, passed_back, read};
-use crate::{Answer, AnswerBody, CallError};
+use crate::{CallError, ClientResponse, ResponseBody};
 
 /// Timeout of a lookup that Tollgate makes for its own purposes.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -54,31 +54,31 @@ pub(crate) fn hosts(catalog: &Catalog) -> Vec<Host> {
 
 impl Caller {
     /// Sends a request and returns the provider's response, with the API key redacted.
-    pub(crate) async fn relay(&self, host: &Host, outbound: Outbound<'_>) -> Result<Answer, CallError> {
+    pub(crate) async fn relay(&self, host: &Host, outbound: Outbound<'_>) -> Result<ClientResponse, CallError> {
         let Host { id, provider } = host;
         let (key, form, deadline) = (self.open_key(id, provider)?, outbound.form, Instant::now() + provider.timeout);
         let relaying = async {
             let sent = self.client.send(provider, key.as_str(), outbound).await;
             let mut response = sent.map_err(|error| CallError::Unreachable(id.clone(), error.to_string()))?;
             if !response.status().is_success() {
-                return rejection(id, form, false, &key, response, self.now_ms()).await.told;
+                return rejection(id, form, false, &key, response, self.now_ms()).await.result;
             }
             let headers = passed_back(&response);
             if has_type(&response, "text/event-stream") {
-                return Ok(Answer::events(headers, self.relay_events(response, key.clone(), deadline)));
+                return Ok(ClientResponse::events(headers, self.relay_events(response, key.clone(), deadline)));
             }
-            match read(&mut response, MAX_ANSWER_BYTES).await {
+            match read(&mut response, MAX_RESPONSE_BYTES).await {
                 Ok(body) if body.is_empty() || has_type(&response, "json") => {
-                    Ok(Answer::json(response.status().as_u16(), headers, key.redact(body)))
+                    Ok(ClientResponse::json(response.status().as_u16(), headers, key.redact(body)))
                 }
                 Ok(_) => Err(ReadError::NotJson.at(id)),
                 Err(error) => Err(error.at(id)),
             }
         };
-        let mut answer =
+        let mut client_response =
             timeout_at(deadline, Box::pin(relaying)).await.map_err(|_| CallError::Timeout(id.clone()))??;
-        answer.headers.push(("x-tollgate-provider", id.clone()));
-        Ok(answer)
+        client_response.headers.push(("x-tollgate-provider", id.clone()));
+        Ok(client_response)
     }
 
     /// Sends a `GET` with a caller's forwarded headers. Returns the body, or the status of the failure.
@@ -94,8 +94,8 @@ impl Caller {
         let outbound =
             Outbound { method: Method::GET, form, path, content_type: "application/json", headers, body: Vec::new() };
         match timeout(LOOKUP_TIMEOUT, self.relay(host, outbound)).await {
-            Ok(Ok(Answer { status: 200, body: AnswerBody::Whole(body), .. })) => Ok(body),
-            Ok(Ok(answer)) => Err(answer.status),
+            Ok(Ok(ClientResponse { status: 200, body: ResponseBody::Whole(body), .. })) => Ok(body),
+            Ok(Ok(client_response)) => Err(client_response.status),
             Ok(Err(error)) => Err(error.status()),
             Err(_) => Err(504),
         }
@@ -128,7 +128,7 @@ impl Caller {
 
 async fn next_event(response: &mut Response, splitter: &mut EventSplitter) -> Result<Option<Bytes>, &'static str> {
     let mut read_bytes = 0;
-    while read_bytes <= MAX_ANSWER_BYTES {
+    while read_bytes <= MAX_RESPONSE_BYTES {
         if let Some(event) = splitter.next_event() {
             return Ok(Some(event));
         }

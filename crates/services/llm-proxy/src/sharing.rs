@@ -19,14 +19,14 @@ use tollgate_limiter::Key;
 use tollgate_llm::{Usage, WireForm};
 use tollgate_node::{Entropy, Feature, Node, NodeId, PeerCalls, PeerMessage, PeerPart, PeerService, decode};
 
-use crate::answer::{Answer, AnswerBody};
-use crate::answer_desk::{AnswerDesk, Followed, Joined, Progress, RENEWAL, ROUND, Wishes};
+use crate::client_response::{ClientResponse, ResponseBody};
 use crate::live_stream::{LiveStream, Read};
 use crate::live_streams::LiveStreams;
 use crate::options::ProxyOptions;
-use crate::pauses::Pauses;
 use crate::program_table::{ProgramFilter, ProgramTable};
-use crate::shared_answer::{MAX_SHARED_BYTES, Origin, SharedAnswer};
+use crate::response_cache::{Followed, JoinOptions, Joined, Progress, RENEWAL, ROUND, ResponseCache};
+use crate::retry_delays::RetryDelays;
+use crate::shared_response::{MAX_SHARED_BYTES, Origin, SharedResponse};
 use crate::trace::Trace;
 
 /// Timeout and maximum attempts for sending a progress message to a cache key's owner.
@@ -44,8 +44,8 @@ const PAUSE: Duration = Duration::from_millis(100);
 const MAX_PAUSE: Duration = Duration::from_secs(4);
 
 #[derive(Debug, Deserialize, Serialize)]
-enum Question {
-    Join(u128, Wishes),
+enum PeerRequest {
+    Join(u128, JoinOptions),
     Note(u128, u64, Progress),
     /// Renews these calls, by cache key and number. An empty list announces a node start, in a form that all versions
     /// read.
@@ -60,7 +60,7 @@ enum Question {
     Held(Key),
 }
 
-impl Question {
+impl PeerRequest {
     /// Returns the feature that the receiver needs, or `None` if every release can decode the question.
     fn feature(&self) -> Option<Feature> {
         match self {
@@ -83,14 +83,14 @@ enum Reply {
 /// This node's part in cluster-wide deduplication and caching.
 pub(crate) struct Sharing {
     node: Arc<Node>,
-    calls: Arc<PeerCalls<Question, Reply>>,
-    desk: Arc<AnswerDesk>,
+    calls: Arc<PeerCalls<PeerRequest, Reply>>,
+    cache: Arc<ResponseCache>,
     /// The owner node of each shared call that this node makes, by cache key and call number.
     leading: Mutex<BTreeMap<(u128, u64), NodeId>>,
     /// Number of start announcements received from each peer.
     starts: Mutex<BTreeMap<NodeId, u64>>,
     live: Arc<LiveStreams>,
-    pauses: Arc<Pauses>,
+    retry_delays: Arc<RetryDelays>,
     /// The reports that this node received, which peers can read.
     pub(crate) programs: Arc<Mutex<ProgramTable>>,
 }
@@ -100,7 +100,7 @@ pub(crate) struct Lead {
     sharing: Arc<Sharing>,
     identity: u128,
     owner: NodeId,
-    /// See [`Wishes::call`].
+    /// See [`JoinOptions::call`].
     call: u64,
     /// The call number that the owner assigned. `None` once the outcome is reported.
     number: Option<u64>,
@@ -109,7 +109,7 @@ pub(crate) struct Lead {
 /// A call's role in deduplication.
 pub(crate) enum Part {
     /// It reuses the response to an identical call.
-    Answered(SharedAnswer, Origin),
+    Responded(SharedResponse, Origin),
     /// It follows an identical call's stream from this provider.
     Follows(Arc<LiveStream>, String),
     /// It calls the provider and shares the response.
@@ -125,11 +125,11 @@ impl Sharing {
         let sharing = Arc::new(Self {
             node,
             calls,
-            desk: Arc::new(AnswerDesk::new(options.cache, options.deduplication)),
+            cache: Arc::new(ResponseCache::new(options.cache, options.deduplication)),
             leading: Mutex::default(),
             starts: Mutex::default(),
             live: Arc::default(),
-            pauses: Arc::default(),
+            retry_delays: Arc::default(),
             programs: Arc::default(),
         });
 
@@ -138,7 +138,7 @@ impl Sharing {
 
         // A restart can be faster than failure detection. Announce it before the first call, so that peers drop only
         // old calls.
-        let started = PeerMessage::<Question, Reply>::Ask(0, Box::new(Question::Renew(Vec::new())));
+        let started = PeerMessage::<PeerRequest, Reply>::Ask(0, Box::new(PeerRequest::Renew(Vec::new())));
         for other in sharing.node.cluster_status().nodes.iter().filter(|other| other.id != sharing.node.number()) {
             sharing.node.tell_peer(PeerPart::Llm, other.id, &started);
         }
@@ -156,17 +156,18 @@ impl Sharing {
 
     /// Returns the remaining pause of a model.
     pub(crate) fn paused(&self, model: &str) -> Option<Duration> {
-        self.pauses.left(model)
+        self.retry_delays.left(model)
     }
 
     /// Pauses calls to a model: on this node before it returns, and on the others in the background.
     pub(crate) fn pause(self: &Arc<Self>, model: String, pause: Duration) {
-        self.pauses.begin(model.clone(), pause);
+        self.retry_delays.begin(model.clone(), pause);
         let sharing = Arc::clone(self);
         tokio::spawn(async move {
             let Self { node, calls, .. } = &*sharing;
             let others = node.alive_nodes().into_iter().filter(|other| *other != node.number());
-            let notify = |other| calls.ask(node, other, Question::Pause(model.clone(), pause), NOTE_DEADLINE, || true);
+            let notify =
+                |other| calls.ask(node, other, PeerRequest::Pause(model.clone(), pause), NOTE_DEADLINE, || true);
             join_all(others.map(notify)).await;
         });
     }
@@ -176,8 +177,8 @@ impl Sharing {
         if node == self.node.number() {
             return Some(self.programs.lock().list(filter, Instant::now()));
         }
-        let question = Question::Programs(filter.clone());
-        match self.query(node, question, PROGRAMS_DEADLINE).await {
+        let request = PeerRequest::Programs(filter.clone());
+        match self.query(node, request, PROGRAMS_DEADLINE).await {
             Some(Reply::Programs(programs)) => Some(programs),
             _ => None,
         }
@@ -187,17 +188,17 @@ impl Sharing {
     pub(crate) async fn held(&self, key: Key) -> u64 {
         let own = self.node.budget_holds().of(key);
         let peers = self.node.alive_nodes().into_iter().filter(|node| *node != self.node.number());
-        let asked: Vec<_> = peers.map(|node| self.query(node, Question::Held(key), HELD_DEADLINE)).collect();
+        let asked: Vec<_> = peers.map(|node| self.query(node, PeerRequest::Held(key), HELD_DEADLINE)).collect();
         let units = |reply| if let Some(Reply::Held(units)) = reply { units } else { 0 };
         join_all(asked).await.into_iter().map(units).fold(own, u64::saturating_add)
     }
 
     /// Reads from a peer. Returns `None` if it is too old for the question, restarts or does not respond in time.
-    async fn query(&self, node: NodeId, question: Question, timeout: Duration) -> Option<Reply> {
-        if question.feature().is_some_and(|feature| self.node.peer_lacks(node, feature)) {
+    async fn query(&self, node: NodeId, request: PeerRequest, timeout: Duration) -> Option<Reply> {
+        if request.feature().is_some_and(|feature| self.node.peer_lacks(node, feature)) {
             return None;
         }
-        self.calls.ask(&self.node, node, question, timeout, self.while_running(node)).await
+        self.calls.ask(&self.node, node, request, timeout, self.while_running(node)).await
     }
 
     fn owner(&self, identity: u128) -> NodeId {
@@ -217,7 +218,7 @@ impl Sharing {
     fn has_started(&self, node: NodeId) {
         // Cancel its join requests first, or one of them could be assigned a call.
         self.calls.forget(node);
-        self.desk.forget_calls_of(node);
+        self.cache.forget_calls_of(node);
         *self.starts.lock().entry(node).or_default() += 1;
     }
 
@@ -229,18 +230,18 @@ impl Sharing {
         }
         let renewals = by_owner.into_iter().map(|(owner, calls)| async move {
             if owner == self.node.number() {
-                calls.into_iter().for_each(|(identity, number)| self.desk.renew(identity, number));
+                calls.into_iter().for_each(|(identity, number)| self.cache.renew(identity, number));
             } else {
-                drop(self.calls.ask(&self.node, owner, Question::Renew(calls), RENEWAL, || true).await);
+                drop(self.calls.ask(&self.node, owner, PeerRequest::Renew(calls), RENEWAL, || true).await);
             }
         });
         join_all(renewals).await;
-        self.desk.sweep();
+        self.cache.sweep();
         self.live.sweep();
     }
 
     /// Determines a call's role in deduplication, waiting for an identical call until `deadline` at most.
-    pub(crate) async fn join(self: &Arc<Self>, identity: u128, wishes: Wishes, deadline: Instant) -> Part {
+    pub(crate) async fn join(self: &Arc<Self>, identity: u128, join_options: JoinOptions, deadline: Instant) -> Part {
         let (mut owner, me, mut pause) = (self.owner(identity), self.node.number(), PAUSE);
         let is_alive = |node| self.node.alive_nodes().contains(&node);
         while Instant::now() < deadline {
@@ -250,15 +251,15 @@ impl Sharing {
             }
             let left = deadline.saturating_duration_since(Instant::now());
             let joined = if owner == me {
-                tokio::time::timeout(left, self.desk.join(identity, me, wishes, is_alive)).await.ok()
+                tokio::time::timeout(left, self.cache.join(identity, me, join_options, is_alive)).await.ok()
             } else {
-                self.join_at(owner, identity, wishes, left).await
+                self.join_at(owner, identity, join_options, left).await
             };
             match joined {
-                Some(Joined::Answered(answer, origin)) => return Part::Answered(answer, origin),
+                Some(Joined::Responded(response, origin)) => return Part::Responded(response, origin),
                 Some(Joined::Lead(number)) => {
                     self.leading.lock().insert((identity, number), owner);
-                    let (sharing, call) = (Arc::clone(self), wishes.call);
+                    let (sharing, call) = (Arc::clone(self), join_options.call);
                     return Part::Leads(Lead { sharing, identity, owner, call, number: Some(number) });
                 }
                 Some(Joined::Follow(followed)) => {
@@ -285,9 +286,15 @@ impl Sharing {
     }
 
     /// Sends a join request to a remote owner. Returns `None` if the owner is alive but does not respond.
-    async fn join_at(&self, owner: NodeId, identity: u128, wishes: Wishes, left: Duration) -> Option<Joined> {
-        let (question, is_running) = (Question::Join(identity, wishes), self.while_running(owner));
-        match self.calls.ask(&self.node, owner, question, left.min(2 * ROUND), &is_running).await {
+    async fn join_at(
+        &self,
+        owner: NodeId,
+        identity: u128,
+        join_options: JoinOptions,
+        left: Duration,
+    ) -> Option<Joined> {
+        let (request, is_running) = (PeerRequest::Join(identity, join_options), self.while_running(owner));
+        match self.calls.ask(&self.node, owner, request, left.min(2 * ROUND), &is_running).await {
             Some(Reply::Joined(joined)) => Some(joined),
             _ if !is_running() => Some(Joined::Wait),
             // The call's own deadline has passed.
@@ -310,15 +317,15 @@ impl Sharing {
     /// Reads a call's stream from another node.
     fn read_from(self: &Arc<Self>, node: NodeId, call: u64) -> BoxStream<'static, Read> {
         let reads = stream::unfold((Arc::clone(self), 0), move |(sharing, place)| async move {
-            let read = sharing.read_at(node, Question::Read(call, place)).await;
+            let read = sharing.read_at(node, PeerRequest::Read(call, place)).await;
             let place = if let Read::Events(events) = &read { place + events.len() as u64 } else { place };
             Some((read, (sharing, place)))
         });
         reads.boxed()
     }
 
-    async fn read_at(&self, node: NodeId, question: Question) -> Read {
-        match self.query(node, question, 2 * ROUND).await {
+    async fn read_at(&self, node: NodeId, request: PeerRequest) -> Read {
+        match self.query(node, request, 2 * ROUND).await {
             Some(Reply::Read(read)) => read,
             // A message was lost. The retry returns the events, or reports that they are gone.
             _ if self.node.alive_nodes().contains(&node) => Read::Nothing,
@@ -334,8 +341,8 @@ impl Sharing {
     /// Sends the progress of a call to the node that owns it.
     async fn tell(&self, owner: NodeId, identity: u128, number: u64, progress: Progress) {
         for _attempt in 0..NOTE_ATTEMPTS {
-            let question = Question::Note(identity, number, progress.clone());
-            if self.calls.ask(&self.node, owner, question, NOTE_DEADLINE, || true).await.is_some() {
+            let request = PeerRequest::Note(identity, number, progress.clone());
+            if self.calls.ask(&self.node, owner, request, NOTE_DEADLINE, || true).await.is_some() {
                 return;
             }
         }
@@ -350,21 +357,30 @@ fn owner_among(nodes: impl IntoIterator<Item = NodeId>, identity: u128) -> Optio
 }
 
 impl Lead {
-    /// Shares the response with identical calls. `answer` holds everything except the body and tokens.
-    pub(crate) fn share(self, mut made: Answer, trace: Trace, (mut answer, form): (SharedAnswer, WireForm)) -> Answer {
+    /// Shares the response with identical calls. `response` holds everything except the body and tokens.
+    pub(crate) fn share(
+        self,
+        mut made: ClientResponse,
+        trace: Trace,
+        (mut response, form): (SharedResponse, WireForm),
+    ) -> ClientResponse {
         made.body = match made.body {
-            AnswerBody::Whole(body) if body.len() > MAX_SHARED_BYTES => {
+            ResponseBody::Whole(body) if body.len() > MAX_SHARED_BYTES => {
                 self.end(Progress::TooLarge);
-                AnswerBody::Whole(body)
+                ResponseBody::Whole(body)
             }
-            AnswerBody::Whole(body) => {
+            ResponseBody::Whole(body) => {
                 let Usage { input, output, .. } = trace.usage();
-                self.end(Progress::Answered(SharedAnswer { body: body.clone(), tokens: (input, output), ..answer }));
-                AnswerBody::Whole(body)
+                self.end(Progress::Responded(SharedResponse {
+                    body: body.clone(),
+                    tokens: (input, output),
+                    ..response
+                }));
+                ResponseBody::Whole(body)
             }
-            AnswerBody::Events(events) => {
-                answer.is_stream = true;
-                let (sharing, call, provider) = (Arc::clone(&self.sharing), self.call, answer.provider.clone());
+            ResponseBody::Events(events) => {
+                response.is_stream = true;
+                let (sharing, call, provider) = (Arc::clone(&self.sharing), self.call, response.provider.clone());
                 let parts = events.map(|part| part.map_or_else(Read::BrokenOff, Read::Events));
                 let end = stream::once(async move {
                     let Usage { input, output, .. } = trace.usage();
@@ -374,9 +390,9 @@ impl Lead {
                 let stream = sharing.live.find_or_add(call, || {
                     // Announce under the registry's lock, so that followers block until the stream is added.
                     self.tell(Progress::Streams(provider));
-                    LiveStream::new(events, Some((self, answer)))
+                    LiveStream::new(events, Some((self, response)))
                 });
-                AnswerBody::Events(stream.to_body(form, |_| {}))
+                ResponseBody::Events(stream.to_body(form, |_| {}))
             }
         };
         made
@@ -397,7 +413,7 @@ impl Lead {
     fn tell(&self, progress: Progress) {
         let (Some(number), identity, owner) = (self.number, self.identity, self.owner) else { return };
         if owner == self.sharing.node.number() {
-            self.sharing.desk.note(identity, number, progress);
+            self.sharing.cache.note(identity, number, progress);
         } else if let Ok(runtime) = Handle::try_current() {
             let sharing = Arc::clone(&self.sharing);
             runtime.spawn(async move { sharing.tell(owner, identity, number, progress).await });
@@ -417,37 +433,37 @@ struct PeerSharing(Weak<Sharing>);
 impl PeerService for PeerSharing {
     fn hear(&self, from: NodeId, message: &[u8]) {
         let Some(sharing) = self.0.upgrade() else { return };
-        let (number, question) = match decode(message) {
-            Ok(PeerMessage::<Question, Reply>::Ask(number, question)) => (number, *question),
+        let (number, request) = match decode(message) {
+            Ok(PeerMessage::<PeerRequest, Reply>::Ask(number, request)) => (number, *request),
             Ok(PeerMessage::Answer(number, reply)) => return sharing.calls.answered(from, number, *reply),
             Ok(PeerMessage::Leave(number)) => return sharing.calls.left(from, number),
             Err(error) => return tracing::warn!(from, %error, "failed to decode LLM proxy peer message"),
         };
-        if matches!(&question, Question::Renew(calls) if calls.is_empty()) {
+        if matches!(&request, PeerRequest::Renew(calls) if calls.is_empty()) {
             return sharing.has_started(from);
         }
-        let (node, desk) = (Arc::clone(&sharing.node), Arc::clone(&sharing.desk));
-        let (live, pauses) = (Arc::clone(&sharing.live), Arc::clone(&sharing.pauses));
+        let (node, cache) = (Arc::clone(&sharing.node), Arc::clone(&sharing.cache));
+        let (live, retry_delays) = (Arc::clone(&sharing.live), Arc::clone(&sharing.retry_delays));
         let programs = Arc::clone(&sharing.programs);
         sharing.calls.answer(&sharing.node, (from, number), async move {
-            match question {
-                Question::Join(identity, wishes) => {
+            match request {
+                PeerRequest::Join(identity, join_options) => {
                     let is_alive = |other| node.alive_nodes().contains(&other);
-                    Reply::Joined(desk.join(identity, from, wishes, is_alive).await)
+                    Reply::Joined(cache.join(identity, from, join_options, is_alive).await)
                 }
-                Question::Note(identity, number, progress) => {
-                    desk.note(identity, number, progress);
+                PeerRequest::Note(identity, number, progress) => {
+                    cache.note(identity, number, progress);
                     Reply::Noted
                 }
-                Question::Read(call, place) => Reply::Read(live.read(call, place).await),
-                Question::Pause(model, pause) => {
-                    pauses.begin(model, pause);
+                PeerRequest::Read(call, place) => Reply::Read(live.read(call, place).await),
+                PeerRequest::Pause(model, pause) => {
+                    retry_delays.begin(model, pause);
                     Reply::Noted
                 }
-                Question::Programs(filter) => Reply::Programs(programs.lock().list(&filter, Instant::now())),
-                Question::Held(key) => Reply::Held(node.budget_holds().of(key)),
-                Question::Renew(calls) => {
-                    calls.into_iter().for_each(|(identity, number)| desk.renew(identity, number));
+                PeerRequest::Programs(filter) => Reply::Programs(programs.lock().list(&filter, Instant::now())),
+                PeerRequest::Held(key) => Reply::Held(node.budget_holds().of(key)),
+                PeerRequest::Renew(calls) => {
+                    calls.into_iter().for_each(|(identity, number)| cache.renew(identity, number));
                     Reply::Noted
                 }
             }

@@ -15,7 +15,7 @@ use crate::follower::{MAX_POLL_INTERVAL, MIN_POLL_INTERVAL, Snapshot};
 use crate::pinning::{is_path_segment, not_found};
 use crate::provider_client::Outbound;
 use crate::relay::{Host, host, hosts};
-use crate::{Answer, AnswerBody, Call, CallError, LlmProxy};
+use crate::{Call, CallError, ClientResponse, LlmProxy, ResponseBody};
 
 /// A request for a stored response or conversation, or to create a conversation.
 #[derive(Debug)]
@@ -39,7 +39,7 @@ impl LlmProxy {
         &'a self,
         call: &'a Call<'a>,
         request: &'a StoredRequest<'a>,
-    ) -> BoxFuture<'a, Result<Answer, CallError>> {
+    ) -> BoxFuture<'a, Result<ClientResponse, CallError>> {
         Box::pin(async move {
             if !request.segments.iter().all(|segment| is_path_segment(segment)) {
                 let message = "an ID must start with a letter or digit, and consist of those and `_-.:=+`".to_owned();
@@ -73,7 +73,12 @@ impl LlmProxy {
 }
 
 impl Caller {
-    async fn forward(&self, call: &Call<'_>, request: &StoredRequest<'_>, host: &Host) -> Result<Answer, CallError> {
+    async fn forward(
+        &self,
+        call: &Call<'_>,
+        request: &StoredRequest<'_>,
+        host: &Host,
+    ) -> Result<ClientResponse, CallError> {
         let separator = if request.query.is_empty() { "" } else { "?" };
         let outbound = Outbound {
             method: request.method.clone(),
@@ -92,22 +97,22 @@ impl Caller {
         call: &Call<'_>,
         request: &StoredRequest<'_>,
         hosts: Vec<Host>,
-    ) -> Result<Answer, CallError> {
+    ) -> Result<ClientResponse, CallError> {
         for host in hosts {
-            let answer = self.forward(call, request, &host).await?;
-            if matches!(answer.status, 404 | 405 | 501) && request.provider.is_none() {
+            let response = self.forward(call, request, &host).await?;
+            if matches!(response.status, 404 | 405 | 501) && request.provider.is_none() {
                 continue;
             }
-            let created: Value = match &answer.body {
-                AnswerBody::Whole(body) if answer.status < 300 => serde_json::from_slice(body).unwrap_or_default(),
-                AnswerBody::Whole(_) | AnswerBody::Events(_) => Value::Null,
+            let created: Value = match &response.body {
+                ResponseBody::Whole(body) if response.status < 300 => serde_json::from_slice(body).unwrap_or_default(),
+                ResponseBody::Whole(_) | ResponseBody::Events(_) => Value::Null,
             };
             if let Some(id) = created["id"].as_str() {
                 let (route, owner) = (host.id.clone(), call.response_owner.clone());
                 let pin = ResponsePin { provider: host.id, route, model: String::new(), owner, tokens: None };
                 self.ledger.pin(id, pin).await;
             }
-            return Ok(answer);
+            return Ok(response);
         }
         Err(no_host("no provider serves the Conversations API"))
     }

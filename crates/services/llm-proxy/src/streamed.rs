@@ -12,13 +12,13 @@ use tollgate_llm::{
     Untranslatable, Usage, event_data,
 };
 
-use crate::answer::Answer;
 use crate::bill::Spent;
 use crate::call_error::{CallError, class_of};
+use crate::client_response::ClientResponse;
 use crate::exchange::Exchange;
 use crate::provider_client::{Response, next_chunk};
+use crate::provider_response::{passed_back, requested_delay};
 use crate::rejection::Failed;
-use crate::response::{passed_back, requested_delay};
 
 /// The events before the first output are withheld up to this time and size. A provider can still reject the call
 /// after them, and failover is possible only while the client has seen nothing.
@@ -74,7 +74,7 @@ impl Streamed {
     }
 
     /// Reads up to the first output, and returns the client's stream.
-    pub(crate) async fn begin(mut self) -> Result<Answer, Failed> {
+    pub(crate) async fn begin(mut self) -> Result<ClientResponse, Failed> {
         let mut release = None;
         while self.meter.phase() < StreamPhase::Generating
             && self.output.len() < MAX_PREAMBLE_BYTES
@@ -102,17 +102,21 @@ impl Streamed {
             let events = relay.0.as_mut()?.next().await?;
             Some((events, relay))
         });
-        Ok(Answer::events(headers, events.boxed()))
+        Ok(ClientResponse::events(headers, events.boxed()))
     }
 
     /// Fails an attempt whose stream reported an error before any output.
     fn failed(self, error: ProviderError, headers: Vec<(&'static str, String)>) -> Failed {
         // An error status lets the client's SDK retry a transient failure. Other errors are forwarded unchanged.
         if self.translator.is_some() || !matches!(error.failure(), Failure::Request | Failure::Unfit) {
-            let asked = requested_delay(&self.response, self.exchange.bill.caller.now_ms());
-            return Failed::in_body(&self.exchange.candidate.id, self.exchange.form, (error, asked), headers);
+            let retry_after = requested_delay(&self.response, self.exchange.bill.caller.now_ms());
+            return Failed::in_body(&self.exchange.candidate.id, self.exchange.form, (error, retry_after), headers);
         }
-        Failed::by_provider(error, None, Answer::events(headers, stream::iter([Err(self.output.into())]).boxed()))
+        Failed::by_provider(
+            error,
+            None,
+            ClientResponse::events(headers, stream::iter([Err(self.output.into())]).boxed()),
+        )
     }
 
     /// Returns the next events for the client. Events that end with an error are an `Err`, so that nothing caches them.

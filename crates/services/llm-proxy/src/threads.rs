@@ -4,9 +4,9 @@ use serde::Deserialize;
 use serde_json::json;
 use tollgate_llm::{CallBody, Candidate, Failure, Operation, ResponsePin};
 
-use crate::answer::Answer;
 use crate::bill::{Bill, Spent};
 use crate::call_error::CallError;
+use crate::client_response::ClientResponse;
 use crate::plan::Plan;
 
 /// Pins a message of a thread to its provider.
@@ -68,9 +68,11 @@ pub(crate) struct Replay {
 
 impl Replay {
     /// Replaces the failure of a thread's later turn by the error on which the SDKs replay it, if that can help.
-    pub(crate) fn or(self, result: Result<Answer, CallError>) -> Result<Answer, CallError> {
+    pub(crate) fn or(self, result: Result<ClientResponse, CallError>) -> Result<ClientResponse, CallError> {
         let cause = match &result {
-            Ok(Answer { error: Some(error), .. }) if self.adds_providers && error.failure() != Failure::Request => {
+            Ok(ClientResponse { error: Some(error), .. })
+                if self.adds_providers && error.failure() != Failure::Request =>
+            {
                 error.message.clone()
             }
             Err(error @ CallError::Untranslatable(..)) if error.field() == Some("thread") => error.to_string(),
@@ -85,8 +87,8 @@ impl Replay {
 }
 
 /// Returns Anthropic's response for a thread that it does not have.
-pub(crate) fn not_found(cause: &str) -> Answer {
+pub(crate) fn not_found(cause: &str) -> ClientResponse {
     let message = format!("cannot continue the thread, so send the whole conversation: {cause}");
     let error = json!({"type": "not_found_error", "message": message, "details": {"error_code": "thread_not_found"}});
-    Answer::json(404, Vec::new(), json!({"type": "error", "error": error}).to_string().into())
+    ClientResponse::json(404, Vec::new(), json!({"type": "error", "error": error}).to_string().into())
 }

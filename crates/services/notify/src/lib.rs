@@ -13,7 +13,7 @@
 //! configured secrets, even if a receiver echoes one.
 
 mod alertmanager;
-mod batch_news;
+mod completion_webhook;
 mod condition;
 mod context;
 mod email;
@@ -40,7 +40,7 @@ use tokio::time::{Instant, timeout};
 use tollgate_alerts::{Alerts, Attempt, Content, Delivery, Message, Named, RetryLater};
 
 use self::alertmanager::Alertmanager;
-pub use self::batch_news::{BatchNews, BatchNotifier, NewsOutcome, WebhookSecret};
+pub use self::completion_webhook::{BatchNotifier, WebhookOutcome, WebhookRequest, WebhookSecret};
 use self::email::Email;
 use self::pagerduty::PagerDuty;
 use self::redactor::Redactor;

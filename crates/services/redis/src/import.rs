@@ -16,8 +16,8 @@ use tollgate_node::{Clock, Node};
 use crate::checkpoints;
 use crate::commands;
 use crate::connection::{Connection, has_moved, is_of_server};
+use crate::legacy_keys::{self, BucketKey, KeyPattern, was_written_lately, window_s};
 use crate::link::first_that_answers;
-use crate::older::{self, BucketKey, KeyPattern, was_written_lately, window_s};
 use crate::reader::{Charge, charge_bucket};
 use crate::schema::{Subject, now_us};
 use crate::seconds::Seconds;
@@ -221,7 +221,7 @@ impl Importer {
             for subject in some {
                 commands.cmd("PTTL").arg(subject.requests_key());
                 commands::count(&mut commands, subject, until_us);
-                for off in older::off(until_us) {
+                for off in legacy_keys::clock_offsets(until_us) {
                     commands.cmd("ZCOUNT").arg(subject.requests_key()).arg(format!("({}", off.from)).arg(off.until);
                 }
             }
@@ -233,7 +233,7 @@ impl Importer {
                 key.problem = read::<u64>(&seconds[0])?.err();
                 let mut seconds = Seconds::of_counts(seconds, until_us);
                 let ttl_ms = read::<i64>(&answers[0])?.unwrap_or(-1);
-                for (off, count) in older::off(until_us).zip(off) {
+                for (off, count) in legacy_keys::clock_offsets(until_us).zip(off) {
                     let count = read::<u64>(count)?.unwrap_or(0);
                     if count > 0 && (off.minutes >= 0 || was_written_lately(ttl_ms)) {
                         key.requests_off += count;

@@ -15,6 +15,7 @@ pub mod analytics;
 mod cached;
 mod client_addresses;
 mod cluster;
+mod components;
 mod denials;
 mod history;
 mod jobs;
@@ -22,7 +23,6 @@ mod key_counts;
 mod llm;
 mod metrics_actor;
 mod names;
-mod parts;
 mod pending_batches;
 mod process;
 mod protocols;
@@ -47,13 +47,13 @@ use std::time::Duration;
 use alerts::AlertMetrics;
 use arc_swap::ArcSwap;
 use cluster::ClusterMetrics;
+use components::Components;
 use denials::Denials;
 use jobs::JobMetrics;
 use key_counts::KeyCounts;
 use llm::LlmMetrics;
 use metrics::{Counter, Gauge};
 use parking_lot::{Mutex, MutexGuard};
-use parts::Parts;
 use provider_limits::ProviderLimits;
 use recorder::Recorder;
 use registry::MetricRegistry;
@@ -72,12 +72,12 @@ use tollgate_node::{AcquireError, Event, Events, Request, Verdict, VerdictView};
 pub use alerts::ReceiverKind;
 pub use cached::Cached;
 pub use client_addresses::ClientAddresses;
+pub use components::BatchOutcome;
+pub use components::ComponentsStatus;
 pub use history::{History, Rolling, Timeline, Window};
 pub use jobs::{JobEvent, JobLoad, JobOutcome};
 pub use llm::{LlmCall, LlmTotals};
 pub use metrics_actor::MetricsActor;
-pub use parts::BatchOutcome;
-pub use parts::PartsStatus;
 pub use protocols::{ConnectionMetrics, Front, FrontError, OpenConnection, ProtocolMetrics};
 pub use rls::{RlsCalls, RuleHits, RuleMetrics, TimedCall};
 pub use stream::Samples;
@@ -101,7 +101,7 @@ pub struct Telemetry {
     audit_file_error: Mutex<Option<String>>,
     gauges: Gauges,
     cluster: ClusterMetrics,
-    parts: Parts,
+    components: Components,
     alerts: AlertMetrics,
     llm: LlmMetrics,
     jobs: JobMetrics,
@@ -126,7 +126,7 @@ struct Outcomes {
 }
 
 /// Gauge values that the caller supplies at each scrape.
-pub struct Figures {
+pub struct ScrapedGauges {
     /// Buckets in memory.
     pub buckets: u64,
     /// Estimated memory use of the buckets, in bytes.
@@ -172,7 +172,7 @@ impl Telemetry {
             audit_file_error: Mutex::default(),
             gauges: Gauges::new(&registry),
             cluster: ClusterMetrics::new(&registry),
-            parts: Parts::new(&registry, legacy_names),
+            components: Components::new(&registry, legacy_names),
             alerts: AlertMetrics::new(&registry),
             llm: LlmMetrics::default(),
             jobs: JobMetrics::default(),
@@ -331,8 +331,8 @@ impl Telemetry {
     }
 
     /// Returns the status of the node's components.
-    pub fn parts(&self) -> PartsStatus {
-        self.parts.status()
+    pub fn components(&self) -> ComponentsStatus {
+        self.components.status()
     }
 
     /// Returns why `audit.file` cannot be written, if that is so.
@@ -351,8 +351,8 @@ impl Telemetry {
     }
 
     /// Renders all metrics in the Prometheus text format.
-    pub fn render(&self, figures: &Figures) -> String {
-        self.gauges.show(figures);
+    pub fn render(&self, scraped: &ScrapedGauges) -> String {
+        self.gauges.show(scraped);
         let series = self.series.load();
         series.publish();
         self.protocols.publish();
@@ -380,70 +380,70 @@ impl Telemetry {
 impl Telemetry {
     /// Records a batch with `size` granted items. `utilization` is the fraction of items granted, 0 to 1.
     pub fn batch(&self, outcome: BatchOutcome, size: u64, utilization: f64) {
-        self.parts.batch(outcome, size, utilization);
+        self.components.batch(outcome, size, utilization);
         self.timeline.count_untimed(1, size > 0);
     }
 
     /// Records the item outcomes of a reported call, which counts as a batch in place of its grant.
     pub fn batch_reported(&self, succeeded: u64, failed: u64, throttled: u64) {
-        self.parts.batch_reported(BatchItems { succeeded, failed }, throttled);
+        self.components.batch_reported(BatchItems { succeeded, failed }, throttled);
     }
 
     /// Counts a batch by its grant, because its caller will report no outcome.
     pub fn batch_released(&self, items: u64) {
-        if let Some(outcome) = self.parts.match_report(items) {
-            self.parts.count_batch(outcome);
+        if let Some(outcome) = self.components.match_report(items) {
+            self.components.count_batch(outcome);
         }
     }
 
     /// Excludes a call that retried `items` items to isolate a bad one from the batch counts.
     pub fn batch_isolated(&self, items: u64) {
-        self.parts.match_report(items);
+        self.components.match_report(items);
     }
 
     /// Sets the length and capacity of the fullest decision queue. A fuller lane queue takes precedence.
     pub fn queue(&self, length: u64, limit: u64) {
-        self.parts.queue(length, limit);
+        self.components.queue(length, limit);
     }
 
     /// Sets the length and capacity of the fullest lane queue.
     pub fn lane_queue(&self, length: u64, limit: u64) {
-        self.parts.lane_queue(length, limit);
+        self.components.lane_queue(length, limit);
     }
 
     /// Sets the worst state among this node's circuit breakers, and their total trips since startup.
     pub fn breakers(&self, worst: BreakerState, trips: u64) {
-        self.parts.breakers(worst, trips);
+        self.components.breakers(worst, trips);
     }
 
     /// Sets the operating mode.
     pub fn mode(&self, mode: Mode) {
-        self.parts.mode(mode);
+        self.components.mode(mode);
     }
 
     /// Sets whether the `on_unavailable` fallback is active.
     pub fn fallback(&self, is_active: bool) {
-        self.parts.fallback(is_active);
+        self.components.fallback(is_active);
     }
 
     /// Records the latency of a successful Redis operation.
     pub fn redis_answered(&self, latency: Duration) {
-        self.parts.redis_answered(latency);
+        self.components.redis_answered(latency);
     }
 
     /// Counts a failed Redis operation.
     pub fn redis_failed(&self) {
-        self.parts.redis_failed();
+        self.components.redis_failed();
     }
 
     /// Counts admitted units that were dropped before reaching Redis.
     pub fn redis_dropped(&self, units: u64) {
-        self.parts.redis_dropped(units);
+        self.components.redis_dropped(units);
     }
 
     /// Sets whether Redis is reachable. Samples omit Redis until this or a latency is first reported.
     pub fn redis_available(&self, is_available: bool) {
-        self.parts.redis_available(is_available);
+        self.components.redis_available(is_available);
     }
 
     /// Counts a call to an AI provider.
@@ -565,14 +565,14 @@ impl Gauges {
         }
     }
 
-    fn show(&self, figures: &Figures) {
-        self.buckets.set(figures.buckets as f64);
-        self.bucket_bytes.set(figures.bucket_bytes as f64);
-        self.no_room.set(f64::from(figures.is_full));
-        self.limits.set(figures.limits as f64);
-        self.shards_led.set(figures.shards_led as f64);
-        self.store_healthy.set(f64::from(u8::from(figures.store_healthy)));
-        self.last_backup.set((figures.last_backup_ms.unwrap_or(0) / 1_000) as f64);
+    fn show(&self, scraped: &ScrapedGauges) {
+        self.buckets.set(scraped.buckets as f64);
+        self.bucket_bytes.set(scraped.bucket_bytes as f64);
+        self.no_room.set(f64::from(scraped.is_full));
+        self.limits.set(scraped.limits as f64);
+        self.shards_led.set(scraped.shards_led as f64);
+        self.store_healthy.set(f64::from(u8::from(scraped.store_healthy)));
+        self.last_backup.set((scraped.last_backup_ms.unwrap_or(0) / 1_000) as f64);
     }
 }
 

@@ -143,27 +143,29 @@ impl Sampler {
         });
 
         let denied = telemetry.denials.take();
-        telemetry.parts.count_unreported_batches();
-        let parts = telemetry.parts.status();
+        telemetry.components.count_unreported_batches();
+        let components = telemetry.components.status();
 
         // Convert the total to the change since the last sample.
-        let trips = parts.breaker_trips.saturating_sub(std::mem::replace(&mut self.breaker_trips, parts.breaker_trips));
+        let trips = components
+            .breaker_trips
+            .saturating_sub(std::mem::replace(&mut self.breaker_trips, components.breaker_trips));
         Sample {
             requests,
             endpoints,
             denials: denied.limits,
             denied_keys: denied.keys,
-            batches: self.batches(parts.batches),
-            queue: parts.queue.utilization(),
+            batches: self.batches(components.batches),
+            queue: components.queue.utilization(),
             circuit_trips: trips,
-            redis: parts.redis,
+            redis: components.redis,
             disk: now.disk,
             leaderless: self.leaderless(now),
-            mode: parts.mode as u8,
+            mode: components.mode as u8,
             slow_models: telemetry.llm.slow(),
             job_queues: telemetry.jobs.take(),
             processor: now.processor.share_since(std::mem::replace(&mut self.processor, now.processor)),
-            batch_items: telemetry.parts.take_batch_items(),
+            batch_items: telemetry.components.take_batch_items(),
             key_spikes: None,
             proxy_rejections: telemetry.protocols.take_proxy_rejections(),
         }

@@ -7,7 +7,7 @@ use tollgate_node::LimitVerdict;
 use super::*;
 use tollgate_config::limit_from_tier;
 
-const FIGURES: Figures = Figures {
+const GAUGES: ScrapedGauges = ScrapedGauges {
     buckets: 1,
     bucket_bytes: 60,
     is_full: false,
@@ -78,7 +78,7 @@ fn check(text: &str, lines: &[&str]) {
 fn what_is_known_is_there_from_the_start_with_0() {
     let telemetry = Telemetry::new(true);
     telemetry.know(&sample_limits());
-    let text = telemetry.render(&FIGURES);
+    let text = telemetry.render(&GAUGES);
     check(
         &text,
         &[
@@ -107,12 +107,12 @@ fn a_tier_that_needs_escaping_has_its_own_series() {
     let telemetry = Telemetry::new(false);
     telemetry.know(&limits([limit("odd", "tier", &[r#"g"2\"#], false)]));
     decide(&telemetry, "search", r#"g"2\"#, &verdict(&[("odd", false, false)]));
-    check(&telemetry.render(&FIGURES), &[r#"tollgate_breaches_total{tier="g\"2\\"} 1"#]);
+    check(&telemetry.render(&GAUGES), &[r#"tollgate_breaches_total{tier="g\"2\\"} 1"#]);
 }
 
 #[test]
 fn every_alert_threshold_is_a_bound() {
-    let text = Telemetry::new(true).render(&FIGURES);
+    let text = Telemetry::new(true).render(&GAUGES);
     for bound in ["0.000025", "0.1", "0.5", "1"] {
         check(&text, &[&format!("tollgate_decision_seconds_bucket{{le=\"{bound}\"}} 0")]);
     }
@@ -123,7 +123,7 @@ fn the_older_names_can_be_left_out() {
     let telemetry = Telemetry::new(false);
     telemetry.know(&sample_limits());
     decide(&telemetry, "search", "pro", &verdict(&[]));
-    let text = telemetry.render(&FIGURES);
+    let text = telemetry.render(&GAUGES);
     assert!(!text.contains("rate_limiter_") && !text.contains("redis_operation"), "{text}");
     check(&text, &[r#"tollgate_requests_total{outcome="allowed"} 1"#]);
 }
@@ -138,7 +138,7 @@ fn a_decision_is_counted_wherever_it_belongs() {
     telemetry.refused("search", &AcquireError::NoRoom);
     telemetry.invalid();
     check(
-        &telemetry.render(&FIGURES),
+        &telemetry.render(&GAUGES),
         &[
             r#"rate_limiter_tokens_consumed{tier="pro"} 3"#,
             r#"rate_limiter_breaches{tier="other"} 1"#,
@@ -173,7 +173,7 @@ fn a_label_has_200_values_at_most_and_says_how_many_it_lacks() {
     all.put(named(100..300));
     telemetry.know(&all);
     telemetry.know(&all);
-    let text = telemetry.render(&FIGURES);
+    let text = telemetry.render(&GAUGES);
     check(
         &text,
         &[
@@ -190,7 +190,7 @@ fn a_label_has_200_values_at_most_and_says_how_many_it_lacks() {
 fn no_request_adds_a_series() {
     let telemetry = Telemetry::new(true);
     telemetry.know(&sample_limits());
-    let series = |telemetry: &Telemetry| telemetry.render(&FIGURES).lines().count();
+    let series = |telemetry: &Telemetry| telemetry.render(&GAUGES).lines().count();
     let before = series(&telemetry);
     for number in 0..10_000 {
         let text = format!("x{number}");
@@ -203,17 +203,17 @@ fn no_request_adds_a_series() {
 fn a_subscriber_is_served_by_what_it_loses_from_the_start() {
     let telemetry = Telemetry::new(true);
     drop(telemetry.subscribe("alerts"));
-    check(&telemetry.render(&FIGURES), &[r#"tollgate_samples_dropped_total{subscriber="alerts"} 0"#]);
+    check(&telemetry.render(&GAUGES), &[r#"tollgate_samples_dropped_total{subscriber="alerts"} 0"#]);
 }
 
 #[test]
 fn a_provider_limit_that_is_no_longer_measured_has_no_series() {
     let telemetry = Telemetry::new(true);
     telemetry.provider_limits.show(vec![(LimitName::of_provider("p", "rpm").expect("a valid name"), 0.5)]);
-    check(&telemetry.render(&FIGURES), &[r#"tollgate_provider_limit_utilization{provider="p",limit="rpm"} 0.5"#]);
+    check(&telemetry.render(&GAUGES), &[r#"tollgate_provider_limit_utilization{provider="p",limit="rpm"} 0.5"#]);
 
     telemetry.provider_limits.show(Vec::new());
-    assert!(!telemetry.render(&FIGURES).contains("tollgate_provider_limit_utilization"));
+    assert!(!telemetry.render(&GAUGES).contains("tollgate_provider_limit_utilization"));
 }
 
 #[test]
@@ -224,7 +224,7 @@ fn durations_are_exported_in_seconds() {
     telemetry.job_event("q", JobEvent::AttemptEnded(100));
     telemetry.job_event("q", JobEvent::MessageEnded(86_400_000));
     check(
-        &telemetry.render(&FIGURES),
+        &telemetry.render(&GAUGES),
         &[
             r#"tollgate_commit_seconds_bucket{le="0.000025"} 0"#,
             r#"tollgate_commit_seconds_bucket{le="0.00005"} 1"#,
@@ -363,7 +363,7 @@ async fn all_metrics() -> String {
     record_services(&telemetry).await;
     let _connection = record_protocols(&telemetry);
 
-    telemetry.render(&Figures { is_full: true, last_backup_ms: Some(1_000), ..FIGURES })
+    telemetry.render(&ScrapedGauges { is_full: true, last_backup_ms: Some(1_000), ..GAUGES })
 }
 
 /// `tests/architecture/metrics.rs` checks that the server calls these recorders.

@@ -37,7 +37,7 @@ impl BatchActor {
                     self.modes.look_after();
                 }
                 () = sleep(TURNS_EVERY), if is_any_waiting => {}
-                () = decider.turns.changed() => {}
+                () = decider.queues.changed() => {}
             }
             is_any_waiting = decider.table.give_turns();
         }

@@ -9,15 +9,15 @@ use tollgate_node::Node;
 
 use crate::ID_PREFIX;
 use crate::breakers::Breakers;
+use crate::items::{ItemObserver, Items, Pass};
 use crate::lane::BatchId;
+use crate::lane_queues::{LaneQueues, Turn, TurnRequest};
 use crate::modes::Modes;
 use crate::penalties::{LaneUser, Penalties};
 use crate::request::{
     BatchError, BatchGrant, BatchRequest, CallReport, Hold, LaneName, LaneStatus, ReportError, user_of,
 };
 use crate::table::{LaneTable, OwnLane, key_of};
-use crate::taking::{ItemObserver, Items, Pass};
-use crate::turns::{Turn, TurnRequest, Turns};
 
 /// The label that selects a request's queue weight.
 const TIER: &str = "tier";
@@ -28,7 +28,7 @@ const EMERGENCY_SIZE: u32 = 10;
 /// Decides for the lanes whose shards this node leads.
 pub(crate) struct Decider {
     pub(crate) table: Arc<LaneTable>,
-    pub(crate) turns: Turns,
+    pub(crate) queues: LaneQueues,
     pub(crate) penalties: Option<Arc<Penalties>>,
     pub(crate) observer: OnceLock<ItemObserver>,
     breakers: Breakers,
@@ -46,7 +46,7 @@ impl Decider {
         Self {
             observer: OnceLock::new(),
             penalties: Penalties::start(&table),
-            turns: Turns::new(Arc::clone(&table)),
+            queues: LaneQueues::new(Arc::clone(&table)),
             breakers: Breakers::new(Arc::clone(&table)),
             table,
             modes,
@@ -119,10 +119,10 @@ impl Decider {
         let mut decided = Decided { pass: Pass::default(), kind: CallKind::Usual };
         let mut denied: Option<(Turn<'_>, Duration)> = None;
         for _attempt in 0..attempts(self.table.node.mode(), request.attempts) {
-            let turn = match self.turns.wait(for_turn, items.left(), denied.take()).await {
+            let turn = match self.queues.wait(for_turn, items.left(), denied.take()).await {
                 Ok(Some(turn)) => turn,
                 Ok(None) => {
-                    let retry_after = Some(self.turns.retry_after(lane));
+                    let retry_after = Some(self.queues.retry_after(lane));
                     let queued = Pass { hold: Some(Hold::Queued), retry_after };
                     decided.pass.hold.is_none().then(|| decided.pass = queued);
                     break;

@@ -13,8 +13,10 @@ mod breaker_eviction;
 mod breakers;
 mod decider;
 mod goodput;
+mod items;
 mod lane;
 mod lane_map;
+mod lane_queues;
 mod modes;
 mod owner_permits;
 mod peers;
@@ -22,9 +24,7 @@ mod penalties;
 mod request;
 mod request_guard;
 mod table;
-mod taking;
 mod tenant;
-mod turns;
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -38,16 +38,16 @@ use crate::decider::Decider;
 use crate::lane::{BatchId, REPORT_WITHIN};
 use crate::modes::Modes;
 use crate::owner_permits::OwnerPermits;
-use crate::peers::{Message, PeerCalls, Question, Reply};
+use crate::peers::{Message, PeerCalls, PeerRequest, Reply};
 use crate::table::{LaneTable, home_of};
 
 pub use decider::admits;
+pub use items::ItemObserver;
 pub use lane::LaneOptions;
 pub use request::{
     BatchCounts, BatchError, BatchGrant, BatchRequest, CallReport, Hold, ItemCosts, LaneName, LaneStatus, ReportError,
 };
 pub use request_guard::{Blocked, RequestGuard};
-pub use taking::ItemObserver;
 pub use tenant::{PROVIDER_PREFIX, Tenant, owner_of};
 
 /// The prefix of a batch ID.
@@ -125,7 +125,8 @@ impl Lanes {
 
             // Do not retry: a leader that did not respond may still have granted units.
             let is_asked = || home_of(&self.node, &request.lane) == Some(home);
-            let question = Question::acquire(&request, self.node.router().region().map_or("", |region| region.name()));
+            let question =
+                PeerRequest::acquire(&request, self.node.router().region().map_or("", |region| region.name()));
             match self.calls.ask(&self.node, home, question, within, is_asked).await {
                 Some(Reply::Acquire(answer)) => {
                     answer.map(|grant| BatchGrant { is_degraded: request.lacks_quorum(&self.node), ..grant })
@@ -165,9 +166,9 @@ impl Lanes {
 
             let is_asked = || home_of(&self.node, &id.lane) == Some(home);
             let question = if report.is_isolating && !self.node.has_older_lanes(home) {
-                Question::ReportIsolating(id.clone(), report)
+                PeerRequest::ReportIsolating(id.clone(), report)
             } else {
-                Question::Report(id.clone(), report)
+                PeerRequest::Report(id.clone(), report)
             };
             match self.calls.ask(&self.node, home, question, DEADLINE, is_asked).await {
                 Some(Reply::Report(answer)) => answer,
@@ -191,7 +192,7 @@ impl Lanes {
         let _permit = self.forwarded.of(&lane).try_acquire_owned().map_err(|_| ReportError::Unavailable)?;
         let is_asked = || home_of(&self.node, &lane) == Some(home);
         let reply =
-            self.calls.ask(&self.node, home, Question::Outcomes(lane.clone(), failed), DEADLINE, is_asked).await;
+            self.calls.ask(&self.node, home, PeerRequest::Outcomes(lane.clone(), failed), DEADLINE, is_asked).await;
         reply.map(drop).ok_or(ReportError::Unavailable)
     }
 
@@ -222,7 +223,7 @@ impl Lanes {
             let left_ms = written.until_ms.saturating_sub(self.table.wall_ms()).max(1).unsigned_abs();
             let left = Err(Duration::from_millis(left_ms));
             let Some(home) = home else { return left };
-            match self.calls.ask(&self.node, home, Question::Permit(lane.clone()), DEADLINE, || true).await {
+            match self.calls.ask(&self.node, home, PeerRequest::Permit(lane.clone()), DEADLINE, || true).await {
                 Some(Reply::Permit(permitted)) => permitted,
                 _ => left,
             }
@@ -241,7 +242,7 @@ impl Lanes {
             match home_of(&self.node, lane) {
                 Some(home) if home == self.node.number() => self.decider.observe(lane, kind, report.as_ref()).await,
                 Some(home) => {
-                    let question = Question::Observe(lane.clone(), kind, report);
+                    let question = PeerRequest::Observe(lane.clone(), kind, report);
                     drop(self.calls.ask(&self.node, home, question, DEADLINE, || true).await);
                 }
                 // A lane without a leader has lost its state, so drop the report.
@@ -327,7 +328,7 @@ impl Lanes {
             if home == self.node.number() {
                 return self.decider.status(&lane);
             }
-            match self.calls.ask(&self.node, home, Question::Status(lane), DEADLINE, || true).await {
+            match self.calls.ask(&self.node, home, PeerRequest::Status(lane), DEADLINE, || true).await {
                 Some(Reply::Status(status)) => status,
                 _ => None,
             }
@@ -351,32 +352,32 @@ impl PeerService for PeerLanes {
         let (decider, modes) = (Arc::clone(&lanes.decider), Arc::clone(&lanes.modes));
         lanes.calls.answer(&lanes.node, (from, number), async move {
             match *question {
-                Question::Acquire(request) => Reply::Acquire(decider.acquire_from(&request, "").await),
-                Question::Report(id, report) => Reply::Report(decider.report(id, report).await),
-                Question::AcquireWithLimits(request, inline) => {
+                PeerRequest::Acquire(request) => Reply::Acquire(decider.acquire_from(&request, "").await),
+                PeerRequest::Report(id, report) => Reply::Report(decider.report(id, report).await),
+                PeerRequest::AcquireWithLimits(request, inline) => {
                     Reply::Acquire(decider.acquire_from(&BatchRequest { inline, ..request }, "").await)
                 }
-                Question::AcquireInRegion(request, inline, region) => {
+                PeerRequest::AcquireInRegion(request, inline, region) => {
                     Reply::Acquire(decider.acquire_from(&BatchRequest { inline, ..request }, &region).await)
                 }
-                Question::ReportIsolating(id, report) => {
+                PeerRequest::ReportIsolating(id, report) => {
                     Reply::Report(decider.report(id, CallReport { is_isolating: true, ..report }).await)
                 }
-                Question::Outcomes(lane, failed) => {
+                PeerRequest::Outcomes(lane, failed) => {
                     decider.record_outcomes(lane, failed).await;
                     Reply::Observed
                 }
-                Question::Denials(denials) => {
+                PeerRequest::Denials(denials) => {
                     decider.penalties.iter().for_each(|penalties| penalties.merge(&denials));
                     Reply::Observed
                 }
-                Question::Status(lane) => Reply::Status(decider.status(&lane)),
-                Question::Permit(lane) => Reply::Permit(decider.permit(&lane).await),
-                Question::Observe(lane, kind, report) => {
+                PeerRequest::Status(lane) => Reply::Status(decider.status(&lane)),
+                PeerRequest::Permit(lane) => Reply::Permit(decider.permit(&lane).await),
+                PeerRequest::Observe(lane, kind, report) => {
                     decider.observe(&lane, kind, report.as_ref()).await;
                     Reply::Observed
                 }
-                Question::Calls(calls, part) => {
+                PeerRequest::Calls(calls, part) => {
                     modes.hear_calls(from, &calls, part).await;
                     Reply::Calls
                 }

@@ -11,7 +11,7 @@ use tollgate_adaptive::{CallWindow, ModeChange, ModeRules, next_part};
 use tollgate_limiter::Planted;
 use tollgate_node::{GuardEntry, ModeRecord, NodeId};
 
-use crate::peers::{PeerCalls, Question, SHOWN};
+use crate::peers::{PeerCalls, PeerRequest, SHOWN};
 use crate::table::LaneTable;
 
 /// Timeout of a report to the metadata leader.
@@ -108,7 +108,7 @@ impl Modes {
                 let calls = self.own.lock().clone().moved(self.table.now(), SHOWN);
                 let is_asked = || self.table.node.leader() == Some(leader);
                 let own = self.parts.lock().get(&self.table.node.number()).map_or(1_000, |(part, _)| *part);
-                self.calls.ask(&self.table.node, leader, Question::Calls(calls, own), TELL_DEADLINE, is_asked).await;
+                self.calls.ask(&self.table.node, leader, PeerRequest::Calls(calls, own), TELL_DEADLINE, is_asked).await;
             }
             None => {}
         }

@@ -12,7 +12,7 @@ use crate::penalties::Denials;
 use crate::request::{BatchError, BatchGrant, BatchRequest, CallReport, LaneName, LaneStatus, ReportError};
 
 #[derive(Debug, Deserialize, Serialize)]
-pub(crate) enum Question {
+pub(crate) enum PeerRequest {
     Acquire(BatchRequest),
     Report(BatchId, CallReport),
     Status(LaneName),
@@ -35,7 +35,7 @@ pub(crate) enum Question {
     AcquireInRegion(BatchRequest, Vec<Limit>, String),
 }
 
-impl Question {
+impl PeerRequest {
     pub(crate) fn acquire(request: &BatchRequest, region: &str) -> Self {
         let mut request = request.clone();
         let inline = std::mem::take(&mut request.inline);
@@ -60,7 +60,7 @@ pub(crate) enum Reply {
 pub(crate) const SHOWN: Duration = Duration::from_secs(3_600);
 
 /// A lane request or reply between nodes.
-pub(crate) type Message = PeerMessage<Question, Reply>;
+pub(crate) type Message = PeerMessage<PeerRequest, Reply>;
 
 /// The in-flight lane requests to and from peers.
-pub(crate) type PeerCalls = tollgate_node::PeerCalls<Question, Reply>;
+pub(crate) type PeerCalls = tollgate_node::PeerCalls<PeerRequest, Reply>;

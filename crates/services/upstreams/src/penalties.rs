@@ -14,7 +14,7 @@ use tollgate_adaptive::{PenaltyBox, PenaltyRule};
 use tollgate_limiter::{Key, LimitName};
 use tollgate_node::PeerPart;
 
-use crate::peers::{Message, Question};
+use crate::peers::{Message, PeerRequest};
 use crate::request::LaneName;
 use crate::table::LaneTable;
 
@@ -106,7 +106,7 @@ impl Penalties {
         if denials.is_empty() {
             return;
         }
-        let (node, message) = (&self.table.node, Message::Ask(0, Box::new(Question::Denials(denials))));
+        let (node, message) = (&self.table.node, Message::Ask(0, Box::new(PeerRequest::Denials(denials))));
         let peers =
             node.alive_nodes().into_iter().filter(|peer| *peer != node.number() && !node.has_older_lanes(*peer));
         peers.for_each(|peer| node.tell_peer(PeerPart::Lanes, peer, &message));

@@ -127,7 +127,7 @@ pub(crate) fn wait(node: SocketAddr, batch: &Value, mut at_each_look: impl FnMut
 /// Measures the older service's flow.
 fn older_service(args: &JobsArgs, provider: &Server) -> Result<Round> {
     let python = prepare::celery()?;
-    let script = target().join("../crates/tools/bench/src/older_jobs.py");
+    let script = target().join("../crates/tools/bench/src/legacy_jobs.py");
     let folder = tempfile::tempdir()?;
     let url = format!("http://{}", provider.address());
     let mut command = Command::new(python);

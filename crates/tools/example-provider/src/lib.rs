@@ -6,8 +6,8 @@
 #![warn(missing_docs)]
 #![expect(clippy::disallowed_types, reason = "a standalone mock of an external server")]
 
-mod answers;
-mod question;
+mod model_request;
+mod responses;
 mod script;
 mod tally;
 
@@ -26,8 +26,8 @@ use futures::future::BoxFuture;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
-use answers::Form;
-use question::Question;
+use model_request::ModelRequest;
+use responses::Form;
 use tally::Tally;
 
 pub use script::Script;
@@ -120,7 +120,7 @@ async fn embeddings(State(provider): State<Arc<Provider>>, headers: HeaderMap, b
 }
 
 async fn count_tokens(body: Json<Value>) -> Json<Value> {
-    Json(json!({"input_tokens": Question::read(&body).input_tokens}))
+    Json(json!({"input_tokens": ModelRequest::read(&body).input_tokens}))
 }
 
 /// Lists the models with the fields of both APIs.
@@ -147,11 +147,11 @@ impl Provider {
             return form.error(StatusCode::UNAUTHORIZED, &message);
         }
 
-        let question = Question::read(body);
-        let script = Script::read(&question.text);
-        let slow = script.slow.filter(|(calls, _)| self.tally.is_among_first(&question.text, *calls));
+        let request = ModelRequest::read(body);
+        let script = Script::read(&request.text);
+        let slow = script.slow.filter(|(calls, _)| self.tally.is_among_first(&request.text, *calls));
         tokio::time::sleep(script.delay + slow.map_or(Duration::ZERO, |(_, delay)| delay)).await;
-        if let Some(status) = self.tally.refusal(&question.text, &script) {
+        if let Some(status) = self.tally.refusal(&request.text, &script) {
             let mut response = if script.is_html {
                 (status, Html("<html><body>Try again later</body></html>")).into_response()
             } else {
@@ -163,17 +163,17 @@ impl Provider {
             return response;
         }
         if script.is_error {
-            return form.broken(&question);
+            return form.broken(&request);
         }
         if script.is_html && script.status.is_none() {
             return Html("<html><body>It works!</body></html>").into_response();
         }
-        if script.model.as_ref().is_some_and(|model| *model != question.model) {
+        if script.model.as_ref().is_some_and(|model| *model != request.model) {
             return form.error(StatusCode::BAD_REQUEST, "This model's maximum context length is 0 tokens.");
         }
-        let output = answers::output_of(&question, &script);
-        self.tally.count(question.input_tokens, form.output_tokens(&output));
-        let mut response = form.answer(&question, &output, &script);
+        let output = responses::output_of(&request, &script);
+        self.tally.count(request.input_tokens, form.output_tokens(&output));
+        let mut response = form.answer(&request, &output, &script);
         let told = [("x-ratelimit-remaining-tokens", script.left), ("x-ratelimit-limit-tokens", script.holds)];
         for (name, figure) in told {
             figure.into_iter().for_each(|figure| drop(response.headers_mut().insert(name, figure.into())));

@@ -5,7 +5,6 @@
 #![expect(clippy::print_stdout, reason = "a command for people prints")]
 
 pub mod command;
-pub mod components;
 mod console;
 pub mod fuzz;
 pub mod history;
@@ -17,6 +16,7 @@ mod npm;
 pub mod prepare;
 mod python_package;
 pub mod reference;
+pub mod sbom;
 pub mod sim;
 mod skipped;
 pub mod steps;

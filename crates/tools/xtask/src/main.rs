@@ -7,7 +7,7 @@ use anyhow::Result;
 use clap::{Parser, Subcommand};
 use xtask::command::{cargo, run};
 use xtask::steps::Steps;
-use xtask::{components, fuzz, lint, measuring_test, mutants, reference, sim, test, upgrade};
+use xtask::{fuzz, lint, measuring_test, mutants, reference, sbom, sim, test, upgrade};
 
 /// The test that measures faults.
 const CHAOS: &str = "chaos::faults_cost_what_this_table_says";
@@ -96,7 +96,7 @@ fn main() -> Result<()> {
         Task::Sim(args) => sim::sim(&args),
         Task::Mutants(args) => mutants::mutants(&args),
         Task::Fuzz(args) => fuzz::fuzz(&args),
-        Task::Sbom => components::list(),
+        Task::Sbom => sbom::list(),
         Task::Bench { arguments } => {
             run(cargo(["run", "--locked", "--release", "-p", "tollgate-bench", "--"]).args(arguments))
         }

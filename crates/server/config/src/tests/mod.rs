@@ -1,8 +1,8 @@
 //! Tests configuration loading through the public API.
 
 mod accepted;
+mod errors;
 mod layers;
-mod mistakes;
 mod reference;
 mod reload;
 mod secrets;

@@ -8,7 +8,7 @@ use tollgate_test_support::generated::{assert_page, code_list, table};
 
 use self::keys::Key;
 use super::Files;
-use crate::{Config, Flags, environment, optimiser_names};
+use crate::{Config, Flags, environment, legacy_optimizer_variables};
 
 /// A configuration that has each optional section, with only its required keys. Every chosen name is `a`.
 const SECTIONS: &str = "
@@ -43,7 +43,8 @@ fn the_reference_is_current() {
     }
 
     let aliases = environment::ALIASES.map(|(name, path)| (name.to_owned(), path));
-    let legacy = optimiser_names::KEYS.map(|(name, path, _)| (format!("{}{name}", optimiser_names::PREFIX), path));
+    let legacy = legacy_optimizer_variables::KEYS
+        .map(|(name, path, _)| (format!("{}{name}", legacy_optimizer_variables::PREFIX), path));
     let rows =
         aliases.into_iter().chain(legacy).map(|(name, path)| [format!("`{name}`"), format!("`{}`", path.join("."))]);
     blocks.extend(["## Variable aliases".to_owned(), table(["Variable", "Key"], rows)]);

@@ -16,7 +16,7 @@ use tollgate_api::{
 use tollgate_api_service::ApiService;
 
 use crate::body::Json;
-use crate::place::Parameters;
+use crate::parameters::Parameters;
 use crate::respond::{ProblemResponse, bad_field, not_found, problem};
 
 /// Maximum number of entries in each list.

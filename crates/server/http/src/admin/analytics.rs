@@ -7,7 +7,7 @@ use axum::http::StatusCode;
 use tollgate_api::{ANALYTICS_SCHEMA, AnalyticsAnswer};
 use tollgate_api_service::ApiService;
 
-use crate::place::Parameters;
+use crate::parameters::Parameters;
 use crate::respond::{ProblemResponse, bad_field, problem};
 
 /// Returns this node's historical statistics.

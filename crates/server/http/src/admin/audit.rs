@@ -12,7 +12,7 @@ use tollgate_limiter::{Correction, Limit};
 use tollgate_llm::CacheScope;
 use tollgate_node::{AuditEntry, AuditEvent, BucketCorrection, BucketName};
 
-use crate::place::Parameters;
+use crate::parameters::Parameters;
 use crate::respond::{ProblemResponse, bad_field};
 
 /// Maximum and default page size.

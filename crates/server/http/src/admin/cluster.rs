@@ -10,7 +10,7 @@ use tollgate_api_service::{ApiService, JoinTokenError};
 use tollgate_node::{ChangeError, ClusterStatus, Duty, NodeId, NodeStatus, ShardStatus, Survival};
 
 use crate::body::{Json, OptionalJson};
-use crate::place::{Name, Parameters};
+use crate::parameters::{Name, Parameters};
 use crate::respond::{ProblemResponse, bad_field, change_problem, not_found, problem};
 
 pub(super) fn cluster_answer(status: ClusterStatus, survival: Survival) -> ClusterAnswer {

@@ -14,7 +14,7 @@ use tollgate_api_service::{ApiService, SecretError};
 use tollgate_node::{BackupError, FullBackup};
 
 use crate::body::Json;
-use crate::place::Parameters;
+use crate::parameters::Parameters;
 use crate::respond::{ProblemResponse, bad_field, change_problem, problem};
 
 /// How far a backup's time may be ahead of this node's clock.

@@ -12,7 +12,7 @@ use tollgate_api::{ComponentHealth, Health, HealthStatus, Problem};
 use tollgate_api_service::ApiService;
 use tollgate_node::{Node, NotReady};
 use tollgate_storage::StorageHealth;
-use tollgate_telemetry::Figures;
+use tollgate_telemetry::ScrapedGauges;
 
 use crate::respond::ProblemResponse;
 
@@ -48,7 +48,7 @@ pub fn node_health(api_service: &ApiService) -> Health {
     let can_serve = needed.iter().all(|(_, component)| component.status == HealthStatus::Ok);
 
     // The node can serve requests without Redis.
-    let redis = api_service.telemetry().parts().redis.map(|redis| ("redis", redis_health(redis)));
+    let redis = api_service.telemetry().components().redis.map(|redis| ("redis", redis_health(redis)));
     // Decisions do not depend on job queues either.
     let jobs = (node.job_groups() > 0).then(|| ("jobs", job_health(api_service)));
     // A full node still serves its existing buckets.
@@ -142,7 +142,7 @@ pub(crate) async fn ready(State(api_service): State<Arc<ApiService>>) -> Result<
     responses((status = 200, description = "The metrics in Prometheus text format", body = String, content_type = "text/plain"))
 ))]
 pub(crate) async fn metrics(State(api_service): State<Arc<ApiService>>) -> Response {
-    let figures = Figures {
+    let gauges = ScrapedGauges {
         buckets: api_service.node().buckets_held(),
         bucket_bytes: api_service.node().bucket_bytes(),
         is_full: api_service.node().is_full(),
@@ -157,6 +157,6 @@ pub(crate) async fn metrics(State(api_service): State<Arc<ApiService>>) -> Respo
         api_service.telemetry().fallback(true);
     }
     api_service.telemetry().know(&api_service.node().limits());
-    let text = api_service.telemetry().render(&figures);
+    let text = api_service.telemetry().render(&gauges);
     ([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text).into_response()
 }

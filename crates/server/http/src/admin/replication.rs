@@ -9,7 +9,7 @@ use tollgate_api_service::ApiService;
 use tollgate_node::{Duty, MAX_REPLICATION};
 
 use crate::body::Json;
-use crate::place::Parameters;
+use crate::parameters::Parameters;
 use crate::respond::{ProblemResponse, bad_field, change_problem, problem};
 
 /// The fewest replicas that survive the failure of one.

@@ -27,7 +27,7 @@ use super::backup;
 use crate::body::Raw;
 use crate::limits::size_bounds;
 use crate::llm::provider_changes::refused;
-use crate::place::Parameters;
+use crate::parameters::Parameters;
 use crate::respond::{ProblemResponse, bad_field, change_problem, problem};
 
 /// Restores a backup.

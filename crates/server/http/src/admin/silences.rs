@@ -11,7 +11,7 @@ use tollgate_api::{LabelPatterns, Problem, SilenceAnswer, SilenceList, SilenceRe
 use tollgate_node::ChangeError;
 
 use crate::body::Json;
-use crate::place::Name;
+use crate::parameters::Name;
 use crate::respond::{ProblemResponse, bad_field, change_problem, not_found};
 use tollgate_api_service::ApiService;
 

@@ -11,7 +11,7 @@ use tollgate_auth::{Scope, Scopes, Token};
 
 use crate::body::Json;
 use crate::llm::keys;
-use crate::place::Name;
+use crate::parameters::Name;
 use crate::respond::{ProblemResponse, change_problem, problem};
 
 pub(crate) fn scope(scope: TokenScope) -> Scope {

@@ -11,7 +11,7 @@ use tollgate_telemetry::Gathered;
 
 use super::shared::{ClusterStats, JsonBody, STEPS_S};
 use super::{merge, overview};
-use crate::place::Parameters;
+use crate::parameters::Parameters;
 use crate::respond::{ProblemResponse, bad_field};
 
 /// The survey topic. Its request is the age of the newest point and the step, in seconds. Its reply is the node's

@@ -14,7 +14,7 @@ use tollgate_upstreams::{LaneName, LaneStatus};
 
 use super::merge::rounded;
 use super::shared::{ClusterStats, JsonBody};
-use crate::place::Parameters;
+use crate::parameters::Parameters;
 use crate::respond::ProblemResponse;
 
 /// The survey topic. Its request is empty, and its reply is a [`LaneReport`].

@@ -24,7 +24,7 @@ use super::node_report::{NodeReport, RECENT_S, TOPIC};
 use super::shared::{ClusterStats, JsonBody, MAX_STREAMS, RenderedOverview};
 use crate::admin::alerts::firing;
 use crate::admin::cluster::node_duty;
-use crate::place::Parameters;
+use crate::parameters::Parameters;
 use crate::respond::{ProblemResponse, problem};
 
 const EVENT_STREAM: &str = "text/event-stream";

@@ -62,16 +62,20 @@ impl FastCall<'_> {
         let mut headers = [httparse::EMPTY_HEADER; MAX_HEADERS];
         httparse::Request::new(&mut headers).parse(self.received).expect("the head was parsed before");
         let header = |name: &str| Some(headers.iter().find(|header| header.name.eq_ignore_ascii_case(name))?.value);
-        let answer = match calls::call(self.llm, self.grant, operation, None, &header, body).await {
-            Ok(answer) => answer,
+        let client_response = match calls::call(self.llm, self.grant, operation, None, &header, body).await {
+            Ok(client_response) => client_response,
             Err(rejection) => {
                 *response = rejection;
                 return None;
             }
         };
 
-        response.reset(StatusCode::from_u16(answer.status).unwrap_or(StatusCode::BAD_GATEWAY), answer.content_type);
-        calls::response_headers(&answer.headers).for_each(|(name, value)| response.header(name).push_str(value));
-        Some(answer.body)
+        response.reset(
+            StatusCode::from_u16(client_response.status).unwrap_or(StatusCode::BAD_GATEWAY),
+            client_response.content_type,
+        );
+        calls::response_headers(&client_response.headers)
+            .for_each(|(name, value)| response.header(name).push_str(value));
+        Some(client_response.body)
     }
 }

@@ -10,12 +10,12 @@ use tollgate_llm::Operation;
 
 use crate::access::credential_among;
 use crate::body::MAX_BYTES;
+use crate::browser_policy::{BrowserPolicy, CONSOLE_HEADER};
 use crate::conn::checked_heads::has_bare_line_feed;
 use crate::conn::fast_forward_auth;
 use crate::conn::output::Ending;
 use crate::limits::deciding::Format;
 use crate::llm::call_paths::{deployment_of, operation_of};
-use crate::pages::{CONSOLE_HEADER, Pages};
 use crate::proxies::FORWARDED_FOR;
 
 /// Maximum header count and head size on the fast path. Hyper serves larger requests.
@@ -80,7 +80,7 @@ pub(super) struct Head {
 /// Settings that affect which heads the fast path accepts.
 #[derive(Clone, Copy)]
 pub(super) struct Rules<'a> {
-    pub(super) pages: &'a Pages,
+    pub(super) browser_policy: &'a BrowserPolicy,
     /// Whether anonymous access is enabled, which requires a check of `Host`.
     pub(super) is_open: bool,
 }
@@ -177,7 +177,7 @@ fn place_of(bytes: &[u8], part: &[u8]) -> Range<usize> {
 }
 
 /// Returns the body length, or `None` if the headers need handling that the fast path lacks.
-fn body_bytes(headers: &[Header<'_>], Rules { pages, is_open }: Rules<'_>) -> Option<usize> {
+fn body_bytes(headers: &[Header<'_>], Rules { browser_policy, is_open }: Rules<'_>) -> Option<usize> {
     let (mut length, mut hosts) = (None, 0);
     for Header { name, value } in headers {
         let is = |other: &str| name.eq_ignore_ascii_case(other);
@@ -194,7 +194,7 @@ fn body_bytes(headers: &[Header<'_>], Rules { pages, is_open }: Rules<'_>) -> Op
             || is("origin")
             || is("sec-fetch-site")
             || is(CONSOLE_HEADER)
-            || is("host") && is_open && !pages.know_host(value)
+            || is("host") && is_open && !browser_policy.know_host(value)
             || is("connection") && !value.eq_ignore_ascii_case(b"keep-alive")
         {
             return None;
@@ -213,7 +213,7 @@ mod tests {
     }
 
     fn parse_bytes(bytes: &[u8]) -> Received {
-        Received::parse(bytes, Rules { pages: &Pages::default(), is_open: true })
+        Received::parse(bytes, Rules { browser_policy: &BrowserPolicy::default(), is_open: true })
     }
 
     #[test]
@@ -296,10 +296,10 @@ mod tests {
 
     #[test]
     fn the_cache_changes_no_result() {
-        let (mut cache, pages) = (HeadCache::default(), Pages::default());
+        let (mut cache, browser_policy) = (HeadCache::default(), BrowserPolicy::default());
         for (length, is_open) in [(2, false), (2, false), (2, true), (20, false), (2, false)] {
             let head = format!("POST /v1/acquire HTTP/1.1\r\nhost: elsewhere\r\ncontent-length: {length}\r\n\r\n");
-            let rules = Rules { pages: &pages, is_open };
+            let rules = Rules { browser_policy: &browser_policy, is_open };
             assert_eq!(cache.parse(head.as_bytes(), rules), Received::parse(head.as_bytes(), rules));
         }
     }

@@ -16,11 +16,12 @@ use tokio::time::{Instant, timeout_at};
 use tollgate_api_service::{ApiService, Caller, HeldBytes, unless_revoked};
 use tollgate_auth::Scope;
 use tollgate_listener::{SharedStream, unless};
-use tollgate_llm_proxy::{AnswerBody, LlmProxy};
+use tollgate_llm_proxy::{LlmProxy, ResponseBody};
 
 use crate::access::refusal;
+use crate::browser_policy::BrowserPolicy;
 use crate::confirmation::Confirmation;
-use crate::conn::attended::{attend, attend_decision, given_up};
+use crate::conn::cancelling_service::{attend, attend_decision, given_up};
 use crate::conn::fast_calls::FastCall;
 use crate::conn::fast_forward_auth;
 use crate::conn::fast_head::{Call, Head, HeadCache, Received, Rules};
@@ -28,7 +29,6 @@ use crate::conn::output::{Ending, OtherBody, Output, Wire, linger};
 use crate::conn::read_buffer::reserve;
 use crate::forward_auth::service::ForwardAuthService;
 use crate::llm::call_errors::translate_error;
-use crate::pages::Pages;
 use crate::proxies::TrustedProxies;
 use crate::render::Renderer;
 
@@ -48,7 +48,7 @@ pub(crate) type Unserved<'a> = (BytesMut, HeldBytes<'a>);
 pub(crate) struct FastPath<'a> {
     pub(crate) api_service: &'a Arc<ApiService>,
     pub(crate) llm: &'a LlmProxy,
-    pub(crate) pages: &'a Pages,
+    pub(crate) browser_policy: &'a BrowserPolicy,
     pub(crate) proxies: &'a TrustedProxies,
     pub(crate) forward_auth: &'a ForwardAuthService,
     pub(crate) socket: &'a SharedStream,
@@ -102,8 +102,8 @@ impl<'a> FastPath<'a> {
                 let ending = if self.stopping.has_changed().unwrap_or(true) { Ending::Linger } else { head.ending };
                 output.push_head(&renderer.response, &body, ending);
                 match body {
-                    Some(AnswerBody::Whole(body)) => output.push(&body).await?,
-                    Some(AnswerBody::Events(events)) => Box::pin(attend(self.socket, output.push_events(events)))
+                    Some(ResponseBody::Whole(body)) => output.push(&body).await?,
+                    Some(ResponseBody::Events(events)) => Box::pin(attend(self.socket, output.push_events(events)))
                         .await
                         .ok_or(io::ErrorKind::ConnectionAborted)??,
                     None => output.push_body(&mut renderer).await?,
@@ -157,7 +157,7 @@ impl<'a> FastPath<'a> {
     }
 
     fn rules(&self) -> Rules<'_> {
-        Rules { pages: self.pages, is_open: !self.api_service.open_scopes().is_empty() }
+        Rules { browser_policy: self.browser_policy, is_open: !self.api_service.open_scopes().is_empty() }
     }
 
     /// Authorizes and handles a complete request, and writes the response to `renderer`.
@@ -187,9 +187,9 @@ impl<'a> FastPath<'a> {
                     self.await_decision(pin!(unless_revoked(confirm, responding)), output).await?
                 };
                 match decided {
-                    Some(Ok(Some(AnswerBody::Events(events)))) => {
+                    Some(Ok(Some(ResponseBody::Events(events)))) => {
                         let confirmation = Confirmation::new(self.api_service, &grant, caller, scope, None);
-                        return Ok(Some(AnswerBody::Events(confirmation.guard_events(events))));
+                        return Ok(Some(ResponseBody::Events(confirmation.guard_events(events))));
                     }
                     Some(Ok(body)) => return Ok(body),
                     Some(Err(error)) => refusal(&error),

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tollgate_listener::{Admission, SharedStream, unless};
 
 use crate::Api;
-use crate::conn::attended::Attended;
+use crate::conn::cancelling_service::CancellingService;
 use crate::conn::checked_heads::{BUFFER_BYTES, CheckedHeads, Rest};
 use crate::conn::fast_head::may_wait;
 use crate::conn::fast_path::FastPath;
@@ -61,12 +61,18 @@ impl Http1<'_> {
 
     /// `None` while the node starts, and for a connection that serves only probes.
     fn fast_path(&self) -> Option<FastPath<'_>> {
-        let Self { api: Api { llm, pages, proxies, forward_auth, .. }, socket, stopping, is_secure, admission } = *self;
+        let Self {
+            api: Api { llm, browser_policy, proxies, forward_auth, .. },
+            socket,
+            stopping,
+            is_secure,
+            admission,
+        } = *self;
         let llm = llm.as_deref().filter(|_| admission == Admission::Regular)?;
         Some(FastPath {
             api_service: llm.api_service(),
             llm,
-            pages,
+            browser_policy,
             proxies,
             forward_auth,
             socket,
@@ -97,12 +103,12 @@ impl Http1<'_> {
     ) -> io::Result<()> {
         let routing = Routing::new(&self.api.router, self.socket.clone(), self.admission, self.is_secure);
 
-        // With `half_close`, hyper reads nothing while a request is in flight. `Attended` notices a client that leaves.
+        // With `half_close`, hyper reads nothing while a request is in flight. `CancellingService` notices a client that leaves.
         let mut connection = pin!(
             http1::Builder::new()
                 .max_buf_size(BUFFER_BYTES)
                 .half_close(half_close)
-                .serve_connection(TokioIo::new(heads), Attended(Arc::new(routing)))
+                .serve_connection(TokioIo::new(heads), CancellingService(Arc::new(routing)))
         );
         let mut stopping = self.stopping.clone();
         tokio::select! {

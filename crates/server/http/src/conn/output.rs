@@ -11,9 +11,9 @@ use futures::stream::BoxStream;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::timeout;
 use tollgate_listener::SharedStream;
-use tollgate_llm_proxy::AnswerBody;
+use tollgate_llm_proxy::ResponseBody;
 
-use crate::conn::attended::GRACE;
+use crate::conn::cancelling_service::GRACE;
 use crate::conn::protocol::HSTS;
 use crate::render::Renderer;
 use crate::respond::FullResponse;
@@ -35,7 +35,7 @@ pub(crate) trait Wire: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Wire for T {}
 
 /// The body of a response, if it is not the one in the renderer.
-pub(super) type OtherBody = Option<AnswerBody>;
+pub(super) type OtherBody = Option<ResponseBody>;
 
 /// What happens to a connection after a response.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -76,10 +76,10 @@ impl<'a> Output<'a> {
         }
         write("\r\ncontent-type: ");
         write(media_type);
-        if let Some(AnswerBody::Events(_)) = other {
+        if let Some(ResponseBody::Events(_)) = other {
             write("\r\ntransfer-encoding: chunked");
         } else {
-            let length = if let Some(AnswerBody::Whole(other)) = other { other.len() } else { body.len() };
+            let length = if let Some(ResponseBody::Whole(other)) = other { other.len() } else { body.len() };
             write("\r\ncontent-length: ");
             write(itoa::Buffer::new().format(length));
         }

@@ -6,7 +6,7 @@ use axum::http::{HeaderMap, HeaderValue};
 use tollgate_api_service::ApiService;
 use tollgate_auth::{SESSION_LIFETIME_MS, Session};
 
-use crate::pages::{CONSOLE_HEADER, is_same_origin};
+use crate::browser_policy::{CONSOLE_HEADER, is_same_origin};
 
 /// Maximum number of session cookies that are tried. Another site of the domain can add one with the same name.
 const MAX_CANDIDATES: usize = 4;

@@ -14,8 +14,8 @@ use tollgate_node::ChangeError;
 use crate::access::{caller_of, credential_of, refusal};
 use crate::admin::tokens::written;
 use crate::body::{self, Json};
+use crate::browser_policy::{Console, is_same_origin};
 use crate::console::cookie;
-use crate::pages::{Console, is_same_origin};
 use crate::proxies::TrustedProxies;
 use crate::respond::{FullResponse, ProblemResponse, bad_field, not_found, problem};
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::confirmation::Confirmation;
 use crate::erased::erased;
-use crate::place::{Name, Parameters};
+use crate::parameters::{Name, Parameters};
 use crate::respond::{ProblemResponse, bad_field, bad_request, problem};
 use axum::body::Body;
 use axum::extract::Request;
@@ -17,11 +17,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tollgate_api::{BatchRequest, RawJson, RawObject};
 use tollgate_api_service::ApiService;
-use tollgate_job_service::{JobDesk, JobRequestError, RawMessage, Submitted, json_line};
+use tollgate_job_service::{JobRequestError, JobService, RawMessage, Submitted, json_line};
 use tollgate_jobs::query::FoundMessage;
 use tollgate_jobs::{Batch, BatchId, BatchPhase, CallSummary, Closed, MessagePhase, Outcome, Progress, Refusal};
 
-use super::desk::Desk;
+use super::authorized_jobs::AuthorizedJobs;
 use super::document::Document;
 use super::headers::{forwarded, idempotency_key};
 use super::problems::refused;
@@ -111,21 +111,21 @@ fn shown(batch: &Batch, progress: &Progress) -> Value {
     })
 }
 
-async fn answer(desk: &JobDesk, id: &str) -> Result<Json<Value>, ProblemResponse> {
-    let (batch, progress) = desk.stored_batch(id).await.map_err(refused)?;
+async fn answer(jobs: &JobService, id: &str) -> Result<Json<Value>, ProblemResponse> {
+    let (batch, progress) = jobs.stored_batch(id).await.map_err(refused)?;
     Ok(Json(shown(&batch, &progress)))
 }
 
 /// Creates a batch.
 async fn create(
-    Desk(desk): Desk,
+    AuthorizedJobs(jobs): AuthorizedJobs,
     Extension(confirmation): Extension<Confirmation>,
     headers: HeaderMap,
     request: Request,
 ) -> Result<Response, ProblemResponse> {
-    let queue = queue_of(&desk, &headers).await?;
-    desk.check_queue(&queue).await.map_err(refused)?;
-    let mut document = Document::receive(&desk, request, "requests").await?;
+    let queue = queue_of(&jobs, &headers).await?;
+    jobs.check_queue(&queue).await.map_err(refused)?;
+    let mut document = Document::receive(&jobs, request, "requests").await?;
     document.read_frame::<Settings>().await?;
     let submitted = Submitted {
         queue,
@@ -137,7 +137,7 @@ async fn create(
         ..Submitted::default()
     };
 
-    let mut upload = desk.submit(submitted).await.map_err(refused)?;
+    let mut upload = jobs.submit(submitted).await.map_err(refused)?;
     let digest = match document.upload::<NewRequest>(&mut upload).await {
         Ok(digest) => digest,
         Err(problem) => {
@@ -149,7 +149,7 @@ async fn create(
         Ok((id, _)) => id,
         Err(refusal) => return Ok(refusal),
     };
-    Ok(answer(&desk, &id.to_string()).await?.into_response())
+    Ok(answer(&jobs, &id.to_string()).await?.into_response())
 }
 
 /// Replaces the native name of an invalid field with Anthropic's.
@@ -165,7 +165,7 @@ fn with_field_name(ProblemResponse(mut problem): ProblemResponse) -> ProblemResp
 }
 
 /// Lists the batches submitted through this API, newest first.
-async fn list(Desk(desk): Desk, parameters: Parameters) -> Result<Json<Value>, ProblemResponse> {
+async fn list(AuthorizedJobs(jobs): AuthorizedJobs, parameters: Parameters) -> Result<Json<Value>, ProblemResponse> {
     // The SDK's beta client adds `beta` to every query.
     let [after, before, limit, _] = parameters.only(["after_id", "before_id", "limit", "beta"])?;
     let limit = page_size(limit.as_deref(), MAX_LISTED)?.unwrap_or(USUAL_LIMIT);
@@ -173,11 +173,11 @@ async fn list(Desk(desk): Desk, parameters: Parameters) -> Result<Json<Value>, P
     let (batches, has_more) = match (after, before) {
         (Some(_), Some(_)) => return Err(bad_field("before_id", "cannot be combined with `after_id`")),
         (after, None) => {
-            let batches = desk.stored_batches(after.as_deref(), limit + 1, is_ours).await.map_err(refused)?;
+            let batches = jobs.stored_batches(after.as_deref(), limit + 1, is_ours).await.map_err(refused)?;
             let has_more = batches.len() > limit;
             (batches, has_more)
         }
-        (None, Some(before)) => later_than(&desk, &before, limit, is_ours).await?,
+        (None, Some(before)) => later_than(&jobs, &before, limit, is_ours).await?,
     };
     let entries: Vec<Value> = batches.iter().take(limit).map(|(batch, progress)| shown(batch, progress)).collect();
     Ok(Json(page(&entries, has_more)))
@@ -185,7 +185,7 @@ async fn list(Desk(desk): Desk, parameters: Parameters) -> Result<Json<Value>, P
 
 /// Returns the page that precedes the batch `before`, and whether even newer batches exist.
 async fn later_than(
-    desk: &JobDesk,
+    jobs: &JobService,
     before: &str,
     limit: usize,
     is_wanted: fn(&Batch) -> bool,
@@ -194,7 +194,7 @@ async fn later_than(
     let before: BatchId = before.parse().map_err(|_| bad_field("before_id", "must be the ID of a batch"))?;
     let (mut later, mut after, mut has_more) = (Vec::new(), None::<String>, false);
     loop {
-        let page = desk.stored_batches(after.as_deref(), MAX_LISTED, is_wanted).await.map_err(refused)?;
+        let page = jobs.stored_batches(after.as_deref(), MAX_LISTED, is_wanted).await.map_err(refused)?;
         after = page.last().map(|(batch, _)| batch.submitted.id.to_string());
         let place = page.iter().position(|(batch, _)| batch.submitted.id <= before);
         later.extend(page.into_iter().take(place.unwrap_or(usize::MAX)));
@@ -207,19 +207,19 @@ async fn later_than(
 }
 
 /// Returns a batch.
-async fn find(Desk(desk): Desk, Name(batch): Name) -> Result<Json<Value>, ProblemResponse> {
-    answer(&desk, &batch).await
+async fn find(AuthorizedJobs(jobs): AuthorizedJobs, Name(batch): Name) -> Result<Json<Value>, ProblemResponse> {
+    answer(&jobs, &batch).await
 }
 
 /// Cancels a batch.
-async fn cancel(Desk(desk): Desk, Name(batch): Name) -> Result<Json<Value>, ProblemResponse> {
-    desk.cancel(&batch).await.map_err(refused)?;
-    answer(&desk, &batch).await
+async fn cancel(AuthorizedJobs(jobs): AuthorizedJobs, Name(batch): Name) -> Result<Json<Value>, ProblemResponse> {
+    jobs.cancel(&batch).await.map_err(refused)?;
+    answer(&jobs, &batch).await
 }
 
 /// Deletes a batch that has ended.
-async fn delete(Desk(desk): Desk, Name(batch): Name) -> Result<Json<Value>, ProblemResponse> {
-    desk.delete_batch(&batch).await.map_err(|error| match error {
+async fn delete(AuthorizedJobs(jobs): AuthorizedJobs, Name(batch): Name) -> Result<Json<Value>, ProblemResponse> {
+    jobs.delete_batch(&batch).await.map_err(|error| match error {
         // The SDK would retry a 409.
         JobRequestError::Refused(Refusal::NotOver) => bad_request("the batch has not ended: wait, or cancel it first"),
         other => refused(other),
@@ -228,15 +228,15 @@ async fn delete(Desk(desk): Desk, Name(batch): Name) -> Result<Json<Value>, Prob
 }
 
 /// Streams the results of a batch as JSON Lines.
-async fn results(Desk(desk): Desk, Name(batch): Name) -> Result<Response, ProblemResponse> {
-    let (_, progress) = desk.stored_batch(&batch).await.map_err(refused)?;
+async fn results(AuthorizedJobs(jobs): AuthorizedJobs, Name(batch): Name) -> Result<Response, ProblemResponse> {
+    let (_, progress) = jobs.stored_batch(&batch).await.map_err(refused)?;
     if progress.phase != BatchPhase::Ended {
         return Err(bad_request("the batch has not ended: results are available when `processing_status` is `ended`"));
     }
     if progress.is_emptied {
         return Err(problem(StatusCode::NOT_FOUND, "the batch was archived, and its results have expired").into());
     }
-    let results = desk.encoded_messages(&batch, encode).await.map_err(refused)?;
+    let results = jobs.encoded_messages(&batch, encode).await.map_err(refused)?;
     Ok(([(CONTENT_TYPE, "application/x-jsonl")], Body::from_stream(results)).into_response())
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::body::OptionalJson;
-use crate::place::{Name, Parameters};
+use crate::parameters::{Name, Parameters};
 use crate::respond::{ProblemResponse, bad_field};
 use axum::body::Body;
 use axum::http::StatusCode;
@@ -13,9 +13,9 @@ use axum::response::{IntoResponse, Response};
 use futures::StreamExt;
 use serde::Serialize;
 use tollgate_api::{BatchAnswer, ResumeRequest};
-use tollgate_job_service::{Export, JobDesk, MessageFilter, ResultFormat};
+use tollgate_job_service::{Export, JobService, MessageFilter, ResultFormat};
 
-use super::desk::Desk;
+use super::authorized_jobs::AuthorizedJobs;
 use super::problems::{parsed, refused};
 
 /// Default page size for batches and messages.
@@ -41,10 +41,13 @@ pub(super) fn listed(name: &str, items: &[impl Serialize]) -> Response {
         (status = 503, description = "A Raft group that stores queues has no leader"),
     )
 ))]
-pub(super) async fn list(Desk(desk): Desk, parameters: Parameters) -> Result<Response, ProblemResponse> {
+pub(super) async fn list(
+    AuthorizedJobs(jobs): AuthorizedJobs,
+    parameters: Parameters,
+) -> Result<Response, ProblemResponse> {
     let [after, limit, queue] = parameters.only(["after", "limit", "queue"])?;
     let limit = parsed("limit", limit, "a whole number")?.unwrap_or(USUAL_LIMIT);
-    let batches = desk.batches(queue.as_deref(), after.as_deref(), limit).await.map_err(refused)?;
+    let batches = jobs.batches(queue.as_deref(), after.as_deref(), limit).await.map_err(refused)?;
     Ok(listed("batches", &batches))
 }
 
@@ -57,8 +60,11 @@ pub(super) async fn list(Desk(desk): Desk, parameters: Parameters) -> Result<Res
         (status = 503, description = "The queue's Raft group has no leader"),
     )
 ))]
-pub(super) async fn get(Desk(desk): Desk, Name(batch): Name) -> Result<axum::Json<BatchAnswer>, ProblemResponse> {
-    desk.batch(&batch).await.map(axum::Json).map_err(refused)
+pub(super) async fn get(
+    AuthorizedJobs(jobs): AuthorizedJobs,
+    Name(batch): Name,
+) -> Result<axum::Json<BatchAnswer>, ProblemResponse> {
+    jobs.batch(&batch).await.map(axum::Json).map_err(refused)
 }
 
 /// Streams the progress of a batch.
@@ -72,8 +78,11 @@ pub(super) async fn get(Desk(desk): Desk, Name(batch): Name) -> Result<axum::Jso
         (status = 503, description = "The queue's Raft group has no leader"),
     )
 ))]
-pub(super) async fn events(Desk(desk): Desk, Name(batch): Name) -> Result<Response, ProblemResponse> {
-    let progress = desk.watch(&batch).await.map_err(refused)?;
+pub(super) async fn events(
+    AuthorizedJobs(jobs): AuthorizedJobs,
+    Name(batch): Name,
+) -> Result<Response, ProblemResponse> {
+    let progress = jobs.watch(&batch).await.map_err(refused)?;
     let events = progress.map(|progress| Event::default().event("progress").json_data(progress));
     Ok(Sse::new(events).keep_alive(KeepAlive::default()).into_response())
 }
@@ -88,8 +97,11 @@ pub(super) async fn events(Desk(desk): Desk, Name(batch): Name) -> Result<Respon
         (status = 503, description = "The change could not be committed"),
     )
 ))]
-pub(super) async fn delete(Desk(desk): Desk, Name(batch): Name) -> Result<StatusCode, ProblemResponse> {
-    desk.delete_batch(&batch).await.map(|()| StatusCode::NO_CONTENT).map_err(refused)
+pub(super) async fn delete(
+    AuthorizedJobs(jobs): AuthorizedJobs,
+    Name(batch): Name,
+) -> Result<StatusCode, ProblemResponse> {
+    jobs.delete_batch(&batch).await.map(|()| StatusCode::NO_CONTENT).map_err(refused)
 }
 
 /// Cancels a batch.
@@ -103,8 +115,11 @@ pub(super) async fn delete(Desk(desk): Desk, Name(batch): Name) -> Result<Status
         (status = 503, description = "The change could not be committed"),
     )
 ))]
-pub(super) async fn cancel(Desk(desk): Desk, Name(batch): Name) -> Result<axum::Json<BatchAnswer>, ProblemResponse> {
-    desk.cancel(&batch).await.map(axum::Json).map_err(refused)
+pub(super) async fn cancel(
+    AuthorizedJobs(jobs): AuthorizedJobs,
+    Name(batch): Name,
+) -> Result<axum::Json<BatchAnswer>, ProblemResponse> {
+    jobs.cancel(&batch).await.map(axum::Json).map_err(refused)
 }
 
 /// Resumes a cancelled or expired batch.
@@ -125,13 +140,13 @@ pub(super) async fn cancel(Desk(desk): Desk, Name(batch): Name) -> Result<axum::
     )
 ))]
 pub(super) async fn resume(
-    Desk(desk): Desk,
+    AuthorizedJobs(jobs): AuthorizedJobs,
     Name(batch): Name,
     parameters: Parameters,
     OptionalJson(request): OptionalJson<ResumeRequest>,
 ) -> Result<axum::Json<BatchAnswer>, ProblemResponse> {
     let [] = parameters.only([])?;
-    desk.resume(&batch, &request).await.map(axum::Json).map_err(refused)
+    jobs.resume(&batch, &request).await.map(axum::Json).map_err(refused)
 }
 
 /// Retries the failed messages of a batch.
@@ -146,10 +161,10 @@ pub(super) async fn resume(
     )
 ))]
 pub(super) async fn retry_failed(
-    Desk(desk): Desk,
+    AuthorizedJobs(jobs): AuthorizedJobs,
     Name(batch): Name,
 ) -> Result<axum::Json<BatchAnswer>, ProblemResponse> {
-    desk.retry_failed(&batch).await.map(axum::Json).map_err(refused)
+    jobs.retry_failed(&batch).await.map(axum::Json).map_err(refused)
 }
 
 /// Statuses of messages.
@@ -177,7 +192,7 @@ const STATUSES: [&str; 6] = ["waiting", "running", "succeeded", "failed", "cance
     )
 ))]
 pub(super) async fn messages(
-    Desk(desk): Desk,
+    AuthorizedJobs(jobs): AuthorizedJobs,
     Name(batch): Name,
     parameters: Parameters,
 ) -> Result<Response, ProblemResponse> {
@@ -188,7 +203,7 @@ pub(super) async fn messages(
     }
     let limit = parsed("limit", limit, "a whole number")?.unwrap_or(USUAL_LIMIT);
     let filter = MessageFilter { status: state, error_class, search };
-    let messages = desk.messages(&batch, &filter, after.as_deref(), limit).await.map_err(refused)?;
+    let messages = jobs.messages(&batch, &filter, after.as_deref(), limit).await.map_err(refused)?;
     Ok(listed("messages", &messages))
 }
 
@@ -213,7 +228,7 @@ pub(super) async fn messages(
     )
 ))]
 pub(super) async fn results(
-    Desk(desk): Desk,
+    AuthorizedJobs(jobs): AuthorizedJobs,
     Name(batch): Name,
     parameters: Parameters,
 ) -> Result<Response, ProblemResponse> {
@@ -227,17 +242,17 @@ pub(super) async fn results(
     };
     let keeps_columns = parsed("keep_columns", keep_columns, "true or false")?.unwrap_or(false);
     let has_bom = parsed("bom", bom, "true or false")?.unwrap_or(false);
-    download(&desk, &batch, Export { format, keeps_columns, has_bom }).await
+    download(&jobs, &batch, Export { format, keeps_columns, has_bom }).await
 }
 
 /// The results of a batch as a stream.
 pub(crate) async fn download(
-    desk: &JobDesk,
+    jobs: &JobService,
     batch: &str,
     export: impl Into<Export>,
 ) -> Result<Response, ProblemResponse> {
     let export: Export = export.into();
-    let results = desk.results(batch, export).await.map_err(refused)?;
+    let results = jobs.results(batch, export).await.map_err(refused)?;
     let file_name = (export.format == ResultFormat::Xlsx)
         .then(|| [(CONTENT_DISPOSITION, format!("attachment; filename=\"{batch}.xlsx\""))]);
     Ok(([(CONTENT_TYPE, export.format.media_type())], file_name, Body::from_stream(results)).into_response())

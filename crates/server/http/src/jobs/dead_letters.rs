@@ -1,15 +1,15 @@
 //! Handlers that list, count and retry failed messages (dead letters).
 
 use crate::body::OptionalJson;
-use crate::place::{Name, Parameters};
+use crate::parameters::{Name, Parameters};
 use crate::respond::ProblemResponse;
 use axum::Json;
 use axum::response::Response;
 use tollgate_api::{ErrorSummary, RedriveAnswer, RedriveRequest};
 use tollgate_job_service::MessageFilter;
 
+use super::authorized_jobs::AuthorizedJobs;
 use super::batches::{USUAL_LIMIT, listed};
-use super::desk::Desk;
 use super::problems::{parsed, refused};
 
 /// Lists the failed messages of a queue, in batch order.
@@ -30,14 +30,14 @@ use super::problems::{parsed, refused};
     )
 ))]
 pub(super) async fn list(
-    Desk(desk): Desk,
+    AuthorizedJobs(jobs): AuthorizedJobs,
     Name(queue): Name,
     parameters: Parameters,
 ) -> Result<Response, ProblemResponse> {
     let [after, limit, error_class, search] = parameters.only(["after", "limit", "error_class", "search"])?;
     let limit = parsed("limit", limit, "a whole number")?.unwrap_or(USUAL_LIMIT);
     let filter = MessageFilter { status: None, error_class, search };
-    let messages = desk.dead_letters(&queue, &filter, after.as_deref(), limit).await.map_err(refused)?;
+    let messages = jobs.dead_letters(&queue, &filter, after.as_deref(), limit).await.map_err(refused)?;
     Ok(listed("messages", &messages))
 }
 
@@ -52,12 +52,12 @@ pub(super) async fn list(
     )
 ))]
 pub(super) async fn queue_errors(
-    Desk(desk): Desk,
+    AuthorizedJobs(jobs): AuthorizedJobs,
     Name(queue): Name,
     parameters: Parameters,
 ) -> Result<Json<ErrorSummary>, ProblemResponse> {
     let [] = parameters.only([])?;
-    desk.queue_errors(&queue).await.map(Json).map_err(refused)
+    jobs.queue_errors(&queue).await.map(Json).map_err(refused)
 }
 
 /// Counts the failed messages of a batch by error class.
@@ -71,12 +71,12 @@ pub(super) async fn queue_errors(
     )
 ))]
 pub(super) async fn batch_errors(
-    Desk(desk): Desk,
+    AuthorizedJobs(jobs): AuthorizedJobs,
     Name(batch): Name,
     parameters: Parameters,
 ) -> Result<Json<ErrorSummary>, ProblemResponse> {
     let [] = parameters.only([])?;
-    desk.batch_errors(&batch).await.map(Json).map_err(refused)
+    jobs.batch_errors(&batch).await.map(Json).map_err(refused)
 }
 
 /// Retries the failed messages of a queue.
@@ -96,13 +96,13 @@ pub(super) async fn batch_errors(
     )
 ))]
 pub(super) async fn redrive(
-    Desk(desk): Desk,
+    AuthorizedJobs(jobs): AuthorizedJobs,
     Name(queue): Name,
     parameters: Parameters,
     OptionalJson(request): OptionalJson<RedriveRequest>,
 ) -> Result<Json<RedriveAnswer>, ProblemResponse> {
     // A selection in the query must not be ignored, or every message would run again.
     let [] = parameters.only([])?;
-    let redriven = desk.redrive(&queue, &request).await.map_err(refused)?;
+    let redriven = jobs.redrive(&queue, &request).await.map_err(refused)?;
     Ok(Json(RedriveAnswer { redriven }))
 }

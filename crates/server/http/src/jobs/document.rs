@@ -10,7 +10,7 @@ use tempfile::SpooledTempFile;
 use tokio::sync::mpsc;
 use tollgate_api::{Problem, parse_json, parse_value};
 use tollgate_job_files::{InputError, read_document};
-use tollgate_job_service::{JobDesk, RawMessage, Upload};
+use tollgate_job_service::{JobService, RawMessage, Upload};
 
 use super::file::within;
 use super::problems::refused;
@@ -29,8 +29,12 @@ pub(super) struct Document {
 
 impl Document {
     /// Receives a request body. `list` names the field that contains the messages.
-    pub(super) async fn receive(desk: &JobDesk, request: Request, list: &'static str) -> Result<Self, ProblemResponse> {
-        Ok(Self { spool: Spool::receive(desk, request.into_body().into_data_stream()).await?, list })
+    pub(super) async fn receive(
+        jobs: &JobService,
+        request: Request,
+        list: &'static str,
+    ) -> Result<Self, ProblemResponse> {
+        Ok(Self { spool: Spool::receive(jobs, request.into_body().into_data_stream()).await?, list })
     }
 
     /// Parses the batch settings, skipping the messages.

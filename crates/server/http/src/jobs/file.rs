@@ -6,7 +6,7 @@ use tempfile::SpooledTempFile;
 use tokio::sync::{Semaphore, mpsc};
 use tollgate_api::{FilePreview, Problem, parse_value};
 use tollgate_job_files::{InputError, InputOptions, Item, Preview, Summary, is_workbook};
-use tollgate_job_service::{JobDesk, JobRequestError, RawMessage, Submitted, Upload, UploadLine};
+use tollgate_job_service::{JobRequestError, JobService, RawMessage, Submitted, Upload, UploadLine};
 
 use super::form::Form;
 use super::problems::refused;
@@ -31,7 +31,7 @@ pub(super) struct Loaded {
     pub(super) notes: Vec<String>,
 }
 
-pub(super) async fn load(desk: &JobDesk, submitted: Submitted, form: Form) -> Result<Loaded, ProblemResponse> {
+pub(super) async fn load(jobs: &JobService, submitted: Submitted, form: Form) -> Result<Loaded, ProblemResponse> {
     let Form { spool: Spool { file, digest }, settings, media_type } = form;
     let options = settings.input_options(media_type)?;
 
@@ -39,7 +39,7 @@ pub(super) async fn load(desk: &JobDesk, submitted: Submitted, form: Form) -> Re
     let (sender, chunks) = mpsc::channel(1);
     let parsing = read_with(file, move |file| parse(file, &options, &sender));
     let mut upload = None;
-    let (summary, taken) = futures::join!(parsing, take(desk, submitted, &settings, chunks, &mut upload));
+    let (summary, taken) = futures::join!(parsing, take(jobs, submitted, &settings, chunks, &mut upload));
 
     match taken.and_then(|notes| Ok((summary.map_err(unreadable)?, notes))) {
         Ok((summary, notes)) => {
@@ -105,7 +105,7 @@ fn parse(
 
 /// Starts `upload` from the file's layout and adds the messages. Returns notes about the settings.
 async fn take(
-    desk: &JobDesk,
+    jobs: &JobService,
     submitted: Submitted,
     settings: &Settings,
     mut chunks: mpsc::Receiver<Vec<Item>>,
@@ -117,7 +117,7 @@ async fn take(
     let (request, notes) = settings.request(&layout.settings)?;
     let skips_invalid = settings.skips_invalid();
     let submitted = Submitted { request, skips_invalid, columns: layout.columns, ..submitted };
-    let upload = upload.insert(desk.submit(submitted).await.map_err(refused)?);
+    let upload = upload.insert(jobs.submit(submitted).await.map_err(refused)?);
 
     // An error in a JSON list is reported by its path, and any other by its line.
     let has_paths = layout.is_list && !skips_invalid;

@@ -10,11 +10,11 @@ use axum::extract::multipart::{Field, MultipartError};
 use axum::extract::{DefaultBodyLimit, FromRequest, Multipart, Request};
 use axum::http::header::CONTENT_TYPE;
 use futures::StreamExt;
-use tollgate_job_service::JobDesk;
+use tollgate_job_service::JobService;
 
 use super::settings::{Settings, WEBHOOK_SECRET};
 use super::spool::{Spool, invalid, too_large, within_time};
-use crate::place::Parameters;
+use crate::parameters::Parameters;
 use crate::respond::{ProblemResponse, bad_request};
 
 /// Maximum total size of a form's settings.
@@ -32,7 +32,7 @@ pub(super) struct Form {
 
 impl Form {
     pub(super) async fn receive(
-        desk: &JobDesk,
+        jobs: &JobService,
         Parameters(given): Parameters,
         request: Request,
     ) -> Result<Self, ProblemResponse> {
@@ -42,15 +42,15 @@ impl Form {
         let media_type = request.headers().get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
         let media_type = media_type.map(str::to_ascii_lowercase);
         if media_type.as_ref().is_some_and(|media_type| media_type.starts_with("multipart/")) {
-            return Self::receive_parts(desk, given, request).await;
+            return Self::receive_parts(jobs, given, request).await;
         }
         let settings = Settings::parse(given)?;
-        let spool = Spool::receive(desk, request.into_body().into_data_stream()).await?;
+        let spool = Spool::receive(jobs, request.into_body().into_data_stream()).await?;
         Ok(Self { spool, settings, media_type })
     }
 
     async fn receive_parts(
-        desk: &JobDesk,
+        jobs: &JobService,
         mut given: BTreeMap<String, String>,
         request: Request,
     ) -> Result<Self, ProblemResponse> {
@@ -63,7 +63,7 @@ impl Form {
                 let (filename, media_type) =
                     (part.file_name().map(str::to_owned), part.content_type().map(str::to_owned));
                 let chunks = part.inspect(|_| buffered.reset());
-                file.replace((Spool::receive(desk, chunks).await?, filename, media_type)).is_some()
+                file.replace((Spool::receive(jobs, chunks).await?, filename, media_type)).is_some()
             } else {
                 let text = text_of(part, &name, &mut settings_bytes).await?;
                 given.insert(name.clone(), text).is_some()

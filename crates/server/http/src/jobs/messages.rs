@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::body::Raw;
-use crate::place::Name;
+use crate::parameters::Name;
 use crate::respond::{ProblemResponse, bad_field};
 use axum::Json;
 use axum::http::header::LOCATION;
@@ -13,7 +13,7 @@ use serde::Deserialize;
 use tollgate_api::{MAX_WAIT_MS, Problem, RawObject, integer, parse_json};
 use tollgate_job_service::{MessageResult, RawMessage, Submitted};
 
-use super::desk::Desk;
+use super::authorized_jobs::AuthorizedJobs;
 use super::headers::{forwarded, idempotency_key};
 use super::problems::refused;
 
@@ -36,7 +36,7 @@ use super::problems::refused;
     )
 ))]
 pub(super) async fn submit(
-    Desk(desk): Desk,
+    AuthorizedJobs(jobs): AuthorizedJobs,
     Name(queue): Name,
     headers: HeaderMap,
     Raw(body): Raw,
@@ -47,14 +47,14 @@ pub(super) async fn submit(
         return Err(bad_field("wait_ms", format!("must be at most {MAX_WAIT_MS}")));
     }
     let submitted = Submitted { queue, key, headers: forwarded(&headers), ..Submitted::default() };
-    let mut upload = desk.submit(submitted).await.map_err(refused)?;
+    let mut upload = jobs.submit(submitted).await.map_err(refused)?;
     let replayed = upload.is_repeated().then_some([("idempotent-replayed", "true")]);
     if let Err(error) = upload.push(message).await {
         upload.discard().await;
         return Err(refused(error));
     }
     let (batch, _) = upload.finish(*blake3::hash(&body).as_bytes()).await.map_err(refused)?;
-    let answer = desk.first_message(batch, Duration::from_millis(wait_ms)).await.map_err(refused)?;
+    let answer = jobs.first_message(batch, Duration::from_millis(wait_ms)).await.map_err(refused)?;
     let place = format!("/v1/messages/{}", answer.message_id);
     Ok((StatusCode::CREATED, [(LOCATION, place)], replayed, Json(answer)).into_response())
 }
@@ -81,8 +81,11 @@ fn parse(body: &[u8]) -> Result<(RawMessage, u64), ProblemResponse> {
         (status = 503, description = "The queue's Raft group has no leader"),
     )
 ))]
-pub(super) async fn get(Desk(desk): Desk, Name(message): Name) -> Result<Json<MessageResult>, ProblemResponse> {
-    desk.message(&message).await.map(Json).map_err(refused)
+pub(super) async fn get(
+    AuthorizedJobs(jobs): AuthorizedJobs,
+    Name(message): Name,
+) -> Result<Json<MessageResult>, ProblemResponse> {
+    jobs.message(&message).await.map(Json).map_err(refused)
 }
 
 /// Cancels a message.
@@ -96,6 +99,9 @@ pub(super) async fn get(Desk(desk): Desk, Name(message): Name) -> Result<Json<Me
         (status = 503, description = "The change could not be committed"),
     )
 ))]
-pub(super) async fn cancel(Desk(desk): Desk, Name(message): Name) -> Result<Json<MessageResult>, ProblemResponse> {
-    desk.cancel_message(&message).await.map(Json).map_err(refused)
+pub(super) async fn cancel(
+    AuthorizedJobs(jobs): AuthorizedJobs,
+    Name(message): Name,
+) -> Result<Json<MessageResult>, ProblemResponse> {
+    jobs.cancel_message(&message).await.map(Json).map_err(refused)
 }

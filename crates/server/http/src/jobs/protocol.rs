@@ -3,7 +3,7 @@
 use crate::respond::{ProblemResponse, bad_field};
 use axum::http::HeaderMap;
 use serde_json::{Value, json};
-use tollgate_job_service::JobDesk;
+use tollgate_job_service::JobService;
 use tollgate_jobs::{Batch, Progress};
 
 use super::problems::refused;
@@ -36,14 +36,14 @@ pub(super) fn expires_unix_ms(batch: &Batch, progress: &Progress) -> Option<i64>
 }
 
 /// Returns the queue that a request selects. Creates the default queue on first use.
-pub(super) async fn queue_of(desk: &JobDesk, headers: &HeaderMap) -> Result<String, ProblemResponse> {
+pub(super) async fn queue_of(jobs: &JobService, headers: &HeaderMap) -> Result<String, ProblemResponse> {
     match headers.get(QUEUE) {
         Some(queue) => {
             let queue = queue.to_str().map_err(|_| bad_field(QUEUE, "must be the name of a queue"))?;
             Ok(queue.to_owned())
         }
         None => {
-            desk.ensure_queue(DEFAULT_QUEUE).await.map_err(refused)?;
+            jobs.ensure_queue(DEFAULT_QUEUE).await.map_err(refused)?;
             Ok(DEFAULT_QUEUE.to_owned())
         }
     }

@@ -1,17 +1,17 @@
 //! Handlers that manage job queues under `/v1/queues`.
 
 use crate::body::Json;
-use crate::place::Name;
+use crate::parameters::Name;
 use crate::respond::ProblemResponse;
 use axum::http::StatusCode;
 use axum::http::header::LOCATION;
 use axum::response::{IntoResponse, Response};
 use serde::Serialize;
 use tollgate_api::{QueueAnswer, QueueChange, QueueList};
-use tollgate_job_service::JobDesk;
+use tollgate_job_service::JobService;
 use tollgate_jobs::QueuePhase;
 
-use super::desk::Desk;
+use super::authorized_jobs::AuthorizedJobs;
 use super::problems::refused;
 
 /// Creates a queue.
@@ -27,8 +27,11 @@ use super::problems::refused;
         (status = 503, description = "The change could not be committed"),
     )
 ))]
-pub(super) async fn create(Desk(desk): Desk, Json(change): Json<QueueChange>) -> Result<Response, ProblemResponse> {
-    let queue = desk.create_queue(&change).await.map_err(refused)?;
+pub(super) async fn create(
+    AuthorizedJobs(jobs): AuthorizedJobs,
+    Json(change): Json<QueueChange>,
+) -> Result<Response, ProblemResponse> {
+    let queue = jobs.create_queue(&change).await.map_err(refused)?;
     let place = format!("/v1/queues/{}", queue.settings.name.as_deref().unwrap_or_default());
     Ok((StatusCode::CREATED, [(LOCATION, place)], axum::Json(queue)).into_response())
 }
@@ -41,8 +44,8 @@ pub(super) async fn create(Desk(desk): Desk, Json(change): Json<QueueChange>) ->
         (status = 503, description = "A Raft group that stores queues has no leader"),
     )
 ))]
-pub(super) async fn list(Desk(desk): Desk) -> Result<axum::Json<QueueList>, ProblemResponse> {
-    Ok(axum::Json(QueueList { queues: desk.queues().await.map_err(refused)? }))
+pub(super) async fn list(AuthorizedJobs(jobs): AuthorizedJobs) -> Result<axum::Json<QueueList>, ProblemResponse> {
+    Ok(axum::Json(QueueList { queues: jobs.queues().await.map_err(refused)? }))
 }
 
 /// Returns a queue.
@@ -55,8 +58,11 @@ pub(super) async fn list(Desk(desk): Desk) -> Result<axum::Json<QueueList>, Prob
         (status = 503, description = "The queue's Raft group has no leader"),
     )
 ))]
-pub(super) async fn get(Desk(desk): Desk, Name(queue): Name) -> Result<axum::Json<QueueAnswer>, ProblemResponse> {
-    desk.queue(&queue).await.map(axum::Json).map_err(refused)
+pub(super) async fn get(
+    AuthorizedJobs(jobs): AuthorizedJobs,
+    Name(queue): Name,
+) -> Result<axum::Json<QueueAnswer>, ProblemResponse> {
+    jobs.queue(&queue).await.map(axum::Json).map_err(refused)
 }
 
 /// Updates the settings of a queue.
@@ -74,11 +80,11 @@ pub(super) async fn get(Desk(desk): Desk, Name(queue): Name) -> Result<axum::Jso
     )
 ))]
 pub(super) async fn change(
-    Desk(desk): Desk,
+    AuthorizedJobs(jobs): AuthorizedJobs,
     Name(queue): Name,
     Json(change): Json<QueueChange>,
 ) -> Result<axum::Json<QueueAnswer>, ProblemResponse> {
-    desk.change_queue(&queue, &change).await.map(axum::Json).map_err(refused)
+    jobs.change_queue(&queue, &change).await.map(axum::Json).map_err(refused)
 }
 
 /// Deletes an empty queue.
@@ -94,12 +100,15 @@ pub(super) async fn change(
         (status = 503, description = "The change could not be committed"),
     )
 ))]
-pub(super) async fn delete(Desk(desk): Desk, Name(queue): Name) -> Result<StatusCode, ProblemResponse> {
-    desk.delete_queue(&queue).await.map(|()| StatusCode::NO_CONTENT).map_err(refused)
+pub(super) async fn delete(
+    AuthorizedJobs(jobs): AuthorizedJobs,
+    Name(queue): Name,
+) -> Result<StatusCode, ProblemResponse> {
+    jobs.delete_queue(&queue).await.map(|()| StatusCode::NO_CONTENT).map_err(refused)
 }
 
-async fn set(desk: &JobDesk, queue: &str, phase: QueuePhase) -> Result<axum::Json<QueueAnswer>, ProblemResponse> {
-    desk.set_phase(queue, phase).await.map(axum::Json).map_err(refused)
+async fn set(jobs: &JobService, queue: &str, phase: QueuePhase) -> Result<axum::Json<QueueAnswer>, ProblemResponse> {
+    jobs.set_phase(queue, phase).await.map(axum::Json).map_err(refused)
 }
 
 /// Pauses a queue.
@@ -114,8 +123,11 @@ async fn set(desk: &JobDesk, queue: &str, phase: QueuePhase) -> Result<axum::Jso
         (status = 503, description = "The change could not be committed"),
     )
 ))]
-pub(super) async fn pause(Desk(desk): Desk, Name(queue): Name) -> Result<axum::Json<QueueAnswer>, ProblemResponse> {
-    set(&desk, &queue, QueuePhase::Paused).await
+pub(super) async fn pause(
+    AuthorizedJobs(jobs): AuthorizedJobs,
+    Name(queue): Name,
+) -> Result<axum::Json<QueueAnswer>, ProblemResponse> {
+    set(&jobs, &queue, QueuePhase::Paused).await
 }
 
 /// Resumes a paused or draining queue.
@@ -128,8 +140,11 @@ pub(super) async fn pause(Desk(desk): Desk, Name(queue): Name) -> Result<axum::J
         (status = 503, description = "The change could not be committed"),
     )
 ))]
-pub(super) async fn resume(Desk(desk): Desk, Name(queue): Name) -> Result<axum::Json<QueueAnswer>, ProblemResponse> {
-    set(&desk, &queue, QueuePhase::Running).await
+pub(super) async fn resume(
+    AuthorizedJobs(jobs): AuthorizedJobs,
+    Name(queue): Name,
+) -> Result<axum::Json<QueueAnswer>, ProblemResponse> {
+    set(&jobs, &queue, QueuePhase::Running).await
 }
 
 /// Drains a queue.
@@ -144,8 +159,11 @@ pub(super) async fn resume(Desk(desk): Desk, Name(queue): Name) -> Result<axum::
         (status = 503, description = "The change could not be committed"),
     )
 ))]
-pub(super) async fn drain(Desk(desk): Desk, Name(queue): Name) -> Result<axum::Json<QueueAnswer>, ProblemResponse> {
-    set(&desk, &queue, QueuePhase::Draining).await
+pub(super) async fn drain(
+    AuthorizedJobs(jobs): AuthorizedJobs,
+    Name(queue): Name,
+) -> Result<axum::Json<QueueAnswer>, ProblemResponse> {
+    set(&jobs, &queue, QueuePhase::Draining).await
 }
 
 /// The result of clearing a queue.
@@ -166,7 +184,10 @@ pub(super) struct Cleared {
         (status = 503, description = "The change could not be committed"),
     )
 ))]
-pub(super) async fn clear(Desk(desk): Desk, Name(queue): Name) -> Result<axum::Json<Cleared>, ProblemResponse> {
-    let cancelled_batches = desk.clear_queue(&queue).await.map_err(refused)?;
+pub(super) async fn clear(
+    AuthorizedJobs(jobs): AuthorizedJobs,
+    Name(queue): Name,
+) -> Result<axum::Json<Cleared>, ProblemResponse> {
+    let cancelled_batches = jobs.clear_queue(&queue).await.map_err(refused)?;
     Ok(axum::Json(Cleared { cancelled_batches }))
 }

@@ -11,7 +11,7 @@ use futures::{Stream, StreamExt};
 use tempfile::SpooledTempFile;
 use tollgate_api::{BodyError, FieldError, Problem};
 use tollgate_job_files::InputError;
-use tollgate_job_service::JobDesk;
+use tollgate_job_service::JobService;
 
 use crate::respond::{ProblemResponse, problem};
 
@@ -39,11 +39,11 @@ pub(super) struct Spool {
 
 impl Spool {
     pub(super) async fn receive<E: Display>(
-        desk: &JobDesk,
+        jobs: &JobService,
         parts: impl Stream<Item = Result<Bytes, E>>,
     ) -> Result<Self, ProblemResponse> {
         let mut parts = pin!(parts);
-        let mut file = SpooledTempFile::new_in(IN_MEMORY, desk.folder());
+        let mut file = SpooledTempFile::new_in(IN_MEMORY, jobs.folder());
         let (mut hasher, mut waiting) = (blake3::Hasher::new(), BytesMut::new());
         while let Some(part) = within_time(parts.next()).await?.transpose().map_err(interrupted)? {
             if hasher.update(&part).count() > MAX_UPLOAD_BYTES {
@@ -51,10 +51,10 @@ impl Spool {
             }
             waiting.extend_from_slice(&part);
             if waiting.len() >= IN_MEMORY {
-                file = written(desk, file, waiting.split().freeze()).await?;
+                file = written(jobs, file, waiting.split().freeze()).await?;
             }
         }
-        file = written(desk, file, waiting.freeze()).await?;
+        file = written(jobs, file, waiting.freeze()).await?;
         file.rewind().map_err(|error| unreadable(error.into()))?;
         Ok(Self { file, digest: *hasher.finalize().as_bytes() })
     }
@@ -65,8 +65,12 @@ pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send 
     tokio::task::spawn_blocking(work).await.expect("reading and writing files does not panic")
 }
 
-async fn written(desk: &JobDesk, mut file: SpooledTempFile, bytes: Bytes) -> Result<SpooledTempFile, ProblemResponse> {
-    let folder = desk.folder().to_owned();
+async fn written(
+    jobs: &JobService,
+    mut file: SpooledTempFile,
+    bytes: Bytes,
+) -> Result<SpooledTempFile, ProblemResponse> {
+    let folder = jobs.folder().to_owned();
     let written = blocking(move || {
         file.write_all(&bytes)?;
         if file.is_rolled() {

@@ -5,17 +5,17 @@ use axum::http::StatusCode;
 use axum::http::header::{CONTENT_ENCODING, LOCATION};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
-use tollgate_job_service::{JobDesk, SkippedLines, Submitted, Upload};
+use tollgate_job_service::{JobService, SkippedLines, Submitted, Upload};
 use tollgate_jobs::BatchId;
 
-use super::desk::Desk;
+use super::authorized_jobs::AuthorizedJobs;
 use super::file::{Loaded, first_rows, load};
 use super::form::Form;
 use super::headers::{forwarded, idempotency_key};
 use super::problems::refused;
 use super::spool::Digest;
 use crate::confirmation::{Confirmation, refusal};
-use crate::place::{Name, Parameters};
+use crate::parameters::{Name, Parameters};
 use crate::respond::{ProblemResponse, problem};
 
 /// Submits a batch.
@@ -43,21 +43,21 @@ use crate::respond::{ProblemResponse, problem};
     )
 ))]
 pub(super) async fn submit(
-    Desk(desk): Desk,
+    AuthorizedJobs(jobs): AuthorizedJobs,
     Extension(confirmation): Extension<Confirmation>,
     Name(queue): Name,
     parameters: Parameters,
     request: Request,
 ) -> Result<Response, ProblemResponse> {
     let submitted = Submitted { queue, key: idempotency_key(request.headers())?, ..Submitted::default() };
-    let Loaded { upload, digest, notes } = receive(&desk, submitted, parameters, request).await?;
+    let Loaded { upload, digest, notes } = receive(&jobs, submitted, parameters, request).await?;
     let replayed = upload.is_repeated().then_some([("idempotent-replayed", "true")]);
 
     let (id, skipped) = match finish(upload, digest, &confirmation).await? {
         Ok(finished) => finished,
         Err(refusal) => return Ok(refusal),
     };
-    let mut batch = desk.submitted(id, skipped).await.map_err(refused)?;
+    let mut batch = jobs.submitted(id, skipped).await.map_err(refused)?;
     batch.notes.extend(notes);
     Ok((StatusCode::CREATED, [(LOCATION, format!("/v1/batches/{id}"))], replayed, Json(batch)).into_response())
 }
@@ -81,14 +81,14 @@ pub(super) async fn submit(
     )
 ))]
 pub(super) async fn estimate(
-    Desk(desk): Desk,
+    AuthorizedJobs(jobs): AuthorizedJobs,
     Extension(confirmation): Extension<Confirmation>,
     Name(queue): Name,
     parameters: Parameters,
     request: Request,
 ) -> Result<Response, ProblemResponse> {
     let submitted = Submitted { queue, is_dry_run: true, ..Submitted::default() };
-    let Loaded { upload, mut notes, .. } = receive(&desk, submitted, parameters, request).await?;
+    let Loaded { upload, mut notes, .. } = receive(&jobs, submitted, parameters, request).await?;
     if let Err(error) = confirmation.confirm() {
         return Ok(refusal(&error).into_response());
     }
@@ -118,28 +118,28 @@ pub(super) async fn estimate(
     )
 ))]
 pub(super) async fn preview(
-    Desk(desk): Desk,
+    AuthorizedJobs(jobs): AuthorizedJobs,
     Name(queue): Name,
     parameters: Parameters,
     request: Request,
 ) -> Result<Response, ProblemResponse> {
-    let form = receive_form(&desk, &queue, parameters, request).await?;
+    let form = receive_form(&jobs, &queue, parameters, request).await?;
     Ok(Json(first_rows(form).await?).into_response())
 }
 
 async fn receive(
-    desk: &JobDesk,
+    jobs: &JobService,
     submitted: Submitted,
     parameters: Parameters,
     request: Request,
 ) -> Result<Loaded, ProblemResponse> {
     let submitted = Submitted { headers: forwarded(request.headers()), ..submitted };
-    let form = receive_form(desk, &submitted.queue, parameters, request).await?;
-    Box::pin(load(desk, submitted, form)).await
+    let form = receive_form(jobs, &submitted.queue, parameters, request).await?;
+    Box::pin(load(jobs, submitted, form)).await
 }
 
 async fn receive_form(
-    desk: &JobDesk,
+    jobs: &JobService,
     queue: &str,
     parameters: Parameters,
     request: Request,
@@ -148,8 +148,8 @@ async fn receive_form(
         let detail = "compressed uploads are not supported; send the body without a `content-encoding`";
         return Err(problem(StatusCode::UNSUPPORTED_MEDIA_TYPE, detail).into());
     }
-    desk.check_queue(queue).await.map_err(refused)?;
-    Form::receive(desk, parameters, request).await
+    jobs.check_queue(queue).await.map_err(refused)?;
+    Form::receive(jobs, parameters, request).await
 }
 
 /// Commits an upload. If the caller has lost access, discards it and returns the error response.

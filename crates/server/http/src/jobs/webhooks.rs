@@ -3,7 +3,7 @@
 use axum::Json;
 use tollgate_api::WebhookSecretAnswer;
 
-use super::desk::Desk;
+use super::authorized_jobs::AuthorizedJobs;
 
 /// Returns the cluster's webhook signing secret.
 ///
@@ -12,6 +12,6 @@ use super::desk::Desk;
     get, path = "/v1/webhooks/secret",
     responses((status = 200, description = "The signing secret", body = WebhookSecretAnswer))
 ))]
-pub(super) async fn secret(Desk(desk): Desk) -> Json<WebhookSecretAnswer> {
-    Json(WebhookSecretAnswer { secret: desk.webhook_secret() })
+pub(super) async fn secret(AuthorizedJobs(jobs): AuthorizedJobs) -> Json<WebhookSecretAnswer> {
+    Json(WebhookSecretAnswer { secret: jobs.webhook_secret() })
 }

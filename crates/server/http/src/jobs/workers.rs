@@ -1,13 +1,13 @@
 //! Handlers that list, scale and stop queue workers, and read their logs.
 
 use crate::body;
-use crate::place::Name;
+use crate::parameters::Name;
 use crate::respond::ProblemResponse;
 use axum::Json;
 use axum::http::StatusCode;
 use tollgate_api::{QueueChange, WorkerAnswer, WorkerCount, WorkerList, WorkerLog};
 
-use super::desk::Desk;
+use super::authorized_jobs::AuthorizedJobs;
 use super::problems::refused;
 
 /// Lists the workers of a queue across all nodes.
@@ -20,8 +20,11 @@ use super::problems::refused;
         (status = 503, description = "The queue's Raft group has no leader"),
     )
 ))]
-pub(super) async fn list(Desk(desk): Desk, Name(queue): Name) -> Result<Json<WorkerList>, ProblemResponse> {
-    desk.workers(&queue).await.map(Json).map_err(refused)
+pub(super) async fn list(
+    AuthorizedJobs(jobs): AuthorizedJobs,
+    Name(queue): Name,
+) -> Result<Json<WorkerList>, ProblemResponse> {
+    jobs.workers(&queue).await.map(Json).map_err(refused)
 }
 
 /// Sets the number of workers for a queue.
@@ -39,13 +42,13 @@ pub(super) async fn list(Desk(desk): Desk, Name(queue): Name) -> Result<Json<Wor
     )
 ))]
 pub(super) async fn scale(
-    Desk(desk): Desk,
+    AuthorizedJobs(jobs): AuthorizedJobs,
     Name(queue): Name,
     body::Json(workers): body::Json<WorkerCount>,
 ) -> Result<Json<WorkerList>, ProblemResponse> {
     let change = QueueChange { workers: Some(workers), ..QueueChange::default() };
-    desk.change_queue(&queue, &change).await.map_err(refused)?;
-    desk.workers(&queue).await.map(Json).map_err(refused)
+    jobs.change_queue(&queue, &change).await.map_err(refused)?;
+    jobs.workers(&queue).await.map(Json).map_err(refused)
 }
 
 /// Returns a worker.
@@ -57,8 +60,11 @@ pub(super) async fn scale(
         (status = 503, description = "A Raft group that stores queues has no leader"),
     )
 ))]
-pub(super) async fn get(Desk(desk): Desk, Name(worker): Name) -> Result<Json<WorkerAnswer>, ProblemResponse> {
-    desk.worker(&worker).await.map(Json).map_err(refused)
+pub(super) async fn get(
+    AuthorizedJobs(jobs): AuthorizedJobs,
+    Name(worker): Name,
+) -> Result<Json<WorkerAnswer>, ProblemResponse> {
+    jobs.worker(&worker).await.map(Json).map_err(refused)
 }
 
 /// Stops a worker.
@@ -72,8 +78,11 @@ pub(super) async fn get(Desk(desk): Desk, Name(worker): Name) -> Result<Json<Wor
         (status = 503, description = "The change could not be committed"),
     )
 ))]
-pub(super) async fn dismiss(Desk(desk): Desk, Name(worker): Name) -> Result<StatusCode, ProblemResponse> {
-    desk.dismiss_worker(&worker).await.map(|()| StatusCode::NO_CONTENT).map_err(refused)
+pub(super) async fn dismiss(
+    AuthorizedJobs(jobs): AuthorizedJobs,
+    Name(worker): Name,
+) -> Result<StatusCode, ProblemResponse> {
+    jobs.dismiss_worker(&worker).await.map(|()| StatusCode::NO_CONTENT).map_err(refused)
 }
 
 /// Returns the log of a worker.
@@ -88,6 +97,9 @@ pub(super) async fn dismiss(Desk(desk): Desk, Name(worker): Name) -> Result<Stat
         (status = 503, description = "A Raft group that stores queues has no leader"),
     )
 ))]
-pub(super) async fn logs(Desk(desk): Desk, Name(worker): Name) -> Result<Json<WorkerLog>, ProblemResponse> {
-    desk.worker_log(&worker).await.map(Json).map_err(refused)
+pub(super) async fn logs(
+    AuthorizedJobs(jobs): AuthorizedJobs,
+    Name(worker): Name,
+) -> Result<Json<WorkerLog>, ProblemResponse> {
+    jobs.worker_log(&worker).await.map(Json).map_err(refused)
 }

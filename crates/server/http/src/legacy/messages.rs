@@ -1,7 +1,7 @@
 //! Legacy API handlers for messages and batches.
 
 use crate::body::Raw;
-use crate::place::{Name, Parameters};
+use crate::parameters::{Name, Parameters};
 use crate::respond::{ProblemResponse, bad_field};
 use axum::Json;
 use axum::http::{HeaderMap, StatusCode};
@@ -9,14 +9,14 @@ use axum::response::{IntoResponse, Response};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use tollgate_api::{BatchEvent, BatchRequest, BatchWebhook, Problem, RawJson, RawObject, parse_json};
-use tollgate_job_service::{JobDesk, RawMessage, ResultFormat, Submitted};
+use tollgate_job_service::{JobService, RawMessage, ResultFormat, Submitted};
 use tollgate_jobs::BatchId;
 
 use super::forms::{done, or_default};
 use super::provider_config::PARAMETERS;
 use super::warnings::Warnings;
+use crate::jobs::authorized_jobs::AuthorizedJobs;
 use crate::jobs::batches::download;
-use crate::jobs::desk::Desk;
 use crate::jobs::file::within;
 use crate::jobs::headers::{forwarded, idempotency_key};
 use crate::jobs::problems::refused;
@@ -119,7 +119,11 @@ impl NewMessages {
 }
 
 /// Submits messages. Returns the batch ID, the message count and the unused fields.
-async fn take(desk: &JobDesk, headers: &HeaderMap, body: &[u8]) -> Result<(BatchId, u32, Warnings), ProblemResponse> {
+async fn take(
+    jobs: &JobService,
+    headers: &HeaderMap,
+    body: &[u8],
+) -> Result<(BatchId, u32, Warnings), ProblemResponse> {
     let (new, warnings) = NewMessages::parse(body)?;
     if new.queue_id.is_empty() {
         return Err(bad_field("queue_id", "is missing"));
@@ -141,7 +145,7 @@ async fn take(desk: &JobDesk, headers: &HeaderMap, body: &[u8]) -> Result<(Batch
     };
     let (key, headers) = (idempotency_key(headers)?, forwarded(headers));
     let submitted = Submitted { queue: new.queue_id, request, key, headers, ..Submitted::default() };
-    let mut upload = desk.submit(submitted).await.map_err(refused)?;
+    let mut upload = jobs.submit(submitted).await.map_err(refused)?;
     let count = messages.len() as u32;
     for (index, mut message) in messages.into_iter().enumerate() {
         if message.prompt.is_some() {
@@ -174,23 +178,30 @@ fn created(batch: BatchId, count: u32, warnings: Warnings, message: &str) -> Res
 
 /// Submits a batch.
 pub(super) async fn submit_batch(
-    Desk(desk): Desk,
+    AuthorizedJobs(jobs): AuthorizedJobs,
     headers: HeaderMap,
     Raw(body): Raw,
 ) -> Result<Response, ProblemResponse> {
-    let (batch, count, warnings) = take(&desk, &headers, &body).await?;
+    let (batch, count, warnings) = take(&jobs, &headers, &body).await?;
     Ok(created(batch, count, warnings, "batch queued"))
 }
 
 /// Submits one message, or a list of them.
-pub(super) async fn submit(Desk(desk): Desk, headers: HeaderMap, Raw(body): Raw) -> Result<Response, ProblemResponse> {
-    let (batch, count, warnings) = take(&desk, &headers, &body).await?;
+pub(super) async fn submit(
+    AuthorizedJobs(jobs): AuthorizedJobs,
+    headers: HeaderMap,
+    Raw(body): Raw,
+) -> Result<Response, ProblemResponse> {
+    let (batch, count, warnings) = take(&jobs, &headers, &body).await?;
     Ok(created(batch, count, warnings, if count == 1 { "message queued" } else { "messages queued" }))
 }
 
 /// A message with its result.
-pub(super) async fn read(Desk(desk): Desk, Name(message): Name) -> Result<Json<RawObject>, ProblemResponse> {
-    let answer = desk.message(&message).await.map_err(refused)?;
+pub(super) async fn read(
+    AuthorizedJobs(jobs): AuthorizedJobs,
+    Name(message): Name,
+) -> Result<Json<RawObject>, ProblemResponse> {
+    let answer = jobs.message(&message).await.map_err(refused)?;
     let mut fields: RawObject = RawJson::of(&answer).parse().expect("a message is a JSON object");
     fields.insert("success", RawJson::of(&true));
     fields.insert("message", RawJson::of(""));
@@ -198,19 +209,25 @@ pub(super) async fn read(Desk(desk): Desk, Name(message): Name) -> Result<Json<R
 }
 
 /// Cancels a message.
-pub(super) async fn delete(Desk(desk): Desk, Name(message): Name) -> Result<Json<Value>, ProblemResponse> {
-    let answer = desk.cancel_message(&message).await.map_err(refused)?;
+pub(super) async fn delete(
+    AuthorizedJobs(jobs): AuthorizedJobs,
+    Name(message): Name,
+) -> Result<Json<Value>, ProblemResponse> {
+    let answer = jobs.cancel_message(&message).await.map_err(refused)?;
     Ok(done("message cancelled", json!({"message_id": message, "status": answer.status})))
 }
 
 /// All messages of a batch.
-pub(super) async fn of_batch(Desk(desk): Desk, Name(batch): Name) -> Result<Response, ProblemResponse> {
-    download(&desk, &batch, ResultFormat::Json("messages")).await
+pub(super) async fn of_batch(
+    AuthorizedJobs(jobs): AuthorizedJobs,
+    Name(batch): Name,
+) -> Result<Response, ProblemResponse> {
+    download(&jobs, &batch, ResultFormat::Json("messages")).await
 }
 
 /// All results of a batch.
 pub(super) async fn results(
-    Desk(desk): Desk,
+    AuthorizedJobs(jobs): AuthorizedJobs,
     Name(batch): Name,
     parameters: Parameters,
 ) -> Result<Response, ProblemResponse> {
@@ -220,5 +237,5 @@ pub(super) async fn results(
         "csv" => ResultFormat::Csv,
         _ => return Err(bad_field("format", "must be json or csv")),
     };
-    download(&desk, &batch, format).await
+    download(&jobs, &batch, format).await
 }

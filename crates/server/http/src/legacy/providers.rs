@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::body::Raw;
 use crate::llm::provider_changes::{Kept, add_provider, replace_provider};
-use crate::place::Name;
+use crate::parameters::Name;
 use crate::respond::{ProblemResponse, bad_field, change_problem, not_found, problem};
 use axum::Json;
 use axum::extract::State;
@@ -24,7 +24,7 @@ use tollgate_node::JobError;
 use super::forms::{done, or_default};
 use super::provider_config::ProviderConfig;
 use super::warnings::Warnings;
-use crate::jobs::desk::Desk;
+use crate::jobs::authorized_jobs::AuthorizedJobs;
 use crate::jobs::problems::refused;
 
 /// Default `time_window`, in seconds.
@@ -40,7 +40,7 @@ const QUEUE: &str = "queue_id";
 /// A provider in the legacy format.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(expecting = "an object with `provider_name` and `provider_type`")]
-pub(super) struct OlderProvider {
+pub(super) struct LegacyProvider {
     provider_name: String,
     #[serde(default, deserialize_with = "or_default")]
     provider_type: String,
@@ -57,7 +57,7 @@ pub(super) struct OlderProvider {
     queue_id: Option<String>,
 }
 
-impl OlderProvider {
+impl LegacyProvider {
     /// Returns the default model.
     pub(super) fn model(&self) -> Option<&str> {
         self.config.model()
@@ -160,7 +160,7 @@ fn new_id(api_service: &ApiService, name: &str) -> String {
 /// Adds a provider for a queue whose messages request `model`. Returns the provider ID.
 pub(super) async fn add(
     api_service: &ApiService,
-    provider: &OlderProvider,
+    provider: &LegacyProvider,
     queue: &str,
     model: Option<&str>,
 ) -> Result<String, ProblemResponse> {
@@ -221,12 +221,12 @@ pub(super) async fn list(State(api_service): State<Arc<ApiService>>) -> Json<Val
 /// Adds a provider, to a queue if one is named.
 pub(super) async fn create(
     State(api_service): State<Arc<ApiService>>,
-    Desk(desk): Desk,
+    AuthorizedJobs(jobs): AuthorizedJobs,
     Raw(body): Raw,
 ) -> Result<Response, ProblemResponse> {
-    let provider: OlderProvider = parse_json(&body).map_err(Problem::from)?;
+    let provider: LegacyProvider = parse_json(&body).map_err(Problem::from)?;
     let queue = match &provider.queue_id {
-        Some(queue) => Some(desk.queue(queue).await.map_err(refused)?),
+        Some(queue) => Some(jobs.queue(queue).await.map_err(refused)?),
         None => None,
     };
     let model = queue.as_ref().and_then(|queue| queue.settings.model.as_deref());
@@ -243,7 +243,7 @@ pub(super) async fn create(
         let providers = others.chain([id.clone()]).collect();
         let model = queue.settings.model.or_else(|| provider.model().map(str::to_owned));
         let change = QueueChange { providers: Some(providers), model, system_prompt, ..QueueChange::default() };
-        if let Err(error) = desk.change_queue(name, &change).await {
+        if let Err(error) = jobs.change_queue(name, &change).await {
             remove(&api_service, &[id]).await;
             return Err(refused(error));
         }
@@ -255,7 +255,7 @@ pub(super) async fn create(
 /// Changes the given fields of a provider.
 pub(super) async fn update(
     State(api_service): State<Arc<ApiService>>,
-    Desk(desk): Desk,
+    AuthorizedJobs(jobs): AuthorizedJobs,
     Name(id): Name,
     Raw(body): Raw,
 ) -> Result<Json<Value>, ProblemResponse> {
@@ -268,7 +268,7 @@ pub(super) async fn update(
     // A queue's first provider determines its model name. The other providers use that name as an alias.
     let queue = match after.queue_id.as_deref() {
         Some("") | None => None,
-        Some(name) => desk.queue(name).await.ok().filter(|queue| has(queue, &id)),
+        Some(name) => jobs.queue(name).await.ok().filter(|queue| has(queue, &id)),
     };
     let name = after.queue_id.clone().unwrap_or_default();
     let of_queue: Vec<String> = queue.iter().flat_map(|queue| queue.settings.providers.clone()).flatten().collect();
@@ -290,14 +290,14 @@ pub(super) async fn update(
             )?;
             replace(&api_service, document, true).await?;
         }
-        desk.change_queue(&name, &QueueChange { model, ..QueueChange::default() }).await.map_err(refused)?;
+        jobs.change_queue(&name, &QueueChange { model, ..QueueChange::default() }).await.map_err(refused)?;
     }
 
     let config: RawObject = change.get("config").and_then(|config| config.parse()).unwrap_or_default();
     if of_queue.first() == Some(&id) && config.get("system_prompt").is_some() {
         applied = Some(after.system_prompt().unwrap_or_default().to_owned());
         let change = QueueChange { system_prompt: applied.clone(), ..QueueChange::default() };
-        desk.change_queue(&name, &change).await.map_err(refused)?;
+        jobs.change_queue(&name, &change).await.map_err(refused)?;
     }
     let mut warnings = Warnings::default();
     after.warn(&mut warnings, "", &change, applied.as_deref());
@@ -322,29 +322,29 @@ async fn replace(
 }
 
 /// Returns the provider with `change` applied. `config` is merged instead of replaced.
-fn changed(api_service: &ApiService, id: &str, change: &RawObject) -> Result<OlderProvider, ProblemResponse> {
+fn changed(api_service: &ApiService, id: &str, change: &RawObject) -> Result<LegacyProvider, ProblemResponse> {
     let before = shown(api_service, id).ok_or_else(|| not_found(format!("provider {id:?} not found")))?;
     let mut fields = before.as_object().cloned().unwrap_or_default();
     fields.extend(change.iter().map(|(name, value)| (name.to_owned(), value.parse().unwrap_or_default())));
     fields.insert(QUEUE.to_owned(), before[QUEUE].clone());
     fields.remove("config");
-    let after: OlderProvider = parse_json(Value::Object(fields).to_string().as_bytes()).map_err(Problem::from)?;
+    let after: LegacyProvider = parse_json(Value::Object(fields).to_string().as_bytes()).map_err(Problem::from)?;
 
     let mut config = api_service.node().catalog().provider(id).map(ProviderConfig::of).unwrap_or_default();
     if let Some(change) = change.get("config").filter(|config| !config.is_null()) {
         let change = change.parse().ok_or_else(|| bad_field("config", "must be a JSON object"))?;
         config = config.merged(&change).map_err(|error| Problem::from(error.within("config")))?;
     }
-    Ok(OlderProvider { config, ..after })
+    Ok(LegacyProvider { config, ..after })
 }
 
 /// Removes a provider, unless it is the only one of a queue.
 pub(super) async fn delete(
     State(api_service): State<Arc<ApiService>>,
-    Desk(desk): Desk,
+    AuthorizedJobs(jobs): AuthorizedJobs,
     Name(id): Name,
 ) -> Result<Json<Value>, ProblemResponse> {
-    for queue in desk.queues().await.map_err(refused)?.into_iter().filter(|queue| has(queue, &id)) {
+    for queue in jobs.queues().await.map_err(refused)?.into_iter().filter(|queue| has(queue, &id)) {
         let name = queue.settings.name.unwrap_or_default();
         let others: Vec<_> = queue.settings.providers.into_iter().flatten().filter(|other| *other != id).collect();
         if others.is_empty() {
@@ -352,7 +352,7 @@ pub(super) async fn delete(
             return Err(problem(StatusCode::CONFLICT, detail).into());
         }
         let change = QueueChange { providers: Some(others), ..QueueChange::default() };
-        desk.change_queue(&name, &change).await.map_err(refused)?;
+        jobs.change_queue(&name, &change).await.map_err(refused)?;
     }
     api_service.node().delete_provider(id.clone()).await.map_err(|error| change_problem(&error))?;
     Ok(done("provider deleted", json!({"provider_id": id})))

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::body::Raw;
-use crate::place::Name;
+use crate::parameters::Name;
 use crate::respond::{ProblemResponse, bad_field};
 use axum::Json;
 use axum::extract::State;
@@ -15,13 +15,13 @@ use serde_json::{Map, Value, json};
 use tokio::time::{Instant, sleep};
 use tollgate_api::{Problem, QueueAnswer, QueueChange, RawObject, WorkerCount, parse_json};
 use tollgate_api_service::ApiService;
-use tollgate_job_service::{JobDesk, JobRequestError};
+use tollgate_job_service::{JobRequestError, JobService};
 use tollgate_jobs::{QueuePhase, Refusal};
 
 use super::forms::{done, or_default};
-use super::providers::{self, OlderProvider};
+use super::providers::{self, LegacyProvider};
 use super::warnings::Warnings;
-use crate::jobs::desk::Desk;
+use crate::jobs::authorized_jobs::AuthorizedJobs;
 use crate::jobs::problems::refused;
 
 /// Maximum wait for workers to start, or for cancelled batches to end.
@@ -37,7 +37,7 @@ struct NewQueue {
     #[serde(alias = "name", alias = "queue_name")]
     queue_id: Option<String>,
     #[serde(default, deserialize_with = "or_default")]
-    providers: Vec<OlderProvider>,
+    providers: Vec<LegacyProvider>,
     #[serde(default)]
     description: Value,
     system_prompt: Option<String>,
@@ -63,9 +63,9 @@ fn shown(api_service: &ApiService, queue: &QueueAnswer) -> Value {
 /// All queues.
 pub(super) async fn list(
     State(api_service): State<Arc<ApiService>>,
-    Desk(desk): Desk,
+    AuthorizedJobs(jobs): AuthorizedJobs,
 ) -> Result<Json<Value>, ProblemResponse> {
-    let queues = desk.queues().await.map_err(refused)?;
+    let queues = jobs.queues().await.map_err(refused)?;
     let queues: Vec<Value> = queues.iter().map(|queue| shown(&api_service, queue)).collect();
     Ok(done("", json!({"queues": queues})))
 }
@@ -73,23 +73,23 @@ pub(super) async fn list(
 /// A queue.
 pub(super) async fn get(
     State(api_service): State<Arc<ApiService>>,
-    Desk(desk): Desk,
+    AuthorizedJobs(jobs): AuthorizedJobs,
     Name(queue): Name,
 ) -> Result<Json<Value>, ProblemResponse> {
-    let queue = desk.queue(&queue).await.map_err(refused)?;
+    let queue = jobs.queue(&queue).await.map_err(refused)?;
     Ok(done("", shown(&api_service, &queue)))
 }
 
 /// Creates a queue and its providers.
 pub(super) async fn create(
     State(api_service): State<Arc<ApiService>>,
-    Desk(desk): Desk,
+    AuthorizedJobs(jobs): AuthorizedJobs,
     Raw(body): Raw,
 ) -> Result<Response, ProblemResponse> {
     let NewQueue { queue_id, providers, description, system_prompt, mut metadata } =
         parse_json(&body).map_err(Problem::from)?;
     let Some(name) = queue_id else { return Err(bad_field("queue_id", "is missing")) };
-    if desk.queue(&name).await.is_ok() {
+    if jobs.queue(&name).await.is_ok() {
         return Err(refused(Refusal::QueueExists.into()));
     }
     if !description.is_null() {
@@ -118,7 +118,7 @@ pub(super) async fn create(
         metadata: Some(metadata),
         ..QueueChange::default()
     };
-    match desk.create_queue(&change).await {
+    match jobs.create_queue(&change).await {
         Ok(queue) => {
             Ok((StatusCode::CREATED, done("queue created", warnings.attach(shown(&api_service, &queue))))
                 .into_response())
@@ -131,7 +131,7 @@ pub(super) async fn create(
 }
 
 /// Names the fields of a new queue and its providers that have no effect.
-fn unused(sent: &RawObject, providers: &[OlderProvider], system_prompt: Option<&str>) -> Warnings {
+fn unused(sent: &RawObject, providers: &[LegacyProvider], system_prompt: Option<&str>) -> Warnings {
     let mut warnings = Warnings::default();
     let known = ["description", "metadata", "name", "providers", "queue_id", "queue_name", "system_prompt"];
     warnings.check("", sent, |name| known.contains(&name));
@@ -145,15 +145,15 @@ fn unused(sent: &RawObject, providers: &[OlderProvider], system_prompt: Option<&
 /// Cancels a queue's batches, then deletes the queue and the providers created for it.
 pub(super) async fn delete(
     State(api_service): State<Arc<ApiService>>,
-    Desk(desk): Desk,
+    AuthorizedJobs(jobs): AuthorizedJobs,
     Name(queue): Name,
 ) -> Result<Json<Value>, ProblemResponse> {
     let mut own = providers::made_for(&api_service, &queue);
     // Drain first, so that no new batch arrives during the cancellation.
-    desk.set_phase(&queue, QueuePhase::Draining).await.map_err(refused)?;
-    desk.clear_queue(&queue).await.map_err(refused)?;
+    jobs.set_phase(&queue, QueuePhase::Draining).await.map_err(refused)?;
+    jobs.clear_queue(&queue).await.map_err(refused)?;
     let until = Instant::now() + PATIENCE;
-    while let Err(error) = desk.delete_queue(&queue).await {
+    while let Err(error) = jobs.delete_queue(&queue).await {
         // Thousands of batches take a moment to end.
         if !matches!(error, JobRequestError::Refused(Refusal::QueueInUse { .. })) || Instant::now() >= until {
             return Err(refused(error));
@@ -161,15 +161,18 @@ pub(super) async fn delete(
         sleep(PAUSE).await;
     }
     // Keep the providers that another queue uses.
-    let others = desk.queues().await.map_err(refused)?;
+    let others = jobs.queues().await.map_err(refused)?;
     own.retain(|id| !others.iter().any(|other| providers::has(other, id)));
     providers::remove(&api_service, &own).await;
     Ok(done("queue deleted", json!({"queue_id": queue})))
 }
 
 /// Cancels all batches of a queue.
-pub(super) async fn clear(Desk(desk): Desk, Name(queue): Name) -> Result<Json<Value>, ProblemResponse> {
-    let cancelled = desk.clear_queue(&queue).await.map_err(refused)?;
+pub(super) async fn clear(
+    AuthorizedJobs(jobs): AuthorizedJobs,
+    Name(queue): Name,
+) -> Result<Json<Value>, ProblemResponse> {
+    let cancelled = jobs.clear_queue(&queue).await.map_err(refused)?;
     Ok(done("queue cleared", json!({"queue_id": queue, "cancelled_batches": cancelled})))
 }
 
@@ -188,7 +191,7 @@ impl Default for NewWorkers {
 
 /// Adds workers to a queue and waits for them to start.
 pub(super) async fn add_workers(
-    Desk(desk): Desk,
+    AuthorizedJobs(jobs): AuthorizedJobs,
     Name(queue): Name,
     Raw(body): Raw,
 ) -> Result<Response, ProblemResponse> {
@@ -198,11 +201,11 @@ pub(super) async fn add_workers(
     if !(1..=64).contains(&count) {
         return Err(bad_field("count", "must be from 1 to 64"));
     }
-    let before = ids(&desk, &queue).await?.0;
-    desk.add_workers(&queue, count).await.map_err(refused)?;
+    let before = ids(&jobs, &queue).await?.0;
+    jobs.add_workers(&queue, count).await.map_err(refused)?;
     let until = Instant::now() + PATIENCE;
     let workers = loop {
-        let (workers, wanted) = ids(&desk, &queue).await?;
+        let (workers, wanted) = ids(&jobs, &queue).await?;
         if workers.len() as u32 == wanted || Instant::now() >= until {
             break workers;
         }
@@ -218,21 +221,27 @@ pub(super) async fn add_workers(
 }
 
 /// Returns a queue's worker IDs and its desired worker count.
-async fn ids(desk: &JobDesk, queue: &str) -> Result<(Vec<String>, u32), ProblemResponse> {
-    let list = desk.workers(queue).await.map_err(refused)?;
+async fn ids(jobs: &JobService, queue: &str) -> Result<(Vec<String>, u32), ProblemResponse> {
+    let list = jobs.workers(queue).await.map_err(refused)?;
     let WorkerCount { total, .. } = list.wanted;
     Ok((list.workers.into_iter().map(|worker| worker.id).collect(), total.unwrap_or_default()))
 }
 
 /// Log of a worker.
-pub(super) async fn worker_log(Desk(desk): Desk, Name(worker): Name) -> Result<Json<Value>, ProblemResponse> {
-    let log = desk.worker_log(&worker).await.map_err(refused)?;
+pub(super) async fn worker_log(
+    AuthorizedJobs(jobs): AuthorizedJobs,
+    Name(worker): Name,
+) -> Result<Json<Value>, ProblemResponse> {
+    let log = jobs.worker_log(&worker).await.map_err(refused)?;
     let lines: Vec<String> = log.lines.iter().map(|line| format!("{} {}", line.at, line.text)).collect();
     Ok(done("", json!({"worker_id": worker, "logs": lines})))
 }
 
 /// Stops a worker.
-pub(super) async fn dismiss_worker(Desk(desk): Desk, Name(worker): Name) -> Result<Json<Value>, ProblemResponse> {
-    desk.dismiss_worker(&worker).await.map_err(refused)?;
+pub(super) async fn dismiss_worker(
+    AuthorizedJobs(jobs): AuthorizedJobs,
+    Name(worker): Name,
+) -> Result<Json<Value>, ProblemResponse> {
+    jobs.dismiss_worker(&worker).await.map_err(refused)?;
     Ok(done("the worker will stop after its calls finish", json!({"worker_id": worker})))
 }

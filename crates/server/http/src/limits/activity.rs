@@ -9,7 +9,7 @@ use tollgate_api::{ActivityAnswer, DecisionList, Problem, validate_labels, valid
 use tollgate_api_service::{ApiService, Grant};
 use tollgate_telemetry::recorder::{ClusterRecording, DecisionFilter, Outcome, Viewer};
 
-use crate::place::Parameters;
+use crate::parameters::Parameters;
 use crate::respond::{ProblemResponse, bad_field};
 
 const MAX_NAMES: usize = 100;

@@ -12,7 +12,7 @@ use tollgate_limiter::{Limit, Region};
 
 use crate::access;
 use crate::body::Raw;
-use crate::place::{Name, Parameters};
+use crate::parameters::{Name, Parameters};
 use crate::render::wait_ms;
 use crate::respond::{FullResponse, ProblemResponse, acquire_problem, bad_field, millis, not_found, problem, refusal};
 use tollgate_api_service::{AccessError, ApiService, Grant, TOKEN_LABEL};

@@ -13,7 +13,7 @@ use tollgate_node::CorrectionError;
 
 use super::buckets::{self, BucketName};
 use crate::body::{Json, OptionalJson};
-use crate::place::{Name, Parameters};
+use crate::parameters::{Name, Parameters};
 use crate::respond::{ProblemResponse, bad_field, bad_request, problem, refusal};
 
 /// Sets or adjusts the usage of a bucket.

@@ -16,7 +16,7 @@ use tollgate_node::ChangeError;
 use super::preconditions::{conditionally, entity_tag};
 use super::search::listed;
 use crate::body::Json;
-use crate::place::{Name, Parameters};
+use crate::parameters::{Name, Parameters};
 use crate::respond::{ProblemResponse, bad_field, change_problem, not_found};
 
 /// Lists limits.

@@ -18,7 +18,7 @@ use tollgate_telemetry::recorder::{RETENTION_S, Record};
 use super::activity::recording;
 use super::definitions::{OmittedScope, resolve};
 use crate::body::Raw;
-use crate::place::Parameters;
+use crate::parameters::Parameters;
 use crate::respond::{ProblemResponse, problem};
 
 /// To protect decisions, one replay runs at a time, outside the runtime's workers.

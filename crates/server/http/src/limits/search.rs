@@ -11,7 +11,7 @@ use tollgate_auth::Scope;
 use tollgate_config::document_from_limit;
 use tollgate_limiter::Limit;
 
-use crate::place::Parameters;
+use crate::parameters::Parameters;
 use crate::respond::{ProblemResponse, bad_field};
 
 const DEFAULT_COUNT: usize = 100;

@@ -12,7 +12,7 @@ use tollgate_node::{ChangeError, MAX_BOUNDED_LANES, SizeBounds};
 use tollgate_upstreams::LaneName;
 
 use crate::body::Json;
-use crate::place::Name;
+use crate::parameters::Name;
 use crate::respond::{ProblemResponse, change_problem, problem};
 
 /// Lists the lanes that have their own batch size bounds.

@@ -10,10 +10,10 @@ use tollgate_api::{
 };
 use tollgate_telemetry::analytics::documents;
 
-use crate::place::Parameters;
+use crate::parameters::Parameters;
 use crate::respond::{ProblemResponse, not_found};
 use tollgate_api_service::ApiService;
-use tollgate_telemetry::{History, PartsStatus, Rolling, Window};
+use tollgate_telemetry::{ComponentsStatus, History, Rolling, Window};
 use tollgate_upstreams::{LaneName, LaneStatus};
 
 /// Returns this node's recent request statistics.
@@ -48,8 +48,8 @@ pub(crate) async fn get(
         check_known(endpoint, &api_service.telemetry().endpoints())?;
     }
 
-    let (history, parts) = (api_service.telemetry().history(), api_service.telemetry().parts());
-    Ok(axum::Json(with_lane(stats(api_service.node().number(), endpoint, &history, &parts), lane)))
+    let (history, components) = (api_service.telemetry().history(), api_service.telemetry().components());
+    Ok(axum::Json(with_lane(stats(api_service.node().number(), endpoint, &history, &components), lane)))
 }
 
 /// Adds the status of the endpoint's lane, as reported by the node that owns it.
@@ -72,7 +72,7 @@ fn check_known(endpoint: &str, known: &[String]) -> Result<(), ProblemResponse> 
     Err(not_found(format!("the endpoint {endpoint:?} has no statistics of its own; these have: {known}")))
 }
 
-fn stats(node: u64, endpoint: Option<String>, history: &History, parts: &PartsStatus) -> StatsAnswer {
+fn stats(node: u64, endpoint: Option<String>, history: &History, components: &ComponentsStatus) -> StatsAnswer {
     let window = |window: Window| window_stats(&history.rolling(window, endpoint.as_deref()));
     let windows = StatsWindows {
         one_minute: window(Window::Minute),
@@ -85,12 +85,12 @@ fn stats(node: u64, endpoint: Option<String>, history: &History, parts: &PartsSt
         node,
         windows,
         queue: QueueStats {
-            length: parts.queue.length,
-            limit: parts.queue.limit,
-            utilization: parts.queue.utilization(),
+            length: components.queue.length,
+            limit: components.queue.limit,
+            utilization: components.queue.utilization(),
         },
-        breaker: BreakerStats { state: documents::breaker(parts.breaker), trips: parts.breaker_trips },
-        mode: documents::mode(parts.mode),
+        breaker: BreakerStats { state: documents::breaker(components.breaker), trips: components.breaker_trips },
+        mode: documents::mode(components.mode),
         lane: None,
         limits: history.denials().into_iter().map(|(name, denials)| LimitDenials { name, denials }).collect(),
         denied_keys: history.denied_keys().into_iter().map(key_denials).collect(),

@@ -13,7 +13,7 @@ use tollgate_limiter::{Algorithm, BUDGET_UNITS, BucketStatus, Limit, Pattern, Se
 use tollgate_llm::{ALLOWED_MODELS_LABEL, COST_UNIT, MODEL_LABEL, PROVIDER_LABEL, ROUTE_LABEL, TEAM_LABEL, USER_LABEL};
 use tollgate_llm_proxy::{dollars, user_label};
 
-use crate::place::Parameters;
+use crate::parameters::Parameters;
 use crate::respond::{ProblemResponse, bad_field, bad_request, refusal};
 
 /// The labels that differ between the calls of one token.

@@ -15,7 +15,7 @@ use percent_encoding::percent_decode_str;
 use tollgate_api::MAX_LABEL_VALUE_BYTES;
 use tollgate_api_service::Grant;
 use tollgate_llm::{CallBodyError, Operation};
-use tollgate_llm_proxy::{Answer, AnswerBody, Call, LlmProxy};
+use tollgate_llm_proxy::{Call, ClientResponse, LlmProxy, ResponseBody};
 
 use crate::body::Raw;
 use crate::llm::call_errors::ErrorFormat;
@@ -63,7 +63,7 @@ pub(crate) async fn call<'a>(
     model: Option<&'a str>,
     headers: Headers<'a>,
     body: &'a [u8],
-) -> Result<Answer, FullResponse> {
+) -> Result<ClientResponse, FullResponse> {
     let format = ErrorFormat::Provider(operation.form());
     if model
         .is_some_and(|model| !(1..=MAX_LABEL_VALUE_BYTES).contains(&model.len()) || model.contains(char::is_control))
@@ -76,18 +76,18 @@ pub(crate) async fn call<'a>(
 }
 
 /// Converts the proxy's response for axum.
-pub(super) fn response(answer: Answer) -> Response {
-    let body = match answer.body {
-        AnswerBody::Whole(body) => Body::from(body),
-        AnswerBody::Events(events) => {
+pub(super) fn response(client_response: ClientResponse) -> Response {
+    let body = match client_response.body {
+        ResponseBody::Whole(body) => Body::from(body),
+        ResponseBody::Events(events) => {
             Body::from_stream(events.map(|part| Ok::<_, Infallible>(part.unwrap_or_else(|error| error))))
         }
     };
     let mut response = Response::new(body);
-    *response.status_mut() = StatusCode::from_u16(answer.status).unwrap_or(StatusCode::BAD_GATEWAY);
+    *response.status_mut() = StatusCode::from_u16(client_response.status).unwrap_or(StatusCode::BAD_GATEWAY);
     let headers = response.headers_mut();
-    headers.insert(CONTENT_TYPE, HeaderValue::from_static(answer.content_type));
-    for (name, value) in response_headers(&answer.headers) {
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static(client_response.content_type));
+    for (name, value) in response_headers(&client_response.headers) {
         if let Ok(value) = HeaderValue::from_str(value) {
             headers.insert(name, value);
         }

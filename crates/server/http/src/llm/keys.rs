@@ -17,12 +17,12 @@ use tollgate_api::{
 };
 use tollgate_api_service::{ApiService, Grant};
 use tollgate_auth::{Scope, Token};
-use tollgate_job_service::JobDesk;
+use tollgate_job_service::JobService;
 use tollgate_llm::TEAM_LABEL;
 
 use super::budget::{Holder, allowed_models};
 use crate::body::Json;
-use crate::place::{Name, Parameters};
+use crate::parameters::{Name, Parameters};
 use crate::respond::ProblemResponse;
 use changes::{current, find, locked};
 use definition::Key;
@@ -180,11 +180,11 @@ pub(crate) async fn rotate(
 ))]
 pub(crate) async fn revoke(
     State(api_service): State<Arc<ApiService>>,
-    Extension(desk): Extension<Arc<JobDesk>>,
+    Extension(jobs): Extension<Arc<JobService>>,
     Extension(grant): Extension<Grant>,
     Name(name): Name,
 ) -> Result<axum::Json<KeyRevocation>, ProblemResponse> {
-    Ok(axum::Json(changes::revoke(&api_service, &desk.open_for(grant), &name).await?))
+    Ok(axum::Json(changes::revoke(&api_service, &jobs.open_for(grant), &name).await?))
 }
 
 fn holder(token: &Token) -> Holder {

@@ -13,7 +13,7 @@ use tollgate_llm_proxy::{InvalidationError, LlmProxy, ProgramFilter, ProgramTena
 use tollgate_telemetry::analytics::documents;
 
 use crate::body::Json;
-use crate::place::Parameters;
+use crate::parameters::Parameters;
 use crate::respond::{ProblemResponse, change_problem, problem};
 
 /// The optimiser's default prefix.

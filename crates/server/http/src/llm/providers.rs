@@ -18,7 +18,7 @@ use tollgate_llm::{CacheScope, Provider};
 
 use crate::body::Json;
 use crate::jobs::problems;
-use crate::place::{Name, Parameters};
+use crate::parameters::{Name, Parameters};
 use crate::respond::{ProblemResponse, bad_field, change_problem, not_found};
 
 fn answer(api_service: &ApiService, id: &str, provider: &Provider) -> ProviderAnswer {

@@ -17,7 +17,7 @@ use tollgate_auth::{Scope, Token};
 use tollgate_llm::{ALLOWED_MODELS_LABEL, SpendAmount, SpendDimension, SpendQuery, SpendRow, TEAM_LABEL, USER_LABEL};
 use tollgate_llm_proxy::{LedgerError, LlmProxy, dollars, user_label};
 
-use crate::place::Parameters;
+use crate::parameters::Parameters;
 use crate::respond::{ProblemResponse, bad_field, problem};
 
 /// The dimensions by name, in the order of the handler's filter parameters.

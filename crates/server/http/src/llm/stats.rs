@@ -13,7 +13,7 @@ use tollgate_telemetry::Gathered;
 use tollgate_telemetry::analytics::documents;
 
 use crate::cluster_stats::shared::{ClusterStats, JsonBody};
-use crate::place::Parameters;
+use crate::parameters::Parameters;
 use crate::respond::{ProblemResponse, bad_field, problem};
 
 /// The survey topic. Its request is empty, and its reply is the node's [`LlmModelStats`] as a JSON array.

@@ -22,20 +22,20 @@ struct Cli {
 }
 
 /// A directory for the files of one test, and replays in it.
-pub(super) struct Desk {
+pub(super) struct Workspace {
     directory: TempDir,
 }
 
-impl Desk {
+impl Workspace {
     pub(super) fn new() -> Self {
         Self { directory: tempfile::tempdir().expect("a temporary directory") }
     }
 
-    /// A desk with `files`, each a name and what it holds.
+    /// A workspace with `files`, each a name and what it holds.
     pub(super) fn with(files: &[(&str, &str)]) -> Self {
-        let desk = Self::new();
-        files.iter().for_each(|(name, text)| desk.put(name, text.as_bytes()));
-        desk
+        let workspace = Self::new();
+        files.iter().for_each(|(name, text)| workspace.put(name, text.as_bytes()));
+        workspace
     }
 
     pub(super) fn put(&self, name: &str, bytes: &[u8]) {
@@ -72,8 +72,8 @@ impl Desk {
 
 /// The limits that a configuration file with this text sets.
 pub(super) fn limits(yaml: &str) -> Vec<Limit> {
-    let desk = Desk::with(&[("tollgate.yaml", yaml)]);
-    let flags = Flags { config: Some(desk.path("tollgate.yaml")), ..Flags::default() };
+    let workspace = Workspace::with(&[("tollgate.yaml", yaml)]);
+    let flags = Flags { config: Some(workspace.path("tollgate.yaml")), ..Flags::default() };
     Config::load(&flags, []).expect("a legal configuration").limits
 }
 

@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use serde_json::{Value, json};
 
-use super::harness::{Desk, PIPE};
+use super::harness::{PIPE, Workspace};
 use crate::screen::Screen;
 
 const TODAY: &str = "
@@ -45,8 +45,8 @@ fn log() -> String {
     log
 }
 
-fn desk() -> Desk {
-    Desk::with(&[("log", &log()), ("today.yaml", TODAY), ("tomorrow.yaml", TOMORROW)])
+fn workspace() -> Workspace {
+    Workspace::with(&[("log", &log()), ("today.yaml", TODAY), ("tomorrow.yaml", TOMORROW)])
 }
 
 #[test]
@@ -83,7 +83,7 @@ reports (shadow)  ip=192.0.2.7 method=GET         2       1  1 at 2015-05-17 10:
           2015-05-17 10:00       2015-05-17 10:03
           █ allowed  ░ denied, 5s per column, UTC
 ";
-    let report = desk().replay("@log --config @today.yaml").expect("it can be reported");
+    let report = workspace().replay("@log --config @today.yaml").expect("it can be reported");
     assert_eq!(report, expected, "\n{report}");
 }
 
@@ -138,13 +138,13 @@ B
           2015-05-17 10:00       2015-05-17 10:03
           █ allowed  ░ denied, 5s per column, UTC
 ";
-    let report = desk().replay("@log --config @today.yaml --against @tomorrow.yaml").expect("it can be reported");
+    let report = workspace().replay("@log --config @today.yaml --against @tomorrow.yaml").expect("it can be reported");
     assert_eq!(report, expected, "\n{report}");
 }
 
 #[test]
 fn the_json_of_a_report_is_version_1_of_its_schema() {
-    let json = desk().replay("@log --config @today.yaml --json").expect("it can be reported");
+    let json = workspace().replay("@log --config @today.yaml --json").expect("it can be reported");
     let mut report: Value = serde_json::from_str(&json).expect("it is JSON");
     let series = report["configuration"]["series"].take();
     let limit = |name, shadow, figures: [u64; 5]| {
@@ -187,7 +187,8 @@ fn the_json_of_a_report_is_version_1_of_its_schema() {
 
 #[test]
 fn the_json_of_a_comparison_has_both_and_their_difference() {
-    let json = desk().replay("@log --config @today.yaml --against @tomorrow.yaml --json").expect("it can be reported");
+    let json =
+        workspace().replay("@log --config @today.yaml --against @tomorrow.yaml --json").expect("it can be reported");
     let report: Value = serde_json::from_str(&json).expect("it is JSON");
     let difference = &report["difference"];
     assert_eq!((&difference["newly_allowed"], &difference["newly_denied"]), (&json!(2), &json!(3)));
@@ -223,7 +224,7 @@ fn the_json_of_a_comparison_has_both_and_their_difference() {
 #[test]
 fn a_terminal_gets_rules_in_tables_and_colour() {
     let terminal = Screen { is_terminal: true, has_colour: true, ..PIPE };
-    let report = desk().replay_on("@log --config @today.yaml", terminal).expect("it can be reported");
+    let report = workspace().replay_on("@log --config @today.yaml", terminal).expect("it can be reported");
     assert!(report.contains('═') && report.contains("\u{1b}[31m"), "{report}");
 }
 
@@ -231,9 +232,10 @@ fn a_terminal_gets_rules_in_tables_and_colour() {
 fn what_the_options_say_reaches_the_limits() {
     let yaml =
         "{rate_limits: {pro: {requests_per_minute: 1}}, limits: [{name: eu, match: {region: eu}, rate: 1, per: 1h}]}";
-    let desk = Desk::with(&[("log", &log()), ("tollgate.yaml", yaml)]);
+    let workspace = Workspace::with(&[("log", &log()), ("tollgate.yaml", yaml)]);
     let denied = |options: &str| {
-        let json = desk.replay(&format!("@log --config @tollgate.yaml --json {options}")).expect("it can be reported");
+        let json =
+            workspace.replay(&format!("@log --config @tollgate.yaml --json {options}")).expect("it can be reported");
         let report: Value = serde_json::from_str(&json).expect("it is JSON");
         report["configuration"]["denied"].as_u64()
     };

@@ -5,14 +5,14 @@ use std::io::Write;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 
-use super::harness::Desk;
+use super::harness::Workspace;
 
 const LINE: &str = "192.0.2.7 - - [17/May/2015:10:05:03 +0000] \"GET /a HTTP/1.1\" 200 5\n";
 
-fn desk(log: &[u8]) -> Desk {
-    let desk = Desk::with(&[("tollgate.yaml", "rate_limits: {}\nlimits: [{name: all, rate: 2, per: 1s}]\n")]);
-    desk.put("log", log);
-    desk
+fn workspace(log: &[u8]) -> Workspace {
+    let workspace = Workspace::with(&[("tollgate.yaml", "rate_limits: {}\nlimits: [{name: all, rate: 2, per: 1s}]\n")]);
+    workspace.put("log", log);
+    workspace
 }
 
 fn gzip(text: &(impl AsRef<[u8]> + ?Sized)) -> Vec<u8> {
@@ -23,7 +23,7 @@ fn gzip(text: &(impl AsRef<[u8]> + ?Sized)) -> Vec<u8> {
 
 /// The lines of the report about the log itself.
 fn head(log: &[u8]) -> Result<String, String> {
-    let report = desk(log).replay("@log --config @tollgate.yaml")?;
+    let report = workspace(log).replay("@log --config @tollgate.yaml")?;
     Ok(report.split("\n\n").next().unwrap_or_default().to_owned())
 }
 
@@ -90,8 +90,8 @@ fn a_log_without_a_request_is_an_error_that_names_it() {
 
 #[test]
 fn what_cannot_be_used_is_named() {
-    let desk = desk(LINE.as_bytes());
-    desk.put("wrong.yaml", b"limits: [{name: all, rate: 1, per: 0s}]\n");
+    let workspace = workspace(LINE.as_bytes());
+    workspace.put("wrong.yaml", b"limits: [{name: all, rate: 1, per: 0s}]\n");
     let cases = [
         ("@missing --config @tollgate.yaml", "missing: No such file or directory (os error 2)"),
         ("@log --config @wrong.yaml", "wrong.yaml:1:31: limits[0].per: must be between 1ns and 100 years"),
@@ -107,21 +107,21 @@ fn what_cannot_be_used_is_named() {
         ),
     ];
     for (arguments, expected) in cases {
-        assert_eq!(desk.replay(arguments), Err(expected.to_owned()), "{arguments}");
+        assert_eq!(workspace.replay(arguments), Err(expected.to_owned()), "{arguments}");
     }
 }
 
 #[test]
 fn a_directory_is_not_a_log() {
-    let desk = desk(b"");
-    let error = desk.replay("@ --config @tollgate.yaml").expect_err("a directory cannot be read");
+    let workspace = workspace(b"");
+    let error = workspace.replay("@ --config @tollgate.yaml").expect_err("a directory cannot be read");
     assert!(error.ends_with("Is a directory (os error 21)"), "{error}");
 }
 
 #[test]
 fn more_labels_than_a_request_may_have_are_an_error() {
     let labels: String = (0..9).map(|number| format!(" --label l{number}=x")).collect();
-    let error = desk(LINE.as_bytes()).replay(&format!("@log --config @tollgate.yaml{labels}"));
+    let error = workspace(LINE.as_bytes()).replay(&format!("@log --config @tollgate.yaml{labels}"));
     assert_eq!(error, Err("labels: at most 8 can be added to the labels from the log".to_owned()));
 }
 

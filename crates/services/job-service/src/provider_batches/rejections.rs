@@ -27,15 +27,15 @@ const MAX_INVALID: usize = 100;
 /// Classifies a submission that created no batch.
 pub(super) fn of_submission(error: BatchError, batch: &ProviderBatch, call: CallSummary) -> Rejection {
     let reason = error.to_string();
-    let mut answer = match error.cause {
-        Ok(answer) => *answer,
+    let mut response = match error.cause {
+        Ok(response) => *response,
         Err(error @ (CallError::KeyRefused(..) | CallError::Redirected(_))) => {
             return ATTEMPT.failed(&error, call, |_| None).into();
         }
         Err(_) => return waiting(RETRY_WAIT, WaitCause::Provider, &reason).into(),
     };
-    let asked = answer.header("retry-after").and_then(|seconds| seconds.parse().ok()).map(Duration::from_secs);
-    let error = answer.error.take().map_or_else(|| ProviderError::of_response(answer.status, b""), |error| *error);
+    let asked = response.header("retry-after").and_then(|seconds| seconds.parse().ok()).map(Duration::from_secs);
+    let error = response.error.take().map_or_else(|| ProviderError::of_response(response.status, b""), |error| *error);
     match (error.failure(), error.status) {
         (_, 413) if batch.messages > 1 => {
             Rejection { throttle: halved(batch), ..waiting(Duration::ZERO, WaitCause::Provider, &reason).into() }

@@ -7,9 +7,9 @@ use tollgate_jobs::query::{Found, FoundMessage, Query};
 use tollgate_jobs::{Applied, CallResult, Change, Claim, Member, MessagePhase, ProviderPhase, ProviderStep};
 
 use super::{Driver, ProviderBatches, RETRY_DELAY, requeued, waiting};
+use crate::backend::Task;
 use crate::batch_api::{BatchProvider, PreparedMessage, Submission};
 use crate::contents::read_with;
-use crate::outside::Task;
 
 /// The delay of a message whose provider or cluster cannot take a batch, in milliseconds.
 const UNUSABLE_WAIT_MS: i64 = 5_000;

@@ -11,15 +11,15 @@ use tollgate_llm::{BATCH_TAG_KEY, CallBody, Candidate, Model, Operation, RemoteB
 use super::preparing::prepare;
 use super::receipt::{Destination, Receipt, digest, pause_name};
 use crate::LlmProxy;
-use crate::answer::Answer;
 use crate::call::{Call, FORWARDED_HEADERS};
 use crate::call_error::CallError;
 use crate::caller::Caller;
+use crate::client_response::ClientResponse;
 use crate::pinning::is_path_segment;
 use crate::provider_client::{Outbound, Response};
+use crate::provider_response::read;
 use crate::redaction::CallKey;
 use crate::rejection::rejection;
-use crate::response::read;
 
 /// The longest wait for a response or for its next part, unless the provider's own timeout is shorter.
 const MAX_TIMEOUT: Duration = Duration::from_secs(60);
@@ -47,7 +47,7 @@ pub struct BatchClient {
 /// A failed request to a batch API.
 pub struct BatchError {
     /// The provider's response, or why there is none.
-    pub cause: Result<Box<Answer>, CallError>,
+    pub cause: Result<Box<ClientResponse>, CallError>,
     /// Whether the request may have taken effect.
     pub is_uncertain: bool,
 }
@@ -61,10 +61,11 @@ impl From<CallError> for BatchError {
 impl std::fmt::Display for BatchError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match &self.cause {
-            Ok(answer) => {
-                let provider = answer.header("x-tollgate-provider").unwrap_or_default();
-                write!(f, "the provider `{provider}` returned status {}", answer.status)?;
-                let message = answer.error.as_ref().map(|error| &error.message).filter(|message| !message.is_empty());
+            Ok(client_response) => {
+                let provider = client_response.header("x-tollgate-provider").unwrap_or_default();
+                write!(f, "the provider `{provider}` returned status {}", client_response.status)?;
+                let message =
+                    client_response.error.as_ref().map(|error| &error.message).filter(|message| !message.is_empty());
                 message.map_or(Ok(()), |message| write!(f, ": {message}"))
             }
             Err(error) => error.fmt(f),
@@ -235,15 +236,15 @@ impl BatchClient {
 
         let is_translated = self.operation != self.requested;
         let failed = rejection(id, self.requested.form(), is_translated, &self.key, response, self.caller.now_ms());
-        let cause = Box::pin(failed).await.told.map(|answer| Box::new(self.with_provider(answer)));
+        let cause = Box::pin(failed).await.result.map(|client_response| Box::new(self.with_provider(client_response)));
 
         // A gateway can fail after the provider has acted.
         Err(BatchError { cause, is_uncertain: matches!(status, 408 | 499..) })
     }
 
-    pub(super) fn with_provider(&self, mut answer: Answer) -> Answer {
-        answer.headers.push(("x-tollgate-provider", self.provider().to_owned()));
-        answer
+    pub(super) fn with_provider(&self, mut client_response: ClientResponse) -> ClientResponse {
+        client_response.headers.push(("x-tollgate-provider", self.provider().to_owned()));
+        client_response
     }
 
     pub(super) fn timed_out(&self) -> CallError {

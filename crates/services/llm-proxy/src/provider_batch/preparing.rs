@@ -141,11 +141,12 @@ impl LlmProxy {
         };
         let mut first_error = None;
         for candidate in &candidates {
-            let Failed { failure, told, .. } = match caller.reserve_for_batch(&plan, candidate, max_batch_bytes).await {
+            let Failed { failure, result, .. } = match caller.reserve_for_batch(&plan, candidate, max_batch_bytes).await
+            {
                 Ok(request) => return Ok(request),
                 Err(failed) => failed,
             };
-            first_error = first_error.or(told.err());
+            first_error = first_error.or(result.err());
             if failure == Failure::Request || failure == Failure::Limited && settings.on_limit != OnLimit::Fallback {
                 break;
             }

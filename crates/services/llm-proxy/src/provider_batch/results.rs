@@ -10,13 +10,13 @@ use tollgate_llm::{
 
 use super::client::{BatchClient, BatchError};
 use super::receipt::Receipt;
-use crate::answer::{Answer, AnswerBody};
 use crate::call_error::{CallError, class_of};
+use crate::client_response::{ClientResponse, ResponseBody};
 use crate::follower::Snapshot;
 use crate::pinning::is_path_segment;
 use crate::provider_client::{Response, next_chunk};
+use crate::provider_response::{MAX_RESPONSE_BYTES, ReadError};
 use crate::rejection::Failed;
-use crate::response::{MAX_ANSWER_BYTES, ReadError};
 
 /// The lines of a batch's results. Memory is bounded by the longest one.
 pub struct ResultLines {
@@ -33,7 +33,7 @@ pub struct ResultLines {
 /// The result of one call of a provider batch.
 pub struct BatchOutcome {
     /// The response in the caller's format, or why there is none.
-    pub answer: Result<Answer, CallError>,
+    pub response: Result<ClientResponse, CallError>,
     /// What the provider bills, or `None` if it bills nothing.
     pub amount: Option<SpendAmount>,
 }
@@ -71,7 +71,7 @@ impl BatchClient {
                 return Ok(Some(self.key.redact(line)));
             }
             lines.searched = lines.buffer.len();
-            if lines.searched > MAX_ANSWER_BYTES {
+            if lines.searched > MAX_RESPONSE_BYTES {
                 return Err(ReadError::TooLarge.at(self.provider()).into());
             }
 
@@ -105,20 +105,20 @@ impl BatchClient {
             BatchResult::Error(status, document) => {
                 let parse = |status| ProviderError::of_response(status, document.as_bytes());
                 let error = status.map_or_else(|| ProviderError::of_event(document.as_bytes()), parse);
-                let mut answer = Failed::in_body(self.provider(), form, (error, None), Vec::new()).told;
-                if let Some(Answer { body, .. }) =
-                    answer.as_mut().ok().filter(|_| !is_translated && !document.is_empty())
+                let mut response = Failed::in_body(self.provider(), form, (error, None), Vec::new()).result;
+                if let Some(ClientResponse { body, .. }) =
+                    response.as_mut().ok().filter(|_| !is_translated && !document.is_empty())
                 {
-                    *body = AnswerBody::Whole(Bytes::copy_from_slice(document.as_bytes()));
+                    *body = ResponseBody::Whole(Bytes::copy_from_slice(document.as_bytes()));
                 }
                 return Ok(Some(BatchOutcome {
-                    answer: answer.map(|answer| self.with_provider(answer)),
+                    response: response.map(|response| self.with_provider(response)),
                     amount: None,
                 }));
             }
             BatchResult::Unreadable => {
                 let amount = amount(&Receipt::parse(receipt)?, None, u64::MAX);
-                return Ok(Some(BatchOutcome { answer: Err(self.garbled("is not a result")), amount: Some(amount) }));
+                return Ok(Some(BatchOutcome { response: Err(self.garbled("is not a result")), amount: Some(amount) }));
             }
             BatchResult::Response(body) => body.as_bytes(),
         };
@@ -134,8 +134,8 @@ impl BatchClient {
         } else {
             Ok(body.to_vec())
         };
-        let answer = body.map(|body| self.with_provider(Answer::json(200, Vec::new(), body.into())));
-        Ok(Some(BatchOutcome { answer, amount }))
+        let response = body.map(|body| self.with_provider(ClientResponse::json(200, Vec::new(), body.into())));
+        Ok(Some(BatchOutcome { response, amount }))
     }
 
     /// Counts a collected call in the metrics and call records, and pins its stored response to the provider.

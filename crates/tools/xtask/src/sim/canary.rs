@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 
-use super::ended::Ended;
+use super::outcome::Outcome;
 use super::program::Program;
 use super::run::Run;
 
@@ -18,7 +18,7 @@ pub(super) const EVERY: u64 = 100;
 /// Either run has an unexpected outcome.
 pub(super) fn check(program: &Program) -> Result<()> {
     let shows = program.run(&Run::with_planted(EVERY, NAME))?;
-    let is_reported = matches!(shows, Ended::Violated(_));
+    let is_reported = matches!(shows, Outcome::Violated(_));
     ensure!(is_reported, "canary check failed: expected a violation at seed {EVERY}, got: {shows}");
     let hides = program.run(&Run::with_planted(EVERY + 1, NAME))?;
     let is_clean = !hides.has_failed();

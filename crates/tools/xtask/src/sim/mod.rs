@@ -2,9 +2,9 @@
 
 mod canary;
 mod ddmin;
-mod ended;
 #[cfg(test)]
 mod fake;
+mod outcome;
 mod planted;
 mod pool;
 mod program;

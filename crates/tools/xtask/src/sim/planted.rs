@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 use indicatif::ProgressBar;
 
 use super::canary;
-use super::ended::Ended;
+use super::outcome::Outcome;
 use super::pool::{self, Queue};
 use super::program::Program;
 use super::progress;
@@ -136,21 +136,21 @@ impl Hunts {
 /// Runs a seed with a planted bug. It is an error if the seed also fails without the bug.
 ///
 /// Many bugs share a seed, so `clean` caches the seeds that pass without a bug.
-fn try_one(program: &Program, run: &Run, clean: &Mutex<BTreeSet<u64>>) -> Result<Ended> {
+fn try_one(program: &Program, run: &Run, clean: &Mutex<BTreeSet<u64>>) -> Result<Outcome> {
     let clean = || clean.lock().expect("no thread panics under the lock");
-    let ended = program.run(run)?;
+    let outcome = program.run(run)?;
     let seed = run.seed;
-    if ended.has_failed() && !clean().contains(&seed) {
+    if outcome.has_failed() && !clean().contains(&seed) {
         let fails_anyway = program.run(&Run::of(seed))?.has_failed();
         ensure!(!fails_anyway, "seed {seed} also fails without a planted bug: cargo xtask sim --seed {seed}");
         clean().insert(seed);
     }
-    Ok(ended)
+    Ok(outcome)
 }
 
 impl Queue for Hunts {
     type Job = (usize, Run);
-    type Done = Ended;
+    type Done = Outcome;
 
     /// Picks the search with the fewest seeds in flight, because runs after the detecting seed are wasted.
     fn next(&mut self) -> Option<(usize, Run)> {
@@ -159,8 +159,8 @@ impl Queue for Hunts {
         Some((index, hunt.next()))
     }
 
-    fn done(&mut self, (index, run): (usize, Run), ended: Ended) {
-        self.hunts[index].tried(run.seed, &ended);
+    fn done(&mut self, (index, run): (usize, Run), outcome: Outcome) {
+        self.hunts[index].tried(run.seed, &outcome);
         self.bar.set_position(self.hunts.iter().filter(|hunt| hunt.is_over()).count() as u64);
     }
 }
@@ -186,11 +186,11 @@ impl Hunt {
     }
 
     /// A run ended. Seeds begin in their order and all that began end, so the smallest of those that fail is found, however long each takes.
-    fn tried(&mut self, seed: u64, ended: &Ended) {
+    fn tried(&mut self, seed: u64, outcome: &Outcome) {
         self.under_way -= 1;
         let is_first = self.found.as_ref().is_none_or(|found| seed < found.seed);
-        if ended.has_failed() && is_first {
-            self.found = Some(Find { seed, by: ended.failures().into_iter().map(str::to_owned).collect() });
+        if outcome.has_failed() && is_first {
+            self.found = Some(Find { seed, by: outcome.failures().into_iter().map(str::to_owned).collect() });
         }
     }
 
@@ -254,7 +254,7 @@ mod tests {
 
     #[test]
     fn a_seed_gives_way_to_a_smaller_one_that_ends_later() {
-        let timed_out = Ended::TimedOut { limit: Duration::from_secs(120), stderr: String::new() };
+        let timed_out = Outcome::TimedOut { limit: Duration::from_secs(120), stderr: String::new() };
         for order in [[1, 2, 3], [3, 2, 1], [2, 3, 1], [3, 1, 2]] {
             let mut hunt = Hunt::new(None, "bug".to_owned(), 3);
             order.iter().for_each(|_| drop(hunt.next()));
@@ -317,11 +317,11 @@ mod tests {
             ("exit 2", None, Err("failed to list the planted bugs")),
         ];
         for (script, name, expected) in cases {
-            let ended = hunt(&Fake::new(script).program, name, 10).map_err(|error| error.to_string());
-            match (&ended, expected) {
+            let outcome = hunt(&Fake::new(script).program, name, 10).map_err(|error| error.to_string());
+            match (&outcome, expected) {
                 (Ok(()), Ok(())) => {}
                 (Err(error), Err(start)) if error.starts_with(start) => {}
-                _ => panic!("{ended:?} of {name:?}"),
+                _ => panic!("{outcome:?} of {name:?}"),
             }
         }
     }

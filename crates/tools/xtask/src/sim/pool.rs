@@ -33,9 +33,9 @@ pub(super) fn work_off<Q: Queue>(queue: &mut Q, work: impl Fn(&Q::Job) -> Result
     let open = Mutex::new(Some(queue));
     thread::scope(|scope| {
         let workers: Vec<_> = (0..cores()).map(|_| scope.spawn(|| work_on(&open, &work))).collect();
-        let ended =
+        let outcome =
             workers.into_iter().map(|worker| worker.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
-        ended.collect()
+        outcome.collect()
     })
 }
 
@@ -127,7 +127,7 @@ mod tests {
     #[test]
     fn no_job_follows_one_that_cannot_be_done() {
         let mut numbers = Numbers { last: u64::MAX, ..Numbers::default() };
-        let ended = work_off(&mut numbers, |number| if *number == 7 { bail!("no 7") } else { Ok(0) });
-        assert_eq!(ended.map_err(|error| error.to_string()), Err("no 7".to_owned()));
+        let outcome = work_off(&mut numbers, |number| if *number == 7 { bail!("no 7") } else { Ok(0) });
+        assert_eq!(outcome.map_err(|error| error.to_string()), Err("no 7".to_owned()));
     }
 }

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-use super::ended::Ended;
+use super::outcome::Outcome;
 use super::run::Run;
 use crate::command::cargo;
 
@@ -61,7 +61,7 @@ impl Program {
     }
 
     /// Runs a run to its end.
-    pub(super) fn run(&self, run: &Run) -> Result<Ended> {
+    pub(super) fn run(&self, run: &Run) -> Result<Outcome> {
         // Unlike pipes, files need no concurrent reader, and keep the output of a killed process.
         let (mut stdout, mut stderr) = (tempfile::tempfile()?, tempfile::tempfile()?);
         let mut command = self.command(&run.words());
@@ -70,8 +70,8 @@ impl Program {
         let status = wait(&mut child, self.limit)?;
         let stderr = text_after(&mut stderr, |length| length.saturating_sub(STDERR_BYTES))?;
         Ok(match status {
-            Some(status) => Ended::judge(run.seed, status, &text_after(&mut stdout, |_| 0)?, &stderr),
-            None => Ended::TimedOut { limit: self.limit, stderr },
+            Some(status) => Outcome::judge(run.seed, status, &text_after(&mut stdout, |_| 0)?, &stderr),
+            None => Outcome::TimedOut { limit: self.limit, stderr },
         })
     }
 
@@ -143,7 +143,7 @@ mod tests {
     use crate::sim::fake::Fake;
 
     /// A fake whose run lasts until it is killed, and was.
-    fn timed_out(limit: Duration) -> Ended {
+    fn timed_out(limit: Duration) -> Outcome {
         Fake::new("echo 'stuck in term 7' >&2; exec sleep 60")
             .limited_to(limit)
             .program
@@ -155,7 +155,7 @@ mod tests {
     fn a_run_that_takes_too_long_is_killed_and_has_failed() {
         let limit = Duration::from_secs(1);
         let started = Instant::now();
-        assert_eq!(timed_out(limit), Ended::TimedOut { limit, stderr: "stuck in term 7\n".to_owned() });
+        assert_eq!(timed_out(limit), Outcome::TimedOut { limit, stderr: "stuck in term 7\n".to_owned() });
         assert!(timed_out(limit).has_failed());
         assert!(started.elapsed() < Duration::from_secs(20), "it was waited for");
     }
@@ -165,18 +165,18 @@ mod tests {
         let fake = Fake::new(
             "case $seed in 1) clean;; 2) violated 'admission: 3 too many';; 3) echo lost >&2; exit 101;; esac",
         );
-        let ended: Vec<Ended> = (1..=3).map(|seed| fake.program.run(&Run::of(seed)).expect("it starts")).collect();
-        assert!(matches!(&ended[0], Ended::Clean(summary) if summary.requests == 10), "{:?}", ended[0]);
-        assert!(matches!(&ended[1], Ended::Violated(summary) if summary.violations == ["admission: 3 too many"]));
-        assert!(matches!(&ended[2], Ended::Crashed { stderr, .. } if stderr == "lost\n"), "{:?}", ended[2]);
+        let outcome: Vec<Outcome> = (1..=3).map(|seed| fake.program.run(&Run::of(seed)).expect("it starts")).collect();
+        assert!(matches!(&outcome[0], Outcome::Clean(summary) if summary.requests == 10), "{:?}", outcome[0]);
+        assert!(matches!(&outcome[1], Outcome::Violated(summary) if summary.violations == ["admission: 3 too many"]));
+        assert!(matches!(&outcome[2], Outcome::Crashed { stderr, .. } if stderr == "lost\n"), "{:?}", outcome[2]);
     }
 
     #[test]
     fn of_much_standard_error_the_end_is_kept() {
         let fake = Fake::new("seq 1 100000 >&2; exit 101");
-        let ended = fake.program.run(&Run::of(1)).expect("it starts");
+        let outcome = fake.program.run(&Run::of(1)).expect("it starts");
         assert!(
-            matches!(&ended, Ended::Crashed { stderr, .. } if stderr.len() == 8 << 10 && stderr.ends_with("\n100000\n"))
+            matches!(&outcome, Outcome::Crashed { stderr, .. } if stderr.len() == 8 << 10 && stderr.ends_with("\n100000\n"))
         );
     }
 

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 
 use super::ddmin::ddmin;
-use super::ended::Ended;
+use super::outcome::Outcome;
 use super::program::{PlannedFault, Program};
 use super::run::Run;
 
@@ -29,7 +29,7 @@ pub(super) struct Failing {
     /// Which.
     pub(super) seed: u64,
     /// Kind of the failure.
-    pub(super) ended: Ended,
+    pub(super) outcome: Outcome,
 }
 
 /// Faults of a failing seed that matter.
@@ -104,7 +104,7 @@ impl Trials<'_> {
             return Ok(false);
         }
         self.tried += 1;
-        Ok(self.program.run(&self.run_with(kept))?.fails_like(&self.failing.ended))
+        Ok(self.program.run(&self.run_with(kept))?.fails_like(&self.failing.outcome))
     }
 
     fn run_with(&self, kept: &[usize]) -> Run {
@@ -116,7 +116,7 @@ impl Trials<'_> {
 /// The failure, in a few lines.
 impl fmt::Display for Failing {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "seed {} fails:\n{}", self.seed, indented(&self.ended.to_string()))
+        write!(f, "seed {} fails:\n{}", self.seed, indented(&self.outcome.to_string()))
     }
 }
 

@@ -10,7 +10,7 @@ use anyhow::{Context, Result, ensure};
 use indicatif::ProgressBar;
 
 use super::canary;
-use super::ended::Ended;
+use super::outcome::Outcome;
 use super::pool::{self, Queue};
 use super::program::Program;
 use super::progress;
@@ -77,7 +77,7 @@ impl Swept {
         let started = Instant::now();
         pool::work_off(&mut seeds, |seed| program.run(&Run::of(*seed)))?;
         seeds.bar.finish_and_clear();
-        let failing = seeds.failing.into_iter().map(|(seed, ended)| Failing { seed, ended }).collect();
+        let failing = seeds.failing.into_iter().map(|(seed, outcome)| Failing { seed, outcome }).collect();
         Ok(Self { first, totals: seeds.totals, failing, wall: started.elapsed() })
     }
 
@@ -99,12 +99,12 @@ struct Seeds {
     until: Until,
     bar: ProgressBar,
     totals: Totals,
-    failing: BTreeMap<u64, Ended>,
+    failing: BTreeMap<u64, Outcome>,
 }
 
 impl Queue for Seeds {
     type Job = u64;
-    type Done = Ended;
+    type Done = Outcome;
 
     fn next(&mut self) -> Option<u64> {
         let is_over = match self.until {
@@ -117,18 +117,18 @@ impl Queue for Seeds {
         })
     }
 
-    fn done(&mut self, seed: u64, ended: Ended) {
-        self.totals.add(&ended);
+    fn done(&mut self, seed: u64, outcome: Outcome) {
+        self.totals.add(&outcome);
         self.bar.set_message(format!("{} failed", self.totals.failures()));
         self.bar.inc(1);
-        if !ended.has_failed() {
+        if !outcome.has_failed() {
             return;
         }
-        let failing = Failing { seed, ended };
+        let failing = Failing { seed, outcome };
         if matches!(self.until, Until::Moment(_)) {
             self.bar.suspend(|| println!("{failing}reproduce it: {}\n", Run::of(seed)));
         }
-        self.failing.insert(seed, failing.ended);
+        self.failing.insert(seed, failing.outcome);
     }
 }
 
@@ -143,7 +143,7 @@ fn reports(program: &Program, failing: &[Failing], effort: Effort) -> Result<Vec
 }
 
 fn in_one_line(failing: &Failing) -> String {
-    let ways: Vec<&str> = failing.ended.failures().into_iter().collect();
+    let ways: Vec<&str> = failing.outcome.failures().into_iter().collect();
     format!("seed {} fails: {}\n", failing.seed, ways.join(", "))
 }
 
@@ -286,11 +286,11 @@ reproduce it: cargo xtask sim --seed 3
             ("clean".to_owned(), Err("canary check failed")),
         ];
         for (script, expected) in cases {
-            let ended = sweep(&Fake::new(&script).program, 1..6).map_err(|error| error.to_string());
-            match (&ended, expected) {
+            let outcome = sweep(&Fake::new(&script).program, 1..6).map_err(|error| error.to_string());
+            match (&outcome, expected) {
                 (Ok(()), Ok(())) => {}
                 (Err(error), Err(start)) if error.starts_with(start) => {}
-                _ => panic!("{ended:?} of {script}"),
+                _ => panic!("{outcome:?} of {script}"),
             }
         }
     }

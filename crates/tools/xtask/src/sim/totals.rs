@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::ended::Ended;
+use super::outcome::Outcome;
 
 /// The sums over runs.
 #[derive(Debug, Default, Eq, PartialEq)]
@@ -21,10 +21,10 @@ pub(super) struct Totals {
 
 impl Totals {
     /// A run ended. One that has no summary counts as a run and a failure only.
-    pub(super) fn add(&mut self, ended: &Ended) {
+    pub(super) fn add(&mut self, outcome: &Outcome) {
         self.runs += 1;
-        self.failures += u64::from(ended.has_failed());
-        let Some(summary) = ended.summary() else { return };
+        self.failures += u64::from(outcome.has_failed());
+        let Some(summary) = outcome.summary() else { return };
         self.requests += summary.requests;
         self.admitted += summary.admitted;
         self.failovers += summary.takeovers;
@@ -72,7 +72,7 @@ impl Totals {
 
 #[cfg(test)]
 mod tests {
-    use super::super::ended::Summary;
+    use super::super::outcome::Summary;
     use super::*;
 
     fn summary(requests: u64, faults: &[(&str, u64)], violations: &[&str]) -> Summary {
@@ -90,10 +90,10 @@ mod tests {
     #[test]
     fn runs_add_up_and_those_without_a_summary_count_as_failures() {
         let mut totals = Totals::default();
-        totals.add(&Ended::Clean(summary(100, &[("kill", 2), ("pause", 1)], &[])));
-        totals.add(&Ended::Violated(summary(50, &[("kill", 1)], &["admission: 1 too many"])));
-        totals.add(&Ended::Crashed { how: "exit status: 101".to_owned(), stderr: String::new() });
-        totals.add(&Ended::TimedOut { limit: Duration::from_secs(120), stderr: String::new() });
+        totals.add(&Outcome::Clean(summary(100, &[("kill", 2), ("pause", 1)], &[])));
+        totals.add(&Outcome::Violated(summary(50, &[("kill", 1)], &["admission: 1 too many"])));
+        totals.add(&Outcome::Crashed { how: "exit status: 101".to_owned(), stderr: String::new() });
+        totals.add(&Outcome::TimedOut { limit: Duration::from_secs(120), stderr: String::new() });
         let expected = [
             ("seeds", "4"),
             ("seeds that failed", "3"),

@@ -4,17 +4,17 @@ use axum::Json;
 use axum::http::HeaderMap;
 use serde_json::{Map, Value, json};
 use tollgate_api::{BatchOutcome, Problem, parse_json};
-use tollgate_job_service::JobDesk;
+use tollgate_job_service::JobService;
 use tollgate_jobs::{Batch, BatchPhase, Closed, Progress};
 
 use super::creation::NewBatch;
 use super::origin::Origin;
 use super::result_file::Kind;
 use crate::body::Raw;
-use crate::jobs::desk::Desk;
+use crate::jobs::authorized_jobs::AuthorizedJobs;
 use crate::jobs::problems::refused;
 use crate::jobs::protocol::{self, expires_unix_ms, page_size};
-use crate::place::{Name, Parameters};
+use crate::parameters::{Name, Parameters};
 use crate::respond::ProblemResponse;
 
 /// Maximum and default page size.
@@ -93,39 +93,48 @@ pub(super) fn page(entries: &[Value], has_more: bool) -> Value {
     page
 }
 
-async fn find(desk: &JobDesk, id: &str) -> Result<Json<Value>, ProblemResponse> {
-    let (batch, progress) = desk.stored_batch(id).await.map_err(refused)?;
+async fn find(jobs: &JobService, id: &str) -> Result<Json<Value>, ProblemResponse> {
+    let (batch, progress) = jobs.stored_batch(id).await.map_err(refused)?;
     Ok(Json(shown(&batch, &progress)))
 }
 
 /// Creates a batch from an uploaded file.
 pub(super) async fn create(
-    Desk(desk): Desk,
+    AuthorizedJobs(jobs): AuthorizedJobs,
     headers: HeaderMap,
     Raw(body): Raw,
 ) -> Result<Json<Value>, ProblemResponse> {
     let batch: NewBatch = parse_json(&body).map_err(Problem::from)?;
-    let id = batch.submit(&desk, &headers).await?;
-    find(&desk, &id.to_string()).await
+    let id = batch.submit(&jobs, &headers).await?;
+    find(&jobs, &id.to_string()).await
 }
 
 /// Lists the batches submitted through this API, newest first.
-pub(super) async fn list(Desk(desk): Desk, parameters: Parameters) -> Result<Json<Value>, ProblemResponse> {
+pub(super) async fn list(
+    AuthorizedJobs(jobs): AuthorizedJobs,
+    parameters: Parameters,
+) -> Result<Json<Value>, ProblemResponse> {
     let [after, limit, _] = parameters.only(["after", "limit", "api-version"])?;
     let limit = page_size(limit.as_deref(), MAX_LISTED)?.unwrap_or(USUAL_LIMIT);
-    let batches = desk.stored_batches(after.as_deref(), limit + 1, |batch| Origin::of(batch).is_some()).await;
+    let batches = jobs.stored_batches(after.as_deref(), limit + 1, |batch| Origin::of(batch).is_some()).await;
     let batches = batches.map_err(refused)?;
     let entries: Vec<Value> = batches.iter().take(limit).map(|(batch, progress)| shown(batch, progress)).collect();
     Ok(Json(page(&entries, batches.len() > limit)))
 }
 
 /// Returns a batch.
-pub(super) async fn get(Desk(desk): Desk, Name(batch): Name) -> Result<Json<Value>, ProblemResponse> {
-    find(&desk, &batch).await
+pub(super) async fn get(
+    AuthorizedJobs(jobs): AuthorizedJobs,
+    Name(batch): Name,
+) -> Result<Json<Value>, ProblemResponse> {
+    find(&jobs, &batch).await
 }
 
 /// Cancels a batch. Repeating a cancellation succeeds.
-pub(super) async fn cancel(Desk(desk): Desk, Name(batch): Name) -> Result<Json<Value>, ProblemResponse> {
-    desk.cancel(&batch).await.map_err(refused)?;
-    find(&desk, &batch).await
+pub(super) async fn cancel(
+    AuthorizedJobs(jobs): AuthorizedJobs,
+    Name(batch): Name,
+) -> Result<Json<Value>, ProblemResponse> {
+    jobs.cancel(&batch).await.map_err(refused)?;
+    find(&jobs, &batch).await
 }

@@ -4,7 +4,7 @@ use axum::http::HeaderMap;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 use tollgate_api::BatchRequest;
-use tollgate_job_service::{JobDesk, Submitted};
+use tollgate_job_service::{JobService, Submitted};
 use tollgate_jobs::BatchId;
 
 use super::files::{check_anchor, life_s};
@@ -36,7 +36,7 @@ struct Expiry {
 
 impl NewBatch {
     /// Submits the batch. An invalid file yields a failed batch, because OpenAI validates files asynchronously.
-    pub(super) async fn submit(self, desk: &JobDesk, headers: &HeaderMap) -> Result<BatchId, ProblemResponse> {
+    pub(super) async fn submit(self, jobs: &JobService, headers: &HeaderMap) -> Result<BatchId, ProblemResponse> {
         let Self { input_file_id, endpoint, completion_window, metadata, output_expires_after } = self;
         let (expires_in, metadata) = (Some(window_s(&completion_window)?), metadata.unwrap_or_default());
         let submitted = Submitted {
@@ -45,16 +45,16 @@ impl NewBatch {
             endpoint: Some(endpoint.clone()),
             headers: forwarded(headers),
             keep_results_ms: output_expires_after.as_ref().map(Expiry::life_ms).transpose()?,
-            queue: queue_of(desk, headers).await?,
+            queue: queue_of(jobs, headers).await?,
             ..Submitted::default()
         };
-        let file = desk.file(&input_file_id).await.map_err(refused)?;
+        let file = jobs.file(&input_file_id).await.map_err(refused)?;
         let mut origin = Origin { input_file_id, endpoint, completion_window, ..Origin::default() };
 
-        origin.errors = match Input::open(desk, &file).await? {
+        origin.errors = match Input::open(jobs, &file).await? {
             Ok(input) => {
                 origin.model = input.model();
-                let upload = desk.submit(Submitted { protocol: origin.protocol(), ..submitted.clone() }).await;
+                let upload = jobs.submit(Submitted { protocol: origin.protocol(), ..submitted.clone() }).await;
                 match input.submit(upload.map_err(refused)?).await.map_err(refused)? {
                     Ok(id) => return Ok(id),
                     Err(errors) => errors,
@@ -62,7 +62,7 @@ impl NewBatch {
             }
             Err(error) => vec![error],
         };
-        desk.submit_empty(Submitted { key: None, protocol: origin.protocol(), ..submitted }).await.map_err(refused)
+        jobs.submit_empty(Submitted { key: None, protocol: origin.protocol(), ..submitted }).await.map_err(refused)
     }
 }
 

@@ -4,17 +4,17 @@ use std::collections::BTreeMap;
 
 use axum::{Extension, Json};
 use serde_json::Value;
-use tollgate_job_service::{JobDesk, JobRequestError};
+use tollgate_job_service::{JobRequestError, JobService};
 use tollgate_jobs::{File, FileId, Refusal};
 
 use super::batches::page;
 use super::files::{INPUT_PURPOSE, shown};
 use super::origin::Origin;
 use super::result_file::{Kind, OUTPUT_PURPOSE, ResultFile, Sizes};
-use crate::jobs::desk::Desk;
+use crate::jobs::authorized_jobs::AuthorizedJobs;
 use crate::jobs::problems::refused;
 use crate::jobs::protocol::page_size;
-use crate::place::Parameters;
+use crate::parameters::Parameters;
 use crate::respond::{ProblemResponse, bad_field};
 
 /// Maximum and default page size.
@@ -40,11 +40,11 @@ impl Position {
     }
 
     /// Locates a cursor. Its file need not exist, because clients delete files while they iterate.
-    async fn of_cursor(desk: &JobDesk, id: String) -> Result<Self, ProblemResponse> {
+    async fn of_cursor(jobs: &JobService, id: String) -> Result<Self, ProblemResponse> {
         let Some((_, batch)) = Kind::parse(&id) else {
             return id.parse().map(Self::of_upload).map_err(|_| bad_field("after", "must be the ID of a file"));
         };
-        let ended_unix_ms = match desk.stored_batch(&batch.to_string()).await {
+        let ended_unix_ms = match jobs.stored_batch(&batch.to_string()).await {
             Err(JobRequestError::Refused(Refusal::UnknownBatch)) => None,
             found => found.map_err(refused)?.1.ended_unix_ms,
         };
@@ -68,7 +68,7 @@ struct Selection {
 
 /// Lists files, newest first by default.
 pub(super) async fn list(
-    Desk(desk): Desk,
+    AuthorizedJobs(jobs): AuthorizedJobs,
     Extension(sizes): Extension<Sizes>,
     parameters: Parameters,
 ) -> Result<Json<Value>, ProblemResponse> {
@@ -80,18 +80,18 @@ pub(super) async fn list(
     };
     let limit = page_size(limit.as_deref(), MAX_LISTED)?.unwrap_or(MAX_LISTED);
     let after = match after {
-        Some(id) => Some(Position::of_cursor(&desk, id).await?),
+        Some(id) => Some(Position::of_cursor(&jobs, id).await?),
         None => None,
     };
 
     let mut selection = Selection { after, is_ascending, limit, entries: BTreeMap::new(), has_more: false };
     if matches!(purpose.as_deref(), None | Some(INPUT_PURPOSE)) {
-        selection.add_uploads(&desk).await.map_err(refused)?;
+        selection.add_uploads(&jobs).await.map_err(refused)?;
     }
     if matches!(purpose.as_deref(), None | Some(OUTPUT_PURPOSE)) {
-        selection.add_results(&desk).await.map_err(refused)?;
+        selection.add_results(&jobs).await.map_err(refused)?;
     }
-    selection.into_page(&desk, &sizes).await.map(Json).map_err(refused)
+    selection.into_page(&jobs, &sizes).await.map(Json).map_err(refused)
 }
 
 impl Selection {
@@ -106,10 +106,10 @@ impl Selection {
         }
     }
 
-    async fn add_uploads(&mut self, desk: &JobDesk) -> Result<(), JobRequestError> {
+    async fn add_uploads(&mut self, jobs: &JobService) -> Result<(), JobRequestError> {
         let mut after = None::<String>;
         loop {
-            let files = desk.files(after.as_deref(), SCANNED_AT_ONCE).await?;
+            let files = jobs.files(after.as_deref(), SCANNED_AT_ONCE).await?;
             after = files.get(SCANNED_AT_ONCE - 1).map(|file| file.uploaded.id.to_string());
             for file in files {
                 self.add(Position::of_upload(file.uploaded.id), Entry::Upload(file));
@@ -120,11 +120,11 @@ impl Selection {
         }
     }
 
-    async fn add_results(&mut self, desk: &JobDesk) -> Result<(), JobRequestError> {
+    async fn add_results(&mut self, jobs: &JobService) -> Result<(), JobRequestError> {
         let mut after = None::<String>;
         loop {
             let batches =
-                desk.stored_batches(after.as_deref(), SCANNED_AT_ONCE, |batch| Origin::of(batch).is_some()).await?;
+                jobs.stored_batches(after.as_deref(), SCANNED_AT_ONCE, |batch| Origin::of(batch).is_some()).await?;
             after = batches.get(SCANNED_AT_ONCE - 1).map(|(batch, _)| batch.submitted.id.to_string());
             for (batch, progress) in &batches {
                 for file in Kind::ALL.into_iter().filter_map(|kind| ResultFile::of(kind, batch.submitted.id, progress))
@@ -138,7 +138,7 @@ impl Selection {
         }
     }
 
-    async fn into_page(mut self, desk: &JobDesk, sizes: &Sizes) -> Result<Value, JobRequestError> {
+    async fn into_page(mut self, jobs: &JobService, sizes: &Sizes) -> Result<Value, JobRequestError> {
         let (mut files, mut measured_bytes) = (Vec::new(), 0);
         while measured_bytes < MAX_MEASURED_BYTES {
             let next = if self.is_ascending { self.entries.pop_first() } else { self.entries.pop_last() };
@@ -147,7 +147,7 @@ impl Selection {
                 Some((_, Entry::Upload(file))) => files.push(shown(&file)),
                 Some((_, Entry::Result(file))) => {
                     let is_cached = file.cached_size(sizes).is_some();
-                    let bytes = match file.size(desk, sizes).await {
+                    let bytes = match file.size(jobs, sizes).await {
                         // The file was removed after it was selected.
                         Err(JobRequestError::Refused(Refusal::UnknownBatch | Refusal::ResultsExpired)) => continue,
                         size => size?,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::confirmation::{Confirmation, refusal};
 use crate::jobs::form::parts_of;
-use crate::place::Name;
+use crate::parameters::Name;
 use crate::respond::{ProblemResponse, bad_field, bad_request};
 use axum::body::Body;
 use axum::extract::Request;
@@ -16,11 +16,11 @@ use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use serde_json::{Value, json};
-use tollgate_job_service::{FileUpload, JobDesk};
+use tollgate_job_service::{FileUpload, JobService};
 use tollgate_jobs::{File, Refusal};
 
 use super::result_file::{ResultFile, Sizes};
-use crate::jobs::desk::Desk;
+use crate::jobs::authorized_jobs::AuthorizedJobs;
 use crate::jobs::problems::refused;
 use crate::jobs::protocol::DAY_S;
 use crate::jobs::spool::within_time;
@@ -67,7 +67,7 @@ pub(super) fn shown(file: &File) -> Value {
 
 /// Stores an uploaded file.
 pub(super) async fn create(
-    Desk(desk): Desk,
+    AuthorizedJobs(jobs): AuthorizedJobs,
     Extension(confirmation): Extension<Confirmation>,
     headers: HeaderMap,
     request: Request,
@@ -76,19 +76,19 @@ pub(super) async fn create(
     if announced.is_some_and(|announced: u64| announced > MAX_FORM_BYTES) {
         return Err(refused(Refusal::FileTooLarge.into()));
     }
-    let (upload, life) = take(&desk, request).await?;
+    let (upload, life) = take(&jobs, request).await?;
     let upload = upload.ok_or_else(|| bad_field("file", "is missing"))?;
     // The token may have been revoked during the upload.
     if let Err(error) = confirmation.confirm() {
         return Ok(refusal(&error).into_response());
     }
     let id = upload.finish(life).await.map_err(refused)?;
-    let file = desk.file(&id.to_string()).await.map_err(refused)?;
+    let file = jobs.file(&id.to_string()).await.map_err(refused)?;
     Ok(Json(shown(&file)).into_response())
 }
 
 /// Reads the form fields in any order. Returns the file and its retention.
-async fn take(desk: &JobDesk, request: Request) -> Result<(Option<FileUpload>, Duration), ProblemResponse> {
+async fn take(jobs: &JobService, request: Request) -> Result<(Option<FileUpload>, Duration), ProblemResponse> {
     let (mut multipart, buffered) = parts_of(request).await?;
     let mut upload = None;
     let (mut has_purpose, mut seconds) = (false, USUAL_LIFE_S);
@@ -97,7 +97,7 @@ async fn take(desk: &JobDesk, request: Request) -> Result<(Option<FileUpload>, D
             Some("file") if upload.is_some() => return Err(bad_field("file", "is given twice")),
             Some("file") => {
                 let name = field.file_name().unwrap_or("file").to_owned();
-                let upload = upload.insert(desk.upload_file(&name).map_err(refused)?);
+                let upload = upload.insert(jobs.upload_file(&name).map_err(refused)?);
                 while let Some(bytes) = within_time(field.chunk()).await?.map_err(broken)? {
                     buffered.reset();
                     upload.push(&bytes).await.map_err(refused)?;
@@ -147,30 +147,33 @@ fn broken(error: MultipartError) -> ProblemResponse {
 
 /// Returns a file's metadata.
 pub(super) async fn get(
-    Desk(desk): Desk,
+    AuthorizedJobs(jobs): AuthorizedJobs,
     Extension(sizes): Extension<Sizes>,
     Name(id): Name,
 ) -> Result<Json<Value>, ProblemResponse> {
-    Ok(Json(match ResultFile::find(&desk, &id).await.map_err(refused)? {
-        Some(file) => file.shown(file.size(&desk, &sizes).await.map_err(refused)?),
-        None => shown(&desk.file(&id).await.map_err(refused)?),
+    Ok(Json(match ResultFile::find(&jobs, &id).await.map_err(refused)? {
+        Some(file) => file.shown(file.size(&jobs, &sizes).await.map_err(refused)?),
+        None => shown(&jobs.file(&id).await.map_err(refused)?),
     }))
 }
 
 /// Streams a file's contents.
-pub(super) async fn content(Desk(desk): Desk, Name(id): Name) -> Result<Response, ProblemResponse> {
-    let contents = match ResultFile::find(&desk, &id).await.map_err(refused)? {
-        Some(file) => file.contents(&desk).await.map_err(refused)?,
-        None => desk.file_contents(&desk.file(&id).await.map_err(refused)?),
+pub(super) async fn content(AuthorizedJobs(jobs): AuthorizedJobs, Name(id): Name) -> Result<Response, ProblemResponse> {
+    let contents = match ResultFile::find(&jobs, &id).await.map_err(refused)? {
+        Some(file) => file.contents(&jobs).await.map_err(refused)?,
+        None => jobs.file_contents(&jobs.file(&id).await.map_err(refused)?),
     };
     Ok(([(CONTENT_TYPE, "application/octet-stream")], Body::from_stream(contents)).into_response())
 }
 
 /// Deletes a file.
-pub(super) async fn delete(Desk(desk): Desk, Name(id): Name) -> Result<Json<Value>, ProblemResponse> {
-    match ResultFile::find(&desk, &id).await.map_err(refused)? {
-        Some(file) => file.delete(&desk).await.map_err(refused)?,
-        None => desk.delete_file(&id).await.map_err(refused)?,
+pub(super) async fn delete(
+    AuthorizedJobs(jobs): AuthorizedJobs,
+    Name(id): Name,
+) -> Result<Json<Value>, ProblemResponse> {
+    match ResultFile::find(&jobs, &id).await.map_err(refused)? {
+        Some(file) => file.delete(&jobs).await.map_err(refused)?,
+        None => jobs.delete_file(&id).await.map_err(refused)?,
     }
     Ok(Json(json!({"id": id, "object": "file", "deleted": true})))
 }

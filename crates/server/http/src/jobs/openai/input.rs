@@ -5,7 +5,7 @@ use std::io;
 use futures::TryStreamExt;
 use tollgate_api::FieldError;
 use tollgate_job_files::MAX_RECORD_BYTES;
-use tollgate_job_service::{JobDesk, JobRequestError, RawMessage, Upload};
+use tollgate_job_service::{JobRequestError, JobService, RawMessage, Upload};
 use tollgate_jobs::{BatchId, File, MAX_MESSAGES};
 use tollgate_text::Encoding;
 
@@ -32,11 +32,11 @@ pub(super) struct Input {
 
 impl Input {
     /// Opens a file. The inner error means that it is not text.
-    pub(super) async fn open(desk: &JobDesk, file: &File) -> Result<Result<Self, LineError>, ProblemResponse> {
+    pub(super) async fn open(jobs: &JobService, file: &File) -> Result<Result<Self, LineError>, ProblemResponse> {
         // Detecting the encoding takes a pass over the whole file, so read a local copy.
         let mut failure = None;
-        let contents = desk.file_contents(file).inspect_err(|error| failure = Some(error.clone()));
-        let spool = Spool::receive(desk, contents).await;
+        let contents = jobs.file_contents(file).inspect_err(|error| failure = Some(error.clone()));
+        let spool = Spool::receive(jobs, contents).await;
         // An unavailable job group must yield a status that clients retry.
         let Spool { file: mut copy, digest } = spool.map_err(|problem| failure.map_or(problem, refused))?;
 

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use serde::Serialize;
 use serde_json::{Value, json};
 use tollgate_api::RawJson;
-use tollgate_job_service::{JobDesk, JobRequestError, MessageEncoder, ResultStream, json_line};
+use tollgate_job_service::{JobRequestError, JobService, MessageEncoder, ResultStream, json_line};
 use tollgate_jobs::query::FoundMessage;
 use tollgate_jobs::{BatchId, BatchPhase, MessagePhase, Outcome, Progress, Refusal};
 use tollgate_llm::WireForm;
@@ -98,9 +98,9 @@ impl ResultFile {
     }
 
     /// Looks up a file. Returns `None` if `id` does not have the form of a result file's ID.
-    pub(super) async fn find(desk: &JobDesk, id: &str) -> Result<Option<Self>, JobRequestError> {
+    pub(super) async fn find(jobs: &JobService, id: &str) -> Result<Option<Self>, JobRequestError> {
         let Some((kind, batch)) = Kind::parse(id) else { return Ok(None) };
-        let (_, progress) = desk.stored_batch(&batch.to_string()).await?;
+        let (_, progress) = jobs.stored_batch(&batch.to_string()).await?;
         Ok(Some(Self::of(kind, batch, &progress).ok_or(Refusal::UnknownFile)?))
     }
 
@@ -127,11 +127,11 @@ impl ResultFile {
         sizes.0.lock().get(&self.version).copied()
     }
 
-    pub(super) async fn size(&self, desk: &JobDesk, sizes: &Sizes) -> Result<u64, JobRequestError> {
+    pub(super) async fn size(&self, jobs: &JobService, sizes: &Sizes) -> Result<u64, JobRequestError> {
         if let Some(bytes) = self.cached_size(sizes) {
             return Ok(bytes);
         }
-        let contents = self.contents(desk).await?;
+        let contents = self.contents(jobs).await?;
         let bytes = contents.try_fold(0, |bytes, part| async move { Ok(bytes + part.len() as u64) }).await?;
 
         let mut sizes = sizes.0.lock();
@@ -142,18 +142,18 @@ impl ResultFile {
         Ok(bytes)
     }
 
-    pub(super) async fn contents(&self, desk: &JobDesk) -> Result<ResultStream, JobRequestError> {
+    pub(super) async fn contents(&self, jobs: &JobService) -> Result<ResultStream, JobRequestError> {
         let encoder: MessageEncoder = match self.version.kind {
             Kind::Output => |found| encode(found, Kind::Output),
             Kind::Errors => |found| encode(found, Kind::Errors),
         };
-        desk.encoded_messages(&self.version.batch.to_string(), encoder).await
+        jobs.encoded_messages(&self.version.batch.to_string(), encoder).await
     }
 
-    pub(super) async fn delete(&self, desk: &JobDesk) -> Result<(), JobRequestError> {
+    pub(super) async fn delete(&self, jobs: &JobService) -> Result<(), JobRequestError> {
         // The stored results are removed once both bits are set.
         let bits = if self.is_only_file { Kind::Output as u8 | Kind::Errors as u8 } else { self.version.kind as u8 };
-        desk.delete_result_files(self.version.batch, bits).await
+        jobs.delete_result_files(self.version.batch, bits).await
     }
 }
 

@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 use tollgate_api::{DEFAULT_PREFIX, FieldError, KeyChange, KeyRequest, KeyRevocation, KeyRotation, Problem};
 use tollgate_api_service::{ApiService, TOKEN_LABEL};
 use tollgate_auth::{Scope, Token};
-use tollgate_job_service::JobDesk;
+use tollgate_job_service::JobService;
 use tollgate_limiter::{Limit, LimitName};
 use tollgate_llm::ALLOWED_MODELS_LABEL;
 use tollgate_node::{ChangeError, Definitions};
@@ -148,14 +148,14 @@ pub(super) async fn rotate(api_service: &ApiService, name: &str, rotation: &KeyR
 }
 
 /// Revokes a key, and deletes its limits unless batch jobs may need them.
-pub(super) async fn revoke(api_service: &ApiService, desk: &JobDesk, name: &str) -> Result<KeyRevocation, Problem> {
+pub(super) async fn revoke(api_service: &ApiService, jobs: &JobService, name: &str) -> Result<KeyRevocation, Problem> {
     let present = current(api_service)?;
     // The limits can outlast the token, and their names do not depend on the team.
     let key = Key { name, team: "" };
     let has_jobs = match find(&present, name) {
         Ok((_, token, _)) => token.scopes.allow(Scope::Jobs),
         Err(unknown) if key.own_limits(&present.limits).is_empty() => return Err(unknown),
-        Err(_) => has_running_batch(desk, name).await?,
+        Err(_) => has_running_batch(jobs, name).await?,
     };
 
     // A held lock must not keep a leaked secret valid.
@@ -174,10 +174,10 @@ pub(super) async fn revoke(api_service: &ApiService, desk: &JobDesk, name: &str)
     locked(api_service, key.name, Box::pin(finish)).await
 }
 
-async fn has_running_batch(desk: &JobDesk, key: &str) -> Result<bool, Problem> {
+async fn has_running_batch(jobs: &JobService, key: &str) -> Result<bool, Problem> {
     let mut after = None;
     loop {
-        let page = desk.stored_batches(after.as_deref(), usize::MAX, |_| true).await;
+        let page = jobs.stored_batches(after.as_deref(), usize::MAX, |_| true).await;
         let page = page.map_err(|error| problem(StatusCode::SERVICE_UNAVAILABLE, error.to_string()))?;
         let Some((last, _)) = page.last() else { return Ok(false) };
         let mut running = page.iter().filter(|(_, progress)| tollgate_job_service::outcome(progress).is_none());
