@@ -131,7 +131,7 @@ impl Batches {
             costs: ItemCosts::Same(items as usize, 1),
             unit_costs: Vec::new(),
             keys: Vec::new(),
-            patience: Duration::from_millis(500),
+            max_wait: Duration::from_millis(500),
             attempts: 3,
             priority: None,
             tile: 1,

@@ -296,7 +296,7 @@ impl Queue {
         }
     }
 
-    fn room(&self) -> Completion {
+    fn wait_for_capacity(&self) -> Completion {
         let mut queue = self.0.lock();
         if queue.0 <= ROOM {
             return Completion::ready(Ok(()));
@@ -390,8 +390,8 @@ impl Storage for OpenDisk {
         self.request(LogRequest::Sync)
     }
 
-    fn room(&self) -> Completion {
-        self.queue.room()
+    fn wait_for_capacity(&self) -> Completion {
+        self.queue.wait_for_capacity()
     }
 
     fn entries(&self, group: GroupId, range: Range<u64>) -> Completion<Vec<(u64, Vec<u8>)>> {

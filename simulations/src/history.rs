@@ -40,7 +40,7 @@ pub(crate) struct Granted {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Ask {
     /// Units for a user of an endpoint, for whose turn the request waits this long. Its inline limit, if it has one, has this burst.
-    Acquire { endpoint: &'static str, user: u64, cost: u64, patience: Ms, inline_burst: Option<u64> },
+    Acquire { endpoint: &'static str, user: u64, cost: u64, max_wait: Ms, inline_burst: Option<u64> },
     /// To make a user's bucket of a limit whole.
     Reset { limit: &'static str, user: u64 },
     /// To settle what another operation, the one with this index, was given.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use tokio::sync::mpsc;
-use tollgate_transport::{HelloRefusal, Inbound, NodeId, PeerAddress, Received, Transport};
+use tollgate_transport::{HelloRejection, Inbound, NodeId, PeerAddress, Received, Transport};
 
 use crate::kernel::Ms;
 use crate::random::Random;
@@ -245,7 +245,7 @@ impl Transport for NodeTransport {
         self.network.state().forgotten.insert((self.node, peer.0));
     }
 
-    fn refusal(&self, _peer: NodeId) -> Option<HelloRefusal> {
+    fn rejection(&self, _peer: NodeId) -> Option<HelloRejection> {
         None
     }
 }

@@ -222,7 +222,7 @@ impl Providers {
                 inline: &[],
                 keyed: &[],
                 tenant: None,
-                patience: Duration::ZERO,
+                max_wait: Duration::ZERO,
                 reserve,
             };
             // What a node admits alone, while nothing can be committed, is a share beside what the group counts.

@@ -175,7 +175,7 @@ async fn ask(node: &Node, requests: u64) -> (bool, Option<Grant<String>>) {
         inline: &[],
         keyed: &[],
         tenant: None,
-        patience: Duration::ZERO,
+        max_wait: Duration::ZERO,
         reserve: None,
     };
     let Ok(verdict) = node.acquire(&request).await else { return (false, None) };

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tollgate_node::{NodeId, decode};
-use tollgate_peers::peers::wire::{Notice, Request};
+use tollgate_peers::messaging::wire::{Notice, Request};
 use tollgate_shard::{ShardRequest, ShardResponse};
 
 use crate::kernel::Ms;
@@ -174,9 +174,9 @@ impl Wiretap {
 /// Returns the shard requests and responses in a notice.
 fn forwarded(notice: &[u8]) -> Vec<Message> {
     let Ok(Notice::Batch(batch)) = decode(notice) else { return Vec::new() };
-    let requests = batch.asks.iter().filter_map(|ask| match ask.request {
+    let requests = batch.requests.iter().filter_map(|ask| match ask.request {
         ShardRequest::Confirm(_) => Some(Topic::Confirm),
-        ShardRequest::GiveBack(_) | ShardRequest::Release(_) | ShardRequest::Cancel(..) => Some(Topic::Refund),
+        ShardRequest::Refund(_) | ShardRequest::Release(_) | ShardRequest::Cancel(..) => Some(Topic::Refund),
         ShardRequest::Settle(_) | ShardRequest::Renew(..) | ShardRequest::Correct(..) => Some(Topic::Settle),
         ShardRequest::Return(..) | ShardRequest::Reset(..) => Some(Topic::Return),
         ShardRequest::Acquire(_)
@@ -188,7 +188,7 @@ fn forwarded(notice: &[u8]) -> Vec<Message> {
             None
         }
     });
-    let responses = batch.answers.iter().filter_map(|answer| match answer.response {
+    let responses = batch.responses.iter().filter_map(|answer| match answer.response {
         ShardResponse::Acquired(_) | ShardResponse::AcquiredAll(_) => Some(Topic::Acquire),
         ShardResponse::Confirmed(_) => Some(Topic::Confirm),
         ShardResponse::Settled(_) => Some(Topic::Settle),

@@ -66,8 +66,8 @@ impl Acquire {
         (labels, tokens): (&'a [Label<'a>], &'a [UnitCost<'a>]),
         limit: Option<&'a InlineLimit>,
     ) -> Option<Request<'a>> {
-        let Ask::Acquire { endpoint, cost, patience, .. } = self.ask else { return None };
-        let (patience, reserve) = (Duration::from_millis(patience), self.reserves.then(ReserveOptions::default));
+        let Ask::Acquire { endpoint, cost, max_wait, .. } = self.ask else { return None };
+        let (max_wait, reserve) = (Duration::from_millis(max_wait), self.reserves.then(ReserveOptions::default));
         let costs = Costs::new(Some(cost), tokens);
         Some(Request {
             prefix: "app",
@@ -77,7 +77,7 @@ impl Acquire {
             inline: limit.map_or(&[], std::slice::from_ref),
             keyed: &[],
             tenant: None,
-            patience,
+            max_wait,
             reserve,
         })
     }
@@ -330,7 +330,7 @@ impl Workload {
             for endpoint in &scenario.endpoints {
                 let machine = nodes.next().expect("somebody stays");
                 let inline_burst = scenario::inline_burst(endpoint, &mut self.operator.random);
-                let ask = Ask::Acquire { endpoint, user, cost: 1, patience: 0, inline_burst };
+                let ask = Ask::Acquire { endpoint, user, cost: 1, max_wait: 0, inline_burst };
                 if self.ask_for(world, machine.id, ask.clone(), false).is_none() {
                     self.history.ask((machine.id, machine.starts), world.now, ask);
                 }
@@ -356,11 +356,11 @@ fn acquire_one(client: &mut Client) -> Acquire {
     let Scenario { users, popularity, .. } = *client.scenario;
     let user = (0..users - 1).find(|_| random.happens(popularity)).unwrap_or(users - 1);
     let cost = if random.happens(100_000) { *random.one_of(&[0, 2, 3]) } else { 1 };
-    let patience = if matches!(endpoint, "leaky" | "queued") { *random.one_of(&[0, 300, 2_000]) } else { 0 };
+    let max_wait = if matches!(endpoint, "leaky" | "queued") { *random.one_of(&[0, 300, 2_000]) } else { 0 };
     let reserves = client.scenario.limits_of(endpoint).any(|limit| limit.algorithm.is_of_permits())
         || random.happens(client.scenario.reserves);
     let inline_burst = scenario::inline_burst(endpoint, random);
-    Acquire { ask: Ask::Acquire { endpoint, user, cost, patience, inline_burst }, reserves }
+    Acquire { ask: Ask::Acquire { endpoint, user, cost, max_wait, inline_burst }, reserves }
 }
 
 /// When a client asks again for the same; `None` if it does not.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tollgate_test_support::wait::until;
 use tollgate_transport::{
-    Calls, CallsOptions, Handler, HelloRefusal, Instance, Introduction, NodeId, PeerAddress, PeerTrust, TcpOptions,
+    Calls, CallsOptions, Handler, HelloRejection, Instance, Introduction, NodeId, PeerAddress, PeerTrust, TcpOptions,
     TcpTransport, Transport, probe,
 };
 
@@ -50,8 +50,8 @@ impl Intruder {
     }
 
     /// Waits until it is refused, and returns why.
-    pub(crate) async fn refused(&self, target: u64) -> HelloRefusal {
-        let refusal = || self.transport.refusal(NodeId(target));
+    pub(crate) async fn refused(&self, target: u64) -> HelloRejection {
+        let refusal = || self.transport.rejection(NodeId(target));
         until("the intruder is refused", SOON, async || refusal().is_some()).await;
         refusal().expect("it was just there")
     }

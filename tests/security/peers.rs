@@ -10,7 +10,7 @@ use serde_json::json;
 use tollgate_test_support::binary::tollgate;
 use tollgate_test_support::cluster::{Cluster, Place, places};
 use tollgate_test_support::wait::until;
-use tollgate_transport::{ClusterKey, HelloRefusal, PeerTrust};
+use tollgate_transport::{ClusterKey, HelloRejection, PeerTrust};
 
 use crate::intruder::Intruder;
 
@@ -24,7 +24,9 @@ async fn nobody_takes_part_without_the_key() {
     let places = places(3);
     let cluster = Cluster::of(&places).await;
     let other_key = PeerTrust::Keys(ClusterKey::new([1; 32]).into());
-    for (trust, expected) in [(PeerTrust::Everybody, HelloRefusal::KeyRequired), (other_key, HelloRefusal::OtherKey)] {
+    for (trust, expected) in
+        [(PeerTrust::Everybody, HelloRejection::KeyRequired), (other_key, HelloRejection::OtherKey)]
+    {
         let intruder = Intruder::come(4, 1, &places[0].peer, trust).await;
         assert_eq!(intruder.refused(1).await, expected);
     }

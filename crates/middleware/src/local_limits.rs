@@ -12,7 +12,7 @@ use tollgate_limit_spec::limit_from_document;
 use tollgate_limiter::{
     Algorithm, BucketStatus, Budget, ClockReading, Costs, LeaderOptions, Limit, Limits, OnUnavailable,
 };
-use tollgate_shard::{Outcome, SoloAcquire, SoloShard};
+use tollgate_shard::{Outcome, StandaloneAcquire, StandaloneShard};
 
 use cache::Cache;
 use guards::Guards;
@@ -41,7 +41,7 @@ const UNLISTED_TTL_NS: i64 = 10_000_000_000;
 /// usage that the cluster reported. Concurrency permits are counted only in the usage.
 pub(crate) struct LocalLimits {
     limits: Limits,
-    shard: SoloShard,
+    shard: StandaloneShard,
     next_tick_ns: i64,
     usage: Cache<Usage>,
     unlisted: Cache<Unlisted>,
@@ -88,7 +88,7 @@ impl LocalLimits {
         let budget = Budget::new(max_buckets);
         let options = LeaderOptions { horizon_lead_ns: HORIZON_LEAD_NS, commit_ns: COMMIT_NS, budget };
         Self {
-            shard: SoloShard::new(options, &limits, clocks),
+            shard: StandaloneShard::new(options, &limits, clocks),
             limits,
             next_tick_ns: 0,
             usage: Cache::new(usize::try_from(max_buckets).unwrap_or(usize::MAX)),
@@ -244,7 +244,7 @@ impl LocalLimits {
     /// Charges the shard; a cost of 0 only reads. `None` if the shard cannot count the bucket.
     fn count(&mut self, bucket: &Bucket, cost: u64, clocks: ClockReading) -> Option<BucketStatus> {
         let matched = bucket.matched.as_ref().filter(|_| !bucket.has_permits())?;
-        let request = SoloAcquire { bucket: matched.bucket, cost, inline: matched.inline() };
+        let request = StandaloneAcquire { bucket: matched.bucket, cost, inline: matched.inline() };
         match self.shard.acquire(&self.limits, clocks, [request]).pop()?.outcome {
             Outcome::Admitted(status, _) | Outcome::Denied(status) | Outcome::Contended(status) => Some(status),
             Outcome::Refused(_) | Outcome::Unavailable | Outcome::Unknown | Outcome::Overdue | Outcome::Overloaded => {

@@ -16,13 +16,12 @@ pub mod denial_cache;
 pub mod inbox;
 #[path = "../../../crates/cluster/peers/src/lease.rs"]
 pub mod lease;
-#[path = "../../../crates/cluster/peers/src/peers/routes.rs"]
+#[path = "../../../crates/cluster/peers/src/messaging/routes.rs"]
 pub mod routes;
 #[path = "../../../crates/cluster/router/src"]
 #[expect(dead_code, reason = "the rest of the router is not included")]
 pub mod router {
     pub mod direct;
-    pub mod keyed;
     pub mod locality;
     pub mod request;
     pub mod reservation;
@@ -36,9 +35,9 @@ mod leadership;
 pub mod node;
 mod sync;
 
-use tollgate_peers::{peers, shard, wake};
+use tollgate_peers::{messaging, shard, wake};
 
 use self::leadership::{self as msg, ActorId};
-use self::router::{keyed, locality, request, reservation, token, verdict};
-use self::slot::{Deciding, ShardSlot};
+use self::router::{locality, request, reservation, token, verdict};
+use self::slot::{DirectDecider, ShardSlot};
 use self::sync::{MappedRwLockReadGuard, Mutex, MutexGuard};

@@ -44,7 +44,7 @@ impl Node {
 
     /// Puts a request into the inbox of its bucket's shard.
     pub fn enqueue(&self, bucket: BucketId, request: ShardRequest) -> oneshot::Receiver<ShardResponse> {
-        self.inboxes[bucket.key.shard(SHARDS) as usize].ask(request).expect("the inbox has room")
+        self.inboxes[bucket.key.shard(SHARDS) as usize].request(request).expect("the inbox has room")
     }
 
     /// Drains the inboxes, as the bucket actors do.

@@ -21,7 +21,7 @@ pub(super) const DEPOSED_KNOWS: Ms = 3_000;
 /// From when on all is well.
 pub(super) const CALM: Ms = FAULTS_UNTIL + 2_000;
 
-/// Time from the sending of a request that was not answered in which it may still be decided, beside its patience.
+/// Time from the sending of a request that was not answered in which it may still be decided, beside its max_wait.
 const LATE: Ms = 5_000;
 
 /// When leaders changed, and how long commits took.
@@ -133,7 +133,7 @@ fn user_of(limit: &Limit, operation: &Operation) -> Option<Option<u64>> {
 
 /// Units that an operation may have taken from a bucket; `None` if nothing.
 fn charge(index: usize, operation: &Operation, limit: &Limit, leaders: &Leaders) -> Option<Charge> {
-    let Ask::Acquire { cost, patience, .. } = operation.ask else { return None };
+    let Ask::Acquire { cost, max_wait, .. } = operation.ask else { return None };
     let (until, comes_back) = match operation.verdict() {
         Some((received, verdict)) if verdict.allowed && !verdict.degraded => (received, false),
         // Something may have been taken, and given back, or not if a leader changed meanwhile.
@@ -145,7 +145,7 @@ fn charge(index: usize, operation: &Operation, limit: &Limit, leaders: &Leaders)
             (back, !may_be_lost && !leaders.changed(operation.sent, back))
         }
         Some((_, verdict)) if !verdict.degraded => return None,
-        _ => (operation.sent + patience + LATE, false),
+        _ => (operation.sent + max_wait + LATE, false),
     };
     Some(Charge { by: index, from: operation.sent, until, units: cost as i64, comes_back })
 }

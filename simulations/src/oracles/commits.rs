@@ -79,7 +79,7 @@ fn limits_version(world: &World) -> u64 {
 
 /// True for a denial, without a wait, by the one limit that a request met, which its leader or a node's memory of it gave.
 fn is_plain_denial(scenario: &Scenario, operation: &Operation) -> bool {
-    let (Ask::Acquire { endpoint, patience: 0, .. }, Some((_, told))) = (&operation.ask, operation.verdict()) else {
+    let (Ask::Acquire { endpoint, max_wait: 0, .. }, Some((_, told))) = (&operation.ask, operation.verdict()) else {
         return false;
     };
     let is_plain = scenario

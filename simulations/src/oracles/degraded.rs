@@ -85,7 +85,7 @@ mod tests {
 
     fn answered(endpoint: &'static str, process: u64, sent: Ms, allowed: bool) -> Operation {
         let told = Told { allowed, degraded: true, limits: Vec::new() };
-        let ask = Ask::Acquire { endpoint, user: 0, cost: 1, patience: 0, inline_burst: None };
+        let ask = Ask::Acquire { endpoint, user: 0, cost: 1, max_wait: 0, inline_burst: None };
         Operation { node: 1, process, sent, answered: Some((sent + 1, Answer::Verdict(told))), ask }
     }
 

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use futures::FutureExt;
 use tollgate_node::{NodeId, decode};
-use tollgate_raft::RaftRefusal;
+use tollgate_raft::RaftRejection;
 use tollgate_storage::{GroupId, MemoryStorage, MetadataKey, Storage};
 
 use super::Violation;
@@ -37,7 +37,7 @@ impl Claim {
     }
 
     fn is_made_by(self, response: &[u8]) -> bool {
-        type Response<T> = Result<T, RaftRefusal>;
+        type Response<T> = Result<T, RaftRejection>;
         match self {
             Self::Vote(_) => read::<Response<VoteResponse>>(response).is_ok_and(|(_, is_granted, _)| is_granted),
             // Success is the first variant, and has no fields.

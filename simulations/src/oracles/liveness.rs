@@ -14,7 +14,7 @@ use crate::scenario::{FEW_PROBES, LENGTH, Scenario};
 /// When requests must have been answered exactly: in the last three seconds.
 const LATELY: Ms = 3_000;
 
-/// The longest time until an answer is there when the patience of a request has ended.
+/// The longest time until an answer is there when the max_wait of a request has ended.
 const ANSWERED_WITHIN: Ms = 200;
 
 /// Part of the error for a cost that exceeds a bucket's capacity.
@@ -61,7 +61,7 @@ pub(super) fn judge(world: &World, history: &History, chaos: &Chaos) -> Vec<Viol
 /// call of several is answered when all of them are decided.
 fn is_held_up(history: &History, index: usize) -> bool {
     let may_wait = |other: &Operation| match other.ask {
-        Ask::Acquire { patience, .. } => patience > 0 && other.sent + patience + ANSWERED_WITHIN > LENGTH,
+        Ask::Acquire { max_wait, .. } => max_wait > 0 && other.sent + max_wait + ANSWERED_WITHIN > LENGTH,
         _ => false,
     };
 
@@ -98,7 +98,7 @@ fn may_be_full(scenario: &Scenario, history: &History, at: Ms) -> bool {
 
 /// Why an answer is not what it has to be when all is well.
 fn problem(operation: &Operation) -> Option<String> {
-    let Ask::Acquire { patience: 0, .. } = operation.ask else { return None };
+    let Ask::Acquire { max_wait: 0, .. } = operation.ask else { return None };
     match &operation.answered {
         None => Some("got no response".to_owned()),
         Some((_, Answer::Verdict(told))) => told.degraded.then(|| "got a degraded response".to_owned()),
@@ -117,21 +117,21 @@ mod tests {
 
     #[test]
     fn only_a_call_that_may_still_wait_for_a_turn_is_without_an_answer() {
-        let asked = |patience| Operation {
+        let asked = |max_wait| Operation {
             process: 1,
             node: 1,
             sent: 28_600,
             answered: None,
-            ask: Ask::Acquire { endpoint: "leaky", user: 0, cost: 1, patience, inline_burst: None },
+            ask: Ask::Acquire { endpoint: "leaky", user: 0, cost: 1, max_wait, inline_burst: None },
         };
 
-        // (patience of the other request, whether it came in the same call, whether the first is held up by it)
-        for (patience, is_of_call, expected) in
+        // (max_wait of the other request, whether it came in the same call, whether the first is held up by it)
+        for (max_wait, is_of_call, expected) in
             [(2_000, true, true), (300, true, false), (0, true, false), (2_000, false, false)]
         {
             let calls_of_several = is_of_call.then_some(0..2).into_iter().collect();
-            let history = History { operations: vec![asked(0), asked(patience)], calls_of_several };
-            assert_eq!(is_held_up(&history, 0), expected, "{patience} {is_of_call}");
+            let history = History { operations: vec![asked(0), asked(max_wait)], calls_of_several };
+            assert_eq!(is_held_up(&history, 0), expected, "{max_wait} {is_of_call}");
         }
     }
 }

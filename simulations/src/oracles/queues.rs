@@ -10,7 +10,7 @@ use crate::scenario::LENGTH;
 /// Time for a request to reach its bucket, or for an answer to come back.
 const ON_ITS_WAY: Ms = 5;
 
-/// Time beyond its patience in which a request is answered: its grant may have to commit.
+/// Time beyond its max_wait in which a request is answered: its grant may have to commit.
 const ANSWERED_WITHIN: Ms = 25;
 
 /// Of each bucket, the first request that was overtaken or kept waiting.
@@ -25,14 +25,14 @@ pub(super) fn judge(
         // A call of several is answered when the last of them is.
         let is_judged = |(index, operation): &(usize, &Operation)| {
             operation.sent >= calm_from
-                && patience(operation) > 0
+                && max_wait(operation) > 0
                 && history.of_call(*index).is_empty()
                 && stays(operation)
         };
         let waiting: Vec<_> = bucket.operations.iter().copied().filter(is_judged).collect();
         let how = waiting.iter().find_map(|(index, operation)| {
             let answered = operation.answered.as_ref().map_or(LENGTH, |(received, _)| *received);
-            if answered > operation.sent + patience(operation) + ANSWERED_WITHIN {
+            if answered > operation.sent + max_wait(operation) + ANSWERED_WITHIN {
                 return Some(format!("#{index}, sent at {}, waited until {answered}", operation.sent));
             }
             let (later, _) = waiting.iter().find(|(_, other)| overtakes(other, operation))?;
@@ -43,8 +43,8 @@ pub(super) fn judge(
     buckets.iter().filter_map(judge_bucket).collect()
 }
 
-fn patience(operation: &Operation) -> Ms {
-    if let Ask::Acquire { patience, cost: 1.., .. } = operation.ask { patience } else { 0 }
+fn max_wait(operation: &Operation) -> Ms {
+    if let Ask::Acquire { max_wait, cost: 1.., .. } = operation.ask { max_wait } else { 0 }
 }
 
 fn overtakes(later: &Operation, earlier: &Operation) -> bool {

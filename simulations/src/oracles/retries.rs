@@ -131,7 +131,7 @@ impl Origins {
 
 impl Denial {
     fn of(bucket: &Bucket<'_>, index: usize, operation: &Operation) -> Option<Self> {
-        let Ask::Acquire { cost, patience: 0, .. } = operation.ask else { return None };
+        let Ask::Acquire { cost, max_wait: 0, .. } = operation.ask else { return None };
         let (received, told) = operation.verdict().filter(|(_, told)| !told.degraded)?;
         let limit = told.limits.iter().find(|limit| limit.name == bucket.limit.name.as_str())?;
         let ms = |ns: i64| ns.unsigned_abs().div_ceil(MS_NS.unsigned_abs());
@@ -220,7 +220,7 @@ mod tests {
             retry_after_ns: wait * MS_NS,
         };
         let told = Told { allowed: false, degraded: false, limits: vec![limit] };
-        let ask = Ask::Acquire { endpoint: "slow", user: 0, cost, patience: 0, inline_burst: None };
+        let ask = Ask::Acquire { endpoint: "slow", user: 0, cost, max_wait: 0, inline_burst: None };
         Operation { node: 1, process: 1, sent, answered: Some((sent + 1, Answer::Verdict(told))), ask }
     }
 

@@ -65,7 +65,7 @@ impl Remote {
                     inline: &[],
                     keyed: &[],
                     tenant: None,
-                    patience: Duration::ZERO,
+                    max_wait: Duration::ZERO,
                     reserve: None,
                 })
                 .collect();

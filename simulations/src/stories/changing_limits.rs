@@ -27,7 +27,7 @@ fn day() -> Ms {
 }
 
 fn patient(endpoint: &'static str) -> Request<'static> {
-    Request { patience: Duration::from_secs(20), ..request(endpoint) }
+    Request { max_wait: Duration::from_secs(20), ..request(endpoint) }
 }
 
 pub(super) fn run(stage: &mut Stage, random: &mut Random) -> Result<(), Violation> {

@@ -172,8 +172,8 @@ fn check(
 fn acquire(stage: &Stage, endpoint: &'static str, user: u64) -> Pending<bool> {
     stage.begin(stage.forwarder(), async move |node| {
         let labels = [("user".into(), user.to_string().into())];
-        let patience = Duration::from_millis(user % 2 * 20);
-        let verdict = node.acquire(&Request { labels: &labels, patience, ..request(endpoint) }).await;
+        let max_wait = Duration::from_millis(user % 2 * 20);
+        let verdict = node.acquire(&Request { labels: &labels, max_wait, ..request(endpoint) }).await;
         verdict.is_ok_and(|verdict| verdict.allowed)
     })
 }

@@ -70,18 +70,18 @@ pub(super) fn run(stage: &mut Stage, random: &mut Random) -> Result<(), Violatio
 
 fn enqueue(stage: &Stage, random: &mut Random, endpoint: &'static str, number: u64) -> Waiter {
     const LONG: Ms = 60_000;
-    let (patience, disconnect) = match number % 12 {
+    let (max_wait, disconnect) = match number % 12 {
         3 => (0, LONG),
         7 => (random.within(1..=2 * PERIOD), LONG),
         11 => (LONG, random.within(1..=2 * PERIOD)),
         _ => (LONG, LONG),
     };
     let costs = Costs::of_requests(random.within(1..=CAPACITY));
-    let request = Request { costs, patience: Duration::from_millis(patience), ..request(endpoint) };
+    let request = Request { costs, max_wait: Duration::from_millis(max_wait), ..request(endpoint) };
     let is_admitted = stage.begin(random.within(1..=3), async move |node| {
         matches!(timeout(Duration::from_millis(disconnect), node.acquire(&request)).await, Ok(Ok(verdict)) if verdict.allowed)
     });
-    Waiter { is_admitted, is_patient: patience.min(disconnect) == LONG, admitted_at: None }
+    Waiter { is_admitted, is_patient: max_wait.min(disconnect) == LONG, admitted_at: None }
 }
 
 /// Requests a single unit without waiting. It often fits while the head of the queue needs more.

@@ -332,7 +332,7 @@ pub(super) fn exactly(promise: &'static str, what: &str, found: u64, expected: u
 
 /// A request for one unit.
 pub(super) fn request(endpoint: &'static str) -> Request<'static> {
-    let (costs, patience) = (Costs::of_requests(1), Duration::ZERO);
+    let (costs, max_wait) = (Costs::of_requests(1), Duration::ZERO);
     Request {
         prefix: "app",
         endpoint,
@@ -341,7 +341,7 @@ pub(super) fn request(endpoint: &'static str) -> Request<'static> {
         inline: &[],
         keyed: &[],
         tenant: None,
-        patience,
+        max_wait,
         reserve: None,
     }
 }

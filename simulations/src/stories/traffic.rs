@@ -129,8 +129,8 @@ async fn send(node: &Node, endpoint: &'static str, user: u64) -> Result<bool, St
         usable: Duration::ZERO,
         only: None,
     });
-    let patience = Duration::from_secs(u64::from(endpoint == "queued"));
-    let request = Request { labels: &labels, reserve, patience, ..request(endpoint) };
+    let max_wait = Duration::from_secs(u64::from(endpoint == "queued"));
+    let request = Request { labels: &labels, reserve, max_wait, ..request(endpoint) };
     let verdict = node.acquire(&request).await.map_err(|error| format!("{error:?}"))?;
     if verdict.allowed && reserve.is_some() {
         let token = node.reservation(&verdict, request.costs);

@@ -8,7 +8,7 @@ use bytes::Buf;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-use tollgate_peers::peers::wire::{Notice, Request};
+use tollgate_peers::messaging::wire::{Notice, Request};
 use tollgate_raft::codec::{decode, encode};
 use tollgate_test_support::cluster::{READY, places};
 use tollgate_transport::{ClusterId, Instance, Introduction, NodeId, PeerTrust, TcpOptions, TcpTransport};

@@ -1,7 +1,7 @@
 //! Fuzzes the decoding of peer messages.
 #![no_main]
 
-use tollgate_peers::peers::wire::{Notice, Request};
+use tollgate_peers::messaging::wire::{Notice, Request};
 use tollgate_raft::codec::{decode, encode};
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {

@@ -20,8 +20,8 @@ use tokio::time::sleep;
 use tollgate_limiter::{Planted, ShardClock, ShardId, Stamp};
 use tollgate_peers::environment::Clock;
 use tollgate_peers::groups::{ShardCell, ShardGroup, seen};
-use tollgate_peers::peers::client::Peers;
-use tollgate_peers::peers::wire::{Request, SeenTime};
+use tollgate_peers::messaging::client::Peers;
+use tollgate_peers::messaging::wire::{Request, SeenTime};
 use tollgate_raft::NodeId;
 use tollgate_shard::{ClockRecovery, RecoveredTime};
 

@@ -22,13 +22,13 @@ use tollgate_peers::census::Census;
 use tollgate_peers::environment::{Environment, Event};
 use tollgate_peers::groups::{ShardCell, ShardProposer, seen};
 use tollgate_peers::lease::Lease;
-use tollgate_peers::peers::client::Peers;
+use tollgate_peers::messaging::client::Peers;
 pub(crate) use tollgate_peers::shard::inbox::Inbox;
 use tollgate_peers::shard::reply::Reply;
 use tollgate_peers::span::nanos;
 use tollgate_peers::timeouts::DEADLINE_ROUND_TRIPS;
 use tollgate_raft::{ProposeError, term_of};
-use tollgate_shard::{Answer, Context, Input, Shard, ShardCall, ShardOptions, ShardTiming};
+use tollgate_shard::{BucketResult, Context, Input, Shard, ShardCall, ShardOptions, ShardTiming};
 use tracing::Span;
 
 use crate::msg::BucketMsg;
@@ -198,7 +198,7 @@ impl Leadership {
             // Outside the state's lock, so that the group never waits for responses.
             let mut refunds = Vec::new();
             for undelivered in effects.into_iter().filter_map(|effect| self.execute(effect)) {
-                let requests = undelivered.answers().iter().filter_map(Answer::undo);
+                let requests = undelivered.results().iter().filter_map(BucketResult::undo);
                 refunds.extend(requests.map(|request| ShardCall { request, waiter: None }));
             }
             next = (!refunds.is_empty()).then_some(Input::Requests(refunds));
@@ -232,7 +232,7 @@ impl Leadership {
         debug_assert!(self.is_rejection_scheduled, "the rejection timer fired without being set");
         self.is_rejection_scheduled = false;
         if !self.shard.is_leading() {
-            self.args.inbox.refuse();
+            self.args.inbox.reject_all();
         }
     }
 
@@ -263,7 +263,7 @@ impl Leadership {
         }
         reply_to_all(&mut self.awaiting_handover);
         self.args.inbox.set_standing_queue(0);
-        self.args.inbox.refuse();
+        self.args.inbox.reject_all();
     }
 }
 

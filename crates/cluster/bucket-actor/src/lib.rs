@@ -24,4 +24,4 @@ pub use actor::BucketActor;
 pub use clock_recovery::recover_clock;
 pub use leadership::{BucketArgs, BucketSettings};
 pub use msg::BucketMsg;
-pub use slot::{Deciding, LockedShard, ShardSlot};
+pub use slot::{DirectDecider, LockedShard, ShardSlot};

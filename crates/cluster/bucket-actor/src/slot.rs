@@ -93,13 +93,14 @@ impl ShardSlot {
     /// Refunds `units` of a receipt immediately if possible. On `false`, nothing has changed. See
     /// [`Shard::refund_directly`].
     pub fn refund(&self, receipt: &Receipt, units: u64) -> bool {
-        let refund =
-            |Deciding { shard, state, now, .. }: &mut Deciding<'_>| shard.refund_directly(state, *now, receipt, units);
+        let refund = |DirectDecider { shard, state, now, .. }: &mut DirectDecider<'_>| {
+            shard.refund_directly(state, *now, receipt, units)
+        };
         self.decide(refund) == Some(true)
     }
 
     /// Runs `decide` under the lock. Returns `None` if the actor must decide.
-    fn decide<T>(&self, decide: impl FnOnce(&mut Deciding<'_>) -> T) -> Option<T> {
+    fn decide<T>(&self, decide: impl FnOnce(&mut DirectDecider<'_>) -> T) -> Option<T> {
         let mut decided = None;
         let locked = AssertUnwindSafe(|| {
             let mut locked = self.try_lock()?;
@@ -154,11 +155,11 @@ struct RemainingWork {
 impl LockedShard<'_> {
     /// Starts direct decisions at this monotonic time and limits version. Returns `None` if the actor must decide.
     #[inline]
-    pub fn begin(&mut self, mono_ns: i64, version: u64) -> Option<Deciding<'_>> {
+    pub fn begin(&mut self, mono_ns: i64, version: u64) -> Option<DirectDecider<'_>> {
         let Leadership { args, shard, .. } = self.guard.as_mut()?;
         let state = args.state.try_read_for(LOCK_TIMEOUT)?;
         let now = shard.direct_time(&state, mono_ns, version)?;
-        Some(Deciding {
+        Some(DirectDecider {
             shard,
             state,
             inbox: &args.inbox,
@@ -202,7 +203,7 @@ impl Drop for LockedShard<'_> {
 }
 
 /// A shard and its replicated state at one instant.
-pub struct Deciding<'a> {
+pub struct DirectDecider<'a> {
     shard: &'a mut Shard<Reply>,
     state: MappedRwLockReadGuard<'a, ShardState>,
     inbox: &'a Inbox,
@@ -211,7 +212,7 @@ pub struct Deciding<'a> {
     remaining: &'a mut RemainingWork,
 }
 
-impl Deciding<'_> {
+impl DirectDecider<'_> {
     /// Returns whether the buckets of a request with this many limits fit within `max_buckets` after one check. Other
     /// threads may create buckets meanwhile, so a very small maximum can still be exceeded.
     #[inline]
@@ -248,7 +249,7 @@ impl Deciding<'_> {
     }
 }
 
-impl Drop for Deciding<'_> {
+impl Drop for DirectDecider<'_> {
     #[inline]
     fn drop(&mut self) {
         self.remaining.needs_step = self.shard.needs_step(&self.state, self.now);

@@ -32,8 +32,8 @@ use tollgate_storage::{GroupId, LogBatch, MetadataKey, Storage, StorageError};
 
 use crate::environment::{Clock, Environment};
 use crate::groups::MetaGroup;
-use crate::peers::client::{PeerError, Peers};
-use crate::peers::wire::{CheckIn, Feature, Fill, Generation, REVISION, Request};
+use crate::messaging::client::{PeerError, Peers};
+use crate::messaging::wire::{CheckIn, Feature, Fill, Generation, REVISION, Request};
 use generations::Generations;
 use revisions::{Record, Revisions, StoredRecord};
 use wall_clocks::WallClocks;
@@ -405,7 +405,7 @@ impl Census {
     async fn save(&self) -> Result<(), StorageError> {
         // Serialize saves, so that an older state cannot overwrite a newer one.
         let _guard = self.saving.lock().await;
-        self.storage.room().await?;
+        self.storage.wait_for_capacity().await?;
         let next = {
             let known = self.known.lock();
             let record = known.revisions.record();

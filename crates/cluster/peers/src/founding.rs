@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use tollgate_metadata::view::meta_voters;
 use tollgate_raft::{Founding, NodeId};
-use tollgate_transport::HelloRefusal;
+use tollgate_transport::HelloRejection;
 
-use crate::peers::wire::Pong;
+use crate::messaging::wire::Pong;
 
 /// Delay before a founder initializes a group in place of its absent designated leader.
 pub const FALLBACK_FOUNDING_DELAY: Duration = Duration::from_millis(700);
@@ -38,7 +38,7 @@ pub fn next_step(
     me: NodeId,
     founders: &BTreeSet<NodeId>,
     responses: &BTreeMap<NodeId, Pong>,
-    rejections: &BTreeMap<NodeId, HelloRefusal>,
+    rejections: &BTreeMap<NodeId, HelloRejection>,
     required: FoundingQuorum,
 ) -> FoundingStep {
     debug_assert!(founders.contains(&me) && !responses.contains_key(&me), "node {me} is one of {founders:?}");
@@ -51,7 +51,7 @@ pub fn next_step(
 
     // Only a member of an existing cluster remembers an earlier holder of this node's number.
     let exists =
-        rejections.values().any(|rejection| matches!(rejection, HelloRefusal::OtherData | HelloRefusal::Forgotten));
+        rejections.values().any(|rejection| matches!(rejection, HelloRejection::OtherData | HelloRejection::Forgotten));
     let required = match required {
         FoundingQuorum::Majority => quorum,
         FoundingQuorum::All => founders.len(),
@@ -72,7 +72,7 @@ mod tests {
     /// Describes the step of node 1 of five, given the nodes that respond, each with whether it has a cluster, and those that reject it.
     fn step(responses: &[(NodeId, bool)], rejections: &[NodeId]) -> String {
         let responses = responses.iter().map(|(node, formed)| (*node, Pong { formed: *formed })).collect();
-        let rejections = rejections.iter().map(|node| (*node, HelloRefusal::OtherKey)).collect();
+        let rejections = rejections.iter().map(|node| (*node, HelloRejection::OtherKey)).collect();
         match next_step(1, &(1..=5).collect(), &responses, &rejections, FoundingQuorum::Majority) {
             FoundingStep::Open(Founding::Joined | Founding::LateFounder) => "join".to_owned(),
             FoundingStep::Open(Founding::Voters { voters, .. }) => format!("found with {} voters", voters.len()),
@@ -95,9 +95,9 @@ mod tests {
     fn two_empty_founders_wait_if_the_third_may_have_a_cluster() {
         for (third, required, waits) in [
             (None, FoundingQuorum::Majority, false),
-            (Some(HelloRefusal::OtherKey), FoundingQuorum::Majority, false),
-            (Some(HelloRefusal::OtherData), FoundingQuorum::Majority, true),
-            (Some(HelloRefusal::Forgotten), FoundingQuorum::Majority, true),
+            (Some(HelloRejection::OtherKey), FoundingQuorum::Majority, false),
+            (Some(HelloRejection::OtherData), FoundingQuorum::Majority, true),
+            (Some(HelloRejection::Forgotten), FoundingQuorum::Majority, true),
             (None, FoundingQuorum::All, true),
         ] {
             let rejections = third.map(|rejection| (3, rejection)).into_iter().collect();

@@ -18,7 +18,7 @@ use tollgate_raft::{
 use tollgate_storage::GroupId;
 
 use crate::environment::Clock;
-use crate::peers::wire::SeenTime;
+use crate::messaging::wire::SeenTime;
 
 /// A group of shards.
 pub type ShardGroup = ShardedGroup<ShardState>;
@@ -172,14 +172,14 @@ impl StoredMachine for JobState {
 
 /// A hosted group other than the metadata group.
 #[derive(Clone, Debug)]
-pub enum KeptGroup {
+pub enum OpenGroup {
     /// A group of shards.
     Shard(Arc<ShardGroup>),
     /// A job group.
     Jobs(Arc<JobGroup>),
 }
 
-impl KeptGroup {
+impl OpenGroup {
     /// Returns the group of shards, or `None` for a job group.
     pub fn shard(&self) -> Option<&Arc<ShardGroup>> {
         match self {
@@ -205,7 +205,7 @@ impl KeptGroup {
     }
 }
 
-impl Deref for KeptGroup {
+impl Deref for OpenGroup {
     type Target = Replica;
 
     fn deref(&self) -> &Replica {
@@ -217,4 +217,4 @@ impl Deref for KeptGroup {
 }
 
 /// The hosted groups.
-pub type OpenGroups = Arc<ArcSwap<BTreeMap<GroupNumber, KeptGroup>>>;
+pub type OpenGroups = Arc<ArcSwap<BTreeMap<GroupNumber, OpenGroup>>>;

@@ -3,7 +3,7 @@
 //!
 //! | Subject | Modules |
 //! | --- | --- |
-//! | Messages between nodes | [`peers`]: the wire format, the client, the outboxes and the routing table |
+//! | Messages between nodes | [`messaging`]: the wire format, the client, the outboxes and the routing table |
 //! | Knowledge of other nodes | [`census`], [`quorum_watch`], [`timeouts`], [`founding`] |
 //! | The right to enforce limits | [`lease`], [`suspend`] |
 //! | This node's shards and groups | [`shard`]: the inboxes; [`groups`]: the state machines as Raft groups |
@@ -11,7 +11,7 @@
 //! | Helpers | [`span`], [`sync`], [`wake`] |
 //!
 //! A request for a locally led shard waits in an [`Inbox`](shard::inbox::Inbox), and one for a remote leader in an
-//! [`Outbox`](peers::outbox::Outbox). A [`Wake`](wake::Wake) notifies the actor that drains the queue.
+//! [`Outbox`](messaging::outbox::Outbox). A [`Wake`](wake::Wake) notifies the actor that drains the queue.
 //!
 //! # Invariants
 //!
@@ -27,7 +27,7 @@ pub mod environment;
 pub mod founding;
 pub mod groups;
 pub mod lease;
-pub mod peers;
+pub mod messaging;
 pub mod quorum_watch;
 pub mod shard;
 pub mod span;

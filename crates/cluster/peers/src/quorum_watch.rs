@@ -23,8 +23,8 @@ use tollgate_metadata::view::View;
 use tollgate_raft::{LeaderId, NodeId};
 
 use crate::groups::{MetaGroup, OpenGroups, group_of};
-use crate::peers::routes::Routes;
-use crate::peers::wire::{GroupNumber, QuorumAge};
+use crate::messaging::routes::Routes;
+use crate::messaging::wire::{GroupNumber, QuorumAge};
 
 /// Interval between checks for quorum acknowledgements. It equals the heartbeat interval.
 const TICK: Duration = Duration::from_millis(100);
@@ -136,7 +136,7 @@ impl QuorumWatch {
     }
 
     /// Records the quorum ages reported by a leader that this node can reach.
-    pub fn leader_heard(&self, quorums: &[QuorumAge]) {
+    pub fn record_leader_report(&self, quorums: &[QuorumAge]) {
         quorums.iter().for_each(|quorum| self.record_quorum_contact(quorum.group, quorum.age_ms));
     }
 
@@ -257,7 +257,7 @@ mod tests {
         for step in steps {
             match *step {
                 Ticks(count, ms) => (0..count).for_each(|_| watch.tick(Duration::from_millis(ms))),
-                Reported(age_ms) => watch.leader_heard(&[QuorumAge { group: 1, age_ms }]),
+                Reported(age_ms) => watch.record_leader_report(&[QuorumAge { group: 1, age_ms }]),
                 Leads(term, acknowledged) => {
                     let acknowledged = acknowledged.map(Duration::from_millis);
                     note(&watch, &mut seen, 1, Some(Acknowledgement { leadership: leadership(term, 1), acknowledged }));
@@ -314,7 +314,7 @@ mod tests {
     fn groups_time_out_independently() {
         let watch = watch_of(2);
         (0..20).for_each(|_| watch.tick(TICK));
-        watch.leader_heard(&[QuorumAge { group: 2, age_ms: 300 }, QuorumAge { group: 77, age_ms: 0 }]);
+        watch.record_leader_report(&[QuorumAge { group: 2, age_ms: 300 }, QuorumAge { group: 77, age_ms: 0 }]);
         assert_eq!((watch.is_meta_absent(), watch.is_shard_absent(0), watch.is_shard_absent(1)), (true, true, false));
         assert_eq!(watch.ages([0, 2]), [QuorumAge { group: 0, age_ms: 2_000 }, QuorumAge { group: 2, age_ms: 300 }]);
     }

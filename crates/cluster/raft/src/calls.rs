@@ -16,9 +16,9 @@ pub(crate) const SNAPSHOT_PART_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Sends Raft requests to other nodes.
 pub trait Calls: Send + Sync + 'static {
-    /// Sends a request to a node and returns the response from that node's [`HostedGroups::answer`].
+    /// Sends a request to a node and returns the response from that node's [`HostedGroups::handle`].
     ///
-    /// [`HostedGroups::answer`]: crate::HostedGroups::answer
+    /// [`HostedGroups::handle`]: crate::HostedGroups::handle
     fn call(&self, to: NodeId, call: RaftCall, deadline: Duration) -> BoxFuture<'_, Result<Vec<u8>, CallFailure>>;
 
     /// Returns whether some nodes are far enough apart for round trips to dominate the commit latency.
@@ -40,10 +40,10 @@ pub enum CallFailure {
     TooLarge,
     /// No valid response arrived before the deadline.
     #[error("{0}")]
-    NoAnswer(String),
+    NoResponse(String),
     /// The peer rejected the request.
     #[error(transparent)]
-    Rejected(#[from] RaftRefusal),
+    Rejected(#[from] RaftRejection),
     /// This leader has suspended replication because no quorum has acknowledged it.
     #[error("leader has no quorum and has suspended replication")]
     CheckQuorum,
@@ -55,7 +55,7 @@ pub struct RaftCall(pub(crate) Call);
 
 #[derive(Debug, Deserialize, Serialize)]
 pub(crate) enum Call {
-    /// A request to one group's replica. The response is a `Result` of openraft's response and `RaftRefusal`.
+    /// A request to one group's replica. The response is a `Result` of openraft's response and `RaftRejection`.
     Group(u32, RaftRequest),
     /// The heartbeats of the groups that the sender leads. The response has one `HeartbeatResponse` for each, in order.
     Heartbeats(Vec<(u32, AppendEntries)>),
@@ -91,7 +91,7 @@ pub(crate) struct SnapshotPart {
 
 /// The reason a replica rejected a request.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize, thiserror::Error)]
-pub enum RaftRefusal {
+pub enum RaftRejection {
     /// The node has no replica of the group.
     #[error("the node does not host this group")]
     NotHosted,

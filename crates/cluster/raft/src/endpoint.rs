@@ -19,7 +19,7 @@ use openraft::raft::SnapshotResponse;
 use parking_lot::Mutex;
 use serde::Serialize;
 
-use crate::calls::{Call, RaftCall, RaftRefusal, RaftRequest, SnapshotPart};
+use crate::calls::{Call, RaftCall, RaftRejection, RaftRequest, SnapshotPart};
 use crate::codec::encode;
 use crate::heartbeats::HeartbeatResponse;
 use crate::incoming_snapshot::{self, SnapshotPermits};
@@ -42,14 +42,14 @@ impl HostedGroups {
     }
 
     /// Handles a request from the node `from` and returns the encoded response.
-    pub fn answer(&self, from: NodeId, call: RaftCall) -> BoxFuture<'static, Vec<u8>> {
+    pub fn handle(&self, from: NodeId, call: RaftCall) -> BoxFuture<'static, Vec<u8>> {
         match call.0 {
             Call::Group(group, request) => match self.replica(group) {
                 Some(replica) => {
                     let snapshot_permits = self.snapshot_permits.clone();
                     async move { handle_request(&replica, from, request, &snapshot_permits).await }.boxed()
                 }
-                None => std::future::ready(encode(&Err::<(), _>(RaftRefusal::NotHosted))).boxed(),
+                None => std::future::ready(encode(&Err::<(), _>(RaftRejection::NotHosted))).boxed(),
             },
             // One message carries the heartbeats of all groups that share a leader. Handle them concurrently.
             Call::Heartbeats(heartbeats) => {
@@ -58,7 +58,7 @@ impl HostedGroups {
                     .map(|(group, request)| {
                         let replica = self.replica(group);
                         async move {
-                            let replica = replica.ok_or(RaftRefusal::NotHosted)?;
+                            let replica = replica.ok_or(RaftRejection::NotHosted)?;
                             reject_implausible(&replica, from, is_append_plausible(from, replica.term(), &request))?;
                             append(&replica, request).await
                         }
@@ -91,8 +91,8 @@ impl HostedGroups {
 /// Handles an append request or heartbeat, and records the commit position if the sender is the current leader.
 async fn append(replica: &Replica, request: AppendEntries) -> HeartbeatResponse {
     // Retried requests would otherwise accumulate in Raft while it waits for disk space.
-    if replica.takes_nothing() {
-        return Err(RaftRefusal::DiskFull);
+    if replica.is_write_blocked() {
+        return Err(RaftRejection::DiskFull);
     }
 
     if let Some(fence) = replica.unset_fence() {
@@ -112,7 +112,7 @@ async fn append(replica: &Replica, request: AppendEntries) -> HeartbeatResponse 
 
     // Openraft acknowledges a heartbeat without the disk, so the leader would keep a quorum that commits nothing.
     if is_heartbeat && response == AppendResponse::Success && replica.is_stalled() {
-        return Err(RaftRefusal::DiskFull);
+        return Err(RaftRejection::DiskFull);
     }
     Ok(response)
 }
@@ -123,8 +123,8 @@ async fn handle_request(
     request: RaftRequest,
     snapshot_permits: &SnapshotPermits,
 ) -> Vec<u8> {
-    if replica.takes_nothing() {
-        return encode(&Err::<(), _>(RaftRefusal::DiskFull));
+    if replica.is_write_blocked() {
+        return encode(&Err::<(), _>(RaftRejection::DiskFull));
     }
     if let Err(rejection) = reject_implausible(replica, from, is_plausible(from, replica.term(), &request)) {
         return encode(&Err::<(), _>(rejection));
@@ -137,7 +137,7 @@ async fn handle_request(
         RaftRequest::Snapshot(_) => replica.unset_fence().is_some(),
     };
     if is_fenced {
-        return encode(&Err::<(), _>(RaftRefusal::NotHosted));
+        return encode(&Err::<(), _>(RaftRejection::NotHosted));
     }
 
     let raft = replica.raft();
@@ -151,21 +151,21 @@ async fn handle_request(
 }
 
 /// Rejects a request that no valid replica could send and that could harm the group.
-fn reject_implausible(replica: &Replica, from: NodeId, is_plausible: bool) -> Result<(), RaftRefusal> {
+fn reject_implausible(replica: &Replica, from: NodeId, is_plausible: bool) -> Result<(), RaftRejection> {
     if is_plausible {
         return Ok(());
     }
     tracing::error!(from, group = %replica.id(), "rejected invalid Raft request");
-    Err(RaftRefusal::Implausible)
+    Err(RaftRejection::Implausible)
 }
 
 fn encode_response<T: Serialize, E: std::fmt::Display>(response: Result<T, E>) -> Vec<u8> {
     encode(&response.map_err(reject_as_stopped))
 }
 
-fn reject_as_stopped(error: impl std::fmt::Display) -> RaftRefusal {
+fn reject_as_stopped(error: impl std::fmt::Display) -> RaftRejection {
     tracing::debug!(%error, "received request for stopped Raft group");
-    RaftRefusal::Stopped
+    RaftRejection::Stopped
 }
 
 /// Receives a snapshot part, and installs the snapshot after the last one.
@@ -173,7 +173,7 @@ async fn receive_snapshot_part(
     replica: &Replica,
     part: SnapshotPart,
     snapshot_permits: &SnapshotPermits,
-) -> Result<SnapshotResponse<TypeConfig>, RaftRefusal> {
+) -> Result<SnapshotResponse<TypeConfig>, RaftRejection> {
     let vote = part.vote;
     let (incoming, state) = replica.incoming_snapshot();
     let Some((meta, snapshot, _locked)) =
@@ -193,7 +193,7 @@ async fn receive_snapshot_part(
             AppendResponse::Success => SnapshotResponse::new(vote),
             AppendResponse::HigherVote(higher) => SnapshotResponse::new(higher),
             AppendResponse::Conflict | AppendResponse::PartialSuccess(_) => {
-                return Err(RaftRefusal::PartMissing);
+                return Err(RaftRejection::PartMissing);
             }
         }
     } else {
@@ -210,7 +210,7 @@ async fn receive_snapshot_part(
 
 /// Returns whether the log contains `entry` and later entries, and `entry` is not known to be committed. The result
 /// reflects all earlier Raft requests.
-async fn is_within_uncommitted_log(replica: &Replica, entry: LogId) -> Result<bool, RaftRefusal> {
+async fn is_within_uncommitted_log(replica: &Replica, entry: LogId) -> Result<bool, RaftRejection> {
     let is_within = replica.raft().with_raft_state(move |state| {
         let log = &state.log_ids;
         state.local_committed() < Some(&entry) && log.get(entry.index) == Some(entry) && log.last() > Some(&entry)
@@ -306,7 +306,7 @@ mod tests {
                 last_log_id: Some(log_id(last)),
                 is_transfer: false,
             });
-            let response: Result<VoteResponse<TypeConfig>, RaftRefusal> =
+            let response: Result<VoteResponse<TypeConfig>, RaftRejection> =
                 decode(&handle_request(replica, 3, request, &SnapshotPermits::default()).await).expect("it decodes");
             response.is_ok_and(|response| response.vote_granted)
         };

@@ -70,7 +70,7 @@ impl Fence {
     async fn save(&self, position: Option<LogId>) -> io::Result<()> {
         let mut batch = LogBatch::new();
         batch.put_metadata(self.group, MetadataKey::Fence, encode(&position));
-        self.storage.room().await.map_err(io::Error::other)?;
+        self.storage.wait_for_capacity().await.map_err(io::Error::other)?;
         self.storage.write(batch).await.map_err(io::Error::other)
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use crate::calls::{Call, CallFailure, Calls, RaftCall, RaftRefusal};
+use crate::calls::{Call, CallFailure, Calls, RaftCall, RaftRejection};
 use crate::codec::decode;
 use crate::type_config::{AppendEntries, NodeId};
 use crate::wire::AppendResponse;
@@ -16,7 +16,7 @@ use crate::wire::AppendResponse;
 const BATCH_DELAY: Duration = Duration::from_millis(1);
 
 /// The response to a heartbeat.
-pub(crate) type HeartbeatResponse = Result<AppendResponse, RaftRefusal>;
+pub(crate) type HeartbeatResponse = Result<AppendResponse, RaftRejection>;
 
 /// Batches the heartbeats of all groups.
 pub(crate) struct Heartbeats {
@@ -61,7 +61,7 @@ impl Heartbeats {
             });
         }
 
-        let no_response = |_| CallFailure::NoAnswer("no response to heartbeat".to_owned());
+        let no_response = |_| CallFailure::NoResponse("no response to heartbeat".to_owned());
         Ok(response.await.map_err(no_response)??)
     }
 

@@ -17,7 +17,7 @@ use tokio::sync::{OwnedSemaphorePermit, RwLockWriteGuard, Semaphore};
 use tokio::time::{Instant, timeout_at};
 use tollgate_storage::IncomingRecords;
 
-use crate::calls::{RaftRefusal, SNAPSHOT_PART_TIMEOUT, SnapshotPart};
+use crate::calls::{RaftRejection, SNAPSHOT_PART_TIMEOUT, SnapshotPart};
 use crate::codec::decode;
 use crate::state_machine::StateBackend;
 use crate::type_config::{SnapshotData, SnapshotMeta, Vote};
@@ -56,9 +56,9 @@ impl SnapshotPermits {
     }
 }
 
-async fn acquire(permits: &Arc<Semaphore>, arrived: Instant) -> Result<OwnedSemaphorePermit, RaftRefusal> {
+async fn acquire(permits: &Arc<Semaphore>, arrived: Instant) -> Result<OwnedSemaphorePermit, RaftRejection> {
     let permit = timeout_at(arrived + PERMIT_TIMEOUT, Arc::clone(permits).acquire_owned()).await;
-    permit.ok().and_then(Result::ok).ok_or(RaftRefusal::PartMissing)
+    permit.ok().and_then(Result::ok).ok_or(RaftRejection::PartMissing)
 }
 
 /// A group's incoming snapshot. The write lock is held until installation completes, so that another transfer cannot
@@ -80,11 +80,11 @@ pub(crate) struct IncomingSnapshot {
 
 impl IncomingSnapshot {
     /// Checks that the received bytes may be held in memory. The holder of the large permit never waits, so it finishes.
-    async fn reserve(&mut self, permits: &SnapshotPermits, arrived: Instant) -> Result<(), RaftRefusal> {
+    async fn reserve(&mut self, permits: &SnapshotPermits, arrived: Instant) -> Result<(), RaftRejection> {
         let max_bytes = permits.max_bytes.load(Ordering::Relaxed);
         if self.received > max_bytes {
             tracing::error!(max_bytes, "rejected snapshot that is too large to install; give this node more memory");
-            return Err(RaftRefusal::PartMissing);
+            return Err(RaftRejection::PartMissing);
         }
         if self.received > max_bytes / LARGE_DIVISOR && self.large_permit.is_none() {
             self.large_permit = Some(acquire(&permits.large, arrived).await?);
@@ -110,7 +110,7 @@ pub(crate) async fn accept_part<'a>(
     part: SnapshotPart,
     state: &StateBackend,
     permits: &SnapshotPermits,
-) -> Result<Option<(SnapshotMeta, SnapshotData, InstallGuard<'a>)>, RaftRefusal> {
+) -> Result<Option<(SnapshotMeta, SnapshotData, InstallGuard<'a>)>, RaftRejection> {
     let arrived = Instant::now();
     let mut incoming = slot.write().await;
     let SnapshotPart { vote, meta, offset, data, is_last } = part;
@@ -135,7 +135,7 @@ pub(crate) async fn accept_part<'a>(
     }
     let continues =
         |partial: &IncomingSnapshot| partial.vote == vote && partial.meta == meta && partial.received == offset;
-    let mut partial = incoming.take_if(|partial| continues(partial)).ok_or(RaftRefusal::PartMissing)?;
+    let mut partial = incoming.take_if(|partial| continues(partial)).ok_or(RaftRejection::PartMissing)?;
 
     // An error drops the partial snapshot.
     partial.received += data.len() as u64;
@@ -161,9 +161,9 @@ pub(crate) async fn accept_part<'a>(
     Ok(Some((partial.meta, snapshot, (incoming, [partial.permit, partial.large_permit]))))
 }
 
-fn reject_part(error: impl std::fmt::Display) -> RaftRefusal {
+fn reject_part(error: impl std::fmt::Display) -> RaftRejection {
     tracing::warn!(%error, "failed to store snapshot part");
-    RaftRefusal::PartMissing
+    RaftRejection::PartMissing
 }
 
 #[cfg(test)]
@@ -184,7 +184,7 @@ mod tests {
         permits: &SnapshotPermits,
         offset: u64,
         is_last: bool,
-    ) -> Result<bool, RaftRefusal> {
+    ) -> Result<bool, RaftRejection> {
         let state = Replicated::<EmptyMachine>::open(None, Arc::new(Arrivals::new(Arc::new(|| ()))), None)
             .expect("it is empty");
         let storage = Arc::new(MemoryStorage::new());
@@ -245,7 +245,7 @@ mod tests {
     }
 
     /// Sends a whole snapshot, one byte per second.
-    async fn send_all(to: &SnapshotSlot, permits: &SnapshotPermits, bytes: u64) -> Result<(), RaftRefusal> {
+    async fn send_all(to: &SnapshotSlot, permits: &SnapshotPermits, bytes: u64) -> Result<(), RaftRejection> {
         for offset in 0..bytes {
             sleep(Duration::from_secs(1)).await;
             assert_eq!(send(to, permits, offset, offset + 1 == bytes).await?, offset + 1 == bytes);
@@ -257,7 +257,7 @@ mod tests {
     async fn an_oversized_snapshot_is_dropped_and_the_largest_valid_one_follows() {
         let (permits, group) = (SnapshotPermits::default(), SnapshotSlot::default());
         permits.set_max_bytes(32);
-        assert_eq!(send_all(&group, &permits, 33).await, Err(RaftRefusal::PartMissing));
+        assert_eq!(send_all(&group, &permits, 33).await, Err(RaftRejection::PartMissing));
         assert!(group.read().await.is_none());
         assert_eq!(send_all(&group, &permits, 32).await, Ok(()));
     }

@@ -60,7 +60,7 @@ mod type_config;
 mod wire;
 
 pub use arrivals::{Arrival, ReadClock};
-pub use calls::{CallFailure, Calls, RaftCall, RaftRefusal};
+pub use calls::{CallFailure, Calls, RaftCall, RaftRejection};
 pub use endpoint::HostedGroups;
 pub use errors::{GroupStartError, MembershipError, ProposeError};
 pub use events::{Events, GroupEvent};

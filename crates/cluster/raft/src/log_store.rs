@@ -181,7 +181,7 @@ impl LogStore {
         if Planted::FullDiskIsFatal.is_made() {
             return Ok(());
         }
-        let mut capacity = self.storage.room();
+        let mut capacity = self.storage.wait_for_capacity();
         if let Some(result) = (&mut capacity).now_or_never() {
             return result.map_err(io::Error::other);
         }
@@ -206,7 +206,7 @@ impl LogStore {
     /// awaited, and is skipped if the queue is full.
     pub(crate) fn save_commit_position(&self) {
         let Some(committed) = self.shared.cached_log.lock().unsaved_commit.take() else { return };
-        if self.storage.room().now_or_never().is_some() {
+        if self.storage.wait_for_capacity().now_or_never().is_some() {
             drop(self.storage.write(self.batch(|batch, group| {
                 batch.put_metadata(group, MetadataKey::Committed, encode(&committed));
             })));

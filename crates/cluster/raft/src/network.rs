@@ -27,7 +27,9 @@ use tokio::time::sleep;
 use tollgate_storage::GroupId;
 
 use crate::append_stream::append_stream;
-use crate::calls::{Call, CallFailure, Calls, RaftCall, RaftRefusal, RaftRequest, SNAPSHOT_PART_TIMEOUT, SnapshotPart};
+use crate::calls::{
+    Call, CallFailure, Calls, RaftCall, RaftRejection, RaftRequest, SNAPSHOT_PART_TIMEOUT, SnapshotPart,
+};
 use crate::check_quorum::CheckQuorum;
 use crate::codec::decode;
 use crate::heartbeats::Heartbeats;
@@ -79,7 +81,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 /// Rejects a response with an implausible vote, which Raft would otherwise trust.
 fn validate_vote<A>(response: A, own_vote: &Vote, vote_of: impl FnOnce(&A) -> Option<&Vote>) -> Result<A, CallFailure> {
     let is_plausible = vote_of(&response).is_none_or(|vote| is_term_plausible(own_vote.leader_id.term(), vote));
-    if is_plausible { Ok(response) } else { Err(CallFailure::Rejected(RaftRefusal::Implausible)) }
+    if is_plausible { Ok(response) } else { Err(CallFailure::Rejected(RaftRejection::Implausible)) }
 }
 
 impl Remote {
@@ -94,8 +96,8 @@ impl Remote {
     async fn call<A: DeserializeOwned>(&self, request: RaftRequest, deadline: Duration) -> Result<A, CallFailure> {
         let call = RaftCall(Call::Group(self.network.group.0, request));
         let response = self.network.calls.call(self.target, call, deadline).await?;
-        let response: Result<A, RaftRefusal> =
-            decode(&response).map_err(|error| CallFailure::NoAnswer(error.to_string()))?;
+        let response: Result<A, RaftRejection> =
+            decode(&response).map_err(|error| CallFailure::NoResponse(error.to_string()))?;
         Ok(response?)
     }
 }
@@ -214,7 +216,7 @@ impl Remote {
         };
         let result = response.and_then(|response| {
             let response = validate_vote(response, &own_vote, AppendResponse::higher_vote)?;
-            response.into_result(previous, last).ok_or(RaftRefusal::Implausible.into())
+            response.into_result(previous, last).ok_or(RaftRejection::Implausible.into())
         });
         result.map_err(|error| unreachable(&error).into())
     }
@@ -317,10 +319,10 @@ mod tests {
             let takes_ms = self.free_from.saturating_sub(now) + if is_part { self.disk } else { 0 };
             let takes = if now < self.up_from { Duration::MAX } else { Duration::from_millis(takes_ms) };
             let response =
-                encode(&Ok::<_, RaftRefusal>(SnapshotResponse::<TypeConfig>::new(Vote::new_committed(1, 1))));
+                encode(&Ok::<_, RaftRejection>(SnapshotResponse::<TypeConfig>::new(Vote::new_committed(1, 1))));
             let completed = timeout(deadline, sleep(takes));
             completed
-                .map(|completed| completed.map(|()| response).map_err(|late| CallFailure::NoAnswer(late.to_string())))
+                .map(|completed| completed.map(|()| response).map_err(|late| CallFailure::NoResponse(late.to_string())))
                 .boxed()
         }
     }

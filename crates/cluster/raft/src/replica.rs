@@ -215,7 +215,7 @@ impl Replica {
     }
 
     /// Returns whether a full disk and write queue prevent the group from accepting entries, votes and commands.
-    pub fn takes_nothing(&self) -> bool {
+    pub fn is_write_blocked(&self) -> bool {
         self.log.is_write_blocked()
     }
 

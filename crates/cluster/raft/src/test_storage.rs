@@ -69,7 +69,7 @@ impl Storage for TestStorage {
         self.syncs.pass()
     }
 
-    fn room(&self) -> Completion {
+    fn wait_for_capacity(&self) -> Completion {
         self.capacity.pass()
     }
 

@@ -39,8 +39,8 @@ impl Entry {
 /// Monotonic times of a request and its response, in nanoseconds. The leader decided between the two.
 #[derive(Clone, Copy, Debug)]
 pub struct RoundTrip {
-    pub asked_mono_ns: i64,
-    pub heard_mono_ns: i64,
+    pub sent_mono_ns: i64,
+    pub received_mono_ns: i64,
 }
 
 /// A node's cache of remote denials and bucket statuses.
@@ -64,7 +64,7 @@ impl DenialCache {
     }
 
     /// Caches a denial of `cost` units, or only the bucket's status if `cost` is 0. Does nothing if `epoch` is stale.
-    pub fn remember(&self, epoch: u64, bucket: BucketId, cost: u64, status: BucketStatus, round_trip: RoundTrip) {
+    pub fn insert(&self, epoch: u64, bucket: BucketId, cost: u64, status: BucketStatus, round_trip: RoundTrip) {
         let (mut stripe, slot) = self.lock_slot(bucket.key);
 
         // Check under the lock: an invalidation increments the epoch before it takes the lock.
@@ -81,13 +81,13 @@ impl DenialCache {
     ///
     /// The denial expires `retry_after` after the request was sent, the earliest time at which a retry could pass. The
     /// reported wait counts from the response, which gives the latest such time.
-    pub fn recall(&self, bucket: BucketId, cost: u64, mono_ns: i64) -> Option<BucketStatus> {
+    pub fn get(&self, bucket: BucketId, cost: u64, mono_ns: i64) -> Option<BucketStatus> {
         let (stripe, slot) = self.lock_slot(bucket.key);
         let denial = (*stripe.get(slot)?)?;
         let since = |then_mono_ns: i64| mono_ns.saturating_sub(then_mono_ns).max(0);
-        let age_ns = since(denial.round_trip.heard_mono_ns);
+        let age_ns = since(denial.round_trip.received_mono_ns);
         let is_match = denial.bucket == bucket && denial.cost == cost && cost > 0;
-        let is_valid = is_match && since(denial.round_trip.asked_mono_ns) < denial.valid_for_ns();
+        let is_valid = is_match && since(denial.round_trip.sent_mono_ns) < denial.valid_for_ns();
         is_valid.then(|| BucketStatus {
             retry_after_ns: denial.status.retry_after_ns - age_ns,
             reset_after_ns: denial.status.reset_after_ns.saturating_sub(age_ns).max(0),
@@ -100,14 +100,14 @@ impl DenialCache {
     pub fn known_remaining(&self, bucket: BucketId, mono_ns: i64) -> Option<u64> {
         let (stripe, slot) = self.lock_slot(bucket.key);
         let known = (*stripe.get(slot)?)?;
-        let age_ns = mono_ns.saturating_sub(known.round_trip.heard_mono_ns).max(0);
+        let age_ns = mono_ns.saturating_sub(known.round_trip.received_mono_ns).max(0);
         let BucketStatus { remaining, retry_after_ns, reset_after_ns, .. } = known.status;
         let refilled = if age_ns >= retry_after_ns { known.cost } else { 0 };
         (known.bucket == bucket && age_ns < reset_after_ns).then_some(remaining.max(refilled))
     }
 
     /// Invalidates the entry of a bucket that has changed. An inline bucket may be cached under other parameters.
-    pub fn forget(&self, bucket: BucketId) {
+    pub fn invalidate(&self, bucket: BucketId) {
         self.epoch.fetch_add(1, Ordering::SeqCst);
         let (mut stripe, slot) = self.lock_slot(bucket.key);
         if let Some(entry) = stripe.get_mut(slot) {
@@ -159,8 +159,8 @@ mod tests {
         let denials = DenialCache::default();
         let bucket = BucketId::new(LimitId(1), Key::from_bits(7));
         let status = BucketStatus { limit: 10, remaining: 2, retry_after_ns: 100, reset_after_ns: 900 };
-        let round_trip = RoundTrip { asked_mono_ns: 990, heard_mono_ns: 1_000 };
-        denials.remember(denials.epoch(), bucket, 3, status, round_trip);
+        let round_trip = RoundTrip { sent_mono_ns: 990, received_mono_ns: 1_000 };
+        denials.insert(denials.epoch(), bucket, 3, status, round_trip);
         let cases = [
             ("immediately", bucket, 3, 1_000, Some(100)),
             ("later", bucket, 3, 1_060, Some(40)),
@@ -172,12 +172,12 @@ mod tests {
             ("another bucket", BucketId { key: Key::from_bits(8), ..bucket }, 3, 1_000, None),
         ];
         for (claim, bucket, cost, at, expected) in cases {
-            let cached = denials.recall(bucket, cost, at);
+            let cached = denials.get(bucket, cost, at);
             assert_eq!(cached.map(|status| status.retry_after_ns), expected, "{claim}");
         }
 
-        denials.forget(bucket);
-        assert!(denials.recall(bucket, 3, 1_000).is_none(), "invalidated");
+        denials.invalidate(bucket);
+        assert!(denials.get(bucket, 3, 1_000).is_none(), "invalidated");
     }
 
     #[test]
@@ -186,7 +186,7 @@ mod tests {
         let key = Key::from_bits(7);
         let (denied, admitted) = (BucketId::new(LimitId(1), key), BucketId::new(LimitId(2), key));
         let status = |retry_after_ns| BucketStatus { limit: 10, remaining: 2, retry_after_ns, reset_after_ns: 900 };
-        let round_trip = RoundTrip { asked_mono_ns: 990, heard_mono_ns: 1_000 };
+        let round_trip = RoundTrip { sent_mono_ns: 990, received_mono_ns: 1_000 };
         let cases = [
             ("denied, immediately", denied, 3, 100, 1_000, Some(2)),
             ("denied, just before the retry_after", denied, 3, 100, 1_099, Some(2)),
@@ -197,11 +197,11 @@ mod tests {
             ("admitted, when the bucket is full", admitted, 0, 0, 1_900, None),
         ];
         for (claim, bucket, cost, retry_after_ns, at, expected) in cases {
-            denials.remember(denials.epoch(), bucket, cost, status(retry_after_ns), round_trip);
+            denials.insert(denials.epoch(), bucket, cost, status(retry_after_ns), round_trip);
             assert_eq!(denials.known_remaining(bucket, at), expected, "{claim}");
         }
 
-        assert!(denials.recall(admitted, 0, 1_000).is_none(), "nothing was denied");
+        assert!(denials.get(admitted, 0, 1_000).is_none(), "nothing was denied");
         assert!(denials.known_remaining(denied, 1_000).is_none(), "another bucket has its slot");
     }
 
@@ -210,15 +210,15 @@ mod tests {
         let denials = DenialCache::default();
         let status = BucketStatus { limit: 10, remaining: 0, retry_after_ns: 100, reset_after_ns: 900 };
         let before = denials.epoch();
-        let round_trip = RoundTrip { asked_mono_ns: 0, heard_mono_ns: 0 };
+        let round_trip = RoundTrip { sent_mono_ns: 0, received_mono_ns: 0 };
         let key = |bits: u128| Key::from_bits(bits << 64 | bits);
-        let insert = |epoch, bits| denials.remember(epoch, BucketId::new(LimitId(1), key(bits)), 1, status, round_trip);
+        let insert = |epoch, bits| denials.insert(epoch, BucketId::new(LimitId(1), key(bits)), 1, status, round_trip);
         (0..100).for_each(|bits| insert(before, bits));
         let shard = key(7).shard(4);
         denials.clear_shard(shard, 4);
         insert(before, 7);
         for bits in 0..100 {
-            let is_known = denials.recall(BucketId::new(LimitId(1), key(bits)), 1, 0).is_some();
+            let is_known = denials.get(BucketId::new(LimitId(1), key(bits)), 1, 0).is_some();
             assert_eq!(is_known, key(bits).shard(4) != shard, "{bits}");
         }
     }
@@ -231,12 +231,12 @@ mod tests {
         };
         let denials = DenialCache::default();
         let status = BucketStatus { limit: 10, remaining: 0, retry_after_ns: 100, reset_after_ns: 900 };
-        denials.remember(denials.epoch(), bucket(10), 1, status, RoundTrip { asked_mono_ns: 0, heard_mono_ns: 0 });
+        denials.insert(denials.epoch(), bucket(10), 1, status, RoundTrip { sent_mono_ns: 0, received_mono_ns: 0 });
 
-        denials.forget(BucketId { limit: LimitId(1), ..bucket(10) });
-        assert!(denials.recall(bucket(10), 1, 0).is_some(), "a configured limit has other buckets");
-        denials.forget(bucket(20));
-        assert!(denials.recall(bucket(10), 1, 0).is_none());
+        denials.invalidate(BucketId { limit: LimitId(1), ..bucket(10) });
+        assert!(denials.get(bucket(10), 1, 0).is_some(), "a configured limit has other buckets");
+        denials.invalidate(bucket(20));
+        assert!(denials.get(bucket(10), 1, 0).is_none());
     }
 
     #[test]
@@ -244,22 +244,21 @@ mod tests {
         let denials = DenialCache::default();
         let status = BucketStatus { limit: 10, remaining: 0, retry_after_ns: 100, reset_after_ns: 900 };
         let before = denials.epoch();
-        let round_trip = RoundTrip { asked_mono_ns: 0, heard_mono_ns: 0 };
-        let insert = |epoch, bits| {
-            denials.remember(epoch, BucketId::new(LimitId(1), Key::from_bits(bits)), 1, status, round_trip)
-        };
+        let round_trip = RoundTrip { sent_mono_ns: 0, received_mono_ns: 0 };
+        let insert =
+            |epoch, bits| denials.insert(epoch, BucketId::new(LimitId(1), Key::from_bits(bits)), 1, status, round_trip);
         (0..100).for_each(|bits| insert(before, bits));
         denials.clear();
         insert(before, 7);
-        assert!((0..100).all(|bits| denials.recall(BucketId::new(LimitId(1), Key::from_bits(bits)), 1, 0).is_none()));
+        assert!((0..100).all(|bits| denials.get(BucketId::new(LimitId(1), Key::from_bits(bits)), 1, 0).is_none()));
     }
 
     #[test]
     fn the_fallback_still_knows_a_bucket_whose_denial_has_ended() {
         let (denials, bucket) = (DenialCache::default(), BucketId::new(LimitId(1), Key::from_bits(7)));
         let status = BucketStatus { limit: 10, remaining: 2, retry_after_ns: 100, reset_after_ns: 900 };
-        denials.remember(denials.epoch(), bucket, 3, status, RoundTrip { asked_mono_ns: 0, heard_mono_ns: 0 });
+        denials.insert(denials.epoch(), bucket, 3, status, RoundTrip { sent_mono_ns: 0, received_mono_ns: 0 });
         denials.end_denial(bucket);
-        assert_eq!((denials.recall(bucket, 3, 1), denials.known_remaining(bucket, 1)), (None, Some(2)));
+        assert_eq!((denials.get(bucket, 3, 1), denials.known_remaining(bucket, 1)), (None, Some(2)));
     }
 }

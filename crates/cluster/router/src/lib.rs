@@ -47,7 +47,6 @@
 mod all_or_none;
 pub mod denial_cache;
 pub mod direct;
-pub mod keyed;
 pub mod leaders;
 pub mod limit_changes;
 pub mod locality;
@@ -63,11 +62,3 @@ pub mod verdict;
 pub mod yielding;
 
 use tollgate_peers::sync;
-
-// Former paths, which other crates still use.
-pub use self::leaders::remote_caller;
-pub use self::outage::{charges as charging, local_fallback};
-pub use self::refunds::{release_queue as unreturned, release_task as returning};
-pub use self::settlement::{renewer, settler};
-pub use self::slices::{prefetcher as prefetching, table as node_slices};
-pub use self::{limit_changes as rematching, yielding as time_slice};

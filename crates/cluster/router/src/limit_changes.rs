@@ -43,8 +43,8 @@ impl LimitChanges {
         request: &Request<'_>,
         attempt: impl Fn(Duration) -> F,
     ) -> Result<Verdict, AcquireError> {
-        let until = Instant::now() + request.patience;
-        let (mut deciding, mut held_permit) = (Box::pin(attempt(request.patience)), None);
+        let until = Instant::now() + request.max_wait;
+        let (mut deciding, mut held_permit) = (Box::pin(attempt(request.max_wait)), None);
         let (mut semaphore, mut matched_with) = (self.0.load_full(), limits.load_full());
         loop {
             let mut next_permit = Box::pin(semaphore.acquire_owned());
@@ -116,7 +116,7 @@ mod tests {
             inline: &[],
             keyed: &[],
             tenant: None,
-            patience: Duration::from_secs(1),
+            max_wait: Duration::from_secs(1),
             reserve: None,
         };
         let window = Algorithm::SlidingWindow(Quota::new(5, 1_000_000_000).expect("a valid quota"));

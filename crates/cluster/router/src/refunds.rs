@@ -15,7 +15,7 @@ use tollgate_limiter::{Planted, Receipt};
 use tollgate_shard::{Held, ShardRequest, Unavailable};
 
 use crate::leaders::shard_client::ShardClient;
-use crate::refunds::release_queue::Unreturned;
+use crate::refunds::release_queue::ReleaseQueue;
 use crate::reservation::Part;
 
 /// A refund of units taken from a bucket.
@@ -36,7 +36,7 @@ impl From<&Part> for Refund {
 pub struct Refunds {
     pub shards: Arc<ShardClient>,
     /// Permits whose release no leader has confirmed yet.
-    pub unreturned: Arc<Unreturned>,
+    pub release_queue: Arc<ReleaseQueue>,
 }
 
 impl Refunds {
@@ -57,7 +57,7 @@ impl Refunds {
     pub fn abandon(&self, refund: &Refund) {
         self.send_refund(refund);
         if refund.receipt.is_of_permit() {
-            self.unreturned.add(refund.receipt);
+            self.release_queue.add(refund.receipt);
         }
     }
 
@@ -77,9 +77,9 @@ impl Refunds {
             Some(hold) => (Some(hold.holder), ShardRequest::Release(hold.id)),
             // Only the leadership that spent the units can refund them.
             None if self.shards.is_led_here(receipt.bucket.key) => {
-                (Some(self.shards.me), ShardRequest::GiveBack(receipt))
+                (Some(self.shards.me), ShardRequest::Refund(receipt))
             }
-            None => (self.shards.leader(shard), ShardRequest::GiveBack(receipt)),
+            None => (self.shards.leader(shard), ShardRequest::Refund(receipt)),
         };
         if let Some(node) = node {
             self.shards.send(node, shard, request);
@@ -106,7 +106,7 @@ impl Release<'_> {
 impl Drop for Release<'_> {
     fn drop(&mut self) {
         if let Some(receipt) = self.unconfirmed {
-            self.refunds.unreturned.add(receipt);
+            self.refunds.release_queue.add(receipt);
         }
     }
 }

@@ -36,7 +36,7 @@ pub struct Request<'a> {
     /// The tenant whose share of bounded tables it uses; `None` for an unbound caller.
     pub tenant: Option<TenantId>,
     /// Maximum time that the request may wait in a queue.
-    pub patience: Duration,
+    pub max_wait: Duration,
     /// Options for a reservation that is settled later; `None` spends the units outright. Permits always need a
     /// settlement.
     pub reserve: Option<ReserveOptions>,

@@ -31,9 +31,9 @@ use tollgate_peers::census::Census;
 use tollgate_peers::environment::Environment;
 use tollgate_peers::groups::OpenGroups;
 use tollgate_peers::lease::Lease;
-use tollgate_peers::peers::client::Peers;
-use tollgate_peers::peers::outbox::Outboxes;
-use tollgate_peers::peers::routes::Routes;
+use tollgate_peers::messaging::client::Peers;
+use tollgate_peers::messaging::outbox::Outboxes;
+use tollgate_peers::messaging::routes::Routes;
 use tollgate_peers::quorum_watch::QuorumWatch;
 use tollgate_peers::shard::inbox::Inbox;
 use tollgate_raft::NodeId;
@@ -50,11 +50,11 @@ use crate::outage::degraded::DegradedMode;
 use crate::outage::local_fallback::LocalFallback;
 use crate::outage::local_fallback::journal::Journal;
 use crate::refunds::Refunds;
-use crate::refunds::release_queue::Unreturned;
+use crate::refunds::release_queue::ReleaseQueue;
 use crate::settlement::renewer::Renewer;
 use crate::settlement::settler::Settler;
 use crate::settlement::tenant_quotas::TenantQuotas;
-use crate::slices::prefetcher::Prefetching;
+use crate::slices::prefetcher::PrefetchTask;
 use crate::slices::table::NodeSlices;
 
 /// Dependencies of the router.
@@ -81,7 +81,7 @@ pub struct RouterArgs {
     pub local_fallback: LocalFallback,
     pub journal: Journal,
     pub max_memory: u64,
-    pub unreturned: Arc<Unreturned>,
+    pub release_queue: Arc<ReleaseQueue>,
     /// Number of nodes that share a limit whose shard is unreachable.
     pub nodes: Arc<AtomicU64>,
     pub environment: Environment,
@@ -108,7 +108,7 @@ pub struct Router {
 
 impl Router {
     pub fn new(args: RouterArgs) -> Self {
-        let RouterArgs { limits, denials, unreturned, open, nodes, census, .. } = args;
+        let RouterArgs { limits, denials, release_queue, open, nodes, census, .. } = args;
 
         // Build the components in dependency order.
         let shards = Arc::new(ShardClient {
@@ -122,7 +122,7 @@ impl Router {
             environment: args.environment,
         });
 
-        let refunds = Arc::new(Refunds { shards: Arc::clone(&shards), unreturned: Arc::clone(&unreturned) });
+        let refunds = Arc::new(Refunds { shards: Arc::clone(&shards), release_queue: Arc::clone(&release_queue) });
         let settler = Arc::new(Settler::new(Arc::clone(&shards), Arc::clone(&limits)));
         let degraded = Arc::new(DegradedMode {
             shards: Arc::clone(&shards),
@@ -140,7 +140,7 @@ impl Router {
             shards: Arc::clone(&shards),
             degraded: Arc::clone(&degraded),
             settler: Arc::clone(&settler),
-            recovery: ChargeBarrier::new(Arc::clone(&degraded), Arc::clone(&census)),
+            barrier: ChargeBarrier::new(Arc::clone(&degraded), Arc::clone(&census)),
         });
 
         let buckets = Arc::new(BucketClient {
@@ -150,7 +150,7 @@ impl Router {
             denials: Arc::clone(&denials),
             degraded: Arc::clone(&degraded),
             charges: Arc::clone(&charges),
-            unreturned,
+            release_queue,
             next_hold: AtomicU64::new(0),
         });
 
@@ -199,8 +199,8 @@ impl Router {
     }
 
     /// Starts maintaining this node's slices of global limits.
-    pub fn start_prefetching(&self) -> Prefetching {
-        Prefetching::start(Arc::clone(&self.buckets), Arc::clone(&self.refunds))
+    pub fn start_prefetching(&self) -> PrefetchTask {
+        PrefetchTask::start(Arc::clone(&self.buckets), Arc::clone(&self.refunds))
     }
 
     /// The slices that this node holds.

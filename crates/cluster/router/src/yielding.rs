@@ -15,14 +15,14 @@ const REQUESTS_PER_CLOCK_READ: usize = 8;
 
 /// Tracks how long a task has run since it last yielded.
 #[derive(Default)]
-pub struct TimeSlice {
+pub struct Yielder {
     requests: usize,
     running_since: Option<Instant>,
 }
 
-impl TimeSlice {
+impl Yielder {
     /// Yields if the task has run for too long. Call it before each request.
-    pub async fn take_turn(&mut self) {
+    pub async fn before_request(&mut self) {
         self.requests += 1;
         if self.requests.is_multiple_of(REQUESTS_PER_CLOCK_READ) {
             self.yield_if_due().await;
@@ -38,11 +38,11 @@ impl TimeSlice {
 }
 
 /// Like `join_all`, but starts the futures one after the other, and yields in between.
-pub async fn join_in_turns<F: Future>(futures: impl IntoIterator<Item = F>) -> Vec<F::Output> {
-    let (mut yielder, mut started) = (TimeSlice::default(), FuturesOrdered::new());
+pub async fn join_all_yielding<F: Future>(futures: impl IntoIterator<Item = F>) -> Vec<F::Output> {
+    let (mut yielder, mut started) = (Yielder::default(), FuturesOrdered::new());
     let mut outputs = Vec::new();
     for future in futures {
-        yielder.take_turn().await;
+        yielder.before_request().await;
         started.push_back(future);
 
         // This also polls the futures started earlier.
@@ -68,7 +68,7 @@ mod tests {
             std::thread::sleep(YIELD_AFTER);
             (number, other.is_finished())
         };
-        let outputs = join_in_turns((0..20).map(slow)).await;
+        let outputs = join_all_yielding((0..20).map(slow)).await;
         assert_eq!((outputs[0], outputs[19]), ((0, false), (19, true)));
     }
 }

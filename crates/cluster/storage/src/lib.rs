@@ -35,7 +35,7 @@ mod storage;
 
 pub use batch::LogBatch;
 pub use completion::{Completion, Promise};
-pub use disk::{DiskOptions, DiskStorage, FORMAT_VERSION, Notice, OpenError, Replacement};
+pub use disk::{DiskOptions, DiskStorage, FORMAT_VERSION, OpenError, OpenWarning, Replacement};
 pub use error::{LogConflict, StorageError};
 pub use group::GroupId;
 pub use health::StorageHealth;

@@ -46,7 +46,7 @@ pub trait Storage: Send + Sync + 'static {
     ///
     /// # Errors
     /// [`StorageError::Stopped`] if the storage closes during the wait.
-    fn room(&self) -> Completion {
+    fn wait_for_capacity(&self) -> Completion {
         Completion::ready(Ok(()))
     }
 

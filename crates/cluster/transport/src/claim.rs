@@ -6,7 +6,7 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-use crate::{ClusterKey, HelloRefusal, JoinToken, PROTOCOL_VERSION};
+use crate::{ClusterKey, HelloRejection, JoinToken, PROTOCOL_VERSION};
 
 const MAGIC: [u8; 8] = *b"tollkey?";
 
@@ -57,15 +57,15 @@ impl Claim {
     }
 
     /// Decodes the claim at the start of a frame.
-    pub(crate) fn decode(mut frame: &[u8]) -> Result<Self, HelloRefusal> {
+    pub(crate) fn decode(mut frame: &[u8]) -> Result<Self, HelloRejection> {
         if !Self::is_begun(frame) {
-            return Err(HelloRefusal::KeyRequired);
+            return Err(HelloRejection::KeyRequired);
         }
         frame.advance(MAGIC.len());
         match frame.try_get_u32_le() {
-            Ok(PROTOCOL_VERSION) => Self::decode_fields(frame).ok_or(HelloRefusal::NotANode),
-            Ok(theirs) => Err(HelloRefusal::OtherProtocol { theirs }),
-            Err(_) => Err(HelloRefusal::NotANode),
+            Ok(PROTOCOL_VERSION) => Self::decode_fields(frame).ok_or(HelloRejection::NotANode),
+            Ok(theirs) => Err(HelloRejection::OtherProtocol { theirs }),
+            Err(_) => Err(HelloRejection::NotANode),
         }
     }
 
@@ -89,15 +89,15 @@ mod tests {
             assert_eq!(encoded.len(), CLAIM_BYTES);
             assert_eq!(Claim::decode(&encoded), Ok(claim));
             for end in MAGIC.len()..encoded.len() {
-                assert_eq!(Claim::decode(&encoded[..end]), Err(HelloRefusal::NotANode), "after {end} bytes");
+                assert_eq!(Claim::decode(&encoded[..end]), Err(HelloRejection::NotANode), "after {end} bytes");
             }
         }
     }
 
     #[test]
     fn a_node_without_a_key_and_one_of_another_version_are_told_apart() {
-        assert_eq!(Claim::decode(b"tollgate"), Err(HelloRefusal::KeyRequired));
+        assert_eq!(Claim::decode(b"tollgate"), Err(HelloRejection::KeyRequired));
         let other = [&MAGIC[..], &[9, 0, 0, 0]].concat();
-        assert_eq!(Claim::decode(&other), Err(HelloRefusal::OtherProtocol { theirs: 9 }));
+        assert_eq!(Claim::decode(&other), Err(HelloRejection::OtherProtocol { theirs: 9 }));
     }
 }

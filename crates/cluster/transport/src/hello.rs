@@ -11,7 +11,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use crate::address::host_and_port;
 use crate::claim::Claim;
-use crate::{ClusterId, HelloRefusal, Instance, Introduction, NodeId};
+use crate::{ClusterId, HelloRejection, Instance, Introduction, NodeId};
 
 /// The version of the peer protocol. Nodes communicate only if their versions match.
 pub const PROTOCOL_VERSION: u32 = 3;
@@ -60,18 +60,18 @@ impl Hello {
 
     /// Decodes a hello and ignores trailing bytes. The version comes first, so a mismatch is detected regardless of the
     /// remaining layout.
-    pub(crate) fn decode(mut bytes: Bytes) -> Result<Self, HelloRefusal> {
+    pub(crate) fn decode(mut bytes: Bytes) -> Result<Self, HelloRejection> {
         if Claim::is_begun(&bytes) {
-            return Err(HelloRefusal::NoKey);
+            return Err(HelloRejection::NoKey);
         }
         if !bytes.starts_with(&MAGIC) {
-            return Err(HelloRefusal::NotANode);
+            return Err(HelloRejection::NotANode);
         }
         bytes.advance(MAGIC.len());
         match bytes.try_get_u32_le() {
-            Ok(PROTOCOL_VERSION) => Self::decode_fields(bytes).ok_or(HelloRefusal::NotANode),
-            Ok(theirs) => Err(HelloRefusal::OtherProtocol { theirs }),
-            Err(_) => Err(HelloRefusal::NotANode),
+            Ok(PROTOCOL_VERSION) => Self::decode_fields(bytes).ok_or(HelloRejection::NotANode),
+            Ok(theirs) => Err(HelloRejection::OtherProtocol { theirs }),
+            Err(_) => Err(HelloRejection::NotANode),
         }
     }
 
@@ -87,23 +87,23 @@ impl Hello {
     }
 
     /// Checks that the hello is addressed to this node and comes from another node in the same cluster.
-    pub(crate) fn check(&self, own: &Introduction) -> Result<(), HelloRefusal> {
+    pub(crate) fn check(&self, own: &Introduction) -> Result<(), HelloRejection> {
         if self.cluster != own.cluster {
-            return Err(HelloRefusal::OtherCluster);
+            return Err(HelloRejection::OtherCluster);
         }
 
         // An equal instance is handled below: this node may have its own address configured as a peer's.
         if self.from == own.node && self.instance != own.instance {
-            return Err(HelloRefusal::NumberTaken);
+            return Err(HelloRejection::NumberTaken);
         }
 
         if self.to != own.node {
-            return Err(HelloRefusal::OtherNode);
+            return Err(HelloRejection::OtherNode);
         }
 
         // A node never connects to its own number, so the sender must be running on a copy of this node's data.
         if self.from == own.node {
-            return Err(HelloRefusal::NumberTaken);
+            return Err(HelloRejection::NumberTaken);
         }
 
         Ok(())
@@ -138,12 +138,12 @@ mod tests {
         let myself = Hello { from: NodeId(2), instance: own().instance, ..hello() };
         let cases = [
             (hello(), Ok(())),
-            (Hello { cluster: ClusterId(8), ..hello() }, Err(HelloRefusal::OtherCluster)),
-            (Hello { to: NodeId(3), ..hello() }, Err(HelloRefusal::OtherNode)),
-            (Hello { from: NodeId(2), to: NodeId(3), ..hello() }, Err(HelloRefusal::NumberTaken)),
-            (Hello { from: NodeId(2), ..hello() }, Err(HelloRefusal::NumberTaken)),
-            (Hello { to: NodeId(3), ..myself.clone() }, Err(HelloRefusal::OtherNode)),
-            (myself, Err(HelloRefusal::NumberTaken)),
+            (Hello { cluster: ClusterId(8), ..hello() }, Err(HelloRejection::OtherCluster)),
+            (Hello { to: NodeId(3), ..hello() }, Err(HelloRejection::OtherNode)),
+            (Hello { from: NodeId(2), to: NodeId(3), ..hello() }, Err(HelloRejection::NumberTaken)),
+            (Hello { from: NodeId(2), ..hello() }, Err(HelloRejection::NumberTaken)),
+            (Hello { to: NodeId(3), ..myself.clone() }, Err(HelloRejection::OtherNode)),
+            (myself, Err(HelloRejection::NumberTaken)),
         ];
         for (hello, expected) in cases {
             let arrived = Hello::decode(hello.encode()).expect("it is a hello");
@@ -156,7 +156,7 @@ mod tests {
     fn what_is_no_hello_is_told_apart() {
         let encoded = hello().encode();
         for bytes in [&b""[..], b"tollgate", b"GET / HTTP/1.1\r\nhost: tollgate-node-number-1.example", &encoded[1..]] {
-            assert_eq!(Hello::decode(Bytes::copy_from_slice(bytes)), Err(HelloRefusal::NotANode));
+            assert_eq!(Hello::decode(Bytes::copy_from_slice(bytes)), Err(HelloRejection::NotANode));
         }
     }
 
@@ -164,7 +164,7 @@ mod tests {
     fn a_hello_that_is_cut_off_anywhere_is_none() {
         let encoded = hello().encode();
         for end in 0..encoded.len() {
-            assert_eq!(Hello::decode(encoded.slice(..end)), Err(HelloRefusal::NotANode), "after {end} bytes");
+            assert_eq!(Hello::decode(encoded.slice(..end)), Err(HelloRejection::NotANode), "after {end} bytes");
         }
     }
 
@@ -174,7 +174,7 @@ mod tests {
         let before_address = encoded.len() - hello().address.len() - 1;
         for address in [&b"\0"[..], b"\x01a", b"\x03a:0", b"\x07a:70000", b"\x04\xFF:70", b"\xFFa:70", b"\x05\n:700"] {
             let bytes = Bytes::from([&encoded[..before_address], address].concat());
-            assert_eq!(Hello::decode(bytes), Err(HelloRefusal::NotANode), "{address:?}");
+            assert_eq!(Hello::decode(bytes), Err(HelloRejection::NotANode), "{address:?}");
         }
     }
 
@@ -182,7 +182,7 @@ mod tests {
     fn another_version_is_told_whatever_it_says() {
         for rest in [&b""[..], b"something else"] {
             let bytes = Bytes::from([&MAGIC[..], &9u32.to_le_bytes(), rest].concat());
-            assert_eq!(Hello::decode(bytes), Err(HelloRefusal::OtherProtocol { theirs: 9 }));
+            assert_eq!(Hello::decode(bytes), Err(HelloRejection::OtherProtocol { theirs: 9 }));
         }
     }
 }

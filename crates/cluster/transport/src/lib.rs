@@ -34,8 +34,8 @@ pub use hello::PROTOCOL_VERSION;
 #[cfg(feature = "testing")]
 pub use memory::{MemoryNetwork, MemoryTransport};
 pub use node::{ClusterId, Instance, Introduction, NodeId};
-pub use probe_frames::Introduced;
-pub use rejection::HelloRefusal;
+pub use probe_frames::ProbedNode;
+pub use rejection::HelloRejection;
 pub use tcp::{
     BindError, CallerPort, ForeignCaller, Gatekeeper, PeerCertificates, PeerTrust, ProbeError, TcpOptions,
     TcpTransport, Welcome, join, probe,

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::mpsc;
 
-use crate::{HelloRefusal, Inbound, NodeId, PeerAddress, Received, Transport};
+use crate::{HelloRejection, Inbound, NodeId, PeerAddress, Received, Transport};
 
 /// Maximum queued frames per node. Further frames are dropped, as on a real network.
 const QUEUE_LIMIT: usize = 1024;
@@ -72,7 +72,7 @@ impl Transport for MemoryTransport {
 
     fn forget(&self, _peer: NodeId) {}
 
-    fn refusal(&self, _peer: NodeId) -> Option<HelloRefusal> {
+    fn rejection(&self, _peer: NodeId) -> Option<HelloRejection> {
         None
     }
 }

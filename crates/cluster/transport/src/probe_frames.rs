@@ -6,14 +6,14 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use crate::rejection::decode_verdict;
-use crate::{ClusterId, HelloRefusal, Introduction, NodeId, PROTOCOL_VERSION};
+use crate::{ClusterId, HelloRejection, Introduction, NodeId, PROTOCOL_VERSION};
 
 const REQUEST_MAGIC: [u8; 8] = *b"tollwho?";
 const RESPONSE_MAGIC: [u8; 8] = *b"tollhere";
 
 /// The identity of a probed node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Introduced {
+pub struct ProbedNode {
     /// The node's cluster.
     pub cluster: ClusterId,
     /// The node's number.
@@ -38,22 +38,22 @@ pub(crate) fn encode_probe_response(own: &Introduction) -> Bytes {
     response.freeze()
 }
 
-pub(crate) fn decode_probe_response(mut response: Bytes) -> Result<Introduced, HelloRefusal> {
+pub(crate) fn decode_probe_response(mut response: Bytes) -> Result<ProbedNode, HelloRejection> {
     if !response.starts_with(&RESPONSE_MAGIC) {
         // A node that requires credentials responds to an unauthenticated probe with a rejection.
         decode_verdict(&response)?;
-        return Err(HelloRefusal::NotANode);
+        return Err(HelloRejection::NotANode);
     }
     response.advance(RESPONSE_MAGIC.len());
     match response.try_get_u32_le() {
-        Ok(PROTOCOL_VERSION) => decode_fields(response).ok_or(HelloRefusal::NotANode),
-        Ok(theirs) => Err(HelloRefusal::OtherProtocol { theirs }),
-        Err(_) => Err(HelloRefusal::NotANode),
+        Ok(PROTOCOL_VERSION) => decode_fields(response).ok_or(HelloRejection::NotANode),
+        Ok(theirs) => Err(HelloRejection::OtherProtocol { theirs }),
+        Err(_) => Err(HelloRejection::NotANode),
     }
 }
 
-fn decode_fields(mut response: Bytes) -> Option<Introduced> {
-    Some(Introduced {
+fn decode_fields(mut response: Bytes) -> Option<ProbedNode> {
+    Some(ProbedNode {
         cluster: ClusterId(response.try_get_u128_le().ok()?),
         node: NodeId(response.try_get_u64_le().ok()?),
     })
@@ -72,7 +72,7 @@ mod tests {
 
     #[test]
     fn a_response_round_trips() {
-        let introduced = Introduced { cluster: ClusterId(u128::MAX), node: NodeId(7) };
+        let introduced = ProbedNode { cluster: ClusterId(u128::MAX), node: NodeId(7) };
         assert_eq!(decode_probe_response(response()), Ok(introduced));
         assert!(is_probe(&encode_probe()) && !is_probe(&response()));
     }
@@ -82,7 +82,7 @@ mod tests {
         for end in 0..response().len() {
             assert_eq!(
                 decode_probe_response(response().slice(..end)),
-                Err(HelloRefusal::NotANode),
+                Err(HelloRejection::NotANode),
                 "after {end} bytes"
             );
         }
@@ -91,6 +91,6 @@ mod tests {
     #[test]
     fn another_protocol_version_is_reported() {
         let other = Bytes::from([&RESPONSE_MAGIC[..], &[9, 0, 0, 0]].concat());
-        assert_eq!(decode_probe_response(other), Err(HelloRefusal::OtherProtocol { theirs: 9 }));
+        assert_eq!(decode_probe_response(other), Err(HelloRejection::OtherProtocol { theirs: 9 }));
     }
 }

@@ -13,7 +13,7 @@ pub(crate) const VERDICT_BYTES: usize = 5;
 /// The reason a handshake was rejected. In the messages, "this node" is the connecting node, and "peer" is the remote
 /// end of the connection.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
-pub enum HelloRefusal {
+pub enum HelloRejection {
     /// The peer is not a Tollgate node.
     #[error("peer is not a Tollgate node: check the address")]
     NotANode,
@@ -82,7 +82,7 @@ pub enum HelloRefusal {
     NoData,
 }
 
-impl HelloRefusal {
+impl HelloRejection {
     #[cfg(test)]
     const ALL: [Self; 17] = [
         Self::NotANode,
@@ -152,20 +152,20 @@ impl HelloRefusal {
 }
 
 /// Encodes the response to a hello.
-pub(crate) fn encode_verdict(verdict: Result<(), HelloRefusal>) -> Bytes {
+pub(crate) fn encode_verdict(verdict: Result<(), HelloRejection>) -> Bytes {
     let mut response = BytesMut::new();
-    response.put_u8(verdict.map_or_else(HelloRefusal::code, |()| WELCOME));
+    response.put_u8(verdict.map_or_else(HelloRejection::code, |()| WELCOME));
     response.put_u32_le(PROTOCOL_VERSION);
     response.freeze()
 }
 
 /// Decodes the peer's verdict. Malformed input maps to `NotANode`.
-pub(crate) fn decode_verdict(response: &[u8]) -> Result<(), HelloRefusal> {
-    let (code, rest) = response.split_first().ok_or(HelloRefusal::NotANode)?;
-    let protocol = rest.first_chunk().ok_or(HelloRefusal::NotANode)?;
+pub(crate) fn decode_verdict(response: &[u8]) -> Result<(), HelloRejection> {
+    let (code, rest) = response.split_first().ok_or(HelloRejection::NotANode)?;
+    let protocol = rest.first_chunk().ok_or(HelloRejection::NotANode)?;
     match *code {
         WELCOME => Ok(()),
-        code => Err(HelloRefusal::from_code(code, u32::from_le_bytes(*protocol))),
+        code => Err(HelloRejection::from_code(code, u32::from_le_bytes(*protocol))),
     }
 }
 
@@ -176,7 +176,7 @@ mod tests {
     #[test]
     fn verdicts_round_trip() {
         assert_eq!(decode_verdict(&encode_verdict(Ok(()))), Ok(()));
-        for rejection in HelloRefusal::ALL {
+        for rejection in HelloRejection::ALL {
             assert_eq!(decode_verdict(&encode_verdict(Err(rejection))), Err(rejection));
         }
     }
@@ -184,7 +184,7 @@ mod tests {
     #[test]
     fn a_rejection_reports_the_peers_protocol_version() {
         let rejection = decode_verdict(&[2, 9, 0, 0, 0]).expect_err("it is a rejection");
-        assert_eq!(rejection, HelloRefusal::OtherProtocol { theirs: 9 });
+        assert_eq!(rejection, HelloRejection::OtherProtocol { theirs: 9 });
         let versions = format!("protocol version 9, but the local version is {PROTOCOL_VERSION}");
         assert!(rejection.to_string().contains(&versions), "{rejection}");
     }
@@ -192,7 +192,7 @@ mod tests {
     #[test]
     fn a_malformed_verdict_is_not_from_a_node() {
         for response in [&b""[..], &[0], &[0, 1, 0, 0], &[200, 1, 0, 0, 0], b"HTTP/1.1 400"] {
-            assert_eq!(decode_verdict(response), Err(HelloRefusal::NotANode));
+            assert_eq!(decode_verdict(response), Err(HelloRejection::NotANode));
         }
     }
 }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use tokio::sync::mpsc;
 
-use crate::{HelloRefusal, Instance, NodeId};
+use crate::{HelloRejection, Instance, NodeId};
 
 /// Sends one-way frames to other nodes. Frames may be lost, duplicated or reordered.
 ///
@@ -30,7 +30,7 @@ pub trait Transport: Send + Sync + 'static {
     fn forget(&self, peer: NodeId);
 
     /// Returns why the peer rejected the last connection attempt, or `None` if it accepted or was unreachable.
-    fn refusal(&self, peer: NodeId) -> Option<HelloRefusal>;
+    fn rejection(&self, peer: NodeId) -> Option<HelloRejection>;
 
     /// Returns whether the peer has accepted this node's connection, but has not connected back. A transport without
     /// connections never knows that.

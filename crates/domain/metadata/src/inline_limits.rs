@@ -1,5 +1,5 @@
 //! The registry of inline limits that release `29a42c8` keeps. It is part of the stored state, and nodes of that build
-//! write to it during a rolling upgrade. Later versions bound inline limits for each tenant, in the gateway.
+//! write to it during a rolling upgrade. Later versions bound inline limits for each tenant, in the API service.
 
 use std::collections::BTreeMap;
 

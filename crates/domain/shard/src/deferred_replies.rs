@@ -10,7 +10,7 @@ use tollgate_limiter::{Planted, Settled, SettlementId, SettlementRecord, ShardTi
 
 use crate::commit_wait::{CommitWait, Timeouts};
 use crate::requester::{Requester, Waiter, has_cancelled};
-use crate::response::{Answer, SettleFailure, ShardResponse, Unavailable, settled_by};
+use crate::response::{BucketResult, SettleFailure, ShardResponse, Unavailable, settled_by};
 
 /// Responses that wait for the entry in flight or the next entry to commit.
 #[derive(Debug)]
@@ -32,9 +32,9 @@ pub(crate) struct DeferredReply<W> {
 #[derive(Clone, Debug)]
 pub(crate) enum ReplyContent {
     /// An admission at one bucket.
-    Acquired(Answer),
+    Acquired(BucketResult),
     /// The admission of a whole request.
-    AcquiredAll(Vec<Answer>),
+    AcquiredAll(Vec<BucketResult>),
     /// The admissions of a local thread, which has their receipts.
     DirectCharges,
     /// A settlement in the next entry, and its effect.
@@ -128,7 +128,7 @@ impl ReplyContent {
     }
 
     /// The admissions in the response.
-    pub(crate) fn results(&self) -> &[Answer] {
+    pub(crate) fn results(&self) -> &[BucketResult] {
         match self {
             Self::Acquired(result) => std::slice::from_ref(result),
             Self::AcquiredAll(results) => results,
@@ -148,7 +148,7 @@ impl ReplyContent {
     }
 
     /// The response if the change may never commit. `failure` replaces each admission.
-    pub(crate) fn failed(&self, failure: Answer) -> ShardResponse {
+    pub(crate) fn failed(&self, failure: BucketResult) -> ShardResponse {
         match self {
             Self::Acquired(_) | Self::DirectCharges => failure.into(),
             Self::AcquiredAll(results) => vec![failure; results.len()].into(),

@@ -1,7 +1,7 @@
 //! The leader of one shard as a pure state machine: requests and commits in, responses and proposals out.
 //!
 //! [`Shard::step`] takes an [`Input`] and returns the [`Effect`]s for a driver to execute: a node's bucket actor, or a
-//! [`SoloShard`], which commits each proposal immediately. A step reads external state, such as the clocks and the
+//! [`StandaloneShard`], which commits each proposal immediately. A step reads external state, such as the clocks and the
 //! replicated [`State`](tollgate_limiter::State), only from its [`Context`].
 //!
 //! The limiter's [`Leader`](tollgate_limiter::Leader) counts the usage, and knows which units the committed *grants*
@@ -87,9 +87,9 @@ pub use holds::{HOLD_NS, HoldId};
 pub use queues::MAX_QUEUED;
 pub use request::{Acquire, RequestPart, ShardCall, ShardRequest};
 pub use requester::{Requester, Waiter};
-pub use response::{Answer, Held, Outcome, SettleFailure, ShardResponse, Unavailable};
+pub use response::{BucketResult, Held, Outcome, SettleFailure, ShardResponse, Unavailable};
 pub use shard::Shard;
-pub use standalone::{SoloAcquire, SoloShard};
+pub use standalone::{StandaloneAcquire, StandaloneShard};
 pub use step::{Effect, Input, Milestone, RecoveredTime, ShardOptions, ShardTiming};
 
 #[cfg(test)]

@@ -33,7 +33,7 @@ pub(crate) struct PendingAcquire<W> {
 impl<W: Waiter> PendingAcquire<W> {
     /// Creates a request that arrived at `now`.
     pub(crate) fn new(acquire: Acquire, origin: AcquireOrigin, waiter: W, now: ShardTime) -> Self {
-        let (mode, wait_until) = (DecisionMode::MayWait, now.plus(acquire.patience_ns));
+        let (mode, wait_until) = (DecisionMode::MayWait, now.plus(acquire.max_wait_ns));
         Self { acquire, origin, mode, waiter, wait_until, change_wait: None, hold_wait_until: None, silent_ticks: 0 }
     }
 
@@ -50,8 +50,8 @@ impl<W: Waiter> PendingAcquire<W> {
 
     /// True if a denied request can queue at `position`: its maximum wait is long enough, and the queue has capacity.
     pub(crate) fn may_queue(&self, step: &LeaderStep<'_>, status: &BucketStatus, position: QueuePosition) -> bool {
-        let Acquire { bucket, cost, patience_ns, .. } = self.acquire;
-        if patience_ns == 0 || step.now >= self.wait_until || position.requests >= MAX_QUEUED {
+        let Acquire { bucket, cost, max_wait_ns, .. } = self.acquire;
+        if max_wait_ns == 0 || step.now >= self.wait_until || position.requests >= MAX_QUEUED {
             return false;
         }
 

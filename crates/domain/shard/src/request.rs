@@ -7,7 +7,7 @@ use tollgate_limiter::{
 
 use crate::holds::HoldId;
 use crate::requester::Requester;
-use crate::response::{Answer, ShardResponse, Unavailable};
+use crate::response::{BucketResult, ShardResponse, Unavailable};
 
 /// A request to the leader of a shard.
 #[derive(Clone, Debug, Deserialize, Serialize)]
@@ -20,7 +20,7 @@ pub enum ShardRequest {
     /// it or its response was lost, the leader responds to it with `Unavailable`.
     StillWaits(BucketId),
     /// Refund the units just acquired for a request that was cancelled or denied by another limit. It has no response.
-    GiveBack(Receipt),
+    Refund(Receipt),
     /// Refund a hold. It has no response.
     Release(HoldId),
     /// Spend the units of a hold. [`ShardResponse::Confirmed`] says whether it was still open.
@@ -41,7 +41,7 @@ pub enum ShardRequest {
     AcquirePart(Acquire, AcquireOrigin, u64),
     /// From a node of commit `2aff97bf`, about a hold of a leader of that commit. It has no effect and no response.
     Keep(HoldId),
-    /// From a node of commit `2aff97bf`: a [`ShardRequest::GiveBack`].
+    /// From a node of commit `2aff97bf`: a [`ShardRequest::Refund`].
     Cancel(HoldId, Receipt),
     /// Refund units without a receipt: [`ShardResponse::Credited`], or an undecided [`ShardResponse::Acquired`] on
     /// failure. It may be retried only after [`Outcome::Unavailable`](crate::Outcome::Unavailable). It needs
@@ -71,7 +71,7 @@ pub struct RequestPart {
 impl ShardRequest {
     /// Returns the response for a request that no leader processed, using `result` for an acquire or a credit. Returns
     /// `None` if the request has no response.
-    pub fn unprocessed(&self, result: Answer) -> Option<ShardResponse> {
+    pub fn unprocessed(&self, result: BucketResult) -> Option<ShardResponse> {
         match self {
             Self::Acquire(_)
             | Self::AcquirePart(..)
@@ -80,7 +80,7 @@ impl ShardRequest {
             | Self::StillWaits(_)
             | Self::Credit(_) => Some(ShardResponse::Acquired(result)),
             Self::AcquireAll(parts) => Some(vec![result; parts.len()].into()),
-            Self::Departed(..) | Self::GiveBack(_) | Self::Keep(_) | Self::Cancel(..) | Self::Release(_) => None,
+            Self::Departed(..) | Self::Refund(_) | Self::Keep(_) | Self::Cancel(..) | Self::Release(_) => None,
             Self::Confirm(_) => Some(ShardResponse::Confirmed(false)),
             Self::Renew(..) | Self::Settle(_) | Self::Correct(..) => {
                 Some(ShardResponse::Settled(Err(Unavailable.into())))
@@ -100,7 +100,7 @@ pub struct Acquire {
     /// Guarantee of the limit across crashes.
     pub consistency: Consistency,
     /// Maximum time in the queue, in nanoseconds.
-    pub patience_ns: i64,
+    pub max_wait_ns: i64,
     /// The limits version that the request was matched against. A shard with stale limits delays the decision.
     pub version: u64,
     /// The request also matches other limits, so its units may be refunded shortly.
@@ -141,7 +141,7 @@ pub struct ShardCall<W> {
 impl<W> ShardCall<W> {
     /// Returns the waiter and response for a request that no leader processed, using `result` for an acquire. Returns
     /// `None` if no response is expected.
-    pub fn unprocessed(self, result: Answer) -> Option<(W, ShardResponse)> {
+    pub fn unprocessed(self, result: BucketResult) -> Option<(W, ShardResponse)> {
         Some((self.waiter?, self.request.unprocessed(result)?))
     }
 }

@@ -10,7 +10,7 @@ use crate::request::ShardRequest;
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub enum ShardResponse {
     /// The decision on a request for units.
-    Acquired(Answer),
+    Acquired(BucketResult),
     /// True if the hold was still open when the confirmation arrived.
     Confirmed(bool),
     /// The settlement, once it is committed.
@@ -26,12 +26,12 @@ pub enum ShardResponse {
     },
     /// The decision of each bucket. The list is empty if one of them has to wait: nothing was charged, and the buckets
     /// must be acquired separately.
-    AcquiredAll(Vec<Answer>),
+    AcquiredAll(Vec<BucketResult>),
 }
 
 impl ShardResponse {
     /// Returns the decisions in the response, whose units must be refunded if it is not delivered.
-    pub fn answers(&self) -> &[Answer] {
+    pub fn results(&self) -> &[BucketResult] {
         match self {
             Self::Acquired(result) => std::slice::from_ref(result),
             Self::AcquiredAll(results) => results,
@@ -59,15 +59,15 @@ macro_rules! response {
     };
 }
 
-response!(Acquired, Answer);
-response!(AcquiredAll, Vec<Answer>);
+response!(Acquired, BucketResult);
+response!(AcquiredAll, Vec<BucketResult>);
 response!(Confirmed, bool);
 response!(Settled, Result<Settled, SettleFailure>);
 response!(Done, Result<(), Unavailable>);
 
 /// Decision on an [`Acquire`](crate::Acquire).
 #[derive(Clone, Copy, Debug, Deserialize, Serialize)]
-pub struct Answer {
+pub struct BucketResult {
     /// The decision.
     pub outcome: Outcome,
     /// True if the shard's Raft group did not make the decision.
@@ -91,7 +91,7 @@ pub struct Held {
     pub before: Option<BucketStatus>,
 }
 
-impl Answer {
+impl BucketResult {
     /// This node does not lead the shard.
     pub const UNAVAILABLE: Self = Self::undecided(Outcome::Unavailable);
 
@@ -124,7 +124,7 @@ impl Answer {
     /// Returns the request that refunds the acquired units, if any.
     pub fn undo(&self) -> Option<ShardRequest> {
         let receipt = self.receipt()?;
-        Some(self.held.map_or(ShardRequest::GiveBack(receipt), |held| ShardRequest::Release(held.id)))
+        Some(self.held.map_or(ShardRequest::Refund(receipt), |held| ShardRequest::Release(held.id)))
     }
 
     /// Returns the receipt for the acquired units, if any.

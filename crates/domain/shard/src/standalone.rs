@@ -8,7 +8,7 @@ use tollgate_limiter::{
 use crate::context::{Agreement, Context};
 use crate::request::{Acquire, ShardCall, ShardRequest};
 use crate::requester::{Requester, Waiter};
-use crate::response::{Answer, Outcome, ShardResponse};
+use crate::response::{BucketResult, Outcome, ShardResponse};
 use crate::shard::Shard;
 use crate::step::{Effect, Input, ShardOptions};
 
@@ -23,7 +23,7 @@ const MAX_AWAITED_COMMITS: usize = 4_096;
 
 /// A standalone shard with its own state and leader, for the local fallback and for replays.
 #[derive(Debug)]
-pub struct SoloShard {
+pub struct StandaloneShard {
     state: State,
     shard: Shard<BatchIndex>,
     /// The proposal that is committed next.
@@ -44,7 +44,7 @@ impl Waiter for BatchIndex {
     }
 }
 
-impl SoloShard {
+impl StandaloneShard {
     /// A shard whose clock starts now.
     pub fn new(leader: LeaderOptions, limits: &Limits, clocks: ClockReading) -> Self {
         let (state, options) = (State::default(), ShardOptions { node: 0, leader, deadline_ns: DEADLINE_NS });
@@ -60,20 +60,20 @@ impl SoloShard {
         &mut self,
         limits: &Limits,
         clocks: ClockReading,
-        requests: impl IntoIterator<Item = SoloAcquire>,
-    ) -> Vec<Answer> {
+        requests: impl IntoIterator<Item = StandaloneAcquire>,
+    ) -> Vec<BucketResult> {
         self.acquire_for(None, limits, clocks, requests)
     }
 
-    /// Like [`SoloShard::acquire`]. New buckets count against the tenant's share.
+    /// Like [`StandaloneShard::acquire`]. New buckets count against the tenant's share.
     pub fn acquire_for(
         &mut self,
         tenant: Option<TenantId>,
         limits: &Limits,
         clocks: ClockReading,
-        requests: impl IntoIterator<Item = SoloAcquire>,
-    ) -> Vec<Answer> {
-        let call = |(index, request): (usize, SoloAcquire)| ShardCall {
+        requests: impl IntoIterator<Item = StandaloneAcquire>,
+    ) -> Vec<BucketResult> {
+        let call = |(index, request): (usize, StandaloneAcquire)| ShardCall {
             request: ShardRequest::AcquireFrom(request.acquire(limits.version()), AcquireOrigin { base: None, tenant }),
             waiter: Some(BatchIndex(index)),
         };
@@ -81,7 +81,7 @@ impl SoloShard {
         let calls: Vec<_> = requests.into_iter().enumerate().map(call).collect();
 
         // Without replication, every decided request gets its response within the step.
-        let mut results = vec![Answer::UNAVAILABLE; calls.len()];
+        let mut results = vec![BucketResult::UNAVAILABLE; calls.len()];
         self.step(limits, clocks, Input::Requests(calls), &mut results);
         results
     }
@@ -93,7 +93,7 @@ impl SoloShard {
         clocks: ClockReading,
         (bucket, inline): (BucketId, Option<Algorithm>),
     ) -> Option<BucketStatus> {
-        let result = self.acquire(limits, clocks, [SoloAcquire { bucket, cost: 0, inline }]).pop()?;
+        let result = self.acquire(limits, clocks, [StandaloneAcquire { bucket, cost: 0, inline }]).pop()?;
         match result.outcome {
             Outcome::Admitted(status, _) | Outcome::Denied(status) | Outcome::Contended(status) => Some(status),
             Outcome::Refused(_) | Outcome::Unavailable | Outcome::Unknown | Outcome::Overdue | Outcome::Overloaded => {
@@ -103,8 +103,8 @@ impl SoloShard {
     }
 
     /// Refunds the units of these receipts.
-    pub fn give_back(&mut self, limits: &Limits, clocks: ClockReading, receipts: impl IntoIterator<Item = Receipt>) {
-        let call = |receipt| ShardCall { request: ShardRequest::GiveBack(receipt), waiter: None };
+    pub fn refund(&mut self, limits: &Limits, clocks: ClockReading, receipts: impl IntoIterator<Item = Receipt>) {
+        let call = |receipt| ShardCall { request: ShardRequest::Refund(receipt), waiter: None };
         self.step(limits, clocks, Input::Requests(receipts.into_iter().map(call).collect()), &mut []);
     }
 
@@ -118,7 +118,7 @@ impl SoloShard {
 
     /// Processes an input and commits the resulting proposals. A proposal beyond `MAX_COMMITS` affects no waiting
     /// request, and commits with the next input.
-    fn step(&mut self, limits: &Limits, clocks: ClockReading, input: Input<BatchIndex>, results: &mut [Answer]) {
+    fn step(&mut self, limits: &Limits, clocks: ClockReading, input: Input<BatchIndex>, results: &mut [BucketResult]) {
         self.step_once(limits, clocks, input, results);
         for commits in 0..MAX_AWAITED_COMMITS {
             if commits >= MAX_COMMITS && self.shard.deferred.is_empty() && !self.shard.waiting.is_any_changing() {
@@ -130,7 +130,13 @@ impl SoloShard {
         }
     }
 
-    fn step_once(&mut self, limits: &Limits, clocks: ClockReading, input: Input<BatchIndex>, results: &mut [Answer]) {
+    fn step_once(
+        &mut self,
+        limits: &Limits,
+        clocks: ClockReading,
+        input: Input<BatchIndex>,
+        results: &mut [BucketResult],
+    ) {
         let context = Context { state: &self.state, clocks, limits, has_lease: true, agreement: Agreement::default() };
         for effect in self.shard.step(&context, input) {
             match effect {
@@ -150,9 +156,9 @@ impl SoloShard {
     }
 }
 
-/// A request to a [`SoloShard`].
+/// A request to a [`StandaloneShard`].
 #[derive(Clone, Copy, Debug)]
-pub struct SoloAcquire {
+pub struct StandaloneAcquire {
     /// The bucket.
     pub bucket: BucketId,
     /// Requested units. A cost of 0 only reads the bucket's status.
@@ -161,14 +167,14 @@ pub struct SoloAcquire {
     pub inline: Option<Algorithm>,
 }
 
-impl SoloAcquire {
+impl StandaloneAcquire {
     fn acquire(self, version: u64) -> Acquire {
         let Self { bucket, cost, inline } = self;
         Acquire {
             bucket,
             cost,
             consistency: Consistency::Exact,
-            patience_ns: 0,
+            max_wait_ns: 0,
             version,
             is_part: false,
             hold: None,

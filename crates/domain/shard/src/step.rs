@@ -58,7 +58,7 @@ pub enum Input<W> {
 #[derive(Debug)]
 pub enum Effect<W> {
     /// Send a response. If the waiter is gone, the driver must refund the units with
-    /// [`Answer::undo`](crate::Answer::undo).
+    /// [`BucketResult::undo`](crate::BucketResult::undo).
     Reply(W, ShardResponse),
     /// Propose a command to the group: [`Input::Committed`].
     Propose(Command),

@@ -66,7 +66,7 @@ struct Script {
     wake_ns: Option<i64>,
     receipts: BTreeMap<String, Receipt>,
     /// Each client's last response.
-    results: BTreeMap<String, Answer>,
+    results: BTreeMap<String, BucketResult>,
     budget: Budget,
     /// Whether requests take the direct path instead of `step`.
     is_direct: bool,
@@ -166,7 +166,7 @@ impl Script {
             bucket,
             cost: arguments.take_key("cost").unwrap_or("1").parse()?,
             consistency: Consistency::Exact,
-            patience_ns: nanos(arguments.take_key("patience"))?,
+            max_wait_ns: nanos(arguments.take_key("patience"))?,
             version: self.limits.version() + u64::from(flags.contains(&"newer")) - u64::from(flags.contains(&"older")),
             is_part: hold.is_some(),
             hold: hold.map(|number| HoldId { incarnation: 1, number }),
@@ -343,7 +343,7 @@ impl Script {
             "credit" => self.credit(arguments),
             "give_back" => {
                 let receipt = self.receipt(arguments.next_pos().ok_or("missing client")?)?;
-                self.send(ShardRequest::GiveBack(receipt), None)
+                self.send(ShardRequest::Refund(receipt), None)
             }
             "return" => {
                 let name = arguments.next_pos().ok_or("missing client")?;

@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 
 use tollgate_config::Config;
 use tollgate_node::StoredCluster;
-use tollgate_storage::{DiskOptions, DiskStorage, Notice};
+use tollgate_storage::{DiskOptions, DiskStorage, OpenWarning};
 
 use crate::config_review::LastConfig;
 use crate::error::ServeError;
@@ -39,14 +39,14 @@ pub(crate) async fn open(config: &Config) -> Result<(DiskStorage, Option<StoredC
 }
 
 fn open_storage(config: &Config) -> Result<DiskStorage, ServeError> {
-    let (storage, notices) = DiskStorage::open(&config.data, &DiskOptions::default())?;
+    let (storage, warnings) = DiskStorage::open(&config.data, &DiskOptions::default())?;
     if let Err(error) = fs::set_permissions(&config.data, Permissions::from_mode(0o700)) {
         tracing::warn!(%error, "failed to restrict data directory permissions; other users may be able to read it");
     }
-    notices.iter().for_each(|notice| tracing::warn!("{notice}"));
-    let lost = notices.iter().filter_map(|notice| match notice {
-        Notice::SnapshotLost { group } => Some(group.0),
-        Notice::UnfinishedWrite { .. } | Notice::SnapshotsMovedAside { .. } => None,
+    warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+    let lost = warnings.iter().filter_map(|warning| match warning {
+        OpenWarning::SnapshotLost { group } => Some(group.0),
+        OpenWarning::UnfinishedWrite { .. } | OpenWarning::SnapshotsMovedAside { .. } => None,
     });
     let groups: Vec<u32> = lost.collect();
     if groups.is_empty() {

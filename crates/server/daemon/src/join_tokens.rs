@@ -11,7 +11,7 @@ use tollgate_api::JoinTokenAnswer;
 use tollgate_api_service::{JoinTokenError, JoinTokens};
 use tollgate_config::Address;
 use tollgate_node::{Clock, Entropy, Node};
-use tollgate_transport::{ClusterKeys, Gatekeeper, HelloRefusal, Instance, PeerTrust, TcpTransport};
+use tollgate_transport::{ClusterKeys, Gatekeeper, HelloRejection, Instance, PeerTrust, TcpTransport};
 
 use crate::lost_member::CallerWatch;
 use crate::trust;
@@ -97,12 +97,12 @@ impl Gatekeeper for Gate {
         token: u128,
         expires_s: u64,
         instance: Instance,
-    ) -> BoxFuture<'_, Option<Result<(), HelloRefusal>>> {
+    ) -> BoxFuture<'_, Option<Result<(), HelloRejection>>> {
         let node = self.0.upgrade();
         async move {
             match node?.use_join_token(token, expires_s, instance.0).await {
                 Ok(true) => Some(Ok(())),
-                Ok(false) => Some(Err(HelloRefusal::TokenSpent)),
+                Ok(false) => Some(Err(HelloRejection::TokenSpent)),
                 Err(error) => {
                     tracing::warn!(%error, "failed to redeem join token");
                     None

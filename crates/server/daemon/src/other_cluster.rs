@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use tollgate_config::Cluster;
 use tollgate_node::StoredCluster;
-use tollgate_transport::{HelloRefusal, PeerTrust, ProbeError, probe};
+use tollgate_transport::{HelloRejection, PeerTrust, ProbeError, probe};
 
 use crate::peering::PeeringError;
 
@@ -36,15 +36,14 @@ pub(crate) async fn check(config: &Cluster, stored: &StoredCluster, trust: &Peer
                 tracing::warn!(%address, "a node of the cluster that this one was recovered from is running; stop it, or clients can be admitted by both");
             }
             Ok(there) if there.cluster.0 != stored.cluster => return Err(PeeringError::OtherCluster(address)),
-            Err(ProbeError::Refused { refusal: HelloRefusal::OtherKey, .. }) => {
+            Err(ProbeError::Rejected { rejection: HelloRejection::OtherKey, .. }) => {
                 return Err(PeeringError::OtherCluster(address));
             }
             Ok(_) | Err(_) => {}
         }
     }
 
-    let is_rejection =
-        |error: &ProbeError| matches!(error, ProbeError::Refused { refusal, .. } if *refusal != HelloRefusal::NoData);
+    let is_rejection = |error: &ProbeError| matches!(error, ProbeError::Rejected { rejection, .. } if *rejection != HelloRejection::NoData);
     let mut rejections: Vec<_> =
         members.into_iter().filter_map(|(_, probed)| probed.err().filter(is_rejection)).collect();
     let is_majority = 2 * rejections.len() > stored.members.len();

@@ -15,8 +15,8 @@ use tollgate_node::{
 use tollgate_storage::Storage;
 use tollgate_system::OsEntropy;
 use tollgate_transport::{
-    BindError, CallerPort, ClusterId, ClusterKeys, ForeignCaller, HelloRefusal, Inbound, Instance, Introduced,
-    Introduction, JoinToken, KeyError, NodeId, PeerTrust, ProbeError, TcpOptions, TcpTransport, join, probe,
+    BindError, CallerPort, ClusterId, ClusterKeys, ForeignCaller, HelloRejection, Inbound, Instance, Introduction,
+    JoinToken, KeyError, NodeId, PeerTrust, ProbeError, ProbedNode, TcpOptions, TcpTransport, join, probe,
 };
 
 use crate::credentials::{CredentialError, read_private};
@@ -358,7 +358,7 @@ pub(crate) fn addresses(config: &Cluster) -> BTreeMap<u64, String> {
 }
 
 /// Probes all contacts concurrently, because some may be down. If all fail, a rejection takes precedence over silence.
-async fn probe_any(contacts: &[&Address], trust: &PeerTrust) -> Result<(Introduced, String), ProbeError> {
+async fn probe_any(contacts: &[&Address], trust: &PeerTrust) -> Result<(ProbedNode, String), ProbeError> {
     let ask = async |contact: &Address| Ok((probe(contact.as_str(), trust, ASK_TIMEOUT).await?, contact.to_string()));
     let mut probes: FuturesUnordered<_> = contacts.iter().map(|contact| ask(contact)).collect();
     let mut errors: Vec<ProbeError> = Vec::new();
@@ -369,7 +369,7 @@ async fn probe_any(contacts: &[&Address], trust: &PeerTrust) -> Result<(Introduc
         }
     }
     let rank =
-        |error: &ProbeError| (matches!(error, ProbeError::Refused { .. }), !is_permanent(error), error.to_string());
+        |error: &ProbeError| (matches!(error, ProbeError::Rejected { .. }), !is_permanent(error), error.to_string());
     Err(errors.into_iter().max_by_key(rank).expect("there is a contact"))
 }
 
@@ -392,8 +392,8 @@ async fn until_answered<T>(
 
 fn is_permanent(error: &ProbeError) -> bool {
     match error {
-        ProbeError::Refused { refusal: HelloRefusal::NoData, .. } => false,
-        ProbeError::NotANode { .. } | ProbeError::OtherProtocol { .. } | ProbeError::Refused { .. } => true,
+        ProbeError::Rejected { rejection: HelloRejection::NoData, .. } => false,
+        ProbeError::NotANode { .. } | ProbeError::OtherProtocol { .. } | ProbeError::Rejected { .. } => true,
         ProbeError::CannotConnect { .. } | ProbeError::Timeout { .. } | ProbeError::Failed { .. } => false,
     }
 }

@@ -9,7 +9,7 @@ use tollgate_api::DEFAULT_PREFIX;
 use tollgate_limiter::{
     BucketId, Budget, ClockReading, Costs, LeaderOptions, Limit, Limits, Matched, Receipt, Refusal, ShardId, ShardTime,
 };
-use tollgate_shard::{Outcome, SoloAcquire, SoloShard};
+use tollgate_shard::{Outcome, StandaloneAcquire, StandaloneShard};
 
 use super::logged_request::LoggedRequest;
 
@@ -62,7 +62,7 @@ pub(super) struct Replayer {
     leader: LeaderOptions,
     shard_count: u32,
     /// Created at the first request's timestamp.
-    shards: Vec<SoloShard>,
+    shards: Vec<StandaloneShard>,
     /// The latest timestamp seen.
     now: ShardTime,
 }
@@ -144,7 +144,7 @@ impl Replayer {
     fn advance(&mut self, at: ShardTime) {
         self.now = self.now.max(at);
         if self.shards.is_empty() {
-            let shard = |_| SoloShard::new(self.leader.clone(), &self.limits, clocks(self.now));
+            let shard = |_| StandaloneShard::new(self.leader.clone(), &self.limits, clocks(self.now));
             self.shards = (0..self.shard_count).map(shard).collect();
         }
     }
@@ -157,7 +157,7 @@ impl Replayer {
             by_shard.entry(asked.matched.bucket.key.shard(self.shard_count)).or_default().push(asked);
         }
         for (shard, asks) in by_shard {
-            let requests = asks.iter().map(|asked| SoloAcquire {
+            let requests = asks.iter().map(|asked| StandaloneAcquire {
                 bucket: asked.matched.bucket,
                 cost: asked.matched.cost,
                 inline: None,
@@ -171,7 +171,7 @@ impl Replayer {
     fn give_back(&mut self, asks: &[Asked]) {
         for receipt in asks.iter().filter_map(receipt_of) {
             let shard = receipt.bucket.key.shard(self.shard_count);
-            self.shards[shard as usize].give_back(&self.limits, clocks(self.now), [receipt]);
+            self.shards[shard as usize].refund(&self.limits, clocks(self.now), [receipt]);
         }
     }
 }

@@ -57,7 +57,7 @@ impl ApiService {
             inline,
             keyed: &[],
             tenant: None,
-            patience: Duration::ZERO,
+            max_wait: Duration::ZERO,
             reserve: None,
         };
         if self.shared_limit(&one_item).is_some() {
@@ -161,7 +161,7 @@ fn batch_request(request: &AcquireBatchRequest<'_>, inline: &[InlineLimit]) -> B
         costs,
         unit_costs: request.costs.others().iter().map(|(unit, cost)| (unit.to_string(), *cost)).collect(),
         keys: request.keys.clone().unwrap_or_default(),
-        patience: Duration::from_millis(request.max_wait_ms),
+        max_wait: Duration::from_millis(request.max_wait_ms),
         attempts: u32::try_from(request.max_retries).unwrap_or(u32::MAX).saturating_add(1),
         priority: request.priority.and_then(|priority| u8::try_from(priority).ok()),
         tile: u32::try_from(request.tile).unwrap_or(u32::MAX),

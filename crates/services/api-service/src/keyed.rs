@@ -75,7 +75,7 @@ impl KeySpace {
             inline: &[],
             keyed: buckets,
             tenant: self.tenant,
-            patience: Duration::ZERO,
+            max_wait: Duration::ZERO,
             reserve: None,
         }
     }

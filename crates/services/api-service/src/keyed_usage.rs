@@ -84,7 +84,7 @@ impl ApiService {
         let matched = space.bucket(&probe.limit, key, 0).to_matched();
 
         // Hits that were admitted during an outage must count in this read, and must precede a reset that follows it.
-        if !router.charges().charge_first(&matched).await {
+        if !router.charges().charge_before_use(&matched).await {
             return Err(AcquireError::Unavailable.into());
         }
         let status = router.peek(Matched { limit: Arc::clone(&probe.without_fallback), ..matched }).await?;

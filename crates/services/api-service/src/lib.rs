@@ -299,7 +299,7 @@ pub fn to_decide<'a>(
         inline,
         keyed: &[],
         tenant,
-        patience: Duration::from_millis(request.wait_ms),
+        max_wait: Duration::from_millis(request.wait_ms),
         reserve,
     }
 }

@@ -1,7 +1,7 @@
 //! Decides the requests of one body, for any protocol that renders its own results.
 
 use tokio::time::Instant;
-use tollgate_node::{Decisions, Request, TimeSlice, Verdict, VerdictView};
+use tollgate_node::{Decisions, Request, Verdict, VerdictView, Yielder};
 
 use crate::memory_pool::HeldBytes;
 use crate::observer::Decided;
@@ -99,9 +99,9 @@ impl ApiService {
         held: &mut HeldBytes<'_>,
         mut bytes: usize,
     ) -> Vec<Option<Result<Verdict, NotDecided>>> {
-        let (mut slice, mut fitting, mut leading) = (TimeSlice::default(), Vec::new(), 0);
+        let (mut yielder, mut fitting, mut leading) = (Yielder::default(), Vec::new(), 0);
         for (place, deferred) in decisions.deferred().enumerate() {
-            slice.take_turn().await;
+            yielder.before_request().await;
             if place == leading {
                 let further_limits = if deferred.has_memory { 0 } else { deferred.limit_count().saturating_sub(1) };
                 bytes += further_limits * FURTHER_LIMIT_BYTES;

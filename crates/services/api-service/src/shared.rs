@@ -142,7 +142,7 @@ impl ApiService {
         let is_any_shared = requests.iter().any(|deferred| self.shared_limit(deferred.request).is_some());
         let decided: Vec<Counted> = if is_any_shared {
             let decisions: Vec<_> = requests.iter().map(|deferred| self.decide(deferred.request)).collect();
-            let mut decided = tollgate_node::join_in_turns(decisions).await;
+            let mut decided = tollgate_node::join_all_yielding(decisions).await;
             let verdicts = decided.iter_mut().map(|(verdict, _)| verdict).collect();
             self.node.router().refresh_permits(requests, verdicts, started).await;
             decided

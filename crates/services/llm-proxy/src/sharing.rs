@@ -138,7 +138,7 @@ impl Sharing {
 
         // A restart can be faster than failure detection. Announce it before the first call, so that peers drop only
         // old calls.
-        let started = PeerMessage::<PeerRequest, Reply>::Ask(0, Box::new(PeerRequest::Renew(Vec::new())));
+        let started = PeerMessage::<PeerRequest, Reply>::Request(0, Box::new(PeerRequest::Renew(Vec::new())));
         for other in sharing.node.cluster_status().nodes.iter().filter(|other| other.id != sharing.node.number()) {
             sharing.node.tell_peer(PeerPart::Llm, other.id, &started);
         }
@@ -167,7 +167,7 @@ impl Sharing {
             let Self { node, calls, .. } = &*sharing;
             let others = node.alive_nodes().into_iter().filter(|other| *other != node.number());
             let notify =
-                |other| calls.ask(node, other, PeerRequest::Pause(model.clone(), pause), NOTE_DEADLINE, || true);
+                |other| calls.call(node, other, PeerRequest::Pause(model.clone(), pause), NOTE_DEADLINE, || true);
             join_all(others.map(notify)).await;
         });
     }
@@ -198,7 +198,7 @@ impl Sharing {
         if request.feature().is_some_and(|feature| self.node.peer_lacks(node, feature)) {
             return None;
         }
-        self.calls.ask(&self.node, node, request, timeout, self.while_running(node)).await
+        self.calls.call(&self.node, node, request, timeout, self.while_running(node)).await
     }
 
     fn owner(&self, identity: u128) -> NodeId {
@@ -232,7 +232,7 @@ impl Sharing {
             if owner == self.node.number() {
                 calls.into_iter().for_each(|(identity, number)| self.cache.renew(identity, number));
             } else {
-                drop(self.calls.ask(&self.node, owner, PeerRequest::Renew(calls), RENEWAL, || true).await);
+                drop(self.calls.call(&self.node, owner, PeerRequest::Renew(calls), RENEWAL, || true).await);
             }
         });
         join_all(renewals).await;
@@ -294,7 +294,7 @@ impl Sharing {
         left: Duration,
     ) -> Option<Joined> {
         let (request, is_running) = (PeerRequest::Join(identity, join_options), self.while_running(owner));
-        match self.calls.ask(&self.node, owner, request, left.min(2 * ROUND), &is_running).await {
+        match self.calls.call(&self.node, owner, request, left.min(2 * ROUND), &is_running).await {
             Some(Reply::Joined(joined)) => Some(joined),
             _ if !is_running() => Some(Joined::Wait),
             // The call's own deadline has passed.
@@ -342,7 +342,7 @@ impl Sharing {
     async fn tell(&self, owner: NodeId, identity: u128, number: u64, progress: Progress) {
         for _attempt in 0..NOTE_ATTEMPTS {
             let request = PeerRequest::Note(identity, number, progress.clone());
-            if self.calls.ask(&self.node, owner, request, NOTE_DEADLINE, || true).await.is_some() {
+            if self.calls.call(&self.node, owner, request, NOTE_DEADLINE, || true).await.is_some() {
                 return;
             }
         }
@@ -431,12 +431,12 @@ impl Drop for Lead {
 struct PeerSharing(Weak<Sharing>);
 
 impl PeerService for PeerSharing {
-    fn hear(&self, from: NodeId, message: &[u8]) {
+    fn receive(&self, from: NodeId, message: &[u8]) {
         let Some(sharing) = self.0.upgrade() else { return };
         let (number, request) = match decode(message) {
-            Ok(PeerMessage::<PeerRequest, Reply>::Ask(number, request)) => (number, *request),
-            Ok(PeerMessage::Answer(number, reply)) => return sharing.calls.answered(from, number, *reply),
-            Ok(PeerMessage::Leave(number)) => return sharing.calls.left(from, number),
+            Ok(PeerMessage::<PeerRequest, Reply>::Request(number, request)) => (number, *request),
+            Ok(PeerMessage::Response(number, reply)) => return sharing.calls.deliver(from, number, *reply),
+            Ok(PeerMessage::Cancel(number)) => return sharing.calls.cancel(from, number),
             Err(error) => return tracing::warn!(from, %error, "failed to decode LLM proxy peer message"),
         };
         if matches!(&request, PeerRequest::Renew(calls) if calls.is_empty()) {
@@ -445,7 +445,7 @@ impl PeerService for PeerSharing {
         let (node, cache) = (Arc::clone(&sharing.node), Arc::clone(&sharing.cache));
         let (live, retry_delays) = (Arc::clone(&sharing.live), Arc::clone(&sharing.retry_delays));
         let programs = Arc::clone(&sharing.programs);
-        sharing.calls.answer(&sharing.node, (from, number), async move {
+        sharing.calls.serve(&sharing.node, (from, number), async move {
             match request {
                 PeerRequest::Join(identity, join_options) => {
                     let is_alive = |other| node.alive_nodes().contains(&other);

@@ -53,7 +53,7 @@ fn labels(user: usize) -> Labels {
 }
 
 fn decide(telemetry: &Telemetry, verdict: &Verdict, labels: &Labels) {
-    let (endpoint, patience) = (black_box("endpoint-7"), Duration::ZERO);
+    let (endpoint, max_wait) = (black_box("endpoint-7"), Duration::ZERO);
     let request = Request {
         prefix: "app",
         endpoint,
@@ -62,7 +62,7 @@ fn decide(telemetry: &Telemetry, verdict: &Verdict, labels: &Labels) {
         inline: &[],
         keyed: &[],
         tenant: None,
-        patience,
+        max_wait,
         reserve: None,
     };
     telemetry.decided(black_box(verdict), &request, Duration::from_micros(black_box(40)));

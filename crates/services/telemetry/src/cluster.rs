@@ -86,7 +86,7 @@ impl ClusterMetrics {
             | Event::HandedOver { .. }
             | Event::ShardSealed { .. }
             | Event::Degraded { .. }
-            | Event::Overlooked { .. }
+            | Event::AlertSubjectsSkipped { .. }
             | Event::Alerting
             | Event::Alerted
             | Event::Claimed { .. }

@@ -226,7 +226,7 @@ mod tests {
 
     fn decide(counts: &KeyCounts, user: &str, verdict: &Verdict, inline: &[InlineLimit]) {
         let labels = &[("plan".into(), "pro".into()), ("user".into(), user.into())];
-        let (costs, patience) = (Costs::of_requests(1), Duration::ZERO);
+        let (costs, max_wait) = (Costs::of_requests(1), Duration::ZERO);
         let request = Request {
             prefix: "app",
             endpoint: "e",
@@ -235,7 +235,7 @@ mod tests {
             inline,
             keyed: &[],
             tenant: None,
-            patience,
+            max_wait,
             reserve: None,
         };
         verdict.view(|verdict| counts.writer().decided(&request, &verdict));

@@ -530,7 +530,7 @@ impl Telemetry {
 impl Events for Telemetry {
     fn on(&self, event: Event) {
         match event {
-            Event::Overlooked { subjects } => self.alerts.overlooked(subjects),
+            Event::AlertSubjectsSkipped { subjects } => self.alerts.overlooked(subjects),
             Event::Delivering { outcome: DeliveryOutcome::GivenUp(()), .. } => self.alerts.given_up(),
             event => self.cluster.on(event),
         }

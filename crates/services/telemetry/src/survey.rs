@@ -117,7 +117,7 @@ impl Survey {
         }
 
         let is_alive = || node.alive_nodes().contains(&member.id);
-        let reply = self.calls.ask(node, member.id, question, within, is_alive).await;
+        let reply = self.calls.call(node, member.id, question, within, is_alive).await;
         reply.flatten().ok_or_else(|| if is_alive() { MissingReason::Timeout } else { MissingReason::Down })
     }
 
@@ -157,15 +157,15 @@ struct Inbox {
 }
 
 impl PeerService for Inbox {
-    fn hear(&self, from: NodeId, message: &[u8]) {
+    fn receive(&self, from: NodeId, message: &[u8]) {
         let (Some(node), calls) = (self.node.upgrade(), &self.survey.calls) else { return };
         match decode::<PeerMessage<Question, Reply>>(message) {
-            Ok(PeerMessage::Ask(number, question)) => {
+            Ok(PeerMessage::Request(number, question)) => {
                 let survey = Arc::clone(&self.survey);
-                calls.answer(&node, (from, number), async move { survey.reply(*question).await });
+                calls.serve(&node, (from, number), async move { survey.reply(*question).await });
             }
-            Ok(PeerMessage::Answer(number, reply)) => calls.answered(from, number, *reply),
-            Ok(PeerMessage::Leave(number)) => calls.left(from, number),
+            Ok(PeerMessage::Response(number, reply)) => calls.deliver(from, number, *reply),
+            Ok(PeerMessage::Cancel(number)) => calls.cancel(from, number),
             Err(error) => tracing::warn!(from, %error, "failed to decode survey message"),
         }
     }

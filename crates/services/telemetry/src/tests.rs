@@ -62,7 +62,7 @@ fn decide(telemetry: &Telemetry, endpoint: &str, tier: &str, verdict: &Verdict) 
         inline: &[],
         keyed: &[],
         tenant: None,
-        patience: Duration::ZERO,
+        max_wait: Duration::ZERO,
         reserve: None,
     };
     telemetry.decided(verdict, &request, Duration::from_micros(40));
@@ -241,7 +241,7 @@ fn record_requests(telemetry: &Telemetry) {
     telemetry.know_one(&limit("many", "tier", &values.iter().map(String::as_str).collect::<Vec<_>>(), false));
     decide(telemetry, "search", "pro", &verdict(&[("shadow", false, true)]));
     decide(telemetry, "search", "pro", &Verdict { degraded: true, ..verdict(&[("pro", false, false)]) });
-    let (costs, patience) = (Costs::of_requests(1), Duration::ZERO);
+    let (costs, max_wait) = (Costs::of_requests(1), Duration::ZERO);
     let request = Request {
         prefix: "app",
         endpoint: "e",
@@ -250,7 +250,7 @@ fn record_requests(telemetry: &Telemetry) {
         inline: &[],
         keyed: &[],
         tenant: None,
-        patience,
+        max_wait,
         reserve: None,
     };
     telemetry.slice_granted(&request, 1, 1);
@@ -283,7 +283,7 @@ fn record_cluster(telemetry: &Telemetry) {
         Event::ActorRestarted { shard: 0 },
         Event::GroupFailed { group: 0 },
         Event::SnapshotSaved { group: 0, bytes: 1 },
-        Event::Overlooked { subjects: 1 },
+        Event::AlertSubjectsSkipped { subjects: 1 },
         Event::Delivering { message: 1, outcome: DeliveryOutcome::GivenUp(()) },
     ] {
         telemetry.on(event);

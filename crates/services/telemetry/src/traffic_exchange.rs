@@ -33,7 +33,7 @@ pub(super) struct TrafficExchange {
 struct Inbox(Mutex<VecDeque<(NodeId, TrafficReport)>>);
 
 impl PeerService for Inbox {
-    fn hear(&self, from: NodeId, message: &[u8]) {
+    fn receive(&self, from: NodeId, message: &[u8]) {
         match decode(message) {
             Ok(report) => {
                 let mut unread = self.0.lock();

@@ -112,7 +112,7 @@ impl Decider {
         user: &str,
         items: &mut Items<'_>,
     ) -> Result<Decided, BatchError> {
-        let until = self.table.now().saturating_add(request.patience);
+        let until = self.table.now().saturating_add(request.max_wait);
         let tier = request.labels.iter().find(|(name, _)| name == TIER).map(|(_, tier)| tier);
         let weight = tier.and_then(|tier| self.table.options.weights.get(tier)).map_or(1, |weight| *weight);
         let for_turn = TurnRequest { lane, user, priority: request.priority, weight, until };

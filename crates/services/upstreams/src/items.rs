@@ -225,7 +225,7 @@ impl BatchRequest {
             inline,
             keyed: &[],
             tenant: Some(self.owner()),
-            patience: Duration::ZERO,
+            max_wait: Duration::ZERO,
             reserve: None,
         }
     }

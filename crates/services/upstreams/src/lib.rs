@@ -108,7 +108,7 @@ impl Lanes {
     /// Fails if the queue is full or the lane's leader is unavailable.
     pub fn acquire(&self, request: BatchRequest) -> BoxFuture<'_, Result<BatchGrant, BatchError>> {
         Box::pin(async move {
-            let within = request.patience.saturating_add(DEADLINE);
+            let within = request.max_wait.saturating_add(DEADLINE);
             let home = self.await_home(&request.lane).await.ok_or(BatchError::Unavailable)?;
 
             // An older leader cannot enforce inline limits. Any node can, although without the lane's queue and sizes.
@@ -127,7 +127,7 @@ impl Lanes {
             let is_asked = || home_of(&self.node, &request.lane) == Some(home);
             let question =
                 PeerRequest::acquire(&request, self.node.router().region().map_or("", |region| region.name()));
-            match self.calls.ask(&self.node, home, question, within, is_asked).await {
+            match self.calls.call(&self.node, home, question, within, is_asked).await {
                 Some(Reply::Acquire(answer)) => {
                     answer.map(|grant| BatchGrant { is_degraded: request.lacks_quorum(&self.node), ..grant })
                 }
@@ -170,7 +170,7 @@ impl Lanes {
             } else {
                 PeerRequest::Report(id.clone(), report)
             };
-            match self.calls.ask(&self.node, home, question, DEADLINE, is_asked).await {
+            match self.calls.call(&self.node, home, question, DEADLINE, is_asked).await {
                 Some(Reply::Report(answer)) => answer,
                 _ => Err(ReportError::Unavailable),
             }
@@ -192,7 +192,7 @@ impl Lanes {
         let _permit = self.forwarded.of(&lane).try_acquire_owned().map_err(|_| ReportError::Unavailable)?;
         let is_asked = || home_of(&self.node, &lane) == Some(home);
         let reply =
-            self.calls.ask(&self.node, home, PeerRequest::Outcomes(lane.clone(), failed), DEADLINE, is_asked).await;
+            self.calls.call(&self.node, home, PeerRequest::Outcomes(lane.clone(), failed), DEADLINE, is_asked).await;
         reply.map(drop).ok_or(ReportError::Unavailable)
     }
 
@@ -223,7 +223,7 @@ impl Lanes {
             let left_ms = written.until_ms.saturating_sub(self.table.wall_ms()).max(1).unsigned_abs();
             let left = Err(Duration::from_millis(left_ms));
             let Some(home) = home else { return left };
-            match self.calls.ask(&self.node, home, PeerRequest::Permit(lane.clone()), DEADLINE, || true).await {
+            match self.calls.call(&self.node, home, PeerRequest::Permit(lane.clone()), DEADLINE, || true).await {
                 Some(Reply::Permit(permitted)) => permitted,
                 _ => left,
             }
@@ -243,7 +243,7 @@ impl Lanes {
                 Some(home) if home == self.node.number() => self.decider.observe(lane, kind, report.as_ref()).await,
                 Some(home) => {
                     let question = PeerRequest::Observe(lane.clone(), kind, report);
-                    drop(self.calls.ask(&self.node, home, question, DEADLINE, || true).await);
+                    drop(self.calls.call(&self.node, home, question, DEADLINE, || true).await);
                 }
                 // A lane without a leader has lost its state, so drop the report.
                 None => {}
@@ -328,7 +328,7 @@ impl Lanes {
             if home == self.node.number() {
                 return self.decider.status(&lane);
             }
-            match self.calls.ask(&self.node, home, PeerRequest::Status(lane), DEADLINE, || true).await {
+            match self.calls.call(&self.node, home, PeerRequest::Status(lane), DEADLINE, || true).await {
                 Some(Reply::Status(status)) => status,
                 _ => None,
             }
@@ -340,17 +340,17 @@ impl Lanes {
 struct PeerLanes(Weak<Lanes>);
 
 impl PeerService for PeerLanes {
-    fn hear(&self, from: NodeId, message: &[u8]) {
+    fn receive(&self, from: NodeId, message: &[u8]) {
         let Some(lanes) = self.0.upgrade() else { return };
         let (number, question) = match decode(message) {
-            Ok(Message::Ask(number, question)) => (number, question),
-            Ok(Message::Answer(number, reply)) => return lanes.calls.answered(from, number, *reply),
-            Ok(Message::Leave(number)) => return lanes.calls.left(from, number),
+            Ok(Message::Request(number, question)) => (number, question),
+            Ok(Message::Response(number, reply)) => return lanes.calls.deliver(from, number, *reply),
+            Ok(Message::Cancel(number)) => return lanes.calls.cancel(from, number),
             Err(error) => return tracing::warn!(from, %error, "failed to decode adaptive batching peer message"),
         };
 
         let (decider, modes) = (Arc::clone(&lanes.decider), Arc::clone(&lanes.modes));
-        lanes.calls.answer(&lanes.node, (from, number), async move {
+        lanes.calls.serve(&lanes.node, (from, number), async move {
             match *question {
                 PeerRequest::Acquire(request) => Reply::Acquire(decider.acquire_from(&request, "").await),
                 PeerRequest::Report(id, report) => Reply::Report(decider.report(id, report).await),

@@ -108,7 +108,9 @@ impl Modes {
                 let calls = self.own.lock().clone().moved(self.table.now(), SHOWN);
                 let is_asked = || self.table.node.leader() == Some(leader);
                 let own = self.parts.lock().get(&self.table.node.number()).map_or(1_000, |(part, _)| *part);
-                self.calls.ask(&self.table.node, leader, PeerRequest::Calls(calls, own), TELL_DEADLINE, is_asked).await;
+                self.calls
+                    .call(&self.table.node, leader, PeerRequest::Calls(calls, own), TELL_DEADLINE, is_asked)
+                    .await;
             }
             None => {}
         }

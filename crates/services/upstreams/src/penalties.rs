@@ -106,7 +106,7 @@ impl Penalties {
         if denials.is_empty() {
             return;
         }
-        let (node, message) = (&self.table.node, Message::Ask(0, Box::new(PeerRequest::Denials(denials))));
+        let (node, message) = (&self.table.node, Message::Request(0, Box::new(PeerRequest::Denials(denials))));
         let peers =
             node.alive_nodes().into_iter().filter(|peer| *peer != node.number() && !node.has_older_lanes(*peer));
         peers.for_each(|peer| node.tell_peer(PeerPart::Lanes, peer, &message));

@@ -38,7 +38,7 @@ pub struct BatchRequest {
     /// The ordering key of each item. Items that share a key are granted in order. If empty, all items are ordered.
     pub keys: Vec<String>,
     /// Maximum wait for units.
-    pub patience: Duration,
+    pub max_wait: Duration,
     /// Maximum attempts to acquire units, at least 1.
     pub attempts: u32,
     /// The priority, from 1 (highest) to 5, or `None` if unspecified.

@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 use tollgate_interleavings::node::{Node, SHARDS};
 use tollgate_interleavings::router::request::{Label, Request};
 use tollgate_limiter::{Algorithm, BucketId, Consistency, Costs, Key, Limit, LimitName, Limits, Pace};
-use tollgate_shard::{Acquire, Answer, Outcome, ShardRequest, ShardResponse};
+use tollgate_shard::{Acquire, BucketResult, Outcome, ShardRequest, ShardResponse};
 
 use crate::race;
 
@@ -51,7 +51,7 @@ fn request<'a>(labels: &'a [Label<'a>], cost: u64) -> Request<'a> {
         inline: &[],
         keyed: &[],
         tenant: None,
-        patience: Duration::ZERO,
+        max_wait: Duration::ZERO,
         reserve: None,
     }
 }
@@ -73,7 +73,7 @@ fn enqueue(node: &Node, bucket: BucketId, cost: u64) -> oneshot::Receiver<ShardR
         bucket,
         cost,
         consistency: Consistency::Exact,
-        patience_ns: 0,
+        max_wait_ns: 0,
         version: node.limits.version(),
         is_part: false,
         hold: None,
@@ -91,7 +91,7 @@ fn enqueue_for_org(node: &Node, shard: u32, cost: u64) -> oneshot::Receiver<Shar
 }
 
 fn is_admitted(mut response: oneshot::Receiver<ShardResponse>) -> bool {
-    matches!(response.try_recv(), Ok(ShardResponse::Acquired(Answer { outcome: Outcome::Admitted(..), .. })))
+    matches!(response.try_recv(), Ok(ShardResponse::Acquired(BucketResult { outcome: Outcome::Admitted(..), .. })))
 }
 
 /// Commits a horizon in each shard, which takes one unit of each org.

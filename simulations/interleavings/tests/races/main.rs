@@ -11,7 +11,7 @@ use tollgate_interleavings::inbox::Inbox;
 use tollgate_interleavings::lease::Lease;
 use tollgate_interleavings::routes::Routes;
 use tollgate_limiter::{BucketId, BucketStatus, Key, LimitId};
-use tollgate_peers::peers::wire::{LeadershipInfo, Status};
+use tollgate_peers::messaging::wire::{LeadershipInfo, Status};
 use tollgate_shard::ShardRequest;
 
 /// Runs both at once, and returns what the second does.
@@ -29,14 +29,14 @@ fn bucket() -> BucketId {
 #[test]
 fn a_denial_from_before_a_change_is_not_remembered() {
     let changes: [fn(&DenialCache); 3] =
-        [|cache| cache.forget(bucket()), DenialCache::clear, |cache| cache.clear_shard(0, 1)];
+        [|cache| cache.invalidate(bucket()), DenialCache::clear, |cache| cache.clear_shard(0, 1)];
     for change in changes {
         let test = move || {
             let cache = DenialCache::default();
-            let (epoch, asked) = (cache.epoch(), RoundTrip { asked_mono_ns: 0, heard_mono_ns: 0 });
+            let (epoch, asked) = (cache.epoch(), RoundTrip { sent_mono_ns: 0, received_mono_ns: 0 });
             let status = BucketStatus { limit: 1, remaining: 0, retry_after_ns: 9, reset_after_ns: 9 };
-            race(|| change(&cache), || cache.remember(epoch, bucket(), 1, status, asked));
-            assert_eq!(cache.recall(bucket(), 1, 0), None);
+            race(|| change(&cache), || cache.insert(epoch, bucket(), 1, status, asked));
+            assert_eq!(cache.get(bucket(), 1, 0), None);
         };
 
         // Clearing takes 64 locks, which have too many orders to try all.
@@ -52,9 +52,9 @@ fn a_request_that_comes_while_its_actor_ends_is_answered() {
         inbox.serve(Some(Box::new(|| ())));
         let end = || {
             inbox.serve(None);
-            inbox.refuse();
+            inbox.reject_all();
         };
-        let answer = race(end, || inbox.ask(ShardRequest::Reset(bucket(), 1)));
+        let answer = race(end, || inbox.request(ShardRequest::Reset(bucket(), 1)));
         assert!(answer.expect("there is room").try_recv().is_ok());
     };
     check_dfs(test, None);
@@ -66,7 +66,7 @@ fn a_request_that_comes_while_its_actor_drains_is_taken_or_wakes_it_again() {
         let (inbox, is_woken) = (Inbox::default(), Arc::new(AtomicBool::new(false)));
         let wake = Arc::clone(&is_woken);
         inbox.serve(Some(Box::new(move || wake.store(true, Ordering::SeqCst))));
-        let ask = || drop(inbox.ask(ShardRequest::Reset(bucket(), 1)));
+        let ask = || drop(inbox.request(ShardRequest::Reset(bucket(), 1)));
         ask();
         assert!(is_woken.swap(false, Ordering::SeqCst));
         let taken = race(ask, || inbox.drain().len());
@@ -91,7 +91,7 @@ fn of_two_leaders_that_are_heard_at_once_the_later_is_the_route() {
         let routes = Routes::new(1);
         let leads = |node, term| {
             let led = LeadershipInfo { group: 0, term, members: Vec::new(), settled: true, recovering: false };
-            routes.heard(node, Status { leads: vec![led], ..Status::default() });
+            routes.update(node, Status { leads: vec![led], ..Status::default() });
         };
         race(|| leads(1, 6), || leads(2, 5));
         assert_eq!(routes.leader(0), Some(1));

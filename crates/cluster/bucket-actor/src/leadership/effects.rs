@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use tokio::task::AbortHandle;
 use tollgate_limiter::{Applied, BucketId, Command};
 use tollgate_peers::environment::Event;
-use tollgate_peers::peers::wire::Notice;
+use tollgate_peers::messaging::wire::Notice;
 use tollgate_peers::shard::reply::Reply;
 use tollgate_peers::span::duration;
 use tollgate_raft::{Item, Operation, Outcome};
@@ -68,7 +68,7 @@ impl Leadership {
         let BucketArgs { shard, inbox, view, peers, .. } = &self.args;
         let notice = Notice::InvalidateDenial { shard: *shard, number: inbox.invalidate(), bucket };
         for node in view.load().nodes.keys().filter(|node| **node != peers.me()) {
-            peers.tell(*node, &notice);
+            peers.notify(*node, &notice);
         }
     }
 

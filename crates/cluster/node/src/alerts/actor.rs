@@ -34,8 +34,8 @@ use tollgate_metadata::view::View;
 use tollgate_peers::census::Census;
 use tollgate_peers::environment::{Environment, Event};
 use tollgate_peers::groups::MetaGroup;
-use tollgate_peers::peers::client::Peers;
-use tollgate_peers::peers::wire::{Feature, Notice};
+use tollgate_peers::messaging::client::Peers;
+use tollgate_peers::messaging::wire::{Feature, Notice};
 use tollgate_raft::{LeaderId, NodeId};
 use tollgate_router::router::Router;
 
@@ -258,12 +258,12 @@ impl AlertState {
         }
 
         // A replica on a full or failed disk misses leader changes. Broadcast, so that the disk still raises an alert.
-        let is_stalled = !group.is_running() || group.takes_nothing();
+        let is_stalled = !group.is_running() || group.is_write_blocked();
         let may_lead = |node: &NodeId| node != me && (is_stalled || group.leader() == Some(*node));
         let leaders: Vec<NodeId> = view.load().nodes.keys().copied().filter(may_lead).collect();
         if !leaders.is_empty() {
             let own = samples.drain().into_iter().filter(|queued| queued.node == *me).map(notice);
-            own.for_each(|notice| leaders.iter().for_each(|leader| peers.tell(*leader, &notice)));
+            own.for_each(|notice| leaders.iter().for_each(|leader| peers.notify(*leader, &notice)));
         }
     }
 
@@ -317,7 +317,7 @@ impl AlertState {
         };
         let skipped = evaluation.evaluate_signals(&self.args);
         if skipped > 0 {
-            self.args.environment.events.on(Event::Overlooked { subjects: skipped });
+            self.args.environment.events.on(Event::AlertSubjectsSkipped { subjects: skipped });
         }
         if !self.write_digest() {
             self.write_transitions();

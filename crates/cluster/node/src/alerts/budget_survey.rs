@@ -11,8 +11,8 @@ use futures::future::join_all;
 use tollgate_alerts::{Labels, Values};
 use tollgate_limiter::{BucketStatus, Key};
 use tollgate_metadata::view::View;
-use tollgate_peers::peers::client::Peers;
-use tollgate_peers::peers::wire::Request;
+use tollgate_peers::messaging::client::Peers;
+use tollgate_peers::messaging::wire::Request;
 use tollgate_raft::NodeId;
 use tollgate_router::router::Router;
 

@@ -13,8 +13,8 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tollgate_alerts::{AlertOptions, Attempt, Delivery, RetryLater};
 use tollgate_peers::environment::Notifier;
-use tollgate_peers::peers::client::Peers;
-use tollgate_peers::peers::wire::Request;
+use tollgate_peers::messaging::client::Peers;
+use tollgate_peers::messaging::wire::Request;
 use tollgate_raft::NodeId;
 use tollgate_raft::codec::encode;
 

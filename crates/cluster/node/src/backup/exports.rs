@@ -7,8 +7,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 use tollgate_metadata::GroupNumber;
-use tollgate_peers::groups::{KeptGroup, OpenGroups, ShardGroup, find_shard};
-use tollgate_peers::peers::wire::{ExportRequest, ExportedPage};
+use tollgate_peers::groups::{OpenGroup, OpenGroups, ShardGroup, find_shard};
+use tollgate_peers::messaging::wire::{ExportRequest, ExportedPage};
 use tollgate_raft::{Replica, Stage, StateCopy};
 use tollgate_storage::Storage;
 
@@ -75,7 +75,7 @@ impl Exports {
         }
 
         // A sealed shard may already be open in its next group, and is emptied once that is known.
-        let groups = || open.values().filter_map(KeptGroup::shard);
+        let groups = || open.values().filter_map(OpenGroup::shard);
         let hosted = find_shard(groups(), source).filter(|hosted| hosted.residence.stage == Stage::Open)?;
         let stays_in =
             |group: &ShardGroup| group.state().shard(source).is_some_and(|now| now.residence == hosted.residence);

@@ -10,7 +10,7 @@ use tollgate_backup::{Encoder, FORMAT, Manifest, Place, Section};
 use tollgate_metadata::GroupNumber;
 use tollgate_metadata::change::ChangeError;
 use tollgate_metadata::state::Change;
-use tollgate_peers::peers::wire::{ExportRequest, ExportedPage, Feature, Request};
+use tollgate_peers::messaging::wire::{ExportRequest, ExportedPage, Feature, Request};
 use tollgate_raft::StateCopy;
 
 use super::exports::MAX_BACKUPS;

@@ -7,9 +7,9 @@ use futures::FutureExt;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::sync::Notify;
 use tokio_util::task::AbortOnDropHandle;
-use tollgate_peers::peers::client::Peers;
-use tollgate_peers::peers::outbox::Outbox;
-use tollgate_peers::peers::wire::Notice;
+use tollgate_peers::messaging::client::Peers;
+use tollgate_peers::messaging::outbox::Outbox;
+use tollgate_peers::messaging::wire::Notice;
 use tollgate_peers::wake::Wake;
 use tollgate_raft::NodeId;
 
@@ -51,7 +51,7 @@ impl Actor for PeerActor {
         let waking = Arc::clone(&woken);
         let wake = outbox.serve(Box::new(move || waking.notify_one()));
         let sender = tokio::spawn(async move {
-            let send = |batch| args.peers.tell(args.peer, &Notice::Batch(batch));
+            let send = |batch| args.peers.notify(args.peer, &Notice::Batch(batch));
             let sending = sender::run(&args.outbox, &woken, send, |next| args.peers.grace(args.peer, next));
             drop(AssertUnwindSafe(sending).catch_unwind().await);
             drop(myself.cast(PeerMsg::SenderFailed));

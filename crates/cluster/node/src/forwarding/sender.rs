@@ -6,8 +6,8 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep};
-use tollgate_peers::peers::outbox::Outbox;
-use tollgate_peers::peers::wire::PeerBatch;
+use tollgate_peers::messaging::outbox::Outbox;
+use tollgate_peers::messaging::wire::PeerBatch;
 
 /// Interval between timeout checks. It is a small fraction of a decision's deadline.
 const TICK: Duration = Duration::from_millis(10);
@@ -30,7 +30,7 @@ pub(super) async fn run(
             () = &mut tick, if is_ticking => {
                 is_ticking = false;
                 let grace = outbox.next_deadline().map_or(Duration::ZERO, &grace);
-                outbox.give_up(Instant::now(), grace);
+                outbox.time_out(Instant::now(), grace);
             }
             // Let other ready tasks add to the batch, because a frame costs both nodes more than the requests in it.
             () = woken.notified() => yield_now().await,
@@ -63,9 +63,9 @@ mod tests {
         let (sending, waking) = (Arc::clone(&outbox), Arc::clone(&woken));
         outbox.serve(Box::new(move || waking.notify_one()));
         let (sent, mut sizes) = mpsc::unbounded_channel();
-        tokio::spawn(
-            async move { run(&sending, &woken, |batch| sent.send(batch.asks.len()).unwrap(), |_| 2 * TICK).await },
-        );
+        tokio::spawn(async move {
+            run(&sending, &woken, |batch| sent.send(batch.requests.len()).unwrap(), |_| 2 * TICK).await
+        });
 
         let confirm = ShardRequest::Confirm(HoldId { incarnation: 1, number: 1 });
         let release = ShardRequest::Return(Receipt::of_nothing(Key::from_bits(1)), None);
@@ -74,7 +74,7 @@ mod tests {
             let started = Instant::now();
             let requests = [(); 3].map(|()| {
                 let (outbox, request) = (Arc::clone(&outbox), request.clone());
-                tokio::spawn(async move { outbox.ask(0, request, within).unwrap().0.await })
+                tokio::spawn(async move { outbox.request(0, request, within).unwrap().0.await })
             });
             for response in requests {
                 let response = timeout(1_000 * TICK, response).await.unwrap().unwrap().unwrap();

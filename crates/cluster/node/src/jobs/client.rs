@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tollgate_jobs::query::{Found, Query};
 use tollgate_jobs::{Applied, BatchId, Change, Closed, FileId, LeaseRequest, QueueName};
 use tollgate_limiter::ShardId;
-use tollgate_peers::peers::wire::{Feature, JobFailure, JobRequest, JobResponse, Request};
+use tollgate_peers::messaging::wire::{Feature, JobFailure, JobRequest, JobResponse, Request};
 
 use crate::Node;
 

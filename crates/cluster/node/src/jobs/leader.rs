@@ -20,7 +20,7 @@ use tollgate_jobs::{
 use tollgate_limiter::ShardId;
 use tollgate_peers::environment::Clock;
 use tollgate_peers::groups::JobGroup;
-use tollgate_peers::peers::wire::{JobFailure, JobRequest, JobResponse};
+use tollgate_peers::messaging::wire::{JobFailure, JobRequest, JobResponse};
 use tollgate_raft::{LeaderId, ProposeError};
 use tollgate_storage::RecordView;
 

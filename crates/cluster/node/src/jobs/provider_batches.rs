@@ -4,7 +4,7 @@ use futures::future::BoxFuture;
 use tollgate_jobs::FoundProviderBatch;
 use tollgate_jobs::query::{Found, Query};
 use tollgate_limiter::{Key, ShardId};
-use tollgate_peers::peers::wire::{Feature, JobRequest, JobResponse};
+use tollgate_peers::messaging::wire::{Feature, JobRequest, JobResponse};
 
 use crate::Node;
 use crate::alerts::budget_holds::BatchHolds;

@@ -29,13 +29,13 @@ use tollgate_metadata::view::View;
 use tollgate_peers::environment::Environment;
 use tollgate_peers::groups::MetaGroup;
 use tollgate_peers::lease::Lease;
-use tollgate_peers::peers::client::Peers;
-use tollgate_peers::peers::routes::Routes;
+use tollgate_peers::messaging::client::Peers;
+use tollgate_peers::messaging::routes::Routes;
 use tollgate_peers::suspend::SuspendWatch;
 use tollgate_raft::NodeId;
 use tollgate_router::denial_cache::DenialCache;
+use tollgate_router::limit_changes::LimitChanges;
 use tollgate_router::locality::Locality;
-use tollgate_router::rematching::LimitChanges;
 
 use crate::alerts::attempts::Attempts;
 use crate::metadata::granted_leases::GrantedLeases;

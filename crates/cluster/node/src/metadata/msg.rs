@@ -5,7 +5,7 @@ use tollgate_metadata::change::ChangeFailure;
 use tollgate_metadata::condition::Unchanged;
 use tollgate_metadata::moves::Step;
 use tollgate_metadata::state::{Applied, Change};
-use tollgate_peers::peers::wire::LeaseGrant;
+use tollgate_peers::messaging::wire::LeaseGrant;
 use tollgate_raft::NodeId;
 
 /// The reply channel of a change.

@@ -10,9 +10,9 @@ use tollgate_metadata::moves::{self, GroupMembers, MetaMembers, Step};
 use tollgate_metadata::state::{Command, Duty};
 use tollgate_metadata::view::View;
 use tollgate_peers::groups::MetaGroup;
-use tollgate_peers::peers::client::{PeerError, Peers};
-use tollgate_peers::peers::routes::Routes;
-use tollgate_peers::peers::wire::{MoveFailure, Request};
+use tollgate_peers::messaging::client::{PeerError, Peers};
+use tollgate_peers::messaging::routes::Routes;
+use tollgate_peers::messaging::wire::{MoveFailure, Request};
 use tollgate_raft::{MembershipError, NodeId};
 
 use crate::alerts::attempts::Attempts;

@@ -17,10 +17,10 @@ use tokio::time::{Instant, sleep};
 use tollgate_metadata::view::meta_voters;
 use tollgate_peers::founding::{self, FoundingQuorum, FoundingStep};
 use tollgate_peers::groups::MetaGroup;
-use tollgate_peers::peers::client::{PeerError, Peers};
-use tollgate_peers::peers::wire::{Pong, Request};
+use tollgate_peers::messaging::client::{PeerError, Peers};
+use tollgate_peers::messaging::wire::{Pong, Request};
 use tollgate_raft::{Founding, NodeId};
-use tollgate_transport::{HelloRefusal, Instance, PeerAddress};
+use tollgate_transport::{HelloRejection, Instance, PeerAddress};
 
 pub(crate) use self::registration::join_cluster;
 use crate::Bootstrap;
@@ -78,9 +78,9 @@ async fn wait_for_quorum(
             |node: NodeId| async move { Some((node, peers.call(node, &Request::Ping, CALL_TIMEOUT).await.ok()?)) };
         let responses = futures::future::join_all(others.iter().copied().map(call)).await;
         let responses: BTreeMap<NodeId, Pong> = responses.into_iter().flatten().collect();
-        let rejections: BTreeMap<NodeId, HelloRefusal> =
-            others.iter().filter_map(|node| Some((*node, peers.refusal(*node)?))).collect();
-        let may_be_freed = rejections.values().all(|rejection| *rejection == HelloRefusal::OtherData)
+        let rejections: BTreeMap<NodeId, HelloRejection> =
+            others.iter().filter_map(|node| Some((*node, peers.rejection(*node)?))).collect();
+        let may_be_freed = rejections.values().all(|rejection| *rejection == HelloRejection::OtherData)
             && started.elapsed() < FOUNDER_NUMBER_REUSE_WAIT;
 
         // The decision logic is in `founding`, which does no I/O.

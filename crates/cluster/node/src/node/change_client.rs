@@ -19,8 +19,8 @@ use tollgate_metadata::state::{Applied, Change};
 use tollgate_peers::census::Census;
 use tollgate_peers::environment::Environment;
 use tollgate_peers::groups::MetaGroup;
-use tollgate_peers::peers::client::{PeerError, Peers};
-use tollgate_peers::peers::wire::{Feature, Request};
+use tollgate_peers::messaging::client::{PeerError, Peers};
+use tollgate_peers::messaging::wire::{Feature, Request};
 use tollgate_raft::NodeId;
 
 use crate::metadata::msg::{MetaMsg, Proposal};
@@ -139,7 +139,7 @@ impl ChangeClient {
     /// Waits briefly until a committed change is applied locally.
     async fn await_local_apply(&self, id: u128) {
         let applied = async {
-            while !self.meta.state().read(|state| state.has_made(id)) {
+            while !self.meta.state().read(|state| state.has_applied_change(id)) {
                 sleep(LOCAL_APPLY_POLL).await;
             }
         };

@@ -14,17 +14,17 @@ use tollgate_metadata::state::Identity;
 use tollgate_metadata::view::View;
 use tollgate_peers::groups::{MetaGroup, OpenGroups};
 use tollgate_peers::lease::Lease;
-use tollgate_peers::peers::routes::Routes;
+use tollgate_peers::messaging::routes::Routes;
 use tollgate_peers::quorum_watch::QuorumWatch;
 use tollgate_peers::shard::inbox::Inbox;
 use tollgate_peers::span::nanos;
 use tollgate_raft::{GroupStartError, NodeId};
-use tollgate_router::local_fallback::LocalFallback;
-use tollgate_router::local_fallback::journal::Journal;
 use tollgate_router::locality::Locality;
-use tollgate_router::node_slices::NodeSlices;
+use tollgate_router::outage::local_fallback::LocalFallback;
+use tollgate_router::outage::local_fallback::journal::Journal;
+use tollgate_router::refunds::release_queue::ReleaseQueue;
 use tollgate_router::router::{Router, RouterArgs};
-use tollgate_router::unreturned::Unreturned;
+use tollgate_router::slices::table::NodeSlices;
 use tollgate_storage::GroupId;
 
 use crate::alerts::actor::AlertArgs;
@@ -59,7 +59,7 @@ pub(crate) struct Components {
     pub(crate) samples: Arc<Samples>,
     pub(crate) budget_holds: Arc<BudgetHolds>,
     pub(crate) attempts: Attempts,
-    pub(crate) unreturned: Arc<Unreturned>,
+    pub(crate) release_queue: Arc<ReleaseQueue>,
     /// The job groups that this node leads.
     pub(crate) jobs: Arc<JobLeaders>,
     pub(crate) exports: Arc<Exports>,
@@ -106,7 +106,7 @@ impl Components {
             samples: Arc::default(),
             budget_holds: Arc::new(BudgetHolds::new(options.location.region.clone().unwrap_or_default())),
             attempts: Attempts::default(),
-            unreturned: Arc::default(),
+            release_queue: Arc::default(),
             jobs: Arc::default(),
             exports: Arc::new(exports),
         }
@@ -208,7 +208,7 @@ impl Components {
             slices: Arc::clone(&self.slices),
             samples: Arc::clone(&self.samples),
             budget_holds: Arc::clone(&self.budget_holds),
-            unreturned: Arc::clone(&self.unreturned),
+            release_queue: Arc::clone(&self.release_queue),
             jobs: Arc::clone(&self.jobs),
             exports: Arc::clone(&self.exports),
         }
@@ -245,7 +245,7 @@ impl Components {
             local_fallback,
             journal,
             max_memory: options.max_memory,
-            unreturned: Arc::clone(&self.unreturned),
+            release_queue: Arc::clone(&self.release_queue),
             nodes: Arc::clone(&self.settings.nodes),
             census: Arc::clone(&hosting.census),
             environment: hosting.environment.clone(),

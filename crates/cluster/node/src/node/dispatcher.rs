@@ -25,18 +25,18 @@ use tollgate_metadata::view::View;
 use tollgate_peers::census::Census;
 use tollgate_peers::environment::Clock;
 use tollgate_peers::groups::ShardGroup;
-use tollgate_peers::peers::dedup_window::DedupWindow;
-use tollgate_peers::peers::outbox::Outboxes;
-use tollgate_peers::peers::received_invalidations::ReceivedInvalidations;
-use tollgate_peers::peers::routes::Routes;
-use tollgate_peers::peers::wire::{Notice, PeerPart, Request};
+use tollgate_peers::messaging::dedup_window::DedupWindow;
+use tollgate_peers::messaging::outbox::Outboxes;
+use tollgate_peers::messaging::received_invalidations::ReceivedInvalidations;
+use tollgate_peers::messaging::routes::Routes;
+use tollgate_peers::messaging::wire::{Notice, PeerPart, Request};
 use tollgate_peers::quorum_watch::QuorumWatch;
 use tollgate_peers::shard::inbox::Inbox;
 use tollgate_raft::codec::{decode, encode};
 use tollgate_raft::{HostedGroups, NodeId};
 use tollgate_router::denial_cache::DenialCache;
-use tollgate_router::node_slices::NodeSlices;
-use tollgate_router::unreturned::Unreturned;
+use tollgate_router::refunds::release_queue::ReleaseQueue;
+use tollgate_router::slices::table::NodeSlices;
 use tollgate_transport::Handler;
 
 use crate::alerts::budget_holds::BudgetHolds;
@@ -50,7 +50,7 @@ use crate::node::supervisor_msg::SupervisorMsg;
 /// A higher-level service that exchanges messages with its counterpart on other nodes.
 pub trait PeerService: Send + Sync + 'static {
     /// Handles a message. Called sequentially, once per message. Must not block.
-    fn hear(&self, from: NodeId, message: &[u8]);
+    fn receive(&self, from: NodeId, message: &[u8]);
 }
 
 /// The registry of components that peers can call. It is populated during startup.
@@ -90,7 +90,7 @@ pub(crate) struct LocalServices {
     pub(crate) samples: Arc<Samples>,
     pub(crate) relay: RelayService,
     pub(crate) budget_holds: Arc<BudgetHolds>,
-    pub(crate) unreturned: Arc<Unreturned>,
+    pub(crate) release_queue: Arc<ReleaseQueue>,
     pub(crate) jobs: Arc<JobLeaders>,
     pub(crate) exports: Arc<Exports>,
 }
@@ -192,7 +192,7 @@ impl Handler for RpcHandler {
             Ok(Notice::Service { part, incarnation, sequence, message }) => {
                 let is_new = self.0.seen_messages.lock().entry(from.0).or_default().is_new(incarnation, sequence);
                 if let Some(service) = self.0.peer_services[part as usize].get().filter(|_| is_new) {
-                    service.hear(from.0, &message);
+                    service.receive(from.0, &message);
                 }
             }
             Ok(Notice::Sample { age_ms, sample }) => {

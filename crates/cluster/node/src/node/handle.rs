@@ -39,21 +39,21 @@ use tollgate_metadata::state::Identity;
 use tollgate_metadata::view::View;
 use tollgate_peers::census::Census;
 use tollgate_peers::environment::Environment;
-use tollgate_peers::groups::{KeptGroup, MetaGroup, OpenGroups};
-use tollgate_peers::peers::client::Peers;
-use tollgate_peers::peers::queue_fill::QueueFill;
-use tollgate_peers::peers::routes::Routes;
+use tollgate_peers::groups::{MetaGroup, OpenGroup, OpenGroups};
+use tollgate_peers::messaging::client::Peers;
+use tollgate_peers::messaging::queue_fill::QueueFill;
+use tollgate_peers::messaging::routes::Routes;
 use tollgate_peers::quorum_watch::{QuorumTicker, QuorumWatch};
 use tollgate_peers::shard::inbox::Inbox;
 use tollgate_raft::NodeId;
-use tollgate_router::charging::Charging;
-use tollgate_router::prefetching::Prefetching;
-use tollgate_router::renewer::RenewError;
+use tollgate_router::outage::charges::ChargeTask;
+use tollgate_router::refunds::release_task::ReleaseTask;
 use tollgate_router::request::Request;
 use tollgate_router::reservation::Reservation;
-use tollgate_router::returning::Returning;
 use tollgate_router::router::Router;
-use tollgate_router::settler::{SettleReservationError, Settled};
+use tollgate_router::settlement::renewer::RenewError;
+use tollgate_router::settlement::settler::{SettleReservationError, Settled};
+use tollgate_router::slices::prefetcher::PrefetchTask;
 use tollgate_router::verdict::{AcquireError, Verdict};
 use tollgate_storage::StorageHealth;
 
@@ -116,7 +116,7 @@ pub struct Node {
     heartbeat: Heartbeat,
     quorums: Arc<QuorumWatch>,
     _quorum_ticker: QuorumTicker,
-    router_tasks: (Charging, Returning, Prefetching),
+    router_tasks: (ChargeTask, ReleaseTask, PrefetchTask),
     own: NodeIdentity,
     location: Location,
     identity: Identity,
@@ -196,7 +196,7 @@ impl Node {
         options: &NodeOptions,
         identity: Identity,
         meta: Arc<MetaGroup>,
-        hosted: BTreeMap<ShardId, KeptGroup>,
+        hosted: BTreeMap<ShardId, OpenGroup>,
         hosting: GroupHost,
         (open, heartbeat): (OpenGroups, Heartbeat),
     ) -> Result<Self, StartError> {
@@ -206,7 +206,7 @@ impl Node {
         let exports = Exports::new(Arc::clone(&open), Arc::clone(&environment.storage), identity.shards);
         let parts = Components::new(options, &identity, &meta, exports);
         let router = Arc::new(parts.router(options, &meta, &hosting, &open).await?);
-        let tasks = (Charging::start(router.charges()), Returning::start(router.refunds()), router.start_prefetching());
+        let tasks = start_router_tasks(&router);
         let alerts = watch::Sender::new(options.alerts.clone());
         let relay = RelayService { options: alerts.subscribe(), notifier: Arc::clone(&environment.notifier) };
         dispatcher.open_services(parts.services(me, &identity, options, relay));
@@ -408,7 +408,7 @@ impl Node {
         if self.is_region_pending() {
             return Err(NotReady::RegionPending);
         }
-        if self.router.charges().recovery.is_waiting() {
+        if self.router.charges().barrier.is_waiting() {
             return Err(NotReady::Charging);
         }
         if self.file_applied.load(Ordering::Relaxed) { Ok(()) } else { Err(NotReady::NotApplied) }
@@ -472,6 +472,7 @@ impl Node {
     ///
     /// # Errors
     /// Returns the first inconsistency.
+    #[cfg(feature = "testing")]
     pub fn audit_jobs(&self) -> Result<(), String> {
         self.reporter.audit_jobs()
     }
@@ -507,6 +508,11 @@ impl Node {
     pub fn is_full(&self) -> bool {
         self.memory_cap.is_full() || self.census.fill().is_full
     }
+}
+
+/// Starts the router's background tasks, which end when they are dropped.
+fn start_router_tasks(router: &Arc<Router>) -> (ChargeTask, ReleaseTask, PrefetchTask) {
+    (ChargeTask::start(router.charges()), ReleaseTask::start(router.refunds()), router.start_prefetching())
 }
 
 /// Returns the key of reservations and other signed values. A recovered cluster keeps its predecessor's secret for the

@@ -14,8 +14,8 @@ use tollgate_migration::{first_members, job_founders, metadata_state, shard_stat
 use tollgate_peers::census::Census;
 use tollgate_peers::environment::{Environment, Event, Events};
 use tollgate_peers::founding::FALLBACK_FOUNDING_DELAY;
-use tollgate_peers::groups::{JobGroup, KeptGroup, MetaGroup, ShardGroup, group_of};
-use tollgate_peers::peers::client::Peers;
+use tollgate_peers::groups::{JobGroup, MetaGroup, OpenGroup, ShardGroup, group_of};
+use tollgate_peers::messaging::client::Peers;
 use tollgate_peers::timeouts::TimeoutSettings;
 use tollgate_raft::{
     CallFailure, Calls, FirstShards, Founding, GroupEvent, GroupStartError, Host, HostOptions, NodeId, RaftCall,
@@ -100,15 +100,15 @@ impl GroupHost {
         number: GroupNumber,
         layout: &Layout,
         founding: Founding,
-    ) -> Result<KeptGroup, GroupStartError> {
+    ) -> Result<OpenGroup, GroupStartError> {
         match layout.first_shards(number) {
-            Some(first) => self.open_shards(number, &first, founding).await.map(KeptGroup::Shard),
-            None => self.open_jobs(number, founding).await.map(KeptGroup::Jobs),
+            Some(first) => self.open_shards(number, &first, founding).await.map(OpenGroup::Shard),
+            None => self.open_jobs(number, founding).await.map(OpenGroup::Jobs),
         }
     }
 
     /// Closes a group that has moved to other nodes.
-    pub(crate) async fn close_group(&self, number: GroupNumber, group: &KeptGroup) {
+    pub(crate) async fn close_group(&self, number: GroupNumber, group: &OpenGroup) {
         self.dispatcher.close_group(number);
         self.raft.close(group).await;
     }
@@ -131,7 +131,7 @@ impl Calls for CheckedPeers {
         if census.may_replicate_with(to) {
             return Calls::call(&**peers, to, call, deadline);
         }
-        Box::pin(async { Err(CallFailure::NoAnswer("the nodes have not checked in yet".to_owned())) })
+        Box::pin(async { Err(CallFailure::NoResponse("the nodes have not checked in yet".to_owned())) })
     }
 }
 
@@ -156,7 +156,7 @@ pub(crate) async fn open_groups(
     identity: &Identity,
     meta: &MetaGroup,
     hosting: &GroupHost,
-) -> Result<BTreeMap<GroupNumber, KeptGroup>, StartError> {
+) -> Result<BTreeMap<GroupNumber, OpenGroup>, StartError> {
     // A joiner may restart without `--join`, and may have a founder's number.
     let may_found = !matches!(options.forming, Bootstrap::Join { .. }) && !meta.has_joined();
     let mut foundings = plan_foundings(identity, &first_members(identity), hosting.me, may_found);

@@ -11,7 +11,7 @@ use tollgate_metadata::GroupNumber;
 use tollgate_metadata::view::View;
 use tollgate_peers::groups::{JobGroup, OpenGroups, ShardProposer, ShardState};
 use tollgate_peers::lease::Lease;
-use tollgate_peers::peers::routes::Routes;
+use tollgate_peers::messaging::routes::Routes;
 use tollgate_peers::quorum_watch::QuorumWatch;
 use tollgate_peers::shard::inbox::Inbox;
 use tollgate_raft::{HostedShard, LeaderId};

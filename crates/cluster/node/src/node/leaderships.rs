@@ -27,7 +27,7 @@ use tollgate_limiter::{Planted, ShardId};
 use tollgate_metadata::GroupNumber;
 use tollgate_metadata::handovers::Leadership;
 use tollgate_peers::environment::Event;
-use tollgate_peers::groups::{KeptGroup, ShardProposer};
+use tollgate_peers::groups::{OpenGroup, ShardProposer};
 use tollgate_peers::timeouts::DEADLINE_ROUND_TRIPS;
 use tollgate_raft::{LeaderId, NodeId, Proposer, Stage, term_of};
 
@@ -63,7 +63,7 @@ struct Assignment {
 
 /// A group that this node leads.
 struct LedGroup {
-    group: KeptGroup,
+    group: OpenGroup,
     leadership: LeaderId,
     since: Instant,
     phase: Phase,
@@ -83,7 +83,7 @@ enum Phase {
 }
 
 impl LedGroup {
-    fn new(group: KeptGroup, leadership: LeaderId, supervisor: &ActorRef<SupervisorMsg>) -> Self {
+    fn new(group: OpenGroup, leadership: LeaderId, supervisor: &ActorRef<SupervisorMsg>) -> Self {
         let shards = group.shard().map(|group| {
             let (mut moves, supervisor) = (group.state().moves(), supervisor.clone());
             let watch = tokio::spawn(async move {
@@ -247,7 +247,7 @@ impl Leaderships {
         inbox.iter().for_each(|inbox| inbox.serve(None));
         if failed {
             // Its callers must not depend on the restart, which may fail too.
-            inbox.iter().for_each(|inbox| inbox.refuse());
+            inbox.iter().for_each(|inbox| inbox.reject_all());
             self.args.hosting.environment.events.on(Event::ActorRestarted { shard });
         }
 
@@ -259,7 +259,7 @@ impl Leaderships {
         self.sync().await?;
 
         // Reject requests that arrived after the actor drained its inbox.
-        inbox.iter().filter(|_| !self.actors.contains_key(&shard)).for_each(|inbox| inbox.refuse());
+        inbox.iter().filter(|_| !self.actors.contains_key(&shard)).for_each(|inbox| inbox.reject_all());
         Ok(true)
     }
 

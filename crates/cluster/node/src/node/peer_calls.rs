@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep};
-use tollgate_peers::peers::wire::PeerPart;
+use tollgate_peers::messaging::wire::PeerPart;
 use tollgate_raft::NodeId;
 
 use crate::Node;
@@ -20,11 +20,11 @@ use crate::Node;
 #[derive(Debug, Deserialize, Serialize)]
 pub enum PeerMessage<Q, R> {
     /// A request and its ID.
-    Ask(u64, Box<Q>),
+    Request(u64, Box<Q>),
     /// The response to the request with this ID.
-    Answer(u64, Box<R>),
+    Response(u64, Box<R>),
     /// Cancels the request with this ID.
-    Leave(u64),
+    Cancel(u64),
 }
 
 /// Interval at which a caller checks that its target is still responsible for the request.
@@ -57,7 +57,7 @@ struct OutgoingCall<'a, Q: Serialize, R: Serialize> {
 impl<Q: Serialize, R: Serialize> Drop for OutgoingCall<'_, Q, R> {
     fn drop(&mut self) {
         if self.calls.outgoing.lock().remove(&self.number).is_some() {
-            self.node.tell_peer(self.calls.part, self.to, &PeerMessage::<Q, R>::Leave(self.number));
+            self.node.tell_peer(self.calls.part, self.to, &PeerMessage::<Q, R>::Cancel(self.number));
         }
     }
 }
@@ -70,7 +70,7 @@ impl<Q: Serialize + Send + 'static, R: Serialize + Send + 'static> PeerCalls<Q, 
     }
 
     /// Calls a peer. Returns `None` on timeout, if too many calls are in flight, or once `is_responsible` returns `false`.
-    pub async fn ask(
+    pub async fn call(
         &self,
         node: &Node,
         to: NodeId,
@@ -89,7 +89,7 @@ impl<Q: Serialize + Send + 'static, R: Serialize + Send + 'static> PeerCalls<Q, 
         }
 
         let _call = OutgoingCall { calls: self, node, to, number };
-        node.tell_peer(self.part, to, &PeerMessage::<Q, R>::Ask(number, Box::new(request)));
+        node.tell_peer(self.part, to, &PeerMessage::<Q, R>::Request(number, Box::new(request)));
         let until = Instant::now() + node.extend_timeout(within, 1);
         while is_responsible() && Instant::now() < until {
             tokio::select! {
@@ -101,7 +101,7 @@ impl<Q: Serialize + Send + 'static, R: Serialize + Send + 'static> PeerCalls<Q, 
     }
 
     /// Delivers a peer's response to the waiting caller.
-    pub fn answered(&self, from: NodeId, number: u64, response: R) {
+    pub fn deliver(&self, from: NodeId, number: u64, response: R) {
         let mut outgoing = self.outgoing.lock();
         if outgoing.get(&number).is_some_and(|(target, _)| *target == from)
             && let Some((_, sender)) = outgoing.remove(&number)
@@ -111,7 +111,7 @@ impl<Q: Serialize + Send + 'static, R: Serialize + Send + 'static> PeerCalls<Q, 
     }
 
     /// Handles a peer's request in a new task, which is aborted if the peer cancels.
-    pub fn answer(
+    pub fn serve(
         self: &Arc<Self>,
         node: &Arc<Node>,
         (from, number): (NodeId, u64),
@@ -123,7 +123,7 @@ impl<Q: Serialize + Send + 'static, R: Serialize + Send + 'static> PeerCalls<Q, 
         let mut incoming = self.incoming.lock();
         let task = tokio::spawn(async move {
             let response = response.await;
-            node.tell_peer(calls.part, from, &PeerMessage::<Q, R>::Answer(number, Box::new(response)));
+            node.tell_peer(calls.part, from, &PeerMessage::<Q, R>::Response(number, Box::new(response)));
             calls.incoming.lock().remove(&(from, number));
         });
         incoming.insert((from, number), task.abort_handle());
@@ -135,7 +135,7 @@ impl<Q: Serialize + Send + 'static, R: Serialize + Send + 'static> PeerCalls<Q, 
     }
 
     /// Aborts the handler of a request that the peer has cancelled.
-    pub fn left(&self, from: NodeId, number: u64) {
+    pub fn cancel(&self, from: NodeId, number: u64) {
         if let Some(task) = self.incoming.lock().remove(&(from, number)) {
             task.abort();
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tollgate_metadata::GroupNumber;
 use tollgate_peers::environment::Environment;
-use tollgate_peers::groups::KeptGroup;
+use tollgate_peers::groups::OpenGroup;
 use tollgate_raft::LeadershipWatch;
 
 use crate::node::supervisor_msg::SupervisorMsg;
@@ -21,13 +21,13 @@ pub(crate) enum ReplicaMsg {
 
 pub(crate) struct ReplicaArgs {
     pub(crate) number: GroupNumber,
-    pub(crate) group: KeptGroup,
+    pub(crate) group: OpenGroup,
     pub(crate) supervisor: ActorRef<SupervisorMsg>,
     pub(crate) environment: Environment,
 }
 
 pub(crate) struct ReplicaState {
-    group: KeptGroup,
+    group: OpenGroup,
     environment: Environment,
     /// Reports leadership changes until dropped.
     _watch: LeadershipWatch,

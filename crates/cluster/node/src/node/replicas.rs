@@ -16,9 +16,9 @@ use tokio::sync::oneshot;
 use tollgate_metadata::GroupNumber;
 use tollgate_metadata::view::View;
 use tollgate_peers::environment::Event;
-use tollgate_peers::groups::{KeptGroup, OpenGroups};
-use tollgate_peers::peers::routes::Routes;
-use tollgate_peers::peers::wire::{LeadershipInfo, MoveFailure};
+use tollgate_peers::groups::{OpenGroup, OpenGroups};
+use tollgate_peers::messaging::routes::Routes;
+use tollgate_peers::messaging::wire::{LeadershipInfo, MoveFailure};
 use tollgate_raft::{Founding, GroupStartError, NodeId};
 
 use crate::node::hosting::GroupHost;
@@ -95,7 +95,7 @@ impl Replicas {
     pub(crate) async fn opened(
         &mut self,
         number: GroupNumber,
-        opened: Result<KeptGroup, GroupStartError>,
+        opened: Result<OpenGroup, GroupStartError>,
         view: &View,
     ) -> Result<(), ActorProcessingErr> {
         let was_opening = self.opening.remove(&number);
@@ -113,7 +113,7 @@ impl Replicas {
         }
     }
 
-    fn change(&self, change: impl FnOnce(&mut BTreeMap<GroupNumber, KeptGroup>)) {
+    fn change(&self, change: impl FnOnce(&mut BTreeMap<GroupNumber, OpenGroup>)) {
         let mut open = (**self.open.load()).clone();
         change(&mut open);
         self.open.store(Arc::new(open));
@@ -243,6 +243,6 @@ impl Replicas {
     }
 }
 
-fn clone_pair((number, group): (&GroupNumber, &KeptGroup)) -> (GroupNumber, KeptGroup) {
+fn clone_pair((number, group): (&GroupNumber, &OpenGroup)) -> (GroupNumber, OpenGroup) {
     (*number, group.clone())
 }

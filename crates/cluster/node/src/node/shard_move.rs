@@ -20,8 +20,8 @@ use tollgate_limiter::{ShardId, Stamp};
 use tollgate_metadata::GroupNumber;
 use tollgate_peers::environment::Event;
 use tollgate_peers::groups::{ShardProposer, ShardState};
-use tollgate_peers::peers::routes::Routes;
-use tollgate_peers::peers::wire::{Request, ShardImport};
+use tollgate_peers::messaging::routes::Routes;
+use tollgate_peers::messaging::wire::{Request, ShardImport};
 use tollgate_raft::{Item, Operation, Outcome, Planted, ProposeError, Residence, Stage};
 
 use crate::node::hosting::GroupHost;

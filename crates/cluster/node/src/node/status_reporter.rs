@@ -9,10 +9,10 @@ use tollgate_metadata::state::Member;
 use tollgate_metadata::survival::{Observed, Survival};
 use tollgate_metadata::view::View;
 use tollgate_peers::environment::Clock;
-use tollgate_peers::groups::{KeptGroup, MetaGroup, OpenGroups, ShardGroup, group_of};
+use tollgate_peers::groups::{MetaGroup, OpenGroup, OpenGroups, ShardGroup, group_of};
 use tollgate_peers::lease::Lease;
-use tollgate_peers::peers::client::Peers;
-use tollgate_peers::peers::routes::Routes;
+use tollgate_peers::messaging::client::Peers;
+use tollgate_peers::messaging::routes::Routes;
 use tollgate_raft::NodeId;
 
 use crate::node::readiness::NotReady;
@@ -34,7 +34,7 @@ impl StatusReporter {
         if !self.has_lease() {
             return Err(NotReady::NoLease);
         }
-        let has_leader = |(shard, group): &(ShardId, KeptGroup)| {
+        let has_leader = |(shard, group): &(ShardId, OpenGroup)| {
             let route = self.routes.route(*shard);
             group.is_running() && (route.leader.is_some() || route.is_moving)
         };
@@ -43,7 +43,7 @@ impl StatusReporter {
     }
 
     /// Returns the hosted shards and job groups in order, each with its group.
-    fn hosted(&self) -> Vec<(ShardId, KeptGroup)> {
+    fn hosted(&self) -> Vec<(ShardId, OpenGroup)> {
         let mut hosted = BTreeMap::new();
         for (number, group) in self.open.load().iter() {
             let shards = |group: &Arc<ShardGroup>| group.state().shards().iter().map(|hosted| hosted.shard).collect();
@@ -74,7 +74,7 @@ impl StatusReporter {
 
     /// Returns the status of each hosted shard and job group.
     pub(crate) fn hosted_statuses(&self) -> Vec<ShardStatus> {
-        let status = |(shard, group): &(ShardId, KeptGroup)| {
+        let status = |(shard, group): &(ShardId, OpenGroup)| {
             let leader = self.routes.leader(*shard);
             let (leads, replicas) = (leader == Some(self.peers.me()), Vec::new());
             ShardStatus { id: *shard, leader, leads, replicas, term: group.term(), running: group.is_running() }
@@ -162,6 +162,7 @@ impl StatusReporter {
     }
 
     /// Checks the consistency of the hosted job groups.
+    #[cfg(feature = "testing")]
     pub(crate) fn audit_jobs(&self) -> Result<(), String> {
         for (number, group) in
             self.open.load_full().iter().filter_map(|(number, hosted)| Some((number, hosted.jobs()?)))

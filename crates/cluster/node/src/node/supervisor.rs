@@ -23,8 +23,8 @@ use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tollgate_metadata::GroupNumber;
-use tollgate_peers::groups::{KeptGroup, group_of};
-use tollgate_peers::peers::wire::{Fill, Notice, QuorumAge, Status};
+use tollgate_peers::groups::{OpenGroup, group_of};
+use tollgate_peers::messaging::wire::{Fill, Notice, QuorumAge, Status};
 use tollgate_raft::NodeId;
 use tollgate_transport::{Instance, PeerAddress};
 
@@ -266,7 +266,7 @@ impl SupervisorState {
 
         // Taking over from a failed or drained node adds no replicas: this node already hosted those shards.
         let open = self.args.open.load();
-        let hosted = open.values().filter_map(KeptGroup::shard).map(|group| group.state().shards().len()).sum();
+        let hosted = open.values().filter_map(OpenGroup::shard).map(|group| group.state().shards().len()).sum();
         let led = self.args.inboxes.iter().filter(|inbox| inbox.is_served()).count();
         memory_cap.set_replicas(replicas_per_leadership(
             hosted,
@@ -315,7 +315,7 @@ impl SupervisorState {
             Notice::SharedStatus { status, quorums, invalidations, claims }
         };
         for peer in self.peers.keys() {
-            self.args.hosting.peers.tell(*peer, &notice);
+            self.args.hosting.peers.notify(*peer, &notice);
         }
     }
 

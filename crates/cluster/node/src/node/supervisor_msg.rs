@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use tokio::sync::oneshot;
 use tollgate_metadata::GroupNumber;
-use tollgate_peers::groups::KeptGroup;
-use tollgate_peers::peers::wire::{MoveFailure, ShardImport};
+use tollgate_peers::groups::OpenGroup;
+use tollgate_peers::messaging::wire::{MoveFailure, ShardImport};
 use tollgate_raft::{GroupStartError, LeaderId, NodeId, Residence};
 
 #[derive(Debug)]
@@ -19,7 +19,7 @@ pub(crate) enum SupervisorMsg {
     /// From the meta actor: the membership or a node's duty has changed.
     PlacementChanged,
     /// From a task of this actor: the result of opening a newly assigned group.
-    Opened(GroupNumber, Result<KeptGroup, GroupStartError>),
+    Opened(GroupNumber, Result<OpenGroup, GroupStartError>),
     /// From a task of this actor: the replica of a reassigned group has closed.
     Closed(GroupNumber),
     /// From any node's meta actor: move a locally led group to these replicas. Replies when done.

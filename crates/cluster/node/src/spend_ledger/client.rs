@@ -11,7 +11,7 @@ use tollgate_jobs::query::{Found, Query};
 use tollgate_ledger::{
     LedgerBatch, LedgerFound, LedgerQuery, Outbox, PinId, ResponsePin, SpendAmount, SpendLabels, SpendQuery, SpendRow,
 };
-use tollgate_peers::peers::wire::Feature;
+use tollgate_peers::messaging::wire::Feature;
 
 use crate::{JobError, Node};
 

@@ -181,8 +181,8 @@ impl Storage for FaultyStorage {
         completion
     }
 
-    fn room(&self) -> Completion {
-        if self.fault.lock().is_some() && *self.stuck.borrow() { self.sync() } else { self.inner.room() }
+    fn wait_for_capacity(&self) -> Completion {
+        if self.fault.lock().is_some() && *self.stuck.borrow() { self.sync() } else { self.inner.wait_for_capacity() }
     }
 
     fn entries(&self, group: GroupId, range: std::ops::Range<u64>) -> Completion<Vec<(u64, Vec<u8>)>> {
@@ -259,8 +259,8 @@ impl Fixture {
         self.try_acquire(user, cost, Duration::ZERO).await.expect("the request is decided")
     }
 
-    pub(crate) async fn try_acquire(&self, user: &str, cost: u64, patience: Duration) -> Result<Verdict, AcquireError> {
-        self.node.acquire(&Request { patience, ..request(&self::user(user), cost) }).await
+    pub(crate) async fn try_acquire(&self, user: &str, cost: u64, max_wait: Duration) -> Result<Verdict, AcquireError> {
+        self.node.acquire(&Request { max_wait, ..request(&self::user(user), cost) }).await
     }
 
     /// The reservation of what a request of this cost was given.
@@ -344,7 +344,7 @@ pub(crate) fn request<'a>(labels: &'a [Label<'a>], cost: u64) -> Request<'a> {
         inline: &[],
         keyed: &[],
         tenant: None,
-        patience: Duration::ZERO,
+        max_wait: Duration::ZERO,
         reserve: None,
     }
 }

@@ -88,9 +88,9 @@ async fn a_token_bucket_queues_requests_too() {
 }
 
 /// A request that waits in a task of its own.
-fn waiting(fixture: &Arc<Fixture>, patience: Duration) -> JoinHandle<Result<Verdict, AcquireError>> {
+fn waiting(fixture: &Arc<Fixture>, max_wait: Duration) -> JoinHandle<Result<Verdict, AcquireError>> {
     let fixture = Arc::clone(fixture);
-    tokio::spawn(async move { fixture.try_acquire("a", 1, patience).await })
+    tokio::spawn(async move { fixture.try_acquire("a", 1, max_wait).await })
 }
 
 #[tokio::test(start_paused = true)]
@@ -121,8 +121,8 @@ async fn a_queued_request_gets_the_permit_that_a_settlement_releases() {
     let permits = Algorithm::Concurrency { permits: 1, ttl_ns: 3_600 * SECOND };
     let fixture = Arc::new(Fixture::start(vec![limit("permits", permits)]).await);
     let held = fixture.acquire("a", 1).await;
-    let patience = Duration::from_secs(10);
-    let (first, second) = (waiting(&fixture, patience), waiting(&fixture, patience));
+    let max_wait = Duration::from_secs(10);
+    let (first, second) = (waiting(&fixture, max_wait), waiting(&fixture, max_wait));
     pass(&fixture, Duration::from_millis(50)).await;
     assert!(!first.is_finished() && !second.is_finished());
     for (holds, next) in [(held, first)] {
@@ -131,7 +131,7 @@ async fn a_queued_request_gets_the_permit_that_a_settlement_releases() {
         assert!(next.is_finished(), "it waits on");
         assert!(next.await.expect("no panic").expect("decided").allowed);
     }
-    pass(&fixture, patience).await;
+    pass(&fixture, max_wait).await;
     assert!(!second.await.expect("no panic").expect("decided").allowed, "no permit was released for the second");
 }
 
@@ -229,15 +229,15 @@ async fn the_fullest_queue_is_reported_until_it_is_empty() {
     let fixture = Arc::new(Fixture::start(vec![limit("permits", permits)]).await);
     assert!(fixture.acquire("a", 1).await.allowed);
     assert_eq!(fixture.node.fullest_queue().length, 0);
-    let patience = Duration::from_secs(5);
-    let requests: Vec<_> = (0..900).map(|_| waiting(&fixture, patience)).collect();
+    let max_wait = Duration::from_secs(5);
+    let requests: Vec<_> = (0..900).map(|_| waiting(&fixture, max_wait)).collect();
     pass(&fixture, Duration::from_millis(50)).await;
     for second in 0..3 {
         let fill = fixture.node.fullest_queue();
         assert_eq!((fill.length, fill.limit), (900, 1_024), "the bucket's queue is the fullest, after {second} s");
         pass(&fixture, Duration::from_secs(1)).await;
     }
-    pass(&fixture, 2 * patience).await;
+    pass(&fixture, 2 * max_wait).await;
     assert!(requests.iter().all(JoinHandle::is_finished));
     fixture.node.fullest_queue();
     assert_eq!(fixture.node.fullest_queue().length, 0);

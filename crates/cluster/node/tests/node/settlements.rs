@@ -25,7 +25,7 @@ async fn reserve(fixture: &Fixture, user: &str, cost: u64, ttl: Option<Duration>
         inline: &[],
         keyed: &[],
         tenant: None,
-        patience: Duration::ZERO,
+        max_wait: Duration::ZERO,
         reserve,
     };
     let verdict = fixture.node.acquire(&request).await.expect("it is decided");

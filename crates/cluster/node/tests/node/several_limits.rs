@@ -116,7 +116,7 @@ async fn a_warm_decision_neither_waits_nor_allocates() {
             inline: &[],
             keyed: &[],
             tenant: None,
-            patience: Duration::ZERO,
+            max_wait: Duration::ZERO,
             reserve: None,
         }];
         let allocations = allocation_counter::measure(|| {

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use tollgate_limiter::Planted;
 use tollgate_raft::NodeId;
 
-use crate::peers::wire::Generation;
+use crate::messaging::wire::Generation;
 
 /// The stored counters of a node and its peers. Entries of removed nodes are retained, at 48 bytes each.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use tollgate_raft::NodeId;
 
 use super::generations::Generations;
-use crate::peers::wire::{Feature, REVISION};
+use crate::messaging::wire::{Feature, REVISION};
 
 /// The revision that each peer last reported to one node; 0 for release `29a42c8`.
 pub(super) type Record = BTreeMap<NodeId, u32>;
@@ -142,7 +142,7 @@ impl Revisions {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::peers::wire::Generation;
+    use crate::messaging::wire::Generation;
 
     fn of_third(revision: Option<u32>) -> Record {
         revision.map(|revision| (3, revision)).into_iter().collect()

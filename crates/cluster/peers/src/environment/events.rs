@@ -120,7 +120,7 @@ pub enum Event {
         bytes: usize,
     },
     /// An alert rule skipped subjects because it cannot track any more.
-    Overlooked {
+    AlertSubjectsSkipped {
         /// Number of subjects.
         subjects: u64,
     },

@@ -9,10 +9,10 @@
 use std::sync::Arc;
 
 use tokio::sync::oneshot;
-use tollgate_shard::{Answer, MAX_QUEUED, ShardCall, ShardRequest, ShardResponse};
+use tollgate_shard::{BucketResult, MAX_QUEUED, ShardCall, ShardRequest, ShardResponse};
 
-use crate::peers::outbox::ReturnAddress;
-use crate::peers::queue_fill::QueueFill;
+use crate::messaging::outbox::ReturnAddress;
+use crate::messaging::queue_fill::QueueFill;
 use crate::shard::reply::{InFlightCounter, Overloaded, Reply};
 use crate::sync::{ArcSwapOption, AtomicBool, AtomicU64, AtomicUsize, Mutex, Ordering};
 use crate::wake::Wake;
@@ -47,7 +47,7 @@ pub struct Inbox {
 
 impl Inbox {
     /// Queues a request and returns its response channel.
-    pub fn ask(&self, request: ShardRequest) -> Result<oneshot::Receiver<ShardResponse>, Overloaded> {
+    pub fn request(&self, request: ShardRequest) -> Result<oneshot::Receiver<ShardResponse>, Overloaded> {
         let (reply, receiver) = self.in_flight.admit_local(MAX_IN_FLIGHT)?;
         self.push(ShardCall { request, waiter: Some(reply) });
         Ok(receiver)
@@ -59,7 +59,7 @@ impl Inbox {
     }
 
     /// Queues forwarded requests. Those over the limit are rejected immediately.
-    pub fn ask_all_for(&self, requests: Vec<(ReturnAddress, ShardRequest)>) {
+    pub fn push_forwarded(&self, requests: Vec<(ReturnAddress, ShardRequest)>) {
         self.push_all(
             requests.into_iter().filter_map(|(address, request)| self.remote_call(address, request)).collect(),
         );
@@ -67,7 +67,7 @@ impl Inbox {
 
     /// Pairs a forwarded request with its reply handle. Returns `None` if it is rejected.
     fn remote_call(&self, address: ReturnAddress, request: ShardRequest) -> Option<ShardCall<Reply>> {
-        let Some(rejection) = request.unprocessed(Answer::OVERLOADED) else {
+        let Some(rejection) = request.unprocessed(BucketResult::OVERLOADED) else {
             return self.has_capacity().then_some(ShardCall { request, waiter: None });
         };
 
@@ -88,8 +88,8 @@ impl Inbox {
     }
 
     /// Queues a one-way request.
-    pub fn tell(&self, request: ShardRequest) {
-        if !matches!(request, ShardRequest::GiveBack(_)) || self.has_capacity() {
+    pub fn send_one_way(&self, request: ShardRequest) {
+        if !matches!(request, ShardRequest::Refund(_)) || self.has_capacity() {
             self.push(ShardCall { request, waiter: None });
         }
     }
@@ -174,13 +174,13 @@ impl Inbox {
             // An actor that is stopping leaves the requests queued for its successor.
             Some(wake) if was_empty => wake(),
             Some(_) => {}
-            None => self.refuse(),
+            None => self.reject_all(),
         }
     }
 
     /// Rejects all queued requests as unavailable, because this node does not lead the shard.
-    pub fn refuse(&self) {
-        let unprocessed = self.drain().into_iter().filter_map(|call| call.unprocessed(Answer::UNAVAILABLE));
+    pub fn reject_all(&self) {
+        let unprocessed = self.drain().into_iter().filter_map(|call| call.unprocessed(BucketResult::UNAVAILABLE));
         unprocessed.for_each(|(reply, response)| reply.send(response));
     }
 }
@@ -197,8 +197,8 @@ mod tests {
         let inbox = Inbox::default();
         inbox.serve(Some(Box::new(|| ())));
         (0..2 * MAX_QUEUE_LENGTH)
-            .for_each(|_| inbox.tell(ShardRequest::GiveBack(Receipt::of_nothing(Key::from_bits(1)))));
-        inbox.tell(ShardRequest::Confirm(HoldId { incarnation: 1, number: 1 }));
+            .for_each(|_| inbox.send_one_way(ShardRequest::Refund(Receipt::of_nothing(Key::from_bits(1)))));
+        inbox.send_one_way(ShardRequest::Confirm(HoldId { incarnation: 1, number: 1 }));
         assert_eq!(inbox.drain().len(), MAX_QUEUE_LENGTH + 1);
     }
 }

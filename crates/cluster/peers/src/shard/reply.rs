@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::sync::oneshot;
 use tollgate_shard::{Requester, ShardResponse, Waiter};
 
-use crate::peers::outbox::ReturnAddress;
+use crate::messaging::outbox::ReturnAddress;
 
 /// The reply handle of a request. The request counts as in flight until the handle is used or dropped.
 #[derive(Debug)]

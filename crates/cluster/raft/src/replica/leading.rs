@@ -41,7 +41,7 @@ impl Replica {
     pub fn beat(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             // Raft is blocked on a full disk, so a heartbeat would only queue behind the pending writes.
-            if self.takes_nothing() {
+            if self.is_write_blocked() {
                 return;
             }
             self.log.save_commit_position();

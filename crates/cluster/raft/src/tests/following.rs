@@ -10,7 +10,7 @@ use super::harness::{GROUP, Node, entries, log_id, ms, run, vote};
 use crate::calls::{Call, RaftRequest, SnapshotPart};
 use crate::type_config::{AppendEntries, Entry, LogId, SnapshotMeta, TypeConfig, Vote};
 use crate::wire::{AppendResponse, Candidacy};
-use crate::{Founding, RaftCall, RaftRefusal, leadership};
+use crate::{Founding, RaftCall, RaftRejection, leadership};
 
 fn candidacy(term: u64) -> Candidacy {
     Candidacy { vote: Vote::new(term, 2), last_log_id: None, is_transfer: false }
@@ -39,7 +39,7 @@ async fn votes_entries_and_snapshots_are_acknowledged_only_after_their_sync() {
         run(&group, 2_000).await;
         node.storage.syncs.close();
         let name = format!("{request:?}");
-        let mut response = node.hosted.answer(2, RaftCall(Call::Group(GROUP.0, request)));
+        let mut response = node.hosted.handle(2, RaftCall(Call::Group(GROUP.0, request)));
         assert!(timeout(ms(100), &mut response).await.is_err(), "{name}");
         node.storage.syncs.open(&Ok(()));
         assert!(timeout(ms(100), response).await.is_ok(), "{name}");
@@ -52,13 +52,13 @@ async fn a_full_disk_rejects_requests_until_it_has_capacity() {
     let group = node.open(Founding::LateFounder).await;
     node.storage.capacity.close();
     let mut appending = node.append(entries(0..1)).boxed();
-    assert!(timeout(ms(100), &mut appending).await.is_err() && group.takes_nothing());
-    assert_eq!(node.heartbeat(vote()).await, Err(RaftRefusal::DiskFull));
-    assert_eq!(node.receive::<()>(RaftRequest::Vote(candidacy(6))).await, Err(RaftRefusal::DiskFull));
+    assert!(timeout(ms(100), &mut appending).await.is_err() && group.is_write_blocked());
+    assert_eq!(node.heartbeat(vote()).await, Err(RaftRejection::DiskFull));
+    assert_eq!(node.receive::<()>(RaftRequest::Vote(candidacy(6))).await, Err(RaftRejection::DiskFull));
 
     node.storage.capacity.open(&Ok(()));
     assert_eq!(appending.await, Ok(AppendResponse::Success));
-    assert!(!group.takes_nothing());
+    assert!(!group.is_write_blocked());
 }
 
 #[tokio::test(start_paused = true)]
@@ -69,7 +69,7 @@ async fn a_stalled_disk_confirms_no_leader_until_it_recovers() {
     node.storage.syncs.close();
     let mut appending = node.append(entries(1..2)).boxed();
 
-    for (waited_ms, expected) in [(500, Ok(AppendResponse::Success)), (1_000, Err(RaftRefusal::DiskFull))] {
+    for (waited_ms, expected) in [(500, Ok(AppendResponse::Success)), (1_000, Err(RaftRejection::DiskFull))] {
         assert!(timeout(ms(waited_ms), &mut appending).await.is_err());
         assert_eq!(node.heartbeat(vote()).await, expected, "after {waited_ms} more ms");
     }
@@ -82,21 +82,21 @@ async fn a_stalled_disk_confirms_no_leader_until_it_recovers() {
 #[tokio::test(start_paused = true)]
 async fn a_rejection_names_its_cause() {
     let node = Node::new();
-    assert_eq!(node.heartbeat(vote()).await, Err(RaftRefusal::NotHosted));
-    assert_eq!(node.append(entries(0..1)).await, Err(RaftRefusal::NotHosted));
+    assert_eq!(node.heartbeat(vote()).await, Err(RaftRejection::NotHosted));
+    assert_eq!(node.append(entries(0..1)).await, Err(RaftRejection::NotHosted));
 
     let group = node.open(Founding::LateFounder).await;
     let from_the_future = vec![Entry::new_blank(LogId::new(leadership(6, 2), 0))];
-    assert_eq!(node.heartbeat(Vote::new_committed(5, 3)).await, Err(RaftRefusal::Implausible));
+    assert_eq!(node.heartbeat(Vote::new_committed(5, 3)).await, Err(RaftRejection::Implausible));
     assert_eq!(
         node.append(AppendEntries { entries: from_the_future, ..entries(0..0) }).await,
-        Err(RaftRefusal::Implausible)
+        Err(RaftRejection::Implausible)
     );
-    assert_eq!(node.receive::<()>(RaftRequest::Vote(candidacy(u64::MAX))).await, Err(RaftRefusal::Implausible));
+    assert_eq!(node.receive::<()>(RaftRequest::Vote(candidacy(u64::MAX))).await, Err(RaftRejection::Implausible));
     assert_eq!(group.term(), 0);
 
     group.stop().await;
-    assert_eq!(node.heartbeat(vote()).await, Err(RaftRefusal::Stopped));
+    assert_eq!(node.heartbeat(vote()).await, Err(RaftRejection::Stopped));
 }
 
 #[tokio::test(start_paused = true)]
@@ -121,14 +121,14 @@ async fn a_joined_replica_takes_part_in_elections_once_its_log_reaches_the_fence
     let node = Node::new();
     let group = node.open(Founding::Joined).await;
     assert!(group.has_joined() && !group.has_recovered());
-    assert_eq!(node.receive::<()>(snapshot()).await, Err(RaftRefusal::NotHosted));
+    assert_eq!(node.receive::<()>(snapshot()).await, Err(RaftRejection::NotHosted));
 
     let leader_commit = Some(log_id(2));
     let transfer = |last| RaftRequest::TransferLeader(TransferLeaderRequest::new(vote(), 3, Some(log_id(last))));
     node.append(AppendEntries { leader_commit, ..founding_entry() }).await.expect("the group runs");
     run(&group, 3_000).await;
     assert_eq!((group.leadership(), group.has_recovered()), (None, false));
-    assert_eq!(node.receive::<()>(transfer(1)).await, Err(RaftRefusal::NotHosted));
+    assert_eq!(node.receive::<()>(transfer(1)).await, Err(RaftRejection::NotHosted));
 
     node.append(AppendEntries { leader_commit, ..entries(1..3) }).await.expect("the group runs");
     run(&group, 10).await;

@@ -24,7 +24,7 @@ use crate::type_config::{AppendEntries, Entry, LogId, Payload, TypeConfig, Vote}
 use crate::wire::AppendResponse;
 use crate::{
     CallFailure, Calls, Events, Founding, Group, GroupEvent, GroupStartError, Host, HostOptions, HostedGroups, Machine,
-    NodeId, RaftCall, RaftRefusal, Replica, StoredMachine, leadership,
+    NodeId, RaftCall, RaftRejection, Replica, StoredMachine, leadership,
 };
 
 pub(super) const GROUP: GroupId = GroupId(7);
@@ -108,14 +108,14 @@ impl Script {
 }
 
 fn accepted(response: impl Serialize) -> Vec<u8> {
-    encode(&Ok::<_, RaftRefusal>(response))
+    encode(&Ok::<_, RaftRejection>(response))
 }
 
 impl Calls for Mutex<Script> {
     fn call(&self, to: NodeId, call: RaftCall, deadline: Duration) -> BoxFuture<'_, Result<Vec<u8>, CallFailure>> {
         let mut script = self.lock();
         let response = if script.silent.contains(&to) {
-            Err(CallFailure::NoAnswer("silent".to_owned()))
+            Err(CallFailure::NoResponse("silent".to_owned()))
         } else {
             script.respond(&call.0)
         };
@@ -177,8 +177,8 @@ impl Node {
     }
 
     /// Handles a request from node 2.
-    pub(super) async fn receive<T: DeserializeOwned>(&self, request: RaftRequest) -> Result<T, RaftRefusal> {
-        decode(&self.hosted.answer(2, RaftCall(Call::Group(GROUP.0, request))).await).expect("the response decodes")
+    pub(super) async fn receive<T: DeserializeOwned>(&self, request: RaftRequest) -> Result<T, RaftRejection> {
+        decode(&self.hosted.handle(2, RaftCall(Call::Group(GROUP.0, request))).await).expect("the response decodes")
     }
 
     pub(super) async fn append(&self, request: AppendEntries) -> HeartbeatResponse {
@@ -187,7 +187,7 @@ impl Node {
 
     pub(super) async fn heartbeat(&self, vote: Vote) -> HeartbeatResponse {
         let call = RaftCall(Call::Heartbeats(vec![(GROUP.0, AppendEntries { vote, ..entries(0..0) })]));
-        decode::<Vec<HeartbeatResponse>>(&self.hosted.answer(2, call).await).expect("the response decodes").remove(0)
+        decode::<Vec<HeartbeatResponse>>(&self.hosted.handle(2, call).await).expect("the response decodes").remove(0)
     }
 }
 

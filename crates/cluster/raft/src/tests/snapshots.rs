@@ -12,7 +12,7 @@ use crate::calls::{RaftRequest, SnapshotPart};
 use crate::codec::{decode, encode};
 use crate::snapshot_parts::{SnapshotParts, part_bytes};
 use crate::type_config::{AppendEntries, SnapshotData, SnapshotMeta, StoredMembership, TypeConfig, Vote};
-use crate::{Founding, GroupEvent, GroupStartError, RaftRefusal, Replica};
+use crate::{Founding, GroupEvent, GroupStartError, RaftRejection, Replica};
 
 /// Returns whether a compaction saves a snapshot.
 async fn compacts(node: &Node, group: &Replica, is_requested: bool) -> bool {
@@ -27,7 +27,7 @@ fn meta(index: u64) -> SnapshotMeta {
     SnapshotMeta { last_log_id: Some(log_id(index)), ..SnapshotMeta::default() }
 }
 
-async fn receive(node: &Node, part: SnapshotPart) -> Result<Vote, RaftRefusal> {
+async fn receive(node: &Node, part: SnapshotPart) -> Result<Vote, RaftRejection> {
     node.receive::<SnapshotResponse<TypeConfig>>(RaftRequest::Snapshot(part)).await.map(|response| response.vote)
 }
 
@@ -99,7 +99,7 @@ async fn a_part_must_continue_the_same_snapshot_from_the_same_leader() {
     let state = encode(&(Text("abc".to_owned()), Some(log_id(3)), StoredMembership::default()));
     let first = SnapshotPart { vote: vote(), meta: meta(3), offset: 0, data: state[..4].to_vec(), is_last: false };
     let last = SnapshotPart { offset: 4, data: state[4..].to_vec(), is_last: true, ..first.clone() };
-    assert_eq!(receive(&node, last.clone()).await, Err(RaftRefusal::PartMissing));
+    assert_eq!(receive(&node, last.clone()).await, Err(RaftRejection::PartMissing));
     assert_eq!(receive(&node, first).await, Ok(vote()));
 
     for other in [
@@ -107,7 +107,7 @@ async fn a_part_must_continue_the_same_snapshot_from_the_same_leader() {
         SnapshotPart { meta: meta(4), ..last.clone() },
         SnapshotPart { vote: Vote::new_committed(6, 2), ..last.clone() },
     ] {
-        assert_eq!(receive(&node, other).await, Err(RaftRefusal::PartMissing));
+        assert_eq!(receive(&node, other).await, Err(RaftRejection::PartMissing));
     }
     assert_eq!(receive(&node, last).await, Ok(vote()));
     assert_eq!(group.state().read(|text| text.0.clone()), "abc");
@@ -137,7 +137,7 @@ async fn a_node_rejects_a_snapshot_above_its_bound() {
     let node = Node::new();
     let _group = node.open(Founding::LateFounder).await;
     node.hosted.limit_snapshots(32);
-    for (bytes, expected) in [(33, Err(RaftRefusal::PartMissing)), (32, Ok(vote()))] {
+    for (bytes, expected) in [(33, Err(RaftRejection::PartMissing)), (32, Ok(vote()))] {
         let part = SnapshotPart { vote: vote(), meta: meta(3), offset: 0, data: vec![0; bytes], is_last: false };
         assert_eq!(receive(&node, part).await, expected);
     }

@@ -39,10 +39,10 @@ impl Calls for NodeCalls {
     fn call(&self, to: NodeId, call: RaftCall, _deadline: Duration) -> BoxFuture<'_, Result<Vec<u8>, CallFailure>> {
         let hosted = self.network.0.lock().expect("the lock is not poisoned").get(&to).cloned();
         async move {
-            let hosted = hosted.ok_or_else(|| CallFailure::NoAnswer(format!("node {to} is away")))?;
+            let hosted = hosted.ok_or_else(|| CallFailure::NoResponse(format!("node {to} is away")))?;
             // As over a wire.
             let call = decode(&encode(&call)).expect("a call can be sent");
-            Ok(hosted.answer(self.from, call).await)
+            Ok(hosted.handle(self.from, call).await)
         }
         .boxed()
     }

@@ -18,8 +18,8 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use tollgate_limiter::{Key, Matched, Planted, ShardId};
-use tollgate_peers::peers::wire::Feature;
-use tollgate_shard::{Answer, Outcome, ShardRequest};
+use tollgate_peers::messaging::wire::Feature;
+use tollgate_shard::{BucketResult, Outcome, ShardRequest};
 
 use crate::all_or_none::coordinator::Coordinator;
 use crate::leaders::acquire_options::{AcquireOptions, Take};
@@ -62,7 +62,7 @@ impl<'a> Attempt<'a> {
     pub(crate) fn mark_overdue(&mut self, is_overdue: impl Fn(ShardId) -> bool) {
         let Coordinator { shards, buckets, .. } = self.coordinator;
         for part in self.parts.iter_mut().filter(|part| is_overdue(shards.shard(part.matched.bucket.key))) {
-            part.result = Some(buckets.limit_result(part.matched.clone(), self.options, Answer::OVERDUE));
+            part.result = Some(buckets.limit_result(part.matched.clone(), self.options, BucketResult::OVERDUE));
         }
     }
 

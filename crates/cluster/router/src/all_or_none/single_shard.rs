@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use tollgate_limiter::Matched;
 use tollgate_peers::census::Census;
-use tollgate_peers::peers::wire::Feature;
-use tollgate_shard::{Answer, RequestPart, ShardRequest};
+use tollgate_peers::messaging::wire::Feature;
+use tollgate_shard::{BucketResult, RequestPart, ShardRequest};
 
 use crate::leaders::acquire_options::AcquireOptions;
 use crate::leaders::bucket_client::BucketClient;
@@ -47,14 +47,14 @@ impl BucketClient {
             ShardRequest::AcquireAll(matched.iter().zip(&claims).map(part).collect())
         };
         let responses = match self.shards.call_once(shard, Duration::ZERO, None, &request).await {
-            Ok(call) => call.response.unwrap_or_else(|| vec![Answer::UNAVAILABLE; matched.len()]),
-            Err(_) => vec![Answer::OVERLOADED; matched.len()],
+            Ok(call) => call.response.unwrap_or_else(|| vec![BucketResult::UNAVAILABLE; matched.len()]),
+            Err(_) => vec![BucketResult::OVERLOADED; matched.len()],
         };
-        if responses.iter().all(Answer::is_decision) {
+        if responses.iter().all(BucketResult::is_decision) {
             claims.iter_mut().for_each(PermitClaim::resolve);
         }
 
-        let result = |(matched, response): (&Matched, Answer)| {
+        let result = |(matched, response): (&Matched, BucketResult)| {
             self.cache_denial(matched, &response, stamp);
             self.limit_result(matched.clone(), options, response)
         };

@@ -1,6 +1,6 @@
 //! Waits for the commits of direct admissions that exceed their grants.
 
-use tollgate_shard::{Answer, Outcome, ShardResponse};
+use tollgate_shard::{BucketResult, Outcome, ShardResponse};
 
 use super::{Decisions, EntryState};
 use crate::reservation::Part;
@@ -19,7 +19,9 @@ impl Decisions<'_> {
         for (shard, commit) in &mut self.commits {
             match commit.await {
                 Ok(ShardResponse::Done(Ok(()))) => continue,
-                Ok(ShardResponse::Acquired(Answer { outcome: Outcome::Overdue, .. })) => self.overdue.insert(*shard),
+                Ok(ShardResponse::Acquired(BucketResult { outcome: Outcome::Overdue, .. })) => {
+                    self.overdue.insert(*shard)
+                }
                 Ok(_) | Err(_) => {}
             }
             failed.insert(*shard);

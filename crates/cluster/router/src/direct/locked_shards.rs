@@ -1,7 +1,7 @@
 //! Decides requests at shards that are locked.
 
 use smallvec::SmallVec;
-use tollgate_bucket_actor::Deciding;
+use tollgate_bucket_actor::DirectDecider;
 use tollgate_limiter::{AcquireInput, AcquireOrigin, Decision, DecisionMode, MAX_SHARDS};
 use tollgate_peers::span::nanos;
 use tollgate_shard::charge_all_or_none;
@@ -12,7 +12,7 @@ use crate::reservation::Part;
 
 /// The shards that are ready for decisions.
 pub(super) struct LockedShards<'a> {
-    deciding: SmallVec<[Deciding<'a>; USUAL_LIMITS]>,
+    deciding: SmallVec<[DirectDecider<'a>; USUAL_LIMITS]>,
     /// Each shard's index in `deciding`; out of range if the shard is not ready.
     indexes: [u8; MAX_SHARDS as usize],
 }
@@ -24,13 +24,13 @@ impl<'a> LockedShards<'a> {
     }
 
     #[inline]
-    pub(super) fn insert(&mut self, shard: usize, deciding: Deciding<'a>) {
+    pub(super) fn insert(&mut self, shard: usize, deciding: DirectDecider<'a>) {
         self.indexes[shard] = self.deciding.len() as u8;
         self.deciding.push(deciding);
     }
 
     #[inline]
-    pub(super) fn get(&mut self, shard: u32) -> Option<&mut Deciding<'a>> {
+    pub(super) fn get(&mut self, shard: u32) -> Option<&mut DirectDecider<'a>> {
         self.deciding.get_mut(usize::from(self.indexes[shard as usize]))
     }
 
@@ -52,7 +52,7 @@ impl<'a> LockedShards<'a> {
         let decide = |index: usize, mode| acquisition.decide(self, mode, &buckets[index], &mut verdicts[index]);
         match charge_all_or_none(buckets.len(), decide)? {
             true if acquisition.awaits_commit => Some(EntryState::AwaitingCommit),
-            allowed => (allowed || request.patience.is_zero()).then_some(EntryState::Decided { allowed }),
+            allowed => (allowed || request.max_wait.is_zero()).then_some(EntryState::Decided { allowed }),
         }
     }
 }
@@ -92,7 +92,7 @@ impl Acquisition<'_> {
 
     fn decide_in_full(
         &mut self,
-        shard: &mut Deciding<'_>,
+        shard: &mut DirectDecider<'_>,
         mode: DecisionMode,
         resolved: &Resolved<'_>,
         verdict: &mut BucketVerdict<'_>,

@@ -88,7 +88,7 @@ impl AcquireOptions {
             bucket,
             cost,
             consistency,
-            patience_ns: max_wait_ns,
+            max_wait_ns,
             version,
             is_part,
             hold,

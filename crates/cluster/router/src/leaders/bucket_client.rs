@@ -10,7 +10,7 @@ use tollgate_peers::census::Census;
 use tollgate_peers::environment::Event;
 use tollgate_peers::shard::reply::Overloaded;
 use tollgate_peers::span::{duration, nanos};
-use tollgate_shard::{Answer, HOLD_NS, HoldId, Outcome};
+use tollgate_shard::{BucketResult, HOLD_NS, HoldId, Outcome};
 
 use crate::denial_cache::{DenialCache, RoundTrip};
 use crate::leaders::acquire_options::{AcquireOptions, Take};
@@ -19,7 +19,7 @@ use crate::leaders::permit_claim::PermitClaim;
 use crate::leaders::shard_client::ShardClient;
 use crate::outage::charges::Charges;
 use crate::outage::degraded::DegradedMode;
-use crate::refunds::release_queue::Unreturned;
+use crate::refunds::release_queue::ReleaseQueue;
 use crate::slices::table::NodeSlices;
 use crate::verdict::AcquireError;
 
@@ -40,7 +40,7 @@ pub struct BucketClient {
     pub slices: Arc<NodeSlices>,
     pub degraded: Arc<DegradedMode>,
     pub charges: Arc<Charges>,
-    pub unreturned: Arc<Unreturned>,
+    pub release_queue: Arc<ReleaseQueue>,
     pub next_hold: AtomicU64,
 }
 
@@ -59,10 +59,10 @@ impl BucketClient {
         let decided = if self.charges.charge_before_use(&matched).await {
             self.decide(&matched, options).await
         } else {
-            Ok(Answer::UNAVAILABLE)
+            Ok(BucketResult::UNAVAILABLE)
         };
 
-        let response = decided.unwrap_or(Answer::OVERLOADED);
+        let response = decided.unwrap_or(BucketResult::OVERLOADED);
         self.limit_result(matched, options, if never_fits { response.denied() } else { response })
     }
 
@@ -83,7 +83,7 @@ impl BucketClient {
             return None;
         }
         let (drawn, status) = self.slices.draw(matched, options.tenant, now_ns)?;
-        let response = Answer::decided(Outcome::Admitted(status, None), ShardTime::MIN);
+        let response = BucketResult::decided(Outcome::Admitted(status, None), ShardTime::MIN);
         Some(LimitResult { drawn: Some(drawn), ..LimitResult::new(matched.clone(), response) })
     }
 
@@ -97,7 +97,7 @@ impl BucketClient {
         &self,
         matched: Matched,
         options: AcquireOptions,
-        response: Answer,
+        response: BucketResult,
     ) -> Result<LimitResult, AcquireError> {
         match response.outcome {
             // A shadow limit never denies a request, even if its shard does not respond.
@@ -105,7 +105,7 @@ impl BucketClient {
             Outcome::Unavailable if options.caller_retries => Ok(LimitResult::new(matched, response)),
             // A leader of commit `2aff97bf` responds like this after the wait for holds.
             Outcome::Contended(status) if !options.hold_wait.is_zero() => {
-                Ok(LimitResult::new(matched, Answer { outcome: Outcome::Denied(status), ..response }))
+                Ok(LimitResult::new(matched, BucketResult { outcome: Outcome::Denied(status), ..response }))
             }
             Outcome::Unavailable | Outcome::Unknown | Outcome::Overdue => {
                 self.degraded.decide_after_timeout(matched, options.tenant)
@@ -123,9 +123,9 @@ impl BucketClient {
     }
 
     /// Sends the request to the bucket's shard, unless it is already known to be denied.
-    async fn decide(&self, matched: &Matched, options: AcquireOptions) -> Result<Answer, Overloaded> {
+    async fn decide(&self, matched: &Matched, options: AcquireOptions) -> Result<BucketResult, Overloaded> {
         if let Some(status) = matched.limit.ban().or_else(|| matched.limit.too_much_for_now(matched.cost)) {
-            return Ok(Answer::decided(Outcome::Denied(status), ShardTime::MIN));
+            return Ok(BucketResult::decided(Outcome::Denied(status), ShardTime::MIN));
         }
 
         let max_wait = options.max_wait;
@@ -148,7 +148,7 @@ impl BucketClient {
             options.acquire(matched, max_wait_ns, claim.next_attempt(), hold)
         };
 
-        let should_retry = |response: &Answer| {
+        let should_retry = |response: &BucketResult| {
             matches!(response.outcome, Outcome::Unavailable)
                 || Planted::TimedOutAcquireRetried.is_made() && matches!(response.outcome, Outcome::Unknown)
         };
@@ -164,7 +164,7 @@ impl BucketClient {
         if result.as_ref().map_or(true, |response| response.is_some_and(|response| response.is_decision())) {
             claim.resolve();
         }
-        let response = result?.unwrap_or(Answer::UNAVAILABLE);
+        let response = result?.unwrap_or(BucketResult::UNAVAILABLE);
         if let Some(stamp) = stamp {
             self.cache_denial(matched, &response, stamp);
         }
@@ -185,30 +185,30 @@ impl BucketClient {
 
     /// Returns whether the request would be denied without a call to its shard.
     pub(crate) fn is_known_to_deny(&self, matched: &Matched) -> bool {
-        let is_cached = || self.denials.recall(matched.bucket, matched.cost, self.send_stamp().mono_ns).is_some();
+        let is_cached = || self.denials.get(matched.bucket, matched.cost, self.send_stamp().mono_ns).is_some();
         matched.limit.is_ban || matched.cost > 0 && !self.shards.is_led_here(matched.bucket.key) && is_cached()
     }
 
     /// Returns the cached denial of a remote bucket, or `None` if the request must go to the leader.
-    pub fn cached_denial(&self, matched: &Matched, stamp: SendStamp) -> Option<Answer> {
+    pub fn cached_denial(&self, matched: &Matched, stamp: SendStamp) -> Option<BucketResult> {
         if self.shards.is_led_here(matched.bucket.key) || !self.shards.lease.is_valid(stamp.mono_ns) {
             return None;
         }
-        let status = self.denials.recall(matched.bucket, matched.cost, stamp.mono_ns)?;
+        let status = self.denials.get(matched.bucket, matched.cost, stamp.mono_ns)?;
         self.shards.environment.events.on(Event::DenialRecalled { shard: self.shards.shard(matched.bucket.key) });
-        Some(Answer::decided(Outcome::Denied(status), ShardTime::MIN))
+        Some(BucketResult::decided(Outcome::Denied(status), ShardTime::MIN))
     }
 
     /// Caches a remote leader's response if it stays valid for some time.
-    pub fn cache_denial(&self, matched: &Matched, response: &Answer, stamp: SendStamp) {
+    pub fn cache_denial(&self, matched: &Matched, response: &BucketResult, stamp: SendStamp) {
         let may_cache = matched.cost > 0 && !response.degraded && !matched.limit.algorithm.is_of_permits();
         if may_cache
             && let Some((denied, status)) = self.cacheable_status(matched, &response.outcome)
             && !self.shards.is_led_here(matched.bucket.key)
         {
-            let heard_mono_ns = self.shards.environment.clock.mono_ns();
-            let round_trip = RoundTrip { asked_mono_ns: stamp.mono_ns, heard_mono_ns };
-            self.denials.remember(stamp.epoch, matched.bucket, denied, status, round_trip);
+            let received_mono_ns = self.shards.environment.clock.mono_ns();
+            let round_trip = RoundTrip { sent_mono_ns: stamp.mono_ns, received_mono_ns };
+            self.denials.insert(stamp.epoch, matched.bucket, denied, status, round_trip);
         }
     }
 

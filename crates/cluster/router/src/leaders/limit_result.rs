@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use tollgate_limiter::{Algorithm, BucketStatus, Key, Matched, Planted, Receipt, Refusal, ShardId};
-use tollgate_shard::{Answer, Held, Outcome};
+use tollgate_shard::{BucketResult, Held, Outcome};
 
 use crate::outage::local_fallback::LocalReceipt;
 use crate::refunds::Refund;
@@ -15,7 +15,7 @@ use crate::verdict::{LimitVerdict, Verdict};
 /// The response of one limit's bucket.
 pub struct LimitResult {
     pub matched: Matched,
-    pub response: Answer,
+    pub response: BucketResult,
     /// The hold on the acquired units, until it is confirmed.
     pub hold: Option<Held>,
     /// Receipt for units taken from this node's fallback share.
@@ -26,7 +26,7 @@ pub struct LimitResult {
 
 impl LimitResult {
     /// Wraps a response that took no units from a fallback share.
-    pub fn new(matched: Matched, response: Answer) -> Self {
+    pub fn new(matched: Matched, response: BucketResult) -> Self {
         Self { matched, response, hold: response.held, share: None, drawn: None }
     }
 

@@ -8,9 +8,9 @@ use std::task::{Context, Poll};
 
 use tokio::sync::oneshot;
 use tollgate_limiter::{BucketId, ShardId};
-use tollgate_peers::peers::outbox::Outbox;
+use tollgate_peers::messaging::outbox::Outbox;
 use tollgate_peers::shard::inbox::Inbox;
-use tollgate_shard::{Answer, Requester, ShardRequest, ShardResponse};
+use tollgate_shard::{BucketResult, Requester, ShardRequest, ShardResponse};
 
 /// The pending response to a shard request.
 ///
@@ -37,14 +37,14 @@ impl Destination<'_> {
     fn requester(&self) -> Requester {
         match self {
             Self::Local(_) => Requester::Local,
-            Self::Remote { outbox, number, .. } => outbox.asker(*number),
+            Self::Remote { outbox, number, .. } => outbox.requester(*number),
         }
     }
 
     fn send(&self, request: ShardRequest) {
         match self {
-            Self::Local(inbox) => inbox.tell(request),
-            Self::Remote { outbox, shard, .. } => outbox.tell(*shard, request),
+            Self::Local(inbox) => inbox.send_one_way(request),
+            Self::Remote { outbox, shard, .. } => outbox.send_one_way(*shard, request),
         }
     }
 }
@@ -63,7 +63,7 @@ impl<T: TryFrom<ShardResponse>> PendingResponse<'_, T> {
     /// Sends a heartbeat for a forwarded request. The leader drops waiting requests whose heartbeats stop.
     pub fn send_heartbeat(&self) {
         if let (Destination::Remote { outbox, shard, number }, Some(bucket)) = (&self.destination, self.waits_at) {
-            outbox.still_waits(*shard, *number, bucket);
+            outbox.send_keepalive(*shard, *number, bucket);
         }
     }
 }
@@ -91,7 +91,7 @@ impl<T: TryFrom<ShardResponse>> Drop for PendingResponse<'_, T> {
         self.receiver.close();
         match (self.receiver.try_recv(), self.waits_at) {
             (Ok(unread), _) => {
-                unread.answers().iter().filter_map(Answer::undo).for_each(|undo| self.destination.send(undo))
+                unread.results().iter().filter_map(BucketResult::undo).for_each(|undo| self.destination.send(undo))
             }
             (Err(_), Some(bucket)) => {
                 self.destination.send(ShardRequest::Departed(bucket, self.destination.requester()))

@@ -55,7 +55,7 @@ impl<'a> PermitClaim<'a> {
 impl Drop for PermitClaim<'_> {
     fn drop(&mut self) {
         if let Some(permit) = self.unconfirmed().filter(|_| !self.is_resolved) {
-            self.buckets.unreturned.add(permit);
+            self.buckets.release_queue.add(permit);
         }
     }
 }

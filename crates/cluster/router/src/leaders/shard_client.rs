@@ -13,13 +13,13 @@ use tollgate_bucket_actor::ShardSlot;
 use tollgate_limiter::{BucketId, Consistency, Key, Receipt, ShardId, ShardTime};
 use tollgate_peers::environment::{Environment, Event};
 use tollgate_peers::lease::Lease;
-use tollgate_peers::peers::client::Peers;
-use tollgate_peers::peers::outbox::Outboxes;
-use tollgate_peers::peers::routes::Routes;
+use tollgate_peers::messaging::client::Peers;
+use tollgate_peers::messaging::outbox::Outboxes;
+use tollgate_peers::messaging::routes::Routes;
 use tollgate_peers::shard::inbox::Inbox;
 use tollgate_peers::shard::reply::Overloaded;
 use tollgate_raft::NodeId;
-use tollgate_shard::{Acquire, Answer, Outcome, ShardRequest, ShardResponse};
+use tollgate_shard::{Acquire, BucketResult, Outcome, ShardRequest, ShardResponse};
 
 use crate::leaders::pending_response::{Destination, PendingResponse};
 
@@ -172,7 +172,7 @@ impl ShardClient {
     ) -> Result<CallResult<T>, Overloaded> {
         Ok(match self.locate(shard) {
             Some(ShardLocation::Local(inbox)) => {
-                let pending = PendingResponse::new(inbox.ask(request())?, Destination::Local(inbox), waits_at);
+                let pending = PendingResponse::new(inbox.request(request())?, Destination::Local(inbox), waits_at);
                 CallResult { response: pending.await, remote: None }
             }
             Some(ShardLocation::Remote(node)) => {
@@ -195,7 +195,7 @@ impl ShardClient {
             return self.call_remote(node, shard, Duration::ZERO, None, request).await.ok()?;
         }
         let inbox = &self.inboxes[shard as usize];
-        PendingResponse::new(inbox.ask(request).ok()?, Destination::Local(inbox), None).await
+        PendingResponse::new(inbox.request(request).ok()?, Destination::Local(inbox), None).await
     }
 
     /// Sends a request to the bucket actor of another node. Returns `None` if no response will arrive.
@@ -208,7 +208,7 @@ impl ShardClient {
         request: ShardRequest,
     ) -> Result<Option<T>, Overloaded> {
         let outbox = self.outboxes.to(node);
-        let (receiver, number) = outbox.ask(shard, request, max_wait + self.deadline())?;
+        let (receiver, number) = outbox.request(shard, request, max_wait + self.deadline())?;
         self.environment.events.on(Event::Forwarded { shard });
         let pending = PendingResponse::new(receiver, Destination::Remote { outbox, shard, number }, waits_at);
         Ok(if max_wait.is_zero() { pending.await } else { self.await_queued(shard, node, max_wait, pending).await })
@@ -285,9 +285,9 @@ impl ShardClient {
     /// Sends a request to a node's bucket actor without waiting for a response.
     pub fn send(&self, node: NodeId, shard: ShardId, request: ShardRequest) {
         if node != self.me {
-            self.outboxes.to(node).tell(shard, request);
+            self.outboxes.to(node).send_one_way(shard, request);
         } else {
-            self.inboxes[shard as usize].tell(request);
+            self.inboxes[shard as usize].send_one_way(request);
         }
     }
 
@@ -321,7 +321,7 @@ impl ShardClient {
             bucket: receipt.bucket,
             cost: 0,
             consistency: Consistency::Eventual,
-            patience_ns: 0,
+            max_wait_ns: 0,
             version: 0,
             is_part: false,
             hold: None,
@@ -333,7 +333,7 @@ impl ShardClient {
         };
 
         // Any decision carries the shard's time, regardless of its outcome.
-        let should_retry = |response: &Answer| matches!(response.outcome, Outcome::Unavailable);
+        let should_retry = |response: &BucketResult| matches!(response.outcome, Outcome::Unavailable);
         let response = self.call(key, || ShardRequest::Acquire(probe), should_retry).await.ok().flatten();
         response.map(|response| response.at).filter(|at| *at > ShardTime::MIN)
     }

@@ -12,8 +12,8 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 use tollgate_limiter::{Planted, ShardId};
 use tollgate_peers::census::Census;
-use tollgate_peers::peers::client::PeerError;
-use tollgate_peers::peers::wire::Request;
+use tollgate_peers::messaging::client::PeerError;
+use tollgate_peers::messaging::wire::Request;
 
 use crate::outage::degraded::DegradedMode;
 
@@ -38,10 +38,10 @@ pub struct ChargeBarrier {
 impl ChargeBarrier {
     /// Blocks all shards if the node stopped during an outage, which its journal shows.
     pub(crate) fn new(degraded: Arc<DegradedMode>, census: Arc<Census>) -> Self {
-        let recovery = Self { degraded, census, blocked: Mutex::default(), is_any_blocked: AtomicBool::new(false) };
-        recovery.block(&|_| recovery.degraded.local.owes());
-        recovery.publish();
-        recovery
+        let barrier = Self { degraded, census, blocked: Mutex::default(), is_any_blocked: AtomicBool::new(false) };
+        barrier.block(&|_| barrier.degraded.local.owes());
+        barrier.publish();
+        barrier
     }
 
     /// Returns whether any shard is blocked.

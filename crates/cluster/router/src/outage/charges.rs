@@ -20,9 +20,9 @@ const TICK: Duration = Duration::from_millis(100);
 const MAX_CONCURRENT_CHARGES: usize = 64;
 
 /// The background task that sends outstanding charges and sweeps fallback buckets. It stops when dropped.
-pub struct Charging(AbortHandle);
+pub struct ChargeTask(AbortHandle);
 
-impl Charging {
+impl ChargeTask {
     pub fn start(charges: &Arc<Charges>) -> Self {
         let charges: Weak<Charges> = Arc::downgrade(charges);
         let charging = tokio::spawn(async move {
@@ -30,10 +30,10 @@ impl Charging {
                 tokio::time::sleep(TICK).await;
                 let Some(charges) = charges.upgrade() else { return };
                 charges.degraded.local.sweep();
-                charges.recovery.publish();
+                charges.barrier.publish();
                 charges.charge_owed().await;
-                charges.recovery.publish();
-                charges.recovery.update().await;
+                charges.barrier.publish();
+                charges.barrier.update().await;
                 if charges.degraded.local.has_changes() {
                     charges.degraded.journal.save(&charges.degraded.local).await;
                 }
@@ -43,7 +43,7 @@ impl Charging {
     }
 }
 
-impl Drop for Charging {
+impl Drop for ChargeTask {
     fn drop(&mut self) {
         self.0.abort();
     }
@@ -54,13 +54,13 @@ pub struct Charges {
     pub shards: Arc<ShardClient>,
     pub degraded: Arc<DegradedMode>,
     pub settler: Arc<Settler>,
-    pub recovery: ChargeBarrier,
+    pub barrier: ChargeBarrier,
 }
 
 impl Charges {
     /// Returns whether a charge of this node or of a peer may be outstanding.
     pub fn is_any_owed(&self) -> bool {
-        self.degraded.local.owes() || self.recovery.is_any_blocked()
+        self.degraded.local.owes() || self.barrier.is_any_blocked()
     }
 
     /// Sends the outstanding charges of all reachable shards.
@@ -91,11 +91,11 @@ impl Charges {
 
         // Peers can owe charges only to limits of which they admit a share.
         let has_shares = matched.limit.on_unavailable == OnUnavailable::Local && !matched.limit.is_ban;
-        if !self.recovery.is_any_blocked() || !has_shares {
+        if !self.barrier.is_any_blocked() || !has_shares {
             return true;
         }
         !self.degraded.is_quorum_absent(matched)
-            && Box::pin(self.recovery.wait(self.shards.shard(matched.bucket.key))).await
+            && Box::pin(self.barrier.wait(self.shards.shard(matched.bucket.key))).await
     }
 
     /// Sends a bucket's outstanding charge. Without a response, a later call retries the same charge.

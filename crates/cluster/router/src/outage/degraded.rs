@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use arc_swap::ArcSwap;
 use tollgate_limiter::{BucketStatus, Limits, Matched, OnUnavailable, Planted, Refusal, ShardTime, TenantId};
 use tollgate_peers::environment::Event;
-use tollgate_peers::groups::{KeptGroup, OpenGroups, find_shard, known_time};
+use tollgate_peers::groups::{OpenGroup, OpenGroups, find_shard, known_time};
 use tollgate_peers::quorum_watch::QuorumWatch;
-use tollgate_shard::{Answer, Outcome};
+use tollgate_shard::{BucketResult, Outcome};
 
 use crate::denial_cache::DenialCache;
 use crate::leaders::limit_result::LimitResult;
@@ -61,7 +61,7 @@ impl DegradedMode {
     /// Decides a request according to the limit's `on_unavailable`.
     pub fn decide(&self, matched: Matched, tenant: Option<TenantId>) -> Result<LimitResult, AcquireError> {
         if let Some(status) = matched.limit.ban().or_else(|| matched.limit.too_much_for_now(matched.cost)) {
-            let response = Answer::decided(Outcome::Denied(status), ShardTime::MIN);
+            let response = BucketResult::decided(Outcome::Denied(status), ShardTime::MIN);
             return Ok(LimitResult::new(matched, response));
         }
 
@@ -97,7 +97,7 @@ impl DegradedMode {
             }
         };
 
-        Ok(LimitResult::new(matched, Answer { degraded: true, ..Answer::decided(outcome, ShardTime::MIN) }))
+        Ok(LimitResult::new(matched, BucketResult { degraded: true, ..BucketResult::decided(outcome, ShardTime::MIN) }))
     }
 
     /// Returns the number of nodes that admit a share of the bucket.
@@ -109,7 +109,7 @@ impl DegradedMode {
     /// replica, uses the leader's last response.
     fn known_remaining(&self, matched: &Matched) -> Option<u64> {
         let open = self.open.load();
-        let groups = open.values().filter_map(KeptGroup::shard);
+        let groups = open.values().filter_map(OpenGroup::shard);
         let Some(hosted) = find_shard(groups, self.shards.shard(matched.bucket.key)) else {
             return self.denials.known_remaining(matched.bucket, self.shards.environment.clock.mono_ns());
         };

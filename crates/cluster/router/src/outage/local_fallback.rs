@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use parking_lot::Mutex;
 use tollgate_limiter::{Algorithm, BucketId, LeaderOptions, Limits, Planted, Receipt, Settlement, ShardTime, TenantId};
 use tollgate_peers::environment::Clock;
-use tollgate_shard::Answer;
+use tollgate_shard::BucketResult;
 
 use self::accounts::Accounts;
 use self::journal::Record;
@@ -87,7 +87,12 @@ impl LocalFallback {
 
     /// Admits a request if it fits both this node's share and the bucket's remaining units. Returns a receipt for any
     /// units taken.
-    pub fn decide(&self, limits: &Limits, bucket: BucketId, request: LocalRequest) -> (Answer, Option<LocalReceipt>) {
+    pub fn decide(
+        &self,
+        limits: &Limits,
+        bucket: BucketId,
+        request: LocalRequest,
+    ) -> (BucketResult, Option<LocalReceipt>) {
         debug_assert!(request.nodes > 0, "at least one node must share the limit");
         let clocks = self.clock.read();
         let mut accounts = self.accounts.lock();
@@ -95,7 +100,10 @@ impl LocalFallback {
         accounts.set_limits(limits);
         let (outcome, receipt) = accounts.decide(bucket, request, clocks);
         self.publish(accounts);
-        (Answer { degraded: true, ..Answer::decided(outcome, ShardTime::from_nanos(clocks.wall_ns)) }, receipt)
+        (
+            BucketResult { degraded: true, ..BucketResult::decided(outcome, ShardTime::from_nanos(clocks.wall_ns)) },
+            receipt,
+        )
     }
 
     /// Refunds the units just taken for a request that another limit denied.

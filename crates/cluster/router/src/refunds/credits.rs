@@ -5,7 +5,7 @@
 
 use tollgate_limiter::{BucketStatus, Credit, Matched, Planted};
 use tollgate_peers::shard::reply::Overloaded;
-use tollgate_shard::{Answer, Outcome, ShardRequest, ShardResponse};
+use tollgate_shard::{BucketResult, Outcome, ShardRequest, ShardResponse};
 
 use crate::leaders::bucket_client::BucketClient;
 use crate::verdict::AcquireError;
@@ -32,10 +32,10 @@ pub(crate) async fn send(buckets: &BucketClient, matched: &Matched) -> Result<Cr
     let response = buckets.shards.call(credit.key, || ShardRequest::Credit(credit), should_retry).await?;
     match response {
         Some(ShardResponse::Credited { status, has_stale_denials }) => {
-            buckets.denials.forget(matched.bucket);
+            buckets.denials.invalidate(matched.bucket);
             Ok(Credited { status, has_stale_denials })
         }
-        Some(ShardResponse::Acquired(Answer { outcome: Outcome::Overloaded, .. })) => Err(Overloaded.into()),
+        Some(ShardResponse::Acquired(BucketResult { outcome: Outcome::Overloaded, .. })) => Err(Overloaded.into()),
         Some(_) => Err(AcquireError::Overdue),
         None => Err(AcquireError::Unavailable),
     }

@@ -19,12 +19,12 @@ const MAX_BATCH: usize = 64;
 
 /// Permits to release, each with its retry deadline.
 #[derive(Debug, Default)]
-pub struct Unreturned {
+pub struct ReleaseQueue {
     permits: Mutex<VecDeque<(Receipt, Instant)>>,
     added: Notify,
 }
 
-impl Unreturned {
+impl ReleaseQueue {
     /// Queues an unused permit for release.
     pub fn add(&self, receipt: Receipt) {
         self.add_until(receipt, Instant::now() + RETRY_FOR);
@@ -72,15 +72,15 @@ mod tests {
 
     #[test]
     fn permits_wait_for_a_bounded_time_and_in_bounded_numbers() {
-        let unreturned = Unreturned::default();
+        let release_queue = ReleaseQueue::default();
         let now = Instant::now();
         for number in 0..MAX_QUEUED as u128 + 5 {
-            unreturned.add(permit(number));
+            release_queue.add(permit(number));
         }
-        let first: Vec<_> = unreturned.take(now).into_iter().map(|(receipt, _)| receipt.bucket.key).collect();
+        let first: Vec<_> = release_queue.take(now).into_iter().map(|(receipt, _)| receipt.bucket.key).collect();
         assert_eq!(first, (0..MAX_BATCH as u128).map(|number| permit(number).bucket.key).collect::<Vec<_>>());
-        assert_eq!(unreturned.permits().len(), MAX_QUEUED - MAX_BATCH);
-        assert!(unreturned.take(now + 2 * RETRY_FOR).is_empty(), "they are dropped");
-        assert!(unreturned.permits().is_empty());
+        assert_eq!(release_queue.permits().len(), MAX_QUEUED - MAX_BATCH);
+        assert!(release_queue.take(now + 2 * RETRY_FOR).is_empty(), "they are dropped");
+        assert!(release_queue.permits().is_empty());
     }
 }

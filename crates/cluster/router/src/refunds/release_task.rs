@@ -11,32 +11,32 @@ use tokio::time::Instant;
 use tollgate_limiter::Receipt;
 
 use crate::refunds::Refunds;
-use crate::refunds::release_queue::Unreturned;
+use crate::refunds::release_queue::ReleaseQueue;
 
 /// Delay between attempts.
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// The background task that retries permit releases. It stops when dropped.
-pub struct Returning(AbortHandle);
+pub struct ReleaseTask(AbortHandle);
 
-impl Returning {
+impl ReleaseTask {
     pub fn start(refunds: &Arc<Refunds>) -> Self {
-        let (unreturned, refunds) = (Arc::clone(&refunds.unreturned), Arc::downgrade(refunds));
-        Self(tokio::spawn(release_all(unreturned, refunds)).abort_handle())
+        let (release_queue, refunds) = (Arc::clone(&refunds.release_queue), Arc::downgrade(refunds));
+        Self(tokio::spawn(release_all(release_queue, refunds)).abort_handle())
     }
 }
 
-impl Drop for Returning {
+impl Drop for ReleaseTask {
     fn drop(&mut self) {
         self.0.abort();
     }
 }
 
-async fn release_all(unreturned: Arc<Unreturned>, refunds: Weak<Refunds>) {
+async fn release_all(release_queue: Arc<ReleaseQueue>, refunds: Weak<Refunds>) {
     loop {
-        let batch = unreturned.take(Instant::now());
+        let batch = release_queue.take(Instant::now());
         if batch.is_empty() {
-            unreturned.added().await;
+            release_queue.added().await;
             continue;
         }
 
@@ -44,7 +44,7 @@ async fn release_all(unreturned: Arc<Unreturned>, refunds: Weak<Refunds>) {
         let release = async |(receipt, until): (Receipt, Instant)| {
             // Releasing a permit is idempotent.
             if !refunds.release_permit(receipt).await {
-                unreturned.add_until(receipt, until);
+                release_queue.add_until(receipt, until);
             }
         };
 

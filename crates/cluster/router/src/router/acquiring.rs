@@ -9,7 +9,7 @@ use crate::direct::{Decisions, ReserveMemory};
 use crate::refunds::{Refund, Refunds};
 use crate::request::Request;
 use crate::verdict::{AcquireError, Verdict, VerdictView};
-use crate::yielding::TimeSlice;
+use crate::yielding::Yielder;
 
 /// Direct decisions in progress. Dropping it refunds the admissions that still wait for a commit.
 struct Uncommitted<'a, 'b> {
@@ -86,7 +86,7 @@ impl Router {
     /// Decides as many requests as possible on this thread, and waits for the commits that their admissions need. It
     /// yields during a long list.
     pub async fn decide_directly(&self, decisions: &mut Decisions<'_>, reserve_memory: &mut ReserveMemory<'_>) {
-        let (mut yielder, uncommitted) = (TimeSlice::default(), Uncommitted { decisions, refunds: &self.refunds });
+        let (mut yielder, uncommitted) = (Yielder::default(), Uncommitted { decisions, refunds: &self.refunds });
         while self.decide_run(uncommitted.decisions, reserve_memory) {
             yielder.yield_if_due().await;
         }

@@ -45,7 +45,7 @@ impl Router {
         let deadline = Instant::now() + self.shards.peers.timeouts().extend(RESET_DEADLINE, 4);
         loop {
             if let Some(Ok(done)) = self.shards.call(bucket.key, || request(id), Result::<T, E>::is_err).await? {
-                self.denials.forget(bucket);
+                self.denials.invalidate(bucket);
                 self.buckets.slices.revoke(bucket);
                 return Ok(done);
             }

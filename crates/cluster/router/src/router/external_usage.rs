@@ -76,7 +76,7 @@ impl Router {
                 inline: bucket.limit.is_inline().then_some(matched.limit.algorithm),
             };
             let settled = self.settler.settle_part(settlement).await;
-            self.denials.forget(bucket);
+            self.denials.invalidate(bucket);
             match settled {
                 Ok(_) | Err(SettleFailure::Refused(SettleError::AlreadySettled(_) | SettleError::Expired)) => Ok(()),
                 Err(SettleFailure::Refused(_)) => Err(AcquireError::Overdue),

@@ -14,7 +14,7 @@ use crate::leaders::acquire_options::AcquireOptions;
 use crate::leaders::limit_result::{LimitResult, verdict};
 use crate::request::Request;
 use crate::verdict::{AcquireError, Verdict};
-use crate::yielding::{TimeSlice, join_in_turns};
+use crate::yielding::{Yielder, join_all_yielding};
 
 type AcquireResult = Result<Verdict, AcquireError>;
 
@@ -32,13 +32,13 @@ impl Router {
         Box::pin(async move {
             let started = Instant::now();
             let mut runs = Vec::new();
-            let is_immediate = |deferred: &Deferred<'_>| deferred.request.patience.is_zero();
+            let is_immediate = |deferred: &Deferred<'_>| deferred.request.max_wait.is_zero();
             for run in requests.chunk_by(|last, next| is_immediate(last) && is_immediate(next)) {
                 runs.push(async move {
                     if let [only] = run { vec![self.route(only).await] } else { self.forward_in_order(run).await }
                 });
             }
-            let mut verdicts: Vec<_> = join_in_turns(runs).await.into_iter().flatten().collect();
+            let mut verdicts: Vec<_> = join_all_yielding(runs).await.into_iter().flatten().collect();
             self.refresh_permits(requests, verdicts.iter_mut().collect(), started).await;
             verdicts
         })
@@ -55,10 +55,10 @@ impl Router {
     /// Decides requests that do not queue.
     async fn forward_in_order(&self, requests: &[Deferred<'_>]) -> Vec<AcquireResult> {
         let (mut decided, mut attempts) = (Vec::with_capacity(requests.len()), Vec::with_capacity(requests.len()));
-        let (mut yielder, mut has_lease) = (TimeSlice::default(), self.shards.await_lease().await);
+        let (mut yielder, mut has_lease) = (Yielder::default(), self.shards.await_lease().await);
         let (mut sent, mut buckets) = (0, 0);
         for deferred in requests {
-            yielder.take_turn().await;
+            yielder.before_request().await;
             decided.push(match self.plan(deferred.request, Some(deferred), None, has_lease) {
                 Ok(Plan::Send(matched, options)) => {
                     buckets += matched.len();
@@ -100,7 +100,7 @@ impl Router {
         deferred: Option<&Deferred<'_>>,
         foreign: Option<&Region>,
     ) -> AcquireResult {
-        let mut decided = if request.patience.is_zero() {
+        let mut decided = if request.max_wait.is_zero() {
             self.decide_at_leaders(request, deferred, foreign).await
         } else {
             Box::pin(self.forward_queued(request, deferred, foreign)).await
@@ -117,7 +117,7 @@ impl Router {
         foreign: Option<&Region>,
     ) -> AcquireResult {
         let attempt = |max_wait| async move {
-            self.decide_at_leaders(&Request { patience: max_wait, ..*request }, deferred, foreign).await
+            self.decide_at_leaders(&Request { max_wait, ..*request }, deferred, foreign).await
         };
         let mut stopping = self.stopping.subscribe();
         tokio::select! {
@@ -142,20 +142,20 @@ impl Router {
         // A request with a longer maximum wait tries again, because each commit then restarts its timeout.
         let overdue = deferred.and_then(|deferred| deferred.overdue);
         let is_overdue = overdue.is_some_and(|shards| shards.clone().next().is_some())
-            && request.patience <= self.shards.peers.timeouts().commit_timeout();
+            && request.max_wait <= self.shards.peers.timeouts().commit_timeout();
         let results = if matched.len() == 1 && !is_overdue {
             // A shadow limit never makes a request wait.
             let only = matched.remove(0);
-            let max_wait = Some(request.patience).filter(|_| !only.limit.shadow);
+            let max_wait = Some(request.max_wait).filter(|_| !only.limit.shadow);
             let hold_wait = max_wait.map_or(Duration::ZERO, |max_wait| self.buckets.hold_wait(max_wait));
             let options = AcquireOptions { max_wait: max_wait.unwrap_or_default(), hold_wait, ..options };
             return Ok(self.verdict(request, &[self.buckets.acquire_one(only, options).await?], false));
-        } else if request.patience.is_zero() || is_overdue {
+        } else if request.max_wait.is_zero() || is_overdue {
             let mut attempt = self.attempt(matched, options, deferred);
             Box::pin(self.coordinator.decide_in_order(std::slice::from_mut(&mut attempt))).await;
             attempt.into_results()?
         } else {
-            Box::pin(self.coordinator.decide_queued(&matched, options, Instant::now() + request.patience)).await?
+            Box::pin(self.coordinator.decide_queued(&matched, options, Instant::now() + request.max_wait)).await?
         };
         Ok(self.verdict(request, &results, false))
     }

@@ -34,7 +34,7 @@ impl Router {
         verdicts: Vec<&mut Result<Verdict, AcquireError>>,
         started: Instant,
     ) {
-        let may_queue = requests.len() > 1 && requests.iter().any(|deferred| !deferred.request.patience.is_zero());
+        let may_queue = requests.len() > 1 && requests.iter().any(|deferred| !deferred.request.max_wait.is_zero());
         let has_queued = may_queue && started.elapsed() >= MAX_FRESH_AGE;
         let mut refreshes = Vec::new();
         for (deferred, verdict) in requests.iter().zip(verdicts).filter(|_| !Planted::PermitAgesInList.is_made()) {
@@ -59,7 +59,7 @@ impl Router {
         self.refund_verdict(verdict).await;
 
         let started = Instant::now();
-        *decided = self.decide(&Request { patience: Duration::ZERO, ..*request }, foreign).await;
+        *decided = self.decide(&Request { max_wait: Duration::ZERO, ..*request }, foreign).await;
         if let Ok(verdict) = &decided
             && verdict.permit_ttl().is_some_and(|ttl| started.elapsed() >= ttl)
         {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::task::{AbortHandle, JoinSet};
 use tollgate_limiter::{Matched, Receipt, Settlement, SettlementId};
 use tollgate_peers::span::{duration, nanos};
-use tollgate_shard::{Answer, Outcome, SettleFailure};
+use tollgate_shard::{BucketResult, Outcome, SettleFailure};
 
 use crate::leaders::acquire_options::AcquireOptions;
 use crate::leaders::bucket_client::BucketClient;
@@ -27,9 +27,9 @@ const REFUND_WINDOW_NS: i64 = 10_000_000_000;
 const SETTLE_ATTEMPTS: u32 = 5;
 
 /// The background task that maintains the slices. It stops when dropped.
-pub struct Prefetching(AbortHandle);
+pub struct PrefetchTask(AbortHandle);
 
-impl Prefetching {
+impl PrefetchTask {
     pub(crate) fn start(buckets: Arc<BucketClient>, refunds: Arc<Refunds>) -> Self {
         Self(tokio::spawn(Prefetcher { buckets, refunds }.run()).abort_handle())
     }
@@ -42,7 +42,7 @@ impl Prefetching {
     }
 }
 
-impl Drop for Prefetching {
+impl Drop for PrefetchTask {
     fn drop(&mut self) {
         self.0.abort();
     }
@@ -104,7 +104,7 @@ impl Prefetcher {
     }
 
     /// Makes one attempt at the leader. A slice never comes from the local fallback.
-    async fn call_leader(&self, request: &SliceRequest, version: u64) -> Option<Answer> {
+    async fn call_leader(&self, request: &SliceRequest, version: u64) -> Option<BucketResult> {
         let (SliceRequest { matched, tenant, usable_ns, .. }, shards) = (request, &self.buckets.shards);
         if !self.buckets.charges.charge_before_use(matched).await {
             return None;

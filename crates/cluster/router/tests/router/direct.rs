@@ -6,17 +6,17 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use tollgate_limiter::{Algorithm, Costs, Limit, Limits, Unit};
-use tollgate_peers::peers::outbox::Outbox;
-use tollgate_peers::peers::wire::{RemoteAnswer, RemoteAsk};
+use tollgate_peers::messaging::outbox::Outbox;
+use tollgate_peers::messaging::wire::{ForwardedRequest, ForwardedResponse};
 use tollgate_router::direct::Decisions;
 use tollgate_router::leaders::acquire_options::AcquireOptions;
 use tollgate_router::leaders::remote_caller::RemoteCaller;
 use tollgate_router::request::{InlineLimit, Request, ReserveOptions};
 use tollgate_router::reservation::Reservation;
 use tollgate_router::verdict::AcquireError;
-use tollgate_shard::{Answer, Outcome, ShardRequest, ShardResponse};
+use tollgate_shard::{BucketResult, Outcome, ShardRequest, ShardResponse};
 
-use crate::harness::{Fixture, SECOND, limit, pause, quota, request, token_bucket, user};
+use crate::harness::{Fixture, SECOND, limit, quota, request, sleep_ms, token_bucket, user};
 
 /// A limit whose whole burst lies within the horizon, so that it needs no further commits.
 fn fast(name: &str, burst: u64) -> Limit {
@@ -28,7 +28,7 @@ async fn warm(limits: Vec<Limit>) -> Fixture {
     for number in 0..32 {
         fixture.acquire(&format!("warm{number}"), 1).await;
     }
-    pause(1).await;
+    sleep_ms(1).await;
     fixture
 }
 
@@ -44,11 +44,11 @@ async fn directly(fixture: &Fixture, requests: &[Request<'_>]) -> Vec<Option<boo
 }
 
 /// Returns the immediate responses to a frame of another node.
-fn forward(fixture: &Fixture, asks: Vec<RemoteAsk>) -> Vec<RemoteAnswer> {
+fn forward(fixture: &Fixture, asks: Vec<ForwardedRequest>) -> Vec<ForwardedResponse> {
     let caller = RemoteCaller { node: 2, incarnation: 1, outbox: Arc::new(Outbox::new(1)) };
     caller.outbox.serve(Box::new(|| ()));
     caller.serve(asks, &fixture.node.router().charges().shards.inboxes);
-    caller.outbox.take(usize::MAX).unwrap_or_default().answers
+    caller.outbox.take(usize::MAX).unwrap_or_default().responses
 }
 
 async fn remaining(fixture: &Fixture, name: &str) -> Vec<u64> {
@@ -86,7 +86,7 @@ async fn a_long_list_is_decided_in_all_shards_even_after_a_run_of_deferred_reque
 async fn no_request_overtakes_a_deferred_one_at_its_bucket() {
     let fixture = warm(vec![fast("a", 5)]).await;
     let [ann, bob, eve] = ["ann", "bob", "eve"].map(user);
-    let queued = Request { patience: Duration::from_secs(1), ..request(&ann, 3) };
+    let queued = Request { max_wait: Duration::from_secs(1), ..request(&ann, 3) };
     let decided = directly(&fixture, &[queued, queued, request(&ann, 1), request(&bob, 1)]).await;
     assert_eq!(decided, [Some(true), None, None, Some(true)]);
 
@@ -108,7 +108,7 @@ async fn without_memory_a_longer_list_decides_fewer_limits_directly() {
 async fn a_long_list_with_many_limits_is_decided_directly_while_its_memory_lasts() {
     let fixture = warm((0..64).map(|number| fast(&format!("l{number}"), 5)).collect()).await;
     let (limits, ann) = (fixture.node.limits(), user("ann"));
-    let requests = vec![Request { patience: Duration::from_secs(1), ..request(&ann, 1) }; 200];
+    let requests = vec![Request { max_wait: Duration::from_secs(1), ..request(&ann, 1) }; 200];
     let (mut decisions, mut left) = (Decisions::new(&limits, &requests), 160 * 63_usize);
     let mut reserve = |buckets| left.checked_sub(buckets).map(|rest| left = rest).is_some();
     fixture.node.router().decide_directly(&mut decisions, &mut reserve).await;
@@ -137,7 +137,7 @@ async fn a_group_of_warm_and_new_buckets_counts_down_in_order() {
 async fn a_group_overtakes_neither_a_deferred_request_nor_a_queue() {
     let (fixture, ann) = (warm(vec![fast("a", 500)]).await, user("ann"));
     assert!(fixture.acquire("ann", 400).await.allowed);
-    let queued = Request { patience: Duration::from_secs(1), ..request(&ann, 400) };
+    let queued = Request { max_wait: Duration::from_secs(1), ..request(&ann, 400) };
     let group = [request(&ann, 1); 40];
     assert_eq!(directly(&fixture, &[&[queued; 128][..], &group].concat()).await, [None; 168]);
 
@@ -238,7 +238,7 @@ async fn an_own_refund_is_left_to_the_settlement_while_another_node_caches_a_den
     let (limits, shards) = (fixture.node.limits(), &fixture.node.router().charges().shards);
     let matched = request(&ann, 1).matching(&limits).remove(0);
     let acquire = AcquireOptions::new(limits.version()).acquire(&matched, 0, 0, None);
-    let forwarded = RemoteAsk { number: 0, shard: shards.shard(matched.bucket.key), request: acquire };
+    let forwarded = ForwardedRequest { number: 0, shard: shards.shard(matched.bucket.key), request: acquire };
     assert_eq!(forward(&fixture, vec![forwarded]).len(), 1);
 
     fixture.node.router().refund_own(&mut reservation, Costs::of_requests(0));
@@ -271,7 +271,7 @@ async fn an_own_refund_is_left_to_the_settlement_while_a_request_waits_for_it() 
     let fixture = warm(vec![limit("a", token_bucket(1, SECOND, 9))]).await;
     let (mut reservation, nothing) = (reserve(&fixture, "ann", 9).await, Costs::of_requests(0));
     let settle = async {
-        pause(5).await;
+        sleep_ms(5).await;
         fixture.node.router().refund_own(&mut reservation, nothing);
         assert_eq!(reservation.parts.len(), 1);
         fixture.node.router().settle_own(&reservation, nothing).await
@@ -318,7 +318,7 @@ async fn an_unreachable_caller_is_not_charged() {
     let (limits, shards) = (fixture.node.limits(), &fixture.node.router().charges().shards);
     let matched = request(&ann, 1).matching(&limits).remove(0);
     let acquire = AcquireOptions::new(limits.version()).acquire(&matched, 0, 0, None);
-    let asks = vec![RemoteAsk { number: 0, shard: shards.shard(matched.bucket.key), request: acquire }];
+    let asks = vec![ForwardedRequest { number: 0, shard: shards.shard(matched.bucket.key), request: acquire }];
     RemoteCaller { node: 2, incarnation: 1, outbox: Arc::new(Outbox::new(1)) }.serve(asks, &shards.inboxes);
     assert_eq!(remaining(&fixture, "ann").await, [5]);
 }
@@ -331,7 +331,7 @@ async fn a_long_frame_for_several_shards_keeps_the_order_at_each_bucket() {
     let ask = |number: u64| {
         let matched = request(&user(&(number % USERS).to_string()), 1).matching(&limits).remove(0);
         let request = AcquireOptions::new(limits.version()).acquire(&matched, 0, 0, None);
-        RemoteAsk { number, shard: shards.shard(matched.bucket.key), request }
+        ForwardedRequest { number, shard: shards.shard(matched.bucket.key), request }
     };
     let mut answers = forward(&fixture, (0..100 * USERS).map(ask).collect());
     answers.sort_by_key(|answer| answer.number);
@@ -347,11 +347,11 @@ async fn a_refund_in_a_frame_serves_only_the_requests_after_it() {
     let matched = request(&ann, 2).matching(&limits).remove(0);
     let acquire = AcquireOptions::new(limits.version()).acquire(&matched, 0, 0, None);
     let (receipt, shard) = (fixture.acquire("ann", 2).await.parts[0].receipt, shards.shard(matched.bucket.key));
-    let requests = [acquire.clone(), ShardRequest::GiveBack(receipt), acquire];
-    let left = |answer: RemoteAnswer| match answer.response {
-        ShardResponse::Acquired(Answer { outcome: Outcome::Admitted(status, _), .. }) => Some(status.remaining),
+    let requests = [acquire.clone(), ShardRequest::Refund(receipt), acquire];
+    let left = |answer: ForwardedResponse| match answer.response {
+        ShardResponse::Acquired(BucketResult { outcome: Outcome::Admitted(status, _), .. }) => Some(status.remaining),
         _ => None,
     };
-    let answers = forward(&fixture, requests.map(|request| RemoteAsk { number: 0, shard, request }).into());
+    let answers = forward(&fixture, requests.map(|request| ForwardedRequest { number: 0, shard, request }).into());
     assert_eq!(answers.into_iter().map(left).collect::<Vec<_>>(), [Some(1); 2]);
 }

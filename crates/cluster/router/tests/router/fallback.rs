@@ -7,7 +7,7 @@ use tollgate_router::outage::local_fallback::journal::Journal;
 use tollgate_router::outage::local_fallback::{LocalFallback, LocalRequest};
 use tollgate_storage::{GroupId, Storage};
 
-use crate::harness::{SECOND, StickyStorage, TestClock, limit, token_bucket};
+use crate::harness::{FaultyStorage, SECOND, TestClock, limit, token_bucket};
 
 /// One of two nodes that share a burst of 100, which refills at one unit per second.
 struct Process {
@@ -17,7 +17,7 @@ struct Process {
 }
 
 impl Process {
-    async fn start(storage: &StickyStorage, clock: &Arc<TestClock>) -> Self {
+    async fn start(storage: &FaultyStorage, clock: &Arc<TestClock>) -> Self {
         let mut limits = Limits::default();
         limits.put(limit("a", token_bucket(1, SECOND, 100)));
         let options =
@@ -53,7 +53,7 @@ impl Process {
 #[tokio::test(start_paused = true)]
 async fn the_wall_clock_measures_downtime_only_after_a_reboot() {
     for (reboots, step_s, owed) in [(false, 20, 35), (true, 20, 15), (true, -20, 40)] {
-        let (storage, clock) = (StickyStorage::new(), TestClock::new());
+        let (storage, clock) = (FaultyStorage::new(), TestClock::new());
         let before = Process::start(&storage, &clock).await;
         assert!(before.admits(1, 40, None) && before.admits(2, 40, None) && before.local.has_changes());
         assert_eq!(before.pay(2), Some(40));
@@ -72,7 +72,7 @@ async fn the_wall_clock_measures_downtime_only_after_a_reboot() {
 
 #[tokio::test(start_paused = true)]
 async fn the_journal_is_compacted_only_after_it_has_grown_even_across_restarts() {
-    let (storage, clock) = (StickyStorage::new(), TestClock::new());
+    let (storage, clock) = (FaultyStorage::new(), TestClock::new());
     for (buckets, log) in [(2_000, 0..=1_999), (2_096, 0..=4_095), (1, 4_096..=6_191), (1, 4_096..=6_192)] {
         let process = Process::start(&storage, &clock).await;
         assert!((1..=buckets).all(|bucket| process.admits(bucket, 1, None)));
@@ -83,7 +83,7 @@ async fn the_journal_is_compacted_only_after_it_has_grown_even_across_restarts()
 
 #[tokio::test(start_paused = true)]
 async fn a_tenant_owes_at_most_seven_eighths_of_the_accounts() {
-    let process = Process::start(&StickyStorage::new(), &TestClock::new()).await;
+    let process = Process::start(&FaultyStorage::new(), &TestClock::new()).await;
     let tenant = Some(TenantId::of("ann"));
     let fill = |first: u128| (first..first + 70_000).take_while(|bucket| process.admits(*bucket, 1, tenant)).count();
     assert_eq!(fill(1), 57_344);
@@ -94,7 +94,7 @@ async fn a_tenant_owes_at_most_seven_eighths_of_the_accounts() {
 
 #[tokio::test(start_paused = true)]
 async fn a_share_follows_a_limit_change() {
-    let mut process = Process::start(&StickyStorage::new(), &TestClock::new()).await;
+    let mut process = Process::start(&FaultyStorage::new(), &TestClock::new()).await;
     assert!(process.admits(1, 50, None));
     process.limits.put(limit("a", token_bucket(1, SECOND, 10)));
     assert_eq!([6, 5].map(|cost| process.admits(2, cost, None)), [false, true]);

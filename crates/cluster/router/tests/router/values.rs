@@ -10,11 +10,11 @@ use tollgate_limiter::{BucketId, BucketStatus, Key, Limit, LimitId, Limits, Patt
 use tollgate_peers::shard::inbox::Inbox;
 use tollgate_router::denial_cache::{DenialCache, RoundTrip};
 use tollgate_router::leaders::pending_response::{Destination, PendingResponse};
-use tollgate_router::refunds::release_queue::Unreturned;
+use tollgate_router::refunds::release_queue::ReleaseQueue;
 use tollgate_router::request::{InlineLimit, KeyedBucket, Request};
 use tollgate_router::token;
 use tollgate_router::verdict::{LimitVerdict, Verdict};
-use tollgate_shard::{Answer, Outcome, ShardCall, ShardRequest};
+use tollgate_shard::{BucketResult, Outcome, ShardCall, ShardRequest};
 
 use crate::harness::{SECOND, leaky_bucket, limit, request, token_bucket};
 
@@ -102,10 +102,10 @@ fn the_most_restrictive_limit_is_enforced_then_denying_then_slowest_then_empties
 #[test]
 fn the_denial_cache_uses_all_its_slots_and_ages_their_status() {
     let (cache, bucket) = (DenialCache::default(), |bits| BucketId::new(LimitId(1), Key::from_bits(bits)));
-    let round_trip = RoundTrip { asked_mono_ns: 0, heard_mono_ns: 0 };
-    (0..16_384).for_each(|bits| cache.remember(cache.epoch(), bucket(bits), 1, STATUS, round_trip));
+    let round_trip = RoundTrip { sent_mono_ns: 0, received_mono_ns: 0 };
+    (0..16_384).for_each(|bits| cache.insert(cache.epoch(), bucket(bits), 1, STATUS, round_trip));
     let aged = BucketStatus { retry_after_ns: 70, reset_after_ns: 870, ..STATUS };
-    assert!((0..16_384).all(|bits| cache.recall(bucket(bits), 1, 30) == Some(aged)));
+    assert!((0..16_384).all(|bits| cache.get(bucket(bits), 1, 30) == Some(aged)));
 }
 
 #[test]
@@ -120,9 +120,9 @@ fn a_token_has_at_most_256_kib() {
 
 #[test]
 fn a_permit_release_is_abandoned_at_its_deadline() {
-    let (unreturned, until) = (Unreturned::default(), Instant::now() + Duration::from_secs(1));
-    unreturned.add_until(Receipt::of_nothing(Key::from_bits(1)), until);
-    assert_eq!(unreturned.take(until), []);
+    let (release_queue, until) = (ReleaseQueue::default(), Instant::now() + Duration::from_secs(1));
+    release_queue.add_until(Receipt::of_nothing(Key::from_bits(1)), until);
+    assert_eq!(release_queue.take(until), []);
 }
 
 #[test]
@@ -131,7 +131,9 @@ fn an_unread_admission_is_refunded() {
         (Inbox::default(), oneshot::channel(), Receipt::of_nothing(Key::from_bits(1)));
     receipt.units = 1;
     inbox.serve(Some(Box::new(|| ())));
-    sender.send(Answer::decided(Outcome::Admitted(STATUS, Some(receipt)), ShardTime::MIN).into()).expect("a receiver");
-    drop(PendingResponse::<Answer>::new(receiver, Destination::Local(&inbox), None));
-    assert!(matches!(inbox.drain()[..], [ShardCall { request: ShardRequest::GiveBack(_), .. }]));
+    sender
+        .send(BucketResult::decided(Outcome::Admitted(STATUS, Some(receipt)), ShardTime::MIN).into())
+        .expect("a receiver");
+    drop(PendingResponse::<BucketResult>::new(receiver, Destination::Local(&inbox), None));
+    assert!(matches!(inbox.drain()[..], [ShardCall { request: ShardRequest::Refund(_), .. }]));
 }

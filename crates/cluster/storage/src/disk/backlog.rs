@@ -61,7 +61,7 @@ impl Backlog {
     }
 
     /// Resolves when the queue has capacity.
-    pub(super) fn room(&self) -> Completion {
+    pub(super) fn wait_for_capacity(&self) -> Completion {
         let mut state = self.0.lock();
         if state.has_room() {
             return Completion::ready(Ok(()));
@@ -95,9 +95,9 @@ mod tests {
         for _ in 0..ROOM {
             backlog.add(1).expect("there is room");
         }
-        assert!(is_told(&mut backlog.room()), "the last of them may still write");
+        assert!(is_told(&mut backlog.wait_for_capacity()), "the last of them may still write");
         backlog.add(1).expect("it may wait");
-        let mut room = backlog.room();
+        let mut room = backlog.wait_for_capacity();
         assert!(!is_told(&mut room));
         backlog.remove(1);
         assert!(is_told(&mut room));
@@ -107,11 +107,11 @@ mod tests {
     fn bytes_take_room_too_and_more_than_may_wait_is_refused() {
         let backlog = Backlog::default();
         backlog.add(ROOM_BYTES + 1).expect("it may wait");
-        assert!(!is_told(&mut backlog.room()));
+        assert!(!is_told(&mut backlog.wait_for_capacity()));
         let too_much = backlog.add(LIMIT_BYTES - ROOM_BYTES);
         assert_eq!(too_much, Err(StorageError::Overloaded { waiting_bytes: ROOM_BYTES + 1 }));
         backlog.remove(ROOM_BYTES + 1);
-        assert!(is_told(&mut backlog.room()));
+        assert!(is_told(&mut backlog.wait_for_capacity()));
         (0..LIMIT).for_each(|_| backlog.add(0).expect("so many may wait"));
         assert_eq!(backlog.add(0), Err(StorageError::Overloaded { waiting_bytes: 0 }));
     }
@@ -120,9 +120,9 @@ mod tests {
     fn nobody_waits_for_a_thread_that_has_ended() {
         let backlog = Backlog::default();
         (0..LIMIT).for_each(|_| backlog.add(0).expect("so many may wait"));
-        let mut room = backlog.room();
+        let mut room = backlog.wait_for_capacity();
         assert!(!is_told(&mut room));
         backlog.end();
-        assert!(is_told(&mut room) && is_told(&mut backlog.room()));
+        assert!(is_told(&mut room) && is_told(&mut backlog.wait_for_capacity()));
     }
 }

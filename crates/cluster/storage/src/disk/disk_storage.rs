@@ -20,7 +20,7 @@ use super::log_writer::{self, LogRequest, LogWriter};
 use super::shared::{Part, Shared};
 use super::snapshot_thread::{self, OpenedSnapshots, SnapshotRequest, SnapshotThread};
 use super::worker::Worker;
-use super::{DiskOptions, Notice, OpenError, directory_watch};
+use super::{DiskOptions, OpenError, OpenWarning, directory_watch};
 use crate::log_view::{GroupView, LogView};
 use crate::{
     Completion, GroupId, LogBatch, MetadataKey, RecordStorage, RecordStorages, Snapshot, SnapshotEncoder, Storage,
@@ -68,7 +68,7 @@ impl DiskStorage {
     ///
     /// # Errors
     /// See [`OpenError`]. Damage to acknowledged data is an error and is never skipped.
-    pub fn open(path: &Path, options: &DiskOptions) -> Result<(Self, Vec<Notice>), OpenError> {
+    pub fn open(path: &Path, options: &DiskOptions) -> Result<(Self, Vec<OpenWarning>), OpenError> {
         Self::open_guarded(path, DataDirectory::open, options)
     }
 
@@ -76,7 +76,7 @@ impl DiskStorage {
     ///
     /// # Errors
     /// Fails like [`DiskStorage::open`].
-    pub fn open_to_replace(path: &Path, options: &DiskOptions) -> Result<(Self, Vec<Notice>), OpenError> {
+    pub fn open_to_replace(path: &Path, options: &DiskOptions) -> Result<(Self, Vec<OpenWarning>), OpenError> {
         Self::open_guarded(path, DataDirectory::open_to_replace, options)
     }
 
@@ -84,7 +84,7 @@ impl DiskStorage {
         path: &Path,
         open: fn(&Path) -> Result<DataDirectory, OpenError>,
         options: &DiskOptions,
-    ) -> Result<(Self, Vec<Notice>), OpenError> {
+    ) -> Result<(Self, Vec<OpenWarning>), OpenError> {
         // An open that fails drops its engines, which then panic if they cannot sync.
         let opened = guarded(|| Self::open_engines(path, open(path)?, options));
         opened.unwrap_or_else(|panic| Err(OpenError::from_io(path, io::Error::other(panic))))
@@ -94,13 +94,13 @@ impl DiskStorage {
         path: &Path,
         directory: DataDirectory,
         options: &DiskOptions,
-    ) -> Result<(Self, Vec<Notice>), OpenError> {
+    ) -> Result<(Self, Vec<OpenWarning>), OpenError> {
         let (engine, recovered) = LogEngine::open(&directory, options)?;
         let opened = snapshot_thread::open(&directory, options)?;
         let mut warnings = recovered.warnings.clone();
         warnings.extend(opened.warning.clone());
         warnings.extend(lost_snapshots(&recovered, &opened.generations));
-        let snapshot_lost = warnings.iter().any(|warning| matches!(warning, Notice::SnapshotLost { .. }));
+        let snapshot_lost = warnings.iter().any(|warning| matches!(warning, OpenWarning::SnapshotLost { .. }));
         let parts = Parts { directory, engine, recovered, opened, options: options.clone(), snapshot_lost };
         let storage = parts.start().map_err(|error| OpenError::from_io(path, error))?;
         Ok((storage, warnings))
@@ -114,10 +114,10 @@ impl DiskStorage {
 }
 
 /// Returns a warning for each group whose snapshot is missing or older than the generation in its log.
-fn lost_snapshots(log: &RecoveredLog, generations: &BTreeMap<GroupId, u64>) -> Vec<Notice> {
+fn lost_snapshots(log: &RecoveredLog, generations: &BTreeMap<GroupId, u64>) -> Vec<OpenWarning> {
     let groups = log.groups.iter();
     let lost = groups.filter(|(group, stored)| stored.snapshot_generation > generations.get(group).copied());
-    lost.map(|(group, _)| Notice::SnapshotLost { group: *group }).collect()
+    lost.map(|(group, _)| OpenWarning::SnapshotLost { group: *group }).collect()
 }
 
 /// An opened storage whose threads have not started yet.
@@ -243,8 +243,8 @@ impl Storage for DiskStorage {
         self.log.sync()
     }
 
-    fn room(&self) -> Completion {
-        self.log.backlog.room()
+    fn wait_for_capacity(&self) -> Completion {
+        self.log.backlog.wait_for_capacity()
     }
 
     fn entries(&self, group: GroupId, range: Range<u64>) -> Completion<Vec<(u64, Vec<u8>)>> {

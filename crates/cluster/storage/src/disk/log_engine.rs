@@ -19,7 +19,7 @@ use super::log_encoding::{self, StoredEntry, StoredGroup};
 use super::log_files::LogFiles;
 use super::log_record::{RECORD_NUMBER_GROUP, RECORD_NUMBER_KEY};
 use super::sync_mark::SyncMark;
-use super::{DiskOptions, Notice, OpenError, durable, log_scan};
+use super::{DiskOptions, OpenError, OpenWarning, durable, log_scan};
 use crate::log_bounds::LogBounds;
 use crate::{GroupId, LogBatch};
 
@@ -36,7 +36,7 @@ pub(super) struct RecoveredLog {
     pub(super) groups: BTreeMap<GroupId, StoredGroup>,
     /// The number that the next record gets.
     pub(super) next_record: u64,
-    pub(super) warnings: Vec<Notice>,
+    pub(super) warnings: Vec<OpenWarning>,
 }
 
 /// An error from writing the log.
@@ -157,7 +157,7 @@ fn wait_for_lock(directory: &Path) {
     drop(lock.unlock());
 }
 
-fn recover(engine: &Engine<LogFiles>, directory: &Path, warnings: Vec<Notice>) -> Result<RecoveredLog, OpenError> {
+fn recover(engine: &Engine<LogFiles>, directory: &Path, warnings: Vec<OpenWarning>) -> Result<RecoveredLog, OpenError> {
     let damaged =
         |reason: &str| OpenError::DamagedLog { file: directory.to_owned(), offset: 0, reason: reason.to_owned() };
     let mut recovered = RecoveredLog { warnings, ..RecoveredLog::default() };

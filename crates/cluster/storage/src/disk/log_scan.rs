@@ -14,7 +14,7 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use super::log_record::{self, FILE_HEADER_BYTES, FileHeader};
-use super::{Notice, OpenError, durable};
+use super::{OpenError, OpenWarning, durable};
 
 /// One of raft-engine's two series of files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,7 +64,7 @@ enum Rest {
 #[derive(Debug, Default)]
 pub(super) struct VerifiedLog {
     /// Reports of the unfinished writes that were truncated.
-    pub(super) warnings: Vec<Notice>,
+    pub(super) warnings: Vec<OpenWarning>,
     /// Reclaimed files that raft-engine ignores but never deletes.
     pub(super) obsolete: Vec<PathBuf>,
 }
@@ -107,7 +107,7 @@ fn first_needed(files: &[LogFile]) -> usize {
     gap.map_or(0, |place| place + 1)
 }
 
-fn verify_queue(files: &[LogFile], queue: Queue, synced: u64) -> Result<Option<Notice>, OpenError> {
+fn verify_queue(files: &[LogFile], queue: Queue, synced: u64) -> Result<Option<OpenWarning>, OpenError> {
     let Some((newest, older)) = files.split_last() else {
         return Ok(None);
     };
@@ -137,7 +137,7 @@ fn verify_newest(
     queue: Queue,
     last_record: Option<u64>,
     synced: u64,
-) -> Result<Option<Notice>, OpenError> {
+) -> Result<Option<OpenWarning>, OpenError> {
     let content = file.read()?;
     let scanned = scan(&content, file, queue, last_record)?;
     if let Rest::Damaged(reason) = scanned.rest {
@@ -269,9 +269,9 @@ impl LogFile {
         OpenError::DamagedLog { file: self.path.clone(), offset: offset as u64, reason: reason.to_owned() }
     }
 
-    fn unfinished(&self, offset: usize, file_length: usize) -> Notice {
+    fn unfinished(&self, offset: usize, file_length: usize) -> OpenWarning {
         let bytes = (file_length - offset) as u64;
-        Notice::UnfinishedWrite { file: self.path.clone(), offset: offset as u64, bytes }
+        OpenWarning::UnfinishedWrite { file: self.path.clone(), offset: offset as u64, bytes }
     }
 }
 

@@ -38,6 +38,6 @@ mod worker;
 pub use data_directory::FORMAT_VERSION;
 pub use disk_storage::DiskStorage;
 pub use open_error::OpenError;
-pub use open_warning::Notice;
+pub use open_warning::OpenWarning;
 pub use options::DiskOptions;
 pub use replacement::Replacement;

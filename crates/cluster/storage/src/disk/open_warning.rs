@@ -8,7 +8,7 @@ use crate::GroupId;
 
 /// A problem that did not prevent the storage from opening. `Display` formats it for operators.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
-pub enum Notice {
+pub enum OpenWarning {
     /// The last write was not finished when the process or machine stopped. It was never acknowledged.
     #[error("{}: removed {bytes} bytes at offset {offset}, left by a write that never finished", file.display())]
     UnfinishedWrite {

@@ -17,7 +17,7 @@ use super::pacer::Pacer;
 use super::shared::{Part, Shared};
 use super::snapshot_store::{SnapshotStore, StoreError};
 use super::worker::StopSignal;
-use super::{DiskOptions, Notice, OpenError, durable};
+use super::{DiskOptions, OpenError, OpenWarning, durable};
 use crate::snapshot::Progress;
 use crate::{GroupId, Promise, Snapshot, SnapshotEncoder, StorageError, StorageHealth};
 
@@ -49,7 +49,7 @@ impl SnapshotRequest {
 pub(super) struct OpenedSnapshots {
     pub(super) store: SnapshotStore,
     pub(super) generations: BTreeMap<GroupId, u64>,
-    pub(super) warning: Option<Notice>,
+    pub(super) warning: Option<OpenWarning>,
 }
 
 /// Opens the snapshot store, and moves a damaged one aside. The caller decides whether it can recover from the log or
@@ -62,7 +62,7 @@ pub(super) fn open(directory: &DataDirectory, options: &DiskOptions) -> Result<O
             let moved_to = directory.damaged_state();
             fs::rename(&path, &moved_to).map_err(|error| OpenError::from_io(&path, error))?;
             let (store, generations) = try_open(&path, options).map_err(|error| open_error(&path, error))?;
-            let warning = Some(Notice::SnapshotsMovedAside { moved_to, reason });
+            let warning = Some(OpenWarning::SnapshotsMovedAside { moved_to, reason });
             Ok(OpenedSnapshots { store, generations, warning })
         }
         Err(error) => Err(open_error(&path, error)),

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use tempfile::TempDir;
-use tollgate_storage::{DiskStorage, GroupId, MetadataKey, Notice, OpenError, Storage};
+use tollgate_storage::{DiskStorage, GroupId, MetadataKey, OpenError, OpenWarning, Storage};
 
 use crate::support::{
     all_entries, append_synced, copy_directory, log_files, open, open_quietly, options, temporary_directory,
@@ -44,7 +44,7 @@ fn log_file(data: &Path) -> Vec<u8> {
 }
 
 /// Opens a copy of the data whose log file was replaced.
-fn open_with_log(data: &Path, log: &[u8]) -> (TempDir, Result<(DiskStorage, Vec<Notice>), OpenError>) {
+fn open_with_log(data: &Path, log: &[u8]) -> (TempDir, Result<(DiskStorage, Vec<OpenWarning>), OpenError>) {
     let copy = temporary_directory();
     copy_directory(data, copy.path());
     fs::write(&log_files(copy.path())[0], log).expect("the log can be written");
@@ -92,7 +92,7 @@ fn a_log_that_ends_in_the_middle_of_its_last_record_opens_without_it() {
         let log = [&log[..log.len() - missing], &vec![0; zeros]].concat();
         let (_copy, opened) = open_with_log(data.path(), &log);
         let (storage, warnings) = opened.expect("a torn log opens");
-        assert!(matches!(warnings[..], [Notice::UnfinishedWrite { .. }]), "{missing} bytes: {warnings:?}");
+        assert!(matches!(warnings[..], [OpenWarning::UnfinishedWrite { .. }]), "{missing} bytes: {warnings:?}");
         assert_eq!(all_entries(&storage, GROUP), Ok(expected(LAST - 1)));
         append_synced(&storage, GROUP, LAST, entry(LAST));
     }

@@ -92,7 +92,7 @@ fn who_asks_for_room_before_each_write_is_never_refused_however_long_the_disk_is
     wait_until_full(&storage);
     let mut next = 101;
     let room = loop {
-        let mut room = storage.room();
+        let mut room = storage.wait_for_capacity();
         match block_on_once(&mut room) {
             Some(answer) => answer.expect("the storage is open"),
             None => break room,

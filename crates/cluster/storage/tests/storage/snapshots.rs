@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use tempfile::TempDir;
-use tollgate_storage::{GroupId, Notice, Snapshot, Storage, StorageError};
+use tollgate_storage::{GroupId, OpenWarning, Snapshot, Storage, StorageError};
 
 use crate::support::{
     all_entries, append_synced, block_on, copy_directory, done, open, open_quietly, temporary_directory,
@@ -48,7 +48,7 @@ fn lost_snapshots_are_told_and_new_ones_can_be_saved() {
     for (case, damaged) in cases.iter().enumerate() {
         let (storage, warnings) = open(damaged.path());
         assert!(storage.snapshot_lost(), "case {case}: {warnings:?}");
-        assert!(warnings.contains(&Notice::SnapshotLost { group: GROUP }), "case {case}: {warnings:?}");
+        assert!(warnings.contains(&OpenWarning::SnapshotLost { group: GROUP }), "case {case}: {warnings:?}");
         assert_eq!(all_entries(&storage, GROUP), Ok(vec![(1, b"entry".to_vec())]));
         assert_eq!(done(storage.load_snapshot(GROUP)), None);
         done(storage.save_snapshot(GROUP, snapshot()));
@@ -63,9 +63,9 @@ fn snapshots_that_do_not_open_are_moved_aside_each_to_a_name_of_its_own() {
         fs::write(data.path().join("state/conf"), "damaged, damaged, damaged").expect("the file can be written");
         let (_storage, warnings) = open(data.path());
         let expected = data.path().join(format!("state.damaged-{number}"));
-        let moved = warnings
-            .iter()
-            .any(|warning| matches!(warning, Notice::SnapshotsMovedAside { moved_to, .. } if *moved_to == expected));
+        let moved = warnings.iter().any(
+            |warning| matches!(warning, OpenWarning::SnapshotsMovedAside { moved_to, .. } if *moved_to == expected),
+        );
         assert!(moved && expected.join("db").exists(), "{warnings:?}");
     }
 }

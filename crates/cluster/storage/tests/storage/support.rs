@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use tempfile::TempDir;
-use tollgate_storage::{DiskOptions, DiskStorage, GroupId, LogBatch, Notice, Storage, StorageError};
+use tollgate_storage::{DiskOptions, DiskStorage, GroupId, LogBatch, OpenWarning, Storage, StorageError};
 
 /// Small files, so that few writes fill some.
 pub(crate) fn options() -> DiskOptions {
@@ -22,7 +22,7 @@ pub(crate) fn temporary_directory() -> TempDir {
     tempfile::tempdir().expect("a temporary directory can be made")
 }
 
-pub(crate) fn open(path: &Path) -> (DiskStorage, Vec<Notice>) {
+pub(crate) fn open(path: &Path) -> (DiskStorage, Vec<OpenWarning>) {
     DiskStorage::open(path, &options()).expect("the storage opens")
 }
 

@@ -21,7 +21,7 @@ use crate::claim::TokenClaim;
 use crate::hello::Hello;
 use crate::probe_frames::{encode_probe_response, is_probe};
 use crate::rejection::encode_verdict;
-use crate::{HelloRefusal, Instance, NodeId, Received};
+use crate::{HelloRejection, Instance, NodeId, Received};
 
 /// Backoff after `accept` fails, for example because of too many open files.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -125,7 +125,7 @@ impl Acceptor {
         // connection is now exempt from eviction.
         drop(handshake);
         if let Proof::Token(token) = proof {
-            let instance = joining_instance(&first).ok_or(ConnectionError::RejectedHere(HelloRefusal::NotANode))?;
+            let instance = joining_instance(&first).ok_or(ConnectionError::RejectedHere(HelloRejection::NotANode))?;
             return Ok(HandshakeOutcome::Joiner(ends, token, instance));
         }
         if is_probe(&first) {
@@ -143,14 +143,14 @@ impl Acceptor {
         Ok(HandshakeOutcome::Node(guest, ends))
     }
 
-    async fn admit(&self, first: Bytes, proof: &Proof, address: SocketAddr) -> Result<InboundSession, HelloRefusal> {
+    async fn admit(&self, first: Bytes, proof: &Proof, address: SocketAddr) -> Result<InboundSession, HelloRejection> {
         let hello = Hello::decode(first)?;
         proof.check(&hello, self.peers.known_host(hello.from).as_deref())?;
         let begun = Instant::now();
         loop {
             match self.peers.admit(&hello) {
                 // Usually the node has restarted, and its old connections have not been detected as closed yet.
-                Err(HelloRefusal::CopiedData) if begun.elapsed() < COPY_PATIENCE => sleep(COPY_PAUSE).await,
+                Err(HelloRejection::CopiedData) if begun.elapsed() < COPY_PATIENCE => sleep(COPY_PAUSE).await,
                 admitted => {
                     if let Ok(guest) = &admitted {
                         self.peers.end_rejections(address.ip(), guest.node);

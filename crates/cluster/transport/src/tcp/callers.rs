@@ -12,7 +12,7 @@ use super::stream::{Ends, MAX_HELLO_BYTES};
 use crate::claim::Claim;
 use crate::hello::Hello;
 use crate::rejection::encode_verdict;
-use crate::{ClusterId, HelloRefusal, NodeId};
+use crate::{ClusterId, HelloRejection, NodeId};
 
 /// Timeout for a caller's first frame, and for the introduction that follows a key handshake.
 const TIMEOUT: Duration = Duration::from_millis(500);
@@ -109,7 +109,7 @@ async fn identify(stream: TcpStream, from: IpAddr) -> Option<ForeignCaller> {
     }
 
     // The caller closes the connection once it has read the verdict.
-    ends.write([encode_verdict(Err(HelloRefusal::NoData))]).await.ok()?;
+    ends.write([encode_verdict(Err(HelloRejection::NoData))]).await.ok()?;
     drop(ends.reader.next().await);
     Some(ForeignCaller::Unnamed(from))
 }

@@ -16,7 +16,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
 use super::proof::{Proof, names, without_brackets};
 use super::stream::{ConnectionError, Ends, MAX_HELLO_BYTES};
-use crate::{HelloRefusal, NodeId};
+use crate::{HelloRejection, NodeId};
 
 /// The first byte of every TLS connection: the handshake record type (RFC 8446 §5.1). No non-TLS peer connection starts
 /// with it.
@@ -71,7 +71,7 @@ impl PeerCertificates {
             // The peer does not use TLS, or is still starting.
             ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset => ConnectionError::NoTls,
             _ if matches!(error.get_ref().and_then(|cause| cause.downcast_ref()), Some(Error::InvalidMessage(_))) => {
-                ConnectionError::RejectedByPeer(HelloRefusal::NotANode)
+                ConnectionError::RejectedByPeer(HelloRejection::NotANode)
             }
             _ => error.into(),
         })?;
@@ -79,7 +79,7 @@ impl PeerCertificates {
         if let Some(node) = to
             && !shown.is_some_and(|certificate| names(certificate, host, node))
         {
-            return Err(ConnectionError::RejectedHere(HelloRefusal::OtherCertificate));
+            return Err(ConnectionError::RejectedHere(HelloRejection::OtherCertificate));
         }
         Ok(Ends::tls(TlsStream::from(stream), MAX_HELLO_BYTES))
     }
@@ -88,7 +88,7 @@ impl PeerCertificates {
     pub(super) async fn accept(&self, stream: TcpStream) -> Result<(Ends, Proof), ConnectionError> {
         let stream = TlsAcceptor::from(Arc::clone(&self.accepts)).accept(stream).await?;
         let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first).cloned();
-        let shown = shown.ok_or(ConnectionError::RejectedHere(HelloRefusal::CertificateRequired))?;
+        let shown = shown.ok_or(ConnectionError::RejectedHere(HelloRejection::CertificateRequired))?;
         Ok((Ends::tls(TlsStream::from(stream), MAX_HELLO_BYTES), Proof::Certificate(shown)))
     }
 }

@@ -18,7 +18,7 @@ use super::trust::PeerTrust;
 use crate::address::host_and_port;
 use crate::hello::Hello;
 use crate::rejection::decode_verdict;
-use crate::{HelloRefusal, Instance};
+use crate::{HelloRejection, Instance};
 
 /// Maintains a connection to one peer and sends its queued frames.
 pub(super) struct Connector {
@@ -53,7 +53,7 @@ impl Connector {
                 }
                 Err(error) => {
                     self.failures.add(self.hello.to, &self.address, &error);
-                    if matches!(error, ConnectionError::RejectedByPeer(HelloRefusal::NoData)) {
+                    if matches!(error, ConnectionError::RejectedByPeer(HelloRejection::NoData)) {
                         drop(tokio::time::timeout(self.options.handshake_timeout, self.name_cluster()).await);
                     }
                 }

@@ -5,18 +5,18 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::stream::ConnectionError;
-use crate::{HelloRefusal, NodeId};
+use crate::{HelloRejection, NodeId};
 
 /// The peer's reason for rejecting the last connection attempt, if any. Clones share state.
 #[derive(Clone, Debug, Default)]
-pub(super) struct LastRejection(Arc<Mutex<Option<HelloRefusal>>>);
+pub(super) struct LastRejection(Arc<Mutex<Option<HelloRejection>>>);
 
 impl LastRejection {
-    pub(super) fn get(&self) -> Option<HelloRefusal> {
+    pub(super) fn get(&self) -> Option<HelloRejection> {
         *self.0.lock()
     }
 
-    fn set(&self, rejection: Option<HelloRefusal>) {
+    fn set(&self, rejection: Option<HelloRejection>) {
         *self.0.lock() = rejection;
     }
 }
@@ -81,9 +81,9 @@ mod tests {
             failures.add(NodeId(1), "a:1", &error);
             assert_eq!(last_rejection.get(), expected);
         };
-        check(ConnectionError::RejectedByPeer(HelloRefusal::OtherData), Some(HelloRefusal::OtherData));
+        check(ConnectionError::RejectedByPeer(HelloRejection::OtherData), Some(HelloRejection::OtherData));
         check(ConnectionError::ClosedByPeer, None);
-        check(ConnectionError::RejectedByPeer(HelloRefusal::Forgotten), Some(HelloRefusal::Forgotten));
+        check(ConnectionError::RejectedByPeer(HelloRejection::Forgotten), Some(HelloRejection::Forgotten));
         failures.end();
         assert_eq!(last_rejection.get(), None);
     }

@@ -15,7 +15,7 @@ use super::stream::{ConnectionError, Ends};
 use crate::address::host_and_port;
 use crate::claim::{Claim, TokenClaim};
 use crate::rejection::{VERDICT_BYTES, decode_verdict, encode_verdict};
-use crate::{ClusterId, ClusterKeys, HelloRefusal, Instance, Introduced, Introduction, JoinToken, NodeId};
+use crate::{ClusterId, ClusterKeys, HelloRejection, Instance, Introduction, JoinToken, NodeId, ProbedNode};
 
 const REQUEST: [u8; 8] = *b"tolljoin";
 
@@ -23,15 +23,19 @@ const REQUEST: [u8; 8] = *b"tolljoin";
 pub trait Gatekeeper: Send + Sync + 'static {
     /// Redeems the token numbered `token` for the node with this `instance`. `expires_s` is the token's expiry in Unix
     /// seconds. The same node may retry. Returns `None` if the cluster is temporarily unable to decide.
-    fn admit(&self, token: u128, expires_s: u64, instance: Instance)
-    -> BoxFuture<'_, Option<Result<(), HelloRefusal>>>;
+    fn admit(
+        &self,
+        token: u128,
+        expires_s: u64,
+        instance: Instance,
+    ) -> BoxFuture<'_, Option<Result<(), HelloRejection>>>;
 }
 
 /// The response to a successful join request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Welcome {
     /// The responding node and its cluster.
-    pub introduced: Introduced,
+    pub introduced: ProbedNode,
     /// The keys of the cluster.
     pub keys: ClusterKeys,
 }
@@ -60,7 +64,7 @@ pub async fn join(
         };
         let (verdict, welcome) = answer.split_at(VERDICT_BYTES.min(answer.len()));
         decode_verdict(verdict).map_err(ConnectionError::RejectedByPeer)?;
-        decode_welcome(welcome).ok_or(ConnectionError::RejectedByPeer(HelloRefusal::NotANode))
+        decode_welcome(welcome).ok_or(ConnectionError::RejectedByPeer(HelloRejection::NotANode))
     })
     .await
 }
@@ -95,5 +99,5 @@ pub(super) fn joining_instance(request: &Bytes) -> Option<Instance> {
 fn decode_welcome(mut welcome: &[u8]) -> Option<Welcome> {
     let cluster = ClusterId(welcome.try_get_u128_le().ok()?);
     let node = NodeId(welcome.try_get_u64_le().ok()?);
-    Some(Welcome { introduced: Introduced { cluster, node }, keys: str::from_utf8(welcome).ok()?.parse().ok()? })
+    Some(Welcome { introduced: ProbedNode { cluster, node }, keys: str::from_utf8(welcome).ok()?.parse().ok()? })
 }

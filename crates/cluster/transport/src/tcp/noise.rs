@@ -15,7 +15,7 @@ use super::sealed::{SealedReader, SealedWriter, TAG_BYTES};
 use super::stream::{ConnectionError, Ends, FrameReader, MAX_HELLO_BYTES, ReadEnd, WriteEnd};
 use crate::claim::{CLAIM_BYTES, Claim};
 use crate::rejection::{VERDICT_BYTES, decode_verdict, encode_verdict};
-use crate::{ClusterKeys, HelloRefusal};
+use crate::{ClusterKeys, HelloRejection};
 
 const PATTERN: &str = "Noise_NNpsk0_25519_ChaChaPoly_BLAKE2s";
 
@@ -57,16 +57,16 @@ pub(super) async fn respond(stream: TcpStream, keys: &ClusterKeys) -> Result<(En
 type Checked = (Vec<u8>, StatelessTransportState, Proof);
 
 /// Verifies the initiator's first frame, and returns the handshake response.
-fn check(first: &[u8], keys: &ClusterKeys) -> Result<Checked, HelloRefusal> {
+fn check(first: &[u8], keys: &ClusterKeys) -> Result<Checked, HelloRejection> {
     let claim = Claim::decode(first)?;
-    let key = keys.find(claim.key).ok_or(HelloRefusal::OtherKey)?;
+    let key = keys.find(claim.key).ok_or(HelloRejection::OtherKey)?;
     let (secret, proof) = match claim.token {
         None => (key.handshake_secret(), Proof::Key),
         Some(token) => (key.join_token(token.number, token.expires_s).secret, Proof::Token(token)),
     };
 
     // A valid message requires the secret, so an unauthenticated peer costs only one verification.
-    let unproven = |_| HelloRefusal::OtherKey;
+    let unproven = |_| HelloRejection::OtherKey;
     let (prologue, message) = first.split_at(CLAIM_BYTES);
     let mut handshake = builder(prologue, &secret).and_then(Builder::build_responder).map_err(unproven)?;
     handshake.read_message(message, &mut [0; MESSAGE_BYTES]).map_err(unproven)?;
@@ -84,7 +84,7 @@ fn builder<'a>(claim: &'a [u8], secret: &'a [u8; 32]) -> Result<Builder<'a>, sno
 /// Switches the connection to encrypted transport.
 fn protect(ends: Ends, session: StatelessTransportState) -> Result<Ends, ConnectionError> {
     let WriteEnd::Plain(writer) = ends.writer else { return Err(ConnectionError::SentAway) };
-    let stream = ends.reader.into_plain().ok_or(ConnectionError::RejectedHere(HelloRefusal::NotANode))?;
+    let stream = ends.reader.into_plain().ok_or(ConnectionError::RejectedHere(HelloRejection::NotANode))?;
     let session = Arc::new(session);
     let reader = ReadEnd::Sealed(SealedReader::new(stream, Arc::clone(&session)));
     let writer = WriteEnd::Sealed(SealedWriter::new(writer, session));

@@ -24,7 +24,7 @@ use super::stream::ConnectionError;
 use super::trust::PeerTrust;
 use crate::address::host_and_port;
 use crate::hello::Hello;
-use crate::{HelloRefusal, Introduction, NodeId, PeerAddress};
+use crate::{HelloRejection, Introduction, NodeId, PeerAddress};
 
 /// Tracks known peers, runs a connector for each, and admits their inbound connections.
 pub(super) struct Peers {
@@ -131,7 +131,7 @@ impl Peers {
         self.state().ways.get(&peer).map(|way| way.queue.dropped()).unwrap_or_default()
     }
 
-    pub(super) fn refusal(&self, peer: NodeId) -> Option<HelloRefusal> {
+    pub(super) fn rejection(&self, peer: NodeId) -> Option<HelloRejection> {
         self.state().ways.get(&peer)?.last_rejection.get()
     }
 
@@ -176,7 +176,7 @@ impl Peers {
     }
 
     /// Validates a hello and admits its sender.
-    pub(super) fn admit(self: &Arc<Self>, hello: &Hello) -> Result<InboundSession, HelloRefusal> {
+    pub(super) fn admit(self: &Arc<Self>, hello: &Hello) -> Result<InboundSession, HelloRejection> {
         if hello.cluster != self.own.cluster
             && hello.to == self.own.node
             && !self.foreign.borrow().as_ref().is_some_and(ForeignCaller::is_named)
@@ -196,10 +196,12 @@ impl Peers {
     }
 
     /// Logs a rejection. Repeats are logged at debug level.
-    pub(super) fn log_rejection(&self, caller: Caller, rejection: HelloRefusal) {
+    pub(super) fn log_rejection(&self, caller: Caller, rejection: HelloRejection) {
         let (address, node) = (caller.0, caller.1.map(|node| node.0));
-        let has_other_credentials =
-            matches!(rejection, HelloRefusal::OtherKey | HelloRefusal::OtherCertificate | HelloRefusal::KeyRequired);
+        let has_other_credentials = matches!(
+            rejection,
+            HelloRejection::OtherKey | HelloRejection::OtherCertificate | HelloRejection::KeyRequired
+        );
         if has_other_credentials && self.foreign.borrow().is_none() {
             self.foreign.send_replace(Some(ForeignCaller::Unnamed(address)));
         }
@@ -212,7 +214,7 @@ impl Peers {
 
     /// Logs an incomplete handshake. Repeats from the same address are logged at debug level.
     pub(super) fn log_stranger(&self, address: IpAddr, error: &ConnectionError) {
-        if self.state().rejections.should_log((address, None), HelloRefusal::NotANode) {
+        if self.state().rejections.should_log((address, None), HelloRejection::NotANode) {
             tracing::warn!(%address, %error, "closed unauthenticated connection");
         } else {
             tracing::debug!(%address, %error, "closed another unauthenticated connection");

@@ -10,7 +10,7 @@ use super::stream::ConnectionError;
 use super::trust::PeerTrust;
 use crate::address::host_and_port;
 use crate::probe_frames::{decode_probe_response, encode_probe};
-use crate::{HelloRefusal, Introduced, PROTOCOL_VERSION};
+use crate::{HelloRejection, PROTOCOL_VERSION, ProbedNode};
 
 /// An error from a probe or join request.
 #[derive(Debug, Error)]
@@ -49,12 +49,12 @@ pub enum ProbeError {
         theirs: u32,
     },
     /// The peer rejected this node.
-    #[error("the node at {address} rejected the connection: {refusal}")]
-    Refused {
+    #[error("the node at {address} rejected the connection: {rejection}")]
+    Rejected {
         /// The target address.
         address: String,
         /// The reason for the rejection.
-        refusal: HelloRefusal,
+        rejection: HelloRejection,
     },
     /// The connection was interrupted, or the peer failed authentication.
     #[error("request to the node at {address} failed: {reason}")]
@@ -71,7 +71,7 @@ pub enum ProbeError {
 ///
 /// # Errors
 /// See [`ProbeError`].
-pub async fn probe(address: &str, trust: &PeerTrust, timeout: Duration) -> Result<Introduced, ProbeError> {
+pub async fn probe(address: &str, trust: &PeerTrust, timeout: Duration) -> Result<ProbedNode, ProbeError> {
     within(address, timeout, async |stream: TcpStream| {
         let (host, _) = host_and_port(address).map_err(io::Error::other)?;
         let mut ends = trust.connect(stream, host, None).await?;
@@ -98,11 +98,11 @@ pub(super) async fn within<T>(
 fn probe_error(address: &str, error: ConnectionError) -> ProbeError {
     let address = address.to_owned();
     match error {
-        ConnectionError::RejectedByPeer(HelloRefusal::OtherProtocol { theirs }) => {
+        ConnectionError::RejectedByPeer(HelloRejection::OtherProtocol { theirs }) => {
             ProbeError::OtherProtocol { address, theirs }
         }
-        ConnectionError::RejectedByPeer(HelloRefusal::NotANode) => ProbeError::NotANode { address },
-        ConnectionError::RejectedByPeer(refusal) => ProbeError::Refused { address, refusal },
+        ConnectionError::RejectedByPeer(HelloRejection::NotANode) => ProbeError::NotANode { address },
+        ConnectionError::RejectedByPeer(rejection) => ProbeError::Rejected { address, rejection },
         // A Tollgate node would have sent a valid response.
         ConnectionError::ClosedByPeer | ConnectionError::Frame(_) => ProbeError::NotANode { address },
         error => ProbeError::Failed { address, reason: error.to_string() },

@@ -6,7 +6,7 @@ use tokio_rustls::rustls::server::ParsedCertificate;
 
 use crate::claim::TokenClaim;
 use crate::hello::Hello;
-use crate::{HelloRefusal, NodeId};
+use crate::{HelloRejection, NodeId};
 
 /// The credential with which a connecting node authenticated.
 pub(super) enum Proof {
@@ -20,14 +20,14 @@ pub(super) enum Proof {
 impl Proof {
     /// Checks that this credential permits the identity in `hello`. A node that has moved from `known_host` needs a
     /// certificate for its number, because a certificate for the new host could belong to another node.
-    pub(super) fn check(&self, hello: &Hello, known_host: Option<&str>) -> Result<(), HelloRefusal> {
+    pub(super) fn check(&self, hello: &Hello, known_host: Option<&str>) -> Result<(), HelloRejection> {
         match self {
             Self::None | Self::Key => Ok(()),
-            Self::Token(_) => Err(HelloRefusal::KeyRequired),
+            Self::Token(_) => Err(HelloRejection::KeyRequired),
             Self::Certificate(certificate) => {
                 let has_moved = known_host.is_some_and(|known| known != hello.host());
                 let host = if has_moved { "" } else { hello.host() };
-                if names(certificate, host, hello.from) { Ok(()) } else { Err(HelloRefusal::OtherCertificate) }
+                if names(certificate, host, hello.from) { Ok(()) } else { Err(HelloRejection::OtherCertificate) }
             }
         }
     }

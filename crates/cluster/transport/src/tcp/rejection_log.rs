@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use crate::{HelloRefusal, NodeId};
+use crate::{HelloRejection, NodeId};
 
 /// The maximum number of tracked rejections. On overflow, the set is cleared and rejections are logged again.
 const MAX_REMEMBERED: usize = 1024;
@@ -14,12 +14,12 @@ pub(super) type Caller = (IpAddr, Option<NodeId>);
 /// Distinguishes new or changed rejections from those repeated by retries.
 #[derive(Debug, Default)]
 pub(super) struct RejectionLog {
-    logged: BTreeMap<Caller, HelloRefusal>,
+    logged: BTreeMap<Caller, HelloRejection>,
 }
 
 impl RejectionLog {
     /// Records a rejection. Returns whether it differs from the caller's previous one.
-    pub(super) fn should_log(&mut self, caller: Caller, rejection: HelloRefusal) -> bool {
+    pub(super) fn should_log(&mut self, caller: Caller, rejection: HelloRejection) -> bool {
         if self.logged.len() >= MAX_REMEMBERED && !self.logged.contains_key(&caller) {
             self.logged.clear();
         }
@@ -43,18 +43,18 @@ mod tests {
     #[test]
     fn only_a_new_or_changed_rejection_is_logged() {
         let mut log = RejectionLog::default();
-        let rejections = [HelloRefusal::OtherData, HelloRefusal::OtherData, HelloRefusal::Forgotten];
+        let rejections = [HelloRejection::OtherData, HelloRejection::OtherData, HelloRejection::Forgotten];
         assert_eq!(rejections.map(|rejection| log.should_log(CALLER, rejection)), [true, false, true]);
-        assert!(log.should_log((CALLER.0, None), HelloRefusal::NotANode));
+        assert!(log.should_log((CALLER.0, None), HelloRejection::NotANode));
         log.end(CALLER);
-        assert!(log.should_log(CALLER, HelloRefusal::Forgotten));
+        assert!(log.should_log(CALLER, HelloRejection::Forgotten));
     }
 
     #[test]
     fn what_is_remembered_is_bounded() {
         let mut log = RejectionLog::default();
         for number in 0..=MAX_REMEMBERED as u64 {
-            assert!(log.should_log((CALLER.0, Some(NodeId(number))), HelloRefusal::OtherData));
+            assert!(log.should_log((CALLER.0, Some(NodeId(number))), HelloRejection::OtherData));
         }
         assert_eq!(log.logged.len(), 1);
     }

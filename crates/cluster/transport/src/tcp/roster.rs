@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tokio::sync::{Notify, oneshot};
 
 use crate::hello::Hello;
-use crate::{HelloRefusal, Instance, Introduction, NodeId, PeerAddress};
+use crate::{HelloRejection, Instance, Introduction, NodeId, PeerAddress};
 
 /// The maximum number of connections from one node. A node has several only until the dead ones are detected.
 const MAX_VISITS: usize = 4;
@@ -118,7 +118,7 @@ impl Roster {
     }
 
     /// Validates a hello, admits its sender and records the advertised address.
-    pub(super) fn admit(&mut self, hello: &Hello) -> Result<Admitted, HelloRefusal> {
+    pub(super) fn admit(&mut self, hello: &Hello) -> Result<Admitted, HelloRejection> {
         self.judge(hello)?;
         let has_moved = self.note(hello.from, PeerAddress { address: hello.address.clone(), instance: None }, false);
         if let Some(Standing::Known { introduced, .. }) = self.standings.get_mut(&hello.from) {
@@ -162,32 +162,32 @@ impl Roster {
         is_unknown
     }
 
-    fn judge(&self, hello: &Hello) -> Result<(), HelloRefusal> {
+    fn judge(&self, hello: &Hello) -> Result<(), HelloRejection> {
         hello.check(&self.own)?;
         match self.standings.get(&hello.from) {
             Some(Standing::Known { instance: Some(known), .. }) if *known == hello.instance => self.check_copy(hello),
-            Some(Standing::Known { instance: Some(_), .. }) => Err(HelloRefusal::OtherData),
+            Some(Standing::Known { instance: Some(_), .. }) => Err(HelloRejection::OtherData),
             Some(Standing::Known { instance: None, .. }) => self.check_number(hello),
             Some(Standing::Forgotten { instance }) if instance.is_none_or(|forgotten| forgotten == hello.instance) => {
-                Err(HelloRefusal::Forgotten)
+                Err(HelloRejection::Forgotten)
             }
-            Some(Standing::Forgotten { .. }) | None if self.is_full() => Err(HelloRefusal::TooManyNodes),
+            Some(Standing::Forgotten { .. }) | None if self.is_full() => Err(HelloRejection::TooManyNodes),
             Some(Standing::Forgotten { .. }) | None => Ok(()),
         }
     }
 
-    fn check_number(&self, hello: &Hello) -> Result<(), HelloRefusal> {
+    fn check_number(&self, hello: &Hello) -> Result<(), HelloRejection> {
         let mut visits = self.visits.get(&hello.from).into_iter().flatten();
         let is_taken = visits.any(|visit| visit.instance != hello.instance);
-        if is_taken { Err(HelloRefusal::NumberTaken) } else { self.check_copy(hello) }
+        if is_taken { Err(HelloRejection::NumberTaken) } else { self.check_copy(hello) }
     }
 
     /// Rejects a second process with the same data, and probes the first one's connections in case it has exited.
-    fn check_copy(&self, hello: &Hello) -> Result<(), HelloRefusal> {
+    fn check_copy(&self, hello: &Hello) -> Result<(), HelloRejection> {
         let visits = self.visits.get(&hello.from).into_iter().flatten();
         let others: Vec<&Visit> = visits.filter(|visit| visit.incarnation != hello.incarnation).collect();
         others.iter().for_each(|visit| visit.doubted.notify_one());
-        if others.is_empty() { Ok(()) } else { Err(HelloRefusal::CopiedData) }
+        if others.is_empty() { Ok(()) } else { Err(HelloRejection::CopiedData) }
     }
 
     fn is_full(&self) -> bool {
@@ -225,7 +225,7 @@ mod tests {
     }
 
     /// True if a node may come in with these data; it leaves at once.
-    fn check(roster: &mut Roster, instance: Instance, expected: Result<(), HelloRefusal>) {
+    fn check(roster: &mut Roster, instance: Instance, expected: Result<(), HelloRejection>) {
         let admitted = roster.admit(&hello(NODE, instance)).map(|admitted| admitted.visit);
         assert_eq!(admitted.map(drop), expected);
         if let Ok(visit) = admitted {
@@ -238,9 +238,9 @@ mod tests {
         let mut roster = roster();
         roster.know(NODE, at("node:7000", Some(DATA)));
         check(&mut roster, DATA, Ok(()));
-        check(&mut roster, OTHER_DATA, Err(HelloRefusal::OtherData));
+        check(&mut roster, OTHER_DATA, Err(HelloRejection::OtherData));
         roster.know(NODE, at("node:7000", None));
-        check(&mut roster, OTHER_DATA, Err(HelloRefusal::OtherData));
+        check(&mut roster, OTHER_DATA, Err(HelloRejection::OtherData));
         roster.know(NODE, at("node:7000", Some(OTHER_DATA)));
         check(&mut roster, OTHER_DATA, Ok(()));
     }
@@ -249,7 +249,7 @@ mod tests {
     fn a_number_belongs_to_who_has_it_until_it_leaves() {
         let mut roster = roster();
         let first = roster.admit(&hello(NODE, DATA)).expect("the number is free");
-        check(&mut roster, OTHER_DATA, Err(HelloRefusal::NumberTaken));
+        check(&mut roster, OTHER_DATA, Err(HelloRejection::NumberTaken));
         check(&mut roster, DATA, Ok(()));
         roster.leave(NODE, first.visit);
         check(&mut roster, OTHER_DATA, Ok(()));
@@ -270,7 +270,7 @@ mod tests {
         let mut admitted = roster.admit(&hello(NODE, DATA)).expect("the number is free");
         roster.forget(NODE);
         assert!(is_closed(&mut admitted));
-        check(&mut roster, DATA, Err(HelloRefusal::Forgotten));
+        check(&mut roster, DATA, Err(HelloRejection::Forgotten));
         check(&mut roster, OTHER_DATA, Ok(()));
         roster.forget(NODE);
         roster.know(NODE, at("node:7000", None));
@@ -282,8 +282,8 @@ mod tests {
         let mut roster = roster();
         roster.know(NODE, at("node:7000", None));
         roster.forget(NODE);
-        check(&mut roster, DATA, Err(HelloRefusal::Forgotten));
-        check(&mut roster, OTHER_DATA, Err(HelloRefusal::Forgotten));
+        check(&mut roster, DATA, Err(HelloRejection::Forgotten));
+        check(&mut roster, OTHER_DATA, Err(HelloRejection::Forgotten));
     }
 
     #[test]
@@ -302,7 +302,7 @@ mod tests {
         let mut roster = roster();
         roster.know(NodeId(2), at("two:7000", None));
         roster.know(NodeId(3), at("three:7000", None));
-        check(&mut roster, DATA, Err(HelloRefusal::TooManyNodes));
+        check(&mut roster, DATA, Err(HelloRejection::TooManyNodes));
         roster.know(NODE, at("node:7000", None));
         check(&mut roster, DATA, Ok(()));
     }

@@ -10,7 +10,7 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio_rustls::TlsStream;
 
 use super::sealed::{SealedReader, SealedWriter};
-use crate::HelloRefusal;
+use crate::HelloRejection;
 use crate::frame::{self, FrameError};
 
 /// The maximum frame size during the handshake. It fits a hello, with headroom for later protocol versions.
@@ -42,9 +42,9 @@ pub(super) enum ConnectionError {
     #[error("connection evicted: too many pending handshakes")]
     Evicted,
     #[error("rejected by this node: {0}")]
-    RejectedHere(HelloRefusal),
+    RejectedHere(HelloRejection),
     #[error("rejected by peer: {0}")]
-    RejectedByPeer(HelloRefusal),
+    RejectedByPeer(HelloRejection),
     #[error("peer was removed or replaced, or must authenticate again")]
     SentAway,
 }

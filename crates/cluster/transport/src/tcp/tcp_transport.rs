@@ -19,7 +19,7 @@ use super::peers::Peers;
 use super::trust::PeerTrust;
 use crate::address::host_and_port;
 use crate::frame::LARGEST_PAYLOAD_BYTES;
-use crate::{AddressError, HelloRefusal, Inbound, Introduction, NodeId, PeerAddress, Received, Transport};
+use crate::{AddressError, HelloRejection, Inbound, Introduction, NodeId, PeerAddress, Received, Transport};
 
 /// A [`Transport`] over TCP. Dropping it closes all connections.
 pub struct TcpTransport {
@@ -179,8 +179,8 @@ impl Transport for TcpTransport {
         self.peers.forget(peer);
     }
 
-    fn refusal(&self, peer: NodeId) -> Option<HelloRefusal> {
-        self.peers.refusal(peer)
+    fn rejection(&self, peer: NodeId) -> Option<HelloRejection> {
+        self.peers.rejection(peer)
     }
 
     fn is_one_way(&self, peer: NodeId) -> bool {

@@ -8,7 +8,7 @@ use super::proof::Proof;
 use super::stream::{ConnectionError, Ends, MAX_HELLO_BYTES};
 use crate::claim::Claim;
 use crate::rejection::encode_verdict;
-use crate::{ClusterKeys, HelloRefusal, NodeId};
+use crate::{ClusterKeys, HelloRejection, NodeId};
 
 /// How a node and its peers authenticate each other.
 #[derive(Clone, Debug)]
@@ -44,12 +44,14 @@ impl PeerTrust {
         match (self, certificates::is_tls(&stream).await?) {
             (Self::Certificates(certificates), true) => certificates.accept(stream).await,
             (Self::Certificates(_), false) => {
-                let rejection = HelloRefusal::CertificateRequired;
+                let rejection = HelloRejection::CertificateRequired;
                 Ends::plain(stream, MAX_HELLO_BYTES).write([encode_verdict(Err(rejection))]).await?;
                 Err(ConnectionError::RejectedHere(rejection))
             }
             // A TLS client could not parse a verdict, so none is sent.
-            (Self::Everybody | Self::Keys(_), true) => Err(ConnectionError::RejectedHere(HelloRefusal::NoCertificates)),
+            (Self::Everybody | Self::Keys(_), true) => {
+                Err(ConnectionError::RejectedHere(HelloRejection::NoCertificates))
+            }
             (Self::Keys(keys), false) => noise::respond(stream, keys).await,
             (Self::Everybody, false) => Ok((Ends::plain(stream, MAX_HELLO_BYTES), Proof::None)),
         }

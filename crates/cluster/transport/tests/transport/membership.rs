@@ -1,8 +1,8 @@
 //! Tests nodes that join, change address, leave or replace other nodes.
 
 use tollgate_transport::{
-    ClusterId, HelloRefusal, Inbound, Instance, Introduction, NodeId, PeerAddress, PeerTrust, TcpOptions, TcpTransport,
-    Transport,
+    ClusterId, HelloRejection, Inbound, Instance, Introduction, NodeId, PeerAddress, PeerTrust, TcpOptions,
+    TcpTransport, Transport,
 };
 
 use crate::nodes::{
@@ -53,7 +53,7 @@ async fn a_node_with_the_number_of_the_one_it_connects_to_is_refused() {
     let (second, _to_second) = start_as(Introduction { instance: NEW_DATA, ..introduction(ONE) }).await;
     // It was told that node 2 is there.
     second.connect(OTHER, peer_address(&one, None));
-    until_refused(&second, OTHER, Some(HelloRefusal::NumberTaken)).await;
+    until_refused(&second, OTHER, Some(HelloRejection::NumberTaken)).await;
     second.send(OTHER, "never".into());
     assert!(to_one.try_recv().is_err());
 }
@@ -63,7 +63,7 @@ async fn a_node_does_not_connect_to_its_own_number() {
     let (one, mut to_one) = start(ONE).await;
     one.connect(ONE, PeerAddress { address: "elsewhere:1".to_owned(), instance: Some(NEW_DATA) });
     assert_eq!(reach(&one, ONE, &mut to_one).await.from, ONE);
-    assert_eq!(one.refusal(ONE), None);
+    assert_eq!(one.rejection(ONE), None);
 }
 
 #[tokio::test]
@@ -74,7 +74,7 @@ async fn a_second_node_with_a_number_is_refused_until_the_first_is_gone() {
     reach(&first, ONE, &mut to_one).await;
     let (second, _to_second) = start_as(replaced()).await;
     second.connect(ONE, peer_address(&one, None));
-    until_refused(&second, ONE, Some(HelloRefusal::NumberTaken)).await;
+    until_refused(&second, ONE, Some(HelloRejection::NumberTaken)).await;
     drop((first, to_first));
     until_refused(&second, ONE, None).await;
     drain(&mut to_one);
@@ -87,31 +87,31 @@ async fn a_node_whose_data_were_replaced_is_refused_until_it_is_known_with_them(
     let (other, _to_other) = start_as(replaced()).await;
     one.connect(OTHER, peer_address(&other, Some(data_of(OTHER))));
     other.connect(ONE, peer_address(&one, None));
-    until_refused(&other, ONE, Some(HelloRefusal::OtherData)).await;
+    until_refused(&other, ONE, Some(HelloRejection::OtherData)).await;
     one.connect(OTHER, peer_address(&other, Some(NEW_DATA)));
     assert_eq!(reach(&other, ONE, &mut to_one).await.from, OTHER);
-    assert_eq!(other.refusal(ONE), None);
+    assert_eq!(other.rejection(ONE), None);
 }
 
 #[tokio::test]
 async fn a_forgotten_node_is_refused_until_it_is_known_again() {
     let (one, mut to_one, other) = joined().await;
     one.forget(OTHER);
-    until_refused(&other, ONE, Some(HelloRefusal::Forgotten)).await;
+    until_refused(&other, ONE, Some(HelloRejection::Forgotten)).await;
     drain(&mut to_one);
     let undeliverable = one.undeliverable_frames();
     one.send(OTHER, "to nobody".into());
     assert_eq!(one.undeliverable_frames(), undeliverable + 1);
     one.connect(OTHER, peer_address(&other, None));
     assert_eq!(reach(&other, ONE, &mut to_one).await.from, OTHER);
-    assert_eq!(other.refusal(ONE), None);
+    assert_eq!(other.rejection(ONE), None);
 }
 
 #[tokio::test]
 async fn a_forgotten_node_may_come_back_as_a_new_one() {
     let (one, mut to_one, other) = joined().await;
     one.forget(OTHER);
-    until_refused(&other, ONE, Some(HelloRefusal::Forgotten)).await;
+    until_refused(&other, ONE, Some(HelloRejection::Forgotten)).await;
     drop(other);
     drain(&mut to_one);
     let (new, mut to_new) = start_as(replaced()).await;
@@ -133,13 +133,13 @@ async fn joined() -> (TcpTransport, Inbound, TcpTransport) {
 async fn a_node_learns_why_it_is_refused_and_that_it_is_not_any_more() {
     let (one, _to_one) = start(ONE).await;
     let (other, _to_other) = start(OTHER).await;
-    assert_eq!(other.refusal(NodeId(3)), None);
+    assert_eq!(other.rejection(NodeId(3)), None);
     other.connect(NodeId(3), peer_address(&one, None));
-    until_refused(&other, NodeId(3), Some(HelloRefusal::OtherNode)).await;
+    until_refused(&other, NodeId(3), Some(HelloRejection::OtherNode)).await;
     let (third, mut to_third) = start(NodeId(3)).await;
     other.connect(NodeId(3), peer_address(&third, None));
     reach(&other, NodeId(3), &mut to_third).await;
-    assert_eq!(other.refusal(NodeId(3)), None);
+    assert_eq!(other.rejection(NodeId(3)), None);
 }
 
 #[tokio::test]
@@ -148,7 +148,7 @@ async fn another_cluster_is_refused() {
     let cluster = ClusterId(5);
     let (other, _to_other) = start_as(Introduction { cluster, ..introduction(OTHER) }).await;
     other.connect(ONE, peer_address(&one, None));
-    until_refused(&other, ONE, Some(HelloRefusal::OtherCluster)).await;
+    until_refused(&other, ONE, Some(HelloRejection::OtherCluster)).await;
 }
 
 #[tokio::test]
@@ -158,7 +158,7 @@ async fn strangers_beyond_the_limit_are_refused() {
     let (one, mut to_one) = bound.expect("loopback can be listened on");
     let (other, _to_other) = start(OTHER).await;
     other.connect(ONE, peer_address(&one, None));
-    until_refused(&other, ONE, Some(HelloRefusal::TooManyNodes)).await;
+    until_refused(&other, ONE, Some(HelloRejection::TooManyNodes)).await;
     one.connect(OTHER, peer_address(&other, None));
     assert_eq!(reach(&other, ONE, &mut to_one).await.from, OTHER);
 }
@@ -171,7 +171,7 @@ async fn a_copy_of_a_node_is_refused_until_the_node_is_gone() {
     reach(&node, ONE, &mut to_one).await;
     let (copy, _to_copy) = start(OTHER).await;
     copy.connect(ONE, peer_address(&one, None));
-    until_refused(&copy, ONE, Some(HelloRefusal::CopiedData)).await;
+    until_refused(&copy, ONE, Some(HelloRejection::CopiedData)).await;
     drain(&mut to_one);
     copy.send(ONE, "never".into());
     assert_eq!(reach(&node, ONE, &mut to_one).await.frame, "hello", "the node itself goes on");

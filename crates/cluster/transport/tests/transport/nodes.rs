@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tollgate_transport::{
-    ClusterId, HelloRefusal, Inbound, Instance, Introduction, NodeId, PeerAddress, PeerTrust, Received, TcpOptions,
+    ClusterId, HelloRejection, Inbound, Instance, Introduction, NodeId, PeerAddress, PeerTrust, Received, TcpOptions,
     TcpTransport, Transport,
 };
 
@@ -77,14 +77,14 @@ pub(crate) async fn reach(transport: &TcpTransport, to: NodeId, inbound: &mut In
 }
 
 /// Waits until `peer` refuses `node` for this reason, or does not any more.
-pub(crate) async fn until_refused(node: &TcpTransport, peer: NodeId, expected: Option<HelloRefusal>) {
+pub(crate) async fn until_refused(node: &TcpTransport, peer: NodeId, expected: Option<HelloRejection>) {
     let changed = async {
-        while node.refusal(peer) != expected {
+        while node.rejection(peer) != expected {
             tokio::task::yield_now().await;
         }
     };
     let in_time = tokio::time::timeout(PATIENCE, changed).await.is_ok();
-    assert!(in_time, "{:?} instead of {expected:?}", node.refusal(peer));
+    assert!(in_time, "{:?} instead of {expected:?}", node.rejection(peer));
 }
 
 /// Reads whatever arrived until now.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpListener;
-use tollgate_transport::{Introduced, PeerTrust, ProbeError, Transport, probe};
+use tollgate_transport::{PeerTrust, ProbeError, ProbedNode, Transport, probe};
 
 use crate::nodes::{CLUSTER, LOOPBACK, ONE, OTHER, address_of, peer_address, reach, start};
 
@@ -19,7 +19,7 @@ async fn listen() -> (TcpListener, String) {
 }
 
 /// Probe of something that answers with `bytes`, and closes the connection.
-async fn probe_server_sending(bytes: Vec<u8>) -> Result<Introduced, ProbeError> {
+async fn probe_server_sending(bytes: Vec<u8>) -> Result<ProbedNode, ProbeError> {
     let (listener, address) = listen().await;
     let answering = async {
         let (mut stream, _) = listener.accept().await.expect("someone connects");
@@ -36,7 +36,7 @@ async fn a_probe_returns_the_nodes_identity() {
     let address = address_of(&one).to_string();
     for _ in 0..2 {
         let introduced = probe(&address, &PeerTrust::Everybody, LONG).await.expect("it is there");
-        assert_eq!(introduced, Introduced { cluster: CLUSTER, node: ONE });
+        assert_eq!(introduced, ProbedNode { cluster: CLUSTER, node: ONE });
     }
     let (other, _to_other) = start(OTHER).await;
     other.connect(ONE, peer_address(&one, None));

@@ -18,7 +18,7 @@ use tokio_rustls::rustls::crypto::aws_lc_rs;
 use tokio_rustls::rustls::pki_types::PrivateKeyDer;
 use tokio_rustls::rustls::sign::CertifiedKey;
 use tollgate_transport::{
-    ClusterKey, ClusterKeys, Gatekeeper, HelloRefusal, Instance, Introduction, PeerAddress, PeerCertificates,
+    ClusterKey, ClusterKeys, Gatekeeper, HelloRejection, Instance, Introduction, PeerAddress, PeerCertificates,
     PeerTrust, ProbeError, Transport, join, probe,
 };
 
@@ -129,12 +129,12 @@ async fn whoever_does_not_prove_that_it_belongs_here_is_refused_with_the_reason(
     let by = |names: &[&str]| certificate(&authority, names);
     let open = || PeerTrust::Everybody;
     let cases = [
-        ("no key", keys(&[key(1)]), open(), Some(HelloRefusal::KeyRequired)),
-        ("another key", keys(&[key(1)]), keys(&[key(2)]), Some(HelloRefusal::OtherKey)),
-        ("a key where there is none", open(), keys(&[key(1)]), Some(HelloRefusal::NoKey)),
-        ("no certificate", by(&["127.0.0.1"]), open(), Some(HelloRefusal::CertificateRequired)),
-        ("a key for a certificate", by(&["127.0.0.1"]), keys(&[key(1)]), Some(HelloRefusal::CertificateRequired)),
-        ("that of another node", by(&["node-1"]), by(&["node-3"]), Some(HelloRefusal::OtherCertificate)),
+        ("no key", keys(&[key(1)]), open(), Some(HelloRejection::KeyRequired)),
+        ("another key", keys(&[key(1)]), keys(&[key(2)]), Some(HelloRejection::OtherKey)),
+        ("a key where there is none", open(), keys(&[key(1)]), Some(HelloRejection::NoKey)),
+        ("no certificate", by(&["127.0.0.1"]), open(), Some(HelloRejection::CertificateRequired)),
+        ("a key for a certificate", by(&["127.0.0.1"]), keys(&[key(1)]), Some(HelloRejection::CertificateRequired)),
+        ("that of another node", by(&["node-1"]), by(&["node-3"]), Some(HelloRejection::OtherCertificate)),
         ("that of the node itself", by(&["node-1"]), by(&["node-2"]), None),
         ("one of the new key and the old", keys(&[key(1), key(2)]), keys(&[key(2), key(1)]), None),
     ];
@@ -172,15 +172,15 @@ async fn whoever_does_not_prove_that_it_belongs_here_is_refused_with_the_reason(
 async fn a_rejected_probe_names_the_missing_or_wrong_credential() {
     let certified = certificate(&authority(), &["127.0.0.1"]);
     for (cluster, joiner, expected) in [
-        (keys(&[key(1)]), PeerTrust::Everybody, HelloRefusal::KeyRequired),
-        (keys(&[key(1)]), keys(&[key(2)]), HelloRefusal::OtherKey),
-        (PeerTrust::Everybody, keys(&[key(1)]), HelloRefusal::NoKey),
-        (certified.clone(), PeerTrust::Everybody, HelloRefusal::CertificateRequired),
-        (certified, keys(&[key(1)]), HelloRefusal::CertificateRequired),
+        (keys(&[key(1)]), PeerTrust::Everybody, HelloRejection::KeyRequired),
+        (keys(&[key(1)]), keys(&[key(2)]), HelloRejection::OtherKey),
+        (PeerTrust::Everybody, keys(&[key(1)]), HelloRejection::NoKey),
+        (certified.clone(), PeerTrust::Everybody, HelloRejection::CertificateRequired),
+        (certified, keys(&[key(1)]), HelloRejection::CertificateRequired),
     ] {
         let (one, _inbound) = start_with(introduction(ONE), cluster).await;
         let probed = probe(&address_of(&one).to_string(), &joiner, LONG).await;
-        assert!(matches!(probed, Err(ProbeError::Refused { refusal, .. }) if refusal == expected), "{probed:?}");
+        assert!(matches!(probed, Err(ProbeError::Rejected { rejection, .. }) if rejection == expected), "{probed:?}");
     }
 }
 
@@ -189,13 +189,13 @@ async fn a_key_is_replaced_while_nodes_run() {
     let (one, mut to_one) = start_with(introduction(ONE), keys(&[key(1)])).await;
     let (other, _to_other) = start_with(introduction(OTHER), keys(&[key(2)])).await;
     other.connect(ONE, peer_address(&one, None));
-    until_refused(&other, ONE, Some(HelloRefusal::OtherKey)).await;
+    until_refused(&other, ONE, Some(HelloRejection::OtherKey)).await;
     one.set_trust(keys(&[key(1), key(2)]));
     assert_eq!(reach(&other, ONE, &mut to_one).await.from, OTHER);
 
     // Whoever is connected by a key that is taken back has to leave.
     one.set_trust(keys(&[key(1)]));
-    until_refused(&other, ONE, Some(HelloRefusal::OtherKey)).await;
+    until_refused(&other, ONE, Some(HelloRejection::OtherKey)).await;
 }
 
 #[tokio::test]
@@ -207,7 +207,7 @@ async fn a_certificate_is_good_for_no_other_nodes_number() {
     // It says that node 2 is where its own certificate is good.
     let (thief, _to_thief) = start_with(introduction(OTHER), certificate(&authority, &["127.0.0.1", "node-3"])).await;
     thief.connect(ONE, peer_address(&one, None));
-    until_refused(&thief, ONE, Some(HelloRefusal::OtherCertificate)).await;
+    until_refused(&thief, ONE, Some(HelloRejection::OtherCertificate)).await;
     let (moved, _to_moved) = start_with(introduction(OTHER), certificate(&authority, &["node-2"])).await;
     moved.connect(ONE, peer_address(&one, None));
     assert_eq!(reach(&moved, ONE, &mut to_one).await.from, OTHER);
@@ -223,10 +223,10 @@ impl Gatekeeper for Once {
         token: u128,
         expires_s: u64,
         instance: Instance,
-    ) -> BoxFuture<'_, Option<Result<(), HelloRefusal>>> {
+    ) -> BoxFuture<'_, Option<Result<(), HelloRejection>>> {
         assert_eq!((token, expires_s), (7, 1000));
         let is_first = *self.0.lock().get_or_insert(instance) == instance;
-        std::future::ready(Some(if is_first { Ok(()) } else { Err(HelloRefusal::TokenSpent) })).boxed()
+        std::future::ready(Some(if is_first { Ok(()) } else { Err(HelloRejection::TokenSpent) })).boxed()
     }
 }
 
@@ -238,7 +238,10 @@ async fn a_join_token_gives_one_node_the_keys_and_nothing_else() {
     for token in [key(3).join_token(7, 1000), key(1).join_token(7, 1000), key(1).join_token(7, 1000)] {
         let joined = join(&address, &token, data_of(OTHER), LONG).await;
         if token == key(3).join_token(7, 1000) {
-            assert!(matches!(joined, Err(ProbeError::Refused { refusal: HelloRefusal::OtherKey, .. })), "{joined:?}");
+            assert!(
+                matches!(joined, Err(ProbeError::Rejected { rejection: HelloRejection::OtherKey, .. })),
+                "{joined:?}"
+            );
             continue;
         }
         let welcome = joined.expect("it is let in, and again should it have missed the answer");
@@ -247,7 +250,7 @@ async fn a_join_token_gives_one_node_the_keys_and_nothing_else() {
         assert_eq!(welcome.keys, expected);
     }
     let second = join(&address, &key(1).join_token(7, 1000), data_of(ONE), LONG).await;
-    assert!(matches!(second, Err(ProbeError::Refused { refusal: HelloRefusal::TokenSpent, .. })), "{second:?}");
+    assert!(matches!(second, Err(ProbeError::Rejected { rejection: HelloRejection::TokenSpent, .. })), "{second:?}");
 }
 
 #[tokio::test]

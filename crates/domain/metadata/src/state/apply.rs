@@ -31,7 +31,7 @@ impl ClusterState {
     }
 
     /// Returns whether the change with this id was applied recently.
-    pub fn has_made(&self, id: u128) -> bool {
+    pub fn has_applied_change(&self, id: u128) -> bool {
         self.recent_changes.iter().rev().any(|(recent, _)| *recent == id)
     }
 

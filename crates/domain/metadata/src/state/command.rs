@@ -91,11 +91,11 @@ pub enum Change {
 
 impl Change {
     /// True if the change affects decisions or authorization. It then completes only once no node uses the old state.
-    pub fn is_of_rules(&self) -> bool {
+    pub fn affects_decisions(&self) -> bool {
         match self {
             Self::Provider(ProviderChange::Invalidate(_)) => !Planted::OldAnswersLinger.is_made(),
             Self::PutLimit(_) | Self::DeleteLimit(_) | Self::ApplyFile(..) | Self::Provider(_) => true,
-            Self::Signed(signed) => signed.change.is_of_rules(),
+            Self::Signed(signed) => signed.change.affects_decisions(),
             Self::AddToken(..) | Self::RevokeToken(_) => !Planted::RevokedTokensLinger.is_made(),
             // Adaptive limits follow the mode and the load.
             Self::Guard(GuardEntry::Ruled { .. } | GuardEntry::Chosen { .. } | GuardEntry::Load(_)) => true,

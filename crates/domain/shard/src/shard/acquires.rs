@@ -18,7 +18,7 @@ use crate::pending_acquire::PendingAcquire;
 use crate::queues::{QueuePosition, QueuedRequest, Queues};
 use crate::request::{Acquire, RequestPart};
 use crate::requester::Waiter;
-use crate::response::{Answer, Held, Outcome};
+use crate::response::{BucketResult, Held, Outcome};
 
 /// Why a request is still undecided after an attempt.
 enum Blocked<W> {
@@ -33,7 +33,7 @@ impl<W: Waiter> Shard<W> {
     pub(super) fn acquire_all(&mut self, step: &mut LeaderStep<'_>, parts: &[RequestPart], waiter: W) {
         let now = step.now;
         if !step.context.has_lease {
-            return self.reply(waiter, vec![Answer::UNAVAILABLE; parts.len()]);
+            return self.reply(waiter, vec![BucketResult::UNAVAILABLE; parts.len()]);
         }
         if parts.iter().any(|part| awaits_change(step.context, &part.acquire))
             || !self.options.leader.budget.always_fits(parts.len())
@@ -41,7 +41,7 @@ impl<W: Waiter> Shard<W> {
             return self.reply(waiter, Vec::new());
         }
 
-        let (mut results, mut awaits_commit) = (vec![Answer::UNAVAILABLE; parts.len()], false);
+        let (mut results, mut awaits_commit) = (vec![BucketResult::UNAVAILABLE; parts.len()], false);
         let is_admitted = charge_all_or_none(parts.len(), |index, mode| {
             let RequestPart { acquire, origin, is_shadow } = &parts[index];
             let charge = self.decide_without_waiting(step.decision_context(), mode, &acquire.input(), *origin);
@@ -50,7 +50,7 @@ impl<W: Waiter> Shard<W> {
                 Decision::Denied(status) => Outcome::Denied(status),
                 Decision::Wait(_) | Decision::Refused(_) => return None,
             };
-            results[index] = Answer::decided(outcome, now);
+            results[index] = BucketResult::decided(outcome, now);
             awaits_commit |= charge.awaits_commit;
             Some(*is_shadow || matches!(outcome, Outcome::Admitted(..)))
         });
@@ -134,7 +134,8 @@ impl<W: Waiter> Shard<W> {
                 let hold = pending.acquire.hold.filter(|_| receipt.units > 0);
                 hold.inspect(|id| self.holds.open(*id, receipt));
                 let held = hold.map(|id| Held { id, holder: self.options.node, expires: true, before });
-                let result = Answer { held, ..Answer::decided(Outcome::Admitted(status, Some(receipt)), now) };
+                let result =
+                    BucketResult { held, ..BucketResult::decided(Outcome::Admitted(status, Some(receipt)), now) };
                 if awaits_commit {
                     let wait = CommitWait::new(now, pending.wait_until);
                     self.deferred.defer(pending.waiter, ReplyContent::Acquired(result), wait);
@@ -143,7 +144,7 @@ impl<W: Waiter> Shard<W> {
                 }
             }
             Decision::Denied(status) => {
-                if pending.acquire.patience_ns > 0 {
+                if pending.acquire.max_wait_ns > 0 {
                     self.longest_queue = self.longest_queue.max(position.requests + 1);
                 }
                 if pending.may_queue(step, &status, position) {

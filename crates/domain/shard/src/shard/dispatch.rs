@@ -8,12 +8,12 @@ use crate::deferred_replies::DeferredReply;
 use crate::pending_acquire::PendingAcquire;
 use crate::request::{ShardCall, ShardRequest};
 use crate::requester::{Waiter, has_cancelled};
-use crate::response::Answer;
+use crate::response::BucketResult;
 
 impl<W: Waiter> Shard<W> {
     pub(super) fn dispatch_all(&mut self, context: &Context<'_>, calls: Vec<ShardCall<W>>) {
         if !self.is_leading() {
-            let unprocessed = calls.into_iter().filter_map(|call| call.unprocessed(Answer::UNAVAILABLE));
+            let unprocessed = calls.into_iter().filter_map(|call| call.unprocessed(BucketResult::UNAVAILABLE));
             return unprocessed.for_each(|(waiter, response)| self.reply(waiter, response));
         }
         self.effects.reserve(calls.len());
@@ -51,10 +51,10 @@ impl<W: Waiter> Shard<W> {
                 match self.waiting.find(bucket, waiter.requester()) {
                     Some(pending) if waiter.is_remote() => pending.record_heartbeat(),
                     None if self.deferred.contains(waiter.requester()) => {}
-                    Some(_) | None => self.reply(waiter, Answer::UNAVAILABLE),
+                    Some(_) | None => self.reply(waiter, BucketResult::UNAVAILABLE),
                 }
             }
-            (ShardRequest::GiveBack(receipt) | ShardRequest::Cancel(_, receipt), _) => self.refund(step, &receipt),
+            (ShardRequest::Refund(receipt) | ShardRequest::Cancel(_, receipt), _) => self.refund(step, &receipt),
             (ShardRequest::Release(hold), _) => {
                 if let Some(receipt) = self.holds.release(hold) {
                     self.refund(step, &receipt);

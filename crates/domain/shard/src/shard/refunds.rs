@@ -9,7 +9,7 @@ use crate::context::{Context, LeaderStep};
 use crate::deferred_replies::ReplyContent;
 use crate::request::ShardCall;
 use crate::requester::Waiter;
-use crate::response::{Answer, ShardResponse, Unavailable};
+use crate::response::{BucketResult, ShardResponse, Unavailable};
 use crate::step::Effect;
 
 impl<W: Waiter> Shard<W> {
@@ -21,7 +21,7 @@ impl<W: Waiter> Shard<W> {
 
     /// Refunds the admissions of a response that will not be sent.
     pub(super) fn undo(&mut self, step: &mut LeaderStep<'_>, content: &ReplyContent) {
-        for request in content.results().iter().filter_map(Answer::undo) {
+        for request in content.results().iter().filter_map(BucketResult::undo) {
             self.dispatch(step, ShardCall { request, waiter: None });
         }
     }
@@ -48,7 +48,7 @@ impl<W: Waiter> Shard<W> {
     pub(super) fn credit(&mut self, step: &mut LeaderStep<'_>, credit: &Credit, waiter: W) {
         let (Context { state, has_lease, .. }, now) = (*step.context, step.now);
         let Some(status) = has_lease.then(|| step.leader.credit(state, now, credit)).flatten() else {
-            return self.reply(waiter, Answer::UNAVAILABLE);
+            return self.reply(waiter, BucketResult::UNAVAILABLE);
         };
 
         // Requests with other parameters share the usage, but are queued and cached under their own limit ids.

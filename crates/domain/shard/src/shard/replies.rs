@@ -7,7 +7,7 @@ use crate::commit_wait::CommitWait;
 use crate::deferred_replies::{DeferredReply, ReplyContent};
 use crate::pending_acquire::PendingAcquire;
 use crate::requester::Waiter;
-use crate::response::{Answer, Outcome, ShardResponse};
+use crate::response::{BucketResult, Outcome, ShardResponse};
 use crate::step::Effect;
 
 impl<W: Waiter> Shard<W> {
@@ -24,7 +24,7 @@ impl<W: Waiter> Shard<W> {
     /// Responds with an outcome that carries no units.
     pub(super) fn reply_outcome(&mut self, pending: PendingAcquire<W>, outcome: Outcome, at: ShardTime) {
         assert!(!matches!(outcome, Outcome::Admitted(_, Some(_))), "an admission bypassed the wait for its commit");
-        self.reply(pending.waiter, Answer::decided(outcome, at));
+        self.reply(pending.waiter, BucketResult::decided(outcome, at));
     }
 
     pub(super) fn reply_on_commit(&mut self, now: ShardTime, waiter: W, content: ReplyContent) {
@@ -37,7 +37,7 @@ impl<W: Waiter> Shard<W> {
         self.phase = Phase::Ended;
         self.waiting.take_all().into_iter().for_each(|pending| self.reply_outcome(pending, Outcome::Unavailable, now));
         for DeferredReply { waiter, content, .. } in self.deferred.take_all() {
-            self.reply(waiter, content.failed(Answer::UNAVAILABLE));
+            self.reply(waiter, content.failed(BucketResult::UNAVAILABLE));
         }
         std::mem::take(&mut self.effects)
     }

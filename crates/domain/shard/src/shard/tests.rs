@@ -93,7 +93,7 @@ fn an_admission_cannot_be_sent_as_a_plain_outcome() {
         bucket: BucketId::new(LimitId(1), key),
         cost: 1,
         consistency: Consistency::Exact,
-        patience_ns: 0,
+        max_wait_ns: 0,
         version: 0,
         is_part: false,
         hold: None,

@@ -8,7 +8,7 @@ use crate::context::LeaderStep;
 use crate::deferred_replies::DeferredReply;
 use crate::pending_acquire::PendingAcquire;
 use crate::requester::Waiter;
-use crate::response::{Answer, Outcome};
+use crate::response::{BucketResult, Outcome};
 use crate::step::Effect;
 
 impl<W: Waiter> Shard<W> {
@@ -35,7 +35,7 @@ impl<W: Waiter> Shard<W> {
             if !Planted::OverdueChargeKept.is_made() {
                 self.undo(step, &content);
             }
-            self.reply(waiter, content.failed(Answer::OVERDUE));
+            self.reply(waiter, content.failed(BucketResult::OVERDUE));
         }
 
         for pending in self.waiting.take_overdue(timeouts) {

@@ -25,7 +25,7 @@ impl Script {
             shard.await_commit(now, client);
             return Ok(charged);
         }
-        self.execute(vec![Effect::Reply(client, Answer::decided(outcome, now).into())])
+        self.execute(vec![Effect::Reply(client, BucketResult::decided(outcome, now).into())])
     }
 
     pub(super) fn run_inspection(&mut self, line: &Line) -> Output {

@@ -109,7 +109,7 @@ impl ForwardAuthService {
             inline: &[],
             keyed: &[],
             tenant: grant.tenant(),
-            patience: Duration::ZERO,
+            max_wait: Duration::ZERO,
             reserve: None,
         };
         let mut render = |_: &Request<'_>, outcome: Outcome<'_>| self.render(outcome, response);

@@ -102,7 +102,7 @@ impl<'a> PlainRequests<'a> {
             inline: item.inline.map_or(&[], |place| &self.inline[place]),
             keyed: &[],
             tenant,
-            patience: Duration::from_millis(item.wait_ms),
+            max_wait: Duration::from_millis(item.wait_ms),
             reserve: None,
         });
         Some(requests.collect())

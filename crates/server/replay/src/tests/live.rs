@@ -167,7 +167,7 @@ impl Live {
             inline: &[],
             keyed: &[],
             tenant: None,
-            patience: Duration::ZERO,
+            max_wait: Duration::ZERO,
             reserve: None,
         };
         let verdict = self.node.acquire(&request).await.expect("a node in memory decides");

@@ -22,7 +22,7 @@ fn verdict(name: &str, allowed: bool) -> Verdict {
 }
 
 fn with_request<T>(user: &str, visit: impl FnOnce(&Request<'_>) -> T) -> T {
-    let (labels, costs, patience) = (&[("user".into(), user.into())], Costs::of_requests(1), Duration::ZERO);
+    let (labels, costs, max_wait) = (&[("user".into(), user.into())], Costs::of_requests(1), Duration::ZERO);
     visit(&Request {
         prefix: "app",
         endpoint: "e",
@@ -31,7 +31,7 @@ fn with_request<T>(user: &str, visit: impl FnOnce(&Request<'_>) -> T) -> T {
         inline: &[],
         keyed: &[],
         tenant: None,
-        patience,
+        max_wait,
         reserve: None,
     })
 }

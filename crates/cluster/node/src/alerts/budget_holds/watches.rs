@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use tokio::time::Instant;
 use tollgate_limiter::Key;
-use tollgate_peers::peers::wire::WatchStep;
+use tollgate_peers::messaging::wire::WatchStep;
 
 use super::BudgetHolds;
 

@@ -10,8 +10,8 @@ use tollgate_metadata::change::ChangeFailure;
 use tollgate_metadata::condition::Unchanged;
 use tollgate_metadata::state::{Applied, Change, Command};
 use tollgate_peers::groups::MetaGroup;
-use tollgate_peers::peers::client::Peers;
-use tollgate_peers::peers::routes::Routes;
+use tollgate_peers::messaging::client::Peers;
+use tollgate_peers::messaging::routes::Routes;
 
 use super::MetaActorState;
 use crate::metadata::granted_leases::GrantedLeases;
@@ -32,7 +32,7 @@ impl MetaActorState {
         };
 
         self.granted.table().lead(leadership, Instant::now());
-        if !proposal.change.is_of_rules() {
+        if !proposal.change.affects_decisions() {
             // Do not queue membership changes: a limit change ahead of them may be waiting for those nodes.
             let (group, Proposal { id, change, .. }) = (Arc::clone(&self.group), proposal);
             tokio::spawn(async move { drop(reply.send(propose(&group, Command::Change(id, change)).await)) });
@@ -62,8 +62,9 @@ impl MetaActorState {
         tokio::spawn(async move {
             let done = async {
                 let command = Command::Change(id, prepare(&group, &routes, &peers, change).await?);
-                let is_outdated =
-                    |condition: &Unchanged| group.state().read(|state| !state.has_made(id) && !condition.holds(state));
+                let is_outdated = |condition: &Unchanged| {
+                    group.state().read(|state| !state.has_applied_change(id) && !condition.holds(state))
+                };
                 if condition.as_deref().is_some_and(is_outdated) {
                     return Ok(Applied::Superseded);
                 }

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use tollgate_limiter::Planted;
 use tollgate_metadata::view::View;
 use tollgate_peers::lease::LEASE;
-use tollgate_peers::peers::wire::{LeaseGrant, Request};
+use tollgate_peers::messaging::wire::{LeaseGrant, Request};
 use tollgate_peers::span::nanos;
 use tollgate_raft::NodeId;
 
@@ -48,7 +48,7 @@ impl MetaActorState {
         let requested_mono_ns = self.environment.clock.mono_ns();
 
         // A replica blocked on a full disk misses leader changes, but its limits may still be current.
-        let leader = if self.group.takes_nothing() { self.routes.meta_leader() } else { self.group.leader() };
+        let leader = if self.group.is_write_blocked() { self.routes.meta_leader() } else { self.group.leader() };
         match leader {
             None => {}
             Some(leader) if leader == self.me => {

@@ -7,10 +7,10 @@ use tokio::time::{Instant, sleep, timeout};
 use tollgate_metadata::change::{ChangeFailure, checked};
 use tollgate_metadata::state::{Applied, Change, Command, Identity};
 use tollgate_peers::groups::MetaGroup;
-use tollgate_peers::peers::client::PeerError;
-use tollgate_peers::peers::wire::Request;
+use tollgate_peers::messaging::client::PeerError;
+use tollgate_peers::messaging::wire::Request;
 use tollgate_raft::NodeId;
-use tollgate_transport::HelloRefusal;
+use tollgate_transport::HelloRejection;
 
 use super::{CALL_TIMEOUT, RETRY_DELAY, connect, describe_one_way};
 use crate::Bootstrap;
@@ -165,7 +165,7 @@ impl Joiner<'_> {
 
     /// Returns whether a member rejects this node's connections because it was removed.
     fn is_rejected_as_removed(&self) -> bool {
-        let rejects = |node: &NodeId| self.hosting.peers.refusal(*node) == Some(HelloRefusal::Forgotten);
+        let rejects = |node: &NodeId| self.hosting.peers.rejection(*node) == Some(HelloRejection::Forgotten);
         self.has_been_member() && self.meta.state().read(|state| state.nodes().keys().any(rejects))
     }
 
@@ -206,9 +206,9 @@ impl Joiner<'_> {
 
             uses_known_leader = !uses_known_leader;
             if let Bootstrap::Join { contact, .. } = &self.options.forming
-                && let Some(rejection) = self.hosting.peers.refusal(*contact)
+                && let Some(rejection) = self.hosting.peers.rejection(*contact)
             {
-                if rejection != HelloRefusal::OtherData || started.elapsed() > NUMBER_REUSE_WAIT {
+                if rejection != HelloRejection::OtherData || started.elapsed() > NUMBER_REUSE_WAIT {
                     return Err(StartError::Refused(BTreeMap::from([(*contact, rejection.to_string())])));
                 }
                 problem = RegistrationFailure::NumberInUse;

@@ -1,11 +1,11 @@
 //! Handles the notices of peers: statuses, invalidations of cached denials, and batches of forwarded requests.
 
 use tollgate_limiter::{BucketId, ShardId};
-use tollgate_peers::peers::outbox::Outbox;
-use tollgate_peers::peers::wire::{Invalidations, PeerBatch, QuorumAge, ShardClaim, Status};
+use tollgate_peers::messaging::outbox::Outbox;
+use tollgate_peers::messaging::wire::{Invalidations, PeerBatch, QuorumAge, ShardClaim, Status};
 use tollgate_raft::NodeId;
-use tollgate_router::remote_caller::RemoteCaller;
-use tollgate_shard::{Answer, ShardResponse};
+use tollgate_router::leaders::remote_caller::RemoteCaller;
+use tollgate_shard::{BucketResult, ShardResponse};
 
 use super::RpcDispatcher;
 
@@ -35,7 +35,7 @@ impl RpcDispatcher {
 
     pub(super) fn invalidate_denial(&self, bucket: BucketId) {
         if let Some(services) = self.services.get() {
-            services.denials.forget(bucket);
+            services.denials.invalidate(bucket);
         }
     }
 
@@ -45,49 +45,49 @@ impl RpcDispatcher {
         let Some(services) = self.services.get() else { return };
         if status.reachable.contains(&services.me) {
             services.quorums.record_contact(from, !status.draining);
-            services.quorums.leader_heard(quorums);
+            services.quorums.record_leader_report(quorums);
         }
         if quorums.iter().any(QuorumAge::leads_meta) {
             services.routes.set_meta_leader(from);
         }
         match claims {
             Some(claims) => services.routes.update_with_claims(from, status, claims),
-            None => services.routes.heard(from, status),
+            None => services.routes.update(from, status),
         }
     }
 
     /// Refunds the units of a cancelled or timed-out request. If the peer has lost leadership, the units stay spent,
     /// but a permit is released to the new leader.
-    fn refund(&self, outbox: &Outbox, undelivered: &Answer) {
+    fn refund(&self, outbox: &Outbox, undelivered: &BucketResult) {
         let (Some(services), Some(receipt), Some(undo)) =
             (self.services.get(), undelivered.receipt(), undelivered.undo())
         else {
             return;
         };
         if receipt.is_of_permit() {
-            services.unreturned.add(receipt);
+            services.release_queue.add(receipt);
         }
         if undelivered.held.is_some() || !receipt.is_of_permit() {
-            outbox.tell(receipt.bucket.key.shard(services.inboxes.len() as u32), undo);
+            outbox.send_one_way(receipt.bucket.key.shard(services.inboxes.len() as u32), undo);
         }
     }
 
     pub(super) fn batch(&self, from: NodeId, batch: PeerBatch) {
-        let PeerBatch { incarnation, sequence, asks, answers } = batch;
+        let PeerBatch { incarnation, sequence, requests, responses } = batch;
         if !self.seen_batches.lock().entry(from).or_default().is_new(incarnation, sequence) {
             return;
         }
 
         let (outbox, services) = (self.outboxes.to(from), self.services.get());
-        if !answers.is_empty() {
+        if !responses.is_empty() {
             services.inspect(|services| services.quorums.record_response(from));
             outbox
-                .answered(answers)
+                .deliver(responses)
                 .iter()
-                .flat_map(ShardResponse::answers)
+                .flat_map(ShardResponse::results)
                 .for_each(|undelivered| self.refund(&outbox, undelivered));
         }
         let inboxes = services.map(|services| &*services.inboxes).unwrap_or_default();
-        RemoteCaller { node: from, incarnation, outbox }.serve(asks, inboxes);
+        RemoteCaller { node: from, incarnation, outbox }.serve(requests, inboxes);
     }
 }

@@ -12,7 +12,7 @@ use tollgate_limiter::ShardId;
 use tollgate_metadata::GroupNumber;
 use tollgate_metadata::change::ChangeFailure;
 use tollgate_peers::groups::{find_shard, seen_time};
-use tollgate_peers::peers::wire::{
+use tollgate_peers::messaging::wire::{
     JobFailure, JobRequest, JobResponse, LeaseGrant, MoveFailure, Pong, REVISION, Request,
 };
 use tollgate_raft::codec::encode;
@@ -26,9 +26,9 @@ impl RpcDispatcher {
     /// Handles a peer's request and returns the encoded response.
     pub(super) fn request(&self, from: NodeId, request: Request) -> BoxFuture<'static, Vec<u8>> {
         match request {
-            Request::Raft(call) if self.census.may_replicate_with(from) => self.groups.answer(from, call),
+            Request::Raft(call) if self.census.may_replicate_with(from) => self.groups.handle(from, call),
             // The peer has not checked in: respond as if no group were open yet.
-            Request::Raft(call) => HostedGroups::default().answer(from, call),
+            Request::Raft(call) => HostedGroups::default().handle(from, call),
             Request::CheckIn(check_in) => ready(&self.census.respond(from, &check_in)),
             Request::CheckInAt(check_in, revision) => {
                 self.census.note_revision(from, revision);

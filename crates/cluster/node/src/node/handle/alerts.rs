@@ -6,7 +6,7 @@ use tollgate_alerts::sample::Sample;
 use tollgate_alerts::{AlertOptions, Applied as LedgerApplied, Attempt, Ledger, Silence, Vocabulary};
 use tollgate_metadata::change::{ChangeError, ChangeFailure};
 use tollgate_metadata::state::{Applied, Change};
-use tollgate_peers::peers::wire::Feature;
+use tollgate_peers::messaging::wire::Feature;
 
 use super::Node;
 use crate::alerts::budget_holds::BudgetHolds;

@@ -8,7 +8,7 @@ use futures::future::join_all;
 use tollgate_limiter::{BucketId, BucketStatus, Matched, Region};
 use tollgate_metadata::audit::BucketName;
 use tollgate_metadata::state::Change;
-use tollgate_peers::peers::wire::{Feature, Request as PeerRequest};
+use tollgate_peers::messaging::wire::{Feature, Request as PeerRequest};
 use tollgate_raft::NodeId;
 use tollgate_router::verdict::AcquireError;
 

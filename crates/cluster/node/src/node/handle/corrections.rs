@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep};
 use tollgate_limiter::{Correction, Key, Matched, Region, Settled};
 use tollgate_metadata::audit::{BucketCorrection, BucketName};
 use tollgate_metadata::state::Change;
-use tollgate_peers::peers::wire::{Feature, Request, WatchStep};
+use tollgate_peers::messaging::wire::{Feature, Request, WatchStep};
 use tollgate_raft::NodeId;
 use tollgate_router::verdict::AcquireError;
 

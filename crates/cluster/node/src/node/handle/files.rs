@@ -8,7 +8,7 @@ use tollgate_limiter::Limit;
 use tollgate_metadata::change::ChangeError;
 use tollgate_metadata::limit_files::LimitFile;
 use tollgate_metadata::state::Change;
-use tollgate_peers::peers::wire::{Feature, Request};
+use tollgate_peers::messaging::wire::{Feature, Request};
 use tollgate_peers::timeouts::MAX_ROUND_TRIP;
 
 use super::Node;

@@ -8,7 +8,7 @@ use tokio::time::sleep;
 use tollgate_limiter::{Limit, Scope};
 use tollgate_metadata::change::{ChangeError, ChangeFailure};
 use tollgate_metadata::limit_files::LimitFile;
-use tollgate_peers::peers::wire::Feature;
+use tollgate_peers::messaging::wire::Feature;
 
 use super::Node;
 use crate::Startup;

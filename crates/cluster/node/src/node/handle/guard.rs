@@ -11,7 +11,7 @@ use tollgate_metadata::change::{ChangeError, ChangeFailure};
 use tollgate_metadata::guard::{BreakerRecord, Guard, GuardEntry};
 use tollgate_metadata::size_overrides::SizeBounds;
 use tollgate_metadata::state::Change;
-use tollgate_peers::peers::wire::{Feature, PeerPart};
+use tollgate_peers::messaging::wire::{Feature, PeerPart};
 use tollgate_raft::NodeId;
 use tollgate_raft::codec::encode;
 use tollgate_router::token;

@@ -12,7 +12,7 @@ use tollgate_metadata::join_tokens::JoinTokenUse;
 use tollgate_metadata::removal::{self, RemovalRisk};
 use tollgate_metadata::sharing::Sharing;
 use tollgate_metadata::state::{Applied, Change, Duty};
-use tollgate_peers::peers::wire::{Feature, Pong, Request};
+use tollgate_peers::messaging::wire::{Feature, Pong, Request};
 use tollgate_peers::timeouts::MAX_ROUND_TRIP;
 use tollgate_raft::NodeId;
 

@@ -7,7 +7,7 @@ use tollgate_llm::{CacheScope, Catalog, Configured, Provider, Route};
 use tollgate_metadata::change::{ChangeError, ChangeFailure};
 use tollgate_metadata::provider_change::{ProviderChange, ProviderUpdate};
 use tollgate_metadata::state::{Applied, Change};
-use tollgate_peers::peers::wire::Feature;
+use tollgate_peers::messaging::wire::Feature;
 
 use super::Node;
 use super::first_file::{POLL, POLLS};

@@ -12,7 +12,7 @@ use tollgate_metadata::location::Location;
 use tollgate_metadata::state::{Change, Duty};
 use tollgate_metadata::survival::Survival;
 use tollgate_peers::groups::group_of;
-use tollgate_peers::peers::wire::Feature;
+use tollgate_peers::messaging::wire::Feature;
 use tollgate_raft::NodeId;
 
 use super::Node;

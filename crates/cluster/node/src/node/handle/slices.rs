@@ -52,7 +52,7 @@ impl Node {
             request.costs.others().iter().map(|(unit, cost)| (unit.clone(), all(*cost))).collect();
         let costs = Costs::new(Some(all(request.costs.requests())), &others);
         let reserve = Some(ReserveOptions { ttl: Some(usable + SETTLEMENT_GRACE), usable, only: None });
-        let units = Request { costs, patience: Duration::ZERO, reserve, ..*request };
+        let units = Request { costs, max_wait: Duration::ZERO, reserve, ..*request };
 
         // The request itself is already decided. On timeout, the slice's units are refunded like a cancelled request's.
         let granted = timeout(usable.min(self.extend_timeout(MAX_WAIT, 3)), self.acquire(&units)).await.ok()?;

@@ -2,7 +2,7 @@
 
 use tollgate_metadata::GroupNumber;
 use tollgate_peers::groups::known_time;
-use tollgate_peers::peers::wire::{Invalidations, LeadershipInfo, ShardClaim};
+use tollgate_peers::messaging::wire::{Invalidations, LeadershipInfo, ShardClaim};
 use tollgate_raft::{NodeId, Planted, term_of};
 
 use super::{Leaderships, LedGroup, Phase};

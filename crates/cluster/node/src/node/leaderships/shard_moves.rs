@@ -6,7 +6,7 @@ use tokio::sync::oneshot;
 use tollgate_limiter::ShardId;
 use tollgate_metadata::GroupNumber;
 use tollgate_metadata::view::View;
-use tollgate_peers::peers::wire::ShardImport;
+use tollgate_peers::messaging::wire::ShardImport;
 use tollgate_raft::{Residence, Stage};
 
 use super::{Leaderships, Phase};

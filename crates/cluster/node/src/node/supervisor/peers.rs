@@ -7,7 +7,7 @@ use std::time::Duration;
 use ractor::{ActorId, ActorProcessingErr};
 use tokio::time::Instant;
 use tollgate_raft::NodeId;
-use tollgate_transport::HelloRefusal;
+use tollgate_transport::HelloRejection;
 
 use super::SupervisorState;
 use crate::forwarding::actor::{PeerActor, PeerArgs};
@@ -37,7 +37,7 @@ impl SupervisorState {
     /// otherwise use its local fallback forever. A single peer is no proof, because it may lag behind a join.
     pub(super) fn has_missed_removal(&self) -> bool {
         let peers = &self.args.hosting.peers;
-        let rejections = self.peers.keys().filter(|node| peers.refusal(**node) == Some(HelloRefusal::Forgotten));
+        let rejections = self.peers.keys().filter(|node| peers.rejection(**node) == Some(HelloRejection::Forgotten));
         2 * rejections.count() > self.peers.len() && !self.peers.keys().any(|node| peers.is_alive(*node))
     }
 

@@ -111,8 +111,9 @@ async fn proxy_rejections_are_reported_only_if_every_node_can_decode_them() {
 #[tokio::test(start_paused = true)]
 async fn hundreds_of_paused_queues_fire_in_one_evaluation() {
     let cluster = watching(1, Vec::new(), Signal::QueuePaused, 0.5).await;
-    let overlooked =
-        |event: &Event| if let Event::Overlooked { subjects } = event { Some(*subjects as usize) } else { None };
+    let overlooked = |event: &Event| {
+        if let Event::AlertSubjectsSkipped { subjects } = event { Some(*subjects as usize) } else { None }
+    };
     for queues in [3, 12_000, 12_000] {
         cluster.recorder.rare.lock().clear();
         cluster.nodes[&1].observe_paused_queues((0..queues).map(|number| format!("q{number:05}")));

@@ -15,7 +15,7 @@ const HOUR: i64 = 3_600 * SECOND;
 /// Longer than any request waits in these tests.
 const MAX_WAIT: Duration = Duration::from_secs(100 * 3_600);
 
-async fn acquire(node: Arc<Node>, user: String, patience: Duration) -> Result<Verdict, AcquireError> {
+async fn acquire(node: Arc<Node>, user: String, max_wait: Duration) -> Result<Verdict, AcquireError> {
     let labels = [("user".into(), user.into())];
     let request = Request {
         prefix: "app",
@@ -25,7 +25,7 @@ async fn acquire(node: Arc<Node>, user: String, patience: Duration) -> Result<Ve
         inline: &[],
         keyed: &[],
         tenant: None,
-        patience,
+        max_wait,
         reserve: None,
     };
     node.acquire(&request).await

@@ -51,7 +51,7 @@ async fn admitted_after_recovery(node: &Node, user: &str) -> u64 {
                 inline: &[],
                 keyed: &[],
                 tenant: None,
-                patience: Duration::ZERO,
+                max_wait: Duration::ZERO,
                 reserve: None,
             };
             match node.acquire(&request).await {

@@ -36,7 +36,7 @@ async fn acquire(cluster: &Cluster, node: u64, keyed: &[KeyedBucket<'_>]) -> Res
         inline: &[],
         keyed,
         tenant: None,
-        patience: Duration::ZERO,
+        max_wait: Duration::ZERO,
         reserve: None,
     };
     cluster.nodes[&node].router().acquire_many(&[request]).await.remove(0)

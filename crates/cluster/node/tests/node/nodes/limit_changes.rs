@@ -102,7 +102,7 @@ async fn a_cached_denial_expires_although_every_batch_uses_it() {
             inline: &[],
             keyed: &[],
             tenant: None,
-            patience: Duration::ZERO,
+            max_wait: Duration::ZERO,
             reserve: None,
         });
         let requests: Vec<_> = requests.collect();

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use tollgate_node::{Event, IdentityError, Node, NodeIdentity, StartError};
-use tollgate_peers::peers::wire::{MoveFailure, Request, SeenTime};
-use tollgate_transport::HelloRefusal;
+use tollgate_peers::messaging::wire::{MoveFailure, Request, SeenTime};
+use tollgate_transport::HelloRejection;
 
 use super::cluster::{Cluster, SHARDS, slow, took};
 use super::logs::Logs;
@@ -80,7 +80,7 @@ async fn a_node_that_crashes_before_it_persists_its_removal_does_not_return() {
 async fn a_node_leaves_only_if_most_peers_reject_it_as_removed_and_none_responds() {
     for (rejecting, is_cut_off, leaves) in [(1, true, false), (2, false, false), (2, true, true)] {
         let cluster = Cluster::settled(4, Vec::new(), |_| ()).await;
-        cluster.wires.state().refusals.extend((1..=rejecting).map(|peer| (peer, HelloRefusal::Forgotten)));
+        cluster.wires.state().refusals.extend((1..=rejecting).map(|peer| (peer, HelloRejection::Forgotten)));
         if is_cut_off {
             cluster.cut_off(4);
         }

@@ -17,16 +17,16 @@ struct Echo {
 }
 
 impl PeerService for Echo {
-    fn hear(&self, from: NodeId, message: &[u8]) {
+    fn receive(&self, from: NodeId, message: &[u8]) {
         let completed = Arc::clone(&self.completed);
         match decode::<PeerMessage<u64, u64>>(message).expect("a message") {
-            PeerMessage::Ask(number, ms) => self.calls.answer(&self.node, (from, number), async move {
+            PeerMessage::Request(number, ms) => self.calls.serve(&self.node, (from, number), async move {
                 sleep_ms(*ms).await;
                 completed.fetch_add(1, Ordering::Relaxed);
                 *ms
             }),
-            PeerMessage::Answer(number, ms) => self.calls.answered(from, number, *ms),
-            PeerMessage::Leave(number) => self.calls.left(from, number),
+            PeerMessage::Response(number, ms) => self.calls.deliver(from, number, *ms),
+            PeerMessage::Cancel(number) => self.calls.cancel(from, number),
         }
     }
 }
@@ -40,11 +40,12 @@ async fn a_call_gets_only_its_own_response_and_its_handler_ends_with_it() {
         echo.node.serve_peers(PeerPart::Llm, Arc::clone(&echo) as _);
         echo
     });
-    let ask =
-        |ms, is_wanted| cluster.timed(caller.calls.ask(&caller.node, 2, ms, Duration::from_secs(1), move || is_wanted));
+    let ask = |ms, is_wanted| {
+        cluster.timed(caller.calls.call(&caller.node, 2, ms, Duration::from_secs(1), move || is_wanted))
+    };
     let interfere = async |node| {
         sleep_ms(50).await;
-        caller.calls.answered(node, 0, 7);
+        caller.calls.deliver(node, 0, 7);
         callee.calls.forget(node);
     };
 

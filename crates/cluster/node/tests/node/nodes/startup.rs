@@ -6,7 +6,7 @@ use tokio::time::timeout;
 use tollgate_limiter::{Limit, Scope};
 use tollgate_node::{Bootstrap, NotReady, StartError, Startup, is_unmigrated_cluster};
 use tollgate_storage::{GroupId, LogBatch, MetadataKey, Storage};
-use tollgate_transport::HelloRefusal;
+use tollgate_transport::HelloRejection;
 
 use super::cluster::{Cluster, slow, took};
 use super::logs::Logs;
@@ -41,10 +41,10 @@ async fn the_cause_of_a_wait_is_published_when_it_changes() {
 #[tokio::test(start_paused = true)]
 async fn a_rejected_node_retries_only_while_its_number_may_become_free() {
     for (joins, refusal, ms) in [
-        (false, HelloRefusal::OtherKey, 0),
-        (false, HelloRefusal::OtherData, 8_000),
-        (true, HelloRefusal::OtherKey, 0),
-        (true, HelloRefusal::OtherData, 20_000),
+        (false, HelloRejection::OtherKey, 0),
+        (false, HelloRejection::OtherData, 8_000),
+        (true, HelloRejection::OtherKey, 0),
+        (true, HelloRejection::OtherData, 20_000),
     ] {
         let cluster = Cluster::new(3, Vec::new());
         cluster.wires.state().refusals = [(2, refusal), (3, refusal)].into();

@@ -30,7 +30,9 @@ async fn the_nodes_of_a_healthy_cluster_agree() {
             (node.alive_nodes(), node.placement_of(0), connected(node)),
             ([1, 2, 3].into(), [1, 2, 3].into(), vec![1, 2, 3])
         );
-        assert_eq!((lost_quorums(node), node.holds_limits(), node.audit_jobs()), ([false; 3], true, Ok(())));
+        assert_eq!((lost_quorums(node), node.holds_limits()), ([false; 3], true));
+        #[cfg(feature = "testing")]
+        assert_eq!(node.audit_jobs(), Ok(()));
         assert!(node.left().now_or_never().is_none() && node.outdated().now_or_never().is_none());
         assert_eq!((node.deadline(), node.round_trips().len()), (Duration::from_secs(1), 2));
 
@@ -161,7 +163,7 @@ async fn a_full_node_stays_full_until_an_eighth_is_free() {
 async fn queued_requests_are_reported_and_rejected_at_shutdown() {
     let (fixture, ann) = (Fixture::start(vec![slow("a")]).await, user("ann"));
     fixture.acquire("ann", 10).await;
-    let queued = [Request { patience: Duration::from_secs(36_000), ..request(&ann, 1) }; 3];
+    let queued = [Request { max_wait: Duration::from_secs(36_000), ..request(&ann, 1) }; 3];
     let mut waiting = Box::pin(fixture.node.acquire_many(&queued));
     assert!(tokio::time::timeout(Duration::from_secs(2), &mut waiting).await.is_err());
     assert_eq!(fixture.node.fullest_queue().length, 3);

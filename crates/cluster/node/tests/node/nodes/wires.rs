@@ -6,8 +6,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 use tollgate_node::decode;
-use tollgate_peers::peers::wire::{Notice, Request};
-use tollgate_transport::{HelloRefusal, MemoryTransport, NodeId, PeerAddress, Transport};
+use tollgate_peers::messaging::wire::{Notice, Request};
+use tollgate_transport::{HelloRejection, MemoryTransport, NodeId, PeerAddress, Transport};
 
 /// A frame starts with its kind and the id of its call.
 const HEADER_BYTES: usize = 17;
@@ -26,7 +26,7 @@ pub(crate) struct WireState {
     pub(crate) lost: Vec<String>,
     /// The revision that every node reports to its peers.
     pub(crate) revision: Option<u32>,
-    pub(crate) refusals: BTreeMap<u64, HelloRefusal>,
+    pub(crate) refusals: BTreeMap<u64, HelloRejection>,
     /// Descriptions such as `Lease 2>1` or `reconnect 1>3`.
     pub(crate) log: Vec<String>,
     check_ins: BTreeSet<(u64, Bytes)>,
@@ -131,7 +131,7 @@ impl Transport for Wire {
         self.record("forget", peer);
     }
 
-    fn refusal(&self, peer: NodeId) -> Option<HelloRefusal> {
+    fn rejection(&self, peer: NodeId) -> Option<HelloRejection> {
         self.wires.state().refusals.get(&peer.0).copied()
     }
 }

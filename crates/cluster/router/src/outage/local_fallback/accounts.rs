@@ -6,7 +6,7 @@ use tollgate_limiter::{
     Algorithm, BucketId, BucketStatus, Budget, ClockReading, Key, LeaderOptions, LimitId, Limits, Pace, Planted,
     Receipt, Refusal, Settlement, SettlementId, ShardTime, TenantId,
 };
-use tollgate_shard::{Outcome, SoloAcquire, SoloShard};
+use tollgate_shard::{Outcome, StandaloneAcquire, StandaloneShard};
 
 use super::journal::Record;
 use super::{LocalReceipt, LocalRequest, UNAVAILABLE_RETRY_NS};
@@ -25,9 +25,9 @@ pub(super) struct Accounts {
     /// The limits that `share` and `used` enforce.
     limits: Limits,
     /// Enforces this node's share by counting each unit once per node.
-    share: SoloShard,
+    share: StandaloneShard,
     /// Counts each unit once. Units that have not refilled here are owed to the replicated bucket.
-    used: SoloShard,
+    used: StandaloneShard,
     /// Buckets that are owed a charge, keyed by [`BucketId::whatever_figures`].
     pub(super) owed: BTreeMap<BucketId, Account>,
     /// The number of those buckets that each tenant has added since the node started.
@@ -56,7 +56,8 @@ impl Accounts {
     pub(super) fn new(options: LeaderOptions, limits: &Limits, clocks: ClockReading) -> Self {
         // A charged bucket stays in `used` until it is full, beside its successor.
         let used_options = LeaderOptions { budget: Budget::new(2 * MAX_OWED as u64), ..options.clone() };
-        let (share, used) = (SoloShard::new(options, limits, clocks), SoloShard::new(used_options, limits, clocks));
+        let (share, used) =
+            (StandaloneShard::new(options, limits, clocks), StandaloneShard::new(used_options, limits, clocks));
         Self {
             limits: limits.clone(),
             share,
@@ -82,7 +83,7 @@ impl Accounts {
             let Some(capacity) = accounts.algorithm(bucket, inline).map(|algorithm| algorithm.capacity()) else {
                 continue;
             };
-            let units = |units: u64| SoloAcquire { bucket, cost: units.min(capacity), inline };
+            let units = |units: u64| StandaloneAcquire { bucket, cost: units.min(capacity), inline };
             acquire(&mut accounts.share, None, limits, clocks, units(record.share));
             if record.is_owed() {
                 accounts.record_usage(units(record.used), None, clocks);
@@ -120,8 +121,8 @@ impl Accounts {
     }
 
     pub(super) fn refund(&mut self, receipt: &LocalReceipt, clocks: ClockReading) {
-        self.share.give_back(&self.limits, clocks, [receipt.share_receipt]);
-        self.used.give_back(&self.limits, clocks, receipt.used_receipt);
+        self.share.refund(&self.limits, clocks, [receipt.share_receipt]);
+        self.used.refund(&self.limits, clocks, receipt.used_receipt);
         self.mark_changed(receipt.share_receipt.bucket);
     }
 
@@ -183,18 +184,19 @@ impl Accounts {
                 tenant,
                 &self.limits,
                 clocks,
-                SoloAcquire { bucket, cost: spent_by_others, inline },
+                StandaloneAcquire { bucket, cost: spent_by_others, inline },
             );
         }
 
         let units = cost.max(1).saturating_mul(nodes);
-        match acquire(&mut self.share, tenant, &self.limits, clocks, SoloAcquire { bucket, cost: units, inline }) {
+        match acquire(&mut self.share, tenant, &self.limits, clocks, StandaloneAcquire { bucket, cost: units, inline })
+        {
             Outcome::Admitted(_, share_receipt) if cost == 0 => {
-                self.share.give_back(&self.limits, clocks, share_receipt);
+                self.share.refund(&self.limits, clocks, share_receipt);
                 (Outcome::Admitted(as_share(before), None), None)
             }
             Outcome::Admitted(status, share_receipt) => {
-                let used_receipt = self.record_usage(SoloAcquire { bucket, cost, inline }, tenant, clocks);
+                let used_receipt = self.record_usage(StandaloneAcquire { bucket, cost, inline }, tenant, clocks);
                 self.mark_changed(bucket);
                 let remaining = as_share(status).remaining.min(free.saturating_sub(cost));
                 let receipt = share_receipt.map(|share_receipt| LocalReceipt { share_receipt, used_receipt });
@@ -221,8 +223,13 @@ impl Accounts {
     }
 
     /// Records units to charge later.
-    fn record_usage(&mut self, used: SoloAcquire, tenant: Option<TenantId>, clocks: ClockReading) -> Option<Receipt> {
-        let SoloAcquire { bucket, inline, .. } = used;
+    fn record_usage(
+        &mut self,
+        used: StandaloneAcquire,
+        tenant: Option<TenantId>,
+        clocks: ClockReading,
+    ) -> Option<Receipt> {
+        let StandaloneAcquire { bucket, inline, .. } = used;
         let next = &mut self.next_alias;
         let owed = self.owed.entry(bucket.whatever_figures()).or_insert_with(|| {
             *next += 1;
@@ -237,7 +244,13 @@ impl Accounts {
         let bucket = covering.map_or(bucket, |counter| BucketId::new(LimitId::inline(&counter), bucket.key));
         let inline = covering.or(inline);
         *owed = Account { bucket, alias: BucketId::new(bucket.limit, owed.alias.key), inline, ..*owed };
-        match acquire(&mut self.used, None, &self.limits, clocks, SoloAcquire { bucket: owed.alias, inline, ..used }) {
+        match acquire(
+            &mut self.used,
+            None,
+            &self.limits,
+            clocks,
+            StandaloneAcquire { bucket: owed.alias, inline, ..used },
+        ) {
             Outcome::Admitted(_, receipt) => receipt,
             _ => None,
         }
@@ -316,11 +329,11 @@ pub(super) fn spread_key(number: u128) -> Key {
 }
 
 fn acquire(
-    shard: &mut SoloShard,
+    shard: &mut StandaloneShard,
     tenant: Option<TenantId>,
     limits: &Limits,
     clocks: ClockReading,
-    request: SoloAcquire,
+    request: StandaloneAcquire,
 ) -> Outcome {
     let response = shard.acquire_for(tenant, limits, clocks, [request]).pop();
     response.map_or(Outcome::Unavailable, |response| response.outcome)

@@ -145,7 +145,7 @@ impl Log {
 
         let count = entries.len() as u64;
         batch.append(LOG, self.next_index, entries);
-        storage.room().await?;
+        storage.wait_for_capacity().await?;
         storage.write(batch).await?;
         self.next_index += count;
         if compacts {

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 use tollgate_limiter::{Costs, Key, Limits, Matched, Region, TenantId, UnitCost};
-use tollgate_router::outage::charges::Charging;
-use tollgate_router::refunds::release_task::Returning;
+use tollgate_router::outage::charges::ChargeTask;
+use tollgate_router::refunds::release_task::ReleaseTask;
 use tollgate_router::request::{InlineLimit, KeyedBucket, Label, Request, ReserveOptions};
 use tollgate_router::reservation::Reservation;
-use tollgate_router::slices::prefetcher::Prefetching;
+use tollgate_router::slices::prefetcher::PrefetchTask;
 
 use super::arguments::Arguments;
 use super::text;
@@ -22,7 +22,7 @@ pub(super) struct Client {
     buckets: BTreeMap<String, (Selection, Matched)>,
     /// The reservation of the last admitted request.
     reservation: Option<Reservation>,
-    background: Option<(Charging, Returning, Prefetching)>,
+    background: Option<(ChargeTask, ReleaseTask, PrefetchTask)>,
 }
 
 /// The fields of a request that select its buckets.
@@ -43,8 +43,8 @@ impl Client {
     pub(super) async fn start() -> Self {
         let world = World::start().await;
         let background = (
-            Charging::start(world.router.charges()),
-            Returning::start(world.router.refunds()),
+            ChargeTask::start(world.router.charges()),
+            ReleaseTask::start(world.router.refunds()),
             world.router.start_prefetching(),
         );
         Self { world, buckets: BTreeMap::new(), reservation: None, background: Some(background) }
@@ -92,7 +92,7 @@ impl Client {
             }
             "debts" => {
                 let (shards, charges) = (self.world.census.owed_shards(), router.charges());
-                let (any, waits) = (charges.is_any_owed(), charges.recovery.is_waiting());
+                let (any, waits) = (charges.is_any_owed(), charges.barrier.is_waiting());
                 format!(
                     "owes {shards:?}, any owed: {any}, awaits peers: {waits}, unsaved: {}",
                     charges.degraded.local.has_changes()
@@ -154,7 +154,7 @@ impl Client {
         let usable = arguments.duration("usable").unwrap_or_default();
         let requests = selections.iter().map(|selection| Request {
             tenant: arguments.text("tenant").map(TenantId::of),
-            patience: arguments.duration("wait").unwrap_or_default(),
+            max_wait: arguments.duration("wait").unwrap_or_default(),
             reserve: arguments.duration("reserve").map(|ttl| ReserveOptions { ttl: Some(ttl), usable, only: None }),
             ..selection.request(costs)
         });

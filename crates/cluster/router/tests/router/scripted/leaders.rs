@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tollgate_limiter::{BucketId, BucketStatus, Refusal, SettleError, Settled, SettlementRecord, ShardTime, SpentAt};
 use tollgate_raft::codec::{decode, encode};
-use tollgate_shard::{Acquire, Answer, Held, HoldId, Outcome, RequestPart, ShardRequest, ShardResponse};
+use tollgate_shard::{Acquire, BucketResult, Held, HoldId, Outcome, RequestPart, ShardRequest, ShardResponse};
 
 use super::arguments::MS;
 use super::text;
@@ -45,8 +45,9 @@ impl Leaders {
         let bucket = self.bucket_of(request);
         let name = bucket.and_then(|bucket| self.names.get(&bucket)).map_or("other", String::as_str).to_owned();
         self.record(format!("{name}@{node}: {}", text::request(request)));
-        let failure =
-            request.unprocessed(Answer::UNAVAILABLE).filter(|_| !matches!(request, ShardRequest::StillWaits(_)))?;
+        let failure = request
+            .unprocessed(BucketResult::UNAVAILABLE)
+            .filter(|_| !matches!(request, ShardRequest::StillWaits(_)))?;
 
         let queue = self.responses.entry(name).or_default();
         let repeats = queue.get(1).is_some_and(|next| next == "forever");
@@ -63,8 +64,8 @@ impl Leaders {
                 let decide = |(part, kind)| self.decide(kind, &Acquire { cost: cost(part), ..part.acquire }, node);
                 parts.iter().zip(kinds).map(decide).collect::<Vec<_>>().into()
             }
-            (("lost", _), _) => Answer::UNAVAILABLE.into(),
-            (("overloaded", _), _) => Answer::OVERLOADED.into(),
+            (("lost", _), _) => BucketResult::UNAVAILABLE.into(),
+            (("overloaded", _), _) => BucketResult::OVERLOADED.into(),
             (scripted, ShardRequest::Acquire(acquire) | ShardRequest::AcquireFrom(acquire, _)) => {
                 self.decide(scripted, acquire, node).into()
             }
@@ -82,7 +83,7 @@ impl Leaders {
             | ShardRequest::StillWaits(bucket)
             | ShardRequest::Reset(bucket, _)
             | ShardRequest::Correct(bucket, ..) => Some(*bucket),
-            ShardRequest::GiveBack(receipt)
+            ShardRequest::Refund(receipt)
             | ShardRequest::Return(receipt, _)
             | ShardRequest::Renew(receipt, _)
             | ShardRequest::Cancel(_, receipt) => Some(receipt.bucket),
@@ -100,7 +101,7 @@ impl Leaders {
     }
 
     /// The number is the remaining units of an admission, or the wait of a denial.
-    fn decide(&mut self, (kind, number): (&str, Option<u64>), acquire: &Acquire, holder: u64) -> Answer {
+    fn decide(&mut self, (kind, number): (&str, Option<u64>), acquire: &Acquire, holder: u64) -> BucketResult {
         let (now, waiting) = (ShardTime::from_nanos(0), status(0, number.unwrap_or(1_000)));
         let spent = if acquire.claim == 0 { SpentAt::Interval { end: 0 } } else { SpentAt::Claim(acquire.claim) };
         let receipt = decode(&encode(&(acquire.bucket, acquire.cost, spent, now, 1_u64, 0_u32))).expect("a receipt");
@@ -121,7 +122,7 @@ impl Leaders {
             before: None,
         });
         self.holds.extend(held.map(|held| (held.id, acquire.bucket)));
-        Answer { held, ..Answer::decided(outcome, now) }
+        BucketResult { held, ..BucketResult::decided(outcome, now) }
     }
 }
 

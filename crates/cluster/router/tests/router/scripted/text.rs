@@ -25,7 +25,7 @@ pub(super) fn request(request: &ShardRequest) -> String {
             let SpentAt::Claim(claim) = receipt.spent else { panic!("{receipt:?} is no permit") };
             words(&[(true, &format!("return {claim:x}")), (hold.is_some(), "held")])
         }
-        ShardRequest::GiveBack(receipt) => format!("refund {}", receipt.units),
+        ShardRequest::Refund(receipt) => format!("refund {}", receipt.units),
         ShardRequest::Renew(_, ttl_ns) => format!("renew for {:?}", duration(*ttl_ns)),
         other => format!("{other:?}").chars().take_while(char::is_ascii_alphabetic).collect(),
     }
@@ -37,7 +37,7 @@ fn acquire(acquire: &Acquire) -> String {
         (acquire.is_part, "part"),
         (acquire.hold.is_some(), "held"),
         (acquire.inline.is_some(), "inline"),
-        (acquire.patience_ns != 0, &format!("wait={:?}", duration(acquire.patience_ns))),
+        (acquire.max_wait_ns != 0, &format!("wait={:?}", duration(acquire.max_wait_ns))),
         (acquire.hold_wait_ns != 0, &format!("hold_wait={:?}", duration(acquire.hold_wait_ns))),
         (acquire.ttl_ns != Some(DEFAULT_TTL_NS), &format!("ttl={:?}", acquire.ttl_ns.map(duration))),
         (acquire.usable_ns != 0, &format!("usable={:?}", duration(acquire.usable_ns))),

@@ -16,9 +16,10 @@ use tollgate_metadata::view::View;
 use tollgate_peers::census::Census;
 use tollgate_peers::environment::{Clock, Environment};
 use tollgate_peers::groups::MetaGroup;
-use tollgate_peers::peers::client::Peers;
-use tollgate_peers::peers::wire::{
-    CheckIn, Fill, LeadershipInfo, Notice, PeerBatch, QuorumAge, REVISION, RemoteAnswer, RemoteAsk, Request, Status,
+use tollgate_peers::messaging::client::Peers;
+use tollgate_peers::messaging::wire::{
+    CheckIn, Fill, ForwardedRequest, ForwardedResponse, LeadershipInfo, Notice, PeerBatch, QuorumAge, REVISION,
+    Request, Status,
 };
 use tollgate_peers::quorum_watch::{QuorumTicker, QuorumWatch};
 use tollgate_peers::span::nanos;
@@ -36,7 +37,7 @@ use tollgate_transport::{Handler, MemoryNetwork, NodeId};
 
 use super::arguments::{Arguments, MS};
 use super::leaders::Leaders;
-use crate::harness::{Letters, Numbers, Recorder, StickyStorage};
+use crate::harness::{FaultyStorage, Recorder, TestEntropy, TestNotifier};
 
 pub(super) const SHARDS: u32 = 4;
 const DEADLINE: Duration = Duration::from_millis(100);
@@ -48,7 +49,7 @@ pub(super) struct World {
     pub(super) limits: Arc<ArcSwap<Limits>>,
     pub(super) census: Arc<Census>,
     pub(super) leaders: Arc<Mutex<Leaders>>,
-    storage: StickyStorage,
+    storage: FaultyStorage,
     faults: Faults,
     _ticker: QuorumTicker,
 }
@@ -98,7 +99,7 @@ impl Clock for PausedClock {
 
 impl World {
     pub(super) async fn start() -> Arc<Self> {
-        let (network, faults, storage) = (MemoryNetwork::new(), Faults::default(), StickyStorage::new());
+        let (network, faults, storage) = (MemoryNetwork::new(), Faults::default(), FaultyStorage::new());
         let [peers, other] = [1, 2].map(|node| {
             let (transport, inbound) = network.join(NodeId(node));
             let timeouts = TimeoutSettings { round_trip: Some(Duration::ZERO), deadline: Some(DEADLINE) };
@@ -154,20 +155,20 @@ impl World {
         let term = routes.led(2).map_or(1, |(led, _)| led.term + 1);
         let leads =
             [2, 3].map(|group| LeadershipInfo { group, term, members: vec![], settled: true, recovering: false });
-        routes.heard(node, Status { leads: leads.into(), ..Status::default() });
+        routes.update(node, Status { leads: leads.into(), ..Status::default() });
     }
 
     async fn send_heartbeats(self: Arc<Self>, other: Arc<Peers>) {
         loop {
             let outages = (0..).zip(["metadata_outage", "outage_0", "outage_1", "outage_2", "outage_3"]);
             for (group, _) in outages.filter(|(_, outage)| !self.faults.has(outage)) {
-                self.router.charges().degraded.quorums.leader_heard(&[QuorumAge { group, age_ms: 0 }]);
+                self.router.charges().degraded.quorums.record_leader_report(&[QuorumAge { group, age_ms: 0 }]);
             }
             if !self.faults.has("no_lease") {
                 self.shards().lease.renew(self.shards().environment.clock.mono_ns() + 51 * MS);
             }
             if !self.faults.has("dead_peer") {
-                other.tell(1, &Notice::Batch(PeerBatch::default()));
+                other.notify(1, &Notice::Batch(PeerBatch::default()));
             }
             sleep(Duration::from_millis(50)).await;
         }
@@ -191,11 +192,11 @@ impl World {
         outboxes.iter().for_each(|(_, outbox)| drop(outbox.serve(wake())));
         loop {
             for (node, outbox) in &outboxes {
-                outbox.give_up(Instant::now(), Duration::ZERO);
-                for RemoteAsk { number, request, .. } in outbox.take(usize::MAX).unwrap_or_default().asks {
+                outbox.time_out(Instant::now(), Duration::ZERO);
+                for ForwardedRequest { number, request, .. } in outbox.take(usize::MAX).unwrap_or_default().requests {
                     let outbox = Arc::clone(outbox);
                     self.respond(*node, &request, move |response| {
-                        outbox.answered(vec![RemoteAnswer { incarnation: INCARNATION, number, response }]);
+                        outbox.deliver(vec![ForwardedResponse { incarnation: INCARNATION, number, response }]);
                     });
                 }
             }
@@ -222,19 +223,19 @@ impl World {
     }
 }
 
-async fn router_args(peers: Arc<Peers>, storage: &StickyStorage) -> RouterArgs {
+async fn router_args(peers: Arc<Peers>, storage: &FaultyStorage) -> RouterArgs {
     let environment = Environment {
         clock: Arc::new(PausedClock(Instant::now())),
-        entropy: Arc::new(Numbers(AtomicU64::new(1))),
+        entropy: Arc::new(TestEntropy(AtomicU64::new(1))),
         events: Arc::new(Recorder::default()),
         storage: Arc::new(storage.clone()),
         records: Arc::new(MemoryRecords::default()),
-        notifier: Arc::new(Letters::default()),
+        notifier: Arc::new(TestNotifier::default()),
     };
     let locality = Arc::new(Locality::new(Some("east".to_owned())));
     let view = Arc::new(ArcSwap::from_pointee(View::of(&ClusterState::default())));
     let fallback = LeaderOptions { horizon_lead_ns: 2_000 * MS, commit_ns: MS, budget: Budget::new(4) };
-    let routes = Arc::new(tollgate_peers::peers::routes::Routes::new(SHARDS));
+    let routes = Arc::new(tollgate_peers::messaging::routes::Routes::new(SHARDS));
     RouterArgs {
         me: 1,
         incarnation: INCARNATION,
@@ -245,7 +246,7 @@ async fn router_args(peers: Arc<Peers>, storage: &StickyStorage) -> RouterArgs {
         quorums: Arc::new(QuorumWatch::new(SHARDS, QUORUM_TIMEOUT, view, Arc::clone(&routes))),
         open: Arc::default(),
         peers,
-        outboxes: Arc::new(tollgate_peers::peers::outbox::Outboxes::new(INCARNATION)),
+        outboxes: Arc::new(tollgate_peers::messaging::outbox::Outboxes::new(INCARNATION)),
         lease: Arc::default(),
         census: Census::open(1, 1, true, &environment).await.expect("memory does not fail"),
         denials: Arc::default(),
@@ -254,7 +255,7 @@ async fn router_args(peers: Arc<Peers>, storage: &StickyStorage) -> RouterArgs {
         journal: Journal::open(Arc::clone(&environment.storage)).await.expect("memory does not fail").0,
         // Tenants share six reservations.
         max_memory: 12_000,
-        unreturned: Arc::default(),
+        release_queue: Arc::default(),
         nodes: Arc::new(AtomicU64::new(2)),
         locality,
         slices: Arc::default(),
@@ -266,7 +267,7 @@ async fn router_args(peers: Arc<Peers>, storage: &StickyStorage) -> RouterArgs {
 async fn leaderless_metadata(args: &RouterArgs) -> Arc<MetaGroup> {
     let host = Host::new(HostOptions {
         node: 1,
-        storage: Arc::new(StickyStorage::new()),
+        storage: Arc::new(FaultyStorage::new()),
         calls: Arc::clone(&args.peers) as _,
         hosted: Arc::default(),
         events: Arc::new(Unobserved),

@@ -18,10 +18,10 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tollgate_limiter::{BucketId, Planted, ShardId};
 use tollgate_raft::NodeId;
-use tollgate_shard::{Answer, Requester, ShardRequest, ShardResponse};
+use tollgate_shard::{BucketResult, Requester, ShardRequest, ShardResponse};
 
-use crate::peers::queue_fill::QueueFill;
-use crate::peers::wire::{PeerBatch, RemoteAnswer, RemoteAsk};
+use crate::messaging::queue_fill::QueueFill;
+use crate::messaging::wire::{ForwardedRequest, ForwardedResponse, PeerBatch};
 use crate::shard::reply::{InFlightCounter, Overloaded, Reply};
 use crate::wake::Wake;
 
@@ -67,8 +67,8 @@ impl Outboxes {
 
 #[derive(Debug, Default)]
 struct State {
-    asks: Vec<RemoteAsk>,
-    answers: Vec<RemoteAnswer>,
+    requests: Vec<ForwardedRequest>,
+    responses: Vec<ForwardedResponse>,
 
     /// The requests that wait for a response, by number.
     awaited: FxHashMap<u64, Awaited>,
@@ -101,7 +101,7 @@ impl State {
         let number = self.next_number;
         self.next_number += 1;
         tracing::debug!(shard, number, "request forwarded");
-        self.asks.push(RemoteAsk { number, shard, request });
+        self.requests.push(ForwardedRequest { number, shard, request });
         if let Some(awaited) = awaited {
             self.awaited.insert(number, awaited);
         }
@@ -109,7 +109,7 @@ impl State {
     }
 
     fn is_empty(&self) -> bool {
-        self.asks.is_empty() && self.answers.is_empty()
+        self.requests.is_empty() && self.responses.is_empty()
     }
 }
 
@@ -131,14 +131,14 @@ impl Outbox {
     }
 
     /// Queues a request with the timeout `within`. Returns the response channel and the request number.
-    pub fn ask(
+    pub fn request(
         &self,
         shard: ShardId,
         request: ShardRequest,
         within: Duration,
     ) -> Result<(oneshot::Receiver<ShardResponse>, u64), Overloaded> {
         let (reply, receiver) = self.in_flight.admit_local(MAX_IN_FLIGHT)?;
-        let awaited = request.unprocessed(Answer::UNKNOWN).map(|response| Awaited {
+        let awaited = request.unprocessed(BucketResult::UNKNOWN).map(|response| Awaited {
             reply,
             timeout_response: response,
             until: Instant::now() + within,
@@ -148,19 +148,19 @@ impl Outbox {
     }
 
     /// Returns the identity under which the peer tracks request `number`.
-    pub fn asker(&self, number: u64) -> Requester {
+    pub fn requester(&self, number: u64) -> Requester {
         Requester::Remote { incarnation: self.incarnation, number }
     }
 
     /// Queues a one-way request.
-    pub fn tell(&self, shard: ShardId, request: ShardRequest) {
+    pub fn send_one_way(&self, shard: ShardId, request: ShardRequest) {
         self.add(|state| state.push(shard, request, None));
     }
 
     /// Queues a keepalive for request `number`, which is waiting at `bucket`.
-    pub fn still_waits(&self, shard: ShardId, number: u64, bucket: BucketId) {
+    pub fn send_keepalive(&self, shard: ShardId, number: u64, bucket: BucketId) {
         let request = ShardRequest::StillWaits(bucket);
-        self.add(|state| state.asks.push(RemoteAsk { number, shard, request }));
+        self.add(|state| state.requests.push(ForwardedRequest { number, shard, request }));
     }
 
     /// Returns the fill level, measured in requests in flight.
@@ -193,18 +193,19 @@ impl Outbox {
             return None;
         }
 
-        let (asks, answers) = (take_first(&mut state.asks, max_items), take_first(&mut state.answers, max_items));
+        let (requests, responses) =
+            (take_first(&mut state.requests, max_items), take_first(&mut state.responses, max_items));
 
         state.batches += 1;
-        Some(PeerBatch { incarnation: self.incarnation, sequence: state.batches, asks, answers })
+        Some(PeerBatch { incarnation: self.incarnation, sequence: state.batches, requests, responses })
     }
 
     /// Delivers the peer's responses. Returns those of cancelled or timed-out requests, which may need a refund.
-    pub fn answered(&self, responses: Vec<RemoteAnswer>) -> Vec<ShardResponse> {
+    pub fn deliver(&self, responses: Vec<ForwardedResponse>) -> Vec<ShardResponse> {
         let mut state = self.state.lock();
         let ours = responses.into_iter().filter(|response| response.incarnation == self.incarnation);
         let undelivered =
-            ours.filter_map(|RemoteAnswer { number, response, .. }| match state.awaited.remove(&number) {
+            ours.filter_map(|ForwardedResponse { number, response, .. }| match state.awaited.remove(&number) {
                 Some(awaited) => awaited.reply.deliver(response),
                 None if Planted::LateAdmissionKept.is_made() => None,
                 None => Some(response),
@@ -218,7 +219,7 @@ impl Outbox {
     }
 
     /// Times out the requests whose deadline has passed. Those that may wait for a commit get `grace` more.
-    pub fn give_up(&self, now: Instant, grace: Duration) {
+    pub fn time_out(&self, now: Instant, grace: Duration) {
         let is_due = |awaited: &Awaited| awaited.until + if awaited.has_grace { grace } else { Duration::ZERO } <= now;
         let mut state = self.state.lock();
         time_out_in_order(state.awaited.extract_if(|_, awaited| is_due(awaited)).collect());
@@ -236,12 +237,12 @@ impl Outbox {
     fn fail_all(&self) {
         let mut state = self.state.lock();
         // A request that was not sent may be retried elsewhere.
-        for unsent in std::mem::take(&mut state.asks) {
+        for unsent in std::mem::take(&mut state.requests) {
             if !matches!(unsent.request, ShardRequest::StillWaits(_)) {
                 state.awaited.remove(&unsent.number);
             }
         }
-        state.answers = Vec::new();
+        state.responses = Vec::new();
         time_out_in_order(std::mem::take(&mut state.awaited).into_iter().collect());
     }
 
@@ -283,7 +284,7 @@ impl ReturnAddress {
     /// Queues the response.
     pub fn send(self, response: ShardResponse) {
         let Self { outbox, incarnation, number } = self;
-        outbox.add(|state| state.answers.push(RemoteAnswer { incarnation, number, response }));
+        outbox.add(|state| state.responses.push(ForwardedResponse { incarnation, number, response }));
     }
 }
 
@@ -299,8 +300,8 @@ mod tests {
 
     const INCARNATION: u64 = 7;
 
-    fn remote_response(incarnation: u64, number: u64, response: impl Into<ShardResponse>) -> RemoteAnswer {
-        RemoteAnswer { incarnation, number, response: response.into() }
+    fn remote_response(incarnation: u64, number: u64, response: impl Into<ShardResponse>) -> ForwardedResponse {
+        ForwardedResponse { incarnation, number, response: response.into() }
     }
 
     #[test]
@@ -312,21 +313,21 @@ mod tests {
             let (reply, receiver) = outbox.in_flight.admit_local(MAX_IN_FLIGHT).expect("there is capacity");
             outbox.state.lock().awaited.insert(
                 number,
-                Awaited { reply, timeout_response: Answer::UNKNOWN.into(), until: late, has_grace: true },
+                Awaited { reply, timeout_response: BucketResult::UNKNOWN.into(), until: late, has_grace: true },
             );
             receivers.push(receiver);
         }
 
         receivers.pop();
-        let overloaded = |number| remote_response(INCARNATION, number, Answer::OVERLOADED);
-        assert_eq!(outbox.answered(vec![overloaded(0)]).len(), 0, "it is delivered");
+        let overloaded = |number| remote_response(INCARNATION, number, BucketResult::OVERLOADED);
+        assert_eq!(outbox.deliver(vec![overloaded(0)]).len(), 0, "it is delivered");
         assert!(receivers.pop().is_some_and(|mut receiver| receiver.try_recv().is_ok()));
-        assert_eq!(outbox.answered(vec![overloaded(1)]).len(), 1, "the requester has cancelled");
-        assert_eq!(outbox.answered(vec![overloaded(2)]).len(), 1, "it has timed out");
-        let confirmed = outbox.answered(vec![remote_response(INCARNATION, 3, true)]);
-        assert!(confirmed.iter().all(|response| response.answers().is_empty()), "it gives nothing");
+        assert_eq!(outbox.deliver(vec![overloaded(1)]).len(), 1, "the requester has cancelled");
+        assert_eq!(outbox.deliver(vec![overloaded(2)]).len(), 1, "it has timed out");
+        let confirmed = outbox.deliver(vec![remote_response(INCARNATION, 3, true)]);
+        assert!(confirmed.iter().all(|response| response.results().is_empty()), "it gives nothing");
         assert_eq!(
-            outbox.answered(vec![remote_response(8, 4, Answer::OVERLOADED)]).len(),
+            outbox.deliver(vec![remote_response(8, 4, BucketResult::OVERLOADED)]).len(),
             0,
             "it is of an earlier incarnation"
         );

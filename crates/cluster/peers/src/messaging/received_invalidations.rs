@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use tollgate_limiter::ShardId;
 use tollgate_raft::NodeId;
 
-use crate::peers::wire::Invalidations;
+use crate::messaging::wire::Invalidations;
 
 /// The invalidations received from each shard's latest leader.
 #[derive(Debug, Default)]

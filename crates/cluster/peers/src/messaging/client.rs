@@ -13,10 +13,10 @@ use tokio::time::Instant;
 use tollgate_raft::codec::{decode, encode, encode_into};
 use tollgate_raft::{CallFailure, NodeId, RaftCall};
 use tollgate_transport::{
-    CallError, Calls, CallsOptions, Handler, HelloRefusal, Inbound, Instance, PeerAddress, Transport,
+    CallError, Calls, CallsOptions, Handler, HelloRejection, Inbound, Instance, PeerAddress, Transport,
 };
 
-use crate::peers::wire::{Notice, PeerPart, Pong, Request};
+use crate::messaging::wire::{Notice, PeerPart, Pong, Request};
 use crate::timeouts::{MAX_ROUND_TRIP, MIN_SAMPLES, TimeoutSettings, Timeouts};
 
 /// A peer that is silent for this long is considered down. Nodes send their status four times a second.
@@ -145,8 +145,8 @@ impl Peers {
     }
 
     /// Returns the reason why a peer rejected the handshake, if it did.
-    pub fn refusal(&self, peer: NodeId) -> Option<HelloRefusal> {
-        self.transport.refusal(tollgate_transport::NodeId(peer))
+    pub fn rejection(&self, peer: NodeId) -> Option<HelloRejection> {
+        self.transport.rejection(tollgate_transport::NodeId(peer))
     }
 
     /// Returns whether a peer accepts this node's connection, but does not connect back.
@@ -167,9 +167,9 @@ impl Peers {
     }
 
     /// Sends a one-way notice, which may be lost.
-    pub fn tell(&self, to: NodeId, notice: &Notice) {
+    pub fn notify(&self, to: NodeId, notice: &Notice) {
         debug_assert_ne!(to, self.me, "a node must not send notices to itself");
-        let items = if let Notice::Batch(batch) = notice { batch.asks.len() + batch.answers.len() } else { 0 };
+        let items = if let Notice::Batch(batch) = notice { batch.requests.len() + batch.responses.len() } else { 0 };
         let bytes = encode_into(notice, Vec::with_capacity((items + 1) * ITEM_BYTES));
         if let Err(error) = self.calls.tell(tollgate_transport::NodeId(to), bytes.into()) {
             tracing::error!(to, %error, "failed to send notice to peer");
@@ -181,7 +181,7 @@ impl Peers {
         // Number and queue under one lock, because the receiver drops messages that arrive too far out of order.
         let mut sequences = self.sequences.lock();
         let sequence = *sequences.entry(to).and_modify(|last| *last += 1).or_insert(1);
-        self.tell(to, &Notice::Service { part, incarnation: self.incarnation, sequence, message });
+        self.notify(to, &Notice::Service { part, incarnation: self.incarnation, sequence, message });
     }
 
     /// Returns whether the node has sent a message recently. Always true for this node.
@@ -245,7 +245,7 @@ impl tollgate_raft::Calls for Peers {
             match response.await {
                 Ok(response) => Ok(response.to_vec()),
                 Err(CallError::RequestTooLarge { .. }) => Err(CallFailure::TooLarge),
-                Err(error) => Err(CallFailure::NoAnswer(error.to_string())),
+                Err(error) => Err(CallFailure::NoResponse(error.to_string())),
             }
         }
         .boxed()

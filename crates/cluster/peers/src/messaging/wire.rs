@@ -69,7 +69,7 @@ impl Feature {
 /// A request between nodes. Each variant documents its response type.
 #[derive(Debug, Deserialize, Serialize)]
 pub enum Request {
-    /// A call to a hosted replica, handled by `HostedGroups::answer`.
+    /// A call to a hosted replica, handled by `HostedGroups::handle`.
     Raft(RaftCall),
     /// Checks that a node responds, and whether it has a cluster. Returns [`Pong`].
     Ping,
@@ -372,12 +372,12 @@ pub struct PeerBatch {
     pub incarnation: u64,
     /// The per-peer sequence number, which reveals duplicates.
     pub sequence: u64,
-    pub asks: Vec<RemoteAsk>,
-    pub answers: Vec<RemoteAnswer>,
+    pub requests: Vec<ForwardedRequest>,
+    pub responses: Vec<ForwardedResponse>,
 }
 
 #[derive(Debug, Deserialize, Serialize)]
-pub struct RemoteAsk {
+pub struct ForwardedRequest {
     /// The request number, unique within the sender's incarnation.
     pub number: u64,
     pub shard: ShardId,
@@ -385,7 +385,7 @@ pub struct RemoteAsk {
 }
 
 #[derive(Debug, Deserialize, Serialize)]
-pub struct RemoteAnswer {
+pub struct ForwardedResponse {
     /// The requester's incarnation.
     pub incarnation: u64,
     /// The request number.

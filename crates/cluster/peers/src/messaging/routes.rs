@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use tollgate_limiter::ShardId;
 use tollgate_raft::NodeId;
 
-use crate::peers::wire::{GroupNumber, LeadershipInfo, ShardClaim, Status};
+use crate::messaging::wire::{GroupNumber, LeadershipInfo, ShardClaim, Status};
 use crate::sync::{ArcSwap, ArcSwapOption, Mutex};
 
 /// Polling interval while waiting for recovery. Liveness changes trigger no notification.
@@ -119,7 +119,7 @@ impl Routes {
     }
 
     /// Updates the table from the status of a node whose groups each hold their own shard.
-    pub fn heard(&self, node: NodeId, status: Status) {
+    pub fn update(&self, node: NodeId, status: Status) {
         let claims = status.leads.iter().map(|led| ShardClaim::own(led.group)).collect();
         self.update_with_claims(node, status, claims);
     }
@@ -233,7 +233,7 @@ mod tests {
         ];
         for (claim, status, is_alive, expected) in cases {
             let routes = Routes::new(2);
-            routes.heard(1, status);
+            routes.update(1, status);
             assert_eq!(routes.have_recovered(|_| is_alive), expected, "{claim}");
         }
     }
@@ -241,8 +241,8 @@ mod tests {
     #[test]
     fn a_later_leadership_supersedes_even_after_it_has_ended() {
         let routes = Routes::new(2);
-        routes.heard(2, status(&[(0, 6)]));
-        routes.heard(2, status(&[]));
+        routes.update(2, status(&[(0, 6)]));
+        routes.update(2, status(&[]));
         let cases = [
             ("an earlier one", 0, (5, 3), true),
             ("an earlier one of the same term", 0, (6, 1), true),
@@ -275,7 +275,7 @@ mod tests {
             (1, status(&[(0, 8)]), [Some(1), None]),
         ];
         for (step, (node, status, expected)) in cases.into_iter().enumerate() {
-            routes.heard(node, status);
+            routes.update(node, status);
             assert_eq!([routes.leader(0), routes.leader(1)], expected, "step {step}");
             assert_eq!(routes.led(0).map(|(_, leader)| leader), expected[0], "step {step}");
         }

@@ -1,3 +1,0 @@
-//! The former path of [`KeyedBucket`].
-
-pub use crate::request::KeyedBucket;
