@@ -89,7 +89,7 @@ impl Access {
             let credential = Credential::parse(&text).expect("it was just made");
             let scopes = Scopes::from_iter([Scope::Acquire]);
             let token = Token::new("simulated".to_owned(), scopes, 0, &credential, node.token_key());
-            if node.add_token(id.clone(), token).await.is_ok() {
+            if node.token_admin().add(id.clone(), token).await.is_ok() {
                 answers.lock().push(Answer::Made(id));
             }
         });
@@ -101,7 +101,7 @@ impl Access {
         let Some(made) = good else { return };
         let (answers, id) = (Arc::clone(&self.answers), made.id.clone());
         let is_asked = world.machines[&node].spawn(move |node| async move {
-            if node.revoke_token(id.clone()).await.is_ok() {
+            if node.token_admin().revoke(id.clone()).await.is_ok() {
                 answers.lock().push(Answer::Revoked(id));
             }
         });
@@ -115,7 +115,7 @@ impl Access {
         for (instance, node) in (1..).zip(asked) {
             let answers = Arc::clone(&self.answers);
             world.machines[&node].spawn(move |node| async move {
-                if node.use_join_token(token, u64::MAX, instance).await == Ok(true) {
+                if node.membership().use_join_token(token, u64::MAX, instance).await == Ok(true) {
                     answers.lock().push(Answer::LetIn(token, instance));
                 }
             });

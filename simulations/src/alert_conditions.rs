@@ -55,7 +55,7 @@ impl AlertConditions {
         }
         for (id, machine) in &world.machines {
             let sample = self.sample(*id, world.now);
-            machine.spawn(|node| async move { node.observe(sample) });
+            machine.spawn(|node| async move { node.alerts().observe(sample) });
         }
     }
 

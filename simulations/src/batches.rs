@@ -193,11 +193,11 @@ impl Batches {
         }
 
         for node in world.machines.values().filter_map(|machine| machine.node()) {
-            self.modes.entry(node.mode()).or_insert_with(|| {
-                world.trace.event(world.now, format_args!("batches: mode {:?} is known", node.mode()));
+            self.modes.entry(node.guards().mode()).or_insert_with(|| {
+                world.trace.event(world.now, format_args!("batches: mode {:?} is known", node.guards().mode()));
                 world.now
             });
-            let breaker = node.breaker(&format!("app:{ENDPOINT}"));
+            let breaker = node.guards().breaker(&format!("app:{ENDPOINT}"));
             if self.opened.is_none() && breaker.is_some_and(|breaker| breaker.state != BreakerState::Closed) {
                 self.opened = Some(world.now);
             }

@@ -198,7 +198,7 @@ impl Jobs {
         let message = batch.message(random.within(0..=u64::from(messages) - 1) as u32);
         let change = if random.happens(500_000) { Change::Cancel(batch) } else { Change::CancelMessage(message) };
         world.machines[&node].spawn(move |node| async move {
-            drop(node.change_jobs(batch.group(), change).await);
+            drop(node.jobs().change(batch.group(), change).await);
         });
     }
 
@@ -226,8 +226,8 @@ fn make_queues(world: &World, node: NodeId, history: &Arc<Mutex<JobHistory>>) {
             let quota = Quota { messages: Some(QUOTA), tokens: None };
             let settings = Box::new(QueueSettings { attempts: ATTEMPTS, quota, ..QueueSettings::default() });
             let change = Change::PutQueue { queue: queue(index), settings, exists: None };
-            let Ok(group) = node.job_group_of(&queue(index)) else { return };
-            if node.change_jobs(group, change).await.is_ok() {
+            let Ok(group) = node.jobs().group_of(&queue(index)) else { return };
+            if node.jobs().change(group, change).await.is_ok() {
                 history.lock().queues.insert(index);
             }
         }
@@ -238,10 +238,10 @@ fn make_queues(world: &World, node: NodeId, history: &Arc<Mutex<JobHistory>>) {
 fn lose_worker(world: &World, node: NodeId, random: &mut Random) {
     let choice = random.bits() as usize;
     world.machines[&node].spawn(move |node| async move {
-        for group in 0..node.job_groups() as u8 {
-            let Ok(Found::Workers(workers)) = node.query_jobs(group, Query::Workers).await else { continue };
+        for group in 0..node.jobs().groups() as u8 {
+            let Ok(Found::Workers(workers)) = node.jobs().query(group, Query::Workers).await else { continue };
             if let Some((worker, ..)) = workers.get(choice.checked_rem(workers.len()).unwrap_or_default()) {
-                drop(node.change_jobs(group, Change::EndWorker(*worker)).await);
+                drop(node.jobs().change(group, Change::EndWorker(*worker)).await);
             }
         }
     });
@@ -250,9 +250,9 @@ fn lose_worker(world: &World, node: NodeId, random: &mut Random) {
 fn redrive(world: &World, node: NodeId, random: &mut Random) {
     let queue = queue(*random.one_of(&[0, 1]));
     world.machines[&node].spawn(move |node| async move {
-        let Ok(group) = node.job_group_of(&queue) else { return };
+        let Ok(group) = node.jobs().group_of(&queue) else { return };
         let redrive = Redrive { queue, selection: Selection::All, after: None };
-        drop(node.change_jobs(group, Change::Redrive(redrive)).await);
+        drop(node.jobs().change(group, Change::Redrive(redrive)).await);
     });
 }
 
@@ -272,7 +272,7 @@ fn messages(random: &mut Random) -> Vec<NewMessage> {
 impl Upload {
     /// Sends all parts. Returns the batch as it was told, or `None` if it was given up or refused.
     async fn send(&self, node: &Node, history: &Mutex<JobHistory>) -> Result<Option<BatchId>, JobError> {
-        let id = node.new_batch_id(&self.queue)?;
+        let id = node.jobs().new_batch_id(&self.queue)?;
         let webhook =
             Webhook { url: "http://client.example/".to_owned(), secrets: Vec::new(), events: BTreeSet::new() };
         let batch = NewBatch {
@@ -306,7 +306,7 @@ impl Upload {
                 _ => Change::Append { batch: id, from, messages, completion },
             };
             from += part.len() as u32;
-            told = match node.change_jobs(id.group(), change).await? {
+            told = match node.jobs().change(id.group(), change).await? {
                 Applied::Submitted(batch) => Some(batch),
                 _ => return Ok(None),
             };
@@ -318,18 +318,18 @@ impl Upload {
 /// Reads all batches of all groups.
 async fn read_all(node: &Node) -> Result<BTreeMap<BatchId, Seen>, JobError> {
     let mut seen = BTreeMap::new();
-    for group in 0..node.job_groups() as u8 {
+    for group in 0..node.jobs().groups() as u8 {
         let mut after = None;
-        while let Found::Batches(page) = node.query_jobs(group, Query::Batches(after, 1_000)).await? {
+        while let Found::Batches(page) = node.jobs().query(group, Query::Batches(after, 1_000)).await? {
             let Some((last, _)) = page.last() else { break };
             after = Some(last.submitted.id);
             for (batch, progress) in page {
                 let id = batch.submitted.id;
                 let query = Query::Messages { batch: id, after: None, most: 1_000, with_contents: true };
-                let Found::Messages(messages) = node.query_jobs(group, query).await? else { continue };
+                let Found::Messages(messages) = node.jobs().query(group, query).await? else { continue };
                 let mut webhooks = Vec::new();
                 for ending in 1..=progress.endings {
-                    if let Found::Delivery(found) = node.query_jobs(group, Query::Delivery(id, ending)).await? {
+                    if let Found::Delivery(found) = node.jobs().query(group, Query::Delivery(id, ending)).await? {
                         webhooks.push(found);
                     }
                 }

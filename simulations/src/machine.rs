@@ -355,7 +355,7 @@ impl NodeProcess {
                     *self.lanes.lock() = Some(lanes);
                 }
 
-                if node.job_groups() > 0 {
+                if node.jobs().groups() > 0 {
                     let (clock, entropy) = (Arc::clone(&self.clock) as _, Arc::clone(&self.entropy) as _);
                     let callees = self.settings.callees.reached_from(&node);
                     let workers = WorkerPool::start(Arc::clone(&node), callees, clock, entropy, MAX_CALLS);
@@ -428,7 +428,7 @@ impl NodeProcess {
 async fn finalize(node: Weak<Node>, after: Duration) {
     sleep(after).await;
     while let Some(node) = node.upgrade()
-        && node.finalize_upgrade().await.is_err()
+        && node.membership().finalize_upgrade().await.is_err()
     {
         drop(node);
         sleep(Duration::from_millis(200)).await;

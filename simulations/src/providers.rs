@@ -165,7 +165,7 @@ impl Providers {
         let is_asked = world.machines[&node].spawn(move |node| async move {
             let (seen, is_made) = match tpm {
                 Some(tpm) => put(&node, CHANGED, changed_provider(tpm)).await,
-                None => (None, node.delete_provider(CHANGED.to_owned()).await.is_ok()),
+                None => (None, node.providers().delete(CHANGED.to_owned()).await.is_ok()),
             };
             if is_made {
                 answers.lock().push(Answer::Changed { index, seen });
@@ -180,7 +180,7 @@ impl Providers {
         let scope = random.one_of(&[CacheScope::All, CacheScope::Context(CONTEXT.to_owned())]).clone();
         let answers = Arc::clone(&self.answers);
         world.machines[&node].spawn(move |node| async move {
-            if node.invalidate_answers(scope).await.is_ok() {
+            if node.providers().invalidate_responses(scope).await.is_ok() {
                 answers.lock().push(Answer::Invalidated { epoch });
             }
         });
@@ -351,7 +351,7 @@ async fn put(node: &Node, id: &str, after: Provider) -> (Option<u64>, bool) {
     let before = node.catalog().provider(id).cloned();
     let seen = before.as_ref().and_then(|before| before.limits.tpm);
     let limits = after.limits(id).expect("the provider's limits are valid");
-    (seen, node.put_provider(id.to_owned(), (before, after), limits).await.is_ok())
+    (seen, node.providers().put(id.to_owned(), (before, after), limits).await.is_ok())
 }
 
 fn settle(world: &World, node: NodeId, reservation: String, tokens: u64) {

@@ -388,12 +388,14 @@ async fn answer(node: &Arc<Node>, ask: Ask, reserves: bool, token: &str) -> (Ans
         }
         Ask::Reset { limit, user } => {
             let labels = BTreeMap::from([("user".to_owned(), user.to_string())]);
-            (changed(node.reset_bucket(limit, "app", &labels).await), None)
+            (changed(node.buckets().reset(limit, "app", &labels).await), None)
         }
         Ask::Settle { actual, .. } => (settled(node, token, actual).await, None),
-        Ask::Change { version } => (changed(node.put_limit(scenario::changing(version)).await), None),
-        Ask::Drain { node: drained, draining } => (changed(node.set_draining(drained, draining).await), None),
-        Ask::Remove { node: removed } => (changed(node.remove_node(removed).await), None),
+        Ask::Change { version } => (changed(node.limit_admin().put(scenario::changing(version)).await), None),
+        Ask::Drain { node: drained, draining } => {
+            (changed(node.membership().set_draining(drained, draining).await), None)
+        }
+        Ask::Remove { node: removed } => (changed(node.membership().remove_node(removed).await), None),
         Ask::Look => (nodes(node), None),
     }
 }

@@ -59,7 +59,7 @@ impl Alerts {
         }
         for node in world.machines.values().filter_map(|machine| machine.node()) {
             let waiting = |(number, waiting): (u64, &Waiting)| (number, waiting.message.clone());
-            node.read_alerts(|ledger| self.written.extend(ledger.outbox().map(waiting)));
+            node.alerts().read(|ledger| self.written.extend(ledger.outbox().map(waiting)));
         }
     }
 
@@ -71,7 +71,7 @@ impl Alerts {
         alert_conditions: &AlertConditions,
     ) -> Vec<Violation> {
         let running = world.machines.values().filter_map(|machine| machine.node());
-        let Some(ledger) = running.map(|node| node.read_alerts(Clone::clone)).max_by_key(Ledger::advances) else {
+        let Some(ledger) = running.map(|node| node.alerts().read(Clone::clone)).max_by_key(Ledger::advances) else {
             return Vec::new();
         };
 

@@ -27,7 +27,7 @@ fn probes(world: &World, batches: &Batches) -> Option<Violation> {
     // A leader that was deposed may not know it yet.
     let known = batches.opened? + DEPOSED_KNOWS;
     let half_openings = world.machines.values().filter_map(|machine| machine.node()).map(|node| {
-        let guard = node.guard();
+        let guard = node.guards().state();
         let half_opens =
             |subject: &GuardSubject| matches!(subject, GuardSubject::Breaker(_, _, BreakerState::HalfOpen));
         guard.changes().iter().filter(|change| half_opens(&change.subject)).count() as u64
@@ -44,9 +44,9 @@ fn probes(world: &World, batches: &Batches) -> Option<Violation> {
 fn mode(world: &World, batches: &Batches) -> Option<Violation> {
     let (highest, since) = batches.modes.iter().rfind(|(_, since)| **since + MODE_SPREADS <= world.now)?;
     let ready = world.machines.iter().filter_map(|(id, machine)| Some((id, machine.node()?)));
-    let mut lost = ready.filter(|(_, node)| node.has_lease() && node.mode() < *highest);
+    let mut lost = ready.filter(|(_, node)| node.has_lease() && node.guards().mode() < *highest);
     lost.next().map(|(id, node)| Violation {
         promise: "a mode is not lost",
-        how: format!("node {id} is in mode {:?} after {highest:?} at {since}", node.mode()),
+        how: format!("node {id} is in mode {:?} after {highest:?} at {since}", node.guards().mode()),
     })
 }

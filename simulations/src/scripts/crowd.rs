@@ -14,7 +14,7 @@ const QUOTA: u64 = 100;
 pub(super) async fn spend(remote: Remote) -> Result<(), Violation> {
     let quota = Quota::new(QUOTA, 3_600_000 * MS_NS).expect("a legal quota");
     let crowd = limit("crowd", &["crowd"], Algorithm::SlidingWindow(quota));
-    remote.call(async move |node| node.put_limit(crowd).await).await;
+    remote.call(async move |node| node.limit_admin().put(crowd).await).await;
 
     // The second grant holds more than is spent, which a handover has to take back.
     let mut spent = vec![0; USERS as usize];

@@ -20,7 +20,11 @@ pub(super) async fn edit(remote: Remote, mut random: Random) -> Result<(), Viola
         let (limit, deletes) = (draw(&name, &endpoints, &mut random), random.happens(200_000));
         let held = (!deletes).then(|| limit.clone());
         let made = remote.call(async move |node| {
-            if deletes { node.delete_limit(limit.name).await.is_ok() } else { node.put_limit(limit).await.is_ok() }
+            if deletes {
+                node.limit_admin().delete(limit.name).await.is_ok()
+            } else {
+                node.limit_admin().put(limit).await.is_ok()
+            }
         });
         if made.await == Some(true) {
             let tried = try_out(&remote, held.as_ref(), &endpoints, &mut random).await;

@@ -16,11 +16,11 @@ pub(super) fn run(stage: &mut Stage, random: &mut Random) -> Result<(), Violatio
     stage.count_fault("kill");
     stage.pass(4_000);
 
-    let risk = stage.call(operator, async move |node| node.removal_risk(removed).await).flatten();
+    let risk = stage.call(operator, async move |node| node.membership().removal_risk(removed).await).flatten();
     ensure(risk == Some(RemovalRisk::Quorum), PROMISE, || format!("the removal is judged as {risk:?}"))?;
-    let is_removed = stage.call(operator, async move |node| node.remove_node(removed).await.is_ok());
+    let is_removed = stage.call(operator, async move |node| node.membership().remove_node(removed).await.is_ok());
     stage.pass(random.within(1..=2_000));
-    let is_cancelled = stage.call(operator, async move |node| node.resume_node(removed).await.is_ok());
+    let is_cancelled = stage.call(operator, async move |node| node.membership().resume_node(removed).await.is_ok());
     ensure((is_removed, is_cancelled) == (Some(true), Some(true)), PROMISE, || "a change has failed".to_owned())?;
 
     stage.world.start(down);

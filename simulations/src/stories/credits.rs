@@ -82,7 +82,7 @@ fn refund_past_cached_denials(stage: &mut Stage, account: &mut Account, id: Node
 
 /// Returns whether the refund was acknowledged.
 async fn refund(node: Arc<Node>, matched: Matched) -> bool {
-    node.credit(&matched).await.is_ok()
+    node.buckets().credit(&matched).await.is_ok()
 }
 
 fn bucket(limit: &InlineLimit, cost: u64) -> KeyedBucket<'_> {

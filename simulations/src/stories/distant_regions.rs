@@ -41,20 +41,20 @@ pub(super) fn run(stage: &mut Stage, random: &mut Random) -> Result<(), Violatio
 fn operate(stage: &mut Stage, random: &mut Random, traffic: &Arc<Traffic>) -> Result<(), Violation> {
     let founders = stage.world.machines.len() as u64;
     for id in 1..=3 {
-        succeeds(stage, id, async move |node| node.put_limit(cold_limit(10 + id)).await)?;
+        succeeds(stage, id, async move |node| node.limit_admin().put(cold_limit(10 + id)).await)?;
         let queue = QueueName::new("story").expect("a valid name");
         let change = Change::PutQueue { queue, settings: Box::default(), exists: None };
-        succeeds(stage, id, async move |node| node.change_jobs(0, change).await)?;
+        succeeds(stage, id, async move |node| node.jobs().change(0, change).await)?;
     }
 
     let drained = random.within(1..=founders);
-    succeeds(stage, 2, async move |node| node.set_draining(drained, true).await)?;
+    succeeds(stage, 2, async move |node| node.membership().set_draining(drained, true).await)?;
     stage.until("the drained node leads nothing", |stage| {
         stage.pass(100);
         let shards = stage.node(drained).map(|node| node.cluster_status().shards).unwrap_or_default();
         shards.iter().all(|shard| shard.leader.is_some() && !shard.leads)
     })?;
-    succeeds(stage, 3, async move |node| node.set_draining(drained, false).await)?;
+    succeeds(stage, 3, async move |node| node.membership().set_draining(drained, false).await)?;
     stage.pass(3_000);
 
     let joiner = founders + 1;

@@ -69,7 +69,7 @@ fn replace(stage: &mut Stage, group: u32, leaving: NodeId) -> Result<(), Violati
     stage.world.start(4);
     stage.until("node 4 has joined", |stage| stage.node(4).is_some())?;
     stage.until("the node is leaving", |stage| {
-        stage.call(1, async move |node| node.remove_node(leaving).await.is_ok()) == Some(true)
+        stage.call(1, async move |node| node.membership().remove_node(leaving).await.is_ok()) == Some(true)
     })?;
     until(stage, "node 4 is a learner", |stage| membership(stage, group).nodes.contains_key(&4))?;
     stage.pass(6_000);

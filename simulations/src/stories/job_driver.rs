@@ -46,7 +46,7 @@ impl<'a> JobDriver<'a> {
     pub(super) fn lose_power(&mut self) -> Result<(), Violation> {
         let is_total = self.random.happens(300_000);
         for id in 1..=3 {
-            if is_total || self.stage.node(id).is_some_and(|node| node.leads_jobs(0)) {
+            if is_total || self.stage.node(id).is_some_and(|node| node.jobs().leads(0)) {
                 self.stage.reboot(id);
             }
         }
@@ -58,21 +58,21 @@ impl<'a> JobDriver<'a> {
 
     fn await_nodes(&mut self) -> Result<(), Violation> {
         self.stage.until("all nodes use extension 4", |stage| {
-            (1..=3).all(|id| stage.node(id).is_some_and(|node| node.is_ready() && node.has_job_extensions()))
+            (1..=3).all(|id| stage.node(id).is_some_and(|node| node.is_ready() && node.jobs().has_extensions()))
         })
     }
 
     pub(super) fn change(&mut self, change: &Change) -> Result<Applied, Violation> {
         self.poll("the change commits", |driver| {
             let (id, change) = (driver.random.within(1..=3), change.clone());
-            Ok(driver.stage.call(id, async move |node| node.change_jobs(0, change).await.ok()).flatten())
+            Ok(driver.stage.call(id, async move |node| node.jobs().change(0, change).await.ok()).flatten())
         })
     }
 
     pub(super) fn query(&mut self, query: &Query) -> Result<Found, Violation> {
         self.poll("the query returns", |driver| {
             let (id, query) = (driver.random.within(1..=3), query.clone());
-            Ok(driver.stage.call(id, async move |node| node.query_jobs(0, query).await.ok()).flatten())
+            Ok(driver.stage.call(id, async move |node| node.jobs().query(0, query).await.ok()).flatten())
         })
     }
 

@@ -82,7 +82,7 @@ fn deny_across_regions(stage: &mut Stage) -> Result<(), Violation> {
 }
 
 fn charged(stage: &mut Stage) -> u64 {
-    let status = stage.call(1, async |node| node.bucket("total", "app", &BTreeMap::new()).await);
+    let status = stage.call(1, async |node| node.buckets().status("total", "app", &BTreeMap::new()).await);
     status.and_then(Result::ok).flatten().map_or(0, |status| LARGE_QUOTA - status.remaining)
 }
 

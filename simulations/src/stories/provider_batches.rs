@@ -61,7 +61,7 @@ fn message() -> NewMessage {
 
 /// A leader that is cut off still reaches the provider.
 fn fault(stage: &mut Stage, random: &mut Random) -> Result<(), Violation> {
-    let leader = (1..=3).find(|id| stage.node(*id).is_some_and(|node| node.leads_jobs(0)));
+    let leader = (1..=3).find(|id| stage.node(*id).is_some_and(|node| node.jobs().leads(0)));
     let Some(leader) = leader.filter(|_| random.happens(400_000)) else {
         return JobDriver::resume(stage, random)?.lose_power();
     };

@@ -48,7 +48,7 @@ pub(super) fn run(stage: &mut Stage, random: &mut Random) -> Result<(), Violatio
         for (name, queue) in &mut queues {
             let name = *name;
             if number == reset_at {
-                stage.begin(1, async move |node| node.reset_bucket(name, "app", &[].into()).await);
+                stage.begin(1, async move |node| node.buckets().reset(name, "app", &[].into()).await);
             }
             queue.push(enqueue(stage, random, name, number));
         }

@@ -66,7 +66,7 @@ fn write_early_entries(stage: &mut Stage, random: &mut Random) -> Result<u32, Vi
     let (in_metadata, mut group) = (random.happens(300_000), 0);
     for entry in 0..EARLY_ENTRIES {
         if in_metadata {
-            stage.call(1, async move |node| node.note_join_token(entry.into()).await);
+            stage.call(1, async move |node| node.membership().record_join_token(entry.into()).await);
         } else if let Some(verdict) = stage.admit(1, "permits", &[]) {
             group = verdict.limits[0].shard + 1;
         }
@@ -77,7 +77,7 @@ fn write_early_entries(stage: &mut Stage, random: &mut Random) -> Result<u32, Vi
 fn replace_first_node(stage: &mut Stage) -> Result<(), Violation> {
     stage.world.kill(1);
     stage.until("node 1 is leaving", |stage| {
-        stage.call(2, async |node| node.remove_node(1).await.is_ok()) == Some(true)
+        stage.call(2, async |node| node.membership().remove_node(1).await.is_ok()) == Some(true)
     })?;
     stage
         .until("node 1 is removed", |stage| stage.node(2).is_some_and(|node| node.cluster_status().nodes.len() == 2))?;

@@ -18,8 +18,9 @@ pub(super) fn run(stage: &mut Stage, random: &mut Random) -> Result<(), Violatio
     let traffic = Traffic::start(stage)?;
     for replication in [5, 3] {
         stage.until("the factor is set", |stage| {
-            stage.call(random.within(1..=NODES), async move |node| node.set_replication(replication).await.is_ok())
-                == Some(true)
+            stage.call(random.within(1..=NODES), async move |node| {
+                node.membership().set_replication(replication).await.is_ok()
+            }) == Some(true)
         })?;
         for _ in 0..2 {
             stage.pass(random.within(0..=600));

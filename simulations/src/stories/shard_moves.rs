@@ -42,9 +42,9 @@ pub(super) fn run(stage: &mut Stage, random: &mut Random) -> Result<(), Violatio
     stage.pass(REFILL);
     stage.decide_for(1, request("paced"), (0..USERS).collect());
     stage.until("the upgrade is finalized", |stage| {
-        stage.begin(1, async |node| node.finalize_upgrade().await.is_ok());
+        stage.begin(1, async |node| node.membership().finalize_upgrade().await.is_ok());
         stage.pass(1);
-        stage.node(1).is_some_and(|node| node.is_finalized())
+        stage.node(1).is_some_and(|node| node.membership().is_finalized())
     })?;
     if has_faults {
         interrupt_all(stage)?;
@@ -61,7 +61,7 @@ pub(super) fn run(stage: &mut Stage, random: &mut Random) -> Result<(), Violatio
     load.until_balanced(stage, random, faults)?;
     for id in added {
         stage.until("the node is leaving", |stage| {
-            stage.call(1, async move |node| node.remove_node(id).await.is_ok()) == Some(true)
+            stage.call(1, async move |node| node.membership().remove_node(id).await.is_ok()) == Some(true)
         })?;
     }
     load.until_balanced(stage, random, 0)?;

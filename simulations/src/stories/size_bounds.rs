@@ -17,7 +17,7 @@ pub(super) fn run(stage: &mut Stage, random: &mut Random) -> Result<(), Violatio
         stage.until("the bounds and the freeze are set", |stage| {
             let (lane, freeze) = (lane.clone(), GuardEntry::Sizes { are_frozen, by: String::new(), at_ms: 0 });
             let is_set = stage.call(id, async move |node| {
-                node.set_size_bounds(lane, bounds).await.is_ok() && node.change_guard(freeze).await.is_ok()
+                node.guards().set_size_bounds(lane, bounds).await.is_ok() && node.guards().change(freeze).await.is_ok()
             });
             is_set == Some(true)
         })?;
@@ -31,10 +31,10 @@ pub(super) fn run(stage: &mut Stage, random: &mut Random) -> Result<(), Violatio
         for id in 1..=3 {
             // Each freeze adds one entry to the history, so a replica that replays its log cannot pass early.
             stage.until("the node has applied the round", |stage| {
-                stage.node(id).is_some_and(|node| node.guard().changes().len() > round as usize)
+                stage.node(id).is_some_and(|node| node.guards().state().changes().len() > round as usize)
             })?;
             // Read the state as it would come from a snapshot.
-            let guard: Option<Guard> = stage.node(id).and_then(|node| decode(&encode(&node.guard())).ok());
+            let guard: Option<Guard> = stage.node(id).and_then(|node| decode(&encode(&node.guards().state())).ok());
             let found = guard.as_ref().map(Guard::size_bounds);
             if found != Some(&expected) {
                 let how = format!("node {id} has the size bounds {found:?} instead of {expected:?}");

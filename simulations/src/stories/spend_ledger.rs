@@ -33,7 +33,7 @@ pub(super) fn run(stage: &mut Stage, random: &mut Random) -> Result<(), Violatio
     let mut faults = [lose_responses, isolate, lose_power, restart_without_quorum];
     random.shuffle(&mut faults);
     for fault in faults {
-        let leader = (1..=3).find(|id| stage.node(*id).is_some_and(|node| node.leads_jobs(0)));
+        let leader = (1..=3).find(|id| stage.node(*id).is_some_and(|node| node.jobs().leads(0)));
         let victim = leader.filter(|_| random.happens(700_000)).unwrap_or_else(|| random.within(1..=3));
         for id in 1..=3 {
             proxies.record(stage, id);

@@ -198,7 +198,7 @@ impl Stage {
     pub(super) fn put_limit(&mut self, limit: &Limit) -> Result<(), Violation> {
         self.until("the limit is set", |stage| {
             let limit = limit.clone();
-            stage.call(1, async move |node| node.put_limit(limit).await.is_ok()) == Some(true)
+            stage.call(1, async move |node| node.limit_admin().put(limit).await.is_ok()) == Some(true)
         })
     }
 

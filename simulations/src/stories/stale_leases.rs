@@ -97,7 +97,7 @@ struct NewLimit {
 impl NewLimit {
     fn submit(stage: &Stage, id: NodeId, name: &'static str) -> Self {
         let limit = limit(name, &[name], Algorithm::TokenBucket(Pace::new(1, 1_000_000_000, 1).expect("a valid pace")));
-        Self { name, is_acknowledged: stage.begin(id, async move |node| node.put_limit(limit).await.is_ok()) }
+        Self { name, is_acknowledged: stage.begin(id, async move |node| node.limit_admin().put(limit).await.is_ok()) }
     }
 
     fn until_acknowledged(&self, stage: &mut Stage) -> Result<(), Violation> {

@@ -45,10 +45,11 @@ impl Operation {
             Self::ReleasePermit | Self::Settle => node.settle(&token, Costs::of_requests(2)).await.is_ok(),
             Self::Renew => node.renew(&token).await.is_ok(),
             Self::Reset => node
-                .reset_bucket(self.limit(), "app", &BTreeMap::from([("user".to_owned(), user.to_string())]))
+                .buckets()
+                .reset(self.limit(), "app", &BTreeMap::from([("user".to_owned(), user.to_string())]))
                 .await
                 .is_ok(),
-            Self::ChangeLimit => node.put_limit(daily(&format!("new{user}"))).await.is_ok(),
+            Self::ChangeLimit => node.limit_admin().put(daily(&format!("new{user}"))).await.is_ok(),
         }
     }
 }

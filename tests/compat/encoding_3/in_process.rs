@@ -149,7 +149,7 @@ impl Running<'_> {
         let labels = BTreeMap::from([("user".to_owned(), user.to_owned())]);
         let mut status = None;
         until("the shard responds", DEADLINE, async || {
-            status = self.any_node().bucket(limit, "app", &labels).await.ok();
+            status = self.any_node().buckets().status(limit, "app", &labels).await.ok();
             status.is_some()
         })
         .await;
@@ -165,8 +165,8 @@ impl Running<'_> {
 
         let names: Vec<_> = node.limits().iter().map(|(_, limit)| limit.name.to_string()).collect();
         assert!(expected.limits.iter().map(|limit| &limit["name"]).eq(&names), "{names:?}");
-        let now_ms = node.alert_time_ms();
-        node.read_alerts(|ledger| {
+        let now_ms = node.alerts().time_ms();
+        node.alerts().read(|ledger| {
             let silences = ledger.silences(now_ms).map(|(id, silence)| json!([id, silence.until_ms, silence.comment]));
             let recorded = expected.silences.iter().map(|old| json!([old["id"], old["until_ms"], old["comment"]]));
             assert_eq!(silences.collect::<Vec<_>>(), recorded.collect::<Vec<_>>());

@@ -36,11 +36,14 @@ mod spend_ledger;
 pub use alerts::budget_holds::{BudgetHold, BudgetHolds};
 pub use alerts::test_messages::AlreadyTested;
 pub use backup::stream::{BackupError, FullBackup};
-pub use jobs::client::JobError;
+pub use jobs::client::{JobError, Jobs};
 pub use node::author::{acting_for, configuration_author};
 pub use node::dispatcher::PeerService;
 pub use node::fixed_settings::FixedSettings;
-pub use node::handle::{BudgetUsage, CorrectionError, Definitions, Node, Slice};
+pub use node::handle::{
+    Alerts, Buckets, BudgetUsage, CorrectionError, Definitions, Guards, LimitAdmin, Membership, Node, Providers, Slice,
+    TokenAdmin,
+};
 pub use node::identity::{IdentityError, NodeIdentity, cluster_of};
 pub use node::layout::Layout;
 pub use node::migration::is_unmigrated_cluster;

@@ -45,7 +45,7 @@ impl Section {
         }
     }
 
-    fn holds_limits(self) -> bool {
+    fn is_metadata_running(self) -> bool {
         matches!(self, Self::BuiltIn | Self::Tiers | Self::Limits)
     }
 }
@@ -93,17 +93,18 @@ impl Outline {
         };
         let written: Vec<&Entry> = before.iter().filter(|(section, _)| *section != Section::BuiltIn).collect();
 
-        let limits: Vec<&Entry> = written.iter().copied().filter(|(section, _)| section.holds_limits()).collect();
+        let limits: Vec<&Entry> =
+            written.iter().copied().filter(|(section, _)| section.is_metadata_running()).collect();
 
         // A tier that a file spells out with its built-in values is recorded as built in.
         let keeps_tier = before.iter().any(|(section, name)| *section == Section::BuiltIn && has(Section::Tiers, name));
         if !limits.is_empty() && !limits.iter().any(is_kept) && !keeps_tier {
             return Err(SuspiciousEdit::RemovesAll(names(limits)));
         }
-        let has_limits = |entries: &BTreeSet<Entry>| entries.iter().any(|(section, _)| section.holds_limits());
+        let has_limits = |entries: &BTreeSet<Entry>| entries.iter().any(|(section, _)| section.is_metadata_running());
         if has_limits(before) && !has_limits(&self.entries) {
             return Err(SuspiciousEdit::RemovesAll(names(
-                before.iter().filter(|(section, _)| section.holds_limits()).collect(),
+                before.iter().filter(|(section, _)| section.is_metadata_running()).collect(),
             )));
         }
 

@@ -46,7 +46,7 @@ impl Alerting {
     /// Fails without changes if a receiver cannot be initialized.
     pub(crate) fn reconfigure(&self, alerts: &Alerts, node: &Node) -> Result<(), ReceiversError> {
         self.receivers.replace(settings(alerts, self.client_url.clone()))?;
-        node.configure_alerts(alerts.options());
+        node.alerts().configure(alerts.options());
         Ok(())
     }
 
@@ -62,20 +62,20 @@ async fn pass_on(mut samples: Samples, node: Weak<Node>, telemetry: Arc<Telemetr
     while let Some(sample) = samples.next().await
         && let Some(node) = node.upgrade()
     {
-        node.observe(sample.for_alerts());
+        node.alerts().observe(sample.for_alerts());
         show(&node, &telemetry);
     }
 }
 
 /// Updates the gauges of firing alerts and pending notifications.
 fn show(node: &Node, telemetry: &Telemetry) {
-    let options = node.alert_options();
+    let options = node.alerts().options();
     let is_leader = node.leader() == Some(node.number()) && node.has_lease();
     let (mut firing, mut waiting) = (BTreeMap::<Severity, usize>::new(), 0);
 
     // Only the metadata leader reports alerts, so that a sum over all nodes counts each alert once.
     if is_leader {
-        node.read_alerts(|ledger| {
+        node.alerts().read(|ledger| {
             for (subject, standing) in ledger.standing() {
                 let rule = options.rule(&subject.rule, standing.signal);
                 *firing.entry(rule.map_or(Severity::Info, |rule| rule.severity)).or_default() += 1;

@@ -56,7 +56,7 @@ async fn catch_up(path: &Path, node: &Node, written: Option<u64>) -> io::Result<
             last_number(path, &cluster).await?
         }
     };
-    let new: Vec<AuditEntryAnswer> = node.audited(|entries| {
+    let new: Vec<AuditEntryAnswer> = node.read_audit(|entries| {
         let mut new: Vec<_> = entries.rev().take_while(|entry| entry.number > written).map(audit_entry).collect();
         new.reverse();
         new

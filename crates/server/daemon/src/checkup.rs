@@ -87,7 +87,7 @@ impl Checkup {
     }
 
     fn other_replication(&self) -> Option<String> {
-        let actual = self.api_service.node().replication();
+        let actual = self.api_service.node().membership().replication();
         let stated = self.replication.lock().filter(|stated| *stated != actual)?;
         Some(format!(
             "cluster.replication is {stated}, but the cluster's is {actual}: the setting applies only to a new cluster, so run `tollgate cluster replication {stated}`, or set it to {actual}"
@@ -126,7 +126,7 @@ impl Checkup {
         cached.filter(|probes| probes.at.elapsed() < PROBE_TTL).unwrap_or_else(|| {
             // A task is cancelled at shutdown, whereas a timer on this thread would panic.
             let node = Arc::clone(node);
-            let receivers = tokio::spawn(async move { node.probe_receivers().await });
+            let receivers = tokio::spawn(async move { node.alerts().probe_receivers().await });
             let sync = disk::sync_time(&self.data).map_err(|error| error.to_string());
             let receivers = Handle::current().block_on(receivers).into_iter().flatten().collect();
             self.probes.lock().insert(Probes { at: Instant::now(), sync, receivers }).clone()

@@ -100,7 +100,7 @@ impl Gatekeeper for Gate {
     ) -> BoxFuture<'_, Option<Result<(), HelloRejection>>> {
         let node = self.0.upgrade();
         async move {
-            match node?.use_join_token(token, expires_s, instance.0).await {
+            match node?.membership().use_join_token(token, expires_s, instance.0).await {
                 Ok(true) => Some(Ok(())),
                 Ok(false) => Some(Err(HelloRejection::TokenSpent)),
                 Err(error) => {

@@ -266,12 +266,12 @@ async fn make(api_service: &ApiService, step: &Step) -> Result<(), ProviderError
         }
         Step::PutRoute(name, route) => {
             if node.catalog().routes().get(name) != Some(route) {
-                node.put_route(name.clone(), route.clone()).await?;
+                node.providers().put_route(name.clone(), route.clone()).await?;
             }
         }
-        Step::DeleteRoute(name) => node.delete_route(name.clone()).await?,
-        Step::DeleteProvider(id) => node.delete_provider(id.clone()).await?,
-        Step::Note(configured) => node.note_configured(configured.clone()).await?,
+        Step::DeleteRoute(name) => node.providers().delete_route(name.clone()).await?,
+        Step::DeleteProvider(id) => node.providers().delete(id.clone()).await?,
+        Step::Note(configured) => node.providers().record_configured(configured.clone()).await?,
     }
     Ok(())
 }

@@ -30,8 +30,8 @@ pub(crate) async fn tell_of_failed_disk(node: Weak<Node>, notifier: impl Notifie
         sleep(TICK).await;
         let Some(node) = node.upgrade() else { return };
         if has_cost_the_quorum(&node) {
-            let (of, now_ms) = ((node.cluster(), node.number()), node.alert_time_ms());
-            break node.read_alerts(|recorded| UnrecordedAlerts::new(of, recorded, now_ms));
+            let (of, now_ms) = ((node.cluster(), node.number()), node.alerts().time_ms());
+            break node.alerts().read(|recorded| UnrecordedAlerts::new(of, recorded, now_ms));
         }
     };
 
@@ -39,7 +39,7 @@ pub(crate) async fn tell_of_failed_disk(node: Weak<Node>, notifier: impl Notifie
     let (began, began_ms) = (Instant::now(), alerts.began_ms);
     let now_ms = || began_ms.saturating_add(began.elapsed().as_millis() as i64);
     let mut refreshes = Refreshes::default();
-    while let Some(options) = node.upgrade().map(|node| node.alert_options()) {
+    while let Some(options) = node.upgrade().map(|node| node.alerts().options()) {
         alerts.evaluate(options, now_ms());
         let (numbers, attempts): (Vec<_>, Vec<_>) =
             alerts.claim(now_ms()).into_iter().map(|(number, delivery)| (number, notifier.deliver(delivery))).unzip();
@@ -67,7 +67,7 @@ pub(crate) async fn tell_of_failed_disk(node: Weak<Node>, notifier: impl Notifie
 /// True if a disk failure has permanently stopped the local metadata replica, and the other nodes lack a quorum.
 fn has_cost_the_quorum(node: &Node) -> bool {
     let voters = || node.cluster_status().nodes.iter().filter(|member| member.duty != Duty::Leaving).count();
-    !node.holds_limits()
+    !node.is_metadata_running()
         && matches!(node.storage_health(), StorageHealth::Failed { .. })
         && voters() < FEWEST_WITH_SPARE
 }

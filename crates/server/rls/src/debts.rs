@@ -121,7 +121,7 @@ impl Debts {
     }
 
     async fn write(&self, debt: Debt, waiter: &mut Option<oneshot::Sender<()>>) -> Result<(), AcquireError> {
-        let cost = debt.countable(self.node.usage(debt.ceiling.clone()).await?);
+        let cost = debt.countable(self.node.buckets().usage(debt.ceiling.clone()).await?);
         if cost == 0 {
             return Ok(());
         }
@@ -130,7 +130,7 @@ impl Debts {
             sleep_until(turn).await;
         }
         match debt.expires.checked_duration_since(Instant::now()) {
-            Some(lifetime) => self.node.overdraw(&Matched { cost, ..debt.bucket }, lifetime).await,
+            Some(lifetime) => self.node.buckets().overdraw(&Matched { cost, ..debt.bucket }, lifetime).await,
             None => Ok(()),
         }
     }

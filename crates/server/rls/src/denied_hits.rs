@@ -35,7 +35,7 @@ impl Decision<'_> {
         if self.debts.is_pending(ceiling.bucket.key) {
             return true;
         }
-        let usage = self.api_service.node().usage(ceiling).await;
+        let usage = self.api_service.node().buckets().usage(ceiling).await;
         !usage.is_ok_and(|usage| usage <= rate.capacity())
     }
 

@@ -280,7 +280,7 @@ impl AccessControl {
         }
         let (node, id) = (Arc::clone(node), id.to_owned());
         tokio::spawn(async move {
-            if let Err(error) = node.note_token_use(id, now_ms).await {
+            if let Err(error) = node.token_admin().record_use(id, now_ms).await {
                 tracing::debug!(%error, "failed to record token use");
             }
         });
@@ -310,7 +310,7 @@ impl ApiService {
         let mut token = Token::new(name, scopes, now_ms, &credential, self.node.token_key());
         set(&mut token);
         let id = credential.id.to_owned();
-        self.node.add_token(id.clone(), token.clone()).await?;
+        self.node.token_admin().add(id.clone(), token.clone()).await?;
         Ok((text, id, token))
     }
 

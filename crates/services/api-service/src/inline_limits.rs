@@ -61,7 +61,11 @@ impl ApiService {
         units.sort_unstable();
         units.dedup();
         let costs = Costs::new(Some(0), &units);
-        Ok(self.node.reset_inline(&Request { costs, ..to_decide(grant.tenant(), request, &inline, None) }).await?)
+        Ok(self
+            .node
+            .buckets()
+            .reset_inline(&Request { costs, ..to_decide(grant.tenant(), request, &inline, None) })
+            .await?)
     }
 
     fn admit_shapes(

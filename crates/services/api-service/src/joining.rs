@@ -45,7 +45,7 @@ impl ApiService {
         match &self.join_tokens {
             Some(tokens) => {
                 let (number, answer) = tokens.make().await?;
-                self.node.note_join_token(number).await?;
+                self.node.membership().record_join_token(number).await?;
                 Ok(answer)
             }
             None => Err(JoinTokenError::WithoutKey),

@@ -107,7 +107,7 @@ impl ApiService {
     pub async fn reset_keyed(&self, space: &KeySpace, kind: KeyedKind, key: &[u8]) -> Result<(), NotDecided> {
         self.require_counters().await?;
         let buckets = [space.bucket(&Probe::of(kind).limit, key, 0)];
-        self.node.reset_inline(&space.request(&buckets)).await?;
+        self.node.buckets().reset_inline(&space.request(&buckets)).await?;
         Ok(())
     }
 

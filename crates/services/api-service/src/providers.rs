@@ -56,7 +56,7 @@ impl ApiService {
             after.told_limits.clone_from(&before.told_limits);
         }
         let limits = after.limits(id).map_err(|error| FieldError::new("limits", error.problem))?;
-        Ok(self.node.put_provider(id.to_owned(), (before, after), limits).await?)
+        Ok(self.node.providers().put(id.to_owned(), (before, after), limits).await?)
     }
 
     /// Applies a configured provider to the cluster. Returns `false` if it is already up to date. Without an API

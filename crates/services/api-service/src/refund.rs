@@ -18,7 +18,7 @@ impl ApiService {
         if matched.limit.algorithm.is_of_permits() || matched.limit.algorithm.is_counter() {
             return Err(FieldError::new("algorithm", "does not support refunds").into());
         }
-        self.node.credit(&matched).await.map_err(|error| {
+        self.node.buckets().credit(&matched).await.map_err(|error| {
             if self.node.presumed_support(Feature::Counters) == Some(false) {
                 return FieldError::new("cost", "cannot be negative until every node is upgraded").into();
             }

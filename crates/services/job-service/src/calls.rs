@@ -174,7 +174,7 @@ impl CostLimit for MaxCost<'_> {
     fn reserve(&self, micros: u64) -> BoxFuture<'_, bool> {
         let message = self.task.message.id;
         let change = Change::ReserveCost { message, lease: self.task.lease, micros };
-        Box::pin(async move { self.node.change_jobs(message.batch.group(), change).await == Ok(Applied::Done) })
+        Box::pin(async move { self.node.jobs().change(message.batch.group(), change).await == Ok(Applied::Done) })
     }
 
     fn maximum(&self) -> BoxFuture<'_, Option<u64>> {
@@ -182,7 +182,7 @@ impl CostLimit for MaxCost<'_> {
         Box::pin(async move {
             // Without the maximum, the call would stay uncapped and stop its batch.
             for _ in 0..QUERY_ATTEMPTS {
-                match self.node.query_jobs(batch.group(), Query::Batch(batch)).await {
+                match self.node.jobs().query(batch.group(), Query::Batch(batch)).await {
                     Ok(Found::Batches(found)) => return found.first()?.1.details.max_cost_micros,
                     Ok(_) => return None,
                     Err(_) => tokio::time::sleep(QUERY_PAUSE).await,

@@ -69,7 +69,7 @@ impl JobService {
     }
 
     async fn change(&self, group: u8, change: Change) -> Result<Applied, JobRequestError> {
-        let changed = self.node().change_jobs(group, change).await;
+        let changed = self.node().jobs().change(group, change).await;
         match changed.map_err(|error| JobRequestError::of_change(self.node(), error))? {
             Applied::Refused(refusal) => Err(refusal.into()),
             applied => Ok(applied),
@@ -77,7 +77,7 @@ impl JobService {
     }
 
     async fn find_queue(&self, name: &QueueName) -> Result<(Queue, QueueLoad), JobRequestError> {
-        let found = self.node().query_jobs(self.node().job_group_of(name)?, Query::Queue(name.clone())).await?;
+        let found = self.node().jobs().query(self.node().jobs().group_of(name)?, Query::Queue(name.clone())).await?;
         let Found::Queues(queues) = found else { return Err(Refusal::UnknownQueue.into()) };
         let (_, queue, load) = queues.into_iter().next().ok_or(Refusal::UnknownQueue)?;
         Ok((queue, load))
@@ -135,10 +135,10 @@ impl JobService {
         settings: QueueSettings,
         exists: bool,
     ) -> Result<QueueAnswer, JobRequestError> {
-        let group = self.node().job_group_of(name)?;
+        let group = self.node().jobs().group_of(name)?;
 
         // An older node would run the messages at the full price.
-        if uses_batch_api(&settings) && !self.node().await_provider_batches().await {
+        if uses_batch_api(&settings) && !self.node().jobs().await_provider_batches().await {
             return Err(JobError::Upgrading.into());
         }
         let change = Change::PutQueue { queue: name.clone(), settings: Box::new(settings), exists: Some(exists) };
@@ -165,9 +165,9 @@ impl JobService {
     pub async fn queues(&self) -> Result<Vec<QueueAnswer>, JobRequestError> {
         self.grant.check_unbound()?;
         let mut queues = Vec::new();
-        for group in 0..self.node().job_groups() as u8 {
+        for group in 0..self.node().jobs().groups() as u8 {
             let mut after = None;
-            while let Found::Queues(page) = self.node().query_jobs(group, Query::Queues(after.clone())).await? {
+            while let Found::Queues(page) = self.node().jobs().query(group, Query::Queues(after.clone())).await? {
                 let Some((last, ..)) = page.last() else { break };
                 after = Some(last.clone());
                 queues.extend(page);
@@ -184,7 +184,7 @@ impl JobService {
     pub async fn set_phase(&self, name: &str, phase: QueuePhase) -> Result<QueueAnswer, JobRequestError> {
         self.grant.check_unbound()?;
         let queue = queue_name(name)?;
-        self.change(self.node().job_group_of(&queue)?, Change::SetPhase(queue, phase)).await?;
+        self.change(self.node().jobs().group_of(&queue)?, Change::SetPhase(queue, phase)).await?;
         self.queue(name).await
     }
 
@@ -195,7 +195,7 @@ impl JobService {
     pub async fn clear_queue(&self, name: &str) -> Result<u32, JobRequestError> {
         self.grant.check_unbound()?;
         let queue = queue_name(name)?;
-        let group = self.node().job_group_of(&queue)?;
+        let group = self.node().jobs().group_of(&queue)?;
         let (mut cleared, mut after) = (0, None);
         while let Applied::Cleared(count, next) = self.change(group, Change::Clear(queue.clone(), after)).await? {
             cleared += count;
@@ -214,7 +214,7 @@ impl JobService {
     pub async fn delete_queue(&self, name: &str) -> Result<(), JobRequestError> {
         self.grant.check_unbound()?;
         let queue = queue_name(name)?;
-        self.change(self.node().job_group_of(&queue)?, Change::DeleteQueue(queue)).await.map(drop)
+        self.change(self.node().jobs().group_of(&queue)?, Change::DeleteQueue(queue)).await.map(drop)
     }
 
     /// Requeues failed messages and returns their number.
@@ -238,7 +238,7 @@ impl JobService {
     }
 
     async fn redrive_all(&self, queue: QueueName, selection: Selection) -> Result<u32, JobRequestError> {
-        let group = self.node().job_group_of(&queue)?;
+        let group = self.node().jobs().group_of(&queue)?;
         let (mut redriven, mut after) = (0, None);
         loop {
             let page = Redrive { queue: queue.clone(), selection: selection.clone(), after };
@@ -259,7 +259,7 @@ impl JobService {
     /// Fails if the queue does not exist.
     pub async fn workers(&self, queue: &str) -> Result<WorkerList, JobRequestError> {
         let wanted = self.queue(queue).await?.settings.workers.unwrap_or_default();
-        let group = self.node().job_group_of(&queue_name(queue)?)?;
+        let group = self.node().jobs().group_of(&queue_name(queue)?)?;
         let mut workers = self.workers_of(group).await?;
         workers.retain(|worker| worker.queue == queue);
         Ok(WorkerList { wanted, workers })
@@ -271,7 +271,7 @@ impl JobService {
     /// Fails if the worker does not exist or has stopped.
     pub async fn worker(&self, id: &str) -> Result<WorkerAnswer, JobRequestError> {
         self.grant.check_unbound()?;
-        for group in 0..self.node().job_groups() as u8 {
+        for group in 0..self.node().jobs().groups() as u8 {
             let found = self.workers_of(group).await?.into_iter().find(|worker| worker.id == id);
             if let Some(worker) = found {
                 return Ok(worker);
@@ -287,8 +287,8 @@ impl JobService {
     pub async fn worker_log(&self, id: &str) -> Result<WorkerLog, JobRequestError> {
         self.grant.check_unbound()?;
         let worker: WorkerId = id.parse().map_err(|_| JobRequestError::UnknownWorker)?;
-        for group in 0..self.node().job_groups() as u8 {
-            let Found::WorkerLog(lines) = self.node().query_jobs(group, Query::WorkerLog(worker)).await? else {
+        for group in 0..self.node().jobs().groups() as u8 {
+            let Found::WorkerLog(lines) = self.node().jobs().query(group, Query::WorkerLog(worker)).await? else {
                 continue;
             };
             if !lines.is_empty() {
@@ -308,7 +308,7 @@ impl JobService {
         let queue = queue_name(&self.worker(id).await?.queue)?;
         let worker: WorkerId = id.parse().map_err(|_| JobRequestError::UnknownWorker)?;
         let nodes = self.node().alive_nodes().len() as u32;
-        self.change(self.node().job_group_of(&queue)?, Change::DismissWorker { worker, nodes }).await.map(drop)
+        self.change(self.node().jobs().group_of(&queue)?, Change::DismissWorker { worker, nodes }).await.map(drop)
     }
 
     /// Adds workers to a queue's cluster total. This replaces any per-node worker count.
@@ -318,11 +318,11 @@ impl JobService {
     pub async fn add_workers(&self, queue: &str, count: u32) -> Result<(), JobRequestError> {
         self.grant.check_unbound()?;
         let name = queue_name(queue)?;
-        self.change(self.node().job_group_of(&name)?, Change::AddWorkers(name, count)).await.map(drop)
+        self.change(self.node().jobs().group_of(&name)?, Change::AddWorkers(name, count)).await.map(drop)
     }
 
     async fn workers_of(&self, group: u8) -> Result<Vec<WorkerAnswer>, JobRequestError> {
-        let Found::Workers(workers) = self.node().query_jobs(group, Query::Workers).await? else {
+        let Found::Workers(workers) = self.node().jobs().query(group, Query::Workers).await? else {
             return Ok(Vec::new());
         };
         Ok(workers.iter().map(|(id, lease, messages)| documents::worker(*id, lease, *messages)).collect())

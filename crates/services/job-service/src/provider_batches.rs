@@ -64,7 +64,8 @@ impl ProxyBatchApi {
                     .proxy
                     .api_service()
                     .node()
-                    .change_jobs(batch.group(), Change::ProviderBatch(Box::new(step)))
+                    .jobs()
+                    .change(batch.group(), Change::ProviderBatch(Box::new(step)))
                     .await,
             );
         }

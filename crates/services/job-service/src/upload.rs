@@ -257,7 +257,7 @@ impl Upload {
             self.waiting_bytes = 0;
             return Ok(());
         }
-        if self.needs_extensions && !self.node.await_job_extensions().await {
+        if self.needs_extensions && !self.node.jobs().await_extensions().await {
             return Err(JobError::Upgrading.into());
         }
 
@@ -308,7 +308,7 @@ impl Upload {
     }
 
     async fn change(&mut self, change: Change) -> Result<(), JobRequestError> {
-        let changed = self.node.change_jobs(self.batch.id.group(), change).await;
+        let changed = self.node.jobs().change(self.batch.id.group(), change).await;
         match changed.map_err(|error| JobRequestError::of_change(&self.node, error))? {
             // If the idempotency key was already used, this is the earlier batch's ID.
             Applied::Submitted(id) => {
@@ -391,7 +391,7 @@ impl Upload {
     /// Aborts the upload and releases its quota.
     pub async fn discard(mut self) {
         if std::mem::take(&mut self.has_begun) {
-            drop(self.node.change_jobs(self.batch.id.group(), Change::Discard(self.batch.id)).await);
+            drop(self.node.jobs().change(self.batch.id.group(), Change::Discard(self.batch.id)).await);
         }
     }
 }
@@ -409,7 +409,7 @@ impl Drop for Upload {
         if self.has_begun {
             let (node, id) = (Arc::clone(&self.node), self.batch.id);
             // If this fails, the upload expires after an hour.
-            tokio::spawn(async move { drop(node.change_jobs(id.group(), Change::Discard(id)).await) });
+            tokio::spawn(async move { drop(node.jobs().change(id.group(), Change::Discard(id)).await) });
         }
     }
 }

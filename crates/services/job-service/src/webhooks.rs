@@ -91,15 +91,15 @@ async fn post(
 /// Fails if a job group is unavailable. Earlier secrets stay rotated.
 pub async fn rotate_webhook_secrets(api_service: &ApiService) -> Result<usize, JobError> {
     let (node, mut rotated) = (api_service.node(), 0);
-    for group in 0..node.job_groups() as u8 {
+    for group in 0..node.jobs().groups() as u8 {
         let mut after = None;
-        while let Found::Batches(page) = node.query_jobs(group, Query::Batches(after, ROTATION_PAGE)).await?
+        while let Found::Batches(page) = node.jobs().query(group, Query::Batches(after, ROTATION_PAGE)).await?
             && !page.is_empty()
         {
             for (batch, _) in page {
                 after = Some(batch.submitted.id);
                 let Some(secrets) = rewrapped(api_service.secrets(), &batch.submitted) else { continue };
-                node.change_jobs(group, Change::SetWebhookSecrets(batch.submitted.id, secrets)).await?;
+                node.jobs().change(group, Change::SetWebhookSecrets(batch.submitted.id, secrets)).await?;
                 rotated += 1;
             }
         }

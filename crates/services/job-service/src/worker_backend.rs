@@ -64,7 +64,7 @@ impl WorkerBackend for ProxyBackend {
         let loads = queues.iter().map(|(name, queue)| (name.to_string(), load(queue))).collect();
         let api_service = self.calls.proxy.api_service();
         api_service.telemetry().job_queues(&loads);
-        for (queue, closed) in api_service.node().take_ended_batches() {
+        for (queue, closed) in api_service.node().jobs().take_ended_batches() {
             let event = match closed {
                 None => JobEvent::BatchCompleted,
                 Some(Closed::Cancelled) => JobEvent::BatchCancelled,

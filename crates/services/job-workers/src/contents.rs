@@ -22,7 +22,7 @@ pub(crate) async fn read_with<T>(
     let (mut messages, mut rest) = (Vec::new(), ids);
     while !rest.is_empty() {
         let Found::Messages(page) =
-            node.query_jobs(group, Query::TheseMessages(rest[..rest.len().min(MAX_PAGE)].to_vec())).await?
+            node.jobs().query(group, Query::TheseMessages(rest[..rest.len().min(MAX_PAGE)].to_vec())).await?
         else {
             break;
         };

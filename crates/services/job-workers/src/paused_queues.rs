@@ -23,7 +23,7 @@ impl PausedQueues {
         for (queue, (Queue { settings, trouble, .. }, _)) in queues {
             let Some(reason) = trouble else { continue };
             now.paused.insert(queue.clone(), settings.clone());
-            if !node.leads_jobs(group) {
+            if !node.jobs().leads(group) {
                 continue;
             }
             let known = before.paused.get(queue);
@@ -32,7 +32,7 @@ impl PausedQueues {
             }
             if before.catalog_version != now.catalog_version || known.is_some_and(|known| known != settings) {
                 // If this fails, the next probe finds the change.
-                drop(node.change_jobs(group, Change::ClearTrouble(queue.clone())).await);
+                drop(node.jobs().change(group, Change::ClearTrouble(queue.clone())).await);
             }
         }
         self.0.insert(group, now);
@@ -40,8 +40,9 @@ impl PausedQueues {
 
     /// Submits the paused queues for alert evaluation. An incomplete list would resolve alerts, so it is withheld.
     pub(crate) fn report(&self, node: &Node) {
-        if self.0.len() == node.job_groups() as usize {
-            node.observe_paused_queues(self.0.values().flat_map(|group| group.paused.keys()).map(ToString::to_string));
+        if self.0.len() == node.jobs().groups() as usize {
+            node.alerts()
+                .observe_paused_queues(self.0.values().flat_map(|group| group.paused.keys()).map(ToString::to_string));
         }
     }
 }

@@ -103,7 +103,7 @@ impl WorkerPool {
         max_in_flight: u32,
     ) -> Arc<Self> {
         let webhook_dispatcher = Arc::new(WebhookDispatcher::new(Arc::clone(&node), Arc::clone(&backend)));
-        let reporters = (0..node.job_groups()).map(|group| reporter::start(Arc::clone(&node), group as u8));
+        let reporters = (0..node.jobs().groups()).map(|group| reporter::start(Arc::clone(&node), group as u8));
         let reporters = reporters.collect();
         let places = Arc::new(Semaphore::new(max_in_flight as usize));
         let (is_draining, stopping) = (AtomicBool::new(false), watch::Sender::new(false));
@@ -129,7 +129,7 @@ impl WorkerPool {
             max_in_flight,
             alive: Mutex::default(),
         });
-        if pool.context.node.job_groups() > 0 {
+        if pool.context.node.jobs().groups() > 0 {
             tokio::spawn(Arc::clone(&pool).look_after());
             tokio::spawn(Arc::clone(&pool).keep_alive());
         }
@@ -140,7 +140,7 @@ impl WorkerPool {
     /// group responded.
     async fn end_former_workers(&self, group: u8) -> bool {
         let node = &self.context.node;
-        let Ok(Found::Workers(workers)) = node.query_jobs(group, Query::Workers).await else { return false };
+        let Ok(Found::Workers(workers)) = node.jobs().query(group, Query::Workers).await else { return false };
         self.count_alive(group, workers.iter().map(|(_, lease, _)| &lease.queue));
         let present: BTreeSet<WorkerId> = self.crew.lock().all().map(|(_, running)| running.id).collect();
         // During shutdown, workers are missing from `present` but may still finish their calls.
@@ -149,7 +149,7 @@ impl WorkerPool {
         }
         let is_former = |worker: &WorkerId| worker.node == node.number() && !present.contains(worker);
         for worker in workers.into_iter().map(|(worker, ..)| worker).filter(is_former) {
-            if node.change_jobs(group, Change::EndWorker(worker)).await.is_err() {
+            if node.jobs().change(group, Change::EndWorker(worker)).await.is_err() {
                 return false;
             }
         }
@@ -159,7 +159,7 @@ impl WorkerPool {
     /// Updates a group's worker counts. `queues` yields the queue of each worker.
     fn count_alive<'a>(&self, group: u8, queues: impl Iterator<Item = &'a QueueName>) {
         let mut alive = self.alive.lock();
-        alive.retain(|queue, _| self.context.node.job_group_of(queue) != Ok(group));
+        alive.retain(|queue, _| self.context.node.jobs().group_of(queue) != Ok(group));
         queues.for_each(|queue| *alive.entry(queue.clone()).or_default() += 1);
     }
 
@@ -169,7 +169,7 @@ impl WorkerPool {
         let mut stopping = self.context.stopping.subscribe();
         while !*stopping.borrow_and_update() {
             let mut observed = BTreeMap::new();
-            for group in 0..self.context.node.job_groups() as u8 {
+            for group in 0..self.context.node.jobs().groups() as u8 {
                 let is_due = checked.get(&group).is_none_or(|checked| checked.elapsed() >= CHECK);
                 if is_due && self.end_former_workers(group).await {
                     checked.insert(group, Instant::now());
@@ -177,8 +177,8 @@ impl WorkerPool {
                 let Some(queues) = self.queues(group).await else { continue };
                 self.adjust(group, &queues);
                 paused_queues.observe(&self.context.node, group, &queues).await;
-                if self.context.node.leads_jobs(group) {
-                    let Ok(Found::ReadyQueues(ready)) = self.context.node.query_jobs(group, Query::ReadyQueues).await
+                if self.context.node.jobs().leads(group) {
+                    let Ok(Found::ReadyQueues(ready)) = self.context.node.jobs().query(group, Query::ReadyQueues).await
                     else {
                         continue;
                     };
@@ -208,7 +208,7 @@ impl WorkerPool {
         let mut queues = BTreeMap::new();
         loop {
             let after = queues.last_key_value().map(|(name, _): (&QueueName, _)| name.clone());
-            match self.context.node.query_jobs(group, Query::Queues(after)).await {
+            match self.context.node.jobs().query(group, Query::Queues(after)).await {
                 Ok(Found::Queues(page)) if page.is_empty() => return Some(queues),
                 Ok(Found::Queues(page)) => {
                     queues.extend(page.into_iter().map(|(name, queue, load)| (name, (queue, load))));
@@ -292,7 +292,7 @@ impl WorkerPool {
 
     async fn beat(&self, group: u8, beats: Vec<WorkerBeat>) {
         for beats in beats.chunks(BEATS_AT_ONCE) {
-            if let Err(error) = self.context.node.change_jobs(group, Change::Heartbeat(beats.to_vec())).await {
+            if let Err(error) = self.context.node.jobs().change(group, Change::Heartbeat(beats.to_vec())).await {
                 tracing::debug!(group, %error, "failed to send worker heartbeats");
             }
         }

@@ -96,9 +96,9 @@ impl ProviderBatches {
     /// Starts, updates and ends the tasks.
     pub(crate) async fn refresh(self: &Arc<Self>) {
         let (mut listed, mut unread) = (BTreeMap::new(), BTreeSet::new());
-        for group in (0..self.node.job_groups() as u8).filter(|group| self.node.leads_jobs(*group)) {
+        for group in (0..self.node.jobs().groups() as u8).filter(|group| self.node.jobs().leads(*group)) {
             // A deposed leader never catches up.
-            match timeout(MIN_POLL_INTERVAL, self.node.led_provider_batches(group)).await {
+            match timeout(MIN_POLL_INTERVAL, self.node.jobs().led_provider_batches(group)).await {
                 Ok(Some(found)) => listed.extend(found.into_iter().map(|found| (found.id, found))),
                 _ => drop(unread.insert(group)),
             }
@@ -246,7 +246,7 @@ impl<'a> Driver<'a> {
 
     async fn change(&self, step: ProviderStep) -> Result<Applied, String> {
         let change = Change::ProviderBatch(Box::new(step));
-        self.all.node.change_jobs(self.group(), change).await.map_err(|error| error.to_string())
+        self.all.node.jobs().change(self.group(), change).await.map_err(|error| error.to_string())
     }
 
     fn group(&self) -> u8 {
@@ -258,7 +258,7 @@ impl<'a> Driver<'a> {
         let mut members: Vec<Member> = Vec::new();
         while members.len() < self.found.batch.messages as usize {
             let query = Query::Members(self.found.id, members.last().map(|member| member.message.index));
-            match self.all.node.query_jobs(self.group(), query).await.map_err(|error| error.to_string())? {
+            match self.all.node.jobs().query(self.group(), query).await.map_err(|error| error.to_string())? {
                 Found::Members(page) if !page.is_empty() => members.extend(page),
                 _ => return Err("another node has finished the provider batch".to_owned()),
             }

@@ -153,7 +153,7 @@ async fn send_ahead(node: &Node, group: u8, report: &mut Report) {
 
 /// Retries a change until it is committed. Dropping it would leave the messages leased for the worker's lifetime.
 async fn send(node: &Node, group: u8, change: Change) {
-    while let Err(error) = node.change_jobs(group, change.clone()).await {
+    while let Err(error) = node.jobs().change(group, change.clone()).await {
         tracing::debug!(group, %error, "failed to commit worker reports; retrying");
         sleep(PAUSE).await;
     }

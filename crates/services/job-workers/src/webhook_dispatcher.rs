@@ -41,9 +41,9 @@ impl WebhookDispatcher {
     pub(crate) async fn deliver_due(self: &Arc<Self>) {
         let (node, without) = (&self.node, self.without());
         let mut by_receiver: BTreeMap<String, Vec<DueDelivery>> = BTreeMap::new();
-        for group in (0..node.job_groups() as u8).filter(|group| node.leads_jobs(*group)) {
+        for group in (0..node.jobs().groups() as u8).filter(|group| node.jobs().leads(*group)) {
             let query = Query::DueDeliveries { most: LISTED_AT_ONCE, without: without.clone() };
-            let Ok(Found::Due(due)) = node.query_jobs(group, query).await else { continue };
+            let Ok(Found::Due(due)) = node.jobs().query(group, query).await else { continue };
             for delivery in due {
                 by_receiver.entry(delivery.receiver.clone()).or_default().push(delivery);
             }
@@ -89,14 +89,14 @@ impl WebhookDispatcher {
     /// Commits a claim, makes one attempt and commits its outcome. Returns `false` if the attempt failed.
     async fn deliver(&self, id: BatchId, ending: u32) -> Result<bool, JobError> {
         let (node, group) = (&self.node, id.group());
-        let Found::Delivery(Some(delivery)) = node.query_jobs(group, Query::Delivery(id, ending)).await? else {
+        let Found::Delivery(Some(delivery)) = node.jobs().query(group, Query::Delivery(id, ending)).await? else {
             return Ok(true);
         };
-        let Found::Batches(batches) = node.query_jobs(group, Query::Batch(id)).await? else { return Ok(true) };
+        let Found::Batches(batches) = node.jobs().query(group, Query::Batch(id)).await? else { return Ok(true) };
         let Some((batch, _)) = batches.into_iter().next() else { return Ok(true) };
         let Some(webhook) = batch.submitted.webhook.clone() else { return Ok(true) };
         let claim = Change::ClaimDelivery { batch: id, ending, attempts: delivery.attempts };
-        if node.change_jobs(group, claim).await? != Applied::Done {
+        if node.jobs().change(group, claim).await? != Applied::Done {
             return Ok(true);
         }
 
@@ -104,7 +104,7 @@ impl WebhookDispatcher {
             CompletionEvent { batch, ended: delivery.ended, ending, attempt: delivery.attempts + 1, webhook };
         let outcome = self.backend.send_webhook(&completion).await;
         let is_delivered = outcome == AttemptOutcome::Delivered;
-        node.change_jobs(group, Change::NoteDelivery { batch: id, ending, outcome }).await?;
+        node.jobs().change(group, Change::NoteDelivery { batch: id, ending, outcome }).await?;
         Ok(is_delivered)
     }
 }

@@ -92,7 +92,7 @@ impl Worker {
         // Register now, so that an idle worker is visible. If this fails, the next heartbeat registers it.
         self.log.note(self.context.clock.wall_ms(), "started");
         let me = WorkerBeat { worker: self.id, queue: self.queue.clone(), log: Vec::new() };
-        drop(self.context.node.change_jobs(self.group, Change::Heartbeat(vec![me])).await);
+        drop(self.context.node.jobs().change(self.group, Change::Heartbeat(vec![me])).await);
         let mut calls = JoinSet::new();
         while let Some(messages) = self.next().await {
             for Taken { leased, payload, settings, mut place } in messages {
@@ -157,7 +157,7 @@ impl Worker {
 
     /// Waits for ready messages without holding a slot, then acquires one.
     async fn place(&self) -> Result<Option<CallInFlight>, Over> {
-        match self.context.node.lease_jobs(&self.request(0), WAIT).await {
+        match self.context.node.jobs().lease(&self.request(0), WAIT).await {
             Ok(Applied::Refused(Refusal::Dismissed)) => Err(Over),
             Ok(_) => Ok(self.calls.enter().await),
             Err(_) => {
@@ -173,7 +173,7 @@ impl Worker {
         let node = &self.context.node;
         let others = std::iter::from_fn(|| self.calls.try_enter());
         let taken: Vec<_> = [first].into_iter().chain(others.take(LEASED_AT_ONCE - 1)).collect();
-        let leased = match node.lease_jobs(&self.request(taken.len() as u32), Duration::ZERO).await {
+        let leased = match node.jobs().lease(&self.request(taken.len() as u32), Duration::ZERO).await {
             Ok(Applied::Leased(leased)) if !leased.is_empty() => leased,
             Ok(Applied::Refused(Refusal::Dismissed)) => return Err(Over),
             Ok(_) => return Ok(Vec::new()),
@@ -187,7 +187,7 @@ impl Worker {
         let ids: Vec<_> = leased.iter().map(|leased| leased.id).collect();
         let found = contents::read_with(node, self.group, &ids, |found| (found.id, self.context.memory.admit(found)));
         // A message must not run with settings that were replaced before it was leased.
-        let (found, queue) = tokio::join!(found, node.query_jobs(self.group, Query::Queue(self.queue.clone())));
+        let (found, queue) = tokio::join!(found, node.jobs().query(self.group, Query::Queue(self.queue.clone())));
         let queue = if let Ok(Found::Queues(mut queues)) = queue { queues.pop() } else { None };
         let mut found = found.ok().map(BTreeMap::from_iter).zip(queue.map(|(_, queue, _)| queue.settings));
         let messages = leased.into_iter().zip(taken).filter_map(|(leased, place)| match &mut found {

@@ -94,7 +94,7 @@ impl Caller {
             epoch: epochs.of(&call.context, &call.tags),
         };
         let identity = tenant_key(call.tenant_id(), call_identity(sharers, &call.cache, call.operation, plan.body));
-        let stale = match self.api_service.node().mode() {
+        let stale = match self.api_service.node().guards().mode() {
             Mode::Normal => Duration::ZERO,
             Mode::Reduced => STALE_IN_REDUCED,
             Mode::Emergency => STALE_IN_EMERGENCY,

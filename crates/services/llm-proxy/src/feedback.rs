@@ -102,7 +102,7 @@ impl Feedback {
         let author = Author { name: format!("headers of provider {id}"), address: None, token: None };
         let (feedback, id, before) = (self.clone(), id.clone(), before.clone());
         tokio::spawn(acting_for(author, async move {
-            if let Err(error) = feedback.node.put_provider(id.clone(), (Some(before), after), limits).await {
+            if let Err(error) = feedback.node.providers().put(id.clone(), (Some(before), after), limits).await {
                 tracing::debug!(%error, "failed to adjust limits to provider headers");
             }
             feedback.changed(&id);
@@ -130,7 +130,7 @@ impl Feedback {
     pub(crate) async fn lower(&self, lowered: &Lowered) {
         let (name, mut pauses) = (lowered.limit.name.as_str(), PAUSES.into_iter());
         tracing::debug!(limit = name, lowered.remaining, "lowering bucket to provider's remaining units");
-        while let Err(error) = self.node.lower_bucket(name, lowered.remaining_now()).await {
+        while let Err(error) = self.node.buckets().lower(name, lowered.remaining_now()).await {
             let Some(pause) = pauses.next() else {
                 return tracing::warn!(limit = name, %error, "failed to lower bucket to provider's remaining units");
             };

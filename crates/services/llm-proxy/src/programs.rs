@@ -79,7 +79,7 @@ impl Programs {
         let (node, scope) = (Arc::clone(&self.node), tenant.scope(context, tag));
         let (reply, outcome) = oneshot::channel();
         tokio::spawn(async move {
-            reply.send(node.invalidate_answers(scope).await).ok();
+            reply.send(node.providers().invalidate_responses(scope).await).ok();
             drop(committing);
             sleep(INVALIDATION_INTERVAL).await;
             drop(queue);

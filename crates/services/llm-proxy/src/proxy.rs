@@ -166,7 +166,7 @@ impl LlmProxy {
 
         // Sum the timeouts, so that a hanging provider leaves time for fallback.
         let all: Duration = candidates.iter().map(|candidate| candidate.provider.timeout).sum();
-        if !admits(self.caller.api_service.node().mode(), call.priority) {
+        if !admits(self.caller.api_service.node().guards().mode(), call.priority) {
             return Err(CallError::Mode);
         }
         let patience = settings.deadline.unwrap_or(all);
@@ -227,7 +227,7 @@ impl LlmProxy {
 
     /// Returns whether the call may be hedged. Both requests are billed, so their responses must be interchangeable.
     fn may_hedge(&self, call: &Call<'_>, body: &CallBody, settings: &Route) -> bool {
-        let is_normal = || self.caller.api_service.node().mode() == Mode::Normal;
+        let is_normal = || self.caller.api_service.node().guards().mode() == Mode::Normal;
         settings.hedge
             && is_normal()
             && call.cache.keeps(body, call.operation).is_some()

@@ -140,7 +140,7 @@ impl Sharing {
         // old calls.
         let started = PeerMessage::<PeerRequest, Reply>::Request(0, Box::new(PeerRequest::Renew(Vec::new())));
         for other in sharing.node.cluster_status().nodes.iter().filter(|other| other.id != sharing.node.number()) {
-            sharing.node.tell_peer(PeerPart::Llm, other.id, &started);
+            sharing.node.notify_peer(PeerPart::Llm, other.id, &started);
         }
 
         let weak = Arc::downgrade(&sharing);

@@ -380,8 +380,8 @@ impl RedisActor {
             return Ok(());
         }
 
-        let states = history::states(&self.node.guard(), &self.tally.shared, self.node.number());
-        let alerts = self.node.read_alerts(|ledger| history::alerts(ledger, &self.tally.shared));
+        let states = history::states(&self.node.guards().state(), &self.tally.shared, self.node.number());
+        let alerts = self.node.alerts().read(|ledger| history::alerts(ledger, &self.tally.shared));
         let changed = changes(&self.told.states, &states);
         let answers = self.ask(&history::write_states(&changed)).await?;
         for (subject, answer) in changed.keys().zip(answers) {

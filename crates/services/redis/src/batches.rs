@@ -20,8 +20,8 @@ pub(crate) type Counts = BTreeMap<BatchId, (u32, u32)>;
 /// when last written.
 pub(crate) async fn counts(node: &Node, told: &Counts) -> Counts {
     let mut counts = Counts::new();
-    for group in (0..node.job_groups() as u8).filter(|group| node.leads_jobs(*group)) {
-        if let Ok(Found::Batches(batches)) = node.query_jobs(group, Query::Batches(None, LATEST)).await {
+    for group in (0..node.jobs().groups() as u8).filter(|group| node.jobs().leads(*group)) {
+        if let Ok(Found::Batches(batches)) = node.jobs().query(group, Query::Batches(None, LATEST)).await {
             let count = |progress: &tollgate_jobs::Progress| (progress.messages(), progress.ended.total());
             counts.extend(batches.iter().map(|(batch, progress)| (batch.submitted.id, count(progress))));
             let is_left = |(id, (requests, responses)): &(&BatchId, &(u32, u32))| {
@@ -29,7 +29,7 @@ pub(crate) async fn counts(node: &Node, told: &Counts) -> Counts {
             };
             let left: Vec<BatchId> = told.iter().filter(is_left).map(|(id, _)| *id).collect();
             for id in left {
-                let Ok(Found::Batches(found)) = node.query_jobs(group, Query::Batch(id)).await else { continue };
+                let Ok(Found::Batches(found)) = node.jobs().query(group, Query::Batch(id)).await else { continue };
                 counts.extend(found.iter().map(|(_, progress)| (id, count(progress))));
             }
         }

@@ -262,11 +262,11 @@ pub(crate) async fn charge_bucket(node: &Node, matched: Matched, charge: Charge)
     let charging = async {
         match charge {
             _ if charge.units() == 0 => Ok(()),
-            Charge::More(units) => node.charge(matched, units).await,
-            Charge::UpTo(missing) => node.charge_up_to(matched, missing).await,
+            Charge::More(units) => node.buckets().charge(matched, units).await,
+            Charge::UpTo(missing) => node.buckets().charge_up_to(matched, missing).await,
             Charge::Restore { missing, unknown } => {
-                let usage = node.usage(matched.clone()).await?;
-                node.charge_up_to(matched, missing.min(usage.saturating_add(unknown))).await
+                let usage = node.buckets().usage(matched.clone()).await?;
+                node.buckets().charge_up_to(matched, missing.min(usage.saturating_add(unknown))).await
             }
         }
     };

@@ -147,5 +147,5 @@ impl Analytics {
 }
 
 fn changes_of(node: &Node) -> Vec<GuardChange> {
-    node.guard().changes().iter().cloned().collect()
+    node.guards().state().changes().iter().cloned().collect()
 }

@@ -113,7 +113,7 @@ impl MetricsActor {
         let queue = node.fullest_queue();
         self.telemetry.queue(queue.length, queue.limit);
 
-        self.telemetry.mode(node.mode());
+        self.telemetry.mode(node.guards().mode());
         let mut sample = self.sampler.sample(&self.telemetry, &now);
         sample.key_spikes = Some(self.traffic.tick(&self.telemetry, node, &now.status.nodes, &sample.requests));
         self.telemetry.fallback(node.lacks_any_quorum() || sample.requests.degraded > 0);

@@ -33,7 +33,7 @@ impl ProviderLimits {
             for name in names {
                 sleep(READ_DELAY).await;
                 let Some(node) = node.upgrade() else { return };
-                if let Ok(Some(status)) = node.bucket(name.as_str(), "", &BTreeMap::new()).await {
+                if let Ok(Some(status)) = node.buckets().status(name.as_str(), "", &BTreeMap::new()).await {
                     let used = status.limit.saturating_sub(status.remaining);
                     measured.push((name, used as f64 / status.limit.max(1) as f64));
                 }

@@ -77,7 +77,7 @@ impl TrafficExchange {
             // Traffic reports belong to the same protocol revision as the lane extensions.
             let peers =
                 members.iter().filter(|peer| peer.id != node.number() && peer.alive && !node.has_older_lanes(peer.id));
-            peers.for_each(|peer| node.tell_peer(PeerPart::Traffic, peer.id, &report));
+            peers.for_each(|peer| node.notify_peer(PeerPart::Traffic, peer.id, &report));
             self.spikes.retain_nodes(|id| members.iter().any(|member| member.id == id));
             self.scores = self.spikes.step();
         }
@@ -95,10 +95,10 @@ impl TrafficExchange {
 
     /// Adds reports to the daily totals, and saves them once per period. Does nothing unless a digest is configured.
     fn update_daily(&mut self, daily: &mut DailyTraffic, node: &Node, reports: &[(NodeId, TrafficReport)]) {
-        if node.alert_options().digest.is_none() {
+        if node.alerts().options().digest.is_none() {
             return;
         }
-        if let Some(day) = node.read_alerts(|ledger| ledger.digested().map(str::to_owned)) {
+        if let Some(day) = node.alerts().read(|ledger| ledger.digested().map(str::to_owned)) {
             daily.close(&day);
         }
         for (from, report) in reports {

@@ -52,7 +52,7 @@ impl Breakers {
         // Commit before the first probe, so that probes per entry stay bounded across a failover. A breaker that opened
         // without a quorum has no entry, and must be able to close without one.
         let node = &self.table.node;
-        let is_local = node.lacks_metadata_quorum() && node.breaker(&lane.to_string()).is_none();
+        let is_local = node.lacks_metadata_quorum() && node.guards().breaker(&lane.to_string()).is_none();
         if !Planted::ProbesPerNode.is_made()
             && !is_local
             && !self.write(lane, Some((BreakerState::HalfOpen, self.table.options.breaker.timeout))).await
@@ -101,7 +101,7 @@ impl Breakers {
 
         // If the commit failed, this node uses its local state until another node commits a change.
         let of_entry = Some(to).filter(|to| to.state != BreakerState::Closed);
-        let known = if is_committed { of_entry } else { table.node.breaker(&name.to_string()) };
+        let known = if is_committed { of_entry } else { table.node.guards().breaker(&name.to_string()) };
         table.with(name, |lane, _| (lane.is_unwritten, lane.written) = (false, known));
         is_committed
     }
@@ -128,7 +128,7 @@ impl Breakers {
     async fn evict_for(&self, lane: &str) {
         for _eviction in 0..MAX_EVICTIONS {
             let now_ms = self.table.wall_ms();
-            let Some(victim) = victim(self.table.node.guard().breakers(), lane, now_ms) else { return };
+            let Some(victim) = victim(self.table.node.guards().state().breakers(), lane, now_ms) else { return };
             tracing::info!(lane = victim, "evicting a circuit breaker: too many are open");
             let closed = BreakerRecord { state: BreakerState::Closed, openings: 0, until_ms: now_ms };
             if self.propose(victim, closed, Calls::default()).await.is_err() {
@@ -138,6 +138,6 @@ impl Breakers {
     }
 
     async fn propose(&self, lane: String, to: BreakerRecord, calls: Calls) -> Result<(), ChangeError> {
-        self.table.node.change_guard(GuardEntry::Breaker { lane, to, calls, at_ms: self.table.wall_ms() }).await
+        self.table.node.guards().change(GuardEntry::Breaker { lane, to, calls, at_ms: self.table.wall_ms() }).await
     }
 }

@@ -94,9 +94,9 @@ impl Decider {
         Ok(BatchGrant {
             granted: items.granted,
             id: id.map(|id| format!("{ID_PREFIX}{}", self.table.node.sign(&id))),
-            size: capped(size, self.table.node.mode()),
+            size: capped(size, self.table.node.guards().mode()),
             size_reason: Some(advice.reason),
-            calls_at_once: capped(calls_at_once, self.table.node.mode()),
+            calls_at_once: capped(calls_at_once, self.table.node.guards().mode()),
             hold: pass.hold,
             retry_after: pass.retry_after,
             queued,
@@ -118,7 +118,7 @@ impl Decider {
         let for_turn = TurnRequest { lane, user, priority: request.priority, weight, until };
         let mut decided = Decided { pass: Pass::default(), kind: CallKind::Usual };
         let mut denied: Option<(Turn<'_>, Duration)> = None;
-        for _attempt in 0..attempts(self.table.node.mode(), request.attempts) {
+        for _attempt in 0..attempts(self.table.node.guards().mode(), request.attempts) {
             let turn = match self.queues.wait(for_turn, items.left(), denied.take()).await {
                 Ok(Some(turn)) => turn,
                 Ok(None) => {
@@ -180,7 +180,7 @@ impl Decider {
     /// Checks the mode, the user's penalty and the circuit breaker.
     async fn admit(&self, request: &BatchRequest, lane: &LaneName, user: &str) -> Result<CallKind, Pass> {
         let refused = |hold, retry_after| Pass { hold: Some(hold), retry_after };
-        if !admits(self.table.node.mode(), request.priority) {
+        if !admits(self.table.node.guards().mode(), request.priority) {
             return Err(refused(Hold::Mode, None));
         }
         let penalty = self.penalties.as_ref().and_then(|penalties| penalties.left(&LaneUser::new(lane, user)));
@@ -224,7 +224,7 @@ impl Decider {
         if !report.is_bound && !report.is_isolating {
             self.modes.count_call(reported.has_failed).await;
         }
-        Ok(capped(size, self.table.node.mode()))
+        Ok(capped(size, self.table.node.guards().mode()))
     }
 
     /// Checks the lane's circuit breaker for a call whose units are granted elsewhere.
@@ -273,11 +273,11 @@ impl Decider {
     /// The state of a lane, or `None` if it is unused.
     pub(crate) fn status(&self, lane: &LaneName) -> Option<LaneStatus> {
         let node: &Node = &self.table.node;
-        if !self.table.has(lane) && node.breaker(&lane.to_string()).is_none() {
+        if !self.table.has(lane) && node.guards().breaker(&lane.to_string()).is_none() {
             return None;
         }
 
-        let mode = node.mode();
+        let mode = node.guards().mode();
         let status = self.table.with(lane, |lane, _| LaneStatus {
             size: capped(lane.advice().size, mode),
             size_reason: Some(lane.advice().reason),

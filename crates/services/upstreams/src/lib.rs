@@ -214,7 +214,7 @@ impl Lanes {
     pub fn permit_call<'a>(&'a self, lane: &'a LaneName) -> BoxFuture<'a, Result<CallKind, Duration>> {
         Box::pin(async move {
             // A closed breaker is not stored, so most calls need no request to another node.
-            let Some(written) = self.node.breaker(&lane.to_string()) else { return Ok(CallKind::Usual) };
+            let Some(written) = self.node.guards().breaker(&lane.to_string()) else { return Ok(CallKind::Usual) };
             let home = home_of(&self.node, lane);
             if home == Some(self.node.number()) {
                 return self.decider.permit(lane).await;
@@ -274,7 +274,7 @@ impl Lanes {
         let at_ms = self.table.wall_ms();
         let lasts_ms = i64::try_from(lasts.as_millis()).unwrap_or(i64::MAX);
         let choice = ModeChoice { until_ms: at_ms.saturating_add(lasts_ms), by };
-        self.node.change_guard(GuardEntry::Chosen { mode, choice, at_ms }).await?;
+        self.node.guards().change(GuardEntry::Chosen { mode, choice, at_ms }).await?;
         if lasts.is_zero() {
             self.modes.tell_calls().await;
         }
@@ -290,7 +290,7 @@ impl Lanes {
     /// Creates this node's lanes whose breakers are committed as open. After a failover, they are otherwise absent until
     /// their next request.
     pub fn restore_open_breakers(&self) {
-        for (prefix, endpoint) in self.node.guard().breakers().keys().filter_map(|name| name.split_once(':')) {
+        for (prefix, endpoint) in self.node.guards().state().breakers().keys().filter_map(|name| name.split_once(':')) {
             let lane = LaneName { prefix: prefix.to_owned(), endpoint: endpoint.to_owned() };
             if home_of(&self.node, &lane) == Some(self.node.number()) {
                 self.table.with(&lane, |_, _| ());
@@ -318,7 +318,7 @@ impl Lanes {
     /// # Errors
     /// Fails if the metadata group cannot commit.
     pub async fn freeze_sizes(&self, are_frozen: bool, by: String) -> Result<(), ChangeError> {
-        self.node.change_guard(GuardEntry::Sizes { are_frozen, by, at_ms: self.table.wall_ms() }).await
+        self.node.guards().change(GuardEntry::Sizes { are_frozen, by, at_ms: self.table.wall_ms() }).await
     }
 
     /// The state of a lane, or `None` if it is unused or its leader is unavailable.

@@ -125,11 +125,11 @@ impl Modes {
         }
 
         self.follow_load().await;
-        let record = self.table.node.guard().mode().clone();
+        let record = self.table.node.guards().state().mode().clone();
         let Some(ModeChange { to, calls }) = self.change_of(&record) else { return };
         tracing::info!(from = ?record.status.mode, to = ?to.mode, failed = calls.failed, calls = calls.made, "changing cluster mode");
         let entry = GuardEntry::Ruled { version: record.version, to, calls, at_ms: self.table.wall_ms() };
-        if let Err(error) = self.table.node.change_guard(entry).await {
+        if let Err(error) = self.table.node.guards().change(entry).await {
             tracing::warn!(%error, "failed to change cluster mode");
         }
     }
@@ -144,10 +144,10 @@ impl Modes {
         };
 
         let lasted = now.saturating_sub(*self.recut.lock());
-        let Some(part) = next_part(self.table.node.guard().load_permille(), wanted, lasted) else { return };
+        let Some(part) = next_part(self.table.node.guards().state().load_permille(), wanted, lasted) else { return };
         tracing::info!(permille = part, "scaling adaptive limits to load");
         *self.recut.lock() = now;
-        if let Err(error) = self.table.node.change_guard(GuardEntry::Load(part)).await {
+        if let Err(error) = self.table.node.guards().change(GuardEntry::Load(part)).await {
             tracing::warn!(%error, "failed to scale adaptive limits");
         }
     }

@@ -109,7 +109,7 @@ impl Penalties {
         let (node, message) = (&self.table.node, Message::Request(0, Box::new(PeerRequest::Denials(denials))));
         let peers =
             node.alive_nodes().into_iter().filter(|peer| *peer != node.number() && !node.has_older_lanes(*peer));
-        peers.for_each(|peer| node.tell_peer(PeerPart::Lanes, peer, &message));
+        peers.for_each(|peer| node.notify_peer(PeerPart::Lanes, peer, &message));
     }
 
     /// Drops expired records.

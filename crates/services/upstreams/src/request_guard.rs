@@ -41,7 +41,7 @@ impl Snapshot {
     fn of(node: &Node) -> Self {
         // Subscribe before reading, so that no change is missed.
         let is_stale = Box::new(node.watch_metadata());
-        let guard = node.guard();
+        let guard = node.guards().state();
         let mut open = BTreeMap::<_, BTreeMap<_, _>>::new();
         for (name, breaker) in guard.breakers().iter().filter(|(_, breaker)| breaker.state == BreakerState::Open) {
             let Some((prefix, endpoint)) = name.split_once(':') else { continue };

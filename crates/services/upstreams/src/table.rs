@@ -87,8 +87,8 @@ impl LaneTable {
         let now = self.now();
         let mut lanes = self.lanes.lock();
         let key = name.to_string();
-        let written = self.node.breaker(&key);
-        let has_frozen_size = self.node.are_sizes_frozen();
+        let written = self.node.guards().breaker(&key);
+        let has_frozen_size = self.node.guards().are_sizes_frozen();
         if !lanes.contains(name) {
             let mut new = Lane::new(Arc::clone(&self.options), self.entropy.bits() as u64);
             new.last_used = now;
@@ -101,7 +101,7 @@ impl LaneTable {
             lane.follow(written, self.wall_ms(), now);
         }
         lane.has_frozen_size = has_frozen_size;
-        lane.set_bounds(self.node.size_bounds(&key));
+        lane.set_bounds(self.node.guards().size_bounds(&key));
         act(lane, now)
     }
 

@@ -84,7 +84,7 @@ impl Node {
             cluster: format!("{:032x}", self.cluster()),
             taken_ms: self.agreed_wall_ms().unwrap_or_else(|| self.wall_ms()),
             shards: self.identity().shards,
-            job_groups: self.job_groups(),
+            job_groups: self.jobs().groups(),
         };
         let (encoder, start) = Encoder::start(&manifest);
         let (node, start, encoder) = (Arc::clone(self), Some(start), Some(encoder));
@@ -107,7 +107,7 @@ impl Node {
     /// # Errors
     /// Fails if a member is too old, or the metadata group cannot commit.
     pub async fn note_backup(&self, taken_ms: i64) -> Result<bool, ChangeError> {
-        if !self.is_finalized() {
+        if !self.membership().is_finalized() {
             return Ok(false);
         }
         self.change_extended(Change::NoteBackup(taken_ms)).await.map(|_| true)

@@ -38,47 +38,60 @@ pub enum JobError {
     Upgrading,
 }
 
+/// Changes and queries the job groups.
+#[derive(Clone, Copy)]
+pub struct Jobs<'a> {
+    pub(super) node: &'a Node,
+}
+
 impl Node {
-    /// Returns the number of job groups.
-    pub fn job_groups(&self) -> u32 {
-        self.identity().job_groups
-    }
-
-    /// Returns whether this node leads the job group.
-    pub fn leads_jobs(&self, group: u8) -> bool {
-        self.routes().leader(self.identity().shards + ShardId::from(group)) == Some(self.number())
-    }
-
-    /// Returns the queue and cause of each batch that has ended since the last call, in the groups that this node
-    /// leads. A leader change drops the batches that were not taken yet.
-    pub fn take_ended_batches(&self) -> Vec<(QueueName, Option<Closed>)> {
-        self.job_leaders().take_ended()
-    }
-
-    /// Returns the job group that stores `queue`.
-    ///
-    /// # Errors
-    /// Fails if the cluster has no job groups.
-    pub fn job_group_of(&self, queue: &QueueName) -> Result<u8, JobError> {
-        let groups = u64::from(self.job_groups());
-        let hash = blake3::hash(queue.as_str().as_bytes());
-        let hash = u64::from_le_bytes(hash.as_bytes()[..8].try_into().expect("a hash has 32 bytes"));
-        // The maximum number of groups fits in a `u8`.
-        hash.checked_rem(groups).map(|group| group as u8).ok_or(JobError::Off)
+    /// Returns the handle that changes and queries the job groups.
+    pub fn jobs(&self) -> Jobs<'_> {
+        Jobs { node: self }
     }
 
     /// Returns this node's wall clock time, in Unix milliseconds.
     pub fn wall_ms(&self) -> i64 {
         self.environment().clock.wall_ms()
     }
+}
+
+impl Jobs<'_> {
+    /// Returns the number of job groups.
+    pub fn groups(self) -> u32 {
+        self.node.identity().job_groups
+    }
+
+    /// Returns whether this node leads the job group.
+    pub fn leads(self, group: u8) -> bool {
+        self.node.routes().leader(self.node.identity().shards + ShardId::from(group)) == Some(self.node.number())
+    }
+
+    /// Returns the queue and cause of each batch that has ended since the last call, in the groups that this node
+    /// leads. A leader change drops the batches that were not taken yet.
+    pub fn take_ended_batches(self) -> Vec<(QueueName, Option<Closed>)> {
+        self.node.job_leaders().take_ended()
+    }
+
+    /// Returns the job group that stores `queue`.
+    ///
+    /// # Errors
+    /// Fails if the cluster has no job groups.
+    pub fn group_of(self, queue: &QueueName) -> Result<u8, JobError> {
+        let groups = u64::from(self.node.jobs().groups());
+        let hash = blake3::hash(queue.as_str().as_bytes());
+        let hash = u64::from_le_bytes(hash.as_bytes()[..8].try_into().expect("a hash has 32 bytes"));
+        // The maximum number of groups fits in a `u8`.
+        hash.checked_rem(groups).map(|group| group as u8).ok_or(JobError::Off)
+    }
 
     /// Generates an ID for a new batch in `queue`.
     ///
     /// # Errors
     /// Fails if the cluster has no job groups.
-    pub fn new_batch_id(&self, queue: &QueueName) -> Result<BatchId, JobError> {
-        let group = self.job_group_of(queue)?;
-        let environment = self.environment();
+    pub fn new_batch_id(self, queue: &QueueName) -> Result<BatchId, JobError> {
+        let group = self.node.jobs().group_of(queue)?;
+        let environment = self.node.environment();
         Ok(BatchId::new(environment.clock.wall_ms(), group, environment.entropy.bits()))
     }
 
@@ -86,27 +99,28 @@ impl Node {
     ///
     /// # Errors
     /// Fails if the cluster has no job groups.
-    pub fn new_file_id(&self) -> Result<FileId, JobError> {
-        let environment = self.environment();
+    pub fn new_file_id(self) -> Result<FileId, JobError> {
+        let environment = self.node.environment();
         let random = environment.entropy.bits();
-        let group = (random >> 72).checked_rem(u128::from(self.job_groups())).ok_or(JobError::Off)?;
+        let group = (random >> 72).checked_rem(u128::from(self.node.jobs().groups())).ok_or(JobError::Off)?;
         Ok(FileId::new(environment.clock.wall_ms(), group as u8, random))
     }
 
     /// Returns whether all members are known to support encoding extension 4.
-    pub fn has_job_extensions(&self) -> bool {
-        self.all_support(Feature::JobExtensions) || self.job_leaders().is_extension_in_use.load(Ordering::Relaxed)
+    pub fn has_extensions(self) -> bool {
+        self.node.all_support(Feature::JobExtensions)
+            || self.node.job_leaders().is_extension_in_use.load(Ordering::Relaxed)
     }
 
-    /// Like [`Node::has_job_extensions`], but gives nodes that have just started a moment to check in.
-    pub async fn await_job_extensions(&self) -> bool {
+    /// Like [`Jobs::has_extensions`], but gives nodes that have just started a moment to check in.
+    pub async fn await_extensions(self) -> bool {
         let deadline = Instant::now() + REVISION_WAIT;
-        while !self.has_job_extensions() {
-            if self.census().any_lacks(Feature::JobExtensions) {
+        while !self.node.jobs().has_extensions() {
+            if self.node.census().any_lacks(Feature::JobExtensions) {
                 return false;
             }
             if Instant::now() >= deadline {
-                self.job_leaders().has_awaited_revisions.store(true, Ordering::Relaxed);
+                self.node.job_leaders().has_awaited_revisions.store(true, Ordering::Relaxed);
                 return false;
             }
             sleep(RETRY_DELAY).await;
@@ -115,11 +129,11 @@ impl Node {
     }
 
     /// Converts a change to the newest form that all members can apply.
-    async fn encodable(&self, change: Change) -> Result<Change, JobError> {
+    async fn encodable(self, change: Change) -> Result<Change, JobError> {
         // A member that stays silent must not delay every change that has a fallback.
-        let has_waited = self.job_leaders().has_awaited_revisions.load(Ordering::Relaxed);
+        let has_waited = self.node.job_leaders().has_awaited_revisions.load(Ordering::Relaxed);
         let should_wait = if has_waited { change.needs_extension() } else { change.uses_extension() };
-        if self.has_job_extensions() || should_wait && self.await_job_extensions().await {
+        if self.node.jobs().has_extensions() || should_wait && self.node.jobs().await_extensions().await {
             return Ok(change.extended());
         }
         change.without_extension().ok_or(JobError::Upgrading)
@@ -130,19 +144,19 @@ impl Node {
     /// # Errors
     /// Fails if no leader responds in time. The change may still have been applied. See also
     /// [`JobError::Upgrading`].
-    pub async fn change_jobs(&self, group: u8, change: Change) -> Result<Applied, JobError> {
-        let change = self.encodable(change).await?;
-        match self.call_job_group(group, &JobRequest::Change(change), REQUEST_TIMEOUT).await? {
+    pub async fn change(self, group: u8, change: Change) -> Result<Applied, JobError> {
+        let change = self.node.jobs().encodable(change).await?;
+        match self.node.jobs().call_job_group(group, &JobRequest::Change(change), REQUEST_TIMEOUT).await? {
             JobResponse::Applied(applied) => Ok(applied),
             JobResponse::Found(_) | JobResponse::ExtendedFound { .. } => Err(unexpected()),
         }
     }
 
     /// Reads a result that fits in one frame between nodes.
-    pub(super) async fn query_page(&self, group: u8, query: Query) -> Result<Found, JobError> {
-        let is_extended = self.has_job_extensions();
+    pub(super) async fn query_page(self, group: u8, query: Query) -> Result<Found, JobError> {
+        let is_extended = self.node.jobs().has_extensions();
         let request = if is_extended { JobRequest::ExtendedQuery(query) } else { JobRequest::Query(query) };
-        match self.call_job_group(group, &request, REQUEST_TIMEOUT).await? {
+        match self.node.jobs().call_job_group(group, &request, REQUEST_TIMEOUT).await? {
             JobResponse::Found(mut found) => {
                 if let JobRequest::Query(query) = &request {
                     found.infer_extension(query);
@@ -150,7 +164,7 @@ impl Node {
                 Ok(found)
             }
             JobResponse::ExtendedFound { found, is_in_use } => {
-                self.job_leaders().is_extension_in_use.fetch_or(is_in_use, Ordering::Relaxed);
+                self.node.job_leaders().is_extension_in_use.fetch_or(is_in_use, Ordering::Relaxed);
                 Ok(found.0)
             }
             JobResponse::Applied(_) => Err(unexpected()),
@@ -160,11 +174,11 @@ impl Node {
     /// Leases messages to a worker. If `most` is 0, only waits up to `wait` for a message to become ready.
     ///
     /// # Errors
-    /// See [`Node::change_jobs`]. After an error the worker may hold leases unknowingly, so replace it.
-    pub async fn lease_jobs(&self, request: &LeaseRequest, wait: Duration) -> Result<Applied, JobError> {
-        let group = self.job_group_of(&request.queue)?;
+    /// See [`Jobs::change`]. After an error the worker may hold leases unknowingly, so replace it.
+    pub async fn lease(self, request: &LeaseRequest, wait: Duration) -> Result<Applied, JobError> {
+        let group = self.node.jobs().group_of(&request.queue)?;
         let request = JobRequest::Lease(request.clone(), wait.as_millis() as u64);
-        match self.call_job_group(group, &request, wait + REQUEST_TIMEOUT).await? {
+        match self.node.jobs().call_job_group(group, &request, wait + REQUEST_TIMEOUT).await? {
             JobResponse::Applied(applied) => Ok(applied),
             JobResponse::Found(_) | JobResponse::ExtendedFound { .. } => Err(unexpected()),
         }
@@ -172,15 +186,18 @@ impl Node {
 
     /// Sends a request to the group's leader, retrying across leader changes.
     fn call_job_group<'a>(
-        &'a self,
+        self,
         group: u8,
         request: &'a JobRequest,
         within: Duration,
-    ) -> BoxFuture<'a, Result<JobResponse, JobError>> {
+    ) -> BoxFuture<'a, Result<JobResponse, JobError>>
+    where
+        Self: 'a,
+    {
         Box::pin(async move {
             let deadline = Instant::now() + within;
             loop {
-                match self.call_job_leader(group, request, within).await {
+                match self.node.jobs().call_job_leader(group, request, within).await {
                     Err(JobError::Unavailable(failure))
                         if request.may_be_repeated(&failure) && Instant::now() < deadline =>
                     {
@@ -192,33 +209,28 @@ impl Node {
         })
     }
 
-    async fn call_job_leader(
-        &self,
-        group: u8,
-        request: &JobRequest,
-        within: Duration,
-    ) -> Result<JobResponse, JobError> {
-        let identity = self.identity();
+    async fn call_job_leader(self, group: u8, request: &JobRequest, within: Duration) -> Result<JobResponse, JobError> {
+        let identity = self.node.identity();
         if u32::from(group) >= identity.job_groups {
             return Err(JobError::Off);
         }
         let number: ShardId = identity.shards + ShardId::from(group);
-        let leader = self.routes().leader(number).ok_or(JobFailure::NotLed)?;
-        if leader == self.number() {
+        let leader = self.node.routes().leader(number).ok_or(JobFailure::NotLed)?;
+        if leader == self.node.number() {
             // On a full disk, commits block until space is freed.
-            let response = timeout(within, self.job_leaders().serve(number, request.clone())).await;
+            let response = timeout(within, self.node.job_leaders().serve(number, request.clone())).await;
             let timed_out = |_| JobFailure::Unknown("commit timed out".to_owned());
             return Ok(response.map_err(timed_out)??);
         }
         let request = Request::Jobs(number, Box::new(request.clone()));
         let is_deposed = async {
-            let mut changes = self.routes().changes();
-            drop(changes.wait_for(|_| self.routes().leader(number) != Some(leader)).await);
-            sleep(self.extend_timeout(FORMER_LEADER_GRACE, 3)).await;
+            let mut changes = self.node.routes().changes();
+            drop(changes.wait_for(|_| self.node.routes().leader(number) != Some(leader)).await);
+            sleep(self.node.extend_timeout(FORMER_LEADER_GRACE, 3)).await;
         };
         tokio::select! {
             biased;
-            response = self.peers().call::<Result<JobResponse, JobFailure>>(leader, &request, within) => {
+            response = self.node.peers().call::<Result<JobResponse, JobFailure>>(leader, &request, within) => {
                 Ok(response.map_err(|error| JobFailure::Unknown(error.to_string()))??)
             }
             () = is_deposed => Err(JobFailure::Unknown(format!("node {leader} lost leadership of the group")).into()),

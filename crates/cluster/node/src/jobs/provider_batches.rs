@@ -6,19 +6,25 @@ use tollgate_jobs::query::{Found, Query};
 use tollgate_limiter::{Key, ShardId};
 use tollgate_peers::messaging::wire::{Feature, JobRequest, JobResponse};
 
-use crate::Node;
 use crate::alerts::budget_holds::BatchHolds;
+use crate::{Jobs, Node};
 
-impl Node {
+impl Jobs<'_> {
     /// Returns whether all members can store provider batches.
-    pub async fn await_provider_batches(&self) -> bool {
-        self.await_support(Feature::ProviderBatches).await
+    pub async fn await_provider_batches(self) -> bool {
+        self.node.await_support(Feature::ProviderBatches).await
     }
 
     /// Lists a job group's provider batches. Returns `None` unless this node leads the group.
-    pub async fn led_provider_batches(&self, group: u8) -> Option<Vec<FoundProviderBatch>> {
+    pub async fn led_provider_batches(self, group: u8) -> Option<Vec<FoundProviderBatch>> {
         let request = JobRequest::Query(Query::ProviderBatches);
-        let found = match self.job_leaders().serve(self.identity().shards + ShardId::from(group), request).await.ok()? {
+        let found = match self
+            .node
+            .job_leaders()
+            .serve(self.node.identity().shards + ShardId::from(group), request)
+            .await
+            .ok()?
+        {
             JobResponse::Found(found) => found,
             JobResponse::ExtendedFound { found, .. } => found.0,
             JobResponse::Applied(_) => return None,
@@ -31,12 +37,12 @@ impl BatchHolds for Node {
     fn held<'a>(&'a self, keys: &'a [Key]) -> BoxFuture<'a, Option<Vec<u64>>> {
         Box::pin(async move {
             let mut totals = vec![0_u64; keys.len()];
-            if keys.is_empty() || !self.await_provider_batches().await {
+            if keys.is_empty() || !self.jobs().await_provider_batches().await {
                 return Some(totals);
             }
-            for group in 0..self.job_groups() as u8 {
+            for group in 0..self.jobs().groups() as u8 {
                 let query = Query::BudgetHolds(keys.iter().map(|key| key.bits()).collect());
-                let Ok(Found::BudgetHolds(held)) = self.query_jobs(group, query).await else { return None };
+                let Ok(Found::BudgetHolds(held)) = self.jobs().query(group, query).await else { return None };
                 for (total, units) in totals.iter_mut().zip(held) {
                     *total = total.saturating_add(units.try_into().unwrap_or(u64::MAX));
                 }

@@ -57,7 +57,7 @@ struct OutgoingCall<'a, Q: Serialize, R: Serialize> {
 impl<Q: Serialize, R: Serialize> Drop for OutgoingCall<'_, Q, R> {
     fn drop(&mut self) {
         if self.calls.outgoing.lock().remove(&self.number).is_some() {
-            self.node.tell_peer(self.calls.part, self.to, &PeerMessage::<Q, R>::Cancel(self.number));
+            self.node.notify_peer(self.calls.part, self.to, &PeerMessage::<Q, R>::Cancel(self.number));
         }
     }
 }
@@ -89,7 +89,7 @@ impl<Q: Serialize + Send + 'static, R: Serialize + Send + 'static> PeerCalls<Q, 
         }
 
         let _call = OutgoingCall { calls: self, node, to, number };
-        node.tell_peer(self.part, to, &PeerMessage::<Q, R>::Request(number, Box::new(request)));
+        node.notify_peer(self.part, to, &PeerMessage::<Q, R>::Request(number, Box::new(request)));
         let until = Instant::now() + node.extend_timeout(within, 1);
         while is_responsible() && Instant::now() < until {
             tokio::select! {
@@ -123,7 +123,7 @@ impl<Q: Serialize + Send + 'static, R: Serialize + Send + 'static> PeerCalls<Q, 
         let mut incoming = self.incoming.lock();
         let task = tokio::spawn(async move {
             let response = response.await;
-            node.tell_peer(calls.part, from, &PeerMessage::<Q, R>::Response(number, Box::new(response)));
+            node.notify_peer(calls.part, from, &PeerMessage::<Q, R>::Response(number, Box::new(response)));
             calls.incoming.lock().remove(&(from, number));
         });
         incoming.insert((from, number), task.abort_handle());

@@ -64,7 +64,7 @@ impl Node {
         let mut outbox = Outbox::new(id, Vec::new());
         spend.into_iter().for_each(|(at_ms, labels, amount)| outbox.record(at_ms, labels, amount));
         for batch in outbox.uncommitted() {
-            self.change_jobs(GROUP, Change::Ledger(batch)).await?;
+            self.jobs().change(GROUP, Change::Ledger(batch)).await?;
         }
         Ok(())
     }
@@ -82,7 +82,7 @@ impl LedgerClient {
     }
 
     pub(super) fn is_enabled(&self) -> bool {
-        self.node.job_groups() > 0
+        self.node.jobs().groups() > 0
     }
 
     /// Must succeed before any other request.
@@ -106,7 +106,7 @@ impl LedgerClient {
     }
 
     pub(super) async fn commit(&self, batch: LedgerBatch) -> Result<(), LedgerError> {
-        self.node.change_jobs(GROUP, Change::Ledger(batch)).await?;
+        self.node.jobs().change(GROUP, Change::Ledger(batch)).await?;
         self.is_in_use.store(true, Ordering::Relaxed);
         Ok(())
     }
@@ -145,7 +145,7 @@ impl LedgerClient {
     }
 
     async fn query(&self, query: LedgerQuery) -> Result<LedgerFound, LedgerError> {
-        match self.node.query_jobs(GROUP, Query::Ledger(query)).await? {
+        match self.node.jobs().query(GROUP, Query::Ledger(query)).await? {
             Found::Ledger(found) => Ok(found),
             _ => Err(LedgerError::Unavailable),
         }

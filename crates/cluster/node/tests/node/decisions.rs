@@ -119,6 +119,6 @@ async fn a_full_node_rejects_new_buckets_and_retains_spent_ones() {
         assert!(!fixture.acquire(&user.to_string(), 1).await.allowed, "user {user} is remembered");
     }
     let labels = std::collections::BTreeMap::from([("user".to_owned(), "3".to_owned())]);
-    assert_eq!(fixture.node.reset_bucket("slow", "app", &labels).await, Ok(true));
+    assert_eq!(fixture.node.buckets().reset("slow", "app", &labels).await, Ok(true));
     assert!(fixture.acquire("one too many", 1).await.allowed, "a reset frees the bucket's memory");
 }

@@ -33,7 +33,7 @@ async fn raising_or_lowering_a_limit_applies_to_the_next_decision() {
         for _ in 0..spent {
             assert!(fixture.acquire("a", 1).await.allowed);
         }
-        fixture.node.put_limit(limit("only", after)).await.expect("committed");
+        fixture.node.limit_admin().put(limit("only", after)).await.expect("committed");
         assert_eq!(fixture.admitted("a").await, left, "{before:?}, {spent} spent, then {after:?}");
     }
 }
@@ -42,7 +42,7 @@ async fn raising_or_lowering_a_limit_applies_to_the_next_decision() {
 async fn a_higher_rate_applies_immediately() {
     let fixture = Fixture::start(vec![limit("only", token_bucket(1, HOUR, 10))]).await;
     assert_eq!(fixture.admitted("a").await, 10);
-    fixture.node.put_limit(limit("only", token_bucket(10, SECOND, 10))).await.expect("committed");
+    fixture.node.limit_admin().put(limit("only", token_bucket(10, SECOND, 10))).await.expect("committed");
     fixture.clock.pass(SECOND / 2);
     assert_eq!(fixture.admitted("a").await, 5);
 }
@@ -52,11 +52,11 @@ async fn a_deleted_limit_stops_matching_and_a_recreated_one_starts_full() {
     let fixture = Fixture::start(vec![limit("only", token_bucket(1, HOUR, 2))]).await;
     assert_eq!(fixture.admitted("a").await, 2);
     let name = LimitName::new("only").expect("a valid name");
-    fixture.node.delete_limit(name.clone()).await.expect("committed");
+    fixture.node.limit_admin().delete(name.clone()).await.expect("committed");
     let verdict = fixture.acquire("a", 1).await;
     assert!(verdict.allowed && verdict.limits.is_empty());
-    assert_eq!(fixture.node.delete_limit(name).await, Err(ChangeError::UnknownLimit));
-    fixture.node.put_limit(limit("only", token_bucket(1, HOUR, 2))).await.expect("committed");
+    assert_eq!(fixture.node.limit_admin().delete(name).await, Err(ChangeError::UnknownLimit));
+    fixture.node.limit_admin().put(limit("only", token_bucket(1, HOUR, 2))).await.expect("committed");
     assert_eq!(fixture.admitted("a").await, 2);
 }
 
@@ -65,8 +65,9 @@ async fn a_reset_bucket_is_full_even_after_a_crash() {
     let fixture = Fixture::start(vec![limit("only", token_bucket(1, HOUR, 5))]).await;
     assert_eq!(fixture.admitted("a").await, 5);
     let labels = BTreeMap::from([("user".to_owned(), "a".to_owned())]);
-    assert_eq!(fixture.node.reset_bucket("only", "app", &labels).await, Ok(true));
-    let status = fixture.node.bucket("only", "app", &labels).await.expect("it is read").expect("the limit is there");
+    assert_eq!(fixture.node.buckets().reset("only", "app", &labels).await, Ok(true));
+    let status =
+        fixture.node.buckets().status("only", "app", &labels).await.expect("it is read").expect("the limit is there");
     assert_eq!(status.remaining, 5);
     let fixture = fixture.crash_and_restart(|_| {}).await;
     fixture.clock.pass(3 * SECOND);
@@ -79,7 +80,7 @@ async fn a_peek_is_not_denied_while_requests_wait_for_a_limit_change() {
     let mut peeks = 0;
     for change in 1..=20 {
         let algorithm = token_bucket(1_000, SECOND, 100 + change);
-        let changing = fixture.node.put_limit(limit("only", algorithm));
+        let changing = fixture.node.limit_admin().put(limit("only", algorithm));
         let mut changing = std::pin::pin!(changing);
         let mut done = None;
         while done.is_none() {

@@ -96,8 +96,8 @@ async fn downtime_counts_after_a_reboot_and_is_never_negative() {
 #[tokio::test]
 async fn a_limit_created_through_the_api_survives_a_crash() {
     let fixture = Fixture::start(vec![limit("file", token_bucket(1, HOUR, 3))]).await;
-    assert!(fixture.node.put_limit(limit("call", token_bucket(1, HOUR, 2))).await.expect("committed"));
-    assert!(!fixture.node.put_limit(limit("file", token_bucket(1, HOUR, 9))).await.expect("committed"));
+    assert!(fixture.node.limit_admin().put(limit("call", token_bucket(1, HOUR, 2))).await.expect("committed"));
+    assert!(!fixture.node.limit_admin().put(limit("file", token_bucket(1, HOUR, 9))).await.expect("committed"));
     let fixture = fixture.crash_and_restart(|_| {}).await;
     let limits = fixture.node.limits();
     let capacity = |name| limits.get(name).map(|(_, limit)| limit.algorithm.capacity());

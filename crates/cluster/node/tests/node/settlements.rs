@@ -131,7 +131,8 @@ async fn a_shadow_limit_rejects_no_settlement() {
     let token = fixture.reservation(&reserve(&fixture, "u", 5, None).await, 5);
     assert_eq!(fixture.settle(&token, 500).await, Ok(settled(5, 500, 0, 495)));
     let labels = BTreeMap::from([("user".to_owned(), "u".to_owned())]);
-    let status = fixture.node.bucket("shadow", "app", &labels).await.expect("decided").expect("there is such a limit");
+    let status =
+        fixture.node.buckets().status("shadow", "app", &labels).await.expect("decided").expect("there is such a limit");
     assert_eq!(status.reset_after_ns, (5 + 10 * 10) * HOUR, "its own bucket is charged ten bursts at most");
 }
 

@@ -46,7 +46,8 @@ async fn a_denial_reports_the_true_status_of_the_other_limits() {
             assert_eq!(verdict.allowed, passes, "{cost} of {wide:?}");
             let decided = &verdict.limits[1];
             let labels = std::collections::BTreeMap::from([("user".to_owned(), "a".to_owned())]);
-            let bucket = fixture.node.bucket("wide", "app", &labels).await.expect("decided").expect("there is one");
+            let bucket =
+                fixture.node.buckets().status("wide", "app", &labels).await.expect("decided").expect("there is one");
             assert!(decided.allowed && decided.status.retry_after_ns == 0, "{decided:?}");
             assert_eq!(decided.status.remaining, left, "{cost} of {wide:?}");
             assert_eq!(decided.status.remaining, bucket.remaining, "{cost} of {wide:?}");

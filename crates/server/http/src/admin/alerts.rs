@@ -34,10 +34,10 @@ const RULE: &str = "rule";
     responses((status = 200, description = "The cluster's alerts, as known to this node", body = AlertsAnswer))
 ))]
 pub(crate) async fn list(State(api_service): State<Arc<ApiService>>) -> axum::Json<AlertsAnswer> {
-    let options = api_service.node().alert_options();
+    let options = api_service.node().alerts().options();
     let evaluator = api_service.node().leader();
-    let now_ms = api_service.node().alert_time_ms();
-    axum::Json(api_service.node().read_alerts(|ledger| answer(ledger, &options, evaluator, now_ms)))
+    let now_ms = api_service.node().alerts().time_ms();
+    axum::Json(api_service.node().alerts().read(|ledger| answer(ledger, &options, evaluator, now_ms)))
 }
 
 fn answer(ledger: &Ledger, options: &AlertOptions, evaluator: Option<u64>, now_ms: i64) -> AlertsAnswer {
@@ -144,7 +144,7 @@ pub(crate) async fn test(
     Json(request): Json<TestAlertRequest>,
 ) -> Result<axum::Json<TestAlertAnswer>, ProblemResponse> {
     let receiver = request.receiver;
-    let AlertOptions { policy, .. } = api_service.node().alert_options();
+    let AlertOptions { policy, .. } = api_service.node().alerts().options();
     if !policy.receivers.contains(&receiver) {
         let known = if policy.receivers.is_empty() { "none".to_owned() } else { policy.receivers.join(", ") };
         let hint = hint(&receiver, &policy.receivers.iter().map(String::as_str).collect::<Vec<_>>());
@@ -152,7 +152,7 @@ pub(crate) async fn test(
     }
 
     // A failed delivery is an upstream error, so return 502 with the receiver's reason.
-    let tested = api_service.node().test_receiver(&receiver).await;
+    let tested = api_service.node().alerts().test_receiver(&receiver).await;
     let tested = tested.map_err(|error| problem(StatusCode::TOO_MANY_REQUESTS, format!("{receiver} {error}")));
     match tested.map_err(ProblemResponse)? {
         Attempt::Delivered(receipt) => Ok(axum::Json(TestAlertAnswer { receiver, receipt })),
@@ -180,7 +180,7 @@ pub(crate) async fn explain(
     Parameters(parameters): Parameters,
 ) -> Result<axum::Json<ExplainAnswer>, ProblemResponse> {
     let subject = subject(parameters)?;
-    let options = api_service.node().alert_options();
+    let options = api_service.node().alerts().options();
     if !options.rules.iter().any(|rule| rule.name == subject.rule) {
         let mut known: Vec<&str> = options.rules.iter().map(|rule| rule.name.as_str()).collect();
         known.dedup();
@@ -202,7 +202,7 @@ pub(crate) async fn explain(
     responses((status = 200, description = "The rules and routes", body = AlertRuleList))
 ))]
 pub(crate) async fn rules(State(api_service): State<Arc<ApiService>>) -> axum::Json<AlertRuleList> {
-    let options = api_service.node().alert_options();
+    let options = api_service.node().alerts().options();
     let names: BTreeSet<String> = options.rules.iter().map(|rule| rule.name.clone()).collect();
     let rules =
         names.into_iter().map(|rule| explanation(&api_service, &options, Subject { rule, labels: Labels::new() }));
@@ -219,10 +219,10 @@ fn hint(written: &str, known: &[&str]) -> String {
 
 fn explanation(api_service: &ApiService, options: &AlertOptions, subject: Subject) -> ExplainAnswer {
     let of_name: Vec<&Rule> = options.rules.iter().filter(|rule| rule.name == subject.rule).collect();
-    let now_ms = api_service.node().alert_time_ms();
+    let now_ms = api_service.node().alerts().time_ms();
 
     // Read the ledger once, so that the explanation is consistent.
-    let metrics = api_service.node().read_alerts(|ledger| {
+    let metrics = api_service.node().alerts().read(|ledger| {
         let hidden = ledger.suppressions_at(now_ms);
         let is_one_of_several = of_name.len() > 1;
         of_name.iter().map(|rule| explained(rule, &subject, is_one_of_several, options, &hidden)).collect()

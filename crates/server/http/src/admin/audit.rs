@@ -161,6 +161,6 @@ pub(crate) async fn get(
     }
     let entries = api_service
         .node()
-        .audited(|entries| entries.rev().filter(|entry| entry.number < before).take(limit).map(audit_entry).collect());
+        .read_audit(|entries| entries.rev().filter(|entry| entry.number < before).take(limit).map(audit_entry).collect());
     Ok(axum::Json(AuditList { entries }))
 }

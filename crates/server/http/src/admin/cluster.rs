@@ -99,7 +99,7 @@ pub(crate) async fn add(
 ) -> Result<Response, ProblemResponse> {
     request.validate().map_err(Problem::from)?;
     let AddNodeRequest { id, peer } = request;
-    let created = api_service.node().add_node(id, peer).await.map_err(|error| refused(id, &error))?;
+    let created = api_service.node().membership().add_node(id, peer).await.map_err(|error| refused(id, &error))?;
     let status = if created { StatusCode::CREATED } else { StatusCode::OK };
     Ok((status, now(&api_service)).into_response())
 }
@@ -131,12 +131,12 @@ pub(crate) async fn remove(
 
     // For compatibility, this route accepts unknown query parameters.
     let is_forced = uri.query().unwrap_or_default().split('&').any(|pair| pair == "force=true");
-    if !is_forced && let Some(risk) = api_service.node().removal_risk(id).await {
+    if !is_forced && let Some(risk) = api_service.node().membership().removal_risk(id).await {
         let detail =
             format!("without node {id}, {risk}; start or add a node first, or confirm with --force (`?force=true`)");
         return Err(problem(StatusCode::CONFLICT, detail).into());
     }
-    api_service.node().remove_node(id).await.map_err(|error| refused(id, &error))?;
+    api_service.node().membership().remove_node(id).await.map_err(|error| refused(id, &error))?;
     Ok((StatusCode::ACCEPTED, now(&api_service)).into_response())
 }
 
@@ -159,7 +159,7 @@ pub(crate) async fn drain(
     name: Name,
 ) -> Result<axum::Json<ClusterAnswer>, ProblemResponse> {
     let id = node_id(&name)?;
-    api_service.node().set_draining(id, true).await.map_err(|error| refused(id, &error))?;
+    api_service.node().membership().set_draining(id, true).await.map_err(|error| refused(id, &error))?;
     Ok(now(&api_service))
 }
 
@@ -181,7 +181,7 @@ pub(crate) async fn undrain(
     name: Name,
 ) -> Result<axum::Json<ClusterAnswer>, ProblemResponse> {
     let id = node_id(&name)?;
-    api_service.node().resume_node(id).await.map_err(|error| refused(id, &error))?;
+    api_service.node().membership().resume_node(id).await.map_err(|error| refused(id, &error))?;
     Ok(now(&api_service))
 }
 
@@ -209,7 +209,7 @@ pub(crate) async fn finalize(
     OptionalJson(NoOptions {}): OptionalJson<NoOptions>,
 ) -> Result<Response, ProblemResponse> {
     let [] = parameters.only([])?;
-    let is_new = api_service.node().finalize_upgrade().await.map_err(|error| change_problem(&error))?;
+    let is_new = api_service.node().membership().finalize_upgrade().await.map_err(|error| change_problem(&error))?;
     Ok((if is_new { StatusCode::ACCEPTED } else { StatusCode::OK }, now(&api_service)).into_response())
 }
 

@@ -49,7 +49,7 @@ async fn gather(stats: &ClusterStats) -> Facts {
     let proxies = stats.ask(PROXIES_TOPIC, Vec::new()).await.decode(|bytes| serde_json::from_slice(bytes).ok());
     Facts {
         cluster: cluster_answer(node.cluster_status(), node.survival()),
-        is_finalized: node.is_finalized(),
+        is_finalized: node.membership().is_finalized(),
         nodes,
         missing,
         clocks,
@@ -65,8 +65,8 @@ async fn clocks(stats: &ClusterStats) -> Clocks {
 }
 
 fn undelivered(node: &Node) -> BTreeMap<String, String> {
-    let since_ms = node.alert_time_ms() - RECENT_MS;
-    node.read_alerts(|ledger| {
+    let since_ms = node.alerts().time_ms() - RECENT_MS;
+    node.alerts().read(|ledger| {
         let recent = ledger.undelivered().filter(|lost| lost.at_ms >= since_ms);
         recent.map(|lost| (lost.message.receiver.clone(), lost.reason.clone())).collect()
     })

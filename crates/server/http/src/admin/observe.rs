@@ -50,7 +50,7 @@ pub fn node_health(api_service: &ApiService) -> Health {
     // The node can serve requests without Redis.
     let redis = api_service.telemetry().components().redis.map(|redis| ("redis", redis_health(redis)));
     // Decisions do not depend on job queues either.
-    let jobs = (node.job_groups() > 0).then(|| ("jobs", job_health(api_service)));
+    let jobs = (node.jobs().groups() > 0).then(|| ("jobs", job_health(api_service)));
     // A full node still serves its existing buckets.
     let memory = node.is_full().then(|| ("memory", no_room(node)));
     let audit = api_service.telemetry().audit_file_error().map(|error| ("audit", component(Some(error))));
@@ -95,7 +95,7 @@ fn job_health(api_service: &ApiService) -> ComponentHealth {
 
 fn raft_health(node: &Node) -> ComponentHealth {
     let silent = node.unserved_shards();
-    if !node.holds_limits() {
+    if !node.is_metadata_running() {
         return component(Some("the metadata group, which stores the limits, has stopped".to_owned()));
     }
     if !node.has_lease() {

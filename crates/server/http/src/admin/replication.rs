@@ -22,7 +22,10 @@ const REDUNDANT: u32 = 3;
 ))]
 pub(crate) async fn get(State(api_service): State<Arc<ApiService>>) -> axum::Json<ReplicationAnswer> {
     let node = api_service.node();
-    axum::Json(ReplicationAnswer { replication: node.replication(), is_balanced: node.survival().is_balanced })
+    axum::Json(ReplicationAnswer {
+        replication: node.membership().replication(),
+        is_balanced: node.survival().is_balanced,
+    })
 }
 
 /// Changes the replication factor.
@@ -50,19 +53,19 @@ pub(crate) async fn put(
     }
 
     let nodes = node.cluster_status().nodes.iter().filter(|member| member.duty != Duty::Leaving).count();
-    if replication > node.replication() && replication as usize > nodes {
+    if replication > node.membership().replication() && replication as usize > nodes {
         let detail =
             format!("{replication} replicas need {replication} nodes, and the cluster has {nodes}; add nodes first");
         return Err(problem(StatusCode::CONFLICT, detail).into());
     }
-    if replication < node.replication().min(REDUNDANT) && !force {
+    if replication < node.membership().replication().min(REDUNDANT) && !force {
         let detail = format!(
             "with fewer than {REDUNDANT} replicas, the cluster does not survive the failure of a node; confirm with --force"
         );
         return Err(problem(StatusCode::CONFLICT, detail).into());
     }
 
-    let is_new = node.set_replication(replication).await.map_err(|error| change_problem(&error))?;
+    let is_new = node.membership().set_replication(replication).await.map_err(|error| change_problem(&error))?;
     let answer = ReplicationAnswer { replication, is_balanced: !is_new && node.survival().is_balanced };
     Ok((if is_new { StatusCode::ACCEPTED } else { StatusCode::OK }, axum::Json(answer)))
 }

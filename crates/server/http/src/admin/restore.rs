@@ -179,7 +179,7 @@ impl Restore<'_> {
             let present = self.present.limits.get(limit.name.as_str());
             let is_equal = present.map(|(_, present)| document_from_limit(present) == document_from_limit(&limit));
             if self.writes(format!("limit {}", limit.name), is_equal) {
-                self.api_service.node().put_limit(limit).await.map_err(|error| change_problem(&error))?;
+                self.api_service.node().limit_admin().put(limit).await.map_err(|error| change_problem(&error))?;
             }
         }
         self.api_service.telemetry().know(&self.api_service.node().limits());
@@ -207,7 +207,12 @@ impl Restore<'_> {
         for (name, route) in routes {
             let is_equal = self.present.catalog.routes().get(&name).map(|present| *present == route);
             if self.writes(format!("route {name}"), is_equal) {
-                self.api_service.node().put_route(name, route).await.map_err(|error| change_problem(&error))?;
+                self.api_service
+                    .node()
+                    .providers()
+                    .put_route(name, route)
+                    .await
+                    .map_err(|error| change_problem(&error))?;
             }
         }
         Ok(())
@@ -215,7 +220,8 @@ impl Restore<'_> {
 
     async fn size_bounds(&mut self, lanes: Vec<(String, SizeBounds)>) -> Result<(), ProblemResponse> {
         for (lane, bounds) in lanes {
-            let is_equal = self.api_service.node().guard().size_bounds().get(&lane).map(|present| *present == bounds);
+            let is_equal =
+                self.api_service.node().guards().state().size_bounds().get(&lane).map(|present| *present == bounds);
             if self.writes(format!("size bounds of {lane}"), is_equal) {
                 size_bounds::commit(self.api_service, &lane, Some(bounds)).await?;
             }

@@ -37,18 +37,18 @@ pub(crate) async fn add(
     Json(request): Json<SilenceRequest>,
 ) -> Result<Response, ProblemResponse> {
     request.validate().map_err(Problem::from)?;
-    let now_ms = api_service.node().alert_time_ms();
+    let now_ms = api_service.node().alerts().time_ms();
     let silence = silence(request, now_ms)?;
 
     // A custom rule may be configured only on other nodes.
-    let mut vocabulary = api_service.node().alert_vocabulary();
+    let mut vocabulary = api_service.node().alerts().vocabulary();
     if vocabulary.check(&silence.matchers).is_err() {
-        let rules = api_service.node().peer_alert_rules().await;
+        let rules = api_service.node().alerts().peer_rules().await;
         vocabulary.rules.extend(rules);
     }
     let checked = vocabulary.check(&silence.matchers);
     checked.map_err(|Unmatchable { label, problem }| bad_field(&format!("matchers.{label}"), problem))?;
-    let id = api_service.node().put_silence(silence.clone()).await.map_err(|error| change_problem(&error))?;
+    let id = api_service.node().alerts().put_silence(silence.clone()).await.map_err(|error| change_problem(&error))?;
     let answer = silence_answer(id, silence, now_ms);
     Ok((StatusCode::CREATED, [(LOCATION, format!("/v1/silences/{id}"))], axum::Json(answer)).into_response())
 }
@@ -94,9 +94,9 @@ pub(crate) async fn list(State(api_service): State<Arc<ApiService>>) -> axum::Js
 }
 
 fn all(api_service: &ApiService) -> Vec<SilenceAnswer> {
-    let now_ms = api_service.node().alert_time_ms();
+    let now_ms = api_service.node().alerts().time_ms();
     let answer = |(id, silence): (u64, &Silence)| silence_answer(id, silence.clone(), now_ms);
-    api_service.node().read_alerts(|ledger| ledger.silences(now_ms).map(answer).collect())
+    api_service.node().alerts().read(|ledger| ledger.silences(now_ms).map(answer).collect())
 }
 
 /// Returns an active or scheduled silence.
@@ -132,7 +132,7 @@ pub(crate) async fn delete(
     name: Name,
 ) -> Result<StatusCode, ProblemResponse> {
     let id = number(&name)?;
-    let ended = api_service.node().end_silence(id).await;
+    let ended = api_service.node().alerts().end_silence(id).await;
     ended.map_err(|error| match error {
         ChangeError::UnknownSilence => unknown(id),
         error => change_problem(&error).into(),

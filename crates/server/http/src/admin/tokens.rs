@@ -104,6 +104,6 @@ pub(crate) async fn revoke(
     State(api_service): State<Arc<ApiService>>,
     Name(id): Name,
 ) -> Result<StatusCode, ProblemResponse> {
-    api_service.node().revoke_token(id).await.map_err(|error| change_problem(&error))?;
+    api_service.node().token_admin().revoke(id).await.map_err(|error| change_problem(&error))?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -63,8 +63,9 @@ pub(super) fn report(api_service: &ApiService) -> Vec<u8> {
     let mut statuses = lanes.statuses();
     statuses.sort_unstable_by_key(|(_, status)| Reverse((status.breaker as u8, status.calls)));
 
-    let bounds =
-        |name: &LaneName| api_service.node().size_bounds(&name.to_string()).unwrap_or(lanes.options().bounds());
+    let bounds = |name: &LaneName| {
+        api_service.node().guards().size_bounds(&name.to_string()).unwrap_or(lanes.options().bounds())
+    };
     let lane = |(name, status)| Lane { goodput: lanes.goodput(&name), bounds: bounds(&name), name, status };
     encode(&LaneReport {
         law: format!("{:?}", lanes.options().sizing).to_ascii_lowercase(),
@@ -84,7 +85,13 @@ fn render(gathered: Gathered<Vec<u8>>, node: &Node) -> JsonBody {
     lanes.sort_unstable_by(|a, b| a.name.cmp(&b.name).then(b.stats.calls.cmp(&a.stats.calls)));
     lanes.dedup_by(|a, b| a.name == b.name);
     let more = replies.iter().map(|(_, report)| report.omitted).sum();
-    JsonBody::of(&LaneList { node: node.number(), missing, sizes_frozen: node.are_sizes_frozen(), lanes, more })
+    JsonBody::of(&LaneList {
+        node: node.number(),
+        missing,
+        sizes_frozen: node.guards().are_sizes_frozen(),
+        lanes,
+        more,
+    })
 }
 
 fn answer(node: NodeId, report: &LaneReport, Lane { name, status, goodput, bounds }: &Lane) -> LaneAnswer {

@@ -92,7 +92,7 @@ pub(super) fn current(stats: &ClusterStats) -> BoxFuture<'_, RenderedOverview> {
 
 fn answer(stats: &ClusterStats, Gathered { replies, missing }: Gathered<NodeReport>) -> OverviewAnswer {
     let node = stats.api_service.node();
-    let (cluster, guard, at_ms) = (node.cluster_status(), node.guard(), node.wall_ms());
+    let (cluster, guard, at_ms) = (node.cluster_status(), node.guards().state(), node.wall_ms());
     let is_alive = |id: &u64| cluster.nodes.iter().any(|member| member.id == *id && member.alive);
     let reports = || replies.iter().map(|(_, report)| report);
     let (alerts, alerts_firing) = alerts(node);
@@ -148,8 +148,8 @@ fn shard_move(node: &Node, shard: &ShardStatus) -> Option<ShardMove> {
 
 /// Returns the most severe firing alerts, and the number of all.
 fn alerts(node: &Node) -> (Vec<FiringAlert>, u64) {
-    let (options, now_ms) = (node.alert_options(), node.alert_time_ms());
-    node.read_alerts(|ledger| {
+    let (options, now_ms) = (node.alerts().options(), node.alerts().time_ms());
+    node.alerts().read(|ledger| {
         let (hidden, mut alerts) = (ledger.suppressions_at(now_ms), Vec::new());
         for severity in [Severity::Critical, Severity::Error, Severity::Warning, Severity::Info] {
             let matching = ledger.standing().filter(|(subject, standing)| {

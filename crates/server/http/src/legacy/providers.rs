@@ -78,7 +78,7 @@ impl LegacyProvider {
 
     /// Rejects model parameters while the cluster has a node that would not send them.
     async fn check_supported(&self, api_service: &ApiService) -> Result<(), ProblemResponse> {
-        let is_supported = self.config.parameters.is_empty() || api_service.node().await_job_extensions().await;
+        let is_supported = self.config.parameters.is_empty() || api_service.node().jobs().await_extensions().await;
         if is_supported { Ok(()) } else { Err(refused(JobError::Upgrading.into())) }
     }
 
@@ -172,7 +172,7 @@ pub(super) async fn add(
 /// Deletes providers and logs any failure. An operator can delete the remaining ones later.
 pub(super) async fn remove(api_service: &ApiService, ids: &[String]) {
     for id in ids {
-        if let Err(error) = api_service.node().delete_provider(id.clone()).await {
+        if let Err(error) = api_service.node().providers().delete(id.clone()).await {
             tracing::warn!(provider = id, %error, "failed to delete orphaned provider");
         }
     }
@@ -354,7 +354,7 @@ pub(super) async fn delete(
         let change = QueueChange { providers: Some(others), ..QueueChange::default() };
         jobs.change_queue(&name, &change).await.map_err(refused)?;
     }
-    api_service.node().delete_provider(id.clone()).await.map_err(|error| change_problem(&error))?;
+    api_service.node().providers().delete(id.clone()).await.map_err(|error| change_problem(&error))?;
     Ok(done("provider deleted", json!({"provider_id": id})))
 }
 

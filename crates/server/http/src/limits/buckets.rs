@@ -124,7 +124,7 @@ pub(super) async fn read(
         return Err(problem(StatusCode::FORBIDDEN, AccessError::Bound.to_string()).into());
     }
     let region = bucket.resolve_region(api_service, limit)?;
-    let status = api_service.node().bucket_in(region.as_ref(), &name, &bucket.prefix, &bucket.labels).await;
+    let status = api_service.node().buckets().status_in(region.as_ref(), &name, &bucket.prefix, &bucket.labels).await;
     let status = status.map_err(|error| refusal(&error))?;
     let status = status.ok_or_else(|| not_found(format!("limit {name:?} not found")))?;
     Ok(BucketAnswer {
@@ -164,7 +164,7 @@ pub(crate) async fn reset(
     let limit = find(&api_service, &name)?;
     let mut bucket = BucketName::from_query(&limit, parameters)?;
     let region = bucket.resolve_region(&api_service, &limit)?;
-    let known = api_service.node().reset_bucket_in(region.as_ref(), &name, &bucket.prefix, &bucket.labels).await;
+    let known = api_service.node().buckets().reset_in(region.as_ref(), &name, &bucket.prefix, &bucket.labels).await;
     match known.map_err(|error| refusal(&error))? {
         true => Ok(StatusCode::NO_CONTENT),
         false => Err(not_found(format!("limit {name:?} not found"))),

@@ -163,7 +163,7 @@ pub(crate) async fn put(
     let (scope, document) = (OmittedScope::parse(replace)?, named(document, &name)?);
     let limit = resolve(&api_service.node().limits(), document, scope).map_err(Problem::from)?;
     let mut document = document_from_limit(&limit);
-    let put = |condition| api_service.node().put_limit_if(limit.clone(), condition);
+    let put = |condition| api_service.node().limit_admin().put_if(limit.clone(), condition);
     let created =
         conditionally(api_service.node(), &limit.name, &headers, put).await?.map_err(|error| change_problem(&error))?;
 
@@ -198,7 +198,7 @@ pub(crate) async fn delete(
     headers: HeaderMap,
 ) -> Result<StatusCode, ProblemResponse> {
     let known = LimitName::new(name.as_str()).map_err(|_| unknown(&name))?;
-    let delete = |condition| api_service.node().delete_limit_if(known.clone(), condition);
+    let delete = |condition| api_service.node().limit_admin().delete_if(known.clone(), condition);
     let deleted = conditionally(api_service.node(), &known, &headers, delete).await?;
     deleted.map_err(|error| match error {
         ChangeError::UnknownLimit => unknown(&name),

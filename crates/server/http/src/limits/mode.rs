@@ -68,7 +68,7 @@ pub(crate) async fn put_sizing(
 }
 
 fn answer(api_service: &ApiService) -> ModeAnswer {
-    let guard = api_service.node().guard();
+    let guard = api_service.node().guards().state();
     let mode = guard.mode();
     ModeAnswer {
         mode: documents::mode(mode.status.mode),

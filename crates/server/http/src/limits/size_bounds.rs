@@ -26,7 +26,7 @@ pub(crate) async fn list(State(api_service): State<Arc<ApiService>>) -> axum::Js
 
 /// Returns the bounds of all lanes.
 pub(crate) fn all(api_service: &ApiService) -> Vec<SizeBoundsAnswer> {
-    api_service.node().guard().size_bounds().iter().map(|(lane, bounds)| answer(lane, *bounds)).collect()
+    api_service.node().guards().state().size_bounds().iter().map(|(lane, bounds)| answer(lane, *bounds)).collect()
 }
 
 /// Validates an entry of a backup.
@@ -87,7 +87,7 @@ pub(crate) async fn commit(
     bounds: Option<SizeBounds>,
 ) -> Result<(), ProblemResponse> {
     validate_lane(lane).map_err(Problem::from)?;
-    match api_service.node().set_size_bounds(lane.to_owned(), bounds).await {
+    match api_service.node().guards().set_size_bounds(lane.to_owned(), bounds).await {
         Err(ChangeError::Superseded) => {
             Err(problem(StatusCode::CONFLICT, format!("at most {MAX_BOUNDED_LANES} lanes can have bounds")).into())
         }

@@ -158,7 +158,7 @@ impl Holder {
         for limit in limits {
             let (mut entry, labels) = (self.describe(&limit), self.labels_for(&limit));
             if entry.by.iter().all(|label| labels.contains_key(label)) {
-                let status = api_service.node().bucket(&entry.name, &self.prefix, labels).await;
+                let status = api_service.node().buckets().status(&entry.name, &self.prefix, labels).await;
                 let Some(status) = status.map_err(|error| refusal(&error))? else { continue };
                 let remaining = status.remaining.min(entry.limit);
                 let spent = entry.limit - remaining;

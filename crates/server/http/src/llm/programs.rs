@@ -47,7 +47,7 @@ pub(crate) async fn check(
 ) -> Result<axum::Json<LlmCheckAnswer>, ProblemResponse> {
     request.validate().map_err(Problem::from)?;
     let epoch = proxy.programs().epoch(&tenant(&grant, Some(&request.prefix))?, &request.context, &request.tags);
-    Ok(axum::Json(LlmCheckAnswer { epoch, mode: documents::mode(proxy.api_service().node().mode()) }))
+    Ok(axum::Json(LlmCheckAnswer { epoch, mode: documents::mode(proxy.api_service().node().guards().mode()) }))
 }
 
 /// Invalidates the LLM responses that the caller's programs have cached.

@@ -170,7 +170,7 @@ pub(crate) async fn delete(
     State(api_service): State<Arc<ApiService>>,
     Name(id): Name,
 ) -> Result<StatusCode, ProblemResponse> {
-    api_service.node().delete_provider(id).await.map_err(|error| change_problem(&error))?;
+    api_service.node().providers().delete(id).await.map_err(|error| change_problem(&error))?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -242,7 +242,7 @@ pub(crate) async fn put_route(
         return Err(bad_field("larger_model", "must be a model that one of the route's providers serves"));
     }
     let shown = document_from_route(&name, &route);
-    let is_new = api_service.node().put_route(name, route).await.map_err(|error| change_problem(&error))?;
+    let is_new = api_service.node().providers().put_route(name, route).await.map_err(|error| change_problem(&error))?;
     Ok((if is_new { StatusCode::CREATED } else { StatusCode::OK }, axum::Json(shown)).into_response())
 }
 
@@ -259,7 +259,7 @@ pub(crate) async fn delete_route(
     State(api_service): State<Arc<ApiService>>,
     Name(name): Name,
 ) -> Result<StatusCode, ProblemResponse> {
-    api_service.node().delete_route(name).await.map_err(|error| change_problem(&error))?;
+    api_service.node().providers().delete_route(name).await.map_err(|error| change_problem(&error))?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -307,7 +307,7 @@ pub(crate) async fn invalidate_answers(
         [None, Some(tag)] => CacheScope::Tag(tag),
         [Some(_), Some(_)] => return Err(bad_field("tag", "cannot be combined with `context`; send two requests")),
     };
-    api_service.node().invalidate_answers(scope).await.map_err(|error| change_problem(&error))?;
+    api_service.node().providers().invalidate_responses(scope).await.map_err(|error| change_problem(&error))?;
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -79,7 +79,7 @@ fn models(proxy: &LlmProxy) -> Vec<LlmModelStats> {
 }
 
 fn answer(node: &Node, models: Vec<LlmModelStats>) -> LlmStatsAnswer {
-    let (guard, provider) = (node.guard(), json_name(AnswerSource::Provider));
+    let (guard, provider) = (node.guards().state(), json_name(AnswerSource::Provider));
     let calls: u64 = models.iter().map(|model| model.calls).sum();
     let made: u64 = models.iter().filter_map(|model| model.sources.get(&provider)).sum();
     LlmStatsAnswer {

@@ -41,7 +41,7 @@ impl ApiService {
     /// Fails if too many ended sessions are recorded, or the change cannot be committed.
     pub async fn end_session(&self, session: &Session) -> Result<(), ChangeError> {
         let record = self.node.tokens().end_of(session, self.wall_ms()).ok_or(ChangeError::TooManyTokens)?;
-        let added = self.node.add_token(session.id.clone(), record).await;
+        let added = self.node.token_admin().add(session.id.clone(), record).await;
 
         // Another tab may have signed out at the same time.
         added.or_else(|error| {

@@ -23,7 +23,7 @@ pub(crate) fn pages(node: Arc<Node>, batch: BatchId, indexes: Range<u32>) -> Pag
             return Ok(None);
         }
         let query = Query::Messages { batch, after: indexes.start.checked_sub(1), most: MAX_PAGE, with_contents: true };
-        let Found::Messages(page) = node.query_jobs(batch.group(), query).await? else {
+        let Found::Messages(page) = node.jobs().query(batch.group(), query).await? else {
             return Err(JobRequestError::from(Refusal::UnknownBatch));
         };
         if page.iter().any(is_emptied) {

@@ -45,13 +45,13 @@ impl JobService {
 
     /// Returns a batch's job group. A client-supplied ID may name a nonexistent group.
     fn group_of(&self, id: BatchId) -> Result<u8, JobRequestError> {
-        let (group, groups) = (id.group(), self.node().job_groups());
+        let (group, groups) = (id.group(), self.node().jobs().groups());
         if groups > 0 && u32::from(group) >= groups { Err(Refusal::UnknownBatch.into()) } else { Ok(group) }
     }
 
     /// Returns a batch if the caller may see it.
     pub(super) async fn find_batch(&self, id: BatchId) -> Result<(Batch, Progress), JobRequestError> {
-        let Found::Batches(found) = self.node().query_jobs(self.group_of(id)?, Query::Batch(id)).await? else {
+        let Found::Batches(found) = self.node().jobs().query(self.group_of(id)?, Query::Batch(id)).await? else {
             return Err(Refusal::UnknownBatch.into());
         };
         let is_visible =
@@ -118,7 +118,7 @@ impl JobService {
     ) -> Result<Vec<(Batch, Progress)>, JobRequestError> {
         let after = after.map(batch_id).transpose()?;
         let mut batches = Vec::new();
-        for group in 0..self.node().job_groups() as u8 {
+        for group in 0..self.node().jobs().groups() as u8 {
             batches.extend(self.batches_of(group, after, most, is_wanted).await?);
         }
         batches.sort_by_key(|(batch, _)| std::cmp::Reverse(batch.submitted.id));
@@ -137,7 +137,7 @@ impl JobService {
         let (mut batches, mut after) = (Vec::new(), after);
         while batches.len() < most {
             let query = Query::Batches(after, MAX_LISTED);
-            let Found::Batches(page) = self.node().query_jobs(group, query).await? else { break };
+            let Found::Batches(page) = self.node().jobs().query(group, query).await? else { break };
             let Some((last, _)) = page.last() else { break };
             after = Some(last.submitted.id);
             let is_visible =
@@ -252,7 +252,7 @@ impl JobService {
 
     async fn find_message(&self, id: MessageId) -> Result<FoundMessage, JobRequestError> {
         let group = self.group_of(id.batch)?;
-        let Found::Messages(found) = self.node().query_jobs(group, Query::TheseMessages(vec![id])).await? else {
+        let Found::Messages(found) = self.node().jobs().query(group, Query::TheseMessages(vec![id])).await? else {
             return Err(Refusal::UnknownMessage.into());
         };
         let found =

@@ -43,7 +43,7 @@ impl JobService {
             cursor = Some(DeadPlace { order: batch.order, index: message.index });
         }
 
-        let (group, most) = (self.node().job_group_of(&name)?, most.min(MAX_LISTED));
+        let (group, most) = (self.node().jobs().group_of(&name)?, most.min(MAX_LISTED));
         let (mut messages, mut searched) = (Vec::new(), 0);
         loop {
             let page = self.next_failures(&name, &mut cursor).await?;
@@ -125,7 +125,7 @@ impl JobService {
         cursor: &mut Option<DeadPlace>,
     ) -> Result<Vec<(MessageId, String)>, JobRequestError> {
         let query = Query::DeadLetters(queue.clone(), *cursor, MAX_PAGE);
-        let found = self.node().query_jobs(self.node().job_group_of(queue)?, query).await?;
+        let found = self.node().jobs().query(self.node().jobs().group_of(queue)?, query).await?;
         let Found::DeadLetters(letters) = found else { return Ok(Vec::new()) };
         *cursor = letters.last().map(|(place, _)| *place).or(*cursor);
         Ok(letters.into_iter().map(|(place, letter)| (letter.batch.message(place.index), letter.class)).collect())

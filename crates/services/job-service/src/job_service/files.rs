@@ -41,7 +41,7 @@ impl Drop for FileUpload {
         if self.part > 0 && !self.is_finished {
             let (node, id) = (Arc::clone(&self.node), self.file.id);
             // If this fails, the file expires after an hour.
-            tokio::spawn(async move { drop(node.change_jobs(id.group(), Change::DeleteFile(id)).await) });
+            tokio::spawn(async move { drop(node.jobs().change(id.group(), Change::DeleteFile(id)).await) });
         }
     }
 }
@@ -75,7 +75,7 @@ impl FileUpload {
     async fn send(&mut self, bytes: Bytes, is_last: bool) -> Result<(), JobRequestError> {
         let change = Change::AppendFile { file: Box::new(self.file.clone()), part: self.part, bytes, is_last };
         self.part += 1;
-        let changed = self.node.change_jobs(self.file.id.group(), change).await;
+        let changed = self.node.jobs().change(self.file.id.group(), change).await;
         match changed.map_err(|error| JobRequestError::of_change(&self.node, error))? {
             Applied::Refused(refusal) => Err(refusal.into()),
             _ => Ok(()),
@@ -90,7 +90,7 @@ impl JobService {
     /// Fails if the batch service is disabled.
     pub fn upload_file(&self, name: &str) -> Result<FileUpload, JobRequestError> {
         let file = NewFile {
-            id: self.node().new_file_id()?,
+            id: self.node().jobs().new_file_id()?,
             name: name.chars().take(MAX_NAME_CHARACTERS).collect(),
             tenant: self.api_service.job_tenant(&self.grant),
             labels: self.grant.labels(),
@@ -105,10 +105,10 @@ impl JobService {
     /// Fails if the file does not exist or the caller may not see it.
     pub async fn file(&self, id: &str) -> Result<File, JobRequestError> {
         let id = file_id(id)?;
-        if u32::from(id.group()) >= self.node().job_groups() {
+        if u32::from(id.group()) >= self.node().jobs().groups() {
             return Err(Refusal::UnknownFile.into());
         }
-        let Found::Files(files) = self.node().query_jobs(id.group(), Query::File(id)).await? else {
+        let Found::Files(files) = self.node().jobs().query(id.group(), Query::File(id)).await? else {
             return Err(Refusal::UnknownFile.into());
         };
         files.into_iter().find(|file| self.sees(file)).ok_or_else(|| Refusal::UnknownFile.into())
@@ -125,11 +125,11 @@ impl JobService {
     pub async fn files(&self, after: Option<&str>, most: usize) -> Result<Vec<File>, JobRequestError> {
         let (first, most) = (after.map(file_id).transpose()?, most.min(MAX_LISTED));
         let mut files = Vec::new();
-        for group in 0..self.node().job_groups() as u8 {
+        for group in 0..self.node().jobs().groups() as u8 {
             let (mut after, mut of_group) = (first, Vec::new());
             while of_group.len() < most {
                 let query = Query::Files(after, MAX_LISTED);
-                let Found::Files(page) = self.node().query_jobs(group, query).await? else { break };
+                let Found::Files(page) = self.node().jobs().query(group, query).await? else { break };
                 let Some(last) = page.last() else { break };
                 after = Some(last.uploaded.id);
                 of_group.extend(page.into_iter().filter(|file| self.sees(file)));
@@ -147,7 +147,7 @@ impl JobService {
         let part = move |part| {
             let node = Arc::clone(&node);
             async move {
-                match node.query_jobs(id.group(), Query::FilePart(id, part)).await? {
+                match node.jobs().query(id.group(), Query::FilePart(id, part)).await? {
                     Found::FilePart(Some(bytes)) => Ok(bytes),
                     _ => Err(Refusal::UnknownFile.into()),
                 }
@@ -193,7 +193,7 @@ impl JobService {
             }),
             exists: Some(false),
         };
-        match self.change(self.node().job_group_of(&queue)?, change).await {
+        match self.change(self.node().jobs().group_of(&queue)?, change).await {
             Ok(_) | Err(JobRequestError::Refused(Refusal::QueueExists)) => Ok(()),
             Err(error) => Err(error),
         }

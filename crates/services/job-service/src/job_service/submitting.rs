@@ -95,7 +95,7 @@ impl JobService {
 
         let defaults = defaults(&request, headers)?.encode(&columns)?;
         let batch = NewBatch {
-            id: self.node().new_batch_id(&name)?,
+            id: self.node().jobs().new_batch_id(&name)?,
             queue: name,
             tenant: self.api_service.job_tenant(&self.grant),
             labels: self.grant.labels(),
@@ -137,7 +137,7 @@ impl JobService {
     async fn upload_key(&self, batch: &NewBatch, key: &str) -> Result<UploadKey, JobRequestError> {
         let key = serde_json::json!([tenant_prefix(&batch.tenant), batch.labels, key]).to_string();
         let query = Query::Submission(batch.queue.clone(), key.clone());
-        let Found::Submission(known) = self.node().query_jobs(batch.id.group(), query).await? else {
+        let Found::Submission(known) = self.node().jobs().query(batch.id.group(), query).await? else {
             return Ok(UploadKey { key, known: None });
         };
         Ok(UploadKey { key, known })

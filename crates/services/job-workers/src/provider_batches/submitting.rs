@@ -16,7 +16,7 @@ const UNUSABLE_WAIT_MS: i64 = 5_000;
 
 /// Moves a leased message into a provider batch. Returns the result to report if it stays with its worker.
 pub(crate) async fn join(all: &ProviderBatches, task: &Task) -> Option<CallResult> {
-    if !all.node.await_provider_batches().await {
+    if !all.node.jobs().await_provider_batches().await {
         return Some(waiting(UNUSABLE_WAIT_MS, "`batch_api` needs every node to run a version that supports it"));
     }
     let PreparedMessage { member, destination, on_refusal } = match all.api.prepare(task).await {
@@ -28,7 +28,7 @@ pub(crate) async fn join(all: &ProviderBatches, task: &Task) -> Option<CallResul
     let random = all.entropy.bits();
     let change = Change::ProviderBatch(Box::new(ProviderStep::Join { member: member.clone(), destination, random }));
     let applied = loop {
-        match all.node.change_jobs(member.message.batch.group(), change.clone()).await {
+        match all.node.jobs().change(member.message.batch.group(), change.clone()).await {
             Ok(applied) => break applied,
             Err(_) => sleep(RETRY_DELAY).await,
         }
@@ -82,7 +82,7 @@ impl Driver<'_> {
     /// Encodes the members' requests. Returns `None` if one was cancelled or has changed since it joined.
     async fn requests(&self, provider: &dyn BatchProvider) -> Result<Option<Vec<Vec<u8>>>, String> {
         let (node, group) = (&self.all.node, self.group());
-        let queue = node.query_jobs(group, Query::Queue(self.found.batch.queue.clone())).await;
+        let queue = node.jobs().query(group, Query::Queue(self.found.batch.queue.clone())).await;
         let Found::Queues(mut queues) = queue.map_err(|error| error.to_string())? else { return Ok(None) };
         let Some((_, queue, _)) = queues.pop() else { return Ok(None) };
         if self.found.is_unwanted || !self.all.api.is_used_by(&queue.settings) {
@@ -101,7 +101,7 @@ impl Driver<'_> {
 
         // The batch may have been cancelled while this one waited for its turn.
         let batch =
-            node.query_jobs(group, Query::Batch(self.found.id.batch)).await.map_err(|error| error.to_string())?;
+            node.jobs().query(group, Query::Batch(self.found.id.batch)).await.map_err(|error| error.to_string())?;
         let is_open =
             matches!(batch, Found::Batches(found) if found.iter().any(|(_, progress)| progress.closed.is_none()));
         Ok(requests.filter(|_| is_open))

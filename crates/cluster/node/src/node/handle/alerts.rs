@@ -14,72 +14,88 @@ use crate::alerts::budget_labels::label_names;
 use crate::alerts::relay::fetch_options;
 use crate::alerts::test_messages::AlreadyTested;
 
-impl Node {
-    /// Submits the node's measurements of the last second for alert evaluation.
-    pub fn observe(&self, mut sample: Sample) {
-        // Older members can decode neither the count nor its alert.
-        if sample.proxy_rejections > 0 && !self.all_support(Feature::Counters) {
-            sample.proxy_rejections = 0;
-        }
-        self.samples.add(self.me, sample, 0);
-    }
+/// Feeds, configures, reads and silences alerts.
+#[derive(Clone, Copy)]
+pub struct Alerts<'a> {
+    node: &'a Node,
+}
 
-    /// Submits the names of all job queues that account trouble has paused, for alert evaluation.
-    pub fn observe_paused_queues(&self, queues: impl Iterator<Item = String>) {
-        let values = queues.map(|queue| ([("queue".to_owned(), queue)].into(), Some(1.0)));
-        *self.samples.paused_queues.lock() = Some(values.collect());
+impl Node {
+    /// Returns the handle that feeds, configures, reads and silences alerts.
+    pub fn alerts(&self) -> Alerts<'_> {
+        Alerts { node: self }
     }
 
     /// The budget reservations of this node's calls, which budget alerts do not count as spent.
     pub fn budget_holds(&self) -> &Arc<BudgetHolds> {
         &self.budget_holds
     }
+}
+
+impl Alerts<'_> {
+    /// Submits the node's measurements of the last second for alert evaluation.
+    pub fn observe(self, mut sample: Sample) {
+        // Older members can decode neither the count nor its alert.
+        if sample.proxy_rejections > 0 && !self.node.all_support(Feature::Counters) {
+            sample.proxy_rejections = 0;
+        }
+        self.node.samples.add(self.node.me, sample, 0);
+    }
+
+    /// Submits the names of all job queues that account trouble has paused, for alert evaluation.
+    pub fn observe_paused_queues(self, queues: impl Iterator<Item = String>) {
+        let values = queues.map(|queue| ([("queue".to_owned(), queue)].into(), Some(1.0)));
+        *self.node.samples.paused_queues.lock() = Some(values.collect());
+    }
 
     /// Replaces the alert rules and notification policy.
-    pub fn configure_alerts(&self, options: AlertOptions) {
+    pub fn configure(self, options: AlertOptions) {
         // The alert actor ignores unchanged options.
-        self.alerts.send_replace(options);
+        self.node.alerts.send_replace(options);
     }
 
     /// Reads the local replica of the alert ledger. `read` blocks updates, so it must be quick.
-    pub fn read_alerts<T>(&self, read: impl FnOnce(&Ledger) -> T) -> T {
-        self.meta.state().read(|state| read(state.alerts()))
+    pub fn read<T>(self, read: impl FnOnce(&Ledger) -> T) -> T {
+        self.node.meta.state().read(|state| read(state.alerts()))
     }
 
     /// Returns the alert rules and notification policy.
-    pub fn alert_options(&self) -> AlertOptions {
-        self.alerts.borrow().clone()
+    pub fn options(self) -> AlertOptions {
+        self.node.alerts.borrow().clone()
     }
 
     /// Returns the later of this node's clock and the latest alert's time, in Unix milliseconds.
-    pub fn alert_time_ms(&self) -> i64 {
-        let wall_ms = self.environment.clock.wall_ms();
-        wall_ms.max(self.meta.state().read(|state| state.alerts().latest_ms()))
+    pub fn time_ms(self) -> i64 {
+        let wall_ms = self.node.environment.clock.wall_ms();
+        wall_ms.max(self.node.meta.state().read(|state| state.alerts().latest_ms()))
     }
 
     /// Sends a test message to a receiver, directly from this node.
     ///
     /// # Errors
     /// Fails if the receiver was tested within the last second.
-    pub async fn test_receiver(&self, receiver: &str) -> Result<Attempt, AlreadyTested> {
-        let id = format!("{:032x}-{}", self.identity.cluster, self.environment.entropy.bits() as u64);
-        self.receiver_tests.send(receiver, id, self.alert_time_ms(), &*self.environment.notifier).await
+    pub async fn test_receiver(self, receiver: &str) -> Result<Attempt, AlreadyTested> {
+        let id = format!("{:032x}-{}", self.node.identity.cluster, self.node.environment.entropy.bits() as u64);
+        self.node
+            .receiver_tests
+            .send(receiver, id, self.node.alerts().time_ms(), &*self.node.environment.notifier)
+            .await
     }
 
     /// Checks that this node can reach each of its receivers, without notifying them. Errors contain no secrets.
-    pub async fn probe_receivers(&self) -> Vec<(String, Result<(), String>)> {
-        self.environment.notifier.probe().await
+    pub async fn probe_receivers(self) -> Vec<(String, Result<(), String>)> {
+        self.node.environment.notifier.probe().await
     }
 
     /// Returns the names that a silence can match. They include the rules of other nodes that have fired.
-    pub fn alert_vocabulary(&self) -> Vocabulary {
-        let limits = self.limits();
+    pub fn vocabulary(self) -> Vocabulary {
+        let limits = self.node.limits();
         let budgets = limits.iter().filter(|(_, limit)| limit.is_budget());
         let mut vocabulary = Vocabulary {
-            rules: self.alerts.borrow().rules.iter().map(|rule| rule.name.clone()).collect(),
+            rules: self.node.alerts.borrow().rules.iter().map(|rule| rule.name.clone()).collect(),
             budget_labels: Some(budgets.flat_map(|(_, limit)| label_names(limit)).collect()),
         };
-        self.read_alerts(|ledger| {
+        self.node.alerts().read(|ledger| {
             let fired = ledger.standing().map(|(subject, _)| subject).chain(ledger.over().map(|over| &over.subject));
             vocabulary.rules.extend(fired.map(|subject| subject.rule.clone()));
         });
@@ -87,11 +103,12 @@ impl Node {
     }
 
     /// Returns the names of the rules on the other live nodes that have receivers.
-    pub async fn peer_alert_rules(&self) -> Vec<String> {
-        let may_respond =
-            |node: &u64| *node != self.me && self.peers.is_alive(*node) && !self.census.lacks(*node, Feature::Regions);
-        let nodes = self.view.load().nodes.keys().copied().filter(may_respond).collect();
-        let responses = fetch_options(Arc::clone(&self.peers), nodes).await;
+    pub async fn peer_rules(self) -> Vec<String> {
+        let may_respond = |node: &u64| {
+            *node != self.node.me && self.node.peers.is_alive(*node) && !self.node.census.lacks(*node, Feature::Regions)
+        };
+        let nodes = self.node.view.load().nodes.keys().copied().filter(may_respond).collect();
+        let responses = fetch_options(Arc::clone(&self.node.peers), nodes).await;
         responses
             .into_iter()
             .filter_map(|(_, options)| options)
@@ -104,8 +121,8 @@ impl Node {
     ///
     /// # Errors
     /// Fails if there are too many silences, or the metadata group cannot commit.
-    pub async fn put_silence(&self, silence: Silence) -> Result<u64, ChangeError> {
-        match self.changes.change(Change::PutSilence(silence, self.alert_time_ms())).await? {
+    pub async fn put_silence(self, silence: Silence) -> Result<u64, ChangeError> {
+        match self.node.changes.change(Change::PutSilence(silence, self.node.alerts().time_ms())).await? {
             Applied::Alerts(LedgerApplied::Silenced(number)) => Ok(number),
             other => {
                 tracing::error!(?other, "unexpected result when creating silence");
@@ -118,7 +135,7 @@ impl Node {
     ///
     /// # Errors
     /// Fails if the silence is unknown or has ended, or the metadata group cannot commit.
-    pub async fn end_silence(&self, silence: u64) -> Result<(), ChangeError> {
-        self.changes.change(Change::EndSilence(silence, self.alert_time_ms())).await.map(drop)
+    pub async fn end_silence(self, silence: u64) -> Result<(), ChangeError> {
+        self.node.changes.change(Change::EndSilence(silence, self.node.alerts().time_ms())).await.map(drop)
     }
 }

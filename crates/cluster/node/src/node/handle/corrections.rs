@@ -79,7 +79,7 @@ impl Node {
         ledger: Option<u64>,
     ) -> Result<Settled, CorrectionError> {
         let matched = self.correctable(region, bucket).await?;
-        self.usage(matched.clone()).await?;
+        self.buckets().usage(matched.clone()).await?;
 
         // A separate task, so that a client disconnect cannot leave the correction without its record.
         let (node, bucket, author) = (Arc::clone(self), bucket.clone(), author());
@@ -112,7 +112,7 @@ impl Node {
 
             // The watch covers every call that joins a provider batch from here on.
             let by_batches = self.held(&[watch.0]).await.ok_or(CorrectionError::JobsUnavailable)?;
-            let used = self.usage(matched).await?;
+            let used = self.buckets().usage(matched).await?;
 
             // A call counts its reservation only once it has the response.
             sleep(self.commit_timeout()).await;

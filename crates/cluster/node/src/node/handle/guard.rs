@@ -19,10 +19,16 @@ use tollgate_router::token;
 use super::Node;
 use crate::node::dispatcher::PeerService;
 
+/// Reads and changes the cluster mode, circuit breakers and size bounds.
+#[derive(Clone, Copy)]
+pub struct Guards<'a> {
+    node: &'a Node,
+}
+
 impl Node {
-    /// Returns this node's copy of the cluster mode and circuit breakers.
-    pub fn guard(&self) -> Guard {
-        self.meta.state().read(|state| state.guard().clone())
+    /// Returns the handle that reads and changes the cluster mode, circuit breakers and size bounds.
+    pub fn guards(&self) -> Guards<'_> {
+        Guards { node: self }
     }
 
     /// Returns a lock-free check of whether the metadata, which includes the guard, has changed since this call.
@@ -35,46 +41,6 @@ impl Node {
     /// Returns whether a peer is known to lack the lane messages of revision 4.
     pub fn has_older_lanes(&self, peer: NodeId) -> bool {
         self.peer_lacks(peer, Feature::ServiceExtensions)
-    }
-
-    /// Returns this node's copy of the cluster mode.
-    pub fn mode(&self) -> Mode {
-        self.meta.state().read(|state| state.guard().mode().status.mode)
-    }
-
-    /// Returns the committed state of a lane's circuit breaker, or `None` if it is closed.
-    pub fn breaker(&self, lane: &str) -> Option<BreakerRecord> {
-        self.meta.state().read(|state| state.guard().breakers().get(lane).copied())
-    }
-
-    /// Returns whether adaptive batch sizing is frozen.
-    pub fn are_sizes_frozen(&self) -> bool {
-        self.meta.state().read(|state| state.guard().are_sizes_frozen())
-    }
-
-    /// Returns the size bounds that an operator has set for a lane.
-    pub fn size_bounds(&self, lane: &str) -> Option<SizeBounds> {
-        self.meta.state().read(|state| state.guard().size_bounds().get(lane).copied())
-    }
-
-    /// Sets or removes the size bounds of a lane.
-    ///
-    /// # Errors
-    /// Returns [`ChangeError::Superseded`] if too many lanes have bounds. Also fails if a member runs an older version,
-    /// or if the metadata group cannot commit.
-    pub async fn set_size_bounds(&self, lane: String, to: Option<SizeBounds>) -> Result<(), ChangeError> {
-        if !self.await_support(Feature::Surveys).await {
-            return Err(ChangeError::Unavailable(ChangeFailure::OlderSizingPeer));
-        }
-        self.change_guard(GuardEntry::Bounds { lane, to }).await
-    }
-
-    /// Commits a change to the mode or a circuit breaker.
-    ///
-    /// # Errors
-    /// Fails on a conflicting change, or if the metadata group cannot commit.
-    pub async fn change_guard(&self, entry: GuardEntry) -> Result<(), ChangeError> {
-        self.changes.change(Change::Guard(entry)).await.map(drop)
     }
 
     /// Encodes a value as a signed token for a client.
@@ -108,7 +74,54 @@ impl Node {
     }
 
     /// Sends a message to the service `part` on another node. Delivery is at most once.
-    pub fn tell_peer(&self, part: PeerPart, node: NodeId, message: &impl Serialize) {
+    pub fn notify_peer(&self, part: PeerPart, node: NodeId, message: &impl Serialize) {
         self.peers.send_to_service(part, node, encode(message).into());
+    }
+}
+
+impl Guards<'_> {
+    /// Returns this node's copy of the cluster mode and circuit breakers.
+    pub fn state(self) -> Guard {
+        self.node.meta.state().read(|state| state.guard().clone())
+    }
+
+    /// Returns this node's copy of the cluster mode.
+    pub fn mode(self) -> Mode {
+        self.node.meta.state().read(|state| state.guard().mode().status.mode)
+    }
+
+    /// Returns the committed state of a lane's circuit breaker, or `None` if it is closed.
+    pub fn breaker(self, lane: &str) -> Option<BreakerRecord> {
+        self.node.meta.state().read(|state| state.guard().breakers().get(lane).copied())
+    }
+
+    /// Returns whether adaptive batch sizing is frozen.
+    pub fn are_sizes_frozen(self) -> bool {
+        self.node.meta.state().read(|state| state.guard().are_sizes_frozen())
+    }
+
+    /// Returns the size bounds that an operator has set for a lane.
+    pub fn size_bounds(self, lane: &str) -> Option<SizeBounds> {
+        self.node.meta.state().read(|state| state.guard().size_bounds().get(lane).copied())
+    }
+
+    /// Sets or removes the size bounds of a lane.
+    ///
+    /// # Errors
+    /// Returns [`ChangeError::Superseded`] if too many lanes have bounds. Also fails if a member runs an older version,
+    /// or if the metadata group cannot commit.
+    pub async fn set_size_bounds(self, lane: String, to: Option<SizeBounds>) -> Result<(), ChangeError> {
+        if !self.node.await_support(Feature::Surveys).await {
+            return Err(ChangeError::Unavailable(ChangeFailure::OlderSizingPeer));
+        }
+        self.node.guards().change(GuardEntry::Bounds { lane, to }).await
+    }
+
+    /// Commits a change to the mode or a circuit breaker.
+    ///
+    /// # Errors
+    /// Fails on a conflicting change, or if the metadata group cannot commit.
+    pub async fn change(self, entry: GuardEntry) -> Result<(), ChangeError> {
+        self.node.changes.change(Change::Guard(entry)).await.map(drop)
     }
 }

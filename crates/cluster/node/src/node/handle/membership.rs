@@ -1,12 +1,10 @@
-//! The node's API for changing limits and cluster membership.
+//! The node's API for changing cluster membership.
 
 use std::time::Duration;
 
 use futures::future::join_all;
-use tollgate_limiter::{Limit, LimitName};
 use tollgate_metadata::audit::{AuditEntry, Author};
 use tollgate_metadata::change::{ChangeError, ChangeFailure};
-use tollgate_metadata::condition::Unchanged;
 use tollgate_metadata::history::MAX_REPLICATION;
 use tollgate_metadata::join_tokens::JoinTokenUse;
 use tollgate_metadata::removal::{self, RemovalRisk};
@@ -22,135 +20,16 @@ use crate::node::author::acting_for;
 /// A node that does not report its revision within this time counts as down.
 const REVISION_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// Changes the nodes of the cluster and its replication.
+#[derive(Clone, Copy)]
+pub struct Membership<'a> {
+    node: &'a Node,
+}
+
 impl Node {
-    /// Creates or replaces a limit, and waits until every node enforces it. Returns `true` if it is new.
-    ///
-    /// # Errors
-    /// Fails if there are too many limits, or the metadata group cannot commit.
-    pub async fn put_limit(&self, limit: Limit) -> Result<bool, ChangeError> {
-        self.put_limit_if(limit, None).await
-    }
-
-    /// Like [`Node::put_limit`], under a condition that the metadata leader checks.
-    ///
-    /// # Errors
-    /// Also fails with [`ChangeError::Superseded`] if the condition does not hold.
-    pub async fn put_limit_if(&self, limit: Limit, condition: Option<Unchanged>) -> Result<bool, ChangeError> {
-        self.check_readable(std::slice::from_ref(&limit)).await?;
-        Ok(self.changes.change_if(Change::PutLimit(limit), condition).await? == Applied::Created)
-    }
-
-    /// Removes a limit, with its buckets.
-    ///
-    /// # Errors
-    /// Fails if the limit is unknown, or the metadata group cannot commit.
-    pub async fn delete_limit(&self, name: LimitName) -> Result<(), ChangeError> {
-        self.delete_limit_if(name, None).await
-    }
-
-    /// Like [`Node::delete_limit`], under a condition that the metadata leader checks.
-    ///
-    /// # Errors
-    /// Also fails with [`ChangeError::Superseded`] if the condition does not hold.
-    pub async fn delete_limit_if(&self, name: LimitName, condition: Option<Unchanged>) -> Result<(), ChangeError> {
-        self.changes.change_if(Change::DeleteLimit(name), condition).await.map(drop)
-    }
-
-    /// Registers the address of a node that will join. Returns `true` if the node is new.
-    ///
-    /// # Errors
-    /// Fails if there are too many nodes, or the metadata group cannot commit.
-    pub async fn add_node(&self, node: NodeId, peer: String) -> Result<bool, ChangeError> {
-        Ok(self.changes.change(Change::AddNode(node, peer)).await? == Applied::Created)
-    }
-
-    /// Starts removing a node. It leaves the membership once its shards have moved.
-    ///
-    /// # Errors
-    /// Fails if the node is unknown or the last one serving, or the metadata group cannot commit.
-    pub async fn remove_node(&self, node: NodeId) -> Result<(), ChangeError> {
-        self.changes.change(Change::RemoveNode(node)).await.map(drop)
-    }
-
-    /// Returns what the removal of a node would cost, given the nodes that respond now. The cluster's status lags behind a
-    /// node that has just failed or started.
-    pub async fn removal_risk(&self, node: NodeId) -> Option<RemovalRisk> {
-        let responds = |member: NodeId| async move {
-            let is_up =
-                member == self.me || self.peers.call::<Pong>(member, &Request::Ping, MAX_ROUND_TRIP * 2).await.is_ok();
-            is_up.then_some(member)
-        };
-        let members = self.cluster_status().nodes;
-        let up = join_all(members.iter().map(|member| responds(member.id))).await.into_iter().flatten().collect();
-        self.meta.state().read(|state| removal::risk(state, node, &up))
-    }
-
-    /// Makes a node serve again: ends its drain, or cancels its removal.
-    ///
-    /// # Errors
-    /// Fails if the node is unknown or has already left, or the metadata group cannot commit.
-    pub async fn resume_node(&self, node: NodeId) -> Result<(), ChangeError> {
-        let is_leaving = || {
-            self.meta.state().read(|state| state.nodes().get(&node).is_some_and(|member| member.duty == Duty::Leaving))
-        };
-        if !is_leaving() {
-            self.set_draining(node, false).await?;
-        }
-
-        // This node may have learned of the removal only with that change.
-        if is_leaving() {
-            if !self.await_support(Feature::Safeguards).await {
-                return Err(ChangeError::Unavailable(ChangeFailure::OlderRemovalPeer));
-            }
-            self.changes.change(Change::CancelRemoval(node)).await?;
-        }
-        Ok(())
-    }
-
-    /// Ends the possibility of a rollback, and lets shards share groups. Returns `false` if that was already done.
-    ///
-    /// # Errors
-    /// Fails unless every node is up and supports shared groups, or if the metadata group cannot commit.
-    pub async fn finalize_upgrade(&self) -> Result<bool, ChangeError> {
-        if self.is_finalized() {
-            return Ok(false);
-        }
-
-        // A node that has just stopped may be in the middle of a rollback, so earlier reports do not count.
-        let (me, nodes) =
-            (self.peers.me(), self.meta.state().read(|state| Vec::from_iter(state.nodes().keys().copied())));
-        let unless_upgraded = async |node| {
-            let has_responded = self.peers.call::<u32>(node, &Request::Revision, REVISION_TIMEOUT).await.is_ok();
-            (!has_responded || self.peer_lacks(node, Feature::SharedGroups)).then_some(node)
-        };
-        let others = nodes.into_iter().filter(|node| *node != me);
-        if let Some(node) = join_all(others.map(unless_upgraded)).await.into_iter().flatten().next() {
-            return Err(ChangeError::Unavailable(ChangeFailure::OlderSharingPeer(node)));
-        }
-        Ok(self.changes.change(Change::ShareGroups).await? == Applied::Created)
-    }
-
-    /// Returns whether shards share groups, as they do in a new cluster and after [`Node::finalize_upgrade`].
-    pub fn is_finalized(&self) -> bool {
-        self.meta.state().read(|state| state.sharing() != Sharing::Off)
-    }
-
-    /// Returns the number of replicas that each shard and job group has once there are as many nodes.
-    pub fn replication(&self) -> u32 {
-        self.meta.state().read(|state| state.replication())
-    }
-
-    /// Changes the replication factor. The replicas then follow, one group at a time. Returns `false` if it is unchanged.
-    ///
-    /// # Errors
-    /// Fails if a member is too old, or the metadata group cannot commit.
-    pub async fn set_replication(&self, replication: u32) -> Result<bool, ChangeError> {
-        assert!((1..=MAX_REPLICATION).contains(&replication), "invalid replication factor {replication}");
-        if self.has_lease() && replication == self.replication() && self.history().replication.is_none() {
-            // An entry would end the rollback for nothing.
-            return Ok(false);
-        }
-        Ok(self.change_extended(Change::SetReplication(replication)).await? == Applied::Created)
+    /// Returns the handle that changes the nodes of the cluster and its replication.
+    pub fn membership(&self) -> Membership<'_> {
+        Membership { node: self }
     }
 
     /// Commits a change of encoding extension 10.
@@ -161,25 +40,130 @@ impl Node {
         self.changes.change(change).await
     }
 
+    /// Reads this node's copy of the audit trail, oldest entry first.
+    pub fn read_audit<T>(&self, read: impl FnOnce(&mut dyn DoubleEndedIterator<Item = &AuditEntry>) -> T) -> T {
+        self.meta.state().read(|state| read(&mut state.audit().entries()))
+    }
+}
+
+impl Membership<'_> {
+    /// Registers the address of a node that will join. Returns `true` if the node is new.
+    ///
+    /// # Errors
+    /// Fails if there are too many nodes, or the metadata group cannot commit.
+    pub async fn add_node(self, node: NodeId, peer: String) -> Result<bool, ChangeError> {
+        Ok(self.node.changes.change(Change::AddNode(node, peer)).await? == Applied::Created)
+    }
+
+    /// Starts removing a node. It leaves the membership once its shards have moved.
+    ///
+    /// # Errors
+    /// Fails if the node is unknown or the last one serving, or the metadata group cannot commit.
+    pub async fn remove_node(self, node: NodeId) -> Result<(), ChangeError> {
+        self.node.changes.change(Change::RemoveNode(node)).await.map(drop)
+    }
+
+    /// Returns what the removal of a node would cost, given the nodes that respond now. The cluster's status lags behind a
+    /// node that has just failed or started.
+    pub async fn removal_risk(self, node: NodeId) -> Option<RemovalRisk> {
+        let responds = |member: NodeId| async move {
+            let is_up = member == self.node.me
+                || self.node.peers.call::<Pong>(member, &Request::Ping, MAX_ROUND_TRIP * 2).await.is_ok();
+            is_up.then_some(member)
+        };
+        let members = self.node.cluster_status().nodes;
+        let up = join_all(members.iter().map(|member| responds(member.id))).await.into_iter().flatten().collect();
+        self.node.meta.state().read(|state| removal::risk(state, node, &up))
+    }
+
+    /// Makes a node serve again: ends its drain, or cancels its removal.
+    ///
+    /// # Errors
+    /// Fails if the node is unknown or has already left, or the metadata group cannot commit.
+    pub async fn resume_node(self, node: NodeId) -> Result<(), ChangeError> {
+        let is_leaving = || {
+            self.node
+                .meta
+                .state()
+                .read(|state| state.nodes().get(&node).is_some_and(|member| member.duty == Duty::Leaving))
+        };
+        if !is_leaving() {
+            self.node.membership().set_draining(node, false).await?;
+        }
+
+        // This node may have learned of the removal only with that change.
+        if is_leaving() {
+            if !self.node.await_support(Feature::Safeguards).await {
+                return Err(ChangeError::Unavailable(ChangeFailure::OlderRemovalPeer));
+            }
+            self.node.changes.change(Change::CancelRemoval(node)).await?;
+        }
+        Ok(())
+    }
+
+    /// Ends the possibility of a rollback, and lets shards share groups. Returns `false` if that was already done.
+    ///
+    /// # Errors
+    /// Fails unless every node is up and supports shared groups, or if the metadata group cannot commit.
+    pub async fn finalize_upgrade(self) -> Result<bool, ChangeError> {
+        if self.node.membership().is_finalized() {
+            return Ok(false);
+        }
+
+        // A node that has just stopped may be in the middle of a rollback, so earlier reports do not count.
+        let (me, nodes) =
+            (self.node.peers.me(), self.node.meta.state().read(|state| Vec::from_iter(state.nodes().keys().copied())));
+        let unless_upgraded = async |node| {
+            let has_responded = self.node.peers.call::<u32>(node, &Request::Revision, REVISION_TIMEOUT).await.is_ok();
+            (!has_responded || self.node.peer_lacks(node, Feature::SharedGroups)).then_some(node)
+        };
+        let others = nodes.into_iter().filter(|node| *node != me);
+        if let Some(node) = join_all(others.map(unless_upgraded)).await.into_iter().flatten().next() {
+            return Err(ChangeError::Unavailable(ChangeFailure::OlderSharingPeer(node)));
+        }
+        Ok(self.node.changes.change(Change::ShareGroups).await? == Applied::Created)
+    }
+
+    /// Returns whether shards share groups, as they do in a new cluster and after [`Membership::finalize_upgrade`].
+    pub fn is_finalized(self) -> bool {
+        self.node.meta.state().read(|state| state.sharing() != Sharing::Off)
+    }
+
+    /// Returns the number of replicas that each shard and job group has once there are as many nodes.
+    pub fn replication(self) -> u32 {
+        self.node.meta.state().read(|state| state.replication())
+    }
+
+    /// Changes the replication factor. The replicas then follow, one group at a time. Returns `false` if it is unchanged.
+    ///
+    /// # Errors
+    /// Fails if a member is too old, or the metadata group cannot commit.
+    pub async fn set_replication(self, replication: u32) -> Result<bool, ChangeError> {
+        assert!((1..=MAX_REPLICATION).contains(&replication), "invalid replication factor {replication}");
+        if self.node.has_lease()
+            && replication == self.node.membership().replication()
+            && self.node.history().replication.is_none()
+        {
+            // An entry would end the rollback for nothing.
+            return Ok(false);
+        }
+        Ok(self.node.change_extended(Change::SetReplication(replication)).await? == Applied::Created)
+    }
+
     /// Starts or stops draining a node. A draining node transfers its leaderships.
     ///
     /// # Errors
     /// Fails if the node is unknown, or the metadata group cannot commit.
-    pub async fn set_draining(&self, node: NodeId, draining: bool) -> Result<(), ChangeError> {
-        self.changes.change(Change::SetDraining(node, draining)).await.map(drop)
-    }
-
-    /// Reads this node's copy of the audit trail, oldest entry first.
-    pub fn audited<T>(&self, read: impl FnOnce(&mut dyn DoubleEndedIterator<Item = &AuditEntry>) -> T) -> T {
-        self.meta.state().read(|state| read(&mut state.audit().entries()))
+    pub async fn set_draining(self, node: NodeId, draining: bool) -> Result<(), ChangeError> {
+        self.node.changes.change(Change::SetDraining(node, draining)).await.map(drop)
     }
 
     /// Records the creation of a join token in the audit trail.
     ///
     /// # Errors
     /// Fails if the metadata group cannot commit.
-    pub async fn note_join_token(&self, token: u128) -> Result<(), ChangeError> {
-        self.changes.change(Change::NoteJoinToken(token)).await.map(drop)
+    pub async fn record_join_token(self, token: u128) -> Result<(), ChangeError> {
+        self.node.changes.change(Change::NoteJoinToken(token)).await.map(drop)
     }
 
     /// Redeems a join token for the data directory `instance`. `expires_s` is in Unix seconds.
@@ -188,14 +172,14 @@ impl Node {
     ///
     /// # Errors
     /// Fails if the metadata group cannot commit.
-    pub async fn use_join_token(&self, token: u128, expires_s: u64, instance: u128) -> Result<bool, ChangeError> {
-        let now_s = u64::try_from(self.environment.clock.read().wall_ns / 1_000_000_000).unwrap_or(0);
+    pub async fn use_join_token(self, token: u128, expires_s: u64, instance: u128) -> Result<bool, ChangeError> {
+        let now_s = u64::try_from(self.node.environment.clock.read().wall_ns / 1_000_000_000).unwrap_or(0);
         if expires_s < now_s {
             return Ok(false);
         }
         let used = JoinTokenUse { token, expires_s, now_s, instance };
         let author = Author { name: format!("join token {token:032x}"), address: None, token: None };
-        match acting_for(author, self.changes.change(Change::UseJoinToken(used))).await {
+        match acting_for(author, self.node.changes.change(Change::UseJoinToken(used))).await {
             Ok(_) => Ok(true),
             Err(ChangeError::TokenSpent) => Ok(false),
             Err(error) => Err(error),

@@ -12,77 +12,90 @@ use tollgate_peers::messaging::wire::Feature;
 use super::Node;
 use super::first_file::{POLL, POLLS};
 
+/// Changes LLM providers and routes.
+#[derive(Clone, Copy)]
+pub struct Providers<'a> {
+    node: &'a Node,
+}
+
 impl Node {
+    /// Returns the handle that changes LLM providers and routes.
+    pub fn providers(&self) -> Providers<'_> {
+        Providers { node: self }
+    }
+
     /// Returns this node's copy of the providers and routes.
     pub fn catalog(&self) -> Arc<Catalog> {
         self.catalog.load_full()
     }
+}
 
+impl Providers<'_> {
     /// Creates a provider, or replaces it if it still equals `before`. Its limits are in effect on return.
     ///
     /// # Errors
     /// Fails on a conflicting change, too many providers or limits, or if the metadata group cannot commit.
-    pub async fn put_provider(
-        &self,
+    pub async fn put(
+        self,
         id: String,
         (before, after): (Option<Provider>, Provider),
         limits: Vec<Limit>,
     ) -> Result<(), ChangeError> {
         let update = Box::new(ProviderUpdate { before, after });
-        self.change_provider(ProviderChange::Put(id, update, limits)).await.map(drop)
+        self.node.providers().change_provider(ProviderChange::Put(id, update, limits)).await.map(drop)
     }
 
     /// Removes a provider, its limits and its entries in routes.
     ///
     /// # Errors
     /// Fails if the provider is unknown, or the metadata group cannot commit.
-    pub async fn delete_provider(&self, id: String) -> Result<(), ChangeError> {
-        self.change_provider(ProviderChange::Delete(id)).await.map(drop)
+    pub async fn delete(self, id: String) -> Result<(), ChangeError> {
+        self.node.providers().change_provider(ProviderChange::Delete(id)).await.map(drop)
     }
 
     /// Adds or replaces a route; true if it is new.
     ///
     /// # Errors
     /// Fails if there are too many routes, or the metadata group cannot commit.
-    pub async fn put_route(&self, name: String, route: Route) -> Result<bool, ChangeError> {
-        self.change_provider(ProviderChange::PutRoute(name, route)).await
+    pub async fn put_route(self, name: String, route: Route) -> Result<bool, ChangeError> {
+        self.node.providers().change_provider(ProviderChange::PutRoute(name, route)).await
     }
 
     /// Removes a route.
     ///
     /// # Errors
     /// Fails if the route is unknown, or the metadata group cannot commit.
-    pub async fn delete_route(&self, name: String) -> Result<(), ChangeError> {
-        self.change_provider(ProviderChange::DeleteRoute(name)).await.map(drop)
+    pub async fn delete_route(self, name: String) -> Result<(), ChangeError> {
+        self.node.providers().change_provider(ProviderChange::DeleteRoute(name)).await.map(drop)
     }
 
     /// Invalidates the cached responses in `scope`. On return, only a partitioned node can still serve them.
     ///
     /// # Errors
     /// Fails if the metadata group cannot commit.
-    pub async fn invalidate_answers(&self, scope: CacheScope) -> Result<(), ChangeError> {
-        self.change_provider(ProviderChange::Invalidate(scope)).await.map(drop)
+    pub async fn invalidate_responses(self, scope: CacheScope) -> Result<(), ChangeError> {
+        self.node.providers().change_provider(ProviderChange::Invalidate(scope)).await.map(drop)
     }
 
     /// Records the configuration entries that this node has applied.
     ///
     /// # Errors
     /// Fails if the metadata group cannot commit.
-    pub async fn note_configured(&self, configured: Configured) -> Result<(), ChangeError> {
-        self.change_provider(ProviderChange::Configured(self.me, configured)).await.map(drop)
+    pub async fn record_configured(self, configured: Configured) -> Result<(), ChangeError> {
+        self.node.providers().change_provider(ProviderChange::Configured(self.node.me, configured)).await.map(drop)
     }
 
-    async fn change_provider(&self, change: ProviderChange) -> Result<bool, ChangeError> {
+    async fn change_provider(self, change: ProviderChange) -> Result<bool, ChangeError> {
         if change.is_extended() {
-            self.check_llm_extensions().await?;
+            self.node.providers().check_llm_extensions().await?;
         }
-        Ok(self.changes.change(Change::Provider(change)).await? == Applied::Created)
+        Ok(self.node.changes.change(Change::Provider(change)).await? == Applied::Created)
     }
 
     /// Fails unless all members can decode extension 3. Nodes that have just started get a moment to check in.
-    async fn check_llm_extensions(&self) -> Result<(), ChangeError> {
+    async fn check_llm_extensions(self) -> Result<(), ChangeError> {
         for _ in 0..POLLS {
-            if self.all_support(Feature::LlmExtensions) || self.catalog().is_extended() {
+            if self.node.all_support(Feature::LlmExtensions) || self.node.catalog().is_extended() {
                 return Ok(());
             }
             tokio::time::sleep(POLL).await;

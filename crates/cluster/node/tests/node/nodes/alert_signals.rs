@@ -27,17 +27,17 @@ async fn watching(nodes: u64, limits: Vec<Limit>, signal: Signal, fire: f64) -> 
     let policy = Policy { receivers: vec!["slack".to_owned(), "email".to_owned()], routes: Vec::new() };
     let options = AlertOptions { rules: vec![rule], policy, digest: None };
     let cluster = Cluster::start_with(nodes, limits, options.clone()).await;
-    assert_eq!(cluster.nodes[&1].alert_options(), options);
+    assert_eq!(cluster.nodes[&1].alerts().options(), options);
     cluster
 }
 
 /// Has every node report `sample` for some seconds, and returns the number of firing alerts.
 async fn observe(cluster: &Cluster, seconds: u32, sample: impl Fn(u64) -> Sample) -> usize {
     for _ in 0..seconds {
-        cluster.nodes.iter().for_each(|(id, node)| node.observe(sample(*id)));
+        cluster.nodes.iter().for_each(|(id, node)| node.alerts().observe(sample(*id)));
         cluster.run(1_000).await;
     }
-    cluster.nodes.values().next().expect("a node runs").read_alerts(|ledger| ledger.standing().count())
+    cluster.nodes.values().next().expect("a node runs").alerts().read(|ledger| ledger.standing().count())
 }
 
 fn idle(_: u64) -> Sample {
@@ -60,7 +60,7 @@ async fn a_budget_alert_counts_neither_open_reservations_nor_incomplete_surveys(
     let (node, call) =
         (&cluster.nodes[&cluster.roles()[1]], Request { costs: Costs::new(None, &tokens), ..request(&ann, 0) });
     let (limits, holds) = (node.limits(), node.budget_holds());
-    let vocabulary = node.alert_vocabulary();
+    let vocabulary = node.alerts().vocabulary();
     assert_eq!(Vec::from_iter(vocabulary.rules), ["rule"]);
     assert_eq!(Vec::from_iter(vocabulary.budget_labels.expect("the limits are known")), ["endpoint", "user"]);
     let buckets = call.matching(&limits);
@@ -78,7 +78,7 @@ async fn a_budget_alert_counts_neither_open_reservations_nor_incomplete_surveys(
     let _held = holds.add(&call, &buckets, |_| 9);
     assert_eq!((observe(&cluster, 12, idle).await, arrived(&cluster).len()), (1, 1));
 
-    assert_eq!(node.delete_limit(slow("a").name).await, Ok(()));
+    assert_eq!(node.limit_admin().delete(slow("a").name).await, Ok(()));
     assert_eq!(observe(&cluster, 5, idle).await, 0);
     cluster.wires.take("BudgetHolds");
     observe(&cluster, 3, idle).await;
@@ -116,7 +116,7 @@ async fn hundreds_of_paused_queues_fire_in_one_evaluation() {
     };
     for queues in [3, 12_000, 12_000] {
         cluster.recorder.rare.lock().clear();
-        cluster.nodes[&1].observe_paused_queues((0..queues).map(|number| format!("q{number:05}")));
+        cluster.nodes[&1].alerts().observe_paused_queues((0..queues).map(|number| format!("q{number:05}")));
         let firing = observe(&cluster, 2, idle).await;
         let overlooked: Vec<_> = cluster.recorder.rare.lock().iter().filter_map(overlooked).collect();
         assert_eq!(overlooked, Vec::from_iter((queues > 3).then_some(queues - firing)));
@@ -161,9 +161,9 @@ async fn an_abandoned_message_is_reported_to_the_other_receivers() {
     assert!(first.id == second.id && !second.may_be_repeat && (0..2_100).contains(&(first.message.at_ms - began_ms)));
     assert!(notice.message.receiver == "email" && matches!(notice.message.content, Content::Undelivered { .. }));
 
-    assert_eq!(cluster.nodes[&1].probe_receivers().await, [("slack".to_owned(), Ok(()))]);
+    assert_eq!(cluster.nodes[&1].alerts().probe_receivers().await, [("slack".to_owned(), Ok(()))]);
     cluster.clock(1).step_wall(-3_600 * SECOND);
-    assert_eq!(cluster.nodes[&1].test_receiver("slack").await, Ok(Attempt::Delivered("ok".into())));
+    assert_eq!(cluster.nodes[&1].alerts().test_receiver("slack").await, Ok(Attempt::Delivered("ok".into())));
     assert!(arrived(&cluster)[3].message.at_ms >= first.message.at_ms, "alert time does not go back");
 }
 
@@ -172,7 +172,7 @@ async fn a_leader_without_receivers_searches_every_few_seconds_and_outwaits_a_si
     let (logs, cluster) = (super::logs::Logs::capture(), watching(3, Vec::new(), Signal::Mode, 0.5).await);
     observe(&cluster, 3, idle).await;
     assert_eq!(cluster.wires.take("AlertOptions"), 0);
-    cluster.nodes[&cluster.roles()[0]].configure_alerts(AlertOptions::default());
+    cluster.nodes[&cluster.roles()[0]].alerts().configure(AlertOptions::default());
     observe(&cluster, 16, idle).await;
     assert_eq!([cluster.wires.take("AlertOptions"), logs.take("settings of another node")], [6, 1]);
 
@@ -200,12 +200,12 @@ async fn a_full_node_raises_an_alert_while_another_is_down() {
 async fn an_open_breaker_raises_an_alert_for_its_endpoint() {
     let cluster = watching(1, Vec::new(), Signal::CircuitTrips, 0.5).await;
     let (node, to) = (&cluster.nodes[&1], BreakerRecord { state: BreakerState::Open, openings: 1, until_ms: i64::MAX });
-    let mut options = node.alert_options();
+    let mut options = node.alerts().options();
     options.rules[0].name = "circuit_open".to_owned();
-    node.configure_alerts(options);
+    node.alerts().configure(options);
     let opened = GuardEntry::Breaker { lane: "app:search".into(), to, calls: Calls::default(), at_ms: node.wall_ms() };
-    assert_eq!((node.change_guard(opened).await, observe(&cluster, 4, idle).await), (Ok(()), 1));
-    assert!(node.read_alerts(|ledger| ledger.standing().all(|(subject, _)| subject.labels["endpoint"] == "search")));
+    assert_eq!((node.guards().change(opened).await, observe(&cluster, 4, idle).await), (Ok(()), 1));
+    assert!(node.alerts().read(|ledger| ledger.standing().all(|(subject, _)| subject.labels["endpoint"] == "search")));
 }
 
 #[tokio::test(start_paused = true)]
@@ -214,7 +214,7 @@ async fn a_node_with_a_full_disk_keeps_its_lease_and_its_alerts_under_a_new_lead
     let [leader, successor, full] = cluster.roles();
     cluster.storage(full).set_health(Some(StorageHealth::Full { reason: "test".into() }));
     cluster.set_stuck(full, true);
-    assert_eq!(cluster.nodes[&leader].set_draining(leader, false).await, Ok(()));
+    assert_eq!(cluster.nodes[&leader].membership().set_draining(leader, false).await, Ok(()));
     cluster.while_time_passes(cluster.nodes[&leader].drain()).await;
     assert_eq!(observe(&cluster, 6, |id| if id == full { reduced(id) } else { idle(id) }).await, 1);
     assert_eq!((cluster.nodes[&leader].leader(), cluster.nodes[&full].has_lease()), (Some(successor), true));
@@ -223,10 +223,10 @@ async fn a_node_with_a_full_disk_keeps_its_lease_and_its_alerts_under_a_new_lead
 #[tokio::test(start_paused = true)]
 async fn an_isolated_leader_refreshes_no_alert() {
     let cluster = watching(3, Vec::new(), Signal::Mode, 0.5).await;
-    let mut options = cluster.nodes[&1].alert_options();
+    let mut options = cluster.nodes[&1].alerts().options();
     options.policy.receivers = vec!["alertmanager".to_owned()];
     options.rules[0].receivers.clone_from(&options.policy.receivers);
-    cluster.nodes.values().for_each(|node| node.configure_alerts(options.clone()));
+    cluster.nodes.values().for_each(|node| node.alerts().configure(options.clone()));
     assert_eq!(observe(&cluster, 4, reduced).await, 1);
 
     cluster.wires.lose(&["Raft"]);

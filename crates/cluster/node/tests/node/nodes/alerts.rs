@@ -48,7 +48,7 @@ fn notifications(cluster: &Cluster) -> Vec<String> {
 async fn measure_until_notified(cluster: &Cluster, modes: &BTreeMap<NodeId, u8>, messages: usize) {
     for _ in 0..60 {
         for (id, node) in &cluster.nodes {
-            node.observe(Sample { mode: modes.get(id).copied().unwrap_or(0), ..Sample::default() });
+            node.alerts().observe(Sample { mode: modes.get(id).copied().unwrap_or(0), ..Sample::default() });
         }
         sleep(Duration::from_millis(300)).await;
         if notifications(cluster).len() >= messages {
@@ -87,7 +87,7 @@ async fn an_alert_fires_once_and_the_next_leader_resolves_it() {
     let ids: Vec<String> = arrived(&cluster).into_iter().map(|delivery| delivery.id).collect();
     let (own, number) = ids[0].rsplit_once('-').expect("the cluster's name and a number");
     assert!(own.len() == 32 && number == "2", "{ids:?}");
-    assert_eq!(cluster.nodes[&other].read_alerts(|ledger| ledger.over().count()), 1);
+    assert_eq!(cluster.nodes[&other].alerts().read(|ledger| ledger.over().count()), 1);
 }
 
 #[tokio::test(start_paused = true)]
@@ -103,7 +103,7 @@ async fn a_leader_that_stops_or_is_removed_leaves_no_delivery_in_flight() {
 
         let first = leader(&cluster);
         if is_removed {
-            cluster.nodes[&first].remove_node(first).await.expect("it may leave");
+            cluster.nodes[&first].membership().remove_node(first).await.expect("it may leave");
         } else {
             cluster.stop(first).await;
             cluster.start_nodes(&[first]).await;
@@ -111,7 +111,7 @@ async fn a_leader_that_stops_or_is_removed_leaves_no_delivery_in_flight() {
 
         // The clocks stand still, so the next leader would wait forever for an attempt without a receipt.
         let staying = &cluster.nodes[&(first % nodes + 1)];
-        cluster.until("the receipt is known", |_| staying.read_alerts(|ledger| ledger.outbox().count()) == 0).await;
+        cluster.until("the receipt is known", |_| staying.alerts().read(|ledger| ledger.outbox().count()) == 0).await;
         assert_eq!(notifications(&cluster), ["Firing of 1"], "{nodes} nodes");
     }
 }
@@ -120,13 +120,16 @@ async fn a_leader_that_stops_or_is_removed_leaves_no_delivery_in_flight() {
 async fn a_silenced_alert_is_delivered_when_the_silence_ends() {
     let cluster = Cluster::start_with(3, Vec::new(), options()).await;
     let node = cluster.nodes.values().find(|node| node.cluster_status().leader.is_some()).expect("one knows");
-    let number = node.put_silence(silence("rule", i64::MAX)).await.expect("there is capacity");
+    let number = node.alerts().put_silence(silence("rule", i64::MAX)).await.expect("there is capacity");
     let all_on: BTreeMap<NodeId, u8> = cluster.nodes.keys().map(|id| (*id, 2)).collect();
     let stands = |cluster: &Cluster| {
-        cluster.nodes.values().any(|node| node.read_alerts(|ledger| ledger.standing().count()) == 1)
+        cluster.nodes.values().any(|node| node.alerts().read(|ledger| ledger.standing().count()) == 1)
     };
     for _ in 0..40 {
-        cluster.nodes.iter().for_each(|(id, node)| node.observe(Sample { mode: all_on[id], ..Sample::default() }));
+        cluster
+            .nodes
+            .iter()
+            .for_each(|(id, node)| node.alerts().observe(Sample { mode: all_on[id], ..Sample::default() }));
         sleep(Duration::from_millis(200)).await;
         if stands(&cluster) {
             break;
@@ -134,8 +137,8 @@ async fn a_silenced_alert_is_delivered_when_the_silence_ends() {
     }
     assert!(stands(&cluster) && notifications(&cluster).is_empty(), "{:?}", notifications(&cluster));
     cluster.pass(SECOND);
-    node.end_silence(number).await.expect("it lasts");
-    assert_eq!(node.end_silence(number).await, Err(ChangeError::UnknownSilence));
+    node.alerts().end_silence(number).await.expect("it lasts");
+    assert_eq!(node.alerts().end_silence(number).await, Err(ChangeError::UnknownSilence));
     measure_until_notified(&cluster, &all_on, 1).await;
     assert_eq!(notifications(&cluster), ["Firing of 2"]);
 }
@@ -144,7 +147,7 @@ async fn a_silenced_alert_is_delivered_when_the_silence_ends() {
 async fn removing_a_rule_resolves_its_alerts() {
     let cluster = Cluster::start_with(1, Vec::new(), options()).await;
     measure_until_notified(&cluster, &BTreeMap::from([(1, 1)]), 1).await;
-    cluster.nodes[&1].configure_alerts(AlertOptions { rules: Vec::new(), ..options() });
+    cluster.nodes[&1].alerts().configure(AlertOptions { rules: Vec::new(), ..options() });
     measure_until_notified(&cluster, &BTreeMap::from([(1, 1)]), 2).await;
     let last = arrived(&cluster).pop().expect("two were delivered").message.content;
     assert!(matches!(last, Content::Alerts(alerts) if alerts.status == Status::Resolved));
@@ -159,7 +162,9 @@ async fn a_digest_is_sent_once_a_day_from_the_second_day_on() {
     };
     let mut cluster = Cluster::start_with(1, Vec::new(), AlertOptions { digest: Some(schedule), ..options() }).await;
     cluster
-        .until("the first day is noted", |cluster| cluster.nodes[&1].read_alerts(|ledger| ledger.digested().is_some()))
+        .until("the first day is noted", |cluster| {
+            cluster.nodes[&1].alerts().read(|ledger| ledger.digested().is_some())
+        })
         .await;
     assert_eq!(notifications(&cluster), [""; 0]);
     for days in 1..=2 {
@@ -178,10 +183,10 @@ async fn refreshes_leave_the_ledger_unchanged_also_through_a_relay() {
     let (to, at) = ("alertmanager".to_owned(), "12:00".parse().expect("a time of day"));
     let policy = Policy { receivers: vec![to.clone()], routes: Vec::new() };
     let digest = Some(DigestSchedule { to, at, time_zone: jiff::tz::TimeZone::UTC });
-    cluster.nodes[&(leader % 3 + 1)].configure_alerts(AlertOptions { policy, digest, ..options() });
+    cluster.nodes[&(leader % 3 + 1)].alerts().configure(AlertOptions { policy, digest, ..options() });
     measure_until_notified(&cluster, &modes, 1).await;
 
-    let ledger = || cluster.nodes[&leader].read_alerts(Clone::clone);
+    let ledger = || cluster.nodes[&leader].alerts().read(Clone::clone);
     cluster.until("the receipt is committed", |_| ledger().outbox().count() == 0).await;
     let before = ledger();
     for messages in 2..=3 {

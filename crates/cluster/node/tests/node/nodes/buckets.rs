@@ -13,10 +13,10 @@ async fn external_usage_is_charged_up_to_the_capacity() {
     let fixture = Fixture::start(vec![Limit { by: Vec::new(), spans_prefixes: true, ..slow("a") }]).await;
     let (node, limits) = (&fixture.node, fixture.node.limits());
     let bucket = || request(&[], 1).matching(&limits).remove(0);
-    assert_eq!((node.charge(bucket(), 2).await, node.usage(bucket()).await), (Ok(()), Ok(2)));
-    assert_eq!((node.charge_up_to(bucket(), 5).await, node.usage(bucket()).await), (Ok(()), Ok(5)));
-    assert_eq!((node.lower_bucket("a", 3).await, node.usage(bucket()).await), (Ok(()), Ok(7)));
-    assert_eq!((node.charge(bucket(), 99).await, node.usage(bucket()).await), (Ok(()), Ok(10)));
+    assert_eq!((node.buckets().charge(bucket(), 2).await, node.buckets().usage(bucket()).await), (Ok(()), Ok(2)));
+    assert_eq!((node.buckets().charge_up_to(bucket(), 5).await, node.buckets().usage(bucket()).await), (Ok(()), Ok(5)));
+    assert_eq!((node.buckets().lower("a", 3).await, node.buckets().usage(bucket()).await), (Ok(()), Ok(7)));
+    assert_eq!((node.buckets().charge(bucket(), 99).await, node.buckets().usage(bucket()).await), (Ok(()), Ok(10)));
 }
 
 #[tokio::test(start_paused = true)]
@@ -69,10 +69,10 @@ async fn resets_and_credits_invalidate_cached_denials_before_they_return() {
 
     cluster.wires.lose(&["Refunded", "Status"]);
     assert_eq!([allows(cacher).await, allows(cacher).await], [true, false]);
-    assert_eq!(operator.credit(&bucket).await.map(|status| status.remaining), Ok(10));
+    assert_eq!(operator.buckets().credit(&bucket).await.map(|status| status.remaining), Ok(10));
     assert_eq!([allows(cacher).await, allows(cacher).await], [true, false]);
     assert_eq!(cluster.wires.take("Invalidate"), 2);
-    assert_eq!(operator.reset_inline(&both).await, Ok(2));
+    assert_eq!(operator.buckets().reset_inline(&both).await, Ok(2));
     assert!(allows(cacher).await);
 }
 
@@ -127,7 +127,7 @@ async fn no_admission_or_change_is_acknowledged_before_a_majority_has_synced() {
     };
     let (verdict, change, ()) = tokio::join!(
         cluster.timed(cluster.acquire(leader, &user, 10)),
-        cluster.timed(cluster.nodes[&leader].note_join_token(1)),
+        cluster.timed(cluster.nodes[&leader].membership().record_join_token(1)),
         recover
     );
     assert!(took(verdict, 150..1_000).allowed);

@@ -91,7 +91,7 @@ async fn denied_requests_charge_no_limit_during_handovers() {
     let hand_over = async {
         for node in [1, 2, 3] {
             for draining in [true, false] {
-                cluster.nodes[&1].set_draining(node, draining).await.expect("the change commits");
+                cluster.nodes[&1].membership().set_draining(node, draining).await.expect("the change commits");
                 for _millisecond in 0..400 {
                     tokio::time::sleep(Duration::from_millis(1)).await;
                     cluster.pass(SECOND / 1_000);
@@ -189,7 +189,7 @@ async fn a_bucket_is_full_when_its_reset_returns_even_just_after_a_failover() {
     for user in ["a", "b", "c", "d"] {
         assert!(cluster.acquire(1, user, 50).await.allowed);
         let labels = BTreeMap::from([("user".to_owned(), user.to_owned())]);
-        let reset = cluster.nodes[&1].reset_bucket("day", "app", &labels);
+        let reset = cluster.nodes[&1].buckets().reset("day", "app", &labels);
         assert_eq!(cluster.while_time_passes(reset).await, Ok(true));
         assert_eq!(cluster.acquire(1, user, 0).await.limits[0].status.remaining, 100, "{user}");
     }

@@ -32,29 +32,32 @@ async fn a_token_is_valid_on_every_node_until_it_is_revoked() {
     let token = Token::new("app".to_owned(), Scopes::default(), 0, &credential, writer.token_key());
     let last_use = || reader.tokens().judge(&text, reader.token_key(), 0).ok().map(|token| token.last_used_ms);
 
-    assert_eq!((writer.add_token(id.clone(), token).await, last_use()), (Ok(()), Some(None)));
+    assert_eq!((writer.token_admin().add(id.clone(), token).await, last_use()), (Ok(()), Some(None)));
     assert!(reader.definitions().is_ok_and(|all| all.tokens.has(&id) && all.limits.len() == 1));
-    assert_eq!(writer.note_token_use(id.clone(), 77).await, Ok(()));
+    assert_eq!(writer.token_admin().record_use(id.clone(), 77).await, Ok(()));
     cluster.run(300).await;
     assert_eq!(last_use(), Some(Some(77)));
-    assert_eq!((writer.revoke_token(id.clone()).await, last_use()), (Ok(()), None));
-    assert_eq!(writer.revoke_token(id).await, Err(ChangeError::UnknownToken));
+    assert_eq!((writer.token_admin().revoke(id.clone()).await, last_use()), (Ok(()), None));
+    assert_eq!(writer.token_admin().revoke(id).await, Err(ChangeError::UnknownToken));
 }
 
 #[tokio::test(start_paused = true)]
 async fn providers_and_routes_are_in_effect_everywhere_when_their_change_returns() {
     let (cluster, writer, reader) = writer_and_reader().await;
     let counts = || (reader.catalog().providers().len(), reader.catalog().routes().len());
-    assert_eq!(writer.put_provider("p".into(), (None, Provider::default()), Vec::new()).await, Ok(()));
-    assert_eq!((writer.put_route("r".into(), Route::default()).await, counts()), (Ok(true), (1, 1)));
-    assert_eq!(writer.put_route("r".into(), Route { translate: true, ..Route::default() }).await, Ok(false));
-    assert_eq!((writer.delete_route("r".into()).await, counts()), (Ok(()), (1, 0)));
-    assert_eq!((writer.delete_provider("p".into()).await, counts()), (Ok(()), (0, 0)));
+    assert_eq!(writer.providers().put("p".into(), (None, Provider::default()), Vec::new()).await, Ok(()));
+    assert_eq!((writer.providers().put_route("r".into(), Route::default()).await, counts()), (Ok(true), (1, 1)));
+    assert_eq!(
+        writer.providers().put_route("r".into(), Route { translate: true, ..Route::default() }).await,
+        Ok(false)
+    );
+    assert_eq!((writer.providers().delete_route("r".into()).await, counts()), (Ok(()), (1, 0)));
+    assert_eq!((writer.providers().delete("p".into()).await, counts()), (Ok(()), (0, 0)));
 
     let (before, configured) = (reader.catalog(), Configured::from([("p".to_owned(), 7)]));
-    assert_eq!(writer.invalidate_answers(CacheScope::All).await, Ok(()));
+    assert_eq!(writer.providers().invalidate_responses(CacheScope::All).await, Ok(()));
     assert_ne!(reader.catalog().epochs(), before.epochs());
-    assert_eq!(writer.note_configured(configured.clone()).await, Ok(()));
+    assert_eq!(writer.providers().record_configured(configured.clone()).await, Ok(()));
     cluster.run(300).await;
     assert_eq!(reader.catalog().configured_by(writer.number()), Some(&configured));
 }
@@ -63,7 +66,7 @@ async fn providers_and_routes_are_in_effect_everywhere_when_their_change_returns
 async fn a_follower_reads_its_own_guard_changes() {
     let (_cluster, node, _) = writer_and_reader().await;
     let has_changed = node.watch_metadata();
-    assert!(!has_changed() && !node.are_sizes_frozen());
+    assert!(!has_changed() && !node.guards().are_sizes_frozen());
     let (breaker, bounds) =
         (BreakerRecord { state: BreakerState::Open, openings: 1, until_ms: 9 }, SizeBounds { min: 2, max: 5 });
     for entry in [
@@ -71,14 +74,14 @@ async fn a_follower_reads_its_own_guard_changes() {
         GuardEntry::Sizes { are_frozen: true, by: "eve".into(), at_ms: 1 },
         GuardEntry::Breaker { lane: "lane".into(), to: breaker, calls: Calls::default(), at_ms: 1 },
     ] {
-        assert_eq!(node.change_guard(entry).await, Ok(()));
+        assert_eq!(node.guards().change(entry).await, Ok(()));
     }
-    assert_eq!(node.set_size_bounds("lane".into(), Some(bounds)).await, Ok(()));
+    assert_eq!(node.guards().set_size_bounds("lane".into(), Some(bounds)).await, Ok(()));
     assert_eq!(
-        (node.mode(), node.breaker("lane"), node.size_bounds("lane")),
+        (node.guards().mode(), node.guards().breaker("lane"), node.guards().size_bounds("lane")),
         (Mode::Reduced, Some(breaker), Some(bounds))
     );
-    assert!(has_changed() && node.are_sizes_frozen() && node.guard().changes().len() == 3);
+    assert!(has_changed() && node.guards().are_sizes_frozen() && node.guards().state().changes().len() == 3);
 }
 
 #[tokio::test(start_paused = true)]
@@ -92,7 +95,7 @@ async fn a_join_token_admits_one_directory_until_it_expires() {
         (3, now_s + 9, 1, true),
         (3, now_s + 9, 2, false),
     ] {
-        assert_eq!(node.use_join_token(token, expires_s, instance).await, Ok(expected), "token {token}");
+        assert_eq!(node.membership().use_join_token(token, expires_s, instance).await, Ok(expected), "token {token}");
     }
 }
 
@@ -100,15 +103,15 @@ async fn a_join_token_admits_one_directory_until_it_expires() {
 async fn the_changes_of_an_operator_are_audited() {
     let (_cluster, node, _) = writer_and_reader().await;
     let changes = async {
-        assert_eq!(node.note_join_token(7).await, Ok(()));
-        assert_eq!(node.reset_bucket("a", "app", &[].into()).await, Ok(true));
-        assert_eq!(node.reset_bucket("unknown", "app", &[].into()).await, Ok(false));
-        assert_eq!(node.add_node(4, "memory:4".into()).await, Ok(true));
+        assert_eq!(node.membership().record_join_token(7).await, Ok(()));
+        assert_eq!(node.buckets().reset("a", "app", &[].into()).await, Ok(true));
+        assert_eq!(node.buckets().reset("unknown", "app", &[].into()).await, Ok(false));
+        assert_eq!(node.membership().add_node(4, "memory:4".into()).await, Ok(true));
     };
     acting_for(Author { name: "eve".into(), address: None, token: None }, changes).await;
-    assert_eq!(node.add_node(4, "memory:4".into()).await, Ok(false));
-    let events: Vec<_> =
-        node.audited(|all| all.filter(|entry| entry.author.name == "eve").map(|entry| entry.event.clone()).collect());
+    assert_eq!(node.membership().add_node(4, "memory:4".into()).await, Ok(false));
+    let events: Vec<_> = node
+        .read_audit(|all| all.filter(|entry| entry.author.name == "eve").map(|entry| entry.event.clone()).collect());
     assert!(
         matches!(events[..], [AuditEvent::JoinTokenMade(7), AuditEvent::Reset(_), AuditEvent::NodeExpected(4, _)]),
         "{events:?}"

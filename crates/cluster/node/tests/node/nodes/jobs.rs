@@ -24,7 +24,7 @@ fn worker_of(number: u64) -> WorkerId {
 }
 
 async fn change(cluster: &Cluster, node: u64, group: u8, change: Change) -> Applied {
-    cluster.nodes[&node].change_jobs(group, change).await.expect("the group is led")
+    cluster.nodes[&node].jobs().change(group, change).await.expect("the group is led")
 }
 
 /// Submits a batch at a node.
@@ -39,7 +39,7 @@ async fn upload(
     options: BatchOptions,
     completion: Option<Completion>,
 ) -> BatchId {
-    let id = cluster.nodes[&node].new_batch_id(&queue()).expect("there are groups");
+    let id = cluster.nodes[&node].jobs().new_batch_id(&queue()).expect("there are groups");
     let batch = NewBatch {
         id,
         queue: queue(),
@@ -72,7 +72,7 @@ fn request(worker: u64, most: u32) -> LeaseRequest {
 }
 
 async fn lease(cluster: &Cluster, node: u64, worker: u64, most: u32) -> Vec<LeasedMessage> {
-    match cluster.nodes[&node].lease_jobs(&request(worker, most), WAIT).await {
+    match cluster.nodes[&node].jobs().lease(&request(worker, most), WAIT).await {
         Ok(Applied::Leased(messages)) => messages,
         other => panic!("{other:?}"),
     }
@@ -90,7 +90,7 @@ async fn succeed(cluster: &Cluster, node: u64, leased: &[LeasedMessage]) {
 }
 
 async fn progress(cluster: &Cluster, node: u64, batch: BatchId) -> Progress {
-    match cluster.nodes[&node].query_jobs(batch.group(), Query::Batch(batch)).await {
+    match cluster.nodes[&node].jobs().query(batch.group(), Query::Batch(batch)).await {
         Ok(Found::Batches(found)) => found.into_iter().next().expect("it was submitted").1,
         other => panic!("{other:?}"),
     }
@@ -99,7 +99,7 @@ async fn progress(cluster: &Cluster, node: u64, batch: BatchId) -> Progress {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_batch_continues_on_any_node_after_its_leader_dies() {
     let mut cluster = Cluster::start_with_jobs(3, 2).await;
-    let group = cluster.nodes[&1].job_group_of(&queue()).expect("there are groups");
+    let group = cluster.nodes[&1].jobs().group_of(&queue()).expect("there are groups");
     let put = Change::PutQueue { queue: queue(), settings: Box::default(), exists: None };
     assert_eq!(change(&cluster, 1, group, put).await, Applied::Created);
     let batch = submit(&cluster, 2, 20).await;
@@ -130,7 +130,7 @@ async fn a_query_that_went_to_a_dead_leader_goes_to_the_next_as_soon_as_that_is_
     let put = Change::PutQueue { queue: queue(), settings: Box::default(), exists: None };
     assert_eq!(change(&cluster, 1, 0, put).await, Applied::Created);
     let batch = submit(&cluster, 1, 2).await;
-    let leader = (1..=3).find(|node| cluster.nodes[node].leads_jobs(0)).expect("it has made changes");
+    let leader = (1..=3).find(|node| cluster.nodes[node].jobs().leads(0)).expect("it has made changes");
     cluster.kill(leader).await;
 
     let sent = tokio::time::Instant::now();
@@ -143,12 +143,12 @@ async fn adding_workers_is_not_retried_when_the_leader_stops_responding() {
     let cluster = Cluster::start_with_jobs(3, 1).await;
     let put = Change::PutQueue { queue: queue(), settings: Box::default(), exists: None };
     assert_eq!(change(&cluster, 1, 0, put).await, Applied::Created);
-    let leader = (1..=3).find(|node| cluster.nodes[node].leads_jobs(0)).expect("it has made changes");
+    let leader = (1..=3).find(|node| cluster.nodes[node].jobs().leads(0)).expect("it has made changes");
     cluster.cut_off(leader);
 
     // The caller cannot distinguish a lost request from a lost response.
     let other = leader % 3 + 1;
-    let added = cluster.nodes[&other].change_jobs(0, Change::AddWorkers(queue(), 8)).await;
+    let added = cluster.nodes[&other].jobs().change(0, Change::AddWorkers(queue(), 8)).await;
     assert!(added.is_err(), "{added:?}");
     assert_eq!(change(&cluster, other, 0, Change::AddWorkers(queue(), 8)).await, Applied::Done);
 }
@@ -171,7 +171,7 @@ async fn a_query_waits_until_its_group_is_led_again() {
 /// Requests messages until the group is led again.
 async fn lease_again(cluster: &Cluster, node: u64, worker: u64) -> Vec<LeasedMessage> {
     loop {
-        if let Ok(Applied::Leased(leased)) = cluster.nodes[&node].lease_jobs(&request(worker, 3), WAIT).await {
+        if let Ok(Applied::Leased(leased)) = cluster.nodes[&node].jobs().lease(&request(worker, 3), WAIT).await {
             return leased;
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -193,9 +193,9 @@ async fn a_waiting_worker_gets_messages_as_soon_as_they_are_ready() {
     change(&cluster, 1, 0, put).await;
     let waiting = async {
         let node = &cluster.nodes[&1];
-        let waited = node.lease_jobs(&request(1, 0), Duration::from_secs(9)).await;
+        let waited = node.jobs().lease(&request(1, 0), Duration::from_secs(9)).await;
         assert_eq!(waited, Ok(Applied::Leased(Vec::new())));
-        node.lease_jobs(&request(1, 5), Duration::ZERO).await
+        node.jobs().lease(&request(1, 5), Duration::ZERO).await
     };
     let submitting = async {
         tokio::time::sleep(Duration::from_millis(100)).await;
@@ -209,12 +209,12 @@ async fn a_waiting_worker_gets_messages_as_soon_as_they_are_ready() {
 async fn cluster_and_follower() -> (Cluster, u64) {
     let cluster = Cluster::start_with_jobs(3, 1).await;
     change(&cluster, 1, 0, Change::PutQueue { queue: queue(), settings: Box::default(), exists: None }).await;
-    let follower = (1..=3).find(|node| !cluster.nodes[node].leads_jobs(0)).expect("only one node leads");
+    let follower = (1..=3).find(|node| !cluster.nodes[node].jobs().leads(0)).expect("only one node leads");
     (cluster, follower)
 }
 
 async fn first_message(cluster: &Cluster, node: u64, batch: BatchId) -> FoundMessage {
-    match cluster.nodes[&node].query_jobs(0, Query::TheseMessages(vec![batch.message(0)])).await {
+    match cluster.nodes[&node].jobs().query(0, Query::TheseMessages(vec![batch.message(0)])).await {
         Ok(Found::Messages(mut found)) => found.remove(0),
         other => panic!("{other:?}"),
     }
@@ -242,7 +242,7 @@ async fn fields_of_extension_4_reach_every_node_and_survive_a_restart() {
         assert!(matches!(found.message.phase, MessagePhase::Ended(end) if end.call.details == details));
         let totals = progress(&cluster, node, batch).await.details;
         assert_eq!((totals.truncated, totals.reasoning_tokens, totals.waiting_reason.as_str()), (1, 5, "no credit"));
-        let queues = cluster.nodes[&node].query_jobs(0, Query::Queue(queue())).await;
+        let queues = cluster.nodes[&node].jobs().query(0, Query::Queue(queue())).await;
         assert!(matches!(queues, Ok(Found::Queues(queues)) if queues[0].1.trouble.is_some()));
     }
     cluster.until("all replicas are the same", same_states).await;
@@ -276,7 +276,7 @@ async fn large_defaults_do_not_shorten_the_list_of_queues() {
         change(&cluster, follower, 0, Change::PutQueue { queue, settings: settings.clone(), exists: None }).await;
     }
 
-    let Ok(Found::Queues(queues)) = cluster.nodes[&follower].query_jobs(0, Query::Queues(None)).await else {
+    let Ok(Found::Queues(queues)) = cluster.nodes[&follower].jobs().query(0, Query::Queues(None)).await else {
         panic!("the query failed")
     };
     assert_eq!(queues.iter().filter(|(_, queue, _)| queue.settings == *settings).count(), 20);
@@ -292,7 +292,7 @@ async fn a_delay_counts_observed_time_across_a_failover_and_wall_time_across_a_r
         let result = CallResult::Waiting { wait_ms: 12_000, cause: WaitCause::Limit, reason: String::new() };
         change(&cluster, 1, 0, Change::Report(vec![Report { message: leased.id, lease: leased.lease, result }])).await;
 
-        let leader = (1..=nodes).find(|node| cluster.nodes[node].leads_jobs(0)).expect("a leader");
+        let leader = (1..=nodes).find(|node| cluster.nodes[node].jobs().leads(0)).expect("a leader");
         cluster.run(2_000).await;
         cluster.kill(leader).await;
         if nodes == 1 {
@@ -302,7 +302,7 @@ async fn a_delay_counts_observed_time_across_a_failover_and_wall_time_across_a_r
         }
         cluster.run(4_000).await;
         let node = &cluster.nodes[&(leader % nodes + 1)];
-        let ready = cluster.timed(node.lease_jobs(&request(8, 0), Duration::from_secs(9))).await;
+        let ready = cluster.timed(node.jobs().lease(&request(8, 0), Duration::from_secs(9))).await;
         assert_eq!(took(ready, 5_800..6_400), Ok(Applied::Leased(Vec::new())));
     }
 }
@@ -313,14 +313,14 @@ async fn an_ended_batch_is_reported_once_and_an_idle_group_commits_nothing() {
     let node = &cluster.nodes[&1];
     change(&cluster, 1, 0, Change::PutQueue { queue: queue(), settings: Box::default(), exists: None }).await;
     let batch = submit(&cluster, 1, 1).await;
-    let found = node.query_jobs(0, Query::Batch(batch)).await;
+    let found = node.jobs().query(0, Query::Batch(batch)).await;
     assert!(matches!(found, Ok(Found::Batches(found)) if found[0].0.created_unix_ms == node.wall_ms()));
     succeed(&cluster, 1, &lease(&cluster, 1, 7, 1).await).await;
     cluster.run(1_000).await;
-    assert_eq!([node.take_ended_batches(), node.take_ended_batches()], [vec![(queue(), None)], vec![]]);
+    assert_eq!([node.jobs().take_ended_batches(), node.jobs().take_ended_batches()], [vec![(queue(), None)], vec![]]);
 
     let applied = node.applied_indexes();
-    assert!(took(cluster.timed(node.lease_jobs(&request(7, 0), WAIT)).await, 500..510).is_ok());
+    assert!(took(cluster.timed(node.jobs().lease(&request(7, 0), WAIT)).await, 500..510).is_ok());
     assert_eq!(node.applied_indexes(), applied);
 }
 
@@ -329,21 +329,21 @@ async fn queues_are_spread_over_the_groups_and_each_is_stored_in_one() {
     let cluster = Cluster::start_with_jobs(1, 3).await;
     let node = &cluster.nodes[&1];
     let names = (0..20).map(|number| QueueName::new(format!("q{number}")).expect("a valid name"));
-    assert_eq!(names.flat_map(|name| node.job_group_of(&name)).collect::<BTreeSet<_>>(), [0, 1, 2].into());
+    assert_eq!(names.flat_map(|name| node.jobs().group_of(&name)).collect::<BTreeSet<_>>(), [0, 1, 2].into());
     assert_eq!(
-        (0..40).flat_map(|_| node.new_file_id()).map(|id| id.group()).collect::<BTreeSet<_>>(),
+        (0..40).flat_map(|_| node.jobs().new_file_id()).map(|id| id.group()).collect::<BTreeSet<_>>(),
         [0, 1, 2].into()
     );
     for group in 0..3 {
         let put = Change::PutQueue { queue: queue(), settings: Box::default(), exists: None };
         assert_eq!(change(&cluster, 1, group, put).await, Applied::Created);
     }
-    assert_eq!(node.change_jobs(3, Change::Tick).await, Err(tollgate_node::JobError::Off));
+    assert_eq!(node.jobs().change(3, Change::Tick).await, Err(tollgate_node::JobError::Off));
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_request_to_a_silent_leader_fails_after_five_seconds() {
     let (cluster, follower) = cluster_and_follower().await;
     cluster.wires.lose(&["Jobs"]);
-    assert!(took(cluster.timed(cluster.nodes[&follower].change_jobs(0, Change::Tick)).await, 5_000..5_100).is_err());
+    assert!(took(cluster.timed(cluster.nodes[&follower].jobs().change(0, Change::Tick)).await, 5_000..5_100).is_err());
 }

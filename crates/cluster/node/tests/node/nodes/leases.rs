@@ -15,7 +15,7 @@ async fn a_follower_renews_its_lease_twice_a_second_and_immediately_after_a_chan
     cluster.run(10_000).await;
     assert!((38..=42).contains(&cluster.wires.take("Lease")));
     for (id, node) in &cluster.nodes {
-        assert_eq!(took(cluster.timed(node.put_limit(slow(&format!("l{id}")))).await, 0..150), Ok(true));
+        assert_eq!(took(cluster.timed(node.limit_admin().put(slow(&format!("l{id}")))).await, 0..150), Ok(true));
     }
 }
 
@@ -29,7 +29,7 @@ async fn a_change_waits_until_the_lease_of_a_silent_node_has_expired() {
             cluster.while_time_passes(cluster.nodes[&leader].drain()).await;
         }
         assert!(cluster.nodes[&silent].has_lease());
-        assert!(took(cluster.timed(cluster.nodes[&writer].put_limit(slow("a"))).await, 1_500..3_500).is_ok());
+        assert!(took(cluster.timed(cluster.nodes[&writer].limit_admin().put(slow("a"))).await, 1_500..3_500).is_ok());
         assert!(!cluster.nodes[&silent].has_lease() && !cluster.nodes[&silent].lacks_metadata_quorum());
     }
 }
@@ -73,14 +73,14 @@ async fn a_lost_change_is_retried_for_fifteen_seconds() {
     let cluster = Cluster::settled(3, Vec::new(), |_| ()).await;
     let node = &cluster.nodes[&cluster.roles()[1]];
     cluster.wires.lose(&["Change"]);
-    let failure = took(cluster.timed(node.put_limit(slow("a"))).await, 15_000..17_100);
+    let failure = took(cluster.timed(node.limit_admin().put(slow("a"))).await, 15_000..17_100);
     assert_eq!(failure, Err(ChangeError::Unavailable(ChangeFailure::NoAnswer)));
 
     let mend = async {
         sleep_ms(100).await;
         cluster.wires.lose(&[]);
     };
-    assert_eq!(took(tokio::join!(cluster.timed(node.put_limit(slow("a"))), mend).0, 2_000..2_300), Ok(true));
+    assert_eq!(took(tokio::join!(cluster.timed(node.limit_admin().put(slow("a"))), mend).0, 2_000..2_300), Ok(true));
 }
 
 #[tokio::test(start_paused = true)]
@@ -88,8 +88,10 @@ async fn a_change_is_sent_again_as_soon_as_another_node_leads() {
     let cluster = Cluster::settled(3, Vec::new(), |_| ()).await;
     let [leader, _, writer] = cluster.roles();
     cluster.wires.lose(&[&format!("Change {writer}>{leader}")]);
-    let (changed, ()) =
-        tokio::join!(cluster.timed(cluster.nodes[&writer].set_draining(leader, true)), cluster.nodes[&leader].drain());
+    let (changed, ()) = tokio::join!(
+        cluster.timed(cluster.nodes[&writer].membership().set_draining(leader, true)),
+        cluster.nodes[&leader].drain()
+    );
     assert_eq!(took(changed, 0..1_500), Ok(()));
 }
 
@@ -100,7 +102,7 @@ async fn without_a_quorum_a_change_fails_after_a_bounded_wait() {
     [leader, follower].into_iter().for_each(|id| cluster.wires.isolate(id));
     cluster.run(3_000).await;
     for id in [leader, follower] {
-        let failure = took(cluster.timed(cluster.nodes[&id].put_limit(slow("a"))).await, 5_000..17_100);
+        let failure = took(cluster.timed(cluster.nodes[&id].limit_admin().put(slow("a"))).await, 5_000..17_100);
         assert!(matches!(failure, Err(ChangeError::Unavailable(_))), "{failure:?}");
     }
 }
@@ -113,13 +115,13 @@ async fn limit_changes_queue_in_order_up_to_a_bound_and_membership_changes_pass_
     let version = |number| tollgate_limiter::Limit { max_debt: Some(number), ..slow("a") };
     let recover = async {
         sleep_ms(50).await;
-        tokio::join!(node.set_draining(1, false), async {
+        tokio::join!(node.membership().set_draining(1, false), async {
             sleep_ms(50).await;
             cluster.set_stuck(1, false);
         })
     };
     let (results, (membership, ())) =
-        tokio::join!(join_all((0..258).map(|number| node.put_limit(version(number)))), recover);
+        tokio::join!(join_all((0..258).map(|number| node.limit_admin().put(version(number)))), recover);
     assert_eq!((&results[0], &results[256], membership), (&Ok(true), &Ok(false), Ok(())));
     assert_eq!(results[257], Err(ChangeError::Unavailable(ChangeFailure::TooManyWaiting)));
     assert_eq!(node.limits().get("a").and_then(|(_, limit)| limit.max_debt), Some(256));

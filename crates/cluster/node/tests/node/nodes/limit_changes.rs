@@ -19,7 +19,7 @@ async fn a_change_applies_to_the_next_decision_on_every_node() {
     let cluster = Cluster::start(3, vec![of_burst(10)]).await;
     for (round, burst) in [3, 30, 7, 100, 1].into_iter().enumerate() {
         let node = 1 + round as u64 % 3;
-        cluster.nodes[&node].put_limit(of_burst(burst)).await.expect("the change is made");
+        cluster.nodes[&node].limit_admin().put(of_burst(burst)).await.expect("the change is made");
         for user in 0..8 {
             let user = format!("{round}-{user}");
             assert_eq!(cluster.admitted(&user).await, burst, "put on node {node}");
@@ -37,10 +37,10 @@ async fn a_limit_change_or_reset_invalidates_cached_denials() {
             assert!(!cluster.acquire(node, &user, 1).await.allowed, "every node has cached the denial");
         }
         let labels = [("user".to_owned(), user.clone())].into();
-        cluster.nodes[&3].reset_bucket("slow", "app", &labels).await.expect("it is reset");
+        cluster.nodes[&3].buckets().reset("slow", "app", &labels).await.expect("it is reset");
         assert_eq!(cluster.admitted(&user).await, 2, "{user} after a reset");
     }
-    cluster.nodes[&2].put_limit(of_burst(5)).await.expect("the change is made");
+    cluster.nodes[&2].limit_admin().put(of_burst(5)).await.expect("the change is made");
     for user in 0..8 {
         assert_eq!(cluster.admitted(&format!("user{user}")).await, 3, "user {user} after a change");
     }
@@ -51,7 +51,7 @@ async fn a_partitioned_node_does_not_enforce_outdated_limits() {
     let cluster = Cluster::start(3, vec![of_burst(1_000)]).await;
     cluster.until_led().await;
     cluster.cut_off(3);
-    let change = cluster.nodes[&1].put_limit(of_burst(1));
+    let change = cluster.nodes[&1].limit_admin().put(of_burst(1));
     assert_eq!(cluster.while_time_passes(change).await, Ok(false));
     cluster.until_all_degraded(3).await;
     for user in 0..8 {
@@ -121,14 +121,14 @@ async fn a_new_leader_waits_for_the_lease_of_a_node_that_has_just_left() {
     let cluster = Cluster::start(4, vec![of_burst(10)]).await;
     let leader = cluster.nodes[&1].leader().expect("the cluster is ready");
     let (leaving, target) = (leader % 4 + 1, (leader + 1) % 4 + 1);
-    cluster.nodes[&leader].remove_node(leaving).await.expect("it may leave");
+    cluster.nodes[&leader].membership().remove_node(leaving).await.expect("it may leave");
     cluster.until("it has left", |cluster| cluster.nodes[&leader].cluster_status().nodes.len() == 3).await;
     cluster.cut_off(leaving);
 
     // All nodes that stay renew their leases at the next leader, which gets no request from the removed one.
     let change = async {
         cluster.nodes[&leader].drain().await;
-        cluster.nodes[&target].put_limit(of_burst(1)).await
+        cluster.nodes[&target].limit_admin().put(of_burst(1)).await
     };
     let left = tokio::time::Instant::now();
     assert_eq!(cluster.while_time_passes(change).await, Ok(false));
@@ -147,7 +147,7 @@ async fn a_change_during_a_failover_waits_and_leaves_unused_buckets_full() {
 
     // By the slower pace, what the dead node may have spent would count for days.
     let target = leader % 3 + 1;
-    assert_eq!(cluster.while_time_passes(cluster.nodes[&target].put_limit(of_burst(1_000))).await, Ok(false));
+    assert_eq!(cluster.while_time_passes(cluster.nodes[&target].limit_admin().put(of_burst(1_000))).await, Ok(false));
     cluster.until_exact(target).await;
     for user in 0..8 {
         let verdict = cluster.acquire(target, &format!("user{user}"), 1_000).await;

@@ -28,7 +28,7 @@ async fn joining_and_leaving_move_shards_without_losing_units() {
             cluster.nodes[&4].cluster_status().shards.iter().any(|shard| shard.leader == Some(4))
         })
         .await;
-    cluster.nodes[&2].remove_node(1).await.expect("it may leave");
+    cluster.nodes[&2].membership().remove_node(1).await.expect("it may leave");
     let leaving = cluster.nodes[&1].clone();
     cluster
         .until("node 1 hosts nothing", |cluster| {
@@ -52,7 +52,7 @@ async fn a_shard_that_failed_to_open_is_opened_again_although_nothing_changes() 
     let elsewhere = shards.iter().position(|shard| !shard.replicas.contains(&4)).expect("it hosts three of four");
     cluster.fail_next_open(4, elsewhere as u32);
 
-    cluster.nodes[&2].remove_node(1).await.expect("it may leave");
+    cluster.nodes[&2].membership().remove_node(1).await.expect("it may leave");
     let hosts_all = |cluster: &Cluster| cluster.nodes[&4].shard_status().len() == shards.len();
     cluster.until("node 4 has opened all shards", hosts_all).await;
 }
@@ -65,10 +65,10 @@ async fn a_node_that_drains_leads_nothing_and_leads_again_when_that_ends() {
         let status = cluster.nodes[&3].cluster_status();
         status.shards.iter().filter(|shard| shard.leader == Some(id)).count()
     };
-    cluster.nodes[&1].set_draining(2, true).await.expect("it may drain");
+    cluster.nodes[&1].membership().set_draining(2, true).await.expect("it may drain");
     cluster.until("node 2 leads nothing", |cluster| leads(cluster, 2) == 0).await;
     cluster.until_led().await;
-    cluster.nodes[&1].set_draining(2, false).await.expect("it may lead again");
+    cluster.nodes[&1].membership().set_draining(2, false).await.expect("it may lead again");
     cluster.until("node 2 leads again", |cluster| leads(cluster, 2) > 0).await;
 }
 
@@ -83,13 +83,13 @@ async fn shard_moves_complete_despite_node_failures() {
     cluster.until("node 4 hosts a shard", |cluster| replicas_hold(cluster, 4, true)).await;
     cluster.stop(4).await;
     cluster.start_nodes(&[4]).await;
-    cluster.nodes[&1].remove_node(2).await.expect("it may leave");
+    cluster.nodes[&1].membership().remove_node(2).await.expect("it may leave");
     let is_empty = |cluster: &Cluster| replicas_hold(cluster, 2, false) && cluster.nodes[&1].survival().is_balanced;
     cluster.until("node 2 hosts nothing", is_empty).await;
     cluster.kill(2).await;
     cluster.kill(3).await;
     cluster.until_led().await;
-    cluster.nodes[&1].remove_node(3).await.expect("it may leave, though it is dead");
+    cluster.nodes[&1].membership().remove_node(3).await.expect("it may leave, though it is dead");
     cluster.until("node 3 hosts nothing", |cluster| replicas_hold(cluster, 3, false)).await;
     cluster.until_led().await;
     for user in 0..12 {
@@ -101,9 +101,9 @@ async fn shard_moves_complete_despite_node_failures() {
 #[tokio::test(start_paused = true)]
 async fn invalid_membership_changes_are_rejected() {
     let cluster = Cluster::start(1, vec![]).await;
-    assert_eq!(cluster.nodes[&1].remove_node(7).await, Err(ChangeError::UnknownNode));
-    assert_eq!(cluster.nodes[&1].remove_node(1).await, Err(ChangeError::LastNode));
-    assert_eq!(cluster.nodes[&1].set_draining(9, true).await, Err(ChangeError::UnknownNode));
+    assert_eq!(cluster.nodes[&1].membership().remove_node(7).await, Err(ChangeError::UnknownNode));
+    assert_eq!(cluster.nodes[&1].membership().remove_node(1).await, Err(ChangeError::LastNode));
+    assert_eq!(cluster.nodes[&1].membership().set_draining(9, true).await, Err(ChangeError::UnknownNode));
 }
 
 #[tokio::test(start_paused = true)]
@@ -119,7 +119,7 @@ async fn a_removed_node_gets_no_lease_although_it_is_connected() {
     let cluster = Cluster::start(4, Vec::new()).await;
     let leaving = cluster.nodes[&1].leader().expect("the cluster is ready") % 4 + 1;
     let node = &cluster.nodes[&leaving];
-    node.remove_node(leaving).await.expect("it may leave");
+    node.membership().remove_node(leaving).await.expect("it may leave");
     cluster.while_time_passes(node.left()).await;
 
     // Longer than a lease, and shorter than the others go on talking to it.

@@ -49,7 +49,7 @@ async fn a_shard_that_moves_away_is_closed_and_can_return() {
     assert_eq!(logs.take("group moved"), cluster.nodes[&4].applied_indexes().len() - 1);
 
     let leaving = cluster.nodes.remove(&4).expect("it runs");
-    assert_eq!(leaving.remove_node(4).await, Ok(()));
+    assert_eq!(leaving.membership().remove_node(4).await, Ok(()));
     cluster.timed(leaving.left()).await;
     cluster.run(4_000).await;
     assert_eq!(cluster.wires.take("forget"), 0, "a removed node has time to learn of its removal");
@@ -67,7 +67,7 @@ async fn a_node_that_crashes_before_it_persists_its_removal_does_not_return() {
     let mut cluster = Cluster::settled(4, Vec::new(), |_| ()).await;
     let [leader, removed, _] = cluster.roles();
     let members = |cluster: &Cluster, id| cluster.nodes[&id].cluster_status().nodes.len();
-    assert_eq!(cluster.nodes[&leader].remove_node(removed).await, Ok(()));
+    assert_eq!(cluster.nodes[&leader].membership().remove_node(removed).await, Ok(()));
     cluster.timed(cluster.until("the node applies its removal", |cluster| members(cluster, removed) == 3)).await;
     cluster.kill(removed).await;
 
@@ -92,7 +92,7 @@ async fn a_node_leaves_only_if_most_peers_reject_it_as_removed_and_none_responds
 #[tokio::test(start_paused = true)]
 async fn a_replica_stays_open_until_its_move_completes_even_across_a_restart() {
     let mut cluster = Cluster::settled(3, Vec::new(), |_| ()).await;
-    assert_eq!(cluster.nodes[&1].add_node(4, "memory:4".into()).await, Ok(true));
+    assert_eq!(cluster.nodes[&1].membership().add_node(4, "memory:4".into()).await, Ok(true));
     cluster.wires.lose(&["Move"]);
     cluster.join(4).await;
     cluster.kill(4).await;
@@ -129,11 +129,11 @@ async fn only_the_leader_moves_a_shard_and_only_to_its_placement() {
 async fn a_removed_node_receives_the_metadata_log_until_its_lease_has_expired() {
     let cluster = Cluster::settled(4, Vec::new(), |_| ()).await;
     let [leader, leaving, _] = cluster.roles().map(|id| Arc::clone(&cluster.nodes[&id]));
-    assert_eq!(leader.remove_node(leaving.number()).await, Ok(()));
+    assert_eq!(leader.membership().remove_node(leaving.number()).await, Ok(()));
     cluster.timed(leaving.left()).await;
     for (ms, is_member) in [(1_000, true), (3_000, false)] {
         cluster.run(ms).await;
-        assert_eq!(leader.set_draining(leader.number(), false).await, Ok(()));
+        assert_eq!(leader.membership().set_draining(leader.number(), false).await, Ok(()));
         cluster.run(200).await;
         assert_eq!(
             [leaving.has_lease(), leaving.applied_indexes()[&0] == leader.applied_indexes()[&0]],

@@ -36,16 +36,19 @@ async fn features_are_rejected_until_the_last_node_is_upgraded() {
         assert_eq!(node.limits().get("a").map(|(_, limit)| limit.max_loss.is_none()), Some(is_old));
         assert_eq!([node.peer_lacks(2, Feature::Surveys), node.has_older_lanes(2)], [is_old; 2]);
         assert_eq!(
-            [node.all_support(Feature::Surveys), node.has_job_extensions(), node.await_job_extensions().await],
+            [node.all_support(Feature::Surveys), node.jobs().has_extensions(), node.jobs().await_extensions().await],
             [!is_old; 3]
         );
-        assert_eq!(node.put_limit(lossy("b")).await.err(), rejection(ChangeFailure::OlderPeer));
-        assert_eq!(node.put_limit(Limit { scope: Scope::Region, ..slow("c") }).await.is_err(), is_old);
-        assert_eq!(node.set_size_bounds("lane".into(), None).await.err(), rejection(ChangeFailure::OlderSizingPeer));
-        let route = Route { translate: true, ..Route::default() };
-        assert_eq!(node.put_route("r".into(), route).await.err(), rejection(ChangeFailure::OlderLlmPeer));
+        assert_eq!(node.limit_admin().put(lossy("b")).await.err(), rejection(ChangeFailure::OlderPeer));
+        assert_eq!(node.limit_admin().put(Limit { scope: Scope::Region, ..slow("c") }).await.is_err(), is_old);
         assert_eq!(
-            took(cluster.timed(node.change_jobs(0, extended_job())).await, 0..100).err(),
+            node.guards().set_size_bounds("lane".into(), None).await.err(),
+            rejection(ChangeFailure::OlderSizingPeer)
+        );
+        let route = Route { translate: true, ..Route::default() };
+        assert_eq!(node.providers().put_route("r".into(), route).await.err(), rejection(ChangeFailure::OlderLlmPeer));
+        assert_eq!(
+            took(cluster.timed(node.jobs().change(0, extended_job())).await, 0..100).err(),
             is_old.then_some(JobError::Upgrading)
         );
         assert_eq!(took(cluster.timed(report(node)).await, 0..100), is_old.then_some(LedgerError::Upgrading));
@@ -65,12 +68,15 @@ async fn a_member_that_has_never_reported_is_awaited_for_two_seconds() {
     cluster.start_nodes(&[1, 2]).await;
     let node = &cluster.nodes[&1];
     assert_eq!(node.presumed_support(Feature::Surveys), None);
-    assert!(took(cluster.timed(node.change_jobs(0, Change::Tick)).await, 0..100).is_ok());
+    assert!(took(cluster.timed(node.jobs().change(0, Change::Tick)).await, 0..100).is_ok());
     for ms in [2_000, 0] {
         assert!(!took(cluster.timed(node.await_support(Feature::Surveys)).await, ms..ms + 100));
-        assert!(took(cluster.timed(node.change_jobs(0, Change::Report(Vec::new()))).await, ms..ms + 100).is_ok());
+        assert!(took(cluster.timed(node.jobs().change(0, Change::Report(Vec::new()))).await, ms..ms + 100).is_ok());
     }
-    assert_eq!(took(cluster.timed(node.change_jobs(0, extended_job())).await, 2_000..2_100), Err(JobError::Upgrading));
+    assert_eq!(
+        took(cluster.timed(node.jobs().change(0, extended_job())).await, 2_000..2_100),
+        Err(JobError::Upgrading)
+    );
     assert_eq!(took(cluster.timed(report(node)).await, 2_000..2_200), Some(LedgerError::Upgrading));
 }
 
@@ -80,14 +86,17 @@ async fn a_feature_in_use_needs_no_report_from_a_new_member() {
     let (node, route) = (&cluster.nodes[&1], Route { translate: true, ..Route::default() });
     let writer = LedgerWriter::start(Arc::clone(node), 2, Vec::new());
     writer.record(0, Default::default(), tollgate_ledger::SpendAmount { calls: 1, ..Default::default() });
-    assert!(writer.flush().await && node.change_jobs(0, extended_job()).await.is_ok());
-    assert_eq!(node.put_route("r".into(), route.clone()).await, Ok(true));
+    assert!(writer.flush().await && node.jobs().change(0, extended_job()).await.is_ok());
+    assert_eq!(node.providers().put_route("r".into(), route.clone()).await, Ok(true));
 
-    assert_eq!(node.add_node(2, "memory:2".into()).await, Ok(true));
+    assert_eq!(node.membership().add_node(2, "memory:2".into()).await, Ok(true));
     cluster.run(1_000).await;
     assert!(!node.all_support(Feature::LlmExtensions));
-    assert_eq!((report(node).await, node.has_job_extensions()), (None, true));
-    assert_eq!((node.put_limit(lossy("b")).await, node.put_route("r".into(), route).await), (Ok(true), Ok(false)));
+    assert_eq!((report(node).await, node.jobs().has_extensions()), (None, true));
+    assert_eq!(
+        (node.limit_admin().put(lossy("b")).await, node.providers().put_route("r".into(), route).await),
+        (Ok(true), Ok(false))
+    );
 }
 
 #[tokio::test(start_paused = true)]

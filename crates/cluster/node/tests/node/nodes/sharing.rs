@@ -36,7 +36,7 @@ fn has_sealed(cluster: &Cluster) -> bool {
 #[tokio::test(start_paused = true)]
 async fn an_upgrade_is_finalized_only_while_every_node_is_up_and_upgraded() {
     let mut cluster = Cluster::settled(3, vec![slow("a")], |options| options.startup.has_own_groups = true).await;
-    let finalize = async |cluster: &Cluster| cluster.timed(cluster.nodes[&1].finalize_upgrade()).await.0;
+    let finalize = async |cluster: &Cluster| cluster.timed(cluster.nodes[&1].membership().finalize_upgrade()).await.0;
     let rejected = |node| Err(ChangeError::Unavailable(ChangeFailure::OlderSharingPeer(node)));
     spend(&cluster).await;
 
@@ -74,7 +74,8 @@ async fn requests_wait_for_a_slow_handover_but_not_for_a_lost_leader() {
         }
         slowest_ms
     };
-    let ((drained, slowest_ms), _) = cluster.timed(join(cluster.nodes[&1].set_draining(3, true), send_requests)).await;
+    let ((drained, slowest_ms), _) =
+        cluster.timed(join(cluster.nodes[&1].membership().set_draining(3, true), send_requests)).await;
     assert!(drained.is_ok() && slowest_ms > 100, "{drained:?}, {slowest_ms} ms");
 
     let leader = cluster.nodes[&1].leader_of(cluster.key_of(&user)).expect("the shard has a new leader");
@@ -105,11 +106,11 @@ async fn the_limits_of_a_user_share_a_shard_in_a_new_cluster() {
 #[tokio::test(start_paused = true)]
 async fn only_limits_created_after_finalizing_share_a_shard_and_all_keep_their_usage() {
     let mut cluster = Cluster::settled(3, vec![slow("a")], |options| options.startup.has_own_groups = true).await;
-    cluster.timed(cluster.nodes[&1].put_limit(slow("b"))).await.0.unwrap();
+    cluster.timed(cluster.nodes[&1].limit_admin().put(slow("b"))).await.0.unwrap();
     spend(&cluster).await;
-    cluster.timed(cluster.nodes[&1].finalize_upgrade()).await.0.unwrap();
+    cluster.timed(cluster.nodes[&1].membership().finalize_upgrade()).await.0.unwrap();
     for limit in [Limit { max_debt: Some(1), ..slow("b") }, slow("c"), slow("d")] {
-        cluster.timed(cluster.nodes[&2].put_limit(limit)).await.0.unwrap();
+        cluster.timed(cluster.nodes[&2].limit_admin().put(limit)).await.0.unwrap();
     }
 
     let (full, mut is_any_apart) = (slow("a").algorithm.capacity(), false);
@@ -134,7 +135,7 @@ async fn a_sealed_shard_arrives_although_its_target_is_no_longer_wanted() {
     cluster.wires.lose(&["Import"]);
     cluster.join(4).await;
     cluster.timed(cluster.until("a shard is sealed", has_sealed)).await;
-    assert_eq!(cluster.nodes[&1].remove_node(4).await, Ok(()));
+    assert_eq!(cluster.nodes[&1].membership().remove_node(4).await, Ok(()));
     cluster.run(10_000).await;
     cluster.wires.lose(&[]);
     check_spent(&cluster).await;

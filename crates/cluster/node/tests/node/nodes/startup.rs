@@ -92,7 +92,7 @@ async fn a_late_founder_votes() {
 async fn an_empty_directory_replaces_a_founder_only_after_its_removal() {
     let mut cluster = Cluster::settled(3, Vec::new(), |_| ()).await;
     cluster.kill(3).await;
-    assert_eq!(cluster.nodes[&1].remove_node(3).await, Ok(()));
+    assert_eq!(cluster.nodes[&1].membership().remove_node(3).await, Ok(()));
     cluster.run(20_000).await;
     cluster.replace_machine(3);
     cluster.start_nodes(&[3]).await;
@@ -142,7 +142,7 @@ async fn a_restarted_node_replicates_nothing_before_it_has_checked_in() {
     let mut cluster = Cluster::settled(3, Vec::new(), |_| ()).await;
     cluster.stop(3).await;
     cluster.wires.lose(&["CheckIn"]);
-    assert!(cluster.timed(cluster.nodes[&1].put_limit(slow("a"))).await.0.is_ok());
+    assert!(cluster.timed(cluster.nodes[&1].limit_admin().put(slow("a"))).await.0.is_ok());
     cluster.wires.take("Raft");
     cluster.start_nodes_unready(&[3]).await;
     cluster.run(3_000).await;
@@ -178,13 +178,13 @@ async fn locations_are_registered_once_every_node_supports_them() {
     cluster.wires.state().revision = None;
     cluster.run(8_000).await;
     assert_eq!((node.location().region.as_deref(), node.survival().is_balanced), (Some("r2"), true));
-    assert_eq!(node.put_limit(Limit { scope: Scope::Region, ..slow("a") }).await, Ok(true));
+    assert_eq!(node.limit_admin().put(Limit { scope: Scope::Region, ..slow("a") }).await, Ok(true));
     for id in 1..=3 {
         let verdict = cluster.acquire(id, "ann", 10).await;
         assert!(verdict.allowed && node.home_shards(&format!("r{id}")).contains(&verdict.limits[0].shard));
         let (region, ann) = (node.region(&format!("r{id}")), [("user".into(), "ann".into())].into());
         assert!(
-            matches!(node.bucket_in(region.as_ref(), "a", "app", &ann).await, Ok(Some(status)) if status.remaining == 0)
+            matches!(node.buckets().status_in(region.as_ref(), "a", "app", &ann).await, Ok(Some(status)) if status.remaining == 0)
         );
     }
 }

@@ -25,12 +25,12 @@ async fn the_nodes_of_a_healthy_cluster_agree() {
     let cluster = Cluster::settled(3, vec![slow("a")], |options| options.job_groups = 3).await;
     let (first, [leader, ..]) = (&cluster.nodes[&1], cluster.roles());
     for (id, node) in &cluster.nodes {
-        assert_eq!((node.number(), node.cluster(), node.leader(), node.job_groups()), (*id, 7, Some(leader), 3));
+        assert_eq!((node.number(), node.cluster(), node.leader(), node.jobs().groups()), (*id, 7, Some(leader), 3));
         assert_eq!(
             (node.alive_nodes(), node.placement_of(0), connected(node)),
             ([1, 2, 3].into(), [1, 2, 3].into(), vec![1, 2, 3])
         );
-        assert_eq!((lost_quorums(node), node.holds_limits()), ([false; 3], true));
+        assert_eq!((lost_quorums(node), node.is_metadata_running()), ([false; 3], true));
         #[cfg(feature = "testing")]
         assert_eq!(node.audit_jobs(), Ok(()));
         assert!(node.left().now_or_never().is_none() && node.outdated().now_or_never().is_none());
@@ -49,7 +49,7 @@ async fn the_nodes_of_a_healthy_cluster_agree() {
                 .all(|shard| shard.running && shard.leads == (shard.leader == Some(*id)))
         );
         assert_eq!(status.nodes[*id as usize - 1].leads, shards.iter().filter(|shard| shard.leads).count());
-        assert!((0..).zip(&jobs).all(|(number, group)| node.leads_jobs(number) == group.leads));
+        assert!((0..).zip(&jobs).all(|(number, group)| node.jobs().leads(number) == group.leads));
         let led = shards.iter().chain(&jobs).filter(|group| group.leads).map(|group| group.id + 1);
         assert_eq!(
             node.led_voters(),
@@ -62,7 +62,9 @@ async fn the_nodes_of_a_healthy_cluster_agree() {
     }
 
     first.crash().await;
-    assert!(!first.holds_limits() && !first.is_ready() && first.shard_status().iter().all(|shard| !shard.running));
+    assert!(
+        !first.is_metadata_running() && !first.is_ready() && first.shard_status().iter().all(|shard| !shard.running)
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -151,7 +153,7 @@ async fn a_full_node_stays_full_until_an_eighth_is_free() {
     for (users, expected) in [(0..1, (15, true, 0, 0)), (1..3, (13, false, 0, 1))] {
         for user in users {
             assert_eq!(
-                fixture.node.reset_bucket("a", "app", &[("user".into(), user.to_string())].into()).await,
+                fixture.node.buckets().reset("a", "app", &[("user".into(), user.to_string())].into()).await,
                 Ok(true)
             );
         }
@@ -181,14 +183,14 @@ async fn the_agreed_time_ignores_one_late_clock() {
     cluster.run(5_000).await;
     let (late, own_ms) = (&cluster.nodes[&3], cluster.clock(3).wall_ms());
     assert!(late.agreed_wall_ms().is_some_and(|ms| ms.abs_diff(cluster.clock(1).wall_ms()) <= 20));
-    assert_eq!([late.wall_ms(), late.alert_time_ms()], [own_ms; 2]);
+    assert_eq!([late.wall_ms(), late.alerts().time_ms()], [own_ms; 2]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn every_group_compacts_its_log() {
     let cluster = Cluster::settled(1, vec![slow("a")], |options| options.snapshot_log_bytes = 1).await;
     for number in 0..40 {
-        assert_eq!(cluster.nodes[&1].put_limit(slow("a")).await, Ok(false));
+        assert_eq!(cluster.nodes[&1].limit_admin().put(slow("a")).await, Ok(false));
         cluster.admitted(&number.to_string()).await;
     }
     cluster.run(3_000).await;

@@ -41,7 +41,7 @@ impl NewToken {
 
     /// Returns `false` if a concurrent restore added the token first.
     async fn add(&self, node: &Node) -> Result<bool, Problem> {
-        match node.add_token(self.id.clone(), self.token.clone()).await {
+        match node.token_admin().add(self.id.clone(), self.token.clone()).await {
             Ok(()) => Ok(true),
             Err(ChangeError::TooManyTokens) if node.tokens().has(&self.id) || node.tokens().entries() < MAX_TOKENS => {
                 Ok(false)
@@ -78,7 +78,7 @@ pub(super) async fn issue(
 
     // Restore admin tokens last: the first one disables anonymous access, which would block a retry.
     wanted.sort_by_key(|new| new.token.scopes.allow(Scope::Admin));
-    let (before, mut added) = (node.revocations(), Vec::new());
+    let (before, mut added) = (node.token_admin().revocations(), Vec::new());
     for new in wanted {
         if !includes_revoked && before.ids.contains(&new.id) {
             answer.skipped.push(new.skipped("it was revoked"));
@@ -90,11 +90,11 @@ pub(super) async fn issue(
     }
 
     // Another restore may have issued a token that was then revoked before this one added it.
-    let after = node.revocations();
+    let after = node.token_admin().revocations();
     for new in added {
         if after.ids.contains(&new.id) && !before.ids.contains(&new.id) {
             // The secret is never disclosed, so the token is unusable even if this fails.
-            node.revoke_token(new.id.clone()).await.ok();
+            node.token_admin().revoke(new.id.clone()).await.ok();
             answer.skipped.push(new.skipped("it was revoked during the restore"));
         } else {
             answer.tokens.push(TokenAnswer { token: Some(new.credential), ..tokens::answer(&new.id, &new.token) });

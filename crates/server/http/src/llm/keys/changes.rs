@@ -224,7 +224,7 @@ pub(super) fn find<'a>(present: &'a Definitions, name: &str) -> Result<(&'a str,
 async fn revoke_tokens(api_service: &ApiService, present: &Definitions, name: &str) -> Result<(), Problem> {
     let ids: Vec<_> = all(present).filter(|(_, _, key)| key.name == name).map(|(id, ..)| id.to_owned()).collect();
     for id in ids {
-        match api_service.node().revoke_token(id).await {
+        match api_service.node().token_admin().revoke(id).await {
             Ok(()) | Err(ChangeError::UnknownToken) => {}
             Err(error) => return Err(change_problem(&error)),
         }
@@ -234,7 +234,7 @@ async fn revoke_tokens(api_service: &ApiService, present: &Definitions, name: &s
 
 async fn put_limits(api_service: &ApiService, limits: Vec<Limit>) -> Result<(), ChangeError> {
     for limit in limits {
-        api_service.node().put_limit(limit.clone()).await?;
+        api_service.node().limit_admin().put(limit.clone()).await?;
         api_service.telemetry().know_one(&limit);
     }
     Ok(())
@@ -242,7 +242,7 @@ async fn put_limits(api_service: &ApiService, limits: Vec<Limit>) -> Result<(), 
 
 async fn delete_limits(api_service: &ApiService, names: Vec<LimitName>) -> Result<(), ChangeError> {
     for name in names {
-        match api_service.node().delete_limit(name).await {
+        match api_service.node().limit_admin().delete(name).await {
             Ok(()) | Err(ChangeError::UnknownLimit) => {}
             Err(error) => return Err(error),
         }

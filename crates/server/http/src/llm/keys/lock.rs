@@ -41,7 +41,7 @@ impl KeyLock {
         // A task completes the commit even if the request is dropped, and keeps the lock out of the audit log.
         let node = Arc::clone(node);
         let taking = tokio::spawn(async move {
-            let is_created = node.put_limit(limit).await.map_err(|error| change_problem(&error))?;
+            let is_created = node.limit_admin().put(limit).await.map_err(|error| change_problem(&error))?;
             Ok(is_created.then(|| Self { node, limit: Some(name) }))
         });
         taking.await.unwrap_or(Ok(None))
@@ -64,7 +64,7 @@ impl Drop for KeyLock {
 }
 
 async fn unlock(node: Arc<Node>, limit: LimitName) {
-    if let Err(error) = node.delete_limit(limit.clone()).await {
+    if let Err(error) = node.limit_admin().delete(limit.clone()).await {
         tracing::warn!(%limit, %error, "failed to release the lock of a key");
     }
 }
