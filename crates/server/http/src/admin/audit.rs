@@ -159,8 +159,8 @@ pub(crate) async fn get(
     if !(1..=MAX_ENTRIES).contains(&limit) {
         return Err(bad_field("limit", format!("must be from 1 to {MAX_ENTRIES}")));
     }
-    let entries = api_service
-        .node()
-        .read_audit(|entries| entries.rev().filter(|entry| entry.number < before).take(limit).map(audit_entry).collect());
+    let entries = api_service.node().read_audit(|entries| {
+        entries.rev().filter(|entry| entry.number < before).take(limit).map(audit_entry).collect()
+    });
     Ok(axum::Json(AuditList { entries }))
 }
