@@ -112,7 +112,10 @@ impl Reservation {
         let ttl_ns = self.parts.iter().filter_map(Part::ttl_ns).max();
         let settlement = |Part { receipt, unit, expires, inline }: &Part| {
             let of_unit = spent.iter().find(|spent| spent.unit == *unit);
-            debug_assert!(of_unit.is_some(), "a part holds {unit}, which the request did not reserve");
+            debug_assert!(
+                of_unit.is_some() || receipt.units == 0,
+                "a part holds {unit}, which the request did not reserve"
+            );
             // An expired permit must not keep the other parts from being settled.
             let extended = ttl_ns.filter(|_| receipt.is_of_permit()).map(|ttl_ns| receipt.taken().plus(ttl_ns));
             let settlement = Settlement {

@@ -40,7 +40,12 @@ impl Leader {
         // A limit bounds how far a settlement may overdraw its bucket.
         let max_actual = settlement.receipt.units.saturating_add(settlement.max_debt);
         let settled = self.adjust(state, now, settlement, settlement.actual.min(max_actual));
-        debug_assert!(settled.returned <= settlement.receipt.units, "refund exceeds the reservation: {settled:?}");
+
+        // The receipt of a claim does not know its permit's units.
+        debug_assert!(
+            settled.returned <= settlement.receipt.units || settlement.receipt.is_of_permit(),
+            "refund exceeds the reservation: {settled:?}"
+        );
         debug_assert!(settled.charged <= settlement.max_debt, "charge exceeds max_debt: {settled:?}");
         let record = settlement.record(settled, now);
         self.settling.insert(settlement.id, record);
