@@ -268,8 +268,8 @@ async fn read(mut response: Response) -> Result<Reply, reqwest::Error> {
 fn least_pause(call: &Call, outcome: &Result<Reply, Error>) -> Option<Duration> {
     match outcome {
         Ok(reply) => {
-            let is_unserved = reply.status == StatusCode::SERVICE_UNAVAILABLE && !call.reports_unavailable;
-            is_unserved.then_some(reply.retry_after)
+            let is_retryable = reply.status == StatusCode::SERVICE_UNAVAILABLE && !call.reports_unavailable;
+            is_retryable.then_some(reply.retry_after)
         }
         // Nothing was sent, so any call is safe to retry.
         Err(Error::Connect { .. }) => Some(Duration::ZERO),

@@ -17,7 +17,7 @@
 //! 3. A request that cannot be decided yet waits uncharged: for its turn in a queue, for the outcome of holds, or for a
 //!    change of its limit or bucket (`waiting_acquires`).
 //! 4. A denial gets its [`Effect::Reply`] immediately, and so does an admission within the committed grants. Any other
-//!    admission is deferred (`deferred_replies`): the next [`Effect::Propose`] carries its usage, and
+//!    admission is delayed (`delayed_replies`): the next [`Effect::Propose`] carries its usage, and
 //!    [`Input::Committed`] releases the response (`shard::proposals`).
 //! 5. If that commit times out (`shard::timers`) or the request is cancelled, the units are refunded (`shard::refunds`).
 //!
@@ -51,7 +51,7 @@
 //!
 //! - An admission is reported only once this leadership has committed a grant that covers it, unless its limit is
 //!   eventually consistent.
-//! - One command is in flight at a time. A deferred admission waits for a command that was proposed after its charge.
+//! - One command is in flight at a time. A delayed admission waits for a command that was proposed after its charge.
 //! - Nothing is decided before the takeover has committed, or once the replicated state names another leadership.
 //! - The shard's clock never goes back. While the shard leads, it is not behind the last committed stamp.
 //! - No request overtakes one that is queued at its bucket.
@@ -66,7 +66,7 @@ mod cached_denials;
 mod clock_recovery;
 mod commit_wait;
 mod context;
-mod deferred_replies;
+mod delayed_replies;
 mod hold_waiters;
 mod holds;
 mod limit_changes;

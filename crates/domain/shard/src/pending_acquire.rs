@@ -8,7 +8,7 @@ use crate::queues::{MAX_QUEUED, QueuePosition, QueuedRequest};
 use crate::request::Acquire;
 use crate::requester::Waiter;
 
-/// One-second ticks without a heartbeat after which a remote request is dropped. Heartbeats arrive twice a second.
+/// One-second ticks without a keepalive after which a remote request is dropped. Keepalives arrive twice a second.
 const MAX_SILENT_TICKS: u32 = 3;
 
 /// An acquire request that is not decided yet.
@@ -25,7 +25,7 @@ pub(crate) struct PendingAcquire<W> {
     pub(crate) change_wait: Option<CommitWait>,
     /// Deadline of the wait for the outcome of holds; set when the wait begins.
     pub(crate) hold_wait_until: Option<ShardTime>,
-    /// Ticks since the remote requester's last heartbeat. Counting ticks avoids dropping requests after the whole
+    /// Ticks since the remote requester's last keepalive. Counting ticks avoids dropping requests after the whole
     /// machine was paused.
     pub(crate) silent_ticks: u32,
 }
@@ -65,20 +65,20 @@ impl<W: Waiter> PendingAcquire<W> {
         }
     }
 
-    /// Records a heartbeat from the requesting node.
-    pub(crate) fn record_heartbeat(&mut self) {
+    /// Records a keepalive from the requesting node.
+    pub(crate) fn record_keepalive(&mut self) {
         if !Planted::QueueHeartbeatIgnored.is_made() {
             self.silent_ticks = 0;
         }
     }
 
-    /// Counts a tick since the last heartbeat.
+    /// Counts a tick since the last keepalive.
     pub(crate) fn tick(&mut self) {
         self.silent_ticks += 1;
     }
 
-    /// True if the request's heartbeats have timed out: its node has died or lost the request.
-    pub(crate) fn has_missed_heartbeats(&self) -> bool {
+    /// True if the request's keepalives have timed out: its node has died or lost the request.
+    pub(crate) fn has_missed_keepalives(&self) -> bool {
         self.waiter.is_remote() && self.silent_ticks > MAX_SILENT_TICKS
     }
 }

@@ -16,7 +16,7 @@ pub enum ShardRequest {
     Acquire(Acquire),
     /// Cancel the requester's waiting acquire. It has no response.
     Departed(BucketId, Requester),
-    /// A heartbeat for the sender's waiting request with the same number. If that request is not waiting here, because
+    /// A keepalive for the sender's waiting request with the same number. If that request is not waiting here, because
     /// it or its response was lost, the leader responds to it with `Unavailable`.
     StillWaits(BucketId),
     /// Refund the units just acquired for a request that was cancelled or denied by another limit. It has no response.

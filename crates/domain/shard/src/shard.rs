@@ -24,7 +24,7 @@ use tollgate_limiter::{ClockReading, Command, Leader, ShardClock, ShardTime, Sta
 use crate::cached_denials::RemotelyCachedDenials;
 use crate::clock_recovery::ClockRecovery;
 use crate::context::{Context, LeaderStep};
-use crate::deferred_replies::DeferredReplies;
+use crate::delayed_replies::DelayedReplies;
 use crate::holds::Holds;
 use crate::requester::Waiter;
 use crate::step::{Effect, Input, ShardOptions, ShardTiming};
@@ -43,7 +43,7 @@ pub struct Shard<W> {
     /// Units that were taken and are not confirmed yet.
     holds: Holds,
     cached_denials: RemotelyCachedDenials,
-    pub(crate) deferred: DeferredReplies<W>,
+    pub(crate) delayed: DelayedReplies<W>,
     /// When the command in flight was proposed; `None` if there is none.
     proposed_at: Option<ShardTime>,
     /// Moving average of the commit latency.
@@ -108,7 +108,7 @@ impl<W: Waiter> Shard<W> {
             waiting: WaitingAcquires::default(),
             holds: Holds::default(),
             cached_denials: RemotelyCachedDenials::default(),
-            deferred: DeferredReplies::default(),
+            delayed: DelayedReplies::default(),
             proposed_at: None,
             commit_ns: INITIAL_COMMIT_NS,
             round_trip_ns: 0,
@@ -221,7 +221,7 @@ impl<W: Waiter> Shard<W> {
     /// Checks the state that a step leaves. The checks that guard exactness also run in releases.
     fn assert_consistent(&self) {
         assert!(
-            !self.deferred.is_any_in_flight() || self.proposed_at.is_some() || !self.is_leading(),
+            !self.delayed.is_any_in_flight() || self.proposed_at.is_some() || !self.is_leading(),
             "responses wait for a proposal that is not in flight"
         );
         debug_assert!(

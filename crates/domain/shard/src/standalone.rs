@@ -121,7 +121,7 @@ impl StandaloneShard {
     fn step(&mut self, limits: &Limits, clocks: ClockReading, input: Input<BatchIndex>, results: &mut [BucketResult]) {
         self.step_once(limits, clocks, input, results);
         for commits in 0..MAX_AWAITED_COMMITS {
-            if commits >= MAX_COMMITS && self.shard.deferred.is_empty() && !self.shard.waiting.is_any_changing() {
+            if commits >= MAX_COMMITS && self.shard.delayed.is_empty() && !self.shard.waiting.is_any_changing() {
                 return;
             }
             let Some(command) = self.in_flight.take() else { return };

@@ -114,7 +114,7 @@ fn changes_cluster(method: &Method, path: &str) -> bool {
     !matches!((method, path), (&Method::GET | &Method::HEAD, _) | (_, "/v1/alerts/test" | "/v1/drain"))
 }
 
-/// Adds authorization to a router. Handlers find the [`Grant`](tollgate_api_service::Grant) in the request extensions.
+/// Adds authorization to a router. Handlers find the [`Permissions`](tollgate_api_service::Permissions) in the request extensions.
 pub(crate) fn guard(router: Router, api_service: Arc<ApiService>, proxies: Arc<TrustedProxies>) -> Router {
     router.layer(from_fn_with_state((api_service, proxies), check))
 }
@@ -160,7 +160,7 @@ async fn answer(
 ) -> Result<Response, AccessError> {
     // Authorize from the head, so that the body of an unauthorized request is never buffered.
     let is_filtered = scope == Scope::Read && filters_by_token(request.uri().path());
-    let (grant, scope) = match api_service.authorize(caller, scope) {
+    let (permissions, scope) = match api_service.authorize(caller, scope) {
         // A token that can spend can read its own budget and spend.
         Err(error @ AccessError::Scope(Scope::Read | Scope::Llm))
             if matches!(request.uri().path(), "/v1/budget" | "/v1/spend") =>
@@ -180,7 +180,7 @@ async fn answer(
     }
 
     // A bound token must not read data that covers other prefixes or labels.
-    if scope == Scope::Read && grant.is_bound() && !is_filtered && !checks_binding(request.uri().path()) {
+    if scope == Scope::Read && permissions.is_bound() && !is_filtered && !checks_binding(request.uri().path()) {
         return Err(AccessError::Bound);
     }
 
@@ -188,7 +188,7 @@ async fn answer(
     let is_large = calls::is_call(path) || has_messages(path) || matches!(path, "/v1/restore" | "/v1/replay");
     let largest_body = if is_large { body::MAX_CALL_BYTES } else { body::MAX_BYTES };
 
-    let confirmation = Confirmation::new(api_service, &grant, caller, scope, request.extensions().get().cloned());
+    let confirmation = Confirmation::new(api_service, &permissions, caller, scope, request.extensions().get().cloned());
 
     // The body may take seconds to arrive, and the token may be revoked in that time.
     let (mut request, meter, _held) = if is_upload(request.method(), path) {
@@ -202,11 +202,11 @@ async fn answer(
         }
     };
     confirmation.confirm()?;
-    request.extensions_mut().insert(grant.clone());
+    request.extensions_mut().insert(permissions.clone());
     if is_filtered {
         request.extensions_mut().insert(scope);
     }
-    let handling = pin!(acting_for(grant.author(caller), next.run(request)));
+    let handling = pin!(acting_for(permissions.author(caller), next.run(request)));
 
     // A change can revoke its own author, and the LLM proxy checks the token before each attempt.
     let response = if scope == Scope::Acquire {

@@ -10,7 +10,7 @@ use axum::response::Response;
 use futures::future::ready;
 use futures::stream::{BoxStream, Stream, StreamExt, unfold};
 use tollgate_api::headers::retry_after;
-use tollgate_api_service::{AccessError, ApiService, Caller, Grant, unless_revoked};
+use tollgate_api_service::{AccessError, ApiService, Caller, Permissions, unless_revoked};
 use tollgate_auth::{Scope, Session};
 
 use crate::respond::{FullResponse, RETRY_AFTER, problem};
@@ -41,7 +41,7 @@ pub(crate) fn unauthorized(error: &AccessError) -> FullResponse {
 #[derive(Clone)]
 pub(crate) struct Confirmation {
     api_service: Arc<ApiService>,
-    grant: Grant,
+    permissions: Permissions,
     /// Credential and address; `None` for the operator.
     client: Option<(Option<String>, IpAddr)>,
     scope: Scope,
@@ -53,7 +53,7 @@ impl Confirmation {
     /// Records the caller of a request.
     pub(crate) fn new(
         api_service: &Arc<ApiService>,
-        grant: &Grant,
+        permissions: &Permissions,
         caller: Caller<'_>,
         scope: Scope,
         session: Option<Session>,
@@ -62,7 +62,7 @@ impl Confirmation {
             Caller::Operator => None,
             Caller::Client { credential, address } => Some((credential.map(str::to_owned), address)),
         };
-        Self { api_service: Arc::clone(api_service), grant: grant.clone(), client, scope, session }
+        Self { api_service: Arc::clone(api_service), permissions: permissions.clone(), client, scope, session }
     }
 
     /// Checks that the caller is still authorized.
@@ -77,7 +77,7 @@ impl Confirmation {
         if self.session.as_ref().is_some_and(has_ended) {
             return Err(AccessError::TokenRequired(self.scope));
         }
-        self.api_service.confirm(&self.grant, caller, self.scope)
+        self.api_service.confirm(&self.permissions, caller, self.scope)
     }
 
     /// Ends a stream with an error once the caller is no longer authorized.

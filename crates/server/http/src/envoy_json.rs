@@ -8,7 +8,7 @@ use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Extension, Router};
-use tollgate_api_service::{ApiService, Grant};
+use tollgate_api_service::{ApiService, Permissions};
 use tollgate_rls::{JsonResponse, Rls, RlsError};
 
 use crate::admin::observe;
@@ -22,11 +22,15 @@ pub(crate) fn router() -> Router<Arc<ApiService>> {
     Router::new().route("/json", post(erased!(decide))).route("/healthcheck", get(erased!(healthcheck)))
 }
 
-async fn decide(rls: Option<Extension<Arc<Rls>>>, Extension(grant): Extension<Grant>, Raw(body): Raw) -> Response {
+async fn decide(
+    rls: Option<Extension<Arc<Rls>>>,
+    Extension(permissions): Extension<Permissions>,
+    Raw(body): Raw,
+) -> Response {
     let Some(Extension(rls)) = rls else {
         return not_found("the Envoy rate limit service is off: configure `rls`").into_response();
     };
-    match rls.decide_json(&grant, &body).await {
+    match rls.decide_json(&permissions, &body).await {
         Ok(JsonResponse { is_over_limit, body }) => {
             let status = if is_over_limit { StatusCode::TOO_MANY_REQUESTS } else { StatusCode::OK };
             (status, [(CONTENT_TYPE, JSON)], body).into_response()

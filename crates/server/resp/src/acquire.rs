@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use smallvec::SmallVec;
 use tollgate_api::{AcquireRequest, MAX_TTL_MS, MIN_TTL_MS, UnitCosts, validate_labels};
-use tollgate_api_service::{ApiService, Grant, to_decide};
+use tollgate_api_service::{ApiService, Permissions, to_decide};
 use tollgate_limiter::{TenantId, Unit, UnitCost};
 use tollgate_node::{Label, Request, ReserveOptions, VerdictView};
 
@@ -27,7 +27,7 @@ impl<'a> AcquireCall<'a> {
     /// Parses the arguments of `command`, and binds the request to the caller's token.
     pub(crate) fn parse(
         api_service: &ApiService,
-        grant: &'a Grant,
+        permissions: &'a Permissions,
         command: Command,
         mut words: Words<'a>,
     ) -> Result<Self, CommandError> {
@@ -50,27 +50,27 @@ impl<'a> AcquireCall<'a> {
             }
         }
 
-        request.prefix = prefix.unwrap_or_else(|| grant.prefix()).into();
+        request.prefix = prefix.unwrap_or_else(|| permissions.prefix()).into();
         (request.cost, request.wait_ms) = (cost.unwrap_or((!is_peek).into()), wait_ms.unwrap_or(0));
         request.costs = unit_costs(units)?;
         let reserve = is_reserve.then(|| ReserveOptions { ttl, ..ReserveOptions::default() });
         let mut call = Self { request, labels, reserve };
-        call.bind(api_service, grant)?;
+        call.bind(api_service, permissions)?;
 
         api_service.check(call.request.validate())?;
         api_service.check(validate_labels(call.labels.iter().map(|(name, value)| (name, value))))?;
         Ok(call)
     }
 
-    fn bind(&mut self, api_service: &ApiService, grant: &'a Grant) -> Result<(), CommandError> {
+    fn bind(&mut self, api_service: &ApiService, permissions: &'a Permissions) -> Result<(), CommandError> {
         let Self { request, labels, .. } = self;
         labels.sort_unstable();
         if let Some(pair) = labels.windows(2).find(|pair| pair[0].0 == pair[1].0) {
             return Err(CommandError::invalid(format!("duplicate label '{}'", shown(pair[0].0.as_bytes()))));
         }
 
-        let (is_plain, sent) = (grant.binds_plainly(&request.prefix, labels), labels.len());
-        labels.extend(grant.bound_labels().map(|(name, value)| (name.into(), value.into())));
+        let (is_plain, sent) = (permissions.binds_plainly(&request.prefix, labels), labels.len());
+        labels.extend(permissions.bound_labels().map(|(name, value)| (name.into(), value.into())));
         if is_plain && labels.iter().all(|(name, _)| name != "endpoint") {
             labels.sort_unstable();
             return Ok(());
@@ -78,7 +78,7 @@ impl<'a> AcquireCall<'a> {
 
         // Labels with a special meaning need the full checks.
         labels[..sent].iter().for_each(|(name, value)| request.labels.set(name, value));
-        api_service.bind(grant, &request.prefix, &mut request.labels)?;
+        api_service.bind(permissions, &request.prefix, &mut request.labels)?;
         *labels = request.labels.iter().cloned().collect();
         Ok(())
     }

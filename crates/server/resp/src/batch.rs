@@ -1,7 +1,7 @@
 //! Decides consecutive rate limit commands together.
 
 use smallvec::SmallVec;
-use tollgate_api_service::{ApiService, Grant, MemoryExhausted, NotDecided, Outcome};
+use tollgate_api_service::{ApiService, MemoryExhausted, NotDecided, Outcome, Permissions};
 use tollgate_node::{AcquireError, Request, VerdictView};
 use tollgate_telemetry::FrontError;
 
@@ -21,7 +21,7 @@ const HEADROOM_BYTES: usize = 1 << 20;
 /// Parsed commands in their order. A batch of one does not allocate.
 pub(crate) struct Batch<'a> {
     api_service: &'a ApiService,
-    grant: &'a Grant,
+    permissions: &'a Permissions,
     /// One entry per command. `None` stands for the next of `acquires`, which are much larger.
     calls: SmallVec<[Option<(KeyedCall<'a>, LimitIndex)>; 1]>,
     acquires: SmallVec<[AcquireCall<'a>; 1]>,
@@ -49,8 +49,8 @@ impl From<CommandError> for Unbatched<'_> {
 
 impl<'a> Batch<'a> {
     #[inline]
-    pub(crate) fn new(api_service: &'a ApiService, grant: &'a Grant, capacity: usize) -> Self {
-        Self { api_service, grant, calls: SmallVec::with_capacity(capacity), acquires: SmallVec::new() }
+    pub(crate) fn new(api_service: &'a ApiService, permissions: &'a Permissions, capacity: usize) -> Self {
+        Self { api_service, permissions, calls: SmallVec::with_capacity(capacity), acquires: SmallVec::new() }
     }
 
     /// Parses a frame and adds its command, or returns a command that must run after this batch.
@@ -61,7 +61,7 @@ impl<'a> Batch<'a> {
             Command::CellThrottle => throttle::parse_redis_cell(words)?,
             Command::Throttle => throttle::parse_throttlecrab(words)?,
             command @ (Command::Acquire | Command::Peek | Command::Reserve) => {
-                let call = AcquireCall::parse(self.api_service, self.grant, command, words)?;
+                let call = AcquireCall::parse(self.api_service, self.permissions, command, words)?;
                 if call.may_wait() {
                     return Err(Unbatched::Waiting(Box::new(call)));
                 }
@@ -71,7 +71,7 @@ impl<'a> Batch<'a> {
             command => return Err(Unbatched::Other(command, words)),
         };
 
-        let limit = match buckets.limit(self.api_service, self.grant, call.shape) {
+        let limit = match buckets.limit(self.api_service, self.permissions, call.shape) {
             Err(error)
                 if error.kind == FrontError::Unavailable && matches!(call.shape.dialect, Dialect::Counter(_)) =>
             {
@@ -102,7 +102,7 @@ impl<'a> Batch<'a> {
         let keyed: SmallVec<[_; 1]> =
             self.calls.iter().flatten().map(|(call, limit)| [buckets.bucket(call, *limit)]).collect();
 
-        let tenant = if self.acquires.is_empty() { None } else { self.grant.tenant() };
+        let tenant = if self.acquires.is_empty() { None } else { self.permissions.tenant() };
         let (mut keyed, mut acquires) = (keyed.iter(), self.acquires.iter());
         let mut requests = SmallVec::<[_; 1]>::with_capacity(count);
         for call in &self.calls {
@@ -123,7 +123,7 @@ impl<'a> Batch<'a> {
         let mut undecided = requests.as_slice();
         while !undecided.is_empty() {
             let (run, later) = undecided.split_at(if is_together { run_length(undecided) } else { 1 });
-            api_service.acquire_each(self.grant, run, &mut render).await;
+            api_service.acquire_each(self.permissions, run, &mut render).await;
             undecided = later;
         }
     }

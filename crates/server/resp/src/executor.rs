@@ -6,7 +6,7 @@ use std::pin::pin;
 use futures::future::BoxFuture;
 use tokio::io::AsyncWriteExt;
 use tokio::time::Instant;
-use tollgate_api_service::{ApiService, Grant, unless_revoked};
+use tollgate_api_service::{ApiService, Permissions, unless_revoked};
 use tollgate_listener::{ClientIo, KeepIdle, SharedStream, attend_decision};
 use tollgate_telemetry::Front;
 
@@ -118,16 +118,16 @@ impl<'a> Executor<'a> {
     async fn run_next(&mut self, pending: &mut Pending<'_>) -> Result<(), Close> {
         let (api_service, count) = (self.api_service, pending.len());
         let done = match self.session.authorize() {
-            Ok(grant) if self.transaction.is_none() => {
+            Ok(permissions) if self.transaction.is_none() => {
                 let buckets = &mut self.session.buckets;
                 buckets.evict(Instant::now());
-                let mut batch = Batch::new(api_service, &grant, count);
+                let mut batch = Batch::new(api_service, &permissions, count);
                 let unbatched = pending.find_map(|words| batch.push(buckets, words).err());
                 api_service.telemetry().protocols().requests(Front::Resp, (count - pending.len()) as u64);
                 batch.decide(buckets, &mut self.replies).await;
 
                 let Some(unbatched) = unbatched else { return Ok(()) };
-                self.run_unbatched(&grant, unbatched).await
+                self.run_unbatched(&permissions, unbatched).await
             }
             access => {
                 let Some(words) = pending.next() else { return Ok(()) };
@@ -146,24 +146,25 @@ impl<'a> Executor<'a> {
     /// Boxed, so that the future of a batch stays small.
     fn run_unbatched<'b>(
         &'b mut self,
-        grant: &'b Grant,
+        permissions: &'b Permissions,
         unbatched: Unbatched<'b>,
     ) -> BoxFuture<'b, Result<(), Failure>> {
         Box::pin(async move {
             match unbatched {
                 Unbatched::Refund(call, limit) => {
-                    let status = self.api_service.refund(grant, self.session.buckets.bucket(&call, limit)).await?;
+                    let status =
+                        self.api_service.refund(permissions, self.session.buckets.bucket(&call, limit)).await?;
                     call.reply(true, &status, &mut self.replies);
                     Ok(())
                 }
                 Unbatched::EarlyCounter(call) => {
                     self.api_service.await_counters().await;
-                    let mut batch = Batch::new(self.api_service, grant, 1);
-                    batch.push_keyed(call, self.session.buckets.limit(self.api_service, grant, call.shape)?);
+                    let mut batch = Batch::new(self.api_service, permissions, 1);
+                    batch.push_keyed(call, self.session.buckets.limit(self.api_service, permissions, call.shape)?);
                     batch.decide(&self.session.buckets, &mut self.replies).await;
                     Ok(())
                 }
-                Unbatched::Waiting(call) => self.wait(grant, *call).await,
+                Unbatched::Waiting(call) => self.wait(permissions, *call).await,
                 Unbatched::Other(command, words) => self.run_other(command, words).await,
                 Unbatched::Failed(error) => Err(error.into()),
             }
@@ -171,17 +172,17 @@ impl<'a> Executor<'a> {
     }
 
     /// Decides a request that may queue, and cancels it if the client disconnects.
-    async fn wait<'b>(&mut self, grant: &'b Grant, call: AcquireCall<'b>) -> Result<(), Failure>
+    async fn wait<'b>(&mut self, permissions: &'b Permissions, call: AcquireCall<'b>) -> Result<(), Failure>
     where
         'a: 'b,
     {
         self.flush().await.map_err(|error| Failure::Close(Close::Broken(error)))?;
-        let mut batch = Batch::new(self.api_service, grant, 1);
+        let mut batch = Batch::new(self.api_service, permissions, 1);
         batch.push_acquire(call);
         let Self { session, replies, socket, .. } = self;
         let decided = {
             let deciding = pin!(batch.decide(&session.buckets, replies));
-            attend_decision(socket, unless_revoked(|| session.confirm(grant), deciding)).await
+            attend_decision(socket, unless_revoked(|| session.confirm(permissions), deciding)).await
         };
         if let Err(error) = decided.ok_or(Failure::Close(Close::Normal))? {
             session.authorize()?;

@@ -1,7 +1,7 @@
 //! Maps the keys and limits in a connection's commands to buckets.
 
 use tokio::time::Instant;
-use tollgate_api_service::{ApiService, Grant, KEYED_LIMIT_LIFETIME, KeySpace, KeyedBucket};
+use tollgate_api_service::{ApiService, KEYED_LIMIT_LIFETIME, KeySpace, KeyedBucket, Permissions};
 use tollgate_limiter::{Limit, LimitError, LimitName};
 use tollgate_node::InlineLimit;
 
@@ -25,9 +25,9 @@ pub(crate) struct KeyedBuckets {
 pub(crate) struct LimitIndex(usize);
 
 impl KeyedBuckets {
-    pub(crate) fn new(grant: &Grant, database: u8, now: Instant) -> Self {
+    pub(crate) fn new(permissions: &Permissions, database: u8, now: Instant) -> Self {
         // The namespaces are part of stored keys, so they must never change.
-        let space = |namespace| KeySpace::new(grant, namespace).partition(database);
+        let space = |namespace| KeySpace::new(permissions, namespace).partition(database);
         Self {
             redis_cell: space("cl.throttle"),
             throttlecrab: space("throttle"),
@@ -49,19 +49,24 @@ impl KeyedBuckets {
     pub(crate) fn limit(
         &mut self,
         api_service: &ApiService,
-        grant: &Grant,
+        permissions: &Permissions,
         shape: Shape,
     ) -> Result<LimitIndex, CommandError> {
         match self.limits.iter().position(|(cached, _)| *cached == shape) {
             Some(index) => Ok(LimitIndex(index)),
-            None => self.insert(api_service, grant, shape),
+            None => self.insert(api_service, permissions, shape),
         }
     }
 
     #[cold]
-    fn insert(&mut self, api_service: &ApiService, grant: &Grant, shape: Shape) -> Result<LimitIndex, CommandError> {
+    fn insert(
+        &mut self,
+        api_service: &ApiService,
+        permissions: &Permissions,
+        shape: Shape,
+    ) -> Result<LimitIndex, CommandError> {
         let limit = Limit::new(LimitName::inline(), shape.algorithm().map_err(out_of_range)?);
-        self.limits.push((shape, api_service.keyed_limit(grant, limit)?));
+        self.limits.push((shape, api_service.keyed_limit(permissions, limit)?));
         Ok(LimitIndex(self.limits.len() - 1))
     }
 

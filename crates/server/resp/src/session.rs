@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use tokio::time::Instant;
-use tollgate_api_service::{AccessError, ApiService, Caller, Grant};
+use tollgate_api_service::{AccessError, ApiService, Caller, Permissions};
 use tollgate_auth::{Credential, Scope, Scopes};
 use tollgate_listener::KeepIdle;
 use tollgate_telemetry::FrontError;
@@ -49,7 +49,7 @@ enum Identity {
 
 impl<'a> Session<'a> {
     pub(crate) fn new(api_service: &'a Arc<ApiService>, anonymous: Option<Scopes>, id: u64, address: IpAddr) -> Self {
-        let buckets = KeyedBuckets::new(&Grant::default(), 0, Instant::now());
+        let buckets = KeyedBuckets::new(&Permissions::default(), 0, Instant::now());
         let is_open: KeepIdle = match anonymous {
             Some(scopes) => Arc::new(move || scopes.allow(Scope::Acquire)),
             None => while_authorized(api_service, None),
@@ -69,11 +69,11 @@ impl<'a> Session<'a> {
     }
 
     /// Checks the caller against the current tokens.
-    pub(crate) fn authorize(&mut self) -> Result<Grant, CommandError> {
+    pub(crate) fn authorize(&mut self) -> Result<Permissions, CommandError> {
         match &self.identity {
-            Identity::Anonymous => return self.grant(None),
-            Identity::Token(credential) => match self.grant(Some(credential)) {
-                Ok(grant) => return Ok(grant),
+            Identity::Anonymous => return self.permissions(None),
+            Identity::Token(credential) => match self.permissions(Some(credential)) {
+                Ok(permissions) => return Ok(permissions),
                 Err(_) => self.identity = Identity::Revoked,
             },
             Identity::Revoked => {}
@@ -81,18 +81,18 @@ impl<'a> Session<'a> {
         Err(CommandError::new(FrontError::Unauthorized, "NOAUTH", &"the token was revoked or has expired"))
     }
 
-    /// Checks that `grant` still holds.
-    pub(crate) fn confirm(&self, grant: &Grant) -> Result<(), AccessError> {
+    /// Checks that `permissions` still holds.
+    pub(crate) fn confirm(&self, permissions: &Permissions) -> Result<(), AccessError> {
         let credential = if let Identity::Token(credential) = &self.identity { Some(&**credential) } else { None };
         self.api_service.confirm_on_port(
             self.anonymous,
-            grant,
+            permissions,
             Caller::Client { credential, address: self.address },
             Scope::Acquire,
         )
     }
 
-    fn grant(&self, credential: Option<&str>) -> Result<Grant, CommandError> {
+    fn permissions(&self, credential: Option<&str>) -> Result<Permissions, CommandError> {
         Ok(self.api_service.authorize_on_port(
             self.anonymous,
             Caller::Client { credential, address: self.address },
@@ -116,7 +116,7 @@ impl<'a> Session<'a> {
             let reason = "the password must be a Tollgate token, which starts with tg_";
             return Err(CommandError::new(FrontError::Unauthorized, "WRONGPASS", &reason));
         };
-        self.buckets = KeyedBuckets::new(&self.grant(Some(credential))?, self.database, Instant::now());
+        self.buckets = KeyedBuckets::new(&self.permissions(Some(credential))?, self.database, Instant::now());
         self.identity = Identity::Token(credential.to_owned());
         self.keep_idle = Some(while_authorized(self.api_service, Some(credential.to_owned())));
         Ok(())

@@ -117,15 +117,15 @@ impl Connection {
         let (_in_use, api_service, (head, body)) = (self.socket.in_use(), &self.rls.api_service, request.into_parts());
         let caller = Caller::Client { credential: credential(&head.headers), address: self.socket.client_address() };
         let anonymous = self.rls.options.anonymous;
-        let grant = api_service.authorize_on_port(anonymous, caller, Scope::Acquire)?;
+        let permissions = api_service.authorize_on_port(anonymous, caller, Scope::Acquire)?;
 
         let mut held = api_service.in_flight().hold(unary::CALL_BYTES)?;
         let request = RateLimitRequest::decode_bounded(unary::receive(body, &mut held).await?)?;
 
         // The message may take seconds to arrive, and the token may be revoked in that time.
-        api_service.confirm_on_port(anonymous, &grant, caller, Scope::Acquire)?;
+        api_service.confirm_on_port(anonymous, &permissions, caller, Scope::Acquire)?;
         self.sample_client_address(&request);
-        Ok(unary::respond(&self.rls.decide(&grant, request).await?))
+        Ok(unary::respond(&self.rls.decide(&permissions, request).await?))
     }
 
     /// Lets `tollgate doctor` find a proxy whose visitors share an address.

@@ -7,7 +7,7 @@ use std::slice;
 use std::sync::Arc;
 
 use smallvec::SmallVec;
-use tollgate_api_service::{ApiService, Grant, KeySpace, MemoryExhausted, Outcome};
+use tollgate_api_service::{ApiService, KeySpace, MemoryExhausted, Outcome, Permissions};
 use tollgate_limiter::{BucketStatus, OnUnavailable};
 use tollgate_node::{Request, VerdictView};
 
@@ -21,7 +21,7 @@ const UNDECIDED: &str = "a shard has no quorum, or a node has reached max_bucket
 pub(crate) struct Decision<'a> {
     pub api_service: &'a ApiService,
     pub debts: &'a Arc<Debts>,
-    pub grant: &'a Grant,
+    pub permissions: &'a Permissions,
     pub space: &'a KeySpace,
     pub on_unavailable: OnUnavailable,
     /// The Unix time at which the request arrived, in nanoseconds.
@@ -120,7 +120,7 @@ impl Decision<'_> {
     async fn refund(&self, claims: &mut Claims<'_>) -> Result<(), RlsError> {
         let refunds: Vec<_> = claims.applying(Action::Refund).collect();
         for claim in refunds.into_iter().filter(|claim| claim.prepared.rate.capacity() > 0) {
-            let status = self.api_service.refund(self.grant, claim.bucket).await?;
+            let status = self.api_service.refund(self.permissions, claim.bucket).await?;
             claim.status = Some(self.with_window_end(claim, status));
         }
         Ok(())
@@ -162,7 +162,7 @@ impl Decision<'_> {
                 failure = Some(error);
             }
         };
-        self.api_service.acquire_each(self.grant, requests, &mut render).await;
+        self.api_service.acquire_each(self.permissions, requests, &mut render).await;
         failure.map_or(Ok(readings), Err)
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use smallvec::SmallVec;
-use tollgate_api_service::{ApiService, Grant};
+use tollgate_api_service::{ApiService, Permissions};
 use tollgate_limiter::{Limit, LimitName, OnUnavailable};
 use tollgate_node::InlineLimit;
 use tollgate_telemetry::RuleMetrics;
@@ -88,14 +88,14 @@ impl RuleSet {
     /// Looks up the descriptors, in order. Returns `None` for an unknown domain.
     pub(crate) fn look_up(
         &self,
-        grant: &Grant,
+        permissions: &Permissions,
         request: &RateLimitRequest,
     ) -> Result<Option<Vec<Lookup<'_>>>, RlsError> {
         let name = str::from_utf8(&request.domain).unwrap_or_default();
         let Some(domain) = self.rules.domain(name) else { return Ok(None) };
         let mut lookups = Vec::with_capacity(request.descriptors.len());
         for descriptor in &request.descriptors {
-            lookups.push(self.look_up_one(grant, (name, domain), descriptor)?);
+            lookups.push(self.look_up_one(permissions, (name, domain), descriptor)?);
         }
 
         // A rule that is itself replaced still replaces others.
@@ -111,7 +111,7 @@ impl RuleSet {
 
     fn look_up_one(
         &self,
-        grant: &Grant,
+        permissions: &Permissions,
         (name, domain): (&str, &Domain),
         descriptor: &Descriptor,
     ) -> Result<Lookup<'_>, RlsError> {
@@ -122,7 +122,7 @@ impl RuleSet {
         if let Some(limit) = &descriptor.limit {
             let unit = TimeUnit::from_number(limit.unit).ok_or_else(|| RlsError::Invalid(INVALID_UNIT.to_owned()))?;
             let rate = Rate::fixed_window(limit.requests_per_unit, unit);
-            let limit = self.api_service.keyed_limit(grant, limit_of(&rate, self.on_unavailable))?;
+            let limit = self.api_service.keyed_limit(permissions, limit_of(&rate, self.on_unavailable))?;
             let Match { bucket, metric, .. } = domain.overridden(&entries);
             let metrics = detail(&metric).unwrap_or_else(|| telemetry.rls_rule(name, "other"));
             let prepared = Prepared { rate, limit, metrics, is_checked: Arc::clone(&self.is_override_checked) };

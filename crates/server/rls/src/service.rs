@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use tollgate_api_service::{AccessError, ApiService, Grant, KeySpace};
+use tollgate_api_service::{AccessError, ApiService, KeySpace, Permissions};
 use tollgate_listener::Warning;
 use tollgate_telemetry::{Front, RlsCalls};
 
@@ -67,9 +67,13 @@ impl Rls {
     ///
     /// # Errors
     /// Fails if the request is invalid or the node cannot decide it.
-    pub async fn decide_json(self: &Arc<Self>, grant: &Grant, body: &[u8]) -> Result<JsonResponse, RlsError> {
+    pub async fn decide_json(
+        self: &Arc<Self>,
+        permissions: &Permissions,
+        body: &[u8],
+    ) -> Result<JsonResponse, RlsError> {
         self.count_request();
-        let decided = async { self.decide(grant, json::parse_request(body)?).await }.await;
+        let decided = async { self.decide(permissions, json::parse_request(body)?).await }.await;
         let response = decided.inspect_err(|error| self.count_error(error))?;
         Ok(JsonResponse { is_over_limit: response.overall_code == OVER_LIMIT, body: json::render_response(&response) })
     }
@@ -82,36 +86,42 @@ impl Rls {
 
     pub(crate) async fn decide(
         self: &Arc<Self>,
-        grant: &Grant,
+        permissions: &Permissions,
         request: RateLimitRequest,
     ) -> Result<RateLimitResponse, RlsError> {
         request.validate()?;
         if !request.has_own_cost() {
-            return self.apply(grant, &request).await;
+            return self.apply(permissions, &request).await;
         }
 
         // Envoy cancels a call after 20 ms by default. A task counts the reported usage even then.
-        let (service, grant) = (Arc::clone(self), grant.clone());
+        let (service, permissions) = (Arc::clone(self), permissions.clone());
         let mut held = self.api_service.in_flight().nothing_owned();
         held.grow_to(unary::CALL_BYTES + prost::Message::encoded_len(&request))?;
         let task = tokio::spawn(async move {
             let _held = held;
-            service.apply(&grant, &request).await
+            service.apply(&permissions, &request).await
         });
         task.await.unwrap_or_else(|error| Err(RlsError::Unavailable(error.to_string())))
     }
 
-    async fn apply(&self, grant: &Grant, request: &RateLimitRequest) -> Result<RateLimitResponse, RlsError> {
+    async fn apply(
+        &self,
+        permissions: &Permissions,
+        request: &RateLimitRequest,
+    ) -> Result<RateLimitResponse, RlsError> {
         let (api_service, options) = (&*self.api_service, &self.options);
         let _held = api_service.in_flight().hold(request.working_bytes())?;
 
         let rules = self.rules.load_full();
-        let lookups = rules.look_up(grant, request)?.unwrap_or_else(|| self.without_domain(request));
-        let space = &KeySpace::new(grant, NAME);
+        let lookups = rules.look_up(permissions, request)?.unwrap_or_else(|| self.without_domain(request));
+        let space = &KeySpace::new(permissions, NAME);
         let mut claims = Claims::new(space, request, &lookups, options);
 
         let (on_unavailable, wall_ns) = (options.on_unavailable, api_service.wall_ms().saturating_mul(1_000_000));
-        Decision { api_service, debts: &self.debts, grant, space, on_unavailable, wall_ns }.apply(&mut claims).await?;
+        Decision { api_service, debts: &self.debts, permissions, space, on_unavailable, wall_ns }
+            .apply(&mut claims)
+            .await?;
 
         statistics::count(&lookups, &claims, options.near_limit_ratio);
         if options.shadow_mode && claims.deny() {

@@ -87,13 +87,13 @@ pub const TOKEN_LABEL: &str = "token";
 
 /// The permissions of an authorized request.
 #[derive(Clone, Debug, Default)]
-pub struct Grant {
+pub struct Permissions {
     token: Option<Arc<Token>>,
     /// Version of the token set at the time of authorization.
     version: u64,
 }
 
-impl Grant {
+impl Permissions {
     /// Returns the author to record in the audit log.
     pub fn author(&self, caller: Caller<'_>) -> Author {
         let (address, credential) = match caller {
@@ -119,7 +119,7 @@ impl Grant {
         self.token.iter().flat_map(|token| &token.labels)
     }
 
-    /// Returns whether [`ApiService::bind`] would do nothing to such a request but add [`Grant::bound_labels`].
+    /// Returns whether [`ApiService::bind`] would do nothing to such a request but add [`Permissions::bound_labels`].
     #[inline]
     pub fn binds_plainly(&self, prefix: &str, labels: &[Label<'_>]) -> bool {
         let is_plain = |name: &str| {
@@ -244,7 +244,7 @@ impl AccessControl {
         self.clock.wall_ms()
     }
 
-    fn judge(&self, node: &Arc<Node>, text: &str, address: IpAddr, scope: Scope) -> Result<Grant, AccessError> {
+    fn judge(&self, node: &Arc<Node>, text: &str, address: IpAddr, scope: Scope) -> Result<Permissions, AccessError> {
         let tokens = node.tokens();
         let now_ms = self.now_ms();
         let token = match tokens.judge(text, node.token_key(), now_ms) {
@@ -264,7 +264,7 @@ impl AccessControl {
         if token.last_used_ms.is_none_or(|used| used + USE_INTERVAL_MS <= now_ms) {
             self.note_use(node, text, now_ms);
         }
-        Ok(Grant { token: Some(Arc::clone(token)), version: tokens.version() })
+        Ok(Permissions { token: Some(Arc::clone(token)), version: tokens.version() })
     }
 
     /// Commits a token's last-use time in the background, at most once an hour.
@@ -323,26 +323,27 @@ impl ApiService {
     ///
     /// # Errors
     /// A prefix that the token does not cover, or a label that only the LLM proxy may set.
-    pub fn bind(&self, grant: &Grant, prefix: &str, labels: &mut Labels<'_>) -> Result<(), AccessError> {
-        grant.bind(prefix, labels)?;
+    pub fn bind(&self, permissions: &Permissions, prefix: &str, labels: &mut Labels<'_>) -> Result<(), AccessError> {
+        permissions.bind(prefix, labels)?;
 
         // Other values match none of the proxy's limits, so applications can use them for their own.
-        let sent = |label: &str| labels.get(label).filter(|_| grant.bound_labels().all(|(bound, _)| bound != label));
+        let sent =
+            |label: &str| labels.get(label).filter(|_| permissions.bound_labels().all(|(bound, _)| bound != label));
         if let Some(value) = sent(PROVIDER_LABEL) {
             let catalog = self.node.catalog();
             let is_for_providers = |selector: &Selector| catalog.providers().keys().any(|id| selector.takes(id));
             if catalog.provider(value).is_some()
-                || grant.is_bound() && self.joins_bucket(prefix, (PROVIDER_LABEL, value), &is_for_providers)
+                || permissions.is_bound() && self.joins_bucket(prefix, (PROVIDER_LABEL, value), &is_for_providers)
             {
                 return Err(AccessError::ProxyLabel(PROVIDER_LABEL));
             }
         }
-        if let Some(value) = sent(TOKEN_LABEL).filter(|value| grant.token_name() != Some(value)) {
+        if let Some(value) = sent(TOKEN_LABEL).filter(|value| permissions.token_name() != Some(value)) {
             let is_for_tokens = |selector: &Selector| {
                 self.node.tokens().iter().any(|(_, token)| token.covers(prefix) && selector.takes(&token.name))
             };
-            if self.is_other_token(grant, prefix, value)
-                || grant.is_bound() && self.joins_bucket(prefix, (TOKEN_LABEL, value), &is_for_tokens)
+            if self.is_other_token(permissions, prefix, value)
+                || permissions.is_bound() && self.joins_bucket(prefix, (TOKEN_LABEL, value), &is_for_tokens)
             {
                 return Err(AccessError::ProxyLabel(TOKEN_LABEL));
             }
@@ -369,19 +370,20 @@ impl ApiService {
     }
 
     /// Returns whether `name` is that of another token whose calls can have this prefix.
-    pub fn is_other_token(&self, grant: &Grant, prefix: &str, name: &str) -> bool {
-        grant.token_name() != Some(name)
+    pub fn is_other_token(&self, permissions: &Permissions, prefix: &str, name: &str) -> bool {
+        permissions.token_name() != Some(name)
             && self.node.tokens().iter().any(|(_, token)| token.name == name && token.covers(prefix))
     }
 
     /// Returns the tenant for job quotas and fair scheduling: `prefix`, or `prefix@id` for a token with labels.
-    pub fn job_tenant(&self, grant: &Grant) -> String {
-        let mut labels = grant.bound_labels().flat_map(|(name, value)| [name.as_str(), value.as_str()]).peekable();
+    pub fn job_tenant(&self, permissions: &Permissions) -> String {
+        let mut labels =
+            permissions.bound_labels().flat_map(|(name, value)| [name.as_str(), value.as_str()]).peekable();
         // Release `29a42c8` would interpret the whole string as a prefix.
         if labels.peek().is_none() || self.node.has_older_peer() {
-            return grant.prefix().to_owned();
+            return permissions.prefix().to_owned();
         }
-        format!("{}@{}", grant.prefix(), Tenant::new(labels).id())
+        format!("{}@{}", permissions.prefix(), Tenant::new(labels).id())
     }
 
     /// Returns the scopes that anonymous clients currently have.
@@ -414,7 +416,7 @@ impl ApiService {
     ///
     /// # Errors
     /// Fails if the token is invalid or the caller lacks the scope.
-    pub fn authorize(&self, caller: Caller<'_>, scope: Scope) -> Result<Grant, AccessError> {
+    pub fn authorize(&self, caller: Caller<'_>, scope: Scope) -> Result<Permissions, AccessError> {
         self.authorize_on_port(None, caller, scope)
     }
 
@@ -427,8 +429,8 @@ impl ApiService {
         anonymous: Option<Scopes>,
         caller: Caller<'_>,
         scope: Scope,
-    ) -> Result<Grant, AccessError> {
-        let Caller::Client { credential, address } = caller else { return Ok(Grant::default()) };
+    ) -> Result<Permissions, AccessError> {
+        let Caller::Client { credential, address } = caller else { return Ok(Permissions::default()) };
 
         if let Some(text) = credential.filter(|text| Credential::is_claimed(text)) {
             return self.access.judge(&self.node, text, address, scope);
@@ -437,7 +439,7 @@ impl ApiService {
         let tokens = self.node.tokens();
         let open = anonymous.unwrap_or_else(|| self.access.anonymous.scopes(&tokens));
         if open.allow(scope) {
-            Ok(Grant { token: None, version: tokens.version() })
+            Ok(Permissions { token: None, version: tokens.version() })
         } else if scope == Scope::Admin && !tokens.is_closed() {
             Err(AccessError::NoTokenYet)
         } else {
@@ -453,13 +455,13 @@ pub(crate) mod tests {
 
     use super::*;
 
-    pub(crate) fn grant(prefixes: &[&str], labels: &[(&str, &str)]) -> Grant {
+    pub(crate) fn permissions(prefixes: &[&str], labels: &[(&str, &str)]) -> Permissions {
         let text = Credential::generate(|| 7);
         let credential = Credential::parse(&text).expect("it is one");
         let mut token = Token::new("ci".to_owned(), Scopes::NONE, 0, &credential, &TokenKey::new(&[0; 32]));
         token.prefixes = prefixes.iter().map(|prefix| (*prefix).to_owned()).collect();
         token.labels = map(labels);
-        Grant { token: Some(Arc::new(token)), version: 0 }
+        Permissions { token: Some(Arc::new(token)), version: 0 }
     }
 
     fn map(labels: &[(&str, &str)]) -> BTreeMap<String, String> {
@@ -469,9 +471,9 @@ pub(crate) mod tests {
     #[test]
     fn a_request_has_the_labels_of_its_token_whatever_it_says() {
         let mut labels = Labels::from(map(&[("tier", "enterprise"), ("user", "42")]));
-        let grant = grant(&["app"], &[("tier", "free")]);
-        assert_eq!(grant.bind("other", &mut labels.clone()), Err(AccessError::Bound));
-        assert_eq!(grant.bind("app", &mut labels), Ok(()));
+        let permissions = permissions(&["app"], &[("tier", "free")]);
+        assert_eq!(permissions.bind("other", &mut labels.clone()), Err(AccessError::Bound));
+        assert_eq!(permissions.bind("app", &mut labels), Ok(()));
         assert_eq!(labels, Labels::from(map(&[("tier", "free"), ("user", "42")])));
     }
 
@@ -490,7 +492,7 @@ pub(crate) mod tests {
 
     #[test]
     fn a_token_shows_no_bucket_from_which_it_could_not_take() {
-        let grant = grant(&["app"], &[("tier", "free")]);
+        let permissions = permissions(&["app"], &[("tier", "free")]);
         for (prefix, limit, labels, expected) in [
             ("app", limit("user", None), &[("user", "42")][..], Ok(())),
             ("app", limit("user", Some(("tier", "fr*"))), &[("user", "42")], Ok(())),
@@ -500,7 +502,7 @@ pub(crate) mod tests {
             ("app", limit("tier", None), &[], Err(AccessError::Bound)),
             ("other", limit("user", None), &[], Err(AccessError::Bound)),
         ] {
-            let checked = grant.check_bucket(&limit, prefix, &map(labels));
+            let checked = permissions.check_bucket(&limit, prefix, &map(labels));
             assert_eq!(checked, expected, "{prefix} {limit:?} {labels:?}");
         }
     }

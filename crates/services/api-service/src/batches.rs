@@ -10,7 +10,7 @@ use tollgate_upstreams::{
     BatchError, BatchGrant, BatchRequest, CallReport, ItemCosts, LaneName, PROVIDER_PREFIX, ReportError, Tenant,
 };
 
-use crate::{ApiService, Decided, Grant};
+use crate::{ApiService, Decided, Permissions};
 
 /// Why a batch was not decided.
 #[derive(Debug, thiserror::Error)]
@@ -44,7 +44,7 @@ impl ApiService {
     /// Fails if the request is invalid, the queue is full or no node is available for the endpoint.
     pub async fn acquire_batch(
         &self,
-        caller: &Grant,
+        caller: &Permissions,
         request: &AcquireBatchRequest<'_>,
         inline: &[InlineLimit],
     ) -> Result<BatchGrant, BatchNotDecided> {
@@ -103,9 +103,16 @@ impl ApiService {
     /// # Errors
     /// Fails if the report is invalid, the batch is unknown or already reported, or no node is available for the
     /// endpoint.
-    pub async fn report(&self, grant: &Grant, request: &ReportRequest, is_isolating: bool) -> Result<u32, NotReported> {
+    pub async fn report(
+        &self,
+        permissions: &Permissions,
+        request: &ReportRequest,
+        is_isolating: bool,
+    ) -> Result<u32, NotReported> {
         self.check(request.validate())?;
-        if grant.is_bound() && !self.lanes.lane_of(&request.batch_id).is_some_and(|lane| may_report(grant, &lane)) {
+        if permissions.is_bound()
+            && !self.lanes.lane_of(&request.batch_id).is_some_and(|lane| may_report(permissions, &lane))
+        {
             return Err(ReportError::Unknown.into());
         }
 
@@ -116,7 +123,7 @@ impl ApiService {
             throttled: items(request.throttled),
             latency: request.latency(),
             retry_after: Duration::from_millis(request.retry_after_ms),
-            is_bound: grant.is_bound(),
+            is_bound: permissions.is_bound(),
             is_isolating,
         };
         let is_release = report.is_release();
@@ -133,7 +140,7 @@ impl ApiService {
 }
 
 /// Returns the caller's tenant if the prefix alone does not separate its lanes from those of others.
-pub(crate) fn lane_tenant(caller: &Grant, prefix: &str) -> Option<Tenant> {
+pub(crate) fn lane_tenant(caller: &Permissions, prefix: &str) -> Option<Tenant> {
     let mut labels = Labels::default();
     caller.bind(prefix, &mut labels).ok()?;
     let shares_prefix = !labels.is_empty() || (caller.is_bound() && prefix == PROVIDER_PREFIX);
@@ -142,7 +149,7 @@ pub(crate) fn lane_tenant(caller: &Grant, prefix: &str) -> Option<Tenant> {
 }
 
 /// Returns whether a bound token may report a batch of this lane. Batches that `29a42c8` granted name no tenant.
-fn may_report(caller: &Grant, lane: &LaneName) -> bool {
+fn may_report(caller: &Permissions, lane: &LaneName) -> bool {
     let covers_prefix = caller.bind(&lane.prefix, &mut Labels::default()).is_ok();
     covers_prefix && lane.tenant().is_none_or(|tenant| Some(tenant) == lane_tenant(caller, &lane.prefix))
 }

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use tollgate_api::{AcquireRequest, ExplainedLimit, Explanation, FieldError, Labels};
 use tollgate_limiter::Limit;
 
-use crate::{ApiService, Grant, inline_limits, to_decide};
+use crate::{ApiService, Permissions, inline_limits, to_decide};
 
 impl ApiService {
     /// Explains a request that has passed [`ApiService::bind`]. `sent` holds its labels from before that call.
@@ -19,20 +19,20 @@ impl ApiService {
     /// The request is invalid.
     pub fn explain(
         &self,
-        grant: &Grant,
+        permissions: &Permissions,
         request: &AcquireRequest<'_>,
         sent: &Labels<'_>,
     ) -> Result<Explanation, FieldError> {
         request.validate()?;
         let (configured, inline) =
-            (self.node.limits(), inline_limits::convert(grant, request, self.lanes.guard().permille())?);
-        let request = to_decide(grant.tenant(), request, &inline, None);
+            (self.node.limits(), inline_limits::convert(permissions, request, self.lanes.guard().permille())?);
+        let request = to_decide(permissions.tenant(), request, &inline, None);
         let matches = request.matching(&configured);
 
         // A mismatch quotes the limit's patterns, which may name other tenants, so it uses the caller's view.
         let matched_ids: BTreeSet<_> = matches.iter().map(|matched| matched.bucket.limit).collect();
         let unmatched = configured.iter().filter(|(id, _)| !matched_ids.contains(id));
-        let mut others: Vec<Limit> = unmatched.filter_map(|(_, limit)| grant.view_of(limit)).collect();
+        let mut others: Vec<Limit> = unmatched.filter_map(|(_, limit)| permissions.view_of(limit)).collect();
         let without_cost = inline.iter().filter(|limit| request.costs.of(&limit.unit).is_none());
         others.extend(without_cost.map(|limit| Limit::clone(limit)));
 
@@ -47,7 +47,7 @@ impl ApiService {
         }
         limits.sort_by(|left, right| (!left.matched, &left.name).cmp(&(!right.matched, &right.name)));
 
-        let mut warnings = warnings::find(grant, &request, sent, &matches, &others);
+        let mut warnings = warnings::find(permissions, &request, sent, &matches, &others);
         if !self.node.has_lease() {
             warnings.push("this node has no quorum, so its limits may be stale".to_owned());
         }

@@ -9,28 +9,32 @@ use tollgate_node::{Request, Verdict};
 use tollgate_upstreams::{Blocked, LaneName};
 
 use crate::batches::lane_tenant;
-use crate::{ApiService, Grant, NotDecided, NotReported, Outcome, shared};
+use crate::{ApiService, NotDecided, NotReported, Outcome, Permissions, shared};
 
 impl ApiService {
     /// Records the outcomes of admitted requests in the endpoint's circuit breaker.
     ///
     /// # Errors
     /// Fails if the report is invalid or no node is available for the endpoint.
-    pub async fn record_outcomes(&self, grant: &Grant, request: OutcomesRequest) -> Result<(), NotReported> {
+    pub async fn record_outcomes(
+        &self,
+        permissions: &Permissions,
+        request: OutcomesRequest,
+    ) -> Result<(), NotReported> {
         self.check(request.validate())?;
         let OutcomesRequest { prefix, endpoint, failed } = request;
-        let tenant = lane_tenant(grant, &prefix);
+        let tenant = lane_tenant(permissions, &prefix);
         Ok(self.lanes.record_outcomes(LaneName { prefix, endpoint }.for_tenant(tenant.as_ref()), failed).await?)
     }
 
     /// Decides the requests that no breaker or penalty blocks, and renders all results in order.
     pub(crate) async fn acquire_guarded(
         &self,
-        grant: &Grant,
+        permissions: &Permissions,
         requests: &[Request<'_>],
         render: &mut (dyn FnMut(&Request<'_>, Outcome<'_>) + Send),
     ) {
-        let checked: Vec<_> = requests.iter().map(|request| (request, self.blocked(grant, request))).collect();
+        let checked: Vec<_> = requests.iter().map(|request| (request, self.blocked(permissions, request))).collect();
         let passing: Vec<_> = checked.iter().filter(|(_, denial)| denial.is_none()).map(|(each, _)| **each).collect();
 
         let mut checked = checked.into_iter();
@@ -40,8 +44,8 @@ impl ApiService {
                 render(blocked, Outcome::Routed(denial));
             }
             match &outcome {
-                Outcome::Direct(verdict) if !verdict.allowed => self.count_denial(grant, request),
-                Outcome::Routed(decided) => self.count_if_denied(grant, request, decided),
+                Outcome::Direct(verdict) if !verdict.allowed => self.count_denial(permissions, request),
+                Outcome::Routed(decided) => self.count_if_denied(permissions, request, decided),
                 Outcome::Direct(_) | Outcome::MemoryExhausted => {}
             }
             render(request, outcome);
@@ -53,24 +57,33 @@ impl ApiService {
     }
 
     /// Returns the denial of a request that a breaker or penalty blocks, and counts it in the metrics.
-    pub(crate) fn blocked(&self, grant: &Grant, request: &Request<'_>) -> Option<Result<Verdict, NotDecided>> {
+    pub(crate) fn blocked(
+        &self,
+        permissions: &Permissions,
+        request: &Request<'_>,
+    ) -> Option<Result<Verdict, NotDecided>> {
         if is_peek(request) {
             return None;
         }
-        let blocked = self.lanes.guard().check(request, || lane_tenant(grant, request.prefix))?;
+        let blocked = self.lanes.guard().check(request, || lane_tenant(permissions, request.prefix))?;
         Some(self.count(request, (Ok(denial(blocked)), None), Duration::ZERO))
     }
 
     /// Counts a denial toward the user's penalty, unless it was decided without a quorum.
-    pub(crate) fn count_if_denied(&self, grant: &Grant, request: &Request<'_>, decided: &Result<Verdict, NotDecided>) {
+    pub(crate) fn count_if_denied(
+        &self,
+        permissions: &Permissions,
+        request: &Request<'_>,
+        decided: &Result<Verdict, NotDecided>,
+    ) {
         if decided.as_ref().is_ok_and(|verdict| !verdict.allowed && !verdict.degraded) {
-            self.count_denial(grant, request);
+            self.count_denial(permissions, request);
         }
     }
 
-    fn count_denial(&self, grant: &Grant, request: &Request<'_>) {
+    fn count_denial(&self, permissions: &Permissions, request: &Request<'_>) {
         if !is_peek(request) {
-            self.lanes.guard().denied(request, || lane_tenant(grant, request.prefix));
+            self.lanes.guard().denied(request, || lane_tenant(permissions, request.prefix));
         }
     }
 }

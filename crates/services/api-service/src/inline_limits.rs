@@ -9,7 +9,7 @@ use tollgate_limit_spec::inline_limit_from_document;
 use tollgate_limiter::{Costs, Key, Limit, Pattern, Selector, Unit, UnitCost};
 use tollgate_node::{InlineLimit, Request, ReserveOptions};
 
-use crate::{ApiService, Grant, NotDecided, to_decide};
+use crate::{ApiService, NotDecided, Permissions, to_decide};
 
 const SAME_BUCKET: &str = "differs from another inline limit of this request only in rate or burst: give each a `name`";
 
@@ -22,17 +22,21 @@ impl ApiService {
     /// An invalid limit, or too many different ones.
     pub fn inline_limits(
         &self,
-        grant: &Grant,
+        permissions: &Permissions,
         request: &AcquireRequest<'_>,
         reserve: Option<ReserveOptions>,
     ) -> Result<Vec<InlineLimit>, NotDecided> {
-        self.admit_shapes(grant, self.check(convert(grant, request, self.lanes.guard().permille()))?, reserve)
+        self.admit_shapes(
+            permissions,
+            self.check(convert(permissions, request, self.lanes.guard().permille()))?,
+            reserve,
+        )
     }
 
     /// Like [`ApiService::inline_limits`], from the JSON of `limit` (an object) or `limits` (an array). `None` stands for any error.
-    pub fn inline_limits_of_text(&self, grant: &Grant, text: &str) -> Option<Arc<[InlineLimit]>> {
+    pub fn inline_limits_of_text(&self, permissions: &Permissions, text: &str) -> Option<Arc<[InlineLimit]>> {
         let permille = self.lanes.guard().permille();
-        self.inline_cache.get(grant.tenant(), permille, text, Instant::now(), || {
+        self.inline_cache.get(permissions.tenant(), permille, text, Instant::now(), || {
             let limits = if text.starts_with('[') {
                 serde_json::from_str(text).ok()?
             } else {
@@ -40,7 +44,7 @@ impl ApiService {
             };
             let request = AcquireRequest { limits, ..AcquireRequest::new("any") };
             request.validate().ok()?;
-            self.admit_shapes(grant, convert(grant, &request, permille).ok()?, None).ok()
+            self.admit_shapes(permissions, convert(permissions, &request, permille).ok()?, None).ok()
         })
     }
 
@@ -48,9 +52,13 @@ impl ApiService {
     ///
     /// # Errors
     /// Fails if the request is invalid or has no inline limit, or a shard has no leader.
-    pub async fn reset_inline(&self, grant: &Grant, request: &AcquireRequest<'_>) -> Result<usize, NotDecided> {
+    pub async fn reset_inline(
+        &self,
+        permissions: &Permissions,
+        request: &AcquireRequest<'_>,
+    ) -> Result<usize, NotDecided> {
         self.check(request.validate())?;
-        let inline = self.check(convert(grant, request, self.lanes.guard().permille()))?;
+        let inline = self.check(convert(permissions, request, self.lanes.guard().permille()))?;
         if inline.is_empty() {
             return Err(FieldError::new("limits", NOTHING_TO_RESET).into());
         }
@@ -64,30 +72,30 @@ impl ApiService {
         Ok(self
             .node
             .buckets()
-            .reset_inline(&Request { costs, ..to_decide(grant.tenant(), request, &inline, None) })
+            .reset_inline(&Request { costs, ..to_decide(permissions.tenant(), request, &inline, None) })
             .await?)
     }
 
     fn admit_shapes(
         &self,
-        grant: &Grant,
+        permissions: &Permissions,
         limits: Vec<InlineLimit>,
         reserve: Option<ReserveOptions>,
     ) -> Result<Vec<InlineLimit>, NotDecided> {
-        limits.iter().try_for_each(|limit| self.admit_shape(grant, limit, reserve))?;
+        limits.iter().try_for_each(|limit| self.admit_shape(permissions, limit, reserve))?;
         Ok(limits)
     }
 
     pub(crate) fn admit_shape(
         &self,
-        grant: &Grant,
+        permissions: &Permissions,
         limit: &InlineLimit,
         reserve: Option<ReserveOptions>,
     ) -> Result<(), NotDecided> {
         // A shard keeps the table until its buckets have refilled and its reservations have expired.
         let own = Duration::from_nanos(limit.algorithm.window_ns().max(limit.reservation_ttl_ns).unsigned_abs());
         let lifetime = reserve.and_then(|reserve| reserve.ttl).map_or(own, |ttl| ttl.max(own));
-        let (tenant, shape) = (grant.tenant(), limit.id());
+        let (tenant, shape) = (permissions.tenant(), limit.id());
         let is_admitted = self.inline_shapes.lock().admit(tenant, shape, lifetime, Instant::now());
         if is_admitted { Ok(()) } else { Err(NotDecided::TooManyLimits) }
     }
@@ -95,7 +103,7 @@ impl ApiService {
 
 /// Converts the inline limits of a request, without counting their shapes. Adaptive limits are scaled to `permille`.
 pub(crate) fn convert(
-    grant: &Grant,
+    permissions: &Permissions,
     request: &AcquireRequest<'_>,
     permille: u64,
 ) -> Result<Vec<InlineLimit>, FieldError> {
@@ -106,7 +114,7 @@ pub(crate) fn convert(
 
         // Otherwise a token could reach the buckets of other tokens by omitting its own labels from the key.
         let spans_endpoints = !limit.selectors.is_empty();
-        let omitted = grant.bound_labels().filter(|(label, _)| match limit.by.as_slice() {
+        let omitted = permissions.bound_labels().filter(|(label, _)| match limit.by.as_slice() {
             [] => spans_endpoints && *label == "endpoint",
             by => !by.contains(label),
         });

@@ -7,7 +7,7 @@ use tollgate_api::FieldError;
 use tollgate_limiter::{Costs, Limit, TenantId};
 use tollgate_node::{AcquireError, Feature, InlineLimit, KeyedBucket, Request};
 
-use crate::{ApiService, Grant, NotDecided};
+use crate::{ApiService, NotDecided, Permissions};
 
 /// How long a tenant may reuse the result of [`ApiService::keyed_limit`]. Its shape stays counted for much longer.
 pub const KEYED_LIMIT_LIFETIME: Duration = Duration::from_secs(1);
@@ -29,13 +29,18 @@ pub struct KeySpace {
 
 impl KeySpace {
     /// Creates the caller's key space. Metrics report `namespace` as the endpoint.
-    pub fn new(grant: &Grant, namespace: &'static str) -> Self {
-        let labels = grant.bound_labels().flat_map(|(name, value)| [name.as_str(), value.as_str()]);
+    pub fn new(permissions: &Permissions, namespace: &'static str) -> Self {
+        let labels = permissions.bound_labels().flat_map(|(name, value)| [name.as_str(), value.as_str()]);
         let mut hasher = blake3::Hasher::new();
-        for part in [HASH_CONTEXT, namespace, grant.prefix()].into_iter().chain(labels) {
+        for part in [HASH_CONTEXT, namespace, permissions.prefix()].into_iter().chain(labels) {
             hasher.update(&(part.len() as u64).to_le_bytes()).update(part.as_bytes());
         }
-        Self { namespace, prefix: grant.prefix().into(), tenant: grant.tenant(), hash_key: hasher.finalize().into() }
+        Self {
+            namespace,
+            prefix: permissions.prefix().into(),
+            tenant: permissions.tenant(),
+            hash_key: hasher.finalize().into(),
+        }
     }
 
     /// Returns a numbered key space of the same caller that shares no bucket with the others. Number 0 is this one.
@@ -96,7 +101,7 @@ impl ApiService {
     /// # Errors
     /// Fails for a concurrency limit, or if too many different limits are in use. A counter fails unless every node
     /// supports counters: see [`ApiService::await_counters`].
-    pub fn keyed_limit(&self, grant: &Grant, mut limit: Limit) -> Result<InlineLimit, NotDecided> {
+    pub fn keyed_limit(&self, permissions: &Permissions, mut limit: Limit) -> Result<InlineLimit, NotDecided> {
         if limit.algorithm.is_of_permits() {
             return Err(FieldError::new(
                 "algorithm",
@@ -109,10 +114,11 @@ impl ApiService {
                 let problem = "is not supported until every node of the cluster is upgraded and has started";
                 return Err(FieldError::new("algorithm", problem).into());
             }
-            limit.algorithm = self.inline_shapes.lock().counter_shape(grant.tenant(), limit.algorithm, Instant::now());
+            limit.algorithm =
+                self.inline_shapes.lock().counter_shape(permissions.tenant(), limit.algorithm, Instant::now());
         }
         let limit = InlineLimit::from(limit);
-        self.admit_shape(grant, &limit, None)?;
+        self.admit_shape(permissions, &limit, None)?;
         Ok(limit)
     }
 }
@@ -124,10 +130,10 @@ mod tests {
     use tollgate_limiter::{Algorithm, Key, LimitName, Pace};
 
     use super::*;
-    use crate::access::tests::grant;
+    use crate::access::tests::permissions;
 
-    fn id(grant: &Grant, namespace: &'static str, key: &[u8]) -> Key {
-        id_in(&KeySpace::new(grant, namespace), key)
+    fn id(permissions: &Permissions, namespace: &'static str, key: &[u8]) -> Key {
+        id_in(&KeySpace::new(permissions, namespace), key)
     }
 
     fn id_in(space: &KeySpace, key: &[u8]) -> Key {
@@ -139,21 +145,21 @@ mod tests {
     #[test]
     fn namespaces_prefixes_and_bound_labels_separate_buckets() {
         let ids = [
-            id(&grant(&[], &[]), "a", b"k"),
-            id(&grant(&[], &[]), "a", b"k\0"),
-            id(&grant(&[], &[]), "ak", b""),
-            id(&grant(&[], &[]), "b", b"k"),
-            id(&grant(&["shop"], &[]), "a", b"k"),
-            id(&grant(&["shop"], &[("org", "1")]), "a", b"k"),
-            id(&grant(&["shop"], &[("org", "2")]), "a", b"k"),
-            id(&grant(&["shop"], &[("or", "g1")]), "a", b"k"),
+            id(&permissions(&[], &[]), "a", b"k"),
+            id(&permissions(&[], &[]), "a", b"k\0"),
+            id(&permissions(&[], &[]), "ak", b""),
+            id(&permissions(&[], &[]), "b", b"k"),
+            id(&permissions(&["shop"], &[]), "a", b"k"),
+            id(&permissions(&["shop"], &[("org", "1")]), "a", b"k"),
+            id(&permissions(&["shop"], &[("org", "2")]), "a", b"k"),
+            id(&permissions(&["shop"], &[("or", "g1")]), "a", b"k"),
         ];
         assert_eq!(BTreeSet::from(ids).len(), ids.len());
     }
 
     #[test]
     fn partitions_separate_buckets_and_their_stored_keys_are_the_same_in_every_version() {
-        let id = |prefix, number| id_in(&KeySpace::new(&grant(&[prefix], &[]), "a").partition(number), b"k");
+        let id = |prefix, number| id_in(&KeySpace::new(&permissions(&[prefix], &[]), "a").partition(number), b"k");
         let ids = [id("app", 0), id("app", 1), id("app", 2), id("shop", 0), id("shop", 1)];
         assert_eq!(BTreeSet::from(ids).len(), ids.len());
         assert_eq!(
@@ -164,8 +170,8 @@ mod tests {
 
     #[test]
     fn the_stored_key_is_the_same_with_an_unbound_token_and_in_every_version() {
-        for grant in [Grant::default(), grant(&[], &[])] {
-            assert_eq!(format!("{:?}", id(&grant, "a", b"k")), "Key(a72f884c50076c68474137bd6129eb4a)");
+        for permissions in [Permissions::default(), permissions(&[], &[])] {
+            assert_eq!(format!("{:?}", id(&permissions, "a", b"k")), "Key(a72f884c50076c68474137bd6129eb4a)");
         }
     }
 }

@@ -41,7 +41,7 @@ use tracing::Instrument;
 use crate::inline_cache::InlineCache;
 use crate::inline_shapes::InlineShapes;
 
-pub use access::{AccessControl, AccessError, Caller, Grant, TOKEN_LABEL, unless_revoked};
+pub use access::{AccessControl, AccessError, Caller, Permissions, TOKEN_LABEL, unless_revoked};
 pub use batches::{BatchNotDecided, NotReported};
 pub use import::{ImportError, RedisImport};
 pub use joining::{JoinTokenError, JoinTokens};
@@ -192,18 +192,18 @@ impl ApiService {
     /// Fails without charging if the request is invalid or the node cannot decide it.
     pub async fn acquire(
         &self,
-        grant: &Grant,
+        permissions: &Permissions,
         request: &AcquireRequest<'_>,
         reserve: Option<ReserveOptions>,
     ) -> Result<Verdict, NotDecided> {
         self.check(request.validate())?;
-        let inline = self.inline_limits(grant, request, reserve)?;
-        let request = to_decide(grant.tenant(), request, &inline, reserve);
-        if let Some(denial) = self.blocked(grant, &request) {
+        let inline = self.inline_limits(permissions, request, reserve)?;
+        let request = to_decide(permissions.tenant(), request, &inline, reserve);
+        if let Some(denial) = self.blocked(permissions, &request) {
             return denial;
         }
         let decided = self.decide_and_count(&request).await;
-        self.count_if_denied(grant, &request, &decided);
+        self.count_if_denied(permissions, &request, &decided);
         decided
     }
 

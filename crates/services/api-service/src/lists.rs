@@ -5,7 +5,7 @@ use tollgate_node::{Decisions, Request, Verdict, VerdictView, Yielder};
 
 use crate::memory_pool::HeldBytes;
 use crate::observer::Decided;
-use crate::{ApiService, Grant, NotDecided};
+use crate::{ApiService, NotDecided, Permissions};
 
 /// Measured memory use of a pending request, and of each matching limit after the first.
 const REQUEST_BYTES: usize = 2 << 10;
@@ -26,12 +26,12 @@ impl ApiService {
     /// unless the list is long, or a request waits or is forwarded.
     pub async fn acquire_each(
         &self,
-        grant: &Grant,
+        permissions: &Permissions,
         requests: &[Request<'_>],
         render: &mut (impl FnMut(&Request<'_>, Outcome<'_>) + Send),
     ) {
         if self.lanes.guard().concerns(requests) {
-            Box::pin(self.acquire_guarded(grant, requests, render)).await;
+            Box::pin(self.acquire_guarded(permissions, requests, render)).await;
         } else {
             self.decide_each(requests, render).await;
         }
@@ -65,7 +65,7 @@ impl ApiService {
         match first_deferred {
             None => {}
             Some(deferred) if requests.len() == 1 && !limits.has_shared() => {
-                let decided = self.node.router().route_many(&[deferred]).await.pop();
+                let decided = self.node.router().decide_all_deferred(&[deferred]).await.pop();
                 only = decided.map(|decided| self.count(deferred.request, (decided, None), started.elapsed()));
             }
             Some(_) => routed = Box::pin(self.route_within(&decisions, &mut held, bytes)).await.into_iter(),

@@ -4,7 +4,7 @@ use tollgate_api::FieldError;
 use tollgate_limiter::BucketStatus;
 use tollgate_node::{Feature, KeyedBucket};
 
-use crate::{ApiService, Grant, NotDecided};
+use crate::{ApiService, NotDecided, Permissions};
 
 impl ApiService {
     /// Refunds the bucket's cost, at most its current usage, and returns its new status. The cost may exceed the
@@ -13,7 +13,7 @@ impl ApiService {
     /// # Errors
     /// Fails for permits and counters, before all nodes are upgraded, or without a shard leader, regardless of
     /// `on_unavailable`. Do not retry after `Overdue`, because the units may have been refunded.
-    pub async fn refund(&self, _grant: &Grant, bucket: KeyedBucket<'_>) -> Result<BucketStatus, NotDecided> {
+    pub async fn refund(&self, _grant: &Permissions, bucket: KeyedBucket<'_>) -> Result<BucketStatus, NotDecided> {
         let matched = bucket.to_matched();
         if matched.limit.algorithm.is_of_permits() || matched.limit.algorithm.is_counter() {
             return Err(FieldError::new("algorithm", "does not support refunds").into());

@@ -147,7 +147,7 @@ impl ApiService {
             self.node.router().refresh_permits(requests, verdicts, started).await;
             decided
         } else {
-            self.node.router().route_many(requests).await.into_iter().map(|decided| (decided, None)).collect()
+            self.node.router().decide_all_deferred(requests).await.into_iter().map(|decided| (decided, None)).collect()
         };
         (decided, started.elapsed())
     }

@@ -5,21 +5,31 @@ use tollgate_limiter::{Costs, Unit};
 use tollgate_node::{Request, Slice, Verdict};
 
 use super::{ApiService, Decided, to_decide};
-use crate::Grant;
+use crate::Permissions;
 
 impl ApiService {
     /// Grants a slice after an allowed request, if the client requested one and all matching limits allow slices.
-    pub async fn slice(&self, grant: &Grant, request: &AcquireRequest<'_>, verdict: &Verdict) -> Option<Slice> {
+    pub async fn slice(
+        &self,
+        permissions: &Permissions,
+        request: &AcquireRequest<'_>,
+        verdict: &Verdict,
+    ) -> Option<Slice> {
         if request.slice == 0 {
             return None;
         }
         // Boxed, so that the future of every other request stays small.
-        Box::pin(self.grant_slice(grant, request, verdict)).await
+        Box::pin(self.grant_slice(permissions, request, verdict)).await
     }
 
-    async fn grant_slice(&self, grant: &Grant, request: &AcquireRequest<'_>, verdict: &Verdict) -> Option<Slice> {
-        let inline = self.inline_limits(grant, request, None).ok()?;
-        let (most, request) = (request.slice, to_decide(grant.tenant(), request, &inline, None));
+    async fn grant_slice(
+        &self,
+        permissions: &Permissions,
+        request: &AcquireRequest<'_>,
+        verdict: &Verdict,
+    ) -> Option<Slice> {
+        let inline = self.inline_limits(permissions, request, None).ok()?;
+        let (most, request) = (request.slice, to_decide(permissions.tenant(), request, &inline, None));
         let slice = self.node().slice(&request, verdict, most).await?;
 
         // Like any reservation, a slice counts in full in the metrics and in the Redis mirror for legacy limiters.

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use tollgate_api::{
     FieldError, QueueAnswer, QueueChange, RedriveRequest, WorkerAnswer, WorkerList, WorkerLog, WorkerLogLine,
 };
-use tollgate_api_service::{ApiService, Grant};
+use tollgate_api_service::{ApiService, Permissions};
 use tollgate_jobs::query::{Found, Query};
 use tollgate_jobs::{
     Applied, Change, LogLine, Queue, QueueLoad, QueueName, QueuePhase, QueueSettings, Redrive, Refusal, Selection,
@@ -38,14 +38,14 @@ pub struct JobService {
     /// The directory that buffers uploads too large for memory.
     folder: Arc<Path>,
     /// The caller's permissions. Other tenants' batches are invisible.
-    grant: Grant,
+    permissions: Permissions,
 }
 
 impl JobService {
     /// Creates the entry point for a node. `notifier` validates webhook URLs, and `folder` buffers uploads that are too
     /// large for memory.
     pub fn new(api_service: Arc<ApiService>, notifier: BatchNotifier, folder: &Path) -> Self {
-        Self { api_service, notifier, folder: folder.into(), grant: Grant::default() }
+        Self { api_service, notifier, folder: folder.into(), permissions: Permissions::default() }
     }
 
     /// The folder for uploads that are too large for memory.
@@ -55,8 +55,8 @@ impl JobService {
 
     /// Returns a handle that acts with the given permissions.
     #[must_use]
-    pub fn open_for(&self, grant: Grant) -> Self {
-        Self { grant, ..self.clone() }
+    pub fn open_for(&self, permissions: Permissions) -> Self {
+        Self { permissions, ..self.clone() }
     }
 
     fn node(&self) -> &Arc<Node> {
@@ -96,7 +96,7 @@ impl JobService {
     /// # Errors
     /// Fails if the settings are invalid or the name is taken.
     pub async fn create_queue(&self, change: &QueueChange) -> Result<QueueAnswer, JobRequestError> {
-        self.grant.check_unbound()?;
+        self.permissions.check_unbound()?;
         let name = change.name.as_deref().ok_or_else(|| FieldError::new("name", "is missing"))?;
         let name = queue_name(name)?;
         let settings = self.changed(QueueSettings::default(), change)?;
@@ -108,7 +108,7 @@ impl JobService {
     /// # Errors
     /// Fails if the settings are invalid or the queue does not exist.
     pub async fn change_queue(&self, name: &str, change: &QueueChange) -> Result<QueueAnswer, JobRequestError> {
-        self.grant.check_unbound()?;
+        self.permissions.check_unbound()?;
         if change.name.as_deref().is_some_and(|other| other != name) {
             return Err(FieldError::new("name", "cannot be changed").into());
         }
@@ -152,7 +152,7 @@ impl JobService {
     /// # Errors
     /// Fails if the queue does not exist.
     pub async fn queue(&self, name: &str) -> Result<QueueAnswer, JobRequestError> {
-        self.grant.check_unbound()?;
+        self.permissions.check_unbound()?;
         let name = queue_name(name)?;
         let (queue, load) = self.find_queue(&name).await?;
         Ok(queue_settings::queue(&name, &queue, &load))
@@ -163,7 +163,7 @@ impl JobService {
     /// # Errors
     /// Fails if a job group is unavailable.
     pub async fn queues(&self) -> Result<Vec<QueueAnswer>, JobRequestError> {
-        self.grant.check_unbound()?;
+        self.permissions.check_unbound()?;
         let mut queues = Vec::new();
         for group in 0..self.node().jobs().groups() as u8 {
             let mut after = None;
@@ -182,7 +182,7 @@ impl JobService {
     /// # Errors
     /// Fails if the queue does not exist.
     pub async fn set_phase(&self, name: &str, phase: QueuePhase) -> Result<QueueAnswer, JobRequestError> {
-        self.grant.check_unbound()?;
+        self.permissions.check_unbound()?;
         let queue = queue_name(name)?;
         self.change(self.node().jobs().group_of(&queue)?, Change::SetPhase(queue, phase)).await?;
         self.queue(name).await
@@ -193,7 +193,7 @@ impl JobService {
     /// # Errors
     /// Fails if the queue does not exist.
     pub async fn clear_queue(&self, name: &str) -> Result<u32, JobRequestError> {
-        self.grant.check_unbound()?;
+        self.permissions.check_unbound()?;
         let queue = queue_name(name)?;
         let group = self.node().jobs().group_of(&queue)?;
         let (mut cleared, mut after) = (0, None);
@@ -212,7 +212,7 @@ impl JobService {
     /// # Errors
     /// Fails if the queue does not exist or has unfinished messages.
     pub async fn delete_queue(&self, name: &str) -> Result<(), JobRequestError> {
-        self.grant.check_unbound()?;
+        self.permissions.check_unbound()?;
         let queue = queue_name(name)?;
         self.change(self.node().jobs().group_of(&queue)?, Change::DeleteQueue(queue)).await.map(drop)
     }
@@ -222,7 +222,7 @@ impl JobService {
     /// # Errors
     /// Fails if the queue, batch or message does not exist.
     pub async fn redrive(&self, queue: &str, request: &RedriveRequest) -> Result<u32, JobRequestError> {
-        self.grant.check_unbound()?;
+        self.permissions.check_unbound()?;
         request.validate()?;
         let name = queue_name(queue)?;
         self.find_queue(&name).await?;
@@ -270,7 +270,7 @@ impl JobService {
     /// # Errors
     /// Fails if the worker does not exist or has stopped.
     pub async fn worker(&self, id: &str) -> Result<WorkerAnswer, JobRequestError> {
-        self.grant.check_unbound()?;
+        self.permissions.check_unbound()?;
         for group in 0..self.node().jobs().groups() as u8 {
             let found = self.workers_of(group).await?.into_iter().find(|worker| worker.id == id);
             if let Some(worker) = found {
@@ -285,7 +285,7 @@ impl JobService {
     /// # Errors
     /// Fails if the worker does not exist or stopped more than an hour ago.
     pub async fn worker_log(&self, id: &str) -> Result<WorkerLog, JobRequestError> {
-        self.grant.check_unbound()?;
+        self.permissions.check_unbound()?;
         let worker: WorkerId = id.parse().map_err(|_| JobRequestError::UnknownWorker)?;
         for group in 0..self.node().jobs().groups() as u8 {
             let Found::WorkerLog(lines) = self.node().jobs().query(group, Query::WorkerLog(worker)).await? else {
@@ -316,7 +316,7 @@ impl JobService {
     /// # Errors
     /// Fails if the queue does not exist.
     pub async fn add_workers(&self, queue: &str, count: u32) -> Result<(), JobRequestError> {
-        self.grant.check_unbound()?;
+        self.permissions.check_unbound()?;
         let name = queue_name(queue)?;
         self.change(self.node().jobs().group_of(&name)?, Change::AddWorkers(name, count)).await.map(drop)
     }

@@ -20,7 +20,7 @@ const MAX_REPEATED_ITEMS: usize = 8;
 
 const CONCURRENT_LOOKUPS: usize = 16;
 
-/// Identifies the owner of stored responses from a token's prefix and [labels](tollgate_api_service::Grant::labels).
+/// Identifies the owner of stored responses from a token's prefix and [labels](tollgate_api_service::Permissions::labels).
 ///
 /// Tokens with the same bound labels, such as the keys of one team, are one owner. Other tokens are identified by
 /// name. In both cases a rotated key keeps its responses.

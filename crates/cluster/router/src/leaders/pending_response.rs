@@ -60,8 +60,8 @@ impl<'a, T: TryFrom<ShardResponse>> PendingResponse<'a, T> {
 }
 
 impl<T: TryFrom<ShardResponse>> PendingResponse<'_, T> {
-    /// Sends a heartbeat for a forwarded request. The leader drops waiting requests whose heartbeats stop.
-    pub fn send_heartbeat(&self) {
+    /// Sends a keepalive for a forwarded request. The leader drops waiting requests whose keepalives stop.
+    pub fn send_keepalive(&self) {
         if let (Destination::Remote { outbox, shard, number }, Some(bucket)) = (&self.destination, self.waits_at) {
             outbox.send_keepalive(*shard, *number, bucket);
         }

@@ -26,8 +26,8 @@ use crate::leaders::pending_response::{Destination, PendingResponse};
 /// Poll interval for a shard without a leader. A route change ends the wait early.
 pub const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Heartbeat interval of a request that waits for its turn at another node.
-const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
+/// Keepalive interval of a request that waits for its turn at another node.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Sends requests to the leader of each shard.
 pub struct ShardClient {
@@ -231,21 +231,21 @@ impl ShardClient {
         max_wait: Duration,
         mut pending: PendingResponse<'_, T>,
     ) -> Option<T> {
-        let (mut last_heartbeat, queued_until) = (Instant::now(), Instant::now() + max_wait + self.deadline());
+        let (mut last_keepalive, queued_until) = (Instant::now(), Instant::now() + max_wait + self.deadline());
         loop {
             tokio::select! {
                 received = &mut pending => return received,
-                () = tokio::time::sleep(self.deadline().min(HEARTBEAT_INTERVAL)) => {
+                () = tokio::time::sleep(self.deadline().min(KEEPALIVE_INTERVAL)) => {
                     if self.routes.leader(shard) != Some(node) || !self.peers.is_alive(node) {
                         // A leader that is handing over still responds. A retry before then could be charged twice.
                         let grace = self.peers.timeouts().extend(Duration::ZERO, 4);
                         return if grace.is_zero() { None } else { tokio::time::timeout(grace, pending).await.ok()? };
                     }
 
-                    // The leader drops queued requests whose heartbeats stop. A wait for a commit needs none.
-                    if last_heartbeat.elapsed() >= HEARTBEAT_INTERVAL && Instant::now() < queued_until {
-                        last_heartbeat = Instant::now();
-                        pending.send_heartbeat();
+                    // The leader drops queued requests whose keepalives stop. A wait for a commit needs none.
+                    if last_keepalive.elapsed() >= KEEPALIVE_INTERVAL && Instant::now() < queued_until {
+                        last_keepalive = Instant::now();
+                        pending.send_keepalive();
                     }
                 }
             }

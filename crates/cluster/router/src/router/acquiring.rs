@@ -117,7 +117,7 @@ impl Router {
         let mut decisions = Decisions::new(&limits, requests);
         self.decide_directly(&mut decisions, &mut |_| false).await;
         let deferred: Vec<_> = decisions.deferred().collect();
-        let mut routed = self.route_many(&deferred).await.into_iter();
+        let mut routed = self.decide_all_deferred(&deferred).await.into_iter();
         decisions
             .iter()
             .filter_map(|(_, verdict)| verdict.map(VerdictView::to_verdict).map(Ok).or_else(|| routed.next()))

@@ -25,9 +25,9 @@ impl Router {
     /// Decides deferred requests, each after the earlier ones. The results are in their order.
     ///
     /// A request that may queue splits the list into runs. They start in order, but do not wait for each other.
-    pub fn route_many<'a>(&'a self, requests: &'a [Deferred<'_>]) -> BoxFuture<'a, Vec<AcquireResult>> {
+    pub fn decide_all_deferred<'a>(&'a self, requests: &'a [Deferred<'_>]) -> BoxFuture<'a, Vec<AcquireResult>> {
         if let [only] = requests {
-            return Box::pin(async move { vec![self.route(only).await] });
+            return Box::pin(async move { vec![self.decide_deferred(only).await] });
         }
         Box::pin(async move {
             let started = Instant::now();
@@ -35,7 +35,11 @@ impl Router {
             let is_immediate = |deferred: &Deferred<'_>| deferred.request.max_wait.is_zero();
             for run in requests.chunk_by(|last, next| is_immediate(last) && is_immediate(next)) {
                 runs.push(async move {
-                    if let [only] = run { vec![self.route(only).await] } else { self.forward_in_order(run).await }
+                    if let [only] = run {
+                        vec![self.decide_deferred(only).await]
+                    } else {
+                        self.forward_in_order(run).await
+                    }
                 });
             }
             let mut verdicts: Vec<_> = join_all_yielding(runs).await.into_iter().flatten().collect();
@@ -44,7 +48,7 @@ impl Router {
         })
     }
 
-    async fn route(&self, deferred: &Deferred<'_>) -> AcquireResult {
+    async fn decide_deferred(&self, deferred: &Deferred<'_>) -> AcquireResult {
         if deferred.buckets.is_empty() {
             Box::pin(self.decide_with_fresh_permits(deferred.request, None)).await
         } else {

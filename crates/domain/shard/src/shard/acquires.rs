@@ -13,7 +13,7 @@ use super::Shard;
 use crate::all_or_none::charge_all_or_none;
 use crate::commit_wait::CommitWait;
 use crate::context::{Context, LeaderStep};
-use crate::deferred_replies::ReplyContent;
+use crate::delayed_replies::ReplyContent;
 use crate::pending_acquire::PendingAcquire;
 use crate::queues::{QueuePosition, QueuedRequest, Queues};
 use crate::request::{Acquire, RequestPart};
@@ -138,7 +138,7 @@ impl<W: Waiter> Shard<W> {
                     BucketResult { held, ..BucketResult::decided(Outcome::Admitted(status, Some(receipt)), now) };
                 if awaits_commit {
                     let wait = CommitWait::new(now, pending.wait_until);
-                    self.deferred.defer(pending.waiter, ReplyContent::Acquired(result), wait);
+                    self.delayed.delay(pending.waiter, ReplyContent::Acquired(result), wait);
                 } else {
                     self.reply_committed(pending.waiter, ReplyContent::Acquired(result), now);
                 }

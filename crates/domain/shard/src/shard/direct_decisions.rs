@@ -11,7 +11,7 @@ use tollgate_limiter::{
 
 use super::{Phase, Shard};
 use crate::context::DecisionContext;
-use crate::deferred_replies::ReplyContent;
+use crate::delayed_replies::ReplyContent;
 use crate::requester::Waiter;
 
 impl<W: Waiter> Shard<W> {
@@ -87,7 +87,7 @@ impl<W: Waiter> Shard<W> {
         let needs_timer = |next: Option<ShardTime>| next.is_some_and(|next| self.wake_at.is_none_or(|set| next < set));
         !self.effects.is_empty()
             || self.is_sweep_due()
-            || needs_timer((!self.deferred.is_empty()).then(|| now.plus(self.options.deadline_ns)))
+            || needs_timer((!self.delayed.is_empty()).then(|| now.plus(self.options.deadline_ns)))
             || self.proposed_at.is_none()
                 && (leader.is_proposal_due(state, now) || needs_timer(leader.next_early_proposal()))
     }

@@ -4,7 +4,7 @@ use tollgate_limiter::{AcquireOrigin, DecisionMode, Planted};
 
 use super::Shard;
 use crate::context::{Context, LeaderStep};
-use crate::deferred_replies::DeferredReply;
+use crate::delayed_replies::DelayedReply;
 use crate::pending_acquire::PendingAcquire;
 use crate::request::{ShardCall, ShardRequest};
 use crate::requester::{Waiter, has_cancelled};
@@ -42,15 +42,15 @@ impl<W: Waiter> Shard<W> {
             (ShardRequest::AcquireAll(parts), Some(waiter)) => self.acquire_all(step, &parts, waiter),
             (ShardRequest::Departed(bucket, requester), _) => {
                 drop(self.take_cancelled(step.now, bucket, |pending| has_cancelled(&pending.waiter, requester)));
-                for DeferredReply { content, .. } in self.deferred.take_cancelled(requester) {
+                for DelayedReply { content, .. } in self.delayed.take_cancelled(requester) {
                     self.undo(step, &content);
                 }
             }
             (ShardRequest::StillWaits(bucket), Some(waiter)) => {
                 // If the request is not waiting here, it or its response was lost, and the requester must retry.
                 match self.waiting.find(bucket, waiter.requester()) {
-                    Some(pending) if waiter.is_remote() => pending.record_heartbeat(),
-                    None if self.deferred.contains(waiter.requester()) => {}
+                    Some(pending) if waiter.is_remote() => pending.record_keepalive(),
+                    None if self.delayed.contains(waiter.requester()) => {}
                     Some(_) | None => self.reply(waiter, BucketResult::UNAVAILABLE),
                 }
             }

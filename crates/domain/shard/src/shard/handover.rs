@@ -4,13 +4,13 @@
 //!
 //! - The handover starts only with no command in flight, and once all holds have ended or their wait has timed out.
 //! - It consumes the leader, so nothing is spent after the exact usage has been read.
-//! - Responses that are still deferred are released only after its last command has committed.
+//! - Responses that are still delayed are released only after its last command has committed.
 
 use tollgate_limiter::{ClockReading, ShardTime};
 
 use super::{Phase, Shard};
 use crate::context::Context;
-use crate::deferred_replies::DeferredReply;
+use crate::delayed_replies::DelayedReply;
 use crate::holds::HOLD_NS;
 use crate::requester::Waiter;
 use crate::response::Outcome;
@@ -22,7 +22,7 @@ const HANDOVER_CHUNK: usize = 4_096;
 impl<W: Waiter> Shard<W> {
     /// Stops proposing, and starts the handover once the entry in flight has committed.
     pub(super) fn hand_over(&mut self, context: &Context<'_>) {
-        // The deferred responses of an ended leadership have not committed, and never will.
+        // The delayed responses of an ended leadership have not committed, and never will.
         if self.handover_until.is_some() || matches!(self.phase, Phase::Ended) {
             return;
         }
@@ -86,7 +86,7 @@ impl<W: Waiter> Shard<W> {
     pub(super) fn handed_over(&mut self) {
         self.phase = Phase::Ended;
         self.effects.push(Effect::Report(Milestone::HandedOver));
-        for DeferredReply { waiter, content, .. } in self.deferred.take_all() {
+        for DelayedReply { waiter, content, .. } in self.delayed.take_all() {
             self.reply(waiter, content.committed());
         }
         self.effects.push(Effect::HandedOver);

@@ -3,14 +3,14 @@
 //! # Invariants
 //!
 //! - One command is in flight at a time.
-//! - The commit of a grant releases the responses that were deferred before its proposal. Later admissions keep waiting.
+//! - The commit of a grant releases the responses that were delayed before its proposal. Later admissions keep waiting.
 //! - A command that the replicated state rejects as stale ends the leadership.
 
 use tollgate_limiter::{Applied, ClockReading, Command, Planted, Stamp};
 
 use super::{CalendarCheck, Phase, Shard};
 use crate::context::{Context, LeaderStep};
-use crate::deferred_replies::DeferredReply;
+use crate::delayed_replies::DelayedReply;
 use crate::requester::Waiter;
 use crate::step::{Effect, Milestone};
 
@@ -58,7 +58,7 @@ impl<W: Waiter> Shard<W> {
         }
 
         let command = step.leader.proposal(state, stamp)?;
-        self.deferred.propose();
+        self.delayed.propose();
         Some(command)
     }
 
@@ -71,7 +71,7 @@ impl<W: Waiter> Shard<W> {
 
         let timeouts = self.timeouts(now);
         self.waiting.restart_waits(timeouts);
-        self.deferred.restart_waits(timeouts);
+        self.delayed.restart_waits(timeouts);
 
         match applied {
             Applied::TookOver(leadership) => self.took_over(context, leadership),
@@ -100,7 +100,7 @@ impl<W: Waiter> Shard<W> {
     fn grants_committed(&mut self, step: &mut LeaderStep<'_>) {
         step.leader.grants_committed(step.context.state);
         step.leader.set_commit_ns(self.commit_ns);
-        for DeferredReply { waiter, content, .. } in self.deferred.take_committed(step.state()) {
+        for DelayedReply { waiter, content, .. } in self.delayed.take_committed(step.state()) {
             self.reply_committed(waiter, content, step.now);
         }
         self.serve_after_change(step);

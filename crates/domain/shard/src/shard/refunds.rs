@@ -6,7 +6,7 @@ use tollgate_limiter::{BucketId, Credit, Planted, Receipt, ShardTime, SpentAt};
 
 use super::Shard;
 use crate::context::{Context, LeaderStep};
-use crate::deferred_replies::ReplyContent;
+use crate::delayed_replies::ReplyContent;
 use crate::request::ShardCall;
 use crate::requester::Waiter;
 use crate::response::{BucketResult, ShardResponse, Unavailable};

@@ -4,7 +4,7 @@ use tollgate_limiter::{ClockReading, ShardTime};
 
 use super::{Phase, Shard};
 use crate::commit_wait::CommitWait;
-use crate::deferred_replies::{DeferredReply, ReplyContent};
+use crate::delayed_replies::{DelayedReply, ReplyContent};
 use crate::pending_acquire::PendingAcquire;
 use crate::requester::Waiter;
 use crate::response::{BucketResult, Outcome, ShardResponse};
@@ -28,7 +28,7 @@ impl<W: Waiter> Shard<W> {
     }
 
     pub(super) fn reply_on_commit(&mut self, now: ShardTime, waiter: W, content: ReplyContent) {
-        self.deferred.defer(waiter, content, CommitWait::new(now, now));
+        self.delayed.delay(waiter, content, CommitWait::new(now, now));
     }
 
     /// Ends the leadership immediately and fails all waiting requests.
@@ -36,7 +36,7 @@ impl<W: Waiter> Shard<W> {
         let now = self.clock.now(clocks.mono_ns);
         self.phase = Phase::Ended;
         self.waiting.take_all().into_iter().for_each(|pending| self.reply_outcome(pending, Outcome::Unavailable, now));
-        for DeferredReply { waiter, content, .. } in self.deferred.take_all() {
+        for DelayedReply { waiter, content, .. } in self.delayed.take_all() {
             self.reply(waiter, content.failed(BucketResult::UNAVAILABLE));
         }
         std::mem::take(&mut self.effects)

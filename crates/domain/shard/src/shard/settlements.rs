@@ -11,7 +11,7 @@ use tollgate_limiter::{
 
 use super::Shard;
 use crate::context::{Context, LeaderStep};
-use crate::deferred_replies::ReplyContent;
+use crate::delayed_replies::ReplyContent;
 use crate::requester::Waiter;
 use crate::response::{SettleFailure, Unavailable, settled_by};
 

@@ -63,17 +63,17 @@ fn leading() -> (Shard<Caller>, State) {
     (shard, state)
 }
 
-/// Defers a response, and marks its entry as in flight without proposing one.
-fn defer_without_proposal(shard: &mut Shard<Caller>) {
+/// Delays a response, and marks its entry as in flight without proposing one.
+fn delay_without_proposal(shard: &mut Shard<Caller>) {
     shard.await_commit(ShardTime::from_nanos(CLOCKS.wall_ns), Caller);
-    shard.deferred.propose();
+    shard.delayed.propose();
 }
 
 #[test]
 #[should_panic(expected = "responses wait for a proposal that is not in flight")]
 fn a_response_cannot_wait_for_an_entry_that_was_never_proposed() {
     let (mut shard, state) = leading();
-    defer_without_proposal(&mut shard);
+    delay_without_proposal(&mut shard);
     step(&mut shard, &state, Input::Decided);
 }
 
@@ -81,8 +81,8 @@ fn a_response_cannot_wait_for_an_entry_that_was_never_proposed() {
 #[should_panic(expected = "an entry was proposed while responses wait for the previous one")]
 fn responses_cannot_wait_for_two_entries_in_flight() {
     let (mut shard, _) = leading();
-    defer_without_proposal(&mut shard);
-    shard.deferred.propose();
+    delay_without_proposal(&mut shard);
+    shard.delayed.propose();
 }
 
 #[test]

@@ -5,7 +5,7 @@ use tollgate_limiter::{Planted, ShardTime};
 use super::{CalendarCheck, Phase, Shard};
 use crate::commit_wait::Timeouts;
 use crate::context::LeaderStep;
-use crate::deferred_replies::DeferredReply;
+use crate::delayed_replies::DelayedReply;
 use crate::pending_acquire::PendingAcquire;
 use crate::requester::Waiter;
 use crate::response::{BucketResult, Outcome};
@@ -18,9 +18,9 @@ impl<W: Waiter> Shard<W> {
             self.calendar_check = CalendarCheck::Due;
         }
 
-        // Drop remote requests whose heartbeats have stopped: their node has died or lost them.
+        // Drop remote requests whose keepalives have stopped: their node has died or lost them.
         for bucket in self.waiting.tick() {
-            for pending in self.take_cancelled(step.now, bucket, PendingAcquire::has_missed_heartbeats) {
+            for pending in self.take_cancelled(step.now, bucket, PendingAcquire::has_missed_keepalives) {
                 self.reply_outcome(pending, Outcome::Unavailable, step.now);
             }
         }
@@ -31,7 +31,7 @@ impl<W: Waiter> Shard<W> {
     /// Serves requests whose turn has come, and fails those that have timed out.
     pub(super) fn wake(&mut self, step: &mut LeaderStep<'_>) {
         let (now, timeouts) = (step.now, self.timeouts(step.now));
-        for DeferredReply { waiter, content, .. } in self.deferred.take_overdue(timeouts) {
+        for DelayedReply { waiter, content, .. } in self.delayed.take_overdue(timeouts) {
             if !Planted::OverdueChargeKept.is_made() {
                 self.undo(step, &content);
             }
@@ -68,7 +68,7 @@ impl<W: Waiter> Shard<W> {
         // A new response times out no sooner than a deadline from now, so an earlier timer covers all of them.
         let timeouts = self.timeouts(now);
         let is_covered = self.wake_at.is_some_and(|set| set <= now.plus(timeouts.deadline_ns));
-        let first = (if is_covered { None } else { self.deferred.next_check(timeouts) })
+        let first = (if is_covered { None } else { self.delayed.next_check(timeouts) })
             .into_iter()
             .chain(self.waiting.next_wake(timeouts))
             .chain(self.holds.next_expiry())

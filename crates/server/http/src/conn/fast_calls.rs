@@ -6,7 +6,7 @@ use axum::extract::{Extension, RawQuery, State};
 use axum::http::StatusCode;
 use bytes::Bytes;
 use futures::FutureExt;
-use tollgate_api_service::{Caller, Grant};
+use tollgate_api_service::{Caller, Permissions};
 use tollgate_llm::Operation;
 use tollgate_llm_proxy::LlmProxy;
 use tollgate_node::acting_for;
@@ -23,7 +23,7 @@ use crate::respond::{FullResponse, ProblemResponse};
 /// A call whose body has arrived.
 pub(super) struct FastCall<'a> {
     pub(super) llm: &'a LlmProxy,
-    pub(super) grant: &'a Grant,
+    pub(super) permissions: &'a Permissions,
     pub(super) caller: Caller<'a>,
     pub(super) head: &'a Head,
     pub(super) received: &'a [u8],
@@ -32,18 +32,22 @@ pub(super) struct FastCall<'a> {
 impl FastCall<'_> {
     /// Runs the handler and writes its response to `renderer`.
     pub(super) async fn respond(&self, renderer: &mut Renderer) -> OtherBody {
-        let (api_service, grant, body) = (self.llm.api_service(), self.grant, &self.received[self.head.body.clone()]);
-        let (state, extension, raw) =
-            (|| State(Arc::clone(api_service)), || Extension(grant.clone()), || Raw(Bytes::copy_from_slice(body)));
+        let (api_service, permissions, body) =
+            (self.llm.api_service(), self.permissions, &self.received[self.head.body.clone()]);
+        let (state, extension, raw) = (
+            || State(Arc::clone(api_service)),
+            || Extension(permissions.clone()),
+            || Raw(Bytes::copy_from_slice(body)),
+        );
         let either = |result: Result<_, ProblemResponse>| result.unwrap_or_else(|problem| problem.0.into());
         let handler = match self.head.call {
             Call::Requests(format) => {
-                acquire::answer(Exchange { api_service, grant, format, renderer }, body).await;
+                acquire::answer(Exchange { api_service, permissions, format, renderer }, body).await;
                 return None;
             }
             Call::Llm(operation) => {
                 return acting_for(
-                    grant.author(self.caller),
+                    permissions.author(self.caller),
                     self.call_provider(operation, body, &mut renderer.response).boxed(),
                 )
                 .await;
@@ -54,7 +58,7 @@ impl FastCall<'_> {
             Call::Reserve => settle::reserve(state(), extension(), raw()).map(either).boxed(),
             Call::Settle => settle::settle(state(), raw()).map(either).boxed(),
         };
-        renderer.response = acting_for(grant.author(self.caller), handler).await;
+        renderer.response = acting_for(permissions.author(self.caller), handler).await;
         None
     }
 
@@ -62,7 +66,7 @@ impl FastCall<'_> {
         let mut headers = [httparse::EMPTY_HEADER; MAX_HEADERS];
         httparse::Request::new(&mut headers).parse(self.received).expect("the head was parsed before");
         let header = |name: &str| Some(headers.iter().find(|header| header.name.eq_ignore_ascii_case(name))?.value);
-        let client_response = match calls::call(self.llm, self.grant, operation, None, &header, body).await {
+        let client_response = match calls::call(self.llm, self.permissions, operation, None, &header, body).await {
             Ok(client_response) => client_response,
             Err(rejection) => {
                 *response = rejection;

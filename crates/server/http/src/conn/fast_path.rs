@@ -169,7 +169,7 @@ impl<'a> FastPath<'a> {
         output: &mut Output<'_>,
     ) -> io::Result<OtherBody> {
         if head.call == Call::ForwardAuth {
-            return self.decide_forwarded(&received[..head.body.start], renderer, output).await.map(|()| None);
+            return self.decide_forward_auth(&received[..head.body.start], renderer, output).await.map(|()| None);
         }
 
         let address = self.proxies.client(self.socket.client_address(), text(received, head.forwarded.clone()));
@@ -177,18 +177,18 @@ impl<'a> FastPath<'a> {
         let scope = head.call.scope();
         renderer.response = match self.api_service.authorize(caller, scope) {
             Err(error) => refusal(&error),
-            Ok(grant) => {
-                let call = FastCall { llm: self.llm, grant: &grant, caller, head, received };
+            Ok(permissions) => {
+                let call = FastCall { llm: self.llm, permissions: &permissions, caller, head, received };
                 // The LLM proxy checks the token before each attempt, and a call that is paid for gets its response.
                 let confirm =
-                    || if scope == Scope::Llm { Ok(()) } else { self.api_service.confirm(&grant, caller, scope) };
+                    || if scope == Scope::Llm { Ok(()) } else { self.api_service.confirm(&permissions, caller, scope) };
                 let decided = {
                     let responding = pin!(call.respond(renderer));
                     self.await_decision(pin!(unless_revoked(confirm, responding)), output).await?
                 };
                 match decided {
                     Some(Ok(Some(ResponseBody::Events(events)))) => {
-                        let confirmation = Confirmation::new(self.api_service, &grant, caller, scope, None);
+                        let confirmation = Confirmation::new(self.api_service, &permissions, caller, scope, None);
                         return Ok(Some(ResponseBody::Events(confirmation.guard_events(events))));
                     }
                     Some(Ok(body)) => return Ok(body),
@@ -204,7 +204,12 @@ impl<'a> FastPath<'a> {
     }
 
     /// Handles a forward auth request, and writes the response to `renderer`.
-    async fn decide_forwarded(&self, head: &[u8], renderer: &mut Renderer, output: &mut Output<'_>) -> io::Result<()> {
+    async fn decide_forward_auth(
+        &self,
+        head: &[u8],
+        renderer: &mut Renderer,
+        output: &mut Output<'_>,
+    ) -> io::Result<()> {
         let mut subrequest = self.forward_auth.subrequest(self.socket.client_address());
         fast_forward_auth::read(head, &mut subrequest);
         renderer.borrow_buffers();

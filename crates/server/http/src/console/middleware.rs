@@ -71,7 +71,7 @@ fn other_origins(api_service: &ApiService, sessions: &Sessions, request: &Reques
     let session = cookie::session(api_service, request.headers()).map(|session| session.credential);
     let credential = session.as_deref().or_else(|| credential_of(request.headers()));
     let caller = caller_of(request, credential, &sessions.proxies);
-    if !api_service.authorize(caller, Scope::Read).is_ok_and(|grant| !grant.is_bound()) {
+    if !api_service.authorize(caller, Scope::Read).is_ok_and(|permissions| !permissions.is_bound()) {
         return Vec::new();
     }
 

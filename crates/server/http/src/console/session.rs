@@ -144,8 +144,8 @@ pub(crate) async fn delete(
 }
 
 fn describe(api_service: &ApiService, caller: Caller<'_>) -> Result<Response, FullResponse> {
-    let grant = api_service.identify(caller).map_err(|error| refusal(&error))?;
-    let token = grant.token();
+    let permissions = api_service.identify(caller).map_err(|error| refusal(&error))?;
+    let token = permissions.token();
     let scopes = match (caller, token) {
         (Caller::Operator, _) => Scopes::from_iter([Scope::Admin]),
         (_, Some(token)) => token.scopes,
@@ -153,13 +153,13 @@ fn describe(api_service: &ApiService, caller: Caller<'_>) -> Result<Response, Fu
     };
     let answer = SessionAnswer {
         signed_in: token.is_some(),
-        name: grant.token_name().map(str::to_owned),
-        token_id: grant.author(caller).token,
+        name: permissions.token_name().map(str::to_owned),
+        token_id: permissions.author(caller).token,
         scopes: Scope::ALL.into_iter().filter(|scope| scopes.allow(*scope)).map(written).collect(),
-        prefix: grant.prefix().to_owned(),
+        prefix: permissions.prefix().to_owned(),
         prefixes: token.map(|token| token.prefixes.clone()).unwrap_or_default(),
         labels: token.map(|token| token.labels.clone()).unwrap_or_default(),
-        bound: grant.is_bound(),
+        bound: permissions.is_bound(),
         node: api_service.node().number(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
     };

@@ -7,7 +7,7 @@ use std::time::Duration;
 use axum::http::StatusCode;
 use smallvec::SmallVec;
 use tollgate_api::Problem;
-use tollgate_api_service::{AccessError, ApiService, Caller, Grant, MemoryExhausted, Outcome};
+use tollgate_api_service::{AccessError, ApiService, Caller, MemoryExhausted, Outcome, Permissions};
 use tollgate_auth::Scope;
 use tollgate_config::{ForwardAuth, LabelSource};
 use tollgate_limiter::Costs;
@@ -58,8 +58,8 @@ impl ForwardAuthService {
     ) {
         let metrics = api_service.telemetry().protocols();
         metrics.requests(Front::ForwardAuth, 1);
-        if let Some(grant) = self.authorize(api_service, subrequest) {
-            if let Err(problem) = self.decide(api_service, &grant, subrequest, response).await {
+        if let Some(permissions) = self.authorize(api_service, subrequest) {
+            if let Err(problem) = self.decide(api_service, &permissions, subrequest, response).await {
                 if self.request_warning.is_due() {
                     tracing::warn!(address = %subrequest.peer, reason = %problem.detail, "forward auth rejected a request");
                 }
@@ -88,7 +88,7 @@ impl ForwardAuthService {
     async fn decide(
         &self,
         api_service: &ApiService,
-        grant: &Grant,
+        permissions: &Permissions,
         subrequest: &Subrequest<'_>,
         response: &mut FullResponse,
     ) -> Result<(), Problem> {
@@ -99,21 +99,21 @@ impl ForwardAuthService {
         }
 
         let mut labels = Labels::new();
-        self.collect_labels(grant, subrequest, &mut labels)?;
+        self.collect_labels(permissions, subrequest, &mut labels)?;
 
         let request = Request {
-            prefix: grant.prefix(),
+            prefix: permissions.prefix(),
             endpoint: &self.endpoint,
             labels: &labels,
             costs: Costs::of_requests(1),
             inline: &[],
             keyed: &[],
-            tenant: grant.tenant(),
+            tenant: permissions.tenant(),
             max_wait: Duration::ZERO,
             reserve: None,
         };
         let mut render = |_: &Request<'_>, outcome: Outcome<'_>| self.render(outcome, response);
-        api_service.acquire_each(grant, &[request], &mut render).await;
+        api_service.acquire_each(permissions, &[request], &mut render).await;
         Ok(())
     }
 
@@ -136,11 +136,11 @@ impl ForwardAuthService {
     }
 
     /// Checks the proxy's token. A failure is logged and raises an alert.
-    fn authorize(&self, api_service: &ApiService, subrequest: &Subrequest<'_>) -> Option<Grant> {
+    fn authorize(&self, api_service: &ApiService, subrequest: &Subrequest<'_>) -> Option<Permissions> {
         let address = subrequest.peer;
         let authorize = |credential| api_service.authorize(Caller::Client { credential, address }, Scope::Acquire);
         let error = match authorize(subrequest.token.and_then(|token| str::from_utf8(token).ok())) {
-            Ok(grant) => return Some(grant),
+            Ok(permissions) => return Some(permissions),
             Err(error) => error,
         };
 
@@ -160,7 +160,7 @@ impl ForwardAuthService {
     /// Adds the labels in the order of their names. The token's labels replace those of the request.
     fn collect_labels<'a, 'r: 'a>(
         &'a self,
-        grant: &'a Grant,
+        permissions: &'a Permissions,
         subrequest: &Subrequest<'r>,
         labels: &mut Labels<'a>,
     ) -> Result<(), Problem> {
@@ -172,7 +172,7 @@ impl ForwardAuthService {
                 labels.push((name.into(), value));
             }
         }
-        for (name, value) in grant.bound_labels() {
+        for (name, value) in permissions.bound_labels() {
             match labels.binary_search_by(|(other, _)| (**other).cmp(name)) {
                 Ok(index) => labels[index].1 = value.into(),
                 Err(index) => labels.insert(index, (name.into(), value.into())),

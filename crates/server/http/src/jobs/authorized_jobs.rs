@@ -6,7 +6,7 @@ use axum::Extension;
 use axum::extract::FromRequestParts;
 use axum::extract::rejection::ExtensionRejection;
 use axum::http::request::Parts;
-use tollgate_api_service::Grant;
+use tollgate_api_service::Permissions;
 use tollgate_job_service::JobService;
 
 /// The batch service, restricted to the caller's permissions.
@@ -17,7 +17,7 @@ impl<S: Send + Sync> FromRequestParts<S> for AuthorizedJobs {
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ExtensionRejection> {
         let Extension(jobs) = Extension::<Arc<JobService>>::from_request_parts(parts, state).await?;
-        let Extension(grant) = Extension::<Grant>::from_request_parts(parts, state).await?;
-        Ok(Self(jobs.open_for(grant)))
+        let Extension(permissions) = Extension::<Permissions>::from_request_parts(parts, state).await?;
+        Ok(Self(jobs.open_for(permissions)))
     }
 }

@@ -9,7 +9,7 @@ use serde_json::value::RawValue;
 use tollgate_api::{
     AcquireManyRequest, AcquireRequest, FieldError, MAX_REQUESTS, Problem, SliceAnswer, frames, parse_json,
 };
-use tollgate_api_service::{ApiService, Grant, costs_of};
+use tollgate_api_service::{ApiService, Permissions, costs_of};
 use tollgate_node::Slice;
 
 use crate::access::refusal;
@@ -38,10 +38,10 @@ fn slice_answer(Slice { requests, ttl, reservation }: Slice) -> SliceAnswer {
 ))]
 pub(crate) async fn acquire(
     State(api_service): State<Arc<ApiService>>,
-    Extension(grant): Extension<Grant>,
+    Extension(permissions): Extension<Permissions>,
     Raw(body): Raw,
 ) -> FullResponse {
-    response(&api_service, &grant, Format::Single, &body).await
+    response(&api_service, &permissions, Format::Single, &body).await
 }
 
 /// Acquires units for up to 1000 independent requests.
@@ -57,16 +57,21 @@ pub(crate) async fn acquire(
 ))]
 pub(crate) async fn acquire_many(
     State(api_service): State<Arc<ApiService>>,
-    Extension(grant): Extension<Grant>,
+    Extension(permissions): Extension<Permissions>,
     Raw(body): Raw,
 ) -> FullResponse {
-    response(&api_service, &grant, Format::List, &body).await
+    response(&api_service, &permissions, Format::List, &body).await
 }
 
 /// The response to a body, for a handler of the router.
-pub(super) async fn response(api_service: &ApiService, grant: &Grant, format: Format, body: &[u8]) -> FullResponse {
+pub(super) async fn response(
+    api_service: &ApiService,
+    permissions: &Permissions,
+    format: Format,
+    body: &[u8],
+) -> FullResponse {
     let mut renderer = Renderer::with_own_buffers();
-    Box::pin(answer(Exchange { api_service, grant, format, renderer: &mut renderer }, body)).await;
+    Box::pin(answer(Exchange { api_service, permissions, format, renderer: &mut renderer }, body)).await;
     renderer.response
 }
 
@@ -81,15 +86,16 @@ pub(crate) async fn answer(mut exchange: Exchange<'_>, body: &[u8]) {
 }
 
 async fn parse_and_decide(exchange: &mut Exchange<'_>, body: &[u8]) -> Result<(), FullResponse> {
-    let Exchange { api_service, grant, .. } = *exchange;
-    let bind = |request: &mut AcquireRequest<'_>| api_service.bind(grant, &request.prefix, &mut request.labels);
+    let Exchange { api_service, permissions, .. } = *exchange;
+    let bind = |request: &mut AcquireRequest<'_>| api_service.bind(permissions, &request.prefix, &mut request.labels);
     match exchange.format {
         Format::Single => {
             let mut request = api_service.check(parse_json(body)).map_err(Problem::from)?;
             bind(&mut request).map_err(|error| refusal(&error))?;
-            let verdict = api_service.acquire(grant, &request, None).await.map_err(acquire_problem)?;
+            let verdict = api_service.acquire(permissions, &request, None).await.map_err(acquire_problem)?;
             exchange.describe(&verdict, costs_of(&request));
-            exchange.renderer.document.slice = api_service.slice(grant, &request, &verdict).await.map(slice_answer);
+            exchange.renderer.document.slice =
+                api_service.slice(permissions, &request, &verdict).await.map(slice_answer);
             verdict.view(|verdict| exchange.renderer.respond(verdict));
         }
         Format::List => {

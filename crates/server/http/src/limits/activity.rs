@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::{Extension, State};
 use tollgate_api::{ActivityAnswer, DecisionList, Problem, validate_labels, validate_prefix};
-use tollgate_api_service::{ApiService, Grant};
+use tollgate_api_service::{ApiService, Permissions};
 use tollgate_telemetry::recorder::{ClusterRecording, DecisionFilter, Outcome, Viewer};
 
 use crate::parameters::Parameters;
@@ -20,8 +20,8 @@ const MAX_DECISIONS: usize = 200;
 const LABEL: &str = "label.";
 
 /// Returns the part of the cluster's recording that the caller may read.
-pub(super) fn recording<'a>(api_service: &'a ApiService, grant: &Grant) -> ClusterRecording<'a> {
-    let viewer = grant.token().filter(|token| token.is_bound()).map(|token| Viewer {
+pub(super) fn recording<'a>(api_service: &'a ApiService, permissions: &Permissions) -> ClusterRecording<'a> {
+    let viewer = permissions.token().filter(|token| token.is_bound()).map(|token| Viewer {
         prefixes: token.prefixes.clone(),
         labels: token.labels.clone(),
         token: Some(token.name.clone()),
@@ -50,7 +50,7 @@ pub(super) fn recording<'a>(api_service: &'a ApiService, grant: &Grant) -> Clust
 ))]
 pub(crate) async fn get(
     State(api_service): State<Arc<ApiService>>,
-    Extension(grant): Extension<Grant>,
+    Extension(permissions): Extension<Permissions>,
     parameters: Parameters,
 ) -> Result<Json<ActivityAnswer>, ProblemResponse> {
     let [limit, names] = parameters.only(["limit", "names"])?;
@@ -60,8 +60,8 @@ pub(crate) async fn get(
     }
     match limit {
         Some(_) if !names.is_empty() => Err(bad_field("names", "cannot be combined with `limit`")),
-        Some(limit) => Ok(Json(recording(&api_service, &grant).limit_activity(limit).await)),
-        None => Ok(Json(recording(&api_service, &grant).activity(names).await)),
+        Some(limit) => Ok(Json(recording(&api_service, &permissions).limit_activity(limit).await)),
+        None => Ok(Json(recording(&api_service, &permissions).activity(names).await)),
     }
 }
 
@@ -84,7 +84,7 @@ pub(crate) async fn get(
 ))]
 pub(crate) async fn decisions(
     State(api_service): State<Arc<ApiService>>,
-    Extension(grant): Extension<Grant>,
+    Extension(permissions): Extension<Permissions>,
     parameters: Parameters,
 ) -> Result<Json<DecisionList>, ProblemResponse> {
     let (mut filter, count) = parse_filter(parameters)?;
@@ -98,7 +98,7 @@ pub(crate) async fn decisions(
             }
         }
     }
-    Ok(Json(recording(&api_service, &grant).decisions(filter, count).await))
+    Ok(Json(recording(&api_service, &permissions).decisions(filter, count).await))
 }
 
 fn parse_filter(Parameters(mut parameters): Parameters) -> Result<(DecisionFilter, usize), ProblemResponse> {

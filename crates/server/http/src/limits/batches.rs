@@ -11,7 +11,7 @@ use tollgate_api::{
     AcquireBatchAnswer, AcquireRequest, FieldError, HoldReason, Labels, OutcomesAnswer, OutcomesRequest, Problem,
     ReportAnswer, ReportRequest, parse_json,
 };
-use tollgate_api_service::{ApiService, BatchNotDecided, Grant, NotReported};
+use tollgate_api_service::{ApiService, BatchNotDecided, NotReported, Permissions};
 use tollgate_telemetry::analytics::documents;
 use tollgate_upstreams::{BatchError, BatchGrant, Hold, ReportError};
 
@@ -45,25 +45,25 @@ struct BatchResponse {
 ))]
 pub(crate) async fn acquire(
     State(api_service): State<Arc<ApiService>>,
-    Extension(grant): Extension<Grant>,
+    Extension(permissions): Extension<Permissions>,
     Raw(body): Raw,
 ) -> FullResponse {
     let BatchBody { mut request, limit, limits } = match api_service.check(parse_json(&body)) {
         Ok(body) => body,
         Err(error) => return Problem::from(error).into(),
     };
-    if let Err(error) = api_service.bind(&grant, &request.prefix, &mut request.labels) {
+    if let Err(error) = api_service.bind(&permissions, &request.prefix, &mut request.labels) {
         return refusal(&error);
     }
 
     let carrier = AcquireRequest { limit, limits, ..AcquireRequest::new(&*request.endpoint) };
     let validated = api_service.check(carrier.validate()).map_err(Into::into);
-    let inline = match validated.and_then(|()| api_service.inline_limits(&grant, &carrier, None)) {
+    let inline = match validated.and_then(|()| api_service.inline_limits(&permissions, &carrier, None)) {
         Ok(inline) => inline,
         Err(error) => return acquire_problem(error).into(),
     };
 
-    match api_service.acquire_batch(&grant, &request, &inline).await {
+    match api_service.acquire_batch(&permissions, &request, &inline).await {
         Ok(grant) => {
             let answer = BatchResponse { degraded: grant.is_degraded, answer: answer(request.items, grant) };
             FullResponse::json(serde_json::to_vec(&answer).expect("the response serializes to JSON"))
@@ -143,7 +143,7 @@ fn hold_reason_of(hold: Hold) -> HoldReason {
 ))]
 pub(crate) async fn report(
     State(api_service): State<Arc<ApiService>>,
-    Extension(grant): Extension<Grant>,
+    Extension(permissions): Extension<Permissions>,
     RawQuery(query): RawQuery,
     Raw(body): Raw,
 ) -> FullResponse {
@@ -157,7 +157,7 @@ pub(crate) async fn report(
         Ok(request) => request,
         Err(error) => return Problem::from(error).into(),
     };
-    match api_service.report(&grant, &request, is_isolating).await {
+    match api_service.report(&permissions, &request, is_isolating).await {
         Ok(size) => {
             let answer = ReportAnswer { batch_size: u64::from(size) };
             FullResponse::json(serde_json::to_vec(&answer).expect("the response serializes to JSON"))
@@ -191,13 +191,13 @@ pub(crate) async fn report(
 ))]
 pub(crate) async fn outcomes(
     State(api_service): State<Arc<ApiService>>,
-    Extension(grant): Extension<Grant>,
+    Extension(permissions): Extension<Permissions>,
     Raw(body): Raw,
 ) -> Result<axum::Json<OutcomesAnswer>, FullResponse> {
     let request: OutcomesRequest = parse_json(&body).map_err(Problem::from)?;
-    api_service.bind(&grant, &request.prefix, &mut Labels::default()).map_err(|error| refusal(&error))?;
+    api_service.bind(&permissions, &request.prefix, &mut Labels::default()).map_err(|error| refusal(&error))?;
     let recorded = request.failed.len() as u64;
-    match api_service.record_outcomes(&grant, request).await {
+    match api_service.record_outcomes(&permissions, request).await {
         Ok(()) => Ok(axum::Json(OutcomesAnswer { recorded })),
         Err(NotReported::Invalid(error)) => Err(Problem::from(error).into()),
         Err(NotReported::Refused(error)) => Err(problem(StatusCode::SERVICE_UNAVAILABLE, error.to_string()).into()),

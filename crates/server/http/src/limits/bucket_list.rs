@@ -7,7 +7,7 @@ use axum::Json;
 use axum::extract::{Extension, State};
 use axum::http::StatusCode;
 use tollgate_api::{BucketList, ListedBucket, Problem, validate_labels, validate_prefix};
-use tollgate_api_service::{AccessError, ApiService, Grant};
+use tollgate_api_service::{AccessError, ApiService, Permissions};
 use tollgate_config::document_from_limit;
 use tollgate_limiter::Limit;
 
@@ -33,23 +33,23 @@ const MAX_BUCKETS: usize = 50;
 ))]
 pub(crate) async fn list(
     State(api_service): State<Arc<ApiService>>,
-    Extension(grant): Extension<Grant>,
+    Extension(permissions): Extension<Permissions>,
     Parameters(mut labels): Parameters,
 ) -> Result<Json<BucketList>, ProblemResponse> {
-    let prefix = labels.remove("prefix").unwrap_or_else(|| grant.prefix().to_owned());
+    let prefix = labels.remove("prefix").unwrap_or_else(|| permissions.prefix().to_owned());
     validate_prefix(&prefix).map_err(Problem::from)?;
     validate_labels(&labels).map_err(Problem::from)?;
-    for (name, value) in grant.bound_labels() {
+    for (name, value) in permissions.bound_labels() {
         labels.entry(name.clone()).or_insert_with(|| value.clone());
     }
-    if !grant.sees(&prefix, &labels) {
+    if !permissions.sees(&prefix, &labels) {
         return Err(problem(StatusCode::FORBIDDEN, AccessError::Bound.to_string()).into());
     }
 
     let mut found = Vec::new();
     for (_, limit) in api_service.node().limits().iter() {
         let Some(conditions) = conditions(limit, &prefix, &labels) else { continue };
-        if !grant.is_bound() || grant.view_of(limit).is_some() {
+        if !permissions.is_bound() || permissions.view_of(limit).is_some() {
             found.push((Arc::clone(limit), conditions));
         }
     }
@@ -59,10 +59,10 @@ pub(crate) async fn list(
 
     let mut buckets = Vec::new();
     for (limit, conditions) in found {
-        let Some(view) = grant.view_of(&limit) else { continue };
+        let Some(view) = permissions.view_of(&limit) else { continue };
         let mut name = BucketName { prefix: prefix.clone(), labels: labels.clone() };
         name.labels.retain(|label, _| limit.counts_by(label));
-        let bucket = read(&api_service, &grant, &limit, name).await?;
+        let bucket = read(&api_service, &permissions, &limit, name).await?;
         buckets.push(ListedBucket { definition: document_from_limit(&view), bucket, conditions });
     }
     Ok(Json(BucketList { buckets, total }))

@@ -15,7 +15,7 @@ use crate::body::Raw;
 use crate::parameters::{Name, Parameters};
 use crate::render::wait_ms;
 use crate::respond::{FullResponse, ProblemResponse, acquire_problem, bad_field, millis, not_found, problem, refusal};
-use tollgate_api_service::{AccessError, ApiService, Grant, TOKEN_LABEL};
+use tollgate_api_service::{AccessError, ApiService, Permissions, TOKEN_LABEL};
 
 /// The bucket key from a query string.
 pub(super) struct BucketName {
@@ -95,31 +95,34 @@ pub(super) fn find(api_service: &ApiService, name: &str) -> Result<Arc<Limit>, P
 ))]
 pub(crate) async fn get(
     State(api_service): State<Arc<ApiService>>,
-    Extension(grant): Extension<Grant>,
+    Extension(permissions): Extension<Permissions>,
     Name(name): Name,
     Parameters(parameters): Parameters,
 ) -> Result<axum::Json<BucketAnswer>, ProblemResponse> {
     let limit = find(&api_service, &name)?;
-    if grant.view_of(&limit).is_none() {
+    if permissions.view_of(&limit).is_none() {
         return Err(problem(StatusCode::FORBIDDEN, AccessError::Bound.to_string()).into());
     }
     let bucket = BucketName::from_query(&limit, parameters)?;
-    read(&api_service, &grant, &limit, bucket).await.map(axum::Json)
+    read(&api_service, &permissions, &limit, bucket).await.map(axum::Json)
 }
 
 /// Reads a bucket of a limit that the caller can see, unless the bucket belongs to another tenant.
 pub(super) async fn read(
     api_service: &ApiService,
-    grant: &Grant,
+    permissions: &Permissions,
     limit: &Limit,
     mut bucket: BucketName,
 ) -> Result<BucketAnswer, ProblemResponse> {
     let name = limit.name.to_string();
-    grant
+    permissions
         .check_bucket(limit, &bucket.prefix, &bucket.labels)
         .map_err(|error| problem(StatusCode::FORBIDDEN, error.to_string()))?;
-    if grant.is_bound()
-        && bucket.labels.get(TOKEN_LABEL).is_some_and(|name| api_service.is_other_token(grant, &bucket.prefix, name))
+    if permissions.is_bound()
+        && bucket
+            .labels
+            .get(TOKEN_LABEL)
+            .is_some_and(|name| api_service.is_other_token(permissions, &bucket.prefix, name))
     {
         return Err(problem(StatusCode::FORBIDDEN, AccessError::Bound.to_string()).into());
     }
@@ -185,11 +188,11 @@ pub(crate) async fn reset(
 ))]
 pub(crate) async fn reset_inline(
     State(api_service): State<Arc<ApiService>>,
-    Extension(grant): Extension<Grant>,
+    Extension(permissions): Extension<Permissions>,
     Raw(body): Raw,
 ) -> Result<axum::Json<ResetAnswer>, FullResponse> {
     let mut request: AcquireRequest<'_> = parse_json(&body).map_err(Problem::from)?;
-    api_service.bind(&grant, &request.prefix, &mut request.labels).map_err(|error| access::refusal(&error))?;
-    let buckets = api_service.reset_inline(&grant, &request).await.map_err(acquire_problem)?;
+    api_service.bind(&permissions, &request.prefix, &mut request.labels).map_err(|error| access::refusal(&error))?;
+    let buckets = api_service.reset_inline(&permissions, &request).await.map_err(acquire_problem)?;
     Ok(axum::Json(ResetAnswer { buckets: buckets as u64 }))
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::extract::{Extension, State};
 use axum::http::StatusCode;
 use tollgate_api::{CorrectionAnswer, CorrectionRequest, Problem, ReconcileAnswer, ReconcileRequest};
-use tollgate_api_service::{ApiService, Grant};
+use tollgate_api_service::{ApiService, Permissions};
 use tollgate_limiter::{Correction, Limit, Region};
 use tollgate_llm_proxy::{LedgerError, LlmProxy, ReconcileError};
 use tollgate_node::CorrectionError;
@@ -39,7 +39,7 @@ use crate::respond::{ProblemResponse, bad_field, bad_request, problem, refusal};
 ))]
 pub(crate) async fn correct(
     State(api_service): State<Arc<ApiService>>,
-    Extension(grant): Extension<Grant>,
+    Extension(permissions): Extension<Permissions>,
     Name(name): Name,
     Parameters(parameters): Parameters,
     Json(request): Json<CorrectionRequest>,
@@ -51,7 +51,7 @@ pub(crate) async fn correct(
 
     // The correction has succeeded even if this read fails.
     let bucket =
-        buckets::read(&api_service, &grant, &limit, BucketName { prefix: bucket.prefix, labels: bucket.labels });
+        buckets::read(&api_service, &permissions, &limit, BucketName { prefix: bucket.prefix, labels: bucket.labels });
     Ok(axum::Json(CorrectionAnswer { freed: effect.returned, charged: effect.charged, bucket: bucket.await.ok() }))
 }
 

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use axum::http::StatusCode;
 use tollgate_api::{AcquireRequest, AcquireResult, Problem, frames};
-use tollgate_api_service::{ApiService, Grant, MemoryExhausted, NotDecided, Outcome, to_decide};
+use tollgate_api_service::{ApiService, MemoryExhausted, NotDecided, Outcome, Permissions, to_decide};
 use tollgate_limiter::Costs;
 use tollgate_node::{Request, Verdict, VerdictView};
 
@@ -26,7 +26,7 @@ pub(crate) enum Format {
 /// The context for handling one request body.
 pub(crate) struct Exchange<'a> {
     pub(crate) api_service: &'a ApiService,
-    pub(crate) grant: &'a Grant,
+    pub(crate) permissions: &'a Permissions,
     pub(crate) format: Format,
     pub(crate) renderer: &'a mut Renderer,
 }
@@ -34,13 +34,13 @@ pub(crate) struct Exchange<'a> {
 impl Exchange<'_> {
     /// Decides a body with the fast parser. Returns `None`, without charging, if the body needs the full parser.
     pub(super) async fn decide_plain(&mut self, body: &[u8]) -> Option<()> {
-        let mut plain = PlainRequests::new(self.grant);
+        let mut plain = PlainRequests::new(self.permissions);
         match self.format {
             Format::Single => plain.read_one(body)?,
             Format::List => plain.read_list(body)?,
             Format::Frame => plain.read_frame(body)?,
         }
-        let requests = plain.requests(|text| self.api_service.inline_limits_of_text(self.grant, text))?;
+        let requests = plain.requests(|text| self.api_service.inline_limits_of_text(self.permissions, text))?;
         self.decide(&requests, VecDeque::new()).await;
         Some(())
     }
@@ -50,7 +50,7 @@ impl Exchange<'_> {
         let (mut valid, mut problems) = (Vec::with_capacity(parsed.len()), VecDeque::new());
         let convert = |request: &AcquireRequest<'_>| -> Result<_, NotDecided> {
             self.api_service.check(request.validate())?;
-            self.api_service.inline_limits(self.grant, request, None)
+            self.api_service.inline_limits(self.permissions, request, None)
         };
         for (place, request) in parsed.into_iter().enumerate() {
             match request.and_then(|request| Ok((convert(&request).map_err(acquire_problem)?, request))) {
@@ -58,7 +58,7 @@ impl Exchange<'_> {
                 Err(problem) => problems.push_back((place, problem)),
             }
         }
-        let tenant = self.grant.tenant();
+        let tenant = self.permissions.tenant();
         let requests: Vec<_> = valid.iter().map(|(inline, request)| to_decide(tenant, request, inline, None)).collect();
         self.decide(&requests, problems).await;
     }
@@ -79,7 +79,7 @@ impl Exchange<'_> {
             response.body.extend_from_slice(opening);
         }
 
-        let (api_service, grant, mut place) = (self.api_service, self.grant, 0);
+        let (api_service, permissions, mut place) = (self.api_service, self.permissions, 0);
         let mut render = |request: &Request<'_>, outcome: Outcome<'_>| {
             while let Some((_, problem)) = problems.pop_front_if(|(other, _)| *other == place) {
                 self.write_problem(place, problem);
@@ -93,7 +93,7 @@ impl Exchange<'_> {
             }
             place += 1;
         };
-        api_service.acquire_each(grant, requests, &mut render).await;
+        api_service.acquire_each(permissions, requests, &mut render).await;
         problems.into_iter().for_each(|(place, problem)| self.write_problem(place, problem));
         self.renderer.response.body.extend_from_slice(closing);
     }

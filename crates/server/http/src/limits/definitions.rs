@@ -8,7 +8,7 @@ use axum::http::header::ETAG;
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use tollgate_api::{FieldError, LimitDocument, LimitList, Problem};
-use tollgate_api_service::{ApiService, Grant};
+use tollgate_api_service::{ApiService, Permissions};
 use tollgate_config::{document_from_limit, limit_from_document};
 use tollgate_limiter::{Limit, LimitName, Limits};
 use tollgate_node::ChangeError;
@@ -28,10 +28,10 @@ use crate::respond::{ProblemResponse, bad_field, change_problem, not_found};
 ))]
 pub(crate) async fn list(
     State(api_service): State<Arc<ApiService>>,
-    Extension(grant): Extension<Grant>,
+    Extension(permissions): Extension<Permissions>,
 ) -> axum::Json<LimitList> {
     let limits =
-        api_service.node().limits().iter().filter_map(|(_, limit)| listed(&api_service, &grant, limit)).collect();
+        api_service.node().limits().iter().filter_map(|(_, limit)| listed(&api_service, &permissions, limit)).collect();
     axum::Json(LimitList { limits })
 }
 
@@ -48,10 +48,10 @@ pub(crate) async fn list(
 pub(crate) async fn get(
     State(api_service): State<Arc<ApiService>>,
     Name(name): Name,
-    Extension(grant): Extension<Grant>,
+    Extension(permissions): Extension<Permissions>,
 ) -> Result<Response, ProblemResponse> {
     let limits = api_service.node().limits();
-    let limit = limits.get(&name).and_then(|(_, limit)| grant.view_of(limit)).ok_or_else(|| unknown(&name))?;
+    let limit = limits.get(&name).and_then(|(_, limit)| permissions.view_of(limit)).ok_or_else(|| unknown(&name))?;
     let document = document_from_limit(&limit);
     Ok(([(ETAG, entity_tag(&document))], axum::Json(document)).into_response())
 }

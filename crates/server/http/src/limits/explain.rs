@@ -7,7 +7,7 @@ use axum::extract::{Extension, State};
 use axum::response::{IntoResponse, Response};
 use tokio::sync::Semaphore;
 use tollgate_api::{AcquireRequest, Problem, parse_json};
-use tollgate_api_service::{ApiService, Grant};
+use tollgate_api_service::{ApiService, Permissions};
 
 use crate::access::refusal;
 use crate::body::Raw;
@@ -30,21 +30,21 @@ static TURN: Semaphore = Semaphore::const_new(1);
 ))]
 pub(crate) async fn post(
     State(api_service): State<Arc<ApiService>>,
-    Extension(grant): Extension<Grant>,
+    Extension(permissions): Extension<Permissions>,
     Raw(body): Raw,
 ) -> Response {
     let turn = TURN.acquire().await.expect("the semaphore is never closed");
     #[expect(clippy::disallowed_methods, reason = "the simulation has no HTTP server")]
     let work = tokio::task::spawn_blocking(move || {
         let _turn = turn;
-        explain(&api_service, &grant, &body).unwrap_or_else(IntoResponse::into_response)
+        explain(&api_service, &permissions, &body).unwrap_or_else(IntoResponse::into_response)
     });
     work.await.expect("explaining a request does not panic")
 }
 
-fn explain(api_service: &ApiService, grant: &Grant, body: &[u8]) -> Result<Response, FullResponse> {
+fn explain(api_service: &ApiService, permissions: &Permissions, body: &[u8]) -> Result<Response, FullResponse> {
     let mut request: AcquireRequest<'_> = parse_json(body).map_err(Problem::from)?;
     let sent = request.labels.clone();
-    api_service.bind(grant, &request.prefix, &mut request.labels).map_err(|error| refusal(&error))?;
-    Ok(Json(api_service.explain(grant, &request, &sent).map_err(Problem::from)?).into_response())
+    api_service.bind(permissions, &request.prefix, &mut request.labels).map_err(|error| refusal(&error))?;
+    Ok(Json(api_service.explain(permissions, &request, &sent).map_err(Problem::from)?).into_response())
 }

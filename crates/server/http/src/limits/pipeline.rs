@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::extract::{Extension, State};
-use tollgate_api_service::{ApiService, Grant};
+use tollgate_api_service::{ApiService, Permissions};
 
 use crate::body::Raw;
 use crate::limits::acquire::response;
@@ -31,8 +31,8 @@ struct Frame(Vec<u8>);
 ))]
 pub(crate) async fn pipeline(
     State(api_service): State<Arc<ApiService>>,
-    Extension(grant): Extension<Grant>,
+    Extension(permissions): Extension<Permissions>,
     Raw(body): Raw,
 ) -> FullResponse {
-    response(&api_service, &grant, Format::Frame, &body).await
+    response(&api_service, &permissions, Format::Frame, &body).await
 }

@@ -12,7 +12,7 @@ use tollgate_api::{
     DEFAULT_PREFIX, MAX_LABELS, MAX_REQUESTS, MAX_WAIT_MS, UnitCosts, validate_endpoint, validate_labels,
     validate_prefix,
 };
-use tollgate_api_service::Grant;
+use tollgate_api_service::Permissions;
 use tollgate_limiter::{Costs, Unit, UnitCost};
 use tollgate_node::{InlineLimit, Label, Request};
 
@@ -24,7 +24,7 @@ const REQUEST_BYTES: usize = 32;
 
 /// The requests of a body.
 pub(super) struct PlainRequests<'a> {
-    grant: &'a Grant,
+    permissions: &'a Permissions,
     items: SmallVec<[Item<'a>; 1]>,
     /// The labels of all requests.
     labels: SmallVec<[Label<'a>; 6]>,
@@ -46,9 +46,9 @@ struct Item<'a> {
 }
 
 impl<'a> PlainRequests<'a> {
-    pub(super) fn new(grant: &'a Grant) -> Self {
+    pub(super) fn new(permissions: &'a Permissions) -> Self {
         Self {
-            grant,
+            permissions,
             items: SmallVec::new(),
             labels: SmallVec::new(),
             costs: SmallVec::new(),
@@ -93,7 +93,7 @@ impl<'a> PlainRequests<'a> {
         for text in &self.inline_texts {
             self.inline.push(convert(text)?);
         }
-        let tenant = self.grant.tenant();
+        let tenant = self.permissions.tenant();
         let requests = self.items.iter().map(|item| Request {
             prefix: item.prefix,
             endpoint: item.endpoint,
@@ -189,8 +189,8 @@ impl<'a> PlainRequests<'a> {
 
     /// Binds and validates a request whose labels are the last of the list.
     fn push(&mut self, mut item: Item<'a>) -> Option<()> {
-        self.grant.binds_plainly(item.prefix, &self.labels[item.labels.start..]).then_some(())?;
-        self.grant.bound_labels().for_each(|(name, value)| self.labels.push((name.into(), value.into())));
+        self.permissions.binds_plainly(item.prefix, &self.labels[item.labels.start..]).then_some(())?;
+        self.permissions.bound_labels().for_each(|(name, value)| self.labels.push((name.into(), value.into())));
         item.labels.end = self.labels.len();
 
         let labels = &mut self.labels[item.labels.clone()];
@@ -244,9 +244,9 @@ mod tests {
         read: for<'a> fn(&mut PlainRequests<'a>, &'a [u8]) -> Option<()>,
         parse: fn(&[u8]) -> Option<Vec<AcquireRequest<'_>>>,
     ) {
-        let (grant, mut accepted) = (Grant::default(), 0);
+        let (permissions, mut accepted) = (Permissions::default(), 0);
         for body in mutations(body) {
-            let mut plain = PlainRequests::new(&grant);
+            let mut plain = PlainRequests::new(&permissions);
             if read(&mut plain, &body).is_none() {
                 continue;
             }
@@ -306,7 +306,7 @@ mod tests {
 
     #[test]
     fn a_list_has_at_most_the_maximum_of_requests() {
-        let grant = Grant::default();
+        let permissions = Permissions::default();
         for count in [MAX_REQUESTS, MAX_REQUESTS + 1] {
             let requests = vec![ONE; count];
             let (list, mut frame) = (format!(r#"{{"requests":[{}]}}"#, requests.join(", ")), vec![frames::VERSION]);
@@ -315,7 +315,7 @@ mod tests {
                 frames::write_request(&mut frame, &request);
             }
 
-            let (mut listed, mut framed) = (PlainRequests::new(&grant), PlainRequests::new(&grant));
+            let (mut listed, mut framed) = (PlainRequests::new(&permissions), PlainRequests::new(&permissions));
             let accepted = [listed.read_list(list.as_bytes()), framed.read_frame(&frame)];
             assert_eq!(accepted, [(count == MAX_REQUESTS).then_some(()); 2]);
         }
@@ -356,8 +356,8 @@ mod tests {
             (r#""labels":{"provider":"p"}"#, None),
             (r#""labels":{"endpoint":"other"}"#, None),
         ] {
-            let (grant, body) = (Grant::default(), format!(r#"{{"endpoint":"e",{fields}}}"#));
-            let mut plain = PlainRequests::new(&grant);
+            let (permissions, body) = (Permissions::default(), format!(r#"{{"endpoint":"e",{fields}}}"#));
+            let mut plain = PlainRequests::new(&permissions);
             assert_eq!(
                 plain.read_one(body.as_bytes()).map(|()| plain.inline_texts.concat()).as_deref(),
                 expected,

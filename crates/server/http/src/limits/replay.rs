@@ -10,7 +10,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::Instant;
 use tollgate_api::{FieldError, Problem, RecordingCoverage, ReplayAnswer, ReplayRequest, parse_json};
-use tollgate_api_service::{ApiService, Grant, TOKEN_LABEL};
+use tollgate_api_service::{ApiService, Permissions, TOKEN_LABEL};
 use tollgate_limiter::{Costs, Limit, ShardTime};
 use tollgate_replay::{ReplayedRequest, WhatIf};
 use tollgate_telemetry::recorder::{RETENTION_S, Record};
@@ -46,7 +46,7 @@ const TIME_LIMIT: Duration = Duration::from_secs(20);
 ))]
 pub(crate) async fn post(
     State(api_service): State<Arc<ApiService>>,
-    Extension(grant): Extension<Grant>,
+    Extension(permissions): Extension<Permissions>,
     parameters: Parameters,
     Raw(body): Raw,
 ) -> Result<Json<ReplayAnswer>, ProblemResponse> {
@@ -60,7 +60,7 @@ pub(crate) async fn post(
     tokio::task::spawn_blocking(move || {
         let (_turn, started) = (turn, Instant::now());
         let answer =
-            replay(&api_service, &grant, &body, scope, &|| sender.is_closed() || started.elapsed() > TIME_LIMIT);
+            replay(&api_service, &permissions, &body, scope, &|| sender.is_closed() || started.elapsed() > TIME_LIMIT);
         drop(sender.send(answer));
     });
     Ok(Json(result.await.map_err(|_| problem(StatusCode::INTERNAL_SERVER_ERROR, "the replay failed"))??))
@@ -68,7 +68,7 @@ pub(crate) async fn post(
 
 fn replay(
     api_service: &ApiService,
-    grant: &Grant,
+    permissions: &Permissions,
     body: &[u8],
     scope: OmittedScope,
     is_overdue: &dyn Fn() -> bool,
@@ -82,7 +82,7 @@ fn replay(
         (Some(log), None) => what_if.replay_log(&log)?,
         (None, None | Some(1..=RETENTION_S)) => {
             let seconds = seconds.unwrap_or(RETENTION_S);
-            let (records, coverage) = Handle::current().block_on(recording(api_service, grant).records(seconds));
+            let (records, coverage) = Handle::current().block_on(recording(api_service, permissions).records(seconds));
             let notes = recording_notes(&coverage, &records, &limit);
             let mut answer = replay_records(api_service, what_if, records);
             answer.notes.extend(notes);

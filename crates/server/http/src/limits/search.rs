@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::{Extension, State};
 use tollgate_api::{LimitDocument, LimitPage, LimitSource};
-use tollgate_api_service::{ApiService, Grant};
+use tollgate_api_service::{ApiService, Permissions};
 use tollgate_auth::Scope;
 use tollgate_config::document_from_limit;
 use tollgate_limiter::Limit;
@@ -39,7 +39,7 @@ const MAX_WORDS: usize = 16;
 ))]
 pub(crate) async fn get(
     State(api_service): State<Arc<ApiService>>,
-    Extension(grant): Extension<Grant>,
+    Extension(permissions): Extension<Permissions>,
     parameters: Parameters,
 ) -> Result<Json<LimitPage>, ProblemResponse> {
     let [search, first, order, offset, count] = parameters.only(["search", "first", "order", "offset", "count"])?;
@@ -52,9 +52,9 @@ pub(crate) async fn get(
     }
 
     // Search the caller's view, because the full patterns may name other tenants.
-    let is_restricted = grant.token().is_some_and(|token| token.is_bound() || !token.scopes.allow(Scope::Read));
+    let is_restricted = permissions.token().is_some_and(|token| token.is_bound() || !token.scopes.allow(Scope::Read));
     let is_found = |limit: &Limit| {
-        let view = if is_restricted { grant.view_of(limit).map(Cow::Owned) } else { Some(Cow::Borrowed(limit)) };
+        let view = if is_restricted { permissions.view_of(limit).map(Cow::Owned) } else { Some(Cow::Borrowed(limit)) };
         view.is_some_and(|view| mentions(&view, &words))
     };
     let limits = api_service.node().limits();
@@ -66,13 +66,13 @@ pub(crate) async fn get(
         Some(_) => return Err(bad_field("order", "must be `asc` or `desc`")),
     }
 
-    let page = found.iter().skip(offset).take(count).filter_map(|limit| listed(&api_service, &grant, limit));
+    let page = found.iter().skip(offset).take(count).filter_map(|limit| listed(&api_service, &permissions, limit));
     Ok(Json(LimitPage { limits: page.collect(), total: found.len() as u64 }))
 }
 
 /// Returns the caller's view of a limit, with its source.
-pub(super) fn listed(api_service: &ApiService, grant: &Grant, limit: &Limit) -> Option<LimitDocument> {
-    let document = document_from_limit(&grant.view_of(limit)?);
+pub(super) fn listed(api_service: &ApiService, permissions: &Permissions, limit: &Limit) -> Option<LimitDocument> {
+    let document = document_from_limit(&permissions.view_of(limit)?);
     let source = match limit.name.provider() {
         Some(_) => LimitSource::Provider,
         None if api_service.node().is_from_file(limit) => LimitSource::File,

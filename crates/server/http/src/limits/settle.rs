@@ -14,7 +14,7 @@ use crate::body::{Json, Raw};
 use crate::render::verdict_response;
 use crate::respond::{FullResponse, ProblemResponse, acquire_problem, problem, settle_problem};
 use axum::http::StatusCode;
-use tollgate_api_service::{ApiService, Grant, costs_of};
+use tollgate_api_service::{ApiService, Permissions, costs_of};
 use tollgate_limiter::{Costs, Unit};
 
 /// Reserves an estimated cost.
@@ -33,16 +33,16 @@ use tollgate_limiter::{Costs, Unit};
 ))]
 pub(crate) async fn reserve(
     State(api_service): State<Arc<ApiService>>,
-    Extension(grant): Extension<Grant>,
+    Extension(permissions): Extension<Permissions>,
     Raw(body): Raw,
 ) -> Result<FullResponse, ProblemResponse> {
     let request: ReserveRequest<'_> = api_service.check(parse_json(&body)).map_err(Problem::from)?;
     let (mut request, ttl) = api_service.check(request.into_acquire()).map_err(Problem::from)?;
-    if let Err(error) = api_service.bind(&grant, &request.prefix, &mut request.labels) {
+    if let Err(error) = api_service.bind(&permissions, &request.prefix, &mut request.labels) {
         return Ok(refusal(&error));
     }
     let verdict = api_service
-        .acquire(&grant, &request, Some(ReserveOptions { ttl, ..ReserveOptions::default() }))
+        .acquire(&permissions, &request, Some(ReserveOptions { ttl, ..ReserveOptions::default() }))
         .await
         .map_err(acquire_problem)?;
     let reservation = verdict.allowed.then(|| api_service.node().reservation(&verdict, costs_of(&request)));

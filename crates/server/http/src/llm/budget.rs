@@ -7,7 +7,7 @@ use axum::extract::State;
 use axum::{Extension, Json};
 use jiff::Timestamp;
 use tollgate_api::{BudgetAnswer, KeyLimit, Problem, validate_labels};
-use tollgate_api_service::{ApiService, Grant, TOKEN_LABEL};
+use tollgate_api_service::{ApiService, Permissions, TOKEN_LABEL};
 use tollgate_config::document_from_limit;
 use tollgate_limiter::{Algorithm, BUDGET_UNITS, BucketStatus, Limit, Pattern, Selector, ShardTime};
 use tollgate_llm::{ALLOWED_MODELS_LABEL, COST_UNIT, MODEL_LABEL, PROVIDER_LABEL, ROUTE_LABEL, TEAM_LABEL, USER_LABEL};
@@ -41,17 +41,17 @@ const CLOCK_SKEW_NS: i64 = 7_200 * SECOND_NS;
 ))]
 pub(crate) async fn get(
     State(api_service): State<Arc<ApiService>>,
-    Extension(grant): Extension<Grant>,
+    Extension(permissions): Extension<Permissions>,
     parameters: Parameters,
 ) -> Result<Json<BudgetAnswer>, ProblemResponse> {
     let names = [USER_LABEL, MODEL_LABEL];
     let [user, model] = parameters.only(names)?;
-    let Some(key) = grant.token_name().map(str::to_owned) else {
+    let Some(key) = permissions.token_name().map(str::to_owned) else {
         return Err(bad_request(
             "send the key whose budget to show (TOLLGATE_TOKEN), or run `tollgate keys show NAME`",
         ));
     };
-    let mut holder = Holder::new(grant.prefix(), grant.labels());
+    let mut holder = Holder::new(permissions.prefix(), permissions.labels());
     for (name, value) in names.into_iter().zip([user.map(user_label), model]) {
         let Some(value) = value else { continue };
         validate_labels([(name, &value)]).map_err(Problem::from)?;

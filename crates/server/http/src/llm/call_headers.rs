@@ -1,7 +1,7 @@
 //! Builds an LLM call from a request's token and headers.
 
 use tollgate_api::{FieldError, Labels, validate_labels};
-use tollgate_api_service::{Grant, NotDecided, TOKEN_LABEL};
+use tollgate_api_service::{NotDecided, Permissions, TOKEN_LABEL};
 use tollgate_llm::{CacheControl, Operation, WireForm};
 use tollgate_llm_proxy::{Attempts, Call, CallError, FORWARDED_HEADERS, LlmProxy, response_owner};
 
@@ -29,7 +29,7 @@ pub(crate) type Headers<'a> = &'a (dyn Fn(&str) -> Option<&'a [u8]> + Sync);
 /// Fails if a header is invalid, or sets a label that the caller may not set.
 pub(super) fn read_call<'a>(
     proxy: &LlmProxy,
-    grant: &Grant,
+    permissions: &Permissions,
     operation: Operation,
     headers: Headers<'a>,
     body: &'a [u8],
@@ -38,11 +38,11 @@ pub(super) fn read_call<'a>(
     let text = |name: &str| ascii(headers(name)?);
 
     let mut labels = headers(LABELS).map_or(Ok(Labels::default()), labels).map_err(invalid)?;
-    if let Some(name) = grant.token_name() {
+    if let Some(name) = permissions.token_name() {
         labels.set(TOKEN_LABEL, name);
     }
-    let prefix = grant.prefix();
-    let bound = proxy.api_service().bind(grant, prefix, &mut labels);
+    let prefix = permissions.prefix();
+    let bound = proxy.api_service().bind(permissions, prefix, &mut labels);
     bound.map_err(|error| CallError::Rejected { status: 403, field: None, message: error.to_string() })?;
 
     let cache = CacheControl::parse(&String::from_utf8_lossy(headers(CACHE).unwrap_or_default()));
@@ -59,10 +59,10 @@ pub(super) fn read_call<'a>(
             .collect(),
         prefix: prefix.to_owned(),
         labels,
-        tenant: format!("{prefix}/{}", grant.token_name().unwrap_or_default()),
-        owner: grant.token_fingerprint(),
+        tenant: format!("{prefix}/{}", permissions.token_name().unwrap_or_default()),
+        owner: permissions.token_fingerprint(),
         response_owner: if operation.uses_responses() || operation.form() == WireForm::Anthropic {
-            response_owner(prefix, &grant.labels())
+            response_owner(prefix, &permissions.labels())
         } else {
             String::new()
         },
@@ -71,7 +71,7 @@ pub(super) fn read_call<'a>(
         cache: cache.map_err(|error| invalid(FieldError::new(CACHE, error.to_string())))?,
         cap_output: headers(CAP_OUTPUT).map(cap_output).transpose().map_err(invalid)?,
         traceparent: text("traceparent"),
-        is_bound: grant.is_bound(),
+        is_bound: permissions.is_bound(),
         priority: None,
         patience: None,
         attempts: Attempts::OfRoute,

@@ -13,7 +13,7 @@ use axum::routing::post;
 use futures::StreamExt;
 use percent_encoding::percent_decode_str;
 use tollgate_api::MAX_LABEL_VALUE_BYTES;
-use tollgate_api_service::Grant;
+use tollgate_api_service::Permissions;
 use tollgate_llm::{CallBodyError, Operation};
 use tollgate_llm_proxy::{Call, ClientResponse, LlmProxy, ResponseBody};
 
@@ -42,7 +42,7 @@ pub(crate) fn router(proxy: Arc<LlmProxy>) -> Router {
 
 async fn handle(
     State(proxy): State<Arc<LlmProxy>>,
-    Extension(grant): Extension<Grant>,
+    Extension(permissions): Extension<Permissions>,
     uri: Uri,
     headers: HeaderMap,
     Raw(body): Raw,
@@ -52,13 +52,13 @@ async fn handle(
     let operation = operation.or_else(|| operation_of(uri.path())).ok_or_else(unknown)?;
     let model = model.map(|model| percent_decode_str(model).decode_utf8_lossy());
     let header = |name: &str| Some(headers.get(name)?.as_bytes());
-    call(&proxy, &grant, operation, model.as_deref(), &header, &body).await.map(response)
+    call(&proxy, &permissions, operation, model.as_deref(), &header, &body).await.map(response)
 }
 
 /// Handles a call in a provider's format. `model` is the one that the path names, if any.
 pub(crate) async fn call<'a>(
     proxy: &LlmProxy,
-    grant: &Grant,
+    permissions: &Permissions,
     operation: Operation,
     model: Option<&'a str>,
     headers: Headers<'a>,
@@ -70,8 +70,10 @@ pub(crate) async fn call<'a>(
     {
         return Err(format.render(CallBodyError::NoModel.into()));
     }
-    let call =
-        Call { model, ..read_call(proxy, grant, operation, headers, body).map_err(|error| format.render(error))? };
+    let call = Call {
+        model,
+        ..read_call(proxy, permissions, operation, headers, body).map_err(|error| format.render(error))?
+    };
     proxy.call(&call).await.map_err(|error| format.render(error))
 }
 

@@ -15,7 +15,7 @@ use futures::future::try_join_all;
 use tollgate_api::{
     DEFAULT_PREFIX, KeyAnswer, KeyChange, KeyLimit, KeyList, KeyRequest, KeyRevocation, KeyRotation, Problem,
 };
-use tollgate_api_service::{ApiService, Grant};
+use tollgate_api_service::{ApiService, Permissions};
 use tollgate_auth::{Scope, Token};
 use tollgate_job_service::JobService;
 use tollgate_llm::TEAM_LABEL;
@@ -181,10 +181,10 @@ pub(crate) async fn rotate(
 pub(crate) async fn revoke(
     State(api_service): State<Arc<ApiService>>,
     Extension(jobs): Extension<Arc<JobService>>,
-    Extension(grant): Extension<Grant>,
+    Extension(permissions): Extension<Permissions>,
     Name(name): Name,
 ) -> Result<axum::Json<KeyRevocation>, ProblemResponse> {
-    Ok(axum::Json(changes::revoke(&api_service, &jobs.open_for(grant), &name).await?))
+    Ok(axum::Json(changes::revoke(&api_service, &jobs.open_for(permissions), &name).await?))
 }
 
 fn holder(token: &Token) -> Holder {

@@ -10,7 +10,7 @@ use axum::{Json, Router};
 use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use tollgate_api_service::Grant;
+use tollgate_api_service::Permissions;
 use tollgate_llm::{Operation, WireForm};
 use tollgate_llm_proxy::{CallError, LlmProxy};
 
@@ -34,18 +34,26 @@ struct Page {
 
 pub(super) fn router() -> Router<Arc<LlmProxy>> {
     LISTS.into_iter().fold(Router::new(), |router, (path, operation)| {
-        let handler =
-            get(async move |State(proxy): State<Arc<LlmProxy>>, Extension(grant): Extension<Grant>, uri: Uri| {
-                let found = find(&proxy, &grant, operation, &uri).await;
+        let handler = get(
+            async move |State(proxy): State<Arc<LlmProxy>>,
+                        Extension(permissions): Extension<Permissions>,
+                        uri: Uri| {
+                let found = find(&proxy, &permissions, operation, &uri).await;
                 found.map(Json).map_err(|error| ErrorFormat::Provider(operation.form()).render(error))
-            });
+            },
+        );
         router.route(path, handler.clone()).route(&format!("{path}/{{*model}}"), handler)
     })
 }
 
 /// Returns the model that the path names, or else the list.
-async fn find(proxy: &LlmProxy, grant: &Grant, operation: Operation, uri: &Uri) -> Result<Value, CallError> {
-    let (call, form) = (read_call(proxy, grant, operation, &|_| None, &[])?, operation.form());
+async fn find(
+    proxy: &LlmProxy,
+    permissions: &Permissions,
+    operation: Operation,
+    uri: &Uri,
+) -> Result<Value, CallError> {
+    let (call, form) = (read_call(proxy, permissions, operation, &|_| None, &[])?, operation.form());
     if let Some((_, wanted)) = uri.path().split_once("/models/") {
         let wanted = percent_decode_str(wanted).decode_utf8_lossy();
         let route = proxy.model(&call, &wanted).await.ok_or_else(|| CallError::Rejected {

@@ -8,7 +8,7 @@ use axum::http::HeaderMap;
 use axum::response::Response;
 use serde_json::Value;
 use tollgate_api::{LlmCacheWishes, LlmCallKind, LlmCallRequest, Problem};
-use tollgate_api_service::Grant;
+use tollgate_api_service::Permissions;
 use tollgate_llm::{CacheControl, Operation};
 use tollgate_llm_proxy::{Call, LlmProxy};
 
@@ -39,7 +39,7 @@ const DAY: Duration = Duration::from_secs(86_400);
 ))]
 pub(crate) async fn call_neutrally(
     Extension(proxy): Extension<Arc<LlmProxy>>,
-    Extension(grant): Extension<Grant>,
+    Extension(permissions): Extension<Permissions>,
     headers: HeaderMap,
     crate::body::Json(call): crate::body::Json<LlmCallRequest>,
 ) -> Result<Response, FullResponse> {
@@ -83,7 +83,7 @@ pub(crate) async fn call_neutrally(
         cache,
         priority: call.priority,
         patience: call.deadline_ms.map(Duration::from_millis),
-        ..read_call(&proxy, &grant, operation, &header, body.as_bytes()).map_err(render)?
+        ..read_call(&proxy, &permissions, operation, &header, body.as_bytes()).map_err(render)?
     };
     proxy.call(&call).await.map(response).map_err(render)
 }

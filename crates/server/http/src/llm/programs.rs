@@ -7,7 +7,7 @@ use axum::http::StatusCode;
 use tollgate_api::{
     LlmCheckAnswer, LlmCheckRequest, LlmProgramList, LlmProgramReport, LlmReportAnswer, Problem, validate_prefix,
 };
-use tollgate_api_service::{AccessError, Grant};
+use tollgate_api_service::{AccessError, Permissions};
 use tollgate_auth::Scope;
 use tollgate_llm_proxy::{InvalidationError, LlmProxy, ProgramFilter, ProgramTenant};
 use tollgate_telemetry::analytics::documents;
@@ -20,11 +20,11 @@ use crate::respond::{ProblemResponse, change_problem, problem};
 const DEFAULT_PREFIX: &str = "llm";
 
 /// Returns the caller's tenant within a prefix that its token covers.
-fn tenant(grant: &Grant, prefix: Option<&str>) -> Result<ProgramTenant, ProblemResponse> {
+fn tenant(permissions: &Permissions, prefix: Option<&str>) -> Result<ProgramTenant, ProblemResponse> {
     let prefix = prefix.unwrap_or(DEFAULT_PREFIX);
     validate_prefix(prefix).map_err(Problem::from)?;
-    let labels = grant.bound_labels().map(|(name, value)| (name.clone(), value.clone())).collect();
-    if !grant.sees(prefix, &labels) {
+    let labels = permissions.bound_labels().map(|(name, value)| (name.clone(), value.clone())).collect();
+    if !permissions.sees(prefix, &labels) {
         return Err(problem(StatusCode::FORBIDDEN, AccessError::Bound.to_string()).into());
     }
     Ok(ProgramTenant { prefix: prefix.to_owned(), labels })
@@ -42,11 +42,11 @@ fn tenant(grant: &Grant, prefix: Option<&str>) -> Result<ProgramTenant, ProblemR
 ))]
 pub(crate) async fn check(
     Extension(proxy): Extension<Arc<LlmProxy>>,
-    Extension(grant): Extension<Grant>,
+    Extension(permissions): Extension<Permissions>,
     Json(request): Json<LlmCheckRequest>,
 ) -> Result<axum::Json<LlmCheckAnswer>, ProblemResponse> {
     request.validate().map_err(Problem::from)?;
-    let epoch = proxy.programs().epoch(&tenant(&grant, Some(&request.prefix))?, &request.context, &request.tags);
+    let epoch = proxy.programs().epoch(&tenant(&permissions, Some(&request.prefix))?, &request.context, &request.tags);
     Ok(axum::Json(LlmCheckAnswer { epoch, mode: documents::mode(proxy.api_service().node().guards().mode()) }))
 }
 
@@ -68,12 +68,12 @@ pub(crate) async fn check(
 ))]
 pub(crate) async fn invalidate(
     Extension(proxy): Extension<Arc<LlmProxy>>,
-    Extension(grant): Extension<Grant>,
+    Extension(permissions): Extension<Permissions>,
     parameters: Parameters,
 ) -> Result<StatusCode, ProblemResponse> {
     let [prefix, context, tag] = parameters.only(["prefix", "context", "tag"])?;
-    let tenant = tenant(&grant, prefix.as_deref())?;
-    match proxy.programs().invalidate(&tenant, grant.tenant(), (context.as_deref(), tag.as_deref())).await {
+    let tenant = tenant(&permissions, prefix.as_deref())?;
+    match proxy.programs().invalidate(&tenant, permissions.tenant(), (context.as_deref(), tag.as_deref())).await {
         Ok(()) => Ok(StatusCode::NO_CONTENT),
         Err(error @ InvalidationError::Busy) => Err(problem(StatusCode::SERVICE_UNAVAILABLE, error.to_string()).into()),
         Err(InvalidationError::Change(error)) => Err(change_problem(&error).into()),
@@ -92,11 +92,11 @@ pub(crate) async fn invalidate(
 ))]
 pub(crate) async fn report(
     Extension(proxy): Extension<Arc<LlmProxy>>,
-    Extension(grant): Extension<Grant>,
+    Extension(permissions): Extension<Permissions>,
     Json(report): Json<LlmProgramReport>,
 ) -> Result<axum::Json<LlmReportAnswer>, ProblemResponse> {
     report.validate().map_err(Problem::from)?;
-    proxy.programs().report(tenant(&grant, Some(&report.prefix))?, grant.tenant(), report);
+    proxy.programs().report(tenant(&permissions, Some(&report.prefix))?, permissions.tenant(), report);
     Ok(axum::Json(LlmReportAnswer { version: proxy.api_service().node().catalog().version() }))
 }
 
@@ -113,12 +113,12 @@ pub(crate) async fn report(
 ))]
 pub(crate) async fn list(
     Extension(proxy): Extension<Arc<LlmProxy>>,
-    Extension(grant): Extension<Grant>,
+    Extension(permissions): Extension<Permissions>,
     Extension(scope): Extension<Scope>,
     parameters: Parameters,
 ) -> Result<axum::Json<LlmProgramList>, ProblemResponse> {
     let [prefix] = parameters.only(["prefix"])?;
-    let tenant = tenant(&grant, prefix.as_deref())?;
+    let tenant = tenant(&permissions, prefix.as_deref())?;
     let sees_all = scope == Scope::Read && tenant.labels.is_empty();
     let filter = if sees_all { ProgramFilter::Prefix(tenant.prefix) } else { ProgramFilter::Tenant(tenant) };
     Ok(axum::Json(proxy.programs().list(&filter).await))

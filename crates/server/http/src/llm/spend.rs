@@ -12,7 +12,7 @@ use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use jiff::Timestamp;
 use tollgate_api::{Problem, SpendAnswer, SpendGroup};
-use tollgate_api_service::{ApiService, Grant, TOKEN_LABEL};
+use tollgate_api_service::{ApiService, Permissions, TOKEN_LABEL};
 use tollgate_auth::{Scope, Token};
 use tollgate_llm::{ALLOWED_MODELS_LABEL, SpendAmount, SpendDimension, SpendQuery, SpendRow, TEAM_LABEL, USER_LABEL};
 use tollgate_llm_proxy::{LedgerError, LlmProxy, dollars, user_label};
@@ -65,7 +65,7 @@ type Filters = Vec<(SpendDimension, Vec<String>)>;
 ))]
 pub(crate) async fn get(
     Extension(proxy): Extension<Arc<LlmProxy>>,
-    Extension(grant): Extension<Grant>,
+    Extension(permissions): Extension<Permissions>,
     Extension(scope): Extension<Scope>,
     headers: HeaderMap,
     parameters: Parameters,
@@ -77,7 +77,7 @@ pub(crate) async fn get(
     let now = Timestamp::from_millisecond(proxy.api_service().node().wall_ms()).unwrap_or_default();
     let days = days::range(since.as_deref(), until.as_deref(), now).map_err(Problem::from)?;
 
-    let mut filters = visible(proxy.api_service(), &grant, scope)?;
+    let mut filters = visible(proxy.api_service(), &permissions, scope)?;
     let values = [team, key, user.map(user_label), model, provider, prefix];
     filters.extend(DIMENSIONS.into_iter().zip(values).filter_map(|((_, by), value)| Some((by, vec![value?]))));
     let query = SpendQuery { days, by: dimensions(&names)?, filters };
@@ -122,8 +122,8 @@ fn dimensions(names: &[String]) -> Result<Vec<SpendDimension>, ProblemResponse> 
 }
 
 /// The filters that confine a report to the calls that the caller may see.
-fn visible(api_service: &ApiService, grant: &Grant, scope: Scope) -> Result<Filters, Problem> {
-    let Some(token) = grant.token() else { return Ok(Vec::new()) };
+fn visible(api_service: &ApiService, permissions: &Permissions, scope: Scope) -> Result<Filters, Problem> {
+    let Some(token) = permissions.token() else { return Ok(Vec::new()) };
     let is_recorded = |label: &String| RECORDED_LABELS.iter().any(|(recorded, _)| recorded == label);
     let (labels, prefixes) = if scope == Scope::Read && token.labels.keys().all(is_recorded) {
         (token.labels.clone(), token.prefixes.clone())
@@ -133,7 +133,7 @@ fn visible(api_service: &ApiService, grant: &Grant, scope: Scope) -> Result<Filt
             let differs =
                 |label: &String| label != ALLOWED_MODELS_LABEL && other.labels.get(label) != token.labels.get(label);
             other.name == token.name
-                && other.covers(grant.prefix())
+                && other.covers(permissions.prefix())
                 && token.labels.keys().chain(other.labels.keys()).any(differs)
                 && !token.labels.keys().any(|label| is_recorded(label) && differs(label))
         };
@@ -141,7 +141,7 @@ fn visible(api_service: &ApiService, grant: &Grant, scope: Scope) -> Result<Filt
             let detail = "the token's spend is recorded under a name that is not unique; use a key instead";
             return Err(problem(StatusCode::FORBIDDEN, detail));
         }
-        (grant.labels(), vec![grant.prefix().to_owned()])
+        (permissions.labels(), vec![permissions.prefix().to_owned()])
     };
     let of_labels = RECORDED_LABELS.into_iter().filter_map(|(label, by)| Some((by, vec![labels.get(label)?.clone()])));
     Ok(of_labels.chain((!prefixes.is_empty()).then_some((SpendDimension::Prefix, prefixes))).collect())

@@ -8,7 +8,7 @@ use axum::http::{HeaderMap, Method, Uri};
 use axum::response::Response;
 use axum::routing::{MethodFilter, on};
 use percent_encoding::percent_decode_str;
-use tollgate_api_service::Grant;
+use tollgate_api_service::Permissions;
 use tollgate_llm::{Operation, WireForm};
 use tollgate_llm_proxy::{LlmProxy, StoredRequest};
 
@@ -40,7 +40,7 @@ pub(super) fn router() -> Router<Arc<LlmProxy>> {
 
 async fn forward(
     State(proxy): State<Arc<LlmProxy>>,
-    Extension(grant): Extension<Grant>,
+    Extension(permissions): Extension<Permissions>,
     method: Method,
     uri: Uri,
     headers: HeaderMap,
@@ -48,7 +48,8 @@ async fn forward(
 ) -> Result<Response, FullResponse> {
     let format = ErrorFormat::Provider(WireForm::OpenAi);
     let header = |name: &str| Some(headers.get(name)?.as_bytes());
-    let call = read_call(&proxy, &grant, Operation::Responses, &header, &body).map_err(|error| format.render(error))?;
+    let call =
+        read_call(&proxy, &permissions, Operation::Responses, &header, &body).map_err(|error| format.render(error))?;
 
     // Tollgate calls Azure's v1 API, which has no dated versions.
     let pairs: Vec<_> =

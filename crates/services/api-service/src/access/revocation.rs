@@ -8,7 +8,7 @@ use futures::FutureExt;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 use tollgate_auth::{Scope, Scopes};
 
-use super::{AccessError, Caller, Grant};
+use super::{AccessError, Caller, Permissions};
 use crate::ApiService;
 
 /// Interval at which work that makes no progress is checked.
@@ -20,8 +20,8 @@ impl ApiService {
     ///
     /// # Errors
     /// Fails if the token has been revoked or has expired, or anonymous access has ended.
-    pub fn confirm(&self, grant: &Grant, caller: Caller<'_>, scope: Scope) -> Result<(), AccessError> {
-        self.confirm_on_port(None, grant, caller, scope)
+    pub fn confirm(&self, permissions: &Permissions, caller: Caller<'_>, scope: Scope) -> Result<(), AccessError> {
+        self.confirm_on_port(None, permissions, caller, scope)
     }
 
     /// Like [`ApiService::confirm`], for a grant from [`ApiService::authorize_on_port`].
@@ -31,15 +31,16 @@ impl ApiService {
     pub fn confirm_on_port(
         &self,
         anonymous: Option<Scopes>,
-        grant: &Grant,
+        permissions: &Permissions,
         caller: Caller<'_>,
         scope: Scope,
     ) -> Result<(), AccessError> {
         let tokens = self.node.tokens();
-        let has_expired = || grant.token().and_then(|token| token.expires_ms).is_some_and(|end| end <= self.wall_ms());
+        let has_expired =
+            || permissions.token().and_then(|token| token.expires_ms).is_some_and(|end| end <= self.wall_ms());
         match caller {
-            _ if grant.version == tokens.version() && !has_expired() => Ok(()),
-            Caller::Client { credential: Some(text), .. } if grant.token.is_some() => {
+            _ if permissions.version == tokens.version() && !has_expired() => Ok(()),
+            Caller::Client { credential: Some(text), .. } if permissions.token.is_some() => {
                 Ok(tokens.judge(text, self.node.token_key(), self.wall_ms()).map(drop)?)
             }
             _ => self.authorize_on_port(anonymous, caller, scope).map(drop),

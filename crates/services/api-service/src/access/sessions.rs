@@ -3,7 +3,7 @@
 use tollgate_auth::{Scope, Session, SessionKey};
 use tollgate_node::ChangeError;
 
-use super::{AccessError, Caller, Grant};
+use super::{AccessError, Caller, Permissions};
 use crate::ApiService;
 
 impl ApiService {
@@ -11,14 +11,14 @@ impl ApiService {
     ///
     /// # Errors
     /// Fails if the caller sent an invalid token, which counts as a failed attempt.
-    pub fn identify(&self, caller: Caller<'_>) -> Result<Grant, AccessError> {
+    pub fn identify(&self, caller: Caller<'_>) -> Result<Permissions, AccessError> {
         for scope in Scope::ALL {
             match self.authorize(caller, scope) {
                 Err(AccessError::Scope(_) | AccessError::TokenRequired(_) | AccessError::NoTokenYet) => {}
                 identified => return identified,
             }
         }
-        Ok(Grant::default())
+        Ok(Permissions::default())
     }
 
     /// Starts a session for a credential. Every node of the cluster can resume it.

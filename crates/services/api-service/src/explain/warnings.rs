@@ -6,7 +6,7 @@ use tollgate_api::Labels;
 use tollgate_limiter::{Limit, Matched};
 use tollgate_node::{AcquireError, MAX_MATCHED, Request};
 
-use crate::Grant;
+use crate::Permissions;
 
 /// The least Jaro similarity, from 0 to 1, of a suggested name. `teir` scores 0.92 against `tier`, and `team` 0.67.
 const MIN_SIMILARITY: f64 = 0.8;
@@ -15,7 +15,7 @@ const TIER_LABEL: &str = "tier";
 
 /// Returns the warnings for a request. `others` are the visible limits that it does not match.
 pub(super) fn find(
-    grant: &Grant,
+    permissions: &Permissions,
     request: &Request<'_>,
     sent: &Labels<'_>,
     matches: &[Matched],
@@ -50,7 +50,7 @@ pub(super) fn find(
         labels.extend(limit.groupings().map(|by| by.label));
         units.insert(limit.unit.as_str());
     }
-    for (label, value) in grant.bound_labels() {
+    for (label, value) in permissions.bound_labels() {
         labels.insert(label);
         if let Some(replaced) = sent.get(label).filter(|sent| sent != value) {
             warnings.push(format!("the API token sets {label} to {value:?}, which replaces {replaced:?}"));

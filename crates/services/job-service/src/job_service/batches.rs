@@ -55,7 +55,7 @@ impl JobService {
             return Err(Refusal::UnknownBatch.into());
         };
         let is_visible =
-            |batch: &Batch| self.grant.sees(tenant_prefix(&batch.submitted.tenant), &batch.submitted.labels);
+            |batch: &Batch| self.permissions.sees(tenant_prefix(&batch.submitted.tenant), &batch.submitted.labels);
         let found = found.into_iter().next().filter(|(batch, _)| is_visible(batch));
         found.ok_or_else(|| Refusal::UnknownBatch.into())
     }
@@ -141,7 +141,7 @@ impl JobService {
             let Some((last, _)) = page.last() else { break };
             after = Some(last.submitted.id);
             let is_visible =
-                |batch: &Batch| self.grant.sees(tenant_prefix(&batch.submitted.tenant), &batch.submitted.labels);
+                |batch: &Batch| self.permissions.sees(tenant_prefix(&batch.submitted.tenant), &batch.submitted.labels);
             batches.extend(page.into_iter().filter(|(batch, _)| is_wanted(batch) && is_visible(batch)));
         }
         Ok(batches)
@@ -256,7 +256,7 @@ impl JobService {
             return Err(Refusal::UnknownMessage.into());
         };
         let found =
-            found.into_iter().next().filter(|found| self.grant.sees(tenant_prefix(&found.tenant), &found.labels));
+            found.into_iter().next().filter(|found| self.permissions.sees(tenant_prefix(&found.tenant), &found.labels));
         let found = found.ok_or(Refusal::UnknownMessage)?;
         if is_emptied(&found) { Err(Refusal::ResultsExpired.into()) } else { Ok(found) }
     }

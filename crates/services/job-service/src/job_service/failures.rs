@@ -34,7 +34,7 @@ impl JobService {
         after: Option<&str>,
         most: usize,
     ) -> Result<Vec<MessageResult>, JobRequestError> {
-        self.grant.check_unbound()?;
+        self.permissions.check_unbound()?;
         let name = queue_name(queue)?;
         self.find_queue(&name).await?;
         let mut cursor = None;
@@ -71,7 +71,7 @@ impl JobService {
     /// # Errors
     /// Fails if the queue does not exist.
     pub async fn queue_errors(&self, queue: &str) -> Result<ErrorSummary, JobRequestError> {
-        self.grant.check_unbound()?;
+        self.permissions.check_unbound()?;
         let name = queue_name(queue)?;
         self.find_queue(&name).await?;
         self.summarize(&name, None, None).await

@@ -92,8 +92,8 @@ impl JobService {
         let file = NewFile {
             id: self.node().jobs().new_file_id()?,
             name: name.chars().take(MAX_NAME_CHARACTERS).collect(),
-            tenant: self.api_service.job_tenant(&self.grant),
-            labels: self.grant.labels(),
+            tenant: self.api_service.job_tenant(&self.permissions),
+            labels: self.permissions.labels(),
             life_ms: 0,
         };
         Ok(FileUpload { node: Arc::clone(self.node()), file, part: 0, rest: BytesMut::new(), is_finished: false })
@@ -115,7 +115,7 @@ impl JobService {
     }
 
     fn sees(&self, file: &File) -> bool {
-        file.is_complete && self.grant.sees(tenant_prefix(&file.uploaded.tenant), &file.uploaded.labels)
+        file.is_complete && self.permissions.sees(tenant_prefix(&file.uploaded.tenant), &file.uploaded.labels)
     }
 
     /// Lists up to `most` files after `after`, newest first.

@@ -97,8 +97,8 @@ impl JobService {
         let batch = NewBatch {
             id: self.node().jobs().new_batch_id(&name)?,
             queue: name,
-            tenant: self.api_service.job_tenant(&self.grant),
-            labels: self.grant.labels(),
+            tenant: self.api_service.job_tenant(&self.permissions),
+            labels: self.permissions.labels(),
             priority: request.priority.unwrap_or(queue.settings.priority),
             delay_ms: 0,
             expires_in_ms: request.expires_in.map(milliseconds),

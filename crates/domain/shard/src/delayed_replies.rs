@@ -14,21 +14,21 @@ use crate::response::{BucketResult, SettleFailure, ShardResponse, Unavailable, s
 
 /// Responses that wait for the entry in flight or the next entry to commit.
 #[derive(Debug)]
-pub(crate) struct DeferredReplies<W> {
-    in_flight: Vec<DeferredReply<W>>,
-    next: Vec<DeferredReply<W>>,
+pub(crate) struct DelayedReplies<W> {
+    in_flight: Vec<DelayedReply<W>>,
+    next: Vec<DelayedReply<W>>,
 }
 
 /// A response that waits for a commit.
 #[derive(Debug)]
-pub(crate) struct DeferredReply<W> {
+pub(crate) struct DelayedReply<W> {
     /// After a timeout the entry may still commit, but the caller is not notified.
     wait: CommitWait,
     pub(crate) waiter: W,
     pub(crate) content: ReplyContent,
 }
 
-/// The change that a deferred response reports.
+/// The change that a delayed response reports.
 #[derive(Clone, Debug)]
 pub(crate) enum ReplyContent {
     /// An admission at one bucket.
@@ -46,17 +46,17 @@ pub(crate) enum ReplyContent {
     Done,
 }
 
-impl<W> Default for DeferredReplies<W> {
+impl<W> Default for DelayedReplies<W> {
     fn default() -> Self {
         Self { in_flight: Vec::new(), next: Vec::new() }
     }
 }
 
-impl<W: Waiter> DeferredReplies<W> {
-    /// Defers a response until the next entry has committed.
-    pub(crate) fn defer(&mut self, waiter: W, content: ReplyContent, wait: CommitWait) {
+impl<W: Waiter> DelayedReplies<W> {
+    /// Delays a response until the next entry has committed.
+    pub(crate) fn delay(&mut self, waiter: W, content: ReplyContent, wait: CommitWait) {
         let is_early = Planted::ReportedWithEarlierEntry.is_made() && self.is_any_in_flight() && content.is_charge();
-        if is_early { &mut self.in_flight } else { &mut self.next }.push(DeferredReply { wait, waiter, content });
+        if is_early { &mut self.in_flight } else { &mut self.next }.push(DelayedReply { wait, waiter, content });
     }
 
     /// True if a response waits for the entry in flight.
@@ -68,7 +68,7 @@ impl<W: Waiter> DeferredReplies<W> {
         self.in_flight.is_empty() && self.next.is_empty()
     }
 
-    /// Returns whether a response to this requester is deferred.
+    /// Returns whether a response to this requester is delayed.
     pub(crate) fn contains(&self, requester: Requester) -> bool {
         self.in_flight.iter().chain(&self.next).any(|reply| reply.waiter.requester() == requester)
     }
@@ -80,7 +80,7 @@ impl<W: Waiter> DeferredReplies<W> {
     }
 
     /// Takes the responses that a commit confirms: those of its entry, and later ones whose settlement it contained.
-    pub(crate) fn take_committed(&mut self, state: &State) -> Vec<DeferredReply<W>> {
+    pub(crate) fn take_committed(&mut self, state: &State) -> Vec<DelayedReply<W>> {
         let mut due = std::mem::take(&mut self.in_flight);
         self.next.extend(due.extract_if(.., |reply| reply.is_settled(state) == Some(false)));
         due.extend(self.next.extract_if(.., |reply| reply.is_settled(state) == Some(true)));
@@ -93,15 +93,15 @@ impl<W: Waiter> DeferredReplies<W> {
     }
 
     /// Takes the responses that have timed out.
-    pub(crate) fn take_overdue(&mut self, timeouts: Timeouts) -> Vec<DeferredReply<W>> {
-        let is_overdue = |reply: &mut DeferredReply<W>| reply.wait.is_overdue(timeouts);
+    pub(crate) fn take_overdue(&mut self, timeouts: Timeouts) -> Vec<DelayedReply<W>> {
+        let is_overdue = |reply: &mut DelayedReply<W>| reply.wait.is_overdue(timeouts);
         self.in_flight.extract_if(.., is_overdue).chain(self.next.extract_if(.., is_overdue)).collect()
     }
 
     /// Takes the admission of a requester that has cancelled.
-    pub(crate) fn take_cancelled(&mut self, cancelled: Requester) -> Vec<DeferredReply<W>> {
+    pub(crate) fn take_cancelled(&mut self, cancelled: Requester) -> Vec<DelayedReply<W>> {
         let is_taken =
-            |reply: &mut DeferredReply<W>| reply.content.is_charge() && has_cancelled(&reply.waiter, cancelled);
+            |reply: &mut DelayedReply<W>| reply.content.is_charge() && has_cancelled(&reply.waiter, cancelled);
         self.in_flight.extract_if(.., is_taken).chain(self.next.extract_if(.., is_taken)).collect()
     }
 
@@ -110,12 +110,12 @@ impl<W: Waiter> DeferredReplies<W> {
         self.in_flight.iter().chain(&self.next).map(|reply| reply.wait.next_check(timeouts)).min()
     }
 
-    pub(crate) fn take_all(&mut self) -> Vec<DeferredReply<W>> {
+    pub(crate) fn take_all(&mut self) -> Vec<DelayedReply<W>> {
         self.in_flight.drain(..).chain(self.next.drain(..)).collect()
     }
 }
 
-impl<W> DeferredReply<W> {
+impl<W> DelayedReply<W> {
     /// Returns whether the settlement that a duplicate waits for has committed; `None` for other responses.
     fn is_settled(&self, state: &State) -> Option<bool> {
         if let ReplyContent::DuplicateSettlement(id, ..) = self.content { Some(state.is_settled(id)) } else { None }
