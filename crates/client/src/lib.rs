@@ -5,8 +5,9 @@
 //! - [`ClusterClient`] routes requests directly to shard leaders, which saves a hop. Use it for a busy service that can
 //!   reach every node's HTTP address. When a node crashes, only the requests in flight to it are lost.
 //!
-//! Both retry only when a limit cannot be charged twice: connecting failed, the node returned 503, or the call is
-//! idempotent. Jitter and a small retry budget keep clients from overloading a recovering node.
+//! Both retry only when a request cannot be admitted twice: connecting failed, the node returned 503, or the call is
+//! idempotent. A request that got 503 can stay charged if a node has crashed, and its retry is then charged again.
+//! Jitter and a small retry budget keep clients from overloading a recovering node.
 #![warn(missing_docs)]
 
 mod api;

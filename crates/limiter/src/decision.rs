@@ -36,6 +36,7 @@ pub enum Decision {
     Denied(BucketStatus),
     /// The units are not granted yet, or a limit change is in flight. Commit the next
     /// [`Leader::proposal`](crate::Leader::proposal), then decide the request again with this permit, if any.
+    /// [`Leader::charge`](crate::Leader::charge) does not wait for a grant: it admits, and sets `awaits_commit`.
     Wait(Option<PermitId>),
     /// The request was rejected without a decision.
     Refused(Refusal),

@@ -153,7 +153,7 @@ impl Leader {
     }
 
     /// Sets whether the next [`Leader::proposal`] may open allowances, and the limits whose `max_loss` bounds them.
-    /// Without allowances, a leader commits every unit before reporting it.
+    /// Without allowances, a leader reports only units that the horizon or the bucket's own grant covers.
     pub fn permit_allowances(&mut self, limits: &Limits, is_permitted: bool) {
         self.allowances.configure(limits, is_permitted, self.options.horizon_lead_ns);
     }

@@ -41,6 +41,7 @@
 //! - A **leadership** lasts from a **takeover** until the next takeover, or until a graceful **handover**.
 //! - The **floor** is the arrival time up to which all buckets of a limit count as spent after a takeover.
 //! - An **allowance** lets every bucket of a busy limit spend a few units before that usage commits.
+//! - A **receipt** records what an admission took, so that its units can be refunded.
 //! - A **peek** is a request of cost 0.
 //! - A **budget** is a [limit on money or tokens](Limit::is_budget). The type [`Budget`] is unrelated: it is a node's
 //!   **memory cap**.

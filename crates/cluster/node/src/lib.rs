@@ -1,6 +1,6 @@
 //! A cluster node: hosts Raft groups, and supervises the actors that serve requests.
 //!
-//! [`Node::acquire`] passes a request to the router, which matches its limits and has each bucket's shard decide it,
+//! A request goes to the [router](Node::router), which matches its limits and has each bucket's shard decide it,
 //! here or on the node that leads the shard. A shard's leader decides in memory (`tollgate_limiter`), within grants
 //! that its group has committed. Clocks, randomness, storage and observers are injected as an [`Environment`], and the
 //! network as a [`Link`].

@@ -10,7 +10,8 @@
 //!
 //! - A hold is refunded at most once, and cannot be confirmed after that.
 //! - A hold does not expire before its response is sent, and a confirmed one never does.
-//! - Holds exist only in this leadership's memory. After a crash, their units count as spent.
+//! - Holds exist only in this leadership's memory. If it crashes, their units are spent like any others. If their
+//!   router crashes, they expire.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -56,7 +57,7 @@ pub(crate) struct Holds {
 }
 
 impl Holds {
-    /// Opens a hold. It does not expire until it is [reported](Holds::report).
+    /// Opens a hold. It does not expire until it is [reported](Holds::start_expiry).
     pub(crate) fn open(&mut self, id: HoldId, receipt: Receipt) {
         self.opened += 1;
         self.by_bucket.insert((receipt.bucket, self.opened));

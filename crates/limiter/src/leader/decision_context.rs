@@ -21,7 +21,10 @@ pub struct AcquireOrigin {
     pub tenant: Option<TenantId>,
 }
 
-/// Selects the side effects of a decision. [`Leader::charge`](crate::Leader::charge) needs no grant in any mode.
+/// Selects the side effects of a decision.
+///
+/// The variants describe missing grants for [`Leader::decide_in`](crate::Leader::decide_in). In every mode,
+/// [`Leader::charge`](crate::Leader::charge) admits beyond the grants instead, and sets `awaits_commit`.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum DecisionMode {
     /// Takes the units. If they are not granted yet, requests the grant.

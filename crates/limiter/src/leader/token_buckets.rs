@@ -302,7 +302,7 @@ fn latest_ceiling(pace: Pace, options: &LeaderOptions, now: ShardTime) -> ShardT
 
 /// Returns the ceiling for `units` of waiting requests (0 if none waits), usable for `usable_ns`.
 ///
-/// The requests are decided after the commit, so their interval moves later by the commit latency.
+/// Requests that wait uncharged are decided after the commit, so their interval moves later by the commit latency.
 fn ceiling_for(
     pace: Pace,
     arrival: Ticks,

@@ -1,4 +1,7 @@
 //! The HTTP API.
+//!
+//! `conn::fast_path` serves decisions over HTTP/1, and axum serves every other request (`routes`). Both pass an acquire
+//! to `limits::acquire`, which parses it and calls the [`ApiService`](tollgate_api_service::ApiService).
 
 mod access;
 mod admin;

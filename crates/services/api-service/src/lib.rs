@@ -1,4 +1,7 @@
 //! The entry point for all protocols: validates requests, passes them to the node and records the decisions.
+//!
+//! Most acquires take [`ApiService::acquire_each`]. It has the router decide each request directly, and sends those that
+//! the router defers to their leaders together. [`ApiService::acquire`] takes a fully parsed request, with any option.
 
 #![warn(missing_docs)]
 
@@ -189,7 +192,8 @@ impl ApiService {
     /// Charges the request's cost to every matching limit, or to none. With `reserve`, the cost can be settled later.
     ///
     /// # Errors
-    /// Fails without charging if the request is invalid or the node cannot decide it.
+    /// Fails if the request is invalid, or the node cannot decide it. If a leader did not respond, some limits may
+    /// stay charged.
     pub async fn acquire(
         &self,
         permissions: &Permissions,

@@ -8,7 +8,7 @@ use crate::{ApiService, NotDecided, Permissions};
 
 impl ApiService {
     /// Refunds the bucket's cost, at most its current usage, and returns its new status. The cost may exceed the
-    /// capacity. The bucket must come from the key space of the grant, which confines the refund to that caller.
+    /// capacity. The bucket must come from the key space of the permissions, which confines the refund to that caller.
     ///
     /// # Errors
     /// Fails for permits and counters, before all nodes are upgraded, or without a shard leader, regardless of

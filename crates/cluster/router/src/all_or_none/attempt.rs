@@ -2,7 +2,8 @@
 //!
 //! The attempt *holds* units at all buckets concurrently. It confirms the holds if every limit admits the request, and
 //! releases them otherwise. Buckets of a single shard need no holds, because their leader decides them in one step.
-//! Nor does the last bucket, if all others have admitted the request before it is sent.
+//! Nor does the last bucket, if all others have admitted the request before it is sent. Local buckets go first, so one
+//! remote bucket often takes only one round trip.
 //!
 //! A bucket is *contended* if its denial depends on other requests' holds. The attempt then waits for those to end.
 //!
@@ -124,6 +125,9 @@ impl<'a> Attempt<'a> {
             is_denied.fetch_or(result.as_ref().is_ok_and(LimitResult::denies), Relaxed);
             part.result = Some(result);
         };
+
+        // `join_all` polls in order, and a local shard usually responds within its first poll. Later buckets then know
+        // its result. Otherwise they hold their units, which is only slower.
         let mut sending = Vec::with_capacity(pending.len());
         for part in pending {
             sending.push(send(part));

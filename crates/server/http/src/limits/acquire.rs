@@ -33,7 +33,7 @@ fn slice_answer(Slice { requests, ttl, reservation }: Slice) -> SliceAnswer {
         (status = 413, description = "The request body is too large"),
         (status = 422, description = "The cost exceeds the capacity of a limit, so a retry cannot succeed"),
         (status = 429, description = "A limit denied the request", body = tollgate_api::QuotaExceeded, content_type = "application/problem+json"),
-        (status = 503, description = "The cluster is unavailable or overloaded"),
+        (status = 503, description = "The cluster is unavailable or overloaded. The request is not allowed, but can stay charged after a crash"),
     )
 ))]
 pub(crate) async fn acquire(

@@ -24,7 +24,7 @@ impl ApiService {
         self.confirm_on_port(None, permissions, caller, scope)
     }
 
-    /// Like [`ApiService::confirm`], for a grant from [`ApiService::authorize_on_port`].
+    /// Like [`ApiService::confirm`], for permissions from [`ApiService::authorize_on_port`].
     ///
     /// # Errors
     /// Fails like [`ApiService::confirm`].

@@ -7,7 +7,7 @@ use super::{AccessError, Caller, Permissions};
 use crate::ApiService;
 
 impl ApiService {
-    /// Authenticates a caller without requiring a scope. An anonymous caller gets a grant without a token.
+    /// Authenticates a caller without requiring a scope. An anonymous caller gets permissions without a token.
     ///
     /// # Errors
     /// Fails if the caller sent an invalid token, which counts as a failed attempt.
