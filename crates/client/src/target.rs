@@ -27,7 +27,7 @@ pub trait Target: Clone + Send + Sync + 'static {
     #[must_use]
     fn with_deadline(self, deadline: Duration) -> Self;
 
-    /// Number of nodes that calls can go to.
+    /// Number of nodes that calls can go to, including those reported as down.
     #[doc(hidden)]
     fn known_nodes(&self) -> usize {
         1

@@ -27,7 +27,7 @@ pub(crate) trait Nodes: Send + Sync {
     /// Reports outcomes to an endpoint's circuit breaker.
     fn report_outcomes<'a>(&'a self, request: &'a OutcomesRequest) -> BoxFuture<'a, Result<(), Error>>;
 
-    /// Number of nodes that the client can send requests to.
+    /// Number of nodes that the client can send requests to, including those reported as down.
     fn count(&self) -> usize;
 
     /// Fetches the active limits.

@@ -44,3 +44,4 @@ def test_nodes_that_are_reported_as_down_still_count_as_possible_leaders() -> No
         others = [replace(node, alive=False, duty=duty) for node in CLUSTER.nodes[1:]]
         view.learn_map(replace(CLUSTER, nodes=[CLUSTER.nodes[0], *others]), 0)
         assert view.has_several_nodes() is has_several
+        assert view.plan(None, 0) == ["http://n1:1", "http://n2:1"][: 1 + has_several]

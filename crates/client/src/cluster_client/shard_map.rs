@@ -14,7 +14,7 @@ pub(super) struct ShardMap {
     /// Number of further such nodes that were reported as down. A node that has just started or stalled reports live
     /// peers so.
     pub(super) silent: usize,
-    /// Seed addresses that are not in `nodes`, as a last resort.
+    /// The last resort: the seeds that are not in `nodes`, and then the silent nodes.
     pub(super) spare: Vec<Arc<Url>>,
     /// The leader of each shard that has a live one.
     pub(super) leaders: BTreeMap<u32, Arc<Url>>,
@@ -47,10 +47,13 @@ impl ShardMap {
         let leader = |id: Option<u64>| urls.get(&id?).map(|(url, _)| Arc::clone(url));
         let staying = urls.values().filter(|(_, duty)| *duty != NodeDuty::Leaving);
         let nodes: Vec<Arc<Url>> = staying.map(|(url, _)| Arc::clone(url)).collect();
-        let silent = answer.nodes.iter().filter(|node| !node.alive && node.http.is_some() && is_near(node));
+
+        let down = answer.nodes.iter().filter(|node| !node.alive && node.duty != NodeDuty::Leaving && is_near(node));
+        let silent: Vec<Arc<Url>> = down.filter_map(|node| url(node, scheme)).collect();
+        let others = seeds.iter().chain(silent.iter().filter(|node| !seeds.contains(node)));
         Self {
-            silent: silent.filter(|node| node.duty != NodeDuty::Leaving).count(),
-            spare: seeds.iter().filter(|seed| !nodes.contains(seed)).cloned().collect(),
+            silent: silent.len(),
+            spare: others.filter(|other| !nodes.contains(other)).cloned().collect(),
             leaders: answer.shards.iter().filter_map(|shard| Some((shard.id, leader(shard.leader)?))).collect(),
             nodes,
             region,

@@ -30,7 +30,7 @@ class ShardMap:
 
     #: Nodes that are alive and not leaving. Any of them can take any request.
     nodes: tuple[str, ...]
-    #: Configured addresses that are not in `nodes`: the last resort.
+    #: The last resort: the configured addresses that are not in `nodes`, and then the silent nodes.
     spare: tuple[str, ...] = ()
     #: Leader of each shard, if it is alive.
     leaders: dict[int, str] = field(default_factory=dict)
@@ -55,12 +55,14 @@ class ShardMap:
         staying = [living.get(node.id) for node in cluster.nodes if node.duty != "leaving"]
         nodes = tuple(url for url in staying if url is not None)
         leaders = {shard.id: living.get(shard.leader or -1) for shard in cluster.shards}
+        down = [reachable(node.http, seeds) for node in near if not node.alive and node.duty != "leaving"]
+        silent = [url for url in down if url is not None]
         return cls(
             nodes=nodes,
-            spare=tuple(seed for seed in seeds if seed not in nodes),
+            spare=tuple(url for url in dict.fromkeys([*seeds, *silent]) if url not in nodes),
             leaders={shard: url for shard, url in leaders.items() if url is not None},
             region=region,
-            silent=sum(not node.alive and node.duty != "leaving" for node in near if node.http),
+            silent=len(silent),
         )
 
 

@@ -167,7 +167,7 @@ fn nodes_that_are_reported_as_down_still_count_as_possible_leaders() {
     let (mut view, mut answer) = (view([1]), led_by(Some(1), true));
     answer.nodes[1..].iter_mut().for_each(|node| node.alive = false);
     view.learn_map(&answer, Instant::now());
-    assert_eq!(view.known_nodes(), 3);
+    assert_eq!((view.known_nodes(), plan(&mut view, None, Instant::now())), (3, vec![1, 2, 3]));
 
     answer.nodes[1..].iter_mut().for_each(|node| node.duty = NodeDuty::Leaving);
     view.learn_map(&answer, Instant::now());
