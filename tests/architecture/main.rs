@@ -134,6 +134,16 @@ fn no_bug_is_planted_in_the_product() {
 }
 
 #[test]
+fn no_test_double_is_compiled_into_the_product() {
+    let tree =
+        cargo(&["tree", "--offline", "-p", "tollgate", "-e", "normal", "--prefix", "none", "--format", "{p} [{f}]"]);
+    assert!(tree.contains("tollgate-storage"), "the tree shows the crates:\n{tree}");
+    let testing: Vec<&str> =
+        tree.lines().filter(|line| line.starts_with("tollgate") && line.contains("testing")).collect();
+    assert!(testing.is_empty(), "the product is built with {testing:?}");
+}
+
+#[test]
 fn the_limiter_and_the_domain_have_no_runtime() {
     assert_builds_without("tollgate-limiter", &["tokio", "ractor", "openraft", "rand", "getrandom"]);
     for package in workspace().1.iter().filter(|package| package.folder.starts_with("crates/domain")) {

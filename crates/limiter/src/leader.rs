@@ -19,8 +19,10 @@
 //! - At most one command is in flight. The caller upholds this.
 //! - Usage beyond the committed grants is queued or in flight in `pending`.
 //!
-//! The cheap checks that guard exactness also run in release builds. A failed one panics, and the next leader takes
-//! over as after a crash. Applying a command has only debug assertions, because every replica would fail alike.
+//! The cheap checks that guard exactness also run in release builds. A failed one panics. On a node, the next leader
+//! then takes over as after a crash.
+//!
+//! Applying a command has only debug assertions, because every replica would fail alike.
 
 mod allowances;
 mod arrivals;

@@ -6,7 +6,7 @@
 //! - Every command except a takeover is ignored unless it names the current leadership.
 //! - The leadership number and the time of the stamp never decrease.
 //! - Only a handover lowers the horizon.
-//! - A takeover counts all grants of earlier leaders as spent.
+//! - A takeover counts all grants of earlier leaders as spent, as far as they could have been.
 
 mod command;
 mod limit_state;

@@ -21,7 +21,7 @@ pub(super) const DEPOSED_KNOWS: Ms = 3_000;
 /// From when on all is well.
 pub(super) const CALM: Ms = FAULTS_UNTIL + 2_000;
 
-/// Time from the sending of a request that was not answered in which it may still be decided, beside its max_wait.
+/// Time from the sending of a request that was not answered in which it may still be decided, beside its maximum wait.
 const LATE: Ms = 5_000;
 
 /// When leaders changed, and how long commits took.

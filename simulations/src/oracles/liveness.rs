@@ -14,7 +14,7 @@ use crate::scenario::{FEW_PROBES, LENGTH, Scenario};
 /// When requests must have been answered exactly: in the last three seconds.
 const LATELY: Ms = 3_000;
 
-/// The longest time until an answer is there when the max_wait of a request has ended.
+/// The longest time until an answer is there when the maximum wait of a request has ended.
 const ANSWERED_WITHIN: Ms = 200;
 
 /// Part of the error for a cost that exceeds a bucket's capacity.
@@ -125,7 +125,7 @@ mod tests {
             ask: Ask::Acquire { endpoint: "leaky", user: 0, cost: 1, max_wait, inline_burst: None },
         };
 
-        // (max_wait of the other request, whether it came in the same call, whether the first is held up by it)
+        // (maximum wait of the other request, whether it came in the same call, whether the first is held up by it)
         for (max_wait, is_of_call, expected) in
             [(2_000, true, true), (300, true, false), (0, true, false), (2_000, false, false)]
         {

@@ -10,7 +10,7 @@ use crate::scenario::LENGTH;
 /// Time for a request to reach its bucket, or for an answer to come back.
 const ON_ITS_WAY: Ms = 5;
 
-/// Time beyond its max_wait in which a request is answered: its grant may have to commit.
+/// Time beyond its maximum wait in which a request is answered: its grant may have to commit.
 const ANSWERED_WITHIN: Ms = 25;
 
 /// Of each bucket, the first request that was overtaken or kept waiting.

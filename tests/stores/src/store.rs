@@ -107,7 +107,7 @@ impl Store for Redb {
     }
 }
 
-/// A file whose writes wait while the disk is full, as `PatientFile` of crates/cluster/storage does.
+/// A file whose writes wait while the disk is full, as `RetryingFile` of crates/cluster/storage does.
 #[derive(Debug)]
 struct WaitingFile(File);
 

@@ -22,6 +22,8 @@ const MAX_COMMITS: usize = 8;
 const MAX_AWAITED_COMMITS: usize = 4_096;
 
 /// A standalone shard with its own state and leader, for the local fallback and for replays.
+///
+/// It has no successor: after a failed assertion it decides nothing, and must be replaced.
 #[derive(Debug)]
 pub struct StandaloneShard {
     state: State,

@@ -61,7 +61,7 @@ enum PeerRequest {
 }
 
 impl PeerRequest {
-    /// Returns the feature that the receiver needs, or `None` if every release can decode the question.
+    /// Returns the feature that the receiver needs, or `None` if every release can decode the request.
     fn feature(&self) -> Option<Feature> {
         match self {
             Self::Join(..) | Self::Note(..) | Self::Renew(_) | Self::Read(..) | Self::Pause(..) => None,
@@ -193,7 +193,7 @@ impl Sharing {
         join_all(asked).await.into_iter().map(units).fold(own, u64::saturating_add)
     }
 
-    /// Reads from a peer. Returns `None` if it is too old for the question, restarts or does not respond in time.
+    /// Reads from a peer. Returns `None` if it is too old for the request, restarts or does not respond in time.
     async fn query(&self, node: NodeId, request: PeerRequest, timeout: Duration) -> Option<Reply> {
         if request.feature().is_some_and(|feature| self.node.peer_lacks(node, feature)) {
             return None;

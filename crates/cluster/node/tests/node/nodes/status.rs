@@ -31,7 +31,6 @@ async fn the_nodes_of_a_healthy_cluster_agree() {
             ([1, 2, 3].into(), [1, 2, 3].into(), vec![1, 2, 3])
         );
         assert_eq!((lost_quorums(node), node.is_metadata_running()), ([false; 3], true));
-        #[cfg(feature = "testing")]
         assert_eq!(node.audit_jobs(), Ok(()));
         assert!(node.left().now_or_never().is_none() && node.outdated().now_or_never().is_none());
         assert_eq!((node.deadline(), node.round_trips().len()), (Duration::from_secs(1), 2));
