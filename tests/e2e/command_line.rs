@@ -26,6 +26,14 @@ async fn exit_codes_tell_allowed_denied_and_wrong() {
     assert!(errors.contains("endpoint") && errors.lines().count() == 1, "{errors}");
 }
 
+#[test]
+fn a_list_of_nodes_in_the_environment_selects_its_first() {
+    let node = Node::start();
+    let listed = tollgate().env("TOLLGATE_URL", format!("{}, http://127.0.0.1:1", node.url)).arg("limits").output();
+    let Output { status, stderr, .. } = listed.expect("the binary starts");
+    assert!(status.success(), "{}", String::from_utf8_lossy(&stderr));
+}
+
 #[tokio::test]
 async fn limits_and_buckets_can_be_managed() {
     let node = Node::start();

@@ -19,7 +19,7 @@ use crate::{BucketQuery, Client, Error, Options};
 /// Connection and output options.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct Connection {
-    /// Node URL, or a Unix socket such as unix:tollgate-data/admin.sock; batch job commands accept a comma-separated list
+    /// Node URL, or a Unix socket such as unix:tollgate-data/admin.sock; of a comma-separated list, batch job commands use all and others the first
     #[arg(long, global = true, env = "TOLLGATE_URL", value_name = "URL", default_value = "http://127.0.0.1:8080")]
     pub url: String,
     /// API token; prefer the environment variable, because other users can see arguments
@@ -42,8 +42,10 @@ impl Connection {
     /// Creates a client with the given call deadline.
     pub(super) fn client(&self, deadline: Duration) -> Result<Client, Error> {
         let token = self.token.clone().filter(|token| !token.expose().is_empty());
+        // Applications list all nodes in the same variable. A socket's path may contain a comma.
+        let first = self.url.split_once(',').filter(|_| !self.url.starts_with("unix:")).map(|(first, _)| first.trim());
         Client::with_options(
-            &self.url,
+            first.unwrap_or(&self.url),
             Options { deadline, token, ca_file: self.ca_file.clone(), ..Options::default() },
         )
     }

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::path::PathBuf;
 
 use serde_json::{Value, json};
-use tollgate_limiter::Limit;
+use tollgate_limiter::{COST_UNIT, Limit};
 use tollgate_recovery::{Contents, Origin, Recovery, Report};
 use tollgate_table::{Column, Style};
 
@@ -74,15 +74,21 @@ fn losses(recovery: &Recovery) -> Vec<String> {
     }
 
     let exposed = exposed(recovery);
-    if !exposed.is_empty() {
-        lines.push("Admitted twice: what a bucket admitted after its shard's last change, up to:".to_owned());
-    }
-    let name = |limit: &&Limit| format!("  {}: {} {}", limit.name, limit.algorithm.capacity(), limit.unit);
-    lines.extend(exposed.iter().take(MAX_NAMED).map(name));
+    lines.push("Admitted twice, at worst: what a bucket admitted after its shard's last change, up to:".to_owned());
+    lines.extend(exposed.iter().take(MAX_NAMED).map(|limit| format!("  {}: {}", limit.name, capacity(limit))));
     if exposed.len() > MAX_NAMED {
         lines.push(format!("  and {} more limits, which --json lists", exposed.len() - MAX_NAMED));
     }
+    lines.push("  limits that applications send with their requests: the limit of each".to_owned());
     lines
+}
+
+fn capacity(limit: &Limit) -> String {
+    let units = limit.algorithm.capacity();
+    match limit.unit.as_str() {
+        COST_UNIT => format!("${}", tollgate_llm_proxy::dollars(units).trim_end_matches('0').trim_end_matches('.')),
+        unit => format!("{units} {unit}"),
+    }
 }
 
 pub(super) fn json(recovery: &Recovery, directories: &[PathBuf]) -> Value {
@@ -120,4 +126,22 @@ fn exposed(recovery: &Recovery) -> Vec<&Limit> {
         limits.filter(|limit| !limit.shadow && !limit.is_ban && limit.algorithm.window_ns() > SHORT_NS).collect();
     exposed.sort_by_key(|limit| Reverse(limit.algorithm.window_ns()));
     exposed
+}
+
+#[cfg(test)]
+mod tests {
+    use tollgate_limiter::{Algorithm, LimitName, Unit};
+
+    use super::*;
+
+    #[test]
+    fn money_is_shown_in_dollars() {
+        for (unit, units, expected) in
+            [("cost_micros", 20_000_000, "$20"), ("cost_micros", 1_500, "$0.0015"), ("tokens", 100, "100 tokens")]
+        {
+            let algorithm = Algorithm::Concurrency { permits: units, ttl_ns: 1 };
+            let limit = Limit::new(LimitName::new("budget").expect("a name"), algorithm);
+            assert_eq!(capacity(&Limit { unit: Unit::new(unit).expect("a unit"), ..limit }), expected);
+        }
+    }
 }
