@@ -39,9 +39,9 @@ def test_a_client_that_may_not_read_the_map_spreads_its_requests() -> None:
 
 
 def test_nodes_that_are_reported_as_down_still_count_as_possible_leaders() -> None:
-    for duty, has_several in (("serving", True), ("leaving", False)):
+    for has_several in (True, False):
         view = ClusterView(["http://n1:1"])
-        others = [replace(node, alive=False, duty=duty) for node in CLUSTER.nodes[1:]]
+        others = [replace(n, alive=False, duty="serving" if has_several else "leaving") for n in CLUSTER.nodes[1:]]
         view.learn_map(replace(CLUSTER, nodes=[CLUSTER.nodes[0], *others]), 0)
         assert view.has_several_nodes() is has_several
         assert view.plan(None, 0) == ["http://n1:1", "http://n2:1"][: 1 + has_several]

@@ -16,9 +16,6 @@ use crate::node::startup::Startup;
 /// Maximum number of job groups.
 pub const MAX_JOB_GROUPS: u32 = 64;
 
-/// Timeout for a standalone node to become leader of its groups.
-pub(crate) const START_DEADLINE: Duration = Duration::from_secs(30);
-
 /// Settings of a node.
 #[derive(Clone, Debug)]
 pub struct NodeOptions {

@@ -1,13 +1,16 @@
 //! The errors that end the startup of a node.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use tollgate_metadata::change::{ChangeError, ChangeFailure};
 use tollgate_peers::census::OutdatedData;
 use tollgate_raft::{GroupStartError, NodeId};
 
 use crate::node::identity::IdentityError;
-use crate::node::options::START_DEADLINE;
+
+/// Timeout for a standalone node to become leader of its groups.
+pub(crate) const START_DEADLINE: Duration = Duration::from_secs(30);
 
 /// Why a node could not start.
 #[derive(Debug, thiserror::Error)]

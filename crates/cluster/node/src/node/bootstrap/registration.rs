@@ -19,7 +19,8 @@ use crate::node::fixed_settings::FixedSettings;
 use crate::node::hosting::GroupHost;
 use crate::node::identity::{IdentityError, NodeIdentity};
 use crate::node::migration;
-use crate::node::options::{NodeOptions, START_DEADLINE};
+use crate::node::options::NodeOptions;
+use crate::node::start_error::START_DEADLINE;
 use crate::node::start_error::StartError;
 
 /// Timeout of a registration attempt. It is then retried, possibly with a new leader.
