@@ -65,7 +65,7 @@ async fn pass_on(
     }
 }
 
-/// A row of the table in `docs/reference/benchmarks.md`: requests that were admitted while it lasted, and those that were lost or doubled.
+/// A table row for one fault: the requests that were admitted while it lasted, and those that were lost or doubled.
 async fn row(fault: Fault) -> String {
     let mut redis = Redis::start().await;
     let network = Network::start(redis.port).await;
