@@ -64,13 +64,13 @@ def test_a_node_that_failed_is_passed_over_for_a_while(error: TollgateError, pas
 def test_routing_is_skipped_only_for_a_single_healthy_node() -> None:
     view, single = ClusterView(["http://localhost:1"]), cluster(1, dead=2, leaving=3)
     view.learn_map(single, 0)
-    assert list(view.fixed_plan) == [A, "http://localhost:1"]
+    assert list(view.fixed_plan) == [A, "http://localhost:1", B]
     view.observe(A, ConnectionFailed(""), 1)
     assert list(view.fixed_plan) == []
 
     view.observe(A, None, 2)
     view.learn_map(single, 2)
-    assert list(view.fixed_plan) == [A, "http://localhost:1"]
+    assert list(view.fixed_plan) == [A, "http://localhost:1", B]
     view.learn_map(cluster(2), 3)
     assert list(view.fixed_plan) == []
 
