@@ -8,7 +8,7 @@
 //! | Refund or adjust usage | `settling`, `credits`, `corrections`, `resetting` |
 //! | Build a log entry | `proposing`, from the requests in `pending_grants` |
 //! | Change the limits | `reshaping`, and `inline_limits` for those defined in requests |
-//! | Bound memory | `eviction`, against the `memory_cap` |
+//! | Bound memory | `eviction` and `sweeps`, against the `memory_cap` |
 //! | End the leadership | `handover` |
 //!
 //! The usage itself is in `limit_usage`.
@@ -50,6 +50,7 @@ mod resetting;
 mod reshaping;
 mod scan_steps;
 mod settling;
+mod sweeps;
 mod tenant_shares;
 #[cfg(test)]
 mod tests;
@@ -77,6 +78,7 @@ use self::memory_cap::MemoryUsage;
 use self::pending_grants::PendingGrants;
 use self::resets::Resets;
 use self::scan_steps::ScanSteps;
+use self::sweeps::Sweeps;
 use self::tenant_shares::Owners;
 use crate::{LimitId, Limits, Planted, SettlementId, SettlementRecord, ShardTime, State};
 
@@ -102,8 +104,7 @@ pub struct Leader {
     active: bool,
     /// The limit whose buckets are swept next.
     sweep_next: LimitId,
-    /// Time of the last sweep requested at the memory cap.
-    last_sweep: ShardTime,
+    sweeps: Sweeps,
     /// Time of the last proposal.
     last_proposal: ShardTime,
     /// The buckets and bytes that this leader counts against the memory cap.
@@ -135,7 +136,7 @@ impl Leader {
             limit_change: None,
             active: false,
             sweep_next: LimitId::default(),
-            last_sweep: ShardTime::MIN,
+            sweeps: Sweeps::default(),
             last_proposal: ShardTime::MIN,
             memory_usage: MemoryUsage::default(),
             heap_bytes: 0,

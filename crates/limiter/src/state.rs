@@ -9,6 +9,7 @@
 //! - A takeover counts all grants of earlier leaders as spent, as far as they could have been.
 
 mod command;
+mod expired;
 mod limit_state;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,6 +18,7 @@ use serde::{Deserialize, Serialize};
 
 pub use command::{Applied, Command, Grants, LimitSpec};
 pub(crate) use command::{HandoverData, Reset};
+pub(crate) use expired::Expired;
 pub(crate) use limit_state::{Allowance, CEILING_RETENTION_NS, LimitState};
 
 use crate::{Algorithm, BucketId, Key, LimitId, Planted, SettlementId, SettlementRecord, ShardTime, Stamp, Table};

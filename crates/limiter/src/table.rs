@@ -182,6 +182,17 @@ impl<V: Default> Table<V> {
         sampled.saturating_mul(self.len) / self.len.clamp(1, SAMPLE)
     }
 
+    /// Returns up to `keys` values. Successive values of `turn` start in different places, and eventually reach every key.
+    pub(crate) fn sample(&self, turn: usize, keys: usize) -> impl Iterator<Item = &V> {
+        // The stride is coprime to the number of segments, and large, so that a sample does not trail a sweep.
+        const STRIDE: usize = 27;
+        let (before, after) = self.segments.split_at(turn.wrapping_mul(STRIDE) % self.segments.len().max(1));
+        let offset = after.first().map_or(0, |first| (turn / SEGMENTS).wrapping_mul(keys) % first.slots.len().max(1));
+        let slots = || after.iter().chain(before).flat_map(|segment| &segment.slots);
+        let rotated = slots().skip(offset).chain(slots().take(offset));
+        rotated.filter(|(key, _)| *key != Key::VACANT).map(|(_, value)| value).take(keys.min(self.len))
+    }
+
     /// Memory used by the slots, in bytes.
     #[cfg(test)]
     pub(crate) fn bytes(&self) -> usize {

@@ -11,17 +11,11 @@ use super::limit_usage::LimitUsage;
 use super::memory_cap::MemoryUsage;
 use super::scan_steps::FEW_LIMITS;
 use crate::state::share_of;
-use crate::{BucketId, LimitId, Planted, ShardTime, State};
-
-/// Approximate number of buckets that a log entry sweeps when the memory cap is reached.
-const SWEEP_WHEN_FULL: u32 = 65_536;
-
-/// Minimum interval between sweeps at the memory cap, in nanoseconds.
-const MIN_SWEEP_INTERVAL_NS: i64 = 100_000_000;
+use crate::{BucketId, LimitId, ShardTime, State};
 
 impl Leader {
-    /// Drops expired resets and evicts buckets from memory. Near the memory cap, also requests a sweep of the
-    /// replicated state, even without traffic. Call this once a second.
+    /// Drops expired resets and evicts buckets from memory. Also requests a sweep of the replicated state if grants
+    /// have expired there, even without traffic. Call this once a second.
     pub fn tick(&mut self, state: &State, now: ShardTime, keys: usize) {
         self.allowances.tick();
         self.pending.release_memory();
@@ -40,20 +34,13 @@ impl Leader {
         self.heap_bytes = self.options.budget.replicated(in_state) + in_leader as u64;
         self.count(state);
 
-        if self.may_forget_gradually() {
-            // An empty scan must not use up a limit's turn.
-            if keys > 0 {
-                self.forget(state, now, keys);
-            }
-            return;
+        // An idle shard has time to scan all limits. An empty scan must not use up a limit's turn.
+        if !self.may_forget_gradually() || self.sweeps.is_idle(now) {
+            self.evict_from_all(state, now, keys);
+        } else if keys > 0 {
+            self.forget(state, now, keys);
         }
-        self.evict_from_all(state, now, keys);
-        if !self.options.budget.is_nearly_full() {
-            return;
-        }
-        if state.granted_buckets() + state.settlements() > 0 {
-            self.request_sweep(now);
-        }
+        self.sweep_if_expired(state, now);
     }
 
     /// Returns whether calls of [`Leader::forget`] can replace the scan of a [`Leader::tick`]. With many limits or
@@ -108,14 +95,6 @@ impl Leader {
             if let (Some(granted), Some(usage)) = (state.limit(id.limit), self.limits.get_mut(&id.limit)) {
                 usage.evict_if_redundant(granted, id.key, now);
             }
-        }
-    }
-
-    /// Requests a sweep in the next log entry, unless one was requested recently.
-    pub(super) fn request_sweep(&mut self, now: ShardTime) {
-        if now.since(self.last_sweep) >= MIN_SWEEP_INTERVAL_NS && !Planted::SweepOnlyOnApply.is_made() {
-            self.last_sweep = now;
-            self.pending.sweep(SWEEP_WHEN_FULL);
         }
     }
 

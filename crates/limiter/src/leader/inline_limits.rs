@@ -315,12 +315,7 @@ impl Leader {
             has_none && state.limit(*id).is_some_and(|limit| limit.buckets() == 0)
         };
         let expired = retained_until.iter().filter(|(_, until)| **until <= now).map(|(id, _)| *id);
-        let (idle, unswept): (Vec<_>, Vec<_>) = expired.partition(is_empty);
-
-        // Only log entries sweep the replicated state, and an idle shard proposes none.
-        if !unswept.is_empty() && now.since(self.last_proposal) >= GRACE_NS {
-            self.pending.sweep(SWEPT_KEYS as u32);
-        }
+        let idle: Vec<_> = expired.filter(is_empty).collect();
         if !idle.is_empty() {
             self.pending.remove_inline(idle);
         }

@@ -72,6 +72,9 @@ impl Leader {
         }
 
         self.last_proposal = stamp.at;
+        if grants.sweep == 0 {
+            self.sweeps.last_granted = stamp.at;
+        }
         self.inline_limits.note_proposal(&grants);
         Some(Command::Grant { leadership: self.leadership, stamp, grants })
     }

@@ -152,7 +152,7 @@ pub struct Grants {
     pub(crate) reset: Vec<BucketId>,
     /// Some or all of the refunds and resets of a handover.
     pub(crate) handed: HandoverData,
-    /// Approximate number of extra buckets to sweep across all limits, to free capacity for new ones.
+    /// Approximate number of extra buckets to sweep across all limits.
     pub(crate) sweep: u32,
 }
 

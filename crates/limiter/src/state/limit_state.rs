@@ -6,6 +6,7 @@ mod inline_horizon;
 use serde::{Deserialize, Serialize};
 
 use super::command::LimitSpec;
+use super::expired::Expired;
 use crate::permits::{Permit, outstanding_units};
 use crate::window::{Slice, SliceGrant, SliceGrants, WindowRule};
 use crate::{Algorithm, Key, PermitId, Planted, ShardTime, Table};
@@ -358,10 +359,31 @@ impl LimitState {
         }
     }
 
+    /// Returns the share of `keys` sampled buckets that [`LimitState::sweep`] would remove.
+    pub(super) fn expired(&self, now: ShardTime, turn: usize, keys: usize) -> Expired {
+        let retention_ns = self.retention_ns();
+        match &self.granted {
+            Granted::Ceilings(table) => {
+                Expired::among(table.sample(turn, keys).map(|ceiling| ceiling.plus(retention_ns) <= now))
+            }
+            Granted::Slices(table) => {
+                Expired::among(table.sample(turn, keys).map(|slices| !self.is_any_live(slices, now)))
+            }
+            Granted::Permits(table) => {
+                Expired::among(table.sample(turn, keys).map(|permits| outstanding_units(permits, now) == 0))
+            }
+        }
+    }
+
+    /// How long a ceiling stays in the table after it has passed, in nanoseconds.
+    fn retention_ns(&self) -> i64 {
+        self.inline_horizon().map_or(0, |_| CEILING_RETENTION_NS)
+    }
+
     pub(super) fn sweep(&mut self, now: ShardTime, keys: usize) {
         let rule = WindowRule::of(&self.algorithm);
         let counts = |slice: &SliceGrant| rule.is_some_and(|rule| rule.grant_counts_until(slice.end) > now);
-        let retention_ns = self.inline_horizon().map_or(0, |_| CEILING_RETENTION_NS);
+        let retention_ns = self.retention_ns();
         match &mut self.granted {
             Granted::Ceilings(table) => table.sweep(keys, |_, ceiling| ceiling.plus(retention_ns) <= now),
             Granted::Slices(table) => table.sweep(keys, |_, slices| {

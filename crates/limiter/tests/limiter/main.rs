@@ -10,6 +10,7 @@ mod extremes;
 mod fast_path;
 mod handover;
 mod history;
+mod idle_sweeps;
 mod in_flight;
 mod inline_limits;
 mod memory;
