@@ -53,7 +53,7 @@ pub struct ReconcileAnswer {
     pub used: u64,
     /// The spend that the ledger has for the bucket.
     pub ledger: u64,
-    /// False if `ledger` may include calls that the bucket does not count. The usage is then never raised.
+    /// False if `ledger` may include calls that the bucket does not count. The usage is never raised for those.
     pub is_exact: bool,
     /// The reservations of the calls that were in flight. They stay charged.
     pub in_flight: u64,

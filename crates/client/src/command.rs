@@ -20,6 +20,7 @@ mod keys;
 mod limit_file;
 mod limit_source;
 mod older_node;
+mod omitted_labels;
 mod operations;
 mod outcome;
 mod prices;
@@ -196,7 +197,7 @@ pub async fn execute(command: &Command, connection: &Connection, is_terminal: bo
         Err(failure) => return Outcome::failed(failure),
     };
     let outcome = staleness::check(rendering::render(command, &reply, is_terminal), &reply);
-    if connection.json { outcome.with_raw(&reply.body) } else { outcome }
+    if connection.json { outcome.with_raw(&reply.body) } else { omitted_labels::note(outcome, &reply) }
 }
 
 /// Saves limits, if `command` is `limits put`. `compares` reads the previous definitions first.

@@ -3,14 +3,18 @@
 //! A call that crashes leaves its worst case in the bucket, and nothing in the ledger. The bucket is read first, then the
 //! reservations of live calls, and then the ledger. Every call in the first reading is therefore in one of the others,
 //! unless it has crashed. Only that difference is freed, so calls can continue meanwhile.
+//!
+//! The usage is raised only to the spend that is certainly the bucket's.
 
+mod bucket_history;
 mod ledger_view;
 
 use tollgate_api::ReconcileAnswer;
 use tollgate_limiter::{Correction, Limit, Region, Settled};
 use tollgate_node::{BucketName, BudgetUsage, CorrectionError, LedgerError};
 
-use self::ledger_view::LedgerView;
+use self::bucket_history::BucketHistory;
+use self::ledger_view::{LedgerView, Spend};
 use crate::LlmProxy;
 
 /// Each round takes a second, and frees at most the capacity.
@@ -70,13 +74,14 @@ async fn reconcile_once(
     is_dry_run: bool,
 ) -> Result<ReconcileAnswer, ReconcileError> {
     let node = proxy.api_service().node();
-    let view =
-        LedgerView::new(limit, &node.limits(), bucket.1, node.agreed_wall_ms().unwrap_or_else(|| node.wall_ms()))?;
+    let now_ms = node.agreed_wall_ms().unwrap_or_else(|| node.wall_ms());
+    let mut view = LedgerView::new(limit, &node.limits(), bucket.1, now_ms)?;
     let usage = node.measure_budget(bucket).await?;
     let reconciling = async {
-        let (ledger, is_exact) = view.total(&proxy.ledger().report(&view.query).await?);
-        let (BudgetUsage { used, held, .. }, capacity) = (usage, limit.algorithm.capacity());
-        let (correction, expected) = plan(used, held, ledger, is_exact.then_some(capacity)).unzip();
+        view.narrow(node.read_audit(|entries| BucketHistory::read(entries, (limit, bucket.1), view.since_ms)));
+        let BudgetUsage { used, held, .. } = usage;
+        let Spend { most: ledger, least, is_exact } = view.total(&proxy.ledger().report(&view.query).await?, used);
+        let (correction, expected) = plan(used, held, ledger, least.min(limit.algorithm.capacity())).unzip();
         let effect = match correction.filter(|_| !is_dry_run) {
             Some(_) if !usage.is_exclusive() => return Err(ReconcileError::TooSlow),
             Some(correction) => node.correct_bucket(bucket, correction, Some(ledger)).await?,
@@ -94,9 +99,9 @@ async fn reconcile_once(
     result
 }
 
-/// Returns the correction and its expected effect, or `None` if the usage is plausible. It is raised to at most `ceiling`.
-fn plan(used: u64, held: u64, ledger: u64, ceiling: Option<u64>) -> Option<(Correction, Settled)> {
-    let (most, least) = (ledger.saturating_add(held), ledger.min(ceiling.unwrap_or(0)));
+/// Returns the correction and its expected effect, or `None` if the usage is plausible. It is raised to at most `least`.
+fn plan(used: u64, held: u64, ledger: u64, least: u64) -> Option<(Correction, Settled)> {
+    let most = ledger.saturating_add(held);
     if used > most {
         Some((
             Correction::Subtract { units: used - most, floor: ledger },
@@ -115,17 +120,17 @@ mod tests {
 
     #[test]
     fn only_usage_that_neither_the_ledger_nor_a_live_call_explains_is_corrected() {
-        for (claim, (used, held, ledger, ceiling), expected) in [
-            ("crashed calls", (192, 0, 0, Some(200)), Some(Correction::Subtract { units: 192, floor: 0 })),
-            ("beside live ones", (192, 40, 2, Some(200)), Some(Correction::Subtract { units: 150, floor: 2 })),
-            ("only live calls", (42, 40, 2, Some(200)), None),
-            ("a call that ended after the first reading", (2, 40, 5, Some(200)), None),
-            ("lost usage", (0, 0, 50, Some(200)), Some(Correction::RaiseTo(50))),
-            ("spend beyond a lowered budget", (0, 0, 500, Some(200)), Some(Correction::RaiseTo(200))),
-            ("an exhausted budget", (200, 0, 500, Some(200)), None),
-            ("spend of other buckets", (0, 0, 50, None), None),
+        for (claim, (used, held, ledger, least), expected) in [
+            ("crashed calls", (192, 0, 0, 0), Some(Correction::Subtract { units: 192, floor: 0 })),
+            ("beside live ones", (192, 40, 2, 2), Some(Correction::Subtract { units: 150, floor: 2 })),
+            ("only live calls", (42, 40, 2, 2), None),
+            ("a call that ended after the first reading", (2, 40, 5, 5), None),
+            ("lost usage", (0, 0, 50, 50), Some(Correction::RaiseTo(50))),
+            ("spend beyond a lowered budget", (0, 0, 500, 200), Some(Correction::RaiseTo(200))),
+            ("an exhausted budget", (200, 0, 500, 200), None),
+            ("spend of other buckets", (0, 0, 50, 0), None),
         ] {
-            assert_eq!(plan(used, held, ledger, ceiling).map(|(correction, _)| correction), expected, "{claim}");
+            assert_eq!(plan(used, held, ledger, least).map(|(correction, _)| correction), expected, "{claim}");
         }
     }
 }

@@ -31,7 +31,7 @@ pub(super) fn reconciled(reply: &Reply, is_dry_run: bool) -> Result<Rendered, Er
         (freed, _, true) => format!("would free {}", amount(freed)),
         (freed, _, false) => format!("freed {}", amount(freed)),
     };
-    let bound = if is_exact { "" } else { " at most, because the ledger is coarser than this budget" };
+    let bound = if is_exact { "" } else { " at most, because it may include calls that this budget never counted" };
     let [used, ledger, in_flight] = [used, ledger, in_flight].map(amount);
     Ok((format!("bucket:     {used}\nledger:     {ledger}{bound}\nin flight:  {in_flight}\n{effect}\n"), Verdict::Yes))
 }

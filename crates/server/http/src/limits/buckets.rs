@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::extract::{Extension, State};
-use axum::http::StatusCode;
+use axum::http::{HeaderMap, StatusCode};
 use tollgate_api::{
     AcquireRequest, BucketAnswer, DEFAULT_PREFIX, Problem, ResetAnswer, parse_json, validate_labels, validate_prefix,
 };
@@ -16,6 +16,9 @@ use crate::parameters::{Name, Parameters};
 use crate::render::wait_ms;
 use crate::respond::{FullResponse, ProblemResponse, acquire_problem, bad_field, millis, not_found, problem, refusal};
 use tollgate_api_service::{AccessError, ApiService, Permissions, TOKEN_LABEL};
+
+/// The header that lists the `by` labels for which a request gave no value.
+const OMITTED: &str = "tollgate-omitted-labels";
 
 /// The bucket key from a query string.
 pub(super) struct BucketName {
@@ -69,6 +72,22 @@ impl BucketName {
     }
 }
 
+/// Returns the `by` labels of `limit` that are not among `labels`.
+pub(super) fn omitted<'a>(limit: &'a Limit, labels: &BTreeMap<String, String>) -> Vec<&'a str> {
+    limit.groupings().map(|by| by.label).filter(|label| !labels.contains_key(*label)).collect()
+}
+
+/// Names the omitted labels. They select the bucket of the requests without them, which the caller may not have meant.
+pub(super) fn omitted_header(limit: &Limit, labels: &BTreeMap<String, String>) -> HeaderMap {
+    let (mut headers, omitted) = (HeaderMap::new(), omitted(limit, labels).join(","));
+    if !omitted.is_empty()
+        && let Ok(value) = omitted.try_into()
+    {
+        headers.insert(OMITTED, value);
+    }
+    headers
+}
+
 pub(super) fn find(api_service: &ApiService, name: &str) -> Result<Arc<Limit>, ProblemResponse> {
     let limits = api_service.node().limits();
     let found = limits.get(name).map(|(_, limit)| Arc::clone(limit));
@@ -78,7 +97,7 @@ pub(super) fn find(api_service: &ApiService, name: &str) -> Result<Arc<Limit>, P
 /// Returns the state of a bucket.
 ///
 /// Pass the limit's `by` labels as query parameters. An omitted label selects the bucket for requests without that
-/// label.
+/// label, and the response header `tollgate-omitted-labels` names it.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/buckets/{limit}",
     params(
@@ -98,13 +117,14 @@ pub(crate) async fn get(
     Extension(permissions): Extension<Permissions>,
     Name(name): Name,
     Parameters(parameters): Parameters,
-) -> Result<axum::Json<BucketAnswer>, ProblemResponse> {
+) -> Result<(HeaderMap, axum::Json<BucketAnswer>), ProblemResponse> {
     let limit = find(&api_service, &name)?;
     if !permissions.can_match(&limit) {
         return Err(problem(StatusCode::FORBIDDEN, AccessError::Bound.to_string()).into());
     }
     let bucket = BucketName::from_query(&limit, parameters)?;
-    read(&api_service, &permissions, &limit, bucket).await.map(axum::Json)
+    let omitted = omitted_header(&limit, &bucket.labels);
+    Ok((omitted, axum::Json(read(&api_service, &permissions, &limit, bucket).await?)))
 }
 
 /// Reads a bucket of a limit that the caller can see, unless the bucket belongs to another tenant.
@@ -143,8 +163,8 @@ pub(super) async fn read(
 
 /// Resets a bucket to full.
 ///
-/// Pass the limit's `by` labels as query parameters. For 2.6 s after a shard leader fails, units that it could still
-/// spend remain charged.
+/// Pass the limit's `by` labels as query parameters, as for reading the bucket. For 2.6 s after a shard leader fails,
+/// units that it could still spend remain charged.
 #[cfg_attr(test, utoipa::path(
     delete, path = "/v1/buckets/{limit}",
     params(
@@ -163,13 +183,13 @@ pub(crate) async fn reset(
     State(api_service): State<Arc<ApiService>>,
     Name(name): Name,
     Parameters(parameters): Parameters,
-) -> Result<StatusCode, ProblemResponse> {
+) -> Result<(StatusCode, HeaderMap), ProblemResponse> {
     let limit = find(&api_service, &name)?;
     let mut bucket = BucketName::from_query(&limit, parameters)?;
     let region = bucket.resolve_region(&api_service, &limit)?;
     let known = api_service.node().buckets().reset_in(region.as_ref(), &name, &bucket.prefix, &bucket.labels).await;
     match known.map_err(|error| refusal(&error))? {
-        true => Ok(StatusCode::NO_CONTENT),
+        true => Ok((StatusCode::NO_CONTENT, omitted_header(&limit, &bucket.labels))),
         false => Err(not_found(format!("limit {name:?} not found"))),
     }
 }

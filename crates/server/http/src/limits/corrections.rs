@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::extract::{Extension, State};
-use axum::http::StatusCode;
+use axum::http::{HeaderMap, StatusCode};
 use tollgate_api::{CorrectionAnswer, CorrectionRequest, Problem, ReconcileAnswer, ReconcileRequest};
 use tollgate_api_service::{ApiService, Permissions};
 use tollgate_limiter::{Correction, Limit, Region};
@@ -18,8 +18,8 @@ use crate::respond::{ProblemResponse, bad_field, bad_request, problem, refusal};
 
 /// Sets or adjusts the usage of a bucket.
 ///
-/// Pass the limit's `by` labels as query parameters. The response follows the commit, and the audit log records the
-/// change.
+/// Pass the limit's `by` labels as query parameters, as for reading the bucket. The response follows the commit, and
+/// the audit log records the change.
 #[cfg_attr(test, utoipa::path(
     patch, path = "/v1/buckets/{limit}", request_body = CorrectionRequest,
     params(
@@ -43,22 +43,27 @@ pub(crate) async fn correct(
     Name(name): Name,
     Parameters(parameters): Parameters,
     Json(request): Json<CorrectionRequest>,
-) -> Result<axum::Json<CorrectionAnswer>, ProblemResponse> {
+) -> Result<(HeaderMap, axum::Json<CorrectionAnswer>), ProblemResponse> {
     let (limit, region, bucket) = select(&api_service, &name, parameters)?;
     let correction = correction_of(&request, limit.algorithm.capacity())?;
     let effect = api_service.node().correct_bucket((region.as_ref(), &bucket), correction, None).await;
     let effect = effect.map_err(|error| correction_problem(&error))?;
 
+    let omitted = buckets::omitted_header(&limit, &bucket.labels);
+
     // The correction has succeeded even if this read fails.
     let bucket =
         buckets::read(&api_service, &permissions, &limit, BucketName { prefix: bucket.prefix, labels: bucket.labels });
-    Ok(axum::Json(CorrectionAnswer { freed: effect.returned, charged: effect.charged, bucket: bucket.await.ok() }))
+    let answer = CorrectionAnswer { freed: effect.returned, charged: effect.charged, bucket: bucket.await.ok() };
+    Ok((omitted, axum::Json(answer)))
 }
 
 /// Reconciles a budget's bucket with the spend ledger.
 ///
 /// Frees the usage that neither the ledger nor a call in flight explains, such as the reservations of a crashed node. If
-/// the ledger has more, raises the usage to it. Pass the limit's `by` labels as query parameters. All nodes must be up.
+/// the ledger has more, raises the usage to it, but never for calls from before the budget began or was reset. Pass all
+/// of the limit's `by` labels as query parameters. An empty value selects the calls without that label. All nodes must
+/// be up.
 #[cfg_attr(test, utoipa::path(
     post, path = "/v1/buckets/{limit}/reconcile", request_body = ReconcileRequest,
     params(
@@ -68,7 +73,7 @@ pub(crate) async fn correct(
     ),
     responses(
         (status = 200, description = "The difference, which was corrected unless this was a dry run", body = ReconcileAnswer),
-        (status = 400, description = "The request is invalid, or a label is not in the limit's `by` list"),
+        (status = 400, description = "The request is invalid, or a label is missing or not in the limit's `by` list"),
         (status = 404, description = "The limit does not exist"),
         (status = 409, description = "A node is down, the bucket is being reconciled or about to reset, or the cluster has no ledger"),
         (status = 413, description = "The request body is too large"),
@@ -83,7 +88,11 @@ pub(crate) async fn reconcile(
     Parameters(parameters): Parameters,
     OptionalJson(ReconcileRequest { dry_run }): OptionalJson<ReconcileRequest>,
 ) -> Result<axum::Json<ReconcileAnswer>, ProblemResponse> {
-    let (limit, region, bucket) = select(proxy.api_service(), &name, parameters)?;
+    let (limit, region, mut bucket) = select(proxy.api_service(), &name, parameters)?;
+    check_complete(&limit, &bucket)?;
+
+    // The ledger does not distinguish an empty label from an absent one, and calls have no empty `user`.
+    bucket.labels.retain(|label, value| !value.is_empty() || !limit.counts_by(label));
     let reconciled = tollgate_llm_proxy::reconcile(&proxy, &limit, (region.as_ref(), &bucket), dry_run).await;
     Ok(axum::Json(reconciled.map_err(|error| reconcile_problem(&error))?))
 }
@@ -105,6 +114,25 @@ fn select(
         region,
         tollgate_node::BucketName { limit: name.to_owned(), prefix: bucket.prefix, labels: bucket.labels },
     ))
+}
+
+/// Rejects a bucket that the caller has probably not meant, because it would seem to need no correction.
+fn check_complete(limit: &Limit, bucket: &tollgate_node::BucketName) -> Result<(), ProblemResponse> {
+    let name = &limit.name;
+    if let Some(label) = buckets::omitted(limit, &bucket.labels).first() {
+        let by = limit.by.join(", ");
+        let detail = format!(
+            "limit {name} is keyed by: {by}, and the label `{label}` is missing; add `--label {label}=VALUE`, \
+             or `--label {label}=` for the calls without it"
+        );
+        return Err(bad_field(label, detail));
+    }
+    match &limit.prefix {
+        Some(prefix) if *prefix != bucket.prefix => {
+            Err(bad_field("prefix", format!("limit {name} matches only the prefix {prefix:?}")))
+        }
+        Some(_) | None => Ok(()),
+    }
 }
 
 fn correction_of(request: &CorrectionRequest, capacity: u64) -> Result<Correction, ProblemResponse> {

@@ -1,6 +1,7 @@
 //! Selects the rows of the ledger that a budget's bucket counts.
 //!
 //! The ledger has whole UTC days and few labels. Where a budget is finer than that, the total is an upper bound.
+//! So is the spend of the day on which a budget began.
 
 use tollgate_api_service::TOKEN_LABEL;
 use tollgate_limiter::{Algorithm, COST_UNIT, Limit, Limits, Selector, ShardTime, endpoint_of_route};
@@ -10,6 +11,7 @@ use tollgate_llm::{
 use tollgate_node::{BucketName, FOLDED_LABEL};
 
 use super::ReconcileError;
+use super::bucket_history::BucketHistory;
 
 const MINUTE_MS: i64 = 60_000;
 const DAY_MS: i64 = 86_400_000;
@@ -32,6 +34,20 @@ pub(super) struct LedgerView<'a> {
     pub(super) query: SpendQuery,
     /// Whether the ledger has the bucket's window and all labels that select it.
     is_exact: bool,
+    /// The start of the bucket's window, in Unix milliseconds.
+    pub(super) since_ms: i64,
+    history: BucketHistory,
+}
+
+/// The ledger's spend for a bucket, in the limit's unit.
+#[derive(Debug, Eq, PartialEq)]
+pub(super) struct Spend {
+    /// That of all calls that the bucket may have counted.
+    pub(super) most: u64,
+    /// That of the calls that it has certainly counted.
+    pub(super) least: u64,
+    /// Whether the two are known to be the same.
+    pub(super) is_exact: bool,
 }
 
 impl<'a> LedgerView<'a> {
@@ -71,8 +87,10 @@ impl<'a> LedgerView<'a> {
 
         // Rows whose labels were folded may belong to any bucket.
         let or_folded = |value: &str| vec![value.to_owned(), FOLDED_LABEL.to_owned()];
-        let (mut by, mut filters) =
-            (vec![SpendDimension::Prefix], vec![(SpendDimension::Prefix, or_folded(&bucket.prefix))]);
+        let (mut by, mut filters) = (
+            vec![SpendDimension::Day, SpendDimension::Prefix],
+            vec![(SpendDimension::Prefix, or_folded(&bucket.prefix))],
+        );
         let selected = limit.selectors.iter().map(|selector| &selector.label).filter(|label| *label != "endpoint");
         for label in limit.by.iter().chain(selected) {
             let Some((_, dimension, _)) = recorded(label) else {
@@ -85,32 +103,56 @@ impl<'a> LedgerView<'a> {
             }
         }
 
-        let day = |at_ms: i64| i32::try_from(at_ms.div_euclid(DAY_MS)).unwrap_or(0);
-        Ok(Self { limit, query: SpendQuery { days: day(since_ms)..=day(now_ms + MINUTE_MS), by, filters }, is_exact })
+        let query = SpendQuery { days: day_of(since_ms)..=day_of(now_ms + MINUTE_MS), by, filters };
+        Ok(Self { limit, query, is_exact, since_ms, history: BucketHistory::default() })
     }
 
-    /// Returns the spend in the `rows` of the query, and whether all of it is the bucket's.
-    pub(super) fn total(&self, rows: &[SpendRow]) -> (u64, bool) {
-        let (mut total, mut is_exact) = (SpendAmount::default(), self.is_exact);
-        for SpendRow { labels, amount, .. } in rows {
+    /// Leaves out the days before the bucket began.
+    pub(super) fn narrow(&mut self, history: BucketHistory) {
+        let (first, last) = self.query.days.clone().into_inner();
+        let began = history.emptied_ms.map(|emptied_ms| day_of(emptied_ms - MINUTE_MS));
+        (self.query.days, self.history) =
+            (began.filter(|day| self.query.days.contains(day)).unwrap_or(first)..=last, history);
+    }
+
+    /// Returns the spend in the `rows` of the query, for a bucket that has `used` this much.
+    pub(super) fn total(&self, rows: &[SpendRow], used: u64) -> Spend {
+        let last_partial_day = self.history.complete_since_ms.map(|since_ms| day_of(since_ms + MINUTE_MS));
+        let (mut total, mut certain, mut is_exact) = (SpendAmount::default(), SpendAmount::default(), self.is_exact);
+        for SpendRow { day, labels, amount } in rows {
             let may_take = |selector: &Selector| match recorded(&selector.label).map(|(.., read)| read(labels)) {
                 Some(value) => value == FOLDED_LABEL || !value.is_empty() && selector.takes(value),
                 None => true,
             };
             if self.limit.selectors.iter().all(may_take) {
                 total += *amount;
+                if last_partial_day.is_none() || *day > last_partial_day {
+                    certain += *amount;
+                }
                 is_exact &=
                     labels.prefix != FOLDED_LABEL && RECORDED.iter().all(|(.., read)| read(labels) != FOLDED_LABEL);
             }
         }
-        let units = match self.limit.unit.as_str() {
+
+        // Without its corrections, the bucket holds its own calls. More than the total shows that some were lost.
+        let most = self.units(total);
+        let counted = used.checked_add_signed(self.history.freed).filter(|counted| *counted <= most);
+        let least = self.units(certain).max(counted.unwrap_or(0));
+        Spend { most, least: if is_exact { least } else { 0 }, is_exact: is_exact && least == most }
+    }
+
+    fn units(&self, total: SpendAmount) -> u64 {
+        match self.limit.unit.as_str() {
             COST_UNIT => total.cost_micros,
             "input_tokens" => total.input_tokens,
             "output_tokens" => total.output_tokens,
             _ => total.input_tokens.saturating_add(total.output_tokens),
-        };
-        (units, is_exact)
+        }
     }
+}
+
+fn day_of(at_ms: i64) -> i32 {
+    i32::try_from(at_ms.div_euclid(DAY_MS)).unwrap_or(0)
 }
 
 fn recorded(label: &str) -> Option<Recorded> {
@@ -160,7 +202,11 @@ mod tests {
         ] {
             let limit = budget(&changes);
             let view = view(&limit, NOON_MS).unwrap();
-            assert_eq!((view.query.days.clone(), view.total(&[]).1), (first_day..=20_000, is_exact), "{changes}");
+            assert_eq!(
+                (view.query.days.clone(), view.total(&[], 0).is_exact),
+                (first_day..=20_000, is_exact),
+                "{changes}"
+            );
         }
     }
 
@@ -173,8 +219,34 @@ mod tests {
         };
         let limit = budget(&json!({"match": {"endpoint": "llm/*", "provider": "azure-*"}}));
         let view = view(&limit, NOON_MS).unwrap();
-        assert_eq!(view.total(&[row("azure-eu", 1), row("azure-us", 2), row("openai", 4)]), (3, true));
-        assert_eq!(view.total(&[row("azure-eu", 1), row(FOLDED_LABEL, 8)]), (9, false));
+        let (own, folded) = (Spend { most: 3, least: 3, is_exact: true }, Spend { most: 9, least: 0, is_exact: false });
+        assert_eq!(view.total(&[row("azure-eu", 1), row("azure-us", 2), row("openai", 4)], 0), own);
+        assert_eq!(view.total(&[row("azure-eu", 1), row(FOLDED_LABEL, 8)], 0), folded);
+    }
+
+    #[test]
+    fn the_day_on_which_a_budget_began_counts_only_as_an_upper_bound() {
+        let limit = budget(&json!({"per": "1mo"}));
+        let rows = [(19_998, 1), (19_999, 10), (20_000, 100)].map(|(day, cost_micros)| SpendRow {
+            day: Some(day),
+            labels: SpendLabels::default(),
+            amount: SpendAmount { cost_micros, ..SpendAmount::default() },
+        });
+        let (yesterday, last_month) = (Some(NOON_MS - DAY_MS), Some(NOON_MS - 30 * DAY_MS));
+        for (claim, (emptied_ms, complete_since_ms, freed), used, expected) in [
+            ("an older budget", (last_month, last_month, 0), 0, (111, 111)),
+            ("a later budget", (yesterday, yesterday, 0), 0, (110, 100)),
+            ("one that now matches other calls", (last_month, yesterday, 0), 0, (111, 100)),
+            ("one that had counted all calls before a correction", (yesterday, yesterday, 80), 30, (110, 110)),
+            ("one that had counted some", (yesterday, yesterday, 75), 30, (110, 105)),
+            ("one whose correction freed lost calls", (yesterday, yesterday, 500), 30, (110, 100)),
+        ] {
+            let mut view = view(&limit, NOON_MS).unwrap();
+            view.narrow(BucketHistory { emptied_ms, complete_since_ms, freed });
+            let rows = rows.iter().filter(|row| view.query.days.contains(&row.day.unwrap())).cloned();
+            let Spend { most, least, is_exact } = view.total(&Vec::from_iter(rows), used);
+            assert_eq!(((most, least), is_exact), (expected, most == least), "{claim}");
+        }
     }
 
     #[test]

@@ -45,14 +45,17 @@ export function adjust(bucket, unit) {
   });
 }
 
-/** @param {Bucket} bucket @param {string} [unit] */
-export function reconcile(bucket, unit) {
+/** @param {Bucket} bucket @param {string} [unit] @param {string[]} [by] */
+export function reconcile(bucket, unit, by = []) {
+  // Every label is required, and an empty value selects the calls without it.
+  const absent = Object.fromEntries(by.map((entry) => [entry.split("/")[0], ""]));
+  const named = { ...bucket, labels: { ...absent, ...bucket.labels } };
   actionDialog({
     title: `Reconcile ${bucket.name} with the spend report?`,
     text: ["This corrects the usage of ", ownerOf(bucket), " to the recorded spend plus the calls in flight."],
     submit: "Reconcile",
-    command: () => commandOf("reconcile", bucket),
-    run: () => api.post(bucketPath(bucket, bucket.name).replace("?", "/reconcile?"), {}),
+    command: () => commandOf("reconcile", named),
+    run: () => api.post(bucketPath(named, bucket.name).replace("?", "/reconcile?"), {}),
     result: (found) =>
       facts([
         ["Usage before", amount(found.used, unit)],

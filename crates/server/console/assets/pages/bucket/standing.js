@@ -119,7 +119,7 @@ function actionsOf({ bucket, definition }) {
     label,
     scope: "admin",
     danger: name === "reset",
-    run: async () => (await import("./corrections.js"))[name](bucket, definition.unit),
+    run: async () => (await import("./corrections.js"))[name](bucket, definition.unit, definition.by),
   });
   const hasUsage = !isBan(definition) && definition.algorithm !== "concurrency";
   return [
