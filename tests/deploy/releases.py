@@ -77,13 +77,18 @@ def pods(namespace: str = "default") -> dict[str, str]:
 
 
 def start(pod: dict[str, Any]) -> None:
-    """Report a pod as ready or succeeded if its Secrets exist and its ConfigMap is valid."""
+    """Bind a pod's claims, and report it as ready or succeeded if its Secrets exist and its ConfigMap is valid."""
     kubectl = f"kubectl -n {pod['metadata']['namespace']}"
     for volume in pod["spec"]["volumes"]:
         if "secret" in volume:
             run(f"{kubectl} get secret {volume['secret']['secretName']}")
-    run(f"{kubectl} get configmap {config_of(pod)} -o 'jsonpath={{.data.*}}' >mounted.yaml")
-    is_valid = not failure(f"'{sys.argv[1]}' config check mounted.yaml")
+        if "persistentVolumeClaim" in volume:
+            claim, bound = volume["persistentVolumeClaim"]["claimName"], json.dumps({"status": {"phase": "Bound"}})
+            run(f"{kubectl} patch pvc {claim} --subresource status -p '{bound}'")
+    is_valid = True
+    if any(volume["name"] == "config" for volume in pod["spec"]["volumes"]):
+        run(f"{kubectl} get configmap {config_of(pod)} -o 'jsonpath={{.data.*}}' >mounted.yaml")
+        is_valid = not failure(f"'{sys.argv[1]}' config check mounted.yaml")
     status: dict[str, Any] = {"phase": "Running", "conditions": [{"type": "Ready", "status": str(is_valid)}]}
     if pod["spec"]["restartPolicy"] == "Never":
         status = {"phase": "Succeeded" if is_valid else "Failed"}
@@ -177,6 +182,16 @@ def an_upgrade_can_enable_the_chart() -> None:
     assert "--credentials" in run("helm get hooks tollgate -n later")
 
 
+def waiting_ends_although_only_a_pod_binds_the_backup_claim() -> None:
+    backups = "--set backup.enabled=true,backup.tokenSecret=admin"
+    for name, flags in [("new", "--wait --wait-for-jobs --rollback-on-failure"), ("later", "--wait=legacy")]:
+        upgrade = f"{UPGRADE} -n {name} --create-namespace --timeout 3m {backups} {flags}"
+        run(upgrade)
+        assert "-volume-" in run(f"helm get manifest tollgate -n {name}")
+        run(upgrade)
+        assert "-volume-" not in run(f"helm get manifest tollgate -n {name}")
+
+
 def main() -> None:
     os.environ.update(HOME=str(Path.cwd()), KUBECONFIG=str(Path("kubeconfig").resolve()))
     run(CREDENTIALS)
@@ -196,6 +211,7 @@ def main() -> None:
             growing_the_volumes_restarts_no_pod,
             kustomize_checks_first_and_deletes_old_config_maps,
             an_upgrade_can_enable_the_chart,
+            waiting_ends_although_only_a_pod_binds_the_backup_claim,
         ]:
             print(step.__name__, flush=True)
             step()

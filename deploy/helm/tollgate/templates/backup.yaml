@@ -4,10 +4,6 @@
 {{- if (.Values.config.tls).client_ca_file }}
 {{- fail "backup.enabled does not work with config.tls.client_ca_file, because the command has no client certificate" }}
 {{- end }}
-{{- if not $backup.existingClaim }}
-{{ include "tollgate.keptClaim" (list . (include "tollgate.backupClaim" .) $backup) }}
----
-{{- end }}
 apiVersion: batch/v1
 kind: CronJob
 metadata:
