@@ -84,6 +84,7 @@ const PATHS: &[&str] = &[
     "/v1/cluster/nodes/{id}",
     "/v1/cluster/nodes/{id}/drain",
     "/v1/cluster/replication",
+    "/v1/cluster/resume",
     "/v1/cluster/tokens",
     "/v1/decisions",
     "/v1/doctor",

@@ -13,6 +13,10 @@ pub struct ClusterAnswer {
     pub shards: Vec<ShardAnswer>,
     /// Whether the responding node is ready to enforce the cluster's limits. If not, this response may be stale.
     pub ready: bool,
+    /// Whether the cluster was restored from a backup, and runs no jobs and sends no notifications until
+    /// `POST /v1/cluster/resume`. Omitted if `false`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub paused: bool,
     /// The failures that the present placement survives. Older versions omit it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub survives: Option<SurvivalAnswer>,

@@ -39,6 +39,9 @@ pub struct OverviewAnswer {
     pub mode_until_ms: Option<i64>,
     /// Whether batch sizes are frozen.
     pub sizes_frozen: bool,
+    /// Whether the cluster was restored from a backup, and has not been resumed. Omitted if `false`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub paused: bool,
     /// Number of limits.
     pub limits: u64,
     /// Up to 10 firing alerts, most severe first.

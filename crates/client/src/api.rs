@@ -507,6 +507,14 @@ impl<T: Target> Api<T> {
         self.ask_for_cluster(&Call::undrain_node(id)).await
     }
 
+    /// Resumes a cluster that was restored from a backup, so that it runs jobs and sends notifications again.
+    ///
+    /// # Errors
+    /// See [`Api`].
+    pub async fn resume_cluster(&self) -> Result<ClusterAnswer, Error> {
+        self.ask_for_cluster(&Call::resume_cluster()).await
+    }
+
     /// Finalizes an upgrade, which makes commits cheaper. The cluster can then no longer roll back.
     ///
     /// # Errors

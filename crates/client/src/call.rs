@@ -291,8 +291,17 @@ impl Call {
         Self { is_of_cluster: true, ..Self::new(Method::POST, ["v1", "cluster", "nodes", &id.to_string(), "drain"]) }
     }
 
+    #[cfg(feature = "cli")]
+    pub(crate) fn force_drain_node(id: u64) -> Self {
+        Self { query: present([("force", Some("true"))]), ..Self::drain_node(id) }
+    }
+
     pub(crate) fn undrain_node(id: u64) -> Self {
         Self { method: Method::DELETE, ..Self::drain_node(id) }
+    }
+
+    pub(crate) fn resume_cluster() -> Self {
+        Self { is_of_cluster: true, ..Self::new(Method::POST, ["v1", "cluster", "resume"]) }
     }
 
     pub(crate) fn finalize_upgrade() -> Self {

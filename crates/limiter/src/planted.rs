@@ -145,6 +145,10 @@ tollgate_planted_bugs::planted! {
     StaleSurvivorWins = "stale-survivor-wins",
     /// A recovered cluster accepts the reservations of its predecessor.
     OldReservationsHonoured = "old-reservations-honoured",
+    /// A paused cluster leases messages to workers.
+    PausedClusterLeases = "paused-cluster-leases",
+    /// The clocks of the job groups run during a pause.
+    PausedClocksRun = "paused-clocks-run",
     /// The placement ignores a change of the replication factor.
     ReplicationIgnored = "replication-ignored",
     /// Denials cached on other nodes survive a refund without a receipt.
@@ -215,4 +219,14 @@ tollgate_planted_bugs::planted! {
     ShadowReplaces = "shadow-replaces",
     /// Limits are stored without their exceptions.
     ExceptionsNotStored = "exceptions-not-stored",
+    /// A new leader queues requests in the order in which they return to it.
+    SeniorityIgnored = "seniority-ignored",
+    /// A new leader serves the first queued request that returns, without waiting for the others.
+    FirstReturnerServed = "first-returner-served",
+    /// A request that may queue waits for a leader no longer than other requests do.
+    WaitersGiveUp = "waiters-give-up",
+    /// A refund that finds no leader is dropped.
+    StrayRefundDropped = "stray-refund-dropped",
+    /// The local fallback queries no replica on another node.
+    ReplicasNotQueried = "replicas-not-queried",
 }

@@ -89,6 +89,7 @@ OPERATIONS = [
     Operation("POST", "/v1/cluster/nodes/{id}/drain", "drain_node", idempotent=True),
     Operation("DELETE", "/v1/cluster/nodes/{id}/drain", "undrain_node", idempotent=True),
     Operation("POST", "/v1/cluster/finalize", "finalize_upgrade", idempotent=True),
+    Operation("POST", "/v1/cluster/resume", "resume_cluster", idempotent=True),
     Operation("GET", "/v1/cluster/replication", "replication"),
     Operation("PUT", "/v1/cluster/replication", "set_replication"),
     Operation("POST", "/v1/cluster/tokens", "create_join_token"),

@@ -177,7 +177,13 @@ fn a_cluster_has_nodes_and_shards_some_of_them_without_an_address_or_a_leader() 
     ];
     let shard = |id, leader| ShardAnswer { id, leader, replicas: vec![1, 2], term: 3 };
     check(
-        &ClusterAnswer { nodes, shards: vec![shard(0, Some(1)), shard(1, None)], ready: true, survives: None },
+        &ClusterAnswer {
+            nodes,
+            shards: vec![shard(0, Some(1)), shard(1, None)],
+            ready: true,
+            paused: false,
+            survives: None,
+        },
         json!({"nodes":[
                 {"id":1,"http":"node-1:8080","peer":"node-1:9101","alive":true,"leads":1,"duty":"serving"},
                 {"id":2,"http":null,"peer":"node-2:9101","alive":false,"leads":1,"duty":"draining"},

@@ -100,6 +100,7 @@ impl<T: Target> Api<T> {
         drain_node(id: u64) -> ClusterAnswer;
         undrain_node(id: u64) -> ClusterAnswer;
         finalize_upgrade() -> ClusterAnswer;
+        resume_cluster() -> ClusterAnswer;
         replication() -> ReplicationAnswer;
         set_replication(request: &ReplicationRequest) -> ReplicationAnswer;
         correct_bucket(bucket: &BucketQuery, request: &CorrectionRequest) -> CorrectionAnswer;

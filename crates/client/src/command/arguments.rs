@@ -287,6 +287,7 @@ pub enum BucketsCommand {
     /// Make a budget's usage agree with the spend report
     ///
     /// Frees the reservations of calls that were lost in a crash, and keeps those of calls in flight. All nodes must be up.
+    /// A budget for each user needs --label user=ID, or --label user= for the calls without a user.
     Reconcile {
         /// The bucket.
         #[command(flatten)]
@@ -676,16 +677,20 @@ impl CreateTokenArguments {
 pub struct ClusterArguments {
     /// The subcommand. Defaults to `show`.
     command: Option<ClusterCommand>,
-    /// The flag of `remove`. A new field in its public variant would break existing patterns.
+    /// The flag of `remove` and `drain`. A new field in their public variants would break existing patterns.
     pub(super) force: bool,
 }
 
 impl Args for ClusterArguments {
     fn augment_args(command: clap::Command) -> clap::Command {
         let force = Arg::new("force").long("force").alias("yes").action(ArgAction::SetTrue);
-        let force = force.help("Confirm a removal that costs the quorum or the last redundancy");
         ClusterCommand::augment_subcommands(command).mut_subcommands(|subcommand| {
-            if subcommand.get_name() == "remove" { subcommand.arg(force.clone()) } else { subcommand }
+            let help = match subcommand.get_name() {
+                "remove" => "Confirm a removal that costs the quorum or the last redundancy",
+                "drain" => "Confirm the drain of a node on which a quorum depends",
+                _ => return subcommand,
+            };
+            subcommand.arg(force.clone().help(help))
         })
     }
 
@@ -697,7 +702,8 @@ impl Args for ClusterArguments {
 impl FromArgMatches for ClusterArguments {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         let command = matches.subcommand().map(|_| ClusterCommand::from_arg_matches(matches)).transpose()?;
-        Ok(Self { command, force: matches.subcommand_matches("remove").is_some_and(|remove| remove.get_flag("force")) })
+        let confirmable = matches.subcommand_matches("remove").or_else(|| matches.subcommand_matches("drain"));
+        Ok(Self { command, force: confirmable.is_some_and(|arguments| arguments.get_flag("force")) })
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
@@ -716,6 +722,7 @@ impl ClusterArguments {
 #[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
 pub enum ClusterCommand {
     /// Show nodes and shards
+    #[command(alias = "status")]
     Show,
     /// Register a node and its peer address
     ///
@@ -763,6 +770,11 @@ pub enum ClusterCommand {
     /// The shards that each node leads move into one Raft group, which makes commits cheaper. Afterwards the cluster cannot
     /// roll back to 0.2.0. All nodes must be up and upgraded. A new cluster does not need this command.
     Finalize,
+    /// Let a restored cluster run jobs and send notifications
+    ///
+    /// A cluster that was restored from a full backup serves requests, but starts nothing by itself until this command.
+    /// Stop the original cluster first, or both pay for the same messages. A cluster cannot be paused again.
+    Resume,
     /// Show or change the number of replicas of each shard and job group
     ///
     /// Three replicas survive the failure of one node, and five that of two. Requests continue while the replicas move.
@@ -776,7 +788,8 @@ pub enum ClusterCommand {
     },
     /// Wait until every group survives the failure of a node
     ///
-    /// Covers the shards, the job groups and the metadata group. All nodes must be up, and no move may be pending.
+    /// Covers the shards, the job groups and the metadata group. All nodes must be up and able to write to their
+    /// disks, and no move may be pending.
     Wait {
         /// Maximum time to wait
         #[arg(long = "timeout", value_name = "TIME", default_value = "5m", value_parser = milliseconds)]

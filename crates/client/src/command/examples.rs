@@ -58,6 +58,7 @@ Examples:
   tollgate cluster drain 2  # before you restart node 2
   tollgate cluster undrain 2  # after the restart
   tollgate cluster finalize  # after an upgrade that you will not roll back
+  tollgate cluster resume  # after a restore, once the original cluster is gone
   tollgate cluster replication 5
   tollgate cluster remove 3
   tollgate cluster prune --keep 3 --dry-run
@@ -229,6 +230,7 @@ Never restore an old copy of a data directory: the node would forget its votes a
 pub(super) const RESTORE_EXAMPLES: &str = "\
 Examples:
   tollgate restore tollgate.backup --data /var/lib/tollgate --config tollgate.yaml  # a full backup
+  tollgate restore /var/backups/tollgate --data /var/lib/tollgate --config tollgate.yaml  # the newest one
   tollgate restore tollgate.backup.json
   tollgate restore --replace tollgate.backup.json  # also overwrites the default tiers of a new cluster
 

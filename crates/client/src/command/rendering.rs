@@ -63,7 +63,7 @@ pub(super) fn render(command: &Command, reply: &Reply, is_terminal: bool) -> Out
         Command::Redis(command) => redis::render(command, reply, is_terminal),
         Command::Health { ready: false } => health(reply, is_terminal),
         Command::Health { ready: true } => operations::ready(reply),
-        Command::Drain { .. } => done(reply, "the node is draining until its process exits"),
+        Command::Drain { .. } => operations::drained(reply),
         Command::Backup { file } => operations::backup(file.as_deref(), reply),
         Command::Restore { .. } => operations::restored(reply, is_terminal),
     };
@@ -186,18 +186,24 @@ fn cluster(arguments: &ClusterArguments, reply: &Reply, is_terminal: bool) -> Re
             done(reply, "finalized the upgrade; the shards now move into shared groups")
         }
         ClusterCommand::Finalize => done(reply, "the cluster is already finalized"),
+        ClusterCommand::Resume if reply.status == StatusCode::ACCEPTED => {
+            done(reply, "resumed the cluster; it now runs jobs and sends notifications")
+        }
+        ClusterCommand::Resume => done(reply, "the cluster is not paused"),
         ClusterCommand::Replication { .. } => operations::replication(reply),
     }
 }
 
 fn cluster_tables(reply: &Reply, is_terminal: bool) -> Result<Rendered, Error> {
-    let ClusterAnswer { nodes, shards, ready, survives } = reply.answer()?;
+    let ClusterAnswer { nodes, shards, ready, paused, survives } = reply.answer()?;
     let survival = survives.map(|survives| survival::render(&survives, &nodes)).unwrap_or_default();
     let nodes = node_table(nodes, is_terminal);
     let header = ["SHARD", "LEADER", "REPLICAS", "TERM"];
     let shards = table::render(header, shards.iter().map(shard_row), is_terminal);
     let headline = if ready { "ready" } else { "not ready" };
-    Ok((format!("{headline}\n\n{nodes}\n{shards}{survival}"), Verdict::from_bool(ready)))
+    let pause = "\npaused since its restore: no jobs run and no alerts are sent until `tollgate cluster resume`";
+    let pause = if paused { pause } else { "" };
+    Ok((format!("{headline}{pause}\n\n{nodes}\n{shards}{survival}"), Verdict::from_bool(ready)))
 }
 
 fn node_table(nodes: Vec<NodeAnswer>, is_terminal: bool) -> String {

@@ -110,7 +110,7 @@ pub enum Command {
     #[command(after_help = examples::RESTORE_EXAMPLES)]
     Restore {
         /// File written by `tollgate backup`, the --json output of `limits`, `providers`, `routes` or `tokens`, or -
-        /// for standard input
+        /// for standard input; with --data, a directory stands for its newest full backup
         file: String,
         /// Also replace limits, providers and routes that differ from the backup
         #[arg(long)]
@@ -215,9 +215,11 @@ impl ClusterArguments {
             ClusterCommand::Token => Call::make_join_token(),
             ClusterCommand::Remove { id } if self.force => Call::force_remove_node(*id),
             ClusterCommand::Remove { id } => Call::remove_node(*id),
+            ClusterCommand::Drain { id } if self.force => Call::force_drain_node(*id),
             ClusterCommand::Drain { id } => Call::drain_node(*id),
             ClusterCommand::Undrain { id } => Call::undrain_node(*id),
             ClusterCommand::Finalize => Call::finalize_upgrade(),
+            ClusterCommand::Resume => Call::resume_cluster(),
             ClusterCommand::Replication { replication: None, .. } => Call::replication(),
             &ClusterCommand::Replication { replication: Some(replication), force } => {
                 Call::set_replication(&ReplicationRequest { replication, force })

@@ -35,6 +35,7 @@ mod spend_ledger;
 
 pub use alerts::budget_holds::{BudgetHold, BudgetHolds};
 pub use alerts::test_messages::AlreadyTested;
+pub use backup::attempts::BackupAttempt;
 pub use backup::stream::{BackupError, FullBackup};
 pub use jobs::client::{JobError, Jobs};
 pub use node::author::{acting_for, configuration_author};
@@ -45,6 +46,7 @@ pub use node::handle::{
     TokenAdmin,
 };
 pub use node::identity::{IdentityError, NodeIdentity, cluster_of};
+pub use node::ignored_limits::IgnoredLimits;
 pub use node::layout::Layout;
 pub use node::migration::is_unmigrated_cluster;
 pub use node::options::{Bootstrap, Link, MAX_JOB_GROUPS, NodeOptions};
@@ -64,6 +66,7 @@ pub use tollgate_metadata::file_review;
 pub use tollgate_metadata::guard::{
     BreakerRecord, Guard, GuardChange, GuardEntry, GuardSubject, MAX_BREAKERS, ModeChoice, ModeRecord,
 };
+pub use tollgate_metadata::disk_fault::DiskFault;
 pub use tollgate_metadata::history::{History, MAX_REPLICATION};
 pub use tollgate_metadata::limit_files::LimitFile;
 pub use tollgate_metadata::location::Location;

@@ -8,6 +8,7 @@ use tollgate_auth::secrets::{MasterKeys, SealedSecret};
 use tollgate_backup::{Decoder, Manifest, Place, Section};
 use tollgate_limiter::ShardId;
 use tollgate_metadata::state::ClusterState;
+use tollgate_node::IgnoredLimits;
 use tollgate_peers::groups::{MetaState, ShardState};
 use tollgate_raft::StateCopy;
 use tollgate_storage::{IncomingRecords, RecordStorage};
@@ -68,6 +69,15 @@ impl<R: Read> BackupReader<R> {
         &self.manifest
     }
 
+    /// Returns the outline of the last configuration of the node that took the backup. Older backups have none.
+    ///
+    /// # Errors
+    /// Fails if these keys do not decrypt it.
+    pub fn config_outline(&self, keys: &MasterKeys) -> Result<Option<Vec<u8>>, RecoveryError> {
+        let Some(sealed) = self.decoder.outline() else { return Ok(None) };
+        Ok(Some(SealedSecret::from_bytes(sealed)?.open(keys, &self.manifest.outline_name())?.to_vec()))
+    }
+
     /// Checks that the backup is complete and undamaged, which takes no key.
     ///
     /// # Errors
@@ -82,6 +92,7 @@ impl<R: Read> BackupReader<R> {
     /// # Errors
     /// Fails if a restore with these keys would.
     pub fn verify(mut self, keys: &MasterKeys) -> Result<Contents, RecoveryError> {
+        self.config_outline(keys)?;
         let mut contents = Contents::default();
         while let Some(part) = self.next_part(keys)? {
             contents.count(&part);
@@ -115,6 +126,10 @@ impl<R: Read> BackupReader<R> {
             }
         }
         self.decoder.finish()?;
+
+        // A backup lacks the node's own list of the limits that it ignores.
+        let ignored = metadata.deleted_limits_of_others(cluster.successor.node);
+        IgnoredLimits(ignored).save(&*cluster.stores.storage).await?;
         cluster.create(metadata, shards).await?;
         Ok(contents)
     }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use tollgate_limiter::{Planted, ShardId};
 use tollgate_metadata::state::ClusterState;
-use tollgate_node::{FallbackJournal, Layout, NodeIdentity};
+use tollgate_node::{FallbackJournal, IgnoredLimits, Layout, NodeIdentity};
 use tollgate_peers::groups::ShardState;
 use tollgate_storage::RecordStorage;
 
@@ -138,6 +138,7 @@ impl Recovery {
         // The successor is charged for what the survivors admitted without a quorum.
         let journals = self.survivors.iter().map(|survivor| Arc::clone(&survivor.stores.storage));
         FallbackJournal::merge(journals.collect(), &*cluster.stores.storage).await?;
+        IgnoredLimits::load(&*self.survivors[0].stores.storage)?.save(&*cluster.stores.storage).await?;
         Ok(cluster.create(self.metadata, self.shards).await?)
     }
 }
@@ -146,9 +147,15 @@ async fn elect_metadata(
     survivors: &[Survivor],
     standings: &mut [Standing],
 ) -> Result<(Origin, ClusterState), RecoveryError> {
-    let mut election = Election::default();
+    let (mut election, mut first_founding) = (Election::default(), None);
     for (number, (survivor, standing)) in survivors.iter().zip(&mut *standings).enumerate() {
         let found = or_damaged(survivor.metadata().await, "the metadata group", standing);
+
+        // Clusters with the same founders have the same ID.
+        let founding = found.as_ref().and_then(|replica| Some(replica.state.identity()?.founding_id()));
+        if founding.is_some_and(|founding| *first_founding.get_or_insert(founding) != founding) {
+            return Err(RecoveryError::OtherCluster(number));
+        }
         found.into_iter().for_each(|replica| election.offer(number, replica));
     }
     let elected = election.finish(standings);

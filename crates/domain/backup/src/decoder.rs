@@ -1,6 +1,13 @@
 //! Checks a full backup as its bytes arrive, and returns its pages.
 
-use crate::{CHECKSUM_BYTES, END, FAILURE, FIRST, FORMAT, LAST, MAGIC, MANIFEST, Manifest, PAGE, Place};
+use std::io::{self, Read};
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+
+use crate::{
+    CHECKSUM_BYTES, END, FAILURE, FIRST, FORMAT, LAST, MAGIC, MANIFEST, Manifest, OUTLINE, PAGE, Place, START_BYTES,
+};
 
 /// Bounds the memory that a damaged length can claim. A page has about 1 MiB.
 const MAX_PAYLOAD_BYTES: usize = 32 << 20;
@@ -36,6 +43,7 @@ pub struct Decoder {
     unread: Vec<u8>,
     offset: u64,
     manifest: Option<Manifest>,
+    outline: Option<Vec<u8>>,
     last_page: Option<Place>,
     has_ended: bool,
 }
@@ -51,6 +59,11 @@ impl Decoder {
         self.manifest.as_ref()
     }
 
+    /// Returns the encrypted outline of the configuration, if the manifest has arrived with one.
+    pub fn outline(&self) -> Option<&[u8]> {
+        self.outline.as_deref()
+    }
+
     /// Returns the next page and its encrypted content, or `None` if that takes more bytes.
     ///
     /// # Errors
@@ -63,7 +76,10 @@ impl Decoder {
             let damaged = FormatError::Damaged(self.offset);
             let Some((kind, payload)) = self.next_frame()? else { return Ok(None) };
             match (kind, &self.manifest) {
-                (MANIFEST, None) => self.manifest = Some(read_manifest(&payload, damaged)?),
+                (MANIFEST, None) => {
+                    let (manifest, outline) = read_manifest(&payload, damaged)?;
+                    (self.manifest, self.outline) = (Some(manifest), outline);
+                }
                 (PAGE, Some(_)) => return self.read_page(&payload).map(Some).ok_or(damaged),
                 (END, Some(manifest)) if self.complete_sections() == manifest.sections() => self.has_ended = true,
                 (FAILURE, _) => return Err(FormatError::Failed(String::from_utf8_lossy(&payload).into_owned())),
@@ -137,11 +153,28 @@ impl Decoder {
     }
 }
 
-/// Checks the format first, because a later one may have other fields.
-fn read_manifest(payload: &[u8], damaged: FormatError) -> Result<Manifest, FormatError> {
+/// Reads the first [`START_BYTES`] of a file into the empty `start`, and then the rest of a longer manifest.
+///
+/// # Errors
+/// Fails if the file cannot be read.
+pub fn read_start(mut file: impl Read, start: &mut Vec<u8>) -> io::Result<()> {
+    file.by_ref().take(START_BYTES).read_to_end(start)?;
+    if let Some(&[MANIFEST, length @ ..]) = start.strip_prefix(MAGIC).and_then(<[u8]>::first_chunk::<HEADER_BYTES>) {
+        let payload_bytes = MAX_PAYLOAD_BYTES.min(u32::from_le_bytes(length) as usize);
+        let missing = (MAGIC.len() + HEADER_BYTES + payload_bytes + CHECKSUM_BYTES).saturating_sub(start.len());
+        file.take(missing as u64).read_to_end(start)?;
+    }
+    Ok(())
+}
+
+/// Returns the manifest and the outline. Checks the format first, because a later one may have other fields.
+fn read_manifest(payload: &[u8], damaged: FormatError) -> Result<(Manifest, Option<Vec<u8>>), FormatError> {
     let json: serde_json::Value = serde_json::from_slice(payload).unwrap_or_default();
     match json["format"].as_u64() {
         Some(format) if format > FORMAT.into() => Err(FormatError::FutureFormat(format)),
-        _ => serde_json::from_value(json).map_err(|_| damaged),
+        _ => {
+            let outline = json[OUTLINE].as_str().map(|text| STANDARD.decode(text)).transpose().ok();
+            serde_json::from_value(json).ok().zip(outline).ok_or(damaged)
+        }
     }
 }

@@ -1,6 +1,9 @@
 //! Writes a full backup, frame by frame.
 
-use crate::{CHECKSUM_BYTES, END, FAILURE, MAGIC, MANIFEST, Manifest, PAGE, Place};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+
+use crate::{CHECKSUM_BYTES, END, FAILURE, MAGIC, MANIFEST, Manifest, OUTLINE, PAGE, Place};
 
 /// Returns the consecutive parts of a file.
 pub struct Encoder(blake3::Hasher);
@@ -8,9 +11,19 @@ pub struct Encoder(blake3::Hasher);
 impl Encoder {
     /// Returns the encoder and the start of the file.
     pub fn start(manifest: &Manifest) -> (Self, Vec<u8>) {
+        Self::start_with_outline(manifest, None)
+    }
+
+    /// Like [`Encoder::start`], with an `outline` that is encrypted under [`Manifest::outline_name`].
+    pub fn start_with_outline(manifest: &Manifest, outline: Option<&[u8]>) -> (Self, Vec<u8>) {
+        let mut json = serde_json::to_value(manifest).expect("a manifest is JSON");
+        if let Some(outline) = outline {
+            json[OUTLINE] = STANDARD.encode(outline).into();
+        }
+
         let mut encoder = Self(blake3::Hasher::new());
         encoder.0.update(MAGIC);
-        let frame = encoder.frame(MANIFEST, &[&serde_json::to_vec(manifest).expect("a manifest is JSON")]);
+        let frame = encoder.frame(MANIFEST, &[json.to_string().as_bytes()]);
         (encoder, [MAGIC, &frame].concat())
     }
 

@@ -9,16 +9,20 @@
 //! Integers are little-endian. A checksum is the start of the BLAKE3 hash of the file up to it, without the earlier
 //! checksums, so frames cannot be lost or reordered. The pages of a section are consecutive. If its source fails, the
 //! section starts again, and its earlier pages do not count.
+//!
+//! The manifest's frame can also hold an encrypted outline of a node's configuration, which older releases ignore.
 
 #![warn(missing_docs)]
 
 mod decoder;
 mod encoder;
+mod ownership;
 #[cfg(test)]
 mod tests;
 
-pub use decoder::{Decoder, FormatError};
+pub use decoder::{Decoder, FormatError, read_start};
 pub use encoder::Encoder;
+pub use ownership::Owner;
 use serde::{Deserialize, Serialize};
 
 /// The version of the format.
@@ -26,6 +30,15 @@ pub const FORMAT: u32 = 1;
 
 /// The first bytes of a file.
 pub const MAGIC: &[u8] = b"tollgate-full-backup\n";
+
+/// The number of bytes at the start of a file that hold its manifest, apart from the outline.
+pub const START_BYTES: u64 = 16 << 10;
+
+/// The name of a backup in a directory, as a `strftime` format in UTC.
+pub const NAME_FORMAT: &str = "tollgate-%Y%m%dT%H%M%SZ.backup";
+
+/// The most entries of [`Manifest::earlier_ms`].
+pub const MAX_EARLIER: usize = 100;
 
 /// The kinds of frames. A failure replaces the end, and holds its reason as text.
 const MANIFEST: u8 = 1;
@@ -36,6 +49,9 @@ const FAILURE: u8 = 4;
 /// The flags of a page.
 const FIRST: u8 = 1;
 const LAST: u8 = 2;
+
+/// The field of the manifest's frame that holds the outline, in base64.
+const OUTLINE: &str = "outline";
 
 const CHECKSUM_BYTES: usize = 16;
 
@@ -48,8 +64,17 @@ pub struct Manifest {
     pub version: String,
     /// The backup's random ID, in hexadecimal.
     pub id: String,
-    /// The cluster's ID, in hexadecimal.
+    /// The cluster's ID, in hexadecimal. A cluster that is wiped and founded again can have the same one.
     pub cluster: String,
+    /// An ID that no other founding, recovery or restore shares, in hexadecimal. Earlier releases wrote none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub founding: Option<String>,
+    /// The ID of the cluster from which this one was recovered or restored, in hexadecimal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub predecessor: Option<String>,
+    /// The `taken_ms` of the latest backups that the cluster has recorded, including those of its predecessors.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub earlier_ms: Vec<i64>,
     /// When the backup began, in Unix milliseconds. It has everything that was acknowledged by then.
     pub taken_ms: i64,
     /// The number of shards.
@@ -70,6 +95,17 @@ pub enum Section {
 }
 
 impl Manifest {
+    /// Reads the manifest from the [start](read_start) of a file, whose pages may be damaged.
+    ///
+    /// # Errors
+    /// Fails unless the bytes start with an intact manifest.
+    pub fn of_start(bytes: &[u8]) -> Result<Self, FormatError> {
+        let mut decoder = Decoder::default();
+        decoder.push(bytes);
+        let page = decoder.next_page();
+        decoder.manifest().cloned().map_or_else(|| page.and_then(|_| decoder.finish()), Ok)
+    }
+
     /// Returns the number of sections.
     pub fn sections(&self) -> u32 {
         self.job_groups.saturating_add(self.shards).saturating_add(1)
@@ -82,6 +118,11 @@ impl Manifest {
             Some(shard) if shard < self.shards => Section::Shard(shard),
             Some(_) => Section::Metadata,
         }
+    }
+
+    /// Returns the name under which the outline of the configuration is encrypted.
+    pub fn outline_name(&self) -> String {
+        format!("full backup/{}/outline", self.id)
     }
 
     /// Returns the name under which a page is encrypted. It authenticates the manifest and the page's place.

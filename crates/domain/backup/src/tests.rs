@@ -2,7 +2,19 @@ use super::*;
 
 fn manifest() -> Manifest {
     let (version, id, cluster) = ("1.0.0".to_owned(), "07".to_owned(), "0c".to_owned());
-    Manifest { format: FORMAT, version, id, cluster, taken_ms: 5, shards: 1, job_groups: 1 }
+    let (founding, predecessor, earlier_ms) = (None, None, Vec::new());
+    Manifest {
+        format: FORMAT,
+        version,
+        id,
+        cluster,
+        founding,
+        predecessor,
+        earlier_ms,
+        taken_ms: 5,
+        shards: 1,
+        job_groups: 1,
+    }
 }
 
 /// Each page is its section and its flags.
@@ -76,4 +88,50 @@ fn other_files_are_named_for_what_they_are() {
         check(&[start, encoder.fail("no leader")].concat(), 64),
         Err(FormatError::Failed("no leader".to_owned()))
     );
+}
+
+#[test]
+fn a_backup_is_the_same_clusters_only_by_its_founding_or_a_record() {
+    let of = |cluster: &str, founding: Option<&str>, taken_ms| Manifest {
+        cluster: cluster.to_owned(),
+        founding: founding.map(str::to_owned),
+        taken_ms,
+        ..manifest()
+    };
+    let own = Manifest { predecessor: Some("lost".to_owned()), earlier_ms: vec![2], ..of("a", Some("first"), 9) };
+    for (other, owner) in [
+        (of("a", Some("first"), 1), Owner::Same),
+        (of("a", Some("second"), 2), Owner::Other),
+        (of("b", None, 1), Owner::Other),
+        (of("a", None, 2), Owner::Same),
+        (of("a", None, 1), Owner::Uncertain),
+        (of("lost", Some("second"), 1), Owner::Predecessor),
+        (of("lost earlier", None, 2), Owner::Predecessor),
+    ] {
+        assert_eq!((own.owner_of(&other), own.follows(&other)), (owner, owner == Owner::Same), "{other:?}");
+    }
+    assert!(of("a", None, 9).follows(&of("a", None, 1)) && !of("a", None, 9).follows(&own));
+}
+
+#[test]
+fn the_largest_manifest_is_read_from_the_start_of_a_damaged_file() {
+    let largest = Manifest { earlier_ms: vec![i64::MIN; MAX_EARLIER], ..manifest() };
+    let start = [Encoder::start(&largest).1, vec![0xff; 64]].concat();
+    assert!(start.len() < START_BYTES as usize / 2);
+    assert_eq!(Manifest::of_start(&start), Ok(largest));
+    assert_eq!(Manifest::of_start(&start[..40]), Err(FormatError::Truncated(40)));
+    assert_eq!(Manifest::of_start(b"notes"), Err(FormatError::Foreign));
+}
+
+#[test]
+fn the_start_of_a_file_includes_an_outline_of_any_size() {
+    for outline in [vec![7; 10], vec![7; 100_000]] {
+        let (_, file) = Encoder::start_with_outline(&manifest(), Some(&outline));
+        let (mut start, mut decoder) = (Vec::new(), Decoder::default());
+        read_start(&*file, &mut start).expect("memory can be read");
+        assert_eq!(Manifest::of_start(&start), Ok(manifest()));
+
+        decoder.push(&start);
+        assert_eq!((decoder.next_page(), decoder.outline()), (Ok(None), Some(&*outline)));
+    }
 }

@@ -37,6 +37,11 @@ pub(crate) fn nodes(facts: &Facts) -> DoctorCheck {
             findings.add(Warning, Some(*id), problem, "Correct the node's configuration, then reload or restart it.");
         }
     }
+    if facts.cluster.paused {
+        let advice = "Unless this is a drill, stop the original cluster and run `tollgate cluster resume`.";
+        let problem = "the cluster is paused since its restore, so it runs no jobs and sends no alerts";
+        findings.add(Warning, None, problem, advice);
+    }
     for node in facts.cluster.nodes.iter().filter(|node| node.duty == NodeDuty::Draining) {
         let advice = format!("After maintenance, run `tollgate cluster undrain {}`.", node.id);
         findings.add(Warning, Some(node.id), "drained, so other nodes lead its shards", &advice);

@@ -121,9 +121,11 @@ impl Catalog {
         self.version += 1;
     }
 
-    /// Drops the records of all nodes' configurations. Their providers and routes stay.
-    pub fn forget_configurations(&mut self) {
-        self.configured.clear();
+    /// Gives node `to` the record of the configuration that node `from` has applied, or none if that has none.
+    pub fn copy_configured(&mut self, from: u64, to: u64) {
+        let record = self.configured.get(&from).cloned();
+        self.configured.remove(&to);
+        self.configured.extend(record.map(|record| (to, record)));
         self.version += 1;
     }
 

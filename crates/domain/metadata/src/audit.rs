@@ -106,6 +106,8 @@ pub enum AuditEvent {
     Corrected(Box<BucketCorrection>),
     /// The cluster was created from the data directories of another one, or from its backup of this Unix millisecond.
     Recovered { predecessor: u128, backup_ms: Option<i64> },
+    /// The pause of a restored cluster was ended. This variant is part of encoding extension 13.
+    Resumed,
 }
 
 /// A correction of a bucket, and its effect.
@@ -205,6 +207,7 @@ impl Before {
                 AuditEvent::ReplicationChanged { before: state.replication(), after: *after }
             }
             Change::NoteBackup(taken_ms) => AuditEvent::FullBackup(*taken_ms),
+            Change::Resume(_) => return Self::Event(state.is_paused().then_some(AuditEvent::Resumed)),
             Change::NoteCorrection(noted) => AuditEvent::Corrected(noted.clone()),
             Change::SetDraining(node, draining) => AuditEvent::NodeDrained(*node, *draining),
             Change::AddToken(id, token) => AuditEvent::TokenMade(id.clone(), token.name.clone(), token.scopes),

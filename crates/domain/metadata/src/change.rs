@@ -119,7 +119,7 @@ pub enum ChangeFailure {
     /// A member may not be able to read shared groups. This is never sent to another node.
     #[error("node {0} is down or runs an older version; start or upgrade it, then finalize again")]
     OlderSharingPeer(crate::NodeId),
-    /// A member may not be able to read encoding extension 10. This is never sent to another node.
+    /// A member may not be able to read encoding extension 10, or a joining node extension 13.
     #[error("this operation requires every node to run a version that supports it; upgrade or remove the others")]
     OlderRecoveryPeer,
     /// A member may not be able to read encoding extension 12. This is never sent to another node.
@@ -127,6 +127,9 @@ pub enum ChangeFailure {
         "`except`, `replaces`, networks and routes such as `/search` require every node to run version 0.4.0 or later; upgrade or start the others"
     )]
     OlderMatchingPeer,
+    /// A member cannot store the shards that would move to it. This is never sent to another node.
+    #[error("node {0} cannot write to its disk; `tollgate cluster` shows why; repair it, then finalize again")]
+    FaultyDisk(crate::NodeId),
 }
 
 /// Converts the result of a rejected change into an error.

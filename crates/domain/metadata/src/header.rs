@@ -1,4 +1,4 @@
-//! The first field of a metadata snapshot: the cluster's identity, topology, sharing of groups and history.
+//! The first field of a metadata snapshot: the cluster's identity, topology, sharing of groups, history and pause.
 
 use std::fmt;
 
@@ -7,6 +7,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::history::History;
 use crate::identity::Identity;
+use crate::pause::Pause;
 use crate::sharing::Sharing;
 use crate::topology::Topology;
 
@@ -19,6 +20,8 @@ const WITH_TOPOLOGY: u8 = 2;
 const WITH_SHARING: u8 = 3;
 /// The history follows the sharing. This is part of encoding extension 10.
 const WITH_HISTORY: u8 = 4;
+/// The pause follows the history. This is part of encoding extension 13.
+const WITH_PAUSE: u8 = 5;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Header {
@@ -27,10 +30,15 @@ pub(crate) struct Header {
     pub(crate) topology: Topology,
     pub(crate) sharing: Sharing,
     pub(crate) history: History,
+    /// `None` unless the cluster or a predecessor was restored from a backup.
+    pub(crate) pause: Option<Pause>,
 }
 
 impl Serialize for Header {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        if let Some((identity, pause)) = self.identity.as_ref().zip(self.pause) {
+            return (WITH_PAUSE, identity, &self.topology, self.sharing, self.history, pause).serialize(serializer);
+        }
         match &self.identity {
             None => (EMPTY,).serialize(serializer),
             Some(identity) if self.history != History::default() => {
@@ -49,7 +57,7 @@ impl Serialize for Header {
 
 impl<'de> Deserialize<'de> for Header {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_tuple(5, HeaderVisitor)
+        deserializer.deserialize_tuple(6, HeaderVisitor)
     }
 }
 
@@ -64,7 +72,7 @@ impl<'de> Visitor<'de> for HeaderVisitor {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut fields: A) -> Result<Header, A::Error> {
         let tag: u8 = next(&mut fields)?;
-        if tag > WITH_HISTORY {
+        if tag > WITH_PAUSE {
             return Err(A::Error::custom("unknown metadata header"));
         }
         Ok(Header {
@@ -72,6 +80,7 @@ impl<'de> Visitor<'de> for HeaderVisitor {
             topology: if tag >= WITH_TOPOLOGY { next(&mut fields)? } else { Topology::default() },
             sharing: if tag >= WITH_SHARING { next(&mut fields)? } else { Sharing::Off },
             history: if tag >= WITH_HISTORY { next(&mut fields)? } else { History::default() },
+            pause: if tag >= WITH_PAUSE { Some(next(&mut fields)?) } else { None },
         })
     }
 }

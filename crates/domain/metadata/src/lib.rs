@@ -10,6 +10,7 @@
 pub mod audit;
 pub mod change;
 pub mod condition;
+pub mod disk_fault;
 pub mod file_review;
 pub mod guard;
 pub mod handovers;
@@ -23,6 +24,7 @@ mod keep_buckets;
 pub mod limit_files;
 pub mod location;
 pub mod moves;
+pub mod pause;
 pub mod placement;
 pub mod provider_change;
 pub mod removal;

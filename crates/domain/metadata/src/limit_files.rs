@@ -3,6 +3,7 @@
 //! Only differences from a node's last applied file take effect, so a change made through the API survives a restart. A
 //! node's first file replaces no existing limit. A file older than one already applied changes nothing.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
@@ -104,6 +105,26 @@ impl LimitFiles {
 
     pub(crate) fn forget(&mut self, node: NodeId) {
         self.applied.remove(&node);
+    }
+
+    /// Returns the limits of all nodes' files.
+    pub(crate) fn all_limits(&self) -> impl Iterator<Item = &Limit> {
+        self.applied.values().flat_map(|file| file.limits.values())
+    }
+
+    /// Makes `heir` the only node. If it has applied no file, it continues from another node's, whose ID is returned.
+    ///
+    /// That is the file with the newest edit. Otherwise a founder's is preferred, because a joining node's file has had
+    /// no effect.
+    pub(crate) fn bequeath(&mut self, heir: NodeId, is_founder: impl Fn(NodeId) -> bool) -> Option<NodeId> {
+        let rank = |(node, file): &(&NodeId, &AppliedFile)| {
+            let has_newest_edit = self.newest_ms.is_some() && file.modified_ms == self.newest_ms;
+            let has_file = file.modified_ms.is_some();
+            (**node == heir, has_newest_edit, has_file, is_founder(**node), file.modified_ms, Reverse(**node))
+        };
+        let (source, file) = self.applied.iter().max_by_key(rank).map(|(node, file)| (*node, file.clone()))?;
+        self.applied = BTreeMap::from([(heir, file)]);
+        (source != heir).then_some(source)
     }
 }
 

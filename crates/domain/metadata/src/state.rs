@@ -9,6 +9,7 @@
 //! - A change whose id is among the last 4,096 is not applied again. It returns its first result.
 //! - A signed change is rejected if its author's token has been revoked.
 //! - No command replaces the identity. Only a recovery does ([`ClusterState::succeed`]).
+//! - No command pauses the cluster. Only a restore does.
 //! - A node id belongs to one data directory until the node is removed.
 //! - The last staying node cannot leave, and only a leaving node is removed.
 //! - No change adds a node beyond [`MAX_NODES`], or a limit beyond [`MAX_LIMITS`].
@@ -42,6 +43,7 @@ pub use crate::identity::Identity;
 use crate::inline_limits::InlineLimits;
 use crate::join_tokens::UsedJoinTokens;
 use crate::limit_files::LimitFiles;
+use crate::pause::Pause;
 use crate::sharing::Sharing;
 use crate::topology::{Replicas, Topology};
 
@@ -82,6 +84,16 @@ impl ClusterState {
     /// What has happened to the cluster since its creation.
     pub fn history(&self) -> History {
         self.header.history
+    }
+
+    /// The pause after the latest restore, even if it has ended.
+    pub fn pause(&self) -> Option<Pause> {
+        self.header.pause
+    }
+
+    /// Whether the cluster was restored from a backup, and has not been resumed.
+    pub fn is_paused(&self) -> bool {
+        self.pause().is_some_and(Pause::is_active)
     }
 
     /// The number of replicas that each shard and job group has once there are as many nodes; 0 until the cluster is
@@ -127,9 +139,10 @@ impl ClusterState {
         &self.catalog
     }
 
-    /// A version that increases with every change to the limits, tokens or providers.
+    /// A version that increases with every change to the limits, tokens or providers, and at the end of a pause.
     pub fn version(&self) -> u64 {
-        self.limits.version() + self.tokens.version() + self.catalog.version()
+        let is_resumed = self.pause().is_some_and(|pause| !pause.is_active());
+        self.limits.version() + self.tokens.version() + self.catalog.version() + u64::from(is_resumed)
     }
 
     /// The audit trail.

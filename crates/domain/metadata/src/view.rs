@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tollgate_limiter::{Region, ShardId};
 
 use crate::location::{Location, missing_labels};
+use crate::pause::Pause;
 use crate::placement::Placement;
 pub use crate::placement::meta_voters;
 use crate::sharing::{Sharing, shared_groups};
@@ -27,6 +28,8 @@ pub struct View {
     pub staying: BTreeSet<NodeId>,
     /// The nodes' locations and the regions' home shards.
     pub topology: Topology,
+    /// See [`ClusterState::pause`].
+    pub pause: Option<Pause>,
 }
 
 impl View {
@@ -42,7 +45,7 @@ impl View {
             }
         };
         let placement = placement.with_shards(&shared_groups);
-        Self { nodes: state.nodes().clone(), shards, placement, shared_groups, staying, topology }
+        Self { nodes: state.nodes().clone(), shards, placement, shared_groups, staying, topology, pause: state.pause() }
     }
 
     /// Returns the group to which a shard belongs. The shard may still have to move there.

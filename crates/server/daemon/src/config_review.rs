@@ -3,6 +3,7 @@
 mod renames;
 
 use std::collections::BTreeSet;
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -38,8 +39,8 @@ impl LastConfig {
         fs::read(data.join(RECORD_FILE)).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default()
     }
 
-    /// Records an accepted configuration.
-    fn write(config: &Config, data: &Path) {
+    /// Encodes the record of an accepted configuration.
+    fn encode(config: &Config) -> Vec<u8> {
         let record = Self {
             file: config.provenance.file.clone(),
             lines: config.provenance.lines.clone(),
@@ -48,11 +49,19 @@ impl LastConfig {
             shapes: renames::shapes(&config.limits),
             has_rule_files: has_rule_files(config),
         };
-        let (file, new) = (data.join(RECORD_FILE), data.join(format!("{RECORD_FILE}.new")));
-        let written = serde_json::to_vec(&record).map_err(io::Error::from).and_then(|bytes| fs::write(&new, bytes));
-        if let Err(error) = written.and_then(|()| fs::rename(new, file)) {
-            tracing::warn!(%error, "failed to record the configuration in the data directory");
-        }
+
+        // Only a path that is not UTF-8 fails.
+        serde_json::to_vec(&record).unwrap_or_default()
+    }
+
+    /// Replaces the record with an encoded one. Empty bytes read as no record.
+    pub(crate) fn write(encoded: &[u8], data: &Path) -> io::Result<()> {
+        let new = data.join(format!("{RECORD_FILE}.new"));
+
+        // A restore can run as root, and must not follow a link that the directory's owner has placed here.
+        fs::remove_file(&new).ok();
+        fs::File::create_new(&new)?.write_all(encoded)?;
+        fs::rename(new, data.join(RECORD_FILE))
     }
 
     pub(crate) fn erase(data: &Path) {
@@ -209,17 +218,24 @@ pub(crate) struct ConfigState {
     pub(crate) status: watch::Sender<ConfigStatus>,
     /// The name in the last accepted configuration.
     pub(crate) cluster_name: watch::Sender<Option<String>>,
+    /// The encoded [`LastConfig`], for full backups.
+    pub(crate) outline: watch::Sender<Vec<u8>>,
     data: PathBuf,
 }
 
 impl ConfigState {
     pub(crate) fn new(data: &Path) -> Self {
         let cluster_name = watch::Sender::new(LastConfig::read(data).cluster_name);
-        Self { status: watch::Sender::default(), cluster_name, data: data.to_owned() }
+        let outline = watch::Sender::new(fs::read(data.join(RECORD_FILE)).unwrap_or_default());
+        Self { status: watch::Sender::default(), cluster_name, outline, data: data.to_owned() }
     }
 
     pub(crate) fn accept(&self, config: &Config) {
-        LastConfig::write(config, &self.data);
+        let encoded = LastConfig::encode(config);
+        if let Err(error) = LastConfig::write(&encoded, &self.data) {
+            tracing::warn!(%error, "failed to record the configuration in the data directory");
+        }
+        self.outline.send_replace(encoded);
         self.cluster_name.send_replace(config.cluster.name.clone());
         self.status.send_replace(ConfigStatus::Accepted);
     }

@@ -36,7 +36,9 @@ enum Step {
 
 /// Returns the providers and routes of a node's last applied configuration that still exist.
 pub(crate) fn applied_entries(AppliedConfig { node, joined_as, catalog, .. }: &AppliedConfig) -> Vec<Entry> {
-    let record = catalog.configured_by(*node).filter(|record| record.get(INSTANCE).copied() == *joined_as);
+    // The only node of a recovered cluster has not joined it, but continues from a record that may be a joiner's.
+    let is_own = |record: &&Configured| joined_as.is_none() || record.get(INSTANCE).copied() == *joined_as;
+    let record = catalog.configured_by(*node).filter(is_own);
     let entry = |(key, _): (&String, _)| match key.strip_prefix(ROUTE) {
         Some(name) => catalog.routes().contains_key(name).then(|| (Section::Routes, name.to_owned())),
         None => key

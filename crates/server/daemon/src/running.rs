@@ -21,7 +21,7 @@ use crate::error::ServeError;
 use crate::https::PortCertificates;
 use crate::provisioning::Provisioning;
 use crate::rls_rules::RuleWatch;
-use crate::{banner, https, master_keys, service_manager, terminal, trust};
+use crate::{banner, https, master_keys, pause_notice, service_manager, terminal, trust};
 
 /// Logs the limits that do not fit the labels of forward auth.
 pub(crate) fn warn_about_limits(config: &Config) {
@@ -94,6 +94,7 @@ impl Running {
         mut credentials: FileWatch,
         called: impl Future<Output = String>,
     ) -> Result<(), ServeError> {
+        tokio::spawn(pause_notice::warn_while_paused(Arc::downgrade(self.api_service.node())));
         let at_start = config.clone();
         let left = self.api_service.node().left();
         let ready = service_manager::report_when_ready(self.api_service.node());

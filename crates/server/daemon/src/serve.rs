@@ -1,6 +1,7 @@
 //! `tollgate serve`: starts a node, runs it and shuts it down.
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use clap::Args;
@@ -39,7 +40,10 @@ use crate::peering::{self, Peering};
 use crate::ports::{Addresses, Ports};
 use crate::provisioning::Provisioning;
 use crate::running::{Running, SignalAction, Signals};
-use crate::{audit_file, data_directory, master_keys, memory, running, service_manager, shutdown, terminal};
+use crate::{
+    audit_file, data_directory, lost_peers, master_keys, memory, other_cluster, running, service_manager, shutdown,
+    terminal,
+};
 
 /// Name of the admin socket in the data directory.
 const ADMIN_SOCKET: &str = "admin.sock";
@@ -145,7 +149,7 @@ async fn run(config: Config, on_start: Option<OnStart<'_>>) -> Result<(), ServeE
     on_start.map_or_else(|| welcome(&config, &url, addresses, &node), |notify| notify(&url, Arc::clone(&llm)));
     let provisioning = Provisioning::start(llm.api_service(), &config, config_state);
     let (api_service, Peers { transport, callers, .. }) = (Arc::clone(llm.api_service()), peering);
-    let called = lost_member::after_founding(callers, Arc::clone(&transport), Arc::clone(&node), config.data.clone());
+    let called = watch_peers(callers, Arc::clone(&transport), Arc::clone(&node), config.data.clone());
     let running =
         Running { api_service, clock, telemetry, alerting, checkup, transport, secrets, tls, provisioning, rules };
     running.until_told(&mut signals, config, credentials, called).await?;
@@ -160,6 +164,21 @@ async fn run(config: Config, on_start: Option<OnStart<'_>>) -> Result<(), ServeE
     tokio::join!(node.stop(), llm.flush_spans());
     tracing::info!("stopped");
     Ok(())
+}
+
+/// Calls the members that a recovery has lost. Returns the reason to stop if this cluster proves to be a second one.
+async fn watch_peers(
+    callers: Arc<CallerWatch>,
+    transport: Arc<TcpTransport>,
+    node: Arc<Node>,
+    data: PathBuf,
+) -> String {
+    let calls = lost_peers::call(data.clone(), Arc::clone(&transport), Arc::clone(&node));
+    let _calls = AbortOnDropHandle::new(tokio::spawn(calls));
+    tokio::select! {
+        cause = other_cluster::created_beside_survivor(Arc::clone(&transport), Arc::clone(&node)) => cause,
+        cause = lost_member::after_founding(callers, transport, node, data) => cause,
+    }
 }
 
 /// Bundles the storage with the node's other dependencies.
@@ -330,8 +349,8 @@ async fn start_node(
     signals: &mut Signals,
 ) -> Result<Option<(Arc<Node>, Peers)>, ServeError> {
     let review = StartupReview { config: config.clone(), state: config_state.clone() };
-    let cluster_name = config_state.cluster_name.clone();
-    let startup = Startup { review: Some(Arc::new(review)), cluster_name, ..peering::startup(config) };
+    let (cluster_name, config_outline) = (config_state.cluster_name.clone(), config_state.outline.clone());
+    let startup = Startup { review: Some(Arc::new(review)), cluster_name, config_outline, ..peering::startup(config) };
     let mut causes = startup.cause.subscribe();
     let starting = async {
         let Environment { storage, entropy, .. } = &environment;
@@ -367,6 +386,7 @@ async fn start_node(
         };
 
         let node = Node::start(options, environment, link).await?;
+        transport.set_standing(peering::standing(&node));
         stop_if_misled(config, config_state, &node).await?;
         Ok::<_, ServeError>((node, Peers { transport, callers: Arc::new(callers), advertised }))
     };

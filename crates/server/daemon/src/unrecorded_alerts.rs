@@ -29,8 +29,8 @@ pub(crate) async fn tell_of_failed_disk(node: Weak<Node>, notifier: impl Notifie
     let mut alerts = loop {
         sleep(TICK).await;
         let Some(node) = node.upgrade() else { return };
-        if has_cost_the_quorum(&node) {
-            let (of, now_ms) = ((node.cluster(), node.number()), node.alerts().time_ms());
+        if has_cost_the_quorum(&node) && !node.is_paused() {
+            let (of, now_ms) = ((node.public_id(), node.number()), node.alerts().time_ms());
             break node.alerts().read(|recorded| UnrecordedAlerts::new(of, recorded, now_ms));
         }
     };

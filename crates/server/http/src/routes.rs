@@ -66,6 +66,7 @@ documented! {
         post "/v1/cluster/nodes/{id}/drain" => cluster::drain,
         delete "/v1/cluster/nodes/{id}/drain" => cluster::undrain,
         post "/v1/cluster/finalize" => cluster::finalize,
+        post "/v1/cluster/resume" => cluster::resume,
         get "/v1/cluster/replication" => replication::get,
         put "/v1/cluster/replication" => replication::put,
         post "/v1/cluster/tokens" => cluster::make_token,

@@ -99,6 +99,8 @@ impl RedisActor {
             let is_look_due = self.looked.is_none_or(|looked| looked.elapsed() >= LOOK_EVERY);
             if is_look_due {
                 self.look();
+            } else if !self.tally.intake.takeover.follows(&self.node.limits()) {
+                self.follow_limits();
             }
 
             if self.link.may_try()
@@ -118,7 +120,14 @@ impl RedisActor {
         self.tally.mirror.sweep(now_us(&*self.clock));
         self.telemetry.redis_dropped(std::mem::take(&mut self.tally.mirror.dropped));
         self.tally.bound_prefixes = self.node.tokens().iter().flat_map(|(_, token)| token.prefixes.clone()).collect();
-        self.tally.shared = shared::subjects(&self.node.limits(), self.tally.prefixes());
+        self.follow_limits();
+    }
+
+    /// Derives the shared endpoints from the current limits.
+    fn follow_limits(&mut self) {
+        let limits = self.node.limits();
+        self.tally.intake.takeover.follow(&limits, Instant::now());
+        self.tally.shared = shared::subjects(&limits, self.tally.prefixes());
         self.reader.follow(&self.tally.shared);
         self.tally.shared.extend(self.tally.intake.inline.all().into_iter().map(|bucket| bucket.subject));
     }
@@ -129,9 +138,14 @@ impl RedisActor {
             self.link.look();
             self.tell_moved();
         }
+
+        // A restored cluster may run beside its original. Until it is resumed, it writes only its own checkpoints.
+        let is_paused = self.node.is_paused();
+        self.strict.set_paused(is_paused);
         let is_new = self.tally.during(self.link.connect()).await?;
         if is_new {
             self.tally.intake.inline.redis_responded();
+            self.tally.intake.takeover.set_redis_down(false);
             self.tally.mirror.tell_again();
             (self.told.states, self.told.alerts, self.told.batches, self.told.start) = Default::default();
 
@@ -144,20 +158,17 @@ impl RedisActor {
         }
 
         let now_us = now_us(&*self.clock);
-        let updates = self.tally.mirror.updates(now_us);
-        if let Err(error) = self.tell(now_us, &updates).await {
-            self.tally.mirror.failed(&updates);
-            return Err(error);
+        if !is_paused {
+            self.mirror_usage(now_us).await?;
         }
-        self.remove_returned().await?;
-        self.tell_tokens().await?;
         if is_new {
             self.greet().await;
         }
         if self.reader.read.elapsed() >= READ_EVERY {
             self.read_others(now_us).await?;
+            self.release_charged().await?;
         }
-        if is_look_due {
+        if is_look_due && !is_paused {
             self.import_once();
             self.tell_history().await?;
             self.tell_batches().await?;
@@ -169,9 +180,23 @@ impl RedisActor {
         Ok(())
     }
 
+    /// Writes this node's requests, refunds and remaining units.
+    async fn mirror_usage(&mut self, now_us: i64) -> RedisResult<()> {
+        let updates = self.tally.mirror.updates(now_us);
+        if let Err(error) = self.tell(now_us, &updates).await {
+            self.tally.mirror.failed(&updates);
+            return Err(error);
+        }
+        self.remove_returned().await?;
+        self.tell_tokens().await
+    }
+
     /// Starts the import if this node is the first metadata group leader that it observes.
     fn import_once(&mut self) {
-        let Some(leader) = self.node.leader() else { return };
+        // A new cluster has no limits until its founders have applied their files.
+        let Some(leader) = self.node.leader().filter(|_| self.importer.is_some() && self.node.is_ready()) else {
+            return;
+        };
         let Some(importer) = self.importer.take().filter(|_| leader == self.node.number()) else { return };
         tokio::spawn(async move {
             match importer.import(&RedisImportRequest::default()).await {
@@ -289,9 +314,26 @@ impl RedisActor {
         self.store_checkpoints().await
     }
 
+    /// Releases the requests that wait for limits whose buckets all have a checkpoint.
+    async fn release_charged(&mut self) -> RedisResult<()> {
+        let intake = Arc::clone(&self.tally.intake);
+        if !intake.takeover.is_pending() {
+            return Ok(());
+        }
+        let (cluster, awaited) =
+            (self.node.public_id(), intake.takeover.awaited(&self.node.limits(), &self.tally.shared));
+        let commands =
+            checkpoints::read(awaited.iter().map(|(subject, bucket)| checkpoints::key(cluster, subject, *bucket)));
+        let limits: Vec<_> = awaited.into_iter().map(|(_, bucket)| bucket.limit).collect();
+        let responses = limits.into_iter().zip(self.ask(&commands).await?);
+        let uncharged = responses.filter(|(_, response)| matches!(response, Ok(Value::Nil))).map(|(limit, _)| limit);
+        intake.takeover.release(&uncharged.collect(), Instant::now());
+        Ok(())
+    }
+
     /// Stores the earliest time at which a node of this cluster began to mirror requests.
     async fn store_start(&mut self) -> RedisResult<()> {
-        let key = checkpoints::start_key(self.node.cluster());
+        let key = checkpoints::start_key(self.node.public_id());
         let stored = self.ask(&checkpoints::read([key.clone()])).await?;
         let since_us = stored.iter().filter_map(checkpoints::time_us).fold(self.reader.mirrored_since_us, i64::min);
         self.reader.mirrored_since_us = since_us;
@@ -302,7 +344,7 @@ impl RedisActor {
 
     /// Loads the checkpoints of the endpoints that have a newly led bucket.
     async fn load_checkpoints(&mut self, led: &mut [Led], now_us: i64) -> RedisResult<()> {
-        let (cluster, mut keys) = (self.node.cluster(), Vec::new());
+        let (cluster, mut keys) = (self.node.public_id(), Vec::new());
         for led in led.iter().filter(|led| led.is_new) {
             keys.extend(led.buckets.iter().map(|matched| checkpoints::key(cluster, &led.subject, matched.bucket)));
         }
@@ -313,7 +355,7 @@ impl RedisActor {
     }
 
     async fn store_checkpoints(&mut self) -> RedisResult<()> {
-        let (cluster, unsaved) = (self.node.cluster(), self.reader.unsaved.iter());
+        let (cluster, unsaved) = (self.node.public_id(), self.reader.unsaved.iter());
         let commands = checkpoints::write(
             unsaved.map(|((subject, bucket), at_us)| (checkpoints::key(cluster, subject, *bucket), *at_us)),
         );

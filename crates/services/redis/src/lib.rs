@@ -1,5 +1,5 @@
 //! Shares counters with legacy Redis rate limiters. Only decisions on `shared_strict` limits, and a node's first
-//! decisions on a shared inline limit, wait for Redis.
+//! decisions on a shared limit, wait for Redis.
 //!
 //! A write-behind mirror adds admitted requests to the legacy limiters' sorted sets and counters. The adapter also
 //! reads the requests that those limiters admit. It charges them to the limits that name the endpoint and use one
@@ -29,6 +29,7 @@ mod sentinels;
 mod server;
 mod shared;
 mod strict;
+mod takeover;
 mod tally;
 mod tokens;
 
@@ -185,6 +186,7 @@ impl RedisAdapter {
             intake: Arc::clone(&intake),
             connection: Arc::clone(&connection),
             started_us: now_us,
+            recovered_us: inline_reader::recovered_us(&node),
         };
         let actor = RedisActor {
             node,

@@ -142,6 +142,8 @@ pub struct ScrapedGauges {
     pub store_healthy: bool,
     /// When the latest full backup began, in Unix milliseconds.
     pub last_backup_ms: Option<i64>,
+    /// True if the cluster was restored from a backup, and has not been resumed.
+    pub is_paused: bool,
 }
 
 struct Gauges {
@@ -152,6 +154,7 @@ struct Gauges {
     shards_led: Gauge,
     store_healthy: Gauge,
     last_backup: Gauge,
+    paused: Gauge,
 }
 
 impl Telemetry {
@@ -403,6 +406,12 @@ impl Telemetry {
         }
     }
 
+    /// Counts a failed batch whose size may explain the failure. Its items do not count, so they trigger no alert.
+    pub fn batch_oversized(&self, items: u64) {
+        self.components.match_report(items);
+        self.components.count_batch(BatchOutcome::Failed);
+    }
+
     /// Excludes a call that retried `items` items to isolate a bad one from the batch counts.
     pub fn batch_isolated(&self, items: u64) {
         self.components.match_report(items);
@@ -569,6 +578,7 @@ impl Gauges {
             shards_led: registry.gauge(&names::SHARDS_LED),
             store_healthy: registry.gauge(&names::STORE_HEALTHY),
             last_backup: registry.gauge(&names::LAST_BACKUP),
+            paused: registry.gauge(&names::PAUSED),
         }
     }
 
@@ -579,6 +589,7 @@ impl Gauges {
         self.limits.set(scraped.limits as f64);
         self.shards_led.set(scraped.shards_led as f64);
         self.store_healthy.set(f64::from(u8::from(scraped.store_healthy)));
+        self.paused.set(f64::from(scraped.is_paused));
         self.last_backup.set((scraped.last_backup_ms.unwrap_or(0) / 1_000) as f64);
     }
 }

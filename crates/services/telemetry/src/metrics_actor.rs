@@ -215,7 +215,8 @@ mod tests {
             ShardStatus { id, leader, leads: false, replicas: Vec::new(), term: 1, running: true }
         };
         let shards = (0..2).map(shard).collect();
-        let status = ClusterStatus { nodes: Vec::new(), shards, leader: None, term: 1, has_lease: true, ready: true };
+        let (nodes, is_paused) = (Vec::new(), false);
+        let status = ClusterStatus { nodes, shards, leader: None, term: 1, has_lease: true, ready: true, is_paused };
         let disk = Disk { has_failed: false, fill: Some(0.5) };
         Now { status, disk, processor: ProcessorTime::default(), at: Instant::now() }
     }

@@ -87,6 +87,10 @@ pub(crate) const BUCKET_BYTES: Metric =
     metric("tollgate_bucket_bytes", "Estimated memory usage that counts against `max_memory`.");
 pub(crate) const NO_ROOM: Metric =
     metric("tollgate_no_room", "1 while this node is at `max_buckets` or `max_memory`, otherwise 0.");
+pub(crate) const PAUSED: Metric = metric(
+    "tollgate_cluster_paused",
+    "1 if the cluster was restored from a backup, and runs no jobs and sends no alerts until it is resumed.",
+);
 pub(crate) const LAST_BACKUP: Metric = metric(
     "tollgate_last_backup_timestamp_seconds",
     "Unix time at which the cluster's latest full backup began, or 0 if it has none.",

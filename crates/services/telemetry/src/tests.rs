@@ -15,6 +15,7 @@ const GAUGES: ScrapedGauges = ScrapedGauges {
     shards_led: 3,
     store_healthy: true,
     last_backup_ms: None,
+    is_paused: false,
 };
 
 /// A limit on the requests of which a label has one of these values.
@@ -298,7 +299,9 @@ fn record_cluster(telemetry: &Telemetry) {
         location: tollgate_node::Location::default(),
     }];
     let shards = vec![ShardStatus { id: 0, leader: None, leads: false, replicas: Vec::new(), term: 1, running: true }];
-    telemetry.cluster.show(1, &ClusterStatus { nodes, shards, leader: Some(1), term: 1, has_lease: true, ready: true });
+    let (leader, is_paused) = (Some(1), false);
+    let status = ClusterStatus { nodes, shards, leader, term: 1, has_lease: true, ready: true, is_paused };
+    telemetry.cluster.show(1, &status);
     telemetry.cluster.show_timeouts(Some(Duration::from_millis(80)), Duration::from_secs(1));
     telemetry.cluster.show_disk(&tollgate_alerts::sample::Disk { has_failed: false, fill: Some(0.5) });
 }

@@ -10,6 +10,7 @@
 //! - A delivery attempt is committed before it starts, so a deposed leader cannot start one. Its outcome is committed
 //!   afterwards, so the next leader knows which notifications may have arrived.
 //! - This actor has at most one delivery in flight to each receiver.
+//! - A paused cluster commits transitions, but plans and sends no notification. What still fires is planned afterwards.
 
 mod deliveries;
 mod writes;
@@ -167,6 +168,10 @@ impl AlertState {
         self.deliver();
     }
 
+    fn is_paused(&self) -> bool {
+        self.args.group.state().read(|state| state.is_paused())
+    }
+
     /// Starts, restarts or stops the evaluation when leadership or the configuration changes.
     fn follow_leadership(&mut self) {
         // Until a quorum confirms it, a leader may not know all of its predecessor's commits.
@@ -319,7 +324,7 @@ impl AlertState {
         if skipped > 0 {
             self.args.environment.events.on(Event::AlertSubjectsSkipped { subjects: skipped });
         }
-        if !self.write_digest() {
+        if self.is_paused() || !self.write_digest() {
             self.write_transitions();
         }
     }

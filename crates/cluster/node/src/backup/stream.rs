@@ -13,6 +13,7 @@ use tollgate_metadata::state::Change;
 use tollgate_peers::messaging::wire::{ExportRequest, ExportedPage, Feature, Request};
 use tollgate_raft::StateCopy;
 
+use super::attempts::BackupAttempt;
 use super::exports::MAX_BACKUPS;
 use crate::Node;
 
@@ -25,6 +26,9 @@ const PAGE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How often a section may start again after some of its pages were written.
 const MAX_RESTARTS: u32 = 5;
+
+/// A larger outline of the configuration is omitted, so that the manifest fits in a frame. 10,000 limits take about 2 MiB.
+const MAX_OUTLINE_BYTES: usize = 16 << 20;
 
 /// Why a full backup cannot start, or was not completed.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
@@ -54,6 +58,7 @@ pub struct FullBackup {
     /// The source of the section's next page; `None` before its first.
     source: Option<Source>,
     restarts: u32,
+    error: Option<BackupError>,
     _permit: OwnedSemaphorePermit,
 }
 
@@ -82,11 +87,19 @@ impl Node {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             id: format!("{:032x}", self.environment().entropy.bits()),
             cluster: format!("{:032x}", self.cluster()),
+            founding: Some(format!("{:032x}", self.founding_id())),
+            predecessor: self.history().predecessor.map(|cluster| format!("{cluster:032x}")),
+            earlier_ms: self.recorded_backups(),
             taken_ms: self.agreed_wall_ms().unwrap_or_else(|| self.wall_ms()),
             shards: self.identity().shards,
             job_groups: self.jobs().groups(),
         };
-        let (encoder, start) = Encoder::start(&manifest);
+        let outline = Some(self.config_outline.borrow().clone());
+        let outline = outline.filter(|outline| (1..=MAX_OUTLINE_BYTES).contains(&outline.len())).map(|outline| {
+            SealedSecret::new(&keys, &manifest.outline_name(), &outline, || self.environment().entropy.bits())
+        });
+        let outline = outline.map(|sealed| sealed.to_bytes());
+        let (encoder, start) = Encoder::start_with_outline(&manifest, outline.as_deref());
         let (node, start, encoder) = (Arc::clone(self), Some(start), Some(encoder));
         Ok(FullBackup {
             node,
@@ -97,6 +110,7 @@ impl Node {
             next: (0, 0),
             source: None,
             restarts: 0,
+            error: None,
             _permit: permit,
         })
     }
@@ -144,7 +158,10 @@ impl FullBackup {
 
         let (is_first, ExportedPage { bytes, is_last }) = match self.read_page(self.manifest.section(section)).await {
             Ok(page) => page,
-            Err(error) => return self.encoder.take().map(|encoder| encoder.fail(&error.to_string())),
+            Err(error) => {
+                self.error = Some(error);
+                return self.encoder.take().map(|encoder| encoder.fail(&error.to_string()));
+            }
         };
         self.next = (number + 1, section + u32::from(is_last));
         if is_last {
@@ -205,5 +222,14 @@ impl FullBackup {
                 copy.next_page().ok().map(|(bytes, is_last)| ExportedPage { bytes: bytes.into(), is_last })
             }
         }
+    }
+}
+
+impl Drop for FullBackup {
+    fn drop(&mut self) {
+        // The client's report settles an attempt, but a cluster records none until its upgrade is finalized.
+        let is_settled = self.encoder.is_none() && self.error.is_none() && !self.node.membership().is_finalized();
+        let attempt = BackupAttempt { at_ms: self.manifest.taken_ms, error: self.error.map(|error| error.to_string()) };
+        *self.node.backup_attempt().lock() = (!is_settled).then_some(attempt);
     }
 }

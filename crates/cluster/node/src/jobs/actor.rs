@@ -3,11 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use arc_swap::ArcSwap;
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef};
 use tollgate_limiter::ShardId;
+use tollgate_metadata::view::View;
 use tollgate_peers::environment::Clock;
 use tollgate_peers::groups::JobGroup;
 use tollgate_raft::LeaderId;
+use tollgate_storage::Storage;
 
 use crate::jobs::leader::{JobLeader, JobLeaders};
 use crate::jobs::msg::JobMsg;
@@ -22,6 +25,8 @@ pub(crate) struct JobArgs {
     /// The leadership that this actor serves. The actor exits when it ends.
     pub(crate) leadership: LeaderId,
     pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) storage: Arc<dyn Storage>,
+    pub(crate) view: Arc<ArcSwap<View>>,
     /// The registry through which requests find the leader.
     pub(crate) leaders: Arc<JobLeaders>,
 }
@@ -47,8 +52,8 @@ impl Actor for JobActor {
     type Arguments = JobArgs;
 
     async fn pre_start(&self, myself: ActorRef<JobMsg>, args: JobArgs) -> Result<JobActorState, ActorProcessingErr> {
-        let JobArgs { number, group, leadership, clock, leaders } = args;
-        let leader = Arc::new(JobLeader::new(group, leadership, clock));
+        let JobArgs { number, group, leadership, clock, storage, view, leaders } = args;
+        let leader = Arc::new(JobLeader::new(group, leadership, clock, storage, view));
         leaders.register(number, Arc::clone(&leader));
         myself.send_interval(TICK, || JobMsg::Tick);
         Ok(JobActorState { number, leader, leaders })

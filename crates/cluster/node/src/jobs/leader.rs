@@ -5,27 +5,36 @@
 //! - Every proposal names one leadership, so a deposed leader commits nothing.
 //! - The group's time never goes back. A leadership continues from the last entry, and then follows the monotonic
 //!   clock.
+//! - While the cluster is paused, the group's time stands still, and no work is handed out.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout_at};
 use tollgate_jobs::query::{self, Query};
 use tollgate_jobs::{
     Applied, Change, Closed, Command, LeaseRequest, QueueName, Refusal, Time, is_extended, last_time, next_timer, views,
 };
-use tollgate_limiter::ShardId;
+use tollgate_limiter::{Planted, ShardId};
+use tollgate_metadata::pause::Pause;
+use tollgate_metadata::view::View;
 use tollgate_peers::environment::Clock;
 use tollgate_peers::groups::JobGroup;
 use tollgate_peers::messaging::wire::{JobFailure, JobRequest, JobResponse};
 use tollgate_raft::{LeaderId, ProposeError};
-use tollgate_storage::RecordView;
+use tollgate_storage::{RecordView, Storage, StorageHealth};
+
+use crate::jobs::pause;
 
 /// Maximum time that a worker waits for messages, so that it soon notices a leader change.
 const MAX_LEASE_WAIT: Duration = Duration::from_secs(10);
+
+/// Interval at which a waiting worker checks whether the pause has ended.
+const PAUSE_POLL: Duration = Duration::from_millis(250);
 
 /// Maximum number of ended batches that a leader buffers for metrics. Further ones go uncounted.
 const MAX_ENDED_BATCHES: usize = 10_000;
@@ -65,6 +74,9 @@ impl JobLeaders {
     pub(crate) async fn serve(&self, group: ShardId, request: JobRequest) -> Result<JobResponse, JobFailure> {
         let leader = self.leaders.lock().get(&group).cloned().ok_or(JobFailure::NotLed)?;
         match request {
+            JobRequest::Change(change) if is_upload(&change) && leader.is_disk_full() => {
+                Err(JobFailure::Unknown("the disk of the job group's leader is full".to_owned()))
+            }
             JobRequest::Change(change) => leader.propose(change).await.map(JobResponse::Applied),
             JobRequest::Query(query) => leader.query(&query, false).await,
             JobRequest::ExtendedQuery(query) => leader.query(&query, true).await,
@@ -81,6 +93,8 @@ pub(crate) struct JobLeader {
     group: Arc<JobGroup>,
     leadership: LeaderId,
     clock: Arc<dyn Clock>,
+    storage: Arc<dyn Storage>,
+    cluster: Arc<ArcSwap<View>>,
     /// The group and node clocks at the start of this leadership. Set once all earlier entries are applied.
     start: Mutex<Option<LeadershipStart>>,
     /// Whether a tick is running.
@@ -91,56 +105,83 @@ pub(crate) struct JobLeader {
 
 #[derive(Clone, Copy, Debug)]
 struct LeadershipStart {
-    now_ms: i64,
+    /// The group's time at the last entry, and that moment on this node's wall clock.
+    last: Time,
+    /// The time from that entry until `mono_ns`.
+    passed_ms: i64,
     mono_ns: i64,
 }
 
 impl JobLeader {
-    pub(crate) fn new(group: Arc<JobGroup>, leadership: LeaderId, clock: Arc<dyn Clock>) -> Self {
+    pub(crate) fn new(
+        group: Arc<JobGroup>,
+        leadership: LeaderId,
+        clock: Arc<dyn Clock>,
+        storage: Arc<dyn Storage>,
+        cluster: Arc<ArcSwap<View>>,
+    ) -> Self {
         Self {
             group,
             leadership,
             clock,
+            storage,
+            cluster,
             start: Mutex::default(),
             is_ticking: AtomicBool::new(false),
             ended: Mutex::default(),
         }
     }
 
-    /// Returns the group's time: that of the last entry plus the time elapsed since. Uses the monotonic clock if this
-    /// process saw the entry arrive, and the wall clock otherwise.
+    fn is_paused(&self) -> bool {
+        self.cluster.load().pause.is_some_and(Pause::is_active)
+    }
+
+    /// Returns the group's time: that of the last entry plus the time elapsed since, apart from the cluster's pause.
+    /// Uses the monotonic clock if this process saw the entry arrive, and the wall clock otherwise.
     async fn time(&self) -> Result<Time, JobFailure> {
         let known = *self.start.lock();
         let start = match known {
             Some(start) => start,
             None => {
                 self.group.caught_up(self.leadership).await;
-                let start = self.read_start()?;
+                let start = self.read_start().await?;
                 *self.start.lock().get_or_insert(start)
             }
         };
         let reading = self.clock.read();
-        let passed_ms = (reading.mono_ns - start.mono_ns).max(0) / NS_PER_MS;
-        Ok(Time { now_ms: start.now_ms + passed_ms, unix_ms: reading.wall_ns / NS_PER_MS })
+        let passed_ms = start.passed_ms + (reading.mono_ns - start.mono_ns).max(0) / NS_PER_MS;
+        let pause = self.cluster.load().pause.filter(|_| !Planted::PausedClocksRun.is_made());
+        let paused_ms = pause.map_or(0, |pause| pause.overlap_ms(start.last.unix_ms..start.last.unix_ms + passed_ms));
+        Ok(Time { now_ms: start.last.now_ms + passed_ms - paused_ms, unix_ms: reading.wall_ns / NS_PER_MS })
     }
 
-    fn read_start(&self) -> Result<LeadershipStart, JobFailure> {
-        let last = last_time(&*self.view()?).map_err(unreadable)?;
+    async fn read_start(&self) -> Result<LeadershipStart, JobFailure> {
+        let last = last_time(&*self.view().await?).map_err(unreadable)?;
         let reading = self.clock.read();
         let seen = self.group.state().last_arrival().filter(|arrival| arrival.is_from_proposer);
         let passed_ms = match seen {
             Some(arrival) => (reading.mono_ns - arrival.at.mono_ns) / NS_PER_MS,
             None => reading.wall_ns / NS_PER_MS - last.unix_ms,
         };
-        Ok(LeadershipStart { now_ms: last.now_ms + passed_ms.max(0), mono_ns: reading.mono_ns })
+        let passed_ms = passed_ms.max(0);
+        let last = Time { now_ms: last.now_ms, unix_ms: reading.wall_ns / NS_PER_MS - passed_ms };
+        Ok(LeadershipStart { last, passed_ms, mono_ns: reading.mono_ns })
     }
 
-    fn view(&self) -> Result<RecordView, JobFailure> {
-        self.group.state().view().map_err(unreadable)
+    async fn view(&self) -> Result<RecordView, JobFailure> {
+        self.group.state().next_view().await.map_err(unreadable)
+    }
+
+    /// A full disk takes no uploads and starts no messages, so that its reserve is left for deletions.
+    fn is_disk_full(&self) -> bool {
+        matches!(self.storage.health(), StorageHealth::Full { .. })
     }
 
     /// Proposes a change and waits for its commit.
     pub(crate) async fn propose(&self, change: Change) -> Result<Applied, JobFailure> {
+        if self.is_paused() && pause::is_lease(&change) {
+            return Ok(Applied::Leased(Vec::new()));
+        }
         let time = self.time().await?;
         let proposed = self.group.propose(self.leadership, &Command { time, change }).await;
         let applied = proposed.map_err(|error| match error {
@@ -163,8 +204,11 @@ impl JobLeader {
         }
         self.group.caught_up(self.leadership).await;
         let now_ms = self.time().await?.now_ms;
-        let view = self.view()?;
-        let found = query::answer(&*view, query, now_ms).map_err(unreadable)?;
+        let view = self.view().await?;
+        let mut found = query::answer(&*view, query, now_ms).map_err(unreadable)?;
+        if self.is_paused() {
+            pause::withhold(&mut found);
+        }
 
         // A restarted node may not know its peers' revisions yet, but its workers must see a batch's settings.
         let is_in_use = is_extended(&*view).map_err(unreadable)?;
@@ -185,16 +229,21 @@ impl JobLeader {
         let mut changes = self.group.state().changes();
         loop {
             changes.mark_unchanged();
-            let view = self.view()?;
+            let view = self.view().await?;
             if views::is_dismissed(&*view, request.worker).map_err(unreadable)? {
                 return Ok(Applied::Refused(Refusal::Dismissed));
             }
-            if views::has_ready(&*view, &request.queue).map_err(unreadable)? {
+            let is_paused = self.is_paused() || self.is_disk_full();
+            if !is_paused && views::has_ready(&*view, &request.queue).map_err(unreadable)? {
                 return Ok(Applied::Leased(Vec::new()));
             }
             drop(view);
-            let has_timed_out = !matches!(timeout_at(until, changes.changed()).await, Ok(Ok(())));
-            if has_timed_out {
+            let next_check = if is_paused { until.min(Instant::now() + PAUSE_POLL) } else { until };
+            let is_over = match timeout_at(next_check, changes.changed()).await {
+                Ok(changed) => changed.is_err(),
+                Err(_) => next_check == until,
+            };
+            if is_over {
                 return Ok(Applied::Leased(Vec::new()));
             }
         }
@@ -216,12 +265,23 @@ impl JobLeader {
 
     async fn tick(&self) -> Result<(), JobFailure> {
         let now_ms = self.time().await?.now_ms;
-        let next = next_timer(&*self.view()?).map_err(unreadable)?;
+        let next = next_timer(&*self.view().await?).map_err(unreadable)?;
         if next.is_some_and(|at| at <= now_ms) {
             self.propose(Change::Tick).await?;
         }
         Ok(())
     }
+}
+
+/// Returns whether a change stores messages or files.
+fn is_upload(change: &Change) -> bool {
+    if let Change::Extended(extended) = change {
+        return is_upload(&extended.0);
+    }
+    matches!(
+        change,
+        Change::Submit { .. } | Change::Append { .. } | Change::AppendPayload { .. } | Change::AppendFile { .. }
+    )
 }
 
 fn unreadable(error: impl std::fmt::Display) -> JobFailure {

@@ -4,5 +4,6 @@ pub(crate) mod actor;
 pub(crate) mod client;
 pub(crate) mod leader;
 pub(crate) mod msg;
+mod pause;
 mod provider_batches;
 mod queries;

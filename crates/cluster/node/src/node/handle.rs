@@ -12,8 +12,10 @@ mod guard;
 mod joining;
 mod limit_admin;
 mod membership;
+mod pause;
 mod providers;
 mod quorums;
+mod redundancy;
 mod region_check;
 mod registration;
 mod slices;
@@ -69,6 +71,7 @@ use crate::alerts::attempts::Attempts;
 use crate::alerts::budget_holds::BudgetHolds;
 use crate::alerts::samples::Samples;
 use crate::alerts::test_messages::ReceiverTests;
+use crate::backup::attempts::BackupAttempt;
 use crate::backup::exports::Exports;
 use crate::jobs::leader::JobLeaders;
 use crate::metadata::msg::MetaMsg;
@@ -130,6 +133,9 @@ pub struct Node {
     jobs: Arc<JobLeaders>,
     exports: Arc<Exports>,
     backup_permits: Arc<Semaphore>,
+    backup_attempt: parking_lot::Mutex<Option<BackupAttempt>>,
+    /// See [`Startup::config_outline`](crate::Startup::config_outline).
+    pub(crate) config_outline: watch::Receiver<Vec<u8>>,
 }
 
 impl Node {
@@ -216,6 +222,10 @@ impl Node {
         &self.backup_permits
     }
 
+    pub(crate) fn backup_attempt(&self) -> &parking_lot::Mutex<Option<BackupAttempt>> {
+        &self.backup_attempt
+    }
+
     /// Returns what has happened to the cluster since its creation.
     pub fn history(&self) -> History {
         self.meta.state().read(|state| state.history())
@@ -231,9 +241,27 @@ impl Node {
         self.meta.leader()
     }
 
-    /// Returns the cluster's unique ID.
+    /// Returns the ID by which peers recognize each other. Clusters with the same founders share it.
     pub fn cluster(&self) -> u128 {
         self.identity.cluster
+    }
+
+    /// Returns an ID that no other founding, recovery or restore shares.
+    pub fn founding_id(&self) -> u128 {
+        self.identity.founding_id()
+    }
+
+    /// Returns the peer addresses of the members that have never registered a data directory.
+    pub fn awaited_peers(&self) -> Vec<String> {
+        self.meta.state().read(|state| {
+            let awaited = state.nodes().values().filter(|member| member.instance.is_none());
+            awaited.map(|member| member.peer.clone()).collect()
+        })
+    }
+
+    /// Returns the ID under which the cluster appears in Redis, alerts and audit files.
+    pub fn public_id(&self) -> u128 {
+        self.identity.public_id()
     }
 
     /// Returns the limits in effect.

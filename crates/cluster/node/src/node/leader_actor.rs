@@ -63,7 +63,9 @@ impl LeaderActor {
         supervisor: ActorCell,
     ) -> Result<Self, ActorProcessingErr> {
         let clock = Arc::clone(&args.hosting.environment.clock);
-        let args = JobArgs { number, group, leadership, clock, leaders: Arc::clone(&args.jobs) };
+        let (view, leaders) = (Arc::clone(&args.view), Arc::clone(&args.jobs));
+        let storage = Arc::clone(&args.hosting.environment.storage);
+        let args = JobArgs { number, group, leadership, clock, storage, view, leaders };
         Ok(Self::Jobs(JobActor::spawn(args, supervisor).await?))
     }
 

@@ -18,6 +18,7 @@ pub(crate) mod handle;
 pub(crate) mod heartbeat;
 pub(crate) mod hosting;
 pub(crate) mod identity;
+pub(crate) mod ignored_limits;
 pub(crate) mod instance_clock;
 pub(crate) mod layout;
 pub(crate) mod leader_actor;

@@ -28,6 +28,8 @@ pub struct Startup {
     pub fixed: FixedSettings,
     /// The name that the node reports to its peers: that of its last accepted configuration.
     pub cluster_name: watch::Sender<Option<String>>,
+    /// What the review remembers of that configuration. A full backup carries it to the restored node.
+    pub config_outline: watch::Sender<Vec<u8>>,
     /// Whether a new cluster gives each shard its own group, like an upgraded one that is not finalized.
     pub has_own_groups: bool,
     /// Whether the node holds back a region that is probably a mistake.

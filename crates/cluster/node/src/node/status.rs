@@ -20,6 +20,8 @@ pub struct ClusterStatus {
     pub has_lease: bool,
     /// Whether the reporting node is ready to enforce the cluster's limits.
     pub ready: bool,
+    /// Whether the cluster was restored from a backup, and has not been resumed.
+    pub is_paused: bool,
 }
 
 /// A hash of a replica's state at one log index. Replicas at the same index must have equal fingerprints.

@@ -107,20 +107,27 @@ impl StatusReporter {
 
         let nodes = view.nodes.iter().map(status).collect();
         let (leader, term) = (self.meta.leader(), self.meta.term());
-        ClusterStatus { nodes, shards, leader, term, has_lease: self.has_lease(), ready: is_ready }
+        let is_paused = view.pause.is_some_and(|pause| pause.is_active());
+        ClusterStatus { nodes, shards, leader, term, has_lease: self.has_lease(), ready: is_ready, is_paused }
     }
 
-    /// Returns the failures that the present voters of all groups survive.
-    pub(crate) fn survival(&self) -> Survival {
+    /// Returns the present voters of all groups, and counts every node that is connected.
+    pub(crate) fn observed(&self) -> Observed {
         let view = self.meta.state().read(|state| View::of(state));
-        let observed = Observed {
+        Observed {
             meta: self.meta.voters().into_iter().collect(),
             groups: (0..view.placement.groups()).map(|group| self.routes.members(group)).collect(),
             leaders: (0..view.shards).map(|shard| self.routes.leader(shard)).collect(),
             up: view.nodes.keys().copied().filter(|node| self.is_connected(*node)).collect(),
-        };
+            disk_faults: BTreeMap::new(),
+        }
+    }
+
+    /// Returns the failures that the observed groups survive.
+    pub(crate) fn survival(&self, observed: &Observed) -> Survival {
+        let view = self.meta.state().read(|state| View::of(state));
         let is_placed = |shard| self.routes.route(shard).group == Some(view.group_of(shard));
-        let mut survival = Survival::of(&view, &observed);
+        let mut survival = Survival::of(&view, observed);
         if survival.is_balanced && !(0..view.shards).all(is_placed) {
             survival.is_balanced = false;
             survival.risks.push("shards have yet to move between groups".to_owned());

@@ -22,8 +22,10 @@ use tollgate_metadata::state::Change as ClusterChange;
 use tollgate_raft::{NodeId, Piece, RaftCall};
 use tollgate_shard::{ShardRequest, ShardResponse};
 
+use crate::remainder::RemainderQuery;
+
 /// The protocol revision: the number of message sets added since release `29a42c8`.
-pub const REVISION: u32 = Feature::ExtendedMatching as u32;
+pub const REVISION: u32 = Feature::Pauses as u32;
 
 /// A capability that older releases lack. Its value is the first [`REVISION`] that has it.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -60,6 +62,9 @@ pub enum Feature {
     ProviderBatches = 16,
     /// Encoding extension 12, which holds limits with exceptions, replacements, networks or route parameters.
     ExtendedMatching = 17,
+    /// [`Request::Register`], [`Request::Remainder`], [`ShardRequest::Queue`], and encoding extension 13, which holds the
+    /// pause of a restored cluster.
+    Pauses = 18,
 }
 
 impl Feature {
@@ -139,6 +144,15 @@ pub enum Request {
     /// From a node that reconciles a budget's bucket, with the ID of that attempt. Returns `Option<u64>`, which is `None`
     /// if the step failed. Requires [`Feature::Recovery`].
     WatchBudget(Key, u128, WatchStep),
+    /// Like [`Request::Change`], from a joining node that can read the metadata of a restored cluster. Such a cluster
+    /// registers no other node. Requires [`Feature::Pauses`].
+    Register(u128, Box<ClusterChange>),
+    /// From a node that decides without a quorum. Returns `Option<u64>`: the bucket's remaining units, which are `None`
+    /// if the receiver has no replica of it. Requires [`Feature::Pauses`].
+    Remainder(RemainderQuery),
+    /// From a node that judges which replicas count. The receiver tests its disk, and returns `Option<DiskFault>`.
+    /// Requires [`Feature::Pauses`].
+    ProbeDisk,
 }
 
 /// Requests the next page of a state. All pages of a copy show the same log position.
@@ -365,6 +379,9 @@ pub enum Notice {
         /// What the sender serves in the groups of its status.
         claims: Vec<ShardClaim>,
     },
+    /// Follows each status while the sender's disk hangs. [`Status::draining`] would also shorten the wait for a slow
+    /// quorum. Requires [`Feature::Pauses`].
+    DiskStalled,
 }
 
 /// A batch of requests forwarded to a peer, and of responses to that peer's requests.

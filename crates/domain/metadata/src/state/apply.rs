@@ -74,6 +74,7 @@ impl ClusterState {
                 self.header.history.last_backup_ms = Some(*taken_ms);
                 Applied::Done
             }
+            Change::Resume(at_ms) => self.resume(*at_ms),
             Change::SetDraining(node, true) => self.set_duty(*node, Duty::Draining),
             Change::SetDraining(node, false) => self.set_duty(*node, Duty::Serving),
             Change::Guard(entry) => {

@@ -88,6 +88,8 @@ pub enum Change {
     NoteBackup(i64),
     /// Records a correction in the audit log, and changes nothing else. This is part of encoding extension 10.
     NoteCorrection(Box<BucketCorrection>),
+    /// Ends the pause of a restored cluster at this Unix millisecond. This is part of encoding extension 13.
+    Resume(i64),
 }
 
 impl Change {
@@ -95,7 +97,9 @@ impl Change {
     pub fn affects_decisions(&self) -> bool {
         match self {
             Self::Provider(ProviderChange::Invalidate(_)) => !Planted::OldAnswersLinger.is_made(),
-            Self::PutLimit(_) | Self::DeleteLimit(_) | Self::ApplyFile(..) | Self::Provider(_) => true,
+            Self::PutLimit(_) | Self::DeleteLimit(_) | Self::ApplyFile(..) | Self::Provider(_) | Self::Resume(_) => {
+                true
+            }
             Self::Signed(signed) => signed.change.affects_decisions(),
             Self::AddToken(..) | Self::RevokeToken(_) => !Planted::RevokedTokensLinger.is_made(),
             // Adaptive limits follow the mode and the load.
@@ -194,6 +198,7 @@ impl fmt::Display for Change {
             Self::ShareGroups => f.write_str("let shards share groups"),
             Self::SetReplication(replication) => write!(f, "set the replication factor to {replication}"),
             Self::NoteBackup(_) => f.write_str("record a full backup"),
+            Self::Resume(_) => f.write_str("resume the cluster"),
             Self::NoteCorrection(noted) => write!(f, "record bucket correction for limit {}", noted.bucket.limit),
             Self::CancelRemoval(node) => write!(f, "cancel the removal of node {node}"),
             Self::SetDraining(node, true) => write!(f, "drain node {node}"),

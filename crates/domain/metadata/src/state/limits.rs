@@ -86,6 +86,7 @@ impl ClusterState {
             | Change::ShareGroups
             | Change::SetReplication(_)
             | Change::NoteBackup(_)
+            | Change::Resume(_)
             | Change::NoteCorrection(_)
             | Change::SetDraining(..)
             | Change::PutSilence(..)
@@ -104,6 +105,14 @@ impl ClusterState {
     /// Returns whether a node has applied its configuration file before.
     pub fn has_file_of(&self, node: NodeId) -> bool {
         self.files.has(node)
+    }
+
+    /// Returns the deleted limits that other nodes' files still define, and that this node has not applied. A node that
+    /// joined after their deletion ignores them in its own file.
+    pub fn deleted_limits_of_others(&self, node: NodeId) -> Vec<Limit> {
+        let is_deleted = |limit: &&Limit| self.limits.get(limit.name.as_str()).is_none();
+        let deleted = self.files.all_limits().filter(is_deleted);
+        deleted.filter(|limit| self.files.has(node) && self.in_file(node, &limit.name).is_none()).cloned().collect()
     }
 
     /// Returns a limit of a node's last applied configuration file.

@@ -1,4 +1,4 @@
-// Reports a lost connection, quorum or node above every page.
+// Reports a lost connection, quorum or node, and the pause of a restored cluster, above every page.
 
 import { h, update, withCode } from "../lib/dom.js";
 import * as fmt from "../lib/format.js";
@@ -10,6 +10,9 @@ import { onLive } from "./live.js";
 /** @typedef {import("./live.js").LiveState} LiveState */
 /** @typedef {{tone: "warn" | "bad", title: string, text: import("../lib/dom.js").Child}} Problem */
 
+const PAUSE =
+  "It runs no jobs and sends no alerts. Unless this is a drill, stop the original cluster and run `tollgate cluster resume`.";
+
 /** @param {HTMLElement} banner */
 export function watchConnection(banner) {
   let outage = new AbortController();
@@ -17,7 +20,11 @@ export function watchConnection(banner) {
     const problem = problemOf(state);
     document.body.dataset.link = state.link;
     document.body.classList.toggle("outdated", state.link !== "live" && Boolean(state.receivedAt));
-    update(banner, problem && notice(problem.tone, problem.title, problem.text));
+    update(
+      banner,
+      problem && notice(problem.tone, problem.title, problem.text),
+      state.overview?.paused && notice("warn", "The cluster is paused since its restore", withCode(PAUSE)),
+    );
 
     outage.abort();
     if (state.link === "lost") failOver(state.overview, (outage = new AbortController()).signal);

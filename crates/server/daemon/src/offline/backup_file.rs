@@ -11,13 +11,16 @@ use tollgate_backup::{MAGIC, Manifest};
 use tollgate_config::{Config, Flags};
 use tollgate_metadata::state::Successor;
 use tollgate_node::{Clock, Entropy, NodeIdentity, StoredCluster};
-use tollgate_recovery::{BackupReader, Contents, RecoveryError};
+use tollgate_recovery::{BackupReader, Contents, NewCluster, RecoveryError};
 use tollgate_system::{OsEntropy, SystemClock};
 
+use super::backup_directory::Newest;
 use super::owner::OwnerGuard;
 use super::replacing::{self, Target};
 use super::{OfflineError, contents_json, describe, next_steps, utc};
+use crate::config_review::LastConfig;
 use crate::master_keys;
+use crate::pause_notice::PAUSE_EXPLANATION;
 
 /// `POST /v1/restore` accepts no larger backup of definitions.
 const MAX_DEFINITIONS_BYTES: u64 = 32 << 20;
@@ -25,7 +28,7 @@ const MAX_DEFINITIONS_BYTES: u64 = 32 << 20;
 /// A backup, and the settings of the node that reads it.
 #[derive(Debug)]
 pub struct BackupArgs {
-    /// The backup, or `-` for standard input.
+    /// The backup, a directory that stands for its newest full backup, or `-` for standard input.
     pub file: PathBuf,
     /// Select the master key, and for a restore the data directory and the node's ID.
     pub flags: Flags,
@@ -34,6 +37,14 @@ pub struct BackupArgs {
 impl BackupArgs {
     fn is_standard_input(&self) -> bool {
         self.file == Path::new("-")
+    }
+
+    fn name(&self) -> String {
+        self.file.display().to_string()
+    }
+
+    fn with_file(&self, newest: &Newest) -> Self {
+        Self { file: newest.file.clone(), flags: self.flags.clone() }
     }
 
     fn failure(&self, source: impl Into<RecoveryError>) -> OfflineError {
@@ -69,6 +80,15 @@ pub fn is_full_backup(file: &Path) -> bool {
 /// # Errors
 /// Fails if the backup is damaged or incomplete, or the key is not its key.
 pub fn verify(args: &BackupArgs, is_json: bool) -> Result<String, OfflineError> {
+    let Some(newest) = Newest::find(&args.file)? else { return verify_file(args, is_json) };
+    if !newest.rivals.is_empty() {
+        eprintln!("tollgate: {}", newest.ambiguity());
+    }
+    let text = verify_file(&args.with_file(&newest), is_json)?;
+    Ok(if is_json { text } else { newest.announcement() + &text })
+}
+
+fn verify_file(args: &BackupArgs, is_json: bool) -> Result<String, OfflineError> {
     let ((_, keys), mut input, mut start) = (args.settings()?, args.input()?, Vec::new());
     input.by_ref().take(MAGIC.len() as u64).read_to_end(&mut start).map_err(|error| args.failure(error))?;
     if !MAGIC.starts_with(&start) {
@@ -83,7 +103,10 @@ pub fn verify(args: &BackupArgs, is_json: bool) -> Result<String, OfflineError> 
     };
     let contents = contents.map_err(|error| args.failure(error))?;
     if is_json {
-        return Ok(format!("{}\n", json!({"manifest": manifest, "contents": contents.map(contents_json)})));
+        return Ok(format!(
+            "{}\n",
+            json!({"file": args.name(), "manifest": manifest, "contents": contents.map(contents_json)})
+        ));
     }
     let checked = contents.map_or_else(
         || "its checksums match; to check that your master key opens it, pass --config".to_owned(),
@@ -114,8 +137,18 @@ fn verify_definitions(input: impl Read, is_json: bool) -> io::Result<String> {
 /// Creates a cluster of one node from a full backup, and describes it.
 ///
 /// # Errors
-/// Fails like [`verify`], or if the data directory has a cluster. It then stays as it was.
+/// Fails like [`verify`], if a directory holds the backups of several clusters, or if the data directory has a
+/// cluster. It then stays as it was.
 pub async fn restore(args: &BackupArgs, is_json: bool) -> Result<String, OfflineError> {
+    let Some(newest) = Newest::find(&args.file)? else { return restore_file(args, is_json).await };
+    if !newest.rivals.is_empty() {
+        return Err(OfflineError::SeveralClusters(newest.ambiguity()));
+    }
+    let text = restore_file(&args.with_file(&newest), is_json).await?;
+    Ok(if is_json { text } else { newest.announcement() + &text })
+}
+
+async fn restore_file(args: &BackupArgs, is_json: bool) -> Result<String, OfflineError> {
     let ((config, keys), reader) = (args.settings()?, args.reader(args.input()?)?);
     let (keys, manifest, data) = (keys.ok_or(OfflineError::NoMasterKey)?, reader.manifest().clone(), &*config.data);
 
@@ -127,14 +160,13 @@ pub async fn restore(args: &BackupArgs, is_json: bool) -> Result<String, Offline
     let _owner = OwnerGuard::new(data);
     let storage = replacing::open(data)?;
     if NodeIdentity::stored(&*storage).is_some_and(|own| !own.is_ok_and(|own| own.cluster.is_none())) {
-        let origin =
-            |stored: StoredCluster| Some((format!("{:032x}", stored.predecessor()?), stored.last_backup_ms()?));
-        if StoredCluster::read(&*storage).await.and_then(origin) != Some((manifest.cluster.clone(), manifest.taken_ms))
-        {
-            return Err(OfflineError::NotEmpty(data.to_owned()));
-        }
+        check_repetition(StoredCluster::read(&*storage).await, &manifest, &config)?;
         let text = format!("nothing was changed: {} was already restored from this backup\n", data.display());
-        return Ok(if is_json { format!("{}\n", json!({"manifest": manifest, "is_restored": false})) } else { text });
+        return Ok(if is_json {
+            format!("{}\n", json!({"file": args.name(), "manifest": manifest, "is_restored": false}))
+        } else {
+            text
+        });
     }
 
     let successor = Successor {
@@ -146,19 +178,53 @@ pub async fn restore(args: &BackupArgs, is_json: bool) -> Result<String, Offline
         backup_ms: Some(manifest.taken_ms),
     };
     let target = Target { data, storage, keeps_old: false };
-    let (contents, _) =
-        target.replace((&args.file, successor), async |cluster| reader.restore(&keys, cluster).await).await?;
+    let write = async |cluster: &NewCluster| write_successor(reader, &keys, cluster, data).await;
+    let (contents, _) = target.replace((&args.file, successor), write).await?;
     Ok(if is_json {
-        format!("{}\n", json!({"manifest": manifest, "is_restored": true, "contents": contents_json(contents)}))
+        let contents = contents_json(contents);
+        format!(
+            "{}\n",
+            json!({"file": args.name(), "manifest": manifest, "is_restored": true, "paused": true, "contents": contents})
+        )
     } else {
         let lost = "Usage since then is lost, so a bucket can admit it again. Repeat later changes and revocations.";
         format!(
-            "restored {}\n{}\n{lost}\n{}",
+            "restored {}\n{}\n{lost}\n{}\nThe cluster is paused.\n{PAUSE_EXPLANATION}\n",
             origin(&manifest),
             describe(contents),
             next_steps(config.cluster.node, data)
         )
     })
+}
+
+/// Also gives the node the outline of the last configuration, by which it recognizes a cut-off or foreign file.
+async fn write_successor(
+    reader: BackupReader<impl Read>,
+    keys: &MasterKeys,
+    cluster: &NewCluster,
+    data: &Path,
+) -> Result<Contents, RecoveryError> {
+    let outline = reader.config_outline(keys)?;
+    let contents = reader.restore(keys, cluster).await?;
+    LastConfig::write(&outline.unwrap_or_default(), data)?;
+    Ok(contents)
+}
+
+/// Fails unless the `stored` cluster is what restoring this backup with these settings would create.
+fn check_repetition(stored: Option<StoredCluster>, manifest: &Manifest, config: &Config) -> Result<(), OfflineError> {
+    let is_from_backup = |stored: &StoredCluster| {
+        stored.predecessor().is_some_and(|cluster| format!("{cluster:032x}") == manifest.cluster)
+            && stored.last_backup_ms() == Some(manifest.taken_ms)
+    };
+    let stored = stored.filter(is_from_backup).ok_or_else(|| OfflineError::NotEmpty(config.data.clone()))?;
+    let (node, peer) = (config.cluster.node, config.cluster.advertised().to_string());
+    let difference = match stored.members.get(&stored.node) {
+        _ if stored.node != node => format!("but as node {}, not node {node}", stored.node),
+        _ if stored.has_started() => "but its node has run since".to_owned(),
+        Some(own) if *own != peer => format!("but with the peer address {own}, not {peer}"),
+        Some(_) | None => return Ok(()),
+    };
+    Err(OfflineError::RestoredDifferently { path: config.data.clone(), difference })
 }
 
 fn origin(manifest: &Manifest) -> String {

@@ -16,6 +16,8 @@ use tollgate_transport::{PeerTrust, ProbeError, probe};
 use super::owner::OwnerGuard;
 use super::replacing::{self, Target};
 use super::{OfflineError, next_steps, recovery_report};
+use crate::lost_peers;
+use crate::pause_notice::PAUSE_EXPLANATION;
 use crate::serve::CALLS;
 
 /// A member that does not respond within this time counts as stopped.
@@ -92,6 +94,11 @@ pub async fn recover(args: &RecoverArgs, is_json: bool) -> Result<(), OfflineErr
             Ledger::copy_saved_spend(other.join(CALLS), data.join(CALLS))
                 .map_err(|error| OfflineError::Source { path: data.clone(), source: error.into() })?;
         }
+        let is_paused = recovery.metadata().is_paused();
+        let lost =
+            members.iter().filter(|(node, _)| **node != own.node).map(|(node, member)| (*node, member.peer.clone()));
+        lost_peers::write(data, &lost_peers::read(data).into_iter().chain(lost).collect())
+            .map_err(|error| OfflineError::Source { path: data.clone(), source: error.into() })?;
         let target = Target { data, storage: storages.remove(0), keeps_old: true };
         let ((), old) = target.replace((data, successor), async |cluster| recovery.write(cluster).await).await?;
         let old = old.unwrap_or_default().display().to_string();
@@ -99,6 +106,9 @@ pub async fn recover(args: &RecoverArgs, is_json: bool) -> Result<(), OfflineErr
             "\n{}The old content is in {old}. Delete it once the cluster works.\n",
             next_steps(own.node, data)
         ))?;
+        if is_paused {
+            say(&format!("\nThe cluster is still paused since its restore.\n{PAUSE_EXPLANATION}\n"))?;
+        }
         json["replaced"] = old.into();
     }
     print(&format!("{json}\n"), is_json)

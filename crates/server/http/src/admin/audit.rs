@@ -63,6 +63,7 @@ fn event(event: &AuditEvent) -> Shown {
         AuditEvent::Recovered { predecessor, backup_ms: Some(taken_ms) } => {
             with_after("cluster_restored", format!("{predecessor:032x}"), json!({"taken_ms": taken_ms}))
         }
+        AuditEvent::Resumed => says_all("cluster_resumed", String::new()),
         AuditEvent::NodeExpected(node, peer) => with_after("node_added", node.to_string(), json!({"peer": peer})),
         AuditEvent::JoinTokenMade(token) => says_all("join_token_created", format!("{token:032x}")),
         AuditEvent::NodeJoined(token, instance) => {

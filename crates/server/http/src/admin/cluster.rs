@@ -20,6 +20,7 @@ pub(super) fn cluster_answer(status: ClusterStatus, survival: Survival) -> Clust
         nodes: status.nodes.into_iter().map(node_answer).collect(),
         shards: status.shards.into_iter().map(shard_answer).collect(),
         ready: status.ready,
+        paused: status.is_paused,
         survives: Some(SurvivalAnswer { nodes, zones, regions, is_balanced, risks }),
     }
 }
@@ -51,8 +52,22 @@ fn shard_answer(shard: ShardStatus) -> ShardAnswer {
 }
 
 /// Returns this node's current view of the cluster.
-fn now(api_service: &ApiService) -> axum::Json<ClusterAnswer> {
-    axum::Json(cluster_answer(api_service.node().cluster_status(), api_service.node().survival()))
+async fn now(api_service: &ApiService) -> axum::Json<ClusterAnswer> {
+    let survival = api_service.node().probed_survival().await;
+    axum::Json(cluster_answer(api_service.node().cluster_status(), survival))
+}
+
+/// For compatibility, the routes with `force` accept unknown query parameters.
+fn is_forced(uri: &Uri) -> bool {
+    uri.query().unwrap_or_default().split('&').any(|pair| pair == "force=true")
+}
+
+/// Rejects a change that needs `force`, and names the nodes that do not count.
+fn unconfirmed(risk: &str, absences: &[String]) -> ProblemResponse {
+    let remedy = if absences.is_empty() { "add a node" } else { "start, repair or replace that node" };
+    let causes: String = absences.iter().flat_map(|absence| [absence.as_str(), "; "]).collect();
+    let detail = format!("{risk}; {causes}{remedy} first, or confirm with --force (`?force=true`)");
+    problem(StatusCode::CONFLICT, detail).into()
 }
 
 fn node_id(Name(text): &Name) -> Result<NodeId, ProblemResponse> {
@@ -70,14 +85,15 @@ fn refused(id: NodeId, error: &ChangeError) -> ProblemResponse {
 
 /// Returns the cluster's nodes and shards.
 ///
-/// The response reflects this node's view of the cluster. With `routing=true`, the scope `acquire` is enough, and the
-/// token may be bound.
+/// The response reflects this node's view of the cluster. Every reachable node first tests its disk. One whose disk is
+/// full, has failed or hangs counts as lost in `survives`, whose `is_balanced` is then `false`. With `routing=true`, no
+/// disk is tested, the scope `acquire` is enough, and the token may be bound.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/cluster",
     params((
         "routing" = Option<bool>, Query,
         description = "Returns only what a client needs to choose a node: `peer` and `replicas` are empty, `term` is 0, \
-            and `zone` and `survives` are omitted"
+            and `zone`, `paused` and `survives` are omitted"
     )),
     responses(
         (status = 200, description = "The cluster status", body = ClusterAnswer),
@@ -92,7 +108,7 @@ pub(crate) async fn get(
         return Ok(axum::Json(routing_answer(api_service.node().cluster_status())));
     }
     match routing_parameter(&uri) {
-        None | Some("false") => Ok(now(&api_service)),
+        None | Some("false") => Ok(now(&api_service).await),
         Some(_) => Err(bad_field("routing", "must be `true` or `false`")),
     }
 }
@@ -118,6 +134,7 @@ fn routing_answer(status: ClusterStatus) -> ClusterAnswer {
         nodes: status.nodes.into_iter().map(node).collect(),
         shards: status.shards.into_iter().map(shard).collect(),
         ready: status.ready,
+        paused: false,
         survives: None,
     }
 }
@@ -144,7 +161,7 @@ pub(crate) async fn add(
     let AddNodeRequest { id, peer } = request;
     let created = api_service.node().membership().add_node(id, peer).await.map_err(|error| refused(id, &error))?;
     let status = if created { StatusCode::CREATED } else { StatusCode::OK };
-    Ok((status, now(&api_service)).into_response())
+    Ok((status, now(&api_service).await).into_response())
 }
 
 /// Removes a node.
@@ -171,39 +188,47 @@ pub(crate) async fn remove(
     uri: Uri,
 ) -> Result<Response, ProblemResponse> {
     let id = node_id(&name)?;
-
-    // For compatibility, this route accepts unknown query parameters.
-    let is_forced = uri.query().unwrap_or_default().split('&').any(|pair| pair == "force=true");
-    if !is_forced && let Some(risk) = api_service.node().membership().removal_risk(id).await {
-        let detail =
-            format!("without node {id}, {risk}; start or add a node first, or confirm with --force (`?force=true`)");
-        return Err(problem(StatusCode::CONFLICT, detail).into());
+    if !is_forced(&uri)
+        && let Some(risk) = api_service.node().membership().removal_risk(id).await
+    {
+        return Err(unconfirmed(&format!("without node {id}, {risk}"), &api_service.node().absences().await));
     }
     api_service.node().membership().remove_node(id).await.map_err(|error| refused(id, &error))?;
-    Ok((StatusCode::ACCEPTED, now(&api_service)).into_response())
+    Ok((StatusCode::ACCEPTED, now(&api_service).await).into_response())
 }
 
 /// Drains a node.
 ///
 /// The node transfers all leadership, so that you can stop or inspect it without disruption. It still hosts replicas
-/// and serves requests.
+/// and serves requests. The drain needs `force` if a quorum depends on the node, because another one is down or cannot
+/// write to its disk.
 #[cfg_attr(test, utoipa::path(
     post, path = "/v1/cluster/nodes/{id}/drain",
-    params(("id" = u64, Path, description = "ID of the node", minimum = 1)),
+    params(
+        ("id" = u64, Path, description = "ID of the node", minimum = 1),
+        ("force" = Option<bool>, Query, description = "Confirms the drain of a node on which a quorum depends"),
+    ),
     responses(
         (status = 200, description = "The node is draining", body = ClusterAnswer),
         (status = 400, description = "The node ID is invalid"),
         (status = 404, description = "The node does not exist"),
+        (status = 409, description = "The drain needs `force`"),
         (status = 503, description = "The change could not be committed"),
     )
 ))]
 pub(crate) async fn drain(
     State(api_service): State<Arc<ApiService>>,
     name: Name,
+    uri: Uri,
 ) -> Result<axum::Json<ClusterAnswer>, ProblemResponse> {
     let id = node_id(&name)?;
+    if !is_forced(&uri)
+        && let Some(absences) = api_service.node().drain_risk(id).await
+    {
+        return Err(unconfirmed(&format!("stopping node {id} would cost a quorum"), &absences));
+    }
     api_service.node().membership().set_draining(id, true).await.map_err(|error| refused(id, &error))?;
-    Ok(now(&api_service))
+    Ok(now(&api_service).await)
 }
 
 /// Stops draining a node, or cancels its removal.
@@ -225,7 +250,7 @@ pub(crate) async fn undrain(
 ) -> Result<axum::Json<ClusterAnswer>, ProblemResponse> {
     let id = node_id(&name)?;
     api_service.node().membership().resume_node(id).await.map_err(|error| refused(id, &error))?;
-    Ok(now(&api_service))
+    Ok(now(&api_service).await)
 }
 
 /// The body of a request that cannot be undone, so that an option such as `dry_run` is not ignored.
@@ -243,7 +268,7 @@ pub(crate) struct NoOptions {}
         (status = 200, description = "The cluster was already finalized", body = ClusterAnswer),
         (status = 202, description = "The shards have started to move", body = ClusterAnswer),
         (status = 400, description = "The request has a query parameter or a field"),
-        (status = 503, description = "A node is down or runs an older release, or the change could not be committed"),
+        (status = 503, description = "A node is down, cannot write or runs an older release, or the change could not be committed"),
     )
 ))]
 pub(crate) async fn finalize(
@@ -253,7 +278,30 @@ pub(crate) async fn finalize(
 ) -> Result<Response, ProblemResponse> {
     let [] = parameters.only([])?;
     let is_new = api_service.node().membership().finalize_upgrade().await.map_err(|error| change_problem(&error))?;
-    Ok((if is_new { StatusCode::ACCEPTED } else { StatusCode::OK }, now(&api_service)).into_response())
+    Ok((if is_new { StatusCode::ACCEPTED } else { StatusCode::OK }, now(&api_service).await).into_response())
+}
+
+/// Resumes a restored cluster.
+///
+/// A cluster that was restored from a full backup is paused: it serves requests, but runs no jobs, sends no
+/// notifications and mirrors nothing to Redis. Stop the original cluster before you resume it.
+#[cfg_attr(test, utoipa::path(
+    post, path = "/v1/cluster/resume",
+    responses(
+        (status = 200, description = "The cluster was not paused", body = ClusterAnswer),
+        (status = 202, description = "The pause has ended", body = ClusterAnswer),
+        (status = 400, description = "The request has a query parameter or a field"),
+        (status = 503, description = "The change could not be committed"),
+    )
+))]
+pub(crate) async fn resume(
+    State(api_service): State<Arc<ApiService>>,
+    parameters: Parameters,
+    OptionalJson(NoOptions {}): OptionalJson<NoOptions>,
+) -> Result<Response, ProblemResponse> {
+    let [] = parameters.only([])?;
+    let is_new = api_service.node().resume_cluster().await.map_err(|error| change_problem(&error))?;
+    Ok((if is_new { StatusCode::ACCEPTED } else { StatusCode::OK }, now(&api_service).await).into_response())
 }
 
 /// Drains this node until its process exits.
@@ -266,7 +314,7 @@ pub(crate) async fn finalize(
 pub(crate) async fn drain_process(State(api_service): State<Arc<ApiService>>) -> axum::Json<ClusterAnswer> {
     tracing::info!("draining until the process ends");
     api_service.node().drain().await;
-    now(&api_service)
+    now(&api_service).await
 }
 
 /// Creates a join token.

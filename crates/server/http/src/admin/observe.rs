@@ -11,7 +11,6 @@ use tollgate_alerts::sample::Redis;
 use tollgate_api::{ComponentHealth, Health, HealthStatus, Problem};
 use tollgate_api_service::ApiService;
 use tollgate_node::{Node, NotReady};
-use tollgate_storage::StorageHealth;
 use tollgate_telemetry::ScrapedGauges;
 
 use crate::respond::ProblemResponse;
@@ -107,11 +106,7 @@ fn raft_health(node: &Node) -> ComponentHealth {
 }
 
 fn store_health(node: &Node) -> ComponentHealth {
-    match node.storage_health() {
-        StorageHealth::Healthy => component(None),
-        StorageHealth::Full { reason } => component(Some(format!("the disk is full: {reason}"))),
-        StorageHealth::Failed { reason } => component(Some(format!("the disk has failed: {reason}"))),
-    }
+    component(node.disk_fault().map(|fault| fault.to_string()))
 }
 
 /// Checks whether the node is ready.
@@ -148,8 +143,9 @@ pub(crate) async fn metrics(State(api_service): State<Arc<ApiService>>) -> Respo
         is_full: api_service.node().is_full(),
         limits: api_service.node().limits().len(),
         shards_led: api_service.node().shard_status().iter().filter(|shard| shard.leads).count(),
-        store_healthy: api_service.node().storage_health().is_healthy(),
+        store_healthy: api_service.node().disk_fault().is_none(),
         last_backup_ms: api_service.node().history().last_backup_ms,
+        is_paused: api_service.node().is_paused(),
     };
 
     // The sampler sets the gauge too, but up to a second after the first degraded response.

@@ -112,6 +112,7 @@ fn answer(stats: &ClusterStats, Gathered { replies, missing }: Gathered<NodeRepo
         mode: documents::mode(guard.mode().status.mode),
         mode_until_ms: guard.mode().choice.as_ref().map(|choice| choice.until_ms).filter(|until_ms| *until_ms > at_ms),
         sizes_frozen: guard.are_sizes_frozen(),
+        paused: cluster.is_paused,
         limits: node.limits().len() as u64,
         alerts,
         alerts_firing,

@@ -21,7 +21,7 @@ const MAX_CONFIRMATION_AGE: Duration = Duration::from_secs(3);
 impl AlertState {
     /// Delivers due messages, one at a time per receiver.
     pub(super) fn deliver(&mut self) {
-        let Some(evaluation) = &self.evaluation else { return };
+        let Some(evaluation) = self.evaluation.as_ref().filter(|_| !self.is_paused()) else { return };
         let due = self.args.group.state().read(|state| {
             let ledger = state.alerts();
             let due = ledger.due(evaluation.clock.now_ms(), &evaluation.inherited).into_iter();

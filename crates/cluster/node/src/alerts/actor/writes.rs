@@ -42,7 +42,7 @@ impl AlertState {
         let (after, messages) = self.args.group.state().read(|state| {
             let ledger = state.alerts();
             let after = ledger.advances();
-            let messages = match (is_all, transitions.is_empty()) {
+            let messages = match (is_all && !state.is_paused(), transitions.is_empty()) {
                 (false, _) => Vec::new(),
                 (true, true) => ledger.plan(rules, policy, at_ms),
                 (true, false) => {

@@ -115,6 +115,7 @@ impl Joiner<'_> {
         secret[16..].copy_from_slice(&bits());
         let NodeOptions { cluster, shards, job_groups, replication, .. } = *self.options;
         let identity = Identity { cluster, secret, shards, job_groups, replication, founders };
+        let identity = if self.options.forming == Bootstrap::Alone { identity } else { identity.marked() };
         if has_older_release || self.options.startup.has_own_groups {
             Command::Found(identity)
         } else {
@@ -300,8 +301,13 @@ impl Joiner<'_> {
             return Ok(propose(self.meta, Command::Change(id, change)).await?);
         }
 
-        let request = Request::Change(id, change);
-        Ok(peers.call::<Result<Applied, ChangeFailure>>(leader, &request, CHANGE_DEADLINE).await??)
+        // An older leader knows only the first request, and a restored cluster accepts only the second.
+        let send =
+            async |request| peers.call::<Result<Applied, ChangeFailure>>(leader, &request, CHANGE_DEADLINE).await;
+        match send(Request::Change(id, change.clone())).await? {
+            Err(ChangeFailure::OlderRecoveryPeer) => Ok(send(Request::Register(id, Box::new(change))).await??),
+            response => Ok(response?),
+        }
     }
 }
 

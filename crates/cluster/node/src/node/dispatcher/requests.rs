@@ -11,6 +11,8 @@ use tokio::sync::oneshot;
 use tollgate_limiter::ShardId;
 use tollgate_metadata::GroupNumber;
 use tollgate_metadata::change::ChangeFailure;
+use tollgate_metadata::state::{Applied, Change};
+use tollgate_peers::census::Census;
 use tollgate_peers::groups::{find_shard, seen_time};
 use tollgate_peers::messaging::wire::{
     JobFailure, JobRequest, JobResponse, LeaseGrant, MoveFailure, Pong, REVISION, Request,
@@ -37,6 +39,7 @@ impl RpcDispatcher {
             Request::Ping => ready(&Pong { formed: self.was_member || self.services.get().is_some() }),
             Request::Revision => ready(&REVISION),
             Request::Revisions => ready(&self.census.revisions()),
+            Request::ProbeDisk => probe_disk(Arc::clone(&self.census)).boxed(),
             Request::OwedShards => ready(&self.census.owed_shards()),
             Request::BudgetHolds => {
                 ready(&self.services.get().map(|services| services.budget_holds.report()).unwrap_or_default())
@@ -52,6 +55,10 @@ impl RpcDispatcher {
             }
             Request::Leader => call_actor(&self.meta, MetaMsg::Leader, || None::<(NodeId, String)>),
             Request::Lease { version } => self.lease(from, version),
+            Request::Change(_, Change::Introduce { .. }) if self.needs_newer_release(from) => {
+                ready(&Err::<Applied, _>(ChangeFailure::OlderRecoveryPeer))
+            }
+            Request::Register(id, change) => self.change(Proposal { id, change: *change, condition: None }),
             Request::Change(id, change) => self.change(Proposal { id, change, condition: None }),
             Request::ChangeIf(id, change, condition) => {
                 self.change(Proposal { id, change: *change, condition: Some(condition) })
@@ -66,6 +73,7 @@ impl RpcDispatcher {
                 let hosted = find_shard(self.shard_groups.lock().values(), shard);
                 ready(&hosted.map(|hosted| seen_time(&hosted.state, &*self.clock)))
             }
+            Request::Remainder(query) => ready(&query.read(self.shard_groups.lock().values(), &*self.clock)),
             Request::Import(import) => {
                 call_actor(&self.supervisor, |reply| SupervisorMsg::Import(import, reply), || None)
             }
@@ -93,6 +101,12 @@ impl RpcDispatcher {
             .map_or_else(|| ready(&None::<T>), |services| serve(services).map(|done| encode(&done)).boxed())
     }
 
+    /// Returns whether a node is joining a cluster whose metadata has a pause, which an older release cannot read.
+    fn needs_newer_release(&self, node: NodeId) -> bool {
+        let Some(view) = self.services.get().map(|services| services.view.load()) else { return false };
+        view.pause.is_some() && view.nodes.get(&node).is_none_or(|member| member.instance.is_none())
+    }
+
     fn change(&self, proposal: Proposal) -> BoxFuture<'static, Vec<u8>> {
         call_actor(&self.meta, |reply| MetaMsg::Change(Box::new(proposal), reply), || Err(ChangeFailure::NotRunning))
     }
@@ -112,6 +126,10 @@ impl RpcDispatcher {
     fn lease(&self, from: NodeId, version: u64) -> BoxFuture<'static, Vec<u8>> {
         call_actor(&self.meta, |reply| MetaMsg::Lease(from, version, reply), || None::<LeaseGrant>)
     }
+}
+
+async fn probe_disk(census: Arc<Census>) -> Vec<u8> {
+    encode(&census.probe_disk().await)
 }
 
 /// Calls an actor, and responds with `otherwise` if it is not running.

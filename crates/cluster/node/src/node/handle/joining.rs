@@ -1,17 +1,16 @@
 //! Keeps the configuration of a joining node from changing the cluster's limits.
 //!
 //! A node's first file replaces no limit, but it creates missing ones, which an operator may have deleted. So a joiner
-//! omits those from every file that it applies, until they are edited.
+//! omits those from every file that it applies, until they are edited. It continues to do so after a recovery.
 
 use std::io;
 
 use tollgate_limiter::Limit;
 use tollgate_metadata::change::{ChangeError, ChangeFailure};
 use tollgate_metadata::limit_files::LimitFile;
-use tollgate_raft::codec::{decode, encode};
-use tollgate_storage::{GroupId, LogBatch, MetadataKey};
 
 use super::Node;
+use crate::IgnoredLimits;
 
 impl Node {
     /// Returns the data directory's ID, if the node joined an existing cluster.
@@ -21,9 +20,6 @@ impl Node {
 
     /// Removes the limits that the cluster lacked when this node joined, unless they have been edited since.
     pub(super) async fn omit_ignored(&self, file: &mut LimitFile) -> Result<(), ChangeError> {
-        if !self.meta.has_joined() {
-            return Ok(());
-        }
         let ignored = self.update_ignored(&file.limits).await.map_err(|error| {
             tracing::error!(%error, "failed to record which configured limits are ignored");
             ChangeError::Unavailable(ChangeFailure::NotRunning)
@@ -36,20 +32,16 @@ impl Node {
     }
 
     async fn update_ignored(&self, configured: &[Limit]) -> io::Result<Vec<Limit>> {
-        let storage = &self.environment.storage;
-        let stored = storage.metadata(GroupId(0), MetadataKey::IgnoredLimits);
-        let before: Vec<Limit> = stored.map(|bytes| decode(&bytes)).transpose()?.unwrap_or_default();
-        let is_first = !self.meta.state().read(|state| state.has_file_of(self.me));
-        let is_ignored = |limit: &&Limit| before.contains(limit) || is_first && self.lacks(limit);
-        let ignored: Vec<Limit> = configured.iter().filter(is_ignored).cloned().collect();
+        let storage = &*self.environment.storage;
+        let before = IgnoredLimits::load(storage)?;
+        let is_joining = self.meta.has_joined() && !self.meta.state().read(|state| state.has_file_of(self.me));
+        let is_ignored = |limit: &&Limit| before.0.contains(limit) || is_joining && self.lacks(limit);
+        let ignored = IgnoredLimits(configured.iter().filter(is_ignored).cloned().collect());
 
         if ignored != before {
-            let mut batch = LogBatch::new();
-            batch.put_metadata(GroupId(0), MetadataKey::IgnoredLimits, encode(&ignored));
-            storage.write(batch).await.map_err(io::Error::other)?;
-            storage.sync().await.map_err(io::Error::other)?;
+            ignored.save(storage).await?;
         }
-        Ok(ignored)
+        Ok(ignored.0)
     }
 
     fn lacks(&self, limit: &Limit) -> bool {

@@ -133,11 +133,11 @@ impl Node {
             environment: environment.clone(),
         };
 
-        // Founders register in any order, so the first of two similar names may be the wrong one.
-        let checks_region = options.startup.checks_region && (options.identity.cluster.is_some() || meta.has_joined());
         let Components { inboxes, publisher, memory_cap, samples, attempts, jobs, quorums, .. } = parts;
         Ok(Self {
             me,
+            // Founders register in any order, so the first of two similar names may be the wrong one.
+            checks_region: options.startup.checks_region && (options.identity.cluster.is_some() || meta.has_joined()),
             signing_key: signing_key(&identity, meta.state().read(|state| state.history())),
             meta,
             open,
@@ -155,7 +155,6 @@ impl Node {
             left,
             failed: failure_of([supervisor_end, meta_end]),
             file: FileStatus::default(),
-            checks_region,
             has_recovered: AtomicBool::new(false),
             heartbeat,
             quorums,
@@ -176,6 +175,8 @@ impl Node {
             jobs,
             exports: parts.exports,
             backup_permits: Arc::new(Semaphore::new(MAX_BACKUPS)),
+            backup_attempt: parking_lot::Mutex::default(),
+            config_outline: options.startup.config_outline.subscribe(),
         })
     }
 }
