@@ -47,6 +47,7 @@ async fn a_backup_survives_a_crash_and_restores_into_a_cluster_of_another_size()
     let mut new = Cluster::of(&places[..1]).await;
     let second = join(&mut new, (2, &places[1]), &places[0]).await;
     new.balanced().await;
+    run(&new.urls()[second - 1], "cluster resume", 0);
     durable_state.assert_continues(&new, second).await;
 }
 

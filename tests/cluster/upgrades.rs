@@ -7,7 +7,9 @@ mod baseline_data;
 mod baseline_frames;
 mod contents;
 mod new_limits;
+mod restored;
 mod rolling;
+mod shared_counters;
 
 use std::path::{Path, PathBuf};
 

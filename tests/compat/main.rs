@@ -12,6 +12,7 @@ mod fixture;
 mod matching_encoding;
 mod metrics;
 mod openapi;
+mod pause_encoding;
 mod provider_encoding;
 mod recovery_encoding;
 mod removal_encoding;

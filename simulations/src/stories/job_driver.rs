@@ -118,12 +118,18 @@ impl<'a> JobDriver<'a> {
 
     /// Leases between one and `most` messages.
     pub(super) fn lease(&mut self, most: u32) -> Result<Vec<LeasedMessage>, Violation> {
-        self.poll("a message is ready", |driver| {
-            driver.last_id += 1;
-            let request = LeaseRequest { queue: driver.queue.clone(), worker: WORKER, most, number: driver.last_id };
-            let Applied::Leased(leased) = driver.change(&Change::Lease(request))? else { return Ok(None) };
-            Ok((!leased.is_empty()).then_some(leased))
-        })
+        self.poll("a message is ready", |driver| Ok(Some(driver.try_lease(most)?).filter(|leased| !leased.is_empty())))
+    }
+
+    /// Leases up to `most` messages that are ready now.
+    pub(super) fn try_lease(&mut self, most: u32) -> Result<Vec<LeasedMessage>, Violation> {
+        self.last_id += 1;
+        let request = LeaseRequest { queue: self.queue.clone(), worker: WORKER, most, number: self.last_id };
+        Ok(if let Applied::Leased(leased) = self.change(&Change::Lease(request))? { leased } else { Vec::new() })
+    }
+
+    pub(super) fn pass(&mut self, span_ms: u64) {
+        self.stage.pass(span_ms);
     }
 
     pub(super) fn report(&mut self, leased: LeasedMessage, result: CallResult) -> Result<(), Violation> {

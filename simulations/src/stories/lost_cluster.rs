@@ -1,6 +1,7 @@
 //! A cluster with usage, spend and a half-done batch permanently loses its quorum. Its successor is recovered from survivors
 //! or restored from a full backup, and grows to three nodes. It may admit again only what its source could not know.
 
+mod pause;
 mod successor;
 
 use std::sync::Arc;
@@ -75,6 +76,7 @@ pub(super) fn run(stage: &mut Stage, random: &mut Random) -> Result<(), Violatio
     stage.put_limit(&lasting_limit("new", 3, random))?;
     exactly("a successor applies new limits", "admitted", (1..=3).map(|id| stage.admitted(id, "new", 4)).sum(), 3)?;
     record_spend(stage, (2, "after"), &mut spend)?;
+    pause::check(stage, random, case == 3)?;
     finish_batch(stage, random, batch)
 }
 
@@ -132,13 +134,15 @@ fn record_spend(stage: &mut Stage, (writer, call): (u128, &'static str), spend: 
     spend.judge(rows.unwrap_or_default())
 }
 
+fn message() -> NewMessage {
+    let payload = Bytes::from_static(b"why?");
+    NewMessage { custom_id: String::new(), key: String::new(), priority: None, delay_ms: 0, tokens: 1, payload }
+}
+
 /// Submits four messages, and completes two.
 fn start_batch(stage: &mut Stage, random: &mut Random) -> Result<BatchId, Violation> {
-    let payload = Bytes::from_static(b"why?");
-    let message =
-        NewMessage { custom_id: String::new(), key: String::new(), priority: None, delay_ms: 0, tokens: 1, payload };
     let mut driver = JobDriver::start(stage, random)?;
-    let batch = driver.submit(vec![message; 4], |_| ())?;
+    let batch = driver.submit(vec![message(); 4], |_| ())?;
     complete_two(&mut driver).map(|()| batch)
 }
 

@@ -64,6 +64,9 @@ async fn restores_whole(fixture: Fixture, name: &str) {
     restore.arg("restore").arg(fixture.path(&format!("{name}.backup"))).arg("--data").arg(folder.path().join("1"));
     output_of(restore.args(["--node", "1"]).envs(place.environment.clone()));
     let (resp, cluster) = (place.resp(), Cluster::of(&[place]).await);
+    let (batch, account) = recording.provider_batch.as_ref().zip(providers.account.as_ref()).expect("it is recorded");
+    batch.check_untouched(&cluster, account).await;
+    assert_eq!(cluster.post(1, "/v1/cluster/resume", json!({})).await.status, 202);
 
     // The successor has other members, and a backup cannot contain the audit entry of its own completion.
     recording
@@ -82,7 +85,6 @@ async fn restores_whole(fixture: Fixture, name: &str) {
     patterns::check_usage(&cluster).await;
     check_batch(&cluster, &recording.batch, &providers.example).await;
     check_provider_key(&cluster).await;
-    let (batch, account) = recording.provider_batch.as_ref().zip(providers.account.as_ref()).expect("it is recorded");
     batch.check_collection(&cluster, account).await;
 }
 

@@ -4,6 +4,7 @@
 use std::fs::File;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use axum::Router;
 use axum::http::{HeaderMap, StatusCode};
@@ -20,6 +21,9 @@ use super::read;
 
 /// The batch price of one response with 40 input and 20 output tokens, in millionths of a dollar.
 const PRICE: u64 = 70;
+
+/// A node looks for provider batches every second.
+const SEVERAL_POLLS: Duration = Duration::from_millis(2_500);
 
 #[derive(Deserialize)]
 pub(super) struct ProviderBatch {
@@ -105,6 +109,16 @@ impl ProviderBatch {
         let spend = read(cluster, 1, "/v1/spend?by=provider&since=2026-01-15&until=2026-01-15").await;
         let row = spend["rows"].as_array().and_then(|rows| rows.iter().find(|row| row["provider"] == "batches"));
         assert_eq!(row.map(|row| &row["cost_micros"]), Some(&json!(self.cost())), "{spend}");
+    }
+
+    /// A paused cluster must leave a batch alone that has ended at the provider, because collecting it deletes files there.
+    pub(super) async fn check_untouched(&self, cluster: &Cluster, account: &Account) {
+        account.has_ended.store(true, Ordering::Relaxed);
+        until("the batch service is ready", READY, async || cluster.get(1, &self.path).await.status == 200).await;
+        tokio::time::sleep(SEVERAL_POLLS).await;
+        let batch = cluster.get(1, &self.path).await.body;
+        assert_eq!((&batch["status"], &batch["succeeded"]), (&json!("in_progress"), &json!(0)));
+        account.has_ended.store(false, Ordering::Relaxed);
     }
 
     /// After the collection, the budget must have got back what the messages did not use.
