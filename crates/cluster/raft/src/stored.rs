@@ -71,12 +71,20 @@ impl<M: StoredMachine> Stored<M> {
         Ok(Self { records, position, arrivals, changes: watch::Sender::new(0), machine: PhantomData })
     }
 
-    /// Returns a point-in-time view of the records.
+    /// Returns a point-in-time view of the records. Blocks while they are compacted.
     ///
     /// # Errors
     /// Fails if the disk has failed.
     pub fn view(&self) -> Result<RecordView, StorageError> {
         self.records.view()
+    }
+
+    /// Like [`Stored::view`], but does not block the thread.
+    ///
+    /// # Errors
+    /// Fails if the disk has failed.
+    pub async fn next_view(&self) -> Result<RecordView, StorageError> {
+        self.records.next_view().await
     }
 
     /// Arrival of the last command, if it arrived while this process ran.
@@ -163,7 +171,7 @@ impl<M: StoredMachine> StoredState for Stored<M> {
     fn synced_view(self: Arc<Self>) -> BoxFuture<'static, io::Result<(SnapshotMeta, RecordView)>> {
         async move {
             // Take the view first, so that the sync covers everything in it.
-            let view = self.records.view().map_err(io::Error::other)?;
+            let view = self.next_view().await.map_err(io::Error::other)?;
             if !Planted::RecordsNotSynced.is_made() {
                 self.records.sync().await.map_err(io::Error::other)?;
             }
@@ -181,7 +189,7 @@ impl<M: StoredMachine> StoredState for Stored<M> {
     fn install(self: Arc<Self>) -> BoxFuture<'static, io::Result<()>> {
         async move {
             self.records.install().await.map_err(io::Error::other)?;
-            let position = read_position(&*self.records.view().map_err(io::Error::other)?)?;
+            let position = read_position(&*self.next_view().await.map_err(io::Error::other)?)?;
             self.advance(position, Some(self.arrivals.now(false)));
             Ok(())
         }

@@ -5,7 +5,8 @@
 pub enum StorageHealth {
     /// The storage accepts writes.
     Healthy,
-    /// The disk is full. Writes are queued in order and resume automatically when space is available. Reads still work.
+    /// The disk is full. Writes use a small reserve. Beyond it, they are queued in order and resume automatically when
+    /// space is available. Reads still work.
     Full {
         /// A human-readable description of the write error.
         reason: String,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, ready};
 use tollgate_kv::{Read, Store, StoreError};
 
 use crate::{Completion, GroupId, StorageError};
@@ -40,11 +40,20 @@ pub trait RecordStorage: Send + Sync + 'static {
     /// See [`Self::change`].
     fn sync(&self) -> Completion;
 
-    /// Returns a point-in-time view of the records.
+    /// Returns a point-in-time view of the records. Blocks during a compaction, so a running node uses
+    /// [`next_view`](Self::next_view).
     ///
     /// # Errors
     /// [`StorageError::Failed`].
     fn view(&self) -> Result<RecordView, StorageError>;
+
+    /// Like [`view`](Self::view), but waits for a compaction without blocking the thread.
+    ///
+    /// # Errors
+    /// [`StorageError::Failed`].
+    fn next_view(&self) -> BoxFuture<'_, Result<RecordView, StorageError>> {
+        Box::pin(ready(self.view()))
+    }
 
     /// Stages a chunk of replacement records.
     ///

@@ -87,4 +87,12 @@ pub trait Storage: Send + Sync + 'static {
 
     /// Returns the current storage health.
     fn health(&self) -> StorageHealth;
+
+    /// Resolves once [`health`](Self::health) reflects faults that no write has met yet, such as a deleted directory.
+    ///
+    /// # Errors
+    /// [`StorageError::Failed`] or [`StorageError::Overloaded`].
+    fn refresh_health(&self) -> Completion {
+        Completion::ready(Ok(()))
+    }
 }

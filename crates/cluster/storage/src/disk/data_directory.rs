@@ -83,6 +83,10 @@ impl DataDirectory {
         is_lost.then_some(path)
     }
 
+    pub(super) fn path(&self) -> &Path {
+        &self.path
+    }
+
     /// Returns the path of the file that counts synced log records.
     pub(super) fn sync_mark(&self) -> PathBuf {
         self.path.join(SYNC_MARK)

@@ -1,33 +1,32 @@
-//! Detects deletion or replacement of the data directory. Writes to open files would otherwise succeed, but be lost on
-//! restart.
+//! Detects the faults that no write reveals: a disk that fills while the node is idle, and deletion or replacement of the
+//! data directory. Writes to open files would otherwise succeed, but be lost on restart.
 
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;
 
 use super::data_directory::DataDirectory;
 use super::log_scan::newest_file;
 use super::shared::{Part, Shared};
-use super::worker::{StopSignal, Worker};
-use crate::StorageHealth;
+use super::worker::Worker;
+use crate::Promise;
 
 /// The interval between checks. Each check costs a few system calls.
 const INTERVAL: Duration = Duration::from_millis(250);
 
-/// Starts the watcher thread, which takes no requests. It marks the storage as failed if a required path disappears.
-pub(super) fn start(directory: &Arc<DataDirectory>, shared: &Arc<Shared>) -> io::Result<Worker<()>> {
+/// Maximum requests for an immediate check. Further ones are rejected.
+const QUEUE_LIMIT: usize = 64;
+
+/// Starts the watcher thread. It marks the storage as failed if a required path disappears, and maintains the reserve.
+/// Each promise that it receives resolves after a check.
+pub(super) fn start(directory: &Arc<DataDirectory>, shared: &Arc<Shared>) -> io::Result<Worker<Promise>> {
     let newest = newest_file(&directory.log()).map_err(io::Error::other)?;
-    let mut watch = DirectoryWatch { directory: Arc::clone(directory), newest };
-    let health = Arc::clone(shared);
-    Worker::start("tollgate-watch", 0, Part::Directory, Arc::clone(shared), move |_, stop_signal: StopSignal| {
-        while stop_signal.wait(INTERVAL).is_ok() {
-            if let Some(path) = watch.lost() {
-                let reason = format!("{} was deleted or replaced", path.display());
-                return health.set_health(Part::Directory, StorageHealth::Failed { reason });
-            }
-        }
-    })
+    let (watch, health) = (DirectoryWatch { directory: Arc::clone(directory), newest }, Arc::clone(shared));
+    shared.reserve.refill();
+    let serve = move |requests, _| watch.serve(&requests, &health);
+    Worker::start("tollgate-watch", QUEUE_LIMIT, Part::Directory, Arc::clone(shared), serve)
 }
 
 struct DirectoryWatch {
@@ -37,6 +36,23 @@ struct DirectoryWatch {
 }
 
 impl DirectoryWatch {
+    fn serve(mut self, requests: &Receiver<Promise>, shared: &Shared) {
+        loop {
+            let request = requests.recv_timeout(INTERVAL);
+            if matches!(request, Err(RecvTimeoutError::Disconnected)) {
+                return;
+            }
+            if let Some(path) = self.lost() {
+                return shared.fail(Part::Directory, &format!("{} was deleted or replaced", path.display()));
+            }
+            shared.reserve.refill();
+            shared.check_space();
+            if let Ok(promise) = request {
+                promise.resolve(Ok(()));
+            }
+        }
+    }
+
     /// Returns a required path that is missing, if any. Ignores other errors, such as too many open files.
     fn lost(&mut self) -> Option<PathBuf> {
         let is_gone = |path: &Path| path.try_exists().is_ok_and(|exists| !exists);

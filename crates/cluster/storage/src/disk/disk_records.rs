@@ -2,30 +2,29 @@
 
 use std::fs;
 use std::io;
-use std::ops::{Bound, ControlFlow, Range};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::mpsc::Receiver;
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
+use std::thread;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use redb::{
-    Builder, Database, Durability, ReadOnlyTable, ReadableDatabase, ReadableTable, Table, TableDefinition,
-    WriteTransaction,
-};
-use tollgate_kv::{Read, Store, StoreError, Visit};
+use redb::{Builder, CompactionMode, Database, Durability, WriteTransaction};
+use tollgate_kv::{Store, StoreError};
 
+use super::compaction::{self, CompactionSchedule, FileUsage};
 use super::data_directory::DataDirectory;
 use super::durable;
 use super::log_engine::guarded;
+use super::record_table::{Changing, Records, failed};
+use super::reserve::Space;
 use super::retrying_file::{RetryingFile, SharedStopSignal};
 use super::shared::{Part, Shared};
+use super::stopwatch::Stopwatch;
 use super::worker::{StopSignal, Worker};
-use crate::{
-    Completion, GroupId, IncomingRecords, Promise, RecordChange, RecordStorage, RecordView, StorageError, StorageHealth,
-};
-
-const RECORDS: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("records");
+use crate::{Completion, GroupId, IncomingRecords, Promise, RecordChange, RecordStorage, RecordView, StorageError};
 
 /// Disk space that an incoming snapshot leaves for the log of all groups. It is an eighth of a smaller disk.
 const RESERVED_BYTES: u64 = 64 << 20;
@@ -35,6 +34,16 @@ const CACHE_BYTES: usize = 16 << 20;
 
 /// The maximum queue length. A group makes one change at a time, so normal operation never reaches it.
 const QUEUE_LIMIT: usize = 64;
+
+/// On a nearly full disk, the records are synced after this many inserted bytes. Pages that wait in the cache would
+/// otherwise need more space than the reserve has.
+const MAX_UNSYNCED_BYTES: u64 = 1 << 20;
+
+/// The interval at which a thread checks whether a compaction has ended, or whether the views have closed.
+const POLL: Duration = Duration::from_millis(1);
+
+/// How often a compaction checks that the views have closed. Those of queries do, but that of a backup postpones it.
+const VIEW_POLLS: u32 = 20;
 
 /// A request to the record thread.
 enum RecordRequest {
@@ -54,8 +63,18 @@ impl RecordRequest {
     }
 }
 
-/// The database, while it is open. Installing a snapshot replaces it.
-type OpenDatabase = Arc<Mutex<Option<Arc<Database>>>>;
+/// The database, while it is open. Installing a snapshot replaces it, and a compaction holds the lock.
+type OpenDatabase = Arc<futures::lock::Mutex<Option<Arc<Database>>>>;
+
+/// Locks the database outside an asynchronous task.
+fn lock(database: &OpenDatabase) -> futures::lock::MutexGuard<'_, Option<Arc<Database>>> {
+    loop {
+        match database.try_lock() {
+            Some(guard) => return guard,
+            None => thread::park_timeout(POLL),
+        }
+    }
+}
 
 /// Records of one group.
 pub(super) struct DiskRecords {
@@ -102,6 +121,12 @@ impl DiskRecords {
         }
         completion
     }
+
+    fn view_of(&self, database: Option<Arc<Database>>) -> Result<RecordView, StorageError> {
+        let database = database.ok_or_else(|| self.shared.rejection(Part::Records))?;
+        let view = Records::open(database).map_err(|error| StorageError::Failed { reason: error.to_string() })?;
+        Ok(Arc::new(view))
+    }
 }
 
 impl RecordStorage for DiskRecords {
@@ -114,9 +139,15 @@ impl RecordStorage for DiskRecords {
     }
 
     fn view(&self) -> Result<RecordView, StorageError> {
-        let database = self.database.lock().clone().ok_or_else(|| self.shared.rejection(Part::Records))?;
-        let view = Records::open(database).map_err(|error| StorageError::Failed { reason: error.to_string() })?;
-        Ok(Arc::new(view))
+        let database = lock(&self.database).clone();
+        self.view_of(database)
+    }
+
+    fn next_view(&self) -> BoxFuture<'_, Result<RecordView, StorageError>> {
+        Box::pin(async {
+            let database = self.database.lock().await.clone();
+            self.view_of(database)
+        })
     }
 
     fn receive(&self, records: IncomingRecords) -> Completion {
@@ -143,11 +174,16 @@ impl Files {
     /// Returns whether these records can be staged without using the reserved space.
     fn has_space_for(&self, incoming: &IncomingRecords) -> bool {
         let bytes: usize = incoming.records.iter().map(|(key, value)| key.len() + value.len()).sum();
-        rustix::fs::statvfs(&self.path).ok().is_none_or(|disk| {
+        Space::of(&self.path).is_none_or(|space| {
             // Pages may be half empty, and the cache holds some that are not written yet.
-            let reserved = (RESERVED_BYTES + CACHE_BYTES as u64).min(disk.f_blocks.saturating_mul(disk.f_frsize) / 8);
-            disk.f_bavail.saturating_mul(disk.f_frsize) >= reserved + 2 * bytes as u64
+            let reserved = (RESERVED_BYTES + CACHE_BYTES as u64).min(space.total_bytes / 8);
+            space.free_bytes >= reserved + 2 * bytes as u64
         })
+    }
+
+    fn usage(&self) -> FileUsage {
+        // redb extends the file in large steps, which occupy no blocks until they are written.
+        FileUsage::new(self.path.metadata().map_or(0, |file| file.blocks() * 512), Space::of(&self.path))
     }
 
     fn report(&self, error: &io::Error) -> StoreError {
@@ -181,7 +217,7 @@ impl Files {
 
         // Create the table, because a read-only view cannot.
         let transaction = begin_durable(&database)?;
-        transaction.open_table(RECORDS).map_err(failed)?;
+        Changing::open(&transaction)?;
         transaction.commit().map_err(failed)?;
         Ok(database)
     }
@@ -191,10 +227,13 @@ impl Files {
 struct RecordThread {
     files: Files,
     stop_signal: SharedStopSignal,
-    database: Arc<Database>,
     /// The shared handle from which readers open views.
     visible: OpenDatabase,
     incoming: Option<Database>,
+    schedule: CompactionSchedule,
+    stopwatch: Stopwatch,
+    /// The bytes inserted since the free space was last checked.
+    unchecked_bytes: u64,
 }
 
 impl RecordThread {
@@ -202,52 +241,110 @@ impl RecordThread {
         let database = guarded(|| files.open_current(&stop_signal)).unwrap_or_else(|panic| Err(failed(panic)))?;
         remove_if_present(&files.incoming())?;
         files.sync_names()?;
-        let database = Arc::new(database);
-        *visible.lock() = Some(Arc::clone(&database));
-        Ok(Self { files, stop_signal, database, visible, incoming: None })
+        *lock(&visible) = Some(Arc::new(database));
+        let (schedule, stopwatch) = (CompactionSchedule::new(files.usage().bytes), Stopwatch::start());
+        Ok(Self { files, stop_signal, visible, incoming: None, schedule, stopwatch, unchecked_bytes: 0 })
     }
 
-    /// Serves requests until the queue closes or a request fails.
+    /// Serves requests until the queue closes or an operation fails.
     fn serve(mut self, requests: &Receiver<RecordRequest>) {
-        for request in requests {
-            let (promise, result) = match request {
-                RecordRequest::Change(change, promise) => (promise, self.guard(|this| this.change(change))),
-                RecordRequest::Sync(promise) => (promise, self.guard(|this| sync(&this.database))),
-                RecordRequest::Receive(records, promise) if !self.files.has_space_for(&records) => {
-                    let discarded = self.guard(Self::discard_incoming);
-                    if discarded.is_ok() {
-                        promise.resolve(Err(StorageError::NoSpaceForSnapshot));
-                        continue;
-                    }
-                    (promise, discarded)
-                }
-                RecordRequest::Receive(records, promise) => (promise, self.guard(|this| this.receive(&records))),
-                RecordRequest::Install(promise) => (promise, self.guard(Self::install)),
+        loop {
+            let timeout = if self.schedule.is_pending() { compaction::INTERVAL } else { Duration::MAX };
+            let served = match requests.recv_timeout(timeout) {
+                Ok(request) => self.handle(request),
+                Err(RecvTimeoutError::Timeout) => Ok(()),
+                Err(RecvTimeoutError::Disconnected) => return,
             };
-
-            let Err(error) = result else {
-                self.files.shared.set_health(Part::Records, StorageHealth::Healthy);
-                promise.resolve(Ok(()));
-                continue;
-            };
-            let reason = error.to_string();
-            *self.visible.lock() = None;
-            self.files.shared.set_health(Part::Records, StorageHealth::Failed { reason: reason.clone() });
-            promise.resolve(Err(StorageError::Failed { reason }));
-            return;
+            if served.and_then(|()| self.maintain()).is_err() {
+                return;
+            }
         }
     }
 
-    fn guard(&mut self, action: impl FnOnce(&mut Self) -> Result<(), StoreError>) -> Result<(), StoreError> {
-        guarded(|| action(self)).unwrap_or_else(|panic| Err(failed(panic)))
+    fn handle(&mut self, request: RecordRequest) -> Result<(), StorageError> {
+        let (promise, result) = match request {
+            RecordRequest::Change(change, promise) => (promise, self.guard(|this| this.change(change))),
+            RecordRequest::Sync(promise) => (promise, self.guard(|this| sync(&*this.database()?))),
+            RecordRequest::Receive(records, promise) if !self.files.has_space_for(&records) => {
+                let discarded = self.guard(Self::discard_incoming);
+                promise.resolve(discarded.clone().and(Err(StorageError::NoSpaceForSnapshot)));
+                return discarded;
+            }
+            RecordRequest::Receive(records, promise) => (promise, self.guard(|this| this.receive(&records))),
+            RecordRequest::Install(promise) => (promise, self.guard(Self::install)),
+        };
+        promise.resolve(result.clone());
+        result
     }
 
-    fn change(&self, change: RecordChange) -> Result<(), StoreError> {
-        let transaction = begin(&self.database, Durability::None)?;
-        let mut table = Changing(transaction.open_table(RECORDS).map_err(failed)?);
+    /// Runs an operation, and updates the health from its result. A failure closes the database.
+    fn guard(&mut self, action: impl FnOnce(&mut Self) -> Result<(), StoreError>) -> Result<(), StorageError> {
+        let Err(error) = guarded(|| action(self)).unwrap_or_else(|panic| Err(failed(panic))) else {
+            self.files.shared.note_success(Part::Records);
+            return Ok(());
+        };
+
+        // Closing writes to the file, and may panic on a failed disk, so the failure is recorded first.
+        self.files.shared.fail(Part::Records, &error);
+        let database = lock(&self.visible).take();
+        drop(guarded(|| drop(database)));
+        Err(StorageError::Failed { reason: error.to_string() })
+    }
+
+    fn database(&self) -> Result<Arc<Database>, StoreError> {
+        lock(&self.visible).clone().ok_or_else(|| failed("the records are closed"))
+    }
+
+    fn change(&mut self, change: RecordChange) -> Result<(), StoreError> {
+        let database = self.database()?;
+        let transaction = begin(&database, Durability::None)?;
+        let mut table = Changing::open(&transaction)?;
         change(&mut table)?;
+        self.schedule.note_change(table.inserted_bytes, table.removed_bytes);
+        self.unchecked_bytes += table.inserted_bytes;
         drop(table);
-        transaction.commit().map_err(failed)
+        transaction.commit().map_err(failed)?;
+
+        if self.unchecked_bytes < MAX_UNSYNCED_BYTES {
+            return Ok(());
+        }
+        self.unchecked_bytes = 0;
+        let is_near_full = Space::of(&self.files.path).is_some_and(|space| space.free_bytes < RESERVED_BYTES);
+        if is_near_full { sync(&database) } else { Ok(()) }
+    }
+
+    /// Compacts the file if that is due.
+    fn maintain(&mut self) -> Result<(), StorageError> {
+        let started = self.stopwatch.elapsed();
+        let Some(usage) = self.schedule.due(started, || self.files.usage()) else { return Ok(()) };
+        self.guard(|this| this.compact(usage))?;
+        self.schedule.rest(started, self.stopwatch.elapsed());
+        Ok(())
+    }
+
+    /// Compacts the file, unless it has few free pages, too many records, or a view that stays open.
+    fn compact(&mut self, usage: FileUsage) -> Result<(), StoreError> {
+        let is_large = !usage.is_disk_tight && usage.bytes > compaction::MAX_LIVE_BYTES;
+        if is_large && Records::open(self.database()?)?.exceed(compaction::MAX_LIVE_BYTES)? {
+            self.schedule.postpone(self.stopwatch.elapsed());
+            return Ok(());
+        }
+
+        // A view keeps the pages that it reads, so they can be counted only without one.
+        let mut visible = lock(&self.visible);
+        for _ in (0..VIEW_POLLS).take_while(|_| visible.as_ref().is_some_and(|open| Arc::strong_count(open) > 1)) {
+            thread::park_timeout(POLL);
+        }
+        let Some(database) = visible.as_mut().and_then(Arc::get_mut) else { return Ok(()) };
+        if usage.is_worth(usage.bytes.saturating_sub(used_bytes(database)?)) {
+            database.compact(CompactionMode::Balanced).map_err(failed)?;
+            // Compaction's commits do not allow a quick repair.
+            sync(database)?;
+            let (file, bytes) = (self.files.path.display(), self.files.usage().bytes);
+            tracing::info!(%file, before = usage.bytes, after = bytes, "compacted records");
+        }
+        self.schedule.note_compact();
+        Ok(())
     }
 
     fn receive(&mut self, incoming: &IncomingRecords) -> Result<(), StoreError> {
@@ -261,7 +358,7 @@ impl RecordThread {
         };
 
         let transaction = begin(&database, Durability::None)?;
-        let mut table = Changing(transaction.open_table(RECORDS).map_err(failed)?);
+        let mut table = Changing::open(&transaction)?;
         incoming.records.iter().try_for_each(|(key, value)| table.put(key, value))?;
         drop(table);
         transaction.commit().map_err(failed)?;
@@ -285,8 +382,11 @@ impl RecordThread {
         // Open views continue to read the replaced file.
         fs::rename(self.files.incoming(), &self.files.path).map_err(failed)?;
         self.files.sync_names()?;
-        self.database = Arc::new(self.files.open(&self.files.path, &self.stop_signal)?);
-        *self.visible.lock() = Some(Arc::clone(&self.database));
+        let database = Arc::new(self.files.open(&self.files.path, &self.stop_signal)?);
+
+        // The replaced database closes after the lock is released.
+        let _replaced = lock(&self.visible).replace(database);
+        self.schedule.note_compact();
         Ok(())
     }
 }
@@ -316,82 +416,13 @@ fn sync(database: &Database) -> Result<(), StoreError> {
     begin_durable(database)?.commit().map_err(failed)
 }
 
-fn failed(error: impl std::fmt::Display) -> StoreError {
-    StoreError::Failed { reason: error.to_string() }
-}
-
-/// The records table in a write transaction.
-struct Changing<'a>(Table<'a, &'static [u8], &'static [u8]>);
-
-impl Read for Changing<'_> {
-    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
-        get(&self.0, key)
-    }
-
-    fn scan(&self, range: Range<&[u8]>, visit: &mut Visit<'_>) -> Result<(), StoreError> {
-        scan(&self.0, range, visit)
-    }
-}
-
-impl Store for Changing<'_> {
-    fn put(&mut self, key: &[u8], value: &[u8]) -> Result<(), StoreError> {
-        self.0.insert(key, value).map(drop).map_err(failed)
-    }
-
-    fn remove(&mut self, key: &[u8]) -> Result<(), StoreError> {
-        self.0.remove(key).map(drop).map_err(failed)
-    }
-
-    fn as_read(&self) -> &dyn Read {
-        self
-    }
-}
-
-/// A point-in-time view of the records.
-struct Records {
-    table: ReadOnlyTable<&'static [u8], &'static [u8]>,
-    /// Keeps the database open for the lifetime of the view.
-    _database: Arc<Database>,
-}
-
-impl Records {
-    fn open(database: Arc<Database>) -> Result<Self, StoreError> {
-        let transaction = database.begin_read().map_err(failed)?;
-        let table = transaction.open_table(RECORDS).map_err(failed)?;
-        Ok(Self { table, _database: database })
-    }
-}
-
-impl Read for Records {
-    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
-        get(&self.table, key)
-    }
-
-    fn scan(&self, range: Range<&[u8]>, visit: &mut Visit<'_>) -> Result<(), StoreError> {
-        scan(&self.table, range, visit)
-    }
-}
-
-type Bytes = &'static [u8];
-
-fn get(table: &impl ReadableTable<Bytes, Bytes>, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
-    Ok(table.get(key).map_err(failed)?.map(|value| value.value().to_vec()))
-}
-
-fn scan(
-    table: &impl ReadableTable<Bytes, Bytes>,
-    range: Range<&[u8]>,
-    visit: &mut Visit<'_>,
-) -> Result<(), StoreError> {
-    if range.start >= range.end {
-        return Ok(());
-    }
-    let range = (Bound::Included(range.start), Bound::Excluded(range.end));
-    for record in table.range(range).map_err(failed)? {
-        let (key, value) = record.map_err(failed)?;
-        if visit(key.value(), value.value()) == ControlFlow::Break(()) {
-            break;
-        }
-    }
-    Ok(())
+/// Returns the bytes of the pages in use. This reads all of them.
+fn used_bytes(database: &Database) -> Result<u64, StoreError> {
+    // A commit frees the pages that were released before the last durable one.
+    sync(database)?;
+    sync(database)?;
+    let transaction = database.begin_write().map_err(failed)?;
+    let stats = transaction.stats().map_err(failed)?;
+    transaction.abort().map_err(failed)?;
+    Ok(stats.allocated_pages() * stats.page_size() as u64)
 }

@@ -17,14 +17,15 @@ use super::disk_records::DiskRecords;
 use super::log_engine::{LogEngine, RecoveredLog, guarded};
 use super::log_reader::{self, ReadRequest};
 use super::log_writer::{self, LogRequest, LogWriter};
+use super::reserve::Reserve;
 use super::shared::{Part, Shared};
 use super::snapshot_thread::{self, OpenedSnapshots, SnapshotRequest, SnapshotThread};
 use super::worker::Worker;
 use super::{DiskOptions, OpenError, OpenWarning, directory_watch};
 use crate::log_view::{GroupView, LogView};
 use crate::{
-    Completion, GroupId, LogBatch, MetadataKey, RecordStorage, RecordStorages, Snapshot, SnapshotEncoder, Storage,
-    StorageError, StorageHealth,
+    Completion, GroupId, LogBatch, MetadataKey, Promise, RecordStorage, RecordStorages, Snapshot, SnapshotEncoder,
+    Storage, StorageError, StorageHealth,
 };
 
 /// A [`Storage`] backed by a data directory.
@@ -33,7 +34,7 @@ use crate::{
 #[derive(Debug)]
 pub struct DiskStorage {
     // Fields are in drop order: saving a snapshot writes to the log, and the directory lock must be released last.
-    _watch: Worker<()>,
+    watch: Worker<Promise>,
     snapshots: Worker<SnapshotRequest>,
     reader: Worker<ReadRequest>,
     log: Arc<LogQueue>,
@@ -132,7 +133,7 @@ struct Parts {
 
 impl Parts {
     fn start(self) -> io::Result<DiskStorage> {
-        let shared = Arc::new(Shared::new(view_of(&self.recovered)));
+        let shared = Arc::new(Shared::new(view_of(&self.recovered), Reserve::new(self.directory.path())));
         let engine = Arc::new(self.engine);
         let retry_interval = self.options.retry_interval;
         let _mark = Arc::clone(&engine.mark).keep_synced(&shared)?;
@@ -141,8 +142,8 @@ impl Parts {
         let snapshots = start_snapshot_thread(self.opened, &log, &shared, retry_interval)?;
         let snapshot_lost = self.snapshot_lost;
         let directory = Arc::new(self.directory);
-        let _watch = directory_watch::start(&directory, &shared)?;
-        Ok(DiskStorage { _watch, snapshots, reader, log, _mark, shared, snapshot_lost, retry_interval, directory })
+        let watch = directory_watch::start(&directory, &shared)?;
+        Ok(DiskStorage { watch, snapshots, reader, log, _mark, shared, snapshot_lost, retry_interval, directory })
     }
 }
 
@@ -290,6 +291,14 @@ impl Storage for DiskStorage {
 
     fn health(&self) -> StorageHealth {
         self.shared.health()
+    }
+
+    fn refresh_health(&self) -> Completion {
+        let (promise, completion) = Completion::pending();
+        if let Err((promise, rejection)) = self.watch.send(promise) {
+            promise.resolve(Err(rejection.to_error(Part::Directory, &self.shared, 0)));
+        }
+        completion
     }
 }
 

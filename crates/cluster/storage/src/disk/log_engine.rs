@@ -136,6 +136,8 @@ fn config(directory: &Path, options: &DiskOptions) -> Result<Config, OpenError> 
         batch_compression_threshold: ReadableSize(0),
         target_file_size: ReadableSize(options.log_file_bytes),
         purge_threshold: ReadableSize(options.log_reclaim_bytes),
+        // The ratio counts entries, not bytes. With the default, the small entries of idle groups keep large purged ones.
+        purge_rewrite_garbage_ratio: 0.1,
         enable_log_recycle: true,
         prefill_for_recycle: true,
         ..Config::default()

@@ -16,7 +16,9 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use super::DiskOptions;
 use super::backlog::Backlog;
 use super::log_engine::{LogEngine, WriteError};
+use super::settling::{self, Settling};
 use super::shared::{Part, Shared};
+use super::stopwatch::Stopwatch;
 use super::worker::{StopSignal, Stopping};
 use crate::log_bounds::LogBounds;
 use crate::{GroupId, LogBatch, Promise, StorageError, StorageHealth, log_view};
@@ -124,6 +126,8 @@ impl LogWriter {
             lingering: Vec::new(),
             unreclaimed_bytes: 0,
             has_reclaimed: false,
+            settling: Settling::default(),
+            stopwatch: Stopwatch::start(),
         }
         .run();
     }
@@ -152,6 +156,8 @@ struct Writing {
     /// Bytes written since files were last reclaimed.
     unreclaimed_bytes: u64,
     has_reclaimed: bool,
+    settling: Settling,
+    stopwatch: Stopwatch,
 }
 
 impl Writing {
@@ -182,10 +188,13 @@ impl Writing {
     }
 
     fn receive(&self) -> Result<LogRequest, RecvTimeoutError> {
-        if self.lingering.is_empty() {
-            return self.requests.recv().map_err(|_| RecvTimeoutError::Disconnected);
+        if !self.lingering.is_empty() {
+            self.requests.recv_timeout(self.writer.options.linger)
+        } else if self.settling.is_pending() {
+            self.requests.recv_timeout(settling::INTERVAL)
+        } else {
+            self.requests.recv().map_err(|_| RecvTimeoutError::Disconnected)
         }
-        self.requests.recv_timeout(self.writer.options.linger)
     }
 
     fn admit(&self, request: LogRequest, round: &mut Round) {
@@ -253,6 +262,10 @@ impl Writing {
         let bytes = self.retry_while_full(|this| this.writer.engine.write(number, record, &this.written))?;
         self.writer.next_record += 1;
         self.unreclaimed_bytes += bytes as u64;
+        self.settling.note_write(bytes as u64);
+        if self.unreclaimed_bytes >= self.writer.options.log_file_bytes {
+            self.settling.note_burst();
+        }
         Ok(())
     }
 
@@ -261,9 +274,10 @@ impl Writing {
         loop {
             let reason = match action(self) {
                 Ok(done) => {
-                    self.writer.shared.set_health(Part::Log, StorageHealth::Healthy);
+                    self.writer.shared.note_success(Part::Log);
                     return Ok(done);
                 }
+                Err(WriteError::Full(_)) if self.writer.shared.draw_reserve() => continue,
                 Err(WriteError::Full(reason)) => reason,
                 Err(WriteError::Failed(reason)) => return Err(NotWritten::Failed(reason)),
             };
@@ -277,16 +291,19 @@ impl Writing {
         batches.for_each(|batch| view.apply(batch));
     }
 
-    /// Reclaims old files after one file's worth of writes. Does not wait on a full disk: the requested writes are
-    /// complete, and the next record retries.
+    /// Reclaims old files after one file's worth of writes, and after a burst. Does not wait on a full disk: the
+    /// requested writes are complete, and the next record retries.
     fn reclaim(&mut self) -> Result<(), NotWritten> {
-        if self.unreclaimed_bytes < self.writer.options.log_file_bytes {
-            return Ok(());
-        }
-
         // Reclaiming triggers snapshots, so wait for enough log growth. The first run is exempt, so that restarts
         // cannot postpone it indefinitely.
-        if self.has_reclaimed && self.unreclaimed_bytes < self.writer.shared.log_slack_bytes.load(Ordering::Relaxed) {
+        let slack_bytes =
+            if self.has_reclaimed { self.writer.shared.log_slack_bytes.load(Ordering::Relaxed) } else { 0 };
+        let has_grown = self.unreclaimed_bytes >= self.writer.options.log_file_bytes.max(slack_bytes);
+
+        // Rewriting entries needs space, so a full disk settles once it has some again.
+        let may_settle = self.settling.is_pending() && self.writer.shared.health().is_healthy();
+        let is_due = has_grown || may_settle && self.settling.is_due(self.stopwatch.elapsed());
+        if !is_due {
             return Ok(());
         }
 
@@ -298,6 +315,7 @@ impl Writing {
             }
             // Reclaiming needs disk space too. Retry after the next record.
             Err(WriteError::Full(reason)) => {
+                self.writer.shared.draw_reserve();
                 tracing::warn!(reason, "failed to reclaim log files");
                 Ok(())
             }

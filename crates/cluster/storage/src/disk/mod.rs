@@ -11,6 +11,7 @@
 
 mod backlog;
 mod changed_byte;
+mod compaction;
 mod data_directory;
 mod directory_watch;
 mod disk_records;
@@ -27,11 +28,15 @@ mod open_error;
 mod open_warning;
 mod options;
 mod pacer;
+mod record_table;
 mod replacement;
+mod reserve;
 mod retrying_file;
+mod settling;
 mod shared;
 mod snapshot_store;
 mod snapshot_thread;
+mod stopwatch;
 mod sync_mark;
 mod worker;
 

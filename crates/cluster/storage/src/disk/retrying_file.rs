@@ -55,6 +55,7 @@ impl RetryingFile {
     fn retry_while_full(&self, action: impl Fn() -> io::Result<()>) -> Result<(), BackendError> {
         loop {
             let error = match action() {
+                Err(error) if is_full(&error) && self.shared.draw_reserve() => continue,
                 Err(error) if is_full(&error) => error,
                 result => return result.map_err(|error| self.report(error)),
             };

@@ -8,16 +8,18 @@ use std::sync::atomic::AtomicU64;
 use parking_lot::{Mutex, MutexGuard};
 use rustix::io::Errno;
 
+use super::reserve::Reserve;
 use crate::log_view::LogView;
 use crate::{GroupId, StorageError, StorageHealth};
 
-/// The shared state. Its locks are held only to copy data: never during disk I/O, and never nested.
+/// The shared state. Apart from the reserve's, its locks are held only to copy data: never during disk I/O.
 #[derive(Debug)]
 pub(super) struct Shared {
     view: Mutex<LogView>,
     groups_to_purge: Mutex<BTreeSet<GroupId>>,
     /// The log is reclaimed only after it has grown by this much.
     pub(super) log_slack_bytes: AtomicU64,
+    pub(super) reserve: Reserve,
     health: Mutex<Health>,
 }
 
@@ -27,6 +29,7 @@ struct Health {
     snapshots: StorageHealth,
     records: StorageHealth,
     directory: StorageHealth,
+    space: StorageHealth,
 }
 
 /// A storage component whose health is tracked separately.
@@ -36,16 +39,19 @@ pub(super) enum Part {
     Snapshots,
     Records,
     Directory,
+    /// The free space, which can run out while no write fails.
+    Space,
 }
 
 impl Shared {
-    pub(super) fn new(view: LogView) -> Self {
-        let [log, snapshots, records, directory] = [const { StorageHealth::Healthy }; 4];
-        let health = Health { log, snapshots, records, directory };
+    pub(super) fn new(view: LogView, reserve: Reserve) -> Self {
+        let [log, snapshots, records, directory, space] = [const { StorageHealth::Healthy }; 5];
+        let health = Health { log, snapshots, records, directory, space };
         Self {
             view: Mutex::new(view),
             groups_to_purge: Mutex::default(),
             log_slack_bytes: AtomicU64::new(0),
+            reserve,
             health: Mutex::new(health),
         }
     }
@@ -61,7 +67,7 @@ impl Shared {
     /// Returns the health of the least healthy component.
     pub(super) fn health(&self) -> StorageHealth {
         let health = self.health.lock();
-        let parts = [&health.directory, &health.log, &health.snapshots, &health.records];
+        let parts = [&health.directory, &health.log, &health.snapshots, &health.records, &health.space];
         let is_worst = |part: &&&StorageHealth| matches!(part, StorageHealth::Failed { .. });
         let worst = parts.iter().find(is_worst).or_else(|| parts.iter().find(|part| !part.is_healthy()));
         worst.map_or(StorageHealth::Healthy, |part| (*part).clone())
@@ -81,11 +87,32 @@ impl Shared {
         }
         match current {
             StorageHealth::Healthy => tracing::info!(?part, "storage recovered"),
+            StorageHealth::Full { reason } if part == Part::Space => tracing::warn!(reason, "disk is full"),
             StorageHealth::Full { reason } => {
                 tracing::warn!(?part, reason, "disk is full; writes are waiting for space")
             }
             StorageHealth::Failed { reason } => tracing::error!(?part, reason, "the storage has failed"),
         }
+    }
+
+    /// Records that a write of `part` has succeeded.
+    pub(super) fn note_success(&self, part: Part) {
+        self.set_health(part, StorageHealth::Healthy);
+        let was_full = !self.health.lock().space.is_healthy();
+        if was_full {
+            self.check_space();
+        }
+    }
+
+    /// Updates the health from the free space.
+    pub(super) fn check_space(&self) {
+        self.reserve.check(|health| self.set_health(Part::Space, health));
+    }
+
+    /// Releases reserved space for a write that has found the disk full. Returns `false` if none is left.
+    pub(super) fn draw_reserve(&self) -> bool {
+        self.check_space();
+        self.reserve.draw()
     }
 
     /// Marks `part` as failed for this reason.
@@ -116,6 +143,7 @@ impl Health {
             Part::Snapshots => &mut self.snapshots,
             Part::Directory => &mut self.directory,
             Part::Records => &mut self.records,
+            Part::Space => &mut self.space,
         }
     }
 }

@@ -147,11 +147,17 @@ impl<OnSaved: Fn(GroupId, u64)> SnapshotThread<OnSaved> {
         loop {
             match self.store.save(group, snapshot, progress) {
                 Ok(generation) => {
-                    self.shared.set_health(Part::Snapshots, StorageHealth::Healthy);
+                    self.shared.note_success(Part::Snapshots);
                     (self.on_saved)(group, generation);
                     self.note_size(group, snapshot);
                     self.shared.groups_to_purge().remove(&group);
                     return Ok(());
+                }
+                // A snapshot stops the growth of the log, but a large one would only empty the reserve.
+                Err(StoreError::Full)
+                    if 4 * snapshot.data.len() as u64 <= self.shared.reserve.bytes() && self.shared.draw_reserve() =>
+                {
+                    continue;
                 }
                 // Waiting for disk space is safe, because the log retains all entries that the snapshot covers.
                 Err(error @ StoreError::Full) => {

@@ -1,5 +1,6 @@
 //! Integration tests of the on-disk storage: conformance, durability and disk faults.
 
+mod compaction;
 mod contract;
 mod crash;
 mod damage;
