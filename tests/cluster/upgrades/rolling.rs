@@ -27,7 +27,7 @@ const SNAPSHOTS: &str = "tollgate_snapshots_total";
 const MOVES: &str = "tollgate_shard_moves_total";
 
 /// Points the link by which a node is started to a binary.
-fn install(binary: &Path, link: &Path) {
+pub(super) fn install(binary: &Path, link: &Path) {
     let draft = link.with_extension("new");
     symlink(binary, &draft).and_then(|()| std::fs::rename(draft, link)).expect("the folder is ours");
 }
@@ -38,7 +38,7 @@ fn version(binary: &Path) -> Value {
 }
 
 /// Whether a binary supports an encoding extension. The oldest release reports none.
-fn supports(binary: &Path, extension: u64) -> bool {
+pub(super) fn supports(binary: &Path, extension: u64) -> bool {
     version(binary)["formats"]["extensions"].as_u64().is_some_and(|last| last >= extension)
 }
 

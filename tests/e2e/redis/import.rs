@@ -122,9 +122,11 @@ async fn counters_are_imported_at_the_start_where_that_is_configured() {
     let hour = redis.now() as u64 / 3_600;
     assert_eq!(redis.cli(&format!("SET rate_limit:search:{hour} 7 EX 4000")), "OK");
     let config = format!("redis: {{url: 'redis://127.0.0.1:{}', import: true}}\n{SEARCH}", redis.port);
-    let node = Home::with_config(&config).start();
-    let remaining = async || node.get("/v1/buckets/search").await.body["remaining"].clone();
-    until("they are charged", SOON, async || remaining().await == 93).await;
+    for claim in ["they are charged", "a cluster that has lost its data charges them again"] {
+        let mut node = Home::with_config(&config).start();
+        node.until_logged("imported legacy usage");
+        assert_eq!(node.get("/v1/buckets/search").await.body["remaining"], 93, "{claim}");
+    }
 }
 
 #[tokio::test]

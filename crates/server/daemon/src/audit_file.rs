@@ -48,7 +48,7 @@ pub(crate) async fn write(path: PathBuf, api_service: Arc<ApiService>) {
 
 /// Appends the entries after number `written`, or after the file's last one. Returns the last number written.
 async fn catch_up(path: &Path, node: &Node, written: Option<u64>) -> io::Result<u64> {
-    let cluster = format!("{:032x}", node.cluster());
+    let cluster = format!("{:032x}", node.public_id());
     let written = match written {
         Some(written) => written,
         None => {

@@ -1,4 +1,4 @@
-//! Selects the inline limits that count the requests of legacy rate limiters.
+//! Lets requests wait until their shared limits are charged the usage of legacy rate limiters.
 
 use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
@@ -8,12 +8,14 @@ use tollgate_node::Request;
 use crate::ApiService;
 
 impl ApiService {
-    /// Announces the shared inline buckets of `requests` to the observer. If the earlier usage of any is not charged
+    /// Announces `requests` and their shared inline buckets to the observer. If the earlier usage of any is not charged
     /// yet, returns a future that the caller must await before it decides.
     #[inline]
     pub(crate) fn legacy_usage(&self, requests: &[Request<'_>]) -> Option<BoxFuture<'static, ()>> {
         let observer = self.observer.as_ref()?;
-        let mut pending = Vec::new();
+        let limits = self.node.limits();
+        let mut pending: Vec<_> =
+            requests.iter().filter_map(|request| observer.follow_configured(request, &limits)).collect();
         for request in requests.iter().filter(|request| request.inline.iter().any(|limit| is_shared(request, limit))) {
             let buckets = self.node.router().inline_buckets(request).into_iter();
             let shared = buckets.filter(|matched| is_shared(request, &matched.limit));

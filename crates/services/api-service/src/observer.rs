@@ -1,7 +1,7 @@
 //! A hook for components that observe decisions, such as the Redis mirror.
 
 use futures::future::BoxFuture;
-use tollgate_limiter::Matched;
+use tollgate_limiter::{Limits, Matched};
 use tollgate_node::{Request, Verdict};
 use tollgate_telemetry::BatchOutcome;
 
@@ -9,6 +9,12 @@ use tollgate_telemetry::BatchOutcome;
 pub trait DecisionObserver: Send + Sync + 'static {
     /// Handles a decision. Runs before the response is sent, so it must not block.
     fn on(&self, decided: &Decided<'_>);
+
+    /// Receives a request before it is decided. The decision waits for the returned future, during which usage that was
+    /// admitted elsewhere is charged to the request's configured `limits`.
+    fn follow_configured(&self, _request: &Request<'_>, _limits: &Limits) -> Option<BoxFuture<'static, ()>> {
+        None
+    }
 
     /// Receives the bucket of an inline limit that counts a whole endpoint, before the request is decided. The decision
     /// waits for the returned future, during which the observer can charge usage that was admitted elsewhere.

@@ -1,7 +1,7 @@
 //! Keys that record which requests in Redis a cluster has already counted.
 //!
 //! Refunds and resets do not remove members from the sorted sets, so a new leader that charged the sets again would undo
-//! them. The keys contain the cluster's ID: a cluster that has lost its data finds none, and restores the last minute.
+//! them. The keys contain the cluster's public ID: a cluster that has lost its data finds none, and restores the last minute.
 
 use redis::{Pipeline, RedisResult, Value};
 use tollgate_limiter::{BucketId, Key};

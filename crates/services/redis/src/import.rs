@@ -43,6 +43,9 @@ const LOCK: &str = "tg:import";
 /// Prefix of the keys that record each counter's last imported value.
 const IMPORTED: &str = "tg:imported:";
 
+/// Prefix of the keys that name the cluster which has imported that value. Earlier releases write none.
+const IMPORTER: &str = "tg:imported:by:";
+
 /// TTL of the import record for a counter of remaining units, in seconds.
 const LEFT_TTL_S: i64 = 86_400;
 
@@ -201,7 +204,8 @@ impl Importer {
             if charged.is_empty() {
                 return Ok(keys);
             }
-            remember(connection, charged.iter().filter_map(|(key, number)| Some((&key.key, (*number)?)))).await?;
+            let numbers = charged.iter().filter_map(|(key, number)| Some((&key.key, (*number)?)));
+            remember(connection, &self.name(), numbers).await?;
             keys.extend(charged.into_iter().map(|(key, _)| key));
         }
     }
@@ -276,7 +280,7 @@ impl Importer {
     ) -> RedisResult<Vec<Subject>> {
         let mut uncharged = Vec::new();
         for subject in subjects {
-            let key = |matched: Matched| checkpoints::key(self.node.cluster(), &subject, matched.bucket);
+            let key = |matched: Matched| checkpoints::key(self.node.public_id(), &subject, matched.bucket);
             let commands = checkpoints::read(shared::limits_of(limits, &subject).map(key));
             if commands.is_empty() || connection.send(&commands).await?.iter().find_map(checkpoints::time_us).is_none()
             {
@@ -301,16 +305,19 @@ impl Importer {
         }
 
         let keys: Vec<String> = keys.into_iter().collect();
-        let mut found = Vec::with_capacity(keys.len());
+        let (me, mut found) = (self.name(), Vec::with_capacity(keys.len()));
         for some in keys.chunks(NUMBERS_AT_ONCE) {
             let mut commands = Pipeline::new();
             commands.ignore_errors();
             for key in some {
                 commands.cmd("GET").arg(key);
                 commands.cmd("GET").arg([IMPORTED, key].concat());
+                commands.cmd("GET").arg([IMPORTER, key].concat());
             }
-            for (key, answers) in some.iter().zip(connection.send(&commands).await?.chunks(2)) {
-                let imported = read::<Option<i64>>(&answers[1])?.unwrap_or(None);
+            for (key, answers) in some.iter().zip(connection.send(&commands).await?.chunks(3)) {
+                // A cluster that has lost its data no longer has the usage that its predecessor imported.
+                let is_own = read::<Option<String>>(&answers[2])?.unwrap_or(None).is_none_or(|importer| importer == me);
+                let imported = read::<Option<i64>>(&answers[1])?.unwrap_or(None).filter(|_| is_own);
                 found.push(match read::<i64>(&answers[0])? {
                     Ok(number) => {
                         let of = buckets(patterns, key, now_us);
@@ -321,6 +328,11 @@ impl Importer {
             }
         }
         Ok(found)
+    }
+
+    /// Returns the cluster's name in import records. A recovered cluster keeps it, as it keeps the imported usage.
+    fn name(&self) -> String {
+        self.node.derive_secret("tollgate redis importer")[..16].iter().map(|byte| format!("{byte:02x}")).collect()
     }
 
     /// Charges a key's usage. After a successful charge, also returns any counter value to record.
@@ -347,11 +359,16 @@ impl Importer {
 }
 
 /// Records the imported counter values, each with its TTL.
-async fn remember(connection: &Connection, numbers: impl Iterator<Item = (&String, (i64, i64))>) -> RedisResult<()> {
+async fn remember(
+    connection: &Connection,
+    importer: &str,
+    numbers: impl Iterator<Item = (&String, (i64, i64))>,
+) -> RedisResult<()> {
     let mut commands = Pipeline::new();
     commands.ignore_errors();
     for (key, (number, ttl_s)) in numbers {
         commands.cmd("SET").arg([IMPORTED, key.as_str()].concat()).arg(number).arg("EX").arg(ttl_s);
+        commands.cmd("SET").arg([IMPORTER, key.as_str()].concat()).arg(importer).arg("EX").arg(ttl_s);
     }
     if commands.is_empty() {
         return Ok(());

@@ -13,7 +13,7 @@ use redis::{ErrorKind, RedisResult, Value, cmd};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use tollgate_limiter::Key;
-use tollgate_node::{Clock, Node};
+use tollgate_node::{AuditEvent, Clock, Node};
 use tollgate_telemetry::Telemetry;
 
 use crate::actor::{READ_AT_ONCE, READ_EVERY};
@@ -23,6 +23,7 @@ use crate::inline_buckets::InlineBucket;
 use crate::intake::Intake;
 use crate::reader::{AHEAD_US, Charge, READ_AGAIN_US, READ_BACK_EVERY, READ_BACK_US, charge_bucket};
 use crate::schema::{WINDOW_US, is_own, now_us, set_string, time_of};
+use crate::seconds::Seconds;
 use crate::{checkpoints, commands};
 
 /// Timeout of a command or pipeline.
@@ -44,6 +45,16 @@ pub(crate) struct InlineReader {
     pub(crate) connection: Arc<ArcSwapOption<Connection>>,
     /// When this node began to mirror, in Unix microseconds.
     pub(crate) started_us: i64,
+    /// When the cluster was recovered or restored, in Unix microseconds; 0 if it was not.
+    pub(crate) recovered_us: i64,
+}
+
+/// The requests to an endpoint that a read has found.
+struct Seen {
+    /// Those that this cluster did not admit.
+    foreign: Charges,
+    /// All of them, if some precede the recovery. The recovered bucket may already count those.
+    all: Option<Seconds>,
 }
 
 /// The charging state of one bucket.
@@ -104,7 +115,7 @@ impl InlineReader {
             (&bucket.subject, ((until_us - overlap_us).div_euclid(SLOT_US) * SLOT_US).max(now_us - WINDOW_US))
         });
         let mut commands = commands::read(ranges, now_us + AHEAD_US);
-        commands.cmd("GET").arg(checkpoints::start_key(self.node.cluster()));
+        commands.cmd("GET").arg(checkpoints::start_key(self.node.public_id()));
         let mut responses = in_time(connection.send(&commands)).await?;
         self.intake.inline.redis_responded();
 
@@ -116,7 +127,7 @@ impl InlineReader {
         let charges = buckets.iter().zip(responses).map(|(bucket, response)| {
             let mut progress = known.remove(&bucket.matched.bucket.key).unwrap_or_default();
             async move {
-                let charged = match foreign_requests(response, since_us) {
+                let charged = match Seen::parse(response, since_us, self.recovered_us) {
                     Ok(seen) => self.catch_up(connection, bucket, &mut progress, &seen).await,
                     Err(error) => Err(error),
                 };
@@ -140,13 +151,13 @@ impl InlineReader {
         connection: &Connection,
         bucket: &InlineBucket,
         progress: &mut Progress,
-        seen: &Charges,
+        Seen { foreign: seen, all }: &Seen,
     ) -> RedisResult<bool> {
         if !progress.is_unsaved && seen.beyond(&progress.charged).total() == 0 {
             return Ok(true);
         }
 
-        let record = checkpoints::inline_key(self.node.cluster(), &bucket.subject, bucket.matched.bucket.key);
+        let record = checkpoints::inline_key(self.node.public_id(), &bucket.subject, bucket.matched.bucket.key);
         let (lock, mut take) = (format!("{record}:lock"), cmd("SET"));
         take.arg(&lock).arg(self.node.number()).arg("NX").arg("EX").arg(LOCK_TTL_S);
         if in_time(connection.run::<Option<String>>(&take)).await?.is_none() {
@@ -158,8 +169,7 @@ impl InlineReader {
 
         // Charge before recording: after a crash in between, charging twice is safer than not at all.
         let now_us = now_us(&*self.clock);
-        let units = seen.beyond(&progress.charged).spent(&bucket.matched.limit.algorithm, now_us);
-        let is_charged = charge_bucket(&self.node, bucket.matched.clone(), Charge::More(units)).await.is_ok();
+        let is_charged = self.charge(bucket, seen.beyond(&progress.charged), all.as_ref(), now_us).await.is_ok();
         if is_charged {
             progress.charged.include(seen);
             progress.charged.expire(now_us - WINDOW_US - READ_BACK_US);
@@ -173,14 +183,45 @@ impl InlineReader {
         in_time(connection.run::<()>(cmd("EXPIRE").arg(&lock).arg(0))).await?;
         Ok(is_charged)
     }
+
+    /// Adds the `uncharged` requests to a bucket. Those before a recovery only raise its usage to that of `all` requests.
+    async fn charge(
+        &self,
+        bucket: &InlineBucket,
+        mut uncharged: Seconds,
+        all: Option<&Seconds>,
+        now_us: i64,
+    ) -> Result<(), String> {
+        let spent = |seconds: &Seconds| seconds.spent(&bucket.matched.limit.algorithm, now_us);
+        let earlier = all.map(|all| (all, uncharged.take_until(self.recovered_us)));
+        charge_bucket(&self.node, bucket.matched.clone(), Charge::More(spent(&uncharged))).await?;
+        let Some((all, earlier)) = earlier else { return Ok(()) };
+        let restore = Charge::Restore { missing: spent(all), unknown: earlier.total() };
+        charge_bucket(&self.node, bucket.matched.clone(), restore).await
+    }
 }
 
-/// Counts the requests that this cluster did not admit: those of legacy limiters, and those that nodes wrote before
-/// `since_us`, when a cluster without data began to mirror.
-fn foreign_requests(response: RedisResult<Value>, since_us: i64) -> RedisResult<Charges> {
-    let members: Vec<(Vec<u8>, f64)> = redis::from_redis_value(response?)?;
-    let foreign = members.iter().filter(|(member, score)| !is_own(member) || time_of(*score) < since_us);
-    Ok(Charges::of(foreign.map(|(_, score)| time_of(*score))))
+impl Seen {
+    /// Foreign requests are those of legacy limiters, and those that nodes wrote before `since_us`, when this cluster
+    /// began to mirror.
+    fn parse(response: RedisResult<Value>, since_us: i64, recovered_us: i64) -> RedisResult<Self> {
+        let members: Vec<(Vec<u8>, f64)> = redis::from_redis_value(response?)?;
+        let foreign = members.iter().filter(|(member, score)| !is_own(member) || time_of(*score) < since_us);
+        let times_us = members.iter().map(|(_, score)| time_of(*score));
+        Ok(Self {
+            foreign: Charges::of(foreign.map(|(_, score)| time_of(*score))),
+            all: times_us.clone().any(|at_us| at_us < recovered_us).then(|| Seconds::of_times(times_us)),
+        })
+    }
+}
+
+/// Returns when the node's cluster was last recovered or restored, in Unix microseconds, or else 0. The audit log holds
+/// that event for far longer than Redis holds the requests before it.
+pub(crate) fn recovered_us(node: &Node) -> i64 {
+    node.read_audit(|entries| {
+        let recoveries = entries.filter(|entry| matches!(entry.event, AuditEvent::Recovered { .. }));
+        recoveries.map(|entry| entry.at_ms * 1_000).max().unwrap_or(0)
+    })
 }
 
 async fn in_time<T>(command: impl Future<Output = RedisResult<T>>) -> RedisResult<T> {

@@ -6,12 +6,13 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tollgate_api_service::{Decided, DecisionObserver};
-use tollgate_limiter::Matched;
+use tollgate_limiter::{Limits, Matched};
 use tollgate_node::{Clock, Request};
 use tollgate_telemetry::BatchOutcome;
 
 use crate::inline_buckets::InlineBuckets;
 use crate::schema::{Subject, now_us};
+use crate::takeover::Takeover;
 use crate::tokens::{Changed, Tokens};
 
 /// Maximum number of buffered decisions. The buffer drains within milliseconds. Excess decisions are not mirrored.
@@ -68,6 +69,8 @@ impl Counts {
 pub(crate) struct Intake {
     /// The inline buckets to which legacy requests are charged.
     pub(crate) inline: InlineBuckets,
+    /// Holds the first requests for configured shared limits.
+    pub(crate) takeover: Takeover,
     clock: Arc<dyn Clock>,
     waiting: Mutex<Waiting>,
     /// The buckets' remaining units; `None` if they are not mirrored.
@@ -85,6 +88,7 @@ impl Intake {
     pub(crate) fn new(clock: Arc<dyn Clock>, counts_tokens: bool) -> Self {
         Self {
             inline: InlineBuckets::default(),
+            takeover: Takeover::default(),
             clock,
             waiting: Mutex::default(),
             tokens: counts_tokens.then(Mutex::default),
@@ -104,6 +108,10 @@ impl Intake {
 }
 
 impl DecisionObserver for Intake {
+    fn follow_configured(&self, request: &Request<'_>, limits: &Limits) -> Option<BoxFuture<'static, ()>> {
+        self.takeover.wait(limits, request.prefix, request.endpoint)
+    }
+
     fn follow_inline(&self, request: &Request<'_>, matched: Matched) -> Option<BoxFuture<'static, ()>> {
         self.inline.follow(Subject::new(request.prefix, request.endpoint), matched, Instant::now())
     }

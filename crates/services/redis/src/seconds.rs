@@ -49,6 +49,11 @@ impl Seconds {
         others.0.iter().for_each(|(second, count)| self.add(*second, *count));
     }
 
+    /// Removes and returns the counts up to the second that contains `until_us`.
+    pub(crate) fn take_until(&mut self, until_us: i64) -> Self {
+        Self(self.0.extract_if(..=until_us.div_euclid(SECOND_US), |_, _| true).collect())
+    }
+
     /// Returns the total number of requests.
     pub(crate) fn total(&self) -> u64 {
         self.0.values().sum()

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use tollgate_limiter::{Costs, Limit, Limits, Matched};
+use tollgate_limiter::{Costs, Limit, LimitId, Limits, Matched};
 
 use crate::schema::{ENDPOINT, Subject};
 
@@ -31,6 +31,11 @@ pub(crate) fn subjects<'a>(limits: &Limits, prefixes: impl IntoIterator<Item = &
     // Put the default prefix first, so that client-chosen prefixes cannot displace it.
     let prefixes = [DEFAULT_PREFIX].into_iter().chain(prefixes);
     prefixes.flat_map(|prefix| shared.iter().flat_map(move |limit| with(limit, prefix))).take(MAX_READ).collect()
+}
+
+/// Returns the IDs of the shared limits.
+pub(crate) fn ids(limits: &Limits) -> impl Iterator<Item = LimitId> {
+    limits.iter().filter(|(_, limit)| counts_endpoint(limit)).map(|(id, _)| id)
 }
 
 /// True if a limit names endpoints without wildcards, and is keyed by no other label and no region.

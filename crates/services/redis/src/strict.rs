@@ -45,6 +45,8 @@ pub(crate) struct StrictLimits {
     clock: Arc<dyn Clock>,
     node: u64,
     next: AtomicU64,
+    /// Whether the cluster is paused, and must not add to the sorted sets.
+    is_paused: AtomicBool,
     /// Whether a rejected script has been logged.
     has_warned: AtomicBool,
     returned: Mutex<Vec<Returned>>,
@@ -72,11 +74,18 @@ const NUMBERS_FROM: u64 = 1 << 62;
 impl StrictLimits {
     pub(crate) fn new(connection: Arc<ArcSwapOption<Connection>>, clock: Arc<dyn Clock>, node: u64) -> Self {
         let next = AtomicU64::new(NUMBERS_FROM + now_us(&*clock).unsigned_abs());
-        Self { connection, clock, node, next, has_warned: AtomicBool::new(false), returned: Mutex::default() }
+        let (is_paused, has_warned) = Default::default();
+        Self { connection, clock, node, next, is_paused, has_warned, returned: Mutex::default() }
+    }
+
+    /// While the cluster is paused, decisions treat Redis as unavailable.
+    pub(crate) fn set_paused(&self, is_paused: bool) {
+        self.is_paused.store(is_paused, Ordering::Relaxed);
     }
 
     async fn decide(&self, units: &SharedUnits, limit: &Limit) -> SharedDecision {
-        let Some(connection) = self.connection.load_full() else { return SharedDecision::Unavailable };
+        let connection = self.connection.load_full().filter(|_| !self.is_paused.load(Ordering::Relaxed));
+        let Some(connection) = connection else { return SharedDecision::Unavailable };
         let (now_us, most) = (now_us(&*self.clock), limit.algorithm.capacity());
         let mut script = cmd("EVAL");
         script.arg(SCRIPT).arg(1).arg(subject(units).requests_key()).arg(score(now_us)).arg(score(now_us - WINDOW_US));

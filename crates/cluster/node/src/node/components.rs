@@ -153,7 +153,7 @@ impl Components {
     ) -> AlertArgs {
         AlertArgs {
             me: hosting.me,
-            cluster: identity.cluster,
+            cluster: identity.public_id(),
             group: Arc::clone(meta),
             peers: Arc::clone(&hosting.peers),
             view: Arc::clone(&self.publisher.view),

@@ -75,7 +75,7 @@ impl Alerts<'_> {
     /// # Errors
     /// Fails if the receiver was tested within the last second.
     pub async fn test_receiver(self, receiver: &str) -> Result<Attempt, AlreadyTested> {
-        let id = format!("{:032x}-{}", self.node.identity.cluster, self.node.environment.entropy.bits() as u64);
+        let id = format!("{:032x}-{}", self.node.public_id(), self.node.environment.entropy.bits() as u64);
         self.node
             .receiver_tests
             .send(receiver, id, self.node.alerts().time_ms(), &*self.node.environment.notifier)
