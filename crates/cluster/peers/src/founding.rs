@@ -49,9 +49,11 @@ pub fn next_step(
         return FoundingStep::Open(Founding::LateFounder);
     }
 
-    // Only a member of an existing cluster remembers an earlier holder of this node's number.
-    let exists =
-        rejections.values().any(|rejection| matches!(rejection, HelloRejection::OtherData | HelloRejection::Forgotten));
+    // Only a member of an existing cluster remembers an earlier holder of this node's number. A recovered cluster has
+    // another ID.
+    let exists = rejections.values().any(|rejection| {
+        matches!(rejection, HelloRejection::OtherData | HelloRejection::Forgotten | HelloRejection::OtherCluster)
+    });
     let required = match required {
         FoundingQuorum::Majority => quorum,
         FoundingQuorum::All => founders.len(),
@@ -98,6 +100,7 @@ mod tests {
             (Some(HelloRejection::OtherKey), FoundingQuorum::Majority, false),
             (Some(HelloRejection::OtherData), FoundingQuorum::Majority, true),
             (Some(HelloRejection::Forgotten), FoundingQuorum::Majority, true),
+            (Some(HelloRejection::OtherCluster), FoundingQuorum::Majority, true),
             (None, FoundingQuorum::All, true),
         ] {
             let rejections = third.map(|rejection| (3, rejection)).into_iter().collect();

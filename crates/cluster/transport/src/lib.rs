@@ -34,11 +34,11 @@ pub use hello::PROTOCOL_VERSION;
 #[cfg(feature = "testing")]
 pub use memory::{MemoryNetwork, MemoryTransport};
 pub use node::{ClusterId, Instance, Introduction, NodeId};
-pub use probe_frames::ProbedNode;
+pub use probe_frames::{ProbedNode, Standing};
 pub use rejection::HelloRejection;
 pub use tcp::{
     BindError, CallerPort, ForeignCaller, Gatekeeper, PeerCertificates, PeerTrust, ProbeError, TcpOptions,
-    TcpTransport, Welcome, join, probe,
+    TcpTransport, Welcome, join, probe, probe_standing,
 };
 pub use transport::{Inbound, PeerAddress, Received, Transport};
 
@@ -54,6 +54,7 @@ pub fn read_as_stranger(bytes: &[u8]) {
             assert_eq!(claim::Claim::decode(&claim.encode()), Ok(claim));
         }
         let _ = rejection::decode_verdict(&first);
+        let _ = probe_frames::decode_standing(&first);
         let _ = probe_frames::decode_probe_response(first);
     }
     if let Ok(text) = std::str::from_utf8(bytes) {

@@ -2,6 +2,9 @@
 //!
 //! The request is only a magic value. The response is `magic | u32 protocol | u128 cluster | u64 node`, little-endian.
 //! The request, and the response up to its `protocol` field, are the same in all protocol versions.
+//!
+//! The node's [`Standing`] follows as `u8 code`, and for a member `u128 founding` and, if it has one, `u128 predecessor`.
+//! Earlier releases neither send nor read it.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
@@ -11,6 +14,9 @@ use crate::{ClusterId, HelloRejection, Introduction, NodeId, PROTOCOL_VERSION};
 const REQUEST_MAGIC: [u8; 8] = *b"tollwho?";
 const RESPONSE_MAGIC: [u8; 8] = *b"tollhere";
 
+/// The length of a response without the standing.
+const RESPONSE_BYTES: usize = RESPONSE_MAGIC.len() + 4 + 16 + 8;
+
 /// The identity of a probed node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProbedNode {
@@ -19,6 +25,28 @@ pub struct ProbedNode {
     /// The node's number.
     pub node: NodeId,
 }
+
+/// How a probed node relates to the cluster that it names.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Standing {
+    /// It is starting or joining, and becomes a member soon unless it fails.
+    #[default]
+    Entering,
+    /// It has no data, and waits for the other founders. The cluster may not exist.
+    Founder,
+    /// It holds the cluster's data.
+    Member {
+        /// Distinguishes clusters that had the same founders, and therefore have the same ID.
+        founding: u128,
+        /// The cluster from which this one was recovered or restored.
+        predecessor: Option<ClusterId>,
+    },
+}
+
+const ENTERING: u8 = 0;
+const FOUNDER: u8 = 1;
+const MEMBER: u8 = 2;
+const RECOVERED_MEMBER: u8 = 3;
 
 pub(crate) fn encode_probe() -> Bytes {
     Bytes::from_static(&REQUEST_MAGIC)
@@ -36,6 +64,36 @@ pub(crate) fn encode_probe_response(own: &Introduction) -> Bytes {
     response.put_u128_le(own.cluster.0);
     response.put_u64_le(own.node.0);
     response.freeze()
+}
+
+/// Appends the node's standing to a response.
+pub(crate) fn with_standing(response: &[u8], standing: Standing) -> Bytes {
+    let mut response = BytesMut::from(response);
+    match standing {
+        Standing::Entering => response.put_u8(ENTERING),
+        Standing::Founder => response.put_u8(FOUNDER),
+        Standing::Member { founding, predecessor } => {
+            response.put_u8(if predecessor.is_some() { RECOVERED_MEMBER } else { MEMBER });
+            response.put_u128_le(founding);
+            predecessor.into_iter().for_each(|predecessor| response.put_u128_le(predecessor.0));
+        }
+    }
+    response.freeze()
+}
+
+/// Returns the standing in a response, or `None` if the node's release sends none that this one knows.
+pub(crate) fn decode_standing(response: &[u8]) -> Option<Standing> {
+    let mut rest = response.get(RESPONSE_BYTES..)?;
+    match rest.try_get_u8().ok()? {
+        ENTERING => Some(Standing::Entering),
+        FOUNDER => Some(Standing::Founder),
+        MEMBER => Some(Standing::Member { founding: rest.try_get_u128_le().ok()?, predecessor: None }),
+        RECOVERED_MEMBER => Some(Standing::Member {
+            founding: rest.try_get_u128_le().ok()?,
+            predecessor: Some(ClusterId(rest.try_get_u128_le().ok()?)),
+        }),
+        _ => None,
+    }
 }
 
 pub(crate) fn decode_probe_response(mut response: Bytes) -> Result<ProbedNode, HelloRejection> {
@@ -75,6 +133,18 @@ mod tests {
         let introduced = ProbedNode { cluster: ClusterId(u128::MAX), node: NodeId(7) };
         assert_eq!(decode_probe_response(response()), Ok(introduced));
         assert!(is_probe(&encode_probe()) && !is_probe(&response()));
+    }
+
+    #[test]
+    fn a_standing_round_trips_and_is_optional() {
+        assert_eq!(decode_standing(&response()), None);
+        let member = |predecessor| Standing::Member { founding: 5, predecessor };
+        for standing in [Standing::Entering, Standing::Founder, member(None), member(Some(ClusterId(6)))] {
+            let extended = with_standing(&response(), standing);
+            assert_eq!(decode_standing(&extended), Some(standing));
+            assert_eq!(decode_standing(&extended[..extended.len() - 1]), None);
+            assert_eq!(decode_probe_response(extended), decode_probe_response(response()));
+        }
     }
 
     #[test]

@@ -62,7 +62,7 @@ pub enum ServeError {
         /// What would be lost.
         holdings: &'static str,
     },
-    /// Another cluster has called a node that had just founded its own.
+    /// This node's cluster has proved to be a second one beside another.
     #[error("{0}")]
     Called(String),
     /// An alert receiver cannot be initialized.

@@ -72,6 +72,13 @@ impl CallerWatch {
     }
 }
 
+/// Returns the time within which a running peer calls a node that has begun to listen on `listen`.
+pub(crate) fn call_period(listen: SocketAddr) -> Duration {
+    // A peer whose last attempt went unanswered tries again only after its timeout.
+    let TcpOptions { reconnect_last, connect_timeout, .. } = TcpOptions::default();
+    reconnect_last + MARGIN + if listen.ip().is_loopback() { Duration::ZERO } else { connect_timeout }
+}
+
 /// Listens before a node founds a standalone cluster. Fails with the reason to wait if another cluster calls.
 pub(crate) async fn before_founding(
     config: &Config,
@@ -82,11 +89,8 @@ pub(crate) async fn before_founding(
         return Ok(CallerWatch::closed());
     }
 
-    // A peer whose last attempt went unanswered tries again only after its timeout.
-    let TcpOptions { reconnect_last, connect_timeout, .. } = TcpOptions::default();
-    let period = reconnect_last + MARGIN + if listen.ip().is_loopback() { Duration::ZERO } else { connect_timeout };
     let watch = CallerWatch::open(transport, listen).await;
-    if let Ok(Some(caller)) = timeout(period, watch.caller(transport, |_| true)).await {
+    if let Ok(Some(caller)) = timeout(call_period(listen), watch.caller(transport, |_| true)).await {
         return Err(record(&config.data, &caller, config.cluster.node));
     }
 
@@ -145,8 +149,8 @@ pub(crate) async fn wait_for_operator<T>(cause: &str, startup: &Startup) -> T {
 fn record(data: &Path, caller: &ForeignCaller, me: u64) -> String {
     let cause = format!(
         "not serving a second cluster: {caller} calls this node as a member, but {} has none of that cluster's data; mount the \
-         right volume, or run `tollgate cluster remove {me}` there and start this node with --join; to found a new cluster \
-         anyway, start with --force",
+         right volume, or start this node with --join, after `tollgate cluster remove {me}` if that cluster lists it; to found \
+         a new cluster anyway, start with --force",
         data.display()
     );
     if caller.is_named()

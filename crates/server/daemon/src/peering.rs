@@ -9,23 +9,25 @@ use std::time::Duration;
 use futures::stream::{FuturesUnordered, StreamExt};
 use tollgate_config::{Address, Cluster, Config};
 use tollgate_node::{
-    Bootstrap, Entropy, FixedSettings, FoundingQuorum, IdentityError, NodeIdentity, Startup, StoredCluster, cluster_of,
-    is_unmigrated_cluster,
+    Bootstrap, Entropy, FixedSettings, FoundingQuorum, IdentityError, Node, NodeIdentity, Startup, StoredCluster,
+    cluster_of, is_unmigrated_cluster,
 };
 use tollgate_storage::Storage;
 use tollgate_system::OsEntropy;
 use tollgate_transport::{
     BindError, CallerPort, ClusterId, ClusterKeys, ForeignCaller, HelloRejection, Inbound, Instance, Introduction,
-    JoinToken, KeyError, NodeId, PeerTrust, ProbeError, ProbedNode, TcpOptions, TcpTransport, join, probe,
+    JoinToken, KeyError, NodeId, PeerTrust, ProbeError, ProbedNode, Standing, TcpOptions, TcpTransport, join,
+    probe_standing,
 };
 
 use crate::credentials::{CredentialError, read_private};
+use crate::founders::{Founder, Outcome};
 use crate::join_advice::{self, Credential};
 use crate::lost_member::{self, CallerWatch};
 use crate::{copied_data, other_cluster, trust};
 
 /// Timeout of one attempt to probe the cluster.
-const ASK_TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const ASK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Timeout of one attempt to join with a token, which requires a commit.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -113,6 +115,24 @@ pub enum PeeringError {
          --nodes, or remove this node from its cluster and start it on an empty directory"
     )]
     OtherCluster(String),
+    /// A founder without data has found a member of a cluster that it must not join by itself.
+    #[error(
+        "cluster.nodes: not creating a second cluster: the node at {0} belongs to one that has other founders: to join \
+         it, start this node with --join {0} instead of --nodes; otherwise correct cluster.nodes, or stop that node"
+    )]
+    OtherFounders(String),
+    /// This node's cluster was created without a founder, which holds a recovered cluster.
+    #[error(
+        "not serving a second cluster: the node at {0} holds a recovered cluster, and this one was created while that \
+         node was down: to join the recovered cluster, empty this node's data directory, and start it again"
+    )]
+    SecondCluster(String),
+    /// Most members have created or joined another cluster since this node last ran.
+    #[error(
+        "cluster: most members, such as the node at {0}, now belong to another cluster than this data directory: to join \
+         them, start this node on an empty directory; to keep this data instead, stop them and run `tollgate recover`"
+    )]
+    Superseded(String),
     /// The node must not found a cluster, has no data, and knows no other node.
     #[error(
         "cluster.founded forbids a new cluster, but the data directory is empty: mount the right volume, or remove this node \
@@ -178,10 +198,9 @@ pub(crate) async fn meet(
         None => first_trust(config, data, &identity, &members, startup).await?,
     };
     if let Some(stored) = stored {
-        other_cluster::check(config, stored, &trust).await?;
+        other_cluster::check(whole, stored, &trust).await?;
     }
     let (forming, cluster) = forming(config, &identity, &trust, entropy, startup).await?;
-    let cluster = identity.cluster.unwrap_or(cluster);
     let (listens_at, advertised) = (config.listens_at(), config.advertised());
     let advertised = advertised.as_str();
     if identity.cluster.is_none() {
@@ -189,7 +208,7 @@ pub(crate) async fn meet(
     }
 
     let introduction = Introduction {
-        cluster: ClusterId(cluster),
+        cluster: ClusterId(identity.cluster.unwrap_or(cluster)),
         node: NodeId(identity.node),
         instance: Instance(identity.instance),
         incarnation: entropy.bits() as u64,
@@ -201,11 +220,18 @@ pub(crate) async fn meet(
         return Err(PeeringError::KeyRequired);
     }
 
-    let (transport, inbound) = if is_alone {
-        TcpTransport::alone(introduction, trust, TcpOptions::default())?
-    } else {
-        TcpTransport::bind(introduction, resolve(&listens_at).await?, trust, TcpOptions::default()).await?
+    let Listening { forming, cluster, transport, inbound } = match forming {
+        Bootstrap::Founders(founders) if identity.cluster.is_none() => {
+            listen_as_founder(founders, introduction, resolve(&listens_at).await?, trust, startup).await?
+        }
+        forming => {
+            let listen = if is_alone { None } else { Some(resolve(&listens_at).await?) };
+            Listening::start(forming, introduction, listen, trust).await?
+        }
     };
+    if let Some((founding, stored)) = stored.and_then(|stored| Some((stored.founding_id()?, stored))) {
+        transport.set_standing(Standing::Member { founding, predecessor: stored.predecessor().map(ClusterId) });
+    }
 
     if forming == Bootstrap::Alone && identity.cluster.is_some() && copied_data::is_copy(data) {
         wait_for_callers(&transport, &listens_at, stored).await?;
@@ -232,6 +258,63 @@ pub(crate) async fn meet(
     };
 
     Ok(Peering { identity, forming, cluster, advertised, transport: Arc::new(transport), inbound, callers })
+}
+
+/// Returns the standing of a node that has joined its cluster.
+pub(crate) fn standing(node: &Node) -> Standing {
+    Standing::Member { founding: node.founding_id(), predecessor: node.history().predecessor.map(ClusterId) }
+}
+
+/// A transport, and how its node enters the cluster that it names.
+struct Listening {
+    forming: Bootstrap,
+    cluster: u128,
+    transport: TcpTransport,
+    inbound: Inbound,
+}
+
+impl Listening {
+    /// Starts the transport, which admits no peers without an address to listen on.
+    async fn start(
+        forming: Bootstrap,
+        introduction: Introduction,
+        listen: Option<SocketAddr>,
+        trust: PeerTrust,
+    ) -> Result<Self, BindError> {
+        let cluster = introduction.cluster.0;
+        let (transport, inbound) = match listen {
+            Some(listen) => TcpTransport::bind(introduction, listen, trust, TcpOptions::default()).await?,
+            None => TcpTransport::alone(introduction, trust, TcpOptions::default())?,
+        };
+        Ok(Self { forming, cluster, transport, inbound })
+    }
+}
+
+/// Starts the transport of a founder without data. It joins an existing cluster instead, if it finds one.
+async fn listen_as_founder(
+    founders: BTreeMap<u64, String>,
+    introduction: Introduction,
+    listen: SocketAddr,
+    trust: PeerTrust,
+    startup: &Startup,
+) -> Result<Listening, PeeringError> {
+    let (forming, me) = (Bootstrap::Founders(founders.clone()), introduction.node.0);
+    let listening = Listening::start(forming, introduction.clone(), Some(listen), trust.clone()).await?;
+    let (transport, call_period) = (&listening.transport, lost_member::call_period(listen));
+    transport.set_standing(Standing::Founder);
+    let founder = Founder { me, founders: &founders, cluster: introduction.cluster, transport, call_period };
+    match founder.survey(startup).await {
+        Outcome::Connect => Ok(listening),
+        Outcome::OtherCluster(address) => Err(PeeringError::OtherFounders(address)),
+        Outcome::Join(there, address) if there.node.0 == me => Err(PeeringError::OwnNumber { node: me, address }),
+        Outcome::Join(there, address) => {
+            tracing::info!(%address, "joining the cluster of a peer instead of creating one");
+            listening.transport.close().await;
+            let introduction = Introduction { cluster: there.cluster, ..introduction };
+            let forming = Bootstrap::Join { contact: there.node.0, address };
+            Ok(Listening::start(forming, introduction, Some(listen), trust).await?)
+        }
+    }
 }
 
 /// Fails if a joining node advertises an address that a remote cluster cannot reach.
@@ -369,7 +452,13 @@ pub(crate) fn addresses(config: &Cluster) -> BTreeMap<u64, String> {
 
 /// Probes all contacts concurrently, because some may be down. If all fail, a rejection takes precedence over silence.
 async fn probe_any(contacts: &[&Address], trust: &PeerTrust) -> Result<(ProbedNode, String), ProbeError> {
-    let ask = async |contact: &Address| Ok((probe(contact.as_str(), trust, ASK_TIMEOUT).await?, contact.to_string()));
+    let ask = async |contact: &Address| match probe_standing(contact.as_str(), trust, ASK_TIMEOUT).await? {
+        // It may yet join a cluster with another ID.
+        (_, Some(Standing::Founder)) => {
+            Err(ProbeError::Failed { address: contact.to_string(), reason: "it has no cluster yet".to_owned() })
+        }
+        (there, _) => Ok((there, contact.to_string())),
+    };
     let mut probes: FuturesUnordered<_> = contacts.iter().map(|contact| ask(contact)).collect();
     let mut errors: Vec<ProbeError> = Vec::new();
     while let Some(probed) = probes.next().await {

@@ -34,8 +34,9 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version | replace "+" "_" }}
      After a recovery, the others must also find the recovered pod. */}}
 {{- define "tollgate.founders" -}}
 {{- $ordinals := until (int .Values.cluster.founders) -}}
-{{- if dig "cluster" "founded" false .Values.config -}}
-{{- $ordinals = append $ordinals ((.Values.recovery).pod | default 0 | int) | uniq -}}
+{{- $recovered := (.Values.recovery).pod | default 0 | int -}}
+{{- if lt $recovered (int .Values.replicas) -}}
+{{- $ordinals = append $ordinals $recovered | uniq -}}
 {{- end -}}
 {{- range $ordinal := $ordinals -}}
 {{ if $ordinal }},{{ end }}{{ add1 $ordinal }}={{ include "tollgate.name" $ }}-{{ $ordinal }}.{{ include "tollgate.podDomain" $ }}:9101

@@ -46,9 +46,24 @@ impl StoredCluster {
         self.state.as_ref()?.identity()
     }
 
+    /// Returns the ID of the cluster's founding, unless the data is in encoding 3.
+    pub fn founding_id(&self) -> Option<u128> {
+        self.identity().map(Identity::founding_id)
+    }
+
+    /// Returns whether `node` is a member that has never registered a data directory.
+    pub fn is_awaited(&self, node: NodeId) -> bool {
+        self.state.as_ref().and_then(|state| state.nodes().get(&node)).is_some_and(|member| member.instance.is_none())
+    }
+
     /// Returns the ID of the cluster from which this one was recovered.
     pub fn predecessor(&self) -> Option<u128> {
         self.state.as_ref()?.history().predecessor
+    }
+
+    /// Returns whether the node has run with this data.
+    pub fn has_started(&self) -> bool {
+        self.state.as_ref().and_then(|state| state.nodes().get(&self.node)).is_none_or(|member| member.http.is_some())
     }
 
     /// Returns when the cluster's latest full backup began, in Unix milliseconds. It may be the one it was restored from.

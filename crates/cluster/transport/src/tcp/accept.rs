@@ -19,7 +19,7 @@ use super::stream::{ConnectionError, Ends, FrameReader, WriteEnd, write_frames};
 use super::trust::PeerTrust;
 use crate::claim::TokenClaim;
 use crate::hello::Hello;
-use crate::probe_frames::{encode_probe_response, is_probe};
+use crate::probe_frames::{encode_probe_response, is_probe, with_standing};
 use crate::rejection::encode_verdict;
 use crate::{HelloRejection, Instance, NodeId, Received};
 
@@ -129,7 +129,7 @@ impl Acceptor {
             return Ok(HandshakeOutcome::Joiner(ends, token, instance));
         }
         if is_probe(&first) {
-            ends.write([encode_probe_response(self.peers.own())]).await?;
+            ends.write([with_standing(&encode_probe_response(self.peers.own()), self.peers.standing())]).await?;
             return Ok(HandshakeOutcome::Asker);
         }
 

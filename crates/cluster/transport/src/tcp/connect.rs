@@ -51,12 +51,7 @@ impl Connector {
                     self.is_connected.store(false, Ordering::Relaxed);
                     tracing::info!(peer = %self.hello.to, address = self.address, %error, "lost the connection to a peer");
                 }
-                Err(error) => {
-                    self.failures.add(self.hello.to, &self.address, &error);
-                    if matches!(error, ConnectionError::RejectedByPeer(HelloRejection::NoData)) {
-                        drop(tokio::time::timeout(self.options.handshake_timeout, self.name_cluster()).await);
-                    }
-                }
+                Err(error) => self.failures.add(self.hello.to, &self.address, &error),
             }
 
             tokio::select! {
@@ -67,9 +62,13 @@ impl Connector {
         }
     }
 
-    async fn connect(&self) -> Result<Ends, ConnectionError> {
-        let introduced = tokio::time::timeout(self.options.handshake_timeout, self.introduce());
-        introduced.await.unwrap_or(Err(ConnectionError::HandshakeTimeout))
+    /// Makes one attempt to connect.
+    pub(super) async fn connect(&self) -> Result<Ends, ConnectionError> {
+        let introduced = tokio::time::timeout(self.options.handshake_timeout, self.introduce()).await;
+        if matches!(introduced, Ok(Err(ConnectionError::RejectedByPeer(HelloRejection::NoData)))) {
+            drop(tokio::time::timeout(self.options.handshake_timeout, self.name_cluster()).await);
+        }
+        introduced.unwrap_or(Err(ConnectionError::HandshakeTimeout))
     }
 
     async fn introduce(&self) -> Result<Ends, ConnectionError> {

@@ -31,6 +31,6 @@ pub use callers::{CallerPort, ForeignCaller};
 pub use certificates::PeerCertificates;
 pub use joining::{Gatekeeper, Welcome, join};
 pub use options::TcpOptions;
-pub use probing::{ProbeError, probe};
+pub use probing::{ProbeError, probe, probe_standing};
 pub use tcp_transport::{BindError, TcpTransport};
 pub use trust::PeerTrust;

@@ -24,11 +24,13 @@ use super::stream::ConnectionError;
 use super::trust::PeerTrust;
 use crate::address::host_and_port;
 use crate::hello::Hello;
-use crate::{HelloRejection, Introduction, NodeId, PeerAddress};
+use crate::{HelloRejection, Introduction, NodeId, PeerAddress, Standing};
 
 /// Tracks known peers, runs a connector for each, and admits their inbound connections.
 pub(super) struct Peers {
     own: Introduction,
+    /// Reported in response to probes.
+    standing: Mutex<Standing>,
     options: TcpOptions,
     trust: Arc<ArcSwap<PeerTrust>>,
     /// `None` while join tokens are not accepted.
@@ -72,11 +74,19 @@ impl Peers {
         let state = State { roster, ways: BTreeMap::new(), rejections: RejectionLog::default() };
         let (trust, gatekeeper) = (Arc::new(ArcSwap::from_pointee(trust)), ArcSwapOption::empty());
         let (runtime, foreign) = (Handle::current(), watch::Sender::new(None));
-        Self { own, options, trust, gatekeeper, runtime, state: Mutex::new(state), foreign }
+        Self { own, standing: Mutex::default(), options, trust, gatekeeper, runtime, state: Mutex::new(state), foreign }
     }
 
     pub(super) fn own(&self) -> &Introduction {
         &self.own
+    }
+
+    pub(super) fn standing(&self) -> Standing {
+        *self.standing.lock()
+    }
+
+    pub(super) fn set_standing(&self, standing: Standing) {
+        *self.standing.lock() = standing;
     }
 
     pub(super) fn options(&self) -> &TcpOptions {
@@ -139,6 +149,10 @@ impl Peers {
         let state = self.state();
         state.ways.get(&peer).is_some_and(|way| way.is_connected.load(Ordering::Relaxed))
             && !state.roster.is_visiting(peer)
+    }
+
+    pub(super) fn visitors(&self) -> BTreeMap<NodeId, String> {
+        self.state().roster.visitors()
     }
 
     pub(super) async fn foreign_caller(&self, is_wanted: fn(&ForeignCaller) -> bool) -> ForeignCaller {
@@ -231,20 +245,29 @@ impl Peers {
     /// Replaces a peer's connector with one for `address`. Queued frames go to the new address.
     fn lead(&self, ways: &mut BTreeMap<NodeId, Outbound>, peer: NodeId, address: String) {
         let queue = ways.get(&peer).map_or_else(|| Arc::new(self.new_queue()), |way| Arc::clone(&way.queue));
-        let (last_rejection, hurry) = (LastRejection::default(), Arc::new(Notify::new()));
-        let is_connected = Arc::default();
+        let last_rejection = LastRejection::default();
         let connector = Connector {
-            is_connected: Arc::clone(&is_connected),
-            hello: Hello::new(&self.own, peer),
-            address,
             queue: Arc::clone(&queue),
             failures: Failures::new(last_rejection.clone()),
-            hurry: Arc::clone(&hurry),
-            options: self.options.clone(),
-            trust: Arc::clone(&self.trust),
+            ..self.connector(peer, address)
         };
+        let (is_connected, hurry) = (Arc::clone(&connector.is_connected), Arc::clone(&connector.hurry));
         let connecting = self.runtime.spawn(connector.run()).abort_handle();
         ways.insert(peer, Outbound { queue, last_rejection, is_connected, hurry, connecting });
+    }
+
+    /// Returns a connector that shares no state with the peer's current one.
+    pub(super) fn connector(&self, peer: NodeId, address: String) -> Connector {
+        Connector {
+            is_connected: Arc::default(),
+            hello: Hello::new(&self.own, peer),
+            address,
+            queue: Arc::new(self.new_queue()),
+            failures: Failures::new(LastRejection::default()),
+            hurry: Arc::default(),
+            options: self.options.clone(),
+            trust: Arc::clone(&self.trust),
+        }
     }
 
     fn new_queue(&self) -> PeerQueue {

@@ -9,8 +9,8 @@ use tokio::net::TcpStream;
 use super::stream::ConnectionError;
 use super::trust::PeerTrust;
 use crate::address::host_and_port;
-use crate::probe_frames::{decode_probe_response, encode_probe};
-use crate::{HelloRejection, PROTOCOL_VERSION, ProbedNode};
+use crate::probe_frames::{decode_probe_response, decode_standing, encode_probe};
+use crate::{HelloRejection, PROTOCOL_VERSION, ProbedNode, Standing};
 
 /// An error from a probe or join request.
 #[derive(Debug, Error)]
@@ -78,11 +78,25 @@ pub enum ProbeError {
 /// # Errors
 /// See [`ProbeError`].
 pub async fn probe(address: &str, trust: &PeerTrust, timeout: Duration) -> Result<ProbedNode, ProbeError> {
+    Ok(probe_standing(address, trust, timeout).await?.0)
+}
+
+/// Like [`probe`], but also returns the node's standing. A node of an earlier release reports none.
+///
+/// # Errors
+/// See [`ProbeError`].
+pub async fn probe_standing(
+    address: &str,
+    trust: &PeerTrust,
+    timeout: Duration,
+) -> Result<(ProbedNode, Option<Standing>), ProbeError> {
     within(address, timeout, async |stream: TcpStream| {
         let (host, _) = host_and_port(address).map_err(io::Error::other)?;
         let mut ends = trust.connect(stream, host, None).await?;
         ends.write([encode_probe()]).await?;
-        decode_probe_response(ends.reader.next().await?).map_err(ConnectionError::RejectedByPeer)
+        let response = ends.reader.next().await?;
+        let standing = decode_standing(&response);
+        Ok((decode_probe_response(response).map_err(ConnectionError::RejectedByPeer)?, standing))
     })
     .await
 }

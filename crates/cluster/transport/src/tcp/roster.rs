@@ -106,6 +106,12 @@ impl Roster {
         self.visits.get(&node).is_some_and(|visits| !visits.is_empty())
     }
 
+    /// Returns the addresses of the nodes that have an open connection to this one.
+    pub(super) fn visitors(&self) -> BTreeMap<NodeId, String> {
+        let visiting = self.visits.keys().filter(|node| self.is_visiting(**node));
+        visiting.filter_map(|node| Some((*node, self.address(*node)?))).collect()
+    }
+
     /// Forgets a node and closes its connections.
     pub(super) fn forget(&mut self, node: NodeId) {
         let instance = match self.standings.get(&node) {

@@ -1,9 +1,11 @@
 //! The public handle of the TCP transport.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use bytes::Bytes;
 use thiserror::Error;
@@ -19,7 +21,10 @@ use super::peers::Peers;
 use super::trust::PeerTrust;
 use crate::address::host_and_port;
 use crate::frame::LARGEST_PAYLOAD_BYTES;
-use crate::{AddressError, HelloRejection, Inbound, Introduction, NodeId, PeerAddress, Received, Transport};
+use crate::{AddressError, HelloRejection, Inbound, Introduction, NodeId, PeerAddress, Received, Standing, Transport};
+
+/// Interval at which a closing transport checks whether its port is free.
+const CLOSE_POLL: Duration = Duration::from_millis(1);
 
 /// A [`Transport`] over TCP. Dropping it closes all connections.
 pub struct TcpTransport {
@@ -114,6 +119,31 @@ impl TcpTransport {
     /// Waits until an authenticated node of another cluster calls this node as one of its members.
     pub async fn foreign_caller(&self, is_wanted: fn(&ForeignCaller) -> bool) -> ForeignCaller {
         self.peers.foreign_caller(is_wanted).await
+    }
+
+    /// Returns the advertised addresses of the nodes with this cluster's ID that are connected to this one.
+    pub fn callers(&self) -> BTreeMap<NodeId, String> {
+        self.peers.visitors()
+    }
+
+    /// Calls `address` once as the node `peer`, without registering it. A node of another cluster notices this one as a
+    /// [`ForeignCaller`].
+    pub async fn call(&self, peer: NodeId, address: &str) {
+        drop(self.peers.connector(peer, address.to_owned()).connect().await);
+    }
+
+    /// Sets the standing that this node reports to probes.
+    pub fn set_standing(&self, standing: Standing) {
+        self.peers.set_standing(standing);
+    }
+
+    /// Drops the transport, and waits until its port is free.
+    pub async fn close(self) {
+        let accepting = self.listening.get().map(|(_, accepting)| accepting.clone());
+        drop(self);
+        while accepting.as_ref().is_some_and(|accepting| !accepting.is_finished()) {
+            tokio::time::sleep(CLOSE_POLL).await;
+        }
     }
 
     /// Returns the current authentication settings.
