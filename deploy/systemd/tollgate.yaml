@@ -29,6 +29,8 @@ rate_limits:
 #  cert_file: /run/credentials/tollgate.service/secret_tls.crt
 #  key_file: /run/credentials/tollgate.service/secret_tls.key
 
-# The master key encrypts the API keys of LLM providers. Use the same key on all machines.
+# The master key encrypts full backups and the API keys of LLM providers, and neither works without it. Write the output
+# of `openssl rand -hex 32` to /etc/tollgate/credentials/master.key, and keep a copy elsewhere. Use the same key on all
+# machines. That file is the default.
 #secrets:
 #  master_key_file: /run/credentials/tollgate.service/secret_master.key

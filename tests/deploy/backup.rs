@@ -32,6 +32,27 @@ fn the_backup_pod_reaches_the_service_and_its_claim_outlives_the_release() {
 }
 
 #[test]
+fn a_job_of_the_release_mounts_a_new_backup_claim() {
+    let render = |tag: &str| {
+        let backup = json!({"enabled": true, "tokenSecret": "admin"});
+        Manifests::render(&json!({"backup": backup, "image": {"tag": tag}, "configCheck": {"enabled": false}}))
+    };
+    let (Some(manifests), Some(upgraded)) = (render("1"), render("2")) else { return };
+    let (job, claim) = (manifests.of_kind("Job"), manifests.of_kind("PersistentVolumeClaim"));
+    let volume = &job["spec"]["template"]["spec"]["volumes"][0];
+    assert_eq!(volume["persistentVolumeClaim"]["claimName"], claim["metadata"]["name"]);
+    assert!(job["metadata"]["annotations"]["helm.sh/hook"].is_null(), "a hook would run after the wait");
+    assert_ne!(job["metadata"]["name"], upgraded.of_kind("Job")["metadata"]["name"], "its pod is immutable");
+}
+
+#[test]
+fn a_restore_without_a_file_takes_the_directory() {
+    let values = json!({"recovery": {"action": "restore"}, "configCheck": {"enabled": false}});
+    let Some(manifests) = Manifests::render(&values) else { return };
+    assert_eq!(manifests.of_kind("Job")["spec"]["template"]["spec"]["containers"][0]["args"][1], "/backups/");
+}
+
+#[test]
 fn a_recovery_stops_all_pods_and_mounts_the_volume_of_one() {
     for (action, last_argument) in [("report", "--dry-run"), ("recover", "--confirm"), ("restore", "--node=2")] {
         let values =
@@ -47,7 +68,7 @@ fn a_recovery_stops_all_pods_and_mounts_the_volume_of_one() {
 
 #[test]
 fn the_other_pods_find_a_recovered_pod_that_is_no_founder() {
-    let values = json!({"replicas": 5, "recovery": {"pod": 4}, "config": {"cluster": {"founded": true}}});
+    let values = json!({"replicas": 5, "recovery": {"pod": 4}});
     let Some(manifests) = Manifests::render(&values) else { return };
     let arguments = list(&manifests.pod_template()["spec"]["containers"][0], "args");
     let nodes = arguments.iter().find_map(|argument| argument.as_str().unwrap().strip_prefix("--nodes=")).unwrap();
@@ -60,7 +81,6 @@ fn values_that_cannot_work_are_rejected_by_name() {
     for (values, name) in [
         (json!({"backup": {"enabled": true}}), "backup.tokenSecret"),
         (json!({"backup": {"enabled": true, "tokenSecret": "a"}, "config": with_client_ca}), "client_ca_file"),
-        (json!({"recovery": {"action": "restore"}}), "recovery.file"),
         (json!({"recovery": {"action": "recover", "pod": 3}}), "recovery.pod"),
     ] {
         let Some(rendered) = helm(&["template"], &values) else { return };

@@ -117,10 +117,11 @@ fn check_credentials_and_reload(system: &System) {
         "cd /etc/tollgate
         printf %064d 7 >credentials/master.key
         echo http://127.0.0.1:9/ >credentials/slack
-        sed -i '/^#secrets:/,$s/^#//' tollgate.yaml
         echo 'alerts: {receivers: {slack: {url_file: /run/credentials/tollgate.service/secret_slack}}}' >>tollgate.yaml
         echo 'cluster: {deadline: 10s}' >>tollgate.yaml
-        systemctl restart tollgate",
+        systemctl restart tollgate
+        systemctl start tollgate-backup
+        tollgate backup --verify /var/lib/tollgate-backup",
     );
     let process = system.property("MainPID");
 

@@ -18,10 +18,10 @@ struct BackupFlags {
     /// Also back up usage, spend and batch jobs; FILE may then be a directory
     #[arg(long)]
     full: bool,
-    /// Delete all but the newest N backups in that directory
+    /// Delete all but the newest N backups of this cluster in that directory
     #[arg(long, value_name = "N", requires = "full", conflicts_with = "verify")]
     keep: Option<NonZeroU32>,
-    /// Check FILE instead of writing it; needs no cluster
+    /// Check FILE, or the newest full backup in that directory, instead of writing it; needs no cluster
     #[arg(long, requires = "file")]
     verify: bool,
     /// Configuration with the master key, to check that it opens FILE [default: TOLLGATE_CONFIG]
@@ -68,9 +68,12 @@ pub(crate) fn task_of(command: &command::Command, flags: &ArgMatches) -> Result<
             BackupFlags { .. } => None,
         },
         command::Command::Restore { file, .. } => match RestoreFlags::from_arg_matches(flags)? {
-            RestoreFlags { data: None, .. } if tollgate_daemon::is_full_backup(Path::new(file)) => {
+            RestoreFlags { data: None, .. }
+                if Path::new(file).is_dir() || tollgate_daemon::is_full_backup(Path::new(file)) =>
+            {
+                let kind = if Path::new(file).is_dir() { "a directory, which stands for its newest" } else { "a" };
                 let problem = format!(
-                    "{file} is a full backup, which creates a new cluster: name an empty directory with --data\n"
+                    "{file} is {kind} full backup, which creates a new cluster: name an empty directory with --data\n"
                 );
                 return Err(clap::Error::raw(clap::error::ErrorKind::MissingRequiredArgument, problem));
             }

@@ -122,10 +122,11 @@ backup:
 # Stops all pods, and runs a Job on the volume of one. See docs/operations/recovery.md.
 recovery:
   # `report` or `recover` for a surviving volume, `restore` for an empty one. Clear it afterwards.
+  # A restored cluster is paused until `tollgate cluster resume`.
   action: ""
   # The pod's ordinal. Keep it until the other pods have joined.
   pod: 0
-  # For `restore`: the name of a file on the backup claim.
+  # For `restore`: the name of a file on the backup claim. Default: the newest backup.
   file: ""
 
 # No CPU limit: a throttled node misses heartbeats.

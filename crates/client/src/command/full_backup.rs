@@ -1,10 +1,11 @@
 //! `tollgate backup --full`: checks the backup as it arrives, and stores it only if it is complete.
 
 mod destination;
+pub(super) mod stored_files;
 
 use std::io::{self, IsTerminal, Write};
 use std::num::NonZeroU32;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use indicatif::HumanBytes;
@@ -33,7 +34,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(5);
 pub struct FullBackupArguments {
     /// A file, or a directory in which to create one. `None` and `-` stand for standard output.
     pub file: Option<PathBuf>,
-    /// The number of backups to keep in that directory.
+    /// The number of this cluster's backups to keep in that directory.
     pub keep: Option<NonZeroU32>,
 }
 
@@ -51,12 +52,27 @@ pub(super) async fn execute(arguments: &FullBackupArguments, connection: &Connec
         Err(error) => note(&format!("tollgate: the alert `backup_age` does not know of this backup: {error}\n")),
     }
 
+    if let (Some(directory), Some(file), Some(keep)) = (&arguments.file, &file, arguments.keep) {
+        prune(directory, (file, &manifest), keep)?;
+    }
+
     let text = match file.map(|file| file.display().to_string()) {
         None => String::new(),
         Some(file) if connection.json => format!("{}\n", json!({"file": file, "bytes": bytes, "manifest": manifest})),
         Some(file) => format!("wrote a full backup of {} to {file}\n", HumanBytes(bytes)),
     };
     Ok(Outcome { text, verdict: Ok(Verdict::Yes) })
+}
+
+fn prune(directory: &Path, newest: (&Path, &Manifest), keep: NonZeroU32) -> Result<(), Failure> {
+    let left = stored_files::prune(directory, newest, keep).map_err(|error| Failure::Unwritable {
+        file: directory.display().to_string(),
+        source: io::Error::new(error.kind(), format!("the backup is stored, but older ones were not deleted: {error}")),
+    })?;
+    for (file, reason) in left {
+        note(&format!("tollgate: --keep left {}: {reason}\n", file.display()));
+    }
+    Ok(())
 }
 
 /// Returns the manifest and the size of a complete backup.

@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
+use reqwest::StatusCode;
 use tokio::time::{Instant, sleep};
 use tollgate_api::{Backup, ClusterAnswer, NodeAnswer, NodeDuty};
 
 use super::arguments::{ClusterCommand, PruneArguments};
 use super::atomic_file;
 use super::failure::Failure;
+use super::full_backup::stored_files;
 use super::subcommands::Command;
 use crate::Client;
 use crate::call::Call;
@@ -25,6 +27,7 @@ pub(super) async fn follow_up(command: &Command, client: &Client, reply: Reply) 
             // A proxy's login page must not replace the last good backup.
             reply.answer::<Backup>()?;
             let unwritable = |source| Failure::Unwritable { file: file.display().to_string(), source };
+            stored_files::check_not_full(file).map_err(unwritable)?;
             atomic_file::write_private(file, &reply.body).map_err(unwritable)?;
         }
         Command::Cluster(arguments) if let ClusterCommand::Prune(arguments) = arguments.command() => {
@@ -56,7 +59,7 @@ pub(super) fn weakness(cluster: &ClusterAnswer) -> Option<String> {
     let is_settled =
         cluster.nodes.iter().all(|node| node.alive && node.duty != NodeDuty::Leaving) && survives.is_balanced;
     match (cluster.ready, is_settled && survives.nodes > 0) {
-        (false, _) => Some("the node is not ready".to_owned()),
+        (false, _) => Some([&["the node is not ready".to_owned()], &survives.risks[..]].concat().join("; ")),
         (true, true) => None,
         (true, false) if !survives.risks.is_empty() => Some(survives.risks.join("; ")),
         (true, false) if is_settled => Some("that takes three nodes".to_owned()),
@@ -91,13 +94,7 @@ async fn prune(arguments: &PruneArguments, client: &Client, reply: Reply) -> Res
 
     // Mark all nodes before waiting, so that no shard moves to a node that is about to leave.
     removed.sort_by_key(|node| node.alive);
-    for node in removed {
-        if force {
-            client.force_remove_node(node.id).await?
-        } else {
-            client.remove_node(node.id).await?
-        };
-    }
+    remove_all(client, removed.iter().map(|node| node.id).collect(), force).await?;
 
     // Stopping a node while it is still listed would lose a replica.
     let deadline = Instant::now() + Duration::from_millis(timeout_ms);
@@ -112,4 +109,20 @@ async fn prune(arguments: &PruneArguments, client: &Client, reply: Reply) -> Res
         }
         sleep(POLL).await;
     }
+}
+
+/// Starts the removal of each node. The cluster may accept one only after that of a node with a disk fault, so a rejected
+/// removal is retried after the next accepted one.
+async fn remove_all(client: &Client, mut nodes: Vec<u64>, force: bool) -> Result<(), Failure> {
+    let mut next = 0;
+    while let Some(&node) = nodes.get(next) {
+        let reply = client.send(&if force { Call::force_remove_node(node) } else { Call::remove_node(node) }).await?;
+        if reply.status == StatusCode::CONFLICT && next + 1 < nodes.len() {
+            next += 1;
+        } else {
+            reply.succeeded()?;
+            nodes.remove(std::mem::take(&mut next));
+        }
+    }
+    Ok(())
 }

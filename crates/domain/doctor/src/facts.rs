@@ -28,6 +28,24 @@ pub struct Facts {
     pub proxies: Vec<(u64, Vec<ProxyFacts>)>,
     /// The review of the limits.
     pub limits: LimitFacts,
+    /// The milliseconds since the latest recorded full backup began; `None` if there is none.
+    pub backup_age_ms: Option<i64>,
+}
+
+impl Facts {
+    /// Returns the facts about backups of the nodes that report them.
+    pub(crate) fn backups(&self) -> impl Iterator<Item = (u64, &BackupFacts)> + Clone {
+        self.nodes.iter().filter_map(|(id, node)| Some((*id, node.backups.as_ref()?)))
+    }
+
+    /// Returns whether the cluster is a single local node that was never set up, and so needs no backups.
+    pub(crate) fn is_trial(&self) -> bool {
+        let is_bare = |node: &NodeFacts| {
+            let is_unused = |backups: &BackupFacts| !backups.is_set_up && backups.master_keys.is_empty();
+            !node.access.is_exposed && node.backups.as_ref().is_some_and(is_unused)
+        };
+        self.cluster.nodes.len() == 1 && self.nodes.iter().all(|(_, node)| is_bare(node))
+    }
 }
 
 /// How the limits relate to the cluster's recent requests.
@@ -90,6 +108,31 @@ pub struct NodeFacts {
     /// The parts of the node's configuration that are not in effect, each with its reason.
     #[serde(default)]
     pub ignored_settings: Vec<String>,
+    /// Its master keys and backups. `None` from a release that does not report them.
+    #[serde(default)]
+    pub backups: Option<BackupFacts>,
+}
+
+/// Whether a node can take full backups. Nodes exchange this too, so a new field needs a default.
+#[derive(Clone, Default, Deserialize, Serialize)]
+pub struct BackupFacts {
+    /// The IDs of its master keys. The first encrypts.
+    pub master_keys: Vec<u64>,
+    /// The number of providers whose stored API key it cannot decrypt.
+    pub unreadable_keys: u64,
+    /// Whether it has a configuration file or API tokens, or was asked for a backup.
+    pub is_set_up: bool,
+    /// Its last attempt, unless the cluster has recorded that backup or a later one.
+    pub unfinished: Option<UnfinishedBackup>,
+}
+
+/// An attempt at a full backup that left no record.
+#[derive(Clone, Deserialize, Serialize)]
+pub enum UnfinishedBackup {
+    /// The node failed for this reason.
+    Failed(String),
+    /// The client left early, or has not reported that it stored the file.
+    Unconfirmed,
 }
 
 /// The latest requests of a reverse proxy to one node. Nodes exchange this too, so a new field needs a default.

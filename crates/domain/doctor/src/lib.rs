@@ -1,10 +1,12 @@
 //! The rules of `tollgate doctor`: turns measurements of a cluster into findings and advice.
 
+mod backups;
 mod cluster;
 mod facts;
 mod findings;
 mod limits;
 mod machines;
+mod master_key;
 mod placement;
 mod proxies;
 mod receivers;
@@ -15,8 +17,8 @@ mod tests;
 use tollgate_api::DoctorReport;
 
 pub use facts::{
-    Access, Certificate, Clocks, Disk, Facts, FileSystem, LimitFacts, LimitSymptom, NodeFacts, PROXY_SAMPLES,
-    ProxyFacts,
+    Access, BackupFacts, Certificate, Clocks, Disk, Facts, FileSystem, LimitFacts, LimitSymptom, NodeFacts,
+    PROXY_SAMPLES, ProxyFacts, UnfinishedBackup,
 };
 
 /// The survey topic whose reply is a node's [`NodeFacts`] as JSON.
@@ -41,12 +43,14 @@ pub fn diagnose(facts: &Facts) -> DoctorReport {
         machines::sync(facts),
         machines::network(facts),
         cluster::versions(facts),
-        placement::check(&facts.cluster),
+        placement::check(facts),
         security::certificates(facts),
         security::access(facts),
         receivers::check(facts),
         proxies::check(facts),
         limits::check(&facts.limits),
+        master_key::check(facts),
+        backups::check(facts),
     ];
     DoctorReport { status: checks.iter().map(|check| check.status).max().unwrap_or_default(), checks }
 }

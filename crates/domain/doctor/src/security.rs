@@ -4,7 +4,7 @@ use tollgate_api::DoctorCheck;
 use tollgate_api::DoctorStatus::{Error, Warning};
 
 use crate::facts::{Certificate, Facts};
-use crate::findings::{Findings, counted};
+use crate::findings::{Findings, span};
 
 const DAY_S: i64 = 86_400;
 
@@ -41,11 +41,7 @@ fn is_due(Certificate { age_s, remaining_s }: Certificate) -> bool {
 }
 
 fn expiry(remaining_s: i64) -> String {
-    let span = match remaining_s.unsigned_abs() / 3_600 {
-        0 => "less than an hour".to_owned(),
-        hours @ 1..48 => counted(hours, "hour"),
-        hours => counted(hours / 24, "day"),
-    };
+    let span = span(remaining_s.unsigned_abs());
     if remaining_s < 0 { format!("expired {span} ago") } else { format!("expires in {span}") }
 }
 

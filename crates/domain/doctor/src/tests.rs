@@ -7,7 +7,8 @@ use serde_json::json;
 use tollgate_api::{DoctorStatus, MissingNode, MissingReason, NodeDuty, ReviewFinding};
 
 use crate::{
-    Access, Certificate, Clocks, Disk, Facts, FileSystem, LimitFacts, LimitSymptom, NodeFacts, ProxyFacts, diagnose,
+    Access, BackupFacts, Certificate, Clocks, Disk, Facts, FileSystem, LimitFacts, LimitSymptom, NodeFacts, ProxyFacts,
+    UnfinishedBackup, diagnose,
 };
 
 const MS: Duration = Duration::from_millis(1);
@@ -30,6 +31,7 @@ fn healthy() -> Facts {
         certificates: certificate(80, 10),
         access: Access { is_exposed: true, uses_tls: true, ..Access::default() },
         receivers: [("slack".to_owned(), Ok(()))].into(),
+        backups: Some(BackupFacts { master_keys: vec![7], ..BackupFacts::default() }),
     };
     Facts {
         is_finalized: true,
@@ -40,6 +42,7 @@ fn healthy() -> Facts {
         undelivered: BTreeMap::new(),
         proxies: vec![(1, proxy(9, 189, 200))],
         limits: LimitFacts { checked: 1, traffic: "9 requests".to_owned(), ..LimitFacts::default() },
+        backup_age_ms: Some(26 * 3_600_000),
     }
 }
 
@@ -103,6 +106,8 @@ fn a_cluster_at_the_thresholds_is_healthy() {
         "slack",
         "client addresses vary",
         "1 limit; 9 requests",
+        "loaded on 3 nodes",
+        "the latest is 26 hours old",
     ];
     assert_eq!((report.status, summaries), (DoctorStatus::Ok, expected.to_vec()));
 }
@@ -260,4 +265,47 @@ fn the_findings_about_limits_are_bounded() {
     let lines = findings(|facts| facts.limits.symptoms = (0..10_000).map(symptom).collect());
     assert_eq!(lines.len(), 21);
     assert!(lines[20].contains("the findings of 9980 further limits are omitted"), "{}", lines[20]);
+}
+
+fn backups(node: &mut NodeFacts) -> &mut BackupFacts {
+    node.backups.as_mut().expect("the node reports them")
+}
+
+#[test]
+fn a_missing_old_or_failed_backup_is_found() {
+    finds("backups Warning [] no full backup was ever recorded", |facts| facts.backup_age_ms = None);
+    finds("backups Warning [] the latest full backup is 3 days old", |facts| {
+        facts.backup_age_ms = Some(72 * 3_600_000)
+    });
+    finds_at_node("backups Error [2] the last full backup failed: no leader", |node| {
+        backups(node).unfinished = Some(UnfinishedBackup::Failed("no leader".to_owned()));
+    });
+    finds_at_node("backups Warning [2] the last full backup was not reported", |node| {
+        backups(node).unfinished = Some(UnfinishedBackup::Unconfirmed);
+    });
+    assert_eq!(findings(|facts| (facts.backup_age_ms, facts.is_finalized) = (None, false)), [""; 0]);
+}
+
+#[test]
+fn a_missing_wrong_or_different_master_key_is_found() {
+    /// Each node's keys, and the number of API keys that it cannot decrypt.
+    type Keys = [(&'static [u64], u64); 3];
+    let set = |facts: &mut Facts, keys: Keys| {
+        for ((_, node), (keys, unreadable)) in facts.nodes.iter_mut().zip(keys) {
+            (backups(node).master_keys, backups(node).unreadable_keys) = (keys.to_vec(), unreadable);
+        }
+    };
+    let cases: [(&str, Keys); 6] = [
+        ("Warning [1, 2, 3] no master key, so every full backup fails", [(&[], 0); 3]),
+        ("Error [1, 2, 3] no master key for the API key of 1 provider", [(&[], 1); 3]),
+        ("Error [2] no master key, unlike", [(&[7], 0), (&[], 0), (&[7], 0)]),
+        ("Error [3] the master key differs", [(&[7], 0), (&[7], 0), (&[8], 0)]),
+        ("Error [1] the master key differs", [(&[8, 7], 0), (&[7], 0), (&[7], 0)]),
+        ("Error [2, 3] the master key is wrong", [(&[7], 0), (&[8], 2), (&[8], 2)]),
+    ];
+    for (expected, keys) in cases {
+        finds(&format!("master_key {expected}"), |facts| set(facts, keys));
+    }
+    assert_eq!(findings(|facts| set(facts, [(&[8, 7], 0), (&[7, 8], 0), (&[7, 8], 0)])), [""; 0], "a rotation");
+    assert_eq!(findings(|facts| facts.nodes[0].1.backups = None), [""; 0], "an earlier release");
 }

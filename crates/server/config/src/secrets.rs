@@ -5,13 +5,13 @@ use std::path::PathBuf;
 use serde::Deserialize;
 use tollgate_api::{FieldError, Secret};
 
-/// The master key, which encrypts provider API keys.
+/// The master key, which encrypts provider API keys and full backups.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq)]
 #[serde(default, deny_unknown_fields, expecting = "a map with `master_key_file` or `master_key`")]
 pub struct Secrets {
     /// File with the master key: 64 hexadecimal digits. During rotation, put the new key on the first line and the old
     /// key on the second. The file must not be world-accessible. If omitted, the node uses `master_key`, or else the
-    /// systemd credential `tollgate-master-key`, if present.
+    /// systemd credential `tollgate-master-key` or the package's `/etc/tollgate/credentials/master.key`, if present.
     pub master_key_file: Option<PathBuf>,
     /// The master key itself, intended for the variable `TOLLGATE_SECRETS__MASTER_KEY`. Omit it if you set
     /// `master_key_file` or use the systemd credential.

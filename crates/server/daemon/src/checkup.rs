@@ -1,6 +1,7 @@
 //! Measures this node for `tollgate doctor`.
 
 mod access;
+mod backups;
 mod certificates;
 mod disk;
 
@@ -28,6 +29,7 @@ const PROBE_TTL: Duration = Duration::from_secs(10);
 pub(crate) struct Checkup {
     api_service: Arc<ApiService>,
     data: PathBuf,
+    has_config_file: bool,
     anonymous: AnonymousAccess,
     /// The client ports that other machines can reach.
     exposed: Mutex<Vec<ClientPort>>,
@@ -57,6 +59,7 @@ impl Checkup {
         let checkup = Arc::new(Self {
             api_service: Arc::clone(api_service),
             data,
+            has_config_file: config.provenance.file.is_some(),
             anonymous,
             exposed: Mutex::new(exposed),
             config_status,
@@ -118,6 +121,7 @@ impl Checkup {
             certificates: files.inspect(node.wall_ms() / 1_000),
             access: access::of(&self.exposed.lock(), self.anonymous, &node.tokens()),
             receivers,
+            backups: Some(backups::of(&self.api_service, self.has_config_file)),
         }
     }
 

@@ -1,4 +1,4 @@
-//! Loads the master keys that encrypt provider API keys.
+//! Loads the master keys that encrypt provider API keys and full backups.
 
 use std::path::{Path, PathBuf};
 
@@ -6,9 +6,11 @@ use crate::credentials::{CredentialError, read_private};
 use tollgate_auth::secrets::{MasterKeyError, MasterKeys};
 use tollgate_config::Secrets;
 
-/// Environment variable with systemd's credentials directory, and the master key's file name in it.
+/// Environment variable with systemd's credentials directory.
 const CREDENTIALS_DIRECTORY: &str = "CREDENTIALS_DIRECTORY";
-const CREDENTIAL: &str = "tollgate-master-key";
+
+/// The master key's file names in it. The packaged unit provides `/etc/tollgate/credentials/master.key` as the second.
+const CREDENTIALS: [&str; 2] = ["tollgate-master-key", "secret_master.key"];
 
 /// Loads the keys from the configuration or the systemd credential. Returns `None` if neither is set.
 ///
@@ -29,8 +31,8 @@ fn parse(place: &Path, text: &str) -> Result<Option<MasterKeys>, CredentialError
 /// The file that [`read`] reads.
 pub(crate) fn file(config: &Secrets) -> Option<PathBuf> {
     let of_systemd = || {
-        let file = PathBuf::from(std::env::var_os(CREDENTIALS_DIRECTORY)?).join(CREDENTIAL);
-        file.exists().then_some(file)
+        let directory = PathBuf::from(std::env::var_os(CREDENTIALS_DIRECTORY)?);
+        CREDENTIALS.iter().map(|name| directory.join(name)).find(|file| file.exists())
     };
     config.master_key_file.clone().or_else(of_systemd)
 }

@@ -1,5 +1,6 @@
 //! The commands that need no running cluster: `recover`, and the `restore` and verification of a full backup.
 
+mod backup_directory;
 mod backup_file;
 mod owner;
 mod recover;
@@ -43,6 +44,17 @@ pub enum OfflineError {
     /// The target of a restore has a cluster.
     #[error("{}: already holds a cluster; restore into an empty directory", .0.display())]
     NotEmpty(PathBuf),
+    /// The target of a restore was restored from the same backup, but is not what this restore would create.
+    #[error("{}: was already restored from this backup, {difference}; restore into an empty directory", path.display())]
+    RestoredDifferently {
+        /// The data directory.
+        path: PathBuf,
+        /// How it differs.
+        difference: String,
+    },
+    /// A directory holds the backups of unrelated clusters, which the text lists.
+    #[error("{0}")]
+    SeveralClusters(String),
     /// Another member of the lost cluster accepts connections.
     #[error(
         "node {node} still accepts connections at {address}, and two clusters would each admit the full limit: stop it first, or confirm with --force"
@@ -85,8 +97,8 @@ fn contents_json(Contents { limits, tokens, providers, buckets }: Contents) -> s
 fn next_steps(node: u64, data: &std::path::Path) -> String {
     format!(
         "{} now holds a new cluster, whose only node is node {node}.\n\
-         Start that node with its usual settings. Then start the other nodes on empty directories:\n\
-         with `cluster.founded: true` if their `cluster.nodes` lists node {node}, or else with --join.\n",
+         Start that node with its usual settings. Once it is ready, start the other nodes on empty directories.\n\
+         They join with their usual --nodes if it lists node {node}, or else with --join and its peer address.\n",
         data.display()
     )
 }

@@ -34,8 +34,7 @@ spec:
         - name: {{ $action }}
           {{- include "tollgate.image" . | nindent 10 }}
           {{- if eq $action "restore" }}
-          {{- $file := required "recovery.action=restore requires recovery.file" .Values.recovery.file }}
-          args: [restore, {{ printf "/backups/%s" $file | quote }}, --data=/data/node, --node={{ add1 $ordinal }}]
+          args: [restore, {{ printf "/backups/%s" (.Values.recovery.file | default "") | quote }}, --data=/data/node, --node={{ add1 $ordinal }}]
           env:
             - {name: TOLLGATE_SECRETS__MASTER_KEY_FILE, value: /etc/tollgate/keys/master.key}
             - {name: TOLLGATE_CLUSTER__ADVERTISE, value: "{{ $name }}-{{ $ordinal }}.{{ include "tollgate.podDomain" . }}:9101"}

@@ -3,19 +3,14 @@
 use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::{self, IsTerminal, Write};
-use std::num::NonZeroU32;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use jiff::Timestamp;
 use rustix::fs::OFlags;
 use tollgate_backup::Manifest;
 
-use super::FullBackupArguments;
+use super::{FullBackupArguments, stored_files};
 use crate::command::{Failure, atomic_file};
-
-/// The name of a backup in a directory. Such names sort by time.
-const NAME_FORMAT: &str = "tollgate-%Y%m%dT%H%M%SZ.backup";
 
 pub(super) enum Destination {
     StandardOutput,
@@ -29,7 +24,6 @@ pub(super) struct Draft {
     path: Option<PathBuf>,
     /// The path from the command line.
     target: PathBuf,
-    keep: Option<NonZeroU32>,
 }
 
 impl Destination {
@@ -39,7 +33,7 @@ impl Destination {
             _ if keep.is_some() && !target.is_some_and(Path::is_dir) => {
                 Err(io::Error::other("--keep needs an existing directory"))
             }
-            Some(target) => Draft::open(target, *keep).map(Self::File),
+            Some(target) => Draft::open(target).map(Self::File),
             None if io::stdout().is_terminal() => Err(io::Error::other("it is a terminal; name a file")),
             None => Ok(Self::StandardOutput),
         };
@@ -72,7 +66,7 @@ fn unwritable(file: Option<&Path>, source: io::Error) -> Failure {
 }
 
 impl Draft {
-    fn open(target: &Path, keep: Option<NonZeroU32>) -> io::Result<Self> {
+    fn open(target: &Path) -> io::Result<Self> {
         let path = if target.is_dir() {
             target.join(".tollgate.backup.partial")
         } else if target.as_os_str().as_encoded_bytes().ends_with(b"/") {
@@ -97,20 +91,20 @@ impl Draft {
             return Err(io::Error::other("another backup is being written there"));
         }
         file.set_len(0)?;
-        Ok(Self { file, path: Some(path), target: target.to_owned(), keep })
+        Ok(Self { file, path: Some(path), target: target.to_owned() })
     }
 
     fn commit(&mut self, manifest: &Manifest) -> io::Result<PathBuf> {
-        let mut path = self.target.clone();
-        if path.is_dir() {
-            let taken = Timestamp::from_millisecond(manifest.taken_ms).map_err(io::Error::other)?;
-            path.push(taken.strftime(NAME_FORMAT).to_string());
-        }
         self.file.sync_all()?;
+        let path = if self.target.is_dir() {
+            stored_files::name_in(&self.target, manifest)?
+        } else {
+            stored_files::check_replaceable(&self.target, manifest)?;
+            self.target.clone()
+        };
         self.path.iter().try_for_each(|draft| fs::rename(draft, &path))?;
         self.path = None;
         File::open(atomic_file::folder(&path))?.sync_all()?;
-        self.keep.iter().try_for_each(|keep| prune(&self.target, &path, *keep))?;
         Ok(path)
     }
 }
@@ -120,16 +114,4 @@ impl Drop for Draft {
         // The next attempt reuses a draft that cannot be removed.
         drop(self.path.as_ref().map(fs::remove_file));
     }
-}
-
-/// Deletes the oldest backups that this command has named. The `newest` stays even if a clock was wrong.
-fn prune(directory: &Path, newest: &Path, keep: NonZeroU32) -> io::Result<()> {
-    let is_backup = |path: &PathBuf| {
-        let name = path.file_name().unwrap_or_default().as_encoded_bytes();
-        jiff::civil::DateTime::strptime(NAME_FORMAT, name).is_ok() && path != newest
-    };
-    let mut older = fs::read_dir(directory)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
-    older.retain(is_backup);
-    older.sort();
-    older.iter().rev().skip(keep.get() as usize - 1).try_for_each(fs::remove_file)
 }

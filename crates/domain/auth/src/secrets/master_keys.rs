@@ -35,6 +35,11 @@ impl MasterKey {
 }
 
 impl MasterKeys {
+    /// Returns identifiers that do not reveal the keys. The first is that of the key that encrypts.
+    pub fn ids(&self) -> Vec<u64> {
+        self.0.iter().map(MasterKey::id).collect()
+    }
+
     pub(crate) fn first(&self) -> &MasterKey {
         &self.0[0]
     }

@@ -26,7 +26,7 @@ const RECENT_MS: i64 = 86_400_000;
 /// Checks the cluster's setup.
 ///
 /// Covers nodes, clocks, disks, sync latency, the network, versions, placement, certificates, access, alert
-/// receivers, proxies and limits. It needs no quorum and sends no notification.
+/// receivers, proxies, limits, the master key and backups. It needs no quorum and sends no notification.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/doctor",
     responses((status = 200, description = "The findings, with advice for each", body = tollgate_api::DoctorReport))
@@ -54,7 +54,7 @@ async fn gather(stats: &ClusterStats, check: Arc<ForwardAuthCheck>) -> Facts {
     // A node of an older version lacks this topic, which is no finding.
     let proxies = stats.ask(PROXIES_TOPIC, Vec::new()).await.decode(|bytes| serde_json::from_slice(bytes).ok());
     Facts {
-        cluster: cluster_answer(node.cluster_status(), node.survival()),
+        cluster: cluster_answer(node.cluster_status(), node.probed_survival().await),
         is_finalized: node.membership().is_finalized(),
         nodes,
         missing,
@@ -62,6 +62,7 @@ async fn gather(stats: &ClusterStats, check: Arc<ForwardAuthCheck>) -> Facts {
         undelivered: undelivered(node),
         proxies: proxies.replies,
         limits: limits::gather(stats, check).await,
+        backup_age_ms: backup_age_ms(node),
     }
 }
 
@@ -69,6 +70,10 @@ async fn clocks(stats: &ClusterStats) -> Clocks {
     let start = Instant::now();
     let readings = stats.ask(CLOCK_TOPIC, Vec::new()).await.decode(|bytes| serde_json::from_slice(bytes).ok());
     Clocks { readings_ms: readings.replies, uncertainty: start.elapsed() }
+}
+
+fn backup_age_ms(node: &Node) -> Option<i64> {
+    Some(node.agreed_wall_ms().unwrap_or_else(|| node.wall_ms()) - node.recorded_backups().first()?)
 }
 
 fn undelivered(node: &Node) -> BTreeMap<String, String> {

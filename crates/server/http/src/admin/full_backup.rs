@@ -9,7 +9,7 @@ use axum::http::StatusCode;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use futures::stream::{StreamExt, unfold};
-use tollgate_api::{FullBackupAnswer, FullBackupReport};
+use tollgate_api::{FullBackupAnswer, FullBackupReport, Problem};
 use tollgate_api_service::{ApiService, SecretError};
 use tollgate_node::{BackupError, FullBackup};
 
@@ -39,9 +39,24 @@ pub(crate) async fn get(
     parameters: Parameters,
 ) -> Result<Response, ProblemResponse> {
     let [] = parameters.only([])?;
+    let backup = start(&api_service).await.inspect_err(|problem| {
+        tracing::warn!(error = %problem.detail, "failed to start a full backup");
+        // The backups that keep the node busy may still succeed.
+        if problem.status != StatusCode::CONFLICT.as_u16() {
+            api_service.node().note_failed_backup(&problem.detail);
+        }
+    })?;
+
+    tracing::info!("streaming a full backup");
+    let next = |mut backup: FullBackup| async move { Some((Ok::<_, Infallible>(backup.next_bytes().await?), backup)) };
+    let headers = [(CONTENT_TYPE, "application/octet-stream"), (CACHE_CONTROL, "no-store")];
+    Ok((headers, Body::from_stream(unfold(backup, next).fuse())).into_response())
+}
+
+async fn start(api_service: &ApiService) -> Result<FullBackup, Problem> {
     let Some(keys) = api_service.secrets().keys() else {
         let detail = format!("a full backup is encrypted with the master key, but {}", SecretError::NoMasterKey);
-        return Err(problem(StatusCode::UNPROCESSABLE_ENTITY, detail).into());
+        return Err(problem(StatusCode::UNPROCESSABLE_ENTITY, detail));
     };
 
     // The cluster's real key could not open the backup.
@@ -49,21 +64,16 @@ pub(crate) async fn get(
     let stored = || catalog.providers().values().filter_map(|provider| provider.api_key.as_ref());
     if stored().next().is_some() && stored().all(|key| api_service.secrets().open(key).is_err()) {
         let detail = "this node's master key is not the cluster's: it decrypts none of the providers' API keys";
-        return Err(problem(StatusCode::UNPROCESSABLE_ENTITY, detail).into());
+        return Err(problem(StatusCode::UNPROCESSABLE_ENTITY, detail));
     }
 
-    let backup = api_service.node().full_backup(keys).await.map_err(|error| {
+    api_service.node().full_backup(keys).await.map_err(|error| {
         let status = match error {
             BackupError::Busy => StatusCode::CONFLICT,
             BackupError::Upgrading | BackupError::Unavailable(_) => StatusCode::SERVICE_UNAVAILABLE,
         };
         problem(status, error.to_string())
-    })?;
-
-    tracing::info!("streaming a full backup");
-    let next = |mut backup: FullBackup| async move { Some((Ok::<_, Infallible>(backup.next_bytes().await?), backup)) };
-    let headers = [(CONTENT_TYPE, "application/octet-stream"), (CACHE_CONTROL, "no-store")];
-    Ok((headers, Body::from_stream(unfold(backup, next).fuse())).into_response())
+    })
 }
 
 /// Reports that a full backup is stored.
