@@ -183,6 +183,7 @@ fn forwarded(notice: &[u8]) -> Vec<Message> {
         | ShardRequest::AcquireFrom(..)
         | ShardRequest::AcquirePart(..)
         | ShardRequest::AcquireAll(_)
+        | ShardRequest::Queue(..)
         | ShardRequest::Check(..) => Some(Topic::Acquire),
         ShardRequest::Departed(..) | ShardRequest::StillWaits(_) | ShardRequest::Keep(_) | ShardRequest::Credit(_) => {
             None

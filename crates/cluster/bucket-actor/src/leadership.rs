@@ -3,7 +3,7 @@
 //! # Invariants
 //!
 //! - Effects are executed in order, after the lock of the replicated state is released.
-//! - The admissions in a response that cannot be delivered are refunded before the step returns.
+//! - The admissions in a response that cannot be delivered are refunded before the step returns, or by the next leader.
 //! - Requests stay in the inbox until the shard leads, or until their deadline.
 
 mod effects;
@@ -28,7 +28,7 @@ use tollgate_peers::shard::reply::Reply;
 use tollgate_peers::span::nanos;
 use tollgate_peers::timeouts::DEADLINE_ROUND_TRIPS;
 use tollgate_raft::{ProposeError, term_of};
-use tollgate_shard::{BucketResult, Context, Input, Shard, ShardCall, ShardOptions, ShardTiming};
+use tollgate_shard::{BucketResult, Context, Input, Shard, ShardCall, ShardOptions, ShardRequest, ShardTiming};
 use tracing::Span;
 
 use crate::msg::BucketMsg;
@@ -201,26 +201,41 @@ impl Leadership {
                 let requests = undelivered.results().iter().filter_map(BucketResult::undo);
                 refunds.extend(requests.map(|request| ShardCall { request, waiter: None }));
             }
+            if !self.shard.is_leading() {
+                refunds.drain(..).for_each(|refund| self.args.inbox.reject(refund));
+            }
             next = (!refunds.is_empty()).then_some(Input::Requests(refunds));
         }
 
         self.args.inbox.note_queue(self.shard.take_longest_queue());
         self.notify_if_limits_applied();
         if self.shard.is_leading() && !was_leading {
-            self.drain();
+            self.decide_buffered();
         }
     }
 
-    /// Processes all requests in the inbox at a single timestamp.
-    fn drain(&mut self) {
-        if self.shard.is_leading() {
-            let calls = self.args.inbox.drain();
-            if calls.is_empty() {
-                return;
-            }
+    /// Processes the requests that arrived before the takeover. The seniority of those that may queue lacks their time in
+    /// the inbox, so their routers must send them again.
+    fn decide_buffered(&mut self) {
+        let mut calls = self.args.inbox.drain();
+        let queueing = calls.extract_if(.., |call| matches!(call.request, ShardRequest::Queue(..)));
+        queueing.for_each(|call| self.args.inbox.reject(call));
+        self.decide(calls);
+    }
+
+    /// Processes requests at a single timestamp.
+    fn decide(&mut self, calls: Vec<ShardCall<Reply>>) {
+        if !calls.is_empty() {
             tracing::debug!(target: LOG_TARGET, requests = calls.len(), "deciding request batch");
             self.args.environment.events.on(Event::Deciding { shard: self.args.shard, requests: calls.len() });
             self.step(Input::Requests(calls));
+        }
+    }
+
+    /// Processes all requests in the inbox, or buffers them until the shard leads.
+    fn drain(&mut self) {
+        if self.shard.is_leading() {
+            self.decide(self.args.inbox.drain());
         } else if !self.is_rejection_scheduled {
             self.is_rejection_scheduled = true;
             self.myself.send_after(self.args.peers.timeouts().deadline(), || BucketMsg::RejectBuffered);

@@ -6,7 +6,7 @@
 //! | Messages between nodes | [`messaging`]: the wire format, the client, the outboxes and the routing table |
 //! | Knowledge of other nodes | [`census`], [`quorum_watch`], [`timeouts`], [`founding`] |
 //! | The right to enforce limits | [`lease`], [`suspend`] |
-//! | This node's shards and groups | [`shard`]: the inboxes; [`groups`]: the state machines as Raft groups |
+//! | This node's shards and groups | [`shard`]: the inboxes; [`groups`]: the state machines as Raft groups; [`remainder`] |
 //! | Clocks, randomness, storage and observers | [`environment`] |
 //! | Helpers | [`span`], [`sync`], [`wake`] |
 //!
@@ -29,6 +29,7 @@ pub mod groups;
 pub mod lease;
 pub mod messaging;
 pub mod quorum_watch;
+pub mod remainder;
 pub mod shard;
 pub mod span;
 pub mod suspend;

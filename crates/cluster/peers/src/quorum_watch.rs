@@ -9,7 +9,7 @@
 //! - The time of a group's last quorum contact never goes back.
 //! - A gap between ticks counts for at most 150 ms, so a pause of this process alone loses no quorum.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -71,6 +71,14 @@ impl QuorumWatch {
         let route = self.routes.route(shard);
         let next = route.leader.is_none().then(|| self.view.load().group_of(shard));
         route.group.into_iter().chain(next).any(|group| self.is_group_absent(group))
+    }
+
+    /// Returns the nodes that may have a replica of the shard: those of its last announced group, and those that the
+    /// placement names.
+    pub fn replicas_of(&self, shard: ShardId) -> BTreeSet<NodeId> {
+        let (view, announced) = (self.view.load(), self.routes.route(shard).group);
+        let placed = view.placement.replicas(view.group_of(shard)).iter().copied();
+        announced.into_iter().flat_map(|group| self.routes.members(group)).chain(placed).collect()
     }
 
     /// Returns whether a quorum has acknowledged the group's leader within half the timeout.

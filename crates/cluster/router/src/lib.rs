@@ -34,8 +34,8 @@
 //!
 //! - A request is allowed only if all its enforced limits admit it. Otherwise its units are refunded. A shadow limit
 //!   never denies a request.
-//! - A lost refund leaves its units spent, so it can only make a limit stricter. A refund is retried only if a
-//!   duplicate has no effect.
+//! - A lost refund leaves its units spent, so it can only make a limit stricter. A refund is sent again only if no
+//!   leader has processed it, or if a duplicate has no effect.
 //! - The router decides directly, uses a slice or a cached denial, and sends an acquire only under a valid lease.
 //! - An acquire that may have been admitted is not retried, unless its leader rejects it after a failed commit, or
 //!   is lost while the request is queued. It may then be charged twice, but is admitted once.

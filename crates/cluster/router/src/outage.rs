@@ -1,8 +1,9 @@
 //! Decides requests while a shard has no quorum, and charges their usage afterwards.
 //!
 //! [`degraded`] applies each limit's `on_unavailable`. Under `local`, the [`local_fallback`] admits this node's *share*
-//! of the bucket, and records the usage that the node then *owes*. When the quorum returns, [`charges`] sends that
-//! usage to the leader, and the [`charge_barrier`] waits for the other nodes to send theirs.
+//! of what the replicas report as the bucket's [`remainders`], and records the usage that the node then *owes*. When the
+//! quorum returns, [`charges`] sends that usage to the leader, and the [`charge_barrier`] waits for the other nodes to send
+//! theirs.
 //!
 //! # Invariants
 //!
@@ -14,3 +15,4 @@ pub mod charge_barrier;
 pub mod charges;
 pub mod degraded;
 pub mod local_fallback;
+pub mod remainders;

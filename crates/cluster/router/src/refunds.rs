@@ -1,7 +1,10 @@
 //! Refunds the units of denied and cancelled requests.
 //!
-//! Most units return as their bucket refills, so their refund is sent once and may be lost. A permit would stay taken
-//! until it expires, so its release waits in the [`release_queue`], from which the [`release_task`] retries it.
+//! A refund must not apply twice, so it is sent once and is lost with its message. If it finds no leader, as during a
+//! handover, it is a *stray*: the node that has it passes it on when the shard has a leader again. Releasing a permit is
+//! idempotent, so that is retried until a leader confirms it. Each kind waits in a [`release_queue`], which the
+//! [`release_task`] empties.
+//!
 //! [`credits`] are refunds that a client requests without a receipt.
 
 pub mod credits;
@@ -37,9 +40,21 @@ pub struct Refunds {
     pub shards: Arc<ShardClient>,
     /// Permits whose release no leader has confirmed yet.
     pub release_queue: Arc<ReleaseQueue>,
+    /// Refunds that wait for their shard to have a leader.
+    strays: Arc<ReleaseQueue>,
 }
 
 impl Refunds {
+    /// Creates the component, which from then on takes the refunds that the node's inboxes reject.
+    pub fn new(shards: Arc<ShardClient>, release_queue: Arc<ReleaseQueue>) -> Self {
+        let strays = Arc::<ReleaseQueue>::default();
+        for inbox in &*shards.inboxes {
+            let strays = Arc::clone(&strays);
+            inbox.pass_refunds_to(Box::new(move |receipt| keep_stray(&strays, receipt)));
+        }
+        Self { shards, release_queue, strays }
+    }
+
     /// Refunds units to their buckets, or releases their holds.
     ///
     /// Permits are released at the shard's current leader, which is idempotent. A failed release is retried later,
@@ -68,22 +83,30 @@ impl Refunds {
         matches!(released, Ok(Some(Ok(())))) || Planted::SilenceReleasesPermit.is_made()
     }
 
-    /// Sends one refund without waiting for a response. It needs no valid lease if the units are held or were taken
-    /// on this node.
+    /// Sends one refund without waiting for a response. It needs no valid lease.
     pub fn send_refund(&self, refund: &Refund) {
         let Refund { receipt, hold } = *refund;
-        let shard = self.shards.shard(receipt.bucket.key);
-        let (node, request) = match hold {
-            Some(hold) => (Some(hold.holder), ShardRequest::Release(hold.id)),
-            // Only the leadership that spent the units can refund them.
-            None if self.shards.is_led_here(receipt.bucket.key) => {
-                (Some(self.shards.me), ShardRequest::Refund(receipt))
-            }
-            None => (self.shards.leader(shard), ShardRequest::Refund(receipt)),
-        };
-        if let Some(node) = node {
-            self.shards.send(node, shard, request);
+        if let Some(hold) = hold {
+            self.shards.send(hold.holder, self.shards.shard(receipt.bucket.key), ShardRequest::Release(hold.id));
+        } else if !self.send_to_leader(receipt) {
+            keep_stray(&self.strays, receipt);
         }
+    }
+
+    /// Sends a refund to its shard's leader. Returns `false` if there is none.
+    fn send_to_leader(&self, receipt: Receipt) -> bool {
+        let ShardClient { me, routes, .. } = &*self.shards;
+        let shard = self.shards.shard(receipt.bucket.key);
+        let remote = || routes.leader(shard).filter(|leader| leader != me);
+        let leader = self.shards.is_led_here(receipt.bucket.key).then_some(*me).or_else(remote);
+        leader.inspect(|leader| self.shards.send(*leader, shard, ShardRequest::Refund(receipt))).is_some()
+    }
+}
+
+/// Keeps a refund that has found no leader. A permit has its own release.
+fn keep_stray(strays: &ReleaseQueue, receipt: Receipt) {
+    if !receipt.is_of_permit() && !Planted::StrayRefundDropped.is_made() {
+        strays.add(receipt);
     }
 }
 

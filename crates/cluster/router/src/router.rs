@@ -49,6 +49,7 @@ use crate::outage::charges::Charges;
 use crate::outage::degraded::DegradedMode;
 use crate::outage::local_fallback::LocalFallback;
 use crate::outage::local_fallback::journal::Journal;
+use crate::outage::remainders::Remainders;
 use crate::refunds::Refunds;
 use crate::refunds::release_queue::ReleaseQueue;
 use crate::settlement::renewer::Renewer;
@@ -116,20 +117,20 @@ impl Router {
             inboxes: args.inboxes,
             slots: args.slots,
             routes: args.routes,
+            quorums: Arc::clone(&args.quorums),
             peers: args.peers,
             outboxes: args.outboxes,
             lease: args.lease,
             environment: args.environment,
         });
 
-        let refunds = Arc::new(Refunds { shards: Arc::clone(&shards), release_queue: Arc::clone(&release_queue) });
+        let refunds = Arc::new(Refunds::new(Arc::clone(&shards), Arc::clone(&release_queue)));
         let settler = Arc::new(Settler::new(Arc::clone(&shards), Arc::clone(&limits)));
         let degraded = Arc::new(DegradedMode {
             shards: Arc::clone(&shards),
             limits: Arc::clone(&limits),
             quorums: args.quorums,
-            open,
-            denials: Arc::clone(&denials),
+            remainders: Remainders::new(Arc::clone(&shards), Arc::clone(&census), open, Arc::clone(&denials)),
             nodes,
             locality: args.locality,
             local: args.local_fallback,
@@ -152,6 +153,7 @@ impl Router {
             charges: Arc::clone(&charges),
             release_queue,
             next_hold: AtomicU64::new(0),
+            next_ticket: AtomicU64::new(0),
         });
 
         let coordinator = Coordinator {
@@ -169,7 +171,6 @@ impl Router {
             limit_changes: args.limit_changes,
             denials,
             shards,
-
             refunds,
             settler,
             degraded,

@@ -13,7 +13,7 @@
 //! - Holds exist only in this leadership's memory. If it crashes, their units are spent like any others. If their
 //!   router crashes, they expire.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use rustc_hash::FxHashMap;
 use serde::{Deserialize, Serialize};
@@ -125,6 +125,19 @@ impl Holds {
             }
         }
         expired
+    }
+
+    /// Ends all open holds, and returns the receipts to refund, the oldest first.
+    pub(crate) fn take_open(&mut self) -> Vec<Receipt> {
+        self.by_bucket.clear();
+        let mut open: Vec<_> = std::mem::take(&mut self.open).into_values().collect();
+        open.sort_unstable_by_key(|(_, serial)| *serial);
+        open.into_iter().map(|(receipt, _)| receipt).collect()
+    }
+
+    /// Takes the confirmed holds that a router can still release.
+    pub(crate) fn take_confirmed(&mut self) -> BTreeMap<HoldId, Receipt> {
+        std::mem::take(&mut self.confirmed).into_iter().collect()
     }
 
     /// Expiry of the next hold.

@@ -46,6 +46,8 @@
 //!    have no effect from then on. Their grants count as spent, because the exact usage was only in their memory.
 //! 4. A planned *handover* avoids that loss. The leader waits for its open holds, stops deciding, and commits the exact
 //!    usage (`shard::handover`).
+//! 5. Queues are not replicated. Their routers send the requests again, and the new leader restores their order
+//!    (`seniority`).
 //!
 //! # Invariants
 //!
@@ -54,7 +56,7 @@
 //! - One command is in flight at a time. A delayed admission waits for a command that was proposed after its charge.
 //! - Nothing is decided before the takeover has committed, or once the replicated state names another leadership.
 //! - The shard's clock never goes back. While the shard leads, it is not behind the last committed stamp.
-//! - No request overtakes one that is queued at its bucket.
+//! - No request overtakes an earlier one that is queued at its bucket.
 //!
 //! The cheap checks of these invariants also run in releases, and no request or clock reading can fail them. On a node,
 //! a failed check ends the leadership, and a successor takes over as after a crash.
@@ -75,6 +77,7 @@ mod queues;
 mod request;
 mod requester;
 mod response;
+mod seniority;
 mod shard;
 mod standalone;
 mod step;
@@ -88,6 +91,7 @@ pub use queues::MAX_QUEUED;
 pub use request::{Acquire, RequestPart, ShardCall, ShardRequest};
 pub use requester::{Requester, Waiter};
 pub use response::{BucketResult, Held, Outcome, SettleFailure, ShardResponse, Unavailable};
+pub use seniority::{Seniority, Ticket};
 pub use shard::Shard;
 pub use standalone::{StandaloneAcquire, StandaloneShard};
 pub use step::{Effect, Input, Milestone, RecoveredTime, ShardOptions, ShardTiming};

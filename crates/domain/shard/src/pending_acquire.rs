@@ -7,6 +7,7 @@ use crate::context::LeaderStep;
 use crate::queues::{MAX_QUEUED, QueuePosition, QueuedRequest};
 use crate::request::Acquire;
 use crate::requester::Waiter;
+use crate::seniority::Arrival;
 
 /// One-second ticks without a keepalive after which a remote request is dropped. Keepalives arrive twice a second.
 const MAX_SILENT_TICKS: u32 = 3;
@@ -19,6 +20,7 @@ pub(crate) struct PendingAcquire<W> {
     /// [`DecisionMode::MayWait`] or [`DecisionMode::Probe`].
     pub(crate) mode: DecisionMode,
     pub(crate) waiter: W,
+    pub(crate) arrival: Arrival,
     /// Deadline of the wait in the queue.
     pub(crate) wait_until: ShardTime,
     /// The wait for a change of its limit or bucket; set when the wait begins.
@@ -33,8 +35,17 @@ pub(crate) struct PendingAcquire<W> {
 impl<W: Waiter> PendingAcquire<W> {
     /// Creates a request that arrived at `now`.
     pub(crate) fn new(acquire: Acquire, origin: AcquireOrigin, waiter: W, now: ShardTime) -> Self {
-        let (mode, wait_until) = (DecisionMode::MayWait, now.plus(acquire.max_wait_ns));
-        Self { acquire, origin, mode, waiter, wait_until, change_wait: None, hold_wait_until: None, silent_ticks: 0 }
+        Self {
+            acquire,
+            origin,
+            mode: DecisionMode::MayWait,
+            waiter,
+            arrival: Arrival::new(now, None),
+            wait_until: now.plus(acquire.max_wait_ns),
+            change_wait: None,
+            hold_wait_until: None,
+            silent_ticks: 0,
+        }
     }
 
     /// Builds the leader's input, with `ahead` units of other requests in front of this one.
@@ -45,13 +56,13 @@ impl<W: Waiter> PendingAcquire<W> {
     /// Converts the request into an entry of its bucket's queue.
     pub(crate) fn into_queued(self) -> QueuedRequest<Self> {
         let (Acquire { bucket, cost: units, .. }, until) = (self.acquire, self.wait_until);
-        QueuedRequest { bucket, units, until, request: Self { change_wait: None, ..self } }
+        QueuedRequest { bucket, units, until, arrival: self.arrival, request: Self { change_wait: None, ..self } }
     }
 
     /// True if a denied request can queue at `position`: its maximum wait is long enough, and the queue has capacity.
     pub(crate) fn may_queue(&self, step: &LeaderStep<'_>, status: &BucketStatus, position: QueuePosition) -> bool {
-        let Acquire { bucket, cost, max_wait_ns, .. } = self.acquire;
-        if max_wait_ns == 0 || step.now >= self.wait_until || position.requests >= MAX_QUEUED {
+        let Acquire { bucket, cost, .. } = self.acquire;
+        if !self.may_wait(step.now, position) {
             return false;
         }
 
@@ -63,6 +74,11 @@ impl<W: Waiter> PendingAcquire<W> {
             Some(Algorithm::Concurrency { .. }) => true,
             _ => in_time,
         }
+    }
+
+    /// True if the request's maximum wait has not ended, and the queue has capacity.
+    pub(crate) fn may_wait(&self, now: ShardTime, position: QueuePosition) -> bool {
+        self.acquire.max_wait_ns > 0 && now < self.wait_until && position.requests < MAX_QUEUED
     }
 
     /// Records a keepalive from the requesting node.

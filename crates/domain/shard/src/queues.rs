@@ -7,7 +7,9 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use tollgate_limiter::{BucketId, ShardTime};
+use tollgate_limiter::{BucketId, Planted, ShardTime};
+
+use crate::seniority::Arrival;
 
 /// Maximum queue length per bucket. Further requests are denied immediately. Queued requests count toward the shard's
 /// in-flight limit, so this keeps one bucket from exhausting it.
@@ -22,8 +24,10 @@ pub(crate) struct Queues<W> {
     by_bucket: BTreeMap<BucketId, Queue<W>>,
     /// The next wake-up time of each queue.
     turns: BTreeSet<(ShardTime, BucketId)>,
-    /// Each request's deadline, bucket and sequence number.
-    deadlines: BTreeSet<(ShardTime, BucketId, i64)>,
+    /// Each request's deadline, bucket and number.
+    deadlines: BTreeSet<(ShardTime, BucketId, u64)>,
+    /// The number of the latest entry.
+    last_number: u64,
 }
 
 #[derive(Debug)]
@@ -38,15 +42,24 @@ impl<W> Queue<W> {
     fn empty(turn: ShardTime) -> Self {
         Self { entries: VecDeque::new(), units: 0, turn }
     }
+
+    /// Returns the index that a new request would get. A full queue has no position but its end.
+    fn index_for(&self, arrival: Arrival) -> usize {
+        if self.entries.len() >= MAX_QUEUED || Planted::SeniorityIgnored.is_made() {
+            return self.entries.len();
+        }
+        arrival.index_in(self.entries.iter().map(|entry| entry.arrival))
+    }
 }
 
 /// A waiting request.
 #[derive(Debug)]
 struct Entry<W> {
-    /// Sequence number, ascending from the head of the queue to its tail.
-    number: i64,
+    /// Identifies the entry in the deadlines.
+    number: u64,
     units: u64,
     until: ShardTime,
+    arrival: Arrival,
     request: W,
 }
 
@@ -65,7 +78,7 @@ impl QueuePosition {
 }
 
 /// A request as it joins or leaves a queue.
-#[derive(Debug, Eq, PartialEq)]
+#[derive(Debug)]
 pub(crate) struct QueuedRequest<W> {
     /// The bucket.
     pub(crate) bucket: BucketId,
@@ -73,45 +86,56 @@ pub(crate) struct QueuedRequest<W> {
     pub(crate) units: u64,
     /// Deadline of the wait.
     pub(crate) until: ShardTime,
+    /// When the request reached the cluster.
+    pub(crate) arrival: Arrival,
     /// The request.
     pub(crate) request: W,
 }
 
 impl<W> Default for Queues<W> {
     fn default() -> Self {
-        Self { by_bucket: BTreeMap::new(), turns: BTreeSet::new(), deadlines: BTreeSet::new() }
+        Self { by_bucket: BTreeMap::new(), turns: BTreeSet::new(), deadlines: BTreeSet::new(), last_number: 0 }
     }
 }
 
 impl<W> Queues<W> {
-    /// Returns the position that a new request would get in a bucket's queue.
+    /// Returns the position behind all requests in a bucket's queue.
     pub(crate) fn next_position(&self, bucket: BucketId) -> QueuePosition {
         let queue = self.by_bucket.get(&bucket);
         queue.map_or(QueuePosition::HEAD, |queue| QueuePosition { units: queue.units, requests: queue.entries.len() })
     }
 
-    /// Appends a request to its bucket's queue. If the queue was empty, it wakes at `turn`.
+    /// Returns the position that a request would get in a bucket's queue, given its arrival.
+    pub(crate) fn position_of(&self, bucket: BucketId, arrival: Arrival) -> QueuePosition {
+        let Some(queue) = self.by_bucket.get(&bucket) else { return QueuePosition::HEAD };
+        let requests = queue.index_for(arrival);
+        let behind = queue.entries.range(requests..).fold(0, |units: u64, entry| units.saturating_add(entry.units));
+        QueuePosition { units: queue.units.saturating_sub(behind), requests }
+    }
+
+    /// Adds a request to its bucket's queue, behind all earlier ones. If there are none, the queue wakes at `turn`.
     pub(crate) fn join(&mut self, queued: QueuedRequest<W>, turn: ShardTime) {
-        let QueuedRequest { bucket, units, until, request } = queued;
-        let queue = self.by_bucket.entry(bucket).or_insert_with(|| Queue::empty(turn));
-        queue.units = queue.units.saturating_add(units);
-        let number = queue.entries.back().map_or(0, |last| last.number + 1);
-        queue.entries.push_back(Entry { number, units, until, request });
-        self.turns.insert((queue.turn, bucket));
-        self.deadlines.insert((until, bucket, number));
+        let index = self.by_bucket.get(&queued.bucket).map_or(0, |queue| queue.index_for(queued.arrival));
+        self.insert(index, queued, turn);
     }
 
     /// Puts a request that cannot pass yet back at the head of its queue, which then wakes at `turn`.
     pub(crate) fn rejoin(&mut self, queued: QueuedRequest<W>, turn: ShardTime) {
-        let QueuedRequest { bucket, units, until, request } = queued;
+        self.insert(0, queued, turn);
+    }
+
+    fn insert(&mut self, index: usize, queued: QueuedRequest<W>, turn: ShardTime) {
+        let QueuedRequest { bucket, units, until, arrival, request } = queued;
         let queue = self.by_bucket.entry(bucket).or_insert_with(|| Queue::empty(turn));
-        self.turns.remove(&(queue.turn, bucket));
-        queue.turn = turn;
+        if index == 0 {
+            self.turns.remove(&(queue.turn, bucket));
+            self.turns.insert((turn, bucket));
+            queue.turn = turn;
+        }
+        self.last_number += 1;
         queue.units = queue.units.saturating_add(units);
-        let number = queue.entries.front().map_or(0, |head| head.number - 1);
-        queue.entries.push_front(Entry { number, units, until, request });
-        self.turns.insert((turn, bucket));
-        self.deadlines.insert((until, bucket, number));
+        queue.entries.insert(index, Entry { number: self.last_number, units, until, arrival, request });
+        self.deadlines.insert((until, bucket, self.last_number));
     }
 
     /// Wakes a bucket's queue now, because the bucket may have capacity again.
@@ -145,7 +169,7 @@ impl<W> Queues<W> {
     pub(crate) fn take_expired(&mut self, now: ShardTime) -> Option<QueuedRequest<W>> {
         let (_, bucket, number) = self.deadlines.first().copied().filter(|(until, ..)| *until <= now)?;
         let queue = self.by_bucket.get(&bucket).expect("every deadline belongs to a queue");
-        let position = queue.entries.binary_search_by_key(&number, |entry| entry.number);
+        let position = queue.entries.iter().position(|entry| entry.number == number);
         Some(self.take(bucket, position.expect("every deadline belongs to a request")))
     }
 
@@ -190,15 +214,16 @@ impl<W> Queues<W> {
             self.turns.remove(&(queue.turn, bucket));
             self.by_bucket.remove(&bucket);
         }
-        let Entry { number, units, until, request } = taken;
+        let Entry { number, units, until, arrival, request } = taken;
         self.deadlines.remove(&(until, bucket, number));
-        QueuedRequest { bucket, units, until, request }
+        QueuedRequest { bucket, units, until, arrival, request }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::seniority::{Seniority, Ticket};
     use tollgate_limiter::{Key, LimitId};
 
     fn bucket(number: u128) -> BucketId {
@@ -210,7 +235,13 @@ mod tests {
     }
 
     fn queued(number: u128, request: &'static str) -> QueuedRequest<&'static str> {
-        QueuedRequest { bucket: bucket(number), units: 1, until: at(1_000), request }
+        QueuedRequest {
+            bucket: bucket(number),
+            units: 1,
+            until: at(1_000),
+            arrival: Arrival::new(at(0), None),
+            request,
+        }
     }
 
     fn due(queues: &mut Queues<&'static str>, now: i64) -> Vec<&'static str> {
@@ -228,6 +259,20 @@ mod tests {
         assert_eq!(due(&mut queues, 5), ["x"]);
         assert_eq!(due(&mut queues, 10), ["a", "b", "c"]);
         assert_eq!(queues.next_turn(), None);
+    }
+
+    #[test]
+    fn a_senior_request_goes_ahead_unless_the_queue_is_full() {
+        let senior =
+            Arrival::new(at(0), Some(Seniority { ticket: Ticket { incarnation: 1, number: 1 }, waited_ns: 5 }));
+        let mut queues = Queues::default();
+        queues.join(queued(1, "b"), at(20));
+        assert_eq!(queues.position_of(bucket(1), senior), QueuePosition::HEAD);
+        queues.join(QueuedRequest { arrival: senior, ..queued(1, "a") }, at(10));
+        assert_eq!(due(&mut queues, 10), ["a", "b"], "the new head sets the turn");
+
+        (0..MAX_QUEUED).for_each(|_| queues.join(queued(1, "b"), at(20)));
+        assert_eq!(queues.position_of(bucket(1), senior).requests, MAX_QUEUED);
     }
 
     #[test]

@@ -8,6 +8,7 @@ use tollgate_limiter::{
 use crate::holds::HoldId;
 use crate::requester::Requester;
 use crate::response::{BucketResult, ShardResponse, Unavailable};
+use crate::seniority::Seniority;
 
 /// A request to the leader of a shard.
 #[derive(Clone, Debug, Deserialize, Serialize)]
@@ -55,6 +56,8 @@ pub enum ShardRequest {
     AcquireAll(Vec<RequestPart>),
     /// Change a bucket's usage, once per request id: [`ShardResponse::Settled`]. It needs revision 15.
     Correct(BucketId, u128, Correction),
+    /// An [`ShardRequest::AcquireFrom`] that may queue, and then goes ahead of later requests. It needs revision 18.
+    Queue(Acquire, AcquireOrigin, Seniority),
 }
 
 /// One bucket of a [`ShardRequest::AcquireAll`].
@@ -77,6 +80,7 @@ impl ShardRequest {
             | Self::AcquirePart(..)
             | Self::AcquireFrom(..)
             | Self::Check(..)
+            | Self::Queue(..)
             | Self::StillWaits(_)
             | Self::Credit(_) => Some(ShardResponse::Acquired(result)),
             Self::AcquireAll(parts) => Some(vec![result; parts.len()].into()),

@@ -27,6 +27,7 @@ use crate::context::{Context, LeaderStep};
 use crate::delayed_replies::DelayedReplies;
 use crate::holds::Holds;
 use crate::requester::Waiter;
+use crate::seniority::Regrouping;
 use crate::step::{Effect, Input, ShardOptions, ShardTiming};
 use crate::waiting_acquires::WaitingAcquires;
 
@@ -54,6 +55,7 @@ pub struct Shard<W> {
     round_trip_ns: i64,
     /// Set once a handover is requested: the deadline for open holds, which the next leader could not release.
     handover_until: Option<ShardTime>,
+    regrouping: Regrouping,
     /// Target time of the last [`Effect::WakeAfter`]; `None` once it has fired.
     wake_at: Option<ShardTime>,
     /// The longest queue that a waiting request has encountered since this was last read.
@@ -113,6 +115,7 @@ impl<W: Waiter> Shard<W> {
             commit_ns: INITIAL_COMMIT_NS,
             round_trip_ns: 0,
             handover_until: None,
+            regrouping: Regrouping::Until(ShardTime::MIN),
             wake_at: None,
             longest_queue: 0,
             unswept_buckets: 0,

@@ -180,6 +180,7 @@ impl Script {
         let also =
             arguments.take_key("also").map(|name| self.limits.get(name).map(|(id, _)| id).ok_or("no such limit"));
         let also = also.transpose()?;
+        let seniority = arguments.take_key("waited").map(|waited| nanos(Some(waited))).transpose()?;
         let times = arguments.take_key("times").unwrap_or("1").parse()?;
         arguments.reject_next()?;
 
@@ -194,6 +195,11 @@ impl Script {
             };
             let request = match also {
                 Some(second) => ShardRequest::AcquireAll(vec![part(bucket.limit), part(second)]),
+                None if let Some(waited_ns) = seniority => {
+                    // Each client has its own router.
+                    let ticket = Ticket { incarnation: name.bytes().map(u64::from).sum(), number: 0 };
+                    ShardRequest::Queue(acquire, origin, Seniority { ticket, waited_ns })
+                }
                 None if flags.contains(&"check") => ShardRequest::Check(acquire, origin),
                 None if origin.tenant.is_some() => ShardRequest::AcquireFrom(acquire, origin),
                 None => ShardRequest::Acquire(acquire),

@@ -1,5 +1,6 @@
 //! Executes the effects of a shard's step.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
 use tokio::task::AbortHandle;
@@ -9,7 +10,7 @@ use tollgate_peers::messaging::wire::Notice;
 use tollgate_peers::shard::reply::Reply;
 use tollgate_peers::span::duration;
 use tollgate_raft::{Item, Operation, Outcome};
-use tollgate_shard::{Effect, Milestone, ShardResponse};
+use tollgate_shard::{Effect, HOLD_NS, Milestone, ShardResponse};
 
 use super::{BucketArgs, LOG_TARGET, Leadership, reply_to_all};
 use crate::clock_recovery;
@@ -35,7 +36,12 @@ impl Leadership {
                 self.wake.replace(wake).iter().for_each(AbortHandle::abort);
             }
             Effect::InvalidateDenials(bucket) => self.invalidate_denials(bucket),
-            Effect::Report(milestone) => self.report(milestone),
+            Effect::Report(milestone) => {
+                if matches!(milestone, Milestone::HandingOver) {
+                    self.leave_confirmed_holds();
+                }
+                self.report(milestone);
+            }
             Effect::HandedOver => {
                 reply_to_all(&mut self.awaiting_handover);
                 self.myself.stop(Some("handed over".to_owned()));
@@ -61,6 +67,17 @@ impl Leadership {
             // Handled here, the commit releases its responses and the shard's next command joins the next entry.
             let unhandled = slot.upgrade().and_then(|slot| slot.try_handle(myself.get_id(), message));
             unhandled.into_iter().for_each(|message| drop(myself.cast(message)));
+        });
+    }
+
+    /// Leaves the confirmed holds to the inbox, which outlasts this leadership, for as long as they can be released.
+    fn leave_confirmed_holds(&mut self) {
+        let inbox = Arc::clone(&self.args.inbox);
+        inbox.set_confirmed_holds(self.shard.take_confirmed_holds());
+        let lifetime = duration(HOLD_NS) + self.args.peers.timeouts().commit_timeout();
+        tokio::spawn(async move {
+            tokio::time::sleep(lifetime).await;
+            inbox.set_confirmed_holds(BTreeMap::new());
         });
     }
 

@@ -4,12 +4,15 @@
 //!
 //! - The requests in flight are bounded. Further ones are rejected immediately.
 //! - A request that enters an empty queue wakes the actor. Without an actor, it is rejected as unavailable.
+//! - A refund that no leader has processed is passed on. It has one owner at a time, so it applies at most once.
 //! - A full queue drops refunds, keepalives and peers' one-way requests. It accepts all other local messages.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tokio::sync::oneshot;
-use tollgate_shard::{BucketResult, MAX_QUEUED, ShardCall, ShardRequest, ShardResponse};
+use tollgate_limiter::Receipt;
+use tollgate_shard::{BucketResult, HoldId, MAX_QUEUED, ShardCall, ShardRequest, ShardResponse};
 
 use crate::messaging::outbox::ReturnAddress;
 use crate::messaging::queue_fill::QueueFill;
@@ -26,6 +29,9 @@ const MAX_IN_FLIGHT: usize = 16_384;
 /// request.
 const MAX_QUEUE_LENGTH: usize = 4 * MAX_IN_FLIGHT;
 
+/// Takes a refund that has found no leader on this node. It must not block.
+pub type StrayRefunds = Box<dyn Fn(Receipt) + Send + Sync>;
+
 /// The request queue of one shard's bucket actor, which drains it unless the sending thread does.
 #[derive(Default)]
 pub struct Inbox {
@@ -36,6 +42,9 @@ pub struct Inbox {
     actor: ArcSwapOption<Wake>,
     /// Whether `actor` is set. Routing reads it several times for each request.
     is_served: AtomicBool,
+    stray_refunds: ArcSwapOption<StrayRefunds>,
+    /// The holds that were confirmed just before this node handed the shard over. Their routers may still release them.
+    confirmed_holds: Mutex<BTreeMap<HoldId, Receipt>>,
     in_flight: InFlightCounter,
     /// Number of invalidations of remote denials since the node started.
     invalidations: AtomicU64,
@@ -178,17 +187,39 @@ impl Inbox {
         }
     }
 
+    /// Sets the callback that passes rejected refunds on to the shard's leader.
+    pub fn pass_refunds_to(&self, stray_refunds: StrayRefunds) {
+        self.stray_refunds.store(Some(Arc::new(stray_refunds)));
+    }
+
+    /// Replaces the confirmed holds whose release is passed on as a refund.
+    pub fn set_confirmed_holds(&self, holds: BTreeMap<HoldId, Receipt>) {
+        *self.confirmed_holds.lock() = holds;
+    }
+
     /// Rejects all queued requests as unavailable, because this node does not lead the shard.
     pub fn reject_all(&self) {
-        let unprocessed = self.drain().into_iter().filter_map(|call| call.unprocessed(BucketResult::UNAVAILABLE));
-        unprocessed.for_each(|(reply, response)| reply.send(response));
+        self.drain().into_iter().for_each(|call| self.reject(call));
+    }
+
+    /// Rejects a request that no leader has processed.
+    pub fn reject(&self, call: ShardCall<Reply>) {
+        let refund = match call.request {
+            ShardRequest::Refund(receipt) => Some(receipt),
+            ShardRequest::Release(hold) => self.confirmed_holds.lock().remove(&hold),
+            _ => None,
+        };
+        if let Some(receipt) = refund {
+            self.stray_refunds.load().as_deref().inspect(|pass_on| pass_on(receipt));
+        } else if let Some((reply, response)) = call.unprocessed(BucketResult::UNAVAILABLE) {
+            reply.send(response);
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use tollgate_limiter::{Key, Receipt};
-    use tollgate_shard::HoldId;
+    use tollgate_limiter::Key;
 
     use super::*;
 

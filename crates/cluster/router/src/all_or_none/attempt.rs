@@ -60,10 +60,12 @@ impl<'a> Attempt<'a> {
     }
 
     /// Treats the buckets of some shards as timed out, because the request has already waited for their commit.
-    pub(crate) fn mark_overdue(&mut self, is_overdue: impl Fn(ShardId) -> bool) {
+    pub(crate) async fn mark_overdue(&mut self, is_overdue: impl Fn(ShardId) -> bool) {
         let Coordinator { shards, buckets, .. } = self.coordinator;
-        for part in self.parts.iter_mut().filter(|part| is_overdue(shards.shard(part.matched.bucket.key))) {
-            part.result = Some(buckets.limit_result(part.matched.clone(), self.options, BucketResult::OVERDUE));
+        for Part { matched, result } in &mut self.parts {
+            if is_overdue(shards.shard(matched.bucket.key)) {
+                *result = Some(buckets.limit_result(matched.clone(), self.options, BucketResult::OVERDUE).await);
+            }
         }
     }
 
@@ -148,7 +150,7 @@ impl<'a> Attempt<'a> {
             Box::pin(self.wait_at(contended)).await;
         }
 
-        if let Err(error) = self.decide_unreachable() {
+        if let Err(error) = self.decide_unreachable().await {
             return self.fail(error).await;
         }
         if self.results().any(LimitResult::denies) {
@@ -210,10 +212,12 @@ impl<'a> Attempt<'a> {
     }
 
     /// Applies `on_unavailable` to the limits that still have no leader.
-    fn decide_unreachable(&mut self) -> Result<(), AcquireError> {
-        let results = self.parts.iter_mut().filter_map(|part| part.result.as_mut()?.as_mut().ok());
-        for result in results.filter(|result| result.is_unreachable()) {
-            *result = self.coordinator.degraded.decide_after_timeout(result.matched.clone(), self.options.tenant)?;
+    async fn decide_unreachable(&mut self) -> Result<(), AcquireError> {
+        let (degraded, tenant) = (&self.coordinator.degraded, self.options.tenant);
+        for Part { matched, result } in &mut self.parts {
+            if matches!(result, Some(Ok(result)) if result.is_unreachable()) {
+                *result = Some(Ok(Box::pin(degraded.decide_after_timeout(matched.clone(), tenant)).await?));
+            }
         }
         Ok(())
     }
@@ -247,7 +251,8 @@ impl<'a> Attempt<'a> {
         let degraded = &self.coordinator.degraded;
         self.fail(AcquireError::Overdue).await;
         if self.parts.iter().any(|part| degraded.is_quorum_absent(&part.matched)) {
-            let fallback = degraded.decide_all(self.parts.iter().map(|part| part.matched.clone()), self.options.tenant);
+            let matched = self.parts.iter().map(|part| part.matched.clone()).collect();
+            let fallback = degraded.decide_all(matched, self.options.tenant).await;
             self.outcome = Some(fallback.map(|results| results.into_iter().for_each(|result| self.set_result(result))));
         }
     }

@@ -41,8 +41,9 @@ pub(crate) struct Coordinator {
 }
 
 impl Coordinator {
-    /// Ends the attempts of a list of requests that do not queue. Shards without a leader are retried until the deadline.
-    pub(crate) async fn decide_in_order(&self, attempts: &mut [Attempt<'_>]) {
+    /// Ends the attempts of a list of requests without queueing. Shards without a leader are retried until the deadline,
+    /// or for as long as a request that may wait until `wait_until` expects one.
+    pub(crate) async fn decide_in_order(&self, attempts: &mut [Attempt<'_>], wait_until: Option<Instant>) {
         let (mut deadline, mut backoff, mut window) = (RetryDeadline::default(), LEADER_POLL_INTERVAL, attempts.len());
         loop {
             let mut round: Vec<_> = attempts.iter_mut().filter(|attempt| !attempt.has_ended()).take(window).collect();
@@ -64,6 +65,7 @@ impl Coordinator {
                     .filter_map(|shard| self.shards.deadline_of_handover(*shard, started_at))
                     .for_each(|until| deadline.extend_to(until));
                 now < deadline.after_attempt(&unreachable, self.shards.peers.timeouts(), now)
+                    || unreachable.iter().all(|shard| self.shards.may_await_leader(*shard, wait_until))
             };
 
             // Undoing the whole rest of a contended list in every round would take quadratic time.
@@ -83,11 +85,11 @@ impl Coordinator {
         options: AcquireOptions,
         until: Instant,
     ) -> Result<Vec<LimitResult>, AcquireError> {
-        let mut queued_result = None;
+        let (mut queued_result, mut queued_at, mut arrival) = (None, None, options.arrival);
         loop {
             let mut attempt = Attempt::new(self, matched.to_vec(), options);
             queued_result.take().into_iter().for_each(|queued_result| attempt.set_result(queued_result));
-            self.decide_in_order(std::slice::from_mut(&mut attempt)).await;
+            self.decide_in_order(std::slice::from_mut(&mut attempt), Some(until)).await;
             let results = attempt.into_results()?;
 
             // Queue at the limit with the longest `retry_after`. A permit may be released at any time.
@@ -99,8 +101,13 @@ impl Coordinator {
             let longest = results.iter().filter(|result| result.denies()).max_by_key(|result| wait(result));
             let Some(blocking) = longest.filter(is_worth_queueing) else { return Ok(results) };
 
+            // A request that went ahead in each of two queues could alternate between them without ever waiting.
+            if queued_at.replace(blocking.matched.bucket).is_some_and(|last| last != blocking.matched.bucket) {
+                arrival = self.buckets.new_arrival(&self.census);
+            }
+
             let hold_wait = self.buckets.hold_wait(max_wait);
-            let options = AcquireOptions { max_wait, hold_wait, is_part: true, take: Take::Hold, ..options };
+            let options = AcquireOptions { max_wait, arrival, hold_wait, is_part: true, take: Take::Hold, ..options };
             let result = self.buckets.acquire_one(blocking.matched.clone(), options).await?;
             if result.denies() {
                 return Ok(with_queued_denial(results, result));

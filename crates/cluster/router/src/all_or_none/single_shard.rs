@@ -54,10 +54,11 @@ impl BucketClient {
             claims.iter_mut().for_each(PermitClaim::resolve);
         }
 
-        let result = |(matched, response): (&Matched, BucketResult)| {
+        let mut results = Vec::with_capacity(responses.len());
+        for (matched, response) in matched.into_iter().zip(responses) {
             self.cache_denial(matched, &response, stamp);
-            self.limit_result(matched.clone(), options, response)
-        };
-        matched.into_iter().zip(responses).map(result).collect()
+            results.push(self.limit_result(matched.clone(), options, response).await);
+        }
+        results
     }
 }

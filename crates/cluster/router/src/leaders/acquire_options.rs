@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use tokio::time::Instant;
 use tollgate_limiter::{AcquireOrigin, Matched, TenantId};
 use tollgate_peers::span::nanos;
-use tollgate_shard::{Acquire, HoldId, ShardRequest};
+use tollgate_shard::{Acquire, HoldId, Seniority, ShardRequest, Ticket};
 
 use crate::request::ReserveOptions;
 
@@ -12,6 +13,8 @@ use crate::request::ReserveOptions;
 #[derive(Clone, Copy)]
 pub struct AcquireOptions {
     pub max_wait: Duration,
+    /// Decides the request's position in a queue; `None` if it does not queue, or if a member lacks support.
+    pub arrival: Option<Arrival>,
     /// Maximum wait for open holds to end, if a denial depends on them.
     pub hold_wait: Duration,
     /// The request also matches other limits.
@@ -31,6 +34,13 @@ pub struct AcquireOptions {
     pub tenant: Option<TenantId>,
 }
 
+/// When a request that may queue reached this node.
+#[derive(Clone, Copy)]
+pub struct Arrival {
+    pub ticket: Ticket,
+    pub at: Instant,
+}
+
 /// What a bucket does with the units of a request that fits.
 #[derive(Clone, Copy, Eq, PartialEq)]
 pub enum Take {
@@ -48,6 +58,7 @@ impl AcquireOptions {
         let (max_wait, hold_wait) = (Duration::ZERO, Duration::ZERO);
         Self {
             max_wait,
+            arrival: None,
             hold_wait,
             is_part: false,
             caller_retries: false,
@@ -66,6 +77,8 @@ impl AcquireOptions {
         let (acquire, origin) = self.parameters(matched, max_wait_ns, claim, hold);
         if self.take == Take::Nothing {
             ShardRequest::Check(acquire, origin)
+        } else if let Some(Arrival { ticket, at }) = self.arrival.filter(|_| max_wait_ns > 0) {
+            ShardRequest::Queue(acquire, origin, Seniority { ticket, waited_ns: nanos(at.elapsed()) })
         } else if self.has_older_peer || origin == AcquireOrigin::default() {
             ShardRequest::Acquire(acquire)
         } else {

@@ -8,12 +8,13 @@ use tokio::time::Instant;
 use tollgate_limiter::{BucketStatus, Matched, Planted, Refusal, ShardTime};
 use tollgate_peers::census::Census;
 use tollgate_peers::environment::Event;
+use tollgate_peers::messaging::wire::Feature;
 use tollgate_peers::shard::reply::Overloaded;
 use tollgate_peers::span::{duration, nanos};
-use tollgate_shard::{BucketResult, HOLD_NS, HoldId, Outcome};
+use tollgate_shard::{BucketResult, HOLD_NS, HoldId, Outcome, Ticket};
 
 use crate::denial_cache::{DenialCache, RoundTrip};
-use crate::leaders::acquire_options::{AcquireOptions, Take};
+use crate::leaders::acquire_options::{AcquireOptions, Arrival, Take};
 use crate::leaders::limit_result::LimitResult;
 use crate::leaders::permit_claim::PermitClaim;
 use crate::leaders::shard_client::ShardClient;
@@ -42,6 +43,7 @@ pub struct BucketClient {
     pub charges: Arc<Charges>,
     pub release_queue: Arc<ReleaseQueue>,
     pub next_hold: AtomicU64,
+    pub next_ticket: AtomicU64,
 }
 
 impl BucketClient {
@@ -63,7 +65,7 @@ impl BucketClient {
         };
 
         let response = decided.unwrap_or(BucketResult::OVERLOADED);
-        self.limit_result(matched, options, if never_fits { response.denied() } else { response })
+        self.limit_result(matched, options, if never_fits { response.denied() } else { response }).await
     }
 
     /// Admits a request from this node's slices, if it holds enough units of the bucket.
@@ -93,7 +95,7 @@ impl BucketClient {
     }
 
     /// Converts a bucket's response into the limit's result.
-    pub fn limit_result(
+    pub async fn limit_result(
         &self,
         matched: Matched,
         options: AcquireOptions,
@@ -108,7 +110,7 @@ impl BucketClient {
                 Ok(LimitResult::new(matched, BucketResult { outcome: Outcome::Denied(status), ..response }))
             }
             Outcome::Unavailable | Outcome::Unknown | Outcome::Overdue => {
-                self.degraded.decide_after_timeout(matched, options.tenant)
+                Box::pin(self.degraded.decide_after_timeout(matched, options.tenant)).await
             }
             Outcome::Overloaded => Err(Overloaded.into()),
             Outcome::Refused(Refusal::NoRoom) => self.degraded.decide_at_capacity(matched),
@@ -223,8 +225,7 @@ impl BucketClient {
             Outcome::Denied(status) => Some((matched.cost, *status)),
             Outcome::Admitted(status, _) => {
                 // A local replica already knows the remaining units.
-                let group = || self.shards.routes.route(self.shards.shard(matched.bucket.key)).group;
-                let is_hosted_here = || group().is_some_and(|group| self.degraded.open.load().contains_key(&group));
+                let is_hosted_here = || self.degraded.remainders.is_hosted(self.shards.shard(matched.bucket.key));
                 (status.remaining < status.limit && !is_hosted_here()).then_some((0, *status))
             }
             Outcome::Contended(_)
@@ -239,6 +240,13 @@ impl BucketClient {
     /// Returns a new id for a hold or a permit claim.
     pub fn new_hold_id(&self) -> HoldId {
         HoldId { incarnation: self.incarnation, number: self.next_hold.fetch_add(1, Ordering::Relaxed) }
+    }
+
+    /// Returns the arrival of a request that begins to wait now, or `None` while a member could not decode it.
+    pub(crate) fn new_arrival(&self, census: &Census) -> Option<Arrival> {
+        let number = self.next_ticket.fetch_add(1, Ordering::Relaxed);
+        let arrival = Arrival { ticket: Ticket { incarnation: self.incarnation, number }, at: Instant::now() };
+        census.all_support(Feature::Pauses).then_some(arrival)
     }
 
     /// Maximum time that a request waits for other requests' holds, which may themselves wait for a slow commit. It lets

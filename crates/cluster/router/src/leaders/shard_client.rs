@@ -3,6 +3,7 @@
 //! # Invariants
 //!
 //! - Without a valid lease, no leader is located, because this node's limits may be stale.
+//! - A request that may queue waits for the next leader, unless the quorum is lost.
 //! - A permit that an earlier attempt may have acquired is released before the next attempt is sent.
 
 use std::sync::Arc;
@@ -10,12 +11,13 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use tollgate_bucket_actor::ShardSlot;
-use tollgate_limiter::{BucketId, Consistency, Key, Receipt, ShardId, ShardTime};
+use tollgate_limiter::{BucketId, Consistency, Key, Planted, Receipt, ShardId, ShardTime};
 use tollgate_peers::environment::{Environment, Event};
 use tollgate_peers::lease::Lease;
 use tollgate_peers::messaging::client::Peers;
 use tollgate_peers::messaging::outbox::Outboxes;
 use tollgate_peers::messaging::routes::Routes;
+use tollgate_peers::quorum_watch::QuorumWatch;
 use tollgate_peers::shard::inbox::Inbox;
 use tollgate_peers::shard::reply::Overloaded;
 use tollgate_raft::NodeId;
@@ -29,6 +31,9 @@ pub const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Keepalive interval of a request that waits for its turn at another node.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_millis(500);
 
+/// How often such a request checks that its leader still leads. The next leader waits this long for it to return.
+const QUEUED_POLL_INTERVAL: Duration = Duration::from_millis(100);
+
 /// Sends requests to the leader of each shard.
 pub struct ShardClient {
     pub me: NodeId,
@@ -36,6 +41,7 @@ pub struct ShardClient {
     pub inboxes: Arc<[Arc<Inbox>]>,
     pub slots: Arc<[Arc<ShardSlot>]>,
     pub routes: Arc<Routes>,
+    pub quorums: Arc<QuorumWatch>,
     pub peers: Arc<Peers>,
     pub outboxes: Arc<Outboxes>,
     pub lease: Arc<Lease>,
@@ -86,34 +92,39 @@ impl ShardClient {
         should_retry: impl Fn(&T) -> bool,
         unconfirmed: impl Fn() -> Option<Receipt>,
     ) -> Result<Option<T>, Overloaded> {
-        let shard = self.shard(key);
+        let (shard, wait_until) = (self.shard(key), (!max_wait.is_zero()).then(|| Instant::now() + max_wait));
         let first = self.call_once(shard, max_wait, waits_at, &request).await?;
         if let Some(response) = first.response.filter(|response| !should_retry(response)) {
             return Ok(Some(response));
         }
 
         // Box the rare retry path to keep this future small.
-        Box::pin(self.retry_call(shard, max_wait, waits_at, request, should_retry, unconfirmed)).await
+        Box::pin(self.retry_call(shard, (max_wait, wait_until), waits_at, request, should_retry, unconfirmed)).await
     }
 
     /// Retries a request until it gets a final response or the deadline passes.
     async fn retry_call<T: TryFrom<ShardResponse>>(
         &self,
         shard: ShardId,
-        max_wait: Duration,
+        (max_wait, wait_until): (Duration, Option<Instant>),
         waits_at: Option<BucketId>,
         request: impl Fn() -> ShardRequest,
         should_retry: impl Fn(&T) -> bool,
         unconfirmed: impl Fn() -> Option<Receipt>,
     ) -> Result<Option<T>, Overloaded> {
-        let started_at = Instant::now();
+        let mut started_at = Instant::now();
         let mut until = started_at + self.deadline();
         loop {
             until = until.max(self.deadline_of_handover(shard, started_at).unwrap_or(until));
-            if Instant::now() >= until {
+            if Instant::now() >= until && !self.may_await_leader(shard, wait_until) {
                 return Ok(None);
             }
             self.await_route_change(LEADER_POLL_INTERVAL).await;
+
+            // A leader whose messages are lost may still receive requests, and would charge every attempt.
+            if wait_until.is_some() && self.leader(shard).is_some_and(|leader| !self.peers.is_alive(leader)) {
+                continue;
+            }
             let sent_at = Instant::now();
             let released = self.release_unconfirmed(shard, max_wait, waits_at, unconfirmed()).await;
             let CallResult { response, remote } = match released.response {
@@ -130,9 +141,18 @@ impl ShardClient {
 
             if !max_wait.is_zero() && (has_response || has_moved) && sent_at.elapsed() > self.deadline() {
                 // The request spent that time in a leader's queue, so restart the deadline for finding a leader.
-                until = Instant::now() + self.deadline();
+                started_at = Instant::now();
+                until = started_at + self.deadline();
             }
         }
+    }
+
+    /// Returns whether a request that may queue until `wait_until` continues to wait for the shard to get a leader. Once
+    /// a quorum is lost, `on_unavailable` decides it instead.
+    pub(crate) fn may_await_leader(&self, shard: ShardId, wait_until: Option<Instant>) -> bool {
+        wait_until.is_some_and(|until| Instant::now() < until)
+            && !(self.quorums.is_shard_absent(shard) || self.quorums.is_meta_absent())
+            && !Planted::WaitersGiveUp.is_made()
     }
 
     /// Returns the deadline of a request that has been retried since `started_at`, while its shard is handed over or
@@ -235,7 +255,7 @@ impl ShardClient {
         loop {
             tokio::select! {
                 received = &mut pending => return received,
-                () = tokio::time::sleep(self.deadline().min(KEEPALIVE_INTERVAL)) => {
+                () = tokio::time::sleep(self.deadline().min(QUEUED_POLL_INTERVAL)) => {
                     if self.routes.leader(shard) != Some(node) || !self.peers.is_alive(node) {
                         // A leader that is handing over still responds. A retry before then could be charged twice.
                         let grace = self.peers.timeouts().extend(Duration::ZERO, 4);

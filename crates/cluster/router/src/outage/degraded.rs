@@ -4,18 +4,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
+use futures::future::join_all;
 use tollgate_limiter::{BucketStatus, Limits, Matched, OnUnavailable, Planted, Refusal, ShardTime, TenantId};
 use tollgate_peers::environment::Event;
-use tollgate_peers::groups::{OpenGroup, OpenGroups, find_shard, known_time};
 use tollgate_peers::quorum_watch::QuorumWatch;
 use tollgate_shard::{BucketResult, Outcome};
 
-use crate::denial_cache::DenialCache;
 use crate::leaders::limit_result::LimitResult;
 use crate::leaders::shard_client::ShardClient;
 use crate::locality::Locality;
 use crate::outage::local_fallback::journal::Journal;
 use crate::outage::local_fallback::{LocalFallback, LocalRequest, UNAVAILABLE_RETRY_NS};
+use crate::outage::remainders::Remainders;
 use crate::verdict::{AcquireError, Verdict};
 
 /// Decides requests without the shards' Raft groups.
@@ -23,9 +23,7 @@ pub struct DegradedMode {
     pub shards: Arc<ShardClient>,
     pub limits: Arc<ArcSwap<Limits>>,
     pub quorums: Arc<QuorumWatch>,
-    /// Replicas hosted on this node.
-    pub open: OpenGroups,
-    pub denials: Arc<DenialCache>,
+    pub remainders: Remainders,
     /// Number of nodes that share a limit whose shard is unreachable.
     pub nodes: Arc<AtomicU64>,
     pub locality: Arc<Locality>,
@@ -41,12 +39,16 @@ impl DegradedMode {
 
     /// Handles a request that its shard did not decide in time. `on_unavailable` applies only if the quorum is absent.
     /// If the quorum is merely slow or electing a leader, the request is rejected.
-    pub fn decide_after_timeout(
+    pub async fn decide_after_timeout(
         &self,
         matched: Matched,
         tenant: Option<TenantId>,
     ) -> Result<LimitResult, AcquireError> {
-        if self.is_quorum_absent(&matched) { self.decide(matched, tenant) } else { Err(AcquireError::Overdue) }
+        if !self.is_quorum_absent(&matched) {
+            return Err(AcquireError::Overdue);
+        }
+        let known_remaining = self.known_remaining(&matched).await?;
+        self.decide(matched, tenant, known_remaining)
     }
 
     /// Decides a request whose bucket cannot be created because the node is full. `local` rejects the request, because
@@ -54,12 +56,27 @@ impl DegradedMode {
     pub fn decide_at_capacity(&self, matched: Matched) -> Result<LimitResult, AcquireError> {
         match matched.limit.on_unavailable {
             OnUnavailable::Local => Err(AcquireError::NoRoom),
-            OnUnavailable::Deny | OnUnavailable::Allow => self.decide(matched, None),
+            OnUnavailable::Deny | OnUnavailable::Allow => self.decide(matched, None, None),
         }
     }
 
+    /// Returns a bucket's remaining units, if its limit needs them and they are known.
+    async fn known_remaining(&self, matched: &Matched) -> Result<Option<u64>, AcquireError> {
+        if matched.limit.on_unavailable != OnUnavailable::Local || matched.limit.is_ban {
+            return Ok(None);
+        }
+
+        // A shadow limit never fails a request.
+        self.remainders.find(matched).await.or_else(|error| if matched.limit.shadow { Ok(None) } else { Err(error) })
+    }
+
     /// Decides a request according to the limit's `on_unavailable`.
-    pub fn decide(&self, matched: Matched, tenant: Option<TenantId>) -> Result<LimitResult, AcquireError> {
+    fn decide(
+        &self,
+        matched: Matched,
+        tenant: Option<TenantId>,
+        known_remaining: Option<u64>,
+    ) -> Result<LimitResult, AcquireError> {
         if let Some(status) = matched.limit.ban().or_else(|| matched.limit.too_much_for_now(matched.cost)) {
             let response = BucketResult::decided(Outcome::Denied(status), ShardTime::MIN);
             return Ok(LimitResult::new(matched, response));
@@ -76,7 +93,6 @@ impl DegradedMode {
                 let nodes = if Planted::ShareIsTheWhole.is_made() { 1 } else { self.sharing_nodes(&matched) };
 
                 let limits = self.limits.load();
-                let known_remaining = self.known_remaining(&matched);
                 let request =
                     LocalRequest { cost: matched.cost, nodes, known_remaining, inline: matched.inline(), tenant };
                 let (response, share) = self.local.decide(&limits, matched.bucket, request);
@@ -105,35 +121,15 @@ impl DegradedMode {
         if matched.limit.is_regional() { self.locality.neighbors() } else { self.nodes.load(Ordering::Relaxed) }
     }
 
-    /// Returns a bucket's remaining units, if known. Uses the local replica and counts all grants as spent. Without a
-    /// replica, uses the leader's last response.
-    fn known_remaining(&self, matched: &Matched) -> Option<u64> {
-        let open = self.open.load();
-        let groups = open.values().filter_map(OpenGroup::shard);
-        let Some(hosted) = find_shard(groups, self.shards.shard(matched.bucket.key)) else {
-            return self.denials.known_remaining(matched.bucket, self.shards.environment.clock.mono_ns());
-        };
-
-        // A late clock can only underestimate the remaining units.
-        let now = known_time(&hosted.state, &*self.shards.environment.clock)?;
-        let Matched { bucket, limit, .. } = matched;
-        hosted.state.read(|state| match matched.base_key() {
-            Some(base) => {
-                let spent = state.spent_inline(bucket.key, now).max(state.spent_inline(base, now));
-                Some(limit.algorithm.capacity().saturating_sub(spent))
-            }
-            None => state.remaining(*bucket, now),
-        })
-    }
-
     /// Applies `on_unavailable` to every limit of a request, charging all of the node's shares or none.
-    pub fn decide_all(
+    pub async fn decide_all(
         &self,
-        matched: impl IntoIterator<Item = Matched>,
+        matched: Vec<Matched>,
         tenant: Option<TenantId>,
     ) -> Result<Vec<LimitResult>, AcquireError> {
-        let (results, failed): (Vec<_>, Vec<_>) =
-            matched.into_iter().map(|matched| self.decide(matched, tenant)).partition(Result::is_ok);
+        let known = join_all(matched.iter().map(|matched| self.known_remaining(matched))).await;
+        let decided = matched.into_iter().zip(known).map(|(matched, known)| self.decide(matched, tenant, known?));
+        let (results, failed): (Vec<_>, Vec<_>) = decided.partition(Result::is_ok);
         let results: Vec<_> = results.into_iter().filter_map(Result::ok).collect();
         let failed = failed.into_iter().find_map(Result::err);
         if failed.is_some() || results.iter().any(LimitResult::denies) {

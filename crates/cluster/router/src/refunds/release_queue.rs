@@ -1,4 +1,4 @@
-//! The retry queue for permit releases that no leader has confirmed.
+//! A bounded queue of receipts whose units or permits wait to be returned to a leader.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -8,51 +8,48 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 use tollgate_limiter::Receipt;
 
-/// How long a release is retried, which outlasts an election. After that, the permit is left to expire.
+/// How long a receipt is kept, which outlasts an election. After that, its units are left to refill or expire.
 const RETRY_FOR: Duration = Duration::from_secs(10);
 
-/// Maximum queue length. Further permits are left to expire.
+/// Maximum queue length. Further receipts are dropped.
 const MAX_QUEUED: usize = 4_096;
 
-/// Maximum number of concurrent releases.
-const MAX_BATCH: usize = 64;
-
-/// Permits to release, each with its retry deadline.
+/// Receipts to return, each with its retry deadline.
 #[derive(Debug, Default)]
 pub struct ReleaseQueue {
-    permits: Mutex<VecDeque<(Receipt, Instant)>>,
+    receipts: Mutex<VecDeque<(Receipt, Instant)>>,
     added: Notify,
 }
 
 impl ReleaseQueue {
-    /// Queues an unused permit for release.
+    /// Queues an unused receipt.
     pub fn add(&self, receipt: Receipt) {
         self.add_until(receipt, Instant::now() + RETRY_FOR);
     }
 
     pub fn add_until(&self, receipt: Receipt, until: Instant) {
-        let mut permits = self.permits();
-        if permits.len() < MAX_QUEUED {
-            permits.push_back((receipt, until));
+        let mut receipts = self.receipts();
+        if receipts.len() < MAX_QUEUED {
+            receipts.push_back((receipt, until));
             self.added.notify_one();
         }
     }
 
-    /// Drops the permits past their retry deadline, and takes the next batch.
-    pub fn take(&self, now: Instant) -> Vec<(Receipt, Instant)> {
-        let mut permits = self.permits();
-        permits.retain(|(_, until)| *until > now);
-        let count = permits.len().min(MAX_BATCH);
-        permits.drain(..count).collect()
+    /// Drops the receipts past their retry deadline, and takes up to `max` of the others.
+    pub fn take(&self, now: Instant, max: usize) -> Vec<(Receipt, Instant)> {
+        let mut receipts = self.receipts();
+        receipts.retain(|(_, until)| *until > now);
+        let count = receipts.len().min(max);
+        receipts.drain(..count).collect()
     }
 
-    /// Waits until a permit is added.
+    /// Waits until a receipt is added.
     pub async fn added(&self) {
         self.added.notified().await;
     }
 
-    fn permits(&self) -> MutexGuard<'_, VecDeque<(Receipt, Instant)>> {
-        self.permits.lock()
+    fn receipts(&self) -> MutexGuard<'_, VecDeque<(Receipt, Instant)>> {
+        self.receipts.lock()
     }
 }
 
@@ -77,10 +74,10 @@ mod tests {
         for number in 0..MAX_QUEUED as u128 + 5 {
             release_queue.add(permit(number));
         }
-        let first: Vec<_> = release_queue.take(now).into_iter().map(|(receipt, _)| receipt.bucket.key).collect();
-        assert_eq!(first, (0..MAX_BATCH as u128).map(|number| permit(number).bucket.key).collect::<Vec<_>>());
-        assert_eq!(release_queue.permits().len(), MAX_QUEUED - MAX_BATCH);
-        assert!(release_queue.take(now + 2 * RETRY_FOR).is_empty(), "they are dropped");
-        assert!(release_queue.permits().is_empty());
+        let first: Vec<_> = release_queue.take(now, 64).into_iter().map(|(receipt, _)| receipt.bucket.key).collect();
+        assert_eq!(first, (0..64).map(|number| permit(number).bucket.key).collect::<Vec<_>>());
+        assert_eq!(release_queue.receipts().len(), MAX_QUEUED - 64);
+        assert!(release_queue.take(now + 2 * RETRY_FOR, 64).is_empty(), "they are dropped");
+        assert!(release_queue.receipts().is_empty());
     }
 }

@@ -1,11 +1,9 @@
-//! Retries permit releases that no leader has confirmed.
-//!
-//! Other units lost in a handover return as their bucket refills, but a permit would stay taken until it expires.
+//! Retries the permit releases that no leader has confirmed, and passes stray refunds on to their leaders.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::{join, join_all};
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 use tollgate_limiter::Receipt;
@@ -13,16 +11,23 @@ use tollgate_limiter::Receipt;
 use crate::refunds::Refunds;
 use crate::refunds::release_queue::ReleaseQueue;
 
-/// Delay between attempts.
+/// Delay between attempts to release permits.
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 
-/// The background task that retries permit releases. It stops when dropped.
+/// Maximum number of concurrent releases.
+const MAX_BATCH: usize = 64;
+
+/// Delay between attempts to pass on refunds. It is short, because a node stops soon after its last handover.
+const STRAY_DELAY: Duration = Duration::from_millis(10);
+
+/// The background task that empties both queues. It stops when dropped.
 pub struct ReleaseTask(AbortHandle);
 
 impl ReleaseTask {
     pub fn start(refunds: &Arc<Refunds>) -> Self {
-        let (release_queue, refunds) = (Arc::clone(&refunds.release_queue), Arc::downgrade(refunds));
-        Self(tokio::spawn(release_all(release_queue, refunds)).abort_handle())
+        let releasing = release_all(Arc::clone(&refunds.release_queue), Arc::downgrade(refunds));
+        let passing = pass_on_strays(Arc::clone(&refunds.strays), Arc::downgrade(refunds));
+        Self(tokio::spawn(join(releasing, passing)).abort_handle())
     }
 }
 
@@ -34,7 +39,7 @@ impl Drop for ReleaseTask {
 
 async fn release_all(release_queue: Arc<ReleaseQueue>, refunds: Weak<Refunds>) {
     loop {
-        let batch = release_queue.take(Instant::now());
+        let batch = release_queue.take(Instant::now(), MAX_BATCH);
         if batch.is_empty() {
             release_queue.added().await;
             continue;
@@ -50,5 +55,23 @@ async fn release_all(release_queue: Arc<ReleaseQueue>, refunds: Weak<Refunds>) {
 
         join_all(batch.into_iter().map(release)).await;
         tokio::time::sleep(RETRY_DELAY).await;
+    }
+}
+
+async fn pass_on_strays(strays: Arc<ReleaseQueue>, refunds: Weak<Refunds>) {
+    loop {
+        let batch = strays.take(Instant::now(), usize::MAX);
+        if batch.is_empty() {
+            strays.added().await;
+            continue;
+        }
+
+        let Some(refunds) = refunds.upgrade() else { return };
+        for (receipt, until) in batch {
+            if !refunds.send_to_leader(receipt) {
+                strays.add_until(receipt, until);
+            }
+        }
+        tokio::time::sleep(STRAY_DELAY).await;
     }
 }

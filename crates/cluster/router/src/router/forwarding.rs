@@ -59,6 +59,7 @@ impl Router {
     /// Decides requests that do not queue.
     async fn forward_in_order(&self, requests: &[Deferred<'_>]) -> Vec<AcquireResult> {
         let (mut decided, mut attempts) = (Vec::with_capacity(requests.len()), Vec::with_capacity(requests.len()));
+        let mut fallbacks = Vec::new();
         let (mut yielder, mut has_lease) = (Yielder::default(), self.shards.await_lease().await);
         let (mut sent, mut buckets) = (0, 0);
         for deferred in requests {
@@ -66,18 +67,25 @@ impl Router {
             decided.push(match self.plan(deferred.request, Some(deferred), None, has_lease) {
                 Ok(Plan::Send(matched, options)) => {
                     buckets += matched.len();
-                    attempts.push(self.attempt(matched, options, Some(deferred)));
+                    attempts.push(self.attempt(matched, options, Some(deferred)).await);
                     None
                 }
-                Ok(Plan::Decided(results)) => Some(Ok(self.verdict(deferred.request, &results, !has_lease))),
+                Ok(Plan::Fallback(matched)) => {
+                    let (index, deciding) = (decided.len(), self.fall_back(deferred.request, matched, has_lease));
+                    fallbacks.push(async move { (index, deciding.await) });
+                    None
+                }
                 Err(error) => Some(Err(error)),
             });
             if buckets >= MAX_RUN_BUCKETS {
-                self.coordinator.decide_in_order(&mut attempts[sent..]).await;
+                self.coordinator.decide_in_order(&mut attempts[sent..], None).await;
                 (sent, buckets, has_lease) = (attempts.len(), 0, self.shards.await_lease().await);
             }
         }
-        self.coordinator.decide_in_order(&mut attempts[sent..]).await;
+        self.coordinator.decide_in_order(&mut attempts[sent..], None).await;
+        for (index, verdict) in join_all_yielding(fallbacks).await {
+            decided[index] = Some(verdict);
+        }
 
         let mut results = attempts.into_iter().map(Attempt::into_results);
         let verdict = |(decided, deferred): (Option<AcquireResult>, &Deferred<'_>)| {
@@ -137,10 +145,11 @@ impl Router {
         deferred: Option<&Deferred<'_>>,
         foreign: Option<&Region>,
     ) -> AcquireResult {
+        let arrival = if request.max_wait.is_zero() { None } else { self.buckets.new_arrival(&self.census) };
         let has_lease = self.shards.await_lease().await;
         let (mut matched, options) = match self.plan(request, deferred, foreign, has_lease)? {
-            Plan::Send(matched, options) => (matched, options),
-            Plan::Decided(results) => return Ok(self.verdict(request, &results, !has_lease)),
+            Plan::Send(matched, options) => (matched, AcquireOptions { arrival, ..options }),
+            Plan::Fallback(matched) => return Box::pin(self.fall_back(request, matched, has_lease)).await,
         };
 
         // A request with a longer maximum wait tries again, because each commit then restarts its timeout.
@@ -155,8 +164,8 @@ impl Router {
             let options = AcquireOptions { max_wait: max_wait.unwrap_or_default(), hold_wait, ..options };
             return Ok(self.verdict(request, &[self.buckets.acquire_one(only, options).await?], false));
         } else if request.max_wait.is_zero() || is_overdue {
-            let mut attempt = self.attempt(matched, options, deferred);
-            Box::pin(self.coordinator.decide_in_order(std::slice::from_mut(&mut attempt))).await;
+            let mut attempt = self.attempt(matched, options, deferred).await;
+            Box::pin(self.coordinator.decide_in_order(std::slice::from_mut(&mut attempt), None)).await;
             attempt.into_results()?
         } else {
             Box::pin(self.coordinator.decide_queued(&matched, options, Instant::now() + request.max_wait)).await?
@@ -164,10 +173,20 @@ impl Router {
         Ok(self.verdict(request, &results, false))
     }
 
-    fn attempt(&self, matched: Vec<Matched>, options: AcquireOptions, deferred: Option<&Deferred<'_>>) -> Attempt<'_> {
+    /// Decides a request without any leader.
+    async fn fall_back(&self, request: &Request<'_>, matched: Vec<Matched>, has_lease: bool) -> AcquireResult {
+        Ok(self.verdict(request, &self.degraded.decide_all(matched, request.tenant).await?, !has_lease))
+    }
+
+    async fn attempt(
+        &self,
+        matched: Vec<Matched>,
+        options: AcquireOptions,
+        deferred: Option<&Deferred<'_>>,
+    ) -> Attempt<'_> {
         let mut attempt = Attempt::new(&self.coordinator, matched, options);
         if let Some(overdue) = deferred.and_then(|deferred| deferred.overdue) {
-            attempt.mark_overdue(|shard| overdue.contains(shard));
+            attempt.mark_overdue(|shard| overdue.contains(shard)).await;
         }
         attempt
     }

@@ -7,7 +7,6 @@ use tollgate_limiter::{Key, LimitName, Matched, OnUnavailable, Region};
 use super::Router;
 use crate::direct::Deferred;
 use crate::leaders::acquire_options::AcquireOptions;
-use crate::leaders::limit_result::LimitResult;
 use crate::request::{Request, sort_key, ttl_ns};
 use crate::token::MAX_MATCHED;
 use crate::verdict::AcquireError;
@@ -16,8 +15,8 @@ use crate::verdict::AcquireError;
 pub(super) enum Plan {
     /// The leaders of these buckets decide it.
     Send(Vec<Matched>, AcquireOptions),
-    /// It needs no leader.
-    Decided(Vec<LimitResult>),
+    /// It has no limit, or the node has no lease, so `on_unavailable` decides these buckets.
+    Fallback(Vec<Matched>),
 }
 
 impl Router {
@@ -66,7 +65,7 @@ impl Router {
             return Err(AcquireError::Overdue);
         }
         if !has_lease || matched.is_empty() {
-            return self.degraded.decide_all(matched, request.tenant).map(Plan::Decided);
+            return Ok(Plan::Fallback(matched));
         }
 
         let Request { reserve, tenant, .. } = *request;

@@ -122,7 +122,7 @@ fn a_token_has_at_most_256_kib() {
 fn a_permit_release_is_abandoned_at_its_deadline() {
     let (release_queue, until) = (ReleaseQueue::default(), Instant::now() + Duration::from_secs(1));
     release_queue.add_until(Receipt::of_nothing(Key::from_bits(1)), until);
-    assert_eq!(release_queue.take(until), []);
+    assert_eq!(release_queue.take(until, 1), []);
 }
 
 #[test]

@@ -3,7 +3,7 @@
 //! # Invariants
 //!
 //! - A request is charged only by the decision that admits it. It holds no units of its bucket while it waits.
-//! - A request is decided behind the units that are queued at its bucket.
+//! - A request is decided behind the units of the earlier requests that are queued at its bucket.
 //! - A part of a larger request is rejected once a handover is requested, so no new hold delays the handover.
 //! - A node without a lease decides nothing.
 
@@ -19,6 +19,7 @@ use crate::queues::{QueuePosition, QueuedRequest, Queues};
 use crate::request::{Acquire, RequestPart};
 use crate::requester::Waiter;
 use crate::response::{BucketResult, Held, Outcome};
+use crate::seniority::Regrouping;
 
 /// Why a request is still undecided after an attempt.
 enum Blocked<W> {
@@ -82,13 +83,14 @@ impl<W: Waiter> Shard<W> {
         self.serve_last(step, pending);
     }
 
-    /// Serves a request behind all that wait at its bucket.
+    /// Serves a request behind all earlier ones that wait at its bucket.
     pub(super) fn serve_last(&mut self, step: &mut LeaderStep<'_>, pending: PendingAcquire<W>) {
         let (bucket, now) = (pending.acquire.bucket, step.now);
         let blocked = if self.waiting.is_changing(bucket) && pending.acquire.cost > 0 && step.context.has_lease {
             Some(Blocked::ByChange(pending))
         } else {
-            self.serve_at(step, pending, self.waiting.queues.next_position(bucket))
+            let position = self.waiting.queues.position_of(bucket, pending.arrival);
+            self.serve_at(step, pending, position)
         };
         match blocked {
             None => {}
@@ -115,11 +117,21 @@ impl<W: Waiter> Shard<W> {
         // The next leader could not release a new hold.
         let is_part_during_handover = self.handover_until.is_some() && pending.acquire.is_part;
         if !step.context.has_lease || is_part_during_handover {
+            if pending.arrival.has_seniority() && !step.context.has_lease {
+                self.regrouping = Regrouping::Due;
+            }
             self.reply_outcome(pending, Outcome::Unavailable, now);
             return None;
         }
         if awaits_change(step.context, &pending.acquire) {
             return Some(Blocked::ByChange(pending));
+        }
+        if pending.arrival.has_seniority()
+            && pending.may_wait(now, position)
+            && let Some(end) = self.regrouping.end(now, self.round_trip_ns)
+        {
+            let turn = end.min(pending.wait_until);
+            return Some(Blocked::UntilTurn(pending, turn));
         }
 
         let input = pending.input(position.units);

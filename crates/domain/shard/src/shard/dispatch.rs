@@ -9,6 +9,7 @@ use crate::pending_acquire::PendingAcquire;
 use crate::request::{ShardCall, ShardRequest};
 use crate::requester::{Waiter, has_cancelled};
 use crate::response::BucketResult;
+use crate::seniority::Arrival;
 
 impl<W: Waiter> Shard<W> {
     pub(super) fn dispatch_all(&mut self, context: &Context<'_>, calls: Vec<ShardCall<W>>) {
@@ -33,6 +34,10 @@ impl<W: Waiter> Shard<W> {
                 ShardRequest::AcquireFrom(acquire, origin) | ShardRequest::AcquirePart(acquire, origin, _),
                 Some(waiter),
             ) => self.acquire(step, PendingAcquire::new(acquire, origin, waiter, now)),
+            (ShardRequest::Queue(acquire, origin, seniority), Some(waiter)) => {
+                let arrival = Arrival::new(now, Some(seniority));
+                self.acquire(step, PendingAcquire { arrival, ..PendingAcquire::new(acquire, origin, waiter, now) });
+            }
             (ShardRequest::Check(acquire, origin), Some(waiter)) => {
                 self.acquire(
                     step,

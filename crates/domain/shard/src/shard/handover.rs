@@ -3,15 +3,18 @@
 //! # Invariants
 //!
 //! - The handover starts only with no command in flight, and once all holds have ended or their wait has timed out.
+//! - Holds that are still open then are refunded.
 //! - It consumes the leader, so nothing is spent after the exact usage has been read.
 //! - Responses that are still delayed are released only after its last command has committed.
 
-use tollgate_limiter::{ClockReading, ShardTime};
+use std::collections::BTreeMap;
+
+use tollgate_limiter::{ClockReading, Receipt, ShardTime};
 
 use super::{Phase, Shard};
 use crate::context::Context;
 use crate::delayed_replies::DelayedReply;
-use crate::holds::HOLD_NS;
+use crate::holds::{HOLD_NS, HoldId};
 use crate::requester::Waiter;
 use crate::response::Outcome;
 use crate::step::{Effect, Milestone};
@@ -69,10 +72,22 @@ impl<W: Waiter> Shard<W> {
             return self.effects.push(Effect::Stop("another leader has taken over"));
         }
 
+        // No later leader can confirm or release these holds.
+        for receipt in self.holds.take_open() {
+            leader.give_back(context.state, stamp.at, &receipt, receipt.units);
+        }
+
         let commands = leader.hand_over(context.state, stamp, HANDOVER_CHUNK);
         self.phase = Phase::HandingOver(commands.into_iter());
         self.effects.push(Effect::Report(Milestone::HandingOver));
         self.continue_handover(context.clocks);
+    }
+
+    /// Takes the confirmed holds once the handover has begun. If a router releases one of them, the driver must pass its
+    /// receipt to the next leader.
+    pub fn take_confirmed_holds(&mut self) -> BTreeMap<HoldId, Receipt> {
+        debug_assert!(!self.is_leading(), "a leader releases its holds itself");
+        self.holds.take_confirmed()
     }
 
     pub(super) fn continue_handover(&mut self, clocks: ClockReading) {

@@ -11,6 +11,7 @@ use super::{Phase, Shard};
 use crate::clock_recovery::ClockRecovery;
 use crate::context::Context;
 use crate::requester::Waiter;
+use crate::seniority::Regrouping;
 use crate::step::{Effect, Milestone, RecoveredTime};
 
 impl<W: Waiter> Shard<W> {
@@ -71,6 +72,9 @@ impl<W: Waiter> Shard<W> {
         if let Some(stamp) = context.state.stamp() {
             // An entry of an earlier leader may have been applied since the clock was set.
             self.clock.follow(stamp, context.clocks.mono_ns);
+        }
+        if leadership > 1 && !Planted::FirstReturnerServed.is_made() {
+            self.regrouping = Regrouping::new(self.clock.now(context.clocks.mono_ns), self.round_trip_ns);
         }
         self.with_leader(context, |_, _| {});
     }

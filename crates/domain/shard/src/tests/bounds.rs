@@ -3,6 +3,7 @@
 use super::*;
 use crate::cached_denials::RemotelyCachedDenials;
 use crate::queues::{QueuedRequest, Queues};
+use crate::seniority::Arrival;
 
 fn bucket(bits: u128) -> BucketId {
     BucketId::new(LimitId(1), Key::from_bits(bits))
@@ -31,7 +32,8 @@ fn only_an_overflow_of_cached_denials_affects_other_buckets() {
 #[test]
 fn requests_that_rejoin_a_queue_keep_their_own_deadlines() {
     let (mut queues, at) = (Queues::default(), ShardTime::from_nanos);
-    let turn = |until| QueuedRequest { bucket: bucket(1), units: 1, until: at(until), request: until };
+    let arrival = Arrival::new(at(0), None);
+    let turn = |until| QueuedRequest { bucket: bucket(1), units: 1, until: at(until), arrival, request: until };
     [3, 6].into_iter().for_each(|until| queues.join(turn(until), at(100)));
     [5, 1, 4, 2].into_iter().for_each(|until| queues.rejoin(turn(until), at(100)));
     let expired: Vec<_> = std::iter::from_fn(|| queues.take_expired(at(6))).map(|turn| turn.request).collect();

@@ -56,8 +56,8 @@ impl RpcDispatcher {
         }
     }
 
-    /// Refunds the units of a cancelled or timed-out request. If the peer has lost leadership, the units stay spent,
-    /// but a permit is released to the new leader.
+    /// Refunds the units of a cancelled or timed-out request. If the peer has lost leadership, it passes the refund on.
+    /// A permit is also released at the current leader, which confirms that.
     fn refund(&self, outbox: &Outbox, undelivered: &BucketResult) {
         let (Some(services), Some(receipt), Some(undo)) =
             (self.services.get(), undelivered.receipt(), undelivered.undo())

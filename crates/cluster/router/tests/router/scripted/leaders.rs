@@ -66,9 +66,12 @@ impl Leaders {
             }
             (("lost", _), _) => BucketResult::UNAVAILABLE.into(),
             (("overloaded", _), _) => BucketResult::OVERLOADED.into(),
-            (scripted, ShardRequest::Acquire(acquire) | ShardRequest::AcquireFrom(acquire, _)) => {
-                self.decide(scripted, acquire, node).into()
-            }
+            (
+                scripted,
+                ShardRequest::Acquire(acquire)
+                | ShardRequest::AcquireFrom(acquire, _)
+                | ShardRequest::Queue(acquire, ..),
+            ) => self.decide(scripted, acquire, node).into(),
             (scripted, ShardRequest::Check(acquire, _)) => {
                 self.decide(scripted, &Acquire { cost: 0, ..*acquire }, node).into()
             }
@@ -96,6 +99,7 @@ impl Leaders {
             ShardRequest::Acquire(acquire)
             | ShardRequest::AcquireFrom(acquire, _)
             | ShardRequest::AcquirePart(acquire, ..)
+            | ShardRequest::Queue(acquire, ..)
             | ShardRequest::Check(acquire, _) => Some(acquire.bucket),
         }
     }

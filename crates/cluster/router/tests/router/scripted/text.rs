@@ -4,12 +4,16 @@ use tollgate_limiter::{AcquireOrigin, Settlement, ShardTime, SpentAt};
 use tollgate_peers::span::duration;
 use tollgate_router::request::DEFAULT_TTL_NS;
 use tollgate_router::verdict::{AcquireError, LimitVerdict, Verdict};
-use tollgate_shard::{Acquire, ShardRequest};
+use tollgate_shard::{Acquire, Seniority, ShardRequest};
 
 pub(super) fn request(request: &ShardRequest) -> String {
     match request {
         ShardRequest::Acquire(plain) => acquire(plain),
         ShardRequest::AcquireFrom(plain, from) => format!("{} extended{}", acquire(plain), origin(from)),
+        ShardRequest::Queue(plain, from, Seniority { waited_ns, .. }) => {
+            let waited = format!("waited={:?}", duration(*waited_ns));
+            words(&[(true, &(acquire(plain) + &origin(from))), (*waited_ns != 0, &waited)])
+        }
         ShardRequest::Check(plain, from) => acquire(plain).replacen("acquire", "check", 1) + &origin(from),
         ShardRequest::AcquireAll(parts) => {
             format!("all of [{}]", parts.iter().map(|part| acquire(&part.acquire)).collect::<Vec<_>>().join(", "))

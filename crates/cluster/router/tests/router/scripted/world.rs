@@ -100,7 +100,7 @@ impl Clock for PausedClock {
 impl World {
     pub(super) async fn start() -> Arc<Self> {
         let (network, faults, storage) = (MemoryNetwork::new(), Faults::default(), FaultyStorage::new());
-        let [peers, other] = [1, 2].map(|node| {
+        let [peers, other, spare] = [1, 2, 3].map(|node| {
             let (transport, inbound) = network.join(NodeId(node));
             let timeouts = TimeoutSettings { round_trip: Some(Duration::ZERO), deadline: Some(DEADLINE) };
             Arc::new(
@@ -121,7 +121,7 @@ impl World {
         });
 
         world.elect(2);
-        tokio::spawn(Arc::clone(&world).send_heartbeats(other));
+        tokio::spawn(Arc::clone(&world).send_heartbeats(other, spare));
         tokio::spawn(Arc::clone(&world).serve_shards());
         sleep(Duration::from_millis(205)).await;
         world
@@ -158,7 +158,7 @@ impl World {
         routes.update(node, Status { leads: leads.into(), ..Status::default() });
     }
 
-    async fn send_heartbeats(self: Arc<Self>, other: Arc<Peers>) {
+    async fn send_heartbeats(self: Arc<Self>, other: Arc<Peers>, spare: Arc<Peers>) {
         loop {
             let outages = (0..).zip(["metadata_outage", "outage_0", "outage_1", "outage_2", "outage_3"]);
             for (group, _) in outages.filter(|(_, outage)| !self.faults.has(outage)) {
@@ -170,6 +170,7 @@ impl World {
             if !self.faults.has("dead_peer") {
                 other.notify(1, &Notice::Batch(PeerBatch::default()));
             }
+            spare.notify(1, &Notice::Batch(PeerBatch::default()));
             sleep(Duration::from_millis(50)).await;
         }
     }
