@@ -11,6 +11,7 @@ mod counters;
 mod crashed_grants;
 mod credits;
 mod distant_regions;
+mod distant_replicas;
 mod fast_buckets;
 mod flooded_limits;
 mod interrupted_batches;
@@ -22,6 +23,7 @@ mod lost_cluster;
 mod lost_messages;
 mod lost_releases;
 mod mixed_limits;
+mod moving_queues;
 mod node_slices;
 mod paused_disks;
 mod provider_batches;
@@ -38,6 +40,7 @@ mod stage;
 mod stale_leases;
 mod stalled_commits;
 mod steady_load;
+mod stray_refunds;
 mod targeting;
 mod total_partition;
 mod traffic;
@@ -92,6 +95,9 @@ pub(crate) enum Story {
     LostCluster,
     Replication,
     Corrections,
+    MovingQueues,
+    StrayRefunds,
+    DistantReplicas,
     LargeCluster { nodes: u64 },
 }
 
@@ -102,6 +108,7 @@ impl Story {
             14 if seed / INTERVAL % 2 == 1 => Some(Self::CrashedGrants),
             14 => Some(Self::ReplacedNode),
             15 if seed / INTERVAL % 4 == 1 => Some(Self::Replacements),
+            15 if seed / INTERVAL % 4 == 3 => Some(Self::DistantReplicas),
             15 => Some(Self::TotalPartition),
             16 if seed / INTERVAL % 2 == 1 => Some(Self::FastBuckets),
             16 => Some(Self::MixedLimits),
@@ -115,12 +122,14 @@ impl Story {
             21 => Some(Self::ZonesAdded),
             23 => Some(Self::RegionalLimits),
             24 => Some(Self::NodeSlices),
+            28 if seed / INTERVAL % 2 == 1 => Some(Self::StrayRefunds),
             28 => Some(Self::CleanRestarts),
             31 => Some(Self::LostMessages),
             32 if seed / INTERVAL % 2 == 1 => Some(Self::PausedDisks),
             32 => Some(Self::StalledCommits),
             33 => Some(Self::InterruptedMoves),
             34 => Some(Self::StaleLeases),
+            35 if seed / INTERVAL % 2 == 1 => Some(Self::MovingQueues),
             35 => Some(Self::QueuesAndClocks),
             36 => Some(Self::ChangingLimits),
             29 => Some(Self::BusyQuota),
@@ -187,6 +196,9 @@ impl Story {
             Self::LostCluster => (Layout::local(3), lost_cluster::run),
             Self::Replication => (Layout::local(5), replication::run),
             Self::Corrections => (Layout::local(3), corrections::run),
+            Self::MovingQueues => (Layout { shards: Some(4), ..Layout::local(3) }, moving_queues::run),
+            Self::StrayRefunds => (Layout { shards: Some(8), ..Layout::local(4) }, stray_refunds::run),
+            Self::DistantReplicas => (Layout { shards: Some(16), ..Layout::local(5) }, distant_replicas::run),
         };
         let max_buckets = if matches!(self, Self::TwoTenants) { two_tenants::MAX_BUCKETS } else { 1_000_000 };
         let mut stage = Stage::new(seed, layout, max_buckets, trace);

@@ -3,10 +3,11 @@
 
 use std::time::Duration;
 
+use futures::future::join_all;
 use serde_json::json;
 use tokio::time::Instant;
 use tollgate_test_support::binary::tollgate;
-use tollgate_test_support::cluster::{Cluster, HEALED};
+use tollgate_test_support::cluster::{Cluster, HEALED, places};
 use tollgate_test_support::http::{Answer, client};
 use tollgate_test_support::wait::until;
 
@@ -125,5 +126,40 @@ async fn without_a_quorum_each_limit_decides_as_it_says() {
     for policy in ["local", "deny", "allow"] {
         let answer = cluster.acquire(3, policy, "another").await;
         assert_eq!((answer.status, &answer.body["degraded"]), (200, &json!(false)), "{policy}: {answer:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_node_without_a_replica_admits_nothing_of_a_spent_quota() {
+    const USERS: u64 = 32;
+    let mut cluster = Cluster::of(&places(5)).await;
+    put_limits(&cluster).await;
+    let limit =
+        json!({"match": {"endpoint": "e"}, "by": ["user"], "algorithm": "sliding_window", "rate": 40, "per": "24h"});
+    cluster.put_limit(1, "quota", limit).await;
+    cluster.balanced().await;
+    cluster.exact().await;
+    let request = |user: u64, cost: u64| json!({"endpoint": "e", "labels": {"user": user.to_string()}, "cost": cost});
+    for user in 0..USERS {
+        assert_eq!(cluster.post(4, "/v1/acquire", request(user, 40)).await.status, 200);
+    }
+    cluster.exact().await;
+
+    cluster.kill(4);
+    cluster.kill(5);
+    let mut next_user = USERS;
+    for node in 1..=3 {
+        until("every request is decided", HEALED, async || {
+            // The first half of the users have spent their quota, and the others are new.
+            let users = (0..USERS).chain(next_user..next_user + USERS);
+            next_user += USERS;
+            let responses = join_all(users.map(|user| cluster.post(node, "/v1/acquire", request(user, 1)))).await;
+            let (spent, new) = responses.split_at(USERS as usize);
+            assert!(spent.iter().all(|response| response.status != 200), "node {node}: {spent:?}");
+            [(spent, 429), (new, 200)].iter().all(|(half, status)| {
+                half.iter().all(|one| one.status == *status) && half.iter().any(|one| one.body["degraded"] == true)
+            })
+        })
+        .await;
     }
 }

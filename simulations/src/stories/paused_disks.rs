@@ -72,7 +72,7 @@ fn time_out(stage: &mut Stage, random: &mut Random) -> Result<(), Violation> {
 
 /// The handover and the successor's takeover each outlast the deadline.
 fn restart_on_slow_disks(stage: &mut Stage, random: &mut Random) -> Result<(), Violation> {
-    NODES.iter().for_each(|id| stage.world.machines[id].disk.set_condition(Condition::Slow(80)));
+    stage.set_disks(Condition::Slow(80));
     let stopped = random.within(1..=3);
     stage.world.machines[&stopped].stop();
     let mut calls = Vec::new();
@@ -83,14 +83,14 @@ fn restart_on_slow_disks(stage: &mut Stage, random: &mut Random) -> Result<(), V
     stage.pass(1_000);
     all_admitted("admissions at the other nodes during a clean restart", &calls)?;
 
-    NODES.iter().for_each(|id| stage.world.machines[id].disk.set_condition(Condition::Well));
+    stage.set_disks(Condition::Well);
     stage.restart(stopped)?;
     stage.until_balanced()
 }
 
 /// A request is charged while another entry is in flight, and all machines lose power right after its response.
 fn crash_after_two_entries(stage: &mut Stage, random: &mut Random) -> Result<(), Violation> {
-    NODES.iter().for_each(|id| stage.world.machines[id].disk.set_condition(Condition::Slow(20)));
+    stage.set_disks(Condition::Slow(20));
     let (id, user) = (random.within(1..=3), random.bits());
     let mut calls = Vec::new();
     for _ in 0..2 {

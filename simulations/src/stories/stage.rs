@@ -8,6 +8,7 @@ use futures::channel::oneshot;
 use tollgate_limiter::{Costs, Limit};
 use tollgate_node::{Event, InlineLimit, Location, Node, NodeId, Request, Verdict};
 
+use crate::disk::Condition;
 use crate::kernel::{Ms, World};
 use crate::machine::Start;
 use crate::network::Link;
@@ -245,6 +246,19 @@ impl Stage {
         self.world.lose_power(id);
         self.world.start(id);
         self.count_fault("loss of power");
+    }
+
+    /// Sets the condition of every machine's disk.
+    pub(super) fn set_disks(&self, condition: Condition) {
+        self.world.machines.values().for_each(|machine| machine.disk.set_condition(condition));
+    }
+
+    /// Drains a node, or lets it lead again.
+    pub(super) fn set_draining(&mut self, id: NodeId, is_draining: bool) -> Result<(), Violation> {
+        self.count_fault("handover");
+        self.until("the node's duty is set", |stage| {
+            stage.call(1, async move |node| node.membership().set_draining(id, is_draining).await.is_ok()) == Some(true)
+        })
     }
 
     /// Stops a node as SIGTERM does, starts it again, and waits until leaderships have returned to it.
