@@ -9,6 +9,7 @@
 //! - A node that learns that its data is an old copy exchanges no further Raft messages.
 //! - A node reports only a generation that it has persisted, so a crash cannot make its data look like a copy.
 
+mod disk_probe;
 mod generations;
 mod revisions;
 mod wall_clocks;
@@ -34,6 +35,7 @@ use crate::environment::{Clock, Environment};
 use crate::groups::MetaGroup;
 use crate::messaging::client::{PeerError, Peers};
 use crate::messaging::wire::{CheckIn, Feature, Fill, Generation, REVISION, Request};
+pub use disk_probe::DISK_STALL;
 use generations::Generations;
 use revisions::{Record, Revisions, StoredRecord};
 use wall_clocks::WallClocks;
@@ -87,6 +89,8 @@ struct CensusState {
     durable_revisions: Record,
     wall_clocks: WallClocks,
     owed_shards: Vec<ShardId>,
+    /// When the disk was asked for a save that has not completed. While it is set, a save writes even without a change.
+    saving_since: Option<Instant>,
     fill: Fill,
 }
 
@@ -407,11 +411,12 @@ impl Census {
         let _guard = self.saving.lock().await;
         self.storage.wait_for_capacity().await?;
         let next = {
-            let known = self.known.lock();
+            let mut known = self.known.lock();
             let record = known.revisions.record();
-            if known.next == known.durable && record == known.durable_revisions {
+            if known.next == known.durable && record == known.durable_revisions && known.saving_since.is_none() {
                 return Ok(());
             }
+            known.saving_since.get_or_insert_with(Instant::now);
             StoredRecord { generations: known.next.clone(), record }
         };
 
@@ -423,6 +428,7 @@ impl Census {
         synced.await?;
         let mut known = self.known.lock();
         (known.durable, known.durable_revisions) = (next.generations, next.record);
+        known.saving_since = None;
         Ok(())
     }
 }

@@ -3,21 +3,22 @@
 use std::collections::BTreeSet;
 
 use tollgate_api::DoctorStatus::Warning;
-use tollgate_api::{ClusterAnswer, DoctorCheck, NodeAnswer, NodeDuty, SurvivalAnswer};
+use tollgate_api::{DoctorCheck, NodeAnswer, NodeDuty, SurvivalAnswer};
 
+use crate::facts::Facts;
 use crate::findings::{Findings, counted};
 
 /// A node that is down causes a risk in every other zone and region, so only the first ones are listed.
 const MAX_RISKS: usize = 3;
 
-pub(crate) fn check(cluster: &ClusterAnswer) -> DoctorCheck {
-    let mut findings = Findings::default();
+pub(crate) fn check(facts: &Facts) -> DoctorCheck {
+    let (cluster, mut findings) = (&facts.cluster, Findings::default());
     let Some(survives) = &cluster.survives else {
         findings.add(Warning, None, "the replicas are unknown", "Retry once every group has a leader.");
         return findings.finish("placement", "unknown");
     };
     if let Some(problem) = problem(survives) {
-        findings.add(Warning, None, &problem, advice(&cluster.nodes, survives));
+        findings.add(Warning, None, &problem, advice(facts, survives));
     }
 
     let regions: BTreeSet<_> = cluster.nodes.iter().filter_map(|node| node.region.as_deref()).collect();
@@ -51,13 +52,17 @@ fn problem(survives: &SurvivalAnswer) -> Option<String> {
 }
 
 /// Returns the remedy for the most basic cause.
-fn advice(nodes: &[NodeAnswer], survives: &SurvivalAnswer) -> &'static str {
+fn advice(facts: &Facts, survives: &SurvivalAnswer) -> &'static str {
+    let nodes = &facts.cluster.nodes;
+    let mut impaired = facts.nodes.iter().flat_map(|(_, node)| &node.impaired);
     let regions: BTreeSet<_> = nodes.iter().map(|node| &node.region).collect();
     let lacks_zone = |node: &NodeAnswer| {
         node.zone.is_none() && nodes.iter().any(|other| other.region == node.region && other.zone.is_some())
     };
     if nodes.iter().any(|node| !node.alive) {
         "Restart or replace the nodes that are down before any other maintenance."
+    } else if impaired.any(|(component, _)| component == "store") {
+        "Repair or replace the nodes that cannot write before any other maintenance."
     } else if nodes.len() < 3 {
         "Run at least three nodes. `tollgate cluster token` starts adding one."
     } else if regions.len() > 1 && regions.contains(&None) {

@@ -99,7 +99,7 @@ pub struct GroupMembers {
 }
 
 /// Returns the steps that can run now, most urgent first. A group without a leader is `None` in `groups`, and moves
-/// later. Only nodes in `fit` may lead a group.
+/// later. The nodes in `alive` are reachable and can write. Only nodes in `fit` may lead a group.
 pub fn due_steps(
     view: &View,
     meta: &MetaMembers,

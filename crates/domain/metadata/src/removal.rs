@@ -1,4 +1,4 @@
-//! Judges what the removal of a node would cost, given the nodes that are up.
+//! Judges what the removal of a node would cost, given the nodes that are [up](crate::survival::Observed::up).
 
 use std::collections::BTreeSet;
 

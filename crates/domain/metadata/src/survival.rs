@@ -1,8 +1,9 @@
 //! Reports which failures the cluster survives with its present voters.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::NodeId;
+use crate::disk_fault::DiskFault;
 use crate::location::{Location, missing_labels};
 use crate::tolerance::{Tolerance, spare_votes};
 use crate::view::View;
@@ -16,8 +17,36 @@ pub struct Observed {
     pub groups: Vec<Vec<NodeId>>,
     /// The leader of each shard, if known.
     pub leaders: Vec<Option<NodeId>>,
-    /// The nodes that are reachable.
+    /// The nodes whose replicas count: they are reachable, and their disks work.
     pub up: BTreeSet<NodeId>,
+    /// The other reachable nodes.
+    pub disk_faults: BTreeMap<NodeId, DiskFault>,
+}
+
+impl Observed {
+    /// Records that a node does not count because of its disk.
+    pub fn note_fault(&mut self, node: NodeId, fault: DiskFault) {
+        self.up.remove(&node);
+        self.disk_faults.insert(node, fault);
+    }
+
+    /// Returns sentences that name the members that do not count, and why.
+    pub fn absences(&self, view: &View) -> Vec<String> {
+        let is_unreachable = |node: &NodeId| !self.up.contains(node) && !self.disk_faults.contains_key(node);
+        let unreachable = name_nodes(&view.nodes.keys().copied().filter(is_unreachable).collect());
+        let faults =
+            self.disk_faults.iter().map(|(node, fault)| format!("node {node} does not count, because {fault}"));
+        unreachable.map(|nodes| format!("cannot reach {nodes}")).into_iter().chain(faults).collect()
+    }
+
+    /// Returns whether a group depends on `node` for its quorum, because another of its voters does not count.
+    pub fn stands_in(&self, node: NodeId) -> bool {
+        let is_up = |voter| self.up.contains(&voter);
+        let is_weakened = |voters: &Vec<NodeId>| {
+            voters.contains(&node) && !voters.iter().copied().all(is_up) && spare_votes(voters, is_up) == Some(0)
+        };
+        is_up(node) && self.groups.iter().chain([&self.meta]).any(is_weakened)
+    }
 }
 
 /// The further failures after which every group still has a quorum.
@@ -25,14 +54,14 @@ pub struct Observed {
 pub struct Survival {
     /// The lowest tolerance of any group.
     pub tolerance: Tolerance,
-    /// Whether every group has its target voters.
+    /// Whether every group has its target voters, and none of them has a disk fault.
     pub is_balanced: bool,
     /// One sentence for each weakness.
     pub risks: Vec<String>,
 }
 
 impl Survival {
-    /// Assesses the observed groups. Nodes that are down count as already lost.
+    /// Assesses the observed groups. Nodes that are down or have a disk fault count as already lost.
     pub fn of(view: &View, observed: &Observed) -> Self {
         let members: BTreeSet<NodeId> = view.nodes.keys().copied().collect();
         let vague = missing_labels(&view.topology.locations_of(&members));
@@ -40,8 +69,7 @@ impl Survival {
         let tolerances = observed.groups.iter().map(|voters| Tolerance::of(voters, &up, &vague));
         let tolerance = tolerances.fold(Tolerance::of(&observed.meta, &up, &vague), Tolerance::weakest);
 
-        let mut risks = Vec::new();
-        risks.extend(name_nodes(&(&members - &observed.up)).map(|nodes| format!("cannot reach {nodes}")));
+        let mut risks = observed.absences(view);
         risks.extend(name_nodes(&vague).map(|nodes| {
             format!("cluster.region or cluster.zone is missing on {nodes}; placement needs the labels of every node")
         }));
@@ -57,7 +85,7 @@ impl Survival {
             (0..).zip(&observed.groups).map(|(group, voters)| set(voters) != set(view.placement.replicas(group)));
         let moving = name_groups(view, set(&observed.meta) != view.meta_voters(), moves);
         risks.extend(moving.iter().map(|groups| format!("replicas of {groups} have yet to move")));
-        Self { tolerance, is_balanced: moving.is_none(), risks }
+        Self { tolerance, is_balanced: moving.is_none() && observed.disk_faults.is_empty(), risks }
     }
 }
 
@@ -134,4 +162,48 @@ fn plural(count: usize) -> &'static str {
 fn list(mut items: Vec<String>) -> Option<String> {
     let last = items.pop()?;
     Some(if items.is_empty() { last } else { format!("{} and {last}", items.join(", ")) })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::state::{ClusterState, Command, Identity};
+
+    /// A cluster in which every node has a replica of every group.
+    fn observe(nodes: NodeId, down: &[NodeId], full: &[NodeId]) -> (View, Observed) {
+        let founders = (1..=nodes).map(|node| (node, String::new())).collect();
+        let replication = nodes as u32;
+        let identity = Identity { cluster: 1, secret: [0; 32], shards: 2, job_groups: 1, replication, founders };
+        let mut state = ClusterState::default();
+        state.apply(&Command::Found(identity));
+        let (all, up) = (Vec::from_iter(1..=nodes), (1..=nodes).filter(|node| !down.contains(node)).collect());
+        let mut observed = Observed { groups: vec![all.clone(); 3], meta: all, up, ..Observed::default() };
+        full.iter().for_each(|node| observed.note_fault(*node, DiskFault::Full("no space".to_owned())));
+        (View::of(&state), observed)
+    }
+
+    #[test]
+    fn a_node_with_a_disk_fault_is_lost_and_named() {
+        for (nodes, spare) in [(3, 0), (5, 1)] {
+            let (view, observed) = observe(nodes, &[], &[2]);
+            let Survival { tolerance, is_balanced, risks } = Survival::of(&view, &observed);
+            assert_eq!((tolerance.nodes, is_balanced), (spare, false), "{nodes} nodes");
+            assert_eq!(risks[0], "node 2 does not count, because the disk is full: no space");
+        }
+    }
+
+    #[test]
+    fn a_node_stands_in_if_it_has_the_last_vote_beside_a_lost_voter() {
+        for (nodes, down, full, expected) in [
+            (3, &[][..], &[][..], false),
+            (3, &[], &[2], true),
+            (3, &[2], &[], true),
+            (3, &[], &[1], false),
+            (2, &[], &[], false),
+            (5, &[], &[2], false),
+            (5, &[3], &[2], true),
+        ] {
+            assert_eq!(observe(nodes, down, full).1.stands_in(1), expected, "{nodes} nodes, {down:?}, {full:?}");
+        }
+    }
 }

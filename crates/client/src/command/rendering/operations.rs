@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use reqwest::StatusCode;
-use tollgate_api::{Backup, ReplicationAnswer, RestoreAnswer};
+use tollgate_api::{Backup, ClusterAnswer, ReplicationAnswer, RestoreAnswer};
 
 use super::limits::MAX_DESCRIBED;
 use super::rendered::{Rendered, done};
@@ -75,6 +75,15 @@ pub(super) fn pruned(keep: u64, reply: &Reply) -> Result<Rendered, Error> {
         [] => done(reply, &format!("no node above {keep} is left")),
         nodes => done(reply, &format!("would remove nodes {nodes:?}")),
     }
+}
+
+/// The drain precedes a stop that it cannot prevent, so it succeeds, and warns if the cluster has lost its redundancy.
+pub(super) fn drained(reply: &Reply) -> Result<Rendered, Error> {
+    let (mut text, verdict) = done(reply, "the node is draining until its process exits")?;
+    let cluster = reply.answer::<ClusterAnswer>().ok().filter(|cluster| cluster.nodes.len() >= 3);
+    let fragile = cluster.and_then(|cluster| cluster.survives).filter(|survives| survives.nodes == 0);
+    text.extend(fragile.iter().flat_map(|survives| &survives.risks).map(|risk| format!("risk: {risk}\n")));
+    Ok((text, verdict))
 }
 
 pub(super) fn waited(reply: &Reply) -> Result<Rendered, Error> {

@@ -47,8 +47,16 @@ pub(crate) fn due_steps(view: &View, group: &MetaGroup, routes: &Routes, peers: 
         Some(GroupMembers { leader, members: led.members.iter().copied().collect(), is_settled: led.settled })
     };
     let groups: Vec<_> = (0..view.placement.groups()).map(members_of).collect();
-    let alive = peers.alive(view.nodes.keys().copied());
-    let may_lead = |node: &NodeId| view.duty(*node) == Some(Duty::Serving) && !routes.is_draining(*node);
+
+    // A node that is stopping or cannot write is no replacement for a replica, and no spare vote. A leaving one that
+    // still leads may have a group's only replica, so it must take part in the move.
+    let leads = |node: NodeId| groups.iter().flatten().any(|group| group.leader == node);
+
+    // A node announces nothing before it has joined the metadata group, so its number's last holder has announced that.
+    let is_draining = |node: &NodeId| meta.all.contains(node) && routes.is_draining(*node);
+    let counts = |node: &NodeId| !is_draining(node) || view.duty(*node) == Some(Duty::Leaving) && leads(*node);
+    let alive = peers.alive(view.nodes.keys().copied().filter(counts));
+    let may_lead = |node: &NodeId| view.duty(*node) == Some(Duty::Serving);
     moves::due_steps(view, &meta, &groups, &alive, &alive.iter().copied().filter(may_lead).collect())
 }
 
@@ -126,7 +134,7 @@ async fn move_group(
 }
 
 /// Waits until a node is considered down.
-async fn wait_until_down(peers: &Peers, node: NodeId) {
+pub(crate) async fn wait_until_down(peers: &Peers, node: NodeId) {
     while peers.is_alive(node) {
         tokio::time::sleep(LIVENESS_POLL).await;
     }

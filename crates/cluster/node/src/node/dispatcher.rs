@@ -206,6 +206,7 @@ impl Handler for RpcHandler {
                     services.samples.add(from.0, *sample, age_ms);
                 }
             }
+            Ok(Notice::DiskStalled) => self.0.services.get().iter().for_each(|all| all.routes.note_stall(from.0)),
             Err(error) => tracing::warn!(%from, %error, "failed to decode peer notice"),
         }
     }

@@ -23,8 +23,9 @@ use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tollgate_metadata::GroupNumber;
+use tollgate_metadata::disk_fault::DiskFault;
 use tollgate_peers::groups::{OpenGroup, group_of};
-use tollgate_peers::messaging::wire::{Fill, Notice, QuorumAge, Status};
+use tollgate_peers::messaging::wire::{Feature, Fill, Notice, QuorumAge, Status};
 use tollgate_raft::NodeId;
 use tollgate_transport::{Instance, PeerAddress};
 
@@ -314,8 +315,13 @@ impl SupervisorState {
         } else {
             Notice::SharedStatus { status, quorums, invalidations, claims }
         };
+        let census = &self.args.hosting.census;
+        let is_stalled = census.disk_fault() == Some(DiskFault::Stalled);
         for peer in self.peers.keys() {
             self.args.hosting.peers.notify(*peer, &notice);
+            if is_stalled && !census.lacks(*peer, Feature::Pauses) {
+                self.args.hosting.peers.notify(*peer, &Notice::DiskStalled);
+            }
         }
     }
 

@@ -10,6 +10,7 @@ mod contention;
 mod decisions;
 mod definitions;
 mod degraded;
+mod disk_faults;
 mod jobs;
 mod keyed;
 mod leases;

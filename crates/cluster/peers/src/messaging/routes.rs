@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::watch;
+use tokio::time::Instant;
 use tollgate_limiter::ShardId;
 use tollgate_raft::NodeId;
 
@@ -20,6 +21,9 @@ use crate::sync::{ArcSwap, ArcSwapOption, Mutex};
 
 /// Polling interval while waiting for recovery. Liveness changes trigger no notification.
 const RECOVERY_POLL: Duration = Duration::from_millis(20);
+
+/// How long the notice of a hanging disk is valid. Its sender repeats it several times a second.
+const STALL_LIFETIME: Duration = Duration::from_secs(1);
 
 /// The leader of each shard and each group.
 pub struct Routes {
@@ -56,6 +60,8 @@ struct Announcements {
     nodes: BTreeMap<NodeId, Status>,
     /// The shards in that status.
     claims: BTreeMap<NodeId, Vec<ShardClaim>>,
+    /// When each node last announced that its disk hangs.
+    stalls: BTreeMap<NodeId, Instant>,
 }
 
 impl Announcements {
@@ -185,9 +191,16 @@ impl Routes {
         self.meta_leader.load().as_deref().copied()
     }
 
-    /// Returns whether a node has announced that it is draining.
+    /// Records that a node has announced that its disk hangs.
+    pub fn note_stall(&self, node: NodeId) {
+        self.announcements.lock().stalls.insert(node, Instant::now());
+    }
+
+    /// Returns whether a node has announced that it is stopping or has a disk fault. It gets no leadership or replica.
     pub fn is_draining(&self, node: NodeId) -> bool {
-        self.announcements.lock().nodes.get(&node).is_some_and(|status| status.draining)
+        let announcements = self.announcements.lock();
+        announcements.nodes.get(&node).is_some_and(|status| status.draining)
+            || announcements.stalls.get(&node).is_some_and(|at| at.elapsed() < STALL_LIFETIME)
     }
 
     /// Returns whether `node` reports that it receives no messages from `other`.

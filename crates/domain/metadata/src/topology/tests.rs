@@ -59,6 +59,7 @@ impl Cluster {
             groups: (0..18).map(|group| view.placement.replicas(group).to_vec()).collect(),
             leaders: view.placement.leaders(|node| !down.contains(&node)),
             up: view.staying.into_iter().filter(|node| !down.contains(node)).collect(),
+            ..Observed::default()
         }
     }
 

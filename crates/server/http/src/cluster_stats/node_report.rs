@@ -56,7 +56,7 @@ impl NodeReport {
             denied_limits,
             denied_keys,
             disk_fill,
-            is_disk_healthy: node.storage_health().is_healthy(),
+            is_disk_healthy: node.disk_fault().is_none(),
             buckets: node.buckets_held(),
             bucket_bytes: node.bucket_bytes(),
             applied: node.applied_indexes(),

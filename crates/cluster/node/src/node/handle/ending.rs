@@ -74,7 +74,7 @@ impl Node {
 
             // Transfer leadership of the metadata group along with that of the shards.
             if self.meta.leader() == Some(self.me)
-                && let Some(to) = self.meta.successors().into_iter().filter(|node| self.peers.is_alive(*node)).min()
+                && let Some(to) = self.meta.successors().into_iter().filter(|node| self.may_succeed(*node)).min()
             {
                 self.meta.transfer(to).await;
             }
@@ -106,9 +106,11 @@ impl Node {
 
     /// Returns whether another node is eligible to lead.
     fn has_successors(&self) -> bool {
-        let can_lead =
-            |node: &NodeId| *node != self.me && self.peers.is_alive(*node) && !self.reporter.routes.is_draining(*node);
-        self.view.load().nodes.keys().any(can_lead)
+        self.view.load().nodes.keys().any(|node| self.may_succeed(*node))
+    }
+
+    fn may_succeed(&self, node: NodeId) -> bool {
+        node != self.me && self.peers.is_alive(node) && !self.reporter.routes.is_draining(node)
     }
 
     /// Rejects queued requests because the node is stopping. They are not charged.

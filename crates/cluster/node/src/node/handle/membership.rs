@@ -10,8 +10,7 @@ use tollgate_metadata::join_tokens::JoinTokenUse;
 use tollgate_metadata::removal::{self, RemovalRisk};
 use tollgate_metadata::sharing::Sharing;
 use tollgate_metadata::state::{Applied, Change, Duty};
-use tollgate_peers::messaging::wire::{Feature, Pong, Request};
-use tollgate_peers::timeouts::MAX_ROUND_TRIP;
+use tollgate_peers::messaging::wire::{Feature, Request};
 use tollgate_raft::NodeId;
 
 use super::Node;
@@ -63,16 +62,9 @@ impl Membership<'_> {
         self.node.changes.change(Change::RemoveNode(node)).await.map(drop)
     }
 
-    /// Returns what the removal of a node would cost, given the nodes that respond now. The cluster's status lags behind a
-    /// node that has just failed or started.
+    /// Returns what the removal of a node would cost, given the nodes whose replicas count now.
     pub async fn removal_risk(self, node: NodeId) -> Option<RemovalRisk> {
-        let responds = |member: NodeId| async move {
-            let is_up = member == self.node.me
-                || self.node.peers.call::<Pong>(member, &Request::Ping, MAX_ROUND_TRIP * 2).await.is_ok();
-            is_up.then_some(member)
-        };
-        let members = self.node.cluster_status().nodes;
-        let up = join_all(members.iter().map(|member| responds(member.id))).await.into_iter().flatten().collect();
+        let up = self.node.probe_members().await.up;
         self.node.meta.state().read(|state| removal::risk(state, node, &up))
     }
 
@@ -104,7 +96,7 @@ impl Membership<'_> {
     /// Ends the possibility of a rollback, and lets shards share groups. Returns `false` if that was already done.
     ///
     /// # Errors
-    /// Fails unless every node is up and supports shared groups, or if the metadata group cannot commit.
+    /// Fails unless every node is up, can write and supports shared groups, or if the metadata group cannot commit.
     pub async fn finalize_upgrade(self) -> Result<bool, ChangeError> {
         if self.node.membership().is_finalized() {
             return Ok(false);
@@ -120,6 +112,9 @@ impl Membership<'_> {
         let others = nodes.into_iter().filter(|node| *node != me);
         if let Some(node) = join_all(others.map(unless_upgraded)).await.into_iter().flatten().next() {
             return Err(ChangeError::Unavailable(ChangeFailure::OlderSharingPeer(node)));
+        }
+        if let Some(node) = self.node.probe_members().await.disk_faults.into_keys().next() {
+            return Err(ChangeError::Unavailable(ChangeFailure::FaultyDisk(node)));
         }
         Ok(self.node.changes.change(Change::ShareGroups).await? == Applied::Created)
     }

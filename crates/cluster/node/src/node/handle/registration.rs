@@ -10,7 +10,6 @@ use tollgate_metadata::change::ChangeError;
 use tollgate_metadata::home_shards::MAX_REGIONS;
 use tollgate_metadata::location::Location;
 use tollgate_metadata::state::{Change, Duty};
-use tollgate_metadata::survival::Survival;
 use tollgate_peers::groups::group_of;
 use tollgate_peers::messaging::wire::Feature;
 use tollgate_raft::NodeId;
@@ -79,18 +78,6 @@ impl Node {
         groups.chain(self.meta.leadership().map(|_| (self.meta.id().0, self.meta.voters()))).collect()
     }
 
-    /// Returns the further failures that the cluster survives, as this node sees it.
-    pub fn survival(&self) -> Survival {
-        let mut survival = self.reporter.survival();
-        if self.is_location_pending() {
-            survival.is_balanced = false;
-            let reason = self.region_doubt();
-            let reason = reason.as_deref().unwrap_or("that needs a quorum, and a version with regions on every node");
-            survival.risks.push(format!("the location of node {} is not registered yet; {reason}", self.me));
-        }
-        survival
-    }
-
     pub(super) async fn update_http(&self, http: &str) -> Result<(), ChangeError> {
         // A leaving node could be removed first, and its introduction would then add it again.
         let member = self.meta.state().read(|state| state.nodes().get(&self.me).cloned());
@@ -122,7 +109,7 @@ impl Node {
         Ok(())
     }
 
-    fn is_location_pending(&self) -> bool {
+    pub(super) fn is_location_pending(&self) -> bool {
         self.meta
             .state()
             .read(|state| state.nodes().contains_key(&self.me) && *state.topology().location(self.me) != self.location)

@@ -39,7 +39,7 @@ const resume = (id) =>
 
 /** @param {number} id @param {any[]} others The members that stay. */
 function remove(id, others) {
-  const running = others.filter((node) => node.alive).length;
+  const running = others.filter((node) => node.alive && node.status?.disk_healthy !== false).length;
   const force = running < 3 || running < others.length;
   return actionDialog({
     title: `Remove node ${id}`,
@@ -49,7 +49,7 @@ function remove(id, others) {
         notice(
           "warn",
           `This leaves ${fmt.count(running, "running node")}`,
-          "Every group needs three running replicas to survive a failure.",
+          "Every group needs three running replicas with working disks to survive a failure.",
         ),
     ],
     submit: "Remove",

@@ -76,6 +76,7 @@ function state({ id, alive, url, duty, leads, status }, { missing }) {
   if (!alive) return url ? ["Down", "bad"] : ["Not started", "neutral"];
   if (missing.some(({ node, reason }) => node === id && reason === "older_version")) return ["Older version", "info"];
   if (!status) return ["Not responding", "warn"];
+  if (!status.disk_healthy) return ["Disk fault", "bad"];
   if (!status.ready) return ["Not ready", "warn"];
   if (duty === "draining") return [leads ? "Draining" : "Drained", "info"];
   return ["Serving", "good"];

@@ -1,0 +1,83 @@
+//! Tests which replicas count while a disk is full, has failed or hangs.
+
+use tollgate_node::{Feature, RemovalRisk};
+use tollgate_storage::StorageHealth;
+
+use super::cluster::Cluster;
+
+#[tokio::test(start_paused = true)]
+async fn every_node_names_a_faulty_disk_of_an_idle_cluster_until_it_recovers() {
+    let cluster = Cluster::settled(3, Vec::new(), |_| ()).await;
+    let (full, failed) =
+        (StorageHealth::Full { reason: "test".into() }, StorageHealth::Failed { reason: "test".into() });
+    for (fault, reason) in [(Some(full), "is full"), (Some(failed), "has failed"), (None, "hangs")] {
+        cluster.set_stuck(3, fault.is_none());
+        cluster.storage(3).set_health(fault);
+        for node in cluster.nodes.values() {
+            let survival = cluster.timed(node.probed_survival()).await.0;
+            assert_eq!((survival.tolerance.nodes, survival.is_balanced), (0, false), "{reason}");
+            let expected = format!("node 3 does not count, because the disk {reason}");
+            assert!(survival.risks[0].starts_with(&expected), "{:?}", survival.risks);
+            assert_eq!(cluster.timed(node.membership().removal_risk(2)).await.0, Some(RemovalRisk::Quorum));
+            assert_eq!(cluster.timed(node.membership().removal_risk(3)).await.0, None);
+            assert!(cluster.timed(node.drain_risk(2)).await.0.is_some(), "{reason}");
+            assert_eq!(cluster.timed(node.drain_risk(3)).await.0, None);
+        }
+
+        cluster.set_stuck(3, false);
+        cluster.storage(3).set_health(None);
+        cluster.run(5_000).await;
+        let survival = cluster.timed(cluster.nodes[&1].probed_survival()).await.0;
+        assert_eq!((survival.tolerance.nodes, survival.risks), (1, Vec::new()), "{reason}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_older_node_does_not_count_while_it_announces_that_it_must_not_lead() {
+    let cluster = Cluster::new(3, Vec::new());
+    cluster.wires.state().revision = Some(Feature::ExtendedMatching as u32);
+    let cluster = cluster.started().await;
+    cluster.run(3_000).await;
+    assert_eq!(cluster.timed(cluster.nodes[&1].absences()).await.0, Vec::<String>::new());
+
+    cluster.storage(3).set_health(Some(StorageHealth::Full { reason: "test".into() }));
+    cluster.run(1_000).await;
+    let absences = cluster.timed(cluster.nodes[&1].absences()).await.0;
+    assert!(matches!(&absences[..], [only] if only.contains("node 3") && only.contains("older")), "{absences:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_whose_disk_hangs_gets_no_leadership() {
+    let cluster = Cluster::settled(3, Vec::new(), |_| ()).await;
+    let leads = |node| cluster.nodes[&1].shard_status().iter().filter(|shard| shard.leader == Some(node)).count();
+    cluster.timed(cluster.nodes[&1].membership().set_draining(3, true)).await.0.expect("it commits");
+    cluster.run(3_000).await;
+    cluster.set_stuck(3, true);
+    cluster.run(5_000).await;
+
+    let before = (leads(1), leads(2));
+    cluster.timed(cluster.nodes[&1].membership().set_draining(3, false)).await.0.expect("it commits");
+    for _ in 0..50 {
+        cluster.run(100).await;
+        assert_eq!((leads(1), leads(2)), before);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_replica_moves_to_a_full_disk() {
+    let mut cluster = Cluster::settled(3, Vec::new(), |_| ()).await;
+    cluster.join(4).await;
+    cluster.until("the replicas have moved", |cluster| cluster.nodes[&1].survival().is_balanced).await;
+    let replicas = |cluster: &Cluster| {
+        cluster.nodes[&1].cluster_status().shards.iter().filter(|shard| shard.replicas.contains(&4)).count()
+    };
+    cluster.storage(4).set_health(Some(StorageHealth::Full { reason: "test".into() }));
+    cluster.run(3_000).await;
+    let before = replicas(&cluster);
+
+    cluster.timed(cluster.nodes[&1].membership().remove_node(2)).await.0.expect("it commits");
+    cluster.run(10_000).await;
+    assert!(replicas(&cluster) <= before && cluster.nodes[&1].cluster_status().nodes.len() == 4);
+    cluster.storage(4).set_health(None);
+    cluster.until("node 2 has left", |cluster| cluster.nodes[&1].cluster_status().nodes.len() == 3).await;
+}
