@@ -29,7 +29,7 @@ async fn store(cluster: &Cluster, node: usize) -> Value {
     cluster.get(node, "/health").await.body["components"]["store"]["status"].clone()
 }
 
-/// Fills the disk of a node, and then what its log still has room for, by large changes of a limit.
+/// Fills the disk of a node, and then its log and its reserve by large changes of a limit, until a write waits.
 pub(crate) async fn fill(cluster: &Cluster, node: usize, disk: &SmallDisk) {
     disk.fill();
     let values: Vec<String> = (0..VALUES).map(|number| format!("{number:0>VALUE_CHARACTERS$}")).collect();
@@ -37,7 +37,8 @@ pub(crate) async fn fill(cluster: &Cluster, node: usize, disk: &SmallDisk) {
         let limit = json!({"match": {"other": values}, "rate": rate, "per": "1h"});
         let answer = cluster.call(node % 3 + 1, Method::PUT, "/v1/limits/large", limit).await;
         assert!(matches!(answer.status, 200 | 201), "two of three have space: {answer:?}");
-        if store(cluster, node).await != json!("ok") {
+        let store = cluster.get(node, "/health").await.body["components"]["store"].clone();
+        if store["detail"].as_str().is_some_and(|detail| !detail.contains("reserve")) {
             return;
         }
     }

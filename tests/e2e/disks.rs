@@ -1,6 +1,7 @@
 //! Tests a node on a full or read-only disk.
 
 use std::net::TcpStream;
+use std::os::unix::fs::MetadataExt;
 use std::time::Duration;
 
 use reqwest::Method;
@@ -109,4 +110,35 @@ async fn a_disk_that_fills_up_loses_nothing_and_is_used_again_when_there_is_spac
     assert_eq!(node.acquire("a").await.status, 429);
     let path = format!("/v1/batches/{}", taken.body["id"].as_str().expect("it has an id"));
     assert_eq!(node.get(&path).await.body["request_count"], 1);
+}
+
+#[tokio::test]
+async fn deleting_the_batches_that_filled_a_disk_frees_it() {
+    let Some(disk) = SmallDisk::mount(ENOUGH_BYTES) else { return };
+    let node = Home::with_data(disk.path().join("data")).start();
+    let provider = json!({"id": "unused", "kind": "openai_compatible", "base_url": node.url});
+    assert_eq!(node.post("/v1/providers", provider).await.status, 201);
+    assert_eq!(node.post("/v1/queues", json!({"name": "mail", "model": "m"})).await.status, 201);
+    assert_eq!(node.post("/v1/queues/mail/pause", Value::Null).await.status, 200);
+    let batch = json!({"messages": vec!["x".repeat(50_000); 10]});
+    let mut paths = Vec::new();
+    let rejected = loop {
+        let response = node.post("/v1/queues/mail/batches", batch.clone()).await;
+        let Some(id) = response.body["id"].as_str().filter(|_| response.status == 201) else { break response };
+        paths.push(format!("/v1/batches/{id}"));
+    };
+    assert_eq!(rejected.status, 507, "{rejected:?}");
+
+    for path in &paths {
+        assert_eq!(node.post(&format!("{path}/cancel"), Value::Null).await.status, 200);
+        let is_deleted = async || matches!(node.call(Method::DELETE, path, Value::Null).await.status, 200 | 204);
+        until("the batch is deleted", Duration::from_secs(60), is_deleted).await;
+    }
+    let records_bytes = || -> u64 {
+        let files = std::fs::read_dir(disk.path().join("data/records")).expect("the folder exists");
+        files.flatten().filter_map(|file| file.metadata().ok()).map(|file| file.blocks() * 512).sum()
+    };
+    let is_free = async || records_bytes() < 4 << 20 && store(&node).await == json!("ok");
+    until("the space has come back", Duration::from_secs(60), is_free).await;
+    assert_eq!(node.post("/v1/queues/mail/batches", batch).await.status, 201);
 }

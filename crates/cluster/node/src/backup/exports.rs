@@ -71,7 +71,7 @@ impl Exports {
         if source >= self.shards {
             let group = open.get(&source)?.jobs()?;
             confirm(group).await?;
-            return group.state().view().ok().map(StateCopy::of_records);
+            return group.state().next_view().await.ok().map(StateCopy::of_records);
         }
 
         // A sealed shard may already be open in its next group, and is emptied once that is known.

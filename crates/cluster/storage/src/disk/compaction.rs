@@ -11,7 +11,7 @@ use super::reserve::Space;
 pub(super) const INTERVAL: Duration = Duration::from_secs(1);
 
 /// A group with more records than this would pause for too long, unless the disk is nearly full.
-pub(super) const MAX_LIVE_BYTES: u64 = 512 << 20;
+pub(super) const MAX_LIVE_BYTES: u64 = 256 << 20;
 
 /// The delay before such a group is checked again.
 const LARGE_FILE_DELAY: Duration = Duration::from_secs(60);

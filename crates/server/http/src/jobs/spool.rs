@@ -18,8 +18,8 @@ use crate::respond::{ProblemResponse, problem};
 /// Maximum size of an upload in memory. A larger one is written to disk.
 const IN_MEMORY: usize = 1 << 20;
 
-/// Disk space that uploads must leave free, mainly for the Raft log.
-const RESERVED_BYTES: u64 = 256 << 20;
+/// Disk space that uploads leave free, besides the storage's own reserve. It is an eighth of a smaller disk.
+const RESERVED_BYTES: u64 = 192 << 20;
 
 /// Maximum upload size, enough for 200 MiB of messages with JSON escapes.
 const MAX_UPLOAD_BYTES: u64 = 1 << 30;
@@ -75,7 +75,8 @@ async fn written(
         file.write_all(&bytes)?;
         if file.is_rolled() {
             let disk = rustix::fs::statvfs(&folder)?;
-            if disk.f_bavail.saturating_mul(disk.f_frsize) < RESERVED_BYTES {
+            let [free, total] = [disk.f_bavail, disk.f_blocks].map(|blocks| blocks.saturating_mul(disk.f_frsize));
+            if free < RESERVED_BYTES.min(total / 8) {
                 return Err(io::ErrorKind::StorageFull.into());
             }
         }
