@@ -366,7 +366,7 @@ async fn all_metrics() -> String {
     record_services(&telemetry).await;
     let _connection = record_protocols(&telemetry);
 
-    telemetry.render(&ScrapedGauges { is_full: true, last_backup_ms: Some(1_000), ..GAUGES })
+    telemetry.render(&ScrapedGauges { is_full: true, last_backup_ms: Some(1_000), is_paused: true, ..GAUGES })
 }
 
 /// `tests/architecture/metrics.rs` checks that the server calls these recorders.
