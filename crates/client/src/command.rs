@@ -7,6 +7,7 @@
 mod analytics;
 mod arguments;
 mod atomic_file;
+mod backup_files;
 mod doctor;
 mod examples;
 mod explain;

@@ -1,7 +1,6 @@
 //! `tollgate backup --full`: checks the backup as it arrives, and stores it only if it is complete.
 
 mod destination;
-pub(super) mod stored_files;
 
 use std::io::{self, IsTerminal, Write};
 use std::num::NonZeroU32;
@@ -16,7 +15,7 @@ use tollgate_backup::{Decoder, Manifest};
 
 use self::destination::Destination;
 use super::outcome::{DEADLINE, Outcome, Verdict};
-use super::{Connection, Failure};
+use super::{Connection, Failure, backup_files};
 use crate::call::Call;
 use crate::sender::root_cause;
 use crate::{Client, Error};
@@ -65,7 +64,7 @@ pub(super) async fn execute(arguments: &FullBackupArguments, connection: &Connec
 }
 
 fn prune(directory: &Path, newest: (&Path, &Manifest), keep: NonZeroU32) -> Result<(), Failure> {
-    let left = stored_files::prune(directory, newest, keep).map_err(|error| Failure::Unwritable {
+    let left = backup_files::prune(directory, newest, keep).map_err(|error| Failure::Unwritable {
         file: directory.display().to_string(),
         source: io::Error::new(error.kind(), format!("the backup is stored, but older ones were not deleted: {error}")),
     })?;

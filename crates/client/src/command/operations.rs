@@ -8,8 +8,8 @@ use tollgate_api::{Backup, ClusterAnswer, NodeAnswer, NodeDuty};
 
 use super::arguments::{ClusterCommand, PruneArguments};
 use super::atomic_file;
+use super::backup_files;
 use super::failure::Failure;
-use super::full_backup::stored_files;
 use super::subcommands::Command;
 use crate::Client;
 use crate::call::Call;
@@ -27,7 +27,7 @@ pub(super) async fn follow_up(command: &Command, client: &Client, reply: Reply) 
             // A proxy's login page must not replace the last good backup.
             reply.answer::<Backup>()?;
             let unwritable = |source| Failure::Unwritable { file: file.display().to_string(), source };
-            stored_files::check_not_full(file).map_err(unwritable)?;
+            backup_files::check_not_full(file).map_err(unwritable)?;
             atomic_file::write_private(file, &reply.body).map_err(unwritable)?;
         }
         Command::Cluster(arguments) if let ClusterCommand::Prune(arguments) = arguments.command() => {

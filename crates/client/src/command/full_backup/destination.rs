@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 use rustix::fs::OFlags;
 use tollgate_backup::Manifest;
 
-use super::{FullBackupArguments, stored_files};
-use crate::command::{Failure, atomic_file};
+use super::FullBackupArguments;
+use crate::command::{Failure, atomic_file, backup_files};
 
 pub(super) enum Destination {
     StandardOutput,
@@ -97,9 +97,9 @@ impl Draft {
     fn commit(&mut self, manifest: &Manifest) -> io::Result<PathBuf> {
         self.file.sync_all()?;
         let path = if self.target.is_dir() {
-            stored_files::name_in(&self.target, manifest)?
+            backup_files::name_in(&self.target, manifest)?
         } else {
-            stored_files::check_replaceable(&self.target, manifest)?;
+            backup_files::check_replaceable(&self.target, manifest)?;
             self.target.clone()
         };
         self.path.iter().try_for_each(|draft| fs::rename(draft, &path))?;

@@ -15,7 +15,7 @@ const MAX_DEFINITIONS_BYTES: u64 = 32 << 20;
 const READ_BYTES: u64 = 256 << 10;
 
 /// Fails if a backup of definitions would replace a full one.
-pub(in crate::command) fn check_not_full(file: &Path) -> io::Result<()> {
+pub(super) fn check_not_full(file: &Path) -> io::Result<()> {
     if file.is_file() && read_start(file, MAGIC.len() as u64)? == MAGIC {
         return Err(io::Error::other(
             "it is a full backup, and this one has only the definitions; add --full, or name another file",
