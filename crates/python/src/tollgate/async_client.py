@@ -352,6 +352,7 @@ class AsyncClient(BaseClient):
     drain_node = _method(calls.drain_node)
     undrain_node = _method(calls.undrain_node)
     finalize_upgrade = _method(calls.finalize_upgrade)
+    resume_cluster = _method(calls.resume_cluster)
     drain = _method(calls.drain)
     backup = _method(calls.backup)
     restore = _method(calls.restore)

@@ -1036,7 +1036,7 @@ def cluster(*, routing: Optional[bool] = None) -> Call[ClusterAnswer]:
 
     Args:
         routing: Returns only what a client needs to choose a node: `peer` and `replicas` are empty,
-            `term` is 0, and `zone` and `survives` are omitted
+            `term` is 0, and `zone`, `paused` and `survives` are omitted
     """
     return Call("GET", "/v1/cluster", ClusterAnswer, query=present({"routing": routing}), idempotent=True)
 
@@ -1061,13 +1061,16 @@ def remove_node(id: int, *, force: Optional[bool] = None) -> Call[ClusterAnswer]
     return Call("DELETE", path("/v1/cluster/nodes/{}", id), ClusterAnswer, query=present({"force": force}))
 
 
-def drain_node(id: int) -> Call[ClusterAnswer]:
+def drain_node(id: int, *, force: Optional[bool] = None) -> Call[ClusterAnswer]:
     """Drains a node.
 
     Args:
         id: ID of the node
+        force: Confirms the drain of a node on which a quorum depends
     """
-    return Call("POST", path("/v1/cluster/nodes/{}/drain", id), ClusterAnswer, idempotent=True)
+    return Call(
+        "POST", path("/v1/cluster/nodes/{}/drain", id), ClusterAnswer, query=present({"force": force}), idempotent=True
+    )
 
 
 def undrain_node(id: int) -> Call[ClusterAnswer]:
@@ -1082,6 +1085,11 @@ def undrain_node(id: int) -> Call[ClusterAnswer]:
 def finalize_upgrade() -> Call[ClusterAnswer]:
     """Finalizes an upgrade."""
     return Call("POST", "/v1/cluster/finalize", ClusterAnswer, idempotent=True)
+
+
+def resume_cluster() -> Call[ClusterAnswer]:
+    """Resumes a restored cluster."""
+    return Call("POST", "/v1/cluster/resume", ClusterAnswer, idempotent=True)
 
 
 def replication() -> Call[ReplicationAnswer]:

@@ -816,6 +816,9 @@ class ClusterAnswer:
     #: The shards, ordered by ID.
     shards: list[ShardAnswer]
     survives: Optional[SurvivalAnswer] = None
+    #: Whether the cluster was restored from a backup, and runs no jobs and sends no notifications until `POST
+    #: /v1/cluster/resume`. Omitted if `false`.
+    paused: Optional[bool] = None
 
 
 @dataclass(frozen=True)
@@ -911,7 +914,7 @@ class DoctorCheck:
     #: The problems, worst first.
     findings: list[DoctorFinding]
     #: `nodes`, `clocks`, `disks`, `sync`, `network`, `versions`, `placement`, `certificates`, `access`, `receivers`,
-    #: `proxies` or `limits`.
+    #: `proxies`, `limits`, `master_key` or `backups`.
     name: str
     #: The worst status of the findings, or `ok` if there are none.
     status: DoctorStatus
@@ -2084,6 +2087,8 @@ class OverviewAnswer:
     shards: int
     #: Whether batch sizes are frozen.
     sizes_frozen: bool
+    #: Whether the cluster was restored from a backup, and has not been resumed. Omitted if `false`.
+    paused: Optional[bool] = None
 
 
 @dataclass(frozen=True)
@@ -2524,7 +2529,7 @@ class ReconcileAnswer:
     freed: int
     #: The reservations of the calls that were in flight. They stay charged.
     in_flight: int
-    #: False if `ledger` may include calls that the bucket does not count. The usage is then never raised.
+    #: False if `ledger` may include calls that the bucket does not count. The usage is never raised for those.
     is_exact: bool
     #: The spend that the ledger has for the bucket.
     ledger: int
