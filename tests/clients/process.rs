@@ -57,6 +57,21 @@ async fn bad_items_are_isolated_without_changing_the_mode() {
 }
 
 #[tokio::test]
+async fn an_upstream_that_accepts_ever_smaller_calls_changes_only_the_size() {
+    let (node, mut done) = (Node::start(), 0);
+    let handler = |chunk: Vec<usize>| {
+        if chunk.len() > if done < 20_000 { 300 } else { 75 } {
+            return ready(Err(Failure::Transient("timeout")));
+        }
+        done += chunk.len();
+        ready(echo(chunk))
+    };
+    let results = connect(&node).process(&numbers(40_000), handler, &ProcessOptions::new("embed")).await;
+    assert!(results.expect("the run starts").iter().all(Result::is_ok));
+    assert_eq!(node.get("/v1/mode").await.body["history"], json!([]));
+}
+
+#[tokio::test]
 async fn a_dead_upstream_opens_the_breaker_after_few_calls() {
     let (node, mut calls) = (Node::start(), 0);
     let handler = |_| {

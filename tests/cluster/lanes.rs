@@ -47,6 +47,22 @@ async fn a_breaker_counts_the_failures_of_all_nodes_and_all_know_when_it_opens()
 }
 
 #[tokio::test]
+async fn oversized_calls_count_at_no_node() {
+    let cluster = Cluster::of(&patient_places(3)).await;
+    let mut size = 10;
+    for call in 0..90 {
+        let batch = cluster.post(call % 3 + 1, "/v1/acquire_batch", json!({"endpoint": "e", "count": size})).await;
+        let (id, failed) = (&batch.body["batch_id"], if size > 100 { size } else { 0 });
+        let report = json!({"batch_id": id, "succeeded": size - failed, "failed": failed, "latency_ms": 50});
+        size =
+            cluster.post((call + 1) % 3 + 1, "/v1/report", report).await.body["batch_size"].as_u64().expect("a size");
+    }
+    let failed_calls = cluster.get(1, "/v1/stats?endpoint=e").await.body["lane"]["failed_calls"].as_u64();
+    assert!(failed_calls >= Some(THRESHOLD as u64), "{failed_calls:?}");
+    assert_eq!(cluster.get(1, "/v1/mode").await.body["history"], json!([]));
+}
+
+#[tokio::test]
 async fn an_open_breaker_and_open_batches_outlive_the_node_that_decides() {
     let mut cluster = Cluster::of(&patient_places(3)).await;
     let endpoints: Vec<String> = (0..12).map(|number| format!("work/{number}")).collect();

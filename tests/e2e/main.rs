@@ -31,6 +31,7 @@ mod listeners;
 mod manual;
 mod metrics;
 mod openapi;
+mod oversized_calls;
 mod overview;
 mod pages;
 mod recording;

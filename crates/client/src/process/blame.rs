@@ -47,7 +47,7 @@ impl Blame {
         self.largest_success > 0
     }
 
-    /// Returns the maximum size of the next call. Repeating a size that always fails would change the cluster's mode.
+    /// Returns the maximum size of the next call. Repeating a size that always fails would waste calls.
     pub(super) fn max_size(&self) -> usize {
         if self.capped_calls > 0 { self.largest_success } else { usize::MAX }
     }

@@ -203,6 +203,11 @@ impl Breaker {
         }
     }
 
+    /// Records a failure that a success has followed. It counts for the error rate, but not as a consecutive failure.
+    pub fn observe_earlier_failure(&mut self, at: Duration) {
+        self.calls.count(true, at);
+    }
+
     fn fails_too_often(&self, now: Duration) -> bool {
         let calls = self.calls.within(WINDOW, now);
         let is_frequent = calls.made >= self.options.min_calls && calls.error_rate() >= self.options.error_rate;

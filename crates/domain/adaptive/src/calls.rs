@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::Findings;
+
 /// Length of a slot.
 const SLOT: Duration = Duration::from_secs(10);
 
@@ -55,6 +57,25 @@ impl CallWindow {
             *calls += Calls { made: 1, failed: u64::from(has_failed) };
         }
         debug_assert!(self.slots.len() <= SLOTS, "{} slots", self.slots.len());
+    }
+
+    /// Removes a failed call that was recorded at `at`, unless it has left the window.
+    fn retract_failure(&mut self, at: Duration) {
+        let is_in_window = slot_of(at) + SLOTS as u64 > self.latest;
+        let found = self.slots.iter_mut().find(|(slot, calls)| *slot >= slot_of(at) && calls.failed > 0);
+        if let Some((_, calls)) = found.filter(|_| is_in_window) {
+            *calls = Calls { made: calls.made - 1, failed: calls.failed - 1 };
+        }
+    }
+
+    /// Applies a lane's findings about the failures that affect the mode.
+    pub fn apply(&mut self, findings: &Findings) {
+        for failure in findings.counted.iter().filter(|failure| failure.affects_mode) {
+            self.count(true, failure.at);
+        }
+        for failure in findings.excused.iter().filter(|failure| failure.affects_mode) {
+            self.retract_failure(failure.at);
+        }
     }
 
     /// Returns the calls completed within the last `span`. The window retains 15 minutes.
@@ -120,6 +141,16 @@ mod tests {
             let calls = window.within(at(span), at(now));
             assert_eq!(calls, Calls { made, failed }, "the last {span} s at {now}");
         }
+    }
+
+    #[test]
+    fn a_retraction_removes_only_its_own_failure() {
+        let mut window = CallWindow::default();
+        [0, 500, 1_000].into_iter().for_each(|second| window.count(true, at(second)));
+        window.retract_failure(at(0));
+        assert_eq!(window.within(at(900), at(1_000)), Calls { made: 2, failed: 2 });
+        window.retract_failure(at(500));
+        assert_eq!(window.within(at(900), at(1_000)), window.within(at(10), at(1_000)));
     }
 
     #[test]

@@ -106,4 +106,9 @@ pub trait Controller {
 
     /// Learns from the outcome of the last call.
     fn observe(&mut self, outcome: &Outcome);
+
+    /// Returns false if the size never changes, so that the controller cannot avoid a size that fails.
+    fn adapts(&self) -> bool {
+        true
+    }
 }

@@ -21,4 +21,8 @@ impl Controller for Fixed {
     }
 
     fn observe(&mut self, _outcome: &Outcome) {}
+
+    fn adapts(&self) -> bool {
+        false
+    }
 }

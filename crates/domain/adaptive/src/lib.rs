@@ -4,7 +4,8 @@
 //! and observes the [`Outcome`]. It maximizes goodput: the items completed within the latency target per second of busy
 //! time. Small calls waste time on overhead. Large calls are late, are rejected or fail.
 //!
-//! The crate also provides a circuit [`Breaker`], the rules for the cluster's [`Mode`], and a [`FairQueue`].
+//! The crate also provides a circuit [`Breaker`], the rules for the cluster's [`Mode`], and a [`FairQueue`]. A
+//! [`Triage`] keeps the failures that a call's size explains away from the breaker and the mode.
 //!
 //! The crate is deterministic and does no I/O: the same outcomes produce the same sizes.
 
@@ -25,6 +26,7 @@ mod penalty;
 mod sage;
 mod sizing;
 mod success_ceiling;
+mod triage;
 mod unimodal_bandit;
 mod vegas;
 
@@ -41,6 +43,7 @@ pub use modes::{Escalation, Mode, ModeChange, ModeRules, ModeStatus};
 pub use penalty::{PenaltyBox, PenaltyRule};
 pub use sage::Sage;
 pub use sizing::Sizing;
+pub use triage::{EndedCall, Failure, Findings, Triage};
 pub use unimodal_bandit::UnimodalBandit;
 pub use vegas::Vegas;
 

@@ -18,6 +18,20 @@ pub enum Mode {
     Emergency,
 }
 
+/// Maximum items per call in emergency mode.
+const EMERGENCY_SIZE: u32 = 10;
+
+impl Mode {
+    /// Reduces a call size or concurrency according to the mode.
+    pub fn cap(self, size: u32) -> u32 {
+        match self {
+            Self::Normal => size,
+            Self::Reduced => (size / 2).max(1),
+            Self::Emergency => size.min(EMERGENCY_SIZE),
+        }
+    }
+}
+
 /// Thresholds for entering a mode. Reaching either one is enough.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Escalation {

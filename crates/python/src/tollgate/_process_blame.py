@@ -43,7 +43,7 @@ class Blame:
         return max(self._failed_samples - EXCUSED_SAMPLES, 0)
 
     def cap(self, size: int) -> int:
-        """Limits the size of the next call. Repeating a size that always fails would change the cluster's mode."""
+        """Limits the size of the next call. Repeating a size that always fails would waste calls."""
         if self.needs_sample:
             return 1
         return min(size, self.largest_success) if self._capped_calls else size

@@ -24,6 +24,7 @@ pub struct CircuitBreaker {
     /// Maximum number of probe calls while the circuit is half-open, 1 to 1,000. Default: `10`.
     pub probes: u32,
     /// Latency, such as `30s`, at which even a successful call counts as failed. If omitted, latency is ignored.
+    /// Batch sizes adapt to stay below it.
     #[serde(deserialize_with = "duration::deserialize_some")]
     pub slow_call: Option<Duration>,
     /// Percentage of calls allowed while the circuit is open, 0 to 100. Default: `0`.

@@ -127,15 +127,18 @@ impl ApiService {
             is_isolating,
         };
         let is_release = report.is_release();
-        let size = self.lanes.report(&request.batch_id, report).await?;
+        let has_failed = report.has_failed();
+        let receipt = self.lanes.report(&request.batch_id, report).await?;
         if is_release {
             self.telemetry.batch_released(request.throttled);
         } else if is_isolating {
             self.telemetry.batch_isolated(request.succeeded + request.failed + request.throttled);
+        } else if has_failed && receipt.is_deferred {
+            self.telemetry.batch_oversized(request.failed + request.throttled);
         } else {
             self.telemetry.batch_reported(request.succeeded, request.failed, request.throttled);
         }
-        Ok(size)
+        Ok(receipt.size)
     }
 }
 

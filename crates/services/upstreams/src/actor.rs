@@ -32,7 +32,9 @@ impl BatchActor {
         while let Some(decider) = self.decider.upgrade() {
             tokio::select! {
                 _ = looks.tick() => {
-                    decider.table.look_after();
+                    for lane in decider.table.look_after() {
+                        tokio::spawn(Arc::clone(&decider).count_overdue(lane));
+                    }
                     decider.penalties.iter().for_each(|penalties| penalties.sweep());
                     self.modes.look_after();
                 }

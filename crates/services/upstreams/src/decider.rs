@@ -10,20 +10,17 @@ use tollgate_node::Node;
 use crate::ID_PREFIX;
 use crate::breakers::Breakers;
 use crate::items::{ItemObserver, Items, Pass};
-use crate::lane::BatchId;
+use crate::lane::{BatchId, GrantedCall};
 use crate::lane_queues::{LaneQueues, Turn, TurnRequest};
 use crate::modes::Modes;
 use crate::penalties::{LaneUser, Penalties};
 use crate::request::{
-    BatchError, BatchGrant, BatchRequest, CallReport, Hold, LaneName, LaneStatus, ReportError, user_of,
+    BatchError, BatchGrant, BatchRequest, CallReport, Hold, LaneName, LaneStatus, Receipt, ReportError, user_of,
 };
 use crate::table::{LaneTable, OwnLane, key_of};
 
 /// The label that selects a request's queue weight.
 const TIER: &str = "tier";
-
-/// Maximum items per call in emergency mode.
-const EMERGENCY_SIZE: u32 = 10;
 
 /// Decides for the lanes whose shards this node leads.
 pub(crate) struct Decider {
@@ -82,7 +79,7 @@ impl Decider {
         let granted_ms = self.table.wall_ms();
         let permits = std::mem::take(&mut items.permits);
         let (id, advice, max_size, calls_at_once, queued) = self.table.with(&lane_name, |lane, now| {
-            lane.last_used = now;
+            (lane.last_used, lane.tile) = (now, request.tile);
 
             let granted = u32::try_from(items.granted.len()).unwrap_or(u32::MAX);
             let id = (granted > 0).then(|| lane.grant(&lane_name, (granted, kind, permits), granted_ms, now));
@@ -94,9 +91,9 @@ impl Decider {
         Ok(BatchGrant {
             granted: items.granted,
             id: id.map(|id| format!("{ID_PREFIX}{}", self.table.node.sign(&id))),
-            size: capped(size, self.table.node.guards().mode()),
+            size: self.table.node.guards().mode().cap(size),
             size_reason: Some(advice.reason),
-            calls_at_once: capped(calls_at_once, self.table.node.guards().mode()),
+            calls_at_once: self.table.node.guards().mode().cap(calls_at_once),
             hold: pass.hold,
             retry_after: pass.retry_after,
             queued,
@@ -196,17 +193,18 @@ impl Decider {
 
     /// Records a call's outcome and returns the advised size of the next. Runs in its own task, so that changes are
     /// committed even if the caller cancels.
-    pub(crate) async fn report(self: &Arc<Self>, id: BatchId, report: CallReport) -> Result<u32, ReportError> {
+    pub(crate) async fn report(self: &Arc<Self>, id: BatchId, report: CallReport) -> Result<Receipt, ReportError> {
         let decider = Arc::clone(self);
         let reporting = tokio::spawn(async move { decider.take_report(&id, &report).await });
         reporting.await.unwrap_or(Err(ReportError::Unavailable))
     }
 
-    async fn take_report(&self, id: &BatchId, report: &CallReport) -> Result<u32, ReportError> {
+    async fn take_report(&self, id: &BatchId, report: &CallReport) -> Result<Receipt, ReportError> {
         let chance = self.table.chance();
         let (reported, has_changed, size) = self.table.with(&id.lane, |lane, now| {
             let before = lane.breaker.state();
             let reported = lane.report(id, report, now, chance)?;
+            self.modes.count_call(report, &reported.findings);
             let has_changed = lane.breaker.state() != before;
             lane.is_unwritten |= has_changed;
             Ok((reported, has_changed, lane.advice().size))
@@ -221,10 +219,10 @@ impl Decider {
             self.table.node.settle(permit, Costs::new(None, &[])).await.ok();
         }
 
-        if !report.is_bound && !report.is_isolating {
-            self.modes.count_call(reported.has_failed).await;
+        if report.affects_mode() || reported.findings.counted.iter().any(|failure| failure.affects_mode) {
+            self.modes.follow_failures().await;
         }
-        Ok(capped(size, self.table.node.guards().mode()))
+        Ok(Receipt { size: self.table.node.guards().mode().cap(size), is_deferred: reported.findings.is_deferred })
     }
 
     /// Checks the lane's circuit breaker for a call whose units are granted elsewhere.
@@ -238,10 +236,21 @@ impl Decider {
         let Some(report) = report else {
             return self.table.with(lane, |lane, _| lane.breaker.give_back(kind));
         };
-        self.update(lane, |lane, now| lane.learn((kind, true), report, now, chance)).await;
-        if !report.is_bound {
-            self.modes.count_call(report.has_failed()).await;
+        self.update(lane, |lane, now| {
+            let call = GrantedCall { kind, is_last: true, started: now.saturating_sub(report.latency) };
+            self.modes.count_call(report, &lane.learn(call, report, now, chance));
+        })
+        .await;
+        if report.affects_mode() {
+            self.modes.follow_failures().await;
         }
+    }
+
+    /// Counts the failures of a lane that have waited too long for a smaller call.
+    pub(crate) async fn count_overdue(self: Arc<Self>, lane: LaneName) {
+        let chance = self.table.chance();
+        self.update(&lane, |lane, now| self.modes.apply(&lane.count_overdue(now, chance))).await;
+        self.modes.follow_failures().await;
     }
 
     /// Records the outcomes of single requests, which affect only the breaker. Runs in its own task, as `report` does.
@@ -279,9 +288,9 @@ impl Decider {
 
         let mode = node.guards().mode();
         let status = self.table.with(lane, |lane, _| LaneStatus {
-            size: capped(lane.advice().size, mode),
+            size: mode.cap(lane.advice().size),
             size_reason: Some(lane.advice().reason),
-            calls_at_once: capped(lane.calls_at_once(), mode),
+            calls_at_once: mode.cap(lane.calls_at_once()),
             breaker: lane.breaker.state(),
             trips: lane.trips,
             queued: lane.queue.len() as u64,
@@ -304,15 +313,6 @@ pub fn admits(mode: Mode, priority: Option<u8>) -> bool {
         Mode::Emergency => DEFAULT_PRIORITY - 1,
     };
     priority.is_none_or(|priority| priority <= lowest)
-}
-
-/// Reduces a call size or concurrency according to the mode.
-fn capped(size: u32, mode: Mode) -> u32 {
-    match mode {
-        Mode::Normal => size,
-        Mode::Reduced => (size / 2).max(1),
-        Mode::Emergency => size.min(EMERGENCY_SIZE),
-    }
 }
 
 /// The number of attempts that a mode allows.
@@ -341,9 +341,9 @@ mod tests {
             let admitted: Vec<u8> = (1..=5).filter(|priority| admits(mode, Some(*priority))).collect();
             assert_eq!(admitted, (1..=lowest).collect::<Vec<_>>(), "{mode:?}");
             assert!(admits(mode, None), "{mode:?}");
-            assert_eq!((capped(100, mode), attempts(mode, 4)), (size, tries), "{mode:?}");
+            assert_eq!((mode.cap(100), attempts(mode, 4)), (size, tries), "{mode:?}");
         }
-        assert_eq!(capped(1, Reduced), 1);
+        assert_eq!(Reduced.cap(1), 1);
     }
 
     #[test]

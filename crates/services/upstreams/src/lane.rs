@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tollgate_adaptive::{
-    Advice, Breaker, BreakerOptions, BreakerState, CallKind, Concurrency, Controller, FairQueue, LaneLimits, Outcome,
-    PenaltyRule, Reason, Sizing,
+    Advice, Breaker, BreakerOptions, BreakerState, CallKind, Concurrency, Controller, EndedCall, FairQueue, Findings,
+    LaneLimits, Outcome, PenaltyRule, Reason, Sizing, Triage,
 };
 use tollgate_node::{BreakerRecord, SizeBounds};
 
@@ -62,9 +62,14 @@ impl LaneOptions {
         SizeBounds { min: 1, max: self.max_size.max(1) }
     }
 
+    /// The latency above which a call is late. The controller must also avoid calls that the breaker counts as slow.
+    fn target(&self) -> Duration {
+        self.breaker.slow_call.filter(|slow| !slow.is_zero()).map_or(self.latency, |slow| slow.min(self.latency))
+    }
+
     fn controller(&self, initial_size: u32, bounds: SizeBounds) -> Box<dyn Controller + Send> {
         let limits = LaneLimits {
-            latency_s: self.latency.as_secs_f64(),
+            latency_s: self.target().as_secs_f64(),
             initial_size: bounds.nearest(initial_size),
             max_size: bounds.max,
         };
@@ -87,10 +92,20 @@ pub(crate) struct BatchId {
     pub(crate) kind: CallKind,
 }
 
+/// What a lane knows of a reported call from its grant.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct GrantedCall {
+    pub(crate) kind: CallKind,
+    /// Whether it is the last call of its batch.
+    pub(crate) is_last: bool,
+    /// The earliest time at which it can have started.
+    pub(crate) started: Duration,
+}
+
 /// The result of processing a report.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Reported {
-    pub(crate) has_failed: bool,
+    pub(crate) findings: Findings,
     /// The permit reservations to release.
     pub(crate) permits: Vec<String>,
 }
@@ -100,9 +115,17 @@ pub(crate) struct Reported {
 struct OpenBatch {
     left: u32,
     since: Duration,
+    /// When the batch's next call is assumed to start: at the grant, or after the previous report.
+    next_call: Duration,
     permits: Vec<String>,
     /// `None` if another node counted the batch.
     tally: Option<Tally>,
+}
+
+impl OpenBatch {
+    fn new(items: u32, permits: Vec<String>, now: Duration) -> Self {
+        Self { left: items, since: now, next_call: now, permits, tally: None }
+    }
 }
 
 /// The item counts that make a batch successful, partial or failed.
@@ -133,6 +156,9 @@ pub(crate) struct Lane<W> {
     settled: Advice,
     bounds: SizeBounds,
     concurrency: Concurrency,
+    triage: Triage,
+    /// The tile of the last request. Its caller is never advised a smaller size.
+    pub(crate) tile: u32,
     /// Whether sizes are frozen, so that reports do not change the advice.
     pub(crate) has_frozen_size: bool,
     pub(crate) breaker: Breaker,
@@ -168,7 +194,9 @@ impl<W> Lane<W> {
             settled: advice,
             bounds: options.bounds(),
             controller,
-            concurrency: Concurrency::new(1, options.latency),
+            concurrency: Concurrency::new(1, options.target()),
+            triage: Triage::new(options.initial_size),
+            tile: 1,
             has_frozen_size: false,
             breaker: Breaker::new(options.breaker),
             written: None,
@@ -209,7 +237,8 @@ impl<W> Lane<W> {
 
     /// Returns the advised size of the next call.
     pub(crate) fn advice(&self) -> Advice {
-        let advice = if self.has_frozen_size { self.settled } else { self.advice };
+        let advice =
+            if self.has_frozen_size { self.settled } else { self.triage.test_size(self.advice).unwrap_or(self.advice) };
         Advice { size: self.bounds.nearest(advice.size), ..advice }
     }
 
@@ -254,7 +283,7 @@ impl<W> Lane<W> {
         let number = self.next_number;
         self.next_number += 1;
         self.uses_permits |= !permits.is_empty();
-        self.open_batch((self.instance, number), OpenBatch { left: items, since: now, permits, tally: None });
+        self.open_batch((self.instance, number), OpenBatch::new(items, permits, now));
         BatchId { lane: lane.clone(), instance: self.instance, number, items, granted_ms, kind }
     }
 
@@ -286,7 +315,7 @@ impl<W> Lane<W> {
             }
 
             // Another node granted the batch, and its reports are unknown here.
-            self.open_batch(key, OpenBatch { left: id.items, since: now, permits: Vec::new(), tally: None });
+            self.open_batch(key, OpenBatch::new(id.items, Vec::new(), now));
         }
 
         let Some(batch) = self.open.get_mut(&key) else { return Err(ReportError::Unknown) };
@@ -306,31 +335,75 @@ impl<W> Lane<W> {
 
         // Retain a finished batch from another node, to detect duplicate reports.
         batch.left -= items;
-        let permits = if batch.left == 0 { std::mem::take(&mut batch.permits) } else { Vec::new() };
-        if batch.left == 0 && id.instance == self.instance {
+        let (is_last, started) = (batch.left == 0, batch.next_call);
+        let permits = if is_last { std::mem::take(&mut batch.permits) } else { Vec::new() };
+        if is_last && id.instance == self.instance {
             self.open.remove(&key);
         }
 
         // Probes granted by another instance count as ordinary calls.
         let kind = if id.instance == self.instance { id.kind } else { CallKind::Usual };
-        let is_over = self.open.get(&key).is_none_or(|batch| batch.left == 0);
-        self.learn((kind, is_over), report, now, chance);
-        Ok(Reported { has_failed: report.has_failed(), permits })
+        let findings = self.learn(GrantedCall { kind, is_last, started }, report, now, chance);
+
+        // A caller that keeps the size of its grant repeats an oversized call, which is no new evidence.
+        if let Some(batch) = self.open.get_mut(&key).filter(|_| !findings.is_deferred) {
+            batch.next_call = now;
+        }
+        Ok(Reported { findings, permits })
     }
 
-    /// Updates the circuit breaker and the advised size from a call. `is_over` is true for the last call of its batch.
-    pub(crate) fn learn(&mut self, (kind, is_over): (CallKind, bool), report: &CallReport, now: Duration, chance: f64) {
+    /// Updates the circuit breaker and the advised size from a call. Returns the failures that count for the mode.
+    pub(crate) fn learn(&mut self, call: GrantedCall, report: &CallReport, now: Duration, chance: f64) -> Findings {
         self.goodput.add(report.succeeded, now);
 
         // The failure of an isolating call is due to a bad item, and its size was not advised.
         if !report.is_isolating {
             self.observe(report, now);
         }
-        if report.items() > report.throttled && !(report.is_isolating && report.has_failed()) {
-            self.update_breaker(report.has_failed() || self.breaker.is_slow(report.latency), kind, now, chance);
-        } else if is_over {
+        let is_evidence = report.items() > report.throttled && !(report.is_isolating && report.has_failed());
+        let has_failed = report.has_failed() || self.breaker.is_slow(report.latency);
+        let affects_mode = report.has_failed() && report.affects_mode();
+        let ended = EndedCall { items: report.items(), has_failed, affects_mode, started: call.started };
+        self.triage.set_smallest(self.smallest_size());
+        let findings = if is_evidence { self.triage.observe(&ended, now) } else { Findings::default() };
+
+        let is_conclusive = is_evidence && !findings.is_deferred;
+        let kind = if is_conclusive && has_failed { call.kind } else { CallKind::Usual };
+        self.count_failures(&findings, kind, now, chance);
+        if is_conclusive && !has_failed {
+            self.update_breaker(false, call.kind, now, chance);
+        } else if !is_conclusive && call.is_last {
             // The probe was inconclusive, so allow another.
-            self.breaker.give_back(kind);
+            self.breaker.give_back(call.kind);
+        }
+        findings
+    }
+
+    /// Returns the smallest size that callers can be advised, or `u32::MAX` if the size cannot follow failures.
+    fn smallest_size(&self) -> u32 {
+        if self.has_frozen_size || !self.controller.adapts() { u32::MAX } else { self.bounds.nearest(self.tile) }
+    }
+
+    /// Returns whether failures have waited longer than the latency target for the result of a smaller call.
+    pub(crate) fn has_overdue_failures(&self, now: Duration) -> bool {
+        self.triage.is_overdue(self.options.target(), now)
+    }
+
+    /// Counts overdue failures for the circuit breaker, and returns them.
+    pub(crate) fn count_overdue(&mut self, now: Duration, chance: f64) -> Findings {
+        let findings =
+            if self.has_overdue_failures(now) { self.triage.conclude_unhealthy() } else { Findings::default() };
+        self.count_failures(&findings, CallKind::Usual, now, chance);
+        findings
+    }
+
+    fn count_failures(&mut self, findings: &Findings, kind: CallKind, now: Duration, chance: f64) {
+        for failure in &findings.counted {
+            if failure.is_consecutive {
+                self.update_breaker(true, kind, now, chance);
+            } else {
+                self.breaker.observe_earlier_failure(failure.at);
+            }
         }
     }
 
@@ -358,7 +431,13 @@ impl<W> Lane<W> {
             return;
         }
 
-        let is_late = report.latency > self.options.latency;
+        let succeeded = if report.throttled == 0 { report.succeeded } else { 0 };
+        self.concurrency.observe_items(report.latency, f64::from(succeeded) / f64::from(report.items().max(1)), now);
+        if self.triage.test_size(self.advice).is_some_and(|test| report.items() <= test.size) {
+            return;
+        }
+
+        let is_late = report.latency > self.options.target();
         let outcome = Outcome {
             items: report.items(),
             returned: if report.has_failed() { report.items() } else { report.throttled },
@@ -372,8 +451,6 @@ impl<W> Lane<W> {
         if matches!(self.advice.reason, Reason::Best | Reason::Growth | Reason::Ceiling | Reason::Headroom) {
             self.settled = self.advice;
         }
-        let succeeded = if report.throttled == 0 { report.succeeded } else { 0 };
-        self.concurrency.observe_items(report.latency, f64::from(succeeded) / f64::from(report.items().max(1)), now);
         debug_assert!((1..=self.bounds.max).contains(&self.advice.size), "{:?}", self.advice);
     }
 
@@ -424,7 +501,7 @@ mod tests {
         let mut lane = lane();
         let id = lane.grant(&name(), (10, CallKind::Usual, vec!["permit".to_owned()]), 0, Duration::ZERO);
         let elsewhere = BatchId { instance: 8, ..id.clone() };
-        let ended = |has_failed, permits| Ok(Reported { has_failed, permits: vec!["permit".to_owned(); permits] });
+        let ended = |has_failed, permits| Ok((has_failed, vec!["permit".to_owned(); permits]));
         for (claim, id, report, expected) in [
             ("more than the batch has", &id, call(8, 3), Err(ReportError::TooMany { left: 10 })),
             ("the first call", &id, call(6, 0), ended(false, 0)),
@@ -434,7 +511,8 @@ mod tests {
             ("a batch of another node", &elsewhere, call(10, 0), ended(false, 0)),
             ("the same again", &elsewhere, call(10, 0), Err(ReportError::Reported)),
         ] {
-            assert_eq!(lane.report(id, &report, Duration::ZERO, 0.5), expected, "{claim}");
+            let reported = lane.report(id, &report, Duration::ZERO, 0.5);
+            assert_eq!(reported.map(|it| (!it.findings.counted.is_empty(), it.permits)), expected, "{claim}");
         }
         assert_eq!((lane.calls, lane.failed_calls), (3, 1));
     }
@@ -461,9 +539,14 @@ mod tests {
         };
         let granted: Vec<CallKind> = std::iter::from_fn(|| ask(&mut lane)).collect();
         assert!(!granted.is_empty());
-        for (is_over, expected) in [(false, None), (true, Some(granted[0]))] {
+        for (is_last, expected) in [(false, None), (true, Some(granted[0]))] {
             let refused = CallReport { throttled: 1, ..call(0, 0) };
-            lane.learn((granted[0], is_over), &refused, Duration::ZERO, 0.5);
+            lane.learn(
+                GrantedCall { kind: granted[0], is_last, started: Duration::ZERO },
+                &refused,
+                Duration::ZERO,
+                0.5,
+            );
             assert_eq!(ask(&mut lane), expected);
         }
         assert_eq!(ask(&mut lane), None);

@@ -2,6 +2,7 @@
 //!
 //! A caller requests units for many items, sends the granted items in calls of the advised size, and reports each
 //! outcome. The reports drive the call size (`tollgate_adaptive`), the lane's circuit breaker and the cluster's mode.
+//! A failure that the call's size explains affects only the size (`tollgate_adaptive::Triage`).
 //!
 //! The leader of a lane's shard holds the lane's state, and other nodes forward requests to it. If it fails, that state
 //! is lost, except for breakers and modes, which the metadata group stores (`tollgate_metadata::guard`).
@@ -31,7 +32,9 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use tollgate_adaptive::{BreakerState, CallKind, Mode, ModeRules};
-use tollgate_node::{ChangeError, Clock, Entropy, GuardEntry, ModeChoice, Node, NodeId, PeerPart, PeerService, decode};
+use tollgate_node::{
+    ChangeError, Clock, Entropy, Feature, GuardEntry, ModeChoice, Node, NodeId, PeerPart, PeerService, decode,
+};
 
 use crate::actor::BatchActor;
 use crate::decider::Decider;
@@ -45,7 +48,8 @@ pub use decider::admits;
 pub use items::ItemObserver;
 pub use lane::LaneOptions;
 pub use request::{
-    BatchCounts, BatchError, BatchGrant, BatchRequest, CallReport, Hold, ItemCosts, LaneName, LaneStatus, ReportError,
+    BatchCounts, BatchError, BatchGrant, BatchRequest, CallReport, Hold, ItemCosts, LaneName, LaneStatus, Receipt,
+    ReportError,
 };
 pub use request_guard::{Blocked, RequestGuard};
 pub use tenant::{PROVIDER_PREFIX, Tenant, owner_of};
@@ -151,7 +155,7 @@ impl Lanes {
     /// # Errors
     /// Fails if the batch is unknown, expired or already reported, the report has too many items, or the lane's leader
     /// is unavailable.
-    pub fn report<'a>(&'a self, id: &'a str, report: CallReport) -> BoxFuture<'a, Result<u32, ReportError>> {
+    pub fn report<'a>(&'a self, id: &'a str, report: CallReport) -> BoxFuture<'a, Result<Receipt, ReportError>> {
         Box::pin(async move {
             let id = self.verify(id).ok_or(ReportError::Unknown)?;
             if self.table.wall_ms().saturating_sub(id.granted_ms) >= REPORT_WITHIN.as_millis() as i64 {
@@ -167,11 +171,14 @@ impl Lanes {
             let is_asked = || home_of(&self.node, &id.lane) == Some(home);
             let question = if report.is_isolating && !self.node.has_older_lanes(home) {
                 PeerRequest::ReportIsolating(id.clone(), report)
+            } else if report.has_failed() && !self.node.peer_lacks(home, Feature::Pauses) {
+                PeerRequest::ReportFailure(id.clone(), report)
             } else {
                 PeerRequest::Report(id.clone(), report)
             };
             match self.calls.call(&self.node, home, question, DEADLINE, is_asked).await {
-                Some(Reply::Report(answer)) => answer,
+                Some(Reply::Report(size)) => size.map(|size| Receipt { size, is_deferred: false }),
+                Some(Reply::Receipt(receipt)) => receipt,
                 _ => Err(ReportError::Unavailable),
             }
         })
@@ -353,7 +360,10 @@ impl PeerService for PeerLanes {
         lanes.calls.serve(&lanes.node, (from, number), async move {
             match *question {
                 PeerRequest::Acquire(request) => Reply::Acquire(decider.acquire_from(&request, "").await),
-                PeerRequest::Report(id, report) => Reply::Report(decider.report(id, report).await),
+                PeerRequest::Report(id, report) => {
+                    Reply::Report(decider.report(id, report).await.map(|receipt| receipt.size))
+                }
+                PeerRequest::ReportFailure(id, report) => Reply::Receipt(decider.report(id, report).await),
                 PeerRequest::AcquireWithLimits(request, inline) => {
                     Reply::Acquire(decider.acquire_from(&BatchRequest { inline, ..request }, "").await)
                 }
@@ -361,7 +371,8 @@ impl PeerService for PeerLanes {
                     Reply::Acquire(decider.acquire_from(&BatchRequest { inline, ..request }, &region).await)
                 }
                 PeerRequest::ReportIsolating(id, report) => {
-                    Reply::Report(decider.report(id, CallReport { is_isolating: true, ..report }).await)
+                    let receipt = decider.report(id, CallReport { is_isolating: true, ..report }).await;
+                    Reply::Report(receipt.map(|receipt| receipt.size))
                 }
                 PeerRequest::Outcomes(lane, failed) => {
                     decider.record_outcomes(lane, failed).await;

@@ -7,11 +7,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tollgate_adaptive::{CallWindow, ModeChange, ModeRules, next_part};
+use tollgate_adaptive::{CallWindow, Findings, ModeChange, ModeRules, next_part};
 use tollgate_limiter::Planted;
 use tollgate_node::{GuardEntry, ModeRecord, NodeId};
 
 use crate::peers::{PeerCalls, PeerRequest, SHOWN};
+use crate::request::CallReport;
 use crate::table::LaneTable;
 
 /// Timeout of a report to the metadata leader.
@@ -58,14 +59,22 @@ impl Modes {
         }
     }
 
-    /// Counts a finished call. Evaluates the rules immediately if any recent call failed.
-    pub(crate) async fn count_call(&self, has_failed: bool) {
-        let now = self.table.now();
-        let has_errors = {
-            let mut own = self.own.lock();
-            own.count(has_failed, now);
-            own.within(REMEMBERED, now).failed > 0
-        };
+    /// Counts a finished call. Failures count only through the lane's `findings`.
+    pub(crate) fn count_call(&self, report: &CallReport, findings: &Findings) {
+        if report.affects_mode() && !report.has_failed() {
+            self.own.lock().count(false, self.table.now());
+        }
+        self.apply(findings);
+    }
+
+    /// Counts and retracts failures.
+    pub(crate) fn apply(&self, findings: &Findings) {
+        self.own.lock().apply(findings);
+    }
+
+    /// Evaluates the rules immediately if any recent call failed.
+    pub(crate) async fn follow_failures(&self) {
+        let has_errors = self.own.lock().within(REMEMBERED, self.table.now()).failed > 0;
         if has_errors {
             self.tell_calls().await;
         }

@@ -9,7 +9,7 @@ use tollgate_node::PeerMessage;
 
 use crate::lane::BatchId;
 use crate::penalties::Denials;
-use crate::request::{BatchError, BatchGrant, BatchRequest, CallReport, LaneName, LaneStatus, ReportError};
+use crate::request::{BatchError, BatchGrant, BatchRequest, CallReport, LaneName, LaneStatus, Receipt, ReportError};
 
 #[derive(Debug, Deserialize, Serialize)]
 pub(crate) enum PeerRequest {
@@ -33,6 +33,8 @@ pub(crate) enum PeerRequest {
     Denials(Denials),
     /// `AcquireWithLimits` from a node in the named region. Needs revision 10, as does committing a region.
     AcquireInRegion(BatchRequest, Vec<Limit>, String),
+    /// `Report` of a failed call. The reply is `Receipt`. Needs revision 18.
+    ReportFailure(BatchId, CallReport),
 }
 
 impl PeerRequest {
@@ -54,6 +56,7 @@ pub(crate) enum Reply {
     Permit(Result<CallKind, Duration>),
     Observed,
     Calls,
+    Receipt(Result<Receipt, ReportError>),
 }
 
 /// The reference time to which call windows are rebased in transit, because the nodes' clocks differ.

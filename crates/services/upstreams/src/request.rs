@@ -180,6 +180,20 @@ impl CallReport {
     pub fn has_failed(&self) -> bool {
         self.failed > 0 && self.succeeded == 0
     }
+
+    /// Returns whether the call is evidence for the cluster's mode.
+    pub(crate) fn affects_mode(&self) -> bool {
+        !self.is_bound && !self.is_isolating
+    }
+}
+
+/// The response to a [`CallReport`].
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
+pub struct Receipt {
+    /// Advised number of items in the next call.
+    pub size: u32,
+    /// Whether the call does not count as a failure of the upstream, because its size may explain that.
+    pub is_deferred: bool,
 }
 
 /// Why a report was rejected.

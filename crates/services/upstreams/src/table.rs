@@ -122,17 +122,22 @@ impl LaneTable {
     }
 
     /// Expires unreported batches and drops lanes that moved to another node. Their queued requests must retry.
-    pub(crate) fn look_after(&self) {
+    /// Returns the lanes with overdue failures.
+    pub(crate) fn look_after(&self) -> Vec<LaneName> {
         let (me, now) = (self.node.number(), self.now());
         let is_elsewhere = |lane: &LaneName| home_of(&self.node, lane).is_some_and(|home| home != me);
+        let mut overdue = Vec::new();
         self.lanes.lock().retain(|name, lane| {
             lane.expire(now);
             let stays = !is_elsewhere(name);
             if !stays {
                 self.past_trips.fetch_add(lane.trips, Ordering::Relaxed);
+            } else if lane.has_overdue_failures(now) {
+                overdue.push(name.clone());
             }
             stays
         });
+        overdue
     }
 
     /// The length and capacity of the fullest queue.

@@ -2,3 +2,4 @@
 
 mod controllers;
 mod item_failures;
+mod triage;

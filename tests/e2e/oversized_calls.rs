@@ -1,0 +1,139 @@
+//! Tests that failures which a call's size explains affect only the size, and that outages still count.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use serde_json::{Value, json};
+use tollgate_test_support::node::{Home, Node};
+use tollgate_test_support::wait::until;
+
+/// Returns whether a call of this size succeeds, and its latency in milliseconds.
+type Upstream = fn(u64) -> (bool, u64);
+
+const DOWN: Upstream = |_| (false, 5);
+const CAP_100: Upstream = |size| (size <= 100, 50);
+
+/// The loop of the guide.
+struct Caller<'a> {
+    node: &'a Node,
+    endpoint: &'a str,
+    size: u64,
+}
+
+impl<'a> Caller<'a> {
+    fn new(node: &'a Node, endpoint: &'a str) -> Self {
+        Self { node, endpoint, size: 10 }
+    }
+
+    async fn acquire(&self, count: u64) -> Value {
+        let grant = self.node.post("/v1/acquire_batch", json!({"endpoint": self.endpoint, "count": count})).await;
+        assert_eq!(grant.body["granted"], count, "{grant:?}");
+        grant.body["batch_id"].clone()
+    }
+
+    async fn report(&mut self, id: &Value, items: u64, upstream: Upstream) {
+        let (has_succeeded, latency_ms) = upstream(items);
+        let (succeeded, failed) = if has_succeeded { (items, 0) } else { (0, items) };
+        let report = json!({"batch_id": id, "succeeded": succeeded, "failed": failed, "latency_ms": latency_ms});
+        self.size = self.node.post("/v1/report", report).await.body["batch_size"].as_u64().expect("a size");
+    }
+
+    /// Makes `rounds` times `workers` concurrent calls. Returns the median size of the last half.
+    async fn run(&mut self, rounds: usize, workers: usize, upstream: Upstream) -> u64 {
+        let mut sizes = Vec::new();
+        for _round in 0..rounds {
+            let size = self.size;
+            for id in join_all((0..workers).map(|_| self.acquire(size))).await {
+                self.report(&id, size, upstream).await;
+            }
+            sizes.push(size);
+        }
+        sizes[rounds / 2..].sort_unstable();
+        sizes[rounds * 3 / 4]
+    }
+}
+
+async fn mode(node: &Node) -> Value {
+    node.get("/v1/mode").await.body["mode"].clone()
+}
+
+async fn assert_nothing_changed(node: &Node) {
+    assert_eq!(node.get("/v1/mode").await.body["history"], json!([]));
+}
+
+#[tokio::test]
+async fn a_cap_changes_only_the_size() {
+    let node = Node::start();
+    for (endpoint, workers) in [("alone", 1), ("together", 8)] {
+        let mut caller = Caller::new(&node, endpoint);
+        let upstreams: [(Upstream, _); 3] =
+            [(CAP_100, 70..=100), (|size| (size <= 40, 50), 28..=40), (|size| (size <= 4, 50), 3..=4)];
+        for (upstream, expected) in upstreams {
+            let size = caller.run(if workers == 1 { 200 } else { 80 }, workers, upstream).await;
+            assert!(expected.contains(&size), "{endpoint}: {size} is not in {expected:?}");
+        }
+    }
+    assert_nothing_changed(&node).await;
+}
+
+#[tokio::test]
+async fn oversized_calls_of_one_grant_count_for_neither_the_mode_nor_the_alert() {
+    let node = Node::start();
+    let mut caller = Caller::new(&node, "embed");
+    let id = caller.acquire(2_000).await;
+    for items in [80].into_iter().chain([160; 12]) {
+        caller.report(&id, items, CAP_100).await;
+    }
+    assert_nothing_changed(&node).await;
+    let metrics = node.send(reqwest::Method::GET, "/metrics", "").await.text().await.expect("a body");
+    assert!(metrics.contains("tollgate_batch_items_total{outcome=\"failed\"} 0\n"), "{metrics}");
+}
+
+#[tokio::test]
+async fn calls_that_are_slow_because_of_their_size_do_not_open_the_breaker() {
+    let node = Home::with_config("circuit_breaker: {slow_call: 1s}").start();
+    let mut caller = Caller::new(&node, "embed");
+    caller.run(30, 8, |size| (true, 500 + size)).await;
+    let size = caller.run(80, 8, |size| (true, 500 + 10 * size)).await;
+    assert!((25..50).contains(&size), "{size}");
+    assert_nothing_changed(&node).await;
+}
+
+#[tokio::test]
+async fn the_fifth_call_of_an_outage_opens_the_breaker_and_changes_the_mode() {
+    // The lane is new, is about to probe above the cap, or has settled.
+    for healthy_calls in [0, 4, 100] {
+        let node = Node::start();
+        let mut caller = Caller::new(&node, "embed");
+        for _call in 0..healthy_calls {
+            caller.run(1, 1, CAP_100).await;
+        }
+        caller.run(5, 1, DOWN).await;
+        let breaker = node.get("/v1/stats?endpoint=embed").await.body["breaker"]["state"].clone();
+        assert_eq!((mode(&node).await, breaker), (json!("reduced"), json!("open")), "after {healthy_calls}");
+    }
+}
+
+#[tokio::test]
+async fn one_failure_in_each_of_five_lanes_changes_the_mode() {
+    let node = Node::start();
+    for endpoint in ["a", "b", "c", "d", "e"] {
+        Caller::new(&node, endpoint).run(1, 1, DOWN).await;
+    }
+    assert_eq!(mode(&node).await, "reduced");
+}
+
+#[tokio::test]
+async fn concurrent_failures_count_although_their_callers_stop() {
+    let node = Home::with_config("queue: {latency: 100ms}").start();
+    Caller::new(&node, "embed").run(1, 10, DOWN).await;
+    until("the failures count", Duration::from_secs(60), async || mode(&node).await == "emergency").await;
+}
+
+#[tokio::test]
+async fn failures_count_if_the_size_cannot_adapt() {
+    let node = Home::with_config("queue: {sizing: fixed, batch_size: 200}").start();
+    let mut caller = Caller { size: 200, ..Caller::new(&node, "embed") };
+    assert_eq!(caller.run(5, 1, CAP_100).await, 200);
+    assert_eq!(mode(&node).await, "reduced");
+}
