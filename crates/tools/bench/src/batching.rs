@@ -2,6 +2,7 @@
 #![expect(clippy::disallowed_types, reason = "the time that a controller takes is real time")]
 
 mod drive;
+mod guarded;
 mod lane;
 mod upstream;
 mod workload;
@@ -55,11 +56,12 @@ const PLOTTED: [&str; 3] = ["AIMD", "Gradient2 ½", "SAGE"];
 type Figure = fn(&Run) -> f64;
 
 /// The figures that are shown, with their names.
-const FIGURES: [(&str, Figure); 4] = [
+const FIGURES: [(&str, Figure); 5] = [
     ("Goodput missed, %", |run| 100.0 * run.regret),
     ("Goodput, items/s", |run| run.goodput),
     ("Late items, %", |run| 100.0 * run.late),
     ("99th percentile of latency, % of the limit", |run| 100.0 * run.p99),
+    ("Time outside normal mode, %", |run| 100.0 * run.degraded),
 ];
 
 /// Compares all controllers on the same seeds.
@@ -69,7 +71,12 @@ pub(crate) fn batching(args: &BatchingArgs) -> Result<()> {
     }
 
     let seeds = args.first_seed..args.first_seed + args.seeds;
-    for (title, kinds) in [("Tuning workloads", &Kind::KNOWN[..]), ("Held-out workloads", &Kind::OTHER[..])] {
+    let groups = [
+        ("Tuning workloads", &Kind::KNOWN[..]),
+        ("Held-out workloads", &Kind::OTHER),
+        ("Size limits", &Kind::OVERSIZED),
+    ];
+    for (title, kinds) in groups {
         let runs: Vec<[Run; CONTROLLERS.len()]> = kinds
             .iter()
             .map(|kind| CONTROLLERS.map(|(_, make)| mean(seeds.clone().map(|seed| run(*kind, make, seed)))))
@@ -131,10 +138,17 @@ fn mean(runs: impl Iterator<Item = Run>) -> Run {
             goodput: sum.goodput + run.goodput,
             late: sum.late + run.late,
             p99: sum.p99 + run.p99,
+            degraded: sum.degraded + run.degraded,
         };
         count += 1.0;
     }
-    Run { regret: sum.regret / count, goodput: sum.goodput / count, late: sum.late / count, p99: sum.p99 / count }
+    Run {
+        regret: sum.regret / count,
+        goodput: sum.goodput / count,
+        late: sum.late / count,
+        p99: sum.p99 / count,
+        degraded: sum.degraded / count,
+    }
 }
 
 /// Time that one call takes the controller, in microseconds.
@@ -155,6 +169,14 @@ fn micros_a_call() -> f64 {
 mod tests {
     use super::*;
 
+    #[test]
+    fn only_failures_at_any_size_change_the_mode() {
+        for (kind, is_degraded) in [(Kind::Cap, false), (Kind::Timeout, false), (Kind::Flaky, true)] {
+            let run = mean((100..104).map(|seed| run(kind, |limits| Sizing::Sage.controller(limits), seed)));
+            assert_eq!(run.degraded > 0.0, is_degraded, "{kind:?}: {run:?}");
+        }
+    }
+
     /// Of the bars that this controller has to reach: the goodput that it misses on the mean, on the worst workload, and late items. They
     /// are for many seeds; four leave some room.
     #[test]
@@ -163,9 +185,14 @@ mod tests {
         let runs = Kind::KNOWN
             .map(|kind| mean(seeds.clone().map(|seed| run(kind, |limits| Box::new(Sage::new(limits)), seed))));
         let all = mean(runs.into_iter());
-        assert!(all.regret < 0.065 && all.late < 0.045, "{all:?}");
+        assert!(all.regret < 0.105 && all.late < 0.045, "{all:?}");
         for (kind, run) in Kind::KNOWN.into_iter().zip(runs) {
-            let most = if kind == Kind::Adversarial { 0.35 } else { 0.15 };
+            // Checks and modes cost goodput where calls also fail at small sizes.
+            let most = match kind {
+                Kind::FailureBySize => 0.6,
+                Kind::Adversarial | Kind::Flaky | Kind::Bursty429 => 0.35,
+                _ => 0.15,
+            };
             assert!(run.regret < most, "{kind:?}: {run:?}");
         }
     }

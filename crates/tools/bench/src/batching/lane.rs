@@ -3,10 +3,11 @@
 use std::f64::consts::TAU;
 
 use fastrand::Rng;
-use tollgate_adaptive::{Controller, LaneLimits, Outcome};
+use tollgate_adaptive::{Controller, LaneLimits, Mode};
 
+use super::guarded::Guarded;
 use super::upstream::{MAX_SIZE, exponential};
-use super::workload::{Call, Kind, Workload};
+use super::workload::{Kind, Workload};
 
 /// The maximum number of calls in a run. It bounds controllers that stay at tiny sizes.
 const MOST_CALLS: u32 = 60_000;
@@ -25,18 +26,18 @@ pub(crate) struct Run {
     pub(crate) late: f64,
     /// The p99 item latency, as a fraction of the latency limit.
     pub(crate) p99: f64,
+    /// The part of the time outside normal mode.
+    pub(crate) degraded: f64,
 }
 
 /// Makes a controller for a lane.
 pub(crate) type Make = fn(LaneLimits) -> Box<dyn Controller>;
 
-fn limits(latency_s: f64) -> LaneLimits {
-    LaneLimits { latency_s, initial_size: INITIAL_SIZE, max_size: MAX_SIZE }
-}
-
-fn outcome(items: u32, call: &Call, is_cut_short: bool) -> Outcome {
-    let Call { latency_s, busy_s, in_time, returned, .. } = *call;
-    Outcome { items, returned, in_time, latency_s, busy_s, is_cut_short }
+fn guarded(make: Make, workload: &Workload) -> Guarded {
+    Guarded::new(
+        make,
+        LaneLimits { latency_s: workload.upstream.limit_s, initial_size: INITIAL_SIZE, max_size: MAX_SIZE },
+    )
 }
 
 /// Runs a controller on a workload; the same seed gives the same upstream.
@@ -46,16 +47,16 @@ pub(crate) fn run(kind: Kind, make: Make, seed: u64) -> Run {
         return run_open(&workload, make, seed);
     }
 
-    let mut controller = make(limits(workload.upstream.limit_s));
+    let mut controller = guarded(make, &workload);
     let (mut in_time, mut late, mut best) = (0.0, 0.0, 0.0);
     let mut latencies = Vec::new();
     for _call in 0..MOST_CALLS {
         if workload.now_s >= workload.length_s {
             break;
         }
-        let size = controller.next().size;
-        let call = workload.call(size);
-        controller.observe(&outcome(size, &call, false));
+        let size = controller.size();
+        let call = workload.call(size, controller.mode());
+        controller.observe(size, &call, workload.now_s);
         in_time += f64::from(call.in_time);
         late += f64::from(call.late);
         best += call.best;
@@ -67,19 +68,20 @@ pub(crate) fn run(kind: Kind, make: Make, seed: u64) -> Run {
         goodput: in_time / workload.now_s,
         late: late / (late + in_time).max(1.0),
         p99: percentile(latencies),
+        degraded: controller.degraded_s / workload.now_s,
     }
 }
 
 /// The sizes of a run's calls, each with when it began, as a part of the run.
 pub(crate) fn sizes(kind: Kind, make: Make, seed: u64) -> Vec<(f64, f64)> {
     let mut workload = Workload::new(kind, seed);
-    let mut controller = make(limits(workload.upstream.limit_s));
+    let mut controller = guarded(make, &workload);
     let mut sizes = Vec::new();
     while workload.now_s < workload.length_s {
-        let size = controller.next().size;
+        let size = controller.size();
         sizes.push((workload.now_s / workload.length_s, f64::from(size)));
-        let call = workload.call(size);
-        controller.observe(&outcome(size, &call, false));
+        let call = workload.call(size, controller.mode());
+        controller.observe(size, &call, workload.now_s);
     }
     sizes
 }
@@ -88,12 +90,12 @@ pub(crate) fn sizes(kind: Kind, make: Make, seed: u64) -> Vec<(f64, f64)> {
 /// converged when five consecutive calls average 90% of the maximum goodput.
 pub(crate) fn calls_to_settle(make: Make, seed: u64) -> [u32; 3] {
     let mut workload = Workload::new(Kind::Step, seed);
-    let mut controller = make(limits(workload.upstream.limit_s));
+    let mut controller = guarded(make, &workload);
     let mut goodputs: [Vec<f64>; 3] = Default::default();
     while workload.now_s < workload.length_s {
-        let (size, third) = (controller.next().size, workload.third());
-        let call = workload.call(size);
-        controller.observe(&outcome(size, &call, false));
+        let (size, third) = (controller.size(), workload.third());
+        let call = workload.call(size, controller.mode());
+        controller.observe(size, &call, workload.now_s);
         goodputs[third].push(workload.upstream.goodput(f64::from(size)) / workload.best().1);
     }
     goodputs.map(|goodputs| {
@@ -116,14 +118,21 @@ fn percentile(mut values: Vec<(f64, f64)>) -> f64 {
 
 /// Runs an open-loop workload. Items arrive in a bounded queue, and each call takes a batch from it.
 fn run_open(workload: &Workload, make: Make, seed: u64) -> Run {
-    let (in_time, late, p99) = serve_queue(workload.clone(), Some(make(limits(workload.upstream.limit_s))), seed);
+    let mut controller = guarded(make, workload);
+    let (in_time, late, p99) = serve_queue(workload.clone(), Some(&mut controller), seed);
     let (best, _, _) = serve_queue(workload.clone(), None, seed);
-    Run { regret: 1.0 - in_time / best, goodput: in_time / workload.length_s, late, p99 }
+    Run {
+        regret: 1.0 - in_time / best,
+        goodput: in_time / workload.length_s,
+        late,
+        p99,
+        degraded: controller.degraded_s / workload.length_s,
+    }
 }
 
 /// Returns the number of on-time items, the fraction that was late or rejected, and the p99 time in the system. Without
 /// a controller, each call uses the optimal size.
-fn serve_queue(mut workload: Workload, mut controller: Option<Box<dyn Controller>>, seed: u64) -> (f64, f64, f64) {
+fn serve_queue(mut workload: Workload, mut controller: Option<&mut Guarded>, seed: u64) -> (f64, f64, f64) {
     let mut arrivals = Rng::with_seed(seed + 555);
     let (best_size, goodput) = workload.best();
     let (patience_s, most_per_s) = (3.0 * workload.upstream.limit_s, 1.3 * goodput);
@@ -155,11 +164,11 @@ fn serve_queue(mut workload: Workload, mut controller: Option<Box<dyn Controller
             continue;
         }
 
-        let wanted = controller.as_mut().map_or(best_size, |controller| controller.next().size);
+        let wanted = controller.as_ref().map_or(best_size, |controller| controller.size());
         let size = wanted.min(queue.len() as u32);
-        let call = workload.call(size);
+        let call = workload.call(size, Mode::Normal);
         if let Some(controller) = &mut controller {
-            controller.observe(&outcome(size, &call, size < wanted));
+            controller.observe(size, &call, workload.now_s);
         }
         for came_s in queue.drain(..size as usize) {
             let stay = (workload.now_s - came_s) / patience_s;

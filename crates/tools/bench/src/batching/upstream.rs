@@ -28,6 +28,8 @@ pub(super) enum Failure {
     Rate(f64),
     /// A failure rate that grows with the batch size, and is about two thirds at this size.
     BySize(f64),
+    /// Calls above this size are rejected.
+    Above(f64),
 }
 
 /// The parameters of a simulated upstream.
@@ -78,6 +80,7 @@ impl Upstream {
         match self.failure {
             Failure::Rate(rate) => rate,
             Failure::BySize(size) => 1.0 - 0.99 * (-(items / size).powf(1.5)).exp(),
+            Failure::Above(size) => f64::from(u8::from(items > size)),
         }
     }
 

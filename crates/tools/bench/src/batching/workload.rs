@@ -3,6 +3,7 @@
 use std::f64::consts::TAU;
 
 use fastrand::Rng;
+use tollgate_adaptive::Mode;
 
 use super::upstream::{Failure, Growth, MAX_SIZE, Upstream, exponential, log_uniform, normal, uniform};
 
@@ -60,6 +61,10 @@ pub(crate) enum Kind {
     Decay,
     /// Every so often, calls stop for a while.
     Pauses,
+    /// Calls above a size are rejected. That size falls after a third of the run, and later returns.
+    Cap,
+    /// As `Step`, but a call fails when it reaches the latency limit.
+    Timeout,
 }
 
 impl Kind {
@@ -94,6 +99,9 @@ impl Kind {
         Self::Decay,
         Self::Pauses,
     ];
+
+    /// The workloads whose only failures are oversized calls. They must not change the mode.
+    pub(crate) const OVERSIZED: [Self; 2] = [Self::Cap, Self::Timeout];
 }
 
 /// A call as the lane saw it.
@@ -104,6 +112,7 @@ pub(super) struct Call {
     pub(super) in_time: u32,
     pub(super) late: u32,
     pub(super) returned: u32,
+    pub(super) has_failed: bool,
     /// Items that the best size would have done in the same time.
     pub(super) best: f64,
 }
@@ -209,15 +218,20 @@ impl Workload {
         ((3.0 * self.now_s / self.length_s) as usize).min(2)
     }
 
-    /// Has one call done.
-    pub(super) fn call(&mut self, size: u32) -> Call {
+    /// Makes one call. If calls fail at any size, the `mode` is justified and also caps the oracle's size.
+    pub(super) fn call(&mut self, size: u32, mode: Mode) -> Call {
         self.change(size);
-        let (_, goodput) = self.best();
+        let (best_size, mut goodput) = self.best();
+        if mode != Mode::Normal && matches!(self.kind, Kind::Flaky | Kind::Bursty429) {
+            goodput = self.upstream.goodput(f64::from(mode.cap(best_size)));
+        }
         let room = self.room();
         let taken = f64::from(size).min(room);
         let refused = size - taken as u32;
         let latency_s = self.sample_s(taken.max(1.0), size);
-        let has_failed = self.random.f64() < self.upstream.failure_rate(taken);
+        let has_timed_out = self.kind == Kind::Timeout && latency_s > self.upstream.limit_s;
+        let latency_s = if has_timed_out { self.upstream.limit_s } else { latency_s };
+        let has_failed = self.random.f64() < self.upstream.failure_rate(taken) || has_timed_out;
         let done = if has_failed { 0 } else { taken as u32 };
         let busy_s = latency_s + if refused > 0 { self.upstream.pause_s } else { 0.0 };
         self.now_s += busy_s;
@@ -228,6 +242,7 @@ impl Workload {
             in_time: if is_in_time { done } else { 0 },
             late: if is_in_time { 0 } else { done },
             returned: size - done,
+            has_failed,
             best: goodput * busy_s,
         }
     }
@@ -274,12 +289,13 @@ impl Workload {
             (Kind::Cliff, Course::Thirds(walls)) => {
                 upstream.wall = first.wall.map(|(_, factor)| (walls[third], factor))
             }
-            (Kind::Step, Course::Thirds(factors)) => {
+            (Kind::Step | Kind::Timeout, Course::Thirds(factors)) => {
                 upstream.call_s = first.call_s * factors[third].min(first.limit_s / first.call_s / 3.0);
                 upstream.item_s = first.item_s * factors[third];
             }
             (Kind::Concurrency, Course::Thirds(knees)) => upstream.growth = Growth::Saturating(knees[third]),
             (Kind::FailureBySize, Course::Thirds(sizes)) => upstream.failure = Failure::BySize(sizes[third]),
+            (Kind::Cap, Course::Thirds(sizes)) => upstream.failure = Failure::Above(sizes[third]),
             (_, Course::Waves { amplitude, phase }) => {
                 // In steps of a hundredth, for the best size to be computed rarely.
                 let wave = *amplitude * (3.0 * TAU * now_s / self.length_s + *phase).sin();
@@ -329,7 +345,11 @@ impl Workload {
 /// The upstream of a workload as it begins, and how it goes on.
 fn begin(kind: Kind, mut upstream: Upstream, random: &mut Rng) -> (Upstream, Course) {
     let course = match kind {
-        Kind::Step => Course::Thirds([1.0, uniform(2.0, 4.0, random), uniform(0.4, 1.0, random)]),
+        Kind::Cap => {
+            let size = log_uniform(30.0, 200.0, random);
+            Course::Thirds([size, 0.4 * size, size])
+        }
+        Kind::Step | Kind::Timeout => Course::Thirds([1.0, uniform(2.0, 4.0, random), uniform(0.4, 1.0, random)]),
         Kind::Diurnal => Course::Waves { amplitude: uniform(0.5, 0.75, random), phase: uniform(0.0, TAU, random) },
         Kind::Bursty429 => {
             let (calm, storm) = (log_uniform(150.0, 600.0, random), log_uniform(8.0, 40.0, random));
