@@ -90,6 +90,17 @@ async fn oversized_calls_of_one_grant_count_for_neither_the_mode_nor_the_alert()
 }
 
 #[tokio::test]
+async fn workers_that_return_one_by_one_with_an_oversized_recommendation_are_no_outage() {
+    let node = Home::with_config("queue: {batch_size: 200, max_batch_size: 200}").start();
+    let mut caller = Caller { size: 200, ..Caller::new(&node, "embed") };
+    caller.run(1, 8, |_| (true, 50)).await;
+    for _worker in 0..8 {
+        Caller { size: 200, ..Caller::new(&node, "embed") }.run(1, 1, CAP_100).await;
+    }
+    assert_nothing_changed(&node).await;
+}
+
+#[tokio::test]
 async fn calls_that_are_slow_because_of_their_size_do_not_open_the_breaker() {
     let node = Home::with_config("circuit_breaker: {slow_call: 1s}").start();
     let mut caller = Caller::new(&node, "embed");

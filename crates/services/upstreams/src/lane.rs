@@ -12,6 +12,7 @@ use tollgate_adaptive::{
 use tollgate_node::{BreakerRecord, SizeBounds};
 
 use crate::goodput::Goodput;
+use crate::idle_callers::IdleCallers;
 use crate::request::{BatchCounts, CallReport, LaneName, ReportError};
 
 /// How long after its grant a batch accepts reports.
@@ -115,7 +116,8 @@ pub(crate) struct Reported {
 struct OpenBatch {
     left: u32,
     since: Duration,
-    /// When the batch's next call is assumed to start: at the grant, or after the previous report.
+    /// When the batch's next call is assumed to start: at the grant, after the previous report, or when its caller
+    /// received an outdated size.
     next_call: Duration,
     permits: Vec<String>,
     /// `None` if another node counted the batch.
@@ -157,6 +159,7 @@ pub(crate) struct Lane<W> {
     bounds: SizeBounds,
     concurrency: Concurrency,
     triage: Triage,
+    idle_callers: IdleCallers,
     /// The tile of the last request. Its caller is never advised a smaller size.
     pub(crate) tile: u32,
     /// Whether sizes are frozen, so that reports do not change the advice.
@@ -196,6 +199,7 @@ impl<W> Lane<W> {
             controller,
             concurrency: Concurrency::new(1, options.target()),
             triage: Triage::new(options.initial_size),
+            idle_callers: IdleCallers::default(),
             tile: 1,
             has_frozen_size: false,
             breaker: Breaker::new(options.breaker),
@@ -283,7 +287,8 @@ impl<W> Lane<W> {
         let number = self.next_number;
         self.next_number += 1;
         self.uses_permits |= !permits.is_empty();
-        self.open_batch((self.instance, number), OpenBatch::new(items, permits, now));
+        let next_call = self.idle_callers.remove(items).filter(|_| items > self.advice().size).unwrap_or(now);
+        self.open_batch((self.instance, number), OpenBatch { next_call, ..OpenBatch::new(items, permits, now) });
         BatchId { lane: lane.clone(), instance: self.instance, number, items, granted_ms, kind }
     }
 
@@ -348,6 +353,9 @@ impl<W> Lane<W> {
         // A caller that keeps the size of its grant repeats an oversized call, which is no new evidence.
         if let Some(batch) = self.open.get_mut(&key).filter(|_| !findings.is_deferred) {
             batch.next_call = now;
+        }
+        if is_last {
+            self.idle_callers.add(self.advice().size, now);
         }
         Ok(Reported { findings, permits })
     }

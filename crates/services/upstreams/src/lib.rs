@@ -14,6 +14,7 @@ mod breaker_eviction;
 mod breakers;
 mod decider;
 mod goodput;
+mod idle_callers;
 mod items;
 mod lane;
 mod lane_map;
