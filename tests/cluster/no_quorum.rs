@@ -161,5 +161,15 @@ async fn a_node_without_a_replica_admits_nothing_of_a_spent_quota() {
             })
         })
         .await;
+
+        // A list gets its share in order, although the node must query another for the remainder.
+        for user in next_user..next_user + 8 {
+            let list = json!({"requests": vec![request(user, 1); 300]});
+            let results = cluster.post(node, "/v1/acquire_many", list).await.body["results"].take();
+            let statuses = results.as_array().expect("a list").iter().map(|result| result["status"].as_u64());
+            let decided: Vec<_> = statuses.filter(|status| *status != Some(503)).collect();
+            assert!(decided.is_sorted(), "node {node}: {decided:?}");
+        }
+        next_user += 8;
     }
 }

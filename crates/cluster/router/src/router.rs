@@ -131,6 +131,7 @@ impl Router {
             limits: Arc::clone(&limits),
             quorums: args.quorums,
             remainders: Remainders::new(Arc::clone(&shards), Arc::clone(&census), open, Arc::clone(&denials)),
+            turns: tokio::sync::Mutex::default(),
             nodes,
             locality: args.locality,
             local: args.local_fallback,

@@ -21,6 +21,8 @@ pub(crate) struct PendingAcquire<W> {
     pub(crate) mode: DecisionMode,
     pub(crate) waiter: W,
     pub(crate) arrival: Arrival,
+    /// True once it has been in the queue, where the denials of later requests count its units.
+    pub(crate) has_queued: bool,
     /// Deadline of the wait in the queue.
     pub(crate) wait_until: ShardTime,
     /// The wait for a change of its limit or bucket; set when the wait begins.
@@ -41,6 +43,7 @@ impl<W: Waiter> PendingAcquire<W> {
             mode: DecisionMode::MayWait,
             waiter,
             arrival: Arrival::new(now, None),
+            has_queued: false,
             wait_until: now.plus(acquire.max_wait_ns),
             change_wait: None,
             hold_wait_until: None,
@@ -56,7 +59,13 @@ impl<W: Waiter> PendingAcquire<W> {
     /// Converts the request into an entry of its bucket's queue.
     pub(crate) fn into_queued(self) -> QueuedRequest<Self> {
         let (Acquire { bucket, cost: units, .. }, until) = (self.acquire, self.wait_until);
-        QueuedRequest { bucket, units, until, arrival: self.arrival, request: Self { change_wait: None, ..self } }
+        QueuedRequest {
+            bucket,
+            units,
+            until,
+            arrival: self.arrival,
+            request: Self { has_queued: true, change_wait: None, ..self },
+        }
     }
 
     /// True if a denied request can queue at `position`: its maximum wait is long enough, and the queue has capacity.

@@ -6,7 +6,7 @@
 use serde::{Deserialize, Serialize};
 use tollgate_limiter::ShardTime;
 
-/// How long a new leader only queues the requests that may wait, in nanoseconds on a local network. The requests of its
+/// How long a new leader delays the requests that may wait, in nanoseconds on a local network. The requests of its
 /// predecessor's queues return within this time, and the first of them would otherwise take the turn of an earlier one.
 const REGROUP_NS: i64 = 150_000_000;
 
@@ -16,9 +16,9 @@ const REGROUP_ROUND_TRIPS: i64 = 6;
 /// The time in which rejected requests return to their queues.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Regrouping {
-    /// The leader has rejected queued requests for lack of a lease. The time begins when the first one returns.
+    /// The leader has rejected queued requests for lack of a lease. The time begins once it has one again.
     Due,
-    /// Requests with seniority are only queued until then.
+    /// No request with seniority is admitted before this time.
     Until(ShardTime),
 }
 
@@ -28,12 +28,16 @@ impl Regrouping {
         Self::Until(now.plus(REGROUP_NS.saturating_add(round_trip_ns.saturating_mul(REGROUP_ROUND_TRIPS))))
     }
 
-    /// Returns its end, unless that has passed. It begins now if it is due.
-    pub(crate) fn end(&mut self, now: ShardTime, round_trip_ns: i64) -> Option<ShardTime> {
+    /// Begins at `now` if it is due.
+    pub(crate) fn begin_if_due(&mut self, now: ShardTime, round_trip_ns: i64) {
         if matches!(self, Self::Due) {
             *self = Self::new(now, round_trip_ns);
         }
-        match *self {
+    }
+
+    /// Returns its end, if it has begun and not ended.
+    pub(crate) fn end(self, now: ShardTime) -> Option<ShardTime> {
+        match self {
             Self::Until(end) if now < end => Some(end),
             Self::Until(_) | Self::Due => None,
         }
@@ -80,19 +84,17 @@ impl Arrival {
 
     /// Returns the number of requests in `queue` that stay ahead of this one. Tickets order the requests of one router
     /// exactly, and times order the others. A request without seniority goes last.
-    pub(crate) fn index_in(self, queue: impl ExactSizeIterator<Item = Self>) -> usize {
-        let length = queue.len();
-        let Some(ticket) = self.ticket else { return length };
-        let mut first_later = None;
-        for (index, other) in queue.enumerate() {
+    pub(crate) fn index_in(self, queue: impl ExactSizeIterator<Item = Self> + DoubleEndedIterator) -> usize {
+        let mut first_later = queue.len();
+        let Some(ticket) = self.ticket else { return first_later };
+        for (index, other) in queue.enumerate().rev() {
             match other.ticket.filter(|other| other.incarnation == ticket.incarnation) {
-                Some(other) if other.number < ticket.number => first_later = None,
-                Some(_) => return first_later.unwrap_or(index),
-                None if other.at > self.at => first_later = first_later.or(Some(index)),
-                None => {}
+                Some(other) if other.number < ticket.number => break,
+                None if other.at <= self.at => {}
+                Some(_) | None => first_later = index,
             }
         }
-        first_later.unwrap_or(length)
+        first_later
     }
 }
 

@@ -32,13 +32,14 @@ pub(super) struct Sweeps {
     last_requested: ShardTime,
     /// Time of the last proposal without a sweep.
     pub(super) last_granted: ShardTime,
+    last_sampled: ShardTime,
     /// The number of samples taken.
     turn: usize,
 }
 
 impl Default for Sweeps {
     fn default() -> Self {
-        Self { last_requested: ShardTime::MIN, last_granted: ShardTime::MIN, turn: 0 }
+        Self { last_requested: ShardTime::MIN, last_granted: ShardTime::MIN, last_sampled: ShardTime::MIN, turn: 0 }
     }
 }
 
@@ -53,6 +54,8 @@ impl Leader {
     pub(super) fn sweep_if_expired(&mut self, state: &State, now: ShardTime) {
         let (needed, keys) = if self.options.budget.is_nearly_full() {
             (Expired::Few, SWEEP_WHEN_FULL)
+        } else if !self.sweeps.is_idle(now) && now.since(self.sweeps.last_sampled) < SLOW_INTERVAL_NS {
+            return;
         } else if now.since(self.sweeps.last_requested) >= SLOW_INTERVAL_NS {
             (Expired::Few, SWEEP_WHEN_IDLE)
         } else if self.sweeps.is_idle(now) {
@@ -60,7 +63,7 @@ impl Leader {
         } else {
             return;
         };
-        self.sweeps.turn = self.sweeps.turn.wrapping_add(1);
+        (self.sweeps.turn, self.sweeps.last_sampled) = (self.sweeps.turn.wrapping_add(1), now);
         if state.expired(now, self.sweeps.turn) >= needed {
             self.request_sweep_of(keys, now);
         }

@@ -150,7 +150,9 @@ impl<'a> Attempt<'a> {
             Box::pin(self.wait_at(contended)).await;
         }
 
-        if let Err(error) = self.decide_unreachable().await {
+        if self.unreachable().next().is_some()
+            && let Err(error) = Box::pin(self.decide_unreachable()).await
+        {
             return self.fail(error).await;
         }
         if self.results().any(LimitResult::denies) {
@@ -214,12 +216,14 @@ impl<'a> Attempt<'a> {
     /// Applies `on_unavailable` to the limits that still have no leader.
     async fn decide_unreachable(&mut self) -> Result<(), AcquireError> {
         let (degraded, tenant) = (&self.coordinator.degraded, self.options.tenant);
+        let mut deciding = Vec::new();
         for Part { matched, result } in &mut self.parts {
             if matches!(result, Some(Ok(result)) if result.is_unreachable()) {
-                *result = Some(Ok(Box::pin(degraded.decide_after_timeout(matched.clone(), tenant)).await?));
+                deciding.push(async { *result = Some(degraded.decide_after_timeout(matched.clone(), tenant).await) });
             }
         }
-        Ok(())
+        join_all(deciding).await;
+        self.error().map_or(Ok(()), Err)
     }
 
     async fn fail(&mut self, error: AcquireError) {

@@ -90,7 +90,10 @@ impl Coordinator {
             let mut attempt = Attempt::new(self, matched.to_vec(), options);
             queued_result.take().into_iter().for_each(|queued_result| attempt.set_result(queued_result));
             self.decide_in_order(std::slice::from_mut(&mut attempt), Some(until)).await;
-            let results = attempt.into_results()?;
+            let results = match attempt.into_results() {
+                Err(AcquireError::Overdue) if self.await_next_leader(matched, until).await => continue,
+                results => results?,
+            };
 
             // Queue at the limit with the longest `retry_after`. A permit may be released at any time.
             let max_wait = until.saturating_duration_since(Instant::now());
@@ -114,6 +117,18 @@ impl Coordinator {
             }
             queued_result = Some(result);
         }
+    }
+
+    /// Pauses a request that may wait until `until`, after a leader has not responded or confirmed its hold. Returns
+    /// whether it should try again. The pause is long, because a leader whose responses are lost may charge each attempt.
+    async fn await_next_leader(&self, matched: &[Matched], until: Instant) -> bool {
+        let shards = || matched.iter().map(|matched| self.shards.shard(matched.bucket.key));
+        let may_wait = shards().all(|shard| self.shards.may_await_leader(shard, Some(until)));
+        if may_wait {
+            let pause = self.shards.peers.timeouts().commit_timeout();
+            self.shards.await_route_change(pause.min(until.saturating_duration_since(Instant::now()))).await;
+        }
+        may_wait
     }
 
     /// Refunds the units of a request that is not admitted, and waits until its permits are released.

@@ -246,7 +246,7 @@ impl BucketClient {
     pub(crate) fn new_arrival(&self, census: &Census) -> Option<Arrival> {
         let number = self.next_ticket.fetch_add(1, Ordering::Relaxed);
         let arrival = Arrival { ticket: Ticket { incarnation: self.incarnation, number }, at: Instant::now() };
-        census.all_support(Feature::Pauses).then_some(arrival)
+        census.all_support(Feature::FaultHandling).then_some(arrival)
     }
 
     /// Maximum time that a request waits for other requests' holds, which may themselves wait for a slow commit. It lets

@@ -313,18 +313,23 @@ impl ShardClient {
 
     /// Waits for a valid lease until the request deadline, and returns whether the node has one.
     pub async fn await_lease(&self) -> bool {
+        self.await_lease_until(None).await
+    }
+
+    /// Like [`ShardClient::await_lease`], but waits until `wait_until` unless the metadata group has lost its quorum.
+    pub(crate) async fn await_lease_until(&self, wait_until: Option<Instant>) -> bool {
         // Box the rare path to keep this future small.
-        self.has_lease() || Box::pin(self.wait_for_lease()).await
+        self.has_lease() || Box::pin(self.wait_for_lease(wait_until)).await
     }
 
     pub fn has_lease(&self) -> bool {
         self.lease.is_valid(self.environment.clock.mono_ns())
     }
 
-    /// Requests a lease and polls until the deadline. Returns whether the node obtained one.
-    async fn wait_for_lease(&self) -> bool {
+    /// Requests a lease and polls for it. Returns whether the node obtained one.
+    async fn wait_for_lease(&self, wait_until: Option<Instant>) -> bool {
         let until = Instant::now() + self.deadline();
-        while Instant::now() < until {
+        while Instant::now() < until || Some(Instant::now()) < wait_until && !self.quorums.is_meta_absent() {
             self.lease.want();
             tokio::time::sleep(LEADER_POLL_INTERVAL).await;
             if self.has_lease() {

@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
-use futures::future::join_all;
+use futures::future::{join, join_all};
+use tokio::sync::Mutex;
+use tokio::task::unconstrained;
 use tollgate_limiter::{BucketStatus, Limits, Matched, OnUnavailable, Planted, Refusal, ShardTime, TenantId};
 use tollgate_peers::environment::Event;
 use tollgate_peers::quorum_watch::QuorumWatch;
@@ -24,6 +26,8 @@ pub struct DegradedMode {
     pub limits: Arc<ArcSwap<Limits>>,
     pub quorums: Arc<QuorumWatch>,
     pub remainders: Remainders,
+    /// A fair lock, with which requests are decided in their order although their queries run concurrently.
+    pub turns: Mutex<()>,
     /// Number of nodes that share a limit whose shard is unreachable.
     pub nodes: Arc<AtomicU64>,
     pub locality: Arc<Locality>,
@@ -47,8 +51,7 @@ impl DegradedMode {
         if !self.is_quorum_absent(&matched) {
             return Err(AcquireError::Overdue);
         }
-        let known_remaining = self.known_remaining(&matched).await?;
-        self.decide(matched, tenant, known_remaining)
+        self.decide_all(vec![matched], tenant).await?.pop().ok_or(AcquireError::Overdue)
     }
 
     /// Decides a request whose bucket cannot be created because the node is full. `local` rejects the request, because
@@ -121,13 +124,22 @@ impl DegradedMode {
         if matched.limit.is_regional() { self.locality.neighbors() } else { self.nodes.load(Ordering::Relaxed) }
     }
 
-    /// Applies `on_unavailable` to every limit of a request, charging all of the node's shares or none.
+    /// Applies `on_unavailable` to every limit of a request, charging all of the node's shares or none. Fails if the quorum
+    /// has returned meanwhile, because the leader may then spend the same remainder.
     pub async fn decide_all(
         &self,
         matched: Vec<Matched>,
         tenant: Option<TenantId>,
     ) -> Result<Vec<LimitResult>, AcquireError> {
-        let known = join_all(matched.iter().map(|matched| self.known_remaining(matched))).await;
+        if matched.is_empty() {
+            return Ok(Vec::new());
+        }
+        let querying = join_all(matched.iter().map(|matched| self.known_remaining(matched)));
+        let (_turn, known) = join(unconstrained(self.turns.lock()), querying).await;
+        if !(self.quorums.is_meta_absent() || matched.iter().any(|matched| self.is_quorum_absent(matched))) {
+            return Err(AcquireError::Overdue);
+        }
+
         let decided = matched.into_iter().zip(known).map(|(matched, known)| self.decide(matched, tenant, known?));
         let (results, failed): (Vec<_>, Vec<_>) = decided.partition(Result::is_ok);
         let results: Vec<_> = results.into_iter().filter_map(Result::ok).collect();

@@ -2,17 +2,20 @@
 //!
 //! With more nodes than replicas, a node has no replica of most shards. Its own replica may also be behind another's.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use tokio::sync::Semaphore;
-use tokio::time::timeout;
-use tollgate_limiter::{Matched, Planted, ShardId};
+use parking_lot::Mutex;
+use tokio::sync::{OnceCell, Semaphore};
+use tokio::time::{Instant, timeout};
+use tollgate_limiter::{BucketId, Matched, Planted, ShardId};
 use tollgate_peers::census::Census;
 use tollgate_peers::groups::{OpenGroup, OpenGroups};
 use tollgate_peers::messaging::wire::{Feature, Request};
 use tollgate_peers::remainder::RemainderQuery;
+use tollgate_peers::span::duration;
 use tollgate_raft::NodeId;
 
 use crate::denial_cache::DenialCache;
@@ -25,6 +28,27 @@ const MAX_QUERIES: usize = 128;
 /// The timeout of a query on a local network. A replica responds from memory.
 const QUERY_TIMEOUT: Duration = Duration::from_millis(300);
 
+/// How long the requests for one bucket share a round of queries, so that a flood causes few of them.
+const SHARED_FOR: Duration = Duration::from_millis(100);
+
+/// Maximum number of buckets whose last reports are kept. The table is emptied when it is full.
+const MAX_REMEMBERED: usize = 4_096;
+
+/// What the replicas on other nodes have reported.
+#[derive(Clone, Copy, Default)]
+struct Reports {
+    least: Option<u64>,
+    /// A reachable replica has not responded.
+    is_incomplete: bool,
+}
+
+/// The queries for one bucket.
+#[derive(Clone)]
+struct Round {
+    started_at: Instant,
+    reports: Arc<OnceCell<Reports>>,
+}
+
 /// Reads the remaining units of buckets without their leaders.
 pub struct Remainders {
     shards: Arc<ShardClient>,
@@ -33,27 +57,36 @@ pub struct Remainders {
     open: OpenGroups,
     denials: Arc<DenialCache>,
     queries: Semaphore,
+    rounds: Mutex<BTreeMap<BucketId, Round>>,
 }
 
 impl Remainders {
     pub fn new(shards: Arc<ShardClient>, census: Arc<Census>, open: OpenGroups, denials: Arc<DenialCache>) -> Self {
-        Self { shards, census, open, denials, queries: Semaphore::new(MAX_QUERIES) }
+        Self { shards, census, open, denials, queries: Semaphore::new(MAX_QUERIES), rounds: Mutex::default() }
     }
 
-    /// Returns the least remainder that a replica reports, or else that of the leader's last response. Returns `None` if
-    /// there is neither.
+    /// Returns the least remainder that a replica reports. Without one, it returns what the leader or a replica reported
+    /// earlier, or `None` if nothing is known.
     ///
     /// # Errors
     /// Fails if no replica has reported, although a reachable one might have. Its bucket must not count as full.
     pub async fn find(&self, matched: &Matched) -> Result<Option<u64>, AcquireError> {
         let (shard, clock) = (self.shards.shard(matched.bucket.key), &*self.shards.environment.clock);
         let query = RemainderQuery::new(shard, matched);
-        let responses = join_all(self.reachable_replicas(shard).map(|node| self.query(node, query))).await;
+        let replicas: Vec<_> = self.reachable_replicas(shard).collect();
+        let reports = if replicas.is_empty() {
+            Reports::default()
+        } else {
+            *self.current_round(matched.bucket).get_or_init(|| self.query_all(replicas, query)).await
+        };
 
         let own = query.read(self.open.load().values().filter_map(OpenGroup::shard), clock);
-        match responses.iter().flatten().flatten().copied().chain(own).min() {
-            None if responses.contains(&None) => Err(AcquireError::Overdue),
-            None => Ok(self.denials.known_remaining(matched.bucket, clock.mono_ns())),
+        match reports.least.into_iter().chain(own).min() {
+            None if reports.is_incomplete => Err(AcquireError::Overdue),
+            None => {
+                let cached = self.denials.known_remaining(matched.bucket, clock.mono_ns());
+                Ok(cached.into_iter().chain(self.last_report(matched)).min())
+            }
             least => Ok(least),
         }
     }
@@ -67,8 +100,34 @@ impl Remainders {
         let ShardClient { me, peers, routes, quorums, .. } = &*self.shards;
         quorums.replicas_of(shard).into_iter().filter(move |node| {
             let is_reachable = node != me && peers.is_alive(*node) && !routes.cannot_receive_from(*node, *me);
-            is_reachable && !self.census.lacks(*node, Feature::Pauses) && !Planted::ReplicasNotQueried.is_made()
+            is_reachable && !self.census.lacks(*node, Feature::FaultHandling) && !Planted::ReplicasNotQueried.is_made()
         })
+    }
+
+    /// Returns the reports of the bucket's recent round, or starts a new one.
+    fn current_round(&self, bucket: BucketId) -> Arc<OnceCell<Reports>> {
+        let (mut rounds, now) = (self.rounds.lock(), Instant::now());
+        if let Some(round) = rounds.get(&bucket).filter(|round| now < round.started_at + SHARED_FOR) {
+            return Arc::clone(&round.reports);
+        }
+        if rounds.len() >= MAX_REMEMBERED {
+            rounds.clear();
+        }
+        let reports = Arc::default();
+        rounds.insert(bucket, Round { started_at: now, reports: Arc::clone(&reports) });
+        reports
+    }
+
+    /// Returns the remainder of the bucket's last round, unless the bucket may be full again.
+    fn last_report(&self, matched: &Matched) -> Option<u64> {
+        let round = self.rounds.lock().get(&matched.bucket)?.clone();
+        let is_recent = round.started_at.elapsed() < duration(matched.limit.algorithm.window_ns());
+        round.reports.get().filter(|_| is_recent)?.least
+    }
+
+    async fn query_all(&self, replicas: Vec<NodeId>, query: RemainderQuery) -> Reports {
+        let responses = join_all(replicas.into_iter().map(|node| self.query(node, query))).await;
+        Reports { least: responses.iter().flatten().flatten().copied().min(), is_incomplete: responses.contains(&None) }
     }
 
     /// Returns a node's response, or `None` if there is none in time.

@@ -8,7 +8,8 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 use tollgate_limiter::Receipt;
 
-/// How long a receipt is kept, which outlasts an election. After that, its units are left to refill or expire.
+/// How long a receipt stays in the queue without finding a leader, which outlasts an election.
+/// After that, its units are left to refill or expire.
 const RETRY_FOR: Duration = Duration::from_secs(10);
 
 /// Maximum queue length. Further receipts are dropped.

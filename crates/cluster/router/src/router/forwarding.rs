@@ -145,8 +145,10 @@ impl Router {
         deferred: Option<&Deferred<'_>>,
         foreign: Option<&Region>,
     ) -> AcquireResult {
-        let arrival = if request.max_wait.is_zero() { None } else { self.buckets.new_arrival(&self.census) };
-        let has_lease = self.shards.await_lease().await;
+        let wait_until = (!request.max_wait.is_zero()).then(|| Instant::now() + request.max_wait);
+        let arrival = wait_until.and_then(|_| self.buckets.new_arrival(&self.census));
+        let has_lease = self.shards.await_lease_until(wait_until).await;
+        let max_wait = wait_until.map_or(Duration::ZERO, |until| until.saturating_duration_since(Instant::now()));
         let (mut matched, options) = match self.plan(request, deferred, foreign, has_lease)? {
             Plan::Send(matched, options) => (matched, AcquireOptions { arrival, ..options }),
             Plan::Fallback(matched) => return Box::pin(self.fall_back(request, matched, has_lease)).await,
@@ -159,16 +161,16 @@ impl Router {
         let results = if matched.len() == 1 && !is_overdue {
             // A shadow limit never makes a request wait.
             let only = matched.remove(0);
-            let max_wait = Some(request.max_wait).filter(|_| !only.limit.shadow);
+            let max_wait = Some(max_wait).filter(|_| !only.limit.shadow);
             let hold_wait = max_wait.map_or(Duration::ZERO, |max_wait| self.buckets.hold_wait(max_wait));
             let options = AcquireOptions { max_wait: max_wait.unwrap_or_default(), hold_wait, ..options };
             return Ok(self.verdict(request, &[self.buckets.acquire_one(only, options).await?], false));
-        } else if request.max_wait.is_zero() || is_overdue {
+        } else if max_wait.is_zero() || is_overdue {
             let mut attempt = self.attempt(matched, options, deferred).await;
             Box::pin(self.coordinator.decide_in_order(std::slice::from_mut(&mut attempt), None)).await;
             attempt.into_results()?
         } else {
-            Box::pin(self.coordinator.decide_queued(&matched, options, Instant::now() + request.max_wait)).await?
+            Box::pin(self.coordinator.decide_queued(&matched, options, Instant::now() + max_wait)).await?
         };
         Ok(self.verdict(request, &results, false))
     }

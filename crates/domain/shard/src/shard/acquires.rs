@@ -126,11 +126,7 @@ impl<W: Waiter> Shard<W> {
         if awaits_change(step.context, &pending.acquire) {
             return Some(Blocked::ByChange(pending));
         }
-        if pending.arrival.has_seniority()
-            && pending.may_wait(now, position)
-            && let Some(end) = self.regrouping.end(now, self.round_trip_ns)
-        {
-            let turn = end.min(pending.wait_until);
+        if let Some(turn) = self.regrouping_turn(step, &pending, position) {
             return Some(Blocked::UntilTurn(pending, turn));
         }
 
@@ -163,12 +159,32 @@ impl<W: Waiter> Shard<W> {
                     let turn = now.plus(status.retry_after_ns).min(pending.wait_until);
                     return Some(Blocked::UntilTurn(pending, turn));
                 }
+                if pending.has_queued {
+                    self.units_regained(pending.acquire.bucket, now);
+                }
                 self.deny(pending, status, now);
             }
             Decision::Refused(refusal) => self.reply_outcome(pending, Outcome::Refused(refusal), now),
             Decision::Wait(_) => return Some(Blocked::ByChange(pending)),
         }
         None
+    }
+
+    /// Returns the turn of a request that fits now, but must wait for earlier ones to return to the queue.
+    fn regrouping_turn(
+        &mut self,
+        step: &mut LeaderStep<'_>,
+        pending: &PendingAcquire<W>,
+        position: QueuePosition,
+    ) -> Option<ShardTime> {
+        if !(pending.arrival.has_seniority() && pending.may_wait(step.now, position)) {
+            return None;
+        }
+        self.regrouping.begin_if_due(step.now, self.round_trip_ns);
+        let end = self.regrouping.end(step.now)?;
+        let input = pending.input(position.units);
+        let probe = self.decide(step.decision_context(), DecisionMode::Probe, &input, pending.origin);
+        matches!(probe.decision, Decision::Admitted(..)).then(|| end.min(pending.wait_until))
     }
 
     /// Denies a request. If the denial depends on open holds, the request waits for their outcome first.

@@ -14,6 +14,9 @@ use crate::step::Effect;
 impl<W: Waiter> Shard<W> {
     pub(super) fn tick(&mut self, step: &mut LeaderStep<'_>) {
         self.cached_denials.remove_expired(step.now);
+        if step.context.has_lease {
+            self.regrouping.begin_if_due(step.now, self.round_trip_ns);
+        }
         if self.calendar_check == CalendarCheck::Checked {
             self.calendar_check = CalendarCheck::Due;
         }
