@@ -53,6 +53,14 @@ impl<'a> Caller<'a> {
     }
 }
 
+/// Makes one call for each caller, all at the same time.
+async fn round(callers: &mut [Caller<'_>], upstream: Upstream) {
+    let ids = join_all(callers.iter().map(|caller| caller.acquire(caller.size))).await;
+    for (caller, id) in callers.iter_mut().zip(ids) {
+        caller.report(&id, caller.size, upstream).await;
+    }
+}
+
 async fn mode(node: &Node) -> Value {
     node.get("/v1/mode").await.body["mode"].clone()
 }
@@ -87,6 +95,77 @@ async fn oversized_calls_of_one_grant_count_for_neither_the_mode_nor_the_alert()
     assert_nothing_changed(&node).await;
     let metrics = node.send(reqwest::Method::GET, "/metrics", "").await.text().await.expect("a body");
     assert!(metrics.contains("tollgate_batch_items_total{outcome=\"failed\"} 0\n"), "{metrics}");
+}
+
+#[tokio::test]
+async fn a_caller_that_keeps_the_size_of_each_grant_finds_a_cap_in_normal_mode() {
+    let node = Home::with_config("queue: {batch_size: 80}").start();
+    let (mut caller, mut oversized) = (Caller { size: 80, ..Caller::new(&node, "embed") }, 0);
+    for _grant in 0..30 {
+        let (size, mut left) = (caller.size, 2_000.min(25 * caller.size));
+        let id = caller.acquire(left).await;
+        oversized += u32::from(size > 100);
+        while left > 0 {
+            caller.report(&id, size.min(left), CAP_100).await;
+            left -= size.min(left);
+        }
+    }
+    assert!(oversized > 0);
+    assert_nothing_changed(&node).await;
+}
+
+#[tokio::test]
+async fn an_outage_within_one_grant_counts_by_the_20th_call() {
+    // Only the smaller size has worked.
+    for (size, calls, expected) in [(10, 5, "reduced"), (20, 20, "emergency")] {
+        let node = Node::start();
+        let mut caller = Caller::new(&node, "embed");
+        caller.run(1, 1, CAP_100).await;
+        let id = caller.acquire(2_000).await;
+        for _call in 0..calls {
+            assert_nothing_changed(&node).await;
+            caller.report(&id, size, DOWN).await;
+        }
+        let breaker = node.get("/v1/stats?endpoint=embed").await.body["breaker"]["state"].clone();
+        assert_eq!((mode(&node).await, breaker), (json!(expected), json!("open")), "calls of {size}");
+    }
+}
+
+#[tokio::test]
+async fn new_lanes_that_meet_a_cap_together_stay_in_normal_mode() {
+    let (node, endpoints) = (Node::start(), ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l"]);
+    let mut callers = endpoints.map(|endpoint| Caller::new(&node, endpoint));
+    for _round in 0..30 {
+        round(&mut callers, |size| (size <= 4, 50)).await;
+    }
+    assert_nothing_changed(&node).await;
+}
+
+#[tokio::test]
+async fn an_outage_of_new_lanes_that_start_together_counts_in_the_third_round() {
+    let node = Node::start();
+    let mut callers = ["a", "b", "c", "d", "e", "f", "g", "h"].map(|endpoint| Caller::new(&node, endpoint));
+    for _round in 0..3 {
+        round(&mut callers, DOWN).await;
+    }
+    assert_eq!(mode(&node).await, "emergency");
+}
+
+#[tokio::test]
+async fn excused_failures_do_not_delay_an_outage_of_many_lanes() {
+    let (node, endpoints) = (Node::start(), ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j"]);
+    let mut callers = endpoints.map(|endpoint| Caller::new(&node, endpoint));
+    for caller in &mut callers {
+        for upstream in [CAP_100, DOWN].into_iter().chain([CAP_100; 12]) {
+            caller.size = caller.size.min(10);
+            caller.run(1, 1, upstream).await;
+        }
+    }
+    for (failed, caller) in (1..).zip(&mut callers) {
+        caller.size = caller.size.min(10);
+        caller.run(1, 1, DOWN).await;
+        assert_eq!(mode(&node).await, ["normal", "reduced", "emergency"][failed / 5], "after {failed} calls");
+    }
 }
 
 #[tokio::test]

@@ -208,6 +208,11 @@ impl Breaker {
         self.calls.count(true, at);
     }
 
+    /// Removes a failure that was recorded at `at` from the error rate.
+    pub fn retract_failure(&mut self, at: Duration) {
+        self.calls.retract_failure(at);
+    }
+
     fn fails_too_often(&self, now: Duration) -> bool {
         let calls = self.calls.within(WINDOW, now);
         let is_frequent = calls.made >= self.options.min_calls && calls.error_rate() >= self.options.error_rate;

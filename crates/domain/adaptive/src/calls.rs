@@ -60,7 +60,7 @@ impl CallWindow {
     }
 
     /// Removes a failed call that was recorded at `at`, unless it has left the window.
-    fn retract_failure(&mut self, at: Duration) {
+    pub(crate) fn retract_failure(&mut self, at: Duration) {
         let is_in_window = slot_of(at) + SLOTS as u64 > self.latest;
         let found = self.slots.iter_mut().find(|(slot, calls)| *slot >= slot_of(at) && calls.failed > 0);
         if let Some((_, calls)) = found.filter(|_| is_in_window) {

@@ -3,8 +3,9 @@
 //! One failed call does not show its cause, but smaller calls do: the size explains a failure if they succeed.
 //!
 //! - A failure above every size that works does not count. It is the normal result of a controller's search.
-//! - A failure at a size that has worked starts a [`Check`] with smaller calls. The lane's first such failure counts
+//! - A failure at a size that has worked starts a [`Check`] with smaller calls. One such failure counts
 //!   meanwhile, so that an outage of many lanes does not wait, and is excused if the check passes. Others wait.
+//! - If the size is the likely cause, that failure counts only until a smaller call succeeds.
 //! - After two consecutive failures, the next call has the smallest size.
 //!
 //! If calls of the smallest size fail too, or callers ignore the smaller size, the upstream is *unhealthy*. All open
@@ -33,6 +34,9 @@ const OPEN_ROUNDS: u64 = 16;
 /// Successful rounds for which the upstream stays unhealthy. If 30% of calls fail, that is enough for every mode.
 const UNHEALTHY_ROUNDS: u64 = 32;
 
+/// Successful rounds after a passed check in which the size is the likely cause of further failures.
+const EXPLAINED_ROUNDS: u64 = 32;
+
 /// Maximum number of open failures, above the highest recommended concurrency. Beyond it, the oldest is dropped.
 const MAX_SUSPECTS: usize = 1_024;
 
@@ -47,6 +51,8 @@ pub struct EndedCall {
     pub affects_mode: bool,
     /// The earliest time at which the call can have started.
     pub started: Duration,
+    /// True if a call of any lane has failed since then. New lanes that start together meet a size limit together.
+    pub overlaps_failure: bool,
 }
 
 /// A failed call.
@@ -65,7 +71,7 @@ pub struct Failure {
 pub struct Findings {
     /// Failures that count from now on, oldest first.
     pub counted: Vec<Failure>,
-    /// Failures that counted until now, and that their size explains.
+    /// Failures that counted until now, and that their size explains or is likely to.
     pub excused: Vec<Failure>,
     /// True if the observed call failed and does not count, because its size may explain that.
     pub is_deferred: bool,
@@ -79,11 +85,13 @@ pub struct Triage {
     /// The largest size that has worked in a call that started after `fits_since`.
     fits: u32,
     fits_since: Duration,
+    /// The largest size that has ever worked. Unlike `fits`, it does not assume that the initial size works.
+    largest_success: u32,
     successes: Rounds,
     streak: Option<Streak>,
     check: Option<Check>,
-    /// True if the last check has passed, so that size is the likely cause of the next failure too.
-    has_passed: bool,
+    /// The successful round in which the last passed check stops making the size the likely cause of failures.
+    explained_until: u64,
     /// The successful round in which the upstream stops being unhealthy.
     unhealthy_until: u64,
     /// The open failures, oldest first.
@@ -123,10 +131,11 @@ impl Triage {
             smallest: 1,
             fits: initial_size,
             fits_since: Duration::ZERO,
+            largest_success: 0,
             successes: Rounds::default(),
             streak: None,
             check: None,
-            has_passed: false,
+            explained_until: 0,
             unhealthy_until: 0,
             suspects: Vec::new(),
         }
@@ -167,7 +176,8 @@ impl Triage {
                 findings.is_deferred = false;
             }
             Some(Verdict::TooLarge { fits }) => {
-                (self.fits, self.fits_since, self.check, self.has_passed) = (fits, now, None, true);
+                (self.fits, self.fits_since, self.check) = (fits, now, None);
+                self.explained_until = self.successes.count + EXPLAINED_ROUNDS;
                 let counted = self.suspects.drain(..).filter(|suspect| suspect.status == Status::Counted);
                 findings.excused.extend(counted.map(|suspect| suspect.failure));
             }
@@ -186,7 +196,7 @@ impl Triage {
 
     /// Concludes that the upstream fails at any size, so that all open failures count.
     pub fn conclude_unhealthy(&mut self) -> Findings {
-        (self.check, self.has_passed) = (None, false);
+        (self.check, self.explained_until) = (None, 0);
         self.unhealthy_until = self.successes.count + UNHEALTHY_ROUNDS;
         let uncounted = self.suspects.drain(..).filter(|suspect| suspect.status != Status::Counted);
         Findings { counted: uncounted.map(|suspect| suspect.failure).collect(), ..Findings::default() }
@@ -210,7 +220,9 @@ impl Triage {
             let status = Status::Oversized { until: self.successes.count + OPEN_ROUNDS };
             self.open(Suspect { failure, size: call.items, status });
         } else {
-            self.failed_at_working_size(failure, call.items, ignores_check, now, findings);
+            let may_count = call.items <= self.largest_success || !call.overlaps_failure;
+            let counts = ignores_check || (may_count && !self.has_counted_suspect());
+            self.failed_at_working_size(failure, call.items, counts, now, findings);
         }
         findings.is_deferred = findings.counted.is_empty();
     }
@@ -224,6 +236,9 @@ impl Triage {
             self.fits = self.fits.max(call.items);
         }
 
+        self.largest_success = self.largest_success.max(call.items);
+        self.suspend_likely_oversized(call, findings);
+
         let round = self.successes.count;
         self.suspects.iter_mut().for_each(|suspect| suspect.failure.is_consecutive = false);
         self.suspects.retain(|suspect| !matches!(suspect.status, Status::Oversized { until } if until <= round));
@@ -233,22 +248,38 @@ impl Triage {
             has_worked && matches!(suspect.status, Status::Oversized { .. })
         };
         for Suspect { failure, size, .. } in self.suspects.extract_if(.., is_refuted).collect::<Vec<_>>() {
-            self.failed_at_working_size(failure, size, false, now, findings);
+            self.failed_at_working_size(failure, size, !self.has_counted_suspect(), now, findings);
         }
+    }
+
+    /// Stops counting the failures that are larger than `success`, if their size is the likely cause: it has never
+    /// worked, or a check has passed recently. They count again if the check fails.
+    fn suspend_likely_oversized(&mut self, success: &EndedCall, findings: &mut Findings) {
+        let has_passed = self.successes.count < self.explained_until;
+        for suspect in self.suspects.iter_mut().filter(|suspect| suspect.status == Status::Counted) {
+            let is_likely = has_passed || suspect.size > self.largest_success;
+            if is_likely && success.items < suspect.size && success.started >= suspect.failure.at {
+                suspect.status = Status::Waiting;
+                findings.excused.push(suspect.failure);
+            }
+        }
+    }
+
+    fn has_counted_suspect(&self) -> bool {
+        self.suspects.iter().any(|suspect| suspect.status == Status::Counted)
     }
 
     fn failed_at_working_size(
         &mut self,
         failure: Failure,
         size: u32,
-        ignores_check: bool,
+        counts: bool,
         now: Duration,
         findings: &mut Findings,
     ) {
         if self.is_unhealthy() {
             return findings.counted.push(failure);
         }
-        let counts = (self.check.is_none() && !self.has_passed) || ignores_check;
         self.check.get_or_insert(Check::after(size, self.smallest, now));
         findings.counted.extend(counts.then_some(failure));
         self.open(Suspect { failure, size, status: if counts { Status::Counted } else { Status::Waiting } });

@@ -128,17 +128,17 @@ impl ApiService {
         };
         let is_release = report.is_release();
         let has_failed = report.has_failed();
-        let receipt = self.lanes.report(&request.batch_id, report).await?;
+        let advice = self.lanes.report(&request.batch_id, report).await?;
         if is_release {
             self.telemetry.batch_released(request.throttled);
         } else if is_isolating {
             self.telemetry.batch_isolated(request.succeeded + request.failed + request.throttled);
-        } else if has_failed && receipt.is_deferred {
+        } else if has_failed && advice.is_deferred {
             self.telemetry.batch_oversized(request.failed + request.throttled);
         } else {
             self.telemetry.batch_reported(request.succeeded, request.failed, request.throttled);
         }
-        Ok(receipt.size)
+        Ok(advice.size)
     }
 }
 

@@ -15,7 +15,7 @@ use crate::lane_queues::{LaneQueues, Turn, TurnRequest};
 use crate::modes::Modes;
 use crate::penalties::{LaneUser, Penalties};
 use crate::request::{
-    BatchError, BatchGrant, BatchRequest, CallReport, Hold, LaneName, LaneStatus, Receipt, ReportError, user_of,
+    BatchError, BatchGrant, BatchRequest, CallReport, Hold, LaneName, LaneStatus, ReportAdvice, ReportError, user_of,
 };
 use crate::table::{LaneTable, OwnLane, key_of};
 
@@ -193,18 +193,19 @@ impl Decider {
 
     /// Records a call's outcome and returns the advised size of the next. Runs in its own task, so that changes are
     /// committed even if the caller cancels.
-    pub(crate) async fn report(self: &Arc<Self>, id: BatchId, report: CallReport) -> Result<Receipt, ReportError> {
+    pub(crate) async fn report(self: &Arc<Self>, id: BatchId, report: CallReport) -> Result<ReportAdvice, ReportError> {
         let decider = Arc::clone(self);
         let reporting = tokio::spawn(async move { decider.take_report(&id, &report).await });
         reporting.await.unwrap_or(Err(ReportError::Unavailable))
     }
 
-    async fn take_report(&self, id: &BatchId, report: &CallReport) -> Result<Receipt, ReportError> {
+    async fn take_report(&self, id: &BatchId, report: &CallReport) -> Result<ReportAdvice, ReportError> {
         let chance = self.table.chance();
         let (reported, has_changed, size) = self.table.with(&id.lane, |lane, now| {
             let before = lane.breaker.state();
+            lane.last_failure_on_node = self.modes.last_failure();
             let reported = lane.report(id, report, now, chance)?;
-            self.modes.count_call(report, &reported.findings);
+            self.modes.count_call(report, &reported.findings, now);
             let has_changed = lane.breaker.state() != before;
             lane.is_unwritten |= has_changed;
             Ok((reported, has_changed, lane.advice().size))
@@ -222,7 +223,7 @@ impl Decider {
         if report.affects_mode() || reported.findings.counted.iter().any(|failure| failure.affects_mode) {
             self.modes.follow_failures().await;
         }
-        Ok(Receipt { size: self.table.node.guards().mode().cap(size), is_deferred: reported.findings.is_deferred })
+        Ok(ReportAdvice { size: self.table.node.guards().mode().cap(size), is_deferred: reported.findings.is_deferred })
     }
 
     /// Checks the lane's circuit breaker for a call whose units are granted elsewhere.
@@ -238,7 +239,7 @@ impl Decider {
         };
         self.update(lane, |lane, now| {
             let call = GrantedCall { kind, is_last: true, started: now.saturating_sub(report.latency) };
-            self.modes.count_call(report, &lane.learn(call, report, now, chance));
+            self.modes.count_call(report, &lane.learn(call, report, now, chance), now);
         })
         .await;
         if report.affects_mode() {

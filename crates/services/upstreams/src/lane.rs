@@ -21,6 +21,10 @@ pub(crate) const REPORT_WITHIN: Duration = Duration::from_secs(600);
 /// Maximum number of open batches per lane. Beyond it, the oldest counts as unreported.
 const MAX_OPEN: usize = 65_536;
 
+/// Consecutive failed calls of one batch that weigh as one round while their size may explain them, because a caller
+/// may keep the size of its grant. Three more rounds make them count, so an outage counts with the 20th call.
+const REPEATED_CALLS: u32 = 17;
+
 /// Settings of lanes.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LaneOptions {
@@ -119,6 +123,8 @@ struct OpenBatch {
     /// When the batch's next call is assumed to start: at the grant, after the previous report, or when its caller
     /// received an outdated size.
     next_call: Duration,
+    /// The number of consecutive failed calls that do not count yet, and when the first of them started.
+    deferred: Option<(u32, Duration)>,
     permits: Vec<String>,
     /// `None` if another node counted the batch.
     tally: Option<Tally>,
@@ -126,7 +132,21 @@ struct OpenBatch {
 
 impl OpenBatch {
     fn new(items: u32, permits: Vec<String>, now: Duration) -> Self {
-        Self { left: items, since: now, next_call: now, permits, tally: None }
+        Self { left: items, since: now, next_call: now, deferred: None, permits, tally: None }
+    }
+
+    /// Returns when the call that is being reported is assumed to have started.
+    fn call_started(&self, has_failed: bool) -> Duration {
+        match self.deferred {
+            Some((calls, started)) if has_failed && calls < REPEATED_CALLS => started,
+            _ => self.next_call,
+        }
+    }
+
+    fn end_call(&mut self, is_deferred: bool, now: Duration) {
+        let (calls, started) = self.deferred.unwrap_or((0, self.next_call));
+        self.deferred = is_deferred.then_some((calls + 1, started));
+        self.next_call = now;
     }
 }
 
@@ -162,6 +182,8 @@ pub(crate) struct Lane<W> {
     idle_callers: IdleCallers,
     /// The tile of the last request. Its caller is never advised a smaller size.
     pub(crate) tile: u32,
+    /// When a call of any lane on this node last failed.
+    pub(crate) last_failure_on_node: Duration,
     /// Whether sizes are frozen, so that reports do not change the advice.
     pub(crate) has_frozen_size: bool,
     pub(crate) breaker: Breaker,
@@ -201,6 +223,7 @@ impl<W> Lane<W> {
             triage: Triage::new(options.initial_size),
             idle_callers: IdleCallers::default(),
             tile: 1,
+            last_failure_on_node: Duration::ZERO,
             has_frozen_size: false,
             breaker: Breaker::new(options.breaker),
             written: None,
@@ -323,6 +346,7 @@ impl<W> Lane<W> {
             self.open_batch(key, OpenBatch::new(id.items, Vec::new(), now));
         }
 
+        let has_failed = self.has_failed(report);
         let Some(batch) = self.open.get_mut(&key) else { return Err(ReportError::Unknown) };
         let items = report.items();
         if batch.left == 0 {
@@ -340,7 +364,7 @@ impl<W> Lane<W> {
 
         // Retain a finished batch from another node, to detect duplicate reports.
         batch.left -= items;
-        let (is_last, started) = (batch.left == 0, batch.next_call);
+        let (is_last, started) = (batch.left == 0, batch.call_started(has_failed));
         let permits = if is_last { std::mem::take(&mut batch.permits) } else { Vec::new() };
         if is_last && id.instance == self.instance {
             self.open.remove(&key);
@@ -350,9 +374,8 @@ impl<W> Lane<W> {
         let kind = if id.instance == self.instance { id.kind } else { CallKind::Usual };
         let findings = self.learn(GrantedCall { kind, is_last, started }, report, now, chance);
 
-        // A caller that keeps the size of its grant repeats an oversized call, which is no new evidence.
-        if let Some(batch) = self.open.get_mut(&key).filter(|_| !findings.is_deferred) {
-            batch.next_call = now;
+        if let Some(batch) = self.open.get_mut(&key) {
+            batch.end_call(findings.is_deferred, now);
         }
         if is_last {
             self.idle_callers.add(self.advice().size, now);
@@ -369,9 +392,10 @@ impl<W> Lane<W> {
             self.observe(report, now);
         }
         let is_evidence = report.items() > report.throttled && !(report.is_isolating && report.has_failed());
-        let has_failed = report.has_failed() || self.breaker.is_slow(report.latency);
+        let has_failed = self.has_failed(report);
         let affects_mode = report.has_failed() && report.affects_mode();
-        let ended = EndedCall { items: report.items(), has_failed, affects_mode, started: call.started };
+        let (started, overlaps_failure) = (call.started, call.started < self.last_failure_on_node);
+        let ended = EndedCall { items: report.items(), has_failed, affects_mode, started, overlaps_failure };
         self.triage.set_smallest(self.smallest_size());
         let findings = if is_evidence { self.triage.observe(&ended, now) } else { Findings::default() };
 
@@ -385,6 +409,10 @@ impl<W> Lane<W> {
             self.breaker.give_back(call.kind);
         }
         findings
+    }
+
+    fn has_failed(&self, report: &CallReport) -> bool {
+        report.has_failed() || self.breaker.is_slow(report.latency)
     }
 
     /// Returns the smallest size that callers can be advised, or `u32::MAX` if the size cannot follow failures.
@@ -412,6 +440,9 @@ impl<W> Lane<W> {
             } else {
                 self.breaker.observe_earlier_failure(failure.at);
             }
+        }
+        for failure in &findings.excused {
+            self.breaker.retract_failure(failure.at);
         }
     }
 

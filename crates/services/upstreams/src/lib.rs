@@ -49,7 +49,7 @@ pub use decider::admits;
 pub use items::ItemObserver;
 pub use lane::LaneOptions;
 pub use request::{
-    BatchCounts, BatchError, BatchGrant, BatchRequest, CallReport, Hold, ItemCosts, LaneName, LaneStatus, Receipt,
+    BatchCounts, BatchError, BatchGrant, BatchRequest, CallReport, Hold, ItemCosts, LaneName, LaneStatus, ReportAdvice,
     ReportError,
 };
 pub use request_guard::{Blocked, RequestGuard};
@@ -156,7 +156,7 @@ impl Lanes {
     /// # Errors
     /// Fails if the batch is unknown, expired or already reported, the report has too many items, or the lane's leader
     /// is unavailable.
-    pub fn report<'a>(&'a self, id: &'a str, report: CallReport) -> BoxFuture<'a, Result<Receipt, ReportError>> {
+    pub fn report<'a>(&'a self, id: &'a str, report: CallReport) -> BoxFuture<'a, Result<ReportAdvice, ReportError>> {
         Box::pin(async move {
             let id = self.verify(id).ok_or(ReportError::Unknown)?;
             if self.table.wall_ms().saturating_sub(id.granted_ms) >= REPORT_WITHIN.as_millis() as i64 {
@@ -178,8 +178,8 @@ impl Lanes {
                 PeerRequest::Report(id.clone(), report)
             };
             match self.calls.call(&self.node, home, question, DEADLINE, is_asked).await {
-                Some(Reply::Report(size)) => size.map(|size| Receipt { size, is_deferred: false }),
-                Some(Reply::Receipt(receipt)) => receipt,
+                Some(Reply::Report(size)) => size.map(|size| ReportAdvice { size, is_deferred: false }),
+                Some(Reply::Advice(advice)) => advice,
                 _ => Err(ReportError::Unavailable),
             }
         })
@@ -362,9 +362,9 @@ impl PeerService for PeerLanes {
             match *question {
                 PeerRequest::Acquire(request) => Reply::Acquire(decider.acquire_from(&request, "").await),
                 PeerRequest::Report(id, report) => {
-                    Reply::Report(decider.report(id, report).await.map(|receipt| receipt.size))
+                    Reply::Report(decider.report(id, report).await.map(|advice| advice.size))
                 }
-                PeerRequest::ReportFailure(id, report) => Reply::Receipt(decider.report(id, report).await),
+                PeerRequest::ReportFailure(id, report) => Reply::Advice(decider.report(id, report).await),
                 PeerRequest::AcquireWithLimits(request, inline) => {
                     Reply::Acquire(decider.acquire_from(&BatchRequest { inline, ..request }, "").await)
                 }
@@ -372,8 +372,8 @@ impl PeerService for PeerLanes {
                     Reply::Acquire(decider.acquire_from(&BatchRequest { inline, ..request }, &region).await)
                 }
                 PeerRequest::ReportIsolating(id, report) => {
-                    let receipt = decider.report(id, CallReport { is_isolating: true, ..report }).await;
-                    Reply::Report(receipt.map(|receipt| receipt.size))
+                    let advice = decider.report(id, CallReport { is_isolating: true, ..report }).await;
+                    Reply::Report(advice.map(|advice| advice.size))
                 }
                 PeerRequest::Outcomes(lane, failed) => {
                     decider.record_outcomes(lane, failed).await;

@@ -30,6 +30,8 @@ pub(crate) struct Modes {
     calls: Arc<PeerCalls>,
     rules: ModeRules,
     own: Mutex<CallWindow>,
+    /// When a call on this node last failed, whether or not it counts.
+    last_failure: Mutex<Duration>,
     others: Mutex<BTreeMap<NodeId, CallWindow>>,
     /// Each node's scale factor for adaptive limits, in thousandths, and when it was reported.
     parts: Mutex<BTreeMap<NodeId, (u64, Duration)>>,
@@ -50,6 +52,7 @@ impl Modes {
             calls,
             rules,
             own: Mutex::default(),
+            last_failure: Mutex::default(),
             others: Mutex::default(),
             parts: Mutex::default(),
             recut: Mutex::default(),
@@ -60,11 +63,18 @@ impl Modes {
     }
 
     /// Counts a finished call. Failures count only through the lane's `findings`.
-    pub(crate) fn count_call(&self, report: &CallReport, findings: &Findings) {
-        if report.affects_mode() && !report.has_failed() {
-            self.own.lock().count(false, self.table.now());
+    pub(crate) fn count_call(&self, report: &CallReport, findings: &Findings, now: Duration) {
+        match (report.affects_mode(), report.has_failed()) {
+            (true, true) => *self.last_failure.lock() = now,
+            (true, false) => self.own.lock().count(false, now),
+            (false, _) => {}
         }
         self.apply(findings);
+    }
+
+    /// Returns when a call that concerns the mode last failed on this node.
+    pub(crate) fn last_failure(&self) -> Duration {
+        *self.last_failure.lock()
     }
 
     /// Counts and retracts failures.

@@ -9,7 +9,9 @@ use tollgate_node::PeerMessage;
 
 use crate::lane::BatchId;
 use crate::penalties::Denials;
-use crate::request::{BatchError, BatchGrant, BatchRequest, CallReport, LaneName, LaneStatus, Receipt, ReportError};
+use crate::request::{
+    BatchError, BatchGrant, BatchRequest, CallReport, LaneName, LaneStatus, ReportAdvice, ReportError,
+};
 
 #[derive(Debug, Deserialize, Serialize)]
 pub(crate) enum PeerRequest {
@@ -33,7 +35,7 @@ pub(crate) enum PeerRequest {
     Denials(Denials),
     /// `AcquireWithLimits` from a node in the named region. Needs revision 10, as does committing a region.
     AcquireInRegion(BatchRequest, Vec<Limit>, String),
-    /// `Report` of a failed call. The reply is `Receipt`. Needs revision 18.
+    /// `Report` of a failed call. The reply is `Advice`. Needs revision 18.
     ReportFailure(BatchId, CallReport),
 }
 
@@ -56,7 +58,7 @@ pub(crate) enum Reply {
     Permit(Result<CallKind, Duration>),
     Observed,
     Calls,
-    Receipt(Result<Receipt, ReportError>),
+    Advice(Result<ReportAdvice, ReportError>),
 }
 
 /// The reference time to which call windows are rebased in transit, because the nodes' clocks differ.

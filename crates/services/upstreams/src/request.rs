@@ -189,7 +189,7 @@ impl CallReport {
 
 /// The response to a [`CallReport`].
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
-pub struct Receipt {
+pub struct ReportAdvice {
     /// Advised number of items in the next call.
     pub size: u32,
     /// Whether the call does not count as a failure of the upstream, because its size may explain that.

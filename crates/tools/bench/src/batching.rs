@@ -16,6 +16,7 @@ use tollgate_adaptive::{Aimd, Controller, Fixed, Gradient2, LaneLimits, Outcome,
 use tollgate_table::{Column, Style, render};
 
 use crate::plot;
+use guarded::Guards;
 use lane::{Make, Run, calls_to_settle, run, sizes};
 use workload::Kind;
 
@@ -28,6 +29,9 @@ pub(crate) struct BatchingArgs {
     /// Seed of the first run.
     #[arg(long, default_value_t = 1)]
     first_seed: u64,
+    /// The mechanisms that run beside the controllers in the tables of workloads.
+    #[arg(long, value_enum, default_value_t = Guards::All)]
+    guards: Guards,
     /// Write an SVG plot of batch sizes during a slowdown and a recovery to this file.
     #[arg(long)]
     svg: Option<PathBuf>,
@@ -79,7 +83,9 @@ pub(crate) fn batching(args: &BatchingArgs) -> Result<()> {
     for (title, kinds) in groups {
         let runs: Vec<[Run; CONTROLLERS.len()]> = kinds
             .iter()
-            .map(|kind| CONTROLLERS.map(|(_, make)| mean(seeds.clone().map(|seed| run(*kind, make, seed)))))
+            .map(|kind| {
+                CONTROLLERS.map(|(_, make)| mean(seeds.clone().map(|seed| run(*kind, make, args.guards, seed))))
+            })
             .collect();
         for (figure, of) in FIGURES {
             println!("{title}: {figure}\n\n{}", table(kinds, &runs, of));
@@ -172,28 +178,37 @@ mod tests {
     #[test]
     fn only_failures_at_any_size_change_the_mode() {
         for (kind, is_degraded) in [(Kind::Cap, false), (Kind::Timeout, false), (Kind::Flaky, true)] {
-            let run = mean((100..104).map(|seed| run(kind, |limits| Sizing::Sage.controller(limits), seed)));
+            let run =
+                mean((100..104).map(|seed| run(kind, |limits| Sizing::Sage.controller(limits), Guards::All, seed)));
             assert_eq!(run.degraded > 0.0, is_degraded, "{kind:?}: {run:?}");
         }
+    }
+
+    fn sage(kind: Kind, guards: Guards) -> Run {
+        mean((100..104).map(|seed| run(kind, |limits| Box::new(Sage::new(limits)), guards, seed)))
     }
 
     /// Of the bars that this controller has to reach: the goodput that it misses on the mean, on the worst workload, and late items. They
     /// are for many seeds; four leave some room.
     #[test]
     fn sage_misses_little_of_what_the_oracle_does() {
-        let seeds = 100..104;
-        let runs = Kind::KNOWN
-            .map(|kind| mean(seeds.clone().map(|seed| run(kind, |limits| Box::new(Sage::new(limits)), seed))));
+        let runs = Kind::KNOWN.map(|kind| sage(kind, Guards::None));
         let all = mean(runs.into_iter());
-        assert!(all.regret < 0.105 && all.late < 0.045, "{all:?}");
+        assert!(all.regret < 0.065 && all.late < 0.045, "{all:?}");
         for (kind, run) in Kind::KNOWN.into_iter().zip(runs) {
-            // Checks and modes cost goodput where calls also fail at small sizes.
-            let most = match kind {
-                Kind::FailureBySize => 0.6,
-                Kind::Adversarial | Kind::Flaky | Kind::Bursty429 => 0.35,
-                _ => 0.15,
-            };
+            let most = if kind == Kind::Adversarial { 0.35 } else { 0.15 };
             assert!(run.regret < most, "{kind:?}: {run:?}");
+        }
+    }
+
+    #[test]
+    fn the_guards_cost_goodput_only_where_calls_fail() {
+        for (kind, most) in [(Kind::FailureBySize, 0.6), (Kind::Flaky, 0.35), (Kind::Bursty429, 0.35)] {
+            let run = sage(kind, Guards::All);
+            assert!(run.regret < most, "{kind:?}: {run:?}");
+        }
+        for kind in [Kind::Step, Kind::Cliff, Kind::RateLimit] {
+            assert!(sage(kind, Guards::All).regret <= sage(kind, Guards::None).regret, "{kind:?}");
         }
     }
 }

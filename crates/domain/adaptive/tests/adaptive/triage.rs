@@ -110,7 +110,8 @@ impl Lane {
             self.controller.observe(&Outcome { items, returned, in_time, latency_s, busy_s: latency_s, is_cut_short });
             self.advice = self.controller.next();
         }
-        let call = EndedCall { items, has_failed: !has_succeeded, affects_mode: true, started };
+        let call =
+            EndedCall { items, has_failed: !has_succeeded, affects_mode: true, started, overlaps_failure: false };
         self.counted.apply(&self.triage.observe(&call, ends));
         if has_succeeded {
             self.counted.count(false, ends);
@@ -181,12 +182,40 @@ fn a_partial_outage_changes_the_mode_within_a_few_more_failures() {
     }
 }
 
+#[test]
+fn an_earlier_failure_does_not_delay_the_first_failure_of_an_outage() {
+    for successes in [3, 12, 100] {
+        let mut lane = lanes(1).next().expect("a lane");
+        for has_succeeded in [true, false].into_iter().chain(vec![true; successes]) {
+            // Every call has a size that has worked.
+            lane.advice.size = LIMITS.initial_size;
+            lane.call(|_, _, _| (has_succeeded, 0.05));
+        }
+        lane.advice.size = LIMITS.initial_size;
+        lane.call(|_, _, _| (false, 0.05));
+        assert_eq!(lane.counted.within(Duration::MAX, lane.now).failed, 1, "after {successes} successes");
+    }
+}
+
+#[test]
+fn a_smaller_call_suspends_a_failure_only_soon_after_a_passed_check() {
+    for (successes, expected) in [(12, 0), (100, 1)] {
+        let mut lane = lanes(1).next().expect("a lane");
+        for has_succeeded in [true, false].into_iter().chain(vec![true; successes]).chain([false, true]) {
+            lane.advice.size = LIMITS.initial_size;
+            lane.call(|_, _, _| (has_succeeded, 0.05));
+        }
+        assert_eq!(lane.counted.within(Duration::MAX, lane.now).failed, expected, "after {successes} successes");
+    }
+}
+
 /// Returns the number of failures that count after each call of a sequential caller that ignores the advice.
 fn counts(items: u32, failures: &str) -> Vec<usize> {
     let (mut triage, mut count) = (Triage::new(10), 0);
     let call = |(second, outcome)| {
         let started = Duration::from_secs(second);
-        let call = EndedCall { items, has_failed: outcome == '-', affects_mode: true, started };
+        let call =
+            EndedCall { items, has_failed: outcome == '-', affects_mode: true, started, overlaps_failure: false };
         count += triage.observe(&call, started + Duration::from_secs(1)).counted.len();
         count
     };
@@ -203,7 +232,7 @@ fn failures_count_if_the_caller_ignores_the_smaller_size() {
 #[test]
 fn concurrent_failures_count_if_no_smaller_call_follows() {
     let (mut triage, at) = (Triage::new(10), Duration::from_secs);
-    let call = EndedCall { items: 10, has_failed: true, affects_mode: true, started: at(0) };
+    let call = EndedCall { items: 10, has_failed: true, affects_mode: true, started: at(0), overlaps_failure: false };
     assert_eq!((0..8).map(|_| triage.observe(&call, at(1)).counted.len()).sum::<usize>(), 1);
     assert!(!triage.is_overdue(at(10), at(11)) && triage.is_overdue(at(10), at(12)));
     assert_eq!(triage.conclude_unhealthy().counted.len(), 7);

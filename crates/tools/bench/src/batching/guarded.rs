@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use clap::ValueEnum;
 use tollgate_adaptive::{
     Advice, CallWindow, Controller, EndedCall, LaneLimits, Mode, ModeRules, ModeStatus, Outcome, Triage,
 };
@@ -9,9 +10,23 @@ use tollgate_adaptive::{
 use super::lane::Make;
 use super::workload::Call;
 
+/// The mechanisms that run beside a controller.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
+pub(super) enum Guards {
+    /// The controller runs alone.
+    None,
+    /// Every failure counts for the mode.
+    Modes,
+    /// Failures cause smaller calls, but the mode stays normal.
+    Triage,
+    /// Both, as on a node.
+    All,
+}
+
 /// A controller under the default mode rules.
 pub(super) struct Guarded {
     controller: Box<dyn Controller>,
+    guards: Guards,
     advice: Advice,
     triage: Triage,
     calls: CallWindow,
@@ -24,12 +39,14 @@ pub(super) struct Guarded {
 }
 
 impl Guarded {
-    pub(super) fn new(make: Make, limits: LaneLimits) -> Self {
+    pub(super) fn new(make: Make, guards: Guards, limits: LaneLimits) -> Self {
         let (mut controller, mut triage) = (make(limits), Triage::new(limits.initial_size));
-        triage.set_smallest(if controller.adapts() { 1 } else { u32::MAX });
+        let has_triage = matches!(guards, Guards::Triage | Guards::All) && controller.adapts();
+        triage.set_smallest(if has_triage { 1 } else { u32::MAX });
         Self {
             advice: controller.next(),
             controller,
+            guards,
             triage,
             calls: CallWindow::default(),
             status: ModeStatus::default(),
@@ -40,7 +57,7 @@ impl Guarded {
     }
 
     pub(super) fn mode(&self) -> Mode {
-        self.status.mode
+        if matches!(self.guards, Guards::Modes | Guards::All) { self.status.mode } else { Mode::Normal }
     }
 
     /// Returns the size of the next call.
@@ -60,7 +77,8 @@ impl Guarded {
         let now = Duration::from_secs_f64(now_s);
         let started = std::mem::replace(&mut self.ended, now);
         if has_failed || returned < items {
-            self.calls.apply(&self.triage.observe(&EndedCall { items, has_failed, affects_mode: true, started }, now));
+            let call = EndedCall { items, has_failed, affects_mode: true, started, overlaps_failure: false };
+            self.calls.apply(&self.triage.observe(&call, now));
         }
         if !has_failed {
             self.calls.count(false, now);

@@ -5,7 +5,7 @@ use std::f64::consts::TAU;
 use fastrand::Rng;
 use tollgate_adaptive::{Controller, LaneLimits, Mode};
 
-use super::guarded::Guarded;
+use super::guarded::{Guarded, Guards};
 use super::upstream::{MAX_SIZE, exponential};
 use super::workload::{Kind, Workload};
 
@@ -33,21 +33,22 @@ pub(crate) struct Run {
 /// Makes a controller for a lane.
 pub(crate) type Make = fn(LaneLimits) -> Box<dyn Controller>;
 
-fn guarded(make: Make, workload: &Workload) -> Guarded {
+fn guarded(make: Make, guards: Guards, workload: &Workload) -> Guarded {
     Guarded::new(
         make,
+        guards,
         LaneLimits { latency_s: workload.upstream.limit_s, initial_size: INITIAL_SIZE, max_size: MAX_SIZE },
     )
 }
 
 /// Runs a controller on a workload; the same seed gives the same upstream.
-pub(crate) fn run(kind: Kind, make: Make, seed: u64) -> Run {
+pub(super) fn run(kind: Kind, make: Make, guards: Guards, seed: u64) -> Run {
     let mut workload = Workload::new(kind, seed);
     if kind == Kind::OpenDiurnal {
-        return run_open(&workload, make, seed);
+        return run_open(&workload, make, guards, seed);
     }
 
-    let mut controller = guarded(make, &workload);
+    let mut controller = guarded(make, guards, &workload);
     let (mut in_time, mut late, mut best) = (0.0, 0.0, 0.0);
     let mut latencies = Vec::new();
     for _call in 0..MOST_CALLS {
@@ -75,7 +76,7 @@ pub(crate) fn run(kind: Kind, make: Make, seed: u64) -> Run {
 /// The sizes of a run's calls, each with when it began, as a part of the run.
 pub(crate) fn sizes(kind: Kind, make: Make, seed: u64) -> Vec<(f64, f64)> {
     let mut workload = Workload::new(kind, seed);
-    let mut controller = guarded(make, &workload);
+    let mut controller = guarded(make, Guards::All, &workload);
     let mut sizes = Vec::new();
     while workload.now_s < workload.length_s {
         let size = controller.size();
@@ -90,7 +91,7 @@ pub(crate) fn sizes(kind: Kind, make: Make, seed: u64) -> Vec<(f64, f64)> {
 /// converged when five consecutive calls average 90% of the maximum goodput.
 pub(crate) fn calls_to_settle(make: Make, seed: u64) -> [u32; 3] {
     let mut workload = Workload::new(Kind::Step, seed);
-    let mut controller = guarded(make, &workload);
+    let mut controller = guarded(make, Guards::All, &workload);
     let mut goodputs: [Vec<f64>; 3] = Default::default();
     while workload.now_s < workload.length_s {
         let (size, third) = (controller.size(), workload.third());
@@ -117,8 +118,8 @@ fn percentile(mut values: Vec<(f64, f64)>) -> f64 {
 }
 
 /// Runs an open-loop workload. Items arrive in a bounded queue, and each call takes a batch from it.
-fn run_open(workload: &Workload, make: Make, seed: u64) -> Run {
-    let mut controller = guarded(make, workload);
+fn run_open(workload: &Workload, make: Make, guards: Guards, seed: u64) -> Run {
+    let mut controller = guarded(make, guards, workload);
     let (in_time, late, p99) = serve_queue(workload.clone(), Some(&mut controller), seed);
     let (best, _, _) = serve_queue(workload.clone(), None, seed);
     Run {
