@@ -146,3 +146,50 @@ async fn an_old_node_does_not_start_beside_a_new_cluster_of_the_same_founders() 
     assert_exit(&mut cluster, 3, "now belong to another cluster").await;
     cluster.ready().await;
 }
+
+/// Restores `folder/full` as node `id`, and starts it as a cluster of its own.
+fn start_copy(cluster: &mut Cluster, folder: &Path, id: usize, place: &Place) {
+    output(&mut offline(folder, &format!("restore full --data node-{id} --node {id}")), 0);
+    let copy = cluster.add(place, &["--node", &id.to_string(), "--nodes", &format!("{id}={}", place.peer)]);
+    cluster.start(copy);
+}
+
+async fn assert_survives_restart(cluster: &mut Cluster, node: usize) {
+    cluster.ready().await;
+    cluster.kill(node);
+    cluster.start(node);
+    cluster.ready().await;
+    assert_eq!(cluster.acquire(node, "e", "a").await.status, 200);
+}
+
+#[tokio::test]
+async fn restored_copies_at_the_addresses_of_added_nodes_do_not_stop_their_original() {
+    let temporary = tempfile::tempdir().unwrap();
+    let (folder, places) = (temporary.path(), small_places(temporary.path(), 3));
+    let mut cluster = Cluster::of(&places[..1]).await;
+    let url = cluster.urls().remove(0);
+    output(&mut offline(folder, &format!("backup --full full --url {url}")), 0);
+    for id in [2, 3] {
+        output(&mut offline(folder, &format!("cluster add {id} {} --url {url}", places[id - 1].peer)), 0);
+        start_copy(&mut cluster, folder, id, &places[id - 1]);
+    }
+    assert_survives_restart(&mut cluster, 1).await;
+}
+
+#[tokio::test]
+async fn a_cluster_with_changes_only_warns_of_a_restored_one_at_an_absent_founders_address() {
+    let temporary = tempfile::tempdir().unwrap();
+    let (folder, places) = (temporary.path(), small_places(temporary.path(), 4));
+    let mut cluster = Cluster::of(&places[3..]).await;
+    output(&mut offline(folder, &format!("backup --full full --url {}", cluster.urls()[0])), 0);
+    cluster.kill(1);
+    let founders =
+        [1, 2].map(|id| cluster.add(&places[id - 1], &["--node", &id.to_string(), "--nodes", &list(&places[..3])]));
+    founders.into_iter().for_each(|node| cluster.start(node));
+    cluster.ready().await;
+    cluster.put_limit(founders[0], "real", json!({"rate": 100, "per": "1s"})).await;
+
+    start_copy(&mut cluster, folder, 3, &places[2]);
+    until("the cluster warns", READY, async || cluster.log(founders[0]).contains("runs in another cluster")).await;
+    assert_survives_restart(&mut cluster, founders[1]).await;
+}

@@ -55,6 +55,7 @@ pub use node::readiness::NotReady;
 pub use node::start_error::StartError;
 pub use node::startup::{AppliedConfig, FileReview, Startup, StartupWait};
 pub use node::status::{ClusterStatus, Fingerprint, NodeStatus, ShardStatus};
+pub use node::origin::Origin;
 pub use node::stored_cluster::StoredCluster;
 pub use spend_ledger::client::LedgerError;
 pub use spend_ledger::writer::LedgerWriter;

@@ -1,14 +1,17 @@
 //! Checks that a member's peers and peer settings still lead to the cluster that its data belongs to.
 //!
 //! A member that is cut off would go on admitting its local share of every limit, and a second cluster the full limit.
+//! Any node can run at an address, so a cluster that may hold real data only warns of what it finds there.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
 use tokio::time::sleep;
 use tollgate_config::Config;
-use tollgate_node::{Node, StoredCluster, cluster_of};
+use tollgate_node::{Clock, Node, Origin, StoredCluster, cluster_of};
+use tollgate_system::SystemClock;
 use tollgate_transport::{HelloRejection, PeerTrust, ProbeError, ProbedNode, Standing, TcpTransport, probe_standing};
 
 use crate::lost_peers;
@@ -38,8 +41,13 @@ async fn check_new_addresses(config: &Config, stored: &StoredCluster, trust: &Pe
     // A recovered cluster has the settings of the lost one, whose nodes may have returned or created another.
     let founded = cluster_of(&addresses(cluster));
     let is_superseded = |id: u128| stored.predecessor().is_some_and(|predecessor| id == predecessor || id == founded);
+    let origin = stored.origin();
+
+    // The cluster's own list of founders contradicts nothing, even if a removed founder's address has been reused.
+    let is_founder = |address: &str| founded == stored.cluster && addresses(cluster).values().any(|own| own == address);
     let probes = new.map(async |address| (probe_standing(&address, trust, TIMEOUT).await, address));
     for (probed, address) in join_all(probes).await {
+        let is_harmless = is_founder(&address) || origin.as_ref().is_some_and(|origin| is_related(origin, &probed));
         let other = match probed {
             // A founder that waits has no cluster, and joins this one.
             Ok((_, Some(Standing::Founder))) => continue,
@@ -47,13 +55,10 @@ async fn check_new_addresses(config: &Config, stored: &StoredCluster, trust: &Pe
             Err(ProbeError::Rejected { rejection: HelloRejection::OtherKey, .. }) => None,
             Ok(_) | Err(_) => continue,
         };
-        if !other.is_some_and(is_superseded) && !lost.values().any(|known| *known == address) {
+        if !is_harmless && !other.is_some_and(is_superseded) && !lost.values().any(|known| *known == address) {
             return Err(PeeringError::OtherCluster(address));
         }
-        tracing::warn!(
-            %address,
-            "a node that this recovered cluster has lost runs in another cluster; stop it, or clients can be admitted by both"
-        );
+        warn_of_other_cluster(&address);
     }
     Ok(())
 }
@@ -61,12 +66,14 @@ async fn check_new_addresses(config: &Config, stored: &StoredCluster, trust: &Pe
 async fn check_members(stored: &StoredCluster, trust: &PeerTrust) -> Result<(), PeeringError> {
     let members = stored.members.iter().filter(|(node, address)| **node != stored.node && !address.is_empty());
     let probes = members.map(async |(node, address)| (*node, address, probe_standing(address, trust, TIMEOUT).await));
-    let (mut rejections, mut strangers) = (Vec::new(), Vec::new());
+    let (origin, mut rejections, mut strangers) = (stored.origin(), Vec::new(), Vec::new());
     for (node, address, probed) in join_all(probes).await {
-        if stored.predecessor().is_none() && stored.is_awaited(node) && is_recovered(&probed) {
+        if origin.as_ref().is_some_and(|origin| must_yield(origin, address, &probed)) {
             return Err(PeeringError::SecondCluster(address.clone()));
         }
         match probed {
+            // A node that has never joined says nothing about what has become of this cluster.
+            _ if stored.is_awaited(node) => {}
             Ok((_, Some(Standing::Member { founding, .. })))
                 if stored.founding_id().is_some_and(|id| id != founding) =>
             {
@@ -88,20 +95,45 @@ async fn check_members(stored: &StoredCluster, trust: &PeerTrust) -> Result<(), 
 
 /// Returns the reason to stop once a founder that was absent at this cluster's creation proves to hold a recovered one.
 pub(crate) async fn created_beside_survivor(transport: Arc<TcpTransport>, node: Arc<Node>) -> String {
-    loop {
-        let awaited = node.awaited_peers();
-        if awaited.is_empty() || node.history().predecessor.is_some() {
-            return std::future::pending().await;
-        }
-        let trust = transport.trust();
-        let probed = join_all(awaited.iter().map(|address| probe_standing(address, &trust, TIMEOUT))).await;
-        if let Some((address, _)) = awaited.into_iter().zip(probed).find(|(_, probed)| is_recovered(probed)) {
-            return PeeringError::SecondCluster(address).to_string();
+    let mut reported = BTreeSet::new();
+    while let Some(origin) = node.origin().filter(|origin| !origin.absent_founders.is_empty()) {
+        let (trust, absent) = (transport.trust(), &origin.absent_founders);
+        let probed = join_all(absent.iter().map(|address| probe_standing(address, &trust, TIMEOUT))).await;
+
+        // The cluster may have been changed during the probes.
+        let Some(origin) = node.origin() else { break };
+        for (address, probed) in absent.iter().zip(probed) {
+            if must_yield(&origin, address, &probed) {
+                return PeeringError::SecondCluster(address.clone()).to_string();
+            }
+            if is_recovered(&probed) && reported.insert(address.clone()) {
+                warn_of_other_cluster(address);
+            }
         }
         sleep(AWAITED_EVERY).await;
     }
+    std::future::pending().await
+}
+
+/// Returns whether this cluster is only an accident of the survivor at `address` being down.
+fn must_yield(origin: &Origin, address: &str, probed: &Probed) -> bool {
+    origin.absent_founders.iter().any(|founder| founder == address)
+        && is_recovered(probed)
+        && !is_related(origin, probed)
+        && origin.is_new(SystemClock::detect().wall_ms())
 }
 
 fn is_recovered(probed: &Probed) -> bool {
     matches!(probed, Ok((_, Some(Standing::Member { predecessor: Some(_), .. }))))
+}
+
+fn is_related(origin: &Origin, probed: &Probed) -> bool {
+    matches!(probed, Ok((there, Some(Standing::Member { founding, .. }))) if origin.is_related(there.cluster.0, *founding))
+}
+
+fn warn_of_other_cluster(address: &str) {
+    tracing::warn!(
+        %address,
+        "a former or expected member runs in another cluster; stop one of the two, or clients can be admitted by both"
+    );
 }

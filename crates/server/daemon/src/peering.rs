@@ -124,13 +124,14 @@ pub enum PeeringError {
     /// This node's cluster was created without a founder, which holds a recovered cluster.
     #[error(
         "not serving a second cluster: the node at {0} holds a recovered cluster, and this one was created while that \
-         node was down: to join the recovered cluster, empty this node's data directory, and start it again"
+         node was down: to join the recovered cluster, move this node's data directory away, and start it again"
     )]
     SecondCluster(String),
     /// Most members have created or joined another cluster since this node last ran.
     #[error(
         "cluster: most members, such as the node at {0}, now belong to another cluster than this data directory: to join \
-         them, start this node on an empty directory; to keep this data instead, stop them and run `tollgate recover`"
+         them, move the directory away; to keep this data instead, stop them, and start the real members or run \
+         `tollgate recover`"
     )]
     Superseded(String),
     /// The node must not found a cluster, has no data, and knows no other node.

@@ -3,6 +3,8 @@
 use tollgate_metadata::audit::Author;
 use tollgate_raft::NodeId;
 
+const CONFIGURATION: &str = "configuration of node ";
+
 tokio::task_local! {
     static AUTHOR: Author;
 }
@@ -19,5 +21,10 @@ pub(crate) fn author() -> Option<Author> {
 
 /// Returns the author of the changes that a node's configuration makes. Stored audit entries are recognized by its name.
 pub fn configuration_author(node: NodeId) -> Author {
-    Author { name: format!("configuration of node {node}"), address: None, token: None }
+    Author { name: format!("{CONFIGURATION}{node}"), address: None, token: None }
+}
+
+/// Returns whether `author` is the configuration of any node.
+pub(crate) fn is_configuration(author: &Author) -> bool {
+    author.token.is_none() && author.name.starts_with(CONFIGURATION)
 }

@@ -251,12 +251,9 @@ impl Node {
         self.identity.founding_id()
     }
 
-    /// Returns the peer addresses of the members that have never registered a data directory.
-    pub fn awaited_peers(&self) -> Vec<String> {
-        self.meta.state().read(|state| {
-            let awaited = state.nodes().values().filter(|member| member.instance.is_none());
-            awaited.map(|member| member.peer.clone()).collect()
-        })
+    /// Returns how the cluster began.
+    pub fn origin(&self) -> Option<crate::Origin> {
+        self.meta.state().read(|state| crate::Origin::of(state))
     }
 
     /// Returns the ID under which the cluster appears in Redis, alerts and audit files.

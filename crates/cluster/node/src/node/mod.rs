@@ -25,6 +25,7 @@ pub(crate) mod leader_actor;
 pub(crate) mod leaderships;
 pub(crate) mod migration;
 pub(crate) mod options;
+pub(crate) mod origin;
 pub(crate) mod peer_calls;
 pub(crate) mod readiness;
 pub(crate) mod replica_actor;

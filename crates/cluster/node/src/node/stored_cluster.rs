@@ -14,6 +14,7 @@ use tollgate_storage::{GroupId, Storage};
 use crate::node::author::configuration_author;
 use crate::node::identity::NodeIdentity;
 use crate::node::layout::Layout;
+use crate::node::origin::Origin;
 
 /// The cluster that a data directory belongs to.
 pub struct StoredCluster {
@@ -49,6 +50,11 @@ impl StoredCluster {
     /// Returns the ID of the cluster's founding, unless the data is in encoding 3.
     pub fn founding_id(&self) -> Option<u128> {
         self.identity().map(Identity::founding_id)
+    }
+
+    /// Returns how the cluster began, unless the data is in encoding 3.
+    pub fn origin(&self) -> Option<Origin> {
+        Origin::of(self.state.as_ref()?)
     }
 
     /// Returns whether `node` is a member that has never registered a data directory.

@@ -8,7 +8,7 @@ use tollgate_metadata::change::{ChangeFailure, checked};
 use tollgate_metadata::state::{Applied, Change, Command, Identity};
 use tollgate_peers::groups::MetaGroup;
 use tollgate_peers::messaging::client::PeerError;
-use tollgate_peers::messaging::wire::Request;
+use tollgate_peers::messaging::wire::{Feature, Request};
 use tollgate_raft::NodeId;
 use tollgate_transport::HelloRejection;
 
@@ -109,13 +109,17 @@ impl Joiner<'_> {
         let revisions = futures::future::join_all(revisions).await;
         let has_older_release = revisions.iter().any(|revision| matches!(revision, Err(PeerError::Undecodable(_))));
 
+        // A release that does not know the mark would publish another ID for the same cluster.
+        let ignores_mark = revisions.iter().flatten().any(|revision| *revision < Feature::FaultHandling as u32);
+        let is_marked = self.options.forming != Bootstrap::Alone && !has_older_release && !ignores_mark;
+
         let bits = || self.hosting.environment.entropy.bits().to_le_bytes();
         let mut secret = [0; 32];
         secret[..16].copy_from_slice(&bits());
         secret[16..].copy_from_slice(&bits());
         let NodeOptions { cluster, shards, job_groups, replication, .. } = *self.options;
         let identity = Identity { cluster, secret, shards, job_groups, replication, founders };
-        let identity = if self.options.forming == Bootstrap::Alone { identity } else { identity.marked() };
+        let identity = if is_marked { identity.marked() } else { identity };
         if has_older_release || self.options.startup.has_own_groups {
             Command::Found(identity)
         } else {

@@ -168,3 +168,14 @@ async fn a_new_cluster_applies_extended_matching_without_its_last_founder() {
     cluster.start_nodes(&[1, 2]).await;
     assert!(cluster.nodes.values().all(|node| node.limits().get("a").is_some() && node.ignored_settings().is_empty()));
 }
+
+#[tokio::test(start_paused = true)]
+async fn founders_of_two_releases_publish_the_id_that_both_know() {
+    for (revision, is_mixed) in [(Some(Feature::ExtendedMatching as u32), true), (None, false)] {
+        let cluster = Cluster::new(3, vec![slow("a")]);
+        cluster.wires.state().revision = revision;
+        let cluster = cluster.started().await;
+        let node = &cluster.nodes[&1];
+        assert_eq!(node.public_id() == node.cluster(), is_mixed, "{revision:?}");
+    }
+}

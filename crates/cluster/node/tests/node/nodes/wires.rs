@@ -82,6 +82,7 @@ fn kind_of(frame: &[u8]) -> Option<&'static str> {
             Request::Import(_) => "Import",
             Request::Jobs(..) => "Jobs",
             Request::CheckInAt(..) => "CheckIn",
+            Request::Revision => "Revision",
             Request::InvalidateDenial(_) => "Invalidate",
             Request::AlertOptions => "AlertOptions",
             Request::Notify(_) => "Notify",
@@ -105,10 +106,11 @@ impl Transport for Wire {
             return;
         }
 
-        // A check-in and its response both end with the sender's revision.
+        // A check-in and its response both end with the sender's revision, and so does the response to `Revision`.
         let mut state = self.wires.state();
         let is_response = frame[0] == RESPONSE && state.check_ins.remove(&(to.0, call.clone()));
-        let is_request = kind == Some("CheckIn") && state.check_ins.insert((self.me, call));
+        let is_awaited = matches!(kind, Some("CheckIn" | "Revision")) && state.check_ins.insert((self.me, call));
+        let is_request = is_awaited && kind == Some("CheckIn");
         if let Some(revision) = state.revision.filter(|_| is_request || is_response) {
             frame = [&frame[..frame.len() - 4], &revision.to_le_bytes()].concat().into();
         }
