@@ -19,7 +19,7 @@ fn keyed(key: &str) -> String {
 }
 
 /// Takes a backup into `folder/backups`, and renames it to the given year, so that no test waits for the next second.
-fn back_up(folder: &Path, url: &str, year: u32) -> PathBuf {
+pub(crate) fn back_up(folder: &Path, url: &str, year: u32) -> PathBuf {
     fs::create_dir_all(folder.join("backups")).unwrap();
     output(&mut offline(folder, &format!("backup --full next --url {url}")), 0);
     let file = folder.join(format!("backups/tollgate-{year}0101T000000Z.backup"));
@@ -57,15 +57,27 @@ async fn a_cluster_that_came_back_empty_neither_deletes_nor_replaces_the_real_ba
         assert!(file.exists() && text.lines().any(|line| line.contains(name(file)) && line.contains(reason)), "{text}");
     }
 
-    fs::write(folder.join("notes"), "my notes").unwrap();
+    let earlier = r#"{"format": 1, "version": "0.1.0", "taken_ms": 1, "limits": [{"gone": 1}], "tokens": []}"#;
+    for (name, text) in [("notes", "my notes"), ("settings", r#"{"limits": []}"#), ("empty", ""), ("earlier", earlier)]
+    {
+        fs::write(folder.join(name), text).unwrap();
+    }
     let (real_name, own_name) = (format!("backups/{}", name(&real)), format!("backups/{}", name(&intact)));
     for (line, code, expected) in [
         (format!("--full {real_name}"), 2, "another cluster"),
         (own_name.clone(), 2, "add --full"),
+        (format!("--full {real_name}"), 2, "the new backup is in"),
+        (format!("--verify {real_name}.new"), 0, "a complete full backup"),
         ("--full notes".to_owned(), 2, "not a backup"),
+        ("notes".to_owned(), 2, "not a backup"),
+        ("settings".to_owned(), 2, "not a backup"),
+        ("empty".to_owned(), 0, "wrote empty"),
+        ("empty".to_owned(), 0, "wrote empty"),
+        ("earlier".to_owned(), 0, "wrote earlier"),
+        ("--full earlier".to_owned(), 0, "wrote a full backup"),
         (format!("--full {own_name}"), 0, "wrote a full backup"),
     ] {
-        let text = output(&mut offline(folder, &format!("backup {line} --url {url}")), code);
+        let text = output(offline(folder, &format!("backup {line}")).env("TOLLGATE_URL", &url), code);
         assert!(text.contains(expected), "{line}: {text}");
     }
     assert_eq!((fs::read(&real).unwrap(), fs::read(folder.join("notes")).unwrap()), (content, b"my notes".to_vec()));
@@ -125,6 +137,19 @@ async fn a_second_restore_succeeds_only_if_it_would_create_the_same_node() {
     let text = output(&mut offline(folder, &format!("backup --full --keep 1 backups --url {}", new.url)), 0);
     assert!(first.exists() && second.exists() && text.matches("recovered or restored").count() == 2, "{text}");
     assert!(output(&mut offline(folder, "restore backups --data third"), 0).contains("newest full backup of 3"));
+
+    // Once the original has gone on, neither its backup nor the copy's stands for the directory.
+    let diverged = back_up(folder, &old.url, 2003);
+    for is_copy_newest in [false, true] {
+        if is_copy_newest {
+            back_up(folder, &new.url, 2004);
+        }
+        for line in ["backup --verify backups", "restore backups --data fourth"] {
+            let text = output(&mut offline(folder, line), 2);
+            assert!(text.contains("diverged") && text.contains(name(&diverged)), "{line}: {text}");
+            assert_eq!(text.matches(".backup (").count(), 2, "{line}: {text}");
+        }
+    }
 }
 
 /// Waits until the checks `master_key` and `backups` have these statuses, and returns the report.

@@ -9,6 +9,7 @@ mod contents;
 mod new_limits;
 mod restored;
 mod rolling;
+mod scheduled_backups;
 mod shared_counters;
 
 use std::path::{Path, PathBuf};

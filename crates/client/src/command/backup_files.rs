@@ -1,43 +1,55 @@
-//! Decides which existing files a new backup may replace or delete: only those that it certainly supersedes.
+//! Decides which existing files a new backup may replace or delete: only those that it supersedes.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io::{self, Read};
+use std::io::{self, BufReader, Read};
 use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
-use tollgate_api::Backup;
+use serde::de::IgnoredAny;
 use tollgate_backup::{Decoder, MAGIC, Manifest, NAME_FORMAT, Owner};
-
-/// `POST /v1/restore` accepts no larger backup of definitions.
-const MAX_DEFINITIONS_BYTES: u64 = 32 << 20;
 
 const READ_BYTES: u64 = 256 << 10;
 
-/// Fails if a backup of definitions would replace a full one.
-pub(super) fn check_not_full(file: &Path) -> io::Result<()> {
-    if file.is_file() && read_start(file, MAGIC.len() as u64)? == MAGIC {
+/// The fields that a backup of definitions has in every release.
+const DEFINITIONS_FIELDS: [&str; 5] = ["format", "version", "taken_ms", "limits", "tokens"];
+
+/// Fails unless a backup of definitions may replace what is at `file`.
+pub(super) fn check_definitions_replace(file: &Path) -> io::Result<()> {
+    // Reading a pipe or a terminal would block.
+    if !file.is_file() {
+        return Ok(());
+    }
+    let start = manifest_bytes(file)?;
+    if start.starts_with(MAGIC) {
         return Err(io::Error::other(
             "it is a full backup, and this one has only the definitions; add --full, or name another file",
         ));
     }
-    Ok(())
+    if start.is_empty() || holds_definitions(file)? {
+        return Ok(());
+    }
+    Err(io::Error::other("it is not a backup; move it away, or name another file"))
 }
 
-/// Fails unless the `new` backup may replace what is at `file`.
-pub(super) fn check_replaceable(file: &Path, new: &Manifest) -> io::Result<()> {
-    let start = match manifest_bytes(file) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        start => start?,
-    };
-    let reason = match Manifest::of_start(&start) {
-        Ok(old) if new.follows(&old) => return Ok(()),
-        Ok(old) => describe(new.owner_of(&old)).to_owned(),
-        Err(error) if start.starts_with(MAGIC) => error.to_string(),
-        Err(_) if start.is_empty() || Backup::parse(&read_start(file, MAX_DEFINITIONS_BYTES)?).is_ok() => return Ok(()),
-        Err(_) => "it is not a backup".to_owned(),
-    };
-    Err(io::Error::other(format!("{reason}; move it away, or name another file")))
+/// Returns why the `new` full backup must not replace the one at `file`. Fails if that file is no backup at all.
+pub(super) fn objection(file: &Path, new: &Manifest) -> io::Result<Option<String>> {
+    let start = if file.is_file() { manifest_bytes(file)? } else { Vec::new() };
+    if !start.starts_with(MAGIC) {
+        return check_definitions_replace(file).map(|()| None);
+    }
+    Ok(match Manifest::of_start(&start).map(|old| new.owner_of(&old)) {
+        Ok(Owner::Same) => None,
+        Ok(owner) => Some(describe(owner).to_owned()),
+        Err(error) => Some(error.to_string()),
+    })
+}
+
+/// Judges only the outermost fields, because the others differ between releases.
+fn holds_definitions(file: &Path) -> io::Result<bool> {
+    let fields = serde_json::from_reader::<_, BTreeMap<String, IgnoredAny>>(BufReader::new(File::open(file)?));
+    Ok(fields.is_ok_and(|fields| DEFINITIONS_FIELDS.iter().all(|name| fields.contains_key(*name))))
 }
 
 /// Names a backup in a directory by its time. If another cluster's file has that name, it takes the next second.
@@ -97,7 +109,6 @@ fn describe(owner: Owner) -> &'static str {
         Owner::Same => "it is a backup of this cluster",
         Owner::Predecessor => "it is a backup of the cluster from which this one was recovered or restored",
         Owner::Other => "it is a backup of another cluster, or of this one before it lost its data",
-        Owner::Uncertain => "an earlier release is involved, so it may be a backup of another cluster",
     }
 }
 
@@ -114,11 +125,5 @@ fn check_intact(file: &Path) -> io::Result<()> {
 fn manifest_bytes(file: &Path) -> io::Result<Vec<u8>> {
     let mut start = Vec::new();
     tollgate_backup::read_start(File::open(file)?, &mut start)?;
-    Ok(start)
-}
-
-fn read_start(file: &Path, max_bytes: u64) -> io::Result<Vec<u8>> {
-    let mut start = Vec::new();
-    File::open(file)?.take(max_bytes).read_to_end(&mut start)?;
     Ok(start)
 }

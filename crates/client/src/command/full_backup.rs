@@ -10,7 +10,7 @@ use std::time::Duration;
 use indicatif::HumanBytes;
 use serde_json::json;
 use tokio::time::{Instant, timeout};
-use tollgate_api::{FullBackupAnswer, FullBackupReport};
+use tollgate_api::{AuditList, FullBackupAnswer, FullBackupReport};
 use tollgate_backup::{Decoder, Manifest};
 
 use self::destination::Destination;
@@ -41,7 +41,8 @@ pub(super) async fn execute(arguments: &FullBackupArguments, connection: &Connec
     let client = connection.client(DEADLINE)?;
     let mut destination = Destination::open(arguments)?;
     let (manifest, bytes) = download(&client, &mut destination).await?;
-    let file = destination.commit(&manifest)?;
+    let dated = with_first_change(&client, manifest.clone()).await;
+    let file = destination.commit(&dated)?;
 
     // The file is stored, so the command has succeeded even if the cluster does not learn of it.
     let report = FullBackupReport { cluster: manifest.cluster.clone(), taken_ms: manifest.taken_ms };
@@ -52,7 +53,7 @@ pub(super) async fn execute(arguments: &FullBackupArguments, connection: &Connec
     }
 
     if let (Some(directory), Some(file), Some(keep)) = (&arguments.file, &file, arguments.keep) {
-        prune(directory, (file, &manifest), keep)?;
+        prune(directory, (file, &dated), keep)?;
     }
 
     let text = match file.map(|file| file.display().to_string()) {
@@ -61,6 +62,21 @@ pub(super) async fn execute(arguments: &FullBackupArguments, connection: &Connec
         Some(file) => format!("wrote a full backup of {} to {file}\n", HumanBytes(bytes)),
     };
     Ok(Outcome { text, verdict: Ok(Verdict::Yes) })
+}
+
+/// Adds what a node of an earlier release leaves out, and what distinguishes its files from those of a wiped cluster.
+async fn with_first_change(client: &Client, mut manifest: Manifest) -> Manifest {
+    if manifest.founding.is_none() {
+        manifest.first_change_ms = match client.send(&Call::first_audit_entry()).await.and_then(|reply| reply.answer())
+        {
+            Ok(AuditList { entries }) => {
+                entries.first().filter(|entry| entry.action != "full_backup_stored").map(|entry| entry.at_ms)
+            }
+            // This run then replaces and deletes nothing.
+            Err(_) => Some(manifest.taken_ms),
+        };
+    }
+    manifest
 }
 
 fn prune(directory: &Path, newest: (&Path, &Manifest), keep: NonZeroU32) -> Result<(), Failure> {

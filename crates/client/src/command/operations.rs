@@ -27,7 +27,7 @@ pub(super) async fn follow_up(command: &Command, client: &Client, reply: Reply) 
             // A proxy's login page must not replace the last good backup.
             reply.answer::<Backup>()?;
             let unwritable = |source| Failure::Unwritable { file: file.display().to_string(), source };
-            backup_files::check_not_full(file).map_err(unwritable)?;
+            backup_files::check_definitions_replace(file).map_err(unwritable)?;
             atomic_file::write_private(file, &reply.body).map_err(unwritable)?;
         }
         Command::Cluster(arguments) if let ClusterCommand::Prune(arguments) = arguments.command() => {

@@ -1,6 +1,6 @@
 //! Decides from two manifests whether their backups are of the same cluster.
 
-use crate::Manifest;
+use crate::{MAX_EARLIER, Manifest};
 
 /// Whose backup a file is, as seen from a later backup.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -11,8 +11,6 @@ pub enum Owner {
     Predecessor,
     /// Another cluster's.
     Other,
-    /// The cluster IDs are equal, but a release without founding IDs took it, and the cluster has no record of it.
-    Uncertain,
 }
 
 impl Manifest {
@@ -26,18 +24,23 @@ impl Manifest {
         match (&self.founding, &other.founding) {
             (Some(own), Some(other)) if own == other => Owner::Same,
             (Some(_), Some(_)) => Owner::Other,
-            _ if is_recorded => Owner::Same,
-            _ => Owner::Uncertain,
+            // An earlier release took one of them. A cluster with the same founders can only have come before this one.
+            _ if !is_recorded && self.first_change_ms.is_some_and(|first_ms| other.taken_ms < first_ms) => Owner::Other,
+            _ => Owner::Same,
         }
     }
 
-    /// Returns whether `other` is a backup of the same cluster, as far as the node that took this one could tell. A node
-    /// of an earlier release provides only the cluster ID.
-    pub fn follows(&self, other: &Self) -> bool {
-        match self.owner_of(other) {
+    /// Returns whether this backup continues from the state in an `older` one. A restored copy does not continue from
+    /// what its original did afterwards.
+    pub fn continues(&self, older: &Self) -> bool {
+        match self.owner_of(older) {
             Owner::Same => true,
-            Owner::Uncertain => self.founding.is_none() && other.founding.is_none(),
-            Owner::Predecessor | Owner::Other => false,
+            // A cluster that has taken a full list of backups since is no drill.
+            Owner::Predecessor if self.earlier_ms.len() == MAX_EARLIER => {
+                self.earlier_ms.contains(&older.taken_ms) || self.earlier_ms.iter().all(|ms| older.taken_ms < *ms)
+            }
+            Owner::Predecessor => self.earlier_ms.contains(&older.taken_ms),
+            Owner::Other => false,
         }
     }
 }

@@ -4,6 +4,7 @@ fn manifest() -> Manifest {
     let (version, id, cluster) = ("1.0.0".to_owned(), "07".to_owned(), "0c".to_owned());
     let (founding, predecessor, earlier_ms) = (None, None, Vec::new());
     Manifest {
+        first_change_ms: None,
         format: FORMAT,
         version,
         id,
@@ -91,26 +92,36 @@ fn other_files_are_named_for_what_they_are() {
 }
 
 #[test]
-fn a_backup_is_the_same_clusters_only_by_its_founding_or_a_record() {
+fn a_backup_is_the_same_clusters_by_its_founding_a_record_or_its_time() {
     let of = |cluster: &str, founding: Option<&str>, taken_ms| Manifest {
         cluster: cluster.to_owned(),
         founding: founding.map(str::to_owned),
         taken_ms,
         ..manifest()
     };
-    let own = Manifest { predecessor: Some("lost".to_owned()), earlier_ms: vec![2], ..of("a", Some("first"), 9) };
-    for (other, owner) in [
-        (of("a", Some("first"), 1), Owner::Same),
-        (of("a", Some("second"), 2), Owner::Other),
-        (of("b", None, 1), Owner::Other),
-        (of("a", None, 2), Owner::Same),
-        (of("a", None, 1), Owner::Uncertain),
-        (of("lost", Some("second"), 1), Owner::Predecessor),
-        (of("lost earlier", None, 2), Owner::Predecessor),
+    let own = Manifest {
+        predecessor: Some("lost".to_owned()),
+        earlier_ms: vec![2],
+        first_change_ms: Some(3),
+        ..of("a", Some("first"), 9)
+    };
+    for (other, owner, continues) in [
+        (of("a", Some("first"), 1), Owner::Same, true),
+        (of("a", Some("second"), 2), Owner::Other, false),
+        (of("b", None, 1), Owner::Other, false),
+        (of("a", None, 1), Owner::Other, false),
+        (of("a", None, 2), Owner::Same, true),
+        (of("a", None, 4), Owner::Same, true),
+        (of("lost", Some("second"), 2), Owner::Predecessor, true),
+        (of("lost", Some("second"), 4), Owner::Predecessor, false),
+        (of("lost earlier", None, 2), Owner::Predecessor, true),
     ] {
-        assert_eq!((own.owner_of(&other), own.follows(&other)), (owner, owner == Owner::Same), "{other:?}");
+        assert_eq!((own.owner_of(&other), own.continues(&other)), (owner, continues), "{other:?}");
     }
-    assert!(of("a", None, 9).follows(&of("a", None, 1)) && !of("a", None, 9).follows(&own));
+    assert_eq!([&own, &of("a", None, 1)].map(|older| of("a", None, 10).owner_of(older)), [Owner::Same; 2]);
+
+    let established = Manifest { earlier_ms: (5..).step_by(2).take(MAX_EARLIER).collect(), ..own };
+    assert_eq!([4, 5, 6].map(|taken_ms| established.continues(&of("lost", None, taken_ms))), [true, true, false]);
 }
 
 #[test]

@@ -52,7 +52,7 @@ pub enum OfflineError {
         /// How it differs.
         difference: String,
     },
-    /// A directory holds the backups of unrelated clusters, which the text lists.
+    /// A directory holds the backups of unrelated or diverged clusters, which the text lists.
     #[error("{0}")]
     SeveralClusters(String),
     /// Another member of the lost cluster accepts connections.

@@ -96,12 +96,23 @@ impl Draft {
 
     fn commit(&mut self, manifest: &Manifest) -> io::Result<PathBuf> {
         self.file.sync_all()?;
-        let path = if self.target.is_dir() {
-            backup_files::name_in(&self.target, manifest)?
-        } else {
-            backup_files::check_replaceable(&self.target, manifest)?;
-            self.target.clone()
+        if self.target.is_dir() {
+            return self.rename(backup_files::name_in(&self.target, manifest)?);
+        }
+        let Some(reason) = backup_files::objection(&self.target, manifest)? else {
+            return self.rename(self.target.clone());
         };
+
+        // A schedule may run unattended, so the new backup is stored too. A fixed name bounds the space.
+        let spare = self.target.with_added_extension("new");
+        let mut problem = format!("{reason}; move it away, or name another file");
+        if backup_files::objection(&spare, manifest).is_ok_and(|reason| reason.is_none()) {
+            problem += &format!("; the new backup is in {}", self.rename(spare)?.display());
+        }
+        Err(io::Error::other(problem))
+    }
+
+    fn rename(&mut self, path: PathBuf) -> io::Result<PathBuf> {
         self.path.iter().try_for_each(|draft| fs::rename(draft, &path))?;
         self.path = None;
         File::open(atomic_file::folder(&path))?.sync_all()?;

@@ -21,6 +21,7 @@ impl Node {
         self.read_audit(|entries| {
             times.extend(entries.filter_map(|entry| match entry.event {
                 AuditEvent::FullBackup(taken_ms) => Some(taken_ms),
+                AuditEvent::Recovered { backup_ms, .. } => backup_ms,
                 _ => None,
             }));
         });
@@ -28,6 +29,14 @@ impl Node {
         times.dedup();
         times.truncate(MAX_EARLIER);
         times
+    }
+
+    /// Returns when the cluster made its first audited change, unless that is evicted or the record of a backup.
+    pub(super) fn first_change_ms(&self) -> Option<i64> {
+        self.read_audit(|entries| {
+            let first = entries.next().filter(|entry| entry.number == 1)?;
+            (!matches!(first.event, AuditEvent::FullBackup(_))).then_some(first.at_ms)
+        })
     }
 
     /// Returns the last attempt since this node started, unless the cluster has recorded that backup or a later one.

@@ -90,6 +90,7 @@ impl Node {
             founding: Some(format!("{:032x}", self.founding_id())),
             predecessor: self.history().predecessor.map(|cluster| format!("{cluster:032x}")),
             earlier_ms: self.recorded_backups(),
+            first_change_ms: self.first_change_ms(),
             taken_ms: self.agreed_wall_ms().unwrap_or_else(|| self.wall_ms()),
             shards: self.identity().shards,
             job_groups: self.jobs().groups(),

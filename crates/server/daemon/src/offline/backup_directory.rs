@@ -1,6 +1,5 @@
 //! Chooses the newest full backup in a directory, by the time in its manifest.
 
-use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -16,7 +15,7 @@ pub(super) struct Newest {
     pub(super) file: PathBuf,
     /// The number of full backups there.
     count: usize,
-    /// The newest file of each unrelated cluster, and its manifest.
+    /// The other files from which no later one continues, and their manifests.
     pub(super) rivals: Vec<(PathBuf, Manifest)>,
     manifest: Manifest,
 }
@@ -49,9 +48,20 @@ impl Newest {
         }
         let (file, manifest) = newest.ok_or_else(|| failure(path, io::Error::other("holds no full backup")))?;
 
-        backups.retain(|(_, older)| !manifest.follows(older) && manifest.owner_of(older) != Owner::Predecessor);
-        let by_cluster = backups.into_iter().map(|older| ((older.1.cluster.clone(), older.1.founding.clone()), older));
-        Ok(Some(Self { file, count, rivals: BTreeMap::from_iter(by_cluster).into_values().collect(), manifest }))
+        let (mut rivals, mut later) = (Vec::new(), vec![manifest.clone()]);
+        while let Some((file, older)) = backups.pop() {
+            if !later.iter().any(|later| later.continues(&older)) {
+                rivals.push((file, older.clone()));
+            }
+            later.push(older);
+        }
+        Ok(Some(Self { file, count, rivals, manifest }))
+    }
+
+    /// Returns whether a cluster and its restored or recovered copy have both gone on to take backups.
+    pub(super) fn has_diverged(&self) -> bool {
+        let descends = |copy: &Manifest, original: &Manifest| copy.owner_of(original) == Owner::Predecessor;
+        self.rivals.iter().any(|(_, rival)| descends(&self.manifest, rival) || descends(rival, &self.manifest))
     }
 
     /// Says which file was chosen.
@@ -66,8 +76,10 @@ impl Newest {
             format!("\n  {} ({}, {bytes} bytes)", file.display(), utc(manifest.taken_ms))
         };
         let rivals: String = self.rivals.iter().map(|(file, manifest)| line(file, manifest)).collect();
+        let doubt =
+            if self.has_diverged() { "a copy that has diverged from its original" } else { "one that began empty" };
         format!(
-            "the directory holds backups of several clusters, and the newest may be of one that began empty; \
+            "the directory holds backups of several clusters, and the newest may be of {doubt}; \
              compare the latest of each with `tollgate backup --verify FILE`, and name the file to restore:{}{rivals}",
             line(&self.file, &self.manifest)
         )

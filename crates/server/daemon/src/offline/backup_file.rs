@@ -78,9 +78,12 @@ pub fn is_full_backup(file: &Path) -> bool {
 /// Checks a backup of either kind, and describes it. With a master key, it also decrypts a full one.
 ///
 /// # Errors
-/// Fails if the backup is damaged or incomplete, or the key is not its key.
+/// Fails if the backup is damaged or incomplete, the key is not its key, or a directory holds diverged backups.
 pub fn verify(args: &BackupArgs, is_json: bool) -> Result<String, OfflineError> {
     let Some(newest) = Newest::find(&args.file)? else { return verify_file(args, is_json) };
+    if newest.has_diverged() {
+        return Err(OfflineError::SeveralClusters(newest.ambiguity()));
+    }
     if !newest.rivals.is_empty() {
         eprintln!("tollgate: {}", newest.ambiguity());
     }
