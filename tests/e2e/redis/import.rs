@@ -130,6 +130,24 @@ async fn counters_are_imported_at_the_start_where_that_is_configured() {
 }
 
 #[tokio::test]
+async fn two_clusters_each_import_only_what_a_counter_has_gained() {
+    let redis = Redis::start().await;
+    let counter = format!("rate_limit:search:{}", redis.now() as u64 / 3_600);
+    let config = format!("redis: {{url: 'redis://127.0.0.1:{}'}}\n{}", redis.port, SEARCH.replace("1h", "52w"));
+    let nodes = [(); 2].map(|()| Home::with_config(&config).start());
+
+    // An earlier release of the first cluster has imported 2, and named no importer.
+    redis.cli(&format!("SET tg:imported:{counter} 2"));
+    for (value, remaining) in [(7, [95, 93]), (10, [92, 90])] {
+        redis.cli(&format!("SET {counter} {value}"));
+        for (node, remaining) in nodes.iter().zip(remaining) {
+            assert_eq!(node.post("/v1/redis/import", json!({})).await.status, 200);
+            assert_eq!(node.get("/v1/buckets/search").await.body["remaining"], remaining, "at {value}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn buckets_are_strings_for_limiters_that_count_down() {
     let redis = Redis::start().await;
     let config = format!(

@@ -194,7 +194,9 @@ impl RedisActor {
     /// Starts the import if this node is the first metadata group leader that it observes.
     fn import_once(&mut self) {
         // A new cluster has no limits until its founders have applied their files.
-        let Some(leader) = self.node.leader().filter(|_| self.importer.is_some() && self.node.is_ready()) else {
+        // A restored copy shares its original's import records, so it must not advance them during a drill.
+        let is_due = || self.importer.is_some() && self.node.is_ready() && !self.node.is_paused();
+        let Some(leader) = self.node.leader().filter(|_| is_due()) else {
             return;
         };
         let Some(importer) = self.importer.take().filter(|_| leader == self.node.number()) else { return };

@@ -40,10 +40,11 @@ const CHARGED_AT_ONCE: usize = 50;
 /// Cluster-wide lock key. Concurrent imports would charge the same usage twice.
 const LOCK: &str = "tg:import";
 
-/// Prefix of the keys that record each counter's last imported value.
+/// Prefix of the keys that record a counter's last imported value. The importer's name follows, except in the record
+/// that earlier releases use.
 const IMPORTED: &str = "tg:imported:";
 
-/// Prefix of the keys that name the cluster which has imported that value. Earlier releases write none.
+/// Prefix of the keys that name a counter's last importer. Earlier releases write none.
 const IMPORTER: &str = "tg:imported:by:";
 
 /// TTL of the import record for a counter of remaining units, in seconds.
@@ -313,11 +314,12 @@ impl Importer {
                 commands.cmd("GET").arg(key);
                 commands.cmd("GET").arg([IMPORTED, key].concat());
                 commands.cmd("GET").arg([IMPORTER, key].concat());
+                commands.cmd("GET").arg(record_key(&me, key));
             }
-            for (key, answers) in some.iter().zip(connection.send(&commands).await?.chunks(3)) {
-                // A cluster that has lost its data no longer has the usage that its predecessor imported.
-                let is_own = read::<Option<String>>(&answers[2])?.unwrap_or(None).is_none_or(|importer| importer == me);
-                let imported = read::<Option<i64>>(&answers[1])?.unwrap_or(None).filter(|_| is_own);
+            for (key, answers) in some.iter().zip(connection.send(&commands).await?.chunks(4)) {
+                // A cluster does not have the usage that another has imported, even its wiped predecessor.
+                let is_named = read::<Option<String>>(&answers[2])?.unwrap_or(None).is_some();
+                let imported = read::<Option<i64>>(&answers[if is_named { 3 } else { 1 }])?.unwrap_or(None);
                 found.push(match read::<i64>(&answers[0])? {
                     Ok(number) => {
                         let of = buckets(patterns, key, now_us);
@@ -358,6 +360,10 @@ impl Importer {
     }
 }
 
+fn record_key(importer: &str, counter: &str) -> String {
+    format!("{IMPORTED}{importer}:{counter}")
+}
+
 /// Records the imported counter values, each with its TTL.
 async fn remember(
     connection: &Connection,
@@ -367,6 +373,7 @@ async fn remember(
     let mut commands = Pipeline::new();
     commands.ignore_errors();
     for (key, (number, ttl_s)) in numbers {
+        commands.cmd("SET").arg(record_key(importer, key)).arg(number).arg("EX").arg(ttl_s);
         commands.cmd("SET").arg([IMPORTED, key.as_str()].concat()).arg(number).arg("EX").arg(ttl_s);
         commands.cmd("SET").arg([IMPORTER, key.as_str()].concat()).arg(importer).arg("EX").arg(ttl_s);
     }
