@@ -39,7 +39,10 @@ async fn a_budget_that_began_later_is_not_charged_earlier_spend() {
     run(url, "keys revoke search", 0);
     let second = token("keys create --team search --budget $20/month");
     assert_eq!(charged(url, "key.search.month"), 0, "a key with its predecessor's name");
+    assert!(run(url, "buckets reconcile key.search.month", 0).contains("nothing to correct"));
     call(url, &second).await;
+    let text = run(url, "buckets reconcile key.search.month", 0);
+    assert!(text.contains("cannot tell") && text.contains("buckets adjust") && !text.contains("nothing to"), "{text}");
     run(url, "buckets set key.search.month 0", 0);
     assert_eq!(charged(url, "key.search.month"), cost, "only its own call");
 
@@ -87,8 +90,8 @@ async fn an_omitted_label_is_named() {
     for (line, code, expected) in [
         ("reconcile NAME", 2, "--label user=VALUE"),
         ("reconcile NAME --dry-run", 2, "--label user=VALUE"),
-        ("reconcile NAME --label usr=ann", 2, "keyed by: user"),
-        ("reconcile NAME --label user=ann --label team=search", 2, "keyed by: user"),
+        ("reconcile NAME --label usr=ann", 2, "keyed by: user; replace the label `usr` with `user`"),
+        ("reconcile NAME --label user=ann --label team=search", 2, "keyed by: user; remove the label `team`"),
         ("reconcile NAME --label user=ann --prefix shop", 2, "only the prefix \"app\""),
         ("get NAME", 0, "--label user=VALUE"),
         ("adjust NAME 7", 0, "--label user=VALUE"),

@@ -7,6 +7,9 @@ use crate::Error;
 use crate::command::outcome::Verdict;
 use crate::reply::Reply;
 
+const DOUBT: &str = "cannot tell whether the bucket still holds lost reservations: compare it with your provider's bill, \
+                     and free any excess with `tollgate buckets adjust LIMIT -UNITS`";
+
 pub(super) fn corrected(reply: &Reply) -> Result<Rendered, Error> {
     let CorrectionAnswer { freed, charged, bucket } = reply.answer()?;
     let effect = match (freed, charged) {
@@ -24,13 +27,18 @@ pub(super) fn reconciled(reply: &Reply, is_dry_run: bool) -> Result<Rendered, Er
         "cost_micros" => dollars(units),
         unit => format!("{units} {unit}"),
     };
+
+    // Below an upper bound, a lost reservation looks like any other usage.
+    let is_doubtful = !is_exact && used.saturating_sub(freed) > in_flight;
     let effect = match (freed, charged, is_dry_run) {
+        (0, 0, _) if is_doubtful => "changed nothing".to_owned(),
         (0, 0, _) => "nothing to correct".to_owned(),
         (0, charged, true) => format!("would charge {}", amount(charged)),
         (0, charged, false) => format!("charged {}", amount(charged)),
         (freed, _, true) => format!("would free {}", amount(freed)),
         (freed, _, false) => format!("freed {}", amount(freed)),
     };
+    let effect = if is_doubtful { format!("{effect}\n{DOUBT}") } else { effect };
     let bound = if is_exact { "" } else { " at most, because it may include calls that this budget never counted" };
     let [used, ledger, in_flight] = [used, ledger, in_flight].map(amount);
     Ok((format!("bucket:     {used}\nledger:     {ledger}{bound}\nin flight:  {in_flight}\n{effect}\n"), Verdict::Yes))

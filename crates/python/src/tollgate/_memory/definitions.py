@@ -104,8 +104,10 @@ class Definitions:
         by = [label.partition("/")[0] for label in rule.document.by or ()]
         labels = {label: str(label_text(value)) for label, value in query.items()}
         scope = {"prefix": "app" if "prefix" in by else labels.pop("prefix", "app"), "labels": labels}
+        missing = [label for label in by if label not in labels]
         for label in labels:
-            require(label in by, label, f"limit {name} is keyed by: {', '.join(by) or 'no label'}")
+            fix = f"replace the label `{label}` with `{missing[0]}`" if missing else f"remove the label `{label}`"
+            require(label in by, label, f"limit {name} is keyed by: {', '.join(by) or 'no label'}; {fix}")
         check_scope(scope)
         return Match(rule, bucket_key(rule.document, {**scope, "endpoint": labels.get("endpoint")}), 0), scope
 

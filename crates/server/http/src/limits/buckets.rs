@@ -39,7 +39,11 @@ impl BucketName {
                 return Err(bad_field(other, format!("limit {} does not have `scope: region`", limit.name)));
             }
             let known = if limit.by.is_empty() { "no label".to_owned() } else { limit.by.join(", ") };
-            return Err(bad_field(other, format!("limit {} is keyed by: {known}", limit.name)));
+            let fix = match omitted(limit, &labels).first() {
+                Some(missing) => format!("replace the label `{other}` with `{missing}`"),
+                None => format!("remove the label `{other}`"),
+            };
+            return Err(bad_field(other, format!("limit {} is keyed by: {known}; {fix}", limit.name)));
         }
 
         // Apply the same validation as for an acquire request.
