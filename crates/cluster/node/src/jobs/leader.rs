@@ -6,6 +6,7 @@
 //! - The group's time never goes back. A leadership continues from the last entry, and then follows the monotonic
 //!   clock.
 //! - While the cluster is paused, the group's time stands still, and no work is handed out.
+//! - A leader whose disk is full starts no message.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -33,8 +34,8 @@ use crate::jobs::pause;
 /// Maximum time that a worker waits for messages, so that it soon notices a leader change.
 const MAX_LEASE_WAIT: Duration = Duration::from_secs(10);
 
-/// Interval at which a waiting worker checks whether the pause has ended.
-const PAUSE_POLL: Duration = Duration::from_millis(250);
+/// Interval at which a waiting worker checks whether the leader still withholds messages.
+const WITHHOLDING_POLL: Duration = Duration::from_millis(250);
 
 /// Maximum number of ended batches that a leader buffers for metrics. Further ones go uncounted.
 const MAX_ENDED_BATCHES: usize = 10_000;
@@ -177,10 +178,16 @@ impl JobLeader {
         matches!(self.storage.health(), StorageHealth::Full { .. })
     }
 
+    /// Returns whether no message may start.
+    fn withholds_messages(&self) -> bool {
+        self.is_paused() && !Planted::PausedClusterLeases.is_made() || self.is_disk_full()
+    }
+
     /// Proposes a change and waits for its commit.
-    pub(crate) async fn propose(&self, change: Change) -> Result<Applied, JobFailure> {
-        if self.is_paused() && pause::is_lease(&change) {
-            return Ok(Applied::Leased(Vec::new()));
+    pub(crate) async fn propose(&self, mut change: Change) -> Result<Applied, JobFailure> {
+        // The request still commits, because a retry must return the messages that its first attempt has leased.
+        if let Some(request) = lease_request(&mut change).filter(|_| self.withholds_messages()) {
+            request.most = 0;
         }
         let time = self.time().await?;
         let proposed = self.group.propose(self.leadership, &Command { time, change }).await;
@@ -233,12 +240,12 @@ impl JobLeader {
             if views::is_dismissed(&*view, request.worker).map_err(unreadable)? {
                 return Ok(Applied::Refused(Refusal::Dismissed));
             }
-            let is_paused = self.is_paused() || self.is_disk_full();
-            if !is_paused && views::has_ready(&*view, &request.queue).map_err(unreadable)? {
+            let is_withholding = self.withholds_messages();
+            if !is_withholding && views::has_ready(&*view, &request.queue).map_err(unreadable)? {
                 return Ok(Applied::Leased(Vec::new()));
             }
             drop(view);
-            let next_check = if is_paused { until.min(Instant::now() + PAUSE_POLL) } else { until };
+            let next_check = if is_withholding { until.min(Instant::now() + WITHHOLDING_POLL) } else { until };
             let is_over = match timeout_at(next_check, changes.changed()).await {
                 Ok(changed) => changed.is_err(),
                 Err(_) => next_check == until,
@@ -270,6 +277,15 @@ impl JobLeader {
             self.propose(Change::Tick).await?;
         }
         Ok(())
+    }
+}
+
+/// Returns the request of a change that hands messages to a worker.
+fn lease_request(change: &mut Change) -> Option<&mut LeaseRequest> {
+    match change {
+        Change::Extended(extended) => lease_request(&mut extended.0),
+        Change::Lease(request) => Some(request),
+        _ => None,
     }
 }
 

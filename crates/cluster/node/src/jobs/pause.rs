@@ -3,18 +3,9 @@
 //! Workers call providers and receivers only for work that a leader has handed out, so they need not know of the pause.
 
 use tollgate_jobs::query::Found;
-use tollgate_jobs::{BatchPhase, Change, MessagePhase};
-use tollgate_limiter::Planted;
+use tollgate_jobs::{BatchPhase, MessagePhase};
 
 const WAITING_REASON: &str = "the cluster is paused since its restore; run `tollgate cluster resume`";
-
-/// Returns whether a change hands messages to a worker.
-pub(super) fn is_lease(change: &Change) -> bool {
-    match change {
-        Change::Extended(change) => is_lease(&change.0),
-        change => matches!(change, Change::Lease(_)) && !Planted::PausedClusterLeases.is_made(),
-    }
-}
 
 /// Removes the pending work from the result of a query, and names the pause as the reason why messages wait.
 pub(super) fn withhold(found: &mut Found) {

@@ -10,6 +10,7 @@ use tollgate_jobs::{
     LeaseRequest, LeasedMessage, MAX_MESSAGE_BYTES, MessagePhase, NewBatch, NewMessage, Progress, QueueName,
     QueueSettings, Report, WaitCause, WorkerId,
 };
+use tollgate_storage::StorageHealth;
 
 use super::cluster::{Cluster, took};
 
@@ -203,6 +204,23 @@ async fn a_waiting_worker_gets_messages_as_soon_as_they_are_ready() {
     };
     let (leased, batch) = tokio::join!(waiting, submitting);
     assert!(matches!(leased, Ok(Applied::Leased(messages)) if messages.iter().all(|one| one.id.batch == batch)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_full_disk_starts_no_message_but_repeats_an_earlier_lease() {
+    let cluster = Cluster::start_with_jobs(1, 1).await;
+    change(&cluster, 1, 0, Change::PutQueue { queue: queue(), settings: Box::default(), exists: None }).await;
+    submit(&cluster, 1, 5).await;
+    let first = lease(&cluster, 1, 1, 2).await;
+    assert_eq!(first.len(), 2);
+
+    cluster.storage(1).set_health(Some(StorageHealth::Full { reason: "test".into() }));
+    assert_eq!(lease(&cluster, 1, 2, 9).await, []);
+    assert_eq!(change(&cluster, 1, 0, Change::Lease(request(3, 9))).await, Applied::Leased(Vec::new()));
+    assert_eq!(lease(&cluster, 1, 1, 2).await, first, "the first response may have been lost");
+
+    cluster.storage(1).set_health(None);
+    assert_eq!(lease(&cluster, 1, 4, 9).await.len(), 3);
 }
 
 /// Starts three nodes with the queue, and returns a node that does not lead its group.
