@@ -91,6 +91,8 @@ struct CensusState {
     owed_shards: Vec<ShardId>,
     /// When the disk was asked for a save that has not completed. While it is set, a save writes even without a change.
     saving_since: Option<Instant>,
+    /// When a probe of the disk last asked for a save.
+    probed_at: Option<Instant>,
     fill: Fill,
 }
 

@@ -37,6 +37,12 @@ pub trait Transport: Send + Sync + 'static {
     fn is_one_way(&self, _peer: NodeId) -> bool {
         false
     }
+
+    /// Returns whether the peer has no connection to this node, so that it cannot respond. A transport without
+    /// connections never knows that.
+    fn is_disconnected(&self, _peer: NodeId) -> bool {
+        false
+    }
 }
 
 /// A peer's address and expected identity.

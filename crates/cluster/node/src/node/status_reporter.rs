@@ -135,10 +135,11 @@ impl StatusReporter {
         survival
     }
 
-    /// Returns whether `node` is this node, or has recently exchanged messages with it in both directions.
+    /// Returns whether `node` is this node, or is connected and has recently exchanged messages with it in both directions.
     fn is_connected(&self, node: NodeId) -> bool {
         let me = self.peers.me();
-        node == me || self.peers.is_alive(node) && self.routes.is_received_by(me, node)
+        let is_heard = self.peers.is_alive(node) && !self.peers.is_disconnected(node);
+        node == me || is_heard && self.routes.is_received_by(me, node)
     }
 
     fn shard(&self, id: ShardId) -> ShardStatus {

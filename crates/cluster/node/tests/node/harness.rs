@@ -141,6 +141,8 @@ pub(crate) struct FaultyStorage {
     inner: MemoryStorage,
     fault: Arc<parking_lot::Mutex<Option<StorageHealth>>>,
     stuck: tokio::sync::watch::Sender<bool>,
+    /// The number of syncs so far.
+    pub(crate) syncs: Arc<AtomicU64>,
     /// Groups whose snapshot cannot be read at the next attempt.
     pub(crate) unreadable: Arc<Mutex<Vec<GroupId>>>,
 }
@@ -151,6 +153,7 @@ impl FaultyStorage {
             inner: MemoryStorage::new(),
             fault: Arc::default(),
             stuck: tokio::sync::watch::Sender::new(false),
+            syncs: Arc::default(),
             unreadable: Arc::default(),
         }
     }
@@ -171,6 +174,7 @@ impl Storage for FaultyStorage {
     }
 
     fn sync(&self) -> Completion {
+        self.syncs.fetch_add(1, Ordering::Relaxed);
         let inner = self.inner.sync();
         let mut stuck = self.stuck.subscribe();
         let (promise, completion): (Promise, Completion) = Completion::pending();

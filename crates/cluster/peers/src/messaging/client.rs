@@ -154,6 +154,11 @@ impl Peers {
         self.transport.is_one_way(tollgate_transport::NodeId(peer))
     }
 
+    /// Returns whether a peer has no connection to this node, as after its process has ended.
+    pub fn is_disconnected(&self, peer: NodeId) -> bool {
+        self.transport.is_disconnected(tollgate_transport::NodeId(peer))
+    }
+
     /// Sends a request and waits for the response, for up to `deadline` and one round trip.
     pub async fn call<A: DeserializeOwned>(
         &self,

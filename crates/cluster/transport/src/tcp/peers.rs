@@ -151,6 +151,10 @@ impl Peers {
             && !state.roster.is_visiting(peer)
     }
 
+    pub(super) fn is_disconnected(&self, peer: NodeId) -> bool {
+        !self.state().roster.is_visiting(peer)
+    }
+
     pub(super) fn visitors(&self) -> BTreeMap<NodeId, String> {
         self.state().roster.visitors()
     }

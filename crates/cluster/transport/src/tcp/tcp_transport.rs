@@ -216,6 +216,10 @@ impl Transport for TcpTransport {
     fn is_one_way(&self, peer: NodeId) -> bool {
         self.peers.is_one_way(peer)
     }
+
+    fn is_disconnected(&self, peer: NodeId) -> bool {
+        self.peers.is_disconnected(peer)
+    }
 }
 
 impl Drop for TcpTransport {

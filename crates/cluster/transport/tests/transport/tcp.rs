@@ -45,6 +45,23 @@ async fn a_peer_that_restarts_is_reached_again() {
 }
 
 #[tokio::test]
+async fn a_peer_that_has_stopped_is_disconnected() {
+    let (one, mut to_one) = start(ONE).await;
+    let (other, to_other) = start(OTHER).await;
+    other.connect(ONE, peer_address(&one, None));
+    reach(&other, ONE, &mut to_one).await;
+    assert!(!one.is_disconnected(OTHER));
+
+    drop((other, to_other));
+    let closed = async {
+        while !one.is_disconnected(OTHER) {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::time::timeout(std::time::Duration::from_secs(60), closed).await.expect("the connection closes");
+}
+
+#[tokio::test]
 async fn a_peer_that_moves_is_reached_at_its_new_address() {
     let (one, _to_one) = start(ONE).await;
     let (third, mut to_third) = start(NodeId(3)).await;

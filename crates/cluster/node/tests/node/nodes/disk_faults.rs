@@ -1,6 +1,9 @@
 //! Tests which replicas count while a disk is full, has failed or hangs.
 
-use tollgate_node::{Feature, RemovalRisk};
+use std::sync::atomic::Ordering;
+
+use futures::future::join_all;
+use tollgate_node::{ChangeError, ChangeFailure, Feature, RemovalRisk};
 use tollgate_storage::StorageHealth;
 
 use super::cluster::Cluster;
@@ -29,6 +32,9 @@ async fn every_node_names_a_faulty_disk_of_an_idle_cluster_until_it_recovers() {
         cluster.run(5_000).await;
         let survival = cluster.timed(cluster.nodes[&1].probed_survival()).await.0;
         assert_eq!((survival.tolerance.nodes, survival.risks), (1, Vec::new()), "{reason}");
+
+        // Probes share a write for half a second.
+        cluster.run(500).await;
     }
 }
 
@@ -80,4 +86,35 @@ async fn no_replica_moves_to_a_full_disk() {
     assert!(replicas(&cluster) <= before && cluster.nodes[&1].cluster_status().nodes.len() == 4);
     cluster.storage(4).set_health(None);
     cluster.until("node 2 has left", |cluster| cluster.nodes[&1].cluster_status().nodes.len() == 3).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn probes_share_a_write_but_see_a_full_disk_immediately() {
+    let cluster = Cluster::settled(3, Vec::new(), |_| ()).await;
+    let syncs = || [1, 2, 3].map(|node| cluster.storage(node).syncs.swap(0, Ordering::Relaxed));
+    let probe = async || cluster.nodes[&1].probed_survival().await.tolerance.nodes;
+    syncs();
+    let poll = async {
+        for _ in 0..20 {
+            assert_eq!(join_all([(); 5].map(|()| probe())).await, [1; 5]);
+        }
+    };
+    cluster.timed(poll).await;
+    let syncs = syncs();
+    assert!(syncs.iter().all(|count| (1..10).contains(count)), "{syncs:?}");
+
+    cluster.storage(3).set_health(Some(StorageHealth::Full { reason: "test".into() }));
+    assert_eq!(cluster.timed(probe()).await.0, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_upgrade_is_not_finalized_while_a_disk_is_full() {
+    let cluster = Cluster::settled(3, Vec::new(), |options| options.startup.has_own_groups = true).await;
+    let finalize = async || cluster.timed(cluster.nodes[&1].membership().finalize_upgrade()).await.0;
+    cluster.storage(3).set_health(Some(StorageHealth::Full { reason: "test".into() }));
+    assert_eq!(finalize().await, Err(ChangeError::Unavailable(ChangeFailure::FaultyDisk(3))));
+
+    cluster.storage(3).set_health(None);
+    cluster.run(3_000).await;
+    assert_eq!(finalize().await, Ok(true));
 }
