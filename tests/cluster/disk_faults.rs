@@ -26,6 +26,8 @@ async fn an_idle_node_that_cannot_write_does_not_count_and_can_be_removed() {
 
     disk.fill();
     assert_not_counted(&urls, "is full");
+    let status = run(&urls[0], "cluster", 0);
+    assert!(status.starts_with("ready\nrisk: node 3 does not count, because the disk is full"), "{status}");
     assert!(run(&urls[0], "doctor", 1).contains("the nodes that cannot write"));
     run(&urls[0], "cluster drain 2 --force", 0);
     run(&urls[0], "cluster undrain 2", 0);

@@ -196,6 +196,7 @@ fn cluster(arguments: &ClusterArguments, reply: &Reply, is_terminal: bool) -> Re
 
 fn cluster_tables(reply: &Reply, is_terminal: bool) -> Result<Rendered, Error> {
     let ClusterAnswer { nodes, shards, ready, paused, survives } = reply.answer()?;
+    let risks = survives.as_ref().map(survival::risks).unwrap_or_default();
     let survival = survives.map(|survives| survival::render(&survives, &nodes)).unwrap_or_default();
     let nodes = node_table(nodes, is_terminal);
     let header = ["SHARD", "LEADER", "REPLICAS", "TERM"];
@@ -203,7 +204,7 @@ fn cluster_tables(reply: &Reply, is_terminal: bool) -> Result<Rendered, Error> {
     let headline = if ready { "ready" } else { "not ready" };
     let pause = "\npaused since its restore: no jobs run and no alerts are sent until `tollgate cluster resume`";
     let pause = if paused { pause } else { "" };
-    Ok((format!("{headline}{pause}\n\n{nodes}\n{shards}{survival}"), Verdict::from_bool(ready)))
+    Ok((format!("{headline}{pause}\n{risks}\n{nodes}\n{shards}{survival}"), Verdict::from_bool(ready)))
 }
 
 fn node_table(nodes: Vec<NodeAnswer>, is_terminal: bool) -> String {

@@ -7,6 +7,7 @@ use tollgate_api::{Backup, ClusterAnswer, ReplicationAnswer, RestoreAnswer};
 
 use super::limits::MAX_DESCRIBED;
 use super::rendered::{Rendered, done};
+use super::survival;
 use crate::Error;
 use crate::command::operations::{surplus, weakness};
 use crate::command::outcome::Verdict;
@@ -82,7 +83,7 @@ pub(super) fn drained(reply: &Reply) -> Result<Rendered, Error> {
     let (mut text, verdict) = done(reply, "the node is draining until its process exits")?;
     let cluster = reply.answer::<ClusterAnswer>().ok().filter(|cluster| cluster.nodes.len() >= 3);
     let fragile = cluster.and_then(|cluster| cluster.survives).filter(|survives| survives.nodes == 0);
-    text.extend(fragile.iter().flat_map(|survives| &survives.risks).map(|risk| format!("risk: {risk}\n")));
+    text.extend(fragile.as_ref().map(survival::risks));
     Ok((text, verdict))
 }
 

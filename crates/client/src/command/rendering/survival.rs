@@ -2,7 +2,7 @@
 
 use tollgate_api::{NodeAnswer, SurvivalAnswer};
 
-/// Returns a paragraph with the tolerated failures and one line for each risk. It omits labels that no node has.
+/// Returns a paragraph with the tolerated failures. It omits labels that no node has.
 pub(super) fn render(survives: &SurvivalAnswer, nodes: &[NodeAnswer]) -> String {
     let domains = [
         Some((survives.nodes, "node")),
@@ -15,6 +15,10 @@ pub(super) fn render(survives: &SurvivalAnswer, nodes: &[NodeAnswer]) -> String 
         _ => format!("any {count} {noun}s"),
     };
     let losses: Vec<String> = domains.into_iter().flatten().map(describe).collect();
-    let risks: Vec<String> = survives.risks.iter().map(|risk| format!("risk: {risk}\n")).collect();
-    format!("\nsurvives the loss of: {}\n{}", losses.join(", "), risks.concat())
+    format!("\nsurvives the loss of: {}\n", losses.join(", "))
+}
+
+/// Returns one line for each risk.
+pub(super) fn risks(survives: &SurvivalAnswer) -> String {
+    survives.risks.iter().flat_map(|risk| ["risk: ", risk, "\n"]).collect()
 }
