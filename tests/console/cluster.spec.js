@@ -36,6 +36,18 @@ test("a node is drained, resumed and removed", async ({ page, cluster: [node] })
   await expect(node.shell(remove)).rejects.toThrow(/no such node|not found/);
 });
 
+test("a drain warns and is confirmed while another node is down", async ({ page, cluster }) => {
+  await page.goto(`${cluster[0].url}/console/cluster`);
+  await cluster[2].kill();
+  await expect(rows(page, "Nodes", "Node 3")).toContainText("Down");
+  await expect(rows(page, "Shards", "Replica down")).toHaveCount(4);
+
+  await choose(rows(page, "Nodes", "Node 2"), "Drain");
+  await expect(page.getByRole("dialog")).toContainText(/may cost a quorum.*node 3/);
+  expect(await submit(page, "Drain")).toContain("--force");
+  await expect(rows(page, "Nodes", "Node 2")).toContainText("Drained");
+});
+
 test("a standalone node shows a join token once, and cannot be removed", async ({ page, servers }) => {
   const [port] = await freePorts(1);
   const node = await servers.node({ cluster: { peer: `127.0.0.1:${port}`, region: "eu", zone: "a" } });

@@ -9,22 +9,37 @@ export function nodeActions(node, overview) {
   const disabled = blocked || (others.length ? "" : "This is the only node.");
   return [
     node.duty === "serving"
-      ? { label: "Drain", scope: "admin", disabled, run: () => drain(node.id) }
+      ? { label: "Drain", scope: "admin", disabled, run: () => drain(node, overview.members) }
       : { label: "Resume", scope: "admin", disabled: overview.quorum ? "" : blocked, run: () => resume(node.id) },
     { label: "Remove", scope: "admin", danger: true, disabled, run: () => remove(node.id, others) },
   ];
 }
 
-/** @param {number} id */
-const drain = (id) =>
-  actionDialog({
+/** Returns whether a member's replicas count towards a quorum. @param {any} node */
+const isRunning = (node) => node.alive && node.status?.disk_healthy !== false;
+
+/** @param {any} node @param {any[]} members */
+function drain(node, members) {
+  const { id } = node;
+  const lost = members.filter((member) => !isRunning(member)).map((member) => `node ${member.id}`);
+  const force = isRunning(node) && lost.length > 0;
+  return actionDialog({
     title: `Drain node ${id}`,
     text: "Other nodes take over its shard leadership, so that you can stop it safely. It still stores replicas and serves requests.",
+    fields: [
+      force &&
+        notice(
+          "warn",
+          `Stopping node ${id} may cost a quorum`,
+          `Down or unable to write: ${lost.join(", ")}. Draining is safe, but repair that before you stop this node.`,
+        ),
+    ],
     submit: "Drain",
-    command: () => command("cluster", "drain", id),
-    run: () => api.post(`/v1/cluster/nodes/${id}/drain`),
+    command: () => command("cluster", "drain", id, ...(force ? ["--force"] : [])),
+    run: () => api.post(`/v1/cluster/nodes/${id}/drain${force ? "?force=true" : ""}`),
     done: `Draining node ${id}`,
   });
+}
 
 /** @param {number} id */
 const resume = (id) =>
@@ -39,7 +54,7 @@ const resume = (id) =>
 
 /** @param {number} id @param {any[]} others The members that stay. */
 function remove(id, others) {
-  const running = others.filter((node) => node.alive && node.status?.disk_healthy !== false).length;
+  const running = others.filter(isRunning).length;
   const force = running < 3 || running < others.length;
   return actionDialog({
     title: `Remove node ${id}`,
