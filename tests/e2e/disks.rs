@@ -112,6 +112,35 @@ async fn a_disk_that_fills_up_loses_nothing_and_is_used_again_when_there_is_spac
     assert_eq!(node.get(&path).await.body["request_count"], 1);
 }
 
+fn records_bytes(node: &Node) -> u64 {
+    let files = std::fs::read_dir(node.home.data().join("records")).expect("the folder exists");
+    files.flatten().filter_map(|file| file.metadata().ok()).map(|file| file.blocks() * 512).sum()
+}
+
+#[tokio::test]
+async fn records_shrink_after_results_expire() {
+    let node = Node::start();
+    let provider = json!({"id": "unused", "kind": "openai_compatible", "base_url": node.url});
+    assert_eq!(node.post("/v1/providers", provider).await.status, 201);
+    let queue = json!({"name": "mail", "model": "m", "keep_results_hours": 0});
+    assert_eq!(node.post("/v1/queues", queue).await.status, 201);
+    assert_eq!(node.post("/v1/queues/mail/pause", Value::Null).await.status, 200);
+    let batch = json!({"messages": vec!["x".repeat(50_000); 10]});
+    let mut paths = Vec::new();
+    while records_bytes(&node) < 8 << 20 {
+        let response = node.post("/v1/queues/mail/batches", batch.clone()).await;
+        paths.push(format!("/v1/batches/{}", response.body["id"].as_str().expect("the batch is accepted")));
+    }
+
+    // The later batch keeps pages in use at the end of the file.
+    assert_eq!(node.post("/v1/queues/mail/batches", batch).await.status, 201);
+    for path in &paths {
+        assert_eq!(node.post(&format!("{path}/cancel"), Value::Null).await.status, 200);
+    }
+    until("the space has come back", Duration::from_secs(60), async || records_bytes(&node) < 4 << 20).await;
+    assert_eq!(node.get(&paths[0]).await.body["results_expired"], true);
+}
+
 #[tokio::test]
 async fn deleting_the_batches_that_filled_a_disk_frees_it() {
     let Some(disk) = SmallDisk::mount(ENOUGH_BYTES) else { return };
@@ -134,11 +163,7 @@ async fn deleting_the_batches_that_filled_a_disk_frees_it() {
         let is_deleted = async || matches!(node.call(Method::DELETE, path, Value::Null).await.status, 200 | 204);
         until("the batch is deleted", Duration::from_secs(60), is_deleted).await;
     }
-    let records_bytes = || -> u64 {
-        let files = std::fs::read_dir(disk.path().join("data/records")).expect("the folder exists");
-        files.flatten().filter_map(|file| file.metadata().ok()).map(|file| file.blocks() * 512).sum()
-    };
-    let is_free = async || records_bytes() < 4 << 20 && store(&node).await == json!("ok");
+    let is_free = async || records_bytes(&node) < 4 << 20 && store(&node).await == json!("ok");
     until("the space has come back", Duration::from_secs(60), is_free).await;
     assert_eq!(node.post("/v1/queues/mail/batches", batch).await.status, 201);
 }

@@ -183,7 +183,8 @@ impl Files {
 
     fn usage(&self) -> FileUsage {
         // redb extends the file in large steps, which occupy no blocks until they are written.
-        FileUsage::new(self.path.metadata().map_or(0, |file| file.blocks() * 512), Space::of(&self.path))
+        let bytes = self.path.metadata().map_or(0, |file| file.blocks() * 512);
+        FileUsage::new(bytes, Space::of(&self.path), &self.shared.health())
     }
 
     fn report(&self, error: &io::Error) -> StoreError {
@@ -324,9 +325,9 @@ impl RecordThread {
 
     /// Compacts the file, unless it has few free pages, too many records, or a view that stays open.
     fn compact(&mut self, usage: FileUsage) -> Result<(), StoreError> {
-        let is_large = !usage.is_disk_tight && usage.bytes > compaction::MAX_LIVE_BYTES;
-        if is_large && Records::open(self.database()?)?.exceed(compaction::MAX_LIVE_BYTES)? {
-            self.schedule.postpone(self.stopwatch.elapsed());
+        let max_live_bytes = self.schedule.max_live_bytes(usage);
+        if usage.bytes > max_live_bytes && Records::open(self.database()?)?.exceed(max_live_bytes)? {
+            self.schedule.postpone(self.stopwatch.elapsed(), max_live_bytes);
             return Ok(());
         }
 
