@@ -179,6 +179,9 @@ impl Reader {
     /// A newly led bucket resumes at its checkpoint. Without one, it takes over the last minute from the legacy limiters,
     /// or from a cluster that has lost its data.
     pub(crate) fn due(&mut self, led: Led, members: &[(Vec<u8>, f64)], now_us: i64) -> Vec<Due> {
+        if led.is_new {
+            self.count_predecessor(&led.subject, members);
+        }
         let oldest_us = self.read_until_us.saturating_sub(READ_BACK_US);
         let spent = |matched: &Matched| self.seconds_of(matched.bucket).spent(&matched.limit.algorithm, now_us);
         let spent: Vec<u64> = led.buckets.iter().map(|matched| if led.is_new { spent(matched) } else { 0 }).collect();
@@ -209,6 +212,15 @@ impl Reader {
             Due { subject: led.subject.clone(), matched, charge, owes, checkpoint_us }
         };
         led.buckets.into_iter().zip(spent).map(due).collect()
+    }
+
+    /// Counts the last requests of a cluster that has only just stopped. They are too new for [`Self::counted`], and
+    /// the regular read takes them for this cluster's own.
+    fn count_predecessor(&mut self, subject: &Subject, members: &[(Vec<u8>, f64)]) {
+        let Some(known) = self.subjects.get_mut(subject) else { return };
+        let uncounted = known.counted_until_us..self.mirrored_since_us;
+        let times_us = members.iter().filter(|(member, _)| is_own(member)).map(|(_, score)| time_of(*score));
+        known.seconds.merge(&Seconds::of_times(times_us.filter(|at_us| uncounted.contains(at_us))));
     }
 
     /// Records a charge's result. A failed charge is retried on the next read.
@@ -275,4 +287,22 @@ pub(crate) async fn charge_bucket(node: &Node, matched: Matched, charge: Charge)
         Err(_) => Err("timed out charging the bucket".to_owned()),
     };
     charged.inspect_err(|error| tracing::debug!(%limit, error, "failed to charge legacy usage"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_predecessors_requests_after_the_count_are_taken_over() {
+        let (subject, mut reader) = (Subject::new("app", "search"), Reader::new(10_500_000));
+        reader.follow(&BTreeSet::from([subject.clone()]));
+        reader.counted(&subject, Seconds::default(), 10_000_000);
+
+        // Only the second is neither counted, nor this cluster's, nor left to the regular read.
+        let members = [("tg:1:1", 9.75), ("tg:1:2", 10.25), ("tg:1:3", 10.75), ("legacy", 10.25)];
+        let led = Led { subject: subject.clone(), buckets: Vec::new(), is_new: true, from_us: 0, recent_us: 0 };
+        reader.due(led, &members.map(|(member, score)| (member.into(), score)), 11_000_000);
+        assert_eq!(reader.subjects[&subject].seconds.total(), 1);
+    }
 }
