@@ -50,12 +50,12 @@ pub use node::ignored_limits::IgnoredLimits;
 pub use node::layout::Layout;
 pub use node::migration::is_unmigrated_cluster;
 pub use node::options::{Bootstrap, Link, MAX_JOB_GROUPS, NodeOptions};
+pub use node::origin::Origin;
 pub use node::peer_calls::{PeerCalls, PeerMessage};
 pub use node::readiness::NotReady;
 pub use node::start_error::StartError;
 pub use node::startup::{AppliedConfig, FileReview, Startup, StartupWait};
 pub use node::status::{ClusterStatus, Fingerprint, NodeStatus, ShardStatus};
-pub use node::origin::Origin;
 pub use node::stored_cluster::StoredCluster;
 pub use spend_ledger::client::LedgerError;
 pub use spend_ledger::writer::LedgerWriter;
@@ -63,11 +63,11 @@ pub use tollgate_ledger::{LedgerBatch, OTHER as FOLDED_LABEL};
 pub use tollgate_metadata::audit::{AuditEntry, AuditEvent, Author, BucketCorrection, BucketName};
 pub use tollgate_metadata::change::{ChangeError, ChangeFailure};
 pub use tollgate_metadata::condition::Unchanged;
+pub use tollgate_metadata::disk_fault::DiskFault;
 pub use tollgate_metadata::file_review;
 pub use tollgate_metadata::guard::{
     BreakerRecord, Guard, GuardChange, GuardEntry, GuardSubject, MAX_BREAKERS, ModeChoice, ModeRecord,
 };
-pub use tollgate_metadata::disk_fault::DiskFault;
 pub use tollgate_metadata::history::{History, MAX_REPLICATION};
 pub use tollgate_metadata::limit_files::LimitFile;
 pub use tollgate_metadata::location::Location;

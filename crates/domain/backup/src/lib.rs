@@ -75,8 +75,8 @@ pub struct Manifest {
     /// The `taken_ms` of the latest backups that the cluster has recorded, including those of its predecessors.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub earlier_ms: Vec<i64>,
-    /// When the cluster made its first audited change, in Unix milliseconds. None of its backups is older. `None` if the
-    /// audit log does not say.
+    /// When the cluster made its first audited change, in Unix milliseconds. None of its backups is older. `None` if
+    /// the audit log does not say.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub first_change_ms: Option<i64>,
     /// When the backup began, in Unix milliseconds. It has everything that was acknowledged by then.

@@ -128,7 +128,8 @@ fn is_recovered(probed: &Probed) -> bool {
 }
 
 fn is_related(origin: &Origin, probed: &Probed) -> bool {
-    matches!(probed, Ok((there, Some(Standing::Member { founding, .. }))) if origin.is_related(there.cluster.0, *founding))
+    let Ok((there, Some(Standing::Member { founding, .. }))) = probed else { return false };
+    origin.is_related(there.cluster.0, *founding)
 }
 
 fn warn_of_other_cluster(address: &str) {

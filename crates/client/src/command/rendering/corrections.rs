@@ -7,8 +7,8 @@ use crate::Error;
 use crate::command::outcome::Verdict;
 use crate::reply::Reply;
 
-const DOUBT: &str = "cannot tell whether the bucket still holds lost reservations: compare it with your provider's bill, \
-                     and free any excess with `tollgate buckets adjust LIMIT -UNITS`";
+const DOUBT: &str = "cannot tell whether the bucket still holds lost reservations: compare it with your provider's \
+                     bill, and free any excess with `tollgate buckets adjust LIMIT -UNITS`";
 
 pub(super) fn corrected(reply: &Reply) -> Result<Rendered, Error> {
     let CorrectionAnswer { freed, charged, bucket } = reply.answer()?;
