@@ -172,7 +172,7 @@ impl Lanes {
             let is_asked = || home_of(&self.node, &id.lane) == Some(home);
             let question = if report.is_isolating && !self.node.has_older_lanes(home) {
                 PeerRequest::ReportIsolating(id.clone(), report)
-            } else if report.has_failed() && !self.node.peer_lacks(home, Feature::Pauses) {
+            } else if report.has_failed() && !self.node.peer_lacks(home, Feature::FaultHandling) {
                 PeerRequest::ReportFailure(id.clone(), report)
             } else {
                 PeerRequest::Report(id.clone(), report)

@@ -319,7 +319,7 @@ impl SupervisorState {
         let is_stalled = census.disk_fault() == Some(DiskFault::Stalled);
         for peer in self.peers.keys() {
             self.args.hosting.peers.notify(*peer, &notice);
-            if is_stalled && !census.lacks(*peer, Feature::Pauses) {
+            if is_stalled && !census.lacks(*peer, Feature::FaultHandling) {
                 self.args.hosting.peers.notify(*peer, &Notice::DiskStalled);
             }
         }

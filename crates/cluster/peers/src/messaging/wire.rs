@@ -25,7 +25,7 @@ use tollgate_shard::{ShardRequest, ShardResponse};
 use crate::remainder::RemainderQuery;
 
 /// The protocol revision: the number of message sets added since release `29a42c8`.
-pub const REVISION: u32 = Feature::Pauses as u32;
+pub const REVISION: u32 = Feature::FaultHandling as u32;
 
 /// A capability that older releases lack. Its value is the first [`REVISION`] that has it.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -62,9 +62,9 @@ pub enum Feature {
     ProviderBatches = 16,
     /// Encoding extension 12, which holds limits with exceptions, replacements, networks or route parameters.
     ExtendedMatching = 17,
-    /// [`Request::Register`], [`Request::Remainder`], [`ShardRequest::Queue`], and encoding extension 13, which holds the
-    /// pause of a restored cluster.
-    Pauses = 18,
+    /// [`Request::Register`], [`Request::Remainder`], [`ShardRequest::Queue`], the probes and reports of disks, lanes'
+    /// reports of failed calls, and encoding extension 13, which holds the pause of a restored cluster.
+    FaultHandling = 18,
 }
 
 impl Feature {
@@ -145,13 +145,13 @@ pub enum Request {
     /// if the step failed. Requires [`Feature::Recovery`].
     WatchBudget(Key, u128, WatchStep),
     /// Like [`Request::Change`], from a joining node that can read the metadata of a restored cluster. Such a cluster
-    /// registers no other node. Requires [`Feature::Pauses`].
+    /// registers no other node. Requires [`Feature::FaultHandling`].
     Register(u128, Box<ClusterChange>),
     /// From a node that decides without a quorum. Returns `Option<u64>`: the bucket's remaining units, which are `None`
-    /// if the receiver has no replica of it. Requires [`Feature::Pauses`].
+    /// if the receiver has no replica of it. Requires [`Feature::FaultHandling`].
     Remainder(RemainderQuery),
     /// From a node that judges which replicas count. The receiver tests its disk, and returns `Option<DiskFault>`.
-    /// Requires [`Feature::Pauses`].
+    /// Requires [`Feature::FaultHandling`].
     ProbeDisk,
 }
 
@@ -380,7 +380,7 @@ pub enum Notice {
         claims: Vec<ShardClaim>,
     },
     /// Follows each status while the sender's disk hangs. [`Status::draining`] would also shorten the wait for a slow
-    /// quorum. Requires [`Feature::Pauses`].
+    /// quorum. Requires [`Feature::FaultHandling`].
     DiskStalled,
 }
 

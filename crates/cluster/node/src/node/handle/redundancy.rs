@@ -79,7 +79,7 @@ impl Node {
             return Some(self.census.probe_disk().await);
         }
         let announced = || self.reporter.routes.is_draining(node).then_some(DiskFault::Unspecified);
-        if self.peer_lacks(node, Feature::Pauses) {
+        if self.peer_lacks(node, Feature::FaultHandling) {
             return Some(announced());
         }
         tokio::select! {
