@@ -7,7 +7,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::sleep;
 use tollgate_limiter::{Algorithm, CalendarUnit, Pace, Quota, ShardId};
-use tollgate_node::{Node, NodeId, Request, ReserveOptions};
+use tollgate_node::{Event, Node, NodeId, Request, ReserveOptions};
 
 use super::stage::{Stage, request};
 use super::targeting::{Pending, ensure};
@@ -48,6 +48,11 @@ pub(super) fn run(stage: &mut Stage, random: &mut Random) -> Result<(), Violatio
     let shard = stage.admit(1, "bucket", &[]).map_or(0, |verdict| verdict.limits[0].shard);
     let held = stage.call(1, async |node| acquire(&node, "permit").await).flatten().unwrap_or_default();
     let (mut bucket, mut permit, mut id) = (Queue::default(), Queue::default(), 1);
+    for id in 1..=3 {
+        permit.add(stage, id, "permit");
+        stage.pass(2 * TRANSIT);
+    }
+    stay_queued(stage)?;
     for _ in 0..WAITERS {
         // Requests of one node keep their order even within a millisecond.
         if random.happens(600_000) {
@@ -66,6 +71,15 @@ pub(super) fn run(stage: &mut Stage, random: &mut Random) -> Result<(), Violatio
     })?;
     bucket.check(stage, "bucket", lost)?;
     permit.check(stage, "permit", lost)
+}
+
+/// Checks that no waiting request is sent again while its leader stays, however long it waits.
+fn stay_queued(stage: &mut Stage) -> Result<(), Violation> {
+    (0..5_000).try_for_each(|_| {
+        stage.pass(1);
+        let resent = stage.events.iter().find(|(_, event)| matches!(event, Event::Forwarded { .. }));
+        ensure(resent.is_none(), "queues keep order and patience", || format!("a request left its queue: {resent:?}"))
+    })
 }
 
 /// Moves the leaderships several times, and then crashes the shard's leader. Returns that node, whose requests are lost.
@@ -125,7 +139,7 @@ impl Queue {
         ensure(failed.is_empty(), PROMISE, || format!("{name} rejected requests {failed:?}"))?;
 
         let admitted = self.admitted.lock();
-        stage.count_requests(WAITERS, admitted.len() as u64);
+        stage.count_requests(self.waiters.len() as u64, admitted.len() as u64);
         ensure(admitted.is_sorted(), PROMISE, || format!("{name} admitted in the order {admitted:?}"))
     }
 }
