@@ -63,6 +63,7 @@ mod leader;
 mod limit;
 mod limit_error;
 mod limits;
+mod number;
 mod permits;
 mod planted;
 mod refunds;
@@ -91,6 +92,7 @@ pub use leader::{AcquireOrigin, Budget, Correction, Credit, DecisionMode, Leader
 pub use limit::{Algorithm, BUDGET_UNITS, COST_UNIT, Consistency, Limit, LimitName, OnUnavailable, Scope};
 pub use limit_error::LimitError;
 pub use limits::{Limits, MAX_LIMITS, Matched, Selected};
+pub use number::{Counter, Decimal, MAX_DECIMAL_BYTES, Number};
 pub use permits::PermitId;
 pub use planted::Planted;
 pub use region::Region;

@@ -1,0 +1,99 @@
+//! The value of a counter: a number, and optionally an expiry.
+//!
+//! # Invariants
+//!
+//! - A number prints as the text that it was parsed from.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+/// Maximum length of a [`Decimal`]. A double with 17 digits, a sign and an exponent takes 24 bytes.
+pub const MAX_DECIMAL_BYTES: usize = 31;
+
+/// The value of a key.
+#[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
+pub struct Counter {
+    /// The number.
+    pub number: Number,
+    /// The last millisecond of the shard's clock in which the counter exists; `None` if it never expires.
+    pub expires_ms: Option<i64>,
+}
+
+/// The number of a [`Counter`].
+#[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
+pub enum Number {
+    /// An integer, which can be incremented.
+    Integer(i64),
+    /// Any other number, which can only be read and replaced.
+    Decimal(Decimal),
+}
+
+/// A number as it was written, such as `0.50`, `007` or `1e+20`.
+#[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
+pub struct Decimal {
+    /// ASCII text, padded with zero bytes.
+    text: [u8; MAX_DECIMAL_BYTES],
+}
+
+impl Counter {
+    /// Returns whether the counter no longer exists at this millisecond of the shard's clock.
+    pub fn is_expired(&self, now_ms: i64) -> bool {
+        self.expires_ms.is_some_and(|expires_ms| expires_ms < now_ms)
+    }
+}
+
+impl Number {
+    /// Parses a decimal number of at most [`MAX_DECIMAL_BYTES`]. Returns `None` for any other text.
+    pub fn parse(text: &[u8]) -> Option<Self> {
+        let is_numeric = |byte: &u8| byte.is_ascii_digit() || b"+-.eE".contains(byte);
+        if text.len() > MAX_DECIMAL_BYTES || !text.iter().all(is_numeric) {
+            return None;
+        }
+        let written = str::from_utf8(text).ok()?;
+
+        // Only the shortest form is an integer, because another form would not print as it was written.
+        let has_padding =
+            written.starts_with('+') || written != "0" && written.trim_start_matches('-').starts_with('0');
+        if let Some(integer) = written.parse().ok().filter(|_| !has_padding) {
+            return Some(Self::Integer(integer));
+        }
+
+        written.parse::<f64>().ok()?;
+        let mut decimal = Decimal { text: [0; MAX_DECIMAL_BYTES] };
+        decimal.text[..text.len()].copy_from_slice(text);
+        Some(Self::Decimal(decimal))
+    }
+}
+
+impl fmt::Display for Number {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Integer(integer) => integer.fmt(formatter),
+            Self::Decimal(decimal) => String::from_utf8_lossy(&decimal.text).trim_end_matches('\0').fmt(formatter),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_number_prints_as_it_was_written_and_only_the_shortest_form_is_an_integer() {
+        let integers = ["0", "7", "-7", "9223372036854775807", "-9223372036854775808"];
+        let decimals = ["-0", "007", "+7", "0.50", ".5", "-1.2345678901234567e+308", "9223372036854775808"];
+        for text in integers.into_iter().chain(decimals) {
+            let number = Number::parse(text.as_bytes()).expect(text);
+            assert_eq!(number.to_string(), text);
+            assert_eq!(matches!(number, Number::Integer(_)), integers.contains(&text), "{text}");
+        }
+    }
+
+    #[test]
+    fn other_text_is_not_a_number() {
+        for text in ["", "-", "e", "1 ", "1e", "1.2.3", "nan", "inf", "0x10", "i:1;", &"1".repeat(32)] {
+            assert_eq!(Number::parse(text.as_bytes()), None, "{text}");
+        }
+    }
+}
