@@ -1,0 +1,16 @@
+//! The commands on counters, with the replies and errors of Redis.
+//!
+//! A [`CounterStep`] is a pure function from the values of its keys to replies and new values. A shard's leader loads
+//! the values, runs the step under its lock, and replicates what changed.
+
+#![deny(missing_docs)]
+
+mod operation;
+mod reply;
+mod script;
+mod step;
+
+pub use operation::{Operation, ParseError, ParsedCommand};
+pub use reply::Reply;
+pub use script::{Script, ScriptCall, ScriptRunner};
+pub use step::{Call, CounterStep, Slot, StepClock, StepKey, Window};

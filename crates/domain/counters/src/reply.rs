@@ -1,0 +1,29 @@
+//! The reply to a command or a script.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+/// A reply, in the types of RESP2.
+#[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
+pub enum Reply {
+    /// No value.
+    Null,
+    /// A signed integer.
+    Integer(i64),
+    /// A line of text, such as `OK`.
+    Status(String),
+    /// Arbitrary bytes.
+    Bulk(Bytes),
+    /// A list of replies.
+    Array(Vec<Reply>),
+    /// An error whose first word is its code, such as `ERR` or `WRONGTYPE`.
+    Error(String),
+    /// An error because the caller needs a command or a kind of value that Tollgate lacks. The operator must be told,
+    /// since the caller may admit everything.
+    Unsupported {
+        /// The command's name.
+        command: String,
+        /// The error for the caller, as in [`Reply::Error`].
+        message: String,
+    },
+}

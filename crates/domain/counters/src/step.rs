@@ -1,0 +1,85 @@
+//! A step: commands and scripts that a shard's leader runs at one instant, and commits together.
+
+use serde::{Deserialize, Serialize};
+use tollgate_limiter::{Counter, Key, TenantId};
+
+use crate::{Operation, Reply, ScriptCall, ScriptRunner};
+
+/// Commands and scripts on keys of one shard.
+#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
+pub struct CounterStep {
+    /// The distinct keys that the calls name. There is at least one.
+    pub keys: Vec<StepKey>,
+    /// The tenant against whose share of memory new counters count.
+    pub tenant: Option<TenantId>,
+    /// The calls, in order.
+    pub calls: Vec<Call>,
+}
+
+/// A key of a step.
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
+pub struct StepKey {
+    /// Identifies the counter, and selects its shard.
+    pub key: Key,
+    /// The open `INCREX` window of the same name, if the sender has found one in another shard.
+    pub distant_window: Option<Window>,
+}
+
+/// A command or a script.
+#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
+pub enum Call {
+    /// A command, whose keys are positions among the keys of the step.
+    Command(Operation),
+    /// A script.
+    Script(ScriptCall),
+}
+
+/// The value of a key during a step.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Slot {
+    /// The key does not exist, or has expired.
+    Absent,
+    /// The key holds a counter.
+    Counter(Counter),
+    /// `INCREX` counts under the key. Commands can read its window, and get `WRONGTYPE` if they write.
+    Window(Window),
+}
+
+/// An open window of `INCREX`.
+#[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
+pub struct Window {
+    /// The units admitted in it.
+    pub count: u64,
+    /// Milliseconds until it ends, rounded up.
+    pub ttl_ms: i64,
+}
+
+/// The instant of a step.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub struct StepClock {
+    /// The shard's clock, in nanoseconds. It never goes back, and all expiries refer to it.
+    pub now_ns: i64,
+    /// The leader's wall clock, in Unix nanoseconds, for commands that name an absolute time.
+    pub wall_ns: i64,
+}
+
+impl CounterStep {
+    /// Runs the calls on `slots`, which holds the value of each key, and returns a reply for each call. Without
+    /// `scripts`, a script gets an error.
+    pub fn run(&self, slots: &mut [Slot], clock: StepClock, scripts: Option<&dyn ScriptRunner>) -> Vec<Reply> {
+        let run = |call: &Call| match (call, scripts) {
+            (Call::Command(operation), _) => operation.apply(slots, clock),
+            (Call::Script(call), Some(scripts)) => scripts.run(call, slots, clock),
+            (Call::Script(_), None) => Reply::Error("ERR the leader of the key's shard runs no scripts".to_owned()),
+        };
+        self.calls.iter().map(run).collect()
+    }
+
+    /// Returns whether the step changes nothing, so that it can be sent again after an unknown outcome.
+    pub fn is_read_only(&self) -> bool {
+        self.calls.iter().all(|call| match call {
+            Call::Command(operation) => operation.is_read_only(),
+            Call::Script(call) => call.is_read_only,
+        })
+    }
+}

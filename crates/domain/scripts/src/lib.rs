@@ -1,0 +1,1 @@
+//! Runs the Lua scripts of rate limit libraries on counters.
