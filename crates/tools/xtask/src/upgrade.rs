@@ -29,7 +29,12 @@ pub fn upgrade(args: &UpgradeArgs) -> Result<()> {
     for binary in binaries {
         let mut command = cargo(["test", "--test", "cluster"]);
         command.args(WORKSPACE).args(["--", "--ignored", "--test-threads=1"]);
-        command.args(["upgrades::rolling", "upgrades::restored", "upgrades::shared_counters"]);
+        command.args([
+            "upgrades::rolling",
+            "upgrades::restored",
+            "upgrades::scheduled_backups",
+            "upgrades::shared_counters",
+        ]);
         run(command.env("BASELINE_BINARY", std::path::absolute(&binary)?))
             .with_context(|| format!("the upgrade from {} failed", binary.display()))?;
     }
