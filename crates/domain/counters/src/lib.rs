@@ -5,12 +5,14 @@
 
 #![deny(missing_docs)]
 
+mod command;
 mod operation;
 mod reply;
 mod script;
 mod step;
 
-pub use operation::{Operation, ParseError, ParsedCommand};
+pub use command::{COUNTER_COMMANDS, CounterCommand, ParseError, ParsedCommand, Syntax, TimeUnit};
+pub use operation::{Deadline, ExpireOptions, Lifetime, Operation, Positions, SetOptions, SetReply};
 pub use reply::Reply;
 pub use script::{Script, ScriptCall, ScriptRunner};
 pub use step::{Call, CounterStep, Slot, StepClock, StepKey, Window};

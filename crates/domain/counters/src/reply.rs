@@ -27,3 +27,20 @@ pub enum Reply {
         message: String,
     },
 }
+
+impl Reply {
+    /// The reply to `TIME`: seconds, and the microseconds within the second.
+    pub fn time(unix_ns: i64) -> Self {
+        let parts = [unix_ns.div_euclid(1_000_000_000), unix_ns.rem_euclid(1_000_000_000) / 1_000];
+        Self::Array(parts.map(|part| Self::Bulk(part.to_string().into())).into())
+    }
+
+    pub(crate) fn ok() -> Self {
+        Self::Status("OK".to_owned())
+    }
+
+    #[cold]
+    pub(crate) fn error(message: &str) -> Self {
+        Self::Error(message.to_owned())
+    }
+}

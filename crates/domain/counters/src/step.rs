@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use tollgate_limiter::{Counter, Key, TenantId};
 
+use crate::operation::WINDOW_IS_READ_ONLY;
 use crate::{Operation, Reply, ScriptCall, ScriptRunner};
 
 /// Commands and scripts on keys of one shard.
@@ -66,7 +67,19 @@ pub struct StepClock {
 impl CounterStep {
     /// Runs the calls on `slots`, which holds the value of each key, and returns a reply for each call. Without
     /// `scripts`, a script gets an error.
+    ///
+    /// A step cannot delete a window of `INCREX`. If a command would, no call runs and each gets `WRONGTYPE`, so that the
+    /// sender can reset the window and send the calls again.
     pub fn run(&self, slots: &mut [Slot], clock: StepClock, scripts: Option<&dyn ScriptRunner>) -> Vec<Reply> {
+        let is_window = |key| matches!(slots.get(usize::from(key)), Some(Slot::Window(_)));
+        let deletes_window = |call: &Call| match call {
+            Call::Command(delete @ Operation::Delete(_)) => delete.any_key(is_window),
+            Call::Command(_) | Call::Script(_) => false,
+        };
+        if self.calls.iter().any(deletes_window) {
+            return vec![Reply::error(WINDOW_IS_READ_ONLY); self.calls.len()];
+        }
+
         let run = |call: &Call| match (call, scripts) {
             (Call::Command(operation), _) => operation.apply(slots, clock),
             (Call::Script(call), Some(scripts)) => scripts.run(call, slots, clock),
