@@ -7,6 +7,7 @@ mod checksums;
 mod command_line;
 mod configuration;
 mod conversation;
+mod counter_encoding;
 mod encoding_3;
 mod fixture;
 mod matching_encoding;

@@ -57,6 +57,9 @@ pub enum Refusal {
     /// The limit does not exist in this shard.
     #[error("the limit does not exist")]
     UnknownLimit,
+    /// The key of an inline [`Algorithm::counter`] holds a plain [`Counter`](crate::Counter).
+    #[error("the key holds a plain counter")]
+    WrongType,
 }
 
 impl Decision {

@@ -161,6 +161,20 @@ impl Key {
         moved
     }
 
+    /// Moves the key into the shard of `other`, whatever the number of shards. This usually replaces 32 of its bits.
+    ///
+    /// Keys are stored, so the result must be the same in every version.
+    #[must_use]
+    pub fn in_shard_of(self, other: Self) -> Self {
+        // The lower half of the second word selects the shard, unless it lies on a boundary between two shards. The
+        // larger shard counts have all the boundaries of the smaller ones.
+        let selector = other.0[1] as u32;
+        let splits = |shards: u32| selector.wrapping_mul(shards) > u32::MAX - (shards - 1);
+        let is_on_boundary = (MAX_SHARDS / 2 + 1..MAX_SHARDS + 1).fold(false, |is, shards| is | splits(shards));
+        let second = if is_on_boundary { other.0[1] } else { self.0[1] >> 32 << 32 | u64::from(selector) };
+        Self::from_bits(Self([self.0[0], second]).bits())
+    }
+
     /// A slot index below `slots`, independent of [`Key::shard`].
     pub(crate) fn slot(self, slots: usize) -> usize {
         slot_at(self.position(), slots)
@@ -267,6 +281,20 @@ mod tests {
         let caller = Key::of_caller("a", [Some("42")]);
         assert_eq!(caller.bits().to_le_bytes(), hash.as_bytes()[..16]);
         assert_eq!(caller.for_limit(LimitId(1 << 31)).bits() ^ caller.bits(), 0xbfa5_3e0a_8000_0000);
+    }
+
+    #[test]
+    fn a_key_joins_the_shard_of_another_for_every_number_of_shards() {
+        let of_selector = |selector: u64, rest: u64| Key([1, rest << 32 | selector]);
+        let boundaries = (2..=u64::from(MAX_SHARDS)).map(|shards| (1 << 32) / shards);
+        for selector in boundaries.chain([0, 12_345, u32::MAX.into()]) {
+            for (own, rest) in [(0, u32::MAX.into()), (u32::MAX.into(), 0)] {
+                let other = of_selector(selector, rest);
+                let moved = of_selector(7, own).in_shard_of(other);
+                assert!((1..=MAX_SHARDS).all(|shards| moved.shard(shards) == other.shard(shards)), "{other:?}");
+            }
+        }
+        assert_eq!(Key([5, 6 << 32 | 7]).in_shard_of(Key([1, 2 << 32 | 3])), Key([5, 6 << 32 | 3]));
     }
 
     #[test]

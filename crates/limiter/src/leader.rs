@@ -5,6 +5,7 @@
 //! | Job | Modules |
 //! | --- | --- |
 //! | Decide a request | `deciding` and `fast_path`, then `token_buckets`, `windows`, `counters` or `permits` |
+//! | Read and write plain counters | `plain_counters` |
 //! | Refund or adjust usage | `settling`, `credits`, `corrections`, `resetting` |
 //! | Build a log entry | `proposing`, from the requests in `pending_grants` |
 //! | Change the limits | `reshaping`, and `inline_limits` for those defined in requests |
@@ -43,6 +44,7 @@ mod memory_cap;
 mod options;
 mod pending_grants;
 mod permits;
+mod plain_counters;
 mod proposing;
 mod receipt_ends;
 mod resets;
@@ -68,6 +70,7 @@ pub use credits::Credit;
 pub use decision_context::{AcquireOrigin, DecisionMode};
 pub use memory_cap::Budget;
 pub use options::LeaderOptions;
+pub use plain_counters::CounterRefusal;
 
 use self::allowances::Allowances;
 use self::durable_limits::DurableLimits;
@@ -76,6 +79,7 @@ use self::limit_change::LimitChange;
 use self::limit_usage::LimitUsage;
 use self::memory_cap::MemoryUsage;
 use self::pending_grants::PendingGrants;
+use self::plain_counters::PlainCounters;
 use self::resets::Resets;
 use self::scan_steps::ScanSteps;
 use self::sweeps::Sweeps;
@@ -119,6 +123,7 @@ pub struct Leader {
     owners: Owners,
     allowances: Allowances,
     durable: DurableLimits,
+    counters: PlainCounters,
 }
 
 impl Leader {
@@ -127,6 +132,7 @@ impl Leader {
         Self {
             leadership,
             owners: Owners::new(options.budget.clone()),
+            counters: PlainCounters::new(options.budget.clone()),
             options,
             has_synced: false,
             limits: BTreeMap::new(),
@@ -187,6 +193,7 @@ impl Leader {
             self.limits = state.limits().map(|(id, limit)| (id, LimitUsage::new(limit))).collect();
             self.adopt_handover_data(state);
             self.locate_inline(state);
+            self.counters.update_shares(state);
         }
 
         // Convert the existing usage to the new algorithm.

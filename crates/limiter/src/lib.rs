@@ -42,6 +42,7 @@
 //! - The **floor** is the arrival time up to which all buckets of a limit count as spent after a takeover.
 //! - An **allowance** lets every bucket of a busy limit spend a few units before that usage commits.
 //! - A **receipt** records what an admission took, so that its units can be refunded.
+//! - A plain [`Counter`] has no grants. Its value is replicated, and every response waits for a commit.
 //! - A **peek** is a request of cost 0.
 //! - A **budget** is a [limit on money or tokens](Limit::is_budget). The type [`Budget`] is unrelated: it is a node's
 //!   **memory cap**.
@@ -88,7 +89,7 @@ pub use deprecated::{LANES, LabelColumn, WarmBuckets};
 pub use gcra::Pace;
 pub use key::{BucketId, Key, LimitId, MAX_SHARDS, ShardId};
 pub use labels::{Grouping, Network, Pattern, Patterns, Selector, endpoint_of_route, flatten_parameters};
-pub use leader::{AcquireOrigin, Budget, Correction, Credit, DecisionMode, Leader, LeaderOptions};
+pub use leader::{AcquireOrigin, Budget, Correction, CounterRefusal, Credit, DecisionMode, Leader, LeaderOptions};
 pub use limit::{Algorithm, BUDGET_UNITS, COST_UNIT, Consistency, Limit, LimitName, OnUnavailable, Scope};
 pub use limit_error::LimitError;
 pub use limits::{Limits, MAX_LIMITS, Matched, Selected};
@@ -97,7 +98,7 @@ pub use permits::PermitId;
 pub use planted::Planted;
 pub use region::Region;
 pub use reservation::{Receipt, SettleError, Settled, Settlement, SettlementId, SettlementRecord, SpentAt};
-pub use state::{Applied, Command, DEPOSED_SPENDS_NS, Grants, LimitSpec, State};
+pub use state::{Applied, Command, CounterWrites, DEPOSED_SPENDS_NS, Grants, LimitSpec, State};
 pub use table::Table;
 pub use tenant::TenantId;
 pub use time::ShardTime;

@@ -137,6 +137,8 @@ tollgate_planted_bugs::planted! {
     CrashVoidsBudgetRefunds = "crash-voids-budget-refunds",
     /// A refund without a receipt is sent again after a lost response.
     CreditRetried = "credit-retried",
+    /// A write to a counter is sent again after an unknown outcome.
+    CountRetried = "count-retried",
     /// A correction is applied again when its request is retried after a failover.
     CorrectionRepeated = "correction-repeated",
     /// A recovered cluster keeps the version of its limits, although a shard has applied a later one.
@@ -229,4 +231,16 @@ tollgate_planted_bugs::planted! {
     StrayRefundDropped = "stray-refund-dropped",
     /// The local fallback queries no replica on another node.
     ReplicasNotQueried = "replicas-not-queried",
+    /// A write to a counter is acknowledged before it commits.
+    CountedBeforeCommit = "counted-before-commit",
+    /// A step is acknowledged when the entry in flight commits, which was proposed before the step ran.
+    CountedWithEarlierEntry = "counted-with-earlier-entry",
+    /// A counter is read without a commit, so a deposed leader serves its old value.
+    ReadWithoutCommit = "read-without-commit",
+    /// A handover acknowledges the uncommitted writes to counters, but does not commit them.
+    HandoverDropsCounters = "handover-drops-counters",
+    /// A commit drops a counter from the leader's memory, although it has a newer write.
+    CommitDropsNewerWrites = "commit-drops-newer-writes",
+    /// A step that may still commit is reported as not run.
+    UnknownCountRetried = "unknown-count-retried",
 }

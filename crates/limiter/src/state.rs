@@ -9,19 +9,23 @@
 //! - A takeover counts all grants of earlier leaders as spent, as far as they could have been.
 
 mod command;
+mod counter_table;
 mod expired;
 mod limit_state;
+mod stored;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::{Deserialize, Serialize};
-
 pub use command::{Applied, Command, Grants, LimitSpec};
 pub(crate) use command::{HandoverData, Reset};
+pub use counter_table::CounterWrites;
+pub(crate) use counter_table::{CounterRecord, CounterTable, disown};
 pub(crate) use expired::Expired;
 pub(crate) use limit_state::{Allowance, CEILING_RETENTION_NS, LimitState};
 
-use crate::{Algorithm, BucketId, Key, LimitId, Planted, SettlementId, SettlementRecord, ShardTime, Stamp, Table};
+use crate::{
+    Algorithm, BucketId, Counter, Key, LimitId, Planted, SettlementId, SettlementRecord, ShardTime, Stamp, Table,
+};
 
 /// Approximate number of buckets that each log entry sweeps for expired grants, in the largest limit and in one other.
 const SWEEP_KEYS: usize = 512;
@@ -35,7 +39,7 @@ const SWEEP_KEYS_PER_GRANT: usize = 8;
 pub const DEPOSED_SPENDS_NS: i64 = 2_600_000_000;
 
 /// The replicated state of one shard.
-#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct State {
     /// The latest stamp.
     stamp: Stamp,
@@ -61,6 +65,7 @@ pub struct State {
     settled: Table<SettlementRecord>,
     /// The limit whose table is swept next.
     sweep_next: LimitId,
+    counters: CounterTable,
 }
 
 impl State {
@@ -178,15 +183,25 @@ impl State {
         inline.map(|(_, limit)| limit.units_spent(key, now)).max().unwrap_or(0)
     }
 
-    /// Number of buckets that hold a grant.
-    pub fn granted_buckets(&self) -> usize {
-        self.limits.values().map(LimitState::buckets).sum()
+    /// Returns the committed value of a plain counter, or `None` if it does not exist or has expired.
+    pub fn counter(&self, key: Key, now: ShardTime) -> Option<Counter> {
+        self.counters.get(key).map(|record| record.counter).filter(|counter| !counter.is_expired(now.millis()))
     }
 
-    /// Memory used by all grants, in bytes.
+    #[inline]
+    pub(crate) fn counters(&self) -> &CounterTable {
+        &self.counters
+    }
+
+    /// Number of buckets that hold a grant, and of plain counters.
+    pub fn granted_buckets(&self) -> usize {
+        self.limits.values().map(LimitState::buckets).sum::<usize>() + self.counters.len()
+    }
+
+    /// Memory used by all grants and counters, in bytes.
     #[cfg(test)]
     pub(crate) fn bytes(&self) -> usize {
-        self.limits.values().map(LimitState::bytes).sum()
+        self.limits.values().map(LimitState::bytes).sum::<usize>() + self.counters.bytes()
     }
 
     #[inline]
@@ -216,7 +231,9 @@ impl State {
     /// Like [`State::apply`], for a log whose entries carry small commands of many shards. The sweep is in proportion to
     /// the command and to the elapsed time, so its cost does not depend on how often the shard commits.
     pub fn apply_shared(&mut self, command: &Command) -> Applied {
-        let Command::Grant { stamp, grants, .. } = command else { return self.apply(command) };
+        let (Command::Grant { stamp, grants, .. } | Command::Count { stamp, grants, .. }) = command else {
+            return self.apply(command);
+        };
         let added = grants.ceilings.len() + grants.slices.len() + grants.permits.len() + grants.settled.len();
         let elapsed_ms = (stamp.at.since(self.stamp.at) / 1_000_000).clamp(0, SWEEP_KEYS as i64) as usize;
         self.apply_sweeping(command, SWEEP_KEYS.min(SWEEP_KEYS_PER_GRANT * added + elapsed_ms))
@@ -227,6 +244,11 @@ impl State {
         match command {
             Command::TakeOver { stamp, node } => self.take_over(*stamp, *node),
             Command::Grant { leadership, stamp, grants } => self.guarded(*leadership, *stamp, keys, |state| {
+                state.grant(grants);
+                Applied::Granted
+            }),
+            Command::Count { leadership, stamp, grants, writes } => self.guarded(*leadership, *stamp, keys, |state| {
+                state.counters.write(writes, state.stamp.at);
                 state.grant(grants);
                 Applied::Granted
             }),
@@ -428,11 +450,12 @@ impl State {
         Applied::Reshaped(version)
     }
 
-    /// Drops some expired records and grants. Sweeps the largest limit, which dominates memory use, and one more in
+    /// Drops some expired records, counters and grants. Sweeps the largest limit, which dominates memory use, and one more in
     /// rotation.
     fn sweep(&mut self, keys: usize) {
         let now = self.stamp.at;
         self.settled.sweep(keys, |_, record| record.until <= now);
+        self.counters.sweep(now, keys);
         self.sweep_largest(keys);
         let next = self.limits.range(self.sweep_next..).next().or_else(|| self.limits.iter().next());
         let next = next.map(|(id, _)| *id);
@@ -451,6 +474,7 @@ impl State {
         for limit in self.limits.values_mut() {
             limit.sweep(now, share_of(keys, limit.buckets(), all));
         }
+        self.counters.sweep(now, share_of(keys, self.counters.len(), all));
     }
 
     fn sweep_largest(&mut self, keys: usize) {

@@ -27,6 +27,11 @@ impl ShardTime {
         self.0
     }
 
+    /// Whole milliseconds since the Unix epoch, rounded down.
+    pub const fn millis(self) -> i64 {
+        self.0.div_euclid(1_000_000)
+    }
+
     /// The instant `span_ns` later (earlier when negative).
     #[must_use]
     pub const fn plus(self, span_ns: i64) -> Self {

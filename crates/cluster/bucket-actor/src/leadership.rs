@@ -7,7 +7,9 @@
 //! - Requests stay in the inbox until the shard leads, or until their deadline.
 
 mod effects;
+mod scripts;
 
+use std::collections::VecDeque;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -16,6 +18,7 @@ use arc_swap::ArcSwap;
 use ractor::ActorRef;
 use tokio::sync::{oneshot, watch};
 use tokio::task::AbortHandle;
+use tollgate_counters::ScriptRunner;
 use tollgate_limiter::{Applied, LeaderOptions, Limits, ShardId};
 use tollgate_metadata::view::View;
 use tollgate_peers::census::Census;
@@ -31,6 +34,7 @@ use tollgate_raft::{ProposeError, term_of};
 use tollgate_shard::{BucketResult, Context, Input, Shard, ShardCall, ShardOptions, ShardRequest, ShardTiming};
 use tracing::Span;
 
+use self::scripts::ScriptStep;
 use crate::msg::BucketMsg;
 use crate::slot::ShardSlot;
 
@@ -48,6 +52,8 @@ pub struct BucketSettings {
     pub leader: LeaderOptions,
     /// Number of nodes that share a limit while the group cannot commit.
     pub nodes: Arc<AtomicU64>,
+    /// Runs the scripts in steps on counters; `None` if they get an error.
+    pub scripts: Option<Arc<dyn ScriptRunner>>,
 }
 
 pub struct BucketArgs {
@@ -84,6 +90,8 @@ pub(crate) struct Leadership {
     sweep: Option<AbortHandle>,
     /// True while a [`BucketMsg::RejectBuffered`] is scheduled.
     is_rejection_scheduled: bool,
+    /// Steps that wait for a [`BucketMsg::RunScripts`], which is scheduled while there are any.
+    deferred_scripts: VecDeque<ScriptStep>,
     /// Callers that wait until the shard enforces the latest limits.
     awaiting_limits: Vec<oneshot::Sender<()>>,
     /// Callers that wait for the handover to complete.
@@ -100,7 +108,8 @@ impl Leadership {
         };
 
         let clocks = args.environment.clock.read();
-        let shard = args.state.read(|state| Shard::new(options, state, clocks));
+        let shard =
+            args.state.read(|state| Shard::new(options, state, clocks)).with_scripts(args.settings.scripts.clone());
 
         // It must not lead before it has applied everything that earlier leaders committed.
         let (group, leadership, actor) =
@@ -122,6 +131,7 @@ impl Leadership {
             wake: None,
             sweep: None,
             is_rejection_scheduled: false,
+            deferred_scripts: VecDeque::new(),
             awaiting_limits: Vec::new(),
             awaiting_handover: Vec::new(),
         }
@@ -137,6 +147,7 @@ impl Leadership {
             BucketMsg::Decided => self.step(Input::Decided),
             BucketMsg::Wake => self.step(Input::Wake),
             BucketMsg::RejectBuffered => self.reject_buffered(),
+            BucketMsg::RunScripts => self.run_deferred_scripts(),
             BucketMsg::Tick => {
                 self.step(Input::Tick);
                 self.args.inbox.set_standing_queue(self.shard.current_longest_queue());
@@ -223,12 +234,16 @@ impl Leadership {
         self.decide(calls);
     }
 
-    /// Processes requests at a single timestamp.
-    fn decide(&mut self, calls: Vec<ShardCall<Reply>>) {
+    /// Processes requests at a single timestamp, and then the scripts among them.
+    fn decide(&mut self, mut calls: Vec<ShardCall<Reply>>) {
         if !calls.is_empty() {
             tracing::debug!(target: LOG_TARGET, requests = calls.len(), "deciding request batch");
             self.args.environment.events.on(Event::Deciding { shard: self.args.shard, requests: calls.len() });
+            let scripts = self.take_scripts(&mut calls);
             self.step(Input::Requests(calls));
+            if !scripts.is_empty() {
+                self.run_scripts(scripts);
+            }
         }
     }
 
@@ -276,6 +291,7 @@ impl Leadership {
         for effect in self.shard.fail_waiters(self.args.environment.clock.read()) {
             self.execute(effect);
         }
+        scripts::reject(std::mem::take(&mut self.deferred_scripts));
         reply_to_all(&mut self.awaiting_handover);
         self.args.inbox.set_standing_queue(0);
         self.args.inbox.reject_all();

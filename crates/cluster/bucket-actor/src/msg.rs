@@ -17,6 +17,8 @@ pub enum BucketMsg {
     Wake,
     /// From a timer: requests that arrived before the takeover have reached their deadline.
     RejectBuffered,
+    /// From a timer: the scripts that an earlier turn has left may run.
+    RunScripts,
     /// From a timer of this actor, once a second.
     Tick,
     /// From a timer: the next part of a tick's sweep is due.

@@ -14,6 +14,7 @@ use std::time::Duration;
 use parking_lot::{MappedRwLockReadGuard, Mutex, MutexGuard};
 use ractor::ActorId;
 use tokio::sync::oneshot;
+use tollgate_counters::CounterStep;
 use tollgate_limiter::{
     AcquireInput, AcquireOrigin, BucketId, BucketStatus, Budget, Charge, Decision, DecisionMode, Receipt, ShardTime,
 };
@@ -97,6 +98,32 @@ impl ShardSlot {
             shard.refund_directly(state, *now, receipt, units)
         };
         self.decide(refund) == Some(true)
+    }
+
+    /// Runs a step on counters on this thread, and returns the channel of its response. On `None`, the step has not run,
+    /// and must go to the inbox. If the channel closes, the step may have run.
+    pub fn count(&self, step: &CounterStep) -> Option<oneshot::Receiver<ShardResponse>> {
+        let mut response = None;
+        let locked = AssertUnwindSafe(|| {
+            let mut locked = self.try_lock()?;
+            let Leadership { args, shard, .. } = locked.leadership()?;
+            let state = args.state.try_read_for(LOCK_TIMEOUT)?;
+            let (reply, receiver) = args.inbox.reply_handle().ok()?;
+            response = Some(receiver);
+            let counted = shard.count_directly(&state, args.environment.clock.read(), step, reply);
+            drop(state);
+            match counted {
+                Ok(needs_step) => locked.remaining = RemainingWork { decided: 1, needs_step, commit: None },
+                Err(_) => response = None,
+            }
+            locked.finish();
+            Some(())
+        });
+        if self.is_open() {
+            // After a panic the shard restarts.
+            drop(catch_unwind(locked));
+        }
+        response
     }
 
     /// Runs `decide` under the lock. Returns `None` if the actor must decide.

@@ -10,7 +10,7 @@ pub const VERSION: u8 = 11;
 
 /// The number of sets of enum variants added to this encoding since its first release. A node writes these variants only while
 /// every node can read them.
-pub const EXTENSIONS: u32 = 13;
+pub const EXTENSIONS: u32 = 14;
 
 /// The maximum decoder allocation, regardless of the length that a frame or entry declares.
 const MAX_DECODED_BYTES: usize = 1 << 30;
@@ -51,6 +51,13 @@ impl From<DecodeError> for std::io::Error {
 
 pub(crate) const fn configuration() -> Configuration<LittleEndian, Fixint, Limit<MAX_DECODED_BYTES>> {
     bincode::config::standard().with_little_endian().with_fixed_int_encoding().with_limit()
+}
+
+/// Returns the length of a value's encoding.
+pub fn encoded_bytes(value: &impl Serialize) -> usize {
+    let mut writer = bincode::enc::write::SizeWriter::default();
+    bincode::serde::encode_into_writer(value, &mut writer, configuration()).expect("internal types are encodable");
+    writer.bytes_written
 }
 
 /// Encodes a value.

@@ -37,7 +37,7 @@ pub struct Contents {
     pub tokens: usize,
     /// The number of LLM providers.
     pub providers: usize,
-    /// The number of buckets that hold usage.
+    /// The number of buckets that hold usage, including plain counters.
     pub buckets: usize,
 }
 

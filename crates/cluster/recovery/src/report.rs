@@ -13,7 +13,7 @@ pub struct Report {
     pub shards: Vec<Option<Origin>>,
     /// The source of each job group; `None` if it starts empty.
     pub job_groups: Vec<Option<Origin>>,
-    /// The number of buckets that hold usage.
+    /// The number of buckets that hold usage, including plain counters.
     pub buckets: usize,
 }
 

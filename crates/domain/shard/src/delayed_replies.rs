@@ -6,11 +6,12 @@
 //!   settlement can be released earlier, once the replicated state has that settlement.
 //! - Responses wait for at most one entry in flight.
 
+use tollgate_counters::Reply;
 use tollgate_limiter::{Planted, Settled, SettlementId, SettlementRecord, ShardTime, State};
 
 use crate::commit_wait::{CommitWait, Timeouts};
 use crate::requester::{Requester, Waiter, has_cancelled};
-use crate::response::{BucketResult, SettleFailure, ShardResponse, Unavailable, settled_by};
+use crate::response::{BucketResult, CountFailure, SettleFailure, ShardResponse, Unavailable, settled_by};
 
 /// Responses that wait for the entry in flight or the next entry to commit.
 #[derive(Debug)]
@@ -44,6 +45,8 @@ pub(crate) enum ReplyContent {
     DuplicateSettlement(SettlementId, u128, SettlementRecord),
     /// A reset, or the return of a permit.
     Done,
+    /// The replies of a step on counters.
+    Counted(Vec<Reply>),
 }
 
 impl<W> Default for DelayedReplies<W> {
@@ -55,7 +58,9 @@ impl<W> Default for DelayedReplies<W> {
 impl<W: Waiter> DelayedReplies<W> {
     /// Delays a response until the next entry has committed.
     pub(crate) fn delay(&mut self, waiter: W, content: ReplyContent, wait: CommitWait) {
-        let is_early = Planted::ReportedWithEarlierEntry.is_made() && self.is_any_in_flight() && content.is_charge();
+        let is_planted = Planted::ReportedWithEarlierEntry.is_made() && content.is_charge()
+            || Planted::CountedWithEarlierEntry.is_made() && content.is_count();
+        let is_early = is_planted && self.is_any_in_flight();
         if is_early { &mut self.in_flight } else { &mut self.next }.push(DelayedReply { wait, waiter, content });
     }
 
@@ -105,6 +110,11 @@ impl<W: Waiter> DelayedReplies<W> {
         self.in_flight.extract_if(.., is_taken).chain(self.next.extract_if(.., is_taken)).collect()
     }
 
+    /// Takes the replies of the steps on counters that wait for the next entry.
+    pub(crate) fn take_counted(&mut self) -> Vec<DelayedReply<W>> {
+        self.next.extract_if(.., |reply| reply.content.is_count()).collect()
+    }
+
     /// When to check for timeouts next.
     pub(crate) fn next_check(&self, timeouts: Timeouts) -> Option<ShardTime> {
         self.in_flight.iter().chain(&self.next).map(|reply| reply.wait.next_check(timeouts)).min()
@@ -127,12 +137,18 @@ impl ReplyContent {
         matches!(self, Self::Acquired(_) | Self::AcquiredAll(_) | Self::DirectCharges)
     }
 
+    fn is_count(&self) -> bool {
+        matches!(self, Self::Counted(_))
+    }
+
     /// The admissions in the response.
     pub(crate) fn results(&self) -> &[BucketResult] {
         match self {
             Self::Acquired(result) => std::slice::from_ref(result),
             Self::AcquiredAll(results) => results,
-            Self::DirectCharges | Self::Settled(_) | Self::DuplicateSettlement(..) | Self::Done => &[],
+            Self::DirectCharges | Self::Settled(_) | Self::DuplicateSettlement(..) | Self::Done | Self::Counted(_) => {
+                &[]
+            }
         }
     }
 
@@ -144,6 +160,7 @@ impl ReplyContent {
             Self::Settled(settled) => Ok::<_, SettleFailure>(settled).into(),
             Self::DuplicateSettlement(_, request, record) => settled_by(request, record).into(),
             Self::DirectCharges | Self::Done => Ok::<(), Unavailable>(()).into(),
+            Self::Counted(replies) => ShardResponse::Counted(Ok(replies)),
         }
     }
 
@@ -156,6 +173,8 @@ impl ReplyContent {
                 Err::<Settled, SettleFailure>(Unavailable.into()).into()
             }
             Self::Done => Err::<(), _>(Unavailable).into(),
+            Self::Counted(_) if Planted::UnknownCountRetried.is_made() => CountFailure::Unavailable.into(),
+            Self::Counted(_) => CountFailure::Unknown.into(),
         }
     }
 }

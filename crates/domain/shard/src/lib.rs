@@ -33,6 +33,15 @@
 //! 4. Meanwhile, a denial at the same bucket is not final. It waits for the outcome of the hold (`hold_waiters`), or is
 //!    reported as [`Outcome::Contended`] if it may not wait.
 //!
+//! # A step on counters
+//!
+//! 1. A [`ShardRequest::Count`] runs immediately on the latest values of its keys (`shard::counting`). It waits for no
+//!    queue, limit change or lease.
+//! 2. The next entry carries the values that it has changed, and the commit releases its response. A step that only
+//!    reads waits too, because the commit shows that no other leader has taken over.
+//! 3. If the commit times out or the leadership ends, the response is [`CountFailure::Unknown`]. The step is not undone,
+//!    because later steps may have read its values.
+//!
 //! # A takeover
 //!
 //! ```text
@@ -90,7 +99,7 @@ pub use holds::{HOLD_NS, HoldId};
 pub use queues::MAX_QUEUED;
 pub use request::{Acquire, RequestPart, ShardCall, ShardRequest};
 pub use requester::{Requester, Waiter};
-pub use response::{BucketResult, Held, Outcome, SettleFailure, ShardResponse, Unavailable};
+pub use response::{BucketResult, CountFailure, Held, Outcome, SettleFailure, ShardResponse, Unavailable};
 pub use seniority::{Seniority, Ticket};
 pub use shard::Shard;
 pub use standalone::{StandaloneAcquire, StandaloneShard};

@@ -1,13 +1,16 @@
 //! The requests to a shard's leader, used both locally and between nodes.
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
+use tollgate_counters::CounterStep;
 use tollgate_limiter::{
     AcquireInput, AcquireOrigin, Algorithm, BucketId, Consistency, Correction, Credit, Receipt, Settlement,
 };
 
 use crate::holds::HoldId;
 use crate::requester::Requester;
-use crate::response::{BucketResult, ShardResponse, Unavailable};
+use crate::response::{BucketResult, CountFailure, Outcome, ShardResponse, Unavailable};
 use crate::seniority::Seniority;
 
 /// A request to the leader of a shard.
@@ -58,6 +61,8 @@ pub enum ShardRequest {
     Correct(BucketId, u128, Correction),
     /// An [`ShardRequest::AcquireFrom`] that may queue, and then goes ahead of later requests. It needs revision 18.
     Queue(Acquire, AcquireOrigin, Seniority),
+    /// Run commands and scripts on counters: [`ShardResponse::Counted`]. It needs revision 19.
+    Count(Arc<CounterStep>),
 }
 
 /// One bucket of a [`ShardRequest::AcquireAll`].
@@ -90,6 +95,10 @@ impl ShardRequest {
                 Some(ShardResponse::Settled(Err(Unavailable.into())))
             }
             Self::Return(..) | Self::Reset(..) => Some(ShardResponse::Done(Err(Unavailable))),
+            Self::Count(_) if matches!(result.outcome, Outcome::Unknown | Outcome::Overdue) => {
+                Some(CountFailure::Unknown.into())
+            }
+            Self::Count(_) => Some(CountFailure::Unavailable.into()),
         }
     }
 }

@@ -1,6 +1,7 @@
 //! The responses of a shard's leader, used both locally and between nodes.
 
 use serde::{Deserialize, Serialize};
+use tollgate_counters::Reply;
 use tollgate_limiter::{BucketStatus, Receipt, Refusal, SettleError, Settled, SettlementRecord, ShardTime};
 
 use crate::holds::HoldId;
@@ -27,6 +28,8 @@ pub enum ShardResponse {
     /// The decision of each bucket. The list is empty if one of them has to wait: nothing was charged, and the buckets
     /// must be acquired separately.
     AcquiredAll(Vec<BucketResult>),
+    /// The reply to each call of a step on counters, once an entry that was proposed after the step has committed.
+    Counted(Result<Vec<Reply>, CountFailure>),
 }
 
 impl ShardResponse {
@@ -35,7 +38,7 @@ impl ShardResponse {
         match self {
             Self::Acquired(result) => std::slice::from_ref(result),
             Self::AcquiredAll(results) => results,
-            Self::Confirmed(_) | Self::Settled(_) | Self::Done(_) | Self::Credited { .. } => &[],
+            Self::Confirmed(_) | Self::Settled(_) | Self::Done(_) | Self::Credited { .. } | Self::Counted(_) => &[],
         }
     }
 }
@@ -64,6 +67,13 @@ response!(AcquiredAll, Vec<BucketResult>);
 response!(Confirmed, bool);
 response!(Settled, Result<Settled, SettleFailure>);
 response!(Done, Result<(), Unavailable>);
+response!(Counted, Result<Vec<Reply>, CountFailure>);
+
+impl From<CountFailure> for ShardResponse {
+    fn from(failure: CountFailure) -> Self {
+        Self::Counted(Err(failure))
+    }
+}
 
 /// Decision on an [`Acquire`](crate::Acquire).
 #[derive(Clone, Copy, Debug, Deserialize, Serialize)]
@@ -183,6 +193,20 @@ pub enum Outcome {
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize, thiserror::Error)]
 #[error("no shard leader is available")]
 pub struct Unavailable;
+
+/// Why a step on counters has no replies.
+#[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize, thiserror::Error)]
+pub enum CountFailure {
+    /// No leader has run the step, so it can be sent again.
+    #[error("no shard leader has run the step")]
+    Unavailable,
+    /// The step may have run, and may still commit. It can be sent again only if it changes nothing.
+    #[error("the step may have been applied")]
+    Unknown,
+    /// The step has changed nothing, because its new counters do not fit in the memory cap or their tenant's share.
+    #[error("no capacity for a new counter under max_buckets or max_memory")]
+    NoRoom,
+}
 
 /// Why a settlement failed.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize, thiserror::Error)]

@@ -7,6 +7,7 @@
 //! - `Ended` is final once a step has returned. A new leadership needs a new [`Shard`].
 
 mod acquires;
+mod counting;
 mod decisions;
 mod direct_decisions;
 mod dispatch;
@@ -19,6 +20,9 @@ mod sweeps;
 mod takeover;
 mod timers;
 
+use std::sync::Arc;
+
+use tollgate_counters::ScriptRunner;
 use tollgate_limiter::{ClockReading, Command, Leader, ShardClock, ShardTime, Stamp, State};
 
 use crate::cached_denials::RemotelyCachedDenials;
@@ -38,6 +42,8 @@ const INITIAL_COMMIT_NS: i64 = 1_000_000;
 #[derive(Debug)]
 pub struct Shard<W> {
     options: ShardOptions,
+    /// Runs the scripts in steps on counters; `None` if they get an error.
+    scripts: Option<Arc<dyn ScriptRunner>>,
     pub(crate) clock: ShardClock,
     phase: Phase,
     pub(crate) waiting: WaitingAcquires<W>,
@@ -105,6 +111,7 @@ impl<W: Waiter> Shard<W> {
         Self {
             commit_timeout_ns: options.deadline_ns,
             options,
+            scripts: None,
             clock: state.stamp().map_or_else(start, |stamp| ShardClock::seen(stamp, clocks.mono_ns)),
             phase: Phase::CatchingUp,
             waiting: WaitingAcquires::default(),
@@ -124,6 +131,12 @@ impl<W: Waiter> Shard<W> {
             calendar_check: CalendarCheck::Checked,
             effects: Vec::new(),
         }
+    }
+
+    /// Sets the interpreter for the scripts in steps on counters.
+    #[must_use]
+    pub fn with_scripts(self, scripts: Option<Arc<dyn ScriptRunner>>) -> Self {
+        Self { scripts, ..self }
     }
 
     /// Sets the timeouts of later requests and holds.

@@ -4,6 +4,7 @@
 //! test -p tollgate-shard` and review the diff.
 
 mod bounds;
+mod counting;
 mod inspection;
 mod standalone;
 
@@ -18,8 +19,8 @@ use goldenscript::{ArgumentConsumer, Command as Line, Context as LineContext, Ru
 use parking_lot::Mutex;
 use tollgate_limiter::{
     AcquireOrigin, Algorithm, ArrivalWitness, BucketId, BucketStatus, Budget, Calendar, CalendarUnit, ClockReading,
-    Command, Consistency, Credit, Key, LeaderOptions, Limit, LimitId, LimitName, Limits, OnUnavailable, Pace, Quota,
-    Receipt, Settled, Settlement, SettlementId, ShardTime, State, TenantId,
+    Command, Consistency, Credit, Expiry, Key, LeaderOptions, Limit, LimitId, LimitName, Limits, OnUnavailable, Pace,
+    Quota, Receipt, Settled, Settlement, SettlementId, ShardTime, State, TenantId,
 };
 
 use super::*;
@@ -159,7 +160,7 @@ impl Script {
         let flags: Vec<&str> = std::iter::from_fn(|| arguments.next_pos()).collect();
         let (name, flags) = flags.split_first().ok_or("missing client")?;
         let bucket = self.bucket(&mut arguments)?;
-        let inline = arguments.take_key("inline").map(hourly).transpose()?;
+        let inline = inline_limit(&mut arguments)?;
         let bucket = BucketId::new(inline.as_ref().map_or(bucket.limit, LimitId::inline), bucket.key);
         let hold = arguments.take_key("hold").map(str::parse).transpose()?;
         let acquire = Acquire {
@@ -212,7 +213,7 @@ impl Script {
     fn credit(&mut self, mut arguments: ArgumentConsumer<'_>) -> Output {
         let credit = Credit {
             key: self.bucket(&mut arguments)?.key,
-            algorithm: hourly(arguments.take_key("inline").ok_or("missing inline limit")?)?,
+            algorithm: inline_limit(&mut arguments)?.ok_or("missing inline limit")?,
             units: arguments.take_key("units").ok_or("missing units")?.parse()?,
         };
         let client = self.client("router", true);
@@ -347,6 +348,7 @@ impl Script {
                 self.send(ShardRequest::Settle(charge), Some(client))
             }
             "credit" => self.credit(arguments),
+            "count" => self.count(arguments),
             "give_back" => {
                 let receipt = self.receipt(arguments.next_pos().ok_or("missing client")?)?;
                 self.send(ShardRequest::Refund(receipt), None)
@@ -468,6 +470,14 @@ fn spread(number: u128) -> Key {
     Key::from_bits(number.wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835))
 }
 
+/// `inline` is the burst of an [`hourly`] token bucket, and `window` the bound of a minute of `INCREX`.
+fn inline_limit(arguments: &mut ArgumentConsumer<'_>) -> Result<Option<Algorithm>, Box<dyn Error>> {
+    if let Some(bound) = arguments.take_key("window") {
+        return Ok(Some(Algorithm::counter(Quota::new(bound.parse()?, 60 * SECOND_NS)?, Expiry::FromFirstHit)));
+    }
+    arguments.take_key("inline").map(hourly).transpose()
+}
+
 /// A token bucket with this burst that refills one unit per hour.
 fn hourly(burst: &str) -> Result<Algorithm, Box<dyn Error>> {
     Ok(Algorithm::TokenBucket(Pace::new(1, 3_600 * SECOND_NS, burst.parse()?)?))
@@ -500,6 +510,8 @@ fn response_text(response: &ShardResponse) -> String {
             let stale = if *has_stale_denials { ", stale denials" } else { "" };
             format!("credited, {} of {} left{stale}", status.remaining, status.limit)
         }
+        ShardResponse::Counted(Ok(replies)) => replies.iter().map(counting::reply_text).collect::<Vec<_>>().join(", "),
+        ShardResponse::Counted(Err(failure)) => format!("{failure:?}").to_lowercase(),
         ShardResponse::Confirmed(true) => "confirmed".to_owned(),
         ShardResponse::Confirmed(false) => "not held any more".to_owned(),
         ShardResponse::Settled(Ok(Settled { returned, charged })) => {

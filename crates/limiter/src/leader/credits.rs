@@ -39,7 +39,8 @@ impl Credit {
 impl Leader {
     /// Refunds a credit's units, at most the bucket's usage, and returns the resulting status. It releases no permits.
     ///
-    /// Returns `None` and refunds nothing if the next proposal must commit the inline limit first.
+    /// Returns `None` and refunds nothing if the next proposal must commit the inline limit first, or if the key holds a
+    /// plain counter instead of a window.
     pub fn credit(&mut self, state: &State, now: ShardTime, credit: &Credit) -> Option<BucketStatus> {
         let before = self.status_for(state, now, credit)?;
 

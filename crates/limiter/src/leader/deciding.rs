@@ -5,6 +5,7 @@
 //! - An exact admission is within the committed grants, or has `awaits_commit` set. The caller then reports it only
 //!   after the next proposal has committed.
 //! - A denial charges nothing.
+//! - A key that holds a plain counter gets no window of an inline counter.
 //! - No exact request spends from a bucket while its limit change or reset is uncommitted.
 
 use super::counters::Counter;
@@ -74,6 +75,9 @@ impl Leader {
     ) -> Charge {
         let mut read_only_usage = None;
         if let Some(algorithm) = input.inline {
+            if algorithm.is_counter() && self.counter(state, input.bucket.key, now).is_some() {
+                return Decision::Refused(Refusal::WrongType).into();
+            }
             match self.prepare_inline(state, now, input, algorithm, origin.base) {
                 Prepared::Ready => {}
                 Prepared::Wait => return Decision::Wait(None).into(),

@@ -19,6 +19,8 @@ impl Leader {
     pub fn tick(&mut self, state: &State, now: ShardTime, keys: usize) {
         self.allowances.tick();
         self.pending.release_memory();
+        self.counters.release_memory();
+        self.counters.update_shares(state);
         if self.limit_change.is_none() {
             self.resets.drop_expired(now);
             self.sweep_inline(state, now);
@@ -98,7 +100,7 @@ impl Leader {
         }
     }
 
-    /// The number of buckets that the memory cap counts for this leader.
+    /// The number of buckets and plain counters that the memory cap counts for this leader.
     pub fn buckets(&self) -> u64 {
         self.memory_usage.buckets
     }
@@ -132,6 +134,6 @@ impl Leader {
             let buckets = (granted.buckets() - usize::from(granted.has_allowance())).max(known) + queued + in_flight;
             memory_usage = memory_usage.with_buckets(buckets as u64, memory_cap.bucket_bytes(&granted.algorithm));
         }
-        memory_cap.replace(&mut self.memory_usage, memory_usage);
+        memory_cap.replace(&mut self.memory_usage, self.counters.add_to(memory_usage, state));
     }
 }

@@ -107,6 +107,10 @@ impl Leader {
         bucket: BucketId,
         cost: u64,
     ) -> Option<BucketStatus> {
+        // The debt of a local fallback can open a window beside a plain counter.
+        if self.counter(state, bucket.key, now).is_some() {
+            return None;
+        }
         let LimitUsage::Windowed(Algorithm::FixedWindow(quota, Some(Calendar { expiry, .. })), usages) =
             self.limits.get_mut(&bucket.limit)?
         else {

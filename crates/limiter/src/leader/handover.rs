@@ -3,14 +3,14 @@
 //! # Invariants
 //!
 //! - A handover consumes the leader, so nothing is spent after the grants are set to the usage.
-//! - A crash between the commands is safe. The first carries the pending settlements with their debts, and allowances
-//!   close only after the usage has committed.
+//! - A crash between the commands is safe. The first carries the pending settlements with their debts and all writes
+//!   to counters, and allowances close only after the usage has committed.
 
 use super::Leader;
 use super::allowances::inline_horizons;
 use super::resets::{MAX_RESETS, Resets};
 use crate::state::{HandoverData, Reset};
-use crate::{BucketId, Command, Grants, Planted, ShardTime, Stamp, State};
+use crate::{BucketId, Command, CounterWrites, Grants, Planted, ShardTime, Stamp, State};
 
 /// Maximum bytes of refund history in a handover. Receipts of the remaining buckets become non-refundable.
 const MAX_HANDOVER_BYTES: usize = 32 << 20;
@@ -38,7 +38,10 @@ impl Leader {
 
         let leadership = self.leadership;
         let grant = |grants| Command::Grant { leadership, stamp, grants };
-        let mut commands: Vec<_> = Some(first).filter(|first| !first.is_empty()).map(grant).into_iter().collect();
+        let writes =
+            if Planted::HandoverDropsCounters.is_made() { CounterWrites::default() } else { self.counters.propose() };
+        let is_due = !first.is_empty() || !writes.0.is_empty();
+        let mut commands = Vec::from_iter(is_due.then(|| Command::carrying(leadership, stamp, first, writes)));
 
         // The successor needs the refunds and resets that only this leader knows.
         let handover_data = self.handover_data(state, stamp.at).parts(chunk_size).into_iter();

@@ -67,7 +67,7 @@ impl Budget {
 
     /// Returns whether new buckets or new reservations are being rejected.
     pub fn is_full(&self) -> bool {
-        let largest_share = self.shares().values().copied().max().unwrap_or(0);
+        let largest_share = self.shares().values().copied().max().filter(|_| self.is_rationed()).unwrap_or(0);
         !self.has_capacity_beyond(largest_share) || !self.has_room_for_settlement()
     }
 
@@ -82,23 +82,37 @@ impl Budget {
 
     /// Returns whether a request of this tenant may create a bucket.
     pub(super) fn has_capacity(&self, tenant: Option<TenantId>) -> bool {
-        let share = tenant.filter(|_| self.is_rationed()).and_then(|tenant| self.shares().get(&tenant).copied());
-        self.has_capacity_beyond(share.filter(|_| !Planted::TenantsHaveNoShares.is_made()).unwrap_or(0))
+        self.has_capacity_for(tenant, 1)
     }
 
-    /// Returns whether more than `share` buckets of average size are free.
-    fn has_capacity_beyond(&self, share: u64) -> bool {
-        let held = self.held();
-        let is_within = |buckets, bytes| held + buckets < self.0.max_buckets && self.bytes() + bytes < self.0.max_bytes;
-        if share == 0 || !self.is_rationed() {
-            return is_within(0, 0);
-        }
-        is_within(share, self.0.bucket_bytes.load(Ordering::Relaxed) / held.max(1) * share)
+    /// Returns whether a request of this tenant may create this many buckets, at least 1.
+    pub(super) fn has_capacity_for(&self, tenant: Option<TenantId>, buckets: u64) -> bool {
+        let earlier = buckets - 1;
+        let rationed = tenant.filter(|_| self.is_rationed_after(earlier) && !Planted::TenantsHaveNoShares.is_made());
+        let share = rationed.map_or(0, |tenant| self.shares().get(&tenant).copied().unwrap_or(0) + earlier);
+        self.has_capacity_beyond(share + earlier)
+    }
+
+    /// Returns whether more than `buckets` buckets of average size are free.
+    fn has_capacity_beyond(&self, buckets: u64) -> bool {
+        self.held() + buckets < self.0.max_buckets && self.bytes_after(buckets) < self.0.max_bytes
     }
 
     /// Returns whether at most a quarter of the buckets or bytes is free.
     pub(super) fn is_rationed(&self) -> bool {
-        self.held() >= rationed_from(self.0.max_buckets) || self.bytes() >= rationed_from(self.0.max_bytes)
+        self.is_rationed_after(0)
+    }
+
+    /// Like [`Budget::is_rationed`], once this many buckets have been added.
+    pub(super) fn is_rationed_after(&self, buckets: u64) -> bool {
+        self.held() + buckets >= rationed_from(self.0.max_buckets)
+            || self.bytes_after(buckets) >= rationed_from(self.0.max_bytes)
+    }
+
+    /// The bytes in use once this many buckets of average size have been added.
+    fn bytes_after(&self, buckets: u64) -> u64 {
+        let average = || self.0.bucket_bytes.load(Ordering::Relaxed) / self.held().max(1);
+        self.bytes() + if buckets == 0 { 0 } else { average() * buckets }
     }
 
     /// Returns whether this many new buckets fit whenever the budget is not rationed. A request with more limits cannot
@@ -116,6 +130,21 @@ impl Budget {
         match shares.get_mut(&tenant) {
             Some(count) if *count > 1 => *count -= 1,
             _ => drop(shares.remove(&tenant)),
+        }
+    }
+
+    /// Changes the shares that a leader has `claimed` to `new`.
+    pub(super) fn replace_shares(&self, claimed: &mut BTreeMap<TenantId, u64>, new: BTreeMap<TenantId, u64>) {
+        if *claimed == new {
+            return;
+        }
+        let mut shares = self.shares();
+        new.iter().for_each(|(tenant, count)| *shares.entry(*tenant).or_default() += count);
+        for (tenant, old) in std::mem::replace(claimed, new) {
+            match shares.get_mut(&tenant) {
+                Some(count) if *count > old => *count -= old,
+                _ => drop(shares.remove(&tenant)),
+            }
         }
     }
 

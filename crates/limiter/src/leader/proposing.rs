@@ -2,7 +2,7 @@
 //!
 //! # Invariants
 //!
-//! - An entry carries all charges, debts and allowance usage from before its proposal.
+//! - An entry carries all charges, debts, allowance usage and writes to counters from before its proposal.
 //! - A grant that is being lowered counts as the lower one from its proposal on.
 //! - No grants are proposed while a limit change is in flight.
 
@@ -36,7 +36,7 @@ impl Leader {
 
         let mut horizon = if self.is_horizon_due(state, stamp.at) { self.next_horizon(state, stamp.at) } else { None };
         let is_early = self.next_early_proposal().is_some_and(|next| stamp.at < next);
-        if is_early && horizon.is_none() && !self.pending.is_urgent() && !self.allowances.is_closing_due() {
+        if is_early && horizon.is_none() && !self.is_urgent() && !self.allowances.is_closing_due() {
             return None;
         }
 
@@ -49,7 +49,7 @@ impl Leader {
         // Usage within the horizon needs no ceiling.
         let covered = state.horizon().max(horizon.unwrap_or(ShardTime::MIN));
         // An entry is needed even if the charged units have refilled: it shows that no other leader has spent them.
-        let is_awaited = self.pending.has_charges();
+        let is_awaited = self.pending.has_charges() || self.has_counter_waiting();
         let mut grants = self.pending.take();
         grants.horizon = horizon;
         self.grant_requested(state, stamp.at, covered, &mut grants);
@@ -76,7 +76,7 @@ impl Leader {
             self.sweeps.last_granted = stamp.at;
         }
         self.inline_limits.note_proposal(&grants);
-        Some(Command::Grant { leadership: self.leadership, stamp, grants })
+        Some(Command::carrying(self.leadership, stamp, grants, self.counters.propose()))
     }
 
     /// Adds the grants that buckets have requested. `covered` is the horizon once the entry has committed.
@@ -143,6 +143,7 @@ impl Leader {
     pub fn grants_committed(&mut self, state: &State) -> Vec<BucketId> {
         let now = state.stamp().map_or(ShardTime::MIN, |stamp| stamp.at);
         self.allowances.committed();
+        self.counters.committed();
         self.inline_limits.note_proposal(&Grants::default());
         let Committed { released, evictable } = self.pending.grants_committed();
         if self.limit_change.is_none() {
@@ -154,7 +155,11 @@ impl Leader {
 
     /// Returns whether [`Leader::proposal`] may have a command before [`Leader::next_early_proposal`].
     pub fn is_proposal_due(&self, state: &State, now: ShardTime) -> bool {
-        self.is_horizon_due(state, now) || self.pending.is_urgent()
+        self.is_horizon_due(state, now) || self.is_urgent()
+    }
+
+    fn is_urgent(&self) -> bool {
+        self.pending.is_urgent() || self.has_counter_waiting()
     }
 
     /// Returns when [`Leader::proposal`] will propose the pending advance grants, or `None` if there are none.

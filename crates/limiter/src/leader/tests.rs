@@ -3,9 +3,9 @@
 use super::limit_usage::LimitUsage;
 use super::withheld_refunds::Freed;
 use crate::{
-    AcquireInput, AcquireOrigin, Algorithm, Applied, BucketId, Budget, ClockReading, Command, Consistency, Decision,
-    DecisionMode, Key, Leader, LeaderOptions, LimitId, LimitName, LimitSpec, Pace, Quota, Settlement, SettlementId,
-    ShardTime, Stamp, State,
+    AcquireInput, AcquireOrigin, Algorithm, Applied, BucketId, Budget, ClockReading, Command, Consistency, Counter,
+    Decision, DecisionMode, Key, Leader, LeaderOptions, LimitId, LimitName, LimitSpec, Number, Pace, Quota, Settlement,
+    SettlementId, ShardTime, Stamp, State,
 };
 
 const SECOND: i64 = 1_000_000_000;
@@ -181,6 +181,26 @@ fn a_rarely_used_window_costs_at_most_96_bytes_and_the_memory_cap_counts_them() 
         let bytes = state.bytes() + leader.limits.values().map(LimitUsage::bytes).sum::<usize>();
         assert!(leader.heap_bytes == 0 && bytes <= max_bytes * BUCKETS, "{algorithm:?}: {}", bytes / BUCKETS);
         assert!(leader.options.budget.bytes() as usize >= bytes * 99 / 100, "{algorithm:?}");
+    }
+}
+
+#[test]
+fn a_counter_takes_no_more_memory_than_a_fixed_window_and_the_memory_cap_counts_it() {
+    let day = Quota::new(1_000, 86_400 * SECOND).expect("a legal quota");
+    let window_bytes = used_once(Algorithm::FixedWindow(day, None)).0.bytes();
+    for (text, max_bytes) in [("1", window_bytes * 2 / 3), ("-1.2345678901234567e+308", window_bytes)] {
+        let (mut state, mut leader) = shard_with_any_limit();
+        let counter = Number::parse(text.as_bytes()).map(|number| Counter { number, expires_ms: Some(i64::MAX) });
+        let (writes, now): (Vec<_>, _) = ((0..BUCKETS).map(|number| (key(number), counter)).collect(), stamp(SECOND));
+        leader.write_counters(&state, now.at, None, &writes).expect("they fit");
+        state.apply(&leader.proposal(&state, now).expect("the writes are due"));
+        leader.grants_committed(&state);
+        leader.tick(&state, now.at, 0);
+
+        let bytes = state.bytes() + leader.counters.bytes();
+        assert!(bytes <= max_bytes, "{text}: {} bytes, a window has {}", bytes / BUCKETS, window_bytes / BUCKETS);
+        assert_eq!(leader.options.budget.held(), BUCKETS as u64);
+        assert!(leader.options.budget.bytes() as usize >= bytes * 99 / 100, "{text}");
     }
 }
 

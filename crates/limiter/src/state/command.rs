@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::CounterWrites;
 use crate::permits::Permit;
 use crate::refunds::RefundHistory;
 use crate::window::{Slice, SliceGrant};
@@ -71,6 +72,28 @@ pub enum Command {
         /// As in [`Command::Reshape`].
         ceilings: Vec<(BucketId, ShardTime)>,
     },
+    /// A [`Command::Grant`] that also changes plain counters. This is encoding extension 14.
+    Count {
+        /// The proposing leadership. The command is ignored if it has ended.
+        leadership: u64,
+        /// When it was proposed.
+        stamp: Stamp,
+        /// The grants.
+        grants: Grants,
+        /// The counters' new values.
+        writes: CounterWrites,
+    },
+}
+
+impl Command {
+    /// Returns the command that carries grants and writes. Without writes, every release can read it.
+    pub(crate) fn carrying(leadership: u64, stamp: Stamp, grants: Grants, writes: CounterWrites) -> Self {
+        if writes.0.is_empty() {
+            Self::Grant { leadership, stamp, grants }
+        } else {
+            Self::Count { leadership, stamp, grants, writes }
+        }
+    }
 }
 
 impl fmt::Display for Command {
@@ -85,7 +108,7 @@ impl fmt::Display for Command {
                 write!(formatter, "{} limits changed and {} removed in version {version}", shapes.len(), removed.len())
             }
             Self::HandOver { .. } => formatter.write_str("handover"),
-            Self::Grant { stamp, grants, .. } => {
+            Self::Grant { stamp, grants, .. } | Self::Count { stamp, grants, .. } => {
                 // Omit the empty categories.
                 formatter.write_str("grants:")?;
                 if let Some(horizon) = grants.horizon {
@@ -103,6 +126,7 @@ impl fmt::Display for Command {
                     ("resets", grants.reset.len()),
                     ("refunds handed over", grants.handed.refunds.len()),
                     ("resets handed over", grants.handed.resets.len()),
+                    ("counters", if let Self::Count { writes, .. } = self { writes.0.len() } else { 0 }),
                 ];
 
                 let mut counted = counted.iter().filter(|(_, count)| *count > 0);

@@ -3,7 +3,7 @@
 use super::{State, share_of};
 use crate::ShardTime;
 
-/// Approximate number of buckets that one estimate reads, and also of settlement records.
+/// Approximate number of buckets that one estimate reads, and also of settlement records and of counters.
 const SAMPLED_KEYS: usize = 1_024;
 
 /// A table has many expired entries if at least one in this many is. No sample is smaller, unless the table is.
@@ -37,6 +37,7 @@ impl State {
         let shares =
             used.map(|limit| limit.expired(now, turn, share_of(SAMPLED_KEYS, limit.buckets(), all).max(MANY_ONE_IN)));
         let settled = Expired::among(self.settled.sample(turn, SAMPLED_KEYS).map(|record| record.until <= now));
-        shares.fold(settled, Expired::max)
+        let counters = Expired::among(self.counters.sample(now, turn, SAMPLED_KEYS));
+        shares.fold(settled.max(counters), Expired::max)
     }
 }

@@ -11,7 +11,7 @@ use crate::shard::{Shard, at, one_unit};
 const SECOND: i64 = 1_000_000_000;
 const DAY: i64 = 86_400 * SECOND;
 
-fn bucket(number: u64) -> Key {
+pub(crate) fn bucket(number: u64) -> Key {
     Key::of_bucket("app", &LimitName::new("pro").expect("a valid name"), [Some(number.to_string().as_str())])
 }
 
@@ -28,7 +28,7 @@ fn spend(shard: &mut Shard, limit: LimitId, inline: Option<Algorithm>, numbers: 
 }
 
 /// Ticks once a second without requests, and returns the number of commits.
-fn idle(shard: &mut Shard, seconds: u32) -> usize {
+pub(crate) fn idle(shard: &mut Shard, seconds: u32) -> usize {
     let tick = |_: &u32| {
         shard.now = shard.now.plus(SECOND);
         shard.leader.tick(&shard.state, shard.now, 8_192);

@@ -15,6 +15,7 @@ mod in_flight;
 mod inline_limits;
 mod memory;
 mod models;
+mod plain_counters;
 mod probes;
 mod replicas;
 mod resets;

@@ -1,6 +1,6 @@
 //! Dispatches each request to the method that serves it.
 
-use tollgate_limiter::{AcquireOrigin, DecisionMode, Planted};
+use tollgate_limiter::{AcquireOrigin, BucketId, DecisionMode, Planted};
 
 use super::Shard;
 use crate::context::{Context, LeaderStep};
@@ -51,14 +51,7 @@ impl<W: Waiter> Shard<W> {
                     self.undo(step, &content);
                 }
             }
-            (ShardRequest::StillWaits(bucket), Some(waiter)) => {
-                // If the request is not waiting here, it or its response was lost, and the requester must retry.
-                match self.waiting.find(bucket, waiter.requester()) {
-                    Some(pending) if waiter.is_remote() => pending.record_keepalive(),
-                    None if self.delayed.contains(waiter.requester()) => {}
-                    Some(_) | None => self.reply(waiter, BucketResult::UNAVAILABLE),
-                }
-            }
+            (ShardRequest::StillWaits(bucket), Some(waiter)) => self.keep_alive(bucket, waiter),
             (ShardRequest::Refund(receipt) | ShardRequest::Cancel(_, receipt), _) => self.refund(step, &receipt),
             (ShardRequest::Release(hold), _) => {
                 if let Some(receipt) = self.holds.release(hold) {
@@ -85,7 +78,20 @@ impl<W: Waiter> Shard<W> {
                 self.correct(step, (bucket, request), correction, waiter);
             }
             (ShardRequest::Credit(credit), Some(waiter)) => self.credit(step, &credit, waiter),
+            (ShardRequest::Count(counter_step), Some(waiter)) => {
+                let wall_ns = step.context.clocks.wall_ns;
+                self.count(step.decision_context(), wall_ns, &counter_step, waiter);
+            }
             (request, None) => debug_assert!(false, "{request:?} needs a response but has no waiter"),
+        }
+    }
+
+    /// If the request is not waiting here, it or its response was lost, and the requester must retry.
+    fn keep_alive(&mut self, bucket: BucketId, waiter: W) {
+        match self.waiting.find(bucket, waiter.requester()) {
+            Some(pending) if waiter.is_remote() => pending.record_keepalive(),
+            None if self.delayed.contains(waiter.requester()) => {}
+            Some(_) | None => self.reply(waiter, BucketResult::UNAVAILABLE),
         }
     }
 }

@@ -5,7 +5,8 @@
 //! - The handover starts only with no command in flight, and once all holds have ended or their wait has timed out.
 //! - Holds that are still open then are refunded.
 //! - It consumes the leader, so nothing is spent after the exact usage has been read.
-//! - Responses that are still delayed are released only after its last command has committed.
+//! - Responses that are still delayed are released only after its last command has committed. Those of counters need
+//!   only the first.
 
 use std::collections::BTreeMap;
 
@@ -90,7 +91,17 @@ impl<W: Waiter> Shard<W> {
         self.holds.take_confirmed()
     }
 
-    pub(super) fn continue_handover(&mut self, clocks: ClockReading) {
+    /// Releases the replies of counters, whose writes are in the first command, and proposes the next command.
+    pub(super) fn handover_part_committed(&mut self, clocks: ClockReading) {
+        if matches!(self.phase, Phase::HandingOver(_)) {
+            for DelayedReply { waiter, content, .. } in self.delayed.take_counted() {
+                self.reply(waiter, content.committed());
+            }
+        }
+        self.continue_handover(clocks);
+    }
+
+    fn continue_handover(&mut self, clocks: ClockReading) {
         let Phase::HandingOver(commands) = &mut self.phase else { return };
         match commands.next() {
             Some(command) => self.propose(command, clocks),

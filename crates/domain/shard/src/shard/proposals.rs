@@ -44,7 +44,11 @@ impl<W: Waiter> Shard<W> {
         let Context { state, limits, agreement, .. } = *step.context;
         step.leader.permit_allowances(limits, agreement.has_allowances);
         if limits.version() > state.limits_version() && !step.leader.close_allowances() {
-            return step.limit_change_command(stamp, self.options.leader.horizon_lead_ns);
+            // Counters do not wait for a change that is postponed.
+            let change = step.limit_change_command(stamp, self.options.leader.horizon_lead_ns);
+            if change.is_some() || !step.leader.has_counter_waiting() {
+                return change;
+            }
         }
 
         if self.calendar_check == CalendarCheck::Due {
@@ -78,7 +82,7 @@ impl<W: Waiter> Shard<W> {
             Applied::Granted if self.is_leading() => self.with_leader(context, Self::grants_committed),
 
             // One of the last grants before the handover.
-            Applied::Granted => self.continue_handover(context.clocks),
+            Applied::Granted => self.handover_part_committed(context.clocks),
             Applied::Reshaped(_) => self.with_leader(context, |this, step| {
                 if this.calendar_check == CalendarCheck::Correcting {
                     this.calendar_check = CalendarCheck::Checked;

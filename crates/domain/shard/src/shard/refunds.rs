@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use tollgate_limiter::{BucketId, Credit, Planted, Receipt, ShardTime, SpentAt};
+use tollgate_limiter::{BucketId, Credit, Planted, Receipt, Refusal, ShardTime, SpentAt};
 
 use super::Shard;
 use crate::context::{Context, LeaderStep};
 use crate::delayed_replies::ReplyContent;
 use crate::request::ShardCall;
 use crate::requester::Waiter;
-use crate::response::{BucketResult, ShardResponse, Unavailable};
+use crate::response::{BucketResult, Outcome, ShardResponse, Unavailable};
 use crate::step::Effect;
 
 impl<W: Waiter> Shard<W> {
@@ -47,6 +47,9 @@ impl<W: Waiter> Shard<W> {
     /// and its retry would refund the units again.
     pub(super) fn credit(&mut self, step: &mut LeaderStep<'_>, credit: &Credit, waiter: W) {
         let (Context { state, has_lease, .. }, now) = (*step.context, step.now);
+        if credit.algorithm.is_counter() && step.leader.counter(state, credit.key, now).is_some() {
+            return self.reply(waiter, BucketResult::decided(Outcome::Refused(Refusal::WrongType), now));
+        }
         let Some(status) = has_lease.then(|| step.leader.credit(state, now, credit)).flatten() else {
             return self.reply(waiter, BucketResult::UNAVAILABLE);
         };

@@ -1,0 +1,79 @@
+//! The stored form of a shard's state.
+//!
+//! Release `29a42c8` stores `is_handed_over` as a byte of 0 or 1. A second bit in that byte announces the counters,
+//! which then follow the other fields. A state without counters therefore keeps its bytes, and an older release rejects
+//! one with counters. This is encoding extension 14.
+
+use std::fmt;
+
+use serde::de::{Error, SeqAccess, Visitor};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use super::{CounterTable, State};
+
+const IS_HANDED_OVER: u8 = 1;
+const HAS_COUNTERS: u8 = 2;
+
+impl Serialize for State {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let Self { stamp, leadership, lossless_since, node, deposed, is_handed_over, handed_by, handed, .. } = self;
+        let Self { horizon, limits_version, limits, settled, sweep_next, counters, .. } = self;
+        let before = (stamp, leadership, lossless_since, node, deposed);
+        let after = (handed_by, handed, horizon, limits_version, limits, settled, sweep_next);
+        let flags = if *is_handed_over { IS_HANDED_OVER } else { 0 };
+        if counters.is_empty() {
+            (before, flags, after, ()).serialize(serializer)
+        } else {
+            (before, flags | HAS_COUNTERS, after, counters).serialize(serializer)
+        }
+    }
+}
+
+impl<'de> Deserialize<'de> for State {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_tuple(4, StateVisitor)
+    }
+}
+
+struct StateVisitor;
+
+impl<'de> Visitor<'de> for StateVisitor {
+    type Value = State;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("the state of a shard")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut parts: A) -> Result<State, A::Error> {
+        let (stamp, leadership, lossless_since, node, deposed) = next(&mut parts)?;
+        let flags: u8 = next(&mut parts)?;
+        if flags > IS_HANDED_OVER | HAS_COUNTERS {
+            return Err(A::Error::custom("unknown flags in a shard's state"));
+        }
+        let (handed_by, handed, horizon, limits_version, limits, settled, sweep_next) = next(&mut parts)?;
+        let has_counters = flags & HAS_COUNTERS != 0;
+        let counters =
+            if has_counters { next(&mut parts) } else { next(&mut parts).map(|()| CounterTable::default()) }?;
+
+        Ok(State {
+            stamp,
+            leadership,
+            lossless_since,
+            node,
+            deposed,
+            is_handed_over: flags & IS_HANDED_OVER != 0,
+            handed_by,
+            handed,
+            horizon,
+            limits_version,
+            limits,
+            settled,
+            sweep_next,
+            counters,
+        })
+    }
+}
+
+fn next<'de, T: Deserialize<'de>, A: SeqAccess<'de>>(parts: &mut A) -> Result<T, A::Error> {
+    parts.next_element()?.ok_or_else(|| A::Error::custom("truncated state of a shard"))
+}
