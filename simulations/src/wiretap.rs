@@ -184,13 +184,14 @@ fn forwarded(notice: &[u8]) -> Vec<Message> {
         | ShardRequest::AcquirePart(..)
         | ShardRequest::AcquireAll(_)
         | ShardRequest::Queue(..)
+        | ShardRequest::Count(_)
         | ShardRequest::Check(..) => Some(Topic::Acquire),
         ShardRequest::Departed(..) | ShardRequest::StillWaits(_) | ShardRequest::Keep(_) | ShardRequest::Credit(_) => {
             None
         }
     });
     let responses = batch.responses.iter().filter_map(|answer| match answer.response {
-        ShardResponse::Acquired(_) | ShardResponse::AcquiredAll(_) => Some(Topic::Acquire),
+        ShardResponse::Acquired(_) | ShardResponse::AcquiredAll(_) | ShardResponse::Counted(_) => Some(Topic::Acquire),
         ShardResponse::Confirmed(_) => Some(Topic::Confirm),
         ShardResponse::Settled(_) => Some(Topic::Settle),
         ShardResponse::Done(_) => Some(Topic::Return),

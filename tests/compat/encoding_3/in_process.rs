@@ -128,6 +128,7 @@ impl Running<'_> {
             snapshot_log_bytes: SNAPSHOT_LOG_BYTES,
             limits: machines.limits.clone().into(),
             alerts: AlertOptions::default(),
+            scripts: None,
         };
         let environment = Environment {
             clock: Arc::clone(&machine) as _,

@@ -81,7 +81,9 @@ pub use tollgate_peers::founding::FoundingQuorum;
 pub use tollgate_peers::messaging::queue_fill::QueueFill;
 pub use tollgate_peers::messaging::wire::{Feature, PeerPart};
 pub use tollgate_peers::timeouts::MAX_ROUND_TRIP;
-pub use tollgate_raft::codec::{EXTENSIONS as ENCODING_EXTENSIONS, VERSION as ENCODING_VERSION, decode, encode};
+pub use tollgate_raft::codec::{
+    EXTENSIONS as ENCODING_EXTENSIONS, VERSION as ENCODING_VERSION, decode, encode, encoded_bytes,
+};
 pub use tollgate_raft::{NodeId, SNAPSHOT_LOG_BYTES};
 pub use tollgate_router::direct::{Decisions, Deferred};
 pub use tollgate_router::outage::local_fallback::journal::Journal as FallbackJournal;

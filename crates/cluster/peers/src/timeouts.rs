@@ -86,6 +86,12 @@ impl Timeouts {
         self.settings.deadline.unwrap_or_else(|| self.extend(LOCAL_COMMIT_TIMEOUT, DEADLINE_ROUND_TRIPS))
     }
 
+    /// Returns the maximum time that a forwarded write to a counter waits for a silent leader. A configured deadline
+    /// does not shorten it, because the write cannot be retried.
+    pub fn write_timeout(&self) -> Duration {
+        self.extend(LOCAL_COMMIT_TIMEOUT, DEADLINE_ROUND_TRIPS).max(self.deadline())
+    }
+
     /// Returns the deadline of a request to several shards. It can meet one handover after another.
     pub fn deadline_of_several(&self) -> Duration {
         self.settings.deadline.unwrap_or_else(|| self.extend(LOCAL_DEADLINE, 2 * DEADLINE_ROUND_TRIPS))

@@ -24,6 +24,7 @@
 //!
 //! # Other modules
 //!
+//! - `router::counting` sends commands on counters to their shard's leader. They match no limits.
 //! - [`outage`] applies `on_unavailable` while a shard has no quorum, and charges that usage afterwards.
 //! - [`refunds`] returns the units of denied and cancelled requests.
 //! - A [`reservation`] travels with its client as a signed [`token`], and ends in a [`settlement`].

@@ -9,10 +9,12 @@
 //! | `buckets` | Reads and credits a bucket |
 //! | `external_usage` | Charges usage that has already happened |
 //! | `corrections` | Resets and corrects a bucket |
+//! | `counting` | Sends a step on counters to its leader |
 
 mod acquiring;
 mod buckets;
 mod corrections;
+mod counting;
 mod external_usage;
 mod forwarding;
 mod fresh_permits;
@@ -36,6 +38,7 @@ use tollgate_peers::messaging::outbox::Outboxes;
 use tollgate_peers::messaging::routes::Routes;
 use tollgate_peers::quorum_watch::QuorumWatch;
 use tollgate_peers::shard::inbox::Inbox;
+use tollgate_peers::shard::reply::InFlightCounter;
 use tollgate_raft::NodeId;
 
 use crate::all_or_none::coordinator::Coordinator;
@@ -103,6 +106,8 @@ pub struct Router {
     renewer: Renewer,
     tenant_quotas: Mutex<TenantQuotas>,
     census: Arc<Census>,
+    /// The steps on counters that wait for a leader.
+    waiting_steps: InFlightCounter,
     /// Set at shutdown, to reject requests that would queue.
     stopping: watch::Sender<bool>,
 }
@@ -181,6 +186,7 @@ impl Router {
             census,
             renewer,
             stopping,
+            waiting_steps: InFlightCounter::default(),
             tenant_quotas: Mutex::new(TenantQuotas::new(args.max_memory)),
         }
     }

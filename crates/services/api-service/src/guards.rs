@@ -66,7 +66,7 @@ impl ApiService {
             return None;
         }
         let blocked = self.lanes.guard().check(request, || lane_tenant(permissions, request.prefix))?;
-        Some(self.count(request, (Ok(denial(blocked)), None), Duration::ZERO))
+        Some(self.record(request, (Ok(denial(blocked)), None), Duration::ZERO))
     }
 
     /// Counts a denial toward the user's penalty, unless it was decided without a quorum.

@@ -23,7 +23,7 @@ const PARTITION_CONTEXT: &str = "tollgate key space partition 1";
 pub struct KeySpace {
     namespace: &'static str,
     prefix: Box<str>,
-    tenant: Option<TenantId>,
+    pub(crate) tenant: Option<TenantId>,
     hash_key: [u8; blake3::KEY_LEN],
 }
 
@@ -31,16 +31,21 @@ impl KeySpace {
     /// Creates the caller's key space. Metrics report `namespace` as the endpoint.
     pub fn new(permissions: &Permissions, namespace: &'static str) -> Self {
         let labels = permissions.bound_labels().flat_map(|(name, value)| [name.as_str(), value.as_str()]);
+        Self::within(permissions, namespace, permissions.prefix(), labels)
+    }
+
+    /// Creates the key space of a prefix and labels that the caller is known to cover.
+    pub(crate) fn within<'a>(
+        permissions: &Permissions,
+        namespace: &'static str,
+        prefix: &'a str,
+        labels: impl IntoIterator<Item = &'a str>,
+    ) -> Self {
         let mut hasher = blake3::Hasher::new();
-        for part in [HASH_CONTEXT, namespace, permissions.prefix()].into_iter().chain(labels) {
+        for part in [HASH_CONTEXT, namespace, prefix].into_iter().chain(labels) {
             hasher.update(&(part.len() as u64).to_le_bytes()).update(part.as_bytes());
         }
-        Self {
-            namespace,
-            prefix: permissions.prefix().into(),
-            tenant: permissions.tenant(),
-            hash_key: hasher.finalize().into(),
-        }
+        Self { namespace, prefix: prefix.into(), tenant: permissions.tenant(), hash_key: hasher.finalize().into() }
     }
 
     /// Returns a numbered key space of the same caller that shares no bucket with the others. Number 0 is this one.

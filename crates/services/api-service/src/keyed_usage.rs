@@ -5,6 +5,7 @@
 
 use std::sync::{Arc, LazyLock};
 
+use tokio::time::Instant;
 use tollgate_api::FieldError;
 use tollgate_limiter::{Algorithm, Expiry, Limit, LimitName, MAX_UNITS, Matched, OnUnavailable, Pace, Quota};
 use tollgate_node::{AcquireError, Feature, InlineLimit};
@@ -38,15 +39,15 @@ pub enum KeyedUsage {
 }
 
 /// The constant limit through which the buckets of one kind are read and reset.
-struct Probe {
+pub(crate) struct Probe {
     /// Has the `on_unavailable` of the limits that charge the bucket, so that it waits for their fallback usage.
-    limit: InlineLimit,
+    pub(crate) limit: InlineLimit,
     /// The same without a local fallback, which would move the node's share of the bucket to this limit's rate.
     without_fallback: Arc<Limit>,
 }
 
 impl Probe {
-    fn of(kind: KeyedKind) -> &'static Self {
+    pub(crate) fn of(kind: KeyedKind) -> &'static Self {
         static COUNTER: LazyLock<Probe> = LazyLock::new(|| {
             let quota = Quota::new(MAX_UNITS, PERIOD_NS).expect("the quota is valid");
             Probe::new(Algorithm::counter(quota, Expiry::FromFirstHit))
@@ -72,7 +73,7 @@ impl ApiService {
     /// it counts neither in the metrics nor toward `inline_limits`.
     ///
     /// # Errors
-    /// Fails without a shard leader, or unless every node supports counters.
+    /// Fails without a quorum, or unless every node supports counters. It waits through an election.
     pub async fn keyed_usage(
         &self,
         space: &KeySpace,
@@ -80,15 +81,23 @@ impl ApiService {
         key: &[u8],
     ) -> Result<Option<KeyedUsage>, NotDecided> {
         self.require_counters().await?;
+        Ok(self.read_usage(space, kind, key, Instant::now() + self.node.router().max_count_wait()).await?)
+    }
+
+    pub(crate) async fn read_usage(
+        &self,
+        space: &KeySpace,
+        kind: KeyedKind,
+        key: &[u8],
+        until: Instant,
+    ) -> Result<Option<KeyedUsage>, AcquireError> {
         let (probe, router) = (Probe::of(kind), self.node.router());
         let matched = space.bucket(&probe.limit, key, 0).to_matched();
 
         // Hits that were admitted during an outage must count in this read, and must precede a reset that follows it.
-        if !router.charges().charge_before_use(&matched).await {
-            return Err(AcquireError::Unavailable.into());
-        }
-        let status = router.peek(Matched { limit: Arc::clone(&probe.without_fallback), ..matched }).await?;
-        let status = status.ok_or(AcquireError::Unavailable)?;
+        router.await_charges(&matched, until).await?;
+        let matched = Matched { limit: Arc::clone(&probe.without_fallback), ..matched };
+        let Some(status) = router.peek_until(&matched, until).await? else { return Ok(None) };
 
         let usage = match kind {
             KeyedKind::Counter => {

@@ -7,6 +7,7 @@
 
 mod access;
 mod batches;
+mod counting;
 mod explain;
 mod guards;
 mod import;
@@ -22,9 +23,11 @@ mod memory_pool;
 mod observer;
 mod providers;
 mod refund;
+mod rejections;
 mod secret_store;
 mod shared;
 mod slices;
+mod tallies;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -46,6 +49,7 @@ use crate::inline_shapes::InlineShapes;
 
 pub use access::{AccessControl, AccessError, Caller, Permissions, TOKEN_LABEL, unless_revoked};
 pub use batches::{BatchNotDecided, NotReported};
+pub use counting::{has_hash_tag, hash_tag};
 pub use import::{ImportError, RedisImport};
 pub use joining::{JoinTokenError, JoinTokens};
 pub use keyed::{KEYED_LIMIT_LIFETIME, KeySpace};
@@ -56,7 +60,9 @@ pub use observer::{Decided, DecisionObserver};
 pub use providers::{ProviderError, ProviderSecrets};
 pub use secret_store::{SecretError, SecretStore};
 pub use shared::{SharedDecision, SharedLimits, SharedUnits};
+pub use tallies::TallyOutcome;
 pub use tollgate_node::KeyedBucket;
+pub use tollgate_telemetry::{RedisClient, RejectionReason};
 
 /// Decides requests independently of their protocol.
 pub struct ApiService {
@@ -231,7 +237,7 @@ impl ApiService {
         if decided.0.as_ref().is_ok_and(|verdict| !verdict.allowed && will_retry(verdict)) {
             return Ok(decided.0?);
         }
-        self.count(&request, decided, started.elapsed())
+        self.record(&request, decided, started.elapsed())
     }
 
     async fn decide_and_count(&self, request: &Request<'_>) -> Result<Verdict, NotDecided> {
@@ -241,11 +247,11 @@ impl ApiService {
         let started = Instant::now();
         let span = tracing::debug_span!("acquire", endpoint = request.endpoint);
         let decided = self.decide(request).instrument(span).await;
-        self.count(request, decided, started.elapsed())
+        self.record(request, decided, started.elapsed())
     }
 
     /// Records a decision or an error in the metrics.
-    fn count(
+    fn record(
         &self,
         request: &Request<'_>,
         (decided, counted_from): Counted,

@@ -66,7 +66,7 @@ impl ApiService {
             None => {}
             Some(deferred) if requests.len() == 1 && !limits.has_shared() => {
                 let decided = self.node.router().decide_all_deferred(&[deferred]).await.pop();
-                only = decided.map(|decided| self.count(deferred.request, (decided, None), started.elapsed()));
+                only = decided.map(|decided| self.record(deferred.request, (decided, None), started.elapsed()));
             }
             Some(_) => routed = Box::pin(self.route_within(&decisions, &mut held, bytes)).await.into_iter(),
         }
@@ -116,7 +116,7 @@ impl ApiService {
         let mut decided = decided.into_iter();
         let results = decisions.deferred().enumerate().map(|(place, deferred)| {
             let is_routed = place < leading || deferred.has_memory;
-            if is_routed { Some(self.count(deferred.request, decided.next()?, took)) } else { None }
+            if is_routed { Some(self.record(deferred.request, decided.next()?, took)) } else { None }
         });
         results.collect()
     }

@@ -370,10 +370,14 @@ fn trip(change: &GuardChange) -> Option<Trip> {
     Some(Trip { lane: lane.clone(), at_ms: change.at_ms })
 }
 
-fn notice(QueuedSample { sample, at, .. }: QueuedSample) -> Notice {
+fn notice(QueuedSample { mut sample, at, .. }: QueuedSample) -> Notice {
     let age_ms = at.elapsed().as_millis().try_into().unwrap_or(u64::MAX);
-    match sample.proxy_rejections {
-        0 => Notice::Sample { age_ms, sample: Box::new(sample) },
-        proxy_rejections => Notice::ExtendedSample { age_ms, sample: Box::new(sample), proxy_rejections },
+    let (proxy_rejections, rejected_commands) =
+        (sample.proxy_rejections, std::mem::take(&mut sample.rejected_commands));
+    let sample = Box::new(sample);
+    match (proxy_rejections, rejected_commands.len()) {
+        (0, 0) => Notice::Sample { age_ms, sample },
+        (_, 0) => Notice::ExtendedSample { age_ms, sample, proxy_rejections },
+        _ => Notice::SampleWithCommands { age_ms, sample, proxy_rejections, rejected_commands },
     }
 }

@@ -101,7 +101,7 @@ impl Components {
                 tokens: Arc::default(),
                 catalog: Arc::default(),
             },
-            settings: BucketSettings { leader, nodes: Arc::new(AtomicU64::new(1)) },
+            settings: BucketSettings { leader, nodes: Arc::new(AtomicU64::new(1)), scripts: options.scripts.clone() },
             memory_cap,
             samples: Arc::default(),
             budget_holds: Arc::new(BudgetHolds::new(options.location.region.clone().unwrap_or_default())),

@@ -20,6 +20,7 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use ractor::ActorRef;
 use serde::Serialize;
+use tollgate_alerts::sample::Sample;
 use tollgate_metadata::GroupNumber;
 use tollgate_metadata::view::View;
 use tollgate_peers::census::Census;
@@ -153,6 +154,12 @@ impl RpcDispatcher {
     pub(crate) fn outboxes(&self) -> &Arc<Outboxes> {
         &self.outboxes
     }
+
+    fn add_sample(&self, from: NodeId, sample: Sample, age_ms: u64) {
+        if let Some(services) = self.services.get() {
+            services.samples.add(from, sample, age_ms);
+        }
+    }
 }
 
 /// Adapts the dispatcher to the transport's handler interface.
@@ -195,16 +202,12 @@ impl Handler for RpcHandler {
                     service.receive(from.0, &message);
                 }
             }
-            Ok(Notice::Sample { age_ms, sample }) => {
-                if let Some(services) = self.0.services.get() {
-                    services.samples.add(from.0, *sample, age_ms);
-                }
+            Ok(Notice::Sample { age_ms, sample }) => self.0.add_sample(from.0, *sample, age_ms),
+            Ok(Notice::ExtendedSample { age_ms, sample, proxy_rejections }) => {
+                self.0.add_sample(from.0, Sample { proxy_rejections, ..*sample }, age_ms);
             }
-            Ok(Notice::ExtendedSample { age_ms, mut sample, proxy_rejections }) => {
-                sample.proxy_rejections = proxy_rejections;
-                if let Some(services) = self.0.services.get() {
-                    services.samples.add(from.0, *sample, age_ms);
-                }
+            Ok(Notice::SampleWithCommands { age_ms, sample, proxy_rejections, rejected_commands }) => {
+                self.0.add_sample(from.0, Sample { proxy_rejections, rejected_commands, ..*sample }, age_ms);
             }
             Ok(Notice::DiskStalled) => self.0.services.get().iter().for_each(|all| all.routes.note_stall(from.0)),
             Err(error) => tracing::warn!(%from, %error, "failed to decode peer notice"),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tollgate_alerts::AlertOptions;
+use tollgate_counters::ScriptRunner;
 use tollgate_metadata::limit_files::LimitFile;
 use tollgate_metadata::location::Location;
 use tollgate_raft::NodeId;
@@ -64,6 +65,8 @@ pub struct NodeOptions {
     pub limits: LimitFile,
     /// Alert rules and notification policy.
     pub alerts: AlertOptions,
+    /// Runs scripts for the shards that this node leads; `None` rejects them.
+    pub scripts: Option<Arc<dyn ScriptRunner>>,
 }
 
 /// A node's network connection to its peers.

@@ -320,6 +320,7 @@ async fn start(
         snapshot_log_bytes: SNAPSHOT_LOG_BYTES,
         limits: limits.to_vec().into(),
         alerts: AlertOptions::default(),
+        scripts: None,
     };
     let environment = Environment {
         clock: Arc::clone(clock) as Arc<dyn Clock>,

@@ -199,6 +199,12 @@ impl Peers {
         self.silence(peer) < self.timeouts.deadline()
     }
 
+    /// Returns whether a request to the peer would probably get no response: it has closed its connection, or has missed
+    /// its last status.
+    pub fn seems_lost(&self, peer: NodeId) -> bool {
+        self.is_disconnected(peer) || self.silence(peer) >= self.timeouts.extend(UNRESPONSIVE_AFTER, 1)
+    }
+
     /// Returns whether a majority of `voters` responds to this node's heartbeats, even if their disks do not.
     pub fn is_majority_responsive(&self, voters: &BTreeSet<NodeId>) -> bool {
         let longest = self.timeouts.extend(UNRESPONSIVE_AFTER, 1);

@@ -18,6 +18,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tollgate_limiter::{BucketId, Planted, ShardId};
 use tollgate_raft::NodeId;
+use tollgate_raft::codec::encoded_bytes;
 use tollgate_shard::{BucketResult, Requester, ShardRequest, ShardResponse};
 
 use crate::messaging::queue_fill::QueueFill;
@@ -27,6 +28,10 @@ use crate::wake::Wake;
 
 /// Maximum requests in flight to one peer. Further requests are rejected immediately.
 const MAX_IN_FLIGHT: usize = 65_536;
+
+/// Maximum size of the steps on counters in one batch, and of their replies. Scripts make both large, and the transport
+/// drops a frame above 16 MiB.
+const MAX_COUNTING_BYTES: usize = 1 << 20;
 
 /// Requests for which the table of awaited responses always keeps its memory.
 const IDLE_CAPACITY: usize = 256;
@@ -113,10 +118,24 @@ impl State {
     }
 }
 
-/// Takes the first `max_items` items.
-fn take_first<T>(items: &mut Vec<T>, max_items: usize) -> Vec<T> {
-    let rest = if items.len() > max_items { items.split_off(max_items) } else { Vec::new() };
+/// Takes the first `max_items` items, or as many as fit into [`MAX_COUNTING_BYTES`], but at least one.
+fn take_first<T>(items: &mut Vec<T>, max_items: usize, counting_bytes: fn(&T) -> usize) -> Vec<T> {
+    let mut bytes = 0;
+    let fitting = items.iter().take(max_items).take_while(|item| {
+        bytes += counting_bytes(item);
+        bytes <= MAX_COUNTING_BYTES
+    });
+    let taken = fitting.count().max(1);
+    let rest = if items.len() > taken { items.split_off(taken) } else { Vec::new() };
     std::mem::replace(items, rest)
+}
+
+fn step_bytes(forwarded: &ForwardedRequest) -> usize {
+    if let ShardRequest::Count(step) = &forwarded.request { encoded_bytes(step) } else { 0 }
+}
+
+fn reply_bytes(forwarded: &ForwardedResponse) -> usize {
+    if let ShardResponse::Counted(replies) = &forwarded.response { encoded_bytes(replies) } else { 0 }
 }
 
 impl Outbox {
@@ -193,8 +212,8 @@ impl Outbox {
             return None;
         }
 
-        let (requests, responses) =
-            (take_first(&mut state.requests, max_items), take_first(&mut state.responses, max_items));
+        let requests = take_first(&mut state.requests, max_items, step_bytes);
+        let responses = take_first(&mut state.responses, max_items, reply_bytes);
 
         state.batches += 1;
         Some(PeerBatch { incarnation: self.incarnation, sequence: state.batches, requests, responses })
@@ -302,6 +321,14 @@ mod tests {
 
     fn remote_response(incarnation: u64, number: u64, response: impl Into<ShardResponse>) -> ForwardedResponse {
         ForwardedResponse { incarnation, number, response: response.into() }
+    }
+
+    #[test]
+    fn a_batch_ends_before_its_steps_get_too_large_and_is_never_empty() {
+        const HALF: usize = MAX_COUNTING_BYTES / 2;
+        let mut sizes = vec![HALF, 0, HALF, 1, 4 * HALF, 0, 0, 0, 0, 0];
+        let batches = [(); 6].map(|()| take_first(&mut sizes, 4, |bytes| *bytes).len());
+        assert_eq!(batches, [3, 1, 1, 4, 1, 0]);
     }
 
     #[test]

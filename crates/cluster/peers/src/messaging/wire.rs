@@ -25,7 +25,7 @@ use tollgate_shard::{ShardRequest, ShardResponse};
 use crate::remainder::RemainderQuery;
 
 /// The protocol revision: the number of message sets added since release `29a42c8`.
-pub const REVISION: u32 = Feature::FaultHandling as u32;
+pub const REVISION: u32 = Feature::PlainCounters as u32;
 
 /// A capability that older releases lack. Its value is the first [`REVISION`] that has it.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -65,6 +65,8 @@ pub enum Feature {
     /// [`Request::Register`], [`Request::Remainder`], [`ShardRequest::Queue`], the probes and reports of disks, lanes'
     /// reports of failed calls, and encoding extension 13, which holds the pause of a restored cluster.
     FaultHandling = 18,
+    /// [`ShardRequest::Count`], and encoding extension 14, which holds the counters of `INCR` and of scripts.
+    PlainCounters = 19,
 }
 
 impl Feature {
@@ -382,6 +384,13 @@ pub enum Notice {
     /// Follows each status while the sender's disk hangs. [`Status::draining`] would also shorten the wait for a slow
     /// quorum. Requires [`Feature::FaultHandling`].
     DiskStalled,
+    /// Like [`Notice::ExtendedSample`], with the rejected Redis commands. Requires [`Feature::PlainCounters`].
+    SampleWithCommands {
+        age_ms: u64,
+        sample: Box<Sample>,
+        proxy_rejections: u64,
+        rejected_commands: Vec<(tollgate_alerts::Labels, u64)>,
+    },
 }
 
 /// A batch of requests forwarded to a peer, and of responses to that peer's requests.

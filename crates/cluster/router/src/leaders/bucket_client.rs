@@ -113,6 +113,7 @@ impl BucketClient {
                 Box::pin(self.degraded.decide_after_timeout(matched, options.tenant)).await
             }
             Outcome::Overloaded => Err(Overloaded.into()),
+            Outcome::Refused(Refusal::WrongType) => Err(AcquireError::WrongType),
             Outcome::Refused(Refusal::NoRoom) => self.degraded.decide_at_capacity(matched),
             Outcome::Refused(Refusal::NeverFits { capacity }) => {
                 Err(AcquireError::never_fits(&matched.limit, capacity))

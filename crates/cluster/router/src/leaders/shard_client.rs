@@ -2,7 +2,7 @@
 //!
 //! # Invariants
 //!
-//! - Without a valid lease, no leader is located, because this node's limits may be stale.
+//! - Without a valid lease, no leader is located for a limit, because this node's limits may be stale.
 //! - A request that may queue waits for the next leader, unless the quorum is lost.
 //! - A permit that an earlier attempt may have acquired is released before the next attempt is sent.
 
@@ -278,6 +278,11 @@ impl ShardClient {
             self.lease.want();
             return None;
         }
+        self.locate_without_lease(shard)
+    }
+
+    /// Returns the location of the shard's leader, for a request that depends on no limit.
+    pub(crate) fn locate_without_lease(&self, shard: ShardId) -> Option<ShardLocation<'_>> {
         let inbox = self.inboxes.get(shard as usize)?;
         if inbox.is_served() {
             return Some(ShardLocation::Local(inbox));

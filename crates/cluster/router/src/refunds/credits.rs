@@ -3,7 +3,7 @@
 //! A leader keeps no record of a credit, so a credit is retried only if it is known to have had no effect. The
 //! receiving node drops duplicated frames.
 
-use tollgate_limiter::{BucketStatus, Credit, Matched, Planted};
+use tollgate_limiter::{BucketStatus, Credit, Matched, Planted, Refusal};
 use tollgate_peers::shard::reply::Overloaded;
 use tollgate_shard::{BucketResult, Outcome, ShardRequest, ShardResponse};
 
@@ -36,6 +36,9 @@ pub(crate) async fn send(buckets: &BucketClient, matched: &Matched) -> Result<Cr
             Ok(Credited { status, has_stale_denials })
         }
         Some(ShardResponse::Acquired(BucketResult { outcome: Outcome::Overloaded, .. })) => Err(Overloaded.into()),
+        Some(ShardResponse::Acquired(BucketResult { outcome: Outcome::Refused(Refusal::WrongType), .. })) => {
+            Err(AcquireError::WrongType)
+        }
         Some(_) => Err(AcquireError::Overdue),
         None => Err(AcquireError::Unavailable),
     }

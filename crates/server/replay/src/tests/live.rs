@@ -146,6 +146,7 @@ impl Live {
             snapshot_log_bytes: SNAPSHOT_LOG_BYTES,
             limits: limits.into(),
             alerts: AlertOptions::default(),
+            scripts: None,
         };
         let (transport, inbound) = MemoryNetwork::new().join(NodeId(1));
         let link = Link { transport: Arc::new(transport), inbound };

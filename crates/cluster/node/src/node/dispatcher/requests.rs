@@ -45,7 +45,9 @@ impl RpcDispatcher {
                 ready(&self.services.get().map(|services| services.budget_holds.report()).unwrap_or_default())
             }
             // A starting node must not claim to have no receivers, so its response fails to decode.
-            Request::AlertOptions => self.services.get().map_or_else(|| ready(&()), |all| ready(&all.relay.options())),
+            Request::AlertOptions => {
+                self.services.get().map_or_else(|| ready(&()), |all| ready(&all.relay.options(&self.census)))
+            }
             Request::Notify(delivery) => {
                 self.services.get().map_or_else(|| ready(&None::<()>), |all| all.relay.notify(*delivery))
             }

@@ -39,6 +39,9 @@ impl Alerts<'_> {
         if sample.proxy_rejections > 0 && !self.node.all_support(Feature::Counters) {
             sample.proxy_rejections = 0;
         }
+        if !self.node.all_support(Feature::PlainCounters) {
+            sample.rejected_commands.clear();
+        }
         self.node.samples.add(self.node.me, sample, 0);
     }
 

@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use tollgate_adaptive::{BreakerState, Calls};
 use tollgate_alerts::sample::Sample;
-use tollgate_alerts::{AlertOptions, Attempt, Content, Delivery, Policy, RetryLater, Rule, Severity, Signal};
+use tollgate_alerts::{
+    AlertOptions, Attempt, Content, Delivery, Labels, Ledger, Policy, RetryLater, Rule, Severity, Signal,
+};
 use tollgate_limiter::{Costs, Limit, Unit};
 use tollgate_node::{BreakerRecord, Event, GuardEntry, Request};
 use tollgate_storage::StorageHealth;
@@ -105,6 +107,33 @@ async fn proxy_rejections_are_reported_only_if_every_node_can_decode_them() {
         cluster.wires.state().revision = revision;
         cluster.run(1_500).await;
         assert_eq!(observe(&cluster, 4, rejecting).await, firing);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_rejected_command_fires_once_every_node_can_decode_it_and_resolves_after_a_minute() {
+    let cluster = watching(3, Vec::new(), Signal::CommandRejected, 0.0).await;
+    let labels = Labels::from([("command".to_owned(), "ZADD".to_owned())]);
+    for (revision, firing) in [(Some(18), 0), (None, 1)] {
+        cluster.wires.state().revision = revision;
+        cluster.run(1_500).await;
+        let sample = Sample { rejected_commands: vec![(labels.clone(), 1)], ..Sample::default() };
+        cluster.nodes[&cluster.roles()[1]].alerts().observe(sample);
+        assert_eq!(observe(&cluster, 4, idle).await, firing);
+    }
+
+    let subjects = |ledger: &Ledger| Vec::from_iter(ledger.standing().map(|(subject, _)| subject.labels.clone()));
+    assert_eq!(cluster.nodes[&1].alerts().read(subjects), [labels]);
+    assert_eq!([observe(&cluster, 50, idle).await, observe(&cluster, 12, idle).await], [1, 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_offers_its_peers_only_the_rules_that_all_can_decode() {
+    let cluster = watching(3, Vec::new(), Signal::CommandRejected, 0.0).await;
+    for (revision, rules) in [(Some(18), 0), (None, 2)] {
+        cluster.wires.state().revision = revision;
+        cluster.run(1_500).await;
+        assert_eq!(cluster.nodes[&1].alerts().peer_rules().await.len(), rules);
     }
 }
 

@@ -243,6 +243,7 @@ impl Cluster {
             snapshot_log_bytes: SNAPSHOT_LOG_BYTES,
             limits: self.limits.clone().into(),
             alerts: self.alerts.clone(),
+            scripts: None,
         };
         let environment = Environment {
             clock: Arc::clone(&machine.clock) as Arc<dyn Clock>,

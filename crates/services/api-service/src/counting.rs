@@ -1,0 +1,197 @@
+//! Runs commands and scripts on counters.
+//!
+//! An untagged counter has the same key as the `INCREX` window of its name, so their shard's leader sees both. A tagged
+//! counter is in the shard of its tag instead. Its window stays where earlier releases stored it, and is read first.
+
+use futures::future::try_join_all;
+use tokio::time::Instant;
+use tollgate_api::FieldError;
+use tollgate_counters::{Call, CounterStep, Operation, Reply, StepKey, Window};
+use tollgate_limiter::Key;
+use tollgate_node::{AcquireError, Feature, encoded_bytes};
+
+use crate::keyed_usage::Probe;
+use crate::{ApiService, KeySpace, KeyedKind, KeyedUsage, NotDecided, Permissions};
+
+/// The endpoint under which the metrics count steps.
+const ENDPOINT: &str = "counter";
+
+/// Maximum size of a step with its scripts. It must fit into a frame between nodes, beside other requests.
+const MAX_STEP_BYTES: usize = 4 << 20;
+
+/// Returns the part of a name that selects its counter's shard. As in Redis Cluster, that is the text between the first
+/// `{` and the next `}` unless it is empty, and otherwise the whole name.
+pub fn hash_tag(name: &[u8]) -> &[u8] {
+    let tag = || {
+        let rest = &name[name.iter().position(|byte| *byte == b'{')? + 1..];
+        Some(&rest[..rest.iter().position(|byte| *byte == b'}')?])
+    };
+    tag().filter(|tag| !tag.is_empty()).unwrap_or(name)
+}
+
+/// Returns whether only a part of the name selects its counter's shard.
+pub fn has_hash_tag(name: &[u8]) -> bool {
+    hash_tag(name).len() < name.len()
+}
+
+impl KeySpace {
+    /// Creates the caller's key space for counters and `INCREX`.
+    pub fn of_counters(permissions: &Permissions) -> Self {
+        // The namespace is part of stored keys, so it must never change.
+        Self::new(permissions, "increx")
+    }
+
+    /// Returns the key of a counter. Names with the same [`hash_tag`] are in one shard.
+    pub fn counter_key(&self, name: &[u8]) -> Key {
+        let key = |name| self.bucket(&Probe::of(KeyedKind::Counter).limit, name, 0).id();
+        if has_hash_tag(name) { key(name).in_shard_of(key(hash_tag(name))) } else { key(name) }
+    }
+}
+
+impl ApiService {
+    /// Returns whether every node supports [`ApiService::count`]. Just after a start, this waits briefly to find out.
+    pub async fn supports_plain_counters(&self) -> bool {
+        self.node.await_support(Feature::PlainCounters).await
+    }
+
+    /// Runs `calls` in one step, and returns a reply for each once the step has committed. A call refers to a key by
+    /// its position in `names`, which must be distinct and have the same [`hash_tag`].
+    ///
+    /// The step waits through an election or a handover. Steps that are in flight together can run in any order.
+    ///
+    /// # Errors
+    /// After [`AcquireError::OutcomeUnknown`], the step may have been applied. After any other error, it was not.
+    pub async fn count(&self, space: &KeySpace, names: &[&[u8]], calls: Vec<Call>) -> Result<Vec<Reply>, NotDecided> {
+        let step = self.check(step(space, names, calls))?;
+        let started = Instant::now();
+        let replies = self.run_step(space, names, step, started + self.node.router().max_count_wait()).await;
+        match &replies {
+            Ok(_) => self.telemetry.counted(ENDPOINT, started.elapsed()),
+            Err(error) => self.telemetry.refused(ENDPOINT, error),
+        }
+        Ok(replies?)
+    }
+
+    /// Returns whether a tagged name holds a counter, which the shard of its `INCREX` window cannot see. This takes a
+    /// commit. It returns `false` if the counter's shard does not respond, because `INCREX` works without a quorum.
+    pub async fn holds_tagged_counter(&self, space: &KeySpace, name: &[u8]) -> bool {
+        if !has_hash_tag(name) || !self.supports_plain_counters().await {
+            return false;
+        }
+        let Ok(step) = step(space, &[name], vec![Call::Command(Operation::Get(0))]) else { return false };
+        let replies = self.node.router().count(step, Instant::now() + self.node.commit_timeout()).await;
+        matches!(replies.as_deref(), Ok([Reply::Bulk(_)]))
+    }
+
+    async fn run_step(
+        &self,
+        space: &KeySpace,
+        names: &[&[u8]],
+        mut step: CounterStep,
+        until: Instant,
+    ) -> Result<Vec<Reply>, AcquireError> {
+        if !self.supports_plain_counters().await {
+            // A node that is starting or cut off cannot know the releases of its peers.
+            return Err(if self.node.is_ready() { AcquireError::NotUpgraded } else { AcquireError::Unavailable });
+        }
+
+        let router = self.node.router();
+        if router.charges().is_any_owed() || names.iter().any(|name| has_hash_tag(name)) {
+            let windows = names.iter().map(|name| self.distant_window(space, name, until));
+            for (key, window) in step.keys.iter_mut().zip(Box::pin(try_join_all(windows)).await?) {
+                key.distant_window = window;
+            }
+        }
+        router.count(step, until).await
+    }
+
+    /// Waits until a name's window counts the hits that were admitted during an outage. Then returns the window if it
+    /// is open and the name is tagged. This takes no commit.
+    async fn distant_window(
+        &self,
+        space: &KeySpace,
+        name: &[u8],
+        until: Instant,
+    ) -> Result<Option<Window>, AcquireError> {
+        if !has_hash_tag(name) {
+            let window = space.bucket(&Probe::of(KeyedKind::Counter).limit, name, 0).to_matched();
+            return self.node.router().await_charges(&window, until).await.map(|()| None);
+        }
+        Ok(match self.read_usage(space, KeyedKind::Counter, name, until).await? {
+            Some(KeyedUsage::Counter { count, ttl_ns }) => {
+                Some(Window { count, ttl_ms: ttl_ns.cast_unsigned().div_ceil(1_000_000).cast_signed() })
+            }
+            Some(KeyedUsage::TokenBucket) | None => None,
+        })
+    }
+}
+
+/// Builds a step without distant windows.
+fn step(space: &KeySpace, names: &[&[u8]], calls: Vec<Call>) -> Result<CounterStep, FieldError> {
+    let (first, others) = names.split_first().ok_or_else(|| FieldError::new("keys", "must not be empty"))?;
+    if others.iter().any(|name| hash_tag(name) != hash_tag(first)) {
+        return Err(FieldError::new("keys", "must have the same hash tag"));
+    }
+
+    let keys = names.iter().map(|name| StepKey { key: space.counter_key(name), distant_window: None }).collect();
+    let step = CounterStep { keys, tenant: space.tenant, calls };
+    if encoded_bytes(&step) > MAX_STEP_BYTES {
+        return Err(FieldError::new("commands", format!("must not exceed {MAX_STEP_BYTES} bytes with their scripts")));
+    }
+    Ok(step)
+}
+
+#[cfg(test)]
+mod tests {
+    use tollgate_counters::{Script, ScriptCall};
+    use tollgate_limiter::{Algorithm, Expiry, Limit, LimitName, MAX_SHARDS, Quota};
+
+    use super::*;
+
+    fn space() -> KeySpace {
+        KeySpace::of_counters(&Permissions::default())
+    }
+
+    #[test]
+    fn the_tag_is_the_text_in_the_first_braces_unless_it_is_empty() {
+        let tagged = [("{user}:a", "user"), ("a{b}{c}", "b"), ("a{{b}}c", "{b"), ("}{a}", "a")];
+        let untagged = ["", "user", "{", "a{b", "a}b{", "{}", "a{}{b}"].map(|name| (name, name));
+        for (name, tag) in tagged.into_iter().chain(untagged) {
+            assert_eq!((hash_tag(name.as_bytes()), has_hash_tag(name.as_bytes())), (tag.as_bytes(), name != tag));
+        }
+    }
+
+    #[test]
+    fn an_untagged_counter_has_the_key_of_every_increx_window_of_its_name() {
+        for (period_ns, expiry) in [(1_000_000, Expiry::FromFirstHit), (60_000_000_000, Expiry::FromLastHit)] {
+            let algorithm = Algorithm::counter(Quota::new(5, period_ns).expect("a valid quota"), expiry);
+            let limit = Limit::new(LimitName::inline(), algorithm).into();
+            assert_eq!(space().counter_key(b"k"), space().bucket(&limit, b"k", 1).id());
+        }
+    }
+
+    #[test]
+    fn names_with_one_tag_are_different_counters_in_one_shard() {
+        for user in 0..100 {
+            let names = [format!("{user}"), format!("{{{user}}}"), format!("a:{{{user}}}")];
+            let [first, second, third] = names.map(|name| space().counter_key(name.as_bytes()));
+            assert!(first != second && second != third && first != third);
+            for shards in [3, 16, MAX_SHARDS] {
+                assert_eq!([second.shard(shards), third.shard(shards)], [first.shard(shards); 2]);
+            }
+        }
+    }
+
+    #[test]
+    fn a_step_needs_keys_of_one_tag_and_must_fit_into_a_frame() {
+        let check = |names: &[&[u8]], source_bytes| {
+            let script = Script { source: vec![b' '; source_bytes].into() };
+            let call = ScriptCall { script, keys: Vec::new(), arguments: Vec::new(), is_read_only: false };
+            step(&space(), names, vec![Call::Script(call)]).map(drop).map_err(|error| error.to_string())
+        };
+        assert_eq!(check(&[b"{a}1", b"a"], 1 << 20), Ok(()));
+        assert!(check(&[], 0).unwrap_err().contains("must not be empty"));
+        assert!(check(&[b"a", b"b"], 0).unwrap_err().contains("same hash tag"));
+        assert!(check(&[b"a"], MAX_STEP_BYTES).unwrap_err().contains("must not exceed"));
+    }
+}
