@@ -380,6 +380,24 @@ groups:
           description: The proxy either rejects its visitors or admits them without a limit.
           action: Give the proxy a valid token with the `acquire` scope.
 
+      # A series begins with its first rejections, which `increase` alone would miss.
+      - alert: TollgateCommandRejected
+        expr: |-
+          sum by (job, command, reason, client, client_name, library, token) (
+            (
+              tollgate_rejected_commands_total{reason!="unauthorized"}
+              unless last_over_time(tollgate_rejected_commands_total[5m] offset 1m)
+            )
+            or increase(tollgate_rejected_commands_total{reason!="unauthorized"}[1m])
+          ) > 0
+        keep_firing_for: 1m
+        labels: {severity: error, rule: command_rejected, signal: command_rejected}
+        annotations:
+          runbook_url: docs/operations/runbook.md#command_rejected
+          summary: '{{ $labels.job }} rejects {{ or $labels.command "commands" }} from the Redis client {{ $labels.client }}'
+          description: Many rate limit libraries ignore the error, and admit every request.
+          action: Run `tollgate doctor`, which names the cause and its remedy.
+
       - alert: TollgateBackupAge
         expr: (time() - max by (job) (tollgate_last_backup_timestamp_seconds != 0)) / 3600 > 26
         labels: {severity: error, rule: backup_age, signal: backup_age}

@@ -506,6 +506,30 @@ tests:
               action: Give the proxy a valid token with the `acquire` scope.
       - {eval_time: 240s, alertname: TollgateProxyRejected, exp_alerts: []}
 
+  - name: the first rejected commands fire, later ones fire again, and those of an unauthorized client do not
+    interval: 5s
+    input_series:
+      - series: 'tollgate_rejected_commands_total{job="tollgate",instance="1",command="ZADD",reason="unsupported",client="10.0.0.7"}'
+        values: '_x7 5x53 6x20'
+      - series: 'tollgate_rejected_commands_total{job="tollgate",instance="1",reason="unsupported",client="other"}'
+        values: '0x80'
+      - series: 'tollgate_rejected_commands_total{job="tollgate",instance="1",command="GET",reason="unauthorized",client="10.0.0.8"}'
+        values: '1+1x80'
+    alert_rule_test:
+      - {eval_time: 30s, alertname: TollgateCommandRejected, exp_alerts: []}
+      - eval_time: 60s
+        alertname: TollgateCommandRejected
+        exp_alerts: &rejected_command
+          - exp_labels:
+              {job: tollgate, rule: command_rejected, severity: error, signal: command_rejected, command: ZADD, reason: unsupported, client: 10.0.0.7}
+            exp_annotations:
+              runbook_url: docs/operations/runbook.md#command_rejected
+              summary: tollgate rejects ZADD from the Redis client 10.0.0.7
+              description: Many rate limit libraries ignore the error, and admit every request.
+              action: Run `tollgate doctor`, which names the cause and its remedy.
+      - {eval_time: 240s, alertname: TollgateCommandRejected, exp_alerts: []}
+      - {eval_time: 360s, alertname: TollgateCommandRejected, exp_alerts: *rejected_command}
+
   - name: without any data only that nothing is scraped fires, after a minute
     interval: 5s
     input_series: []

@@ -14,7 +14,7 @@ Examples:
   tollgate doctor --strict --json
 
 Checks nodes, clocks, disks, sync latency, the network, versions, placement, certificates, access, alert receivers,
-proxies, the master key, backups, and limits that miss the requests that they were meant for.
+proxies, Redis clients, the master key, backups, and limits that miss the requests that they were meant for.
 
 Exit code: 0 no errors found, 1 errors found, 2 the checks could not run";
 

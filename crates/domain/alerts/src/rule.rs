@@ -126,6 +126,7 @@ impl Rule {
             rule("proxy_rejected", Signal::ProxyRejected, 0.0, Error, SLACK),
             // A daily backup may start late, and take a while.
             Self { keep_firing_for_ms: 0, ..rule("backup_age", Signal::BackupAge, 26.0, Error, SLACK) },
+            rule("command_rejected", Signal::CommandRejected, 0.0, Error, SLACK),
         ]
     }
 }

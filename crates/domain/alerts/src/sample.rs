@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::Values;
+use crate::{Labels, Values};
 
 /// Upper bounds of the decision latency histogram, in microseconds. The last histogram bucket is unbounded. Each alert
 /// threshold is one of these bounds.
@@ -57,6 +57,9 @@ pub struct Sample {
     /// Requests of proxies that were not authorized. Peers receive the count beside the sample.
     #[serde(skip)]
     pub proxy_rejections: u64,
+    /// Rejected commands of authorized Redis clients, by command, reason and client. Peers receive them beside the sample.
+    #[serde(skip)]
+    pub rejected_commands: Vec<(Labels, u64)>,
 }
 
 impl Sample {

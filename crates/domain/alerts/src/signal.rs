@@ -98,6 +98,9 @@ pub enum Signal {
     /// Hours since the latest full backup began. It has no value until there is one. This variant is part of encoding
     /// extension 10.
     BackupAge,
+    /// Rejected commands of authorized Redis clients per minute, per command, reason and client. This variant is part of
+    /// encoding extension 14.
+    CommandRejected,
 }
 
 impl Signal {
@@ -105,7 +108,7 @@ impl Signal {
     pub const LABEL: &str = "signal";
 
     /// All signals.
-    pub const ALL: [Self; 25] = [
+    pub const ALL: [Self; 26] = [
         Self::ErrorRate,
         Self::QueueFull,
         Self::CircuitTrips,
@@ -131,6 +134,7 @@ impl Signal {
         Self::QueuePaused,
         Self::ProxyRejected,
         Self::BackupAge,
+        Self::CommandRejected,
     ];
 
     /// Returns the signal's name in the configuration.
@@ -162,6 +166,7 @@ impl Signal {
             Self::QueuePaused => "queue_paused",
             Self::ProxyRejected => "proxy_rejected",
             Self::BackupAge => "backup_age",
+            Self::CommandRejected => "command_rejected",
         }
     }
 
@@ -196,7 +201,8 @@ impl Signal {
             | Self::QueueStuck
             | Self::DeadLetters
             | Self::ProxyRejected
-            | Self::BackupAge => None,
+            | Self::BackupAge
+            | Self::CommandRejected => None,
         }
     }
 
@@ -205,9 +211,12 @@ impl Signal {
     pub fn unit(self) -> &'static str {
         match self {
             Self::ErrorRate | Self::QueueFull | Self::BatchFailures | Self::DiskFull | Self::BudgetUsed => " %",
-            Self::CircuitTrips | Self::Breaches | Self::KeyDenials | Self::DeadLetters | Self::ProxyRejected => {
-                " per minute"
-            }
+            Self::CircuitTrips
+            | Self::Breaches
+            | Self::KeyDenials
+            | Self::DeadLetters
+            | Self::ProxyRejected
+            | Self::CommandRejected => " per minute",
             Self::ResponseTime | Self::RedisLatency => " ms",
             Self::Leaderless | Self::RedisUnavailable | Self::QueueStuck => " s",
             Self::BackupAge => " h",

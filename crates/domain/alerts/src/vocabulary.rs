@@ -21,6 +21,9 @@ const LABELS: [&str; 12] = [
     "shard",
 ];
 
+/// The labels of `command_rejected`. A similar label is no evident typo, because a budget may have it.
+const COMMAND_LABELS: [&str; 6] = ["client", "client_name", "command", "library", "reason", "token"];
+
 /// Plausible labels of a budget that are one edit away from one of [`LABELS`].
 const NOT_TYPOS: [&str; 3] = ["code", "mode", "role"];
 
@@ -67,7 +70,8 @@ impl Vocabulary {
     }
 
     fn label_problem(&self, label: &str) -> Option<String> {
-        let known: BTreeSet<&str> = self.budget_labels.iter().flatten().map(String::as_str).chain(LABELS).collect();
+        let of_budgets = self.budget_labels.iter().flatten().map(String::as_str);
+        let known: BTreeSet<&str> = of_budgets.chain(LABELS).chain(COMMAND_LABELS).collect();
         if label == "alertname" {
             return Some(format!("unknown alert label: did you mean `{RULE_LABEL}`?"));
         }
@@ -130,6 +134,7 @@ mod tests {
             ("taem", "a", "unknown alert label: did you mean `team`?"),
             ("team", "a", ""),
             ("endpoint", "anything", ""),
+            ("command", "KEYS", ""),
         ] {
             assert_eq!(problem(&vocabulary, label, patterns), expected, "{label}={patterns}");
         }

@@ -135,7 +135,7 @@ impl Window {
     fn rates(&self) -> BTreeMap<Signal, Values> {
         let (mut requests, mut batches) = (Requests::default(), Batches::default());
         let (mut trips, mut limits, mut keys) = (0_u64, BTreeMap::new(), BTreeMap::new());
-        let (mut dead_letters, mut proxy_rejections) = (BTreeMap::new(), 0);
+        let (mut dead_letters, mut proxy_rejections, mut commands) = (BTreeMap::new(), 0, BTreeMap::new());
         for sample in self.samples() {
             requests.add(&sample.requests);
             batches.add(&sample.batches);
@@ -153,6 +153,10 @@ impl Window {
                 let key = labels([("limit", &denied.limit), ("key", &denied.key)]);
                 add(keys.entry(key).or_default(), denied.denials);
             }
+
+            for (command, rejections) in &sample.rejected_commands {
+                add(commands.entry(command.clone()).or_default(), *rejections);
+            }
         }
 
         // An idle cluster has an error rate of 0 rather than unknown, so that its alert can resolve.
@@ -168,6 +172,7 @@ impl Window {
             (Signal::KeyDenials, map_of(counted(keys))),
             (Signal::DeadLetters, map_of(counted(dead_letters))),
             (Signal::ProxyRejected, whole(proxy_rejections as f64)),
+            (Signal::CommandRejected, map_of(counted(commands))),
         ])
     }
 

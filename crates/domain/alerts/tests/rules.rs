@@ -110,6 +110,7 @@ fn each_rule_fires_above_its_threshold_for_as_long_as_it_says_and_ends_a_minute_
         ("messages that fail", DeadLetters, &[(1, Some(10.0)), (1, Some(11.0))], "1 dead_letters fired"),
         ("a rejected proxy", Signal::ProxyRejected, &[(1, Some(1.0))], "0 proxy_rejected fired"),
         ("a budget", Signal::BudgetUsed, &[(3, Some(81.0))], "2 budget_used fired"),
+        ("a rejected command", Signal::CommandRejected, &[(1, Some(1.0))], "0 command_rejected fired"),
         ("an old backup", Signal::BackupAge, &[(1, Some(26.0)), (1, Some(26.1))], "1 backup_age fired"),
         ("a full node", NoRoom, &[(1, Some(1.0))], "0 no_room fired"),
         ("a queue without workers", WorkersAway, &[(61, Some(1.0))], "60 workers_away fired"),

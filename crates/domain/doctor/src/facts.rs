@@ -7,6 +7,8 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tollgate_api::{ClusterAnswer, MissingNode, ReviewFinding};
 
+use crate::rejected_command::RejectedCommand;
+
 /// How many requests of a proxy a node samples before they are judged. One visitor's page load has fewer.
 pub const PROXY_SAMPLES: usize = 200;
 
@@ -26,6 +28,8 @@ pub struct Facts {
     pub undelivered: BTreeMap<String, String>,
     /// The reverse proxies that recently called each node.
     pub proxies: Vec<(u64, Vec<ProxyFacts>)>,
+    /// The Redis commands that each node recently rejected.
+    pub rejections: Vec<(u64, Vec<RejectionFacts>)>,
     /// The review of the limits.
     pub limits: LimitFacts,
     /// The milliseconds since the latest recorded full backup began; `None` if there is none.
@@ -146,6 +150,17 @@ pub struct ProxyFacts {
     pub top_client: IpAddr,
     /// The number of samples with that address.
     pub top_client_samples: usize,
+}
+
+/// The rejections of one command of one Redis client at one node. Nodes exchange this too, so a new field needs a default.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub struct RejectionFacts {
+    /// The command and the client.
+    pub rejected: RejectedCommand,
+    /// The number of rejections.
+    pub count: u64,
+    /// Seconds since the latest.
+    pub idle_s: u64,
 }
 
 /// A file system's kind and space.

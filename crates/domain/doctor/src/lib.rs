@@ -10,6 +10,8 @@ mod master_key;
 mod placement;
 mod proxies;
 mod receivers;
+mod redis_clients;
+mod rejected_command;
 mod security;
 #[cfg(test)]
 mod tests;
@@ -18,8 +20,9 @@ use tollgate_api::DoctorReport;
 
 pub use facts::{
     Access, BackupFacts, Certificate, Clocks, Disk, Facts, FileSystem, LimitFacts, LimitSymptom, NodeFacts,
-    PROXY_SAMPLES, ProxyFacts, UnfinishedBackup,
+    PROXY_SAMPLES, ProxyFacts, RejectionFacts, UnfinishedBackup,
 };
+pub use rejected_command::{RejectedCommand, RejectionReason};
 
 /// The survey topic whose reply is a node's [`NodeFacts`] as JSON.
 pub const FACTS_TOPIC: &str = "doctor";
@@ -29,6 +32,9 @@ pub const CLOCK_TOPIC: &str = "clock";
 
 /// The survey topic whose reply is a JSON array of [`ProxyFacts`]. Nodes of older versions do not reply to it.
 pub const PROXIES_TOPIC: &str = "proxies";
+
+/// The survey topic whose reply is a JSON array of [`RejectionFacts`]. Nodes of older versions do not reply to it.
+pub const REJECTIONS_TOPIC: &str = "rejected_commands";
 
 /// The survey topic whose reply is a JSON array of the names in [`LimitFacts::used`]. Nodes of older versions do not reply
 /// to it.
@@ -48,6 +54,7 @@ pub fn diagnose(facts: &Facts) -> DoctorReport {
         security::access(facts),
         receivers::check(facts),
         proxies::check(facts),
+        redis_clients::check(facts),
         limits::check(&facts.limits),
         master_key::check(facts),
         backups::check(facts),

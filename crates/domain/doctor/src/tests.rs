@@ -8,7 +8,7 @@ use tollgate_api::{DoctorStatus, MissingNode, MissingReason, NodeDuty, ReviewFin
 
 use crate::{
     Access, BackupFacts, Certificate, Clocks, Disk, Facts, FileSystem, LimitFacts, LimitSymptom, NodeFacts, ProxyFacts,
-    UnfinishedBackup, diagnose,
+    RejectedCommand, RejectionFacts, RejectionReason, UnfinishedBackup, diagnose,
 };
 
 const MS: Duration = Duration::from_millis(1);
@@ -41,6 +41,7 @@ fn healthy() -> Facts {
         clocks: Clocks { readings_ms: vec![(1, 0), (2, 300), (3, 0)], uncertainty: 50 * MS },
         undelivered: BTreeMap::new(),
         proxies: vec![(1, proxy(9, 189, 200))],
+        rejections: Vec::new(),
         limits: LimitFacts { checked: 1, traffic: "9 requests".to_owned(), ..LimitFacts::default() },
         backup_age_ms: Some(26 * 3_600_000),
     }
@@ -240,6 +241,37 @@ fn a_proxy_with_one_client_address_is_reported_once_it_has_enough_samples() {
     let finding = |client| findings(|facts| facts.proxies = vec![(1, proxy(client, 200, 200))]).concat();
     assert!(finding(9).contains("If 10.0.0.9 is a load balancer"));
     assert!(finding(1).contains("Add 10.0.0.1 to `trusted_proxies`"));
+}
+
+fn rejection(reason: RejectionReason, client: u8, count: u64, idle_s: u64) -> RejectionFacts {
+    let [command, client_name, library, token] = ["EVAL", "", "ioredis", "shop"].map(str::to_owned);
+    let address = Some([10, 0, 0, client].into());
+    RejectionFacts {
+        rejected: RejectedCommand { reason, command, address, client_name, library, token },
+        count,
+        idle_s,
+    }
+}
+
+#[test]
+fn the_rejections_of_one_redis_client_are_summed_over_the_nodes() {
+    let at = |node, count, idle_s| (node, vec![rejection(RejectionReason::CrossSlot, 7, count, idle_s)]);
+    finds(
+        "redis_clients Warning [1, 3] rejected EVAL from 10.0.0.7 (library ioredis, token shop) 5 times, most recently \
+         2 minutes ago: the keys have different hash tags",
+        |facts| facts.rejections = vec![at(1, 2, 900), at(3, 3, 130)],
+    );
+}
+
+#[test]
+fn the_findings_about_redis_clients_are_bounded_and_begin_with_recent_authorized_ones() {
+    let mut rejections: Vec<_> = (0..30).map(|client| rejection(RejectionReason::Unauthorized, client, 1, 0)).collect();
+    rejections.push(rejection(RejectionReason::Unsupported, 98, 1, 600));
+    rejections.push(rejection(RejectionReason::WrongType, 99, 1, 0));
+    let lines = findings(|facts| facts.rejections = vec![(1, rejections)]);
+    assert_eq!(lines.len(), 21);
+    assert!(lines[0].contains("10.0.0.99") && lines[1].contains("10.0.0.98"), "{lines:?}");
+    assert!(lines[20].contains("omitted 12 further findings"), "{}", lines[20]);
 }
 
 fn review_finding() -> ReviewFinding {

@@ -12,7 +12,7 @@ pub(crate) mod shared;
 
 use std::sync::Arc;
 
-use tollgate_doctor::{PROXIES_TOPIC, USED_LIMITS_TOPIC};
+use tollgate_doctor::{PROXIES_TOPIC, REJECTIONS_TOPIC, USED_LIMITS_TOPIC};
 use tollgate_llm_proxy::LlmProxy;
 use tollgate_node::encode;
 
@@ -24,12 +24,15 @@ type Reporter = fn(&LlmProxy, &[u8], &'static str) -> Option<Vec<u8>>;
 
 /// Starts replying to the members' surveys, and returns the state of the routes. `scheme` is that of this node's URL.
 pub(crate) fn start(llm: &Arc<LlmProxy>, scheme: &'static str) -> ClusterStats {
-    let reporters: [(_, Reporter); 6] = [
+    let reporters: [(_, Reporter); 7] = [
         (node_report::TOPIC, |llm, _, scheme| Some(encode(&NodeReport::of(llm.api_service(), scheme)))),
         (history::TOPIC, |llm, request, _| history::report(llm.api_service(), request)),
         (lanes::TOPIC, |llm, _, _| Some(lanes::report(llm.api_service()))),
         (crate::llm::stats::TOPIC, |llm, _, _| crate::llm::stats::report(llm)),
         (PROXIES_TOPIC, |llm, _, _| serde_json::to_vec(&llm.api_service().telemetry().client_addresses().facts()).ok()),
+        (REJECTIONS_TOPIC, |llm, _, _| {
+            serde_json::to_vec(&llm.api_service().telemetry().rejected_commands().facts()).ok()
+        }),
         (USED_LIMITS_TOPIC, |llm, _, _| {
             let api_service = llm.api_service();
             serde_json::to_vec(&api_service.telemetry().used_limits(&api_service.node().limits())).ok()

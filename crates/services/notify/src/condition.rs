@@ -33,6 +33,9 @@ pub(super) fn condition(alerts: &Alerts, alert: &Named, value: &dyn Display) -> 
         Signal::QueuePaused => "paused by a problem with a provider's account, key or configuration".to_owned(),
         Signal::ProxyRejected => format!("{value} unauthorized gateway request{s} per minute"),
         Signal::BackupAge => format!("without a full backup for {value} hour{s}"),
+        Signal::CommandRejected => {
+            format!("{value} rejected Redis command{s} per minute, whose sender may be admitting every request")
+        }
     }
 }
 

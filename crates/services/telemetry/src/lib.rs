@@ -30,6 +30,7 @@ mod protocols;
 mod provider_limits;
 pub mod recorder;
 mod registry;
+mod rejected_commands;
 mod request_counts;
 mod rls;
 mod series;
@@ -80,9 +81,11 @@ pub use jobs::{JobEvent, JobLoad, JobOutcome};
 pub use llm::{LlmCall, LlmTotals};
 pub use metrics_actor::MetricsActor;
 pub use protocols::{ConnectionMetrics, Front, FrontError, OpenConnection, ProtocolMetrics};
+pub use rejected_commands::{RedisClient, RejectedCommands};
 pub use rls::{RlsCalls, RuleHits, RuleMetrics, TimedCall};
 pub use stream::Samples;
 pub use survey::{Gathered, Survey};
+pub use tollgate_doctor::RejectionReason;
 
 /// All metrics of a node.
 pub struct Telemetry {
@@ -107,6 +110,7 @@ pub struct Telemetry {
     llm: LlmMetrics,
     jobs: JobMetrics,
     protocols: ProtocolMetrics,
+    rejected_commands: RejectedCommands,
     rls: RlsMetrics,
     provider_limits: Arc<ProviderLimits>,
     stream: Stream,
@@ -181,6 +185,7 @@ impl Telemetry {
             llm: LlmMetrics::default(),
             jobs: JobMetrics::default(),
             protocols: ProtocolMetrics::new(&registry),
+            rejected_commands: RejectedCommands::default(),
             rls: RlsMetrics::new(&registry, legacy_names),
             provider_limits: Arc::default(),
             stream: Stream::new(),
@@ -280,15 +285,23 @@ impl Telemetry {
         }
     }
 
+    /// Records a step on counters and its latency. It counts as allowed, because only its client knows the limit.
+    pub fn counted(&self, endpoint: &str, took: Duration) {
+        self.series.load().endpoint(endpoint).counts.decided(1, true, false, took);
+    }
+
     /// Records a request that got no decision. Only server-side errors count as failures of the endpoint.
     pub fn refused(&self, endpoint: &str, error: &AcquireError) {
         let (outcome, is_failure) = match error {
             AcquireError::NeverFits { .. } | AcquireError::TooManyMatches(_) => (&self.outcomes.never_fits, false),
+            AcquireError::WrongType => (&self.outcomes.invalid, false),
             AcquireError::NoRoom => (&self.outcomes.no_room, true),
             AcquireError::Overloaded(_) | AcquireError::Overdue => (&self.outcomes.overloaded, true),
-            AcquireError::Unavailable | AcquireError::RegionPending | AcquireError::Stopping => {
-                (&self.outcomes.unavailable, true)
-            }
+            AcquireError::Unavailable
+            | AcquireError::RegionPending
+            | AcquireError::Stopping
+            | AcquireError::OutcomeUnknown
+            | AcquireError::NotUpgraded => (&self.outcomes.unavailable, true),
         };
         outcome.increment(1);
         if is_failure {
@@ -381,6 +394,7 @@ impl Telemetry {
         // The exporter cannot remove a series on request, so those that may disappear get a recorder for each scrape.
         let transient = MetricRegistry::new();
         self.provider_limits.collect(&transient);
+        self.rejected_commands.collect(&transient);
         process::collect(&transient, &mut text);
         text + &transient.render()
     }
@@ -519,6 +533,11 @@ impl Telemetry {
     #[inline]
     pub fn protocols(&self) -> &ProtocolMetrics {
         &self.protocols
+    }
+
+    /// Returns the recently rejected commands of Redis clients.
+    pub fn rejected_commands(&self) -> &RejectedCommands {
+        &self.rejected_commands
     }
 
     /// Returns the counters of a rate limit service rule. Rules beyond the first 1,000 count as `other`.

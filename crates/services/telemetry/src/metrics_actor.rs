@@ -168,6 +168,7 @@ impl Sampler {
             batch_items: telemetry.components.take_batch_items(),
             key_spikes: None,
             proxy_rejections: telemetry.protocols.take_proxy_rejections(),
+            rejected_commands: telemetry.rejected_commands.take_sample(),
         }
     }
 

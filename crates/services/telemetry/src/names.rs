@@ -282,6 +282,11 @@ pub(crate) const PROTOCOL_ERRORS: Metric = metric(
     "Failed requests of gateways and Redis clients, by protocol and reason: `invalid`, `unauthorized` or \
      `unavailable`.",
 );
+pub(crate) const REJECTED_COMMANDS: Metric = metric(
+    "tollgate_rejected_commands_total",
+    "Redis commands whose error a rate limit library may ignore, by command, reason and client. A series ends after an \
+     hour without one. Beyond 32 series, and 32 of unauthorized clients, the client is `other`.",
+);
 pub(crate) const RLS_HITS: Metric = metric(
     "tollgate_rls_hits_total",
     "Hits of the Envoy rate limit service, by domain and rule. Rules beyond the first 1,000 count as `other`.",

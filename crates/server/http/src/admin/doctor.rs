@@ -9,7 +9,7 @@ use std::time::Duration;
 use axum::Extension;
 use tokio::time::Instant;
 use tollgate_api::MissingReason;
-use tollgate_doctor::{CLOCK_TOPIC, Clocks, FACTS_TOPIC, Facts, PROXIES_TOPIC, diagnose};
+use tollgate_doctor::{CLOCK_TOPIC, Clocks, FACTS_TOPIC, Facts, PROXIES_TOPIC, REJECTIONS_TOPIC, diagnose};
 use tollgate_node::{Feature, Node};
 use tollgate_telemetry::Gathered;
 
@@ -26,7 +26,7 @@ const RECENT_MS: i64 = 86_400_000;
 /// Checks the cluster's setup.
 ///
 /// Covers nodes, clocks, disks, sync latency, the network, versions, placement, certificates, access, alert
-/// receivers, proxies, limits, the master key and backups. It needs no quorum and sends no notification.
+/// receivers, proxies, Redis clients, limits, the master key and backups. It needs no quorum and sends no notification.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/doctor",
     responses((status = 200, description = "The findings, with advice for each", body = tollgate_api::DoctorReport))
@@ -51,8 +51,9 @@ async fn gather(stats: &ClusterStats, check: Arc<ForwardAuthCheck>) -> Facts {
     // The faster of two rounds is the more precise.
     let clocks = std::cmp::min_by_key(clocks(stats).await, clocks(stats).await, |clocks| clocks.uncertainty);
 
-    // A node of an older version lacks this topic, which is no finding.
+    // A node of an older version lacks these topics, which is no finding.
     let proxies = stats.ask(PROXIES_TOPIC, Vec::new()).await.decode(|bytes| serde_json::from_slice(bytes).ok());
+    let rejections = stats.ask(REJECTIONS_TOPIC, Vec::new()).await.decode(|bytes| serde_json::from_slice(bytes).ok());
     Facts {
         cluster: cluster_answer(node.cluster_status(), node.probed_survival().await),
         is_finalized: node.membership().is_finalized(),
@@ -61,6 +62,7 @@ async fn gather(stats: &ClusterStats, check: Arc<ForwardAuthCheck>) -> Facts {
         clocks,
         undelivered: undelivered(node),
         proxies: proxies.replies,
+        rejections: rejections.replies,
         limits: limits::gather(stats, check).await,
         backup_age_ms: backup_age_ms(node),
     }

@@ -20,7 +20,8 @@ const MARKER_START: &str = "limit-";
 /// The starts of the units in which the middlewares count requests apart from other limits.
 const REQUEST_UNITS: [&str; 2] = ["cost.", STORE_UNIT];
 
-/// The start of the units of a Node.js store's limits, and the unit of the one that admits its hits.
+/// The start of the units of a Node.js store's limits, and the unit of the one that admits its hits. Only packages that
+/// predate `POST /v1/counters` send them.
 const STORE_UNIT: &str = "layer.";
 const STORE_HITS: &str = "layer.hits";
 
@@ -86,7 +87,7 @@ impl<'a> InlineVerdict<'a> {
     /// Returns `None` if `limit` is not inline.
     pub(super) fn new(record: &'a Record, limit: &'a LimitRecord) -> Option<Self> {
         let inline = limit.inline.as_deref()?;
-        let is_store = STORES.contains(&record.endpoint()) && inline.unit.as_str().starts_with(STORE_UNIT);
+        let is_store = STORES.contains(&record.endpoint());
         let packed = || limit.labels().find_map(|(name, value)| PackedKey::parse(name, value));
         let place = match record.label("limiter").filter(|_| is_store) {
             Some(limiter) => Place::Store(limiter),
@@ -97,8 +98,9 @@ impl<'a> InlineVerdict<'a> {
 
     /// Returns the outcome that the application sees, or `None` if the verdict is only its bookkeeping.
     pub(super) fn outcome(&self) -> Option<Outcome> {
+        let unit = self.inline.unit.as_str();
         match self.place {
-            Place::Store(_) if self.inline.unit.as_str() != STORE_HITS => None,
+            Place::Store(_) if unit.starts_with(STORE_UNIT) && unit != STORE_HITS => None,
             // Another of the store's limits denies the hits of a blocked key.
             Place::Store(_) if !self.record.allowed => Some(Outcome::Denied),
             _ => Some(self.limit.outcome).filter(|outcome| self.inline.has_cost || *outcome != Outcome::Allowed),

@@ -28,6 +28,7 @@ const METRICS = {
   queue_paused: ["A provider account problem paused a queue"],
   proxy_rejected: ["Unauthorized gateway requests", "/min"],
   backup_age: ["Time since the last full backup", " h"],
+  command_rejected: ["Rejected Redis commands", "/min"],
 };
 
 const describe = (/** @type {string} */ metric) => METRICS[metric] ?? [fmt.words(metric), ""];
