@@ -7,6 +7,7 @@ mod batches;
 mod callees;
 mod chaos;
 mod clock;
+mod counting;
 mod disk;
 mod fault;
 mod history;

@@ -9,12 +9,13 @@ use crate::access::Access;
 use crate::alert_conditions::AlertConditions;
 use crate::batches::Batches;
 use crate::chaos::Chaos;
+use crate::counting::{Counting, Step};
 use crate::fault::Fault;
 use crate::jobs::Jobs;
 use crate::kernel::{Ms, World};
-use crate::oracles::{Judged, Oracles};
+use crate::oracles::{Judged, Oracles, Violation, counters};
 use crate::providers::Providers;
-use crate::scenario::{FAULTS_UNTIL, LENGTH, Scenario};
+use crate::scenario::{CLIENTS_BEGIN, FAULTS_UNTIL, LENGTH, PROBED_AT, Scenario};
 use crate::scripts::Scripts;
 use crate::slices::SlicedClients;
 use crate::stories::Story;
@@ -62,6 +63,7 @@ impl Plan {
         let mut slices = SlicedClients::new(self.seed, &self.scenario);
         let mut jobs = Jobs::new(self.seed, &self.scenario);
         let mut scripts = Scripts::new(self.seed, &self.scenario);
+        let mut counting = self.scenario.has_counters.then(|| Counting::new(self.seed));
         let mut oracles = Oracles::new(&self.scenario);
         let mut takeovers = 0;
         (1..=nodes).for_each(|id| world.start(id));
@@ -78,6 +80,7 @@ impl Plan {
             providers.act(&world);
             slices.act(&world);
             scripts.act(&world);
+            counting.iter_mut().for_each(|counting| count(counting, &world, &chaos));
             jobs.act(&world, |node| !chaos.may_be_removed(node));
             alert_conditions.measure(&world);
             if self.scenario.is_probed_at(world.now) {
@@ -103,6 +106,7 @@ impl Plan {
             }
         }
 
+        let counted = counting.filter(|_| !oracles.has_failed()).and_then(|counting| judge_counts(&counting, &chaos));
         let judged = oracles.judge(
             &world,
             &workload.history,
@@ -117,7 +121,7 @@ impl Plan {
             takeovers,
             simulated_ms: world.now,
             faults: chaos.injected.into_iter().map(|(name, times)| (name.to_owned(), times)).collect(),
-            judged: judged.into_iter().chain(scripts.violations).collect(),
+            judged: judged.into_iter().chain(scripts.violations).chain(counted).collect(),
         }
     }
 }
@@ -131,6 +135,22 @@ pub(crate) struct Outcome {
     /// Number of faults of each kind.
     pub(crate) faults: BTreeMap<String, u64>,
     pub(crate) judged: Judged,
+}
+
+/// Lets the clients of counters act, and audits their writes once all faults have long healed.
+fn count(counting: &mut Counting, world: &World, chaos: &Chaos) {
+    if world.now >= CLIENTS_BEGIN {
+        counting.act(world);
+    }
+    if world.now == PROBED_AT {
+        let node = world.machines.keys().find(|node| !chaos.may_be_removed(**node));
+        counting.audit(world, *node.expect("some nodes stay"));
+    }
+}
+
+fn judge_counts(counting: &Counting, chaos: &Chaos) -> Option<Violation> {
+    let is_healed = |step: &Step| step.sent >= PROBED_AT - 500 && !chaos.may_be_removed(step.node);
+    counters::judge(counting).and_then(|()| counters::all_succeed(counting, is_healed)).err()
 }
 
 fn note(world: &World, node: u64, event: &Event) {

@@ -27,8 +27,11 @@ pub(crate) const LENGTH: Ms = FAULTS_UNTIL + ALIVE_WITHIN;
 
 /// When every bucket is asked for once: long after all has healed. A node that may be full is asked before that, and has the time between
 /// to make room.
-const PROBED_AT: Ms = LENGTH - 2_500;
+pub(crate) const PROBED_AT: Ms = LENGTH - 2_500;
 const KNOCKED_AT: [Ms; 2] = [PROBED_AT - 1_200, PROBED_AT - 600];
+
+/// Of every 50 seeds, these have clients of counters.
+const COUNTING_SEEDS: [u64; 3] = [20, 37, 49];
 
 /// Capacity of a node in buckets that no run exhausts.
 const ENOUGH_BUCKETS: u64 = 1_000_000;
@@ -127,6 +130,8 @@ pub(crate) struct Scenario {
     pub(crate) snapshot_log_bytes: u64,
     /// True if clients send batches to an upstream that fails.
     pub(crate) has_batches: bool,
+    /// True if clients send steps on counters.
+    pub(crate) has_counters: bool,
     /// Groups of the batch service; 0 if nobody submits anything to it.
     pub(crate) job_groups: u32,
     /// True if machines may lose power, and boot anew. Then all wall clocks are right: when all machines have booted anew, nothing else
@@ -187,7 +192,10 @@ impl Scenario {
         general.limits.extend(sliced_limit(seed).filter(|_| !general.is_short_of_room()));
         let general = general.with_groups(&mut Random::new(seed, "groups"));
         let profile = if random.happens(400_000) { Profile::General } else { *random.one_of(&PROFILES) };
-        general.focused(profile, &mut random)
+        let focused = general.focused(profile, &mut random);
+
+        // Counters without an expiry would fill a node that is short of room for good.
+        Self { has_counters: COUNTING_SEEDS.contains(&(seed % 50)) && !focused.is_short_of_room(), ..focused }
     }
 
     /// Shards share a group only if they outnumber the nodes, so some runs get more of them.
@@ -294,6 +302,7 @@ impl Scenario {
             snapshot_log_bytes: *random.one_of(&[1 << 10, 4 << 10, 16 << 10, 1 << 20]),
             power_fails: random.happens(600_000),
             has_batches: false,
+            has_counters: false,
             job_groups: 0,
         }
     }

@@ -26,6 +26,7 @@ mod mixed_limits;
 mod moving_queues;
 mod node_slices;
 mod paused_disks;
+mod plain_counters;
 mod provider_batches;
 mod queue_order;
 mod rebalancing;
@@ -82,6 +83,7 @@ pub(crate) enum Story {
     BusyQuota,
     BusyInline,
     Counters,
+    PlainCounters,
     LostReleases,
     FastBuckets,
     FloodedLimits,
@@ -120,6 +122,7 @@ impl Story {
             22 => Some(Self::DistantRegions),
             21 if seed / INTERVAL % 2 == 1 => Some(Self::RegionsAdded),
             21 => Some(Self::ZonesAdded),
+            19 if (seed / INTERVAL).is_multiple_of(2) => Some(Self::PlainCounters),
             23 => Some(Self::RegionalLimits),
             24 => Some(Self::NodeSlices),
             28 if seed / INTERVAL % 2 == 1 => Some(Self::StrayRefunds),
@@ -179,6 +182,7 @@ impl Story {
             Self::CleanRestarts => (Layout::local(3), clean_restarts::run),
             Self::BusyQuota => (Layout::local(3), busy_quota::run),
             Self::Counters => (Layout::local(3), counters::run),
+            Self::PlainCounters => (plain_counters::layout(seed / INTERVAL / 2), plain_counters::run),
             Self::BusyInline => (Layout::local(3), busy_inline::run),
             Self::LostReleases => (Layout::local(3), lost_releases::run),
             Self::FastBuckets => (Layout::local(3), fast_buckets::run),

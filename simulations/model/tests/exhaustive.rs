@@ -158,6 +158,21 @@ fn responding_after_the_commit_is_exact_and_each_deviation_is_not() {
 }
 
 #[test]
+fn a_counter_is_exact_and_each_deviation_is_not() {
+    use tollgate_model::{CounterBug, CounterModel};
+
+    for (bug, invariant) in [
+        (None, None),
+        (Some(CounterBug::AcknowledgedBeforeCommit), Some("kept")),
+        (Some(CounterBug::AcknowledgedWithEarlierEntry), Some("kept")),
+        (Some(CounterBug::CleanReadWithoutEntry), Some("current")),
+        (Some(CounterBug::UnknownWriteRetried), Some("once")),
+    ] {
+        assert_eq!(CounterModel { bug }.violation(), invariant, "{bug:?}");
+    }
+}
+
+#[test]
 fn a_move_forgets_and_loses_nothing_and_each_deviation_does() {
     use tollgate_model::{MoveBug, MoveModel};
 

@@ -8,6 +8,7 @@ mod batches;
 mod calendars;
 mod charges;
 mod commits;
+pub(crate) mod counters;
 mod degraded;
 pub(crate) mod durability;
 mod failover_cost;

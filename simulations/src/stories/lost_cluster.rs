@@ -30,10 +30,13 @@ const KEPT: &str = "no state is lost or wrong";
 
 pub(super) fn run(stage: &mut Stage, random: &mut Random) -> Result<(), Violation> {
     stage.put_limit(&lasting_limit("budget", CAPACITY, random))?;
+    stage.start_counting_in_later_runs();
     let batch = start_batch(stage, random)?;
     let mut spend = Spend::default();
     record_spend(stage, (1, "before"), &mut spend)?;
     let mut admitted = stage.admitted(1, "budget", STEP);
+    stage.pass(stage.counting.as_ref().map_or(0, |_| 2_000));
+    stage.counting.iter_mut().for_each(|counting| counting.is_sending = false);
     stage.pass(1_000);
 
     // Node 1 always has the latest data. `heir` runs the successor.
@@ -68,7 +71,9 @@ pub(super) fn run(stage: &mut Stage, random: &mut Random) -> Result<(), Violatio
         exactly(promise, "settlements", u64::from(settled == Some(true)), 0)?;
     }
     admitted += stage.admitted(heir, "budget", 3);
+    stage.counting.iter_mut().for_each(|counting| counting.is_sending = true);
     grow(stage, heir)?;
+    stage.audit_counters(heir, |_| false)?;
 
     admitted += (1..=3).map(|id| stage.admitted(id, "budget", CAPACITY)).sum::<u64>();
     let unknown = if case % 2 == 1 { late + 1 } else { 0 };

@@ -40,6 +40,7 @@ pub(super) fn run(stage: &mut Stage, random: &mut Random) -> Result<(), Violatio
     let mut load = Load { admitted: BTreeMap::new(), undecided: 0, moves: 0, faults: 0 };
 
     stage.pass(REFILL);
+    stage.start_counting_in_later_runs();
     stage.decide_for(1, request("paced"), (0..USERS).collect());
     stage.until("the upgrade is finalized", |stage| {
         stage.begin(1, async |node| node.membership().finalize_upgrade().await.is_ok());
@@ -65,6 +66,7 @@ pub(super) fn run(stage: &mut Stage, random: &mut Random) -> Result<(), Violatio
         })?;
     }
     load.until_balanced(stage, random, 0)?;
+    stage.audit_counters(1, |step| !has_faults && step.node <= founders)?;
     load.check(stage, has_faults)
 }
 

@@ -8,6 +8,7 @@ use futures::channel::oneshot;
 use tollgate_limiter::{Costs, Limit};
 use tollgate_node::{Event, InlineLimit, Location, Node, NodeId, Request, Verdict};
 
+use crate::counting::Counting;
 use crate::disk::Condition;
 use crate::kernel::{Ms, World};
 use crate::machine::Start;
@@ -66,6 +67,8 @@ pub(super) struct Stage {
     pub(super) events: Vec<(NodeId, Event)>,
     /// The entries that shards have proposed.
     pub(super) proposals: u64,
+    /// Clients of counters, which act whenever time passes.
+    pub(super) counting: Option<Counting>,
     outcome: Outcome,
 }
 
@@ -92,7 +95,7 @@ impl Stage {
             faults: BTreeMap::new(),
             judged: Vec::new(),
         };
-        let mut stage = Self { world, events: Vec::new(), proposals: 0, outcome };
+        let mut stage = Self { world, events: Vec::new(), proposals: 0, counting: None, outcome };
         for (id, location) in (1..).zip(layout.founders) {
             stage.locate(id, location);
             stage.world.start(id);
@@ -139,6 +142,7 @@ impl Stage {
 
     pub(super) fn pass(&mut self, span: Ms) {
         for _ in 0..span {
+            self.counting.iter_mut().for_each(|counting| counting.act(&self.world));
             self.events = self.world.step();
             self.proposals +=
                 self.events.iter().filter(|(_, event)| matches!(event, Event::Proposed { .. })).count() as u64;
