@@ -19,6 +19,8 @@ mod chaos;
 mod clocks;
 mod conditional_edits;
 mod corrections;
+mod counter_storage;
+mod counters;
 mod crashes;
 mod disk_faults;
 mod disks;

@@ -7,6 +7,7 @@ mod baseline_data;
 mod baseline_frames;
 mod contents;
 mod new_limits;
+mod plain_counters;
 mod restored;
 mod rolling;
 mod scheduled_backups;

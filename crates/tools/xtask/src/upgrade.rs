@@ -31,6 +31,7 @@ pub fn upgrade(args: &UpgradeArgs) -> Result<()> {
         command.args(WORKSPACE).args(["--", "--ignored", "--test-threads=1"]);
         command.args([
             "upgrades::rolling",
+            "upgrades::plain_counters",
             "upgrades::restored",
             "upgrades::scheduled_backups",
             "upgrades::shared_counters",

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
+use tollgate_counters::{Call, CounterStep, Operation, StepKey};
 use tollgate_limiter::{Costs, Key, Limits, Matched, Region, TenantId, UnitCost};
 use tollgate_router::outage::charges::ChargeTask;
 use tollgate_router::refunds::release_task::ReleaseTask;
@@ -81,6 +82,12 @@ impl Client {
             "charge" => format!("{:?}", router.charge(bucket(), cost).await),
             "charge_up_to" => format!("{:?}", router.charge_up_to(bucket(), cost).await),
             "credit" => format!("{:?}", router.credit(&bucket()).await.map(|credited| credited.status.remaining)),
+            "count" => {
+                let operation = if arguments.has("read") { Operation::get(0) } else { Operation::increment(0, 1) };
+                let keys = vec![StepKey { key: bucket().bucket.key, distant_window: None }];
+                let step = CounterStep { keys, tenant: None, calls: vec![Call::Command(operation)] };
+                format!("{:?}", router.count(step, Instant::now() + router.max_count_wait()).await)
+            }
             "reset" => format!("{:?}", router.reset(&bucket()).await),
             "leader" => {
                 let (key, region) = (bucket().bucket.key, router.region().map(Region::name));

@@ -7,9 +7,12 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use tokio::time::Instant;
+use tollgate_counters::Reply;
 use tollgate_limiter::{BucketId, BucketStatus, Refusal, SettleError, Settled, SettlementRecord, ShardTime, SpentAt};
 use tollgate_raft::codec::{decode, encode};
-use tollgate_shard::{Acquire, BucketResult, Held, HoldId, Outcome, RequestPart, ShardRequest, ShardResponse};
+use tollgate_shard::{
+    Acquire, BucketResult, CountFailure, Held, HoldId, Outcome, RequestPart, ShardRequest, ShardResponse,
+};
 
 use super::arguments::MS;
 use super::text;
@@ -95,6 +98,7 @@ impl Leaders {
             }
             ShardRequest::Settle(settlement) => Some(settlement.receipt.bucket),
             ShardRequest::Credit(credit) => Some(credit.bucket()),
+            ShardRequest::Count(step) => self.names.keys().copied().find(|bucket| bucket.key == step.keys[0].key),
             ShardRequest::AcquireAll(parts) => Some(parts[0].acquire.bucket),
             ShardRequest::Acquire(acquire)
             | ShardRequest::AcquireFrom(acquire, _)
@@ -140,6 +144,9 @@ fn complete((kind, number): (&str, Option<u64>), request: &ShardRequest) -> Shar
             returned: number.unwrap_or(settlement.receipt.units.saturating_sub(settlement.actual)),
             charged: settlement.actual.saturating_sub(settlement.receipt.units),
         })),
+        ("ok", ShardRequest::Count(_)) => ShardResponse::Counted(Ok(vec![Reply::Integer(1)])),
+        ("unknown", ShardRequest::Count(_)) => CountFailure::Unknown.into(),
+        ("full", ShardRequest::Count(_)) => CountFailure::NoRoom.into(),
         ("ok", _) => ShardResponse::Done(Ok(())),
         ("expired", _) => ShardResponse::Settled(Err(SettleError::Expired.into())),
         ("settled", _) => {
