@@ -86,6 +86,7 @@ const PATHS: &[&str] = &[
     "/v1/cluster/replication",
     "/v1/cluster/resume",
     "/v1/cluster/tokens",
+    "/v1/counters",
     "/v1/decisions",
     "/v1/doctor",
     "/v1/drain",

@@ -27,6 +27,7 @@ mod body;
 mod bucket;
 mod cluster;
 mod correction;
+mod counters;
 mod doctor;
 mod explanation;
 mod field_error;
@@ -105,6 +106,9 @@ pub use body::{BodyError, parse_json, parse_value};
 pub use bucket::{BucketAnswer, BucketList, ListedBucket, ResetAnswer};
 pub use cluster::{ClusterAnswer, NodeAnswer, NodeDuty, ShardAnswer, SurvivalAnswer};
 pub use correction::{CorrectionAnswer, CorrectionRequest, ReconcileAnswer, ReconcileRequest};
+pub use counters::{
+    CounterAction, CounterOperation, CounterResult, CountersAnswer, CountersRequest, MAX_COUNTER_OPERATIONS,
+};
 pub use doctor::{DoctorCheck, DoctorFinding, DoctorReport, DoctorStatus};
 pub use explanation::{ExplainedLimit, Explanation};
 pub use field_error::FieldError;

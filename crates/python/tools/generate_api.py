@@ -68,6 +68,7 @@ OPERATIONS = [
     Operation("POST", "/v1/reserve", "reserve", decides=True),
     Operation("POST", "/v1/settle", "settle"),
     Operation("POST", "/v1/renew", "renew", idempotent=True),
+    Operation("POST", "/v1/counters", "counters"),
     Operation("GET", "/v1/limits", "limits"),
     Operation("GET", "/v1/limits/{name}", "limit"),
     Operation("PUT", "/v1/limits/{name}", "put_limit"),

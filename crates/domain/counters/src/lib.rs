@@ -10,9 +10,13 @@ mod operation;
 mod reply;
 mod script;
 mod step;
+mod tally;
+#[cfg(test)]
+mod tests;
 
 pub use command::{COUNTER_COMMANDS, CounterCommand, ParseError, ParsedCommand, Syntax, TimeUnit};
 pub use operation::{Deadline, ExpireOptions, Lifetime, Operation, Positions, SetOptions, SetReply};
 pub use reply::Reply;
 pub use script::{Script, ScriptCall, ScriptRunner};
 pub use step::{Call, CounterStep, Slot, StepClock, StepKey, Window};
+pub use tally::{Tallied, Tally};

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use tollgate_limiter::{Counter, Key, TenantId};
 
 use crate::operation::WINDOW_IS_READ_ONLY;
-use crate::{Operation, Reply, ScriptCall, ScriptRunner};
+use crate::{Operation, Reply, ScriptCall, ScriptRunner, Tally};
 
 /// Commands and scripts on keys of one shard.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
@@ -33,6 +33,8 @@ pub enum Call {
     Command(Operation),
     /// A script.
     Script(ScriptCall),
+    /// An operation of the HTTP API.
+    Tally(Tally),
 }
 
 /// The value of a key during a step.
@@ -74,7 +76,7 @@ impl CounterStep {
         let is_window = |key| matches!(slots.get(usize::from(key)), Some(Slot::Window(_)));
         let deletes_window = |call: &Call| match call {
             Call::Command(delete @ Operation::Delete(_)) => delete.any_key(is_window),
-            Call::Command(_) | Call::Script(_) => false,
+            Call::Command(_) | Call::Script(_) | Call::Tally(_) => false,
         };
         if self.calls.iter().any(deletes_window) {
             return vec![Reply::error(WINDOW_IS_READ_ONLY); self.calls.len()];
@@ -83,7 +85,10 @@ impl CounterStep {
         let run = |call: &Call| match (call, scripts) {
             (Call::Command(operation), _) => operation.apply(slots, clock),
             (Call::Script(call), Some(scripts)) => scripts.run(call, slots, clock),
-            (Call::Script(_), None) => Reply::Error("ERR the leader of the key's shard runs no scripts".to_owned()),
+            (Call::Script(_), None) => {
+                Reply::ScriptFailed("NOPERM scripts are turned off on the leader of the key's shard".to_owned())
+            }
+            (Call::Tally(tally), _) => tally.apply(&mut slots[0], clock),
         };
         self.calls.iter().map(run).collect()
     }
@@ -93,6 +98,7 @@ impl CounterStep {
         self.calls.iter().all(|call| match call {
             Call::Command(operation) => operation.is_read_only(),
             Call::Script(call) => call.is_read_only,
+            Call::Tally(tally) => *tally == Tally::Get,
         })
     }
 }

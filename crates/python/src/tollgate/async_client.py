@@ -329,6 +329,7 @@ class AsyncClient(BaseClient):
     reset = _method(calls.reset)
     settle = _method(calls.settle)
     renew = _method(calls.renew)
+    counters = _method(calls.counters)
     limits = _method(calls.limits)
     limit = _method(calls.limit)
     put_limit = _method(calls.put_limit)

@@ -34,6 +34,8 @@ from tollgate.models import (
     ClusterAnswer,
     Consistency,
     CorrectionAnswer,
+    CounterOperation,
+    CountersAnswer,
     DecisionList,
     DoctorReport,
     ErrorSummary,
@@ -512,6 +514,17 @@ def renew(reservation: str) -> Call[RenewAnswer]:
         reservation: The `reservation` of a request that matched a concurrency limit.
     """
     return Call("POST", "/v1/renew", RenewAnswer, body=present({"reservation": reservation}), idempotent=True)
+
+
+def counters(operations: Sequence[CounterOperation], *, prefix: Optional[str] = None) -> Call[CountersAnswer]:
+    """Changes and reads counters.
+
+    Args:
+        operations: 1 to 500 operations. Those on one counter are applied in order, and succeed or fail
+            together.
+        prefix: Namespace of the counters.
+    """
+    return Call("POST", "/v1/counters", CountersAnswer, body=present({"operations": operations, "prefix": prefix}))
 
 
 def limits() -> Call[LimitList]:

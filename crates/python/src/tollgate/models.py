@@ -34,6 +34,10 @@ Calendar = str
 #: The guarantee that a limit provides when a node fails.
 Consistency = Literal["exact", "eventual"]
 
+#: `add` increases the count, from 0 if the counter does not exist. `refund` decreases it down to 0, and creates no
+#: counter. `set` replaces the count and its lifetime. `get` reads the counter, and `delete` reads and removes it.
+CounterAction = Literal["add", "refund", "set", "get", "delete"]
+
 #: The severity of a result, in increasing order.
 DoctorStatus = Literal["ok", "warning", "error"]
 
@@ -854,6 +858,63 @@ class CorrectionRequest:
 
 
 @dataclass(frozen=True)
+class CounterOperation:
+    """An atomic operation on the counter that its prefix, endpoint and labels identify."""
+
+    #: What to do.
+    action: CounterAction
+    #: Endpoint of the counter. No configured limit, breaker or penalty applies to it.
+    endpoint: str
+    #: The operand that `add`, `refund` and `set` require, up to 2^53 - 1. A count stops there, too.
+    amount: Optional[int] = None
+    #: For an `add` with `limit` and `ttl_ms`: whether a count above the limit restarts the lifetime.
+    extend: Optional[bool] = None
+    #: Up to 16 labels, which select the limits and buckets. Values are at most 256 bytes of UTF-8. Integers and
+    #: booleans are converted to strings.
+    labels: Optional[dict[str, str]] = None
+    #: For `add`: the highest count that the caller admits. The node adds regardless, and records the caller's
+    #: decision for the console.
+    limit: Optional[int] = None
+    #: For `set`, and for an `add` that creates the counter: its lifetime, from 1 ms to 50 years. Without it, the
+    #: counter never expires.
+    ttl_ms: Optional[int] = None
+
+
+@dataclass(frozen=True)
+class CounterResult:
+    """The counter after an operation, or before its deletion."""
+
+    #: The count. Omitted if the counter does not exist, or the operation failed.
+    count: Optional[int] = None
+    #: Why the operation failed. With status 503 it was not applied. With 504 it may have been, so a retry can count
+    #: twice. With 409, a node of the cluster must be upgraded first.
+    error: Optional[Problem] = None
+    #: Milliseconds until the counter expires. Omitted if it never does.
+    ttl_ms: Optional[int] = None
+
+
+@dataclass(frozen=True)
+class CountersAnswer:
+    """The response to `POST /v1/counters`. The status is 200 even if operations fail."""
+
+    #: True if an operation failed because the cluster was unavailable to this node. Prefer another node for the next
+    #: request.
+    degraded: bool
+    #: One result for each operation, in the same order.
+    results: list[CounterResult]
+
+
+@dataclass(frozen=True)
+class CountersRequest:
+    """The body of `POST /v1/counters`."""
+
+    #: 1 to 500 operations. Those on one counter are applied in order, and succeed or fail together.
+    operations: list[CounterOperation]
+    #: Namespace of the counters.
+    prefix: Optional[str] = None
+
+
+@dataclass(frozen=True)
 class DecisionCounts:
     """Numbers of requests by outcome."""
 
@@ -914,7 +975,7 @@ class DoctorCheck:
     #: The problems, worst first.
     findings: list[DoctorFinding]
     #: `nodes`, `clocks`, `disks`, `sync`, `network`, `versions`, `placement`, `certificates`, `access`, `receivers`,
-    #: `proxies`, `limits`, `master_key` or `backups`.
+    #: `proxies`, `redis_clients`, `limits`, `master_key` or `backups`.
     name: str
     #: The worst status of the findings, or `ok` if there are none.
     status: DoctorStatus

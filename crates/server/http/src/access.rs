@@ -78,7 +78,7 @@ pub(crate) fn scope_of(method: &Method, path: &str) -> Option<Scope> {
         (
             &Method::POST,
             "/v1/acquire" | "/v1/acquire_many" | "/v1/acquire_batch" | "/v1/pipeline" | "/v1/report" | "/v1/reserve"
-            | "/v1/renew" | "/v1/settle" | "/v1/explain" | "/v1/outcomes" | "/v1/reset" | "/json",
+            | "/v1/renew" | "/v1/settle" | "/v1/explain" | "/v1/outcomes" | "/v1/reset" | "/v1/counters" | "/json",
         ) => Some(Scope::Acquire),
         (&Method::POST, "/v1/llm/programs" | "/v1/llm/programs/check")
         | (&Method::DELETE, "/v1/llm/programs/cache") => Some(Scope::Acquire),

@@ -16,8 +16,8 @@ use crate::cluster_stats::{history, lanes, overview};
 use crate::console::session;
 use crate::erased::{documented, erased};
 use crate::limits::{
-    acquire, activity, batches, bucket_list, buckets, corrections, definitions, explain, mode, pipeline, replay,
-    review, search, settle, size_bounds, stats,
+    acquire, activity, batches, bucket_list, buckets, corrections, counters, definitions, explain, mode, pipeline,
+    replay, review, search, settle, size_bounds, stats,
 };
 use crate::llm::call_paths::missing_root;
 use crate::llm::{budget, keys, neutral_call, prices, programs, providers, spend, stats as llm_stats};
@@ -37,6 +37,7 @@ documented! {
         post "/v1/reserve" => settle::reserve,
         post "/v1/renew" => settle::renew,
         post "/v1/settle" => settle::settle,
+        post "/v1/counters" => counters::post,
         post "/v1/llm/call" => neutral_call::call_neutrally,
     }
 }

@@ -48,6 +48,11 @@ impl KeySpace {
         Self { namespace, prefix: prefix.into(), tenant: permissions.tenant(), hash_key: hasher.finalize().into() }
     }
 
+    /// Returns the tenant of the caller, if its token is bound.
+    pub fn tenant(&self) -> Option<TenantId> {
+        self.tenant
+    }
+
     /// Returns a numbered key space of the same caller that shares no bucket with the others. Number 0 is this one.
     #[must_use]
     pub fn partition(self, number: u8) -> Self {

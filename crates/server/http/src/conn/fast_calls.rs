@@ -15,7 +15,7 @@ use crate::body::Raw;
 use crate::conn::fast_head::{Call, Head, MAX_HEADERS};
 use crate::conn::output::OtherBody;
 use crate::limits::deciding::Exchange;
-use crate::limits::{acquire, batches, settle};
+use crate::limits::{acquire, batches, counters, settle};
 use crate::llm::calls;
 use crate::render::Renderer;
 use crate::respond::{FullResponse, ProblemResponse};
@@ -57,6 +57,7 @@ impl FastCall<'_> {
             Call::Report => batches::report(state(), extension(), RawQuery(None), raw()).boxed(),
             Call::Reserve => settle::reserve(state(), extension(), raw()).map(either).boxed(),
             Call::Settle => settle::settle(state(), raw()).map(either).boxed(),
+            Call::Counters => counters::post(state(), extension(), raw()).map(either).boxed(),
         };
         renderer.response = acting_for(permissions.author(self.caller), handler).await;
         None

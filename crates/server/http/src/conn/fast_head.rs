@@ -30,6 +30,7 @@ pub(super) enum Call {
     Report,
     Reserve,
     Settle,
+    Counters,
     Llm(Operation),
     ForwardAuth,
 }
@@ -44,6 +45,7 @@ impl Call {
             "/v1/report" => Self::Report,
             "/v1/reserve" => Self::Reserve,
             "/v1/settle" => Self::Settle,
+            "/v1/counters" => Self::Counters,
             _ => Self::Llm(operation_of(path)?),
         })
     }

@@ -5,7 +5,7 @@ use tollgate_test_support::generated::{code_list, table};
 
 /// The sections of the page, each with the first path segments (after `/v1`) of its routes.
 const TOPICS: [(&str, &[&str]); 8] = [
-    ("Decisions", &["acquire", "acquire_many", "explain", "reserve", "settle", "renew", "pipeline"]),
+    ("Decisions", &["acquire", "acquire_many", "explain", "reserve", "settle", "renew", "pipeline", "counters"]),
     (
         "Limits and buckets",
         &["limits", "limit_search", "limit_review", "buckets", "reset", "activity", "decisions", "replay", "redis"],

@@ -1,0 +1,116 @@
+//! Applies the operations of `POST /v1/counters`, whose counters are named by a prefix, an endpoint and labels.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tollgate_api::{CounterAction, CounterOperation, CountersRequest};
+use tollgate_counters::{Call, Tallied, Tally};
+use tollgate_limiter::{Algorithm, BucketStatus, Costs, Limit, LimitName, Quota, ShardId};
+use tollgate_node::{InlineLimit, LimitVerdict, Request, Verdict, join_all_yielding};
+
+use crate::{ApiService, KeySpace, NotDecided, Permissions};
+
+/// Separates these counters from those of the Redis protocol. Keys are stored, so this text must never change.
+const NAMESPACE: &str = "tally";
+
+/// The outcome of the operations on one counter.
+#[derive(Debug)]
+pub struct TallyOutcome {
+    /// The positions of the operations in their request.
+    pub places: Vec<usize>,
+    /// What each of them reports: `None` if the counter does not exist.
+    pub tallied: Result<Vec<Option<Tallied>>, NotDecided>,
+}
+
+impl ApiService {
+    /// Applies a validated and bound request. Each counter takes one step, and the steps run concurrently.
+    pub async fn tally(&self, permissions: &Permissions, request: &CountersRequest<'_>) -> Vec<TallyOutcome> {
+        // The token's bound labels are among those of each operation.
+        let space = &KeySpace::within(permissions, NAMESPACE, &request.prefix, []);
+        let mut counters = BTreeMap::<_, Vec<usize>>::new();
+        for (place, operation) in request.operations.iter().enumerate() {
+            counters.entry(name_of(operation)).or_default().push(place);
+        }
+
+        let step = |(name, places): (String, Vec<usize>)| async move {
+            let calls = places.iter().map(|&place| Call::Tally(tally_of(&request.operations[place]))).collect();
+            let replies = self.count(space, &[name.as_bytes()], calls).await;
+            let tallied: Result<Vec<_>, _> = replies.map(|replies| replies.iter().map(Tallied::from_reply).collect());
+            for (&place, tallied) in places.iter().zip(tallied.iter().flatten()) {
+                self.record_hit(&request.prefix, &request.operations[place], *tallied);
+            }
+            TallyOutcome { places, tallied }
+        };
+        join_all_yielding(counters.into_iter().map(step).collect::<Vec<_>>()).await
+    }
+
+    /// Records the decision that the caller draws from an `add` with a `limit`, as that of an inline fixed window.
+    fn record_hit(&self, prefix: &str, operation: &CounterOperation<'_>, tallied: Option<Tallied>) -> Option<()> {
+        let (capacity, Tallied { count, ttl_ms }) = (operation.limit?, tallied?);
+        let nanos = |ms: u64| ms.cast_signed() * 1_000_000;
+        let quota = Quota::new(capacity.max(1), nanos(operation.ttl_ms?)).ok()?;
+        let limit =
+            Limit { is_ban: capacity == 0, ..Limit::new(LimitName::inline(), Algorithm::FixedWindow(quota, None)) };
+
+        let (allowed, reset_after_ns) = (count <= capacity, ttl_ms.map_or(BucketStatus::NEVER, nanos));
+        let status = BucketStatus {
+            limit: capacity,
+            remaining: capacity.saturating_sub(count),
+            retry_after_ns: if allowed { 0 } else { reset_after_ns },
+            reset_after_ns,
+        };
+        let inline = [InlineLimit::from(limit.clone())];
+        let request = Request {
+            prefix,
+            endpoint: &operation.endpoint,
+            labels: &operation.labels,
+            costs: Costs::new(operation.amount, &[]),
+            inline: &inline,
+            keyed: &[],
+            tenant: None,
+            max_wait: Duration::ZERO,
+            reserve: None,
+        };
+        let verdict =
+            LimitVerdict { limit: Arc::new(limit), allowed, status, is_undecided: false, shard: ShardId::default() };
+        self.telemetry.record_uncounted(&Verdict::new(allowed, vec![verdict]), &request, 1);
+        Some(())
+    }
+}
+
+/// Hashes the endpoint and the sorted labels, so that braces in a label do not act as a hash tag.
+fn name_of(operation: &CounterOperation<'_>) -> String {
+    let labels = operation.labels.iter().flat_map(|(name, value)| [name, value]);
+    let mut hasher = blake3::Hasher::new();
+    for part in [&operation.endpoint].into_iter().chain(labels) {
+        hasher.update(&(part.len() as u64).to_le_bytes()).update(part.as_bytes());
+    }
+    hasher.finalize().to_string()
+}
+
+fn tally_of(operation: &CounterOperation<'_>) -> Tally {
+    let (amount, ttl_ms) = (operation.amount.unwrap_or(0), operation.ttl_ms);
+    match operation.action {
+        CounterAction::Add => {
+            Tally::Add { amount, ttl_ms, extends_above: operation.limit.filter(|_| operation.extend) }
+        }
+        CounterAction::Refund => Tally::Refund(amount),
+        CounterAction::Set => Tally::Set { count: amount, ttl_ms },
+        CounterAction::Get => Tally::Get,
+        CounterAction::Delete => Tally::Delete,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_stored_key_is_the_same_in_every_version() {
+        let body = br#"{"action": "get", "endpoint": "login", "labels": {"user": "{ann}", "org": "a"}}"#;
+        let name = name_of(&tollgate_api::parse_json(body).expect("a valid operation"));
+        let key = KeySpace::within(&Permissions::default(), NAMESPACE, "app", []).counter_key(name.as_bytes());
+        assert_eq!(format!("{key:?}"), "Key(0)");
+    }
+}
