@@ -45,6 +45,9 @@ pub(super) struct Document {
     pub(super) cors: Vec<String>,
     /// Whether the node serves the web console and accepts its session cookies. Default: `true`.
     pub(super) console: bool,
+    /// Whether the node accepts and runs the Lua scripts of Redis clients. Set it alike on all nodes, because a script
+    /// runs on the leader of its keys. Default: `true`.
+    pub(super) scripts: bool,
     /// Has no effect, and causes a warning. It is accepted so that older configurations stay valid.
     pub(super) batch_scheduling: Option<bool>,
     /// IP addresses or CIDR ranges of proxies whose `X-Forwarded-For` header is trusted, such as `10.0.0.0/8`.
@@ -127,6 +130,7 @@ impl Default for Document {
             hosts: Vec::new(),
             cors: Vec::new(),
             console: true,
+            scripts: true,
             batch_scheduling: None,
             trusted_proxies: Vec::new(),
             forward_auth: ForwardAuth::default(),

@@ -113,6 +113,8 @@ pub struct Config {
     pub cors: Vec<String>,
     /// Whether the node serves the web console.
     pub console: bool,
+    /// Whether the node accepts and runs the scripts of Redis clients.
+    pub scripts: bool,
     /// Proxies whose `X-Forwarded-For` header is trusted.
     pub trusted_proxies: Vec<AddressRange>,
     /// The endpoint and labels of forward auth requests.
@@ -226,6 +228,7 @@ impl Config {
             ("hosts", self.hosts != new.hosts),
             ("cors", self.cors != new.cors),
             ("console", self.console != new.console),
+            ("scripts", self.scripts != new.scripts),
             ("tls", self.tls.is_some() != new.tls.is_some()),
             ("trusted_proxies", self.trusted_proxies != new.trusted_proxies),
             ("forward_auth", self.forward_auth != new.forward_auth),

@@ -177,6 +177,7 @@ impl Sources {
             hosts: document.hosts,
             cors: document.cors,
             console: document.console,
+            scripts: document.scripts,
             trusted_proxies: document.trusted_proxies,
             forward_auth: document.forward_auth,
             connections: document.connections,

@@ -383,6 +383,7 @@ async fn start_node(
             snapshot_log_bytes: SNAPSHOT_LOG_BYTES,
             limits: running::limit_file(config),
             alerts: config.alerts.options(),
+            scripts: config.scripts.then(|| Arc::new(tollgate_scripts::Interpreter) as _),
         };
 
         let node = Node::start(options, environment, link).await?;

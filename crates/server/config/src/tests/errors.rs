@@ -5,7 +5,7 @@ use std::fs;
 use super::{Files, flags, load_variables, load_yaml, variables};
 use crate::{Config, Flags};
 
-const KEYS: &str = "http, resp, rls, hosts, cors, console, batch_scheduling, \
+const KEYS: &str = "http, resp, rls, hosts, cors, console, scripts, batch_scheduling, \
                     trusted_proxies, forward_auth, connections, audit, auth, tls, data, \
                     cluster, max_buckets, max_memory, inline_limits, rate_limits, limits, providers, routes, secrets, \
                     llm, redis, circuit_breaker, modes, jobs, webhooks, queue, load, penalty, alerts, metrics, \
