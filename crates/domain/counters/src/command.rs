@@ -120,6 +120,13 @@ impl Operation {
     }
 }
 
+impl Syntax {
+    /// Returns whether commands of this syntax change nothing.
+    pub fn is_read_only(self) -> bool {
+        matches!(self, Self::Get | Self::GetEach | Self::TtlSeconds | Self::TtlMilliseconds | Self::Exists | Self::Time)
+    }
+}
+
 impl CounterCommand {
     /// Finds a command by its name, in any case.
     #[inline]

@@ -145,6 +145,11 @@ impl Operation {
         Self::TtlMilliseconds(key)
     }
 
+    /// `EXISTS key`.
+    pub fn exists(key: u16) -> Self {
+        Self::Exists(smallvec![key])
+    }
+
     /// `DEL key`.
     pub fn delete(key: u16) -> Self {
         Self::Delete(smallvec![key])
@@ -198,7 +203,7 @@ impl Operation {
     }
 
     /// Returns whether `is_wanted` holds for a key of the command.
-    pub(crate) fn any_key(&self, is_wanted: impl Fn(u16) -> bool) -> bool {
+    pub fn any_key(&self, is_wanted: impl Fn(u16) -> bool) -> bool {
         match self {
             Self::Get(key)
             | Self::TtlSeconds(key)

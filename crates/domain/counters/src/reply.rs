@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-/// A reply, in the types of RESP2.
+/// A reply, in the types of the Redis protocol.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub enum Reply {
     /// No value.
@@ -26,6 +26,17 @@ pub enum Reply {
         /// The error for the caller, as in [`Reply::Error`].
         message: String,
     },
+    /// An error that a script did not return on purpose: it did not compile, raised an error or exceeded a bound. The
+    /// operator must be told.
+    ScriptFailed(String),
+    /// A script's boolean after `redis.setresp(3)`; an integer in RESP2.
+    Boolean(bool),
+    /// The text of a script's `{double = …}`; a bulk string in RESP2.
+    Double(String),
+    /// The alternating keys and values of a script's `{map = …}`; an array in RESP2.
+    Map(Vec<Reply>),
+    /// The members of a script's `{set = …}`; an array in RESP2.
+    Set(Vec<Reply>),
 }
 
 impl Reply {

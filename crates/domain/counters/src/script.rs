@@ -29,6 +29,7 @@ pub struct ScriptCall {
 
 /// An interpreter. It is a trait so that crates that embed a shard need no C++ compiler.
 pub trait ScriptRunner: Debug + Send + Sync {
-    /// Runs a script on the values of the step's keys. The result depends only on the arguments.
+    /// Runs a script on the values of the step's keys. The result depends only on the arguments, unless
+    /// the script takes too long.
     fn run(&self, call: &ScriptCall, slots: &mut [Slot], clock: StepClock) -> Reply;
 }

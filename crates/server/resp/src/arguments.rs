@@ -60,5 +60,6 @@ pub(crate) fn shown(word: &[u8]) -> String {
 
 /// The error for a subcommand that is unknown or has the wrong number of arguments.
 pub(crate) fn unknown_subcommand(word: &[u8], supported: &str) -> CommandError {
-    CommandError::invalid(format!("unknown subcommand '{}' or wrong arguments; supported: {supported}", shown(word)))
+    let word = shown(word);
+    CommandError::unsupported(format!("unknown subcommand '{word}' or wrong arguments; supported: {supported}"))
 }

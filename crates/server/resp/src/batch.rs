@@ -1,19 +1,21 @@
 //! Decides consecutive rate limit commands together.
 
 use smallvec::SmallVec;
-use tollgate_api_service::{ApiService, MemoryExhausted, NotDecided, Outcome, Permissions};
+use tollgate_api_service::{ApiService, MemoryExhausted, NotDecided, Outcome, Permissions, has_hash_tag};
 use tollgate_node::{AcquireError, Request, VerdictView};
 use tollgate_telemetry::FrontError;
 
 use crate::acquire::{self, AcquireCall};
 use crate::command::Command;
+use crate::counting::concurrently;
 use crate::error::CommandError;
 use crate::frames::Words;
-use crate::keyed::{Dialect, KeyedCall};
+use crate::keyed::KeyedCall;
 use crate::keyed_buckets::{KeyedBuckets, LimitIndex};
 use crate::ordering::run_length;
 use crate::replies::Replies;
-use crate::{increx, throttle};
+use crate::session::Session;
+use crate::{increx, throttle, windows};
 
 /// Free memory that the largest batch needs. With less, commands are decided one by one, which needs none.
 const HEADROOM_BYTES: usize = 1 << 20;
@@ -35,6 +37,8 @@ pub(crate) enum Unbatched<'a> {
     EarlyCounter(KeyedCall<'a>),
     /// A request with `WAIT`, which must not delay earlier replies.
     Waiting(Box<AcquireCall<'a>>),
+    /// A command that [`Command::joins_steps`].
+    Counting,
     /// A command that is not a decision, with its arguments.
     Other(Command, Words<'a>),
     /// An invalid command.
@@ -68,13 +72,12 @@ impl<'a> Batch<'a> {
                 self.push_acquire(call);
                 return Ok(());
             }
+            command if command.joins_steps() => return Err(Unbatched::Counting),
             command => return Err(Unbatched::Other(command, words)),
         };
 
         let limit = match buckets.limit(self.api_service, self.permissions, call.shape) {
-            Err(error)
-                if error.kind == FrontError::Unavailable && matches!(call.shape.dialect, Dialect::Counter(_)) =>
-            {
+            Err(error) if error.kind == FrontError::Unavailable && call.is_window() => {
                 return Err(Unbatched::EarlyCounter(call));
             }
             limit => limit?,
@@ -97,8 +100,10 @@ impl<'a> Batch<'a> {
     }
 
     /// Decides the commands and writes their replies.
-    pub(crate) async fn decide(&self, buckets: &KeyedBuckets, replies: &mut Replies) {
-        let (api_service, count) = (self.api_service, self.calls.len());
+    pub(crate) async fn decide(&self, session: &Session<'_>, replies: &mut Replies) {
+        let (api_service, buckets, count) = (self.api_service, &session.buckets, self.calls.len());
+        let taken =
+            if self.tagged_windows().next().is_some() { Box::pin(self.taken_names(buckets)).await } else { Vec::new() };
         let keyed: SmallVec<[_; 1]> =
             self.calls.iter().flatten().map(|(call, limit)| [buckets.bucket(call, *limit)]).collect();
 
@@ -116,16 +121,42 @@ impl<'a> Batch<'a> {
         let mut render = |request: &Request<'_>, outcome: Outcome<'_>| {
             let keyed = calls.next().expect("each call has one outcome").as_ref().map(|(call, _)| call);
             if let Err(error) = reply(api_service, keyed, request, outcome, replies) {
-                replies.error(api_service, &error);
+                session.reject(
+                    keyed.map_or("TG.ACQUIRE", |call| call.shape.dialect.command()).as_bytes(),
+                    &error,
+                    replies,
+                );
             }
         };
-        let is_together = count > 1 && api_service.in_flight().hold(HEADROOM_BYTES).is_ok();
+        let is_together = count > 1 && taken.is_empty() && api_service.in_flight().hold(HEADROOM_BYTES).is_ok();
         let mut undecided = requests.as_slice();
         while !undecided.is_empty() {
             let (run, later) = undecided.split_at(if is_together { run_length(undecided) } else { 1 });
-            api_service.acquire_each(self.permissions, run, &mut render).await;
+            let first = &self.calls[count - undecided.len()];
+            if first.is_some_and(|(call, _)| call.is_window() && taken.contains(&call.key)) {
+                render(&run[0], Outcome::Routed(Err(AcquireError::WrongType.into())));
+            } else {
+                api_service.acquire_each(self.permissions, run, &mut render).await;
+            }
             undecided = later;
         }
+    }
+
+    /// Returns the keys of `INCREX` that have a hash tag.
+    fn tagged_windows(&self) -> impl Iterator<Item = &'a [u8]> {
+        let calls = self.calls.iter().flatten().map(|(call, _)| call);
+        calls.filter(|call| call.is_window() && has_hash_tag(call.key)).map(|call| call.key)
+    }
+
+    /// Returns those of [`Batch::tagged_windows`] that hold a counter.
+    async fn taken_names(&self, buckets: &KeyedBuckets) -> Vec<&'a [u8]> {
+        let mut names: Vec<_> = self.tagged_windows().collect();
+        names.sort_unstable();
+        names.dedup();
+        let checks = names.iter().map(|name| windows::is_taken(self.api_service, buckets.counters(), name));
+        let mut are_taken = concurrently(self.api_service, checks).await.into_iter();
+        names.retain(|_| are_taken.next() == Some(true));
+        names
     }
 }
 

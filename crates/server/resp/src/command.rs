@@ -1,11 +1,12 @@
 //! The table of supported commands.
 
+use tollgate_counters::{COUNTER_COMMANDS, CounterCommand};
+
 use crate::arguments::shown;
 use crate::error::CommandError;
 use crate::frames::Words;
-use crate::keys::KeyCommand;
 
-/// A supported command. [`COMMANDS`] describes each.
+/// A supported command. [`CommandSpec::all`] describes each.
 #[derive(Clone, Copy, Eq, PartialEq)]
 pub(crate) enum Command {
     Increx,
@@ -15,7 +16,13 @@ pub(crate) enum Command {
     Peek,
     Reserve,
     Settle,
-    Key(KeyCommand),
+    Counter(&'static CounterCommand),
+    /// `EVAL` and its forms.
+    Eval {
+        is_by_hash: bool,
+        is_read_only: bool,
+    },
+    Script,
     Ping,
     Echo,
     Quit,
@@ -32,6 +39,7 @@ pub(crate) enum Command {
 }
 
 /// A command as `COMMAND` reports it.
+#[derive(Clone, Copy)]
 pub(crate) struct CommandSpec {
     pub(crate) command: Command,
     pub(crate) name: &'static str,
@@ -44,8 +52,8 @@ const fn spec(command: Command, name: &'static str, arity: i64, summary: &'stati
     CommandSpec { command, name, arity, summary }
 }
 
-/// All commands, the most frequent first.
-pub(crate) static COMMANDS: [CommandSpec; 26] = [
+/// The commands other than [`COUNTER_COMMANDS`], the most frequent first.
+static COMMANDS: [CommandSpec; 25] = [
     spec(Command::Increx, "increx", -2, "Increments a window counter up to a bound."),
     spec(Command::CellThrottle, "cl.throttle", -1, "Charges a token bucket, as redis-cell does."),
     spec(Command::Throttle, "throttle", -5, "Charges a token bucket, as throttlecrab does."),
@@ -53,12 +61,11 @@ pub(crate) static COMMANDS: [CommandSpec; 26] = [
     spec(Command::Peek, "tg.peek", -2, "Reads the matching limits without charging them."),
     spec(Command::Reserve, "tg.reserve", -2, "Reserves an estimated cost."),
     spec(Command::Settle, "tg.settle", -3, "Settles a reservation with the actual cost."),
-    spec(Command::Key(KeyCommand::Get), "get", 2, "Returns the value of a counter."),
-    spec(Command::Key(KeyCommand::Ttl), "ttl", 2, "Returns the seconds until a counter's window ends."),
-    spec(Command::Key(KeyCommand::Pttl), "pttl", 2, "Returns the milliseconds until a counter's window ends."),
-    spec(Command::Key(KeyCommand::Exists), "exists", -2, "Counts the keys that have usage."),
-    spec(Command::Key(KeyCommand::Delete), "del", -2, "Resets the counters and token buckets of keys."),
-    spec(Command::Key(KeyCommand::Delete), "unlink", -2, "Resets keys, as DEL does."),
+    spec(Command::Eval { is_by_hash: true, is_read_only: false }, "evalsha", -3, "Runs a loaded script."),
+    spec(Command::Eval { is_by_hash: false, is_read_only: false }, "eval", -3, "Runs a script on counters."),
+    spec(Command::Eval { is_by_hash: true, is_read_only: true }, "evalsha_ro", -3, "Runs a loaded script that reads."),
+    spec(Command::Eval { is_by_hash: false, is_read_only: true }, "eval_ro", -3, "Runs a script that reads."),
+    spec(Command::Script, "script", -2, "Loads or finds scripts."),
     spec(Command::Ping, "ping", -1, "Tests the connection."),
     spec(Command::Echo, "echo", 2, "Returns its argument."),
     spec(Command::Quit, "quit", -1, "Closes the connection."),
@@ -67,21 +74,37 @@ pub(crate) static COMMANDS: [CommandSpec; 26] = [
     spec(Command::Client, "client", -2, "Names or identifies the connection."),
     spec(Command::Select, "select", 2, "Selects a key space."),
     spec(Command::Multi, "multi", 1, "Starts queuing commands."),
-    spec(Command::Exec, "exec", 1, "Runs the queued commands in order, without isolation."),
+    spec(Command::Exec, "exec", 1, "Runs the queued commands, atomically for the counters of a hash tag."),
     spec(Command::Discard, "discard", 1, "Discards the queued commands."),
     spec(Command::Describe, "command", -1, "Describes the supported commands."),
     spec(Command::Config, "config", -2, "Returns the settings that Redis tools expect."),
     spec(Command::Info, "info", -1, "Returns information about the server."),
 ];
 
-/// The commands that load or run Lua code.
-const SCRIPT_COMMANDS: [&str; 8] =
-    ["eval", "evalsha", "eval_ro", "evalsha_ro", "script", "fcall", "fcall_ro", "function"];
+/// Commands that client libraries send while they connect, and whose errors they ignore: a name, and the start of the
+/// first argument. The last three are those of StackExchange.Redis.
+const PROBES: [(&str, &str); 6] = [
+    ("readonly", ""),
+    ("readwrite", ""),
+    ("cluster", "info"),
+    ("cluster", "nodes"),
+    ("sentinel", "masters"),
+    ("subscribe", "__booksleeve_"),
+];
 
 impl CommandSpec {
+    pub(crate) fn all() -> impl Iterator<Item = Self> {
+        COMMANDS.iter().copied().chain(COUNTER_COMMANDS.iter().map(Self::of_counter))
+    }
+
     #[inline]
-    pub(crate) fn find(name: &[u8]) -> Option<&'static Self> {
-        COMMANDS.iter().find(|spec| spec.name.as_bytes().eq_ignore_ascii_case(name))
+    pub(crate) fn find(name: &[u8]) -> Option<Self> {
+        let spec = COMMANDS.iter().find(|spec| spec.name.as_bytes().eq_ignore_ascii_case(name));
+        spec.copied().or_else(|| CounterCommand::find(name).map(Self::of_counter))
+    }
+
+    fn of_counter(command: &'static CounterCommand) -> Self {
+        spec(Command::Counter(command), command.name, command.arity, command.summary)
     }
 }
 
@@ -90,20 +113,40 @@ impl Command {
     #[inline]
     pub(crate) fn parse(words: &mut Words<'_>) -> Result<Self, CommandError> {
         let (count, name) = (words.len() as i64, words.next().unwrap_or_default());
-        let spec = CommandSpec::find(name).ok_or_else(|| unknown_command(name))?;
+        let spec = CommandSpec::find(name).ok_or_else(|| unknown_command(name, words.clone()))?;
         let fits = if spec.arity < 0 { count >= -spec.arity } else { count == spec.arity };
         if fits { Ok(spec.command) } else { Err(CommandError::arity(spec.name)) }
     }
+
+    /// Returns whether the command can run among commands on counters without splitting their steps.
+    pub(crate) fn joins_steps(self) -> bool {
+        matches!(self, Self::Counter(_) | Self::Eval { .. } | Self::Ping | Self::Echo)
+    }
 }
 
-/// A script does not get `NOSCRIPT`, to which clients respond by sending its source.
+/// Returns the name of a frame's command for the operator, with its subcommand. It contains no argument.
 #[cold]
-fn unknown_command(name: &[u8]) -> CommandError {
-    let advice = if SCRIPT_COMMANDS.iter().any(|script| script.as_bytes().eq_ignore_ascii_case(name)) {
-        "Tollgate runs no scripts, so rate limit libraries that send them do not work, and may silently count in each \
-         process instead; send INCREX or CL.THROTTLE"
-    } else {
-        "Tollgate supports CL.THROTTLE, THROTTLE, INCREX and TG.*; see COMMAND DOCS"
+pub(crate) fn reported_name(mut frame: Words<'_>) -> Vec<u8> {
+    let name = frame.next().unwrap_or_default();
+    let is_named = |container: &str| container.as_bytes().eq_ignore_ascii_case(name);
+    match frame.next() {
+        Some(subcommand) if ["client", "cluster", "command", "config", "script"].into_iter().any(is_named) => {
+            [name, subcommand].join(&b' ')
+        }
+        _ => name.to_vec(),
+    }
+}
+
+#[cold]
+fn unknown_command(name: &[u8], mut arguments: Words<'_>) -> CommandError {
+    let (name, argument) = (shown(name), shown(arguments.next().unwrap_or_default()).to_lowercase());
+    let error = match name.to_lowercase().as_str() {
+        "cluster" | "readonly" | "readwrite" => CommandError::unsupported("This instance has cluster support disabled"),
+        _ => CommandError::unsupported(format!(
+            "unknown command '{name}': Tollgate stores only numbers, and supports GET, MGET, SET, INCR, DECR, EXPIRE, \
+             TTL, EXISTS, DEL and their variants, MULTI, EVAL, INCREX, CL.THROTTLE, THROTTLE and TG.*; see COMMAND DOCS"
+        )),
     };
-    CommandError::invalid(format!("unknown command '{}': {advice}", shown(name)))
+    let is_probe = PROBES.iter().any(|(probe, start)| name.eq_ignore_ascii_case(probe) && argument.starts_with(start));
+    if is_probe { error.expected() } else { error }
 }

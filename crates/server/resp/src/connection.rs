@@ -34,7 +34,7 @@ const STOP_INTERVAL: Duration = Duration::from_millis(5);
 /// Serves a client until the connection ends.
 pub(crate) async fn serve(port: &Resp, client: Client, id: u64) -> io::Result<()> {
     let (Client { io, socket, admission, stopping }, api_service) = (client, &port.api_service);
-    let session = Session::new(api_service, port.anonymous, id, socket.client_address());
+    let session = Session::new(api_service, &port.scripts, port.anonymous, id, socket.client_address());
     let mut executor = Executor::new(api_service, &socket, io, session);
     let close = if admission == Admission::Reserve {
         Close::Rejected(CommandError::new(FrontError::Unavailable, "ERR", &"max number of clients reached"))

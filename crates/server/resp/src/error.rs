@@ -3,16 +3,19 @@
 use std::fmt::Display;
 
 use tollgate_api::FieldError;
-use tollgate_api_service::{AccessError, MemoryExhausted, NotDecided};
+use tollgate_api_service::{AccessError, MemoryExhausted, NotDecided, RejectionReason};
 use tollgate_node::{AcquireError, SettleReservationError};
 use tollgate_telemetry::FrontError;
 
 /// The reason why a command failed.
+#[derive(Clone)]
 pub(crate) struct CommandError {
     /// The category in the metrics.
     pub(crate) kind: FrontError,
     /// True if correct clients cause this error, so that the metrics omit it.
     pub(crate) is_expected: bool,
+    /// Set if the operator must be told, because the error lasts and its receiver may be admitting everything.
+    pub(crate) rejection: Option<RejectionReason>,
     /// The reply. Clients choose an exception type by its first word.
     pub(crate) message: String,
 }
@@ -20,7 +23,8 @@ pub(crate) struct CommandError {
 impl CommandError {
     #[cold]
     pub(crate) fn new(kind: FrontError, code: &str, reason: &dyn Display) -> Self {
-        Self { kind, is_expected: false, message: format!("{code} {reason}") }
+        let rejection = (kind == FrontError::Unauthorized).then_some(RejectionReason::Unauthorized);
+        Self { kind, is_expected: false, rejection, message: format!("{code} {reason}") }
     }
 
     /// An error in the command, which a retry cannot fix.
@@ -28,12 +32,26 @@ impl CommandError {
         Self::new(FrontError::Invalid, "ERR", &reason)
     }
 
+    /// An error for a command, or a form of it, that Redis has and Tollgate lacks.
+    pub(crate) fn unsupported(reason: impl Display) -> Self {
+        Self::invalid(reason).reported_as(RejectionReason::Unsupported)
+    }
+
+    pub(crate) fn reported_as(self, reason: RejectionReason) -> Self {
+        Self { rejection: Some(reason), ..self }
+    }
+
+    /// Marks the error for a probe that client libraries send while they connect, and whose failure they ignore.
+    pub(crate) fn expected(self) -> Self {
+        Self { is_expected: true, rejection: None, ..self }
+    }
+
     pub(crate) fn arity(command: &str) -> Self {
         Self::invalid(format!("wrong number of arguments for '{command}' command"))
     }
 
     /// A temporary error, for which HTTP responds with 503.
-    fn unavailable(reason: &dyn Display) -> Self {
+    pub(crate) fn unavailable(reason: &dyn Display) -> Self {
         Self::new(FrontError::Unavailable, "TRYAGAIN", reason)
     }
 }
@@ -70,12 +88,19 @@ impl From<NotDecided> for CommandError {
             | NotDecided::Refused(AcquireError::NeverFits { .. } | AcquireError::TooManyMatches(_)) => {
                 Self::invalid(error)
             }
+            NotDecided::Refused(AcquireError::NotUpgraded) => {
+                Self::invalid(error).reported_as(RejectionReason::Upgrading)
+            }
+            NotDecided::Refused(AcquireError::WrongType) => {
+                Self::new(FrontError::Invalid, "WRONGTYPE", &error).reported_as(RejectionReason::WrongType)
+            }
+            NotDecided::Refused(AcquireError::NoRoom) => Self::unavailable(&error).reported_as(RejectionReason::NoRoom),
             NotDecided::Refused(
-                AcquireError::NoRoom
-                | AcquireError::Overloaded(_)
+                AcquireError::Overloaded(_)
                 | AcquireError::Overdue
                 | AcquireError::Unavailable
                 | AcquireError::RegionPending
+                | AcquireError::OutcomeUnknown
                 | AcquireError::Stopping,
             ) => Self::unavailable(&error),
         }

@@ -8,15 +8,15 @@ use tokio::io::AsyncWriteExt;
 use tokio::time::Instant;
 use tollgate_api_service::{ApiService, Permissions, unless_revoked};
 use tollgate_listener::{ClientIo, KeepIdle, SharedStream, attend_decision};
-use tollgate_telemetry::Front;
+use tollgate_telemetry::{Front, FrontError};
 
 use crate::acquire::AcquireCall;
 use crate::batch::{Batch, Unbatched};
-use crate::command::Command;
+use crate::command::{Command, reported_name};
+use crate::counting::Counting;
 use crate::error::CommandError;
 use crate::frames::{Frames, Pending, Words};
 use crate::introspection;
-use crate::keys::Keys;
 use crate::replies::Replies;
 use crate::session::Session;
 use crate::settle::settle;
@@ -114,30 +114,37 @@ impl<'a> Executor<'a> {
         self.io.flush().await
     }
 
-    /// Runs the next batch of decisions, and the command that ends it.
+    /// Runs the next batch of decisions, and the command that ends it, with those that join its step.
     async fn run_next(&mut self, pending: &mut Pending<'_>) -> Result<(), Close> {
         let (api_service, count) = (self.api_service, pending.len());
-        let done = match self.session.authorize() {
+        let (frame, done) = match self.session.authorize() {
             Ok(permissions) if self.transaction.is_none() => {
                 let buckets = &mut self.session.buckets;
                 buckets.evict(Instant::now());
                 let mut batch = Batch::new(api_service, &permissions, count);
-                let unbatched = pending.find_map(|words| batch.push(buckets, words).err());
+                let unbatched = pending.find_map(|frame| Some((batch.push(buckets, frame.clone()).err()?, frame)));
                 api_service.telemetry().protocols().requests(Front::Resp, (count - pending.len()) as u64);
-                batch.decide(buckets, &mut self.replies).await;
+                batch.decide(&self.session, &mut self.replies).await;
 
-                let Some(unbatched) = unbatched else { return Ok(()) };
-                self.run_unbatched(&permissions, unbatched).await
+                match unbatched {
+                    None => return Ok(()),
+                    Some((Unbatched::Counting, frame)) => {
+                        let counting = Counting::new(api_service, &self.session);
+                        Box::pin(counting.run_pipeline(frame, pending, &mut self.replies)).await;
+                        return Ok(());
+                    }
+                    Some((unbatched, frame)) => (frame, self.run_unbatched(&permissions, unbatched).await),
+                }
             }
             access => {
-                let Some(words) = pending.next() else { return Ok(()) };
-                self.run_restricted(access.map(drop), words).await
+                let Some(frame) = pending.next() else { return Ok(()) };
+                (frame.clone(), self.run_restricted(access.map(drop), frame).await)
             }
         };
 
         match done {
             Ok(()) => {}
-            Err(Failure::Command(error)) => self.replies.error(api_service, &error),
+            Err(Failure::Command(error)) => self.session.reject(&reported_name(frame), &error, &mut self.replies),
             Err(Failure::Close(close)) => return Err(close),
         }
         Ok(())
@@ -161,12 +168,13 @@ impl<'a> Executor<'a> {
                     self.api_service.await_counters().await;
                     let mut batch = Batch::new(self.api_service, permissions, 1);
                     batch.push_keyed(call, self.session.buckets.limit(self.api_service, permissions, call.shape)?);
-                    batch.decide(&self.session.buckets, &mut self.replies).await;
+                    batch.decide(&self.session, &mut self.replies).await;
                     Ok(())
                 }
                 Unbatched::Waiting(call) => self.wait(permissions, *call).await,
                 Unbatched::Other(command, words) => self.run_other(command, words).await,
                 Unbatched::Failed(error) => Err(error.into()),
+                Unbatched::Counting => unreachable!("commands on counters run in steps"),
             }
         })
     }
@@ -181,7 +189,7 @@ impl<'a> Executor<'a> {
         batch.push_acquire(call);
         let Self { session, replies, socket, .. } = self;
         let decided = {
-            let deciding = pin!(batch.decide(&session.buckets, replies));
+            let deciding = pin!(batch.decide(session, replies));
             attend_decision(socket, unless_revoked(|| session.confirm(permissions), deciding)).await
         };
         if let Err(error) = decided.ok_or(Failure::Close(Close::Normal))? {
@@ -204,9 +212,20 @@ impl<'a> Executor<'a> {
                 | (Ok(command @ (Command::Multi | Command::Exec | Command::Discard | Command::Quit)), Some(_)) => {
                     Ok(command)
                 }
+                // Clients send `CLIENT SETINFO` while they connect, and ignore its error.
+                (Ok(Command::Client), None) => {
+                    access.map(|()| Command::Client).map_err(|error| CommandError { rejection: None, ..error })
+                }
                 (parsed, None) => access.and(parsed),
+                (Err(error), Some(_))
+                    if frame.clone().next().is_some_and(|name| name.eq_ignore_ascii_case(b"exec")) =>
+                {
+                    self.transaction = None;
+                    let reason = error.message.replacen("ERR", "Transaction discarded because of:", 1);
+                    Err(CommandError::new(FrontError::Invalid, "EXECABORT", &reason))
+                }
                 (parsed, Some(transaction)) => {
-                    let Err(error) = access.and(parsed).and_then(|_| transaction.push(frame)) else {
+                    let Err(error) = access.and(parsed).and_then(|command| transaction.push(command, frame)) else {
                         self.replies.status("QUEUED");
                         return Ok(());
                     };
@@ -223,14 +242,10 @@ impl<'a> Executor<'a> {
         let replies = &mut self.replies;
         match command {
             Command::Settle => settle(self.api_service, words, replies).await?,
-            Command::Key(command) => {
-                let keys = Keys { api_service: self.api_service, buckets: &self.session.buckets };
-                Box::pin(keys.run(command, words, replies)).await?;
-            }
+            Command::Script => self.session.scripts.serve(self.session.tenant(), words, replies).await?,
             Command::Auth => self.session.auth(words, replies)?,
             Command::Hello => self.session.hello(words, replies)?,
             Command::Client => self.session.client(words, replies)?,
-            Command::Ping | Command::Echo => introspection::ping(words, replies)?,
             Command::Select => self.session.select(words, replies)?,
             Command::Describe => introspection::command(words, replies)?,
             Command::Config => introspection::config(words, replies)?,
@@ -248,6 +263,9 @@ impl<'a> Executor<'a> {
             | Command::Acquire
             | Command::Peek
             | Command::Reserve => unreachable!("decisions run in batches"),
+            Command::Counter(_) | Command::Eval { .. } | Command::Ping | Command::Echo => {
+                unreachable!("these commands run in steps")
+            }
         }
         Ok(())
     }
@@ -267,11 +285,23 @@ impl<'a> Executor<'a> {
         Ok(())
     }
 
-    /// Runs the queued commands as a pipeline. They never include `MULTI` or `EXEC`, so this recurses only once.
+    /// Runs commands on counters as one step for each hash tag, and any others as a pipeline. They never include `MULTI`
+    /// or `EXEC`, so this recurses only once.
     async fn exec(&mut self) -> Result<(), Failure> {
         let mut transaction = self.transaction.take().ok_or_else(|| CommandError::invalid("EXEC without MULTI"))?;
-        let (count, input) = transaction.commands()?;
+        let mut frames = Frames::default();
+        if transaction.is_on_counters()
+            && let Some(pending) = transaction.all_frames(&mut frames)?
+        {
+            self.session.authorize()?;
+            let mut counting = Counting::new(self.api_service, &self.session);
+            if counting.plan_transaction(pending).await {
+                return Ok(counting.run_transaction(&mut self.replies).await?);
+            }
+        }
+
+        let (count, input) = transaction.pipeline()?;
         self.replies.array(count);
-        self.run(input, &mut Frames::default()).await.map(drop).map_err(Failure::Close)
+        self.run(input, &mut frames).await.map(drop).map_err(Failure::Close)
     }
 }

@@ -30,6 +30,7 @@ pub(crate) struct Frames {
 }
 
 /// An iterator over parsed frames.
+#[derive(Clone)]
 pub(crate) struct Pending<'a> {
     input: &'a [u8],
     words: &'a [Range<usize>],
@@ -53,11 +54,16 @@ impl Frames {
     /// Parses the next batch of complete frames, and returns its length in bytes. Inline commands are unescaped in
     /// place. An error refers to the input after that batch.
     pub(crate) fn parse(&mut self, input: &mut [u8]) -> (usize, Option<Malformed>) {
+        self.parse_up_to(input, BATCH_FRAMES, BATCH_WORDS)
+    }
+
+    /// Like [`Frames::parse`], with other bounds on the batch.
+    pub(crate) fn parse_up_to(&mut self, input: &mut [u8], frames: usize, words: usize) -> (usize, Option<Malformed>) {
         self.words.clear();
         self.frames.clear();
 
         let mut at = 0;
-        while at < input.len() && self.frames.len() < BATCH_FRAMES && self.words.len() < BATCH_WORDS {
+        while at < input.len() && self.frames.len() < frames && self.words.len() < words {
             let first = self.words.len();
             let parsed = if input[at] == b'*' { self.parse_array(input, at) } else { self.parse_inline(input, at) };
             match parsed {

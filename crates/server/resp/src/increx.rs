@@ -56,5 +56,5 @@ fn number(word: &[u8], name: &str) -> Result<i64, CommandError> {
 }
 
 fn unsupported(form: &str) -> CommandError {
-    CommandError::invalid(format!("{form} is not supported; the supported form is {SUPPORTED}"))
+    CommandError::unsupported(format!("{form} is not supported; the supported form is {SUPPORTED}"))
 }

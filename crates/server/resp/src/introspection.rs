@@ -1,23 +1,24 @@
 //! The stateless commands that clients and tools send to inspect a server.
 
+use tollgate_counters::{Reply, Syntax};
+
 use crate::arguments::{Keyword, unknown_subcommand};
-use crate::command::{COMMANDS, Command, CommandSpec};
+use crate::command::{Command, CommandSpec};
 use crate::error::CommandError;
 use crate::frames::Words;
-use crate::keys::KeyCommand;
 use crate::replies::Replies;
 use crate::session::DATABASES;
 
 /// The Redis version that introduced `INCREX`. Clients enable features by it.
 pub(crate) const REDIS_VERSION: &str = "8.8.0";
 
-pub(crate) fn ping(mut words: Words<'_>, replies: &mut Replies) -> Result<(), CommandError> {
+/// `PING` and `ECHO`.
+pub(crate) fn ping(mut words: Words<'_>) -> Result<Reply, CommandError> {
     match (words.next(), words.next()) {
-        (None, _) => replies.status("PONG"),
-        (Some(message), None) => replies.bulk(message),
-        (Some(_), Some(_)) => return Err(CommandError::arity("ping")),
+        (None, _) => Ok(Reply::Status("PONG".to_owned())),
+        (Some(message), None) => Ok(Reply::Bulk(message.to_vec().into())),
+        (Some(_), Some(_)) => Err(CommandError::arity("ping")),
     }
-    Ok(())
 }
 
 pub(crate) fn info(words: &Words<'_>, replies: &mut Replies) {
@@ -54,10 +55,10 @@ pub(crate) fn config(mut words: Words<'_>, replies: &mut Replies) -> Result<(), 
 pub(crate) fn command(mut words: Words<'_>, replies: &mut Replies) -> Result<(), CommandError> {
     let (subcommand, has_names) = (words.next().unwrap_or(b"info"), words.len() > 0);
     let specs: Vec<_> =
-        if has_names { words.map(CommandSpec::find).collect() } else { COMMANDS.iter().map(Some).collect() };
+        if has_names { words.map(CommandSpec::find).collect() } else { CommandSpec::all().map(Some).collect() };
 
     match Keyword::new(subcommand).as_bytes() {
-        b"count" if !has_names => replies.amount(COMMANDS.len() as u64),
+        b"count" if !has_names => replies.amount(specs.len() as u64),
         b"info" => {
             replies.array(specs.len());
             specs.into_iter().for_each(|spec| command_info(spec, replies));
@@ -75,26 +76,30 @@ pub(crate) fn command(mut words: Words<'_>, replies: &mut Replies) -> Result<(),
     Ok(())
 }
 
-fn command_info(spec: Option<&CommandSpec>, replies: &mut Replies) {
+fn command_info(spec: Option<CommandSpec>, replies: &mut Replies) {
     let Some(spec) = spec else { return replies.null() };
-    let (flag, last_key) = match spec.command {
-        Command::Increx | Command::CellThrottle | Command::Throttle => (Some("write"), 1),
-        Command::Key(KeyCommand::Get | KeyCommand::Ttl | KeyCommand::Pttl) => (Some("readonly"), 1),
-        Command::Key(KeyCommand::Exists) => (Some("readonly"), -1),
-        Command::Key(KeyCommand::Delete) => (Some("write"), -1),
-        _ => (None, 0),
+    let (flags, last_key): (&[&str], _) = match spec.command {
+        Command::Increx | Command::CellThrottle | Command::Throttle => (&["write"], 1),
+        Command::Counter(command) => match command.syntax {
+            Syntax::Time => (&[], 0),
+            Syntax::GetEach | Syntax::Exists => (&["readonly"], -1),
+            Syntax::Delete => (&["write"], -1),
+            Syntax::Rename => (&["write"], 2),
+            syntax => (if syntax.is_read_only() { &["readonly"] } else { &["write"] }, 1),
+        },
+        Command::Eval { is_read_only: true, .. } => (&["readonly", "movablekeys"], 0),
+        Command::Eval { .. } => (&["movablekeys"], 0),
+        _ => (&[], 0),
     };
-    let has_key = flag.is_some();
     replies.array(10);
     replies.bulk(spec.name.as_bytes());
     replies.integer(spec.arity);
-    replies.array(has_key.into());
-    if let Some(flag) = flag {
-        replies.status(flag);
-    }
+    replies.array(flags.len());
+    flags.iter().for_each(|flag| replies.status(flag));
 
     // The first key, the last key and the step; then ACL categories, tips, key specifications and subcommands.
-    [has_key.into(), last_key, has_key.into()].into_iter().for_each(|position| replies.integer(position));
+    let has_key = i64::from(last_key != 0);
+    [has_key, last_key, has_key].into_iter().for_each(|position| replies.integer(position));
     (0..4).for_each(|_| replies.array(0));
 }
 

@@ -38,6 +38,17 @@ pub(crate) enum Dialect {
     Counter(Expiry),
 }
 
+impl Dialect {
+    /// The command's name.
+    pub(crate) fn command(self) -> &'static str {
+        match self {
+            Self::RedisCell => "CL.THROTTLE",
+            Self::Throttlecrab => "THROTTLE",
+            Self::Counter(_) => "INCREX",
+        }
+    }
+}
+
 impl Shape {
     /// A capacity of 0 becomes 1, which is safe because such a bucket is never charged.
     pub(crate) fn algorithm(self) -> Result<Algorithm, LimitError> {
@@ -55,6 +66,11 @@ impl KeyedCall<'_> {
     /// The units to charge or refund. A quantity above the capacity only reads the bucket, for the denial's reply.
     pub(crate) fn cost(&self) -> u64 {
         if self.fits() { self.quantity.unsigned_abs() } else { 0 }
+    }
+
+    /// Returns whether this is an `INCREX`.
+    pub(crate) fn is_window(&self) -> bool {
+        matches!(self.shape.dialect, Dialect::Counter(_))
     }
 
     fn fits(&self) -> bool {

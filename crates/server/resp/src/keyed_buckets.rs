@@ -31,7 +31,7 @@ impl KeyedBuckets {
         Self {
             redis_cell: space("cl.throttle"),
             throttlecrab: space("throttle"),
-            counters: space("increx"),
+            counters: KeySpace::of_counters(permissions).partition(database),
             limits: Vec::new(),
             expires: now,
         }
@@ -70,7 +70,7 @@ impl KeyedBuckets {
         Ok(LimitIndex(self.limits.len() - 1))
     }
 
-    /// The key space of `INCREX`.
+    /// The key space of counters and of `INCREX`.
     pub(crate) fn counters(&self) -> &KeySpace {
         &self.counters
     }

@@ -1,7 +1,8 @@
 //! Serves rate limit commands to Redis clients, in RESP2 and RESP3.
 //!
 //! A connection splits its input into frames and parses them into commands. The API service decides consecutive rate limit
-//! commands as one batch, and their replies are sent in one write.
+//! commands as one batch, and their replies are sent in one write. Consecutive commands on counters, and scripts, run as one
+//! step for each hash tag.
 
 #![warn(missing_docs)]
 
@@ -10,6 +11,7 @@ mod arguments;
 mod batch;
 mod command;
 mod connection;
+mod counting;
 mod error;
 mod executor;
 mod frames;
@@ -17,13 +19,17 @@ mod increx;
 mod introspection;
 mod keyed;
 mod keyed_buckets;
-mod keys;
 mod ordering;
+mod plan;
 mod replies;
+mod script_store;
+mod scripts;
 mod session;
 mod settle;
 mod throttle;
+mod token_buckets;
 mod transaction;
+mod windows;
 
 use std::io;
 use std::sync::Arc;
@@ -34,17 +40,20 @@ use tollgate_api_service::ApiService;
 use tollgate_auth::Scopes;
 use tollgate_listener::{Client, Protocol};
 
+use crate::scripts::Scripts;
+
 /// The Redis protocol front end of a node.
 pub struct Resp {
     api_service: Arc<ApiService>,
     anonymous: Option<Scopes>,
+    scripts: Scripts,
     next_client_id: AtomicU64,
 }
 
 impl Resp {
     /// Creates a front end that passes its requests to `api_service`.
     pub fn new(api_service: Arc<ApiService>) -> Self {
-        Self { api_service, anonymous: None, next_client_id: AtomicU64::new(1) }
+        Self { scripts: Scripts::new(&api_service), api_service, anonymous: None, next_client_id: AtomicU64::new(1) }
     }
 
     /// Sets the scopes of clients without a token. With `None`, the node's setting applies.

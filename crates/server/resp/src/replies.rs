@@ -9,7 +9,7 @@ use crate::error::CommandError;
 #[derive(Default)]
 pub(crate) struct Replies {
     pub(crate) bytes: Vec<u8>,
-    /// True after `HELLO 3`. Among the types used here, only maps and nulls differ.
+    /// True after `HELLO 3`.
     pub(crate) is_resp3: bool,
 }
 
@@ -17,6 +17,13 @@ impl Replies {
     pub(crate) fn status(&mut self, text: &str) {
         self.bytes.push(b'+');
         self.line(text.as_bytes());
+    }
+
+    /// Writes a script's status. A line break in it would end the reply early.
+    pub(crate) fn untrusted_status(&mut self, text: &str) {
+        self.bytes.push(b'+');
+        self.bytes.extend(text.bytes().map(|byte| if matches!(byte, b'\r' | b'\n') { b' ' } else { byte }));
+        self.line(b"");
     }
 
     /// Writes an error, and counts it in the metrics unless it is expected.
@@ -66,6 +73,20 @@ impl Replies {
     #[inline]
     pub(crate) fn array(&mut self, length: usize) {
         self.number(b'*', length as i64);
+    }
+
+    pub(crate) fn boolean(&mut self, value: bool) {
+        if self.is_resp3 { self.line(if value { b"#t" } else { b"#f" }) } else { self.integer(value.into()) }
+    }
+
+    /// Writes a floating-point number that is already formatted.
+    pub(crate) fn double(&mut self, text: &str) {
+        if self.is_resp3 { self.line(format!(",{text}").as_bytes()) } else { self.bulk(text.as_bytes()) }
+    }
+
+    /// Starts a set. The caller writes its members.
+    pub(crate) fn set(&mut self, length: usize) {
+        self.number(if self.is_resp3 { b'~' } else { b'*' }, length as i64);
     }
 
     /// Starts a map. The caller writes its keys and values alternately.

@@ -4,8 +4,9 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use tokio::time::Instant;
-use tollgate_api_service::{AccessError, ApiService, Caller, Permissions};
+use tollgate_api_service::{AccessError, ApiService, Caller, Permissions, RedisClient};
 use tollgate_auth::{Credential, Scope, Scopes};
+use tollgate_limiter::TenantId;
 use tollgate_listener::KeepIdle;
 use tollgate_telemetry::FrontError;
 
@@ -15,8 +16,9 @@ use crate::frames::Words;
 use crate::introspection::REDIS_VERSION;
 use crate::keyed_buckets::KeyedBuckets;
 use crate::replies::Replies;
+use crate::scripts::Scripts;
 
-/// Maximum length of a client's name, which the connection stores.
+/// Maximum length of a client's name and of its library's, which the connection stores.
 const MAX_NAME_BYTES: usize = 1_024;
 
 /// Number of key spaces that `SELECT` offers each caller, as in Redis's default configuration.
@@ -25,12 +27,16 @@ pub(crate) const DATABASES: u8 = 16;
 /// The caller on one connection.
 pub(crate) struct Session<'a> {
     api_service: &'a Arc<ApiService>,
+    pub(crate) scripts: &'a Scripts,
     /// The scopes of clients without a token, if the port sets its own.
     anonymous: Option<Scopes>,
     id: u64,
     address: IpAddr,
     name: Vec<u8>,
+    library: Vec<u8>,
     identity: Identity,
+    /// The name of the last valid token.
+    token_name: Option<String>,
     database: u8,
     /// The buckets of the current identity and database.
     pub(crate) buckets: KeyedBuckets,
@@ -48,7 +54,13 @@ enum Identity {
 }
 
 impl<'a> Session<'a> {
-    pub(crate) fn new(api_service: &'a Arc<ApiService>, anonymous: Option<Scopes>, id: u64, address: IpAddr) -> Self {
+    pub(crate) fn new(
+        api_service: &'a Arc<ApiService>,
+        scripts: &'a Scripts,
+        anonymous: Option<Scopes>,
+        id: u64,
+        address: IpAddr,
+    ) -> Self {
         let buckets = KeyedBuckets::new(&Permissions::default(), 0, Instant::now());
         let is_open: KeepIdle = match anonymous {
             Some(scopes) => Arc::new(move || scopes.allow(Scope::Acquire)),
@@ -57,15 +69,23 @@ impl<'a> Session<'a> {
         let keep_idle = is_open().then_some(is_open);
         Self {
             api_service,
+            scripts,
             anonymous,
             id,
             address,
             name: Vec::new(),
+            library: Vec::new(),
             identity: Identity::Anonymous,
+            token_name: None,
             database: 0,
             buckets,
             keep_idle,
         }
+    }
+
+    /// The tenant of the current identity, which owns the scripts that it loads.
+    pub(crate) fn tenant(&self) -> Option<TenantId> {
+        self.buckets.counters().tenant()
     }
 
     /// Checks the caller against the current tokens.
@@ -92,6 +112,17 @@ impl<'a> Session<'a> {
         )
     }
 
+    /// Writes the error for a command, and reports it to the operator if the client may now be admitting everything.
+    #[cold]
+    pub(crate) fn reject(&self, command: &[u8], error: &CommandError, replies: &mut Replies) {
+        replies.error(self.api_service, error);
+        if let Some(reason) = error.rejection {
+            let token = self.token_name.as_deref();
+            let client = RedisClient { address: self.address, name: &self.name, library: &self.library, token };
+            self.api_service.report_rejected(&shown(command), reason, &client);
+        }
+    }
+
     fn permissions(&self, credential: Option<&str>) -> Result<Permissions, CommandError> {
         Ok(self.api_service.authorize_on_port(
             self.anonymous,
@@ -116,7 +147,9 @@ impl<'a> Session<'a> {
             let reason = "the password must be a Tollgate token, which starts with tg_";
             return Err(CommandError::new(FrontError::Unauthorized, "WRONGPASS", &reason));
         };
-        self.buckets = KeyedBuckets::new(&self.permissions(Some(credential))?, self.database, Instant::now());
+        let permissions = self.permissions(Some(credential))?;
+        self.buckets = KeyedBuckets::new(&permissions, self.database, Instant::now());
+        self.token_name = permissions.token_name().map(str::to_owned);
         self.identity = Identity::Token(credential.to_owned());
         self.keep_idle = Some(while_authorized(self.api_service, Some(credential.to_owned())));
         Ok(())
@@ -152,7 +185,8 @@ impl<'a> Session<'a> {
 
         match password {
             Some(password) => self.authenticate(password)?,
-            None => drop(self.authorize()?),
+            // Some clients try `HELLO` before `AUTH`.
+            None => drop(self.authorize().map_err(|error| CommandError { rejection: None, ..error })?),
         }
         if let Some(name) = name {
             self.name = name;
@@ -180,14 +214,17 @@ impl<'a> Session<'a> {
                 self.name = client_name(name)?;
                 replies.status("OK");
             }
-            (b"setinfo", Some(field), 1) if matches!(Keyword::new(field).as_bytes(), b"lib-name" | b"lib-ver") => {
+            (b"setinfo", Some(field), 1) if field.eq_ignore_ascii_case(b"lib-name") => {
+                self.library = words.flatten().take(MAX_NAME_BYTES).copied().collect();
                 replies.status("OK");
             }
+            (b"setinfo", Some(field), 1) if field.eq_ignore_ascii_case(b"lib-ver") => replies.status("OK"),
             _ => {
-                // Client libraries probe for this feature on every connection.
-                let is_expected = subcommand.eq_ignore_ascii_case(b"maint_notifications");
+                // Client libraries probe for these features on every connection.
+                let probes = ["maint_notifications", "setinfo", "capa"];
+                let is_probe = probes.iter().any(|probe| subcommand.eq_ignore_ascii_case(probe.as_bytes()));
                 let error = unknown_subcommand(subcommand, "ID, GETNAME, SETNAME, SETINFO");
-                return Err(CommandError { is_expected, ..error });
+                return Err(if is_probe { error.expected() } else { error });
             }
         }
         Ok(())
