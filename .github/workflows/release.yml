@@ -92,8 +92,7 @@ jobs:
       - name: Build the npm package
         working-directory: crates/typescript
         run: |
-          npm ci
-          npm run build
+          npm ci --ignore-scripts
           mkdir "$GITHUB_WORKSPACE/assets"
           npm pack --pack-destination "$GITHUB_WORKSPACE/assets"
       - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0

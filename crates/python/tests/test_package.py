@@ -6,6 +6,7 @@ import csv
 import importlib
 import os
 import re
+import shutil
 import subprocess
 import sys
 import venv
@@ -49,6 +50,20 @@ def test_the_documented_examples_run(example: str, node: Node) -> None:
         [sys.executable, "-W", "error", "-c", example], env=environment, capture_output=True, text=True, check=False
     )
     assert (run.returncode, run.stderr) == (0, "")
+
+
+def test_it_installs_from_a_git_url(tmp_path: Path) -> None:
+    checkout, target = tmp_path / "checkout", tmp_path / "installed"
+    shutil.copytree(ROOT, checkout / "crates/python", ignore=shutil.ignore_patterns(".*_cache", "__pycache__"))
+    author = ["-c", "user.name=test", "-c", "user.email=test@example.com"]
+    for words in (["init", "-q"], ["add", "."], [*author, "commit", "-qm", "Test"]):
+        subprocess.run(["git", *words], cwd=checkout, check=True)
+
+    (requirement,) = re.findall(r'pip install "(tollgate @ git\+\S+)"', (GUIDES / "python.md").read_text())
+    pip = [sys.executable, "-m", "pip", "-q", "install", "--no-deps", "--no-build-isolation", "--target", str(target)]
+    subprocess.run([*pip, requirement.replace("$REPOSITORY", checkout.as_uri())], check=True)
+    program = f"import tollgate; assert tollgate.__file__.startswith({str(target)!r}); tollgate.Client('memory://')"
+    subprocess.run([sys.executable, "-c", program], env={"PYTHONPATH": str(target)}, cwd=tmp_path, check=True)
 
 
 def test_the_wheel_needs_nothing_but_what_it_requires(node: Node, tmp_path: Path) -> None:

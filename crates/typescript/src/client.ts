@@ -7,6 +7,7 @@ import type {
   SettleAnswer,
   SettleRequest,
 } from "./api.js";
+import { Batcher, type Operation, type Result } from "./batcher.js";
 import { UnavailableError, UsageError } from "./errors.js";
 import { type Answer, Nodes, type Route } from "./nodes.js";
 import { checkInteger, checkKnown } from "./options.js";
@@ -46,6 +47,7 @@ const PEEK: Route = { ...ACQUIRE, isRepeatable: true };
 const RESERVE: Route = { ...ACQUIRE, path: "/v1/reserve" };
 const RESET: Route = { path: "/v1/reset", field: "buckets", isRepeatable: false };
 const SETTLE: Route = { path: "/v1/settle", field: "returned", isRepeatable: false };
+const COUNTERS: Route = { path: "/v1/counters", field: "results", isRepeatable: false };
 
 /** Calls a Tollgate cluster. It opens connections on demand, and needs no closing. */
 export class Client {
@@ -57,6 +59,10 @@ export class Client {
   private readonly deadlineMs: number;
   /** A closure, so that logging the client does not print its token. */
   private readonly headers: () => Record<string, string>;
+  private readonly batcher = new Batcher(async (operations) => {
+    const route = { ...COUNTERS, isRepeatable: operations.every(({ action }) => action === "get") };
+    return ((await this.call(route, { prefix: this.prefix, operations })).body as { results: Result[] }).results;
+  });
 
   constructor(options: ClientOptions = {}) {
     checkKnown(options, ["url", "token", "prefix", "deadlineMs", "maxInFlight", "discover"]);
@@ -104,18 +110,19 @@ export class Client {
     return (await this.call(SETTLE, request, options)).body as SettleAnswer;
   }
 
+  /** For the package's stores only. */
+  _count(operation: Operation): Promise<Result> {
+    return this.batcher.add(operation);
+  }
+
   private prefixed<T extends { prefix?: string }>(request: T): T {
     return { ...request, prefix: request.prefix ?? this.prefix };
   }
 
-  private async call(
-    route: Route,
-    request: AcquireRequest | SettleRequest,
-    options: CallOptions = {},
-  ): Promise<Answer> {
+  private async call(route: Route, request: object, options: CallOptions = {}): Promise<Answer> {
     checkKnown(options, ["deadlineMs", "signal"]);
     const { signal, deadlineMs = this.deadlineMs } = options;
-    const waitMs = ("wait_ms" in request && request.wait_ms) || 0;
+    const waitMs = (request as AcquireRequest).wait_ms || 0;
     checkInteger("deadlineMs plus wait_ms", deadlineMs + waitMs, 1, MAX_CALL_MS);
     const body = JSON.stringify(request);
     signal?.throwIfAborted();
@@ -140,6 +147,6 @@ export class Client {
 }
 
 function decision({ body, headers }: Answer): Decision {
-  const forwarded = [...headers].filter(([name]) => DECISION_HEADERS.includes(name));
+  const forwarded = DECISION_HEADERS.filter((name) => name in headers).map((name) => [name, String(headers[name])]);
   return { ...(body as AcquireAnswer), headers: Object.fromEntries(forwarded) };
 }

@@ -2,31 +2,23 @@
 
 import type { Problem } from "./api.js";
 import { ProtocolError, RejectedError } from "./errors.js";
+import { type Message, type Received, transmit } from "./transport.js";
 
-/** Several times the response to a request that matches the server's maximum of 1,000 limits. */
-const MAX_RESPONSE_BYTES = 4 << 20;
 /** Failures that can only precede the request. Others do if their system call is `connect` or `getaddrinfo`. */
 const CONNECT_CODES = /^(ECONNREFUSED|UND_ERR_CONNECT_TIMEOUT)$/;
 /** Failures of TLS or of HTTP's syntax, which waiting does not fix. */
-const PROTOCOL_CODES = /CERT|^ERR_SSL|^ERR_TLS|^UNABLE_TO_|^INVALID_(CA|PURPOSE)$|^HPE_(?!INVALID_EOF_STATE)/;
+const PROTOCOL_CODES = /CERT|^ERR_SSL|^ERR_TLS|^UNABLE_TO_|^INVALID_(CA|PURPOSE)$|^EPROTO$|^HPE_(?!INVALID_EOF_STATE)/;
 const PROXY_STATUSES = [502, 503, 504];
 
 export type Outcome =
   /** The node responded with the route's result. */
-  | { kind: "answered"; body: object; headers: Headers }
+  | { kind: "answered"; body: object; headers: Received["headers"] }
   /** Connecting failed, so nothing was sent. */
   | { kind: "unreachable"; reason: string; cause?: unknown }
   /** The node responded with 503: it did not admit the request, and refunds what it took. */
   | { kind: "unserved"; reason: string; cause?: unknown }
   /** The request may have been charged. */
   | { kind: "unknown"; reason: string; cause?: unknown };
-
-export interface Message {
-  headers: Record<string, string>;
-  /** Without a body, the request is a `GET`. */
-  body?: string;
-  signal: AbortSignal;
-}
 
 interface Cause {
   code?: string;
@@ -38,20 +30,14 @@ interface Cause {
 
 /** Sends `message`. A result is recognized by its `field`. Throws if the failure is not an outage. */
 export async function exchange(url: string, message: Message, field: string): Promise<Outcome> {
-  let response: Response;
-  let text: string | undefined;
+  let response: Received;
   try {
-    response = await fetch(url, {
-      ...message,
-      method: message.body === undefined ? "GET" : "POST",
-      redirect: "manual",
-    });
-    text = await readText(response);
+    response = await transmit(url, message);
   } catch (error) {
     return networkFailure(error);
   }
 
-  const { status, headers } = response;
+  const { status, headers, text } = response;
   const body = parseObject(text);
   // A 429 without a decision reports too many invalid tokens.
   if ((status === 200 || status === 429) && field in body) return { kind: "answered", body, headers };
@@ -81,28 +67,9 @@ function networkFailure(error: unknown): Outcome {
     : { kind: "unknown", reason: `the connection was lost (${code})`, cause };
 }
 
-/** Returns the body, or `undefined` if it is too large. */
-async function readText(response: Response): Promise<string | undefined> {
-  const reader = response.body?.getReader();
-  if (reader === undefined) return "";
-
-  const decoder = new TextDecoder();
-  let text = "";
-  let bytes = 0;
-  for (let chunk = await reader.read(); !chunk.done; chunk = await reader.read()) {
-    bytes += chunk.value.length;
-    if (bytes > MAX_RESPONSE_BYTES) {
-      await reader.cancel();
-      return undefined;
-    }
-    text += decoder.decode(chunk.value, { stream: true });
-  }
-  return text;
-}
-
-function parseObject(text: string | undefined): object {
+function parseObject(text: string): object {
   try {
-    return Object(JSON.parse(text ?? ""));
+    return Object(JSON.parse(text));
   } catch {
     return {};
   }

@@ -1,18 +1,17 @@
-/** A store for express-rate-limit. */
+/** A store for express-rate-limit and express-slow-down. */
 
-import { bucketsOf, MAX_HITS, type Quota } from "./buckets.js";
 import { Client } from "./client.js";
-import { type Count, Counter } from "./counter.js";
+import { type Count, Counter, lifetimeMs, type Window } from "./counter.js";
 import { UsageError } from "./errors.js";
 import { FAILURE_OPTIONS, type FailureOptions, Failures, failingCount } from "./failures.js";
 import { checkInteger, checkKnown, checkName } from "./options.js";
 
 export interface TollgateStoreOptions extends FailureOptions {
-  /** Identifies the limiter. Limiters share their buckets if their name, window and limit are all equal. */
+  /** Identifies the limiter. Limiters share their counts if their name, window and limit are all equal. */
   name: string;
   /** Default: a client configured by the environment. */
   client?: Client | undefined;
-  /** The highest result of a `limit` function. A key with more hits in a window is denied. Default: 10,000. */
+  /** Caps the results of a `limit` function: a key with more hits in a window is denied. Default: no cap. */
   maxLimit?: number | undefined;
 }
 
@@ -30,6 +29,13 @@ interface HitCount {
   resetTime: Date;
 }
 
+interface Limiter {
+  counter: Counter;
+  window: Window;
+  /** The store's `maxLimit`, if it applies. */
+  cap: number | undefined;
+}
+
 /** Pass a new store to each `rateLimit({ store })`. */
 export class TollgateStore {
   readonly localKeys = false;
@@ -38,14 +44,15 @@ export class TollgateStore {
 
   private readonly client: Client;
   private readonly failures: Failures;
-  private readonly maxLimit: number;
-  private limiter: { counter: Counter; quota: Quota } | UsageError | undefined;
+  private readonly maxLimit: number | undefined;
+  private limiter: Limiter | UsageError | undefined;
   private passOnStoreError = false;
 
   constructor(options: TollgateStoreOptions) {
     this.prefix = checkName("name", options?.name);
     checkKnown(options, ["name", "client", "maxLimit", ...FAILURE_OPTIONS]);
-    this.maxLimit = checkInteger("maxLimit", options.maxLimit ?? 10_000, 1, MAX_HITS);
+    this.maxLimit = options.maxLimit ?? undefined;
+    checkInteger("maxLimit", this.maxLimit ?? 1, 1, Number.MAX_SAFE_INTEGER);
     this.client = options.client ?? new Client();
     this.failures = new Failures(options);
   }
@@ -55,14 +62,13 @@ export class TollgateStore {
     try {
       if (this.limiter) throw new UsageError("a TollgateStore serves one limiter: create one for each rateLimit()");
 
-      // The library calls a limit function after the store, so the store charges even the hits that the library denies.
-      // In a sliding window, a client that keeps retrying would then never recover.
-      const isFixed = typeof limit === "function";
-      const quota = { windowMs, isFixed, limit: isFixed ? this.maxLimit : Number(limit) };
-      bucketsOf(quota);
-      this.prefix = `${this.prefix} ${isFixed ? "dynamic" : quota.limit}/${windowMs}`;
-      const { client, failures, prefix: name } = this;
-      this.limiter = { counter: new Counter({ client, failures, name, endpoint: "express-rate-limit" }), quota };
+      const isDynamic = typeof limit === "function";
+      if (!isDynamic && Number.isNaN(Number(limit))) throw new UsageError(`the limit must be a number, not ${limit}`);
+      this.prefix = `${this.prefix} ${isDynamic ? "dynamic" : Number(limit)}/${windowMs}`;
+      const cap = isDynamic ? this.maxLimit : undefined;
+      // express-slow-down sets a limit of 0 and denies nothing, so the console must not show that limit.
+      const window = { windowMs: lifetimeMs(Number(windowMs)), limit: isDynamic ? cap : Number(limit) || undefined };
+      this.limiter = { counter: new Counter(this.client, "express-rate-limit", this.prefix), window, cap };
     } catch (error) {
       // Recent versions of the library only log this error, so every hit repeats it.
       this.limiter = error as UsageError;
@@ -72,12 +78,11 @@ export class TollgateStore {
 
   async increment(key: string): Promise<HitCount> {
     try {
-      const { counter, quota } = this.initialized();
-      const count = await counter.add(String(key), 1, quota);
-      if (!quota.isFixed || count.hits <= quota.limit) return hitCount(count);
+      const { counter, window, cap } = this.initialized();
+      const count = await counter.add(String(key), 1, window);
+      if (cap === undefined || count.hits <= cap) return hitCount(count);
 
-      // The count stops here, so it would never reach a higher limit.
-      this.failures.report(new UsageError(`a key was denied at the store's maxLimit of ${quota.limit} hits`));
+      this.failures.report(new UsageError(`a key was denied at the store's maxLimit of ${cap} hits`));
       return hitCount({ ...count, hits: Number.MAX_SAFE_INTEGER });
     } catch (error) {
       if (this.failures.allows(error, this.passOnStoreError)) return hitCount({ hits: 1, ttlMs: 0 });
@@ -87,24 +92,29 @@ export class TollgateStore {
   }
 
   async get(key: string): Promise<HitCount | undefined> {
-    const count = await this.guard((counter, quota) => counter.get(String(key), quota));
-    return count?.hits ? hitCount(count) : undefined;
+    const count = await this.guard((counter) => counter.get(String(key)));
+    return count && hitCount(count);
   }
 
+  /** It never rejects: up to version 8.6, the library leaves that unhandled, which ends the process. */
   async decrement(key: string): Promise<void> {
-    await this.guard((counter, quota) => counter.refund(String(key), 1, quota));
+    try {
+      await this.initialized().counter.refund(String(key), 1);
+    } catch (error) {
+      this.failures.report(error);
+    }
   }
 
   async resetKey(key: string): Promise<void> {
-    await this.guard((counter, quota) => counter.reset(String(key), quota));
+    await this.guard((counter) => counter.delete(String(key)));
   }
 
-  private guard<T>(call: (counter: Counter, quota: Quota) => Promise<T>): Promise<T | undefined> {
-    const { counter, quota } = this.initialized();
-    return this.failures.guard<T | undefined>(() => call(counter, quota), undefined, this.passOnStoreError);
+  private guard(call: (counter: Counter) => Promise<Count | undefined>): Promise<Count | undefined> {
+    const { counter } = this.initialized();
+    return this.failures.guard(() => call(counter), undefined, this.passOnStoreError);
   }
 
-  private initialized(): { counter: Counter; quota: Quota } {
+  private initialized(): Limiter {
     if (this.limiter === undefined) throw new UsageError("pass the store to rateLimit() before using it");
     if (this.limiter instanceof UsageError) throw this.limiter;
     return this.limiter;

@@ -1,14 +1,13 @@
 /** A store for @fastify/rate-limit. */
 
-import { bucketsOf, type Quota } from "./buckets.js";
 import { Client } from "./client.js";
-import { type Count, Counter } from "./counter.js";
+import { type Count, Counter, lifetimeMs } from "./counter.js";
 import { TollgateError, UnavailableError, UsageError } from "./errors.js";
 import { FAILURE_OPTIONS, type FailureOptions, Failures, failingCount } from "./failures.js";
 import { checkKnown, checkName } from "./options.js";
 
 export interface TollgateStoreOptions extends FailureOptions {
-  /** Identifies the application. Each route with its own `rateLimit` gets its own buckets under this name. */
+  /** Identifies the application. Each route with its own `rateLimit` gets its own counts under this name. */
   name: string;
   /** Default: a client configured by the environment. */
   client?: Client | undefined;
@@ -68,40 +67,35 @@ class Store implements FastifyStore {
     private readonly limiter: LimiterOptions,
   ) {
     // A constant window is checked at startup. The plugin itself replaces an invalid `max`.
-    if (typeof limiter.timeWindow === "number") bucketsOf({ limit: 0, windowMs: limiter.timeWindow });
+    if (typeof limiter.timeWindow === "number") lifetimeMs(limiter.timeWindow);
     const { method, url, constraints } = limiter.routeInfo ?? {};
     const place = url === undefined ? application.unrouted++ : [method, url, constraints];
     // JSON writes a function as null, and needs help with the regular expression of a host constraint.
     const name = JSON.stringify([application.name, place, limiter.max, limiter.timeWindow], (_name, value) =>
       value instanceof RegExp ? String(value) : value,
     );
-    const { client, failures } = application;
-    this.counter = new Counter({ client, failures, name, endpoint: "fastify-rate-limit" });
+    this.counter = new Counter(application.client, "fastify-rate-limit", name);
   }
 
   incr(key: string, callback: Callback, first: number, second: number): void {
-    const quota = this.quota(first, second);
-    const { limit, windowMs } = quota;
+    const window = this.window(first, second);
+    const { limit, windowMs } = window;
     this.respond(callback, async () => {
       if (second === undefined) throw new UsageError("the Tollgate store needs @fastify/rate-limit 9 or later");
-      const count = await this.counter.add(String(key), 1, quota);
+      if (Number.isNaN(limit)) throw new UsageError("max must be a number");
+      const count = await this.counter.add(String(key), 1, window);
       const { exponentialBackoff, continueExceeding } = this.limiter;
       if (!exponentialBackoff || continueExceeding || count.hits <= limit) return count;
       return { ...count, ttlMs: Math.min(windowMs * 2 ** (count.hits - limit - 1), Number.MAX_SAFE_INTEGER) };
     });
   }
 
-  read(key: string, callback: Callback, windowMs: number, limit: number): void {
-    const quota = this.quota(windowMs, limit);
-    this.respond(callback, () => this.counter.get(String(key), quota));
+  read(key: string, callback: Callback): void {
+    this.respond(callback, async () => (await this.counter.get(String(key))) ?? { hits: 0, ttlMs: 0 });
   }
 
-  decr(key: string, callback: Callback, windowMs: number, limit: number): void {
-    const quota = this.quota(windowMs, limit);
-    this.respond(callback, async () => {
-      await this.counter.refund(String(key), 1, quota);
-      return this.counter.get(String(key), quota);
-    });
+  decr(key: string, callback: Callback): void {
+    this.respond(callback, () => this.counter.refund(String(key), 1));
   }
 
   child(limiter: object): FastifyStore {
@@ -109,16 +103,15 @@ class Store implements FastifyStore {
   }
 
   /** The plugin passes `timeWindow, max` since version 10, and `max, ban` in version 9. */
-  private quota(first: number, second: number): Quota {
+  private window(first: number, second: number) {
     const { max, timeWindow, ban, continueExceeding, exponentialBackoff } = this.limiter;
     const hasOneWindow = typeof timeWindow === "number";
     // If the numbers fit both, an option that version 9 lacks decides.
     const isVersion9 = hasOneWindow && second === ban && (first !== timeWindow || exponentialBackoff === undefined);
     return {
       limit: Number(typeof max === "number" ? max : isVersion9 ? first : second),
-      windowMs: hasOneWindow ? timeWindow : first,
-      maxExcess: ban,
-      keepsExceeding: continueExceeding || exponentialBackoff,
+      windowMs: Number(hasOneWindow ? timeWindow : first),
+      extend: continueExceeding || exponentialBackoff,
     };
   }
 

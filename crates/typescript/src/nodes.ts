@@ -1,6 +1,7 @@
 import { type Discovery, fetchMembers, selectMembers } from "./discovery.js";
 import { ProtocolError, RejectedError, UnavailableError, UsageError } from "./errors.js";
-import { exchange, type Message, type Outcome } from "./exchange.js";
+import { exchange, type Outcome } from "./exchange.js";
+import type { Message } from "./transport.js";
 
 /** More addresses than a cluster has nodes. */
 const MAX_NODES = 256;

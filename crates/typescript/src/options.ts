@@ -20,7 +20,7 @@ export function checkInteger(name: string, value: number, min: number, max: numb
 
 export function checkName(option: string, value: string | undefined): string {
   if (typeof value !== "string" || value === "") {
-    throw new UsageError(`${option} is required: it identifies this limiter's buckets in every process`);
+    throw new UsageError(`${option} is required: it identifies this limiter's counts in every process`);
   }
   return value;
 }

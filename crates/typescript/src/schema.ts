@@ -111,6 +111,80 @@ export interface components {
          * @enum {string}
          */
         Consistency: "exact" | "eventual";
+        /**
+         * @description `add` increases the count, from 0 if the counter does not exist. `refund` decreases it down to 0, and creates no
+         *     counter. `set` replaces the count and its lifetime. `get` reads the counter, and `delete` reads and removes it.
+         * @enum {string}
+         */
+        CounterAction: "add" | "refund" | "set" | "get" | "delete";
+        /** @description An atomic operation on the counter that its prefix, endpoint and labels identify. */
+        CounterOperation: {
+            /** @description What to do. */
+            action: components["schemas"]["CounterAction"];
+            /**
+             * Format: int64
+             * @description The operand that `add`, `refund` and `set` require, up to 2^53 - 1. A count stops there, too.
+             */
+            amount?: number;
+            /** @description Endpoint of the counter. No configured limit, breaker or penalty applies to it. */
+            endpoint: string;
+            /** @description For an `add` with `limit` and `ttl_ms`: whether a count above the limit restarts the lifetime. */
+            extend?: boolean;
+            /** @description Up to 16 labels, which select the limits and buckets. Values are at most 256 bytes of UTF-8. Integers and booleans are converted to strings. */
+            labels?: {
+                [key: string]: string | number | boolean;
+            };
+            /**
+             * Format: int64
+             * @description For `add`: the highest count that the caller admits. The node adds regardless, and records the caller's decision
+             *     for the console.
+             */
+            limit?: number;
+            /**
+             * Format: int64
+             * @description For `set`, and for an `add` that creates the counter: its lifetime, from 1 ms to 50 years. Without it, the
+             *     counter never expires.
+             */
+            ttl_ms?: number;
+        };
+        /** @description The counter after an operation, or before its deletion. */
+        CounterResult: {
+            /**
+             * Format: int64
+             * @description The count. Omitted if the counter does not exist, or the operation failed.
+             */
+            count?: number;
+            /**
+             * @description Why the operation failed. With status 503 it was not applied. With 504 it may have been, so a retry can count
+             *     twice. With 409, a node of the cluster must be upgraded first.
+             */
+            error?: components["schemas"]["Problem"];
+            /**
+             * Format: int64
+             * @description Milliseconds until the counter expires. Omitted if it never does.
+             */
+            ttl_ms?: number;
+        };
+        /** @description The response to `POST /v1/counters`. The status is 200 even if operations fail. */
+        CountersAnswer: {
+            /**
+             * @description True if an operation failed because the cluster was unavailable to this node. Prefer another node for the next
+             *     request.
+             */
+            degraded: boolean;
+            /** @description One result for each operation, in the same order. */
+            results: components["schemas"]["CounterResult"][];
+        };
+        /** @description The body of `POST /v1/counters`. */
+        CountersRequest: {
+            /** @description 1 to 500 operations. Those on one counter are applied in order, and succeed or fail together. */
+            operations: components["schemas"]["CounterOperation"][];
+            /**
+             * @description Namespace of the counters.
+             * @default app
+             */
+            prefix?: string;
+        };
         /** @description A pattern, or a list of alternative patterns. `*` matches any characters. */
         LabelPatterns: string | string[];
         /** @description State of one limit after the decision. */

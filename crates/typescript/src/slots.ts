@@ -3,7 +3,7 @@ import { UnavailableError } from "./errors.js";
 /** Calls that may wait for a slot. Further calls fail immediately. */
 const MAX_WAITING = 10_000;
 
-/** Bounds the calls in flight, and with them the connections that `fetch` opens. */
+/** Bounds the calls in flight, and with them the connections. */
 export class Slots {
   private readonly waiting = new Set<() => void>();
 

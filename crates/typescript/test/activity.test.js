@@ -13,7 +13,7 @@ import { startNode } from "./harness/nodes.js";
 
 const HOUR_MS = 3_600_000;
 
-test("a node reports each limiter with its name, rate and keys, and none of its bookkeeping", async (t) => {
+test("a node reports each limiter with its name, rate and keys", async (t) => {
   const { client, url } = await startNode();
   const keyGenerator = () => "ann";
 

@@ -3,8 +3,10 @@ import { getEventListeners } from "node:events";
 import { test } from "node:test";
 import { inspect } from "node:util";
 import { Client, ProtocolError, RejectedError, UnavailableError, UsageError } from "tollgate";
+import { RateLimiterTollgate } from "tollgate/flexible";
 import { DEAD_URL, inTurn, listen, until } from "./harness/network.js";
 import { DEADLINE_MS, startNode } from "./harness/nodes.js";
+import { PACKAGE, run } from "./harness/programs.js";
 
 const node = await startNode();
 const { client } = node;
@@ -168,7 +170,7 @@ test("connections are reused", async (t) => {
   const bounded = clientOf(url, { maxInFlight: 4 });
   const decisions = await Promise.all(Array.from({ length: 100 }, () => bounded.acquire(daily("reuse", 60))));
   assert.equal(decisions.filter(({ allowed }) => allowed).length, 60);
-  // `fetch` frees a connection just after its response, so a slot can alternate between two.
+  // One more serves the discovery, and a slot can be free just before its connection is.
   assert.ok(connections <= 8, `${connections} connections`);
 });
 
@@ -180,4 +182,37 @@ test("calls that share a signal add one listener to it, and all abort", async (t
   controller.abort(new Error("cancelled"));
   await Promise.all(calls.map((call) => assert.rejects(call, /cancelled/)));
   assert.deepEqual([listeners, getEventListeners(controller.signal, "abort").length], [1, 0]);
+});
+
+const limiterOf = (storeClient, keyPrefix) =>
+  new RateLimiterTollgate({ storeClient, keyPrefix, points: 2000, duration: 3600, onError() {} });
+
+test("the stores' calls of one turn share requests of at most 500, even with the longest keys", async (t) => {
+  const { server, url } = await proxy(t, (response, status, text) => response.writeHead(status).end(text));
+  let requests = 0;
+  server.on("request", () => requests++);
+  const shared = clientOf(url, { discover: false });
+  const limiters = ["a", "b"].map((name) => limiterOf(shared, name + '"'.repeat(240)));
+  const results = await Promise.all(Array.from({ length: 1200 }, (_, index) => limiters[index % 2].consume("ann")));
+  assert.equal(new Set(results.map(({ consumedPoints }, index) => `${index % 2} ${consumedPoints}`)).size, 1200);
+  assert.equal(requests, 3);
+});
+
+test("a store's hit is not retried after a lost response, but its read is", async (t) => {
+  const urls = [(await proxy(t, (response) => response.destroy())).url, node.url];
+  await assert.rejects(limiterOf(clientOf(urls), "lost").consume("ann"), unavailable(true));
+  assert.equal((await limiterOf(clientOf(urls), "lost").get("ann")).consumedPoints, 1);
+  assert.equal(await limiterOf(clientOf(node.url, { prefix: "other" }), "lost").get("ann"), null);
+});
+
+test("a runtime without node:http uses fetch", async (t) => {
+  const huge = await listen(t, (_request, response) => response.end(`{"allowed": true${" ".repeat(5 << 20)}}`));
+  const program = `delete process.getBuiltinModule;
+    const { Client } = await import("tollgate");
+    for (const url of process.argv.slice(1)) {
+      const call = new Client({ url, deadlineMs: ${DEADLINE_MS} }).acquire(${JSON.stringify(daily("fetch", 2))});
+      console.log(await call.then(({ headers }) => /r=\\d/.exec(headers.ratelimit)[0], (error) => error.name));
+    }`;
+  const args = ["--input-type=module", "-e", program, `${DEAD_URL},${node.url}`, huge.url];
+  assert.equal(await run(process.execPath, args, { cwd: PACKAGE }), "r=1\nProtocolError\n");
 });

@@ -10,7 +10,6 @@ import { DEADLINE_MS, startCluster } from "./harness/nodes.js";
 import { PACKAGE, serve } from "./harness/programs.js";
 
 const LIBRARIES = ["express", "fastify", "flexible"];
-/** A failover can cost a tenth of a limit, which rounds down to nothing here. */
 const SMALL = 9;
 const LARGE = 150;
 const CALLERS = 4;
@@ -56,7 +55,7 @@ test("two processes share each limit through the crash of their node", async (t)
     client: new Client({ url: urls.slice(1), deadlineMs: DEADLINE_MS }),
     name: "counts",
   });
-  counting.init({ limit: () => 1, windowMs: 2 ** 31 - 1 });
+  counting.init({ limit: () => 1, windowMs: 3_600_000 });
   for (const key of keys) await counting.increment(key);
 
   // The large limits are under load when the node dies.
@@ -81,15 +80,15 @@ test("two processes share each limit through the crash of their node", async (t)
     // A caller's request in flight can be lost, or stay charged.
     const [admitted, failed] = [count(loads[at], 200), count(loads[at], 503)];
     t.diagnostic(`${library}: ${admitted} of ${LARGE} admitted, ${failed} failed`);
-    assert.ok(admitted <= LARGE && admitted >= 0.9 * LARGE - 2 * CALLERS, `${library} admitted ${admitted}`);
+    assert.ok(admitted <= LARGE && admitted >= LARGE - failed, `${library} admitted ${admitted}`);
     assert.ok(failed <= 2 * CALLERS, `${library} did not wait for the election: ${failed} failed`);
     assert.equal(count(loads[at], 500), 0);
   }
 
   for (const key of keys) {
     assert.deepEqual([await passes(limiter, key), await passes(limiter, `new-${key}`)], [false, true]);
-    assert.ok((await limiter.get(key)).consumedPoints <= 3 + 10, "the crash added at most a tenth of 100 denials");
-    assert.ok((await counting.get(key)).totalHits <= 1 + 1000, "the crash added at most a tenth of maxLimit");
+    const counts = [(await limiter.get(key)).consumedPoints, (await counting.get(key)).totalHits];
+    assert.deepEqual(counts, [3, 1], "the crash changed no count");
   }
 });
 

@@ -4,9 +4,11 @@ import { setTimeout as sleep } from "node:timers/promises";
 import express from "express";
 import { rateLimit } from "express-rate-limit";
 import { rateLimit as rateLimit6 } from "express-rate-limit-6";
+import { rateLimit as rateLimit86 } from "express-rate-limit-8.6";
+import { slowDown } from "express-slow-down";
 import { TollgateStore } from "tollgate/express";
-import { inTurn, listen, statuses, visit } from "./harness/network.js";
-import { startNode } from "./harness/nodes.js";
+import { inTurn, listen, statuses, until, visit } from "./harness/network.js";
+import { startNode, startRestartableNode } from "./harness/nodes.js";
 
 const { client } = await startNode();
 const HOUR_MS = 3_600_000;
@@ -82,10 +84,9 @@ scenario(
 scenario("the window ends", [{ limit: 1, windowMs: 300 }], ["", () => sleep(400), ""], [200, _, 200]);
 scenario("two limiters on one route", [{ limit: 3 }, { limit: 2 }], hits(4), [200, 200, 429, 429]);
 scenario("two windows on one route", [{ limit: 2 }, { limit: 2, windowMs: 2 * HOUR_MS }], hits(3), [200, 200, 429]);
-// The window is aligned to the epoch, so a long one keeps its boundary out of the test.
 scenario(
   "a limit function",
-  [{ limit: async ({ query }) => ("pro" in query ? 4 : 1), windowMs: 2 ** 31 - 1 }],
+  [{ limit: async ({ query }) => ("pro" in query ? 4 : 1) }],
   [...hits(2), ...hits(3, "pro")],
   [200, 429, 200, 200, 429],
 );
@@ -132,7 +133,7 @@ test("a store that serves two limiters fails every request", async (t) => {
 test("a limit function above maxLimit denies at maxLimit, and is reported", async (t) => {
   const errors = [];
   const store = new TollgateStore({ client, name: "max", maxLimit: 2, onError: (error) => errors.push(error.message) });
-  const seen = await observe(t, [{ limit: () => 500, windowMs: 2 ** 31 - 1 }], hits(3), () => store);
+  const seen = await observe(t, [{ limit: () => 500 }], hits(3), () => store);
   assert.deepEqual(
     seen.map(({ status }) => status),
     [200, 200, 429],
@@ -142,7 +143,7 @@ test("a limit function above maxLimit denies at maxLimit, and is reported", asyn
 
 test("a hit waits for a resetKey that its caller did not await", async () => {
   const slow = Object.create(client);
-  slow.reset = (request) => inTurn(Array(3), () => client.peek(request)).then(() => client.reset(request));
+  slow._count = (operation) => sleep(operation.action === "delete" ? 50 : 0).then(() => client._count(operation));
   const store = new TollgateStore({ client: slow, name: "unawaited" });
   store.init({ limit: 1, windowMs: HOUR_MS });
   await store.increment("ann");
@@ -157,4 +158,58 @@ test("version 6 names its limit max", async (t) => {
     express().use(limiter, (_request, response) => response.end()),
   );
   assert.deepEqual(await statuses(url, 3), [200, 200, 429]);
+});
+
+test("without maxLimit, a limit function has no cap", async () => {
+  const store = new TollgateStore({ client, name: "uncapped" });
+  store.init({ limit: () => 20_000, windowMs: HOUR_MS });
+  const counts = await Promise.all(Array.from({ length: 10_001 }, () => store.increment("ann")));
+  assert.equal(Math.max(...counts.map(({ totalHits }) => totalHits)), 10_001);
+});
+
+test("as with the memory store: express-slow-down delays from the 151st request", async (t) => {
+  for (const store of [new TollgateStore({ client, name: "slow down" }), undefined]) {
+    const limiter = slowDown({ delayAfter: 150, delayMs: (used) => used - 150, windowMs: HOUR_MS, store });
+    const app = express().use(limiter, (request, response) => response.json(request.slowDown.delay));
+    const { url } = await listen(t, app);
+    const delays = await inTurn(Array(153), async () => Number((await visit(url)).text));
+    assert.deepEqual(delays, [...Array(150).fill(0), 1, 2, 3]);
+  }
+});
+
+test("version 8.6.2 survives a restart of Tollgate during a login with skipSuccessfulRequests", async (t) => {
+  const node = await startRestartableNode();
+  const errors = [];
+  const store = new TollgateStore({ client: node.client, name: "login", onError: (error) => errors.push(error.name) });
+  const limiter = rateLimit86({ limit: 2, windowMs: HOUR_MS, skipSuccessfulRequests: true, store });
+  const app = express().use(limiter, async ({ query }, response) => {
+    if ("crash" in query) await node.kill();
+    response.sendStatus("wrong" in query ? 401 : 200);
+  });
+  const { url } = await listen(t, app);
+
+  // The test runner fails on an unhandled rejection, which would end an application.
+  assert.equal((await visit(`${url}/?crash`)).status, 200);
+  await until(() => errors.length > 0);
+  await node.restart();
+  assert.deepEqual(await statuses(`${url}/?wrong`, 2), [401, 429], "the hit that was not refunded still counts");
+  assert.deepEqual(errors, ["UnavailableError"]);
+});
+
+test("refunds keep no memory, and one after the window creates no counter", async () => {
+  const node = await startNode();
+  const store = new TollgateStore({ client: node.client, name: "refunds", onError: assert.fail });
+  store.init({ limit: 5, windowMs: HOUR_MS });
+  const usedBytes = async () => {
+    const { text } = await visit(`${node.url}/metrics`);
+    return Number(/^tollgate_bucket_bytes (\S+)/m.exec(text)[1]);
+  };
+
+  await store.increment("ann");
+  const before = await usedBytes();
+  const login = () => store.increment("ann").then(() => store.decrement("ann"));
+  await inTurn(Array(20), () => Promise.all(Array.from({ length: 100 }, login)));
+  await Promise.all(Array.from({ length: 2_000 }, (_, index) => store.decrement(`ended-${index}`)));
+  assert.ok((await usedBytes()) - before < 4_000, "4,000 refunds take less than a byte each");
+  assert.deepEqual([(await store.get("ann")).totalHits, await store.get("ended-0")], [1, undefined]);
 });

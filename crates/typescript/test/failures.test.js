@@ -120,7 +120,7 @@ test("flexible: the insurance limiter applies only to an outage", async (t) => {
   await check(t, "flexible", { client: dead, insuranceLimiter }, [200, 429], "UnavailableError");
 });
 
-test("a denial stands if counting it fails", async (t) => {
+test("a denial stands if its block fails", async (t) => {
   const open = await startNode();
   let passed = 0;
   const { url } = await listen(t, async (request, response) => {
@@ -132,45 +132,62 @@ test("a denial stands if counting it fails", async (t) => {
     response.writeHead(answer.status).end(await answer.text());
   });
   const client = new Client({ url, deadlineMs: DEADLINE_MS, discover: false });
-  await check(t, "flexible", { client, fallback: "allow", blockDuration: 60 }, [200, 429], "UnavailableError");
+  const errors = [];
+  const onError = (error) => errors.push(error.name);
+  const send = await INTEGRATIONS.flexible(t, { client, fallback: "allow", blockDuration: 60, onError });
+  assert.deepEqual([await inTurn(Array(2), send), errors], [[200, 429], ["UnavailableError"]]);
 });
 
-/** A client whose decisions are degraded as a node's are, when the limits that `lacksQuorum` selects lose theirs. */
-function degradedClient({ client }, lacksQuorum, shadowState) {
-  const degrade = (method) => async (request) => {
-    const decision = await client[method](request);
-    if (!decision.limits.some(lacksQuorum)) return decision;
-    const denied = { allowed: false, remaining: 0, retry_after_ms: 1000 };
-    const limits = decision.limits.map((limit) =>
-      lacksQuorum(limit) ? { ...limit, ...denied, ...(limit.shadow && shadowState) } : limit,
-    );
-    return { ...decision, degraded: true, allowed: limits.every((limit) => limit.allowed || limit.shadow), limits };
-  };
-  return {
-    acquire: degrade("acquire"),
-    reserve: degrade("reserve"),
-    peek: degrade("peek"),
-    reset: (request) => client.reset(request),
-  };
+/** Returns a client of a node that responds to every call with `status` and `body`, and the calls that it gets. */
+async function scripted(t, status, body) {
+  const calls = [];
+  const { url } = await listen(t, (request, response) => {
+    calls.push(request.url);
+    response.writeHead(status).end(JSON.stringify(body));
+  });
+  return { client: new Client({ url, deadlineMs: DEADLINE_MS, discover: false }), calls };
 }
 
-test("a lost quorum is an outage, even while a shadow limit is undecided", async (t) => {
-  const client = degradedClient(await startNode(), () => true, { allowed: true, undecided: true });
-  for (const name of ["express", "fastify", "flexible"]) {
-    await check(t, name, { client }, [503, 503], "UnavailableError");
-    await check(t, name, { client, fallback: "allow" }, [200, 200], "UnavailableError");
+const STORES = ["express", "fastify", "flexible"];
+const failed = (status) => ({ results: [{ error: { status, detail: "failed" } }], degraded: status >= 500 });
+
+test("an operation that fails in the cluster is an outage, and is never sent again", async (t) => {
+  for (const status of [503, 504]) {
+    const { client, calls } = await scripted(t, 200, failed(status));
+    for (const name of STORES) {
+      await check(t, name, { client }, [503, 503], "UnavailableError");
+      await check(t, name, { client, fallback: "allow" }, [200, 200], "UnavailableError");
+    }
+    assert.equal(calls.length, 4 * STORES.length);
+    const limiter = new RateLimiterTollgate({
+      storeClient: client,
+      keyPrefix: "a",
+      points: 1,
+      duration: 1,
+      onError() {},
+    });
+    await assert.rejects(limiter.consume("ann"), { maybeCharged: status === 504 });
   }
 });
 
-test("a degraded shadow limit changes no decision", async () => {
-  const open = await startNode();
-  for (const undecided of [false, true]) {
-    const client = degradedClient(open, (limit) => limit.shadow, { undecided });
-    const store = tollgateStore({ client, name: `shadow ${undecided}`, fallback: "allow" });
-    const app = Fastify();
-    await app.register(fastifyRateLimit, { max: 1, timeWindow: "1 hour", ban: 5, continueExceeding: true, store });
-    app.get("/", async () => "");
-    assert.deepEqual(await inTurn(Array(2), async () => (await app.inject("/")).statusCode), [200, 429]);
+test("an older node, an unfinished upgrade or a response without a count lets no request pass", async (t) => {
+  for (const [status, body, name, message] of [
+    [404, { status: 404, detail: "no such route: /v1/counters; see /openapi.json" }, "RejectedError", /upgrade every/],
+    [403, { status: 403, detail: "the token does not have the scope `admin`" }, "RejectedError", /upgrade every/],
+    [200, failed(409), "RejectedError", /409: failed/],
+    [200, { results: [{}] }, "ProtocolError", /lacks a count/],
+    [200, { results: null }, "ProtocolError", /lacks a count/],
+  ]) {
+    const { client } = await scripted(t, status, body);
+    for (const store of STORES) await check(t, store, { client, fallback: "allow" }, [500, 500], name);
+    const limiter = new RateLimiterTollgate({
+      storeClient: client,
+      keyPrefix: "a",
+      points: 1,
+      duration: 1,
+      onError() {},
+    });
+    await assert.rejects(limiter.consume("ann"), message);
   }
 });
 
@@ -202,4 +219,28 @@ test("an invalid limit or window fails at startup", async () => {
   const store = tollgateStore({ name: "invalid" });
   await assert.rejects(async () => await Fastify().register(fastifyRateLimit, { timeWindow: 0, store }), UsageError);
   assert.throws(() => new RateLimiterTollgate({ keyPrefix: "invalid", points: 1, duration: 1e12 }), UsageError);
+});
+
+test("a store's token needs the scope acquire, and reaches only its own prefix and tenant", async () => {
+  const consume = async (name, ...flags) => {
+    const token = await node.command("tokens", "create", "--name", name, "--scope", ...flags);
+    const storeClient = new Client({ url: node.url, token, deadlineMs: DEADLINE_MS });
+    const limiter = new RateLimiterTollgate({ storeClient, keyPrefix: "own", points: 9, duration: 3600, onError() {} });
+    return limiter.consume("ann").then(
+      (result) => result.consumedPoints,
+      (error) => error.problem.status,
+    );
+  };
+  const cases = [
+    [1, "acquire"],
+    [2, "acquire", "--prefix", "shop", "--prefix", "app"],
+    [1, "acquire", "--label", "org=a"],
+    [2, "acquire", "--label", "org=a"],
+    [1, "acquire", "--label", "org=b"],
+    [403, "acquire", "--prefix", "shop"],
+    [403, "read"],
+  ];
+  for (const [index, [expected, ...flags]] of cases.entries()) {
+    assert.equal(await consume(`store-${index}`, ...flags), expected, String(flags));
+  }
 });

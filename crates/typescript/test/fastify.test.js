@@ -1,5 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { promisify } from "node:util";
 import rateLimit from "@fastify/rate-limit";
 import Fastify from "fastify";
 import rateLimit9 from "fastify-rate-limit-9";
@@ -8,6 +10,7 @@ import { inTurn } from "./harness/network.js";
 import { startNode } from "./harness/nodes.js";
 
 const { client } = await startNode();
+const HOUR_MS = 3_600_000;
 const HEADERS = ["x-ratelimit-limit", "x-ratelimit-remaining", "ratelimit-limit", "ratelimit-remaining"];
 const ok = async () => "ok";
 const own = (options) => ({ config: { rateLimit: options } });
@@ -94,88 +97,21 @@ scenario(
   },
 );
 
-test("with continueExceeding, a denial outlasts the hits that caused it", async () => {
-  // Raising the limit frees capacity, as the end of the first hit's window would.
-  const paths = ["/?max=1", "/?max=1", "/?max=5"];
-  for (const [continueExceeding, last] of [
-    [true, 429],
-    [false, 200],
-  ]) {
-    const store = tollgateStore({ client, name: `outlasts ${continueExceeding}` });
-    const seen = await observe({ max: ({ query }) => Number(query.max), continueExceeding, store }, () => {}, paths);
-    assert.deepEqual(
-      seen.map(({ status }) => status),
-      [200, 429, last],
-    );
+scenario(
+  "denied hits count against a later, higher max",
+  { max: ({ query }) => Number(query.max) },
+  [...hits(3, "/?max=1"), ...hits(2, "/?max=4")],
+  [200, 429, 429, 200, 429],
+);
+
+test("with continueExceeding or exponentialBackoff, only a denied hit restarts the window", async () => {
+  for (const option of ["continueExceeding", "exponentialBackoff", "neither"]) {
+    const Store = tollgateStore({ client, name: option });
+    const store = new Store({ max: 2, timeWindow: HOUR_MS, exponentialBackoff: false, [option]: true });
+    const hit = promisify((callback) => store.incr("ann", callback, HOUR_MS, 2));
+    const isRestarted = await inTurn(Array(3), async () => (await sleep(10).then(() => hit())).ttl === HOUR_MS);
+    assert.deepEqual(isRestarted, [true, false, option !== "neither"], option);
   }
-});
-
-test("a full count of denials denies nothing", async () => {
-  const options = { max: ({ query }) => Number(query.max), store: tollgateStore({ client, name: "full" }) };
-  const seen = await observe(options, () => {}, [...hits(110, "/?max=1"), "/?max=5"]);
-  assert.deepEqual(
-    seen.map(({ status }) => status),
-    [200, ...hits(109, 429), 200],
-  );
-});
-
-/** Returns a store with a window of an hour, a function that hits it, and one that lets most of a window pass. */
-function pacedStore(name, options) {
-  // Time passes by expiring the buckets that last one window, unless they were charged since the previous pause.
-  const buckets = new Map();
-  const observer = Object.create(client);
-  for (const method of ["acquire", "reserve"]) {
-    observer[method] = async (request) => {
-      const decision = await client[method](request);
-      for (const { unit, allowed } of decision.allowed ? decision.limits : []) {
-        const limit = request.limits.find((limit) => limit.unit === unit);
-        if (!allowed || !request.costs[unit] || limit.per !== "3600000ms") continue;
-        buckets.set(unit, { request: { ...request, ttl_ms: undefined, limits: [limit] }, age: 0 });
-      }
-      return decision;
-    };
-  }
-  const store = new (tollgateStore({ client: observer, name }))({
-    exponentialBackoff: false,
-    max: 1,
-    timeWindow: 3_600_000,
-    ...options,
-  });
-  return {
-    hit: () =>
-      new Promise((resolve, reject) =>
-        store.incr("ann", (error, count) => (error ? reject(error) : resolve(count)), 3_600_000, 1),
-      ),
-    pause: () => inTurn([...buckets.values()], (bucket) => ++bucket.age === 2 && client.reset(bucket.request)),
-  };
-}
-
-test("continueExceeding holds a key with any number of denials, until a window passes without a hit", async () => {
-  const { hit, pause } = pacedStore("heavy", { continueExceeding: true });
-  await inTurn(Array(105), hit);
-  for (let round = 0; round < 4; round++) {
-    await pause();
-    assert.ok((await hit()).current > 100);
-  }
-  await inTurn(Array(2), pause);
-  assert.deepEqual(await inTurn(Array(3), async () => (await hit()).current), [1, 2, 3]);
-});
-
-test("the denials of a key that keeps exceeding outlast their window", async (t) => {
-  const { hit, pause } = pacedStore("paced", { exponentialBackoff: true });
-  const reserve = t.mock.method(client, "reserve");
-  const counts = await inTurn(Array(5), () => pause().then(hit));
-  const buckets = reserve.mock.calls.flatMap((call) => call.arguments[0].limits);
-  assert.deepEqual(
-    counts.slice(1).map(({ current, ttl }) => [current, ttl / 3_600_000]),
-    [
-      [2, 1],
-      [3, 2],
-      [4, 4],
-      [5, 8],
-    ],
-  );
-  assert.equal(buckets.find(({ name }) => name === "excess").per, `${100 * 3_600_000}ms`);
 });
 
 test("as with the memory store: version 9", async () => {

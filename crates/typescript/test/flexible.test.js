@@ -5,16 +5,17 @@ import {
   BurstyRateLimiter,
   RateLimiterMemory,
   RateLimiterQueue,
+  RateLimiterRedis,
   RateLimiterRes,
   RateLimiterUnion,
   RLWrapperBlackAndWhite,
 } from "rate-limiter-flexible";
 import { UsageError } from "tollgate";
 import { RateLimiterTollgate } from "tollgate/flexible";
-import { inTurn, until } from "./harness/network.js";
-import { startNode } from "./harness/nodes.js";
+import { inTurn } from "./harness/network.js";
+import { startNode, startRedis } from "./harness/nodes.js";
 
-const { client } = await startNode();
+const [{ client }, redis] = await Promise.all([startNode(), startRedis()]);
 const HOUR = 3600;
 const tollgate = (keyPrefix, options) =>
   new RateLimiterTollgate({ storeClient: client, keyPrefix, points: 2, duration: HOUR, ...options });
@@ -89,6 +90,8 @@ scenario(
   "+-++-+",
 );
 scenario("a short blockDuration", { blockDuration: 0.3 }, "consume:2 consume sleep:400 consume:2 consume", "+-++-");
+scenario("set with another duration", {}, "set:1:7200 get consume consume", "+++-");
+scenario("a reward lifts a block", {}, "block:7200 reward:2 consume consume", "+++-");
 scenario(
   "RateLimiterUnion",
   {},
@@ -155,19 +158,15 @@ test("RateLimiterQueue waits for points", async () => {
   assert.deepEqual(await Promise.all([1, 1, 1].map((tokens) => queue.removeTokens(tokens))), [0, 0, 0]);
 });
 
-test("what Tollgate cannot do is an error, which no insurance limiter hides", async () => {
+test("an invalid call is an error, which no insurance limiter hides", async () => {
   const insuranceLimiter = new RateLimiterMemory({ points: 2, duration: HOUR });
   const limiter = tollgate("errors", { insuranceLimiter, onError() {} });
-  await tollgate("errors").consume("ann");
-  for (const call of [
-    () => limiter.reward("ann"),
-    () => limiter.consume("ann", 0.5),
-    () => limiter.consume("ann", 1, { customDuration: 5 }),
-    () => limiter.set("ann", 1, 5),
-  ]) {
-    await assert.rejects(call, UsageError, String(call));
-  }
-  assert.equal((await limiter.get("ann")).consumedPoints, 1);
+  const invalid = [limiter.consume("ann", 0.5), limiter.consume("ann", 1, { customDuration: 1e12 })];
+  const [valid] = await Promise.all([
+    limiter.consume("ann"),
+    ...invalid.map((call) => assert.rejects(call, UsageError)),
+  ]);
+  assert.equal(valid.consumedPoints, 1, "a call in the same batch is not affected");
 
   for (const options of [
     { keyPrefix: undefined },
@@ -179,28 +178,12 @@ test("what Tollgate cannot do is an error, which no insurance limiter hides", as
   }
 });
 
-test("hits between the calls of a penalty do not erase it", async () => {
-  for (const points of [3, 100]) {
-    const other = tollgate("raced", { points });
-    const storeClient = Object.create(client);
-    storeClient.reserve = async (request) => {
-      await other.consume("ann").catch(() => {});
-      return client.reserve(request);
-    };
-    await tollgate("raced", { points, storeClient }).penalty("ann", points);
-    await assert.rejects(other.consume("ann"), RateLimiterRes);
-  }
-});
-
-test("a reward stops at no hits, and fails if it would have to lift a block", async () => {
-  const limiter = tollgate("rewards", { blockDuration: 5 * HOUR, onError() {} });
+test("a reward stops at no hits, even from another process, and starts no window", async () => {
+  const [limiter, other] = [tollgate("rewards"), tollgate("rewards")];
   assert.equal((await limiter.reward("ann")).consumedPoints, 0);
+  assert.equal(await limiter.get("ann"), null);
   await limiter.consume("ann");
-  assert.equal((await limiter.reward("ann", 2)).consumedPoints, 0);
-
-  await inTurn(Array(4), () => limiter.consume("ann").catch(() => {}));
-  assert.equal((await limiter.reward("ann")).consumedPoints, 3);
-  await assert.rejects(limiter.reward("ann", 2), /cannot lift a block/);
+  assert.equal((await other.reward("ann", 2)).consumedPoints, 0);
 });
 
 test("a hit waits for a delete or block that its caller did not await", async () => {
@@ -214,9 +197,50 @@ test("an error shows that points are a string", async () => {
   await assert.rejects(tollgate("string", { onError() {} }).consume("ann", "2"), /not the string "2"/);
 });
 
-test("a block that ends during its own calls leaves no hit", async () => {
-  const limiter = tollgate("brief");
-  await limiter.block("ann", 0.001);
-  await until(async () => (await limiter.get("ann"))?.remainingPoints !== 0);
-  assert.equal((await limiter.consume("ann")).consumedPoints, 1);
+/** Runs `observe` with a function that creates a limiter, first on Tollgate and then on Redis. */
+function onBothStores(keyPrefix, expected, observe) {
+  test(`as with the Redis store: ${keyPrefix}`, async () => {
+    const onRedis = (options) => new RateLimiterRedis({ storeClient: redis, keyPrefix, ...options });
+    assert.deepEqual(await observe((options) => tollgate(keyPrefix, options)), expected);
+    assert.deepEqual(await observe(onRedis), expected);
+  });
+}
+
+onBothStores("customDuration", [2, 2], async (create) => {
+  const limiter = create({ points: 2, duration: HOUR });
+  const first = await limiter.consume("ann", 1, { customDuration: 2 * HOUR });
+  return [first, await limiter.consume("ann")].map((result) => describe(result).hours);
 });
+
+onBothStores("8 points after 3 of 10 are denied once", 1, async (create) => {
+  const limiter = create({ points: 10, duration: 1 });
+  // A busy machine can end the window before the second call, which then proves nothing.
+  for (let key = 0; ; key++) {
+    await limiter.consume(key, 3);
+    await sleep(500);
+    for (let denials = 0; denials <= 10; denials++) {
+      const denial = await limiter.consume(key, 8).then(() => undefined, denialOf);
+      if (denial === undefined && denials === 0) break;
+      if (denial === undefined || denials === 10) return denials;
+      // A timer can fire a millisecond early, and Redis keeps a key through its last millisecond.
+      await sleep(denial.msBeforeNext + 5);
+    }
+  }
+});
+
+onBothStores("two workers that block after each denial admit 5 of 400", 5, async (create) => {
+  const worker = (limiter) =>
+    inTurn(Array(200), () =>
+      limiter.consume("ann").then(
+        () => true,
+        (denial) => denialOf(denial) && limiter.block("ann", 60).then(() => false),
+      ),
+    );
+  const passed = await Promise.all([0, 1].map(() => worker(create({ points: 5, duration: HOUR }))));
+  return passed.flat().filter(Boolean).length;
+});
+
+function denialOf(rejection) {
+  assert.ok(rejection instanceof RateLimiterRes, rejection);
+  return rejection;
+}

@@ -1,12 +1,12 @@
 // The packed tarball, installed outside the checkout.
 
 import assert from "node:assert/strict";
-import { readdirSync, readFileSync, symlinkSync } from "node:fs";
+import { cpSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { DEAD_URL } from "./harness/network.js";
 import { startNode } from "./harness/nodes.js";
-import { PACKAGE, run } from "./harness/programs.js";
+import { newFolder, PACKAGE, run } from "./harness/programs.js";
 import { newProject } from "./harness/project.js";
 
 const [node, { folder, write, add }] = await Promise.all([startNode(), newProject()]);
@@ -99,4 +99,39 @@ test("it works with an old rate-limiter-flexible, and rejects the options that i
     try { create("${node.url}", { blockOnConsumed: 5 }); } catch (error) { console.log(error.name); }`,
   );
   assert.equal(await run(process.execPath, ["old.mjs"], { cwd }), "10\n2\nUsageError\n");
+});
+
+/** Copies the files that the package needs into a new checkout, which has no build. */
+function newCheckout() {
+  const checkout = newFolder();
+  const filter = (path) => !/\/typescript\/(dist|node_modules)$/.test(path);
+  for (const path of ["package.json", "LICENSE", ".gitignore", "crates/typescript"]) {
+    cpSync(join(PACKAGE, "../..", path), join(checkout, path), { recursive: true, filter });
+  }
+  return checkout;
+}
+
+test("npm pack builds the package", async () => {
+  const cwd = join(newCheckout(), "crates/typescript");
+  symlinkSync(join(PACKAGE, "node_modules"), join(cwd, "node_modules"));
+  const [{ files }] = JSON.parse(await run("npm", ["pack", "--json", "--dry-run"], { cwd }));
+  for (const wanted of ["dist/esm/express.js", "dist/cjs/index.d.ts"]) {
+    assert.ok(files.some(({ path }) => path === wanted));
+  }
+});
+
+test("it installs from a git URL", async () => {
+  const [checkout, cwd] = [newCheckout(), newFolder()];
+  const commit = ["-c", "user.name=test", "-c", "user.email=test@example.com", "commit", "-m", "Test"];
+  for (const args of [["init"], ["add", "."], commit]) await run("git", args, { cwd: checkout });
+  writeFileSync(join(cwd, "package.json"), '{ "private": true }');
+  await run("npm", ["install", "--prefer-offline", "--no-audit", `git+file://${checkout}`], { cwd });
+
+  const program = `import("tollgate/express").then(async ({ TollgateStore }) => {
+    const client = new (require("tollgate").Client)({ url: "${node.url}", deadlineMs: 60000 });
+    const store = new TollgateStore({ client, name: "git" });
+    store.init({ limit: 1, windowMs: 1000 });
+    console.log((await store.increment("ann")).totalHits);
+  });`;
+  assert.equal(await run(process.execPath, ["-e", program], { cwd }), "1\n");
 });

@@ -1,14 +1,20 @@
-// Compiles the source to dist/esm and dist/cjs, each with its declarations.
+// Compiles the source to dist/esm and dist/cjs, each with its declarations. npm runs it before it packs the package.
 
-import { execFileSync } from "node:child_process";
-import { copyFileSync, rmSync, writeFileSync } from "node:fs";
-import { createRequire } from "node:module";
+import { execFileSync, execSync } from "node:child_process";
+import { copyFileSync, existsSync, rmSync, writeFileSync } from "node:fs";
+import { resolve } from "node:path";
+import { fileURLToPath } from "node:url";
 
-const compiler = createRequire(import.meta.url).resolve("typescript/bin/tsc");
-const compile = (...flags) => execFileSync(process.execPath, [compiler, ...flags], { stdio: "inherit" });
+// npm starts it in this package or, for a git URL, in the repository's root. `npm pack --json` needs stdout to itself.
+const compiler = resolve("node_modules/typescript/bin/tsc");
+const stdio = ["ignore", process.stderr, process.stderr];
+if (!existsSync(compiler)) execSync("npm ci --include=dev --ignore-scripts --no-audit --no-dry-run", { stdio });
+const compile = (...flags) => execFileSync(process.execPath, [compiler, ...flags], { stdio });
 
+process.chdir(fileURLToPath(new URL("..", import.meta.url)));
 rmSync("dist", { recursive: true, force: true });
 compile("--outDir", "dist/esm");
 compile("--outDir", "dist/cjs", "--module", "CommonJS", "--moduleResolution", "Node10");
+writeFileSync("dist/esm/package.json", '{ "type": "module", "sideEffects": false }\n');
 writeFileSync("dist/cjs/package.json", '{ "type": "commonjs" }\n');
 copyFileSync("../../LICENSE", "dist/LICENSE");

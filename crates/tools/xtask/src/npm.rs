@@ -16,10 +16,19 @@ pub(crate) struct Package(pub(crate) &'static str);
 impl Package {
     /// Installs the package's dependencies, and returns the command of a script.
     pub(crate) fn script(&self, name: &str) -> Result<Command> {
+        self.npm(&["run", "--silent", name])
+    }
+
+    /// The same for a program of one of its dependencies.
+    pub(crate) fn program(&self, name: &str) -> Result<Command> {
+        self.npm(&["exec", "--offline", "--", name])
+    }
+
+    fn npm(&self, arguments: &[&str]) -> Result<Command> {
         let folder = workspace().join(self.0);
         install(&folder)?;
         let mut command = prepare::npm()?;
-        command.args(["run", "--silent", name]).current_dir(folder);
+        command.args(arguments).current_dir(folder);
         Ok(command)
     }
 
@@ -39,6 +48,6 @@ fn install(folder: &Path) -> Result<()> {
     if fs::read(&stamp).is_ok_and(|installed| installed == lock) {
         return Ok(());
     }
-    run(prepare::npm()?.args(["ci", "--no-audit", "--no-fund"]).current_dir(folder))?;
+    run(prepare::npm()?.args(["ci", "--ignore-scripts", "--no-audit", "--no-fund"]).current_dir(folder))?;
     Ok(fs::write(stamp, lock)?)
 }

@@ -1,16 +1,33 @@
-// Real Tollgate nodes.
+// Real Tollgate nodes, and a Redis to compare them with.
 
+import { existsSync } from "node:fs";
+import { join } from "node:path";
+import { Redis } from "ioredis";
 import { Client } from "tollgate";
 import { freePort, inTurn, until, visit } from "./network.js";
-import { BINARY, newFolder, run, serve } from "./programs.js";
+import { BINARY, newFolder, run, serve, start } from "./programs.js";
 
 /** A busy machine must not turn a slow decision into an outage. */
 export const DEADLINE_MS = 60_000;
 
 export async function startNode(flags = [], env = { TOLLGATE_CLUSTER__DEADLINE: "10s" }) {
-  const node = await launch(flags, env);
-  await until(async () => (await visit(`${node.url}/ready`)).status === 200);
-  return node;
+  return launch(flags, env, newFolder(), "127.0.0.1:0");
+}
+
+/** Starts a node whose `restart` brings it back with the same address and data. */
+export async function startRestartableNode() {
+  const place = [[], { TOLLGATE_CLUSTER__DEADLINE: "10s" }, newFolder(), `127.0.0.1:${await freePort()}`];
+  return Object.assign(await launch(...place), { restart: () => launch(...place) });
+}
+
+/** Starts Redis, and returns a client of it. */
+export async function startRedis() {
+  const cwd = newFolder();
+  const server = start("redis-server", ["--port", "0", "--unixsocket", "redis.sock", "--save", ""], { cwd });
+  server.child.stdout.resume();
+  await until(() => existsSync(join(cwd, "redis.sock")));
+  const client = new Redis({ path: join(cwd, "redis.sock"), retryStrategy: null });
+  return client.on("error", () => {});
 }
 
 export async function startCluster() {
@@ -22,11 +39,11 @@ export async function startCluster() {
   return nodes;
 }
 
-async function launch(flags, env) {
-  const cwd = newFolder();
-  const args = ["serve", "--http", "127.0.0.1:0", "--data", "data", ...flags];
+async function launch(flags, env, cwd, address) {
+  const args = ["serve", "--http", address, "--data", "data", ...flags];
   const node = await serve(BINARY, args, { cwd, env: { XDG_STATE_HOME: cwd, ...env } });
   node.client = new Client({ url: node.url, deadlineMs: DEADLINE_MS });
   node.command = async (...words) => (await run(BINARY, [...words, "--url", "unix:data/admin.sock"], { cwd })).trim();
+  await until(async () => (await visit(`${node.url}/ready`)).status === 200);
   return node;
 }
