@@ -9,7 +9,6 @@
 mod effects;
 mod scripts;
 
-use std::collections::VecDeque;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -34,8 +33,8 @@ use tollgate_raft::{ProposeError, term_of};
 use tollgate_shard::{BucketResult, Context, Input, Shard, ShardCall, ShardOptions, ShardRequest, ShardTiming};
 use tracing::Span;
 
-use self::scripts::ScriptStep;
 use crate::msg::BucketMsg;
+use crate::script_turns::ScriptTurns;
 use crate::slot::ShardSlot;
 
 /// Log filters select this actor as a part of the node.
@@ -91,7 +90,7 @@ pub(crate) struct Leadership {
     /// True while a [`BucketMsg::RejectBuffered`] is scheduled.
     is_rejection_scheduled: bool,
     /// Steps that wait for a [`BucketMsg::RunScripts`], which is scheduled while there are any.
-    deferred_scripts: VecDeque<ScriptStep>,
+    script_turns: ScriptTurns<Reply>,
     /// Callers that wait until the shard enforces the latest limits.
     awaiting_limits: Vec<oneshot::Sender<()>>,
     /// Callers that wait for the handover to complete.
@@ -131,7 +130,7 @@ impl Leadership {
             wake: None,
             sweep: None,
             is_rejection_scheduled: false,
-            deferred_scripts: VecDeque::new(),
+            script_turns: ScriptTurns::new(),
             awaiting_limits: Vec::new(),
             awaiting_handover: Vec::new(),
         }
@@ -240,7 +239,9 @@ impl Leadership {
             tracing::debug!(target: LOG_TARGET, requests = calls.len(), "deciding request batch");
             self.args.environment.events.on(Event::Deciding { shard: self.args.shard, requests: calls.len() });
             let scripts = self.take_scripts(&mut calls);
-            self.step(Input::Requests(calls));
+            if !calls.is_empty() {
+                self.step(Input::Requests(calls));
+            }
             if !scripts.is_empty() {
                 self.run_scripts(scripts);
             }
@@ -291,7 +292,7 @@ impl Leadership {
         for effect in self.shard.fail_waiters(self.args.environment.clock.read()) {
             self.execute(effect);
         }
-        scripts::reject(std::mem::take(&mut self.deferred_scripts));
+        self.reject_scripts(i64::MAX);
         reply_to_all(&mut self.awaiting_handover);
         self.args.inbox.set_standing_queue(0);
         self.args.inbox.reject_all();

@@ -18,6 +18,7 @@ mod actor;
 mod clock_recovery;
 mod leadership;
 mod msg;
+mod script_turns;
 mod slot;
 
 pub use actor::BucketActor;
