@@ -16,6 +16,7 @@ mod files;
 mod gateways;
 mod grpcurl;
 mod image;
+mod libraries;
 mod manifests;
 mod network;
 mod optimize;

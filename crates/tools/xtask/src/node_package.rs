@@ -9,14 +9,19 @@ use crate::npm::Package;
 
 const PACKAGE: Package = Package("crates/typescript");
 
+/// Checks the application that runs other limiters on the Redis protocol, with the package's rules.
+const CHECK_APPLICATION: [&str; 3] = ["check", "--config-path=.", "../../tests/deploy/libraries/applications/node.cjs"];
+
 /// Runs the linter and `tsc`, and checks that the generated types are current.
 pub(crate) fn lint() -> Result<()> {
-    run(&mut PACKAGE.script("lint")?)
+    run(&mut PACKAGE.script("lint")?)?;
+    run(PACKAGE.program("biome")?.args(CHECK_APPLICATION).arg("--error-on-warnings"))
 }
 
 /// Formats the package and its tests.
 pub(crate) fn format() -> Result<()> {
-    run(&mut PACKAGE.script("format")?)
+    run(&mut PACKAGE.script("format")?)?;
+    run(PACKAGE.program("biome")?.args(CHECK_APPLICATION).arg("--write"))
 }
 
 /// Generates the package's types from the OpenAPI document.

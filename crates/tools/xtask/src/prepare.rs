@@ -107,6 +107,44 @@ const GATEWAY_TOOLS: [(&str, &str); 4] = [
 /// Redis clients from npm, each with its version.
 const NODE_CLIENTS: [(&str, &str); 2] = [("ioredis", "6.2.0"), ("redis", "6.4.0")];
 
+/// Rate limiting libraries from npm that the tests run on Redis and on Tollgate, with their frameworks.
+const NODE_LIBRARIES: [(&str, &str); 6] = [
+    ("@fastify/rate-limit", "11.3.0"),
+    ("express", "5.3.0"),
+    ("express-rate-limit", "8.7.6"),
+    ("fastify", "5.12.10"),
+    ("rate-limit-redis", "6.0.1"),
+    ("rate-limiter-flexible", "11.7.1"),
+];
+
+/// The same from PyPI.
+const PYTHON_LIBRARIES: [&str; 8] = [
+    "django==5.2.20",
+    "django-ratelimit==4.1.0",
+    "flask==3.1.3",
+    "flask-limiter==4.1.1",
+    "limits==5.8.0",
+    "redis==8.2.1",
+    "slowapi==0.1.10",
+    "starlette==1.11.2",
+];
+
+/// The same from Debian, for the slow tests.
+const DEBIAN_LIBRARIES: [&str; 12] = [
+    "php-cli",
+    "php-illuminate-cache",
+    "php-illuminate-config",
+    "php-illuminate-container",
+    "php-illuminate-redis",
+    "php-predis",
+    "php-redis",
+    "php-symfony-cache",
+    "php-symfony-rate-limiter",
+    "ruby-activesupport",
+    "ruby-rack-attack",
+    "ruby-redis",
+];
+
 /// Packages for the tests of the image, the Debian package and the generated client, each with a program.
 const DISTRIBUTION_PACKAGES: [(&str, &str); 6] = [
     ("default-jre-headless", "java"),
@@ -129,6 +167,8 @@ pub(crate) fn deploy_tools() -> Result<()> {
         conda_tools(),
         gateway_tools().map(drop),
         node_clients(),
+        node_libraries(),
+        python_libraries(),
     ];
     for error in installed.into_iter().filter_map(Result::err) {
         if std::env::var("CI").is_ok_and(|value| !["", "0", "false"].contains(&value.as_str())) {
@@ -164,6 +204,22 @@ pub fn gateway_tools() -> Result<PathBuf> {
 fn node_clients() -> Result<()> {
     install_missing(&[("npm", "npm")])?;
     install_from_npm(Command::new("npm"), &target().join("node-clients"), &NODE_CLIENTS)
+}
+
+fn node_libraries() -> Result<()> {
+    install_from_npm(npm()?, &target().join("node-libraries"), &[&NODE_LIBRARIES[..], &NODE_CLIENTS].concat())
+}
+
+fn python_libraries() -> Result<()> {
+    // With pinned versions, pip contacts no registry once they are installed.
+    let python = environment("python-libraries")?.join("bin/python");
+    run(Command::new(python).args(["-m", "pip", "install", "-q"]).args(PYTHON_LIBRARIES))
+}
+
+/// Installs Rack::Attack, and the rate limiters of Laravel and Symfony.
+pub(crate) fn debian_libraries() -> Result<()> {
+    let status = Command::new("dpkg").arg("--status").args(DEBIAN_LIBRARIES).output();
+    if status.is_ok_and(|output| output.status.success()) { Ok(()) } else { install_packages(&DEBIAN_LIBRARIES) }
 }
 
 fn install_from_npm(mut npm: Command, folder: &Path, packages: &[(&str, &str)]) -> Result<()> {

@@ -27,7 +27,7 @@ pub struct TestArgs {
     #[arg(long)]
     fast: bool,
     /// Add the slow suites: rustdoc, fuzzing, long sweeps, upgrades, a browser, LiteLLM, agent frameworks, llama.cpp,
-    /// the image and the Debian package.
+    /// Ruby and PHP limiters, the image and the Debian package.
     #[arg(long)]
     all: bool,
     /// Run only the suites that --all adds. They need the tools that a default run installs.
@@ -112,6 +112,7 @@ fn slow(steps: &mut Steps, skips: &SkipLog) -> Result<()> {
         prepare::litellm()?;
         prepare::agent_frameworks()?;
         prepare::llama_cpp()?;
+        prepare::debian_libraries()?;
         prepare::distribution_tools()?;
         prepare::nextest()
     })?;
@@ -135,6 +136,7 @@ fn python_only(steps: &mut Steps, skips: &SkipLog) -> Result<()> {
 }
 
 fn typescript_only(steps: &mut Steps) -> Result<()> {
+    steps.must("install tools", prepare::machine)?;
     let node = node_under_test(steps)?;
     steps.must("Node.js package", || node_package::test(&node))
 }

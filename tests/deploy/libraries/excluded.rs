@@ -1,0 +1,38 @@
+//! A library that needs more than counters does not work, and the node reports it.
+
+use tollgate_test_support::binary::tollgate;
+use tollgate_test_support::node::{Home, Node};
+
+use super::application::{Application, Language, status};
+use crate::tools::until;
+
+#[test]
+fn the_moving_window_of_limits_fails_and_is_reported() {
+    let node = Home::with_config("resp: 127.0.0.1:0").start();
+    let Some(mut application) = Application::start(Language::Python, &node.resp(), 1) else { return };
+
+    let response = application.call("limits/moving-window", "hit ann");
+    assert_eq!(status(&response), "500");
+    assert!(response.contains("INCRBY"), "the error does not name what is supported: {response}");
+    check_reported(node, &["LINDEX", "redis-py"]);
+}
+
+#[test]
+#[ignore = "needs PHP: cargo xtask test --all"]
+fn debian_symfony_admits_everything_and_is_reported() {
+    let node = Home::with_config("resp: 127.0.0.1:0").start();
+    let Some(mut application) = Application::start(Language::Php, &node.resp(), 1) else { return };
+
+    assert_eq!([(); 3].map(|()| application.call("Symfony", "hit ann")), ["200"; 3]);
+    check_reported(node, &["SETEX", "127.0.0.1"]);
+}
+
+/// Checks that `doctor` and the log name the command and the client.
+fn check_reported(node: Node, names: &[&str]) {
+    let has_names = |text: &str| text.lines().any(|line| names.iter().all(|name| line.contains(name)));
+    let doctor = || tollgate().args(["doctor", "--url", &node.url]).output().expect("the binary starts").stdout;
+    until(|| String::from_utf8_lossy(&doctor()).into_owned(), |findings| has_names(findings));
+
+    let (_, log, _) = node.stop();
+    assert!(has_names(&log), "{log}");
+}
