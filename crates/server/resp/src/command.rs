@@ -115,7 +115,7 @@ impl Command {
         let (count, name) = (words.len() as i64, words.next().unwrap_or_default());
         let spec = CommandSpec::find(name).ok_or_else(|| unknown_command(name, words.clone()))?;
         let fits = if spec.arity < 0 { count >= -spec.arity } else { count == spec.arity };
-        if fits { Ok(spec.command) } else { Err(CommandError::arity(spec.name)) }
+        if fits { Ok(spec.command) } else { Err(wrong_arity(spec)) }
     }
 
     /// Returns whether the command can run among commands on counters without splitting their steps.
@@ -135,6 +135,16 @@ pub(crate) fn reported_name(mut frame: Words<'_>) -> Vec<u8> {
         }
         _ => name.to_vec(),
     }
+}
+
+/// As in Redis, an invalid `EXEC` discards the transaction.
+#[cold]
+fn wrong_arity(spec: CommandSpec) -> CommandError {
+    let error = CommandError::arity(spec.name);
+    if spec.command != Command::Exec {
+        return error;
+    }
+    CommandError { message: error.message.replacen("ERR", "EXECABORT Transaction discarded because of:", 1), ..error }
 }
 
 #[cold]

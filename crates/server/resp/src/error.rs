@@ -89,7 +89,8 @@ impl From<NotDecided> for CommandError {
                 Self::invalid(error)
             }
             NotDecided::Refused(AcquireError::NotUpgraded) => {
-                Self::invalid(error).reported_as(RejectionReason::Upgrading)
+                // After the code `ERR`, phpredis would return `false` instead of throwing.
+                Self::new(FrontError::Invalid, "TRYAGAIN", &error).reported_as(RejectionReason::Upgrading)
             }
             NotDecided::Refused(AcquireError::WrongType) => {
                 Self::new(FrontError::Invalid, "WRONGTYPE", &error).reported_as(RejectionReason::WrongType)

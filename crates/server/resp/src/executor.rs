@@ -8,7 +8,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::time::Instant;
 use tollgate_api_service::{ApiService, Permissions, unless_revoked};
 use tollgate_listener::{ClientIo, KeepIdle, SharedStream, attend_decision};
-use tollgate_telemetry::{Front, FrontError};
+use tollgate_telemetry::Front;
 
 use crate::acquire::AcquireCall;
 use crate::batch::{Batch, Unbatched};
@@ -217,12 +217,9 @@ impl<'a> Executor<'a> {
                     access.map(|()| Command::Client).map_err(|error| CommandError { rejection: None, ..error })
                 }
                 (parsed, None) => access.and(parsed),
-                (Err(error), Some(_))
-                    if frame.clone().next().is_some_and(|name| name.eq_ignore_ascii_case(b"exec")) =>
-                {
+                (Err(error), Some(_)) if error.message.starts_with("EXECABORT") => {
                     self.transaction = None;
-                    let reason = error.message.replacen("ERR", "Transaction discarded because of:", 1);
-                    Err(CommandError::new(FrontError::Invalid, "EXECABORT", &reason))
+                    Err(error)
                 }
                 (parsed, Some(transaction)) => {
                     let Err(error) = access.and(parsed).and_then(|command| transaction.push(command, frame)) else {

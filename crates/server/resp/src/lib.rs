@@ -1,8 +1,8 @@
 //! Serves rate limit commands to Redis clients, in RESP2 and RESP3.
 //!
 //! A connection splits its input into frames and parses them into commands. The API service decides consecutive rate limit
-//! commands as one batch, and their replies are sent in one write. Consecutive commands on counters, and scripts, run as one
-//! step for each hash tag.
+//! commands as one batch, and their replies are sent in one write. Consecutive commands on counters, and scripts, run
+//! as one step for each hash tag.
 
 #![warn(missing_docs)]
 
