@@ -2,9 +2,11 @@
 
 mod access;
 mod commands;
+mod counters;
 mod failover;
 mod idle;
 mod input;
 mod keys;
 mod keys_in_cluster;
 mod script;
+mod scripts;

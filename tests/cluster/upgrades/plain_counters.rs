@@ -48,7 +48,7 @@ async fn counters_are_rejected_until_every_node_is_upgraded_and_windows_keep_the
         }
         for command in ["INCR k", "SET k 1", "EVAL return(1) 1 k"].into_iter().filter(|_| node < 3) {
             let reply = client.call(command).to_string();
-            assert!(reply.contains("-ERR") && reply.contains("until every node"), "{command}: {reply}");
+            assert!(reply.contains("-TRYAGAIN") && reply.contains("until every node"), "{command}: {reply}");
         }
     }
 

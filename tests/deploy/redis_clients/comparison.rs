@@ -1,7 +1,9 @@
 //! Sends random command sequences to Redis 8.8 and to a node, and compares the replies line by line.
 
+use std::cell::Cell;
 use std::io::{BufRead, BufReader};
 use std::net::TcpStream;
+use std::ops::Range;
 use std::process::Command;
 use std::time::Duration;
 
@@ -14,9 +16,10 @@ use tollgate_test_support::resp::RespClient;
 use super::CONFIG;
 use crate::tools::{Process, gateway_program, scratch, until};
 
-/// Larger integers in a reply are times: seconds below `MIN_MILLISECONDS`, and milliseconds from there.
-const MAX_COUNT: u64 = 1_000;
+/// These integers in a reply are times: seconds below `MIN_MILLISECONDS` and in `SECONDS_UNTIL_2100`, or milliseconds.
+const TIMES: Range<u64> = 1_001..1 << 50;
 const MIN_MILLISECONDS: u64 = 1_000_000;
+const SECONDS_UNTIL_2100: Range<u64> = 1_000_000_000..4_000_000_000;
 
 /// No `BYINT 0`, with which Redis starts a window and Tollgate does not.
 const INCREMENTS: [&str; 7] = ["", "", "", "BYINT 2", "byint 7", "BYINT 31", "BYINT 9223372036854775807"];
@@ -64,6 +67,61 @@ fn random_command(random: &mut Rng, round: usize) -> String {
     }
 }
 
+/// A time for an option of `SET`, which is sometimes past or invalid. No counter expires during the test. The latest
+/// 800 times are at least 100 s apart, so `GT` and `LT` do not depend on timing.
+fn random_time(random: &mut Rng, option: &str, serial: &Cell<u64>) -> String {
+    let seconds = 100 * (serial.replace(serial.get() + 1) * 337 % 800);
+    match (option, random.usize(..8)) {
+        ("EX" | "PX", 0) => pick(random, &["0", "-1", "x", "9223372036854775807", "-9223372036854775807"]).to_owned(),
+        (_, 0) => pick(random, &["1", "0", "-1", "x"]).to_owned(),
+        ("EX", _) => (10_000 + seconds).to_string(),
+        ("PX", _) => ((10_000 + seconds) * 1_000).to_string(),
+        ("EXAT", _) => (4_000_000_000 + seconds).to_string(),
+        _ => ((4_000_000_000 + seconds) * 1_000).to_string(),
+    }
+}
+
+/// Up to `most` words, each after a space.
+fn random_words(random: &mut Rng, most: usize, word: impl Fn(&mut Rng) -> String) -> String {
+    (0..random.usize(..=most)).map(|_| format!(" {}", word(random))).collect()
+}
+
+/// A command on plain counters, which is sometimes invalid.
+fn random_counter_command(random: &mut Rng, round: usize, serial: &Cell<u64>) -> String {
+    let one_of = |random: &mut Rng, words: &'static str| pick(random, &words.split('|').collect::<Vec<_>>());
+    let key = |random: &mut Rng| format!("{}{}", one_of(random, "|{tag}"), random_key(random, round));
+    let time = |random: &mut Rng, option| random_time(random, option, serial);
+    let set_option = |random: &mut Rng| match one_of(random, "NX|nx|XX|GET|KEEPTTL|EX|PX|EXAT|PXAT") {
+        option @ ("EX" | "PX" | "EXAT" | "PXAT") => format!("{option} {}", time(random, option)),
+        option => option.to_owned(),
+    };
+
+    let first = key(random);
+    let amount = one_of(random, "1|2|-3|0|7|9223372036854775807|-9223372036854775808|01|1.5|x");
+    let value = one_of(random, "0|5|-1|9|0.50|007|1e+20|9223372036854775806|9223372036854775808");
+    match random.usize(..100) {
+        0..10 => format!("{} {first}", one_of(random, "INCR|incr|DECR")),
+        10..20 => format!("{} {first} {amount}", one_of(random, "INCRBY|DECRBY")),
+        20..34 => format!("SET {first} {value}{}", random_words(random, 3, set_option)),
+        34..36 => format!("SETNX {first} {value}"),
+        36..38 => format!("SETEX {first} {} {value}", time(random, "EX")),
+        38..40 => format!("PSETEX {first} {} {value}", time(random, "PX")),
+        40..54 => {
+            let forms = [("EXPIRE", "EX"), ("PEXPIRE", "PX"), ("EXPIREAT", "EXAT"), ("PEXPIREAT", "PXAT")];
+            let (name, option) = forms[random.usize(..forms.len())];
+            let conditions = random_words(random, 2, |random| one_of(random, "NX|XX|xx|GT|GT|LT|LT|EX").to_owned());
+            format!("{name} {first} {}{conditions}", time(random, option))
+        }
+        54..72 => format!("{} {first}", one_of(random, "GET|GET|TTL|TTL|PTTL|PTTL|PERSIST")),
+        72..82 => format!("{} {first}{}", one_of(random, "MGET|MGET|EXISTS|DEL|UNLINK"), random_words(random, 3, key)),
+        82..86 => format!("RENAME {{tag}}{} {{tag}}{}", random_key(random, round), random_key(random, round)),
+        86..88 => format!("EVAL return{{redis.call('get',KEYS[1]),redis.call('persist',KEYS[1])}} 1 {first}"),
+        88..90 => one_of(random, "PING|ECHO a|SELECT 0|SELECT 1").to_owned(),
+        90..99 => one_of(random, "MULTI|MULTI|MULTI|EXEC|EXEC|EXEC|EXEC|DISCARD").to_owned(),
+        _ => one_of(random, "INCR|SET a|SET a 1 EX|EXPIRE a|MGET|TIME a|PING a b|EXEC a").to_owned(),
+    }
+}
+
 /// A connection that returns replies undecoded, so that their types are compared too.
 struct Connection(RespClient, BufReader<TcpStream>);
 
@@ -94,10 +152,10 @@ impl Connection {
 
 /// Compares two lines. Times may differ by `tolerance`, and everything else must be equal.
 fn is_same(ours: &str, theirs: &str, tolerance: Duration) -> bool {
-    let time = |line: &str| line.strip_prefix(':')?.parse::<u64>().ok().filter(|number| *number > MAX_COUNT);
+    let time = |line: &str| line.strip_prefix(':')?.parse::<u64>().ok().filter(|number| TIMES.contains(number));
     let Some((ours, theirs)) = time(ours).zip(time(theirs)) else { return ours == theirs };
-    let to_duration = if theirs < MIN_MILLISECONDS { Duration::from_secs } else { Duration::from_millis };
-    to_duration(ours.abs_diff(theirs)) <= tolerance
+    let is_seconds = theirs < MIN_MILLISECONDS || SECONDS_UNTIL_2100.contains(&theirs);
+    (if is_seconds { Duration::from_secs } else { Duration::from_millis })(ours.abs_diff(theirs)) <= tolerance
 }
 
 /// Sends pipelines of random commands over a RESP2 and a RESP3 connection, which share their keys.
@@ -134,4 +192,10 @@ fn increx_replies_equal_those_of_redis() {
 #[test]
 fn the_commands_around_a_counter_reply_as_redis_does() {
     compare(400, random_command);
+}
+
+#[test]
+fn commands_and_transactions_on_counters_reply_as_redis_does() {
+    let serial = Cell::new(0);
+    compare(600, |random, round| random_counter_command(random, round, &serial));
 }

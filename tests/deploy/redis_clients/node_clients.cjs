@@ -8,7 +8,8 @@ async function check(key, send) {
   assert.deepEqual(await Promise.all([increment(), increment(), increment()]), [[1, 1], [2, 1], [2, 0]]);
   assert.deepEqual((await send(["CL.THROTTLE", key, "15", "1", "9000"])).slice(0, 4), [0, 16, 15, -1]);
   assert.deepEqual((await send(["TG.ACQUIRE", "chat", "LABEL", "user", key])).slice(0, 3), [1, 9, 0]);
-  await assert.rejects(send(["EVAL", "return 1", "0"]), /runs no scripts/);
+  assert.equal(await send(["EVAL", "return redis.call('incr', KEYS[1])", "1", `${key}:counter`]), 1);
+  await assert.rejects(send(["ZADD", key, "1", "a"]), /stores only numbers/);
 }
 
 async function checkKeys(key, client) {

@@ -21,6 +21,9 @@ for protocol in (2, 3):
         pipeline.get(counter).exists(counter).unlink(counter).get(counter).pttl(counter)
         assert pipeline.execute() == [[1, 1], [2, 1], [2, 0], b"2", 1, 1, None, -2]
 
+        pipeline.set(counter, 0, ex=9000, nx=True).incr(counter, 2).expire(counter, 9, nx=True).mget(counter, "missing")
+        assert pipeline.execute() == [True, 2, False, [b"2", None]]
+
     *_, reservation = client.execute_command("TG.RESERVE", "chat", "COST", 8, "LABEL", "user", key)
     assert client.execute_command("TG.RESERVE", "chat", "COST", 8, "LABEL", "user", key)[5] is None
     assert client.execute_command("TG.SETTLE", reservation, 3) == [8, 3, 5, 0]

@@ -137,9 +137,12 @@ fn connection_commands_and_transactions_reply_as_redis_does() {
         CLIENT ID => 1
         SELECT 0 => OK
         CONFIG GET databases => {"databases":"16"}
-        COMMAND COUNT => 26
-        COMMAND INFO increx set => [["increx",-2,["write"],1,1,1,[],[],[],[]],null]
+        COMMAND COUNT => 47
+        COMMAND INFO increx zadd => [["increx",-2,["write"],1,1,1,[],[],[],[]],null]
         COMMAND INFO get del => [["get",2,["readonly"],1,1,1,*],["del",-2,["write"],1,-1,1,*]]
+        COMMAND INFO mget rename => [["mget",-2,["readonly"],1,-1,1,*],["rename",3,["write"],1,2,1,*]]
+        COMMAND INFO incr eval => [["incr",2,["write"],1,1,1,*],["eval",-3,["movablekeys"],0,0,0,*]]
+        TIME => ["1*","*"]
         COMMAND DOCS ping => {"ping":{*
         INFO persistence => # Persistence*loading:0*
         ECHO => -ERR wrong number of arguments for 'echo' command
@@ -149,7 +152,7 @@ fn connection_commands_and_transactions_reply_as_redis_does() {
         DISCARD => OK
         MULTI => OK
         INCREX k UBOUND 9 EX 9000 => QUEUED
-        SET k 1 => -ERR unknown command 'SET'*
+        HSET k a 1 => -ERR unknown command 'HSET'*
         EXEC => -EXECABORT *
         MULTI => OK
         MULTI => -ERR MULTI calls can not be nested
@@ -160,14 +163,4 @@ fn connection_commands_and_transactions_reply_as_redis_does() {
         QUIT => OK"#;
     check(&mut client, script);
     assert!(client.is_closed());
-}
-
-#[test]
-fn the_error_for_a_script_names_the_risk_and_the_alternative() {
-    let (_node, mut client) = start("");
-    let error = "-ERR unknown command '*': Tollgate runs no scripts*count in each process*INCREX or CL.THROTTLE";
-    for command in ["EVAL return 0", "evalsha 0a 0", "EVAL_RO return 0", "SCRIPT LOAD x", "FCALL f 0", "FUNCTION LIST"]
-    {
-        check(&mut client, &format!("{command} => {error}"));
-    }
 }

@@ -83,13 +83,16 @@ async fn without_a_quorum_the_commands_fail_and_afterwards_include_the_local_hit
 
     eventually(survivor, "GET k", "-TRYAGAIN *").await;
     eventually(survivor, "INCREX k BYINT 3 UBOUND 9 EX 9900 ENX", "[9,*").await;
-    for command in ["GET k", "EXISTS k", "TTL k", "DEL k"] {
+    eventually(survivor, "INCREX {tagged}k BYINT 3 UBOUND 9 EX 9900 ENX", "[9,*").await;
+    for command in ["GET k", "EXISTS k", "TTL k", "DEL k", "INCR new", "MGET k new"] {
         assert!(matches(&RespClient::connect(&survivor.resp()).call(command), "-TRYAGAIN *"), "{command}");
     }
+    let replies = RespClient::connect(&survivor.resp()).pipeline(&["MULTI", "INCR new", "PTTL new", "EXEC"]);
+    assert!(matches(&replies[3], "-TRYAGAIN *"), "{replies:?}");
 
     cluster.start(2);
     cluster.start(3);
-    check(survivor, "GET k", "3").await;
+    check(survivor, "MGET k {tagged}k", r#"["3","3"]"#).await;
     check(survivor, "DEL k", "*").await;
     check(survivor, "GET k", "null").await;
 }
@@ -104,6 +107,7 @@ async fn the_commands_are_rejected_until_every_node_is_known_to_support_counters
     for command in ["GET k", "DEL k"] {
         check(&places[0], command, "-ERR *until every node of the cluster is upgraded*").await;
     }
+    eventually(&places[0], "INCR k", "-TRYAGAIN *until every node of the cluster is upgraded*").await;
 
     cluster.start(3);
     eventually(&places[0], "GET k", "null").await;
