@@ -4,10 +4,10 @@ use std::collections::VecDeque;
 use std::net::TcpStream;
 use std::sync::mpsc::{SyncSender, sync_channel};
 
-use tollgate_test_support::cluster::{Cluster, Place, patient_places};
-use tollgate_test_support::free_port;
+use tollgate_test_support::cluster::{Cluster, Place, READY, patient_places};
 use tollgate_test_support::manual::code_blocks;
 use tollgate_test_support::programs::tool;
+use tollgate_test_support::{free_port, wait};
 
 use super::application::{Application, Language, status};
 use crate::tools::{Process, scratch, until, write};
@@ -93,7 +93,6 @@ fn balancer(places: &[Place]) -> Option<(Process, String)> {
 async fn check_failover(language: Language, library: &str) {
     let (mut cluster, places) = three_nodes().await;
     cluster.balanced().await;
-    assert!(cluster.leads(KILLED).await > 0);
     let Some((_haproxy, address)) = balancer(&places) else { return };
     let workers = [(); 2].map(|()| Application::start(language, &address, LIMIT));
     let [Some(mut first), Some(mut second)] = workers else { return };
@@ -104,6 +103,7 @@ async fn check_failover(language: Language, library: &str) {
         assert_eq!(status(&worker.call(library, &format!("hit user{user}"))), "200");
     }
 
+    wait::until("the node leads shards", READY, async || cluster.leads(KILLED).await > 0).await;
     let (mut admitted, mut errors) = ([1; USERS], Vec::new());
     std::thread::scope(|scope| {
         // Without a buffer, so that the workers cannot finish before the crash.
