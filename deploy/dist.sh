@@ -39,6 +39,7 @@ case ${1:-$(uname -m)} in
 esac
 target=$cpu-unknown-linux-gnu
 
+# Luau needs a C++17 compiler and the static libstdc++, both of which come with g++.
 # Debian has the cross tools in crossbuild-essential-amd64 and crossbuild-essential-arm64.
 tools=
 if [ "$cpu" != "$(uname -m)" ]; then

@@ -39,6 +39,7 @@ const OWNED: &[(&str, &[&str])] = &[
     ("sled", &["storage"]),
     ("axum", &["http", "middleware"]),
     ("lettre", &["notify"]),
+    ("mlua", &["scripts"]),
     ("minijinja", &["notify"]),
     ("metrics", &["telemetry"]),
     ("metrics-exporter-prometheus", &["telemetry"]),

@@ -1,6 +1,7 @@
 //! Runs real Redis clients against a node, and compares its replies with those of Redis 8.8.
 
 mod comparison;
+mod scripts;
 
 use std::process::Command;
 
@@ -28,7 +29,7 @@ async fn protected_node_with(config: &str) -> (Node, String) {
 }
 
 fn example(language: &str, url: &str) -> String {
-    let block = code_blocks("docs/guides/redis-clients.md").into_iter().find(|block| block.language == language);
+    let block = code_blocks("docs/guides/redis-clients.md").into_iter().rfind(|block| block.language == language);
     block.expect("the guide has the example").code.replace("redis://127.0.0.1:6380", url)
 }
 

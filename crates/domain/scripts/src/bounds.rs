@@ -14,6 +14,12 @@ pub const MAX_STEPS: u32 = 5_000;
 /// Maximum processor time. Only a script with unusually expensive steps reaches it before [`MAX_STEPS`].
 pub const MAX_PROCESSOR_TIME: Duration = Duration::from_millis(3);
 
+/// After a script has run out of steps or time, it is on probation for this long, so that a flood of it costs little.
+pub const PROBATION: Duration = Duration::from_secs(1);
+
+/// Divides the steps and the time of a script on probation. They still suffice for calls that do not loop.
+pub const PROBATION_DIVISOR: u32 = 20;
+
 /// Maximum memory that a call may allocate beyond its keys and arguments.
 pub const MAX_MEMORY_BYTES: usize = 1 << 20;
 

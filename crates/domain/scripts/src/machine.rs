@@ -1,10 +1,11 @@
 //! A Luau machine that runs one script at a time.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::io::Write;
 use std::ops::Range;
 use std::rc::Rc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use mlua::chunk::ChunkMode;
@@ -55,6 +56,8 @@ struct Loaded {
     function: Function,
     declares_writes: Option<bool>,
     max_string_bytes: usize,
+    /// See [`Watchdog::probation_end`].
+    probation_end: Cell<Duration>,
 }
 
 impl Machine {
@@ -97,10 +100,12 @@ impl Machine {
         let commands = Commands { keys: call.keys.clone(), slots: slots.to_vec(), clock, is_read_only };
 
         self.lua.set_memory_limit(self.lua.used_memory() + MAX_MEMORY_BYTES)?;
-        self.running.replace(Some(Running { commands, watchdog: Watchdog::start(), is_resp3: false, abort: None }));
+        let watchdog = Watchdog::start(script.probation_end.get());
+        self.running.replace(Some(Running { commands, watchdog, is_resp3: false, abort: None }));
         let outcome = self.run.call::<(Value, Option<u32>)>(inputs);
         let running = self.running.take().ok_or_else(aborted)?;
         self.lua.set_memory_limit(0)?;
+        script.probation_end.set(running.watchdog.probation_end);
 
         let reply = match (running.abort, outcome) {
             (Some(reply), _) => Err(reply),
@@ -133,7 +138,7 @@ impl Machine {
         }
         let chunk = self.lua.load(bytecode).set_name("=user_script").set_mode(ChunkMode::Binary);
         let function = chunk.set_environment(self.environment.clone()).into_function()?;
-        let script = Rc::new(Loaded { function, declares_writes, max_string_bytes });
+        let script = Rc::new(Loaded { function, declares_writes, max_string_bytes, probation_end: Cell::default() });
         self.loaded.insert(Bytes::copy_from_slice(source), Rc::clone(&script));
         self.loaded_bytes += bytes;
         Ok(Ok(script))

@@ -70,6 +70,16 @@ fn a_script_that_never_ends_is_aborted() {
 }
 
 #[test]
+fn a_repeated_runaway_is_put_on_probation_and_its_short_calls_still_work() {
+    let looping =
+        |times: &'static str| ScriptCall { arguments: vec![times.into()], ..call("for i = 1, ARGV[1] do end") };
+    let is_on_probation = |reply| matches!(reply, Reply::ScriptFailed(message) if message.contains("on probation"));
+    assert!(!is_on_probation(run_call(&looping("1e9")).0));
+    assert!((0..100).any(|_| is_on_probation(run_call(&looping("1e9")).0)));
+    assert_eq!(run_call(&looping("3")).0, Reply::Null);
+}
+
+#[test]
 fn a_script_that_allocates_without_end_is_aborted() {
     assert_aborted("local s = 'x' while true do s = s .. s end", "exceeded its limit");
     assert_aborted("string.rep('x', 2^30)", "bytes of memory");

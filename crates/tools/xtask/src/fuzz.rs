@@ -9,7 +9,7 @@ use crate::command::run;
 use crate::prepare::CargoTool;
 
 /// Programs in `tests/fuzz`, each for one kind of input.
-const TARGETS: [&str; 8] = [
+const TARGETS: [&str; 9] = [
     "handshakes",
     "peer_messages",
     "snapshots",
@@ -18,6 +18,7 @@ const TARGETS: [&str; 8] = [
     "access_logs",
     "provider_calls",
     "resp_frames",
+    "scripts",
 ];
 
 /// Builds and runs them. Without sanitizers it needs no nightly compiler.

@@ -9,8 +9,9 @@ use anyhow::{Context, Result, bail};
 use crate::command::{cargo, run};
 
 /// System packages for the tests, each with the program or name that detects it.
-const PACKAGES: [(&str, &str); 14] = [
+const PACKAGES: [(&str, &str); 15] = [
     ("curl", "curl"),
+    ("g++", "g++"),
     ("iproute2", "ip"),
     ("jq", "jq"),
     ("libfaketime", "libfaketime"),

@@ -112,6 +112,7 @@ pub struct Node {
     file: FileStatus,
     /// See [`Startup::checks_region`](crate::Startup::checks_region).
     checks_region: bool,
+    runs_scripts: bool,
     /// Set once the replicas have caught up, so that shards which move here later do not affect readiness.
     has_recovered: AtomicBool,
     heartbeat: Heartbeat,
@@ -229,6 +230,11 @@ impl Node {
     /// Returns what has happened to the cluster since its creation.
     pub fn history(&self) -> History {
         self.meta.state().read(|state| state.history())
+    }
+
+    /// Returns whether the node was started with an interpreter for scripts.
+    pub fn runs_scripts(&self) -> bool {
+        self.runs_scripts
     }
 
     /// Returns this node's ID.

@@ -138,6 +138,7 @@ impl Node {
             me,
             // Founders register in any order, so the first of two similar names may be the wrong one.
             checks_region: options.startup.checks_region && (options.identity.cluster.is_some() || meta.has_joined()),
+            runs_scripts: options.scripts.is_some(),
             signing_key: signing_key(&identity, meta.state().read(|state| state.history())),
             meta,
             open,

@@ -1,0 +1,165 @@
+//! `EVAL`, `EVALSHA` and `SCRIPT`, on one node and on three. `tests/deploy` compares their replies with Redis.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use tollgate_test_support::cluster::{Cluster, Place, patient_places};
+use tollgate_test_support::resp::RespClient;
+use tollgate_test_support::wait::until;
+
+use super::script::{check, matches, start, token};
+
+/// Long enough for an election between debug builds on an overloaded machine.
+const PATIENCE: Duration = Duration::from_secs(120);
+
+/// Counts a hit, and starts the window with the first.
+const COUNT: &str = "local hits = redis.call('incr', KEYS[1])
+                     if hits == 1 then redis.call('expire', KEYS[1], ARGV[1]) end
+                     return hits";
+
+/// Sends a command whose words may contain spaces.
+fn call(client: &mut RespClient, words: &[&str]) -> Value {
+    let encoded: String = words.iter().map(|word| format!("${}\r\n{word}\r\n", word.len())).collect();
+    client.send(format!("*{}\r\n{encoded}", words.len()));
+    client.reply()
+}
+
+#[track_caller]
+fn expect(client: &mut RespClient, words: &[&str], pattern: &str) {
+    let reply = call(client, words);
+    assert!(matches(&reply, pattern), "{words:?}: expected {pattern}, got {reply}");
+}
+
+fn load(client: &mut RespClient, source: &str) -> String {
+    call(client, &["SCRIPT", "LOAD", source]).as_str().expect("a digest").to_owned()
+}
+
+#[test]
+fn scripts_share_counters_with_commands_also_in_pipelines_and_transactions() {
+    let (_node, mut client) = start("");
+    let digest = load(&mut client, COUNT);
+    let script = "
+        EVALSHA DIGEST 1 k 9900 => 1
+        INCR k => 2
+        TTL k => 9*
+        MULTI => OK
+        EVALSHA DIGEST 1 k 9900 => QUEUED
+        GET k => QUEUED
+        EVAL return(7) 0 => QUEUED
+        EXEC => [3,\"3\",7]
+        EVALSHA_RO DIGEST 1 k 9900 => -ERR Write commands are not allowed from read-only scripts*
+        SELECT 1 => OK
+        EVALSHA DIGEST 1 k 9900 => 1
+        INCREX w UBOUND 5 EX 9900 => [1,*
+        EVALSHA DIGEST 1 w 9900 => -WRONGTYPE *
+        SCRIPT FLUSH => OK
+        EVALSHA DIGEST 1 k 9900 => -NOSCRIPT *";
+    check(&mut client, &script.replace("DIGEST", &digest));
+}
+
+#[test]
+fn the_keys_of_a_script_need_one_hash_tag() {
+    let (_node, mut client) = start("");
+    let both = "return {redis.call('incr', KEYS[1]), redis.call('incr', KEYS[2])}";
+    expect(&mut client, &["EVAL", both, "2", "{u}:a", "{u}:b"], "[1,1]");
+    expect(&mut client, &["EVAL", both, "2", "{u}:b", "{u}:b"], "[2,3]");
+    expect(&mut client, &["EVAL", both, "2", "a", "b"], "-CROSSSLOT *");
+    expect(&mut client, &["EVAL", "return redis.pcall('incr', 'a')", "0"], "-ERR * not in KEYS*");
+    expect(&mut client, &["EVAL", "return redis.pcall('incr', '')", "0"], "-ERR * not in KEYS*");
+    check(&mut client, "MGET {u}:a {u}:b a b => [\"1\",\"3\",null,null]");
+}
+
+#[test]
+fn failed_scripts_are_reported_and_deliberate_errors_are_not() {
+    let (node, mut client) = start("");
+    expect(&mut client, &["EVAL", "return redis.error_reply('LIMITED slow down')", "0"], "-LIMITED slow down");
+    expect(&mut client, &["EVALSHA", &"0".repeat(40), "0"], "-NOSCRIPT *");
+    expect(&mut client, &["EVAL", "redis.pcall('zadd', KEYS[1], 1, 1) return 1", "1", "k"], "-ERR *'ZADD'*INCR*");
+    expect(&mut client, &["EVAL_RO", "return cjson.encode({})", "0"], "-ERR *'cjson'*");
+    expect(&mut client, &["SCRIPT", "LOAD", "return ("], "-ERR Error compiling script*");
+
+    let (_, log, _) = node.stop();
+    let is_reported = |command| log.contains(&format!("rejected Redis command: {command} from"));
+    assert_eq!(["EVAL", "EVALSHA"].map(is_reported), [false; 2], "{log}");
+    assert_eq!(["ZADD", "EVAL_RO", "SCRIPT LOAD"].map(is_reported), [true; 3], "{log}");
+}
+
+#[test]
+fn runaway_scripts_change_nothing_and_their_neighbours_keep_counting() {
+    let (node, mut client) = start("cluster: {shards: 1}");
+    let runaways = ["while true do pcall(error) end", "local function f() f() end f()", "string.rep('x', 2^30)"];
+    let digests = runaways.map(|body| load(&mut client, &format!("redis.call('incr', KEYS[1]) {body}")));
+    let flood: Vec<_> = digests.iter().cycle().take(30).map(|digest| format!("EVALSHA {digest} 1 k")).collect();
+    client.send(flood.iter().map(|command| RespClient::encode(command)).collect::<String>());
+
+    let mut neighbour = RespClient::connect(&node.resp());
+    for hits in 1..=20 {
+        assert_eq!(call(&mut neighbour, &["EVAL", COUNT, "1", "k", "9900"]), hits);
+    }
+    for command in flood {
+        let reply = client.reply();
+        assert!(matches(&reply, "-ERR the script exceeded its limit*"), "{command}: {reply}");
+    }
+    check(&mut client, "GET k => 20");
+}
+
+#[test]
+fn a_setting_turns_scripts_off() {
+    let (node, mut client) = start("scripts: false");
+    let script = "
+        EVAL return(1) 0 => -NOPERM scripts are turned off*
+        EVALSHA 0 0 => -NOPERM scripts are turned off*
+        SCRIPT LOAD return(1) => -NOPERM scripts are turned off*
+        INCR k => 1";
+    check(&mut client, script);
+    assert!(node.stop().1.contains("rejected Redis command: EVAL from"));
+}
+
+#[tokio::test]
+async fn a_tenant_neither_runs_nor_flushes_the_scripts_of_another() {
+    let (node, mut red) = start("");
+    let mut blue = RespClient::connect(&node.resp());
+    for (client, name) in [(&mut red, "red"), (&mut blue, "blue")] {
+        let token = token(&node, json!({"name": name, "scopes": ["acquire"], "prefixes": [name]})).await;
+        check(client, &format!("AUTH {token} => OK"));
+    }
+    let digest = load(&mut red, COUNT);
+    check(&mut blue, &format!("EVALSHA {digest} 1 k 9900 => -NOSCRIPT *\nSCRIPT FLUSH => OK"));
+    check(&mut red, &format!("EVALSHA {digest} 1 k 9900 => 1"));
+}
+
+/// Repeats a command until its reply matches a pattern.
+async fn eventually(place: &Place, command: &str, pattern: &str) {
+    let mut client = RespClient::connect(&place.resp());
+    until(&format!("{command} => {pattern}"), PATIENCE, async || matches(&client.call(command), pattern)).await;
+}
+
+#[tokio::test]
+async fn a_script_works_through_every_node_after_restarts_and_the_death_of_its_loader() {
+    let places: Vec<_> = patient_places(3).into_iter().map(Place::with_resp).collect();
+    let mut cluster = Cluster::of(&places).await;
+    let digest = load(&mut RespClient::connect(&places[0].resp()), COUNT);
+    let (exists, count) = (format!("SCRIPT EXISTS {digest}"), format!("EVALSHA {digest} 1 k 9900"));
+
+    // Only a peer can give the restarted node the script. An overloaded one may miss the first query.
+    cluster.kill(1);
+    cluster.start(1);
+    cluster.ready().await;
+    for (place, hits) in places.iter().zip(1..) {
+        eventually(place, &exists, "[1]").await;
+        assert_eq!(RespClient::connect(&place.resp()).call(&count), hits);
+    }
+
+    // `EVAL` loads a script too.
+    let read = "return redis.call('get', KEYS[1])";
+    expect(&mut RespClient::connect(&places[1].resp()), &["EVAL", read, "1", "k"], "3");
+    let sha1hex = ["EVAL", "return redis.sha1hex(ARGV[1])", "0", read];
+    let read = call(&mut RespClient::connect(&places[2].resp()), &sha1hex);
+    cluster.kill(2);
+    for place in [&places[0], &places[2]] {
+        eventually(place, &format!("EVALSHA {} 1 k", read.as_str().expect("a digest")), "3").await;
+    }
+
+    check(&mut RespClient::connect(&places[0].resp()), "SCRIPT FLUSH => OK");
+    eventually(&places[2], &exists, "[0]").await;
+}
