@@ -59,7 +59,7 @@ def test_it_installs_from_a_git_url(tmp_path: Path) -> None:
     for words in (["init", "-q"], ["add", "."], [*author, "commit", "-qm", "Test"]):
         subprocess.run(["git", *words], cwd=checkout, check=True)
 
-    (requirement,) = re.findall(r'pip install "(tollgate @ git\+\S+)"', (GUIDES / "python.md").read_text())
+    (requirement,) = re.findall(r'pip install "(git\+\S+)"', (GUIDES / "python.md").read_text())
     pip = [sys.executable, "-m", "pip", "-q", "install", "--no-deps", "--no-build-isolation", "--target", str(target)]
     subprocess.run([*pip, requirement.replace("$REPOSITORY", checkout.as_uri())], check=True)
     program = f"import tollgate; assert tollgate.__file__.startswith({str(target)!r}); tollgate.Client('memory://')"

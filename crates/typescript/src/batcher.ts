@@ -8,6 +8,8 @@ export type Result = components["schemas"]["CounterResult"];
 
 /** The server's bound. With the longest labels, so many still fit into its 1 MiB for a body. */
 const MAX_OPERATIONS = 500;
+/** An older node lacks the route. It says so only to administrators, who alone may call unknown routes. */
+const OLDER_NODE = /no such route: \/v1\/counters|scope `admin`|an admin token/;
 
 interface Waiter {
   operation: Operation;
@@ -51,11 +53,8 @@ function errorOf(problem: Problem): Error {
   return new UnavailableError(problem.detail, { maybeCharged: problem.status !== 503 });
 }
 
-/** An older node does not know the route. If it checks tokens, it demands the scope `admin` for unknown routes. */
 function explained(error: unknown): unknown {
-  if (!(error instanceof RejectedError)) return error;
-  const { status, detail } = error.problem;
-  if (!detail.includes(status === 403 ? "scope `admin`" : "no such route: /v1/counters")) return error;
+  if (!(error instanceof RejectedError && OLDER_NODE.test(error.problem.detail))) return error;
   const advice = "the stores need POST /v1/counters, which this node lacks: upgrade every node before the package";
   return new RejectedError({ ...error.problem, status: 404, title: "Not Found", detail: advice });
 }
