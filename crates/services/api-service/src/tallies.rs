@@ -111,6 +111,6 @@ mod tests {
         let body = br#"{"action": "get", "endpoint": "login", "labels": {"user": "{ann}", "org": "a"}}"#;
         let name = name_of(&tollgate_api::parse_json(body).expect("a valid operation"));
         let key = KeySpace::within(&Permissions::default(), NAMESPACE, "app", []).counter_key(name.as_bytes());
-        assert_eq!(format!("{key:?}"), "Key(0)");
+        assert_eq!(format!("{key:?}"), "Key(ad0c6ede40dfd6da80d64a6527515c6a)");
     }
 }
