@@ -4,13 +4,16 @@
 //!
 //! - A write increments the group's *sequence*, moves an amount from its *debit* to its *credit*, and increments a
 //!   *receipt* of its own. It also applies one random command to the *register*.
+//!   In every third write, a script increments the sequence, because a leader schedules scripts separately.
 //! - Every step returns the group's [`Snapshot`] from before and after it.
 //! - At the end, an *audit* reads all receipts, and so learns which writes were applied.
 
 use std::sync::{Arc, OnceLock};
 
 use tokio::time::Instant;
-use tollgate_counters::{Call, CounterStep, Operation, Reply, StepKey};
+use tollgate_counters::{
+    Call, CounterStep, Operation, Reply, Script, ScriptCall, ScriptRunner, Slot, StepClock, StepKey,
+};
 use tollgate_limiter::Key;
 use tollgate_node::{AcquireError, Feature, Node, NodeId};
 
@@ -171,7 +174,10 @@ impl Counting {
         let keys = numbers.map(|number| StepKey { key: self.key(group, number), distant_window: None }).collect();
         let reads = (FIRST_RECEIPT..).take(receipts.len()).map(Operation::get);
         let calls = Snapshot::calls().into_iter().chain(commands).chain(reads).chain(Snapshot::calls());
-        let step = CounterStep { keys, tenant: None, calls: calls.map(Call::Command).collect() };
+        let mut step = CounterStep { keys, tenant: None, calls: calls.map(Call::Command).collect() };
+        if matches!(kind, Kind::Write { .. }) && index.is_multiple_of(3) {
+            step.calls[SNAPSHOT_CALLS] = Call::Script(SequenceScript::call());
+        }
 
         let response = Arc::new(OnceLock::new());
         let reply = Arc::clone(&response);
@@ -185,6 +191,23 @@ impl Counting {
         let hash = blake3::hash(format!("{group} {number}").as_bytes());
         let bits = hash.as_bytes().first_chunk().expect("a hash has 32 bytes");
         Key::from_bits(u128::from_le_bytes(*bits)).in_shard_of(self.tags[group])
+    }
+}
+
+/// Stands in for the interpreter, whose bound on processor time is not deterministic.
+#[derive(Debug)]
+pub(crate) struct SequenceScript;
+
+impl SequenceScript {
+    fn call() -> ScriptCall {
+        let script = Script { source: "return redis.call('INCR', KEYS[1])".into() };
+        ScriptCall { script, keys: vec![("sequence".into(), SEQUENCE)], arguments: Vec::new(), is_read_only: false }
+    }
+}
+
+impl ScriptRunner for SequenceScript {
+    fn run(&self, call: &ScriptCall, slots: &mut [Slot], clock: StepClock) -> Reply {
+        Operation::increment(call.keys[0].1, 1).apply(slots, clock)
     }
 }
 

@@ -409,7 +409,7 @@ impl NodeProcess {
             snapshot_log_bytes: scenario.snapshot_log_bytes,
             limits: scenario.configured_limits().into(),
             alerts: alert_conditions::options(),
-            scripts: None,
+            scripts: Some(Arc::new(crate::counting::SequenceScript)),
         };
 
         let environment = Environment {
