@@ -2,6 +2,7 @@
 #![expect(clippy::disallowed_methods, reason = "it waits in real time, and has no runtime")]
 
 mod cpu;
+mod flood;
 mod memory;
 pub(crate) mod node;
 mod replacements;
@@ -36,6 +37,7 @@ enum Part {
     Tails,
     Memory,
     Replacements,
+    Flood,
 }
 
 impl Part {
@@ -46,6 +48,7 @@ impl Part {
             Self::Tails => "cargo xtask bench scale --only tails",
             Self::Memory => "cargo xtask bench scale --only memory",
             Self::Replacements => "cargo xtask bench scale --only replacements",
+            Self::Flood => "cargo xtask bench scale --only flood",
         }
     }
 }
@@ -60,6 +63,7 @@ pub(crate) fn scale(args: &ScaleArgs) -> Result<()> {
             Part::Tails => tails::measure(&binary)?,
             Part::Memory => memory::measure(&binary)?,
             Part::Replacements => replacements::measure(&binary)?,
+            Part::Flood => flood::measure(&binary)?,
         };
         let table = row::table(&rows);
         println!("\n{table}");

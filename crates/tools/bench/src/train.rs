@@ -85,7 +85,7 @@ fn resp(binary: &Path) -> Result<()> {
     let node = servers::ready_node(binary, json!({"resp": address}))?.reached_at(address);
     let mut deployment = Deployment::plain(vec![node], requests::increx(&ONE));
     for workload in [ONE, Workload { call: Call::Many, ..ONE }] {
-        for request in [requests::increx(&workload), requests::throttle(&workload)] {
+        for request in [requests::increx(&workload), requests::throttle(&workload), requests::incr(&workload)] {
             deployment.request = request;
             generator::measure_for(&deployment, &workload, STEP / 2)?;
         }

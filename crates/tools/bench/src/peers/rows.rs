@@ -64,9 +64,12 @@ impl Peer {
             Self::Redis(Method::Increx, Durability::Memory) => "Redis INCREX",
             Self::Redis(Method::Increx, Durability::Fsync) => "Redis INCREX, fsync",
             Self::Redis(Method::Increx, Durability::Replicated) => "3 Redis INCREX, fsync",
-            Self::Redis(Method::Script, Durability::Memory) => "Redis Lua",
-            Self::Redis(Method::Script, Durability::Fsync) => "Redis Lua, fsync",
-            Self::Redis(Method::Script, Durability::Replicated) => "3 Redis Lua, fsync",
+            Self::Redis(Method::Script | Method::CounterScript, Durability::Memory) => "Redis Lua",
+            Self::Redis(Method::Script | Method::CounterScript, Durability::Fsync) => "Redis Lua, fsync",
+            Self::Redis(Method::Script | Method::CounterScript, Durability::Replicated) => "3 Redis Lua, fsync",
+            Self::Redis(Method::Incr, Durability::Memory) => "Redis INCR",
+            Self::Redis(Method::Incr, Durability::Fsync) => "Redis INCR, fsync",
+            Self::Redis(Method::Incr, Durability::Replicated) => "3 Redis INCR, fsync",
             Self::Throttlecrab => "throttlecrab",
             Self::PythonLimits => "limits on Redis, fsync",
             Self::Nginx => "nginx",
@@ -75,7 +78,7 @@ impl Peer {
 }
 
 /// The limits on the front pages of Flask-Limiter, express-rate-limit, redis-cell and Envoy.
-fn common_limits() -> [Row; 10] {
+fn common_limits() -> [Row; 12] {
     let row = |name: &str, title, workload, method| Row {
         name: name.to_owned(),
         title,
@@ -92,6 +95,13 @@ fn common_limits() -> [Row; 10] {
         row("bucket", "Token bucket, 30 a minute, burst 15", BUCKET, Method::Script),
         row("inline", "Inline sliding window, 100 a minute", INLINE, Method::Increx),
         row("increx", "INCREX, 100 in 15 minutes", Workload { call: Call::Increx, ..FIXED_100 }, Method::Increx),
+        row("incr", "INCR and EXPIRE, 100 in 15 minutes", Workload { call: Call::Incr, ..FIXED_100 }, Method::Incr),
+        row(
+            "script",
+            "Counter script, 100 in 15 minutes",
+            Workload { call: Call::Script, ..FIXED_100 },
+            Method::CounterScript,
+        ),
         row(
             "throttle",
             "CL.THROTTLE, 30 a minute, burst 15",

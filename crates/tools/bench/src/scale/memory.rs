@@ -1,4 +1,4 @@
-//! Resident memory of an idle node and of a bucket.
+//! Resident memory of an idle node, of a bucket and of a counter.
 
 use std::path::Path;
 use std::time::Duration;
@@ -25,6 +25,7 @@ const IDLE: [(&str, &str); 3] = [("resident", "VmRSS"), ("anonymous", "RssAnon")
 pub(super) fn measure(binary: &Path) -> Result<Vec<Row>> {
     let row = |title, values| Row { title, values, ..Row::default() };
     let mut nodes = LIMITS.iter().map(|(_, limit)| Node::start(binary, &[limit])).collect::<Result<Vec<_>>>()?;
+    nodes.push(Node::start_for_counters(binary)?);
     std::thread::sleep(SETTLING);
 
     let mut rows = Vec::new();
@@ -35,8 +36,10 @@ pub(super) fn measure(binary: &Path) -> Result<Vec<Row>> {
 
     let before = bytes(&nodes, "RssAnon")?;
     nodes.iter_mut().zip(LIMITS).try_for_each(|(node, (_, limit))| node.fill(limit, USERS))?;
+    nodes[LIMITS.len()].fill_counters(USERS)?;
     std::thread::sleep(SETTLING);
-    for (((name, _), before), after) in LIMITS.iter().zip(before).zip(bytes(&nodes, "RssAnon")?) {
+    let names = LIMITS.iter().map(|(name, _)| *name).chain(["counter"]);
+    for ((name, before), after) in names.zip(before).zip(bytes(&nodes, "RssAnon")?) {
         rows.push(row(format!("Bytes per {name}"), vec![(after - before) / f64::from(USERS)]));
     }
     Ok(rows)

@@ -1,5 +1,6 @@
 //! A single node that can be filled with buckets.
 
+use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
@@ -7,8 +8,9 @@ use anyhow::{Result, bail, ensure};
 use serde_json::{Value, json};
 
 use crate::http;
-use crate::process::Server;
+use crate::process::{Server, free_address};
 use crate::traffic::keys::Users;
+use crate::traffic::requests::Request;
 use crate::traffic::sample::Sample;
 use crate::traffic::servers::{self, Deployment};
 use crate::traffic::workload::{Algorithm, Call, Limit, Topology, Workload};
@@ -30,6 +32,10 @@ pub(crate) const LIVE: Limit = Limit {
     period_seconds: 3_600,
 };
 
+/// A window that outlasts a run, and that no run exhausts.
+pub(super) const COUNTER: Limit =
+    Limit { algorithm: Algorithm::FixedWindow, rate: 1_000_000_000, period_seconds: 86_400, ..LIVE };
+
 /// Single requests that match only `limit`, from uniformly distributed users.
 pub(super) const fn workload(limit: &'static Limit, users: u32) -> Workload {
     Workload {
@@ -44,7 +50,11 @@ pub(super) const fn workload(limit: &'static Limit, users: u32) -> Workload {
     }
 }
 
-pub(super) struct Node(Deployment);
+pub(super) struct Node {
+    deployment: Deployment,
+    /// The HTTP port, which the requests may not use.
+    http: SocketAddr,
+}
 
 impl Node {
     pub(super) fn start(binary: &Path, limits: &[&'static Limit]) -> Result<Self> {
@@ -57,31 +67,53 @@ impl Node {
         let mut config = first.patient_config();
         let documents = limits.iter().map(|limit| workload(limit, 1).config()["limits"][0].take());
         config["limits"] = documents.chain(others).collect::<Value>();
-        // A nearly full node sweeps more and rations new buckets.
-        config["max_buckets"] = json!(20_000_000);
-        config["max_memory"] = json!("8GiB");
-        servers::tollgate(binary, &first, config).map(Self)
+        let deployment = servers::tollgate(binary, &first, with_capacity(config))?;
+        Ok(Self { http: deployment.servers[0].address(), deployment })
+    }
+
+    /// Starts a node that gets its requests over RESP, and has loaded the counter script.
+    pub(super) fn start_for_counters(binary: &Path) -> Result<Self> {
+        let resp = free_address();
+        let server = servers::ready_node(binary, with_capacity(json!({"resp": resp})))?;
+        let (http, server) = (server.address(), server.reached_at(resp));
+        servers::load_counter_script(&server)?;
+        Ok(Self { deployment: Deployment::plain(vec![server], requests::incr(&workload(&COUNTER, 1))), http })
     }
 
     pub(super) fn server(&self) -> &Server {
-        &self.0.servers[0]
+        &self.deployment.servers[0]
     }
 
     pub(super) fn metric(&self, name: &str) -> Result<f64> {
-        http::metric(self.server().address(), name)
+        http::metric(self.http, name)
     }
 
     /// Creates the buckets of the first `users` users, and checks that the node holds them.
     pub(super) fn fill(&mut self, limit: &'static Limit, users: u32) -> Result<()> {
+        self.fill_by(requests::tollgate, limit, users)
+    }
+
+    /// The same with counters.
+    pub(super) fn fill_counters(&mut self, users: u32) -> Result<()> {
+        self.fill_by(requests::incr, &COUNTER, users)
+    }
+
+    fn fill_by(&mut self, request: fn(&Workload) -> Request, limit: &'static Limit, users: u32) -> Result<()> {
         let workload = Workload { call: Call::Many, users: Users::Distinct, ..workload(limit, users) };
-        self.0.request = requests::tollgate(&workload);
+        self.deployment.request = request(&workload);
         let before = self.metric(BUCKETS)?;
-        generator::send(&self.0, &workload, users.into())?;
+        generator::send(&self.deployment, &workload, users.into())?;
 
         // The gauge may lag behind the last decisions.
         let added = self.metric(BUCKETS)? - before;
         ensure!(added >= 0.98 * f64::from(users), "the node holds {added} of {users} new buckets");
         Ok(())
+    }
+
+    /// Sends a number of requests as fast as possible.
+    pub(super) fn send(&mut self, workload: &Workload, requests: u32) -> Result<()> {
+        self.deployment.request = requests::tollgate(workload);
+        generator::send(&self.deployment, workload, requests.into())
     }
 
     /// Waits for the commits and snapshots that earlier requests have caused.
@@ -98,9 +130,16 @@ impl Node {
 
     /// Runs the closed-loop generator for a second.
     pub(super) fn saturate(&mut self, workload: &Workload) -> Result<Sample> {
-        self.0.request = requests::tollgate(workload);
-        let sample = generator::measure_for(&self.0, workload, Duration::from_secs(1))?;
+        self.deployment.request = requests::tollgate(workload);
+        let sample = generator::measure_for(&self.deployment, workload, Duration::from_secs(1))?;
         ensure!(sample.denials == 0, "{} requests were denied", sample.denials);
         Ok(sample)
     }
+}
+
+/// A nearly full node sweeps more and rations new buckets.
+fn with_capacity(mut config: Value) -> Value {
+    config["max_buckets"] = json!(20_000_000);
+    config["max_memory"] = json!("8GiB");
+    config
 }

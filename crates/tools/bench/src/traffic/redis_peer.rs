@@ -10,7 +10,7 @@ use xtask::prepare::target;
 
 use super::generator::TIMEOUT;
 use super::requests;
-use super::servers::Deployment;
+use super::servers::{Deployment, load_counter_script};
 use super::workload::{Algorithm, Workload};
 use crate::install;
 use crate::process::{Server, free_address};
@@ -36,6 +36,10 @@ pub(crate) enum Method {
     Increx,
     /// `gcra.lua` for token buckets, or `windows.lua` for several fixed windows.
     Script,
+    /// `INCR` and `EXPIRE`, as Tollgate gets them.
+    Incr,
+    /// `counter.lua`, as Tollgate gets it.
+    CounterScript,
 }
 
 pub(crate) fn deploy(workload: &Workload, method: Method, durability: Durability) -> Result<Deployment> {
@@ -43,6 +47,8 @@ pub(crate) fn deploy(workload: &Workload, method: Method, durability: Durability
     let load = |script| run(cli(&primary)?.args(["SCRIPT", "LOAD", script]));
     let request = match (method, workload.limits[0].algorithm) {
         (Method::Increx, _) => requests::increx(workload),
+        (Method::Incr, _) => requests::incr(workload),
+        (Method::CounterScript, _) => load_counter_script(&primary).map(|()| requests::counter_script(workload))?,
         (Method::Script, Algorithm::FixedWindow) => requests::windows(workload, &load(include_str!("windows.lua"))?),
         (Method::Script, _) => requests::gcra(workload, &load(include_str!("gcra.lua"))?),
     };

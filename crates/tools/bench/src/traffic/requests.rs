@@ -3,10 +3,14 @@
 use serde_json::{Value, json};
 use tollgate_api::{AcquireRequest, frames};
 
-use super::responses::Format;
-use super::template::{ORG, Template, USER};
+use super::responses::{Format, RedisReply};
+use super::template::{ORG, SAME_USER, Template, USER};
 use super::workload::{Call, ENDPOINT, Limit, Workload};
 use crate::load::{ACQUIRE, ACQUIRE_MANY};
+
+/// The script of [`counter_script`], and its SHA-1 digest.
+pub(super) const COUNTER_SCRIPT: &str = include_str!("counter.lua");
+pub(super) const COUNTER_DIGEST: &str = "59a23c0ade61ba0d84583bfd9a47fe8a7f682fe1";
 
 /// A request, and the format of its response.
 #[derive(Clone)]
@@ -42,6 +46,8 @@ pub(crate) fn tollgate(workload: &Workload) -> Request {
         }
         Call::Increx => increx(workload),
         Call::Throttle => throttle(workload),
+        Call::Incr => incr(workload),
+        Call::Script => counter_script(workload),
         Call::Completion { .. } => completion("/openai/v1/chat/completions", workload),
     }
 }
@@ -81,7 +87,21 @@ pub(super) fn throttlecrab(workload: &Workload) -> Request {
 pub(crate) fn increx(workload: &Workload) -> Request {
     let limit = only_limit(workload);
     let command = format!("INCREX {} UBOUND {} EX {} ENX", key(limit), limit.rate, limit.period_seconds);
-    pipeline(&command, workload.batch(), Format::Redis)
+    pipeline(&command, workload.batch(), RedisReply::Granted)
+}
+
+pub(crate) fn incr(workload: &Workload) -> Request {
+    let limit = only_limit(workload);
+    let (key, seconds) = (key(limit), limit.period_seconds);
+    let commands = format!("INCR {key}\nEXPIRE {} {seconds} NX", key.replace(USER, SAME_USER));
+    pipeline(&commands, workload.batch(), RedisReply::Incremented { bound: limit.rate })
+}
+
+/// Calls [`COUNTER_SCRIPT`], which the server must have loaded.
+pub(super) fn counter_script(workload: &Workload) -> Request {
+    let limit = only_limit(workload);
+    let command = format!("EVALSHA {COUNTER_DIGEST} 1 {} {}", key(limit), limit.period_seconds * 1_000);
+    pipeline(&command, workload.batch(), RedisReply::Counted { bound: limit.rate })
 }
 
 /// The command of redis-cell, whose burst excludes the first request.
@@ -89,7 +109,7 @@ pub(crate) fn throttle(workload: &Workload) -> Request {
     let limit = only_limit(workload);
     let command =
         format!("CL.THROTTLE {} {} {} {}", key(limit), limit.capacity() - 1, limit.rate, limit.period_seconds);
-    pipeline(&command, workload.batch(), Format::RedisCell)
+    pipeline(&command, workload.batch(), RedisReply::Cell)
 }
 
 /// Calls `gcra.lua`, which Redis has loaded as `digest`.
@@ -101,7 +121,7 @@ pub(super) fn gcra(workload: &Workload, digest: &str) -> Request {
     });
     let arguments: Vec<String> = workload.limits.iter().map(key).chain(parameters).collect();
     let command = format!("EVALSHA {digest} {} {}", workload.limits.len(), arguments.join(" "));
-    pipeline(&command, workload.batch(), Format::Redis)
+    pipeline(&command, workload.batch(), RedisReply::Granted)
 }
 
 /// Calls `windows.lua`, which Redis has loaded as `digest`.
@@ -109,14 +129,15 @@ pub(super) fn windows(workload: &Workload, digest: &str) -> Request {
     let windows: Vec<_> =
         workload.limits.iter().map(|limit| format!("{} {}", limit.rate, limit.period_seconds)).collect();
     let command = format!("EVALSHA {digest} 1 {} {}", key(&workload.limits[0]), windows.join(" "));
-    pipeline(&command, workload.batch(), Format::Redis)
+    pipeline(&command, workload.batch(), RedisReply::Granted)
 }
 
 /// Makes a command wait until the primary and one replica have synced it. Both commands share one write.
-pub(super) fn with_waitaof(Request { mut template, .. }: Request) -> Request {
+pub(super) fn with_waitaof(Request { mut template, response }: Request) -> Request {
+    let Format::Redis(reply) = response else { unreachable!("only Redis has WAITAOF") };
     assert_eq!(template.decisions(), 1, "each command needs its own WAITAOF");
     template.append(encode("WAITAOF 1 1 0").as_bytes());
-    Request { template, response: Format::ReplicatedRedis }
+    Request { template, response: Format::ReplicatedRedis(reply) }
 }
 
 fn only_limit(workload: &Workload) -> &Limit {
@@ -144,9 +165,10 @@ fn post(path: &str, media_type: &str, body: &[u8], response: Format) -> Request 
     Request { template: Template::new([head.as_bytes(), body].concat()), response }
 }
 
-/// `count` copies of a command in RESP.
-fn pipeline(command: &str, count: usize, response: Format) -> Request {
-    Request { template: Template::new(encode(command).repeat(count).into_bytes()), response }
+/// `count` copies of the commands in RESP. Each line is a command.
+fn pipeline(commands: &str, count: usize, reply: RedisReply) -> Request {
+    let commands: String = commands.lines().map(encode).collect();
+    Request { template: Template::new(commands.repeat(count).into_bytes()), response: Format::Redis(reply) }
 }
 
 fn encode(command: &str) -> String {
@@ -172,6 +194,8 @@ mod tests {
             words(gcra(&THREE, "x")),
             "EVALSHA x 3 global org34 user00001234 1 10000000 10 1000000 1000 1000000"
         );
+        assert_eq!(words(incr(&ONE)), "INCR user00001234 EXPIRE user00001234 60 NX");
+        assert_eq!(words(counter_script(&ONE)), format!("EVALSHA {COUNTER_DIGEST} 1 user00001234 60000"));
         assert_eq!(words(throttle(&BUCKET)), "CL.THROTTLE user00001234 14 30 60");
         assert_eq!(words(gcra(&BUCKET, "x")), "EVALSHA x 1 user00001234 2000000 30000000");
         let replicated = with_waitaof(windows(&TWO_WINDOWS, "x"));

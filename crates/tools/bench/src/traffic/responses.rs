@@ -31,12 +31,23 @@ pub(super) enum Format {
     Completion,
     /// Status 200, with the verdict in the body.
     Throttlecrab,
-    /// For each command, an array of two integers. The second is the number of units granted.
-    Redis,
+    /// This reply for each request.
+    Redis(RedisReply),
     /// The same, each followed by the reply to `WAITAOF`: the numbers of local and of replica logs that are synced.
-    ReplicatedRedis,
-    /// For each command, an array of five integers. The first is 1 for a denial.
-    RedisCell,
+    ReplicatedRedis(RedisReply),
+}
+
+/// How the reply to a request over RESP shows a denial.
+#[derive(Clone, Copy)]
+pub(super) enum RedisReply {
+    /// An array of two integers. The second is the number of units granted.
+    Granted,
+    /// An array of five integers. The first is 1 for a denial.
+    Cell,
+    /// The count from `INCR`, which is a denial above `bound`, and then the reply to `EXPIRE`.
+    Incremented { bound: u64 },
+    /// An array of such a count and the time until it expires.
+    Counted { bound: u64 },
 }
 
 /// The results of the requests in one round trip.
@@ -72,7 +83,7 @@ impl Format {
     /// The response is malformed, or its decisions are not those of the workload's limits.
     pub(super) fn outcome(self, bytes: &[u8], requests: u64) -> Result<Option<Outcome>> {
         let outcome = match self {
-            Self::Redis | Self::ReplicatedRedis | Self::RedisCell => self.redis_outcome(bytes, requests),
+            Self::Redis(reply) | Self::ReplicatedRedis(reply) => self.redis_outcome(reply, bytes, requests),
             _ => Message::first_of(bytes).map(|message| self.http_outcome(&message, requests)).transpose(),
         };
         outcome.with_context(|| {
@@ -94,26 +105,39 @@ impl Format {
         }
     }
 
-    fn redis_outcome(self, mut bytes: &[u8], requests: u64) -> Result<Option<Outcome>> {
+    fn redis_outcome(self, reply: RedisReply, mut bytes: &[u8], requests: u64) -> Result<Option<Outcome>> {
         let mut outcome = Outcome::default();
         for _ in 0..requests {
-            let is_denied = match self {
-                Self::RedisCell => next_reply(&mut bytes)?.map(|reply| reply.map(|[limited, _, _, _, _]| limited)),
-                _ => next_reply(&mut bytes)?.map(|reply| reply.map(|[_, is_granted]| !is_granted)),
-            };
+            let is_denied = reply.next_denial(&mut bytes)?;
             let synced = match self {
-                Self::ReplicatedRedis => next_reply(&mut bytes)?,
-                _ => Some(Ok([true, true])),
+                Self::ReplicatedRedis(_) => next_array(&mut bytes)?,
+                _ => Some(Ok([1, 1])),
             };
             match is_denied.zip(synced) {
                 None => return Ok(None),
-                Some((Ok(is_denied), Ok([true, true]))) => outcome.add_decision(is_denied),
+                Some((Ok(is_denied), Ok([1, 1..=2]))) => outcome.add_decision(is_denied),
                 Some((Ok(_), Ok(_))) => outcome.failures.add("not replicated", 1),
                 Some((Err(code), _) | (_, Err(code))) => outcome.failures.add(&format!("error {code}"), 1),
             }
         }
         ensure!(bytes.is_empty(), "more replies than commands");
         Ok(Some(outcome))
+    }
+}
+
+impl RedisReply {
+    /// Consumes the replies to one request. Returns `None` if they are incomplete.
+    fn next_denial(self, bytes: &mut &[u8]) -> Result<Option<Reply<bool>>> {
+        let exceeds = |count: i64, bound: u64| i128::from(count) > bound.into();
+        Ok(match self {
+            Self::Granted => next_array(bytes)?.map(|reply| reply.map(|[_, granted]| granted == 0)),
+            Self::Cell => next_array(bytes)?.map(|reply| reply.map(|[limited, _, _, _, _]| limited != 0)),
+            Self::Counted { bound } => next_array(bytes)?.map(|reply| reply.map(|[count, _]| exceeds(count, bound))),
+            Self::Incremented { bound } => {
+                let replies = next_integer(bytes)?.zip(next_integer(bytes)?);
+                replies.map(|(count, expiry)| expiry.and(count).map(|count| exceeds(count, bound)))
+            }
+        })
     }
 }
 
@@ -149,23 +173,37 @@ fn frame_outcome(body: &[u8], requests: u64, limits: usize) -> Result<Outcome> {
     Ok(outcome)
 }
 
-/// An array of integers, reduced to whether each is other than 0, or the code of an error reply.
-type Reply<const N: usize> = Result<[bool; N], String>;
+/// A value, or the code of an error reply.
+type Reply<T> = Result<T, String>;
 
-/// Consumes a reply. Returns `None` if it is incomplete.
-fn next_reply<const N: usize>(bytes: &mut &[u8]) -> Result<Option<Reply<N>>> {
+/// Consumes an array of integers. Returns `None` if it is incomplete.
+fn next_array<const N: usize>(bytes: &mut &[u8]) -> Result<Option<Reply<[i64; N]>>> {
     let Some(header) = next_line(bytes) else { return Ok(None) };
-    if let Some(message) = header.strip_prefix(b"-") {
-        return Ok(Some(Err(String::from_utf8_lossy(message).split(' ').next().unwrap_or_default().to_owned())));
+    if let Some(code) = error_code(header) {
+        return Ok(Some(Err(code)));
     }
     ensure!(header == [b'*', b'0' + N as u8], "expected an array of {N} integers");
 
-    let mut flags = [false; N];
-    for flag in &mut flags {
+    let mut values = [0; N];
+    for value in &mut values {
         let Some(line) = next_line(bytes) else { return Ok(None) };
-        *flag = line.strip_prefix(b":").context("expected an integer")? != b"0";
+        *value = integer(line)?;
     }
-    Ok(Some(Ok(flags)))
+    Ok(Some(Ok(values)))
+}
+
+/// Consumes an integer. Returns `None` if it is incomplete.
+fn next_integer(bytes: &mut &[u8]) -> Result<Option<Reply<i64>>> {
+    let Some(line) = next_line(bytes) else { return Ok(None) };
+    Ok(Some(if let Some(code) = error_code(line) { Err(code) } else { Ok(integer(line)?) }))
+}
+
+fn integer(line: &[u8]) -> Result<i64> {
+    Ok(str::from_utf8(line.strip_prefix(b":").context("expected an integer")?)?.parse()?)
+}
+
+fn error_code(line: &[u8]) -> Option<String> {
+    Some(String::from_utf8_lossy(line.strip_prefix(b"-")?).split(' ').next().unwrap_or_default().to_owned())
 }
 
 fn next_line<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
@@ -179,6 +217,10 @@ mod tests {
     use super::*;
 
     const JSON: Format = Format::Json { limits: 1 };
+    const REDIS: Format = Format::Redis(RedisReply::Granted);
+    const REPLICATED: Format = Format::ReplicatedRedis(RedisReply::Granted);
+    const CELL: Format = Format::Redis(RedisReply::Cell);
+    const INCR: Format = Format::Redis(RedisReply::Incremented { bound: 10 });
     const ALLOWED: &str = r#"{"allowed":true,"degraded":false,"limits":[{"name":"a"}]}"#;
     const DENIED: &str = r#"{"status":429,"allowed":false,"degraded":false,"limits":[{"name":"a"}]}"#;
 
@@ -205,10 +247,12 @@ mod tests {
         check(JSON, &http(429, DENIED), 1, (1, 1, "0"));
         check(JSON, &http(200, &[DENIED, ALLOWED, DENIED].join(",")), 3, (3, 2, "0"));
         check(Format::Throttlecrab, &http(200, r#"{"allowed":false}"#), 1, (1, 1, "0"));
-        check(Format::Redis, &resp("*2,:0,:1,*2,:1,:0"), 2, (2, 1, "0"));
-        check(Format::ReplicatedRedis, &resp("*2,:5,:0,*2,:1,:2"), 1, (1, 1, "0"));
-        check(Format::RedisCell, &resp("*5,:1,:1,:0,:1,:1"), 1, (1, 1, "0"));
-        check(Format::RedisCell, &resp("*5,:0,:1,:0,:-1,:1"), 1, (1, 0, "0"));
+        check(REDIS, &resp("*2,:0,:1,*2,:1,:0"), 2, (2, 1, "0"));
+        check(REPLICATED, &resp("*2,:5,:0,*2,:1,:2"), 1, (1, 1, "0"));
+        check(INCR, &resp(":10,:0,:11,:0"), 2, (2, 1, "0"));
+        check(Format::ReplicatedRedis(RedisReply::Counted { bound: 10 }), &resp("*2,:11,:5,*2,:1,:2"), 1, (1, 1, "0"));
+        check(CELL, &resp("*5,:1,:1,:0,:1,:1"), 1, (1, 1, "0"));
+        check(CELL, &resp("*5,:0,:1,:0,:-1,:1"), 1, (1, 0, "0"));
     }
 
     #[test]
@@ -218,9 +262,10 @@ mod tests {
         check(JSON, &http(429, &DENIED.replace(r#"ded":false"#, r#"ded":true"#)), 1, (0, 0, "1 × degraded"));
         check(JSON, &http(200, &[ALLOWED, r#"{"status":503}"#].join(",")), 2, (1, 0, "1 × error in a batch"));
         check(Format::Completion, &http(429, DENIED), 1, (0, 0, "1 × status 429"));
-        check(Format::Redis, &resp("-ERR unknown command,*2,:1,:1"), 2, (1, 0, "1 × error ERR"));
-        check(Format::ReplicatedRedis, &resp("*2,:1,:1,*2,:1,:0"), 1, (0, 0, "1 × not replicated"));
-        check(Format::ReplicatedRedis, &resp("*2,:1,:1,-ERR no log"), 1, (0, 0, "1 × error ERR"));
+        check(REDIS, &resp("-ERR unknown command,*2,:1,:1"), 2, (1, 0, "1 × error ERR"));
+        check(INCR, &resp(":1,-TRYAGAIN later"), 1, (0, 0, "1 × error TRYAGAIN"));
+        check(REPLICATED, &resp("*2,:1,:1,*2,:1,:0"), 1, (0, 0, "1 × not replicated"));
+        check(REPLICATED, &resp("*2,:1,:1,-ERR no log"), 1, (0, 0, "1 × error ERR"));
     }
 
     #[test]
@@ -230,8 +275,8 @@ mod tests {
             (Format::Frame { limits: 1 }, http(200, "\x01")),
             (Format::ForwardAuth, http(200, "")),
             (Format::Throttlecrab, http(200, "{}")),
-            (Format::Redis, resp("+OK")),
-            (Format::Redis, resp("*2,:1,:1,*2")),
+            (REDIS, resp("+OK")),
+            (REDIS, resp("*2,:1,:1,*2")),
         ] {
             assert!(format.outcome(response.as_bytes(), 1).is_err(), "{response}");
         }

@@ -1,15 +1,18 @@
 //! Starts the servers of one measurement, on loopback and with empty state.
 
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpStream;
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::Result;
+use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tollgate_test_support::Authority;
 use xtask::prepare::target;
 
-use super::requests::{self, Request};
+use super::generator::TIMEOUT;
+use super::requests::{self, COUNTER_DIGEST, COUNTER_SCRIPT, Request};
 use super::workload::{Call, Topology, Workload};
 use crate::cluster::{Cluster, start_node};
 use crate::install;
@@ -47,12 +50,29 @@ impl Deployment {
 
 /// Starts the nodes of a workload with this configuration.
 pub(crate) fn tollgate(binary: &Path, workload: &Workload, config: Value) -> Result<Deployment> {
-    let servers = match (workload.topology, workload.call) {
-        (Topology::OneNodeWithTls, _) => return tollgate_with_tls(binary, workload, config),
-        (_, Call::Increx | Call::Throttle) => resp_nodes(binary, workload.nodes(), config)?,
+    let servers = match workload.topology {
+        Topology::OneNodeWithTls => return tollgate_with_tls(binary, workload, config),
+        _ if workload.uses_resp() => resp_nodes(binary, workload.nodes(), config)?,
         _ => Cluster::start_binary(binary, workload.nodes(), &config.to_string())?.servers,
     };
+    if workload.call == Call::Script {
+        servers.iter().try_for_each(load_counter_script)?;
+    }
     Ok(Deployment::plain(servers, requests::tollgate(workload)))
+}
+
+/// Loads `counter.lua` into Redis or a node.
+pub(crate) fn load_counter_script(server: &Server) -> Result<()> {
+    let mut stream = TcpStream::connect(server.address())?;
+    stream.set_read_timeout(Some(TIMEOUT))?;
+    let length = COUNTER_SCRIPT.len();
+    stream.write_all(format!("*3\r\n$6\r\nSCRIPT\r\n$4\r\nLOAD\r\n${length}\r\n{COUNTER_SCRIPT}\r\n").as_bytes())?;
+
+    // A bulk string begins with its length.
+    let mut lines = BufReader::new(stream).lines();
+    let reply = lines.find(|line| !line.as_ref().is_ok_and(|line| line.starts_with('$'))).context("no reply")??;
+    ensure!(reply == COUNTER_DIGEST, "expected the digest {COUNTER_DIGEST} from SCRIPT LOAD, but got {reply}");
+    Ok(())
 }
 
 /// Like [`tollgate`], but also starts and registers the mock provider of `provider_binary` if the workload calls one.

@@ -4,21 +4,24 @@ use memchr::memmem::find_iter;
 
 /// Marks the digits of the user's number.
 pub(super) const USER: &str = "########";
+/// Marks the digits of the same user again, in a second command.
+pub(super) const SAME_USER: &str = "%%%%%%%%";
 /// Marks the digits of one of 100 organizations: the last two digits of the user's number.
 pub(super) const ORG: &str = "@@";
 
-/// The bytes of a request, with the offsets of its marks. The nth organization belongs to the nth user.
+/// The bytes of a request, with the offsets of its marks. The nth mark of each kind belongs to the nth user.
 #[derive(Clone)]
 pub(super) struct Template {
     bytes: Vec<u8>,
     users: Vec<usize>,
+    same_users: Vec<usize>,
     orgs: Vec<usize>,
 }
 
 impl Template {
     pub(super) fn new(bytes: Vec<u8>) -> Self {
-        let (users, orgs) = (find_iter(&bytes, USER).collect(), find_iter(&bytes, ORG).collect());
-        Self { bytes, users, orgs }
+        let [users, same_users, orgs] = [USER, SAME_USER, ORG].map(|mark| find_iter(&bytes, mark).collect());
+        Self { bytes, users, same_users, orgs }
     }
 
     /// Decisions that one request asks for.
@@ -36,8 +39,10 @@ impl Template {
         for (index, offset) in self.users.iter().enumerate() {
             let user = next_user();
             write_digits(&mut self.bytes[*offset..][..USER.len()], user);
-            if let Some(offset) = self.orgs.get(index) {
-                write_digits(&mut self.bytes[*offset..][..ORG.len()], user);
+            for (offsets, mark) in [(&self.same_users, SAME_USER), (&self.orgs, ORG)] {
+                if let Some(offset) = offsets.get(index) {
+                    write_digits(&mut self.bytes[*offset..][..mark.len()], user);
+                }
             }
         }
         &self.bytes

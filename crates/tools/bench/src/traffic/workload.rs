@@ -56,6 +56,10 @@ pub(crate) enum Call {
     Increx,
     /// `CL.THROTTLE` over RESP.
     Throttle,
+    /// `INCR` and `EXPIRE NX` in one round trip, as Rails sends them.
+    Incr,
+    /// `EVALSHA` of `counter.lua`.
+    Script,
     /// The Python client's `acquire`.
     Python,
     /// A chat completion through the LLM proxy, with this much prose after its question.
@@ -79,6 +83,10 @@ impl Workload {
         if self.batch() == 1 { 64 } else { 16 }
     }
 
+    pub(crate) fn uses_resp(&self) -> bool {
+        matches!(self.call, Call::Increx | Call::Throttle | Call::Incr | Call::Script)
+    }
+
     pub(crate) fn needs_provider(&self) -> bool {
         matches!(self.call, Call::Completion { .. })
     }
@@ -89,7 +97,7 @@ impl Workload {
 
     /// The configuration of a node: the defaults, and the limits that the requests do not carry.
     pub(crate) fn config(&self) -> Value {
-        let is_configured = !matches!(self.call, Call::Inline | Call::Increx | Call::Throttle);
+        let is_configured = self.call != Call::Inline && !self.uses_resp();
         let matched = self.limits.iter().filter(|_| is_configured).map(|limit| {
             let mut document = limit.parameters();
             document["name"] = json!(limit.name);
