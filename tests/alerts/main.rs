@@ -15,6 +15,7 @@ mod floods;
 mod hanging;
 mod members;
 mod partitions;
+mod redis_clients;
 mod reload;
 mod secrets;
 mod silences;

@@ -54,7 +54,7 @@ fn describe(reason: RejectionReason) -> (&'static str, &'static str) {
             ("the script failed or exceeded a bound", "Run the script with `redis-cli --eval` to see its error.")
         }
         RejectionReason::ScriptsDisabled => {
-            ("scripts are turned off", "Turn scripts on in every node's configuration.")
+            ("scripts are turned off", "Remove `scripts: false` from the configuration.")
         }
         RejectionReason::CrossSlot => {
             ("the keys have different hash tags", "Give the keys the same tag, as in `{user}:a` and `{user}:b`.")

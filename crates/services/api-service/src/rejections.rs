@@ -5,11 +5,6 @@ use tollgate_telemetry::{RedisClient, RejectionReason};
 use crate::ApiService;
 
 impl ApiService {
-    /// Reports a command that Tollgate lacks, at least in the form that was sent. `command` must contain no argument.
-    pub fn report_unsupported(&self, command: &str, client: &RedisClient<'_>) {
-        self.report_rejected(command, RejectionReason::Unsupported, client);
-    }
-
     /// Reports a rejected command in the log, a metric and `tollgate doctor`. It also raises an alert, unless the client
     /// is unauthorized. `command` must contain no argument, because arguments may be secrets.
     pub fn report_rejected(&self, command: &str, reason: RejectionReason, client: &RedisClient<'_>) {

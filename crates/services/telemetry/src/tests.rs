@@ -339,6 +339,8 @@ async fn record_services(telemetry: &Telemetry) {
 fn record_protocols(telemetry: &Telemetry) -> OpenConnection {
     telemetry.protocols().requests(Front::Resp, 1);
     telemetry.protocols().error(Front::Rls, FrontError::Unauthorized);
+    let client = RedisClient { address: [10, 0, 0, 1].into(), name: b"n", library: b"l", token: Some("t") };
+    telemetry.rejected_commands().record("zadd", RejectionReason::Unsupported, &client);
     telemetry.rls_rule("d", "r").count(RuleHits {
         total: 2,
         within_limit: 1,
