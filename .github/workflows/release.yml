@@ -55,7 +55,7 @@ jobs:
         run: |
           mkdir assets
           tar -czf "assets/$NAME.tar.gz" LICENSE -C target/distribution tollgate \
-            -C "$PWD/crates/server/console/assets/vendor" uplot.LICENSE
+            -C "$PWD/crates/server/console/assets/vendor" uplot.LICENSE -C "$PWD/crates/domain/scripts" luau.LICENSE
           tar -czf "assets/$NAME-debug.tar.gz" -C target/distribution tollgate.debug
       - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:

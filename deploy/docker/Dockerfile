@@ -39,6 +39,7 @@ RUN if [ "$PREBUILT" != 0 ]; then \
     && install -D -m 644 /etc/ssl/certs/ca-certificates.crt rootfs/etc/ssl/certs/ca-certificates.crt \
     && install -D -m 644 LICENSE rootfs/usr/share/doc/tollgate/LICENSE \
     && install -m 644 crates/server/console/assets/vendor/uplot.LICENSE rootfs/usr/share/doc/tollgate/ \
+    && install -m 644 crates/domain/scripts/luau.LICENSE rootfs/usr/share/doc/tollgate/ \
     && install -D -m 644 /usr/share/doc/libc6/copyright rootfs/usr/share/doc/libc6/copyright \
     && echo 'hosts: files dns' >rootfs/etc/nsswitch.conf \
     && mkdir -p volume/data \

@@ -54,6 +54,7 @@ return {tonumber('0x10'), tonumber(' 5 '), tonumber('1e3'), tonumber('z', 36), t
 return string.format('%d %5.2f %s %s %x %g %.17g %% %q %-3s|', 3.7, 1/3, 1/3, 'a', 255, 1e20, 0.1, 'a"', 7)
 return {string.len(1/3), ('abc'):upper(), ('a:b'):match('(.):(.)'), ('ab'):rep(2), ('abc'):sub(-2), ('abc'):byte(1, 2)}
 return {('a b'):gsub('%a', '%0%0'), ('a.b'):find('.', 1, true), string.char(65), ('ab'):reverse(), ('a b'):gmatch('%a')()}
+return {(('a'):gsub('a', 0.1 + 0.2)), (('ab'):gsub('.', {a = 1/3})), (('aa'):gsub('a', function() return 2/3 end, 1))}
 local t = {3, 1, 2} table.sort(t) table.insert(t, 1/3) return {table.concat(t, ','), table.remove(t, 1), table.getn(t), unpack(t)}
 local t = {3, 1, 2} table.sort(t, function(a, b) return a > b end) return {table.concat(t, 0, 2, 3), select('#', unpack(t))}
 local sum = 0 for _, n in ipairs(ARGV) do sum = sum + n end for _, n in pairs({1}) do sum = sum + n end return sum .. ''

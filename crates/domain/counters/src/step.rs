@@ -82,15 +82,18 @@ impl CounterStep {
             return vec![Reply::error(WINDOW_IS_READ_ONLY); self.calls.len()];
         }
 
-        let run = |call: &Call| match (call, scripts) {
+        let run = |(call, position): (&Call, i64)| match (call, scripts) {
             (Call::Command(operation), _) => operation.apply(slots, clock),
-            (Call::Script(call), Some(scripts)) => scripts.run(call, slots, clock),
+            (Call::Script(call), Some(scripts)) => {
+                // The time seeds a script's random numbers, so each call is a nanosecond later.
+                scripts.run(call, slots, StepClock { wall_ns: clock.wall_ns.saturating_add(position), ..clock })
+            }
             (Call::Script(_), None) => {
                 Reply::ScriptFailed("NOPERM scripts are turned off on the leader of the key's shard".to_owned())
             }
             (Call::Tally(tally), _) => tally.apply(&mut slots[0], clock),
         };
-        self.calls.iter().map(run).collect()
+        self.calls.iter().zip(0..).map(run).collect()
     }
 
     /// Returns whether the step changes nothing, so that it can be sent again after an unknown outcome.

@@ -14,7 +14,8 @@ pub const MAX_STEPS: u32 = 5_000;
 /// Maximum processor time. Only a script with unusually expensive steps reaches it before [`MAX_STEPS`].
 pub const MAX_PROCESSOR_TIME: Duration = Duration::from_millis(3);
 
-/// After a script has run out of steps or time, it is on probation for this long, so that a flood of it costs little.
+/// After a script has run out of steps or time, its calls with the same first key are on probation for this long, so
+/// that a flood of them costs little.
 pub const PROBATION: Duration = Duration::from_secs(1);
 
 /// Divides the steps and the time of a script on probation. They still suffice for calls that do not loop.

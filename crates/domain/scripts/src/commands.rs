@@ -1,7 +1,7 @@
 //! Runs the commands that a script sends with `redis.call` and `redis.pcall`.
 
 use bytes::Bytes;
-use tollgate_counters::{COUNTER_COMMANDS, CounterCommand, ParseError, Reply, Slot, StepClock};
+use tollgate_counters::{COUNTER_COMMANDS, CounterCommand, Operation, ParseError, Reply, Slot, StepClock};
 
 /// Maximum bytes of a command's name that an error repeats.
 const MAX_SHOWN_BYTES: usize = 64;
@@ -40,7 +40,17 @@ impl Commands {
             Ok(operation) if self.is_read_only && !operation.is_read_only() => {
                 error("Write commands are not allowed from read-only scripts.")
             }
-            Ok(operation) => operation.apply(&mut self.slots, self.clock),
+            Ok(operation) => {
+                // `TIME` reads the shard's clock, so an absolute expiry that follows it must refer to that clock too.
+                if operation == Operation::Time {
+                    self.clock.wall_ns = self.clock.now_ns;
+                }
+                match operation.apply(&mut self.slots, self.clock) {
+                    // The key holds a window of `INCREX`, which Redis would have treated as a counter.
+                    Reply::Error(message) if message.starts_with("WRONGTYPE") => Reply::ScriptFailed(message),
+                    reply => reply,
+                }
+            }
         }
     }
 }

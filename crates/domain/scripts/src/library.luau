@@ -67,6 +67,17 @@ local function counted(...)
 	return ...
 end
 
+-- Makes a replacement of `gsub` print its numbers as Lua 5.1 does.
+local function printing(replacement)
+	local kind = type(replacement)
+	if kind ~= "function" and kind ~= "table" then
+		return printed(replacement)
+	end
+	return function(...)
+		return printed(if kind == "table" then replacement[...] else replacement(...))
+	end
+end
+
 local strings = {}
 for name, convert in pick(string, "len lower reverse sub upper") do
 	strings[name] = function(text, ...)
@@ -80,7 +91,8 @@ for name, search in pick(string, "find gmatch gsub match") do
 			abort(MAX_MATCH_WORK .. " for the length of a text times that of a pattern")
 		end
 		if name == "gsub" then
-			return checked(search(text, pattern, ...))
+			local replacement, most = ...
+			return checked(search(text, pattern, printing(replacement), most))
 		end
 		return search(text, pattern, ...)
 	end
@@ -150,11 +162,17 @@ function maths.randomseed(chosen)
 	seed = nil
 end
 
-function maths.random(...)
+-- Luau's own bounds must fit into 32 bits.
+function maths.random(low, high)
 	if seed then
 		maths.randomseed(seed)
 	end
-	return math.random(...)
+	if not low then
+		return math.random()
+	end
+	low, high = math.floor(high and low or 1), math.floor(high or low)
+	assert(low <= high, "bad argument to 'random' (interval is empty)")
+	return low + math.floor(math.random() * (high - low + 1))
 end
 
 local function signed(bits)
@@ -308,7 +326,7 @@ end
 
 function redis.set_repl(targets)
 	if targets ~= redis.REPL_ALL then
-		fail("Tollgate replicates every write, so redis.set_repl() accepts only REPL_ALL.")
+		host.lack("writes that are not replicated")
 	end
 end
 
@@ -331,10 +349,20 @@ function globals.xpcall(body, handle)
 	return caught(handle, pcall(body))
 end
 
+-- The globals that only Redis has. A script must not mistake their absence for an ordinary error.
+local lacking = string.split(
+	"cjson cmsgpack collectgarbage coroutine gcinfo getfenv getmetatable load loadstring newproxy os setfenv \z
+	setmetatable struct",
+	" "
+)
+
 local environment = table.freeze(setmetatable({}, { __index = globals }))
 globals._G = environment
 setmetatable(globals, {
 	__index = function(_, name)
+		if table.find(lacking, name) then
+			host.lack("'" .. name .. "'")
+		end
 		error("Script attempted to access nonexistent global variable '" .. to_string(name) .. "'", 2)
 	end,
 })

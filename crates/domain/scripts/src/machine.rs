@@ -1,11 +1,10 @@
 //! A Luau machine that runs one script at a time.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io::Write;
 use std::ops::Range;
 use std::rc::Rc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use mlua::chunk::ChunkMode;
@@ -16,7 +15,7 @@ use tollgate_counters::{Reply, ScriptCall, Slot, StepClock};
 use crate::bounds::{MAX_MEMORY_BYTES, MAX_VALUES, exceeded};
 use crate::commands::{Commands, error};
 use crate::program::{JOINER, Program};
-use crate::watchdog::Watchdog;
+use crate::watchdog::{Probations, Watchdog};
 use crate::{Digest, numbers, values};
 
 /// Maximum bytecode and source of a machine's loaded scripts. Beyond it, all are compiled again at their next call.
@@ -56,8 +55,7 @@ struct Loaded {
     function: Function,
     declares_writes: Option<bool>,
     max_string_bytes: usize,
-    /// See [`Watchdog::probation_end`].
-    probation_end: Cell<Duration>,
+    probations: RefCell<Probations>,
 }
 
 impl Machine {
@@ -95,17 +93,19 @@ impl Machine {
 
         let keys = self.lua.create_sequence_from(call.keys.iter().map(|(name, _)| LuaString::wrap(name)))?;
         let arguments = self.lua.create_sequence_from(call.arguments.iter().map(LuaString::wrap))?;
-        let inputs = (&script.function, keys, arguments, script.max_string_bytes, clock.now_ns as i32);
+        let seed = clock.now_ns.wrapping_add(clock.wall_ns) as i32;
+        let inputs = (&script.function, keys, arguments, script.max_string_bytes, seed);
         let is_read_only = call.is_read_only || script.declares_writes == Some(false);
         let commands = Commands { keys: call.keys.clone(), slots: slots.to_vec(), clock, is_read_only };
 
         self.lua.set_memory_limit(self.lua.used_memory() + MAX_MEMORY_BYTES)?;
-        let watchdog = Watchdog::start(script.probation_end.get());
+        let first_key = call.keys.first().map_or(&[][..], |(name, _)| name);
+        let watchdog = script.probations.borrow_mut().watch(first_key);
         self.running.replace(Some(Running { commands, watchdog, is_resp3: false, abort: None }));
         let outcome = self.run.call::<(Value, Option<u32>)>(inputs);
         let running = self.running.take().ok_or_else(aborted)?;
         self.lua.set_memory_limit(0)?;
-        script.probation_end.set(running.watchdog.probation_end);
+        script.probations.borrow_mut().record(first_key, &running.watchdog);
 
         let reply = match (running.abort, outcome) {
             (Some(reply), _) => Err(reply),
@@ -138,7 +138,7 @@ impl Machine {
         }
         let chunk = self.lua.load(bytecode).set_name("=user_script").set_mode(ChunkMode::Binary);
         let function = chunk.set_environment(self.environment.clone()).into_function()?;
-        let script = Rc::new(Loaded { function, declares_writes, max_string_bytes, probation_end: Cell::default() });
+        let script = Rc::new(Loaded { function, declares_writes, max_string_bytes, probations: RefCell::default() });
         self.loaded.insert(Bytes::copy_from_slice(source), Rc::clone(&script));
         self.loaded_bytes += bytes;
         Ok(Ok(script))
@@ -215,6 +215,13 @@ fn host(lua: &Lua, running: &Shared) -> mlua::Result<Table> {
         with::<()>(&shared, |running| Err(running.abort(bound.as_deref().map_or_else(out_of_memory, exceeded))))
     };
     host.set("abort", lua.create_function(abort)?)?;
+
+    let shared = Rc::clone(running);
+    let lack = move |_: &Lua, feature: String| {
+        let message = format!("ERR the script needs {feature}, which Tollgate lacks, and changed nothing");
+        with::<()>(&shared, |running| Err(running.abort(Reply::ScriptFailed(message))))
+    };
+    host.set("lack", lua.create_function(lack)?)?;
 
     let shared = Rc::clone(running);
     let set_resp3 = move |_: &Lua, is_resp3: bool| {

@@ -1,7 +1,7 @@
 //! Tests of the sandbox and its bounds. The end-to-end tests compare the conversions with Redis.
 
 use bytes::Bytes;
-use tollgate_counters::Script;
+use tollgate_counters::{Call, CounterStep, Script, Window};
 
 use super::*;
 use crate::bounds::{MAX_REPLY_DEPTH, MAX_SOURCE_BYTES, MAX_VALUES};
@@ -70,13 +70,14 @@ fn a_script_that_never_ends_is_aborted() {
 }
 
 #[test]
-fn a_repeated_runaway_is_put_on_probation_and_its_short_calls_still_work() {
+fn a_repeated_runaway_is_put_on_probation_and_short_calls_and_other_keys_still_work() {
     let looping =
         |times: &'static str| ScriptCall { arguments: vec![times.into()], ..call("for i = 1, ARGV[1] do end") };
     let is_on_probation = |reply| matches!(reply, Reply::ScriptFailed(message) if message.contains("on probation"));
     assert!(!is_on_probation(run_call(&looping("1e9")).0));
     assert!((0..100).any(|_| is_on_probation(run_call(&looping("1e9")).0)));
     assert_eq!(run_call(&looping("3")).0, Reply::Null);
+    assert_eq!(run_call(&ScriptCall { keys: vec![("other".into(), 0)], ..looping("400") }).0, Reply::Null);
 }
 
 #[test]
@@ -169,6 +170,26 @@ fn a_script_cannot_hide_an_unsupported_command_or_an_undeclared_key() {
 }
 
 #[test]
+fn a_script_cannot_hide_that_its_key_is_a_window() {
+    let mut slots = [Slot::Window(Window { count: 1, ttl_ms: 1_000 })];
+    let reply = Interpreter.run(&call("redis.pcall('incr', KEYS[1]) return 1"), &mut slots, CLOCK);
+    assert!(matches!(&reply, Reply::ScriptFailed(message) if message.starts_with("WRONGTYPE")), "{reply:?}");
+}
+
+#[test]
+fn an_expiry_that_is_computed_from_time_lasts_as_long_on_a_late_shard_clock() {
+    let source = "redis.call('set', KEYS[1], 1, 'exat', redis.call('time')[1] + 60) return redis.call('ttl', KEYS[1])";
+    assert_eq!(run(source), Reply::Integer(60));
+}
+
+#[test]
+fn the_scripts_of_one_step_get_different_random_numbers() {
+    let calls = vec![Call::Script(call("return math.random(1, 9999999999)")); 2];
+    let replies = CounterStep { keys: Vec::new(), tenant: None, calls }.run(&mut [], CLOCK, Some(&Interpreter));
+    assert!(matches!(replies[..], [Reply::Integer(a @ 1..), Reply::Integer(b @ 1..)] if a != b), "{replies:?}");
+}
+
+#[test]
 fn no_state_survives_a_call() {
     let changes = [
         "x = 1",
@@ -205,14 +226,15 @@ fn random_numbers_depend_only_on_the_step() {
 
 #[test]
 fn what_is_missing_fails_by_its_name() {
-    let missing = "cjson cmsgpack struct os io debug coroutine load loadstring require getfenv setfenv setmetatable \
-                   getmetatable newproxy collectgarbage gcinfo print buffer vector";
-    for name in missing.split(' ') {
+    for name in ["cjson", "cmsgpack", "struct", "os", "coroutine", "loadstring", "getfenv", "setmetatable"] {
+        assert_aborted(&format!("local used = {name}"), &format!("needs '{name}'"));
+    }
+    for name in ["io", "debug", "require", "print", "buffer", "vector"] {
         assert_fails(&format!("return {name}"), &format!("nonexistent global variable '{name}'"));
     }
     assert_fails("return ('x'):split('')", "split");
     assert_fails("return {big_number = '1'}", "not supported");
-    assert_fails("redis.set_repl(0)", "only REPL_ALL");
+    assert_aborted("redis.set_repl(0)", "not replicated");
 }
 
 #[test]
