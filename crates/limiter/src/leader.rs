@@ -5,7 +5,7 @@
 //! | Job | Modules |
 //! | --- | --- |
 //! | Decide a request | `deciding` and `fast_path`, then `token_buckets`, `windows`, `counters` or `permits` |
-//! | Read and write plain counters | `plain_counters` |
+//! | Read and write plain counters | `plain_counters`, through `counter_overlay` |
 //! | Refund or adjust usage | `settling`, `credits`, `corrections`, `resetting` |
 //! | Build a log entry | `proposing`, from the requests in `pending_grants` |
 //! | Change the limits | `reshaping`, and `inline_limits` for those defined in requests |
@@ -29,6 +29,7 @@ mod allowances;
 mod arrivals;
 mod bucket_grants;
 mod corrections;
+mod counter_overlay;
 mod counters;
 mod credits;
 mod deciding;
@@ -73,13 +74,13 @@ pub use options::LeaderOptions;
 pub use plain_counters::CounterRefusal;
 
 use self::allowances::Allowances;
+use self::counter_overlay::CounterOverlay;
 use self::durable_limits::DurableLimits;
 use self::inline_limits::InlineLimits;
 use self::limit_change::LimitChange;
 use self::limit_usage::LimitUsage;
 use self::memory_cap::MemoryUsage;
 use self::pending_grants::PendingGrants;
-use self::plain_counters::PlainCounters;
 use self::resets::Resets;
 use self::scan_steps::ScanSteps;
 use self::sweeps::Sweeps;
@@ -123,7 +124,7 @@ pub struct Leader {
     owners: Owners,
     allowances: Allowances,
     durable: DurableLimits,
-    counters: PlainCounters,
+    counters: CounterOverlay,
 }
 
 impl Leader {
@@ -132,7 +133,7 @@ impl Leader {
         Self {
             leadership,
             owners: Owners::new(options.budget.clone()),
-            counters: PlainCounters::new(options.budget.clone()),
+            counters: CounterOverlay::new(options.budget.clone()),
             options,
             has_synced: false,
             limits: BTreeMap::new(),
