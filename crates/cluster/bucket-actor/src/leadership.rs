@@ -188,9 +188,17 @@ impl Leadership {
         let timeouts = peers.timeouts();
         let (round_trip_ns, deadline_ns) = (nanos(timeouts.round_trip()), nanos(timeouts.deadline()));
         let has_quorum = !is_check || peers.is_majority_responsive(&proposer.group().voters());
-        let commit_timeout_ns = if has_quorum { nanos(timeouts.commit_timeout()) } else { deadline_ns };
+        let with_quorum = |timeout| if has_quorum { nanos(timeout) } else { deadline_ns };
+        let (commit_timeout_ns, write_timeout_ns) =
+            (with_quorum(timeouts.commit_timeout()), with_quorum(timeouts.write_timeout()));
         let hold_extension_ns = round_trip_ns * i64::from(DEADLINE_ROUND_TRIPS);
-        self.shard.set_timing(ShardTiming { round_trip_ns, deadline_ns, commit_timeout_ns, hold_extension_ns });
+        self.shard.set_timing(ShardTiming {
+            round_trip_ns,
+            deadline_ns,
+            commit_timeout_ns,
+            write_timeout_ns,
+            hold_extension_ns,
+        });
     }
 
     /// Passes an input to the shard and executes the resulting effects.

@@ -12,6 +12,7 @@ pub(crate) struct Timeouts {
     pub(crate) now: ShardTime,
     pub(crate) deadline_ns: i64,
     pub(crate) commit_timeout_ns: i64,
+    pub(crate) write_timeout_ns: i64,
     /// When the entry in flight was proposed.
     pub(crate) proposed_at: Option<ShardTime>,
 }

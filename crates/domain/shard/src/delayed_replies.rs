@@ -99,7 +99,7 @@ impl<W: Waiter> DelayedReplies<W> {
 
     /// Takes the responses that have timed out.
     pub(crate) fn take_overdue(&mut self, timeouts: Timeouts) -> Vec<DelayedReply<W>> {
-        let is_overdue = |reply: &mut DelayedReply<W>| reply.wait.is_overdue(timeouts);
+        let is_overdue = |reply: &mut DelayedReply<W>| reply.wait.is_overdue(reply.content.timeouts(timeouts));
         self.in_flight.extract_if(.., is_overdue).chain(self.next.extract_if(.., is_overdue)).collect()
     }
 
@@ -117,7 +117,11 @@ impl<W: Waiter> DelayedReplies<W> {
 
     /// When to check for timeouts next.
     pub(crate) fn next_check(&self, timeouts: Timeouts) -> Option<ShardTime> {
-        self.in_flight.iter().chain(&self.next).map(|reply| reply.wait.next_check(timeouts)).min()
+        self.in_flight
+            .iter()
+            .chain(&self.next)
+            .map(|reply| reply.wait.next_check(reply.content.timeouts(timeouts)))
+            .min()
     }
 
     pub(crate) fn take_all(&mut self) -> Vec<DelayedReply<W>> {
@@ -139,6 +143,11 @@ impl ReplyContent {
 
     fn is_count(&self) -> bool {
         matches!(self, Self::Counted(_))
+    }
+
+    /// The timeouts that apply to this response.
+    fn timeouts(&self, shard: Timeouts) -> Timeouts {
+        if self.is_count() { Timeouts { commit_timeout_ns: shard.write_timeout_ns, ..shard } } else { shard }
     }
 
     /// The admissions in the response.

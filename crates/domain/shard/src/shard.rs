@@ -57,6 +57,8 @@ pub struct Shard<W> {
     pub(crate) commit_ns: i64,
     /// See [`ShardTiming::commit_timeout_ns`].
     pub(crate) commit_timeout_ns: i64,
+    /// See [`ShardTiming::write_timeout_ns`].
+    pub(crate) write_timeout_ns: i64,
     /// See [`ShardTiming::round_trip_ns`].
     round_trip_ns: i64,
     /// Set once a handover is requested: the deadline for open holds, which the next leader could not release.
@@ -110,6 +112,7 @@ impl<W: Waiter> Shard<W> {
         let start = || ShardClock::start(clocks);
         Self {
             commit_timeout_ns: options.deadline_ns,
+            write_timeout_ns: options.deadline_ns,
             options,
             scripts: None,
             clock: state.stamp().map_or_else(start, |stamp| ShardClock::seen(stamp, clocks.mono_ns)),
@@ -144,6 +147,7 @@ impl<W: Waiter> Shard<W> {
         self.round_trip_ns = timing.round_trip_ns;
         self.options.deadline_ns = timing.deadline_ns;
         self.commit_timeout_ns = timing.commit_timeout_ns;
+        self.write_timeout_ns = timing.write_timeout_ns;
         self.holds.extension_ns = timing.hold_extension_ns;
     }
 

@@ -25,6 +25,8 @@ pub struct ShardTiming {
     pub deadline_ns: i64,
     /// How long a commit may take before its requests fail, if that is longer than their deadline.
     pub commit_timeout_ns: i64,
+    /// The same for steps on counters, which cannot be undone or retried.
+    pub write_timeout_ns: i64,
     /// Added to the lifetime of a hold.
     pub hold_extension_ns: i64,
 }

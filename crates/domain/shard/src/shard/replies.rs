@@ -7,7 +7,7 @@ use crate::commit_wait::CommitWait;
 use crate::delayed_replies::{DelayedReply, ReplyContent};
 use crate::pending_acquire::PendingAcquire;
 use crate::requester::Waiter;
-use crate::response::{BucketResult, Outcome, ShardResponse};
+use crate::response::{BucketResult, CountFailure, Outcome, ShardResponse};
 use crate::step::Effect;
 
 impl<W: Waiter> Shard<W> {
@@ -36,6 +36,13 @@ impl<W: Waiter> Shard<W> {
         let now = self.clock.now(clocks.mono_ns);
         self.phase = Phase::Ended;
         self.waiting.take_all().into_iter().for_each(|pending| self.reply_outcome(pending, Outcome::Unavailable, now));
+
+        // Writes that were never proposed end with this leader, so their steps can run again. A handover proposes them.
+        if self.handover_until.is_none() {
+            for DelayedReply { waiter, .. } in self.delayed.take_counted() {
+                self.reply(waiter, CountFailure::Unavailable);
+            }
+        }
         for DelayedReply { waiter, content, .. } in self.delayed.take_all() {
             self.reply(waiter, content.failed(BucketResult::UNAVAILABLE));
         }

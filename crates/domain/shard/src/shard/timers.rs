@@ -52,8 +52,8 @@ impl<W: Waiter> Shard<W> {
     }
 
     pub(super) fn timeouts(&self, now: ShardTime) -> Timeouts {
-        let (deadline_ns, commit_timeout_ns) = (self.options.deadline_ns, self.commit_timeout_ns);
-        Timeouts { now, deadline_ns, commit_timeout_ns, proposed_at: self.proposed_at }
+        let Self { commit_timeout_ns, write_timeout_ns, proposed_at, .. } = *self;
+        Timeouts { now, deadline_ns: self.options.deadline_ns, commit_timeout_ns, write_timeout_ns, proposed_at }
     }
 
     /// Sets the timer for the next deadline or turn, unless it already fires by then.

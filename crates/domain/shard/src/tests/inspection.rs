@@ -45,8 +45,13 @@ impl Script {
                     round_trip_ns,
                     deadline_ns: DEADLINE_NS + round_trip_ns,
                     commit_timeout_ns: DEADLINE_NS + round_trip_ns,
+                    write_timeout_ns: DEADLINE_NS + round_trip_ns,
                     hold_extension_ns: round_trip_ns,
                 });
+                String::new()
+            }
+            "write_timeout" => {
+                shard.write_timeout_ns = nanos(arguments.next_pos())?;
                 String::new()
             }
             "commit_timeout" => {
