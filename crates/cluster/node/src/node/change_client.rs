@@ -26,6 +26,7 @@ use tollgate_raft::NodeId;
 use crate::metadata::msg::{MetaMsg, Proposal};
 use crate::metadata::propose::CHANGE_DEADLINE;
 use crate::node::author::author;
+use crate::node::hosting::GroupHost;
 
 /// Maximum wait for a metadata leader, and the polling interval.
 pub(crate) const LEADER_DEADLINE: Duration = Duration::from_secs(5);
@@ -49,6 +50,11 @@ pub(crate) struct ChangeClient {
 }
 
 impl ChangeClient {
+    pub(crate) fn new(meta: Arc<MetaGroup>, actor: ActorRef<MetaMsg>, hosting: &GroupHost) -> Self {
+        let GroupHost { peers, census, environment, .. } = hosting.clone();
+        Self { meta, actor, peers, census, environment }
+    }
+
     /// Applies a change and returns once it is in effect on every node. Retries after a leader change or a lost
     /// response reuse the change ID, so it is applied once.
     pub(crate) fn change(&self, change: Change) -> BoxFuture<'_, Result<Applied, ChangeError>> {

@@ -125,13 +125,7 @@ impl Node {
         let (supervisor, supervisor_end) = SupervisorActor::spawn(args).await?;
         let (meta_actor, meta_end) = MetaActor::spawn(parts.meta(&meta, &hosting, &supervisor)).await?;
         dispatcher.open_actors(meta_actor.clone(), supervisor.clone());
-        let changes = ChangeClient {
-            meta: Arc::clone(&meta),
-            actor: meta_actor.clone(),
-            peers: Arc::clone(&peers),
-            census: Arc::clone(&census),
-            environment: environment.clone(),
-        };
+        let changes = ChangeClient::new(Arc::clone(&meta), meta_actor.clone(), &hosting);
 
         let Components { inboxes, publisher, memory_cap, samples, attempts, jobs, quorums, .. } = parts;
         Ok(Self {
