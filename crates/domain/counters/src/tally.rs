@@ -99,8 +99,11 @@ mod tests {
         Tally::Add { amount, ttl_ms: Some(100), extends_above }
     }
 
-    /// Runs each operation at its millisecond, and expects a count and a lifetime, where 0 stands for none.
-    fn check(steps: &[(i64, Tally, Option<(u64, u64)>)]) {
+    /// A count and a lifetime, where 0 stands for none.
+    type Expected = Option<(u64, u64)>;
+
+    /// Runs each operation at its millisecond.
+    fn check(steps: &[(i64, Tally, Expected)]) {
         let mut slot = Slot::Absent;
         for &(now_ms, tally, expected) in steps {
             if matches!(slot, Slot::Counter(counter) if counter.is_expired(now_ms)) {
