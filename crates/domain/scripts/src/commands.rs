@@ -31,7 +31,8 @@ impl Commands {
         let mut position = |key: &[u8]| {
             let declared = self.keys.iter().find(|(name, _)| name == key).map(|(_, position)| *position);
             declared.ok_or_else(|| {
-                let message = "ERR the script accessed a key that is not in KEYS, and changed nothing";
+                let message = "ERR the script accessed a key that is not in KEYS, and changed nothing; pass every key \
+                               that it uses after numkeys, and give several keys the same hash tag, such as {user}:a";
                 ParseError(Reply::ScriptFailed(message.to_owned()))
             })
         };
