@@ -21,7 +21,11 @@ interface Waiter {
 export class Batcher {
   private waiters: Waiter[] = [];
 
-  constructor(private readonly send: (operations: Operation[]) => Promise<Result[]>) {}
+  constructor(
+    private readonly send: (operations: Operation[], deadlineMs: number) => Promise<Result[]>,
+    private readonly deadlineMs: number,
+    private readonly nodes: { readonly size: number },
+  ) {}
 
   add(operation: Operation): Promise<Result> {
     return new Promise((resolve, reject) => {
@@ -31,16 +35,26 @@ export class Batcher {
     });
   }
 
+  /**
+   * An operation with status 503 was not applied, so it is sent again, by when the client prefers the next node. One try
+   * for each address is enough, because a node itself waits through an election.
+   */
   private async flush(): Promise<void> {
-    const waiters = this.waiters.splice(0);
-    if (waiters.length === 0) return;
+    let waiters = this.waiters.splice(0);
+    const endMs = performance.now() + this.deadlineMs;
     try {
-      const results = await this.send(waiters.map(({ operation }) => operation));
-      for (const [index, { operation, resolve, reject }] of waiters.entries()) {
-        const result = results?.[index];
-        if (result?.error) reject(errorOf(result.error));
-        else if (result && (result.count !== undefined || operation.action !== "add")) resolve(result);
-        else throw new ProtocolError("the response lacks a count; check the client's url");
+      for (let tries = 1; waiters.length > 0; tries++) {
+        const operations = waiters.map(({ operation }) => operation);
+        const results = await this.send(operations, Math.max(Math.floor(endMs - performance.now()), 1));
+        const resends = tries < this.nodes.size && performance.now() < endMs;
+        waiters = waiters.filter(({ operation, resolve, reject }, index) => {
+          const result = results?.[index];
+          if (resends && result?.error?.status === 503) return true;
+          if (result?.error) reject(errorOf(result.error));
+          else if (result && (result.count !== undefined || operation.action !== "add")) resolve(result);
+          else throw new ProtocolError("the response lacks a count; check the client's url");
+          return false;
+        });
       }
     } catch (error) {
       for (const { reject } of waiters) reject(explained(error));

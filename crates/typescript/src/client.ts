@@ -59,10 +59,7 @@ export class Client {
   private readonly deadlineMs: number;
   /** A closure, so that logging the client does not print its token. */
   private readonly headers: () => Record<string, string>;
-  private readonly batcher = new Batcher(async (operations) => {
-    const route = { ...COUNTERS, isRepeatable: operations.every(({ action }) => action === "get") };
-    return ((await this.call(route, { prefix: this.prefix, operations })).body as { results: Result[] }).results;
-  });
+  private readonly batcher: Batcher;
 
   constructor(options: ClientOptions = {}) {
     checkKnown(options, ["url", "token", "prefix", "deadlineMs", "maxInFlight", "discover"]);
@@ -81,6 +78,7 @@ export class Client {
     this.prefix = options.prefix;
     this.deadlineMs = checkInteger("deadlineMs", options.deadlineMs ?? DEFAULT_DEADLINE_MS, 1, MAX_CALL_MS);
     this.headers = () => ({ "content-type": "application/json", ...(token && { authorization: `Bearer ${token}` }) });
+    this.batcher = new Batcher(this.count.bind(this), this.deadlineMs, this.nodes);
   }
 
   /** Charges every matching limit, or none if one denies the request. */
@@ -113,6 +111,12 @@ export class Client {
   /** For the package's stores only. */
   _count(operation: Operation): Promise<Result> {
     return this.batcher.add(operation);
+  }
+
+  private async count(operations: Operation[], deadlineMs: number): Promise<Result[]> {
+    const route = { ...COUNTERS, isRepeatable: operations.every(({ action }) => action === "get") };
+    const { body } = await this.call(route, { prefix: this.prefix, operations }, { deadlineMs });
+    return (body as { results: Result[] }).results;
   }
 
   private prefixed<T extends { prefix?: string }>(request: T): T {

@@ -42,6 +42,10 @@ export class Nodes {
     this.nextDiscoveryMs = discovers ? 0 : Number.POSITIVE_INFINITY;
   }
 
+  get size(): number {
+    return this.configured.length + this.discovered.urls.length;
+  }
+
   /** Tries the nodes in turn until one answers, a retry is unsafe or useless, or the message's signal aborts. */
   async send(route: Route, message: Message): Promise<Answer> {
     for (;;) {

@@ -151,7 +151,7 @@ async function scripted(t, status, body) {
 const STORES = ["express", "fastify", "flexible"];
 const failed = (status) => ({ results: [{ error: { status, detail: "failed" } }], degraded: status >= 500 });
 
-test("an operation that fails in the cluster is an outage, and is never sent again", async (t) => {
+test("an operation that fails in the cluster is an outage, and its node does not get it again", async (t) => {
   for (const status of [503, 504]) {
     const { client, calls } = await scripted(t, 200, failed(status));
     for (const name of STORES) {
@@ -167,6 +167,42 @@ test("an operation that fails in the cluster is an outage, and is never sent aga
       onError() {},
     });
     await assert.rejects(limiter.consume("ann"), { maybeCharged: status === 504 });
+  }
+});
+
+test("the next node gets the operations that were not applied, and no others", async (t) => {
+  const results = [{ count: 7 }, ...[503, 504, 503].flatMap((status) => failed(status).results)];
+  const first = await listen(t, (_request, response) => response.end(JSON.stringify({ results, degraded: true })));
+  const next = await startNode();
+  const storeClient = new Client({ url: [first.url, next.url], deadlineMs: DEADLINE_MS, discover: false });
+  const limiter = new RateLimiterTollgate({ storeClient, keyPrefix: "next", points: 9, duration: 3600, onError() {} });
+
+  const outcomes = await Promise.allSettled(["ann", "bob", "eve", "bob"].map((key) => limiter.consume(key)));
+  assert.deepEqual(
+    outcomes.map(({ value, reason }) => value?.consumedPoints ?? reason.maybeCharged),
+    [7, 1, true, 2],
+  );
+  assert.deepEqual([await limiter.get("ann"), await limiter.get("eve")], [null, null]);
+});
+
+test("an operation that is not applied goes to each node once, within one deadline", async (t) => {
+  let nowMs = 0;
+  t.mock.method(performance, "now", () => nowMs);
+  for (const [callMs, expected] of [
+    [0, [0, 1, 2]],
+    [DEADLINE_MS / 2, [0, 1]],
+  ]) {
+    const calls = [];
+    const nodes = await inTurn([0, 1, 2], (index) =>
+      listen(t, (_request, response) => {
+        calls.push(index);
+        nowMs += callMs;
+        response.end(JSON.stringify(failed(503)));
+      }),
+    );
+    const client = new Client({ url: nodes.map(({ url }) => url), deadlineMs: DEADLINE_MS, discover: false });
+    const send = await INTEGRATIONS.flexible(t, { client, onError() {} });
+    assert.deepEqual([await send(), calls], [503, expected]);
   }
 });
 
@@ -223,9 +259,9 @@ test("an invalid limit or window fails at startup", async () => {
 });
 
 test("a store's token needs the scope acquire, and reaches only its own prefix and tenant", async () => {
-  const consume = async (name, ...flags) => {
+  const consume = async (name, flags, prefix) => {
     const token = await node.command("tokens", "create", "--name", name, "--scope", ...flags);
-    const storeClient = new Client({ url: node.url, token, deadlineMs: DEADLINE_MS });
+    const storeClient = new Client({ url: node.url, token, prefix, deadlineMs: DEADLINE_MS });
     const limiter = new RateLimiterTollgate({ storeClient, keyPrefix: "own", points: 9, duration: 3600, onError() {} });
     return limiter.consume("ann").then(
       (result) => result.consumedPoints,
@@ -242,6 +278,7 @@ test("a store's token needs the scope acquire, and reaches only its own prefix a
     [403, "read"],
   ];
   for (const [index, [expected, ...flags]] of cases.entries()) {
-    assert.equal(await consume(`store-${index}`, ...flags), expected, String(flags));
+    assert.equal(await consume(`store-${index}`, flags), expected, String(flags));
   }
+  assert.equal(await consume("shop", ["acquire", "--prefix", "shop"], "shop"), 1);
 });

@@ -193,6 +193,13 @@ test("a hit waits for a delete or block that its caller did not await", async ()
   await Promise.all([limiter.block("ann", HOUR), assert.rejects(limiter.consume("ann"), RateLimiterRes)]);
 });
 
+test("limiters with one keyPrefix count separately if their points or durations differ", async () => {
+  await tollgate("separate").consume("ann", 2);
+  for (const options of [{ points: 3 }, { duration: 2 * HOUR }]) {
+    assert.equal((await tollgate("separate", options).consume("ann")).consumedPoints, 1);
+  }
+});
+
 test("an error shows that points are a string", async () => {
   await assert.rejects(tollgate("string", { onError() {} }).consume("ann", "2"), /not the string "2"/);
 });
@@ -210,6 +217,12 @@ onBothStores("customDuration", [2, 2], async (create) => {
   const limiter = create({ points: 2, duration: HOUR });
   const first = await limiter.consume("ann", 1, { customDuration: 2 * HOUR });
   return [first, await limiter.consume("ann")].map((result) => describe(result).hours);
+});
+
+onBothStores("a computed customDuration admits 2 of 6", 2, async (create) => {
+  const consume = (index) => create({ points: 2, duration: HOUR }).consume("ann", 1, { customDuration: HOUR - index });
+  const results = await Promise.allSettled([0, 1, 2, 3, 4, 5].map(consume));
+  return results.filter(({ status }) => status === "fulfilled").length;
 });
 
 onBothStores("8 points after 3 of 10 are denied once", 1, async (create) => {
