@@ -57,6 +57,12 @@ async fn an_invalid_operation_is_named_and_none_is_applied() {
         let answer = node.post("/v1/counters", json!({"operations": [valid, of("ann", invalid)]})).await;
         assert_eq!((answer.status, &answer.body["field"]), (400, &json!(format!("operations[1].{field}"))));
     }
+    for (field, range) in [("amount", "0 to 9007199254740991"), ("ttl_ms", "1 to 1576800000000")] {
+        let mut negative = valid.clone();
+        negative[field] = json!(-1);
+        let answer = node.post("/v1/counters", json!({"operations": [negative]})).await;
+        assert!(answer.body["detail"].as_str().is_some_and(|detail| detail.contains(range)), "{answer:?}");
+    }
     for length in [0, 501] {
         let answer = node.post("/v1/counters", json!({"operations": vec![&valid; length]})).await;
         assert_eq!((answer.status, &answer.body["field"]), (400, &json!("operations")));

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, de};
 
 use crate::{
     DEFAULT_PREFIX, FieldError, Labels, Problem, integer, object, validate_endpoint, validate_labels, validate_prefix,
@@ -48,17 +48,17 @@ pub struct CounterOperation<'a> {
     #[cfg_attr(feature = "openapi", schema(schema_with = crate::schemas::labels))]
     pub labels: Labels<'a>,
     /// The operand that `add`, `refund` and `set` require, up to 2^53 - 1. A count stops there, too.
-    #[serde(default, deserialize_with = "integer::some_whole", skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "some_amount", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub amount: Option<u64>,
     /// For `set`, and for an `add` that creates the counter: its lifetime, from 1 ms to 50 years. Without it, the
     /// counter never expires.
-    #[serde(default, deserialize_with = "integer::some_whole", skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "some_lifetime", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false, minimum = 1))]
     pub ttl_ms: Option<u64>,
     /// For `add`: the highest count that the caller admits. The node adds regardless, and records the caller's decision
     /// for the console.
-    #[serde(default, deserialize_with = "integer::some_whole", skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "some_amount", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub limit: Option<u64>,
     /// For an `add` with `limit` and `ttl_ms`: whether a count above the limit restarts the lifetime.
@@ -162,4 +162,16 @@ impl CounterOperation<'_> {
 
 fn default_prefix() -> Cow<'static, str> {
     Cow::Borrowed(DEFAULT_PREFIX)
+}
+
+/// Reads an amount or a limit. Unlike the general reader's error, this one states the range that `validate` checks.
+fn some_amount<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
+    let invalid = || de::Error::custom(format!("must be a whole number from 0 to {MAX_AMOUNT}"));
+    integer::some_whole(deserializer).map_err(|_| invalid())
+}
+
+/// Like [`some_amount`], for a lifetime.
+fn some_lifetime<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
+    let invalid = || de::Error::custom(format!("must be a whole number from 1 to {MAX_LIFETIME_MS}"));
+    integer::some_whole(deserializer).map_err(|_| invalid())
 }
