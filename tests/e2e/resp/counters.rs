@@ -111,6 +111,17 @@ fn a_transaction_that_cannot_be_one_step_is_rejected_unless_it_only_reads_and_de
 }
 
 #[test]
+fn a_transaction_has_a_bound_on_its_scripts_and_a_pipeline_has_none() {
+    let (_node, mut client) = start("");
+    let script = "return(redis.call('incr',KEYS[1]))";
+    let scripts = |count: usize| (0..count).map(|key| format!("EVAL {script} 1 k{key}")).collect::<Vec<_>>();
+    let reply = transaction(&mut client, scripts(129));
+    assert!(matches(&reply, "-EXECABORT * 128 scripts*"), "{reply}");
+    assert_eq!(transaction(&mut client, scripts(128)), json!(vec![1; 128]));
+    assert_eq!(client.pipeline(&scripts(200)), [vec![json!(2); 128], vec![json!(1); 72]].concat());
+}
+
+#[test]
 fn a_key_holds_a_counter_or_a_window_of_increx() {
     let (_node, mut client) = start("");
     let script = r#"
@@ -200,6 +211,9 @@ async fn unsupported_commands_are_reported_but_probes_and_the_errors_of_redis_ar
         READONLY => -ERR This instance has cluster support disabled
         CLUSTER NODES => -ERR *
         SENTINEL MASTERS => -ERR *
+        DBSIZE => -ERR unknown command 'DBSIZE'*
+        monitor => -ERR unknown command 'monitor'*
+        CLIENT LIST => -ERR unknown subcommand 'LIST'*
         INFO server => # Server*redis_version:8.8.0*
         INCRBY k x => -ERR *
         GET => -ERR *

@@ -42,6 +42,24 @@ async fn malformed_input_closes_only_its_connection_after_the_earlier_replies() 
 }
 
 #[test]
+fn an_oversized_command_is_reported_and_a_malformed_one_is_not() {
+    let inputs = [
+        ("*129\r\n", true),
+        ("*1\r\n$524288\r\n", true),
+        ("*1\r\n$600000\r\n", true),
+        ("*-5\r\n", false),
+        ("*1\r\n$-1\r\n", false),
+    ];
+    for (input, is_reported) in inputs {
+        let (node, mut client) = start("");
+        client.send(input);
+        assert!(matches(&client.reply(), "-ERR Protocol error: *") && client.is_closed(), "{input:?}");
+        let (_, log, _) = node.stop();
+        assert_eq!(log.contains("rejected Redis command: OVERSIZED from"), is_reported, "{input:?}: {log}");
+    }
+}
+
+#[test]
 fn commands_can_be_split_quoted_binary_or_large() {
     let (_node, mut client) = start("");
     for byte in b"\r\n*0\r\n*2\r\n$4\r\nECHO\r\n$3\r\n\0\r\n\r\n echo \"a b\\x41\\n\"\nECHO 'it\\'s'\r\nECHO \"\"\n" {

@@ -58,6 +58,21 @@ fn scripts_share_counters_with_commands_also_in_pipelines_and_transactions() {
 }
 
 #[test]
+fn a_script_that_was_missing_is_found_once_its_transaction_has_loaded_it() {
+    let (_node, mut client) = start("");
+    let digest = load(&mut client, "return(7)");
+    let script = r#"
+        SCRIPT FLUSH => OK
+        MULTI => OK
+        EVALSHA DIGEST 0 => QUEUED
+        EVALSHA DIGEST 0 => QUEUED
+        EVAL return(7) 0 => QUEUED
+        EVALSHA DIGEST 0 => QUEUED
+        EXEC => ["-NOSCRIPT *","-NOSCRIPT *",7,7]"#;
+    check(&mut client, &script.replace("DIGEST", &digest));
+}
+
+#[test]
 fn the_keys_of_a_script_need_one_hash_tag() {
     let (_node, mut client) = start("");
     let both = "return {redis.call('incr', KEYS[1]), redis.call('incr', KEYS[2])}";

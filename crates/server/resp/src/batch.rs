@@ -1,6 +1,7 @@
 //! Decides consecutive rate limit commands together.
 
 use smallvec::SmallVec;
+use tokio::time::Instant;
 use tollgate_api_service::{ApiService, MemoryExhausted, NotDecided, Outcome, Permissions, has_hash_tag};
 use tollgate_node::{AcquireError, Request, VerdictView};
 use tollgate_telemetry::FrontError;
@@ -15,7 +16,7 @@ use crate::keyed_buckets::{KeyedBuckets, LimitIndex};
 use crate::ordering::run_length;
 use crate::replies::Replies;
 use crate::session::Session;
-use crate::{increx, throttle, windows};
+use crate::{increx, throttle};
 
 /// Free memory that the largest batch needs. With less, commands are decided one by one, which needs none.
 const HEADROOM_BYTES: usize = 1 << 20;
@@ -153,7 +154,9 @@ impl<'a> Batch<'a> {
         let mut names: Vec<_> = self.tagged_windows().collect();
         names.sort_unstable();
         names.dedup();
-        let checks = names.iter().map(|name| windows::is_taken(self.api_service, buckets.counters(), name));
+        // The whole batch waits for these checks, so they must not wait through an election.
+        let until = Instant::now() + self.api_service.node().deadline();
+        let checks = names.iter().map(|name| self.api_service.holds_tagged_counter(buckets.counters(), name, until));
         let mut are_taken = concurrently(self.api_service, checks).await.into_iter();
         names.retain(|_| are_taken.next() == Some(true));
         names

@@ -92,6 +92,9 @@ const PROBES: [(&str, &str); 6] = [
     ("subscribe", "__booksleeve_"),
 ];
 
+/// Commands that people send to inspect a server. No limiter does, so their errors are not reported to the operator.
+const INSPECTIONS: [&str; 7] = ["dbsize", "lastsave", "latency", "memory", "monitor", "randomkey", "slowlog"];
+
 impl CommandSpec {
     pub(crate) fn all() -> impl Iterator<Item = Self> {
         COMMANDS.iter().copied().chain(COUNTER_COMMANDS.iter().map(Self::of_counter))
@@ -157,6 +160,9 @@ fn unknown_command(name: &[u8], mut arguments: Words<'_>) -> CommandError {
              TTL, EXISTS, DEL and their variants, MULTI, EVAL, INCREX, CL.THROTTLE, THROTTLE and TG.*; see COMMAND DOCS"
         )),
     };
+    if INSPECTIONS.iter().any(|inspection| name.eq_ignore_ascii_case(inspection)) {
+        return CommandError { rejection: None, ..error };
+    }
     let is_probe = PROBES.iter().any(|(probe, start)| name.eq_ignore_ascii_case(probe) && argument.starts_with(start));
     if is_probe { error.expected() } else { error }
 }

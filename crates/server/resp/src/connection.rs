@@ -46,7 +46,8 @@ pub(crate) async fn serve(port: &Resp, client: Client, id: u64) -> io::Result<()
 
     match close {
         Close::Normal => {}
-        Close::Rejected(error) => executor.replies.error(api_service, &error),
+        // Only errors for a command that is too large to parse are reported, so its name is unknown.
+        Close::Rejected(error) => executor.session.reject(b"OVERSIZED", &error, &mut executor.replies),
         Close::Broken(error) => return Err(error),
     }
     executor.flush().await?;

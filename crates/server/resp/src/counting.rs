@@ -5,14 +5,15 @@ use std::vec;
 
 use futures::future::{BoxFuture, join_all};
 use smallvec::SmallVec;
-use tollgate_api_service::{ApiService, NotDecided, RejectionReason};
+use tollgate_api_service::{ApiService, HeldBytes, NotDecided, RejectionReason};
 use tollgate_counters::{Reply, Syntax};
+use tollgate_scripts::Digest;
 use tollgate_telemetry::{Front, FrontError};
 
 use crate::command::Command;
 use crate::error::CommandError;
 use crate::frames::{Pending, Words};
-use crate::plan::{Plan, Planned, Source, Step};
+use crate::plan::{Plan, Planned, SCRIPT_REPLY_BYTES, Source, Step};
 use crate::replies::Replies;
 use crate::scripts::Eval;
 use crate::session::Session;
@@ -32,6 +33,8 @@ pub(crate) struct Counting<'a> {
     api_service: &'a ApiService,
     session: &'a Session<'a>,
     plan: Plan<'a>,
+    /// The scripts that no peer had during this plan.
+    missed: Vec<Digest>,
 }
 
 /// The replies to a step's calls. If there are fewer replies than calls, the others failed with the error.
@@ -39,19 +42,22 @@ struct StepReplies(vec::IntoIter<Reply>, Option<CommandError>);
 
 impl<'a> Counting<'a> {
     pub(crate) fn new(api_service: &'a ApiService, session: &'a Session<'a>) -> Self {
-        Self { api_service, session, plan: Plan::default() }
+        Self { api_service, session, plan: Plan::default(), missed: Vec::new() }
     }
 
-    /// Runs `first`, and as many of the next commands as can join it.
+    /// Runs `first`, and as many of the next commands as can join it. `held` grows by the replies of all scripts
+    /// but one, so that a pipeline advances without free memory.
     pub(crate) async fn run_pipeline<'b: 'a>(
         mut self,
         first: Words<'b>,
         pending: &mut Pending<'b>,
+        held: &mut HeldBytes<'_>,
         replies: &mut Replies,
     ) {
         self.push(first).await;
         while let Some(frame) = pending.clone().next() {
-            if self.plan.is_full(frame.len()) || !self.push(frame).await {
+            let fits = !self.plan.is_full(frame.len()) && held.grow_to(self.plan.scripts * SCRIPT_REPLY_BYTES).is_ok();
+            if !fits || !self.push(frame).await {
                 break;
             }
             pending.next();
@@ -102,7 +108,8 @@ impl<'a> Counting<'a> {
             Ok(Command::Counter(command)) => self.plan.push_command(command, words),
             Ok(Command::Ping | Command::Echo) => self.plan.push_known(name, introspection::ping(words)),
             Ok(Command::Eval { is_by_hash, is_read_only }) => {
-                match self.session.scripts.call(self.session.tenant(), Eval { is_by_hash, is_read_only }, words).await {
+                let (session, eval) = (self.session, Eval { is_by_hash, is_read_only });
+                match session.scripts.call(session.tenant(), eval, words, &mut self.missed).await {
                     Ok((keys, call)) => self.plan.push_script(name, &keys, call),
                     Err(error) => self.plan.push_known(name, Err(error)),
                 }

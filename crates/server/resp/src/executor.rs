@@ -15,7 +15,7 @@ use crate::batch::{Batch, Unbatched};
 use crate::command::{Command, reported_name};
 use crate::counting::Counting;
 use crate::error::CommandError;
-use crate::frames::{Frames, Pending, Words};
+use crate::frames::{Frames, Pending, TOO_MANY_BYTES, TOO_MANY_WORDS, Words};
 use crate::introspection;
 use crate::replies::Replies;
 use crate::session::Session;
@@ -47,7 +47,11 @@ pub(crate) enum Close {
 
 impl Close {
     pub(crate) fn protocol_error(reason: &str) -> Self {
-        Self::Rejected(CommandError::invalid(format!("Protocol error: {reason}")))
+        let message = format!("Protocol error: {reason}");
+        Self::Rejected(match reason {
+            TOO_MANY_WORDS | TOO_MANY_BYTES => CommandError::unsupported(message),
+            _ => CommandError::invalid(message),
+        })
     }
 }
 
@@ -89,9 +93,7 @@ impl<'a> Executor<'a> {
             let mut pending = frames.iter(&input[used..]);
             while pending.len() > 0 {
                 self.run_next(&mut pending).await?;
-                if self.replies.bytes.len() >= FLUSH_BYTES {
-                    self.flush().await.map_err(Close::Broken)?;
-                }
+                self.flush_if_full().await?;
             }
 
             used += length;
@@ -114,6 +116,14 @@ impl<'a> Executor<'a> {
         self.io.flush().await
     }
 
+    /// Sends the replies if they are large. Memory that is held for them must not be released earlier.
+    async fn flush_if_full(&mut self) -> Result<(), Close> {
+        if self.replies.bytes.len() >= FLUSH_BYTES {
+            self.flush().await.map_err(Close::Broken)?;
+        }
+        Ok(())
+    }
+
     /// Runs the next batch of decisions, and the command that ends it, with those that join its step.
     async fn run_next(&mut self, pending: &mut Pending<'_>) -> Result<(), Close> {
         let (api_service, count) = (self.api_service, pending.len());
@@ -129,9 +139,10 @@ impl<'a> Executor<'a> {
                 match unbatched {
                     None => return Ok(()),
                     Some((Unbatched::Counting, frame)) => {
+                        let mut held = api_service.in_flight().nothing();
                         let counting = Counting::new(api_service, &self.session);
-                        Box::pin(counting.run_pipeline(frame, pending, &mut self.replies)).await;
-                        return Ok(());
+                        Box::pin(counting.run_pipeline(frame, pending, &mut held, &mut self.replies)).await;
+                        return self.flush_if_full().await;
                     }
                     Some((unbatched, frame)) => (frame, self.run_unbatched(&permissions, unbatched).await),
                 }
@@ -293,7 +304,9 @@ impl<'a> Executor<'a> {
             self.session.authorize()?;
             let mut counting = Counting::new(self.api_service, &self.session);
             if counting.plan_transaction(pending).await {
-                return Ok(counting.run_transaction(&mut self.replies).await?);
+                counting.run_transaction(&mut self.replies).await?;
+                drop(counting);
+                return self.flush_if_full().await.map_err(Failure::Close);
             }
         }
 

@@ -21,6 +21,10 @@ const BATCH_WORDS: usize = 2_048;
 /// The reason why input is not a request. The next frame cannot be located, so the connection must close.
 pub(crate) type Malformed = &'static str;
 
+/// The reasons for an array that Redis would accept.
+pub(crate) const TOO_MANY_WORDS: Malformed = "invalid multibulk length: a command has up to 128 words";
+pub(crate) const TOO_MANY_BYTES: Malformed = "the command exceeds 512 KiB";
+
 /// The positions of parsed frames in their input.
 #[derive(Default)]
 pub(crate) struct Frames {
@@ -85,13 +89,12 @@ impl Frames {
     }
 
     fn parse_array(&mut self, input: &[u8], start: usize) -> Result<usize, Stop> {
-        let (count, mut at) =
-            length(input, start + 1, MAX_WORDS, "invalid multibulk length: a command has up to 128 words")?;
+        let (count, mut at) = length(input, start + 1, MAX_WORDS, "invalid multibulk length", TOO_MANY_WORDS)?;
         for _ in 0..count {
             expect(input, at, b'$', "expected '$': a command is an array of bulk strings")?;
-            let (bytes, first) = length(input, at + 1, MAX_FRAME_BYTES, "invalid bulk length")?;
+            let (bytes, first) = length(input, at + 1, MAX_FRAME_BYTES, "invalid bulk length", TOO_MANY_BYTES)?;
             if first + bytes + 2 - start > MAX_FRAME_BYTES {
-                return Err(Stop::Malformed("the command exceeds 512 KiB"));
+                return Err(Stop::Malformed(TOO_MANY_BYTES));
             }
             at = line_end(input, first + bytes, "expected CRLF after a bulk string")?;
             self.words.push(first..first + bytes);
@@ -130,15 +133,22 @@ impl Frames {
 
 /// Parses a line with a decimal length. Returns the length and the start of the next line.
 #[inline]
-fn length(input: &[u8], start: usize, most: usize, reason: Malformed) -> Result<(usize, usize), Stop> {
+fn length(
+    input: &[u8],
+    start: usize,
+    most: usize,
+    reason: Malformed,
+    too_large: Malformed,
+) -> Result<(usize, usize), Stop> {
     let (mut value, mut at) = (0, start);
     loop {
         match *input.get(at).ok_or(Stop::Incomplete)? {
+            _ if value > most => return Err(Stop::Malformed(too_large)),
             // Leading zeros would allow a line of any length.
-            digit @ b'0'..=b'9' if (value > 0 || at == start) && value <= most => {
+            digit @ b'0'..=b'9' if value > 0 || at == start => {
                 value = value * 10 + usize::from(digit - b'0');
             }
-            _ if at > start && value <= most => return Ok((value, line_end(input, at, reason)?)),
+            _ if at > start => return Ok((value, line_end(input, at, reason)?)),
             _ => return Err(Stop::Malformed(reason)),
         }
         at += 1;

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use smallvec::SmallVec;
 use tollgate_api_service::hash_tag;
 use tollgate_counters::{Call, CounterCommand, Operation, ParseError, Reply, ScriptCall, Syntax};
+use tollgate_scripts::bounds::MAX_REPLY_BYTES;
 
 use crate::error::CommandError;
 use crate::frames::Words;
@@ -16,6 +17,12 @@ pub(crate) const MAX_STEP_CALLS: usize = 1_024;
 
 /// Maximum scripts in a step. Each has its own bound on time.
 pub(crate) const MAX_STEP_SCRIPTS: usize = 16;
+
+/// Maximum scripts of a pipeline in one plan, so that a connection holds only a small part of the memory pool.
+const MAX_PIPELINED_SCRIPTS: usize = 64;
+
+/// The memory that is held for a script's reply and its encoding, because their size is unknown until it has run.
+pub(crate) const SCRIPT_REPLY_BYTES: usize = 2 * MAX_REPLY_BYTES;
 
 const CROSS_SLOT: &str = "CROSSSLOT Keys in request don't hash to the same slot";
 
@@ -27,6 +34,8 @@ pub(crate) struct Plan<'a> {
     /// The calls of all steps, in the order of their commands.
     pub(crate) parts: SmallVec<[Part<'a>; 2]>,
     pub(crate) steps: SmallVec<[Step<'a>; 1]>,
+    /// The number of scripts in all steps.
+    pub(crate) scripts: usize,
     /// The position of each step but the last, by its tag.
     earlier_steps: BTreeMap<&'a [u8], usize>,
     /// The most calls and the most scripts in one step.
@@ -107,6 +116,7 @@ impl<'a> Plan<'a> {
         }
 
         let step = self.step_of(key);
+        self.scripts += 1;
         self.steps[step].scripts += 1;
         self.steps[step].position(key);
         for (key, (_, position)) in keys.iter().zip(&mut call.keys) {
@@ -116,9 +126,11 @@ impl<'a> Plan<'a> {
         self.commands.push(Planned { name, source: Source::Part });
     }
 
-    /// Returns whether a further command might exceed the bounds of a step.
+    /// Returns whether a further command of a pipeline might exceed the bounds of a step or of the plan.
     pub(crate) fn is_full(&self, arguments: usize) -> bool {
-        self.largest.0 + arguments > MAX_STEP_CALLS || self.largest.1 >= MAX_STEP_SCRIPTS
+        self.largest.0 + arguments > MAX_STEP_CALLS
+            || self.largest.1 >= MAX_STEP_SCRIPTS
+            || self.scripts >= MAX_PIPELINED_SCRIPTS
     }
 
     /// Returns whether a step exceeds its bounds. Such a plan must neither grow nor run.

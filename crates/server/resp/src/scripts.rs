@@ -35,12 +35,13 @@ impl Scripts {
     }
 
     /// Parses `script|digest numkeys key… argument…`, and returns the keys and the call. The caller sets the positions
-    /// of the keys.
+    /// of the keys. Peers are not queried again for a digest in `missed`.
     pub(crate) async fn call<'a>(
         &self,
         tenant: Option<TenantId>,
         eval: Eval,
         mut words: Words<'a>,
+        missed: &mut Vec<Digest>,
     ) -> Result<(Vec<&'a [u8]>, ScriptCall), CommandError> {
         let (store, name) = (self.store()?, words.next().unwrap_or_default());
         let count = words.next().and_then(integer);
@@ -51,7 +52,7 @@ impl Scripts {
         }
 
         let script = match eval.is_by_hash {
-            true => find(store, tenant, name).await.ok_or_else(no_script)?,
+            true => find(store, tenant, name, missed).await.ok_or_else(no_script)?,
             false => load(store, tenant, name).await?.1,
         };
         let names: Vec<_> = words.by_ref().take(count).collect();
@@ -74,9 +75,9 @@ impl Scripts {
                 replies.bulk(digest.to_string().as_bytes());
             }
             (b"exists", count @ 1..) => {
-                let mut found = Vec::with_capacity(count);
+                let (mut found, mut missed) = (Vec::with_capacity(count), Vec::new());
                 for name in words {
-                    found.push(find(store, tenant, name).await.is_some().into());
+                    found.push(find(store, tenant, name, &mut missed).await.is_some().into());
                 }
                 replies.integers(&found);
             }
@@ -112,11 +113,19 @@ impl Scripts {
     }
 }
 
-async fn find(store: &ScriptStore, tenant: Option<TenantId>, name: &[u8]) -> Option<Script> {
+async fn find(store: &ScriptStore, tenant: Option<TenantId>, name: &[u8], missed: &mut Vec<Digest>) -> Option<Script> {
     let digest = Digest::parse(name)?;
     match store.get(tenant, digest) {
         Some(script) => Some(script),
-        None => Box::pin(store.fetch(tenant, digest)).await,
+        // A silent peer delays each query.
+        None if missed.contains(&digest) => None,
+        None => {
+            let script = Box::pin(store.fetch(tenant, digest)).await;
+            if script.is_none() {
+                missed.push(digest);
+            }
+            script
+        }
     }
 }
 

@@ -224,6 +224,10 @@ impl<'a> Session<'a> {
                 let probes = ["maint_notifications", "setinfo", "capa"];
                 let is_probe = probes.iter().any(|probe| subcommand.eq_ignore_ascii_case(probe.as_bytes()));
                 let error = unknown_subcommand(subcommand, "ID, GETNAME, SETNAME, SETINFO");
+                // People send these to inspect a server, and no limiter does.
+                if matches!(Keyword::new(subcommand).as_bytes(), b"list" | b"info" | b"help") {
+                    return Err(CommandError { rejection: None, ..error });
+                }
                 return Err(if is_probe { error.expected() } else { error });
             }
         }

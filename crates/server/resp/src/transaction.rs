@@ -7,7 +7,7 @@ use tollgate_telemetry::FrontError;
 use crate::command::Command;
 use crate::error::CommandError;
 use crate::frames::{Frames, Pending, Words};
-use crate::plan::{MAX_STEP_CALLS, MAX_STEP_SCRIPTS};
+use crate::plan::{MAX_STEP_CALLS, MAX_STEP_SCRIPTS, SCRIPT_REPLY_BYTES};
 use crate::replies::Replies;
 
 /// Maximum size of the queued commands. A larger transaction is aborted.
@@ -15,6 +15,9 @@ const MAX_QUEUED_BYTES: usize = 4 << 20;
 
 /// Maximum words of a transaction that is planned as a whole.
 const MAX_PLANNED_WORDS: usize = 1 << 16;
+
+/// Maximum scripts of such a transaction. Their replies take half of the smallest memory pool.
+const MAX_PLANNED_SCRIPTS: usize = 128;
 
 /// Upper estimate of the memory that the plan and the replies take for each word.
 const PLANNED_WORD_BYTES: usize = 512;
@@ -25,6 +28,7 @@ pub(crate) struct Transaction<'a> {
     queued: Replies,
     count: usize,
     words: usize,
+    scripts: usize,
     /// True if a command names a counter, or is a script.
     has_steps: bool,
     /// True if a command may write a counter, other than by deleting it.
@@ -41,6 +45,7 @@ impl<'a> Transaction<'a> {
             queued: Replies::default(),
             count: 0,
             words: 0,
+            scripts: 0,
             has_steps: false,
             has_writes: false,
             is_mixed: false,
@@ -55,6 +60,7 @@ impl<'a> Transaction<'a> {
             return Ok(());
         }
         (self.count, self.words) = (self.count + 1, self.words + words.len());
+        self.scripts += usize::from(matches!(command, Command::Eval { .. }));
         self.has_steps |= matches!(command, Command::Counter(_) | Command::Eval { .. });
         self.is_mixed |= !command.joins_steps();
         self.has_writes |= match command {
@@ -82,10 +88,12 @@ impl<'a> Transaction<'a> {
 
     /// Returns all frames together, or `None` if there are too many to plan.
     pub(crate) fn all_frames<'b>(&'b mut self, frames: &'b mut Frames) -> Result<Option<Pending<'b>>, CommandError> {
-        if self.words > MAX_PLANNED_WORDS {
+        if self.words > MAX_PLANNED_WORDS || self.scripts > MAX_PLANNED_SCRIPTS {
             return Ok(None);
         }
-        self.held.grow_to(self.queued.bytes.capacity() + self.words * PLANNED_WORD_BYTES)?;
+        // As in a pipeline, one script needs no free memory.
+        let script_bytes = self.scripts.saturating_sub(1) * SCRIPT_REPLY_BYTES;
+        self.held.grow_to(self.queued.bytes.capacity() + self.words * PLANNED_WORD_BYTES + script_bytes)?;
         frames.parse_up_to(&mut self.queued.bytes, self.count, self.words);
         Ok(Some(frames.iter(&self.queued.bytes)))
     }
@@ -100,8 +108,9 @@ impl<'a> Transaction<'a> {
         }
         if self.is_on_counters() && self.has_writes {
             let error = discarded(&format!(
-                "its size: it may have {MAX_PLANNED_WORDS} words, and {MAX_STEP_CALLS} commands and \
-                 {MAX_STEP_SCRIPTS} scripts for each hash tag; use a pipeline without MULTI"
+                "its size: it may have {MAX_PLANNED_WORDS} words and {MAX_PLANNED_SCRIPTS} scripts, and \
+                 {MAX_STEP_CALLS} commands and {MAX_STEP_SCRIPTS} scripts for each hash tag; use a pipeline without \
+                 MULTI"
             ));
             return Err(error.reported_as(RejectionReason::Unsupported));
         }

@@ -49,13 +49,6 @@ pub(crate) fn is_delete(call: &Call) -> bool {
     matches!(call, Call::Command(Operation::Delete(_)))
 }
 
-/// Returns whether `INCREX` must be rejected because a tagged name holds a counter. The shard of the window cannot see
-/// that. Only a name without an open window costs a commit.
-pub(crate) async fn is_taken(api_service: &ApiService, space: &KeySpace, name: &[u8]) -> bool {
-    matches!(api_service.keyed_usage(space, KeyedKind::Counter, name).await, Ok(None))
-        && api_service.holds_tagged_counter(space, name).await
-}
-
 /// Applies a read to the windows of its keys, without a step.
 async fn read(
     api_service: &ApiService,

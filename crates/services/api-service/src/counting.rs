@@ -72,14 +72,18 @@ impl ApiService {
         Ok(replies?)
     }
 
-    /// Returns whether a tagged name holds a counter, which the shard of its `INCREX` window cannot see. This takes a
-    /// commit. It returns `false` if the counter's shard does not respond, because `INCREX` works without a quorum.
-    pub async fn holds_tagged_counter(&self, space: &KeySpace, name: &[u8]) -> bool {
+    /// Returns whether a tagged name holds a counter, which the shard of its `INCREX` window cannot see. Only a name
+    /// without an open window costs a commit. Nothing is retried after `until`. The result is `false` if a shard does
+    /// not respond, because `INCREX` works without a quorum.
+    pub async fn holds_tagged_counter(&self, space: &KeySpace, name: &[u8], until: Instant) -> bool {
         if !has_hash_tag(name) || !self.supports_plain_counters().await {
             return false;
         }
+        if !matches!(self.read_usage(space, KeyedKind::Counter, name, until).await, Ok(None)) {
+            return false;
+        }
         let Ok(step) = step(space, &[name], vec![Call::Command(Operation::Get(0))]) else { return false };
-        let replies = self.node.router().count(step, Instant::now() + self.node.commit_timeout()).await;
+        let replies = self.node.router().count(step, until).await;
         matches!(replies.as_deref(), Ok([Reply::Bulk(_)]))
     }
 
