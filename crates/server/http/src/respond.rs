@@ -144,11 +144,14 @@ pub(crate) fn refusal(error: &AcquireError) -> Problem {
             problem(StatusCode::UNPROCESSABLE_ENTITY, detail).with_field(field_of_unit("cost", unit))
         }
         AcquireError::TooManyMatches(_) => problem(StatusCode::UNPROCESSABLE_ENTITY, detail),
+        AcquireError::WrongType => problem(StatusCode::CONFLICT, detail),
         AcquireError::NoRoom
         | AcquireError::Overloaded(_)
         | AcquireError::Overdue
         | AcquireError::Unavailable
         | AcquireError::RegionPending
+        | AcquireError::OutcomeUnknown
+        | AcquireError::NotUpgraded
         | AcquireError::Stopping => problem(StatusCode::SERVICE_UNAVAILABLE, detail),
     }
 }
