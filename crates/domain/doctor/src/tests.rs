@@ -106,6 +106,7 @@ fn a_cluster_at_the_thresholds_is_healthy() {
         "network clients must authenticate",
         "slack",
         "client addresses vary",
+        "no rejected commands",
         "1 limit; 9 requests",
         "loaded on 3 nodes",
         "the latest is 26 hours old",
