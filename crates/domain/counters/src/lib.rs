@@ -9,6 +9,7 @@ mod command;
 mod operation;
 mod reply;
 mod script;
+mod slot;
 mod step;
 mod tally;
 #[cfg(test)]
@@ -18,5 +19,6 @@ pub use command::{COUNTER_COMMANDS, CounterCommand, ParseError, ParsedCommand, S
 pub use operation::{Deadline, ExpireOptions, Lifetime, Operation, Positions, SetOptions, SetReply};
 pub use reply::Reply;
 pub use script::{Script, ScriptCall, ScriptRunner};
-pub use step::{Call, CounterStep, Slot, StepClock, StepKey, Window};
+pub use slot::{Slot, StepClock, Window};
+pub use step::{Call, CounterStep, StepKey};
 pub use tally::{Tallied, Tally};

@@ -1,10 +1,10 @@
 //! A step: commands and scripts that a shard's leader runs at one instant, and commits together.
 
 use serde::{Deserialize, Serialize};
-use tollgate_limiter::{Counter, Key, TenantId};
+use tollgate_limiter::{Key, TenantId};
 
 use crate::operation::WINDOW_IS_READ_ONLY;
-use crate::{Operation, Reply, ScriptCall, ScriptRunner, Tally};
+use crate::{Operation, Reply, ScriptCall, ScriptRunner, Slot, StepClock, Tally, Window};
 
 /// Commands and scripts on keys of one shard.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
@@ -35,35 +35,6 @@ pub enum Call {
     Script(ScriptCall),
     /// An operation of the HTTP API.
     Tally(Tally),
-}
-
-/// The value of a key during a step.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Slot {
-    /// The key does not exist, or has expired.
-    Absent,
-    /// The key holds a counter.
-    Counter(Counter),
-    /// `INCREX` counts under the key. Commands can read its window, and get `WRONGTYPE` if they write.
-    Window(Window),
-}
-
-/// An open window of `INCREX`.
-#[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
-pub struct Window {
-    /// The units admitted in it.
-    pub count: u64,
-    /// Milliseconds until it ends, rounded up.
-    pub ttl_ms: i64,
-}
-
-/// The instant of a step.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct StepClock {
-    /// The shard's clock, in nanoseconds. It never goes back, and all expiries refer to it.
-    pub now_ns: i64,
-    /// The leader's wall clock, in Unix nanoseconds, for commands that name an absolute time.
-    pub wall_ns: i64,
 }
 
 impl CounterStep {
