@@ -17,9 +17,6 @@ use xtask::prepare::workspace;
 
 use crate::{binaries, page, row};
 
-/// The fewest rounds whose median ignores an outlier.
-const ROUNDS: u32 = 3;
-
 /// Options of `cargo xtask bench scale`.
 #[derive(Args)]
 pub(crate) struct ScaleArgs {

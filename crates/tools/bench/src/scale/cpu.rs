@@ -4,8 +4,7 @@ use std::path::Path;
 
 use anyhow::Result;
 
-use super::ROUNDS;
-use super::node::{LIVE, Node, SNAPSHOTS, workload};
+use super::node::{LIVE, Node, ROUNDS, SNAPSHOTS, workload};
 use crate::row::Row;
 use crate::traffic::workload::{Call, Workload};
 

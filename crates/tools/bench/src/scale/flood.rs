@@ -4,8 +4,7 @@ use std::path::Path;
 
 use anyhow::Result;
 
-use super::ROUNDS;
-use super::node::{COUNTER, Node, workload};
+use super::node::{COUNTER, Node, ROUNDS, workload};
 use crate::row::Row;
 use crate::traffic::workload::{Call, Workload};
 

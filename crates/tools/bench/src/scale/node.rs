@@ -19,6 +19,9 @@ use crate::traffic::{generator, requests};
 pub(super) const BUCKETS: &str = "tollgate_buckets";
 pub(crate) const SNAPSHOTS: &str = "tollgate_snapshots_total";
 
+/// The fewest rounds whose median ignores an outlier.
+pub(super) const ROUNDS: u32 = 3;
+
 /// A node is idle below a quarter of a core. A snapshot takes most of one.
 const IDLE_CPU_MICROS_PER_SECOND: u64 = 250_000;
 const IDLE_TIMEOUT_SECONDS: u32 = 60;

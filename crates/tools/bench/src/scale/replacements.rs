@@ -5,9 +5,8 @@ use std::path::Path;
 use anyhow::Result;
 use serde_json::json;
 
-use super::ROUNDS;
 use super::cpu::CALLS;
-use super::node::{LIVE, Node, workload};
+use super::node::{LIVE, Node, ROUNDS, workload};
 use crate::row::Row;
 use crate::traffic::workload::Workload;
 
