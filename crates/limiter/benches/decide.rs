@@ -4,8 +4,9 @@ use std::hint::black_box;
 
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
 use tollgate_limiter::{
-    AcquireInput, Algorithm, Applied, BucketId, Budget, ClockReading, Command, Consistency, Decision, Key, Leader,
-    LeaderOptions, LimitId, LimitName, LimitSpec, Pace, ShardTime, Stamp, State, Table,
+    AcquireInput, AcquireOrigin, Algorithm, Applied, BucketId, Budget, Charge, ClockReading, Command, Consistency,
+    Decision, DecisionMode, Key, Leader, LeaderOptions, LimitId, LimitName, LimitSpec, Pace, ShardTime, Stamp, State,
+    Table,
 };
 
 const SHARDS: u32 = 16;
@@ -41,7 +42,7 @@ impl Shard {
         Self { state, leader }
     }
 
-    fn decide(&mut self, key: Key, now: ShardTime) -> Decision {
+    fn charge(&mut self, key: Key, now: ShardTime) -> Charge {
         let input = AcquireInput {
             bucket: BucketId::new(LimitId(0), key),
             cost: 1,
@@ -53,7 +54,7 @@ impl Shard {
             inline: None,
             usable_ns: 0,
         };
-        self.leader.decide(&self.state, now, &input)
+        self.leader.charge(DecisionMode::MayWait, &self.state, now, &input, AcquireOrigin::default())
     }
 
     fn commit(&mut self, stamp: Stamp) {
@@ -91,12 +92,17 @@ impl Node {
         }
     }
 
-    /// Decides a batch of one shard at one instant, as its actor does, and returns how many were admitted.
+    /// Decides a batch of one shard at one instant, and returns how many were admitted without a commit.
     fn decide_all(&mut self, batch: &[Key]) -> usize {
         self.now = self.now.plus(DECISION_NS * batch.len() as i64);
         let now = self.now;
         let Some(shard) = batch.first().map(|key| &mut self.shards[key.shard(SHARDS) as usize]) else { return 0 };
-        let mut admitted = |key: &Key| matches!(black_box(shard.decide(*key, now)), Decision::Admitted(..));
+        let mut admitted = |key: &Key| {
+            matches!(
+                black_box(shard.charge(*key, now)),
+                Charge { decision: Decision::Admitted(..), awaits_commit: false }
+            )
+        };
         batch.iter().filter(|key| admitted(key)).count()
     }
 

@@ -3,9 +3,9 @@
 use super::limit_usage::LimitUsage;
 use super::withheld_refunds::Freed;
 use crate::{
-    AcquireInput, AcquireOrigin, Algorithm, Applied, BucketId, Budget, ClockReading, Command, Consistency, Counter,
-    Decision, DecisionMode, Key, Leader, LeaderOptions, LimitId, LimitName, LimitSpec, Number, Pace, Quota, Settlement,
-    SettlementId, ShardTime, Stamp, State,
+    AcquireInput, AcquireOrigin, Algorithm, Applied, BucketId, Budget, Charge, ClockReading, Command, Consistency,
+    Counter, Decision, DecisionMode, Key, Leader, LeaderOptions, LimitId, LimitName, LimitSpec, Number, Pace, Quota,
+    Settlement, SettlementId, ShardTime, Stamp, State,
 };
 
 const SECOND: i64 = 1_000_000_000;
@@ -28,6 +28,16 @@ fn exact(bucket: BucketId, cost: u64) -> AcquireInput {
         inline: None,
         usable_ns: 0,
     }
+}
+
+fn charge(leader: &mut Leader, state: &State, now: ShardTime, input: &AcquireInput) -> Charge {
+    leader.charge(DecisionMode::MayWait, state, now, input, AcquireOrigin::default())
+}
+
+/// Commits the proposal that is due at `at`.
+fn commit(state: &mut State, leader: &mut Leader, at: i64) {
+    state.apply(&leader.proposal(state, stamp(at)).expect("an entry is due"));
+    leader.grants_committed(state);
 }
 
 fn stamp(at: i64) -> Stamp {
@@ -64,12 +74,8 @@ fn a_change_in_flight_delays_only_requests_for_the_changed_limits() {
 
     let now = ShardTime::from_nanos(SECOND);
 
-    // Enough is granted to each of them.
-    (0..4).for_each(|limit| assert!(matches!(leader.decide(&state, now, &input(limit, 5)), Decision::Wait(_))));
-    let grants = leader.proposal(&state, stamp(SECOND)).expect("they are due");
-    state.apply(&grants);
-    leader.grants_committed(&state);
-    (0..4).for_each(|limit| assert!(leader.decide(&state, now, &input(limit, 1)).spends()));
+    (0..4).for_each(|limit| assert!(charge(&mut leader, &state, now, &input(limit, 5)).awaits_commit));
+    commit(&mut state, &mut leader, SECOND);
     let (unchanged, paced, windowed) = (pace(1), pace(2), Quota::new(10, SECOND).expect("a legal quota"));
     let shapes = vec![
         LimitSpec::new(LimitId(0), Algorithm::TokenBucket(unchanged)),
@@ -78,7 +84,7 @@ fn a_change_in_flight_delays_only_requests_for_the_changed_limits() {
     ];
     let change = leader.reshape(&state, stamp(SECOND), state.limits_version() + 1, shapes);
     let waits = |leader: &mut Leader, state: &State, limit| {
-        matches!(leader.decide(state, now, &input(limit, 1)), Decision::Wait(_))
+        matches!(charge(leader, state, now, &input(limit, 1)).decision, Decision::Wait(_))
     };
 
     let waiting = [0, 1, 2, 3].map(|limit| waits(&mut leader, &state, limit));
@@ -101,8 +107,7 @@ fn a_new_bucket_counts_once_before_its_grant_commits_and_after() {
         leader.sync_with(&state);
         let input = exact(BucketId::new(LimitId(7), key(1)), 1);
 
-        let decision = leader.decide(&state, ShardTime::from_nanos(SECOND), &input);
-        assert!(matches!(decision, Decision::Wait(_)), "{decision:?}");
+        assert!(charge(&mut leader, &state, ShardTime::from_nanos(SECOND), &input).awaits_commit);
         let mut held = Vec::new();
         let mut count = |leader: &mut Leader, state: &State| {
             leader.report(state);
@@ -126,32 +131,12 @@ fn used_once(algorithm: Algorithm) -> (State, Leader) {
     leader.sync_with(&state);
     for (batch, first) in (0..BUCKETS).step_by(500).enumerate() {
         let now = SECOND + batch as i64 * 2_000_000;
-        for round in 0..2 {
-            for number in first..first + 500 {
-                let consistency = Consistency::Exact;
-                let input = AcquireInput {
-                    bucket: BucketId::new(LimitId(0), key(number)),
-                    cost: 1,
-                    consistency,
-                    ahead: 0,
-                    permit: None,
-                    ttl_ns: None,
-                    claim: 0,
-                    inline: None,
-                    usable_ns: 0,
-                };
-
-                // The commit took a millisecond, so the interval ends before its ceiling does.
-                let decided = ShardTime::from_nanos(now + round * 1_000_000);
-                let decision = leader.decide(&state, decided, &input);
-                assert_eq!(matches!(decision, Decision::Wait(_)), round == 0, "{decision:?}");
-            }
-
-            let Some(command) = leader.proposal(&state, stamp(now)) else { continue };
-            state.apply(&command);
-            leader.grants_committed(&state);
+        for number in first..first + 500 {
+            let input = exact(BucketId::new(LimitId(0), key(number)), 1);
+            let charge = charge(&mut leader, &state, ShardTime::from_nanos(now), &input);
+            assert!(matches!(charge.decision, Decision::Admitted(..)) && charge.awaits_commit, "{charge:?}");
         }
-
+        commit(&mut state, &mut leader, now);
         leader.forget(&state, ShardTime::from_nanos(now + 30_000_000), 2_000);
     }
 
@@ -223,14 +208,15 @@ fn a_variant_inherits_the_usage_and_the_later_debts_of_its_base() {
     let take = |state: &mut State, leader: &mut Leader, key, base| loop {
         let input =
             AcquireInput { inline: Some(algorithm), ..exact(BucketId::new(LimitId::inline(&algorithm), key), 1) };
-        if let Decision::Admitted(status, receipt) =
-            leader.decide_in(DecisionMode::MayWait, state, now, &input, AcquireOrigin { base, tenant: None })
-        {
-            return (status.remaining, receipt);
+        let charge = leader.charge(DecisionMode::MayWait, state, now, &input, AcquireOrigin { base, tenant: None });
+        let Decision::Admitted(status, receipt) = charge.decision else {
+            commit(state, leader, SECOND);
+            continue;
+        };
+        if charge.awaits_commit {
+            commit(state, leader, SECOND);
         }
-        let grants = leader.proposal(state, stamp(SECOND)).expect("the request waits for a grant");
-        state.apply(&grants);
-        leader.grants_committed(state);
+        return (status.remaining, receipt);
     };
     let (_, receipt) = take(&mut state, &mut leader, key(1), None);
     assert_eq!(take(&mut state, &mut leader, key(2), Some(key(1))).0, 98);

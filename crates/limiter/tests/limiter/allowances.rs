@@ -1,11 +1,11 @@
 //! Tests when allowances open and close, how much they lose in a crash, and that limits stay exact.
 
 use tollgate_limiter::{
-    AcquireInput, Algorithm, BucketId, Consistency, Decision, Key, Leader, Limit, LimitId, LimitName, Limits, Pace,
-    Quota, State, Unit,
+    AcquireInput, Algorithm, BucketId, Charge, Consistency, Decision, Key, Leader, Limit, LimitId, LimitName, Limits,
+    Pace, Quota, State, Unit,
 };
 
-use crate::shard::{Shard, at, decoded, encoded, one_unit};
+use crate::shard::{Shard, at, charge, decoded, encoded, one_unit};
 
 const SECOND: i64 = 1_000_000_000;
 const YEAR: i64 = 365 * 86_400 * SECOND;
@@ -161,10 +161,13 @@ fn max_loss_is_stored_as_a_variant_of_the_consistency() {
     assert_eq!((encoded(&extended), decoded::<Limit>(&bytes)), (bytes.clone(), extended));
 }
 
-/// Runs random steps in which deposed leaders keep spending, and entries stay in flight. Returns the times and costs admitted.
+/// Runs random steps in which deposed leaders keep spending, and entries stay in flight. Returns the times and
+/// costs of the reported admissions.
 fn random_history(limit: &Limit, seed: u64) -> Vec<(i64, u64)> {
     let (mut random, mut shard) = (fastrand::Rng::with_seed(seed), Shard::of(limit.algorithm, at(SECOND)));
     let (mut deposed, mut in_flight, mut admitted) = (Vec::<(Leader, State)>::new(), None, Vec::new());
+    // The admissions that wait for the next proposal. Those of the entry in flight are stored with it.
+    let mut charged = Vec::new();
     for _ in 0..3_000 {
         match random.u8(..100) {
             0 => {
@@ -172,38 +175,58 @@ fn random_history(limit: &Limit, seed: u64) -> Vec<(i64, u64)> {
                     std::mem::replace(&mut shard.leader, Leader::new(0, shard.options.clone())),
                     shard.state.clone(),
                 ));
-                in_flight.take().filter(|_| random.bool()).map(|command| shard.state.apply(&command));
+                if let Some((command, proposed)) = in_flight.take().filter(|_| random.bool()) {
+                    shard.state.apply(&command);
+                    admitted.extend(proposed);
+                }
+                charged.clear();
                 shard.crash();
             }
-            1..5 if in_flight.is_none() => drop(load(&mut shard, limit)),
+            1..5 if in_flight.is_none() => {
+                let entries = shard.log.len();
+                load(&mut shard, limit);
+                if shard.log.len() > entries {
+                    admitted.append(&mut charged);
+                }
+            }
             5..8 => shard.leader.tick(&shard.state, shard.now, 1_000),
             8..20 => shard.now = shard.now.plus(random.i64(0..SECOND / 2)),
             20..40 => match in_flight.take() {
-                None => in_flight = shard.leader.proposal(&shard.state, shard.stamp()),
-                Some(command) => {
+                None => {
+                    let command = shard.leader.proposal(&shard.state, shard.stamp());
+                    in_flight = command.map(|command| (command, std::mem::take(&mut charged)));
+                    assert_eq!(charged, [], "no entry follows these charges");
+                }
+                Some((command, proposed)) => {
+                    admitted.extend(proposed);
                     shard.state.apply(&command);
                     shard.leader.grants_committed(&shard.state);
                 }
             },
             _ => {
-                let (leader, state) = deposed
-                    .iter_mut()
-                    .nth_back(random.usize(..2))
-                    .filter(|_| random.u8(..4) == 0)
-                    .map_or((&mut shard.leader, &shard.state), |(leader, state)| (leader, state));
-                if let Decision::Admitted(_, receipt) =
-                    leader.decide(state, shard.now, &AcquireInput { cost: random.u64(1..4), ..one_unit(key(1)) })
-                {
+                let stale = deposed.iter_mut().nth_back(random.usize(..2)).filter(|_| random.u8(..4) == 0);
+                let is_deposed = stale.is_some();
+                let (leader, state) =
+                    stale.map_or((&mut shard.leader, &shard.state), |(leader, state)| (leader, state));
+                let input = AcquireInput { cost: random.u64(1..4), ..one_unit(key(1)) };
+                let Charge { decision, awaits_commit } = charge(leader, state, shard.now, &input);
+                if let Decision::Admitted(_, receipt) = decision {
                     let refunded = if random.u8(..10) == 0 {
                         leader.give_back(state, shard.now, &receipt, receipt.units)
                     } else {
                         0
                     };
-                    admitted.push((shard.now.nanos(), receipt.units - refunded));
+                    let admission = (shard.now.nanos(), receipt.units - refunded);
+                    if !awaits_commit {
+                        admitted.push(admission);
+                    } else if !is_deposed {
+                        charged.push(admission);
+                    }
                 }
             }
         }
     }
+    admitted.sort_unstable();
     admitted
 }
 

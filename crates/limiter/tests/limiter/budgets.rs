@@ -8,7 +8,7 @@ use tollgate_limiter::{
 
 use crate::cluster::{Cluster, HORIZON_LEAD_NS, key};
 use crate::history::first_violation;
-use crate::shard::{Shard, at, one_unit};
+use crate::shard::{Shard, at, one_unit, unreported};
 use crate::takeover::{Step, run};
 
 const MS: i64 = 1_000_000;
@@ -107,11 +107,10 @@ fn a_leader_change_loses_no_refund_and_at_most_max_loss() {
 fn a_grant_whose_request_has_left_is_withdrawn() {
     for algorithm in algorithms(BUDGET, MONTH) {
         let mut account = Account::new("cost_micros", algorithm);
+        let receipt = unreported(account.shard.charge(&AcquireInput { cost: WORST, ..one_unit(key(0)) }));
+        assert!(account.shard.commit());
         let Shard { leader, state, now, .. } = &mut account.shard;
-        assert!(matches!(
-            leader.decide(state, *now, &AcquireInput { cost: WORST, ..one_unit(key(0)) }),
-            Decision::Wait(_)
-        ));
+        assert_eq!(leader.give_back(state, *now, &receipt, WORST), WORST);
         while account.shard.commit() {}
         account.replace_leader(Shard::crash);
         account.shard.now = account.shard.now.plus(HORIZON_LEAD_NS);
@@ -125,11 +124,12 @@ fn continuous_settlements_do_not_starve_a_request() {
         let mut account = Account::new("cost_micros", algorithm);
         let (first, second, request) =
             (account.reserve(), account.reserve(), AcquireInput { cost: WORST, ..one_unit(key(0)) });
-        let admits = |shard: &mut Shard| {
-            matches!(shard.leader.decide(&shard.state, shard.now, &request), Decision::Admitted(..))
-        };
-        assert!(account.settle(first) && !admits(&mut account.shard), "{algorithm:?}");
-        assert!(account.shard.commit() && account.settle(second) && admits(&mut account.shard), "{algorithm:?}");
+        assert!(account.settle(first));
+        unreported(account.shard.charge(&request));
+        assert!(account.settle(second) && account.shard.commit(), "{algorithm:?}");
+
+        account.replace_leader(Shard::crash);
+        assert!(account.used() >= WORST + 2 * COST, "the first entry carries the charge: {algorithm:?}");
     }
 }
 
@@ -173,7 +173,8 @@ fn step() -> impl Strategy<Value = Step> {
         3 => node().prop_map(|node| Step::TakeOver { node }),
         1 => node().prop_map(|node| Step::Lose { node }),
         1 => (node(), 0..6_usize).prop_map(|(node, most)| Step::HandOver { node, most }),
-        1 => node().prop_map(|node| Step::Forget { node }),
+        1 => node().prop_map(|node| Step::Cancel { node }),
+        1 => node().prop_map(|node| Step::Tick { node, keys: 4 }),
     ]
 }
 

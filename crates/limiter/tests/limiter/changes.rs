@@ -110,8 +110,7 @@ fn overflow_of_a_bucket(cluster: &Cluster) -> Option<String> {
     (0..limits().len()).filter(is_paced).flat_map(|limit| (0..2).map(move |bucket| (limit, bucket))).find_map(
         |(limit, bucket)| {
             let key = key(bucket);
-            let admitted =
-                cluster.admitted.iter().enumerate().map(|(place, taken)| (place, taken.version, taken.used()));
+            let admitted = cluster.admitted.iter().map(|taken| (taken.serial, taken.version, taken.used()));
             let admitted = admitted
                 .filter(|(_, _, used)| used.bucket.limit.0 as usize == limit && used.bucket.key == key)
                 .map(|(place, version, used)| (place, Event::Admitted(version, used)));
@@ -119,7 +118,7 @@ fn overflow_of_a_bucket(cluster: &Cluster) -> Option<String> {
                 .resets
                 .iter()
                 .filter(|(_, reset)| reset.bucket.limit.0 as usize == limit && reset.bucket.key == key);
-            // Before the admissions that came after it.
+            // A reset sorts before the admissions that were charged after it.
             let mut events: Vec<_> =
                 resets.map(|(place, reset)| (*place, Event::Reset(reset.at))).chain(admitted).collect();
             events.sort_by_key(|(place, event)| (event.at(), *place));
@@ -162,7 +161,7 @@ fn nothing_is_evicted_while_a_change_is_in_flight() {
     cluster.run_until_idle(0);
     change(&mut cluster, 0, fast as usize, 0);
     cluster.now = cluster.now.plus(1_000_000);
-    limits().iter().for_each(|_| cluster.forget(0));
+    limits().iter().for_each(|_| cluster.tick(0, 4));
     cluster.run_until_idle(0);
     assert_eq!(cluster.peek(0, LimitId(fast), 0).remaining, 8);
 }

@@ -1,15 +1,18 @@
 //! A test cluster whose nodes apply one log at different speeds, so that several can act as leader concurrently.
+//!
+//! Each leader follows the protocol of `tollgate-shard`. An admission that awaits a commit is reported once the next
+//! proposal after its charge has committed, or the whole handover. If the leader stops before, it was not admitted.
 
 use std::collections::BTreeMap;
 
 use tollgate_limiter::{
-    AcquireInput, Algorithm, Applied, BucketId, BucketStatus, Budget, ClockReading, Command, Consistency,
+    AcquireInput, Algorithm, Applied, BucketId, BucketStatus, Budget, Charge, ClockReading, Command, Consistency,
     DEPOSED_SPENDS_NS, Decision, Key, Leader, LeaderOptions, LimitId, LimitSpec, Limits, Receipt, Settlement,
     SettlementId, ShardTime, SpentAt, Stamp, State,
 };
 
 use crate::history::{Admission, Reset};
-use crate::shard::{decoded, encoded};
+use crate::shard::{charge, decoded, encoded};
 
 /// Commits that a leader expects to take this long, in nanoseconds.
 pub(crate) const COMMIT_NS: i64 = 1_000_000;
@@ -24,8 +27,11 @@ pub(crate) const HORIZON_LEAD_NS: i64 = 2_000_000_000;
 pub(crate) struct Cluster {
     pub(crate) log: Vec<Command>,
     pub(crate) nodes: Vec<Node>,
+    /// The reported admissions, in the order of their reports.
     pub(crate) admitted: Vec<Taken>,
-    /// Every reset, with how many admissions there were before.
+    /// Number of charges so far, reported or not.
+    charges: usize,
+    /// Every reset, with how many charges there were before.
     pub(crate) resets: Vec<(usize, Reset)>,
     pub(crate) now: ShardTime,
     /// The definitions from which new leaders learn which limits are budgets.
@@ -36,6 +42,10 @@ pub(crate) struct Cluster {
     pub(crate) refunds_twice: bool,
     /// A planted bug: a leader that was handed over goes on.
     pub(crate) spends_after_handover: bool,
+    /// A planted bug: an admission is reported without waiting for its commit.
+    pub(crate) reports_before_commit: bool,
+    /// A planted bug: an admission is reported with the entry that was already in flight at its charge.
+    pub(crate) reports_with_earlier_entry: bool,
 }
 
 #[derive(Debug)]
@@ -45,8 +55,12 @@ pub(crate) struct Node {
     pub(crate) leader: Option<Leader>,
     /// The command that the leader has proposed and, once it is in the log, its place there.
     in_flight: Option<(Command, Option<usize>)>,
-    /// Requests that wait, each with when it was last decided.
-    waiting: Vec<(AcquireInput, ShardTime)>,
+    /// Admissions that wait for the proposal in flight.
+    proposed: Vec<Taken>,
+    /// Admissions that wait for the next proposal.
+    charged: Vec<Taken>,
+    /// Requests that wait uncharged, because their bucket is about to change.
+    waiting: Vec<AcquireInput>,
     /// Lead of this node's shard clock over the test's, in nanoseconds.
     ahead_ns: i64,
     latest: ShardTime,
@@ -61,6 +75,8 @@ pub(crate) struct Taken {
     pub(crate) receipt: Receipt,
     /// Version of the limits by which it was decided.
     pub(crate) version: u64,
+    /// Number of earlier charges in the cluster.
+    pub(crate) serial: usize,
     returned: bool,
 }
 
@@ -94,6 +110,8 @@ impl Cluster {
             applied: 0,
             leader: None,
             in_flight: None,
+            proposed: Vec::new(),
+            charged: Vec::new(),
             waiting: Vec::new(),
             ahead_ns: *ahead_ns,
             latest: ShardTime::MIN,
@@ -103,12 +121,15 @@ impl Cluster {
             log: Vec::new(),
             nodes: ahead_ns.iter().map(node).collect(),
             admitted: Vec::new(),
+            charges: 0,
             resets: Vec::new(),
             now: ShardTime::from_nanos(start_ns),
             budgets: Limits::default(),
             skips_takeovers: false,
             refunds_twice: false,
             spends_after_handover: false,
+            reports_before_commit: false,
+            reports_with_earlier_entry: false,
         };
         cluster.take_over(0);
         cluster.reshape(0, limits);
@@ -130,27 +151,40 @@ impl Cluster {
     }
 
     pub(crate) fn acquire(&mut self, node: usize, limit: LimitId, bucket: u8, cost: u64) {
-        let requested_at = self.clock(node);
-        self.decide(node, exact_input(limit, bucket, cost), requested_at);
+        self.charge(node, exact_input(limit, bucket, cost));
     }
 
-    fn decide(&mut self, index: usize, input: AcquireInput, requested_at: ShardTime) {
+    fn charge(&mut self, index: usize, input: AcquireInput) {
         let now = self.clock(index);
         let node = &mut self.nodes[index];
         let Some(leader) = &mut node.leader else { return };
-        match leader.decide(&node.state, now, &input) {
+        let Charge { decision, awaits_commit } = charge(leader, &node.state, now, &input);
+        match decision {
             Decision::Admitted(_, receipt) => {
-                let version = node.state.limits_version();
-                let until = requested_at.plus(PERMIT_TTL_NS);
+                let (version, until) = (node.state.limits_version(), now.plus(PERMIT_TTL_NS));
                 let admission = Admission { bucket: input.bucket, at: now, units: receipt.units, until };
-                self.admitted.push(Taken { admission, receipt, version, returned: false });
+                let list = if !awaits_commit || self.reports_before_commit {
+                    &mut self.admitted
+                } else if self.reports_with_earlier_entry && !node.proposed.is_empty() {
+                    &mut node.proposed
+                } else {
+                    &mut node.charged
+                };
+                list.push(Taken { admission, receipt, version, serial: self.charges, returned: false });
+                self.charges += 1;
             }
-            Decision::Wait(permit) => {
-                // A permit lives from when it was asked for.
-                let requested_at = if permit != input.permit { now } else { requested_at };
-                node.waiting.push((AcquireInput { permit: permit.or(input.permit), ..input }, requested_at));
-            }
+            Decision::Wait(_) => node.waiting.push(input),
             Decision::Denied(_) | Decision::Refused(_) => {}
+        }
+    }
+
+    /// The caller of the node's latest unreported admission leaves, and the leader refunds its units.
+    pub(crate) fn cancel(&mut self, index: usize) {
+        let now = self.clock(index);
+        let node = &mut self.nodes[index];
+        let Some(leader) = &mut node.leader else { return };
+        if let Some(Taken { receipt, .. }) = node.charged.pop().or_else(|| node.proposed.pop()) {
+            leader.give_back(&node.state, now, &receipt, receipt.units);
         }
     }
 
@@ -198,7 +232,7 @@ impl Cluster {
         let node = &mut self.nodes[index];
         if let Some(leader) = node.leader.as_mut().filter(|_| !node.state.has_deposed(now)) {
             leader.reset(&node.state, BucketId::new(limit, key(bucket)), now);
-            self.resets.push((self.admitted.len(), Reset { bucket: BucketId::new(limit, key(bucket)), at: now }));
+            self.resets.push((self.charges, Reset { bucket: BucketId::new(limit, key(bucket)), at: now }));
         }
     }
 
@@ -221,9 +255,12 @@ impl Cluster {
         let stamp = self.stamp(index);
         let node = &mut self.nodes[index];
         let Some(leader) = node.leader.as_mut().filter(|_| node.in_flight.is_none()) else { return };
-        match leader.proposal(&node.state, stamp) {
-            Some(command) => node.in_flight = Some((decoded(&encoded(&command)), None)),
-            None => self.decide_waiting(index),
+        if let Some(command) = leader.proposal(&node.state, stamp) {
+            node.in_flight = Some((decoded(&encoded(&command)), None));
+            node.proposed = std::mem::take(&mut node.charged);
+        } else {
+            assert!(node.charged.is_empty(), "no entry follows the charges {:?}", node.charged);
+            self.charge_waiting(index);
         }
     }
 
@@ -253,7 +290,7 @@ impl Cluster {
         for _ in 0..most {
             let node = &mut self.nodes[index];
             let Some(command) = self.log.get(node.applied) else { return };
-            node.state.apply(command);
+            let applied = node.state.apply(command);
             let place = node.applied;
             node.applied += 1;
             let leads = node.leader.as_mut().is_some_and(|leader| leader.sync_with(&node.state));
@@ -261,18 +298,22 @@ impl Cluster {
                 self.crash(index);
             } else if matches!(node.in_flight, Some((_, Some(mine))) if mine == place) {
                 node.in_flight = None;
-                node.leader.as_mut().expect("it leads").grants_committed(&node.state);
-                self.decide_waiting(index);
+                // A change of the limits carries no charges.
+                if applied == Applied::Granted {
+                    node.leader.as_mut().expect("it leads").grants_committed(&node.state);
+                    self.admitted.append(&mut node.proposed);
+                }
+                self.charge_waiting(index);
             }
         }
     }
 
-    fn decide_waiting(&mut self, index: usize) {
+    fn charge_waiting(&mut self, index: usize) {
         let waiting = std::mem::take(&mut self.nodes[index].waiting);
-        waiting.into_iter().for_each(|(input, requested_at)| self.decide(index, input, requested_at));
+        waiting.into_iter().for_each(|input| self.charge(index, input));
     }
 
-    /// The node loses its memory; what it has proposed may still commit.
+    /// The node loses its memory and its unreported admissions. What it has proposed may still commit.
     pub(crate) fn crash(&mut self, index: usize) {
         let node = &mut self.nodes[index];
         if let Some((command, None)) = node.in_flight.take() {
@@ -280,6 +321,8 @@ impl Cluster {
         }
         node.leader = None;
         node.deposed = None;
+        node.proposed.clear();
+        node.charged.clear();
         node.waiting.clear();
     }
 
@@ -326,7 +369,12 @@ impl Cluster {
         }
         let Some(leader) = node.leader.take() else { return };
         let leadership = node.state.leadership();
-        self.log.extend(leader.hand_over(&node.state, stamp, 2).into_iter().take(most));
+        let (commands, charged) = (leader.hand_over(&node.state, stamp, 2), std::mem::take(&mut node.charged));
+        if commands.len() <= most {
+            self.admitted.extend(charged);
+        }
+        self.log.extend(commands.into_iter().take(most));
+        node.waiting.clear();
         if self.spends_after_handover {
             let mut leader = Leader::new(leadership, options());
             leader.sync_with(&node.state);
@@ -336,11 +384,12 @@ impl Cluster {
         }
     }
 
-    pub(crate) fn forget(&mut self, index: usize) {
+    /// The leader does its periodic work, and scans about `keys` buckets for eviction.
+    pub(crate) fn tick(&mut self, index: usize, keys: usize) {
         let now = self.clock(index);
         let node = &mut self.nodes[index];
         if let Some(leader) = &mut node.leader {
-            leader.tick(&node.state, now, 4);
+            leader.tick(&node.state, now, keys);
         }
     }
 
@@ -351,11 +400,12 @@ impl Cluster {
             self.commit(index);
             self.catch_up(index, usize::MAX);
             let node = &self.nodes[index];
-            if node.waiting.is_empty() && node.in_flight.is_none() {
+            if node.waiting.is_empty() && node.charged.is_empty() && node.in_flight.is_none() {
                 return;
             }
         }
-        panic!("requests wait for ever: {:?}", self.nodes[index].waiting);
+        let Node { waiting, charged, .. } = &self.nodes[index];
+        panic!("requests wait for ever: {waiting:?}, {charged:?}");
     }
 
     /// True if the node leads, as far as the log tells.
@@ -388,13 +438,13 @@ impl Cluster {
         let now = self.clock(index);
         let input = exact_input(limit, bucket, 0);
         let node = &mut self.nodes[index];
-        match node.leader.as_mut().expect("the node leads").decide(&node.state, now, &input) {
+        match charge(node.leader.as_mut().expect("the node leads"), &node.state, now, &input).decision {
             Decision::Admitted(status, _) | Decision::Denied(status) => status,
             decision @ (Decision::Wait(_) | Decision::Refused(_)) => panic!("a peek is answered: {decision:?}"),
         }
     }
 
-    /// All that was admitted.
+    /// All reported admissions.
     pub(crate) fn admissions(&self) -> Vec<Admission> {
         self.admitted.iter().map(Taken::used).collect()
     }

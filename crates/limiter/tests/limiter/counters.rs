@@ -6,7 +6,7 @@ use tollgate_limiter::{
 };
 
 use crate::cluster::key;
-use crate::shard::{Shard, at, decoded, encoded, one_unit};
+use crate::shard::{Shard, at, charge, decoded, encoded, is_reportable, one_unit};
 
 const MS: i64 = 1_000_000;
 const SECOND: i64 = 1_000 * MS;
@@ -104,10 +104,12 @@ fn replies_match_redis_and_no_crash_lowers_the_count_or_the_ttl() {
             let ttl_ns = until.since(shard.now).max(0);
 
             // The entry stays in flight unless the request has to wait for it.
-            let reply = match in_flight
-                .is_some()
-                .then(|| shard.leader.decide(&shard.state, shard.now, &input(algorithm, cost)))
-            {
+            let charged = in_flight.is_some().then(|| shard.charge(&input(algorithm, cost)));
+            if charged.is_some_and(|charge| charge.awaits_commit) {
+                land(&mut shard, &mut in_flight);
+                assert!(shard.commit(), "seed {seed}, step {step}: no entry follows the charge");
+            }
+            let reply = match charged.map(|charge| charge.decision) {
                 Some(Decision::Admitted(status, _)) => (cost, value(status)),
                 Some(Decision::Denied(status)) => (0, value(status)),
                 _ => {
@@ -149,8 +151,7 @@ fn a_deposed_leader_and_its_successor_share_one_bound() {
 
         // The deposed leader keeps a window open after the successor's last hit has expired.
         for _ in 0..4 {
-            admitted +=
-                u64::from(matches!(deposed.decide(&stale, shard.now, &input(algorithm, 1)), Decision::Admitted(..)));
+            admitted += u64::from(is_reportable(charge(&mut deposed, &stale, shard.now, &input(algorithm, 1))));
             admitted += (0..100).map(|_| hit(&mut shard, algorithm, 1).0).sum::<u64>();
             shard.now = shard.now.plus(600 * MS);
         }

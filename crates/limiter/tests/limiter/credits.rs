@@ -3,7 +3,7 @@
 use tollgate_limiter::{AcquireInput, Algorithm, BucketId, Credit, Decision, LimitId, Pace, Quota, Receipt};
 
 use crate::cluster::key;
-use crate::shard::{Shard, at, one_unit};
+use crate::shard::{Shard, at, is_reportable, one_unit};
 
 const SECOND: i64 = 1_000_000_000;
 const HOUR: i64 = 3_600 * SECOND;
@@ -108,9 +108,7 @@ fn credit_spent_while_its_grant_is_lowered_stays_spent_after_a_crash() {
         credit(&mut shard, limit, 50);
         let lowering = shard.leader.proposal(&shard.state, shard.stamp()).expect("the grant is excessive");
         let one = AcquireInput { bucket, inline: Some(limit), ..one_unit(key(1)) };
-        let spent = (0..50)
-            .filter(|_| matches!(shard.leader.decide(&shard.state, shard.now, &one), Decision::Admitted(..)))
-            .count();
+        let spent = (0..50).filter(|_| is_reportable(shard.charge(&one))).count();
         shard.state.apply(&lowering);
         shard.crash();
         assert!(spent + drain(&mut shard, limit) <= 50, "{limit:?}");

@@ -7,6 +7,7 @@ use tollgate_limiter::{
 };
 
 use crate::cluster::key;
+use crate::shard::charge;
 
 const CENTURY_NS: i64 = 100 * 366 * 86_400_000_000_000;
 
@@ -93,16 +94,14 @@ impl Edge {
         }
     }
 
-    /// Decides a request before and after the next commit, and settles each admission at `actual`.
+    /// Charges a request twice with a commit after each, and settles each admission at `actual`.
     fn decide_and_settle(&mut self, input: &AcquireInput, now: ShardTime, actual: u64) {
-        let first = self.leader.decide(&self.state, now, input);
-        let permit = match first {
-            Decision::Wait(permit) => permit,
-            Decision::Admitted(..) | Decision::Denied(_) | Decision::Refused(_) => None,
-        };
-        self.commit(now);
-        let second = self.leader.decide(&self.state, now, &AcquireInput { permit, ..*input });
-        for (serial, decision) in [first, second].into_iter().enumerate() {
+        let decisions = [(); 2].map(|()| {
+            let decision = charge(&mut self.leader, &self.state, now, input).decision;
+            self.commit(now);
+            decision
+        });
+        for (serial, decision) in decisions.into_iter().enumerate() {
             if let Decision::Admitted(_, receipt) = decision {
                 let id = SettlementId::new(serial as u128, receipt.bucket.key);
                 let settlement = Settlement {

@@ -52,7 +52,7 @@ fn whole_rates(rates: Range<u64>) -> impl Strategy<Value = u64> {
     prop::sample::select(rates.filter(|rate| 1_000_000_000 % rate == 0).collect::<Vec<_>>())
 }
 
-fn token_bucket(rate: u64, burst: u64) -> Algorithm {
+pub(crate) fn token_bucket(rate: u64, burst: u64) -> Algorithm {
     Algorithm::TokenBucket(Pace::new(rate, 1_000_000_000, burst).expect("a legal pace"))
 }
 
@@ -78,12 +78,12 @@ fn compare(algorithm: Algorithm, steps: &[(i64, u64, u8)], input: impl Fn(usize,
 
         let mode = if action % 4 == 2 { DecisionMode::Check } else { DecisionMode::MayWait };
         let decide =
-            |shard: &mut Shard| shard.leader.decide_in(mode, &shard.state, shard.now, &input, AcquireOrigin::default());
+            |shard: &mut Shard| shard.leader.charge(mode, &shard.state, shard.now, &input, AcquireOrigin::default());
         let expected = decide(&mut general);
         if action % 8 == 4
             && let Some((status, receipt)) = short.leader.charge_warm(&short.state, short.now, &input)
         {
-            assert_eq!(Decision::Admitted(status, receipt), expected);
+            assert_eq!(expected, Decision::Admitted(status, receipt).into());
             continue;
         }
         let admitted = match short.leader.warm_buckets(&short.state, short.now, input.bucket.limit, cost) {
@@ -94,7 +94,8 @@ fn compare(algorithm: Algorithm, steps: &[(i64, u64, u8)], input: impl Fn(usize,
             Some(status) => {
                 shortcuts += 1;
                 assert!(
-                    matches!(expected, Decision::Admitted(same, _) if same == status),
+                    matches!(expected.decision, Decision::Admitted(same, _) if same == status)
+                        && !expected.awaits_commit,
                     "{status:?} for {expected:?}"
                 );
             }
@@ -103,38 +104,4 @@ fn compare(algorithm: Algorithm, steps: &[(i64, u64, u8)], input: impl Fn(usize,
     }
     assert!(shortcuts > 0);
     assert_eq!(encoded(&short.log), encoded(&general.log));
-}
-
-#[test]
-fn a_warm_receipt_accounts_for_earlier_refunds() {
-    let [mut short, mut general] = [(); 2].map(|()| Shard::of(token_bucket(100_000, 1_000), at(0)));
-    let input = AcquireInput { cost: 3, ..one_unit(Key::from_bits(1)) };
-    for shard in [&mut short, &mut general] {
-        shard.leader.decide(&shard.state, shard.now, &input);
-        shard.commit();
-        let [first, _] = [(); 2].map(|()| shard.leader.decide(&shard.state, shard.now, &input));
-        let Decision::Admitted(_, receipt) = first else { panic!("{first:?}") };
-        assert_eq!(shard.leader.give_back(&shard.state, shard.now, &receipt, 3), 3);
-    }
-
-    for other in [AcquireInput { usable_ns: 1, ..input }, AcquireInput { ahead: 1, ..input }] {
-        assert_eq!(short.leader.charge_warm(&short.state, short.now, &other), None);
-    }
-    let (status, receipt) = short.leader.charge_warm(&short.state, short.now, &input).expect("the bucket is warm");
-    assert_eq!(Decision::Admitted(status, receipt), general.leader.decide(&general.state, general.now, &input));
-}
-
-#[test]
-fn a_warm_receipt_follows_a_change_of_the_limit() {
-    let [mut short, mut general] = [(); 2].map(|()| Shard::of(token_bucket(100_000, 1_000), at(0)));
-    let input = AcquireInput { cost: 3, ..one_unit(Key::from_bits(1)) };
-    for shard in [&mut short, &mut general] {
-        shard.decide(input);
-        shard.set_limit(input.bucket.limit, token_bucket(50_000, 500));
-        shard.decide(input);
-    }
-
-    let (status, receipt) = short.leader.charge_warm(&short.state, short.now, &input).expect("the bucket is warm");
-    assert_eq!(status.limit, 500);
-    assert_eq!(Decision::Admitted(status, receipt), general.leader.decide(&general.state, general.now, &input));
 }

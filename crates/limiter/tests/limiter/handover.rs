@@ -7,14 +7,15 @@ use crate::cluster::{COMMIT_NS, Cluster, HORIZON_LEAD_NS};
 use crate::shard::{Shard, at, encoded, one_unit};
 use crate::takeover::{Step, histories, limits, run};
 
-/// A grant for requests that wait covers this many commits beyond what they ask for.
+/// A grant covers this many commit latencies of refill beyond the usage.
 const COMMITS_PER_GRANT: i64 = 20;
 
-/// The way in which requests wait for grants.
+/// When the charges of a history commit.
 #[derive(Clone, Copy, PartialEq)]
 enum Waits {
-    /// One is decided before the next comes, so that none is denied for which was granted.
+    /// Each commits before the next step.
     Sequential,
+    /// They commit when the history says so.
     Concurrent,
 }
 
@@ -147,8 +148,8 @@ proptest! {
             prop_assert!(new.remaining <= old.remaining, "limit {:?}, bucket {} was refilled", limit, bucket);
         }
         // What was granted in a slice counts to the slice's end.
-        let later = Cluster { now: cluster.now.plus(SLICE_NS), ..cluster };
-        for ((limit, bucket, old), (_, _, new)) in before.into_iter().zip(statuses(&mut { later }, 1)) {
+        cluster.now = cluster.now.plus(SLICE_NS);
+        for ((limit, bucket, old), (_, _, new)) in before.into_iter().zip(statuses(&mut cluster, 1)) {
             let algorithm = limits()[limit.0 as usize].1;
             let Some(bound) = bound(&algorithm) else { continue };
             let lost = old.remaining.saturating_sub(new.remaining);

@@ -1,22 +1,18 @@
 //! Tests bucket operations between a proposal and its commit.
 
 use tollgate_limiter::{
-    AcquireInput, Algorithm, Applied, BucketId, BucketStatus, Consistency, Decision, Key, Leader, LimitId, LimitSpec,
-    Pace, Quota, Refusal, Settlement, SettlementId,
+    AcquireInput, Algorithm, Applied, BucketId, Consistency, Decision, Key, Leader, LimitId, LimitSpec, Pace, Quota,
+    Refusal, Settlement, SettlementId,
 };
 
 use crate::cluster::{Cluster, key};
-use crate::shard::{Shard, at, one_unit};
+use crate::shard::{Shard, at, charge, is_reportable, one_unit, unreported};
 use crate::takeover::limits;
 
 const SECOND: i64 = 1_000_000_000;
 
 fn hourly() -> Algorithm {
     Algorithm::TokenBucket(Pace::new(1, 3_600 * SECOND, 10).expect("a legal pace"))
-}
-
-fn decide(shard: &mut Shard, input: &AcquireInput) -> Decision {
-    shard.leader.decide(&shard.state, shard.now, input)
 }
 
 /// Proposes what is due, lets `meanwhile` happen, then commits it.
@@ -34,10 +30,13 @@ fn a_bucket_is_not_evicted_while_its_grant_is_in_flight() {
     let window = Algorithm::FixedWindow(Quota::new(5, 3_600 * SECOND).expect("a legal quota"), None);
     for algorithm in [hourly(), window] {
         let mut shard = Shard::of(algorithm, at(SECOND));
-        assert_eq!(decide(&mut shard, &one_unit(key(0))), Decision::Wait(None));
-        commit_after(&mut shard, |leader, shard| leader.forget(&shard.state, shard.now, usize::MAX));
-        let decision = decide(&mut shard, &one_unit(key(0)));
-        assert!(matches!(decision, Decision::Admitted(..)), "{algorithm:?}: what was granted counts as spent");
+        let cancelled = unreported(shard.charge(&one_unit(key(0))));
+        commit_after(&mut shard, |leader, shard| {
+            assert_eq!(leader.give_back(&shard.state, shard.now, &cancelled, 1), 1);
+            leader.forget(&shard.state, shard.now, usize::MAX);
+        });
+        let remaining = shard.peek(key(0)).remaining;
+        assert_eq!(remaining, algorithm.capacity(), "{algorithm:?}: the unused grant counts as spent");
     }
 }
 
@@ -56,51 +55,47 @@ fn a_grant_in_flight_pins_its_bucket_despite_earlier_unneeded_requests() {
         shard.leader.give_back(&shard.state, shard.now, &receipt, cost);
     }
     assert_eq!(shard.leader.proposal(&shard.state, shard.stamp()), None, "what was given back needs no grant");
-    assert_eq!(decide(&mut shard, &one_unit(key(0))), Decision::Wait(None));
+    let cancelled = unreported(shard.charge(&one_unit(key(0))));
     commit_after(&mut shard, |leader, shard| {
+        assert_eq!(leader.give_back(&shard.state, shard.now, &cancelled, 1), 1);
         for _limit in 0..2 {
             leader.forget(&shard.state, shard.now, usize::MAX);
         }
     });
-    assert!(matches!(decide(&mut shard, &one_unit(key(0))), Decision::Admitted(BucketStatus { remaining: 9, .. }, _)));
+    assert_eq!(shard.peek(key(0)).remaining, 10);
 }
 
 #[test]
-fn a_request_that_is_decided_again_too_early_waits_for_the_same_permit() {
-    let mut shard = Shard::of(Algorithm::Concurrency { permits: 3, ttl_ns: SECOND }, at(SECOND));
-    let Decision::Wait(Some(permit)) = decide(&mut shard, &one_unit(key(0))) else {
-        panic!("a permit is committed first")
-    };
-    let waiting = AcquireInput { permit: Some(permit), ..one_unit(key(0)) };
-    assert_eq!(decide(&mut shard, &waiting), Decision::Wait(Some(permit)));
+fn a_permit_counts_from_its_charge_and_awaits_its_own_entry() {
+    let mut shard = Shard::of(Algorithm::Concurrency { permits: 2, ttl_ns: SECOND }, at(SECOND));
+    let one = one_unit(key(0));
+    unreported(shard.charge(&one));
     commit_after(&mut shard, |leader, shard| {
-        let decision = leader.decide(&shard.state, shard.now, &waiting);
-        assert_eq!(decision, Decision::Wait(Some(permit)));
+        unreported(charge(leader, &shard.state, shard.now, &one));
+        assert!(matches!(charge(leader, &shard.state, shard.now, &one).decision, Decision::Denied(_)));
     });
-    assert!(matches!(decide(&mut shard, &waiting), Decision::Admitted(BucketStatus { remaining: 2, .. }, _)));
+    assert_eq!(shard.peek(key(0)).remaining, 0);
+    shard.crash();
+    assert_eq!(shard.peek(key(0)).remaining, 1, "only the first permit has committed");
 }
 
-/// Units that a request is going to be denied must not be granted on its behalf: a crash would take it for spent.
+/// The units of a denied request must not be granted, because a crash would count them as spent.
 #[test]
-fn requests_that_will_be_denied_reserve_nothing_that_a_crash_could_lose() {
+fn denied_requests_reserve_nothing_that_a_crash_could_lose() {
     let quota = Quota::new(30, 3_600 * SECOND).expect("a legal quota");
     let pace = Pace::new(30, 3_600 * SECOND, 30).expect("a legal pace");
     for algorithm in
         [Algorithm::FixedWindow(quota, None), Algorithm::SlidingWindow(quota), Algorithm::TokenBucket(pace)]
     {
         let mut shard = Shard::of(algorithm, at(SECOND));
-        let costs = [2, 29, 29, 30, 1];
-        for cost in costs {
-            assert_eq!(decide(&mut shard, &AcquireInput { cost, ..one_unit(key(0)) }), Decision::Wait(None));
-        }
-        assert!(shard.commit());
-        let admitted = costs.map(|cost| {
-            matches!(decide(&mut shard, &AcquireInput { cost, ..one_unit(key(0)) }), Decision::Admitted(..))
+        let admitted = [2, 29, 29, 30, 1].map(|cost| {
+            matches!(shard.charge(&AcquireInput { cost, ..one_unit(key(0)) }).decision, Decision::Admitted(..))
         });
         assert_eq!(admitted, [true, false, false, false, true], "{algorithm:?}");
+        assert!(shard.commit());
         shard.crash();
         let remaining = shard.peek(key(0)).remaining;
-        assert!(remaining >= 30 - 3 - 3, "{remaining} remain of 27, a tenth may be lost: {algorithm:?}");
+        assert!((27 - 3..=27).contains(&remaining), "{remaining} remain of 27, a tenth may be lost: {algorithm:?}");
     }
 }
 
@@ -113,17 +108,20 @@ fn the_next_entry_lowers_the_grant_of_a_cancelled_request() {
         [Algorithm::FixedWindow(quota, None), Algorithm::SlidingWindow(quota), Algorithm::TokenBucket(pace)]
     {
         let mut shard = Shard::of(algorithm, at(SECOND));
-        assert_eq!(decide(&mut shard, &AcquireInput { cost: 20, ..one_unit(key(0)) }), Decision::Wait(None));
-        assert!(shard.commit());
+        let large = AcquireInput { cost: 20, ..one_unit(key(0)) };
+        let cancelled = unreported(shard.charge(&large));
         commit_after(&mut shard, |leader, shard| {
-            // Of what is being lowered nothing more may be spent, and what a bucket keeps need not wait.
-            let more = AcquireInput { cost: 20, ..one_unit(key(0)) };
-            assert_eq!(leader.decide(&shard.state, shard.now, &more), Decision::Wait(None));
-            assert!(matches!(leader.decide(&shard.state, shard.now, &one_unit(key(0))), Decision::Admitted(..)));
+            assert_eq!(leader.give_back(&shard.state, shard.now, &cancelled, 20), 20);
+        });
+        let mut left = 30;
+        commit_after(&mut shard, |leader, shard| {
+            // Only the units that the bucket keeps may be reported while its grant is being lowered.
+            left -= u64::from(is_reportable(charge(leader, &shard.state, shard.now, &one_unit(key(0)))));
+            unreported(charge(leader, &shard.state, shard.now, &large));
         });
         shard.crash();
         let remaining = shard.peek(key(0)).remaining;
-        assert!((30 - 1 - 3..30).contains(&remaining), "{remaining} remain of 29, a tenth may be lost: {algorithm:?}");
+        assert!((left - 3..=left).contains(&remaining), "{remaining} remain of {left}: {algorithm:?}");
     }
 }
 
@@ -144,11 +142,11 @@ fn a_bucket_that_is_being_reset_spends_nothing_until_that_is_committed() {
     let mut shard = Shard::of(hourly(), at(SECOND));
     assert!(shard.acquire(key(0), 10).is_ok());
     shard.leader.reset(&shard.state, BucketId::new(LimitId(0), key(0)), shard.now);
-    assert_eq!(decide(&mut shard, &one_unit(key(0))), Decision::Wait(None));
+    assert_eq!(shard.charge(&one_unit(key(0))).decision, Decision::Wait(None));
     let eventual = AcquireInput { consistency: Consistency::Eventual, ..one_unit(key(1)) };
-    assert!(matches!(decide(&mut shard, &eventual), Decision::Admitted(..)));
+    assert!(is_reportable(shard.charge(&eventual)));
     commit_after(&mut shard, |leader, shard| {
-        assert_eq!(leader.decide(&shard.state, shard.now, &one_unit(key(0))), Decision::Wait(None));
+        assert_eq!(charge(leader, &shard.state, shard.now, &one_unit(key(0))).decision, Decision::Wait(None));
     });
     assert!(shard.acquire(key(0), 10).is_ok());
     shard.crash();
@@ -175,12 +173,13 @@ fn nothing_is_spent_by_an_old_pace_while_a_new_one_is_in_flight() {
 #[test]
 fn nothing_is_proposed_while_a_change_is_in_flight() {
     let mut shard = Shard::of(hourly(), at(SECOND));
-    assert_eq!(decide(&mut shard, &one_unit(key(0))), Decision::Wait(None));
+    unreported(shard.charge(&one_unit(key(0))));
     let command = shard.leader.reshape(&shard.state, shard.stamp(), shard.state.limits_version() + 1, Vec::new());
     assert_eq!(shard.leader.proposal(&shard.state, shard.stamp()), None);
     shard.state.apply(&command);
     assert!(shard.leader.sync_with(&shard.state));
-    assert_eq!(decide(&mut shard, &one_unit(key(0))), Decision::Refused(Refusal::UnknownLimit));
+    assert_eq!(shard.charge(&one_unit(key(0))).decision, Decision::Refused(Refusal::UnknownLimit));
+    assert!(shard.commit(), "the earlier charge still gets its entry");
 }
 
 /// A thousand units that could have refilled by the old pace are a quarter of an hour of the new one.
@@ -219,23 +218,49 @@ fn a_bucket_whose_ceiling_is_being_trimmed_spends_nothing_by_the_old_one() {
     shard.commit_takes_ns = 1_000_000;
     let (Decision::Admitted(_, receipt), 1) = shard.decide(one_unit(key(0))) else { panic!("one commit lets it pass") };
     shard.leader.forget(&shard.state, shard.now, usize::MAX);
-    assert_eq!(decide(&mut shard, &one_unit(key(1))), Decision::Wait(None), "its entry takes the trim along");
+    // The entry of this charge carries the trim.
+    unreported(shard.charge(&one_unit(key(1))));
     commit_after(&mut shard, |leader, shard| {
         let later = shard.now.plus(5_000_000);
         assert_eq!(leader.give_back(&shard.state, shard.now, &receipt, 1), 1);
-        assert_eq!(leader.decide(&shard.state, later, &one_unit(key(0))), Decision::Wait(None));
+        unreported(charge(leader, &shard.state, later, &one_unit(key(0))));
     });
 }
 
 #[test]
-fn an_entry_has_grants_for_4096_buckets_and_the_next_has_the_rest() {
+fn an_entry_has_charges_of_4096_buckets_and_the_others_wait_uncharged() {
     let mut shard = Shard::of(hourly(), at(SECOND));
-    let mut waiting: Vec<_> = (1..=10_000).map(Key::from_bits).collect();
+    let keys = (1..=10_000).map(Key::from_bits);
+    let mut waiting: Vec<_> = keys.clone().collect();
     for left in [5_904, 1_808, 0] {
-        waiting.iter().for_each(|key| assert_eq!(decide(&mut shard, &one_unit(*key)), Decision::Wait(None)));
-        assert!(shard.commit());
-        waiting.retain(|key| shard.leader.decide(&shard.state, shard.now, &one_unit(*key)) == Decision::Wait(None));
+        waiting.retain(|key| shard.charge(&one_unit(*key)).decision == Decision::Wait(None));
         assert_eq!(waiting.len(), left);
+        assert!(shard.commit());
+    }
+    assert!(keys.into_iter().all(|key| shard.peek(key).remaining == 9));
+}
+
+/// Grants that no response waits for can overfill an entry. They must not displace a charge, which is reported when
+/// that entry commits.
+#[test]
+fn a_full_entry_carries_every_charge() {
+    let quota = Quota::new(10, 3_600 * SECOND).expect("a legal quota");
+    for algorithm in [hourly(), Algorithm::FixedWindow(quota, None), Algorithm::SlidingWindow(quota)] {
+        let mut shard = Shard::of(algorithm, at(SECOND));
+        let (charged, others): (Vec<_>, Vec<_>) = (1..=10_000).partition(|bits| bits % 100 == 0);
+        for bits in &charged {
+            unreported(shard.charge(&AcquireInput { cost: 10, ..one_unit(Key::from_bits(*bits)) }));
+        }
+        for bits in others {
+            let eventual = AcquireInput { consistency: Consistency::Eventual, ..one_unit(Key::from_bits(bits)) };
+            assert!(is_reportable(shard.charge(&eventual)));
+        }
+        assert!(shard.commit());
+
+        shard.crash();
+        for bits in charged {
+            assert_eq!(shard.peek(Key::from_bits(bits)).remaining, 0, "bucket {bits} of {algorithm:?}");
+        }
     }
 }
 
@@ -386,7 +411,7 @@ fn advance_grants_are_batched_unless_a_request_waits() {
         let due = shard.leader.next_early_proposal().expect("less than half of a grant is left");
         assert_eq!(due, shard.now.plus(5_000_000), "five commit times after the last entry");
         if somebody_waits {
-            assert_eq!(decide(&mut shard, &one_unit(key(1))), Decision::Wait(None));
+            unreported(shard.charge(&one_unit(key(1))));
         } else {
             assert!(!shard.commit(), "nobody waits");
             shard.now = due;

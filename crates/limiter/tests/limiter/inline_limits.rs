@@ -82,14 +82,15 @@ fn concurrent_requests_with_different_parameters_need_at_most_one_commit_each() 
             AcquireInput { bucket, inline: Some(algorithm), ..one_unit(key(1)) }
         });
         let mut waiting = inputs.to_vec();
-        // One entry more has the limits, and the last round decides what the last entry has granted.
-        for _ in 0..inputs.len() + 2 {
-            let (state, now, leader) = (&shard.state, shard.now, &mut shard.leader);
-            waiting.retain(|input| matches!(leader.decide(state, now, input), Decision::Wait(_)));
+        // One more entry creates the limits.
+        for _ in 0..=inputs.len() {
+            waiting.retain(|input| matches!(shard.charge(input).decision, Decision::Wait(_)));
             shard.commit();
         }
         assert_eq!(waiting, [], "{:?}", limit(1));
         assert_eq!(take(&mut shard, key(1), limit(10), 0), (true, 4));
+        shard.crash();
+        assert!(take(&mut shard, key(1), limit(10), 0).1 <= 4, "the charges have moved with their bucket");
     }
 }
 

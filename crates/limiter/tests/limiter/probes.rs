@@ -24,7 +24,11 @@ fn algorithms(units: u64) -> [Algorithm; 5] {
 
 fn probe(shard: &mut Shard, input: &AcquireInput) -> Decision {
     loop {
-        match shard.leader.decide_in(DecisionMode::Probe, &shard.state, shard.now, input, AcquireOrigin::default()) {
+        match shard
+            .leader
+            .charge(DecisionMode::Probe, &shard.state, shard.now, input, AcquireOrigin::default())
+            .decision
+        {
             Decision::Wait(_) => assert!(input.inline.is_some() && shard.commit(), "the probe waits without cause"),
             decision => return decision,
         }

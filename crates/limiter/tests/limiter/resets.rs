@@ -5,7 +5,7 @@ use tollgate_limiter::{
 };
 
 use crate::cluster::{Cluster, key};
-use crate::shard::{Shard, at, one_unit};
+use crate::shard::{Shard, at, is_reportable, one_unit};
 
 const SECOND: i64 = 1_000_000_000;
 
@@ -65,6 +65,8 @@ fn admitted_by_both(algorithm: Algorithm, after_ns: i64, resets: usize) -> u64 {
     }
     // The interval of the last of them would by now end behind the ceiling.
     cluster.acquire(0, LimitId(0), 0, 89);
+    // Node 0 also spends what it was granted in advance. It cannot commit, so it reports nothing beyond that.
+    (0..11).for_each(|_| cluster.acquire(0, LimitId(0), 0, 1));
     cluster.admissions().iter().map(|admission| admission.units).sum()
 }
 
@@ -105,9 +107,9 @@ fn a_reset_frees_all_permits_including_uncommitted_ones() {
         // One permit is committed, one is in flight, and one is only asked for.
         shard.decide(one);
         while shard.commit() {}
-        shard.leader.decide(&shard.state, shard.now, &one);
+        shard.charge(&one);
         let in_flight = shard.leader.proposal(&shard.state, shard.stamp()).expect("a permit is due");
-        shard.leader.decide(&shard.state, shard.now, &one);
+        shard.charge(&one);
         shard.leader.reset(&shard.state, BucketId::new(LimitId(0), key(0)), shard.now);
         shard.state.apply(&in_flight);
         shard.leader.grants_committed(&shard.state);
@@ -123,11 +125,11 @@ fn a_reset_frees_all_permits_including_uncommitted_ones() {
 fn a_permit_counts_once_while_its_commit_is_in_flight() {
     let mut shard = Shard::of(Algorithm::Concurrency { permits: 2, ttl_ns: 600 * SECOND }, at(SECOND));
     let one = AcquireInput { consistency: Consistency::Eventual, ..one_unit(key(0)) };
-    assert!(matches!(shard.leader.decide(&shard.state, shard.now, &one), Decision::Admitted(..)));
+    assert!(is_reportable(shard.charge(&one)));
     let command = shard.leader.proposal(&shard.state, shard.stamp()).expect("a permit is due");
     shard.state.apply(&command);
-    let second = shard.leader.decide(&shard.state, shard.now, &one);
-    assert!(matches!(second, Decision::Admitted(..)), "{second:?}");
-    let third = shard.leader.decide(&shard.state, shard.now, &one);
-    assert!(matches!(third, Decision::Denied(_)), "{third:?}");
+    let second = shard.charge(&one);
+    assert!(is_reportable(second), "{second:?}");
+    let third = shard.charge(&one);
+    assert!(matches!(third.decision, Decision::Denied(_)), "{third:?}");
 }

@@ -3,8 +3,9 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tollgate_limiter::{
-    AcquireInput, AcquireOrigin, Algorithm, Applied, BucketId, BucketStatus, Budget, ClockReading, Command,
-    Consistency, Decision, DecisionMode, Key, Leader, LeaderOptions, LimitId, LimitSpec, ShardTime, Stamp, State,
+    AcquireInput, AcquireOrigin, Algorithm, Applied, BucketId, BucketStatus, Budget, Charge, ClockReading, Command,
+    Consistency, Decision, DecisionMode, Key, Leader, LeaderOptions, LimitId, LimitSpec, Receipt, ShardTime, Stamp,
+    State,
 };
 
 fn encoding() -> impl bincode::config::Config {
@@ -123,11 +124,15 @@ impl Shard {
         true
     }
 
-    /// Decides, waiting for as many commits as it takes; returns the number of commits, too.
+    /// Charges a request, and commits nothing.
+    pub(crate) fn charge(&mut self, input: &AcquireInput) -> Charge {
+        charge(&mut self.leader, &self.state, self.now, input)
+    }
+
+    /// Charges a request, and commits until its decision may be reported. Returns the number of commits, too.
     pub(crate) fn decide(&mut self, input: AcquireInput) -> (Decision, usize) {
         for commits in 0..10 {
-            let charge =
-                self.leader.charge(DecisionMode::MayWait, &self.state, self.now, &input, AcquireOrigin::default());
+            let charge = self.charge(&input);
             if matches!(charge.decision, Decision::Wait(_)) {
                 self.commit();
             } else {
@@ -153,6 +158,25 @@ impl Shard {
     pub(crate) fn peek(&mut self, key: Key) -> BucketStatus {
         self.acquire(key, 0).unwrap_or_else(|denied| denied)
     }
+}
+
+/// Charges a request for one bucket as a node does.
+pub(crate) fn charge(leader: &mut Leader, state: &State, now: ShardTime, input: &AcquireInput) -> Charge {
+    leader.charge(DecisionMode::MayWait, state, now, input, AcquireOrigin::default())
+}
+
+/// Returns whether the charge is an admission that may be reported without a commit.
+pub(crate) fn is_reportable(charge: Charge) -> bool {
+    matches!(charge, Charge { decision: Decision::Admitted(..), awaits_commit: false })
+}
+
+/// Returns the receipt of an admission that must wait for the next entry. Panics for any other charge.
+#[track_caller]
+pub(crate) fn unreported(charge: Charge) -> Receipt {
+    let Charge { decision: Decision::Admitted(_, receipt), awaits_commit: true } = charge else {
+        panic!("expected an admission that awaits a commit: {charge:?}")
+    };
+    receipt
 }
 
 /// A request for one unit of a bucket of limit 0.

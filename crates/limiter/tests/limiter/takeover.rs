@@ -60,8 +60,13 @@ pub(crate) enum Step {
         which: usize,
         actual: u64,
     },
-    Forget {
+    /// The caller of an unreported admission leaves.
+    Cancel {
         node: usize,
+    },
+    Tick {
+        node: usize,
+        keys: usize,
     },
     Reset {
         node: usize,
@@ -139,7 +144,7 @@ fn step(nodes: usize, focus: Vec<usize>) -> impl Strategy<Value = Step> {
         16 => (node.clone(), any::<prop::sample::Index>(), 0..2_u8, cost, 1..12_u8)
             .prop_map(move |(node, limit, bucket, cost, times)| Step::Acquire { node, limit: *limit.get(&acquired), bucket, cost, times }),
         12 => node.clone().prop_map(|node| Step::Round { node }),
-        3 => node.clone().prop_map(|node| Step::Propose { node }),
+        6 => node.clone().prop_map(|node| Step::Propose { node }),
         3 => node.clone().prop_map(|node| Step::Commit { node }),
         3 => (node.clone(), prop_oneof![Just(usize::MAX), 1..4_usize]).prop_map(|(node, most)| Step::CatchUp { node, most }),
         2 => node.clone().prop_map(|node| Step::TakeOver { node }),
@@ -149,7 +154,8 @@ fn step(nodes: usize, focus: Vec<usize>) -> impl Strategy<Value = Step> {
             .prop_map(|(node, most)| Step::HandOver { node, most }),
         4 => (node.clone(), 0..20_usize, 1..6_u64).prop_map(|(node, which, units)| Step::Refund { node, which, units }),
         1 => (node.clone(), 0..20_usize, 0..6_u64).prop_map(|(node, which, actual)| Step::Settle { node, which, actual }),
-        2 => node.clone().prop_map(|node| Step::Forget { node }),
+        2 => node.clone().prop_map(|node| Step::Cancel { node }),
+        3 => (node.clone(), prop_oneof![Just(4), Just(1_000)]).prop_map(|(node, keys)| Step::Tick { node, keys }),
         1 => (node.clone(), any::<prop::sample::Index>(), 0..2_u8)
             .prop_map(move |(node, limit, bucket)| Step::Reset { node, limit: *limit.get(&reset), bucket }),
         2 => (node, any::<prop::sample::Index>(), 0..12_usize)
@@ -183,7 +189,7 @@ pub(crate) fn histories_of_resets() -> impl Strategy<Value = Vec<Step>> {
             Step::Round { node: 1 },
             acquire(0, most.div_ceil(2).saturating_sub(1).max(1), 1),
             Step::Pass { ns: 1_000 * MS },
-            Step::Forget { node: 1 },
+            Step::Tick { node: 1, keys: 4 },
             Step::Refund { node: 1, which: 1, units: most },
             acquire(1, 1, 20),
             Step::Round { node: 1 },
@@ -222,7 +228,8 @@ pub(crate) fn run(cluster: &mut Cluster, steps: &[Step], mut changed: impl FnMut
             Step::HandOver { node, most } => cluster.hand_over(node, most),
             Step::Refund { node, which, units } => cluster.refund(node, which, units),
             Step::Settle { node, which, actual } => cluster.settle(node, which, actual),
-            Step::Forget { node } => cluster.forget(node),
+            Step::Cancel { node } => cluster.cancel(node),
+            Step::Tick { node, keys } => cluster.tick(node, keys),
             Step::Reset { node, limit, bucket } => cluster.reset(node, LimitId(limit as u64), bucket),
             Step::Change { node, limit, to } => changed(cluster, node, limit, to),
         }
@@ -293,6 +300,9 @@ proptest! {
     }
 }
 
+/// A token bucket and a window of [`limits`] that no horizon covers, so their admissions often await a commit.
+const SLOW_LIMITS: [usize; 2] = [11, 13];
+
 /// True if the checker finds the bug that `plant` plants, with only one limit in use, where it shows soonest.
 fn finds(limit: usize, plant: impl Fn(&mut Cluster)) -> bool {
     let mut runner = proptest::test_runner::TestRunner::deterministic();
@@ -322,6 +332,22 @@ fn the_checker_finds_a_leader_that_spends_after_its_handover() {
 }
 
 #[test]
+fn the_checker_finds_an_admission_that_is_reported_before_its_commit() {
+    for limit in SLOW_LIMITS {
+        assert!(finds(limit, |cluster| cluster.reports_before_commit = true), "limit {limit}");
+    }
+}
+
+#[test]
+fn the_checker_finds_an_admission_that_is_reported_with_an_earlier_entry() {
+    for limit in SLOW_LIMITS {
+        assert!(finds(limit, |cluster| cluster.reports_with_earlier_entry = true), "limit {limit}");
+    }
+}
+
+#[test]
 fn the_checker_finds_nothing_where_nothing_is_planted() {
-    assert!(!finds(0, |_| {}));
+    for limit in [0].into_iter().chain(SLOW_LIMITS) {
+        assert!(!finds(limit, |_| {}), "limit {limit}");
+    }
 }
