@@ -10,6 +10,7 @@
 
 mod action;
 mod admitted;
+mod advances;
 mod allowance;
 mod bounds;
 mod charges;
@@ -26,6 +27,7 @@ mod witnesses;
 mod world;
 
 pub use action::{Action, Refund, Spend};
+pub use advances::{AdvanceBug, AdvanceModel};
 pub use allowance::{AllowanceBug, AllowanceModel};
 pub use bounds::Bounds;
 pub use charges::{ChargeBug, ChargeModel};

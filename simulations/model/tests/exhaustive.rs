@@ -158,6 +158,21 @@ fn responding_after_the_commit_is_exact_and_each_deviation_is_not() {
 }
 
 #[test]
+fn returning_an_advance_is_exact_and_lossless_and_each_deviation_is_not() {
+    use tollgate_model::{AdvanceBug, AdvanceModel};
+
+    for (bug, invariant) in [
+        (None, None),
+        (Some(AdvanceBug::SpentWhileReturning), Some("exact")),
+        (Some(AdvanceBug::SizedWhenFoundIdle), Some("exact")),
+        (Some(AdvanceBug::EvictedBeforeReturn), Some("a crash costs an idle bucket nothing")),
+        (Some(AdvanceBug::NeverReturned), Some("a crash costs an idle bucket nothing")),
+    ] {
+        assert_eq!(AdvanceModel { bug }.violation(), invariant, "{bug:?}");
+    }
+}
+
+#[test]
 fn a_counter_is_exact_and_each_deviation_is_not() {
     use tollgate_model::{CounterBug, CounterModel};
 
