@@ -56,7 +56,7 @@ impl Leader {
 
     /// Charges a request that [`Leader::admit_warm`] would admit, and returns its receipt too. It handles no inline
     /// limits, slices or queues. `None` changes nothing.
-    #[deprecated(since = "0.3.0", note = "use `Leader::decide_in`")]
+    #[deprecated(since = "0.3.0", note = "use `Leader::charge`")]
     pub fn charge_warm(
         &mut self,
         state: &State,

@@ -8,6 +8,7 @@
 //! | Read and write plain counters | `plain_counters`, through `counter_overlay` |
 //! | Refund or adjust usage | `settling`, `credits`, `corrections`, `resetting` |
 //! | Build a log entry | `proposing`, from the requests in `pending_grants` |
+//! | Size a grant | `fitting`, to the usage plus one of the `advances`, within `max_losses` |
 //! | Change the limits | `reshaping`, and `inline_limits` for those defined in requests |
 //! | Bound memory | `eviction` and `sweeps`, against the `memory_cap` |
 //! | End the leadership | `handover` |
@@ -25,9 +26,9 @@
 //!
 //! Applying a command has only debug assertions, because every replica would fail alike.
 
+mod advances;
 mod allowances;
 mod arrivals;
-mod bucket_grants;
 mod corrections;
 mod counter_overlay;
 mod counters;
@@ -37,10 +38,13 @@ mod decision_context;
 mod durable_limits;
 mod eviction;
 mod fast_path;
+mod fitting;
+mod group_load;
 mod handover;
 mod inline_limits;
 mod limit_change;
 mod limit_usage;
+mod max_losses;
 mod memory_cap;
 mod options;
 mod pending_grants;
@@ -57,8 +61,8 @@ mod sweeps;
 mod tenant_shares;
 #[cfg(test)]
 mod tests;
-mod tight_grants;
 mod token_buckets;
+mod uncharged_waits;
 mod window_ends;
 mod window_usages;
 mod windows;
@@ -69,16 +73,19 @@ use std::collections::BTreeMap;
 pub use corrections::Correction;
 pub use credits::Credit;
 pub use decision_context::{AcquireOrigin, DecisionMode};
+pub use group_load::GroupLoad;
 pub use memory_cap::Budget;
 pub use options::LeaderOptions;
 pub use plain_counters::CounterRefusal;
 
+use self::advances::Advances;
 use self::allowances::Allowances;
 use self::counter_overlay::CounterOverlay;
 use self::durable_limits::DurableLimits;
 use self::inline_limits::InlineLimits;
 use self::limit_change::LimitChange;
 use self::limit_usage::LimitUsage;
+use self::max_losses::MaxLosses;
 use self::memory_cap::MemoryUsage;
 use self::pending_grants::PendingGrants;
 use self::resets::Resets;
@@ -122,7 +129,11 @@ pub struct Leader {
     inline_limits: InlineLimits,
     /// The owners of rationed buckets.
     owners: Owners,
+    advances: Advances,
     allowances: Allowances,
+    /// The version of the cluster's limits that `max_losses` and `durable` reflect.
+    followed_version: u64,
+    max_losses: MaxLosses,
     durable: DurableLimits,
     counters: CounterOverlay,
 }
@@ -150,9 +161,19 @@ impl Leader {
             count_steps: ScanSteps::default(),
             eviction_steps: ScanSteps::default(),
             inline_limits: InlineLimits::default(),
+            advances: Advances::default(),
             allowances: Allowances::default(),
+            followed_version: 0,
+            max_losses: MaxLosses::default(),
             durable: DurableLimits::default(),
         }
+    }
+
+    /// Makes this leader count a limit as busy by the load of all leaders that share `group`, instead of its own.
+    #[must_use]
+    pub fn with_group_load(mut self, group: GroupLoad) -> Self {
+        self.allowances = Allowances::new(group);
+        self
     }
 
     /// Sets the commit latency used to size grants, in nanoseconds. It is capped at 100 ms.
@@ -165,14 +186,34 @@ impl Leader {
     /// Sets whether the next [`Leader::proposal`] may open allowances, and the limits whose `max_loss` bounds them.
     /// Without allowances, a leader reports only units that the horizon or the bucket's own grant covers.
     pub fn permit_allowances(&mut self, limits: &Limits, is_permitted: bool) {
-        self.allowances.configure(limits, is_permitted, self.options.horizon_lead_ns);
+        self.follow(limits);
+        self.allowances.is_permitted = is_permitted;
     }
 
-    /// Sets the limits that determine which buckets belong to [budgets](crate::Limit::is_budget). A budget is granted at
-    /// most its `max_loss` in advance. If every node supports that, its receipts are also
-    /// [durable](crate::Receipt::is_durable).
+    /// Sets the limits whose `max_loss` caps the advances. If every node supports that, the receipts of their
+    /// [budgets](crate::Limit::is_budget) are [durable](crate::Receipt::is_durable).
     pub fn follow_budgets(&mut self, limits: &Limits, supports_durable: bool) {
-        self.durable.follow(limits, supports_durable);
+        self.follow(limits);
+        self.durable.is_supported = supports_durable;
+    }
+
+    fn follow(&mut self, limits: &Limits) {
+        if self.followed_version == limits.version() {
+            return;
+        }
+        let changed = limits.changed_since(self.followed_version).unwrap_or_else(|| {
+            self.max_losses = MaxLosses::default();
+            self.durable.clear();
+            limits.iter().map(|(id, limit)| (id, Some(&**limit))).collect()
+        });
+        for (id, limit) in &changed {
+            self.max_losses.set(*id, *limit);
+            self.durable.set(*id, *limit);
+        }
+
+        // A changed limit may permit smaller advances. No grants are proposed before the change has been applied.
+        self.advances.of_limits(|id| changed.contains_key(id)).for_each(|bucket| self.pending.mark_excess(bucket));
+        self.followed_version = limits.version();
     }
 
     /// Disables allowances. Returns `true` if a proposal must commit before the limits can change.

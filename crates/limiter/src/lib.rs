@@ -40,6 +40,7 @@
 //!   instead.
 //! - A **leadership** lasts from a **takeover** until the next takeover, or until a graceful **handover**.
 //! - The **floor** is the arrival time up to which all buckets of a limit count as spent after a takeover.
+//! - An **advance** is the part of a bucket's grants beyond its usage. An idle bucket **returns** it.
 //! - An **allowance** lets every bucket of a busy limit spend a few units before that usage commits.
 //! - A **receipt** records what an admission took, so that its units can be refunded.
 //! - A plain [`Counter`] has no grants. Its value is replicated, and every response waits for a commit.
@@ -89,7 +90,9 @@ pub use deprecated::{LANES, LabelColumn, WarmBuckets};
 pub use gcra::Pace;
 pub use key::{BucketId, Key, LimitId, MAX_SHARDS, ShardId};
 pub use labels::{Grouping, Network, Pattern, Patterns, Selector, endpoint_of_route, flatten_parameters};
-pub use leader::{AcquireOrigin, Budget, Correction, CounterRefusal, Credit, DecisionMode, Leader, LeaderOptions};
+pub use leader::{
+    AcquireOrigin, Budget, Correction, CounterRefusal, Credit, DecisionMode, GroupLoad, Leader, LeaderOptions,
+};
 pub use limit::{Algorithm, BUDGET_UNITS, COST_UNIT, Consistency, Limit, LimitName, OnUnavailable, Scope};
 pub use limit_error::LimitError;
 pub use limits::{Limits, MAX_LIMITS, Matched, Selected};

@@ -136,7 +136,7 @@ pub struct Limit {
     pub reservation_ttl_ns: i64,
     /// Maximum units that a settlement may charge beyond its reservation; `None` for ten times the capacity.
     pub max_debt: Option<u64>,
-    /// Maximum units that a bucket may spend before they commit; `None` for the default of [`Limit::max_loss`].
+    /// Maximum units of a bucket's advance and its limit's allowance together; `None` for the defaults.
     pub max_loss: Option<u64>,
     /// Settings for client slices; `None` disables them.
     pub slices: Option<ClientSlices>,
@@ -186,8 +186,8 @@ impl Limit {
         }
     }
 
-    /// Returns the maximum units that a bucket may spend before they commit. A failover under load can cost every
-    /// bucket that many. The default is 1% of the capacity, or 0 for `cost_micros`.
+    /// Returns the maximum units that a crash can cost an idle bucket. The default is 1% of the capacity, or 0 for
+    /// `cost_micros`. If the limit sets a value or is a budget, it also holds for active buckets.
     pub fn max_loss(&self) -> u64 {
         self.max_loss.unwrap_or(if self.unit.as_str() == COST_UNIT { 0 } else { self.algorithm.capacity() / 100 })
     }

@@ -23,6 +23,12 @@ tollgate_planted_bugs::planted! {
     DenialsOutliveChange = "denials-outlive-change",
     /// Duplicated network frames are processed again.
     RepeatsAreDone = "repeats-are-done",
+    /// An idle bucket keeps its advance.
+    AdvanceNeverReturned = "advance-never-returned",
+    /// A grant stays spendable until the entry that lowers it has committed.
+    SpentWhileReturning = "spent-while-returning",
+    /// A limit's `max_loss` caps neither advances nor allowances.
+    MaxLossIgnored = "max-loss-ignored",
     /// A snapshot lacks the ceilings.
     SnapshotWithoutCeilings = "snapshot-without-ceilings",
     /// The sweep order of limits depends on a hash map.

@@ -236,6 +236,12 @@ impl WindowUsage {
         self.slices.iter().fold(0, |sum, slice| sum.saturating_add(slice.units))
     }
 
+    /// A value that changes with each use, but not when earlier slices expire.
+    pub(crate) fn mark(&self) -> i64 {
+        let marks = self.slices.iter().map(|slice| (slice.until, slice.units));
+        marks.max().map_or(0, |(until, units)| until.nanos().wrapping_add(units.cast_signed()))
+    }
+
     /// The start and the units of each slice.
     pub(crate) fn by_slice(&self) -> impl Iterator<Item = (ShardTime, u64)> {
         self.slices.iter().map(|slice| (slice.start, slice.units))

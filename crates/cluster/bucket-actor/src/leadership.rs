@@ -18,7 +18,7 @@ use ractor::ActorRef;
 use tokio::sync::{oneshot, watch};
 use tokio::task::AbortHandle;
 use tollgate_counters::ScriptRunner;
-use tollgate_limiter::{Applied, LeaderOptions, Limits, ShardId};
+use tollgate_limiter::{Applied, GroupLoad, LeaderOptions, Limits, ShardId};
 use tollgate_metadata::view::View;
 use tollgate_peers::census::Census;
 use tollgate_peers::environment::{Environment, Event};
@@ -49,6 +49,8 @@ const SWEEP_DELAY_SPAN_MS: u64 = 64;
 #[derive(Clone)]
 pub struct BucketSettings {
     pub leader: LeaderOptions,
+    /// The load of the shards that the node leads.
+    pub group_load: GroupLoad,
     /// Number of nodes that share a limit while the group cannot commit.
     pub nodes: Arc<AtomicU64>,
     /// Runs the scripts in steps on counters; `None` if they get an error.
@@ -107,8 +109,8 @@ impl Leadership {
         };
 
         let clocks = args.environment.clock.read();
-        let shard =
-            args.state.read(|state| Shard::new(options, state, clocks)).with_scripts(args.settings.scripts.clone());
+        let shard = args.state.read(|state| Shard::new(options, state, clocks));
+        let shard = shard.with_scripts(args.settings.scripts.clone()).with_group_load(args.settings.group_load.clone());
 
         // It must not lead before it has applied everything that earlier leaders committed.
         let (group, leadership, actor) =

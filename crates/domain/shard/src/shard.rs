@@ -23,7 +23,7 @@ mod timers;
 use std::sync::Arc;
 
 use tollgate_counters::ScriptRunner;
-use tollgate_limiter::{ClockReading, Command, Leader, ShardClock, ShardTime, Stamp, State};
+use tollgate_limiter::{ClockReading, Command, GroupLoad, Leader, ShardClock, ShardTime, Stamp, State};
 
 use crate::cached_denials::RemotelyCachedDenials;
 use crate::clock_recovery::ClockRecovery;
@@ -44,6 +44,7 @@ pub struct Shard<W> {
     options: ShardOptions,
     /// Runs the scripts in steps on counters; `None` if they get an error.
     scripts: Option<Arc<dyn ScriptRunner>>,
+    group_load: GroupLoad,
     pub(crate) clock: ShardClock,
     phase: Phase,
     pub(crate) waiting: WaitingAcquires<W>,
@@ -115,6 +116,7 @@ impl<W: Waiter> Shard<W> {
             write_timeout_ns: options.deadline_ns,
             options,
             scripts: None,
+            group_load: GroupLoad::default(),
             clock: state.stamp().map_or_else(start, |stamp| ShardClock::seen(stamp, clocks.mono_ns)),
             phase: Phase::CatchingUp,
             waiting: WaitingAcquires::default(),
@@ -140,6 +142,12 @@ impl<W: Waiter> Shard<W> {
     #[must_use]
     pub fn with_scripts(self, scripts: Option<Arc<dyn ScriptRunner>>) -> Self {
         Self { scripts, ..self }
+    }
+
+    /// Sets the load that this shard shares with the others of its group, which determines when a limit is busy.
+    #[must_use]
+    pub fn with_group_load(self, group_load: GroupLoad) -> Self {
+        Self { group_load, ..self }
     }
 
     /// Sets the timeouts of later requests and holds.

@@ -9,41 +9,33 @@
 
 use std::collections::BTreeMap;
 
+use super::group_load::{GroupLoad, ReportedLoad};
+use super::max_losses::MaxLosses;
 use super::options::LeaderOptions;
 use crate::key::{BucketId, Key, LimitId};
-use crate::limit::{Algorithm, Limit};
-use crate::limits::Limits;
 use crate::planted::Planted;
 use crate::state::{Allowance, Grants, LimitState, State};
 use crate::time::ShardTime;
 use crate::window::WindowRule;
 
-/// A limit becomes busy when this many requests in a tick need a commit. Consecutive requests for one bucket count
-/// once. It stays busy until a tick has fewer than a quarter of that.
+/// A limit becomes busy when this many requests in a tick need a commit in the group. Consecutive requests for one
+/// bucket count once. It stays busy until a tick has fewer than a quarter of that.
 const BUSY_REQUESTS: u64 = 32;
 
 /// Maximum size of an allowance, in requests of average cost. A bucket that spends more between two log entries gets
 /// its own grants.
 const MAX_REQUESTS: u64 = 16;
 
-/// Units that a slow token bucket of a busy limit keeps granted, if it has no allowance.
-pub(super) const TOP_UP_UNITS: u64 = 4;
-
 /// The load of the limits that have needed commits lately, and their allowances.
 #[derive(Debug, Default)]
 pub(super) struct Allowances {
     loads: BTreeMap<LimitId, Load>,
-    /// The version of the limits from which all loads took their settings.
-    version: Option<u64>,
-    is_permitted: bool,
+    reported: ReportedLoad,
+    pub(super) is_permitted: bool,
 }
 
 #[derive(Debug, Default)]
 struct Load {
-    /// Maximum size of an allowance, in units.
-    max_allowance: u64,
-    /// True for `max_loss: 0`: load does not enlarge the limit's grants.
-    is_strict: bool,
     /// Requests and their units in this tick.
     requests: u64,
     units: u64,
@@ -54,28 +46,14 @@ struct Load {
     proposed: Option<Allowance>,
 }
 
-/// Bounds on the spare units in a bucket's grant.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Headroom {
-    pub(super) min_units: u64,
-    pub(super) max_units: u64,
-}
-
-impl Headroom {
-    /// Caps the spare units at those of a budget, if the limit is one.
-    pub(super) fn within(self, max_spare: Option<u64>) -> Self {
-        max_spare
-            .map_or(self, |spare| Self { min_units: self.min_units.min(spare), max_units: self.max_units.min(spare) })
-    }
-}
-
 impl Allowances {
+    pub(super) fn new(group: GroupLoad) -> Self {
+        Self { reported: ReportedLoad::new(group), ..Self::default() }
+    }
+
     /// Records a request that needs a commit, now or later.
     pub(super) fn note(&mut self, bucket: BucketId, cost: u64) {
-        let load = self.loads.entry(bucket.limit).or_insert_with(|| {
-            self.version = None;
-            Load::default()
-        });
+        let load = self.loads.entry(bucket.limit).or_default();
         if std::mem::replace(&mut load.last_key, bucket.key) != bucket.key {
             (load.requests, load.units) = (load.requests + 1, load.units.saturating_add(cost));
             load.is_busy |= load.requests >= BUSY_REQUESTS;
@@ -86,29 +64,6 @@ impl Allowances {
     pub(super) fn units(&self, limit: LimitId, now: ShardTime) -> u64 {
         let open = self.loads.get(&limit).and_then(|load| load.open);
         open.filter(|open| now < open.until || Planted::AllowanceCarriedOver.is_made()).map_or(0, |open| open.units)
-    }
-
-    pub(super) fn headroom(&self, limit: LimitId, algorithm: &Algorithm, horizon_lead_ns: i64) -> Headroom {
-        let (load, capacity) = (self.loads.get(&limit), algorithm.capacity());
-
-        // In a failover, grants and allowance together cost a bucket at most a tenth of its capacity.
-        let max_units = (capacity / 10).max(1).saturating_sub(load.map_or(0, |load| load.max_allowance));
-        let is_topped_up = self.is_permitted
-            && load.is_some_and(|load| load.is_busy && !load.is_strict && load.open.is_none())
-            && algorithm.pace().is_some_and(|pace| pace.interval_ns() <= horizon_lead_ns);
-        Headroom { min_units: if is_topped_up { TOP_UP_UNITS.min(max_units) } else { 0 }, max_units }
-    }
-
-    pub(super) fn configure(&mut self, limits: &Limits, is_permitted: bool, horizon_lead_ns: i64) {
-        self.is_permitted = is_permitted;
-        if !self.loads.is_empty() && self.version.replace(limits.version()) != Some(limits.version()) {
-            for (id, limit) in limits.iter() {
-                if let Some(load) = self.loads.get_mut(&id) {
-                    (load.max_allowance, load.is_strict) =
-                        (max_allowance(limit, horizon_lead_ns), limit.max_loss == Some(0));
-                }
-            }
-        }
     }
 
     /// Schedules all allowances to close in the next log entry. Returns whether any is open.
@@ -126,21 +81,32 @@ impl Allowances {
     }
 
     pub(super) fn tick(&mut self) {
-        self.loads.retain(|_, load| {
-            let is_retained = load.requests > 0 || load.open.or(load.proposed).is_some();
-            load.is_busy &= load.requests >= BUSY_REQUESTS / 4;
+        let in_group = self.reported.replace(self.loads.iter().map(|(id, load)| (*id, load.requests)).collect());
+        self.loads.retain(|id, load| {
+            let threshold = if load.is_busy { BUSY_REQUESTS / 4 } else { BUSY_REQUESTS };
+            load.is_busy = in_group.get(id).is_some_and(|requests| *requests >= threshold);
+            let is_retained = load.requests > 0 || load.is_busy || load.open.or(load.proposed).is_some();
             (load.requests, load.units, load.last_key) = (0, 0, Key::VACANT);
             is_retained
         });
     }
 
     /// Adds the allowances to open, extend or close to an entry that carries all uncommitted usage.
-    pub(super) fn propose(&mut self, grants: &mut Grants, state: &State, now: ShardTime, horizon_lead_ns: i64) {
+    pub(super) fn propose(
+        &mut self,
+        grants: &mut Grants,
+        state: &State,
+        now: ShardTime,
+        max_losses: &MaxLosses,
+        lead_ns: i64,
+    ) {
         for (id, load) in &mut self.loads {
             let Some(granted) = state.limit(*id) else { continue };
-            let should_open = self.is_permitted && load.is_busy && load.max_allowance > 0;
+            let max_units = max_losses.shares(*id, &granted.algorithm, lead_ns).allowance;
+            let should_open = self.is_permitted && load.is_busy && max_units > 0;
             let target =
-                should_open.then(|| load.target_allowance(granted, state.leadership(), now, horizon_lead_ns)).flatten();
+                should_open.then(|| load.target_allowance(granted, max_units, state.leadership(), now, lead_ns));
+            let target = target.flatten();
             if target != load.open {
                 granted.grant_allowance(grants, *id, state.leadership(), target);
                 (load.open, load.proposed) = (target.and(load.open), target);
@@ -174,6 +140,7 @@ impl Load {
     fn target_allowance(
         &self,
         granted: &LimitState,
+        max_units: u64,
         leadership: u64,
         now: ShardTime,
         lead_ns: i64,
@@ -181,7 +148,7 @@ impl Load {
         // Repeated failovers must not exhaust a quota.
         let affordable = (granted.algorithm.capacity() / 10).saturating_sub(granted.lost_units(leadership, now));
         let useful = (self.units / self.requests.max(1)).saturating_mul(MAX_REQUESTS);
-        let units = self.max_allowance.min(affordable).min(useful).max(self.open.map_or(0, |open| open.units));
+        let units = max_units.min(affordable).min(useful).max(self.open.map_or(0, |open| open.units));
 
         let unexpired_until = self
             .open
@@ -191,18 +158,6 @@ impl Load {
             || WindowRule::of(&granted.algorithm).map_or(ShardTime::MAX, |rule| rule.slice(now.plus(lead_ns)).end);
         (units > 0).then(|| Allowance { units, until: unexpired_until.unwrap_or_else(reach) })
     }
-}
-
-/// Returns a limit's maximum allowance. A failover may cost a tenth of the capacity, half of which is reserved for the
-/// grants of hot buckets.
-fn max_allowance(limit: &Limit, horizon_lead_ns: i64) -> u64 {
-    let is_useful = match limit.algorithm {
-        // In a faster bucket, the horizon already covers more than a tenth of the burst.
-        Algorithm::TokenBucket(pace) => pace.tolerance_ns() / 10 >= horizon_lead_ns,
-        Algorithm::SlidingWindow(_) | Algorithm::FixedWindow(..) => true,
-        Algorithm::LeakyBucket(_) | Algorithm::Concurrency { .. } => false,
-    };
-    if is_useful { limit.max_loss().min(limit.algorithm.capacity() / 20) } else { 0 }
 }
 
 /// The keys of the inline horizons that end by `until`.

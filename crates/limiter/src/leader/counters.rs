@@ -3,11 +3,12 @@
 //! A counter has one grant, which bounds both its count and the end of its window. A new leader starts from these
 //! bounds, so a crash can raise the count and prolong the window, but never the reverse.
 
-use super::bucket_grants::BucketGrants;
+use super::advances::Advance;
 use super::decision_context::DecisionContext;
-use super::pending_grants::{GrantRequest, PendingGrants};
+use super::fitting::Fitting;
+use super::pending_grants::PendingGrants;
 use super::window_usages::WindowUsages;
-use super::windows::{assert_within_quota, units_by_rate};
+use super::windows::assert_within_quota;
 use crate::counter::{COUNTER_START, Count, Expiry};
 use crate::state::LimitState;
 use crate::window::{Quota, SliceGrant, WindowRule, WindowUsage};
@@ -16,11 +17,6 @@ use crate::{BucketId, BucketStatus, Decision, Planted, Refusal, ShardTime, Spent
 /// Minimum time by which a grant outlasts a window that has yet to start. The hit follows the commit, so this must
 /// exceed the slowest commit that a leader survives.
 const MIN_SLACK_NS: i64 = 2_000_000_000;
-
-/// A small count is granted this multiple of itself in advance, up to `RAMP_UNITS`. A key with one hit then loses
-/// little in a crash, and a busy one soon stops waiting for commits.
-const RAMP_FACTOR: u64 = 4;
-const RAMP_UNITS: u64 = 32;
 
 /// The parameters of a counter.
 #[derive(Clone, Copy)]
@@ -34,7 +30,7 @@ pub(super) struct Counter {
 pub(super) enum Cover {
     /// The count or its window exceeds the grant.
     Exceeded,
-    /// Few units are left.
+    /// Less than half of the advance is left.
     Low,
     /// The grant ends soon after the window, or needlessly late.
     Stale,
@@ -59,14 +55,14 @@ impl Counter {
 
     /// Compares the count after a hit with the bucket's [`spendable`] grant.
     #[inline]
-    pub(super) fn cover(self, grant: Option<SliceGrant>, count: Count, commit_ns: i64) -> Cover {
+    pub(super) fn cover(self, grant: Option<SliceGrant>, count: Count, advance: Advance) -> Cover {
         let Some(grant) = grant.filter(|grant| count.units <= grant.units) else { return Cover::Exceeded };
         let slack_ns = grant.end.since(count.until);
         if Planted::CounterOutlivesGrant.is_made() {
             Cover::Ample
         } else if slack_ns < 0 {
             Cover::Exceeded
-        } else if grant.units - count.units < self.spare(count.units - 1, commit_ns).min(self.free(count.units)) / 2 {
+        } else if 2 * (grant.units - count.units) < advance.units.min(self.free(count.units)) {
             Cover::Low
         } else if slack_ns > self.slack_ns() || self.expiry == Expiry::FromLastHit && slack_ns < self.slack_ns() / 2 {
             Cover::Stale
@@ -75,26 +71,22 @@ impl Counter {
         }
     }
 
-    /// Returns the bucket's next grant, or `None` if it needs no change. Without a `request`, the grant does not rise.
+    /// Returns the grant that replaces the `present` one, or `None` if the bucket has none and needs none.
     pub(super) fn grant_for(
         self,
         count: Option<Count>,
-        request: Option<GrantRequest>,
-        bucket: &BucketGrants<'_>,
-        commit_ns: i64,
-        now: ShardTime,
+        present: Option<SliceGrant>,
+        &Fitting { advance, request, now, .. }: &Fitting<'_>,
     ) -> Option<SliceGrant> {
-        let present = bucket.slices().first().copied().filter(|grant| grant.end > now);
         let demand = request.map_or(0, |request| request.units);
         let next = if demand > 0 { Some(self.hit(count, demand, now, true)) } else { count };
         let Some(Count { until, .. }) = next else { return present.map(|grant| SliceGrant { units: 0, ..grant }) };
 
         let spent = count.map_or(0, |count| count.units);
-        let earlier = spent.saturating_sub(request.is_some_and(|request| request.is_charged).into());
-        let spare = self.spare(earlier, commit_ns).min(bucket.headroom.max_units);
-        let units = spent + demand.saturating_add(spare).min(self.free(spent));
+        let units = spent + demand.saturating_add(advance).min(self.free(spent));
         if request.is_none() {
-            return present.filter(|grant| units < grant.units).map(|grant| SliceGrant { units, ..grant });
+            let end = if advance == 0 { until } else { ShardTime::MAX };
+            return present.map(|grant| SliceGrant { units: units.min(grant.units), end: end.min(grant.end), ..grant });
         }
 
         // An earlier end blocks the bucket until it commits, so a fixed window keeps the end that it has.
@@ -102,7 +94,7 @@ impl Counter {
         let is_fixed = count.is_some() && self.expiry == Expiry::FromFirstHit;
         let end = if is_fixed { present.map_or(until, |grant| grant.end.clamp(until, latest)) } else { latest };
         assert!(count.is_none_or(|count| count.until <= end), "the proposed grant ends at {end}, before {count:?}");
-        Some(SliceGrant { start: COUNTER_START, end, units }).filter(|grant| Some(*grant) != present)
+        Some(SliceGrant { start: COUNTER_START, end, units })
     }
 
     fn rule(self) -> WindowRule {
@@ -111,12 +103,6 @@ impl Counter {
 
     fn free(self, spent: u64) -> u64 {
         self.quota.units().saturating_sub(spent)
-    }
-
-    /// Units to grant in advance: less than a tenth of the quota.
-    fn spare(self, spent: u64, commit_ns: i64) -> u64 {
-        let by_usage = spent.saturating_mul(RAMP_FACTOR).min(RAMP_UNITS).max(spent / 8);
-        by_usage.min(self.quota.units() / 10).max(units_by_rate(self.rule(), commit_ns)) - 1
     }
 
     /// The time by which a grant may outlast the window.
@@ -168,7 +154,7 @@ impl DecisionContext<'_> {
 
         let after = counter.hit(before, cost, now, has_deposed);
         if !self.draw_on_counter(counter, after) && !self.draw_on_next_entry(is_new) {
-            return self.wait_for_grant(is_new, |units| units <= status.remaining);
+            return Decision::Wait(None);
         }
         if !self.takes() {
             return self.admitted(status, 0, SpentAt::Nothing);
@@ -184,18 +170,19 @@ impl DecisionContext<'_> {
         self.admitted(counter.status(Some(after), now), cost, SpentAt::Slice { start: COUNTER_START, last_use })
     }
 
-    /// Returns whether the leader may raise the counter to `count`, and requests the next grant in advance.
+    /// Returns whether the leader may raise the counter to `count`, and renews its advance in time.
     fn draw_on_counter(&mut self, counter: Counter, count: Count) -> bool {
         let bucket = self.input.bucket;
         let Some(withheld) = self.withheld(Some(COUNTER_START)).and_then(|units| u64::try_from(units).ok()) else {
             return false;
         };
         let count = Count { units: count.units.saturating_add(withheld), ..count };
-        match counter.cover(spendable(self.granted, self.pending, bucket), count, self.options.commit_ns) {
+        let advance = self.advances.of(bucket);
+        match counter.cover(spendable(self.granted, self.pending, bucket), count, advance) {
             Cover::Exceeded if self.needs_grant() => return false,
             _ if !self.takes() => {}
-            Cover::Exceeded => self.pending.request_urgently(bucket),
-            Cover::Low => self.pending.request_in_advance(bucket),
+            Cover::Exceeded => self.commit_behind(),
+            Cover::Low => self.renew_advance(advance, 0),
             Cover::Stale => self.pending.request_within(bucket, MIN_SLACK_NS / 4),
             Cover::Ample => {}
         }

@@ -7,9 +7,9 @@ use std::cmp::Reverse;
 
 use serde::{Deserialize, Serialize};
 
-use super::Leader;
 use super::arrivals::Arrivals;
 use super::limit_usage::LimitUsage;
+use super::{AcquireOrigin, DecisionMode, Leader};
 use crate::gcra::Ticks;
 use crate::refunds::{Refund, Refunds};
 use crate::state::LimitState;
@@ -69,7 +69,7 @@ impl Leader {
             inline: Some(credit.algorithm),
             usable_ns: 0,
         };
-        match self.decide(state, now, &peek) {
+        match self.charge(DecisionMode::MayWait, state, now, &peek, AcquireOrigin::default()).decision {
             Decision::Admitted(status, _) | Decision::Denied(status) => Some(status),
             Decision::Wait(_) | Decision::Refused(_) => None,
         }

@@ -9,65 +9,19 @@
 //! - No exact request spends from a bucket while its limit change or reset is uncommitted.
 
 use super::counters::Counter;
-use super::decision_context::{AcquireOrigin, DecisionContext, DecisionMode, Shortfall};
+use super::decision_context::{AcquireOrigin, DecisionContext, DecisionMode};
 use super::inline_limits::Prepared;
 use super::limit_usage::LimitUsage;
 use super::{Leader, token_buckets};
 use crate::window::WindowRule;
-use crate::{
-    AcquireInput, Algorithm, BucketId, Calendar, Charge, Consistency, Decision, PermitId, Planted, Refusal, ShardTime,
-    State,
-};
+use crate::{AcquireInput, Algorithm, Calendar, Charge, Consistency, Decision, Planted, Refusal, ShardTime, State};
 
 impl Leader {
     /// Decides one request at `now`, and charges it if `mode` takes units. Usage beyond the committed grants goes into
     /// the next [`Leader::proposal`].
-    #[inline]
     pub fn charge(
         &mut self,
         mode: DecisionMode,
-        state: &State,
-        now: ShardTime,
-        input: &AcquireInput,
-        origin: AcquireOrigin,
-    ) -> Charge {
-        self.decide_with((mode, Shortfall::Charge), state, now, input, origin)
-    }
-
-    /// Like [`Leader::charge`], but a request beyond the committed grants is not charged, and gets [`Decision::Wait`].
-    pub fn decide(&mut self, state: &State, now: ShardTime, input: &AcquireInput) -> Decision {
-        self.decide_in(DecisionMode::MayWait, state, now, input, AcquireOrigin::default())
-    }
-
-    /// Like [`Leader::decide`], in any mode and with a base key or a tenant. Permits are decided only in
-    /// [`DecisionMode::MayWait`].
-    pub fn decide_in(
-        &mut self,
-        mode: DecisionMode,
-        state: &State,
-        now: ShardTime,
-        input: &AcquireInput,
-        origin: AcquireOrigin,
-    ) -> Decision {
-        self.decide_with((mode, Shortfall::Wait), state, now, input, origin).decision
-    }
-
-    /// Adds `units` to the bucket's next grant, for a request queued behind those that got
-    /// [`Decision::Wait`](crate::Decision::Wait) from [`Leader::decide`]. Callers of [`Leader::charge`] do not need it.
-    pub fn expect(&mut self, bucket: BucketId, units: u64) {
-        if self.is_current_location(bucket) {
-            self.pending.request_for_waiter(bucket, units, 0);
-        }
-    }
-
-    /// Releases the permit that [`Leader::decide`] has requested for a cancelled request.
-    pub fn release(&mut self, bucket: BucketId, permit: PermitId) {
-        self.pending.release(bucket, permit);
-    }
-
-    fn decide_with(
-        &mut self,
-        (mode, shortfall): (DecisionMode, Shortfall),
         state: &State,
         now: ShardTime,
         input: &AcquireInput,
@@ -99,9 +53,7 @@ impl Leader {
             return Decision::Refused(Refusal::NeverFits { capacity }).into();
         }
 
-        if must_wait_for_change
-            || shortfall == Shortfall::Wait && mode != DecisionMode::MayWait && algorithm.is_of_permits()
-        {
+        if must_wait_for_change {
             return Decision::Wait(None).into();
         }
 
@@ -111,7 +63,6 @@ impl Leader {
             input,
             origin,
             mode,
-            shortfall,
             awaits_commit: false,
             owners: &mut self.owners,
             horizon: input.bucket.limit.covered(state.horizon()),
@@ -120,6 +71,7 @@ impl Leader {
             granted,
             pending: &mut self.pending,
             memory_usage: &mut self.memory_usage,
+            advances: &self.advances,
             allowances: &mut self.allowances,
             durable: &self.durable,
         };

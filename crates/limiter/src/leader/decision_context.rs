@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::advances::{Advance, Advances};
 use super::allowances::Allowances;
 use super::durable_limits::DurableLimits;
 use super::memory_cap::MemoryUsage;
@@ -22,14 +23,11 @@ pub struct AcquireOrigin {
 }
 
 /// Selects the side effects of a decision.
-///
-/// The variants describe missing grants for [`Leader::decide_in`](crate::Leader::decide_in). In every mode,
-/// [`Leader::charge`](crate::Leader::charge) admits beyond the grants instead, and sets `awaits_commit`.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum DecisionMode {
-    /// Takes the units. If they are not granted yet, requests the grant.
+    /// Takes the units. If the memory cap has no capacity for the bucket, requests a sweep.
     MayWait,
-    /// Takes the units if they are granted. [`Decision::Wait`] then requests nothing.
+    /// Takes the units, and requests no sweep.
     Immediate,
     /// Like `Immediate`, but takes nothing: an admission shows the bucket as it is.
     Check,
@@ -47,22 +45,12 @@ impl DecisionMode {
     }
 }
 
-/// What happens to a request that fits its limit but exceeds the committed grants.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(super) enum Shortfall {
-    /// It is charged, and its response waits for the commit.
-    Charge,
-    /// It gets [`Decision::Wait`]. Only [`Leader::decide_in`](crate::Leader::decide_in) offers this.
-    Wait,
-}
-
 /// The request and the leader state that one decision uses.
 pub(super) struct DecisionContext<'a> {
     pub(super) now: ShardTime,
     pub(super) input: &'a AcquireInput,
     pub(super) origin: AcquireOrigin,
     pub(super) mode: DecisionMode,
-    pub(super) shortfall: Shortfall,
     /// Set if the admission exceeds the committed grants.
     pub(super) awaits_commit: bool,
     pub(super) owners: &'a mut Owners,
@@ -72,6 +60,7 @@ pub(super) struct DecisionContext<'a> {
     pub(super) granted: &'a LimitState,
     pub(super) pending: &'a mut PendingGrants,
     pub(super) memory_usage: &'a mut MemoryUsage,
+    pub(super) advances: &'a Advances,
     pub(super) allowances: &'a mut Allowances,
     pub(super) durable: &'a DurableLimits,
 }
@@ -90,11 +79,6 @@ impl DecisionContext<'_> {
     /// Returns whether units must be granted before they are spent.
     pub(super) fn needs_grant(&self) -> bool {
         self.input.consistency == Consistency::Exact
-    }
-
-    /// The most units that the bucket may be granted in advance.
-    pub(super) fn max_spare(&self) -> u64 {
-        self.durable.max_spare(self.input.bucket.limit).unwrap_or(u64::MAX)
     }
 
     /// The refunds that the request must not spend yet, or `None` if it must wait for their commit.
@@ -147,7 +131,7 @@ impl DecisionContext<'_> {
 
             // A bucket that keeps spending gets a grant of its own before the allowance runs out.
             if uncommitted > allowance / 2 && self.pending.is_queued(bucket) {
-                self.pending.request_in_advance(bucket);
+                self.pending.request_advance(bucket, self.input.cost, 0);
             }
             self.pending.queue_allowance_usage(bucket, is_new, self.max_delay_ns());
         }
@@ -156,13 +140,27 @@ impl DecisionContext<'_> {
 
     /// Lets a request spend beyond the committed grants, if the next entry has capacity for its usage.
     pub(super) fn draw_on_next_entry(&mut self, is_new: bool) -> bool {
-        let has_capacity = self.pending.has_capacity() || self.mode == DecisionMode::Checked;
-        self.awaits_commit = self.shortfall == Shortfall::Charge && has_capacity;
+        self.awaits_commit = self.pending.has_capacity() || self.mode == DecisionMode::Checked;
         if self.awaits_commit && self.takes() {
             self.note_load();
-            self.pending.queue_charge(self.input.bucket, is_new);
+            self.pending.queue_charge(self.input.bucket, self.input.cost, is_new);
         }
         self.awaits_commit
+    }
+
+    /// Requests the successor of an advance that is half spent, unless it is in flight. It can wait `min_delay_ns`.
+    pub(super) fn renew_advance(&mut self, advance: Advance, min_delay_ns: i64) {
+        let bucket = self.input.bucket;
+        if !self.pending.is_in_flight(bucket) {
+            self.note_load();
+            self.pending.request_advance(bucket, self.input.cost, advance.renewal_delay_ns().max(min_delay_ns));
+        }
+    }
+
+    /// Requests the commit of usage beyond the grants, for a request that does not wait for it.
+    pub(super) fn commit_behind(&mut self) {
+        self.note_load();
+        self.pending.request_urgently(self.input.bucket, self.input.cost);
     }
 
     /// Counts a new bucket against the memory cap.
@@ -173,27 +171,6 @@ impl DecisionContext<'_> {
         }
         let more = self.memory_usage.with_buckets(1, memory_cap.bucket_bytes(&self.granted.algorithm));
         memory_cap.replace(self.memory_usage, more);
-    }
-
-    /// Requests a grant and makes the request wait. `is_new` counts the bucket against the memory cap.
-    ///
-    /// `fits` checks a number of units against the limit. A request that will be denied after those ahead of it still
-    /// waits for its turn, but adds no units to the grant.
-    pub(super) fn wait_for_grant(&mut self, is_new: bool, fits: impl Fn(u64) -> bool) -> Decision {
-        debug_assert!(self.needs_grant() && self.input.cost > 0, "{:?} needs no grant", self.input);
-        if self.mode != DecisionMode::MayWait || self.shortfall == Shortfall::Charge {
-            return Decision::Wait(None);
-        }
-        let bucket = self.input.bucket;
-        if is_new && !self.pending.is_queued(bucket) {
-            self.reserve_memory();
-            self.pending.count_new_bucket(bucket.limit);
-        }
-        self.note_load();
-        let waited_for = self.pending.units_waited_for(bucket);
-        let units = if fits(waited_for.saturating_add(self.input.cost)) { self.input.cost } else { 0 };
-        self.pending.request_for_waiter(bucket, units, self.input.usable_ns);
-        Decision::Wait(None)
     }
 
     pub(super) fn admitted(&self, status: BucketStatus, units: u64, spent: SpentAt) -> Decision {

@@ -6,10 +6,10 @@
 //! - The bucket was not reset since. A reset therefore leaves a record among the settlements, which needs no new
 //!   encoding.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use crate::{
-    Algorithm, BucketId, Consistency, Limit, LimitId, Limits, Receipt, SettlementId, SettlementRecord, ShardTime, State,
+    Algorithm, BucketId, Consistency, Limit, LimitId, Receipt, SettlementId, SettlementRecord, ShardTime, State,
 };
 
 /// How long a receipt stays refundable across a crash, and a reset stays recorded: twice the longest reservation that a
@@ -22,31 +22,21 @@ const LAST_RESET: u128 = u128::from_be_bytes(*b"the latest reset");
 /// The limits that issue durable receipts.
 #[derive(Debug, Default)]
 pub(super) struct DurableLimits {
-    /// The version of the cluster's limits that this reflects.
-    version: u64,
-    /// The `max_loss` of each exact budget.
-    max_losses: BTreeMap<LimitId, u64>,
+    /// The exact budgets.
+    budgets: BTreeSet<LimitId>,
     /// All limits in a budget's unit. One that is not a budget at present may still have durable receipts.
     recording_resets: BTreeSet<LimitId>,
     /// True if all nodes honour durable receipts.
-    is_supported: bool,
+    pub(super) is_supported: bool,
 }
 
 impl DurableLimits {
-    pub(super) fn follow(&mut self, limits: &Limits, is_supported: bool) {
-        if self.version != limits.version() {
-            if let Some(changed) = limits.changed_since(self.version) {
-                changed.into_iter().for_each(|(id, limit)| self.set(id, limit));
-            } else {
-                *self = Self::default();
-                limits.iter().for_each(|(id, limit)| self.set(id, Some(limit)));
-            }
-        }
-        (self.version, self.is_supported) = (limits.version(), is_supported);
+    pub(super) fn clear(&mut self) {
+        *self = Self { is_supported: self.is_supported, ..Self::default() };
     }
 
-    fn set(&mut self, id: LimitId, limit: Option<&Limit>) {
-        self.max_losses.remove(&id);
+    pub(super) fn set(&mut self, id: LimitId, limit: Option<&Limit>) {
+        self.budgets.remove(&id);
         self.recording_resets.remove(&id);
         let Some(limit) = limit.filter(|limit| limit.has_budget_unit()) else { return };
         self.recording_resets.insert(id);
@@ -54,20 +44,14 @@ impl DurableLimits {
         // A successor knows neither eventual usage nor the client slices that bound a refund.
         let is_exact = limit.consistency == Consistency::Exact && limit.slices.is_none();
         if limit.is_budget() && is_exact && !matches!(limit.algorithm, Algorithm::LeakyBucket(_)) {
-            self.max_losses.insert(id, limit.max_loss());
+            self.budgets.insert(id);
         }
-    }
-
-    /// The most units that a budget's bucket is granted beyond its demand; `None` for other limits.
-    #[inline]
-    pub(super) fn max_spare(&self, limit: LimitId) -> Option<u64> {
-        self.max_losses.get(&limit).copied()
     }
 
     /// Returns whether a limit's new receipts are durable.
     #[inline]
     pub(super) fn is_durable(&self, limit: LimitId) -> bool {
-        self.is_supported && self.max_losses.contains_key(&limit)
+        self.is_supported && self.budgets.contains(&limit)
     }
 
     /// The record that voids a bucket's durable receipts at a reset, or `None` if it cannot have any.

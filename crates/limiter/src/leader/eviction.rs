@@ -14,10 +14,12 @@ use crate::state::share_of;
 use crate::{BucketId, LimitId, ShardTime, State};
 
 impl Leader {
-    /// Drops expired resets and evicts buckets from memory. Also requests a sweep of the replicated state if grants
+    /// Returns the advances of idle buckets, drops expired resets and evicts buckets from memory.
+    /// Also requests a sweep of the replicated state if grants
     /// have expired there, even without traffic. Call this once a second.
     pub fn tick(&mut self, state: &State, now: ShardTime, keys: usize) {
         self.allowances.tick();
+        self.return_idle_advances(now);
         self.pending.release_memory();
         self.counters.release_memory();
         self.counters.update_shares(state);
@@ -32,7 +34,7 @@ impl Leader {
             });
         }
         let in_state = state.limits().map(|(_, limit)| limit.heap_bytes()).sum();
-        let in_leader: usize = self.limits.values().map(LimitUsage::heap_bytes).sum();
+        let in_leader = self.limits.values().map(LimitUsage::heap_bytes).sum::<usize>() + self.advances.bytes();
         self.heap_bytes = self.options.budget.replicated(in_state) + in_leader as u64;
         self.count(state);
 
@@ -86,8 +88,7 @@ impl Leader {
     fn evict_from(&mut self, id: LimitId, state: &State, now: ShardTime, keys: usize) {
         if let (Some(granted), Some(usage)) = (state.limit(id), self.limits.get_mut(&id)) {
             let is_pinned = |key| self.pending.is_pinned(BucketId::new(id, key));
-            let trimmable = usage.evict(granted, &self.options, now, keys, is_pinned);
-            self.pending.queue_trims(id, trimmable);
+            usage.evict(granted, now, keys, is_pinned);
         }
     }
 

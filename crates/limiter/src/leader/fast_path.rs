@@ -4,13 +4,13 @@
 use super::arrivals::Arrivals;
 use super::counters::{Counter, Cover, spendable};
 use super::limit_usage::LimitUsage;
-use super::token_buckets::{has_ample_grant, inline_reach, is_far_within, is_renewal_due};
+use super::token_buckets::{inline_reach, is_far_within, is_half_spent, is_renewal_due};
 use super::{DecisionMode, Leader};
 use crate::state::LimitState;
 use crate::{Algorithm, BucketId, BucketStatus, Calendar, Key, Pace, ShardTime, State};
 
 impl Leader {
-    /// Admits `cost` units as [`Leader::decide_in`] would, but without a receipt. `None` changes nothing, and leaves the
+    /// Admits `cost` units as [`Leader::charge`] would, but without a receipt. `None` changes nothing, and leaves the
     /// decision to that method.
     #[inline(always)]
     pub fn admit_warm(
@@ -90,7 +90,7 @@ impl Leader {
         let (pace, takes, commit_ns) = (*pace, mode.takes(), self.options.commit_ns);
         let is_covered = |end| {
             horizon.is_some_and(|horizon| is_far_within(inline_reach(horizon, ceiling), pace, end, commit_ns))
-                || has_ample_grant(ceiling, pace, end, commit_ns, now)
+                || end <= ceiling && !is_half_spent(self.advances.of(bucket), pace, ceiling.since(end))
         };
         let status = Admission { pace, key: bucket.key, now, cost, takes }.apply(arrivals, is_covered)?;
         if takes && horizon.is_some() {
@@ -126,7 +126,7 @@ impl Leader {
             return None;
         }
         let grant = spendable(state.limit(bucket.limit)?, &self.pending, bucket);
-        if counter.cover(grant, after, self.options.commit_ns) != Cover::Ample {
+        if counter.cover(grant, after, self.advances.of(bucket)) != Cover::Ample {
             return None;
         }
 

@@ -49,7 +49,7 @@ impl Leader {
         commands.extend(rest.chunks(chunk_size).into_iter().chain(handover_data).map(grant));
         let mut closing = Grants { reset: inline_horizons(state, ShardTime::MAX).collect(), ..Grants::default() };
         self.close_allowances();
-        self.allowances.propose(&mut closing, state, stamp.at, self.options.horizon_lead_ns);
+        self.allowances.propose(&mut closing, state, stamp.at, &self.max_losses, self.options.horizon_lead_ns);
         commands.extend(Some(closing).filter(|closing| !closing.is_empty()).map(grant));
         commands.push(Command::HandOver { leadership, stamp });
         commands

@@ -1,9 +1,6 @@
 //! Tracks the leader's usage of one limit's buckets, for any algorithm.
 
 use super::arrivals::Arrivals;
-use super::bucket_grants::BucketGrants;
-use super::options::LeaderOptions;
-use super::pending_grants::GrantRequest;
 use super::receipt_ends::{earliest_end, has_passed, latest_end, nominal_end, slice_now};
 use super::window_usages::WindowUsages;
 use super::withheld_refunds::Freed;
@@ -11,7 +8,7 @@ use super::{token_buckets, windows};
 use crate::gcra::Rounding;
 use crate::refunds::{Refund, RefundHistory, Refunds};
 use crate::state::LimitState;
-use crate::window::{SliceGrant, WindowRule, WindowUsage};
+use crate::window::{WindowRule, WindowUsage};
 use crate::{Algorithm, BucketId, Grants, Key, LimitId, Pace, Receipt, ShardTime};
 
 /// The usage of one limit's buckets, with the algorithm that it refers to. An absent bucket counts as having spent all
@@ -249,88 +246,32 @@ impl LimitUsage {
         }
     }
 
-    /// Scans about `keys` buckets and evicts those that the replicated state describes exactly. Skips pinned buckets,
-    /// whose grants are about to change. Returns the buckets whose ceilings need a trim first.
-    pub(super) fn evict(
-        &mut self,
-        granted: &LimitState,
-        options: &LeaderOptions,
-        now: ShardTime,
-        keys: usize,
-        is_pinned: impl Fn(Key) -> bool,
-    ) -> Vec<Key> {
-        let mut trimmable = Vec::new();
+    /// Returns a value that changes whenever the bucket spends, or `None` if it counts as having spent all its grants.
+    pub(super) fn mark(&self, key: Key) -> Option<i64> {
         match self {
-            Self::Paced(algorithm, arrivals, refunds) => {
-                let Some(pace) = algorithm.pace() else { return trimmable };
+            Self::Paced(_, arrivals, _) => arrivals.rounded_up(key).map(ShardTime::nanos),
+            Self::Windowed(_, usages) => usages.get(key).map(WindowUsage::mark),
+            Self::Permits => None,
+        }
+    }
 
+    /// Scans about `keys` buckets and evicts those that the replicated state describes exactly. Skips pinned buckets,
+    /// whose grants are about to change.
+    pub(super) fn evict(&mut self, granted: &LimitState, now: ShardTime, keys: usize, is_pinned: impl Fn(Key) -> bool) {
+        match self {
+            Self::Paced(_, arrivals, refunds) => {
                 // A bucket that has spent exactly its grants needs no table entry.
                 arrivals.sweep(keys, |key, arrival, is_rounded| {
-                    if is_pinned(key) {
-                        return false;
-                    }
-                    let is_evictable = token_buckets::is_evictable(arrival, is_rounded, granted.start(key), now);
-                    if !is_evictable && is_trimmable(pace, arrival, granted, key, options) {
-                        trimmable.push(key);
-                    }
-
-                    is_evictable
+                    !is_pinned(key) && token_buckets::is_evictable(arrival, is_rounded, granted.start(key), now)
                 });
-
                 refunds.drop_refilled(keys, |generation, end| has_passed(granted, generation, end, now));
             }
             Self::Windowed(algorithm, usages) => {
-                let Some(rule) = WindowRule::of(algorithm) else { return trimmable };
-                usages.evict(rule, granted, now, keys, is_pinned);
+                if let Some(rule) = WindowRule::of(algorithm) {
+                    usages.evict(rule, granted, now, keys, is_pinned);
+                }
             }
             Self::Permits => {}
-        }
-
-        trimmable
-    }
-
-    /// Returns a ceiling equal to the bucket's usage, if the bucket still needs a trim.
-    pub(super) fn trimmed_ceiling(&self, granted: &LimitState, key: Key, options: &LeaderOptions) -> Option<ShardTime> {
-        let Self::Paced(algorithm, arrivals, _) = self else { return None };
-        let pace = algorithm.pace()?;
-        arrivals.rounded_up(key).filter(|arrival| is_trimmable(pace, *arrival, granted, key, options))
-    }
-
-    /// Returns lower grants for a bucket with an excess, unless the excess is small or the bucket is not in memory.
-    pub(super) fn lowered(
-        &self,
-        granted: &LimitState,
-        key: Key,
-        max_excess: u64,
-        horizon: ShardTime,
-        options: &LeaderOptions,
-        now: ShardTime,
-    ) -> Lowered {
-        match self {
-            Self::Paced(algorithm, arrivals, _) => {
-                let Some(pace) = algorithm.pace() else { return Lowered::None };
-                let (Some(arrival), Some(ceiling)) = (arrivals.get(pace, key), granted.ceiling(key)) else {
-                    return Lowered::None;
-                };
-
-                // The horizon already covers part of the ceiling.
-                let lowered = token_buckets::lowered_ceiling(pace, arrival, ceiling, max_excess, horizon, options, now);
-                lowered.map_or(Lowered::None, Lowered::Ceiling)
-            }
-            Self::Windowed(algorithm, usages) => {
-                let (Some(rule), Some(used)) = (WindowRule::of(algorithm), usages.get(key)) else {
-                    return Lowered::None;
-                };
-                Lowered::Slices(windows::lowered_slices(
-                    rule,
-                    used,
-                    granted.slices(key),
-                    max_excess,
-                    options.commit_ns,
-                    now,
-                ))
-            }
-            Self::Permits => Lowered::None,
         }
     }
 
@@ -349,60 +290,6 @@ impl LimitUsage {
                 if let Some(rule) = WindowRule::of(algorithm) {
                     usages.evict_one(rule, granted, key, now);
                 }
-            }
-            Self::Permits => {}
-        }
-    }
-
-    /// Adds the grants that a bucket needs, and keeps the bucket in memory so that they do not count as spent. The
-    /// memory cap already counts a bucket with a waiting request.
-    pub(super) fn grants_for(
-        &mut self,
-        grants: &mut Grants,
-        bucket: &BucketGrants<'_>,
-        request: GrantRequest,
-        options: &LeaderOptions,
-        covered: ShardTime,
-        now: ShardTime,
-    ) {
-        let BucketGrants { id, granted, .. } = *bucket;
-        match self {
-            Self::Paced(algorithm, arrivals, _) => {
-                let Some(pace) = algorithm.pace() else { return };
-                let known = arrivals.get(pace, id.key);
-                let arrival = known.unwrap_or_else(|| pace.ticks(granted.start(id.key)));
-                let granted_until = bucket.ceiling().unwrap_or(ShardTime::MIN).max(covered);
-                // A slow bucket that has spent exactly its grant needs no entry in the leader's memory.
-                let is_slow = request.is_charged && request.units == 0 && !token_buckets::uses_horizon(pace, options);
-                let ceiling = if request.needs_only_usage || is_slow {
-                    pace.at(arrival)
-                } else {
-                    token_buckets::with_headroom(
-                        pace,
-                        arrival,
-                        (request.units, request.usable_ns),
-                        bucket.headroom,
-                        options,
-                        now,
-                    )
-                };
-
-                // Without a table entry, the bucket would count as spent up to the new ceiling.
-                if known.is_none() && (ceiling > granted_until || request.units > 0 || request.is_in_debt) {
-                    arrivals.set(pace, id.key, arrival);
-                }
-
-                // The horizon covers at most a burst, and a debt can exceed that.
-                if ceiling > granted_until || request.is_in_debt {
-                    grants.ceilings.push((id, ceiling.max(bucket.ceiling().unwrap_or(ceiling))));
-                }
-            }
-            Self::Windowed(algorithm, usages) => {
-                let Some(rule) = WindowRule::of(algorithm) else { return };
-                let used = usages.expand(rule, id.key, bucket.slices());
-                used.prune(now);
-                let needed = windows::slices_for(rule, used, request, bucket, options.commit_ns, now);
-                grants.slices.extend(needed.into_iter().map(|slice| (id, slice)));
             }
             Self::Permits => {}
         }
@@ -439,26 +326,7 @@ impl LimitUsage {
     }
 }
 
-/// A reduction of a bucket's grants.
-#[derive(Debug)]
-pub(super) enum Lowered {
-    /// The grants are unchanged.
-    None,
-    /// An earlier ceiling.
-    Ceiling(ShardTime),
-    /// The slices with fewer units. The list may be empty.
-    Slices(Vec<SliceGrant>),
-}
-
 /// Returns whether the committed ceiling differs from the actual arrival.
 fn is_rounded_up(granted: &LimitState, key: Key, arrival: ShardTime, now: ShardTime) -> bool {
     granted.start(key).max(arrival) > now && granted.ceiling(key) != Some(arrival)
-}
-
-/// Returns whether a bucket is too slow for advance grants and has less than a unit left below its ceiling. That
-/// unusable fraction prevents its eviction.
-fn is_trimmable(pace: Pace, arrival: ShardTime, granted: &LimitState, key: Key, options: &LeaderOptions) -> bool {
-    // Check the pace first, because a sweep calls this for every bucket and the ceiling needs another lookup.
-    let is_slow = pace.interval_ns() > options.horizon_lead_ns;
-    is_slow && granted.ceiling(key).is_some_and(|ceiling| (1..pace.interval_ns()).contains(&ceiling.since(arrival)))
 }

@@ -9,17 +9,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rustc_hash::FxHashMap;
 
+use super::advances::MAX_DELAY_NS;
 use super::withheld_refunds::Withheld;
 use crate::permits::{Permit, outstanding_units};
 use crate::state::LimitState;
 use crate::window::SliceGrant;
-use crate::{Algorithm, BucketId, Grants, Key, LimitId, PermitId, SettlementId, SettlementRecord, ShardTime};
-
-/// Maximum number of ceilings queued for trimming. A later sweep finds the rest again.
-const MAX_TRIMS: usize = 4_096;
-
-/// Number of queued trims that justifies a separate log entry. Fewer wait for the next entry.
-const TRIMS_WORTH_AN_ENTRY: usize = 1_024;
+use crate::{Algorithm, BucketId, Grants, LimitId, PermitId, Planted, SettlementId, SettlementRecord, ShardTime};
 
 /// Maximum number of buckets tracked as having excess grants. Untracked buckets can lose more in a crash.
 const MAX_EXCESS_BUCKETS: usize = 65_536;
@@ -60,23 +55,19 @@ pub(super) struct PendingGrants {
     take_next: BucketId,
     /// Buckets with a grant in flight, sorted.
     buckets_in_flight: Vec<BucketId>,
-    /// In-flight buckets whose grant may cover only their usage. The commit makes them evictable.
-    usage_in_flight: Vec<BucketId>,
     /// Buckets with a reset in flight.
     resets_in_flight: Vec<BucketId>,
     /// Inline limits that the entry in flight removes.
     removals_in_flight: Vec<LimitId>,
     /// Permits that the entry in flight releases.
     releases_in_flight: Vec<(BucketId, PermitId)>,
-    /// Buckets whose ceilings will be trimmed to their usage, and the trims in flight.
-    trims: BTreeSet<BucketId>,
-    trims_in_flight: BTreeMap<BucketId, ShardTime>,
+    /// Idle buckets that return their advances. They are in the leader's memory, which bounds their number.
+    returns: Vec<BucketId>,
     /// Buckets that may have excess grants after a refund or a cancelled request.
     excess: BTreeSet<BucketId>,
-    /// Buckets with a large grant in flight.
-    large_grants_in_flight: Vec<BucketId>,
-    /// Lowered slice grants in flight, by bucket.
-    lowered_in_flight: BTreeMap<BucketId, Vec<SliceGrant>>,
+    /// The lower grants in flight.
+    lowered_ceilings: FxHashMap<BucketId, ShardTime>,
+    lowered_slices: FxHashMap<BucketId, Vec<SliceGrant>>,
     /// Number of new buckets per limit with a requested grant, and with a grant in flight.
     new_buckets: BTreeMap<LimitId, usize>,
     new_buckets_in_flight: BTreeMap<LimitId, usize>,
@@ -95,7 +86,9 @@ pub(super) struct Committed {
 /// The grant that one bucket needs from the next log entry.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct GrantRequest {
-    /// Units that requests wait for.
+    /// The cost of the request that asks for a new advance; 0 if the bucket keeps the one that it has.
+    pub(super) cost: u64,
+    /// Units that uncharged requests wait for. Only the deprecated [`Leader::decide`](crate::Leader::decide) has any.
     pub(super) units: u64,
     /// Maximum time for which a waiting request may use its units, in nanoseconds.
     pub(super) usable_ns: i64,
@@ -103,12 +96,24 @@ pub(super) struct GrantRequest {
     pub(super) next_slice: bool,
     /// True if a settlement overdrew the bucket or refunded a durable receipt. Its log entry must carry the usage.
     pub(super) is_in_debt: bool,
-    /// True if a response waits for the bucket's usage to commit.
-    pub(super) is_charged: bool,
     /// True if the bucket has spent beyond its grants, so the next log entry must carry its usage.
     pub(super) has_uncommitted_usage: bool,
-    /// True if the grant needs to cover only the usage from the allowance.
-    pub(super) needs_only_usage: bool,
+}
+
+/// Why an entry sets a bucket's grants.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Change {
+    Request(GrantRequest),
+    /// The unspent units may exceed what a crash may cost.
+    Excess,
+    /// The bucket is idle.
+    Return,
+}
+
+impl Change {
+    pub(super) fn request(self) -> Option<GrantRequest> {
+        if let Self::Request(request) = self { Some(request) } else { None }
+    }
 }
 
 impl PendingGrants {
@@ -127,15 +132,13 @@ impl PendingGrants {
             pending_permits: BTreeMap::new(),
             take_next: BucketId::default(),
             buckets_in_flight: Vec::new(),
-            usage_in_flight: Vec::new(),
             resets_in_flight: Vec::new(),
             removals_in_flight: Vec::new(),
             releases_in_flight: Vec::new(),
-            trims: BTreeSet::new(),
-            trims_in_flight: BTreeMap::new(),
+            returns: Vec::new(),
             excess: BTreeSet::new(),
-            large_grants_in_flight: Vec::new(),
-            lowered_in_flight: BTreeMap::new(),
+            lowered_ceilings: FxHashMap::default(),
+            lowered_slices: FxHashMap::default(),
             new_buckets: BTreeMap::new(),
             new_buckets_in_flight: BTreeMap::new(),
             new_buckets_beyond_grants: BTreeMap::new(),
@@ -144,11 +147,8 @@ impl PendingGrants {
 
     /// How long after the last entry the grants of buckets are due, in nanoseconds; `None` if no bucket needs one.
     pub(super) fn max_delay_ns(&self) -> Option<i64> {
-        (!self.buckets.is_empty()).then_some(if self.buckets.len() < MAX_ENTRY_BUCKETS / 2 {
-            self.max_delay_ns
-        } else {
-            0
-        })
+        let buckets = self.buckets.len() + self.returns.len();
+        (buckets > 0).then_some(if buckets < MAX_ENTRY_BUCKETS / 2 { self.max_delay_ns } else { 0 })
     }
 
     /// Returns whether the next entry can take the usage of another bucket.
@@ -158,18 +158,12 @@ impl PendingGrants {
 
     fn request_mut(&mut self, bucket: BucketId, max_delay_ns: i64) -> &mut GrantRequest {
         self.max_delay_ns = self.max_delay_ns.min(max_delay_ns);
-        let request = self.buckets.entry(bucket).or_default();
-        request.needs_only_usage = false;
-        request
+        self.buckets.entry(bucket).or_default()
     }
 
     /// Queues the usage that a bucket spent from an allowance. `is_new` marks a newly created bucket.
     pub(super) fn queue_allowance_usage(&mut self, bucket: BucketId, is_new: bool, max_delay_ns: i64) {
-        self.max_delay_ns = self.max_delay_ns.min(max_delay_ns);
-        self.buckets
-            .entry(bucket)
-            .or_insert(GrantRequest { needs_only_usage: true, ..GrantRequest::default() })
-            .has_uncommitted_usage = true;
+        self.request_mut(bucket, max_delay_ns).has_uncommitted_usage = true;
         if self.buckets.len() >= JITTERED_BUCKETS && !std::mem::replace(&mut self.is_jittered, true) {
             // A key is a hash, so its low byte serves as a random number.
             let jitter_ns = max_delay_ns / 512 * i64::from(bucket.key.bits() as u8);
@@ -181,9 +175,8 @@ impl PendingGrants {
     }
 
     /// Queues the usage of a request whose response waits for the next entry. `is_new` marks a newly created bucket.
-    pub(super) fn queue_charge(&mut self, bucket: BucketId, is_new: bool) {
-        let request = self.request_mut(bucket, 0);
-        (request.has_uncommitted_usage, request.is_charged) = (true, true);
+    pub(super) fn queue_charge(&mut self, bucket: BucketId, cost: u64, is_new: bool) {
+        self.request_advance(bucket, cost, 0).has_uncommitted_usage = true;
         self.has_charges = true;
         if is_new {
             *self.new_buckets_beyond_grants.entry(bucket.limit).or_default() += 1;
@@ -195,7 +188,14 @@ impl PendingGrants {
         self.has_charges
     }
 
-    /// Requests an advance grant that can be delayed by up to `max_delay_ns`.
+    /// Requests a new advance for requests of this `cost`, which can be delayed by up to `max_delay_ns`.
+    pub(super) fn request_advance(&mut self, bucket: BucketId, cost: u64, max_delay_ns: i64) -> &mut GrantRequest {
+        let request = self.request_mut(bucket, max_delay_ns);
+        request.cost = request.cost.max(cost);
+        request
+    }
+
+    /// Requests that the bucket's grants are renewed with the advance that it has, within `max_delay_ns`.
     pub(super) fn request_within(&mut self, bucket: BucketId, max_delay_ns: i64) {
         self.request_mut(bucket, max_delay_ns);
     }
@@ -203,12 +203,10 @@ impl PendingGrants {
     /// Returns whether the next log entry must not be delayed, because a caller waits for it or it reduces the loss in
     /// a crash. Otherwise it holds only advance grants.
     pub(super) fn is_urgent(&self) -> bool {
-        let is_trimming = self.trims.len() >= TRIMS_WORTH_AN_ENTRY;
         self.is_request_waiting
             || self.has_charges
             || !self.has_capacity()
             || self.is_debt_waiting
-            || is_trimming
             || !self.excess.is_empty()
             || !self.grants.is_empty()
     }
@@ -221,8 +219,8 @@ impl PendingGrants {
     /// Returns whether a higher or lower grant is in flight, which changes the usage assumed for an evicted bucket.
     pub(super) fn is_in_flight(&self, bucket: BucketId) -> bool {
         self.buckets_in_flight.binary_search(&bucket).is_ok()
-            || self.trims_in_flight.contains_key(&bucket)
-            || self.lowered_in_flight.contains_key(&bucket)
+            || self.lowered_ceilings.contains_key(&bucket)
+            || self.lowered_slices.contains_key(&bucket)
     }
 
     /// Returns whether a grant or reset for the bucket is queued or in flight.
@@ -250,13 +248,18 @@ impl PendingGrants {
 
     /// The spendable part of a ceiling: while a lower ceiling is in flight, no more than the lower one.
     pub(super) fn spendable_ceiling(&self, bucket: BucketId, ceiling: ShardTime) -> ShardTime {
-        self.trims_in_flight.get(&bucket).map_or(ceiling, |trimmed| ceiling.min(*trimmed))
+        let lowered = self.lowered_ceilings.get(&bucket).filter(|_| !Planted::SpentWhileReturning.is_made());
+        lowered.map_or(ceiling, |lowered| ceiling.min(*lowered))
     }
 
     /// The spendable units of a granted slice: while a grant of fewer units is in flight, no more than those.
     pub(super) fn spendable_units(&self, bucket: BucketId, start: ShardTime, units: u64) -> u64 {
-        let lowered = self.lowered_in_flight.get(&bucket).into_iter().flatten();
-        lowered.filter(|slice| slice.start == start).fold(units, |units, slice| units.min(slice.units))
+        let lowered = self.lowered_slices.get(&bucket).filter(|_| !Planted::SpentWhileReturning.is_made());
+        lowered
+            .into_iter()
+            .flatten()
+            .filter(|slice| slice.start == start)
+            .fold(units, |units, slice| units.min(slice.units))
     }
 
     /// Marks a bucket so that the next log entry lowers any excess grant.
@@ -266,30 +269,26 @@ impl PendingGrants {
         }
     }
 
-    /// Records a large grant. It is checked for excess after it commits and the waiting requests are decided.
-    pub(super) fn note_large_grant(&mut self, bucket: BucketId) {
-        self.large_grants_in_flight.push(bucket);
+    /// Queues the returns of idle buckets, for an entry that is written anyway if possible.
+    pub(super) fn queue_returns(&mut self, buckets: Vec<BucketId>) {
+        if !buckets.is_empty() {
+            self.max_delay_ns = self.max_delay_ns.min(MAX_DELAY_NS);
+            self.returns.extend(buckets);
+        }
     }
 
-    /// Takes the buckets that may have excess grants. Those with a new grant in this log entry are kept for the next
-    /// one.
-    pub(super) fn take_excess(&mut self) -> Vec<BucketId> {
-        let (deferred, taken) =
-            std::mem::take(&mut self.excess).into_iter().partition::<Vec<_>, _>(|bucket| self.is_in_flight(*bucket));
-        self.excess.extend(deferred);
-        taken.into_iter().filter(|bucket| !self.is_resetting(*bucket)).collect()
-    }
-
-    /// Records lowered slice grants as in flight.
-    pub(super) fn note_lowered_slices(&mut self, bucket: BucketId, slices: Vec<SliceGrant>) {
-        let before = self.lowered_in_flight.insert(bucket, slices);
+    /// Records a lower ceiling as in flight.
+    pub(super) fn note_lowered_ceiling(&mut self, bucket: BucketId, ceiling: ShardTime) {
+        let before = self.lowered_ceilings.insert(bucket, ceiling);
         debug_assert!(before.is_none(), "{bucket:?} is lowered twice in one entry");
     }
 
-    /// Queues these buckets' ceilings for trimming in the next log entry.
-    pub(super) fn queue_trims(&mut self, limit: LimitId, keys: Vec<Key>) {
-        let free = MAX_TRIMS.saturating_sub(self.trims.len());
-        self.trims.extend(keys.into_iter().take(free).map(|key| BucketId::new(limit, key)));
+    /// Records lower slice grants as in flight, if there are any.
+    pub(super) fn note_lowered_slices(&mut self, bucket: BucketId, slices: Vec<SliceGrant>) {
+        if !slices.is_empty() {
+            let before = self.lowered_slices.insert(bucket, slices);
+            debug_assert!(before.is_none(), "{bucket:?} is lowered twice in one entry");
+        }
     }
 
     /// Counts a new bucket for which a grant is requested.
@@ -347,15 +346,10 @@ impl PendingGrants {
         self.buckets.remove(&bucket);
     }
 
-    /// Requests an advance grant, for which no request waits yet.
-    pub(super) fn request_in_advance(&mut self, bucket: BucketId) {
-        self.request_mut(bucket, 0);
-    }
-
     /// Requests an urgent grant for a bucket that overspent under eventual consistency. A crash before the commit loses
     /// that usage.
-    pub(super) fn request_urgently(&mut self, bucket: BucketId) {
-        self.request_in_advance(bucket);
+    pub(super) fn request_urgently(&mut self, bucket: BucketId, cost: u64) {
+        self.request_advance(bucket, cost, 0);
         self.is_request_waiting = true;
     }
 
@@ -366,8 +360,8 @@ impl PendingGrants {
     }
 
     /// Requests a grant for the next slice of the bucket's window.
-    pub(super) fn request_next_slice(&mut self, bucket: BucketId) {
-        self.request_mut(bucket, 0).next_slice = true;
+    pub(super) fn request_next_slice(&mut self, bucket: BucketId, max_delay_ns: i64) {
+        self.request_mut(bucket, max_delay_ns).next_slice = true;
     }
 
     pub(super) fn queue_permit(&mut self, bucket: BucketId, units: u64, expires: ShardTime, claim: u128) -> PermitId {
@@ -487,13 +481,14 @@ impl PendingGrants {
         if self.buckets.is_empty() {
             self.buckets.shrink_to_fit();
         }
+        self.returns.shrink_to(2 * self.returns.len());
     }
 
     /// Takes the buckets that need a grant, sorted. No log entry may be in flight.
     ///
     /// If not all fit in one entry, every debt and all allowance usage are still taken. The next entry continues where
     /// this one ends.
-    pub(super) fn take_buckets(&mut self) -> Vec<(BucketId, GrantRequest)> {
+    fn take_buckets(&mut self) -> Vec<(BucketId, GrantRequest)> {
         let mut taken: Vec<_> = self.buckets.drain().collect();
         self.buckets.shrink_to(2 * taken.len());
         if taken.len() <= MAX_ENTRY_BUCKETS {
@@ -517,39 +512,33 @@ impl PendingGrants {
         for (limit, count) in std::mem::take(&mut self.new_buckets_beyond_grants) {
             *self.new_buckets_in_flight.entry(limit).or_default() += count;
         }
-        self.max_delay_ns = if self.buckets.is_empty() { i64::MAX } else { 0 };
+        self.max_delay_ns =
+            if self.buckets.is_empty() && self.returns.len() <= MAX_ENTRY_BUCKETS { i64::MAX } else { 0 };
         (self.is_jittered, self.has_charges) = (false, false);
         self.is_request_waiting &= !self.buckets.is_empty();
         self.is_debt_waiting &= !self.buckets.is_empty();
         self.buckets_in_flight = taken.iter().map(|(bucket, _)| *bucket).collect();
-        self.usage_in_flight = taken
-            .iter()
-            .filter(|(_, request)| request.needs_only_usage || request.is_charged)
-            .map(|(bucket, _)| *bucket)
-            .collect();
         taken
     }
 
-    /// Takes the queued trims if they can join a log entry or justify their own. Skips buckets with a grant in flight.
-    pub(super) fn take_trims(&mut self, is_entry: bool) -> BTreeSet<BucketId> {
-        if !is_entry && self.trims.len() < TRIMS_WORTH_AN_ENTRY {
-            return BTreeSet::new();
-        }
-        let trims = std::mem::take(&mut self.trims);
-        trims.into_iter().filter(|bucket| !self.is_in_flight(*bucket)).collect()
-    }
+    /// Takes each bucket whose grants the next entry sets, once. No log entry may be in flight.
+    pub(super) fn take_changes(&mut self) -> Vec<(BucketId, Change)> {
+        let requested = self.take_buckets().into_iter().map(|(bucket, request)| (bucket, Change::Request(request)));
+        let returns = self.returns.split_off(self.returns.len().saturating_sub(MAX_ENTRY_BUCKETS));
+        let excess = std::mem::take(&mut self.excess).into_iter().map(|bucket| (bucket, Change::Excess));
 
-    /// Records a trimmed ceiling as in flight.
-    pub(super) fn note_trim(&mut self, bucket: BucketId, ceiling: ShardTime) {
-        let before = self.trims_in_flight.insert(bucket, ceiling);
-        debug_assert!(before.is_none(), "{bucket:?} is trimmed twice in one entry");
+        // A request sets the grants anyway, and a reset discards them.
+        let mut lowered: Vec<_> = returns.into_iter().map(|bucket| (bucket, Change::Return)).chain(excess).collect();
+        lowered.retain(|(bucket, _)| !self.is_in_flight(*bucket) && !self.is_resetting(*bucket));
+        lowered.sort_by_key(|(bucket, _)| *bucket);
+        lowered.dedup_by_key(|(bucket, _)| *bucket);
+        requested.chain(lowered).collect()
     }
 
     /// Clears the in-flight state when the taken buckets needed no log entry.
     pub(super) fn propose_nothing(&mut self) {
         self.new_buckets_in_flight.clear();
         self.buckets_in_flight.clear();
-        self.usage_in_flight.clear();
     }
 
     /// Records that the log entry in flight has committed. Requests that wait uncharged register their units again
@@ -567,19 +556,13 @@ impl PendingGrants {
         self.is_request_waiting = false;
         self.is_debt_waiting = self.buckets.values().any(|request| request.is_in_debt);
         self.new_buckets_in_flight.clear();
-        self.buckets_in_flight.clear();
         self.removals_in_flight.clear();
         self.withheld.committed();
 
-        // Large grants may have left an excess, and buckets with lowered grants may now be evictable.
-        for bucket in std::mem::take(&mut self.large_grants_in_flight) {
-            self.mark_excess(bucket);
-        }
-
-        let trimmed = std::mem::take(&mut self.trims_in_flight).into_keys();
-        let lowered = std::mem::take(&mut self.lowered_in_flight).into_keys();
-        let mut evictable = std::mem::take(&mut self.usage_in_flight);
-        evictable.extend(trimmed.chain(lowered).chain(self.resets_in_flight.drain(..)));
+        let mut evictable = std::mem::take(&mut self.buckets_in_flight);
+        evictable.extend(std::mem::take(&mut self.lowered_ceilings).into_keys());
+        evictable.extend(std::mem::take(&mut self.lowered_slices).into_keys());
+        evictable.append(&mut self.resets_in_flight);
         Committed { released: self.releases_in_flight.drain(..).map(|(bucket, _)| bucket).collect(), evictable }
     }
 }
@@ -587,6 +570,7 @@ impl PendingGrants {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Key;
 
     #[test]
     fn only_large_entries_are_early_and_by_at_most_half_their_delay() {
@@ -612,7 +596,7 @@ mod tests {
         let [.., in_debt, uncommitted] = all[..] else { unreachable!("there are thousands") };
         let mut granted = BTreeSet::new();
         for _ in 0..2 {
-            all.iter().for_each(|bucket| pending.request_in_advance(*bucket));
+            all.iter().for_each(|bucket| pending.request_within(*bucket, 0));
             pending.queue_debt(in_debt);
             pending.queue_allowance_usage(uncommitted, false, 0);
 
@@ -628,9 +612,8 @@ mod tests {
     #[test]
     fn committed_usage_makes_a_bucket_evictable_unless_it_has_changed_since() {
         let mut pending = PendingGrants::new(1);
-        let all @ [idle, spent, reset, busy] = [1, 2, 3, 4].map(|bits| BucketId::new(LimitId(0), Key::from_bits(bits)));
+        let all @ [idle, spent, reset] = [1, 2, 3].map(|bits| BucketId::new(LimitId(0), Key::from_bits(bits)));
         all.into_iter().for_each(|bucket| pending.queue_allowance_usage(bucket, true, 0));
-        pending.request_in_advance(busy);
         pending.take_buckets();
         assert!(pending.is_pinned(idle));
 

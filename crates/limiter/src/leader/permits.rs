@@ -8,7 +8,7 @@
 use std::borrow::Cow;
 
 use super::Leader;
-use super::decision_context::{DecisionContext, Shortfall};
+use super::decision_context::DecisionContext;
 use crate::permits::{Permit, outstanding_units, reset_ns, wait_ns};
 use crate::{BucketStatus, Decision, PermitId, Planted, Receipt, Refusal, ShardTime, SpentAt, State};
 
@@ -42,7 +42,7 @@ impl DecisionContext<'_> {
             return Decision::Refused(Refusal::NoRoom);
         }
 
-        self.awaits_commit = self.needs_grant() && self.shortfall == Shortfall::Charge;
+        self.awaits_commit = self.needs_grant();
         if !self.takes() {
             return self.admitted(self.permit_status(capacity, ttl_ns, 0), 0, SpentAt::Nothing);
         }
@@ -54,11 +54,7 @@ impl DecisionContext<'_> {
 
         let lifetime_ns = self.input.ttl_ns.map_or(ttl_ns, |requested_ns| requested_ns.min(ttl_ns));
         let permit = self.pending.queue_permit(self.input.bucket, units, self.now.plus(lifetime_ns), self.input.claim);
-        if self.needs_grant() && !self.awaits_commit {
-            Decision::Wait(Some(permit))
-        } else {
-            self.admit_with_permit(capacity, ttl_ns, permit)
-        }
+        self.admit_with_permit(capacity, ttl_ns, permit)
     }
 
     /// The committed permits of the bucket that are not released, and those from before an upgrade.

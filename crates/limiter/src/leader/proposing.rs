@@ -7,14 +7,11 @@
 //! - No grants are proposed while a limit change is in flight.
 
 use super::Leader;
-use super::bucket_grants::BucketGrants;
-use super::limit_usage::Lowered;
-use super::pending_grants::Committed;
-use super::tight_grants::TightGrants;
+use super::fitting::Fitting;
+use super::pending_grants::{Change, Committed};
 use crate::{BucketId, Command, Grants, Planted, ShardTime, Stamp, State};
 
-/// Minimum interval between log entries that hold only advance grants, in commit latencies. A bucket that spends at its
-/// refill rate requests a grant ten commit latencies ahead, or later if a tenth of its burst caps the grant.
+/// Minimum interval between log entries that hold only advance grants, in commit latencies.
 const COMMITS_PER_EARLY_ENTRY: i64 = 5;
 
 impl Leader {
@@ -52,19 +49,9 @@ impl Leader {
         let is_awaited = self.pending.has_charges() || self.has_counter_waiting();
         let mut grants = self.pending.take();
         grants.horizon = horizon;
-        self.grant_requested(state, stamp.at, covered, &mut grants);
-        self.lower_excess_grants(state, stamp.at, &mut grants);
-        self.allowances.propose(&mut grants, state, stamp.at, self.options.horizon_lead_ns);
+        self.fit_buckets(state, stamp.at, covered, &mut grants);
+        self.allowances.propose(&mut grants, state, stamp.at, &self.max_losses, self.options.horizon_lead_ns);
         self.allowances.propose_horizons(&mut grants, state, stamp.at, &self.options);
-
-        // Piggyback pending ceiling trims on this entry.
-        for id in self.pending.take_trims(!grants.is_empty()) {
-            let (Some(granted), Some(usage)) = (state.limit(id.limit), self.limits.get(&id.limit)) else { continue };
-            if let Some(ceiling) = usage.trimmed_ceiling(granted, id.key, &self.options) {
-                grants.ceilings.push((id, ceiling));
-                self.pending.note_trim(id, ceiling);
-            }
-        }
 
         if grants.is_empty() && !is_awaited {
             self.pending.propose_nothing();
@@ -79,61 +66,34 @@ impl Leader {
         Some(Command::carrying(self.leadership, stamp, grants, self.counters.propose()))
     }
 
-    /// Adds the grants that buckets have requested. `covered` is the horizon once the entry has committed.
-    fn grant_requested(&mut self, state: &State, now: ShardTime, covered: ShardTime, grants: &mut Grants) {
-        for (id, request) in self.pending.take_buckets() {
-            let (Some(granted), Some(usage)) = (state.limit(id.limit), self.limits.get_mut(&id.limit)) else {
+    /// Adds the grants of the buckets that need other ones. `covered` is the horizon once the entry has committed.
+    fn fit_buckets(&mut self, state: &State, now: ShardTime, covered: ShardTime, grants: &mut Grants) {
+        for (bucket, change) in self.pending.take_changes() {
+            // The limit may have been deleted.
+            let (Some(granted), Some(usage)) = (state.limit(bucket.limit), self.limits.get_mut(&bucket.limit)) else {
                 continue;
             };
-
-            let (options, max_spare) = (&self.options, self.durable.max_spare(id.limit));
-            let headroom =
-                self.allowances.headroom(id.limit, &granted.algorithm, options.horizon_lead_ns).within(max_spare);
-            let bucket = BucketGrants { id, granted, headroom, is_reset: self.pending.is_resetting(id) };
-            if max_spare.is_some() || granted.algorithm.is_counter() {
-                TightGrants { grants, pending: &mut self.pending, options, covered, now }.fit(
-                    usage,
-                    &bucket,
-                    Some(request),
-                );
-            } else {
-                usage.grants_for(grants, &bucket, request, options, id.limit.covered(covered), now);
+            let options = &self.options;
+            let max_units = self.max_losses.shares(bucket.limit, &granted.algorithm, options.horizon_lead_ns).advance;
+            let advance = match change {
+                Change::Request(request) => self.advances.renew(bucket, request.cost, max_units, now),
+                Change::Excess => max_units,
+                Change::Return => 0,
+            };
+            let (pending, covered, request) = (&mut self.pending, bucket.limit.covered(covered), change.request());
+            if (Fitting { grants, pending, options, now, bucket, granted, covered, advance, request }).fit(usage) {
+                self.advances.watch(bucket);
             }
-            if request.units > max_spare.map_or(granted.algorithm.capacity() / 10, |_| 0) {
-                self.pending.note_large_grant(id);
+            if request.is_some_and(|request| request.units > 0) {
+                self.pending.mark_excess(bucket);
             }
         }
     }
 
-    /// Lowers grants that far exceed their buckets' needs, because a crash would lose the excess.
-    fn lower_excess_grants(&mut self, state: &State, now: ShardTime, grants: &mut Grants) {
-        for id in self.pending.take_excess() {
-            // The limit may have been deleted.
-            let (Some(granted), Some(usage)) = (state.limit(id.limit), self.limits.get_mut(&id.limit)) else {
-                continue;
-            };
-            let (options, max_spare) = (&self.options, self.durable.max_spare(id.limit));
-            let headroom =
-                self.allowances.headroom(id.limit, &granted.algorithm, options.horizon_lead_ns).within(max_spare);
-            let covered = id.limit.covered(state.horizon());
-            if max_spare.is_some() || granted.algorithm.is_counter() {
-                let bucket = BucketGrants { id, granted, headroom, is_reset: false };
-                TightGrants { grants, pending: &mut self.pending, options, covered, now }.fit(usage, &bucket, None);
-                continue;
-            }
-            match usage.lowered(granted, id.key, headroom.max_units, covered, options, now) {
-                Lowered::None => {}
-                Lowered::Ceiling(ceiling) => {
-                    grants.ceilings.push((id, ceiling));
-                    self.pending.note_trim(id, ceiling);
-                }
-                Lowered::Slices(slices) if slices.is_empty() => {}
-                Lowered::Slices(slices) => {
-                    grants.slices.extend(slices.iter().map(|slice| (id, *slice)));
-                    self.pending.note_lowered_slices(id, slices);
-                }
-            }
-        }
+    /// Queues the returns of idle buckets.
+    pub(super) fn return_idle_advances(&mut self, now: ShardTime) {
+        let mark = |bucket: BucketId| self.limits.get(&bucket.limit)?.mark(bucket.key);
+        self.pending.queue_returns(self.advances.take_idle(now, mark));
     }
 
     /// Records that the last [`Leader::proposal`] is committed and applied. Returns the buckets with released permits.

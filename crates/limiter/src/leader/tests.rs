@@ -124,7 +124,7 @@ fn a_new_bucket_counts_once_before_its_grant_commits_and_after() {
     }
 }
 
-/// A shard in which every bucket of a limit was used once, and the leader has scanned each since.
+/// A shard in which every bucket of a limit was used once, and has been idle since.
 fn used_once(algorithm: Algorithm) -> (State, Leader) {
     let (mut state, mut leader) = shard_with_leader(Pace::new(1, SECOND, 10).expect("a legal pace"));
     state.apply(&leader.reshape(&state, stamp(SECOND), 2, vec![LimitSpec::new(LimitId(0), algorithm)]));
@@ -140,7 +140,13 @@ fn used_once(algorithm: Algorithm) -> (State, Leader) {
         leader.forget(&state, ShardTime::from_nanos(now + 30_000_000), 2_000);
     }
 
-    leader.forget(&state, ShardTime::from_nanos(2 * SECOND), BUCKETS);
+    for second in 2..=5 {
+        leader.tick(&state, ShardTime::from_nanos(second * SECOND), BUCKETS);
+        while leader.next_early_proposal().is_some() {
+            let due = leader.next_early_proposal().map_or(0, ShardTime::nanos);
+            commit(&mut state, &mut leader, due.max(second * SECOND));
+        }
+    }
     (state, leader)
 }
 
@@ -162,7 +168,7 @@ fn a_rarely_used_window_costs_at_most_96_bytes_and_the_memory_cap_counts_them() 
     let day = Quota::new(1_000, 86_400 * SECOND).expect("a legal quota");
     for (algorithm, max_bytes) in [(Algorithm::FixedWindow(day, None), 64), (Algorithm::SlidingWindow(day), 96)] {
         let (state, mut leader) = used_once(algorithm);
-        leader.tick(&state, ShardTime::from_nanos(2 * SECOND), 2 * BUCKETS);
+        leader.tick(&state, ShardTime::from_nanos(6 * SECOND), 2 * BUCKETS);
         let bytes = state.bytes() + leader.limits.values().map(LimitUsage::bytes).sum::<usize>();
         assert!(leader.heap_bytes == 0 && bytes <= max_bytes * BUCKETS, "{algorithm:?}: {}", bytes / BUCKETS);
         assert!(leader.options.budget.bytes() as usize >= bytes * 99 / 100, "{algorithm:?}");

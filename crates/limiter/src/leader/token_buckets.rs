@@ -7,7 +7,7 @@
 
 use std::cell::LazyCell;
 
-use super::allowances::{Headroom, TOP_UP_UNITS};
+use super::advances::{Advance, MAX_DELAY_NS};
 use super::arrivals::Arrivals;
 use super::decision_context::DecisionContext;
 use super::options::LeaderOptions;
@@ -16,11 +16,8 @@ use crate::refunds::Refunds;
 use crate::state::CEILING_RETENTION_NS;
 use crate::{BucketStatus, Decision, Pace, Planted, Refusal, ShardTime, SpentAt};
 
-/// A grant is sized to last this many commit latencies at the bucket's refill rate.
+/// An advance starts no earlier than this many commit latencies from now. The time before is mostly gone when it commits.
 const COMMITS_PER_GRANT: i64 = 20;
-
-/// A grant grows by one unit each time the bucket uses this many units of its burst.
-const USED_PER_GRANT: u64 = 8;
 
 /// When a request may pass.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -68,9 +65,7 @@ impl DecisionContext<'_> {
         let withheld = self.withheld(None).filter(|ticks| *ticks == 0 || pace.wait_ns(end + ticks, now) == 0);
         let is_granted = withheld.is_some_and(|ticks| self.draw_on_grant(pace, pace.at(end + ticks), ceiling, is_new));
         if !is_granted && !self.draw_on_next_entry(is_new) {
-            let last_use = self.last_use(pace);
-            let fits = |units| pace.wait_ns(pace.end(arrival, last_use, units), now) == 0;
-            return self.wait_for_grant(is_new, fits);
+            return Decision::Wait(None);
         }
 
         if !self.takes() {
@@ -142,10 +137,7 @@ impl DecisionContext<'_> {
         if self.input.ahead > 0 { wait_ns.max(1) } else { wait_ns }
     }
 
-    /// Returns whether the leader may spend up to `end`, and requests the next grant in advance.
-    ///
-    /// A bucket that refills less than a unit per horizon lead gets grants only on demand. It is used so rarely that
-    /// memory matters more than latency.
+    /// Returns whether the leader may spend up to `end`, and renews its advance in time.
     fn draw_on_grant(&mut self, pace: Pace, end: ShardTime, ceiling: Option<ShardTime>, is_new: bool) -> bool {
         // Fast path: most buckets are far within the horizon.
         let bucket = self.input.bucket;
@@ -159,7 +151,7 @@ impl DecisionContext<'_> {
         let allowance =
             if self.now <= self.horizon { pace.span(self.allowances.units(bucket.limit, self.now)) } else { 0 };
         if end <= granted_until {
-            if self.takes() && uses_horizon(pace, self.options) {
+            if self.takes() {
                 self.request_next_ceiling(pace, end, granted_until, pace.ceil_ns(allowance));
             }
             return true;
@@ -174,35 +166,23 @@ impl DecisionContext<'_> {
 
         let passes = !self.needs_grant() || Planted::SpendsBeforeCommit.is_made();
         if passes && self.takes() {
-            self.note_load();
-            self.pending.request_urgently(bucket);
+            self.commit_behind();
         }
         passes
     }
 
-    /// Requests the next grant of a bucket that has spent up to `end`, before it reaches `granted_until`.
+    /// Renews the advance of a bucket that has spent up to `end`, if less than half of it is left.
     fn request_next_ceiling(&mut self, pace: Pace, end: ShardTime, granted_until: ShardTime, allowance_ns: i64) {
-        let bucket = self.input.bucket;
-        let Headroom { min_units, .. } = self
-            .allowances
-            .headroom(bucket.limit, &self.granted.algorithm, self.options.horizon_lead_ns)
-            .within(self.durable.max_spare(bucket.limit));
-        let units = units_per_grant(pace, pace.ticks(end), self.options, self.now).min(self.max_spare());
-        let grantable_ns = latest_ceiling(pace, self.options, self.now).since(end).max(0);
-        let reserve_ns = pace.ceil_ns(pace.span(units)).min(grantable_ns) / 2;
-
-        // A slow bucket's top-up can wait to share a log entry with others.
-        let max_delay_ns = if granted_until.since(end) < pace.ceil_ns(pace.span(min_units)) {
-            // A bucket cannot spend the part of its grant that lies beyond its burst before that part has refilled.
-            let unrefilled_ns = granted_until.since(self.now).saturating_sub(pace.tolerance_ns());
-            (pace.interval_ns() / 4).max(unrefilled_ns / 2)
-        } else if granted_until.since(end).saturating_add(allowance_ns) < reserve_ns {
-            0
-        } else {
-            return;
-        };
-        self.note_load();
-        self.pending.request_within(bucket, max_delay_ns);
+        let advance = self.advances.of(self.input.bucket);
+        let left_ns = granted_until.since(end).saturating_add(allowance_ns);
+        if is_half_spent(advance, pace, left_ns)
+            && left_ns < latest_ceiling(pace, self.options, self.now).since(end) / 2
+        {
+            // A bucket cannot spend what lies beyond its burst before that has refilled.
+            let unrefilled_ns =
+                granted_until.plus(pace.interval_ns()).since(self.now).saturating_sub(pace.tolerance_ns());
+            self.renew_advance(advance, (unrefilled_ns / 2).min(MAX_DELAY_NS));
+        }
     }
 
     fn paced_status(&self, pace: Pace, passing: Passing, arrival: Ticks, retry_after_ns: i64) -> BucketStatus {
@@ -236,20 +216,17 @@ pub(super) fn is_evictable(arrival: ShardTime, is_rounded: bool, start: ShardTim
     arrival.max(start) <= now || arrival == start && !is_rounded
 }
 
-/// Returns whether a bucket that has spent up to `end` needs no grant yet: the horizon covers its next unit, and half of the
-/// grant of a bucket that spends as fast as it refills.
+/// Returns whether a bucket that has spent up to `end` needs no grant yet: the horizon covers its next unit, and the
+/// refill of ten commit latencies.
 #[inline]
 pub(super) fn is_far_within(horizon: ShardTime, pace: Pace, end: ShardTime, commit_ns: i64) -> bool {
     horizon.since(end) >= commit_ns.saturating_mul(COMMITS_PER_GRANT / 2).max(pace.interval_ns())
 }
 
-/// Returns whether a bucket that has spent up to `end` is so far below its `ceiling` that it requests no grant.
-/// This overestimates half of [`units_per_grant`], which avoids the divisions.
+/// Returns whether less than half of an advance is left.
 #[inline]
-pub(super) fn has_ample_grant(ceiling: ShardTime, pace: Pace, end: ShardTime, commit_ns: i64, now: ShardTime) -> bool {
-    let by_usage_ns = end.since(now) / (2 * USED_PER_GRANT.cast_signed()) + 1;
-    let top_up_ns = pace.interval_ns().saturating_mul(TOP_UP_UNITS.cast_signed());
-    is_far_within(ceiling, pace, end, commit_ns) && ceiling.since(end) >= by_usage_ns.max(top_up_ns)
+pub(super) fn is_half_spent(advance: Advance, pace: Pace, left_ns: i64) -> bool {
+    advance.units > 0 && left_ns < pace.ceil_ns(pace.span(advance.units)) / 2
 }
 
 /// Returns the part of an inline limit's horizon that covers a bucket with this ceiling.
@@ -262,87 +239,29 @@ pub(super) fn is_renewal_due(horizon: ShardTime, ceiling: ShardTime, options: &L
     horizon.since(now) < options.horizon_lead_ns / 2 || now.since(ceiling) > CEILING_RETENTION_NS / 2
 }
 
-/// Returns the size of a grant: the refill of 20 commit latencies, between one unit and a tenth of the burst.
-///
-/// A bucket that spends faster than it refills gets an eighth of its used burst, if that is more. A burst thus needs a
-/// few grants instead of one per unit. A rarely used bucket gets only the requested units, which minimizes memory.
-fn units_per_grant(pace: Pace, arrival: Ticks, options: &LeaderOptions, now: ShardTime) -> u64 {
-    let earned = pace.units(pace.ticks(ShardTime::from_nanos(options.commit_ns.saturating_mul(COMMITS_PER_GRANT))));
-    let used = if uses_horizon(pace, options) { pace.units((arrival - pace.ticks(now)).max(0)) } else { 0 };
-    earned.max(used / USED_PER_GRANT).max(1).min((pace.burst() / 10).max(1))
-}
-
-/// Returns whether a unit refills within the horizon's lead. For slower buckets, saving memory outweighs saving a
-/// commit.
-pub(super) fn uses_horizon(pace: Pace, options: &LeaderOptions) -> bool {
-    pace.interval_ns() <= options.horizon_lead_ns
-}
-
-/// Returns a lower ceiling, sized as if no request waited, if the current one exceeds both the usage and the horizon by
-/// more than `max_excess` units. A crash may lose a smaller excess.
-pub(super) fn lowered_ceiling(
-    pace: Pace,
-    arrival: Ticks,
-    ceiling: ShardTime,
-    max_excess: u64,
-    horizon: ShardTime,
-    options: &LeaderOptions,
-    now: ShardTime,
-) -> Option<ShardTime> {
-    let by = pace.ticks(now.plus(options.commit_ns.saturating_mul(COMMITS_PER_GRANT)));
-    let latest = pace.end(arrival.max(pace.ticks(horizon)), by, max_excess);
-    (pace.ticks(ceiling) > latest).then(|| ceiling_for(pace, arrival, (0, 0), options, now).min(pace.at(latest)))
-}
-
-/// Returns the highest useful ceiling, which lets the bucket spend its entire burst 20 commit latencies from now.
+/// Returns the highest useful ceiling. It lies a little beyond the burst, or a flood would cost an entry for each unit.
 fn latest_ceiling(pace: Pace, options: &LeaderOptions, now: ShardTime) -> ShardTime {
-    let by = pace.ticks(now.plus(options.commit_ns.saturating_mul(COMMITS_PER_GRANT)));
-    pace.at(pace.end(by, by, pace.burst()))
+    let refill_ns = pace.interval_ns().max(options.horizon_lead_ns / 2).min(options.horizon_lead_ns);
+    advance_start(options, now).plus(pace.tolerance_ns()).plus(refill_ns)
 }
 
-/// Returns the ceiling for `units` of waiting requests (0 if none waits), usable for `usable_ns`.
-///
-/// Requests that wait uncharged are decided after the commit, so their interval moves later by the commit latency.
-fn ceiling_for(
+fn advance_start(options: &LeaderOptions, now: ShardTime) -> ShardTime {
+    now.plus(options.commit_ns.saturating_mul(COMMITS_PER_GRANT))
+}
+
+/// Returns the ceiling that covers the usage and `units` more, which may be used for `usable_ns`.
+pub(super) fn ceiling_for(
     pace: Pace,
     arrival: Ticks,
     (units, usable_ns): (u64, i64),
     options: &LeaderOptions,
     now: ShardTime,
 ) -> ShardTime {
-    let by = pace.ticks(now.plus(options.commit_ns.saturating_mul(COMMITS_PER_GRANT)).plus(usable_ns));
-    let spare = units_per_grant(pace, arrival, options, now).saturating_sub(u64::from(units > 0));
-    let latest = pace.ticks(latest_ceiling(pace, options, now));
-    let ceiling = pace.end(arrival, by, units.saturating_add(spare)).min(latest).max(arrival);
-    assert!(ceiling >= arrival, "the proposed ceiling {ceiling} is below the usage {arrival}");
-    pace.at(ceiling)
-}
+    let start = arrival.max(pace.ticks(advance_start(options, now).plus(usable_ns)));
 
-/// Returns the ceiling for `units` of waiting requests, clamped to the bucket's headroom.
-pub(super) fn with_headroom(
-    pace: Pace,
-    arrival: Ticks,
-    (units, usable_ns): (u64, i64),
-    headroom: Headroom,
-    options: &LeaderOptions,
-    now: ShardTime,
-) -> ShardTime {
-    let by = pace.ticks(now.plus(options.commit_ns.saturating_mul(COMMITS_PER_GRANT)).plus(usable_ns));
-    let ahead = |spare: u64| pace.at(pace.end(arrival, by, units.max(1).saturating_add(spare.saturating_sub(1))));
-    let ceiling = ceiling_for(pace, arrival, (units, usable_ns), options, now).min(ahead(headroom.max_units));
-    if headroom.min_units == 0 {
-        return ceiling;
-    }
-
-    // An empty bucket is granted the units that refill next, or a flood would cost an entry for each unit.
-    let spare = if pace.remaining(arrival, pace.ticks(now)) < headroom.min_units {
-        headroom.max_units
-    } else {
-        headroom.min_units
-    };
-    let refill_ns = pace.interval_ns().max(options.horizon_lead_ns / 2);
-    let topped_up = ahead(spare).min(latest_ceiling(pace, options, now).plus(refill_ns));
-    ceiling.max(topped_up)
+    // A part of a unit cannot be spent, but a crash would lose it.
+    let units = units.min(pace.units((pace.ticks(latest_ceiling(pace, options, now)) - start).max(0)));
+    pace.at(if units == 0 { arrival } else { pace.end(start, start, units) })
 }
 
 #[cfg(test)]

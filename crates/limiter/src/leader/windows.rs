@@ -7,18 +7,12 @@
 
 use std::borrow::Cow;
 
-use super::bucket_grants::BucketGrants;
+use super::advances::MAX_DELAY_NS;
 use super::decision_context::DecisionContext;
-use super::pending_grants::GrantRequest;
+use super::fitting::Fitting;
 use super::window_usages::WindowUsages;
 use crate::window::{Quota, Slice, SliceGrant, WindowRule, WindowUsage};
 use crate::{BucketStatus, Decision, Refusal, ShardTime, SpentAt};
-
-/// A grant is sized to last this many commit latencies at the window's average rate.
-const COMMITS_PER_GRANT: i128 = 20;
-
-/// A grant grows by one unit each time the bucket uses this many units of its window.
-const USED_PER_GRANT: u64 = 8;
 
 /// A waiting request is expected to be decided within this many commit latencies.
 const COMMITS_TO_DECIDE: i64 = 4;
@@ -64,7 +58,7 @@ impl DecisionContext<'_> {
         // Units come from the current slice's grant, and must be used before that slice ends.
         let slice = rule.slice(now);
         if !self.draw_on_slice(rule, slice, used, is_new) && !self.draw_on_next_entry(is_new) {
-            return self.wait_for_grant(is_new, |units| used.units().saturating_add(units) <= rule.quota().units());
+            return Decision::Wait(None);
         }
 
         if !self.takes() {
@@ -80,7 +74,7 @@ impl DecisionContext<'_> {
         self.admitted(self.window_status(rule, used, 0), units, SpentAt::Slice { start: slice.start, last_use })
     }
 
-    /// Returns whether the leader may spend in `slice`, and requests the next grant in advance.
+    /// Returns whether the leader may spend in `slice`, and renews its advance in time.
     fn draw_on_slice(&mut self, rule: WindowRule, slice: Slice, used: &WindowUsage, is_new: bool) -> bool {
         let bucket = self.input.bucket;
         let slices = self.granted.slices(bucket.key);
@@ -113,32 +107,30 @@ impl DecisionContext<'_> {
             return true;
         }
 
-        // Request more units before this grant runs out, and the next slice before this one ends.
-        let free = rule.quota().units().saturating_sub(used.units().saturating_add(self.input.cost));
-        let max_spare = self.max_spare();
-        let reserve = units_per_grant(rule, used, self.options.commit_ns).min(free).min(max_spare) / 2;
         if spent > granted_units {
-            self.note_load();
-            self.pending.request_urgently(bucket);
-        } else if granted_units - spent + allowance < reserve {
-            self.note_load();
-            self.pending.request_in_advance(bucket);
+            self.commit_behind();
+        } else {
+            self.renew_slices(rule, slice, used, granted_units - spent + allowance);
         }
-
-        let is_late = slice.end.since(self.now) < self.now.since(slice.start);
-        let is_sliding = matches!(rule, WindowRule::Sliding(_));
-        if is_sliding
-            && is_late
-            && max_spare > 1
-            && (allowance == 0 || reserve > allowance)
-            && !used.is_empty()
-            && units_granted(slices, slice.end) == 0
-        {
-            self.note_load();
-            self.pending.request_next_slice(bucket);
-        }
-
         true
+    }
+
+    /// Requests more units when less than half of the advance is `left`, and a sliding window's next slice in time.
+    fn renew_slices(&mut self, rule: WindowRule, slice: Slice, used: &WindowUsage, left: u64) {
+        let bucket = self.input.bucket;
+        let advance = self.advances.of(bucket);
+        let free = rule.quota().units().saturating_sub(used.units().saturating_add(self.input.cost));
+        let in_next = units_granted(self.granted.slices(bucket.key), slice.end);
+        let is_shared = in_next > 0 || advance.granted < slice.start;
+        if left.saturating_mul(2) < (if is_shared { advance.units / 2 } else { advance.units }).min(free) {
+            self.renew_advance(advance, 0);
+        }
+
+        let is_late = slice.end.since(self.now) < self.now.since(slice.start).min(2 * MAX_DELAY_NS);
+        let is_next_needed = advance.units > 1 && in_next == 0 && matches!(rule, WindowRule::Sliding(_));
+        if is_late && is_next_needed && !self.pending.is_in_flight(bucket) {
+            self.pending.request_next_slice(bucket, advance.renewal_delay_ns());
+        }
     }
 
     /// Returns the bucket's usage plus the allowances that earlier leaders may have spent.
@@ -173,105 +165,28 @@ pub(super) fn assert_within_quota(units: u64, quota: Quota) {
     assert!(units <= quota.units(), "an admission exceeds the quota: {units} units are spent of {}", quota.units());
 }
 
-fn units_granted(slices: &[SliceGrant], start: ShardTime) -> u64 {
+pub(super) fn units_granted(slices: &[SliceGrant], start: ShardTime) -> u64 {
     slices.iter().find(|slice| slice.start == start).map_or(0, |slice| slice.units)
 }
 
-/// Returns the size of a grant: 20 commit latencies at the window's rate, or an eighth of the usage if that is more.
-/// The result is between one unit and a tenth of the quota, of which a sliding window leaves a part to its next slice.
-fn units_per_grant(rule: WindowRule, used: &WindowUsage, commit_ns: i64) -> u64 {
-    let (max_units, by_rate) = ((rule.quota().units() / 10).max(1), units_by_rate(rule, commit_ns));
-    let for_next = if matches!(rule, WindowRule::Sliding(_)) { next_slice_share(by_rate, max_units) } else { 0 };
-    by_rate.max(used.units() / USED_PER_GRANT).min(max_units - for_next)
-}
-
-/// Returns the part of `units` that the next slice can be granted in advance: up to half of the headroom.
-fn next_slice_share(units: u64, headroom: u64) -> u64 {
-    units.min(headroom / 2)
-}
-
-/// Returns the units of 20 commit latencies at the window's rate, between one unit and a tenth of the quota.
-pub(super) fn units_by_rate(rule: WindowRule, commit_ns: i64) -> u64 {
-    let quota = rule.quota();
-    let rate = (i128::from(quota.units()) * COMMITS_PER_GRANT).saturating_mul(i128::from(commit_ns));
-    let max_units = (quota.units() / 10).max(1);
-    // A 64-bit division is several times faster.
-    match u64::try_from(rate) {
-        Ok(rate) => (rate / quota.window_ns().unsigned_abs()).clamp(1, max_units),
-        Err(_) => (rate / i128::from(quota.window_ns())).clamp(1, i128::from(max_units)) as u64,
-    }
-}
-
-/// Returns the slice grants that a bucket needs. They cover the current slice, the next one if requested, and any in
-/// which a waiting request may be decided. Unspent grants of past slices are lowered.
-pub(super) fn slices_for(
+/// Returns the changes that set a bucket's `granted` slices to its usage plus its advance.
+pub(super) fn changed_slices(
     rule: WindowRule,
     used: &WindowUsage,
-    request: GrantRequest,
-    bucket: &BucketGrants<'_>,
-    commit_ns: i64,
-    now: ShardTime,
+    granted: &[SliceGrant],
+    &Fitting { advance, request, options, now, .. }: &Fitting<'_>,
 ) -> Vec<SliceGrant> {
-    let (present, granted) = (rule.slice(now), bucket.slices());
-    let chunk = units_per_grant(rule, used, commit_ns).min(bucket.headroom.max_units).max(1);
+    let present = rule.slice(now);
     let free = rule.quota().units().saturating_sub(used.units());
-    let more_in = |slice: Slice, units: u64| {
-        let units = used.units_in(slice.start).saturating_add(units.min(free));
-        let is_more = units > units_granted(granted, slice.start);
-        is_more.then_some(SliceGrant { start: slice.start, end: slice.end, units })
-    };
+    let decided_by = now.plus(options.commit_ns.saturating_mul(COMMITS_TO_DECIDE));
 
-    // A crash loses the spare units of both the current and the next slice, so they share the headroom.
-    let max_units = bucket.headroom.max_units;
-    let unspent = units_granted(granted, present.start).saturating_sub(used.units_in(present.start));
-    let early = if request.next_slice { units_by_rate(rule, commit_ns) } else { 0 };
-    // Rounding up lets a headroom of one unit go to the next slice.
-    let early = next_slice_share(early, max_units.saturating_add(1)).min(max_units.saturating_sub(unspent));
-    let decided_by = now.plus(commit_ns.saturating_mul(COMMITS_TO_DECIDE));
-    let demand_from = |start: ShardTime| if start <= decided_by { request.units } else { 0 };
-    let in_next = match rule {
-        WindowRule::Sliding(_) => units_granted(granted, present.end).max(early).max(demand_from(present.end)),
-        WindowRule::Fixed(..) | WindowRule::Counter(..) => 0,
-    };
-    let spare = (chunk - u64::from(request.units > 0 || request.is_charged)).min(max_units.saturating_sub(in_next));
-
-    // Past slices get their exact usage. Future slices get the units that may be decided in them.
-    let past = exact_slices(rule, used, granted).into_iter().filter(|slice| slice.start < present.start);
-    let coming = std::iter::successors(Some(present), |slice| Some(rule.slice(slice.end))).skip(1);
-    let coming = coming.take(MAX_FUTURE_SLICES).enumerate().map_while(|(index, slice)| {
-        let units = demand_from(slice.start).max(if index == 0 { early } else { 0 });
-        (units > 0).then(|| more_in(slice, units))
-    });
-
-    let present = more_in(present, if request.needs_only_usage { 0 } else { request.units.saturating_add(spare) });
-    past.chain(present).chain(coming.flatten()).collect()
-}
-
-/// Returns the changes that set a budget's grants to its usage, its demand and at most its headroom. Without a
-/// `request`, no grant rises.
-pub(super) fn tight_slices(
-    rule: WindowRule,
-    used: &WindowUsage,
-    request: Option<GrantRequest>,
-    bucket: &BucketGrants<'_>,
-    commit_ns: i64,
-    now: ShardTime,
-) -> Vec<SliceGrant> {
-    let (present, granted, max_units) = (rule.slice(now), bucket.slices(), bucket.headroom.max_units);
-    let free = rule.quota().units().saturating_sub(used.units());
-    let decided_by = now.plus(commit_ns.saturating_mul(COMMITS_TO_DECIDE));
-
+    // A crash loses the unspent units of both the current and the next slice, so they share the advance.
     let has_next = request.is_some_and(|request| request.next_slice) || units_granted(granted, present.end) > 0;
-    let early = if has_next { next_slice_share(units_by_rate(rule, commit_ns), max_units) } else { 0 };
-    let spare = match request {
-        Some(request) if request.needs_only_usage => 0,
-        Some(_) => (units_per_grant(rule, used, commit_ns) - 1).min(max_units - early),
-        None => max_units - early,
-    };
+    let early = if has_next { advance / 2 } else { 0 };
 
     let mut changes = exact_slices(rule, used, granted);
     let slices = std::iter::successors(Some(present), |slice| Some(rule.slice(slice.end))).take(MAX_FUTURE_SLICES);
-    for (Slice { start, end }, ahead) in slices.zip([spare, early].into_iter().chain(std::iter::repeat(0))) {
+    for (Slice { start, end }, ahead) in slices.zip([advance - early, early].into_iter().chain(std::iter::repeat(0))) {
         let demand = request.filter(|_| start <= decided_by).map_or(0, |request| request.units);
         let more = demand.saturating_add(ahead).min(free);
         if more == 0 && start != present.start {
@@ -286,33 +201,6 @@ pub(super) fn tight_slices(
         slice.units < before || slice.units > before && request.is_some()
     });
     changes
-}
-
-/// Returns lower grants if a bucket's unspent units exceed `max_excess` plus one grant. Only the current slice keeps a
-/// spare grant. The result is empty for a smaller excess, which a crash may lose.
-pub(super) fn lowered_slices(
-    rule: WindowRule,
-    used: &WindowUsage,
-    granted: &[SliceGrant],
-    max_excess: u64,
-    commit_ns: i64,
-    now: ShardTime,
-) -> Vec<SliceGrant> {
-    // Only grants that still count could be spent, or would be lost.
-    let (present, chunk) = (rule.slice(now), units_per_grant(rule, used, commit_ns).min(max_excess));
-    let live = || granted.iter().filter(|slice| rule.grant_counts_until(slice.end) > now);
-    let unused = live().map(|slice| slice.units.saturating_sub(used.units_in(slice.start)));
-    let max_units = max_excess.saturating_add(units_by_rate(rule, commit_ns));
-    if unused.fold(0, u64::saturating_add) <= max_units {
-        return Vec::new();
-    }
-
-    let lowered = |slice: &SliceGrant| {
-        let spare = if slice.start == present.start { chunk } else { 0 };
-        SliceGrant { units: used.units_in(slice.start).saturating_add(spare).min(slice.units), ..*slice }
-    };
-
-    live().map(lowered).filter(|slice| slice.units < units_granted(granted, slice.start)).collect()
 }
 
 /// Returns an exact grant for each slice whose usage differs from its grant.

@@ -171,7 +171,7 @@ fn a_busy_counter_rarely_commits_and_stays_on_the_warm_path() {
             shard.commit();
             shard.now = shard.now.plus(MS);
         }
-        assert_eq!(waits, 2, "one commit creates the limit, and one the bucket");
+        assert_eq!(waits, 3, "one commit creates the limit, one the bucket, and one finds it hot");
         assert!(cold < 100 && shard.log.len() < 100, "{expiry:?}: {cold} cold hits, {} entries", shard.log.len());
     }
 }

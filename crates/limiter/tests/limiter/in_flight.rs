@@ -133,8 +133,8 @@ fn a_grant_is_sized_for_a_tenth_of_a_second_of_commit_at_most() {
     shard.leader.set_commit_ns(600 * SECOND);
     assert!(shard.acquire(key(0), 1).is_ok());
     shard.crash();
-    let lost_ns = shard.peek(key(0)).reset_after_ns - 6 * SECOND;
-    assert!((0..=2 * SECOND).contains(&lost_ns), "{lost_ns} ns beyond what was spent");
+    let lost_ns = shard.peek(key(0)).reset_after_ns - 9 * 6 * SECOND;
+    assert!((0..=2 * SECOND).contains(&lost_ns), "{lost_ns} ns beyond the request and its advance");
 }
 
 #[test]
@@ -395,7 +395,7 @@ fn a_short_sliding_window_under_steady_load_takes_one_entry_for_each_slice() {
             shard.commit();
         }
         let entries = shard.log.len() - before;
-        assert!(entries <= 34 && waits <= 2, "{entries} entries and {waits} waits for {requests} requests");
+        assert!(entries <= 34 && waits <= 4, "{entries} entries and {waits} waits for {requests} requests");
     }
 }
 
@@ -404,8 +404,10 @@ fn advance_grants_are_batched_unless_a_request_waits() {
     let quota = Quota::new(1_000, 3_600 * SECOND).expect("a legal quota");
     for somebody_waits in [false, true] {
         let mut shard = Shard::of(Algorithm::FixedWindow(quota, None), at(SECOND));
-        for cost in [80, 1, 5] {
-            assert!(shard.acquire(key(0), cost).is_ok());
+
+        // The tenth request finds the bucket hot, and doubles its advance.
+        for _request in 0..10 + 9 {
+            assert!(shard.acquire(key(0), 1).is_ok());
         }
 
         let due = shard.leader.next_early_proposal().expect("less than half of a grant is left");

@@ -1,5 +1,6 @@
 //! Integration tests of the limiter: golden scripts, reference models, and histories with several leaders.
 
+mod advances;
 mod allowances;
 mod budgets;
 mod changes;

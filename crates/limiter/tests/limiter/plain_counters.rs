@@ -337,6 +337,11 @@ fn a_key_with_a_counter_gets_no_window_until_the_counter_has_expired() {
 fn a_window_that_a_fallbacks_debt_opens_beside_a_counter_admits_nothing() {
     let mut shard = shard(10);
     shard.decide(hit(0));
+
+    // An earlier window leaves the key with an advance, which the debt's grant then has too.
+    shard.decide(hit(1));
+    shard.leader.reset(&shard.state, hit(1).bucket, shard.now);
+    shard.commit();
     write(&mut shard, None, 0..1, Some(integer(5, None))).expect("it fits");
     let mut receipt = Receipt::of_nothing(key(0));
     receipt.bucket = hit(1).bucket;

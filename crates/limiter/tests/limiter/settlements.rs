@@ -74,7 +74,7 @@ fn a_debt_outlives_a_restart_wherever_the_horizon_is() {
     assert_eq!(shard.leader.settle(&shard.state, shard.now, &settlement), Ok(Settled { returned: 0, charged: 100 }));
     assert!(shard.commit());
     shard.restart();
-    assert_eq!(shard.peek(key(0)).reset_after_ns, 1_010_000_000);
+    assert_eq!(shard.peek(key(0)).reset_after_ns, 1_020_000_000, "101 units and an advance of one");
 }
 
 #[test]

@@ -9,7 +9,7 @@ use ractor::ActorRef;
 use tokio::sync::watch;
 use tollgate_alerts::AlertOptions;
 use tollgate_bucket_actor::{BucketSettings, ShardSlot};
-use tollgate_limiter::{Budget, LeaderOptions, Limits};
+use tollgate_limiter::{Budget, GroupLoad, LeaderOptions, Limits};
 use tollgate_metadata::state::Identity;
 use tollgate_metadata::view::View;
 use tollgate_peers::groups::{MetaGroup, OpenGroups};
@@ -101,7 +101,12 @@ impl Components {
                 tokens: Arc::default(),
                 catalog: Arc::default(),
             },
-            settings: BucketSettings { leader, nodes: Arc::new(AtomicU64::new(1)), scripts: options.scripts.clone() },
+            settings: BucketSettings {
+                leader,
+                group_load: GroupLoad::default(),
+                nodes: Arc::new(AtomicU64::new(1)),
+                scripts: options.scripts.clone(),
+            },
             memory_cap,
             samples: Arc::default(),
             budget_holds: Arc::new(BudgetHolds::new(options.location.region.clone().unwrap_or_default())),

@@ -61,7 +61,8 @@ impl<W: Waiter> Shard<W> {
         let applied = context.state.leadership();
         assert!(applied >= leadership || applied == 0, "leadership {leadership} began before its takeover was applied");
 
-        let mut leader = Box::new(Leader::new(leadership, self.options.leader.clone()));
+        let leader = Leader::new(leadership, self.options.leader.clone());
+        let mut leader = Box::new(leader.with_group_load(self.group_load.clone()));
         if self.round_trip_ns > 0 {
             // Grants that are sized for a local commit would be out of date when they arrive.
             self.commit_ns = self.commit_ns.max(self.round_trip_ns);
