@@ -14,6 +14,7 @@ mod distant_regions;
 mod distant_replicas;
 mod fast_buckets;
 mod flooded_limits;
+mod idle_advances;
 mod interrupted_batches;
 mod interrupted_moves;
 mod job_driver;
@@ -81,6 +82,7 @@ pub(crate) enum Story {
     Replacements,
     CleanRestarts,
     BusyQuota,
+    IdleAdvances,
     BusyInline,
     Counters,
     PlainCounters,
@@ -135,6 +137,7 @@ impl Story {
             35 if seed / INTERVAL % 2 == 1 => Some(Self::MovingQueues),
             35 => Some(Self::QueuesAndClocks),
             36 => Some(Self::ChangingLimits),
+            49 if seed / INTERVAL % 2 == 1 => Some(Self::IdleAdvances),
             29 => Some(Self::BusyQuota),
             39 => Some(Self::FloodedLimits),
             38 if seed / INTERVAL % 2 == 1 => Some(Self::Counters),
@@ -181,6 +184,7 @@ impl Story {
             Self::Replacements => (Layout::local(3), replacements::run),
             Self::CleanRestarts => (Layout::local(3), clean_restarts::run),
             Self::BusyQuota => (Layout::local(3), busy_quota::run),
+            Self::IdleAdvances => (Layout::local(3), idle_advances::run),
             Self::Counters => (Layout::local(3), counters::run),
             Self::PlainCounters => (plain_counters::layout(seed / INTERVAL / 2), plain_counters::run),
             Self::BusyInline => (Layout::local(3), busy_inline::run),

@@ -2,6 +2,7 @@
 //! release build and prints the table of `docs/reference/benchmarks.md`.
 #![expect(clippy::print_stdout, reason = "the table is what this is for")]
 
+use std::ops::Range;
 use std::time::Duration;
 
 use reqwest::Method;
@@ -41,6 +42,14 @@ const SLOW_SYNCS: &str =
 const SAVED: usize = 64;
 const SAVED_BURST: u64 = 100;
 const SPENT: u64 = 10;
+
+/// The window `daily`. The first half of its users is idle during the fault, and the others spend just before it.
+const DAILY_USERS: usize = 8;
+const DAILY_QUOTA: u64 = 1_000;
+const DAILY_SPENT: u64 = 300;
+
+/// A bucket has returned its advance after this long.
+const IDLE: Duration = Duration::from_secs(4);
 
 #[derive(Clone, Copy, Debug)]
 enum Fault {
@@ -126,6 +135,8 @@ struct Cost {
     exceeded: usize,
     lost_of_ten_a_second: u64,
     lost_of_one_a_day: u64,
+    /// Of the daily quota, by idle and by active users.
+    lost_of_quota: [u64; 2],
     warm_gap: Duration,
     cold_gap: Duration,
 }
@@ -156,6 +167,9 @@ impl Arena {
         let saved = json!({"match": {"endpoint": "saved"}, "by": ["user"], "rate": 1, "per": "24h",
             "burst_limit": SAVED_BURST, "on_unavailable": "deny"});
         cluster.put_limit(1, "saved", saved).await;
+        let daily = json!({"match": {"endpoint": "daily"}, "by": ["user"], "algorithm": "sliding_window",
+            "rate": DAILY_QUOTA, "per": "1d", "on_unavailable": "deny"});
+        cluster.put_limit(1, "daily", daily).await;
         let load = Load::start(&cluster).await;
         for user in 0..SAVED {
             let body = json!({"endpoint": "saved", "labels": {"user": user.to_string()}, "cost": SPENT});
@@ -174,6 +188,17 @@ impl Arena {
         }
         let probes = Probes::start(&cluster).await;
         Some(Self { cluster, load, probes, network, machines, disk })
+    }
+
+    /// Spends a part of each user's daily quota, one request at a time.
+    async fn spend_daily(&self, users: Range<usize>) {
+        for user in users {
+            let body = json!({"endpoint": "daily", "labels": {"user": user.to_string()}});
+            for _ in 0..DAILY_SPENT {
+                let response = self.cluster.post(user % 3 + 1, "/v1/acquire", body.clone()).await;
+                assert_eq!(response.status, 200, "{response:?}");
+            }
+        }
     }
 
     /// Lets the fault happen and pass; returns since when a gap is of its making.
@@ -310,7 +335,9 @@ impl Arena {
 /// The cost of a fault, once it has passed and all answers are exact; `None` where this machine does not allow it.
 async fn cost(fault: Fault) -> Option<Cost> {
     let mut arena = Arena::open(fault).await?;
-    sleep(CALM).await;
+    arena.spend_daily(0..DAILY_USERS / 2).await;
+    sleep(IDLE).await;
+    arena.spend_daily(DAILY_USERS / 2..DAILY_USERS).await;
     let from = arena.strike(fault).await;
     arena.cluster.exact().await;
     arena.probes.ask_only(&[1, 2, 3]);
@@ -319,37 +346,47 @@ async fn cost(fault: Fault) -> Option<Cost> {
     let Arena { cluster, load, probes, .. } = arena;
     let waits = probes.waits().await;
     let (_, violations) = load.judged().await;
-    let mut lost_of_one_a_day = 0;
-    for user in 0..SAVED {
-        let Value::Number(left) = cluster.remaining(1, "saved", &user.to_string()).await else {
-            panic!("user {user}: how many are left is not told")
-        };
-        let lost = (SAVED_BURST - SPENT).checked_sub(left.as_u64().unwrap_or(u64::MAX));
-        lost_of_one_a_day = lost_of_one_a_day.max(lost.expect("nothing comes back within a day"));
-    }
     Some(Cost {
         exceeded: violations.len(),
         lost_of_ten_a_second: waits.most_lost(from),
-        lost_of_one_a_day,
+        lost_of_one_a_day: most_lost(&cluster, "saved", 0..SAVED, SAVED_BURST - SPENT).await,
+        lost_of_quota: [
+            most_lost(&cluster, "daily", 0..DAILY_USERS / 2, DAILY_QUOTA - DAILY_SPENT).await,
+            most_lost(&cluster, "daily", DAILY_USERS / 2..DAILY_USERS, DAILY_QUOTA - DAILY_SPENT).await,
+        ],
         warm_gap: waits.longest(Bucket::Warm, span),
         cold_gap: waits.longest(Bucket::Cold, span),
     })
 }
 
+/// The most units that any of these users has lost, each of whom should have `expected` left.
+async fn most_lost(cluster: &Cluster, limit: &str, users: Range<usize>, expected: u64) -> u64 {
+    let mut most = 0;
+    for user in users {
+        let left = cluster.remaining(1, limit, &user.to_string()).await.as_u64().expect("the bucket can be read");
+        most = most.max(expected.checked_sub(left).expect("nothing comes back within a day"));
+    }
+    most
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "it measures, for three minutes: cargo xtask chaos"]
+#[ignore = "it measures, for five minutes: cargo xtask chaos"]
 async fn faults_cost_what_this_table_says() {
-    println!("| fault | over-admitted | tokens lost at 10/s | tokens lost at 1/day | warm gap, ms | cold gap, ms |");
-    println!("|---|---|---|---|---|---|");
+    println!(
+        "| fault | over-admitted | tokens lost at 10/s | tokens lost at 1/day | quota lost, idle | quota lost, active | warm gap, ms | cold gap, ms |"
+    );
+    println!("|---|---|---|---|---|---|---|---|");
     let mut exceeded_in_all = 0;
     for fault in FAULTS {
-        let Some(Cost { exceeded, lost_of_ten_a_second, lost_of_one_a_day, warm_gap, cold_gap }) = cost(fault).await
+        let Some(Cost { exceeded, lost_of_ten_a_second, lost_of_one_a_day, lost_of_quota, warm_gap, cold_gap }) =
+            cost(fault).await
         else {
             continue;
         };
         exceeded_in_all += exceeded;
+        let [idle, active] = lost_of_quota;
         println!(
-            "| {} | {exceeded} | {lost_of_ten_a_second} | {lost_of_one_a_day} | {} | {} |",
+            "| {} | {exceeded} | {lost_of_ten_a_second} | {lost_of_one_a_day} | {idle} | {active} | {} | {} |",
             fault.name(),
             warm_gap.as_millis(),
             cold_gap.as_millis(),
