@@ -103,9 +103,9 @@ pub struct LimitDocument {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub max_debt: Option<u64>,
-    /// Maximum number of units that a bucket can spend before committing them. A failover under load can cost every
-    /// bucket this many. It can be up to 10% of the burst or quota, and must be 0 for `leaky_bucket` and `concurrency`.
-    /// If omitted, it is 1%, or 0 for the unit `cost_micros`.
+    /// Maximum number of unused units that a crash can cost a bucket, apart from a token bucket's refill. It can be up to
+    /// 10% of the burst or quota, and must be 0 for `leaky_bucket` and `concurrency`. If omitted, an active bucket can
+    /// lose 10% and an idle one 1%. Token budgets default to 1%, and the unit `cost_micros` to 0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub max_loss: Option<u64>,
