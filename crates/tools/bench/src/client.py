@@ -4,6 +4,7 @@
     client.py limits | slowapi | lua REDIS_URL SECONDS
 
 All but `lua` decide the same request: user 1 calls the endpoint `bench`. Prints a line of JSON.
+`lua` runs the program that the variable REDIS_BENCHMARK names.
 """
 
 from __future__ import annotations
@@ -99,7 +100,7 @@ def lua(redis_url: str) -> None:
         sys.exit("the script denied the first request")
     decisions, begun = 256_000, time.monotonic()
     options = ["-u", redis_url, "-c", "4", "-P", "64", "-r", "10000", "-n", str(decisions)]
-    command = ["redis-benchmark", *options, "EVALSHA", script, "1", "user:__rand_int__"]
+    command = [os.environ["REDIS_BENCHMARK"], *options, "EVALSHA", script, "1", "user:__rand_int__"]
     subprocess.run(command, stdout=subprocess.DEVNULL, check=True)
     report(decisions, time.monotonic() - begun, os.times().children_user + os.times().children_system)
 

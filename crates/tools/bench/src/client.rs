@@ -1,5 +1,6 @@
 //! `cargo xtask bench client`: compares client throughput, with and without slices, with Python limiters on Redis.
 
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 
@@ -13,16 +14,18 @@ use tollgate_api::AcquireRequest;
 use tollgate_client::Options;
 use tollgate_client::blocking::Client;
 use tollgate_table::{Column, Style};
+use xtask::prepare::{self, workspace};
 
 use crate::http::ask;
-use crate::process::node_server;
-use crate::redis::RedisServer;
-use xtask::command::build_release;
-use xtask::prepare::{self, workspace};
+use crate::traffic::redis_peer::{self, Durability};
+use crate::{binaries, cluster, install};
 
 /// Options of `cargo xtask bench client`.
 #[derive(Args)]
 pub(crate) struct ClientArgs {
+    /// Measure this server binary instead of building one.
+    #[arg(long, value_name = "PATH")]
+    binary: Option<PathBuf>,
     /// Duration of each measurement, in seconds.
     #[arg(long, default_value_t = 3)]
     seconds: u64,
@@ -110,15 +113,16 @@ const LIMIT: &str = r#"{"match": {"endpoint": "bench"}, "by": ["user"], "rate": 
 
 /// Measures all clients in turns, each with a single thread.
 pub(crate) fn client(args: &ClientArgs) -> Result<()> {
-    build_release()?;
+    let binary = binaries::server(args.binary.as_deref())?;
     let python = prepare::python_limiters()?;
-    let node = node_server(&[])?;
+    let node = cluster::start(&binary, 1, "{}")?.remove(0);
     ask(node.address(), "PUT", "/v1/limits/bench", LIMIT)?;
-    let redis = RedisServer::start()?;
+    let redis = redis_peer::start(Durability::Memory)?;
+    let redis_benchmark = install::redis()?.with_file_name("redis-benchmark");
 
     let server_cpu =
         |measured| if matches!(measured, Measured::OnRedis(_)) { redis.cpu_micros() } else { node.cpu_micros() };
-    let (node, redis) = (format!("http://{}", node.address()), redis.url());
+    let (node, redis) = (format!("http://{}", node.address()), format!("redis://{}", redis.address()));
     let measure = |measured: Measured| {
         let script = workspace().join(PYTHON_SCRIPT);
         let (name, url) = match measured {
@@ -130,7 +134,9 @@ pub(crate) fn client(args: &ClientArgs) -> Result<()> {
             Measured::Python(name) => (name, &node),
             Measured::OnRedis(name) => (name, &redis),
         };
-        figures(Command::new(&python).arg(script).args([name, url, &args.seconds.to_string()]))
+        let mut command = Command::new(&python);
+        command.env("REDIS_BENCHMARK", &redis_benchmark);
+        figures(command.arg(script).args([name, url, &args.seconds.to_string()]))
     };
     let mut all: Vec<Vec<Figures>> = MEASURED.iter().map(|_| Vec::new()).collect();
     for round in 1..=args.rounds {

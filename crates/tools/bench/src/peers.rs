@@ -1,4 +1,4 @@
-//! `cargo xtask bench peers`: CPU, latency and failures of Tollgate and a peer, in alternating rounds.
+//! `cargo xtask bench peers`: latency, throughput and CPU of Tollgate and a peer, in alternating rounds.
 
 mod chart;
 mod comparison;

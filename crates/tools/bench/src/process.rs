@@ -12,10 +12,9 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 use tokio::time::Instant;
 use tollgate_test_support::free_port;
-use xtask::prepare::target;
 
-/// Deadline for a server to accept connections. LiteLLM's proxy can take this long.
-const START_TIMEOUT: Duration = Duration::from_secs(120);
+/// Deadline for a server to accept connections.
+const START_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Deadline for servers to exit, which includes the transfer of their shards.
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);
@@ -61,28 +60,13 @@ impl Server {
 
     /// CPU time that it has used, in microseconds.
     pub(crate) fn cpu_micros(&self) -> Result<u64> {
-        cpu_micros(&self.child)
+        let ticks = stat(&self.child)?.iter().skip(11).take(2).filter_map(|field| field.parse::<u64>().ok()).sum();
+        Ok(ticks_to_micros(ticks))
     }
 
     /// Disk space of its data, in bytes.
     pub(crate) fn disk_bytes(&self) -> Result<u64> {
         Ok(allocated_bytes(self.data.as_ref().context("the server has no data directory")?.path()))
-    }
-
-    /// Number of its open files and sockets.
-    pub(crate) fn descriptors(&self) -> Result<u64> {
-        Ok(std::fs::read_dir(format!("/proc/{}/fd", self.child.id()))?.count() as u64)
-    }
-
-    /// Number of its threads.
-    pub(crate) fn threads(&self) -> Result<u64> {
-        Ok(stat(&self.child)?.get(17).context("no thread count in the process stat")?.parse()?)
-    }
-
-    /// Bytes that it has written to files and sockets.
-    pub(crate) fn written_bytes(&self) -> Result<u64> {
-        let io = std::fs::read_to_string(format!("/proc/{}/io", self.child.id()))?;
-        Ok(io.lines().find_map(|line| line.strip_prefix("wchar: ")).context("no wchar in /proc/<pid>/io")?.parse()?)
     }
 
     /// Memory that it holds, in bytes.
@@ -123,10 +107,9 @@ pub(crate) fn free_address() -> SocketAddr {
     ([127, 0, 0, 1], free_port()).into()
 }
 
-/// CPU time that a process has used, in microseconds.
-pub(crate) fn cpu_micros(process: &Child) -> Result<u64> {
-    let ticks: u64 = stat(process)?.iter().skip(11).take(2).filter_map(|field| field.parse::<u64>().ok()).sum();
-    Ok(ticks_to_micros(ticks))
+/// CPU time that all of these servers have used, in microseconds.
+pub(crate) fn cpu_micros(servers: &[Server]) -> Result<u64> {
+    servers.iter().map(Server::cpu_micros).sum()
 }
 
 /// Converts the clock ticks in which `/proc` reports times.
@@ -177,12 +160,4 @@ impl Drop for Server {
         drop(self.child.kill());
         drop(self.child.wait());
     }
-}
-
-/// A node with these files in its environment.
-pub(crate) fn node_server(files: &[(&str, &Path)]) -> Result<Server> {
-    let data = tempfile::tempdir_in(target())?;
-    let mut command = Command::new(target().join("release/tollgate"));
-    command.args(["serve", "--http", "127.0.0.1:0", "--data"]).arg(data.path()).envs(files.iter().copied());
-    Server::start(command, Some(data))
 }

@@ -14,19 +14,10 @@ pub(crate) struct Row {
     pub(crate) reference_title: String,
     /// Empty if there is no reference.
     pub(crate) reference: Vec<f64>,
-    pub(crate) target: Option<Target>,
-}
-
-#[derive(Clone, Copy)]
-pub(crate) enum Target {
-    /// The highest acceptable ratio of the median to the reference's.
-    Ratio(f64),
-    /// The highest acceptable median.
-    Milliseconds(f64),
 }
 
 impl Row {
-    /// Creates a row without measurements or a target.
+    /// Creates a row without measurements.
     pub(crate) fn new(title: &str, reference_title: &str) -> Self {
         Self { title: title.to_owned(), reference_title: reference_title.to_owned(), ..Self::default() }
     }
@@ -37,21 +28,15 @@ impl Row {
         self.reference.push(reference);
     }
 
-    fn cells(&self) -> [String; 6] {
+    fn cells(&self) -> [String; 5] {
         let [value, reference] = [&self.values, &self.reference].map(|values| Spread::of(values.iter().copied()));
         let ratio = value.zip(reference).map(|(value, reference)| value.median / reference.median);
-        let verdict = |actual, bound| if actual <= bound { "met" } else { "missed" };
-        let target = self.target.and_then(|target| match target {
-            Target::Ratio(bound) => Some(format!("≤ {bound:.2}, {}", verdict(ratio?, bound))),
-            Target::Milliseconds(bound) => Some(format!("≤ {bound} ms, {}", verdict(value?.median, bound))),
-        });
         [
             self.title.clone(),
             value.as_ref().map(Spread::to_string).unwrap_or_default(),
             self.reference_title.clone(),
             reference.as_ref().map(Spread::to_string).unwrap_or_default(),
             ratio.map(|ratio| format!("{ratio:.2}")).unwrap_or_default(),
-            target.unwrap_or_default(),
         ]
     }
 }
@@ -64,7 +49,6 @@ pub(crate) fn table(rows: &[Row]) -> String {
         Column::Name("Compared with"),
         Column::Number("Reference"),
         Column::Number("Ratio"),
-        Column::Name("Target"),
     ];
     filled_columns(columns, &rows.iter().map(Row::cells).collect::<Vec<_>>())
 }
@@ -74,14 +58,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_target_bounds_the_ratio_or_the_value() {
-        for (target, reference, expected) in [
-            (Target::Ratio(2.0), vec![25.0], "25.0|2.00|≤ 2.00, met"),
-            (Target::Ratio(1.0), vec![25.0], "25.0|2.00|≤ 1.00, missed"),
-            (Target::Ratio(1.0), vec![], "||"),
-            (Target::Milliseconds(40.0), vec![], "||≤ 40 ms, missed"),
-        ] {
-            let row = Row { values: vec![50.0], reference, target: Some(target), ..Row::default() };
+    fn a_row_has_a_ratio_only_with_a_reference() {
+        for (reference, expected) in [(vec![25.0], "25.0|2.00"), (vec![], "|")] {
+            let row = Row { values: vec![50.0], reference, ..Row::default() };
             assert_eq!(row.cells()[3..].join("|"), expected);
         }
     }

@@ -4,127 +4,110 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
-use clap::Args;
+use anyhow::Result;
+use clap::{Args, value_parser};
 use tollgate_table::{Column, Style};
 
-use crate::cluster::{Cluster, LIMITS};
-use crate::http;
-use crate::load::{ACQUIRE, ACQUIRE_MANY, Load, Target, batches_of, bodies_of, bodies_of_strangers, body};
+use crate::peers::rows::ONE;
 use crate::process::Server;
-use crate::report::write_plot;
-use xtask::command::build_release;
-use xtask::prepare::target;
+use crate::scale::node::LIVE;
+use crate::traffic::generator::{self, Generator};
+use crate::traffic::keys::Users;
+use crate::traffic::phase::Phase;
+use crate::traffic::servers::{self, Deployment};
+use crate::traffic::workload::{Algorithm, Call, Limit, Topology, Workload};
+use crate::{binaries, plot};
 
-const NODES: usize = 3;
-const CONNECTIONS: u32 = 96;
-const WARM_USERS: u64 = 3_000;
+/// Single requests that are decided from memory.
+const WARM: Workload = Workload { users: Users::Warm(3_000), topology: Topology::ThreeNodes, ..ONE };
+const BATCHED: Workload = Workload { call: Call::Many, ..WARM };
 
-/// Requests in a body of `acquire_many`.
-const BATCH: usize = 100;
+/// Single requests that each wait for a commit.
+const COLD: Workload = Workload {
+    limits: &[Limit { algorithm: Algorithm::TokenBucket { burst: 10 }, rate: 10, ..LIVE }],
+    users: Users::Distinct,
+    ..WARM
+};
+
+/// Each with its name and its decisions a second.
+const LOADS: [(&str, Workload, u32); 7] = [
+    ("Warm", WARM, 1_000),
+    ("Warm", WARM, 5_000),
+    ("Warm", WARM, 15_000),
+    ("Batched", BATCHED, 15_000),
+    ("Batched", BATCHED, 50_000),
+    ("Cold", COLD, 500),
+    ("Cold", COLD, 2_000),
+];
 
 /// Numbers of buckets at which memory and disk are read.
 const BUCKETS: [u64; 4] = [0, 250_000, 500_000, 1_000_000];
-
-/// Adds a limit that does not refill during the run, disables tiers, and raises the deadline to prevent shedding.
-const MORE_CONFIG: &str = "  - {name: kept, match: {endpoint: kept}, by: [user], rate: 1, per: 24h, burst_limit: 10}
-rate_limits: {}
-cluster: {deadline: 4s}
-";
-
-/// Kinds of traffic, each with the decisions a second that are asked for.
-const LOADS: [(Traffic, u32); 7] = [
-    (Traffic::Warm, 1_000),
-    (Traffic::Warm, 5_000),
-    (Traffic::Warm, 15_000),
-    (Traffic::Batched, 15_000),
-    (Traffic::Batched, 50_000),
-    (Traffic::Cold, 500),
-    (Traffic::Cold, 2_000),
-];
 
 /// Options of `cargo xtask bench sizing`.
 #[derive(Args)]
 pub(crate) struct SizingArgs {
     /// Duration of each measurement, in seconds.
-    #[arg(long, default_value_t = 8)]
+    #[arg(long, default_value_t = 8, value_parser = value_parser!(u64).range(1..=600))]
     seconds: u64,
-    /// Measure this binary instead of building one.
-    #[arg(long, value_name = "FILE")]
+    /// Measure this server binary instead of building one.
+    #[arg(long, value_name = "PATH")]
     binary: Option<PathBuf>,
     /// Write an SVG plot of CPU usage to this file.
     #[arg(long)]
     svg: Option<PathBuf>,
 }
 
-#[derive(Clone, Copy, Debug)]
-enum Traffic {
-    /// Single requests that are decided from memory.
-    Warm,
-    /// The same, many in a body.
-    Batched,
-    /// Single requests that each wait for a commit.
-    Cold,
-}
-
 /// Measures CPU time at fixed rates, then memory and disk as buckets are added.
 pub(crate) fn sizing(args: &SizingArgs) -> Result<()> {
-    if args.binary.is_none() {
-        build_release()?;
-    }
-    let binary = args.binary.clone().unwrap_or_else(|| target().join("release/tollgate"));
-    let start = || Cluster::start_binary(&binary, NODES, &format!("{LIMITS}{MORE_CONFIG}"));
-    cpu(&start()?, Duration::from_secs(args.seconds), args.svg.as_deref())?;
-    bytes(&start()?)
+    let binary = binaries::server(args.binary.as_deref())?;
+    cpu(&binary, args)?;
+    bytes(&binary)
 }
 
-fn cpu(cluster: &Cluster, duration: Duration, svg: Option<&Path>) -> Result<()> {
-    let before = cluster.cpu_micros()?;
-    std::thread::sleep(duration);
-    let idle = (cluster.cpu_micros()? - before) as f64 / duration.as_micros() as f64;
+fn cpu(binary: &Path, args: &SizingArgs) -> Result<()> {
+    let idle = idle_cores(&start(binary, &WARM)?, Duration::from_secs(args.seconds))?;
     let mut bars = vec![("Idle".to_owned(), idle)];
     let mut rows = vec![["Idle".to_owned(), "0".to_owned(), format!("{idle:.2}"), String::new()]];
 
-    // The rate that was reached is shown: a busy machine may fall short of the one that was asked for.
-    let servers: Vec<&Server> = cluster.servers.iter().collect();
-    for (traffic, rate) in LOADS {
-        let targets: Vec<Target> = servers.iter().map(|server| traffic.target(server)).collect();
-        let pace = Duration::from_secs(targets[0].batch as u64) * CONNECTIONS / rate;
-        let measured = Load { connections: CONNECTIONS as usize, duration, pace }.run(&targets, &servers)?;
-        let (rate, each) = (measured.requests_per_second(), measured.cpu_micros_per_request());
+    for (name, workload, rate) in LOADS {
+        let workload = Workload { per_second: Some(rate), ..workload };
+        let sample = generator::measure(&start(binary, &workload)?, &workload, args.seconds)?;
+
+        // A busy machine may fall short of the requested rate, so the table shows the one that was reached.
+        let (rate, each) = (sample.decisions_per_second(), sample.cpu_micros_per_decision());
         let cores = rate * each / 1e6;
-        bars.push((format!("{traffic:?}, {rate:.0} decisions/s"), cores));
-        rows.push([format!("{traffic:?}"), format!("{rate:.0}"), format!("{cores:.2}"), format!("{each:.1}")]);
+        bars.push((format!("{name}, {rate:.0} decisions/s"), cores));
+        rows.push([name.to_owned(), format!("{rate:.0}"), format!("{cores:.2}"), format!("{each:.1}")]);
     }
 
     let [rate, cores, each] = ["decisions/s", "cores, all nodes", "CPU µs/decision"].map(Column::Number);
     println!("{}", tollgate_table::render([Column::Name("traffic"), rate, cores, each], rows, Style::Markdown));
-    write_plot(svg, "Cores in use, three nodes together", &bars)
-}
-
-impl Traffic {
-    fn target(self, server: &Server) -> Target {
-        let users = (0..WARM_USERS).collect();
-        let (path, batch, body) = match self {
-            Self::Warm => (ACQUIRE, 1, bodies_of("users", users)),
-            Self::Batched => (ACQUIRE_MANY, BATCH, batches_of("users", users, BATCH)),
-            Self::Cold => (ACQUIRE, 1, bodies_of_strangers("reports", u64::from(fastrand::u32(..)) << 32)),
-        };
-        Target { address: server.address(), path, batch, body }
+    if let Some(file) = &args.svg {
+        std::fs::write(file, plot::bars("Cores in use, three nodes together", &bars))?;
     }
+    Ok(())
 }
 
-fn bytes(cluster: &Cluster) -> Result<()> {
-    let largest = |read: fn(&Server) -> Result<u64>| -> Result<String> {
-        Ok(format!("{:.0}", cluster.largest(read)? as f64 / f64::from(1 << 20)))
+fn idle_cores(cluster: &Deployment, duration: Duration) -> Result<f64> {
+    let before = cluster.cpu_micros()?;
+    std::thread::sleep(duration);
+    Ok((cluster.cpu_micros()? - before) as f64 / duration.as_micros() as f64)
+}
+
+fn bytes(binary: &Path) -> Result<()> {
+    let workload = Workload { limits: &[LIVE], users: Users::Distinct, ..BATCHED };
+    let cluster = start(binary, &workload)?;
+    let largest_mebibytes = |read: fn(&Server) -> Result<u64>| -> Result<String> {
+        let largest = cluster.servers.iter().try_fold(0, |most, server| read(server).map(|bytes| bytes.max(most)))?;
+        Ok(format!("{:.0}", largest as f64 / f64::from(1 << 20)))
     };
 
-    let (mut rows, mut made) = (Vec::new(), 0);
+    let mut generator = Generator::connect(&cluster, &workload)?;
+    let (mut rows, mut created) = (Vec::new(), 0);
     for buckets in BUCKETS {
-        while made < buckets {
-            made += add_buckets(&cluster.servers[0], made)?;
-        }
-        rows.push([buckets.to_string(), largest(Server::resident_bytes)?, largest(Server::disk_bytes)?]);
+        created += generator.run(Phase::counted(buckets - created))?.all_decided()?.decisions;
+        let (memory, disk) = (largest_mebibytes(Server::resident_bytes)?, largest_mebibytes(Server::disk_bytes)?);
+        rows.push([buckets.to_string(), memory, disk]);
     }
 
     let columns = ["buckets", "memory per node, MiB", "disk per node, MiB"].map(Column::Number);
@@ -132,13 +115,6 @@ fn bytes(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Spends a unit for each user from `first` on, in one call; returns their number.
-fn add_buckets(server: &Server, first: u64) -> Result<u64> {
-    let count = tollgate_api::MAX_REQUESTS as u64;
-    let requests: Vec<String> = (first..first + count).map(|user| body("kept", user)).collect();
-    let answer =
-        http::ask(server.address(), "POST", ACQUIRE_MANY, &format!(r#"{{"requests":[{}]}}"#, requests.join(",")))?;
-    let admitted = answer["results"].as_array().into_iter().flatten().filter(|result| result["status"] == 200);
-    ensure!(admitted.count() as u64 == count, "requests were shed: the machine is too busy to measure");
-    Ok(count)
+fn start(binary: &Path, workload: &Workload) -> Result<Deployment> {
+    servers::tollgate(binary, workload, workload.patient_config())
 }

@@ -1,11 +1,9 @@
-//! Workloads, the servers that run them, and load generators that validate every response.
+//! Workloads, the servers that run them, and the load generator, which validates every response.
 
 pub(crate) mod access_log;
 mod failures;
 pub(crate) mod generator;
-pub(crate) mod grpc;
 pub(crate) mod keys;
-pub(crate) mod open_loop;
 pub(crate) mod phase;
 pub(crate) mod redis_peer;
 pub(crate) mod requests;
@@ -14,5 +12,6 @@ pub(crate) mod sample;
 mod schedule;
 pub(crate) mod servers;
 mod template;
+mod transport;
 pub(crate) mod visitors;
 pub(crate) mod workload;

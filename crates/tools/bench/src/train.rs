@@ -3,6 +3,7 @@
 //! The compiler optimizes code that never runs here for size, so every path that carries traffic needs a step.
 
 mod application;
+mod rate_limit_service;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -11,12 +12,9 @@ use anyhow::{Context, Result, bail};
 use clap::Args;
 use serde_json::json;
 
-use crate::peers::rows::{LLM, ONE, ROWS};
+use crate::peers::rows::{LLM, ONE, PACED_FIXED_100, ROWS};
 use crate::process::{free_address, shut_down};
-use crate::protocols::keys::KEYS;
-use crate::protocols::{forward_auth, rls};
 use crate::scale::node::{LIVE, SNAPSHOTS};
-use crate::traffic::grpc::GrpcLoad;
 use crate::traffic::keys::Users;
 use crate::traffic::servers::{self, Deployment};
 use crate::traffic::workload::{Call, Topology, Workload};
@@ -49,14 +47,15 @@ pub(crate) struct TrainArgs {
 pub(crate) fn train(args: &TrainArgs) -> Result<()> {
     let binary = &binaries::server(Some(&args.binary))?;
     let rows = ROWS.iter().map(|row| (&*row.name, row.workload));
-    // A paced row runs the code of its saturated twin, and the Python row that of `fixed-100`.
-    let rows = rows.filter(|(_, workload)| workload.per_second.is_none() && workload.call != Call::Python);
+    // The Python row runs the code of `fixed-100`. Paced rows run saturated, or they would have almost no weight.
+    let rows = rows.filter(|(_, workload)| workload.call != Call::Python);
     for (name, workload) in rows.chain(OTHER_WORKLOADS) {
         step(name, || decisions(binary, &workload))?;
     }
+    step("idle buckets", || idle_buckets(binary))?;
     step("forward auth", || forward_auth(binary))?;
     step("Redis protocol", || resp(binary))?;
-    step("rate limit service", || rate_limit_service(binary))?;
+    step("rate limit service", || rate_limit_service::run(binary))?;
     step("snapshot", || snapshot(binary))?;
     step("application on one node", || application::run(binary, 1))?;
     step("application on three nodes", || application::run(binary, 3))
@@ -73,10 +72,21 @@ fn decisions(binary: &Path, workload: &Workload) -> Result<()> {
     shut_down(deployment.servers)
 }
 
+/// The other steps end before a bucket has been idle for long enough to return its grant.
+fn idle_buckets(binary: &Path) -> Result<()> {
+    let deployment = servers::tollgate(binary, &PACED_FIXED_100, PACED_FIXED_100.patient_config())?;
+    generator::measure(&deployment, &PACED_FIXED_100, 1)?.all_decided()?;
+    shut_down(deployment.servers)
+}
+
 fn forward_auth(binary: &Path) -> Result<()> {
-    let (mut deployment, workload) = forward_auth::start(binary)?;
+    let mut config = ONE.patient_config();
+    config["limits"][0]["match"] = json!({});
+    config["trusted_proxies"] = json!(["127.0.0.1"]);
+    config["forward_auth"] = json!({"labels": {"user": "header:X-User"}});
+    let mut deployment = servers::tollgate(binary, &ONE, config)?;
     deployment.request = requests::forward_auth();
-    generator::measure_for(&deployment, &workload, STEP)?;
+    generator::measure_for(&deployment, &ONE, STEP)?;
     shut_down(deployment.servers)
 }
 
@@ -91,12 +101,6 @@ fn resp(binary: &Path) -> Result<()> {
         }
     }
     shut_down(deployment.servers)
-}
-
-fn rate_limit_service(binary: &Path) -> Result<()> {
-    let (node, _rules) = rls::start(binary)?;
-    GrpcLoad { address: node.address(), keys: KEYS }.saturate(&node)?;
-    shut_down(vec![node])
 }
 
 /// Spends from many buckets until the node compacts its log.

@@ -24,6 +24,8 @@ pub(super) struct Comparison {
 
 /// A contender's results over all rounds.
 pub(super) struct Summary {
+    /// The median of the rounds.
+    pub(super) decisions_per_second: f64,
     pub(super) cpu_micros: Spread,
     pub(super) total: Sample,
 }
@@ -34,8 +36,10 @@ impl Comparison {
     pub(super) fn new(row: &'static Row, samples: &Samples) -> Result<Self> {
         let mut summaries = BTreeMap::new();
         for (contender, samples) in samples {
-            let cpu_micros = Spread::of(samples.iter().map(Sample::cpu_micros_per_decision)).context("no samples")?;
-            summaries.insert(*contender, Summary { cpu_micros, total: Sample::total(samples) });
+            let spread = |figure: fn(&Sample) -> f64| Spread::of(samples.iter().map(figure)).context("no samples");
+            let decisions_per_second = spread(Sample::decisions_per_second)?.median;
+            let cpu_micros = spread(Sample::cpu_micros_per_decision)?;
+            summaries.insert(*contender, Summary { decisions_per_second, cpu_micros, total: Sample::total(samples) });
         }
 
         let total = |contender| Some(&summaries.get(&contender)?.total);
@@ -82,10 +86,10 @@ pub(super) mod tests {
         ROWS.iter().find(|row| row.name == name).unwrap()
     }
 
-    /// A thousand decisions that take `micros` of CPU each, with latencies of 1 to 100 ms.
+    /// A thousand decisions that take `micros` of CPU each on one core, with latencies of 1 to 100 ms.
     pub(in crate::peers) fn sample(micros: u64, denials: u64) -> Sample {
         let (cpu, latencies_micros) = (Duration::from_millis(micros), (1..=100).map(|millis| millis * 1_000).collect());
-        Sample { decisions: 1_000, denials, cpu, latencies_micros, ..Sample::default() }
+        Sample { decisions: 1_000, denials, cpu, elapsed: cpu, latencies_micros, ..Sample::default() }
     }
 
     #[test]
@@ -101,7 +105,7 @@ pub(super) mod tests {
             let mut tollgate = sample(5, denials);
             tollgate.failures.add("status 503", failures);
             let samples = [(Contender::Tollgate, vec![tollgate]), (Contender::Peer, vec![sample(5, 500)])];
-            assert_eq!(Comparison::new(row("fixed-5"), &samples.into()).is_ok(), is_comparable, "{denials}");
+            assert_eq!(Comparison::new(row("fixed-100"), &samples.into()).is_ok(), is_comparable, "{denials}");
         }
     }
 }

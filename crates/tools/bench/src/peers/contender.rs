@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 
 use super::python::Python;
 use super::rows::{Peer, Row};
-use crate::llm::example_provider;
+use crate::provider::example_provider;
 use crate::traffic::keys::Users;
 use crate::traffic::redis_peer::{self, Durability};
 use crate::traffic::sample::Sample;

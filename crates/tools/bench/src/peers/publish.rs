@@ -21,9 +21,9 @@ pub(super) fn publish(workspace: &Path, commit: &str, options: &str, mut compari
         comparison.summaries.remove(&Contender::Baseline);
     }
     let section = format!(
-        "\n![Tollgate's CPU per decision relative to each peer]({CHART})\n\n\
-         Measured at commit `{commit}` with `{options}` on {}.\n\
-         The peers are Redis {REDIS_VERSION}, throttlecrab {THROTTLECRAB_VERSION} and nginx {NGINX_VERSION}.\n\n{}\n",
+        "\nMeasured at commit `{commit}` with `{options}` on {}.\n\
+         The peers are Redis {REDIS_VERSION}, throttlecrab {THROTTLECRAB_VERSION} and nginx {NGINX_VERSION}.\n\n{}\n\
+         ### CPU per decision\n\n![Tollgate's CPU per decision relative to each peer]({CHART})\n\n",
         hardware()?,
         tables(&comparisons),
     );
@@ -35,7 +35,7 @@ pub(super) fn publish(workspace: &Path, commit: &str, options: &str, mut compari
 
 fn bar(comparison: &Comparison) -> Option<Bar> {
     let (row, ratio) = (comparison.row, comparison.ratio(Contender::Peer)?);
-    Some(Bar { group: row.group.title(), workload: row.title, peer: row.peer.title(), ratio })
+    Some(Bar { group: row.group.caption(), workload: row.title, peer: row.peer.title(), ratio })
 }
 
 #[cfg(test)]
@@ -52,13 +52,13 @@ mod tests {
 
         let samples = [(Contender::Tollgate, 777), (Contender::Peer, 777), (Contender::Baseline, 888)]
             .map(|(contender, micros)| (contender, vec![sample(micros, 0); 2]));
-        let comparisons = vec![Comparison::new(row("bucket"), &samples.into())?, Comparison::failed(row("llm"))];
+        let comparisons = vec![Comparison::new(row("paced-bucket"), &samples.into())?, Comparison::failed(row("llm"))];
         publish(copy.path(), "c0ffee", "--rounds 2", comparisons)?;
 
         let (text, svg) = (fs::read_to_string(&page)?, fs::read_to_string(page.with_file_name(CHART))?);
         assert!(text.contains("777 (777–777)") && text.contains("at commit `c0ffee`") && text.contains(" failed |"));
         assert!(!text.contains("888 (888–888)") && !text.contains("Baseline µs"));
-        assert!(svg.contains(row("bucket").title) && !svg.contains(row("llm").title));
+        assert!(svg.contains(row("paced-bucket").title) && !svg.contains(row("llm").title));
         Ok(())
     }
 }

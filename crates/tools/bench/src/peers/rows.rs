@@ -1,4 +1,4 @@
-//! The rows of the comparison: each a workload, a peer and a target.
+//! The rows of the comparison: each a workload and a peer.
 
 use std::sync::LazyLock;
 
@@ -6,16 +6,14 @@ use crate::traffic::keys::Users;
 use crate::traffic::redis_peer::{Durability, Method};
 use crate::traffic::workload::{Algorithm, Call, Limit, Topology, Workload};
 
-/// The target of every common limit.
-const COMMON_TARGET: f64 = 1.5;
-/// The target of the rows that must stay ahead of their peers.
-const AHEAD: Option<f64> = Some(1.0);
-
 /// All rows, in the order of their groups.
 pub(crate) static ROWS: LazyLock<Vec<Row>> = LazyLock::new(|| {
-    let on_one_node = common_limits();
-    let on_three_nodes = on_one_node.each_ref().map(replicated);
-    on_one_node.into_iter().chain(on_three_nodes).chain(others()).collect()
+    let mut rows = Vec::from(paced());
+    rows.extend(paced().iter().chain(&paced_beside_global()).map(replicated));
+    rows.extend(saturated());
+    rows.extend(saturated().iter().map(replicated));
+    rows.extend(others());
+    rows
 });
 
 pub(crate) struct Row {
@@ -25,24 +23,38 @@ pub(crate) struct Row {
     pub(crate) group: Group,
     pub(crate) workload: Workload,
     pub(crate) peer: Peer,
-    /// The highest acceptable ratio of Tollgate's CPU to the peer's.
-    pub(crate) target: Option<f64>,
 }
 
 /// The rows of one table.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Group {
-    CommonOnOneNode,
-    CommonOnThreeNodes,
+    PacedOnOneNode,
+    PacedOnThreeNodes,
+    SaturatedOnOneNode,
+    SaturatedOnThreeNodes,
     Other,
 }
 
 impl Group {
-    pub(crate) fn title(self) -> &'static str {
+    /// The heading of its table.
+    pub(crate) fn heading(self) -> &'static str {
         match self {
-            Self::CommonOnOneNode => "Common limits on one node",
-            Self::CommonOnThreeNodes => "Common limits on three nodes",
+            Self::PacedOnOneNode => "Latency on one node",
+            Self::PacedOnThreeNodes => "Latency on three nodes",
+            Self::SaturatedOnOneNode => "Throughput on one node",
+            Self::SaturatedOnThreeNodes => "Throughput on three nodes",
             Self::Other => "Large limits, the Python client and the LLM proxy",
+        }
+    }
+
+    /// The caption of its bars in the chart of CPU.
+    pub(crate) fn caption(self) -> &'static str {
+        match self {
+            Self::PacedOnOneNode => "One node, 1,000 requests a second",
+            Self::PacedOnThreeNodes => "Three nodes, 1,000 requests a second",
+            Self::SaturatedOnOneNode => "One node, saturated",
+            Self::SaturatedOnThreeNodes => "Three nodes, saturated",
+            Self::Other => self.heading(),
         }
     }
 }
@@ -64,12 +76,12 @@ impl Peer {
             Self::Redis(Method::Increx, Durability::Memory) => "Redis INCREX",
             Self::Redis(Method::Increx, Durability::Fsync) => "Redis INCREX, fsync",
             Self::Redis(Method::Increx, Durability::Replicated) => "3 Redis INCREX, fsync",
-            Self::Redis(Method::Script | Method::CounterScript, Durability::Memory) => "Redis Lua",
-            Self::Redis(Method::Script | Method::CounterScript, Durability::Fsync) => "Redis Lua, fsync",
-            Self::Redis(Method::Script | Method::CounterScript, Durability::Replicated) => "3 Redis Lua, fsync",
             Self::Redis(Method::Incr, Durability::Memory) => "Redis INCR",
             Self::Redis(Method::Incr, Durability::Fsync) => "Redis INCR, fsync",
             Self::Redis(Method::Incr, Durability::Replicated) => "3 Redis INCR, fsync",
+            Self::Redis(_, Durability::Memory) => "Redis Lua",
+            Self::Redis(_, Durability::Fsync) => "Redis Lua, fsync",
+            Self::Redis(_, Durability::Replicated) => "3 Redis Lua, fsync",
             Self::Throttlecrab => "throttlecrab",
             Self::PythonLimits => "limits on Redis, fsync",
             Self::Nginx => "nginx",
@@ -77,79 +89,83 @@ impl Peer {
     }
 }
 
-/// The limits on the front pages of Flask-Limiter, express-rate-limit, redis-cell and Envoy.
-fn common_limits() -> [Row; 12] {
-    let row = |name: &str, title, workload, method| Row {
-        name: name.to_owned(),
-        title,
-        group: Group::CommonOnOneNode,
-        workload,
-        peer: Peer::Redis(method, Durability::Fsync),
-        target: Some(COMMON_TARGET),
-    };
-    let paced = |workload| Workload { per_second: Some(1_000), ..workload };
+/// The limits on the front pages of Flask-Limiter, express-rate-limit and Envoy, at a rate that services have.
+fn paced() -> [Row; 6] {
+    let new_visitors = Workload { users: Users::Distinct, may_deny: false, ..FIXED_100 };
     [
-        row("fixed-5", "Fixed window, 5 a minute", FIXED_5, Method::Increx),
-        row("fixed-100", "Fixed window, 100 in 15 minutes", FIXED_100, Method::Increx),
-        row("two-windows", "200 a day and 50 an hour", TWO_WINDOWS, Method::Script),
-        row("bucket", "Token bucket, 30 a minute, burst 15", BUCKET, Method::Script),
-        row("inline", "Inline sliding window, 100 a minute", INLINE, Method::Increx),
-        row("increx", "INCREX, 100 in 15 minutes", Workload { call: Call::Increx, ..FIXED_100 }, Method::Increx),
-        row("incr", "INCR and EXPIRE, 100 in 15 minutes", Workload { call: Call::Incr, ..FIXED_100 }, Method::Incr),
-        row(
-            "script",
-            "Counter script, 100 in 15 minutes",
-            Workload { call: Call::Script, ..FIXED_100 },
-            Method::CounterScript,
-        ),
-        row(
-            "throttle",
-            "CL.THROTTLE, 30 a minute, burst 15",
-            Workload { call: Call::Throttle, ..BUCKET },
-            Method::Script,
-        ),
-        row("paced-fixed-5", "Paced: 5 a minute", paced(FIXED_5), Method::Increx),
-        row("paced-fixed-100", "Paced: 100 in 15 minutes", paced(FIXED_100), Method::Increx),
-        row("paced-two-windows", "Paced: 200 a day and 50 an hour", paced(TWO_WINDOWS), Method::Script),
+        paced_row("fixed-100", "Fixed window, 100 in 15 minutes", FIXED_100, Method::Increx),
+        paced_row("bucket", "Token bucket, 100 in 15 minutes", BUCKET_100, Method::Gcra),
+        paced_row("inline", "Inline limit, 100 in 15 minutes", INLINE_100, Method::Increx),
+        paced_row("fixed-5", "Fixed window, 5 a minute", FIXED_5, Method::Increx),
+        paced_row("two-windows", "200 a day and 50 an hour", TWO_WINDOWS, Method::Windows),
+        paced_row("new", "100 in 15 minutes, only new visitors", new_visitors, Method::Increx),
     ]
 }
 
+/// Only a cluster runs these, because their subject is a request that spans leaders.
+fn paced_beside_global() -> [Row; 2] {
+    [
+        paced_row("global", "100 in 15 minutes and a global limit", BESIDE_GLOBAL, Method::WindowAndGcra),
+        paced_row("slices", "The same, global limit with slices", BESIDE_SLICES, Method::WindowAndGcra),
+    ]
+}
+
+fn saturated() -> [Row; 7] {
+    let row = |name, title, workload, method| common_row(Group::SaturatedOnOneNode, name, title, workload, method);
+    let called_by = |call| Workload { call, ..FIXED_100 };
+    let at_capacity = Workload { connections: Some(512), ..FIXED_100 };
+    let throttle = Workload { call: Call::Throttle, ..BUCKET };
+    [
+        row("capacity", "100 in 15 minutes, 512 connections", at_capacity, Method::Increx),
+        row("fixed-100", "Fixed window, 100 in 15 minutes", FIXED_100, Method::Increx),
+        row("fixed-5", "Fixed window, 5 a minute", FIXED_5, Method::Increx),
+        row("increx", "INCREX, 100 in 15 minutes", called_by(Call::Increx), Method::Increx),
+        row("incr", "INCR and EXPIRE, 100 in 15 minutes", called_by(Call::Incr), Method::Incr),
+        row("script", "Counter script, 100 in 15 minutes", called_by(Call::Script), Method::CounterScript),
+        row("throttle", "CL.THROTTLE, 30 a minute, burst 15", throttle, Method::Gcra),
+    ]
+}
+
+fn paced_row(name: &str, title: &'static str, workload: Workload, method: Method) -> Row {
+    let workload = Workload { per_second: PACE, ..workload };
+    common_row(Group::PacedOnOneNode, &format!("paced-{name}"), title, workload, method)
+}
+
+/// One node beside a Redis that syncs every write.
+fn common_row(group: Group, name: &str, title: &'static str, workload: Workload, method: Method) -> Row {
+    Row { name: name.to_owned(), title, group, workload, peer: Peer::Redis(method, Durability::Fsync) }
+}
+
+/// The same row on three nodes, beside three Redis servers.
 fn replicated(row: &Row) -> Row {
     let Peer::Redis(method, _) = row.peer else { unreachable!("the peer of a common limit is Redis") };
     Row {
         name: format!("cluster-{}", row.name),
-        group: Group::CommonOnThreeNodes,
+        title: row.title,
+        group: if row.workload.per_second.is_some() { Group::PacedOnThreeNodes } else { Group::SaturatedOnThreeNodes },
         workload: on_three_nodes(row.workload),
         peer: Peer::Redis(method, Durability::Replicated),
-        ..*row
     }
 }
 
-fn others() -> [Row; 12] {
-    let row = |name: &str, title, workload, peer, target| Row {
-        name: name.to_owned(),
-        title,
-        group: Group::Other,
-        workload,
-        peer,
-        target,
-    };
-    let [lua, increx] = [Method::Script, Method::Increx].map(|method| Peer::Redis(method, Durability::Memory));
+fn others() -> [Row; 11] {
+    let row =
+        |name: &str, title, workload, peer| Row { name: name.to_owned(), title, group: Group::Other, workload, peer };
+    let [lua, increx] = [Method::Gcra, Method::Increx].map(|method| Peer::Redis(method, Durability::Memory));
     let durable_increx = Peer::Redis(Method::Increx, Durability::Fsync);
     let python = Workload { call: Call::Python, ..FIXED_100 };
     [
-        row("one", "One limit, 10,000 users", ONE, Peer::Throttlecrab, AHEAD),
-        row("three", "Three limits: global, org, user", THREE, lua, AHEAD),
-        row("zipf", "Tier basic, 100,000 users by Zipf", ZIPF, lua, AHEAD),
-        row("sliding", "Sliding window, 100,000 users", SLIDING, lua, AHEAD),
-        row("quota", "Daily quota, 200,000 users", QUOTA, durable_increx, None),
-        row("many", "Batches of 100, one limit", Workload { call: Call::Many, ..ONE }, increx, AHEAD),
-        row("many-three", "Batches of 100, three limits", Workload { call: Call::Many, ..THREE }, lua, AHEAD),
-        row("cluster-one", "Three nodes, one limit", on_three_nodes(ONE), durable_increx, None),
-        row("cluster-three", "Three nodes, three limits", on_three_nodes(THREE), lua, None),
-        row("cluster-quota", "Three nodes, daily quota", on_three_nodes(QUOTA), durable_increx, None),
-        row("python", "Python client's CPU, 100 in 15 minutes", python, Peer::PythonLimits, None),
-        row("llm", "LLM proxy, one call", LLM, Peer::Nginx, None),
+        row("one", "One limit, 10,000 users", ONE, Peer::Throttlecrab),
+        row("three", "Three limits: global, org, user", THREE, lua),
+        row("zipf", "Tier basic, 100,000 users by Zipf", ZIPF, lua),
+        row("sliding", "Sliding window, 100,000 users", SLIDING, lua),
+        row("quota", "Daily quota, 200,000 users", QUOTA, durable_increx),
+        row("many", "Batches of 100, one limit", Workload { call: Call::Many, ..ONE }, increx),
+        row("many-three", "Batches of 100, three limits", Workload { call: Call::Many, ..THREE }, lua),
+        row("cluster-one", "Three nodes, one limit", on_three_nodes(ONE), durable_increx),
+        row("cluster-three", "Three nodes, three limits", on_three_nodes(THREE), lua),
+        row("python", "Python client's CPU, 100 in 15 minutes", python, Peer::PythonLimits),
+        row("llm", "LLM proxy, one call", LLM, Peer::Nginx),
     ]
 }
 
@@ -157,27 +173,32 @@ fn on_three_nodes(workload: Workload) -> Workload {
     Workload { topology: Topology::ThreeNodes, ..workload }
 }
 
+/// Requests a second in a paced row.
+const PACE: Option<u32> = Some(1_000);
+
 const VISITORS: Workload = Workload { users: Users::Visitors(None), may_deny: true, ..ONE };
 const FIXED_5: Workload = Workload { limits: &[window("minute", 5, 60)], ..VISITORS };
-const FIXED_100: Workload = Workload { limits: &[window("quarter", 100, 900)], ..VISITORS };
+const FIXED_100: Workload = Workload { limits: &[QUARTER], ..VISITORS };
+pub(crate) const PACED_FIXED_100: Workload = Workload { per_second: PACE, ..FIXED_100 };
+const BUCKET_100: Workload =
+    Workload { limits: &[Limit { algorithm: Algorithm::TokenBucket { burst: 100 }, ..QUARTER }], ..VISITORS };
+pub(crate) const BESIDE_GLOBAL: Workload = Workload { limits: &[QUARTER, TOTAL], ..VISITORS };
+const BESIDE_SLICES: Workload = Workload { limits: &[QUARTER, Limit { has_slices: true, ..TOTAL }], ..VISITORS };
 pub(crate) const TWO_WINDOWS: Workload =
     Workload { limits: &[window("day", 200, 86_400), window("hour", 50, 3_600)], ..VISITORS };
 pub(crate) const BUCKET: Workload =
     Workload { limits: &[Limit { algorithm: Algorithm::TokenBucket { burst: 15 }, rate: 30, ..USER }], ..VISITORS };
-/// The Python decorators send this for `"100/minute"`.
-const INLINE: Workload = Workload {
-    limits: &[Limit { algorithm: Algorithm::SlidingWindow, rate: 100, ..USER }],
-    call: Call::Inline,
-    ..VISITORS
-};
+/// The Python decorators send a sliding window.
+const INLINE_100: Workload =
+    Workload { limits: &[Limit { algorithm: Algorithm::SlidingWindow, ..QUARTER }], call: Call::Inline, ..VISITORS };
 
 pub(crate) const ONE: Workload = Workload {
     limits: &[USER],
-    unmatched_limits: 0,
     tier: None,
     users: Users::Warm(10_000),
     may_deny: false,
     per_second: None,
+    connections: None,
     call: Call::Acquire,
     topology: Topology::OneNode,
 };
@@ -197,6 +218,18 @@ const fn window(name: &'static str, rate: u64, period_seconds: u64) -> Limit {
     Limit { name, algorithm: Algorithm::FixedWindow, rate, period_seconds, ..USER }
 }
 
+const QUARTER: Limit = window("quarter", 100, 900);
+
+/// Ten times the load of a paced row.
+const TOTAL: Limit = Limit {
+    name: "total",
+    by: None,
+    algorithm: Algorithm::TokenBucket { burst: 10_000 },
+    rate: 10_000,
+    period_seconds: 1,
+    has_slices: false,
+};
+
 // Over all its buckets, each of these admits ten million decisions a second. The period is a minute, so that the
 // counters of `INCREX` do not expire during a measurement.
 const USER: Limit = Limit {
@@ -205,6 +238,7 @@ const USER: Limit = Limit {
     algorithm: Algorithm::TokenBucket { burst: 1_000 },
     rate: 60_000,
     period_seconds: 60,
+    has_slices: false,
 };
 const ORG: Limit = Limit {
     name: "org",
@@ -223,3 +257,19 @@ const GLOBAL: Limit = Limit {
 
 /// The built-in tier of this name.
 const BASIC: Limit = Limit { name: "basic", algorithm: Algorithm::TokenBucket { burst: 20 }, rate: 100, ..USER };
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_rows_with_a_global_limit_differ_only_in_its_slices() {
+        let config = |name: &str| ROWS.iter().find(|row| row.name == name).unwrap().workload.config();
+        let mut expected = config("cluster-paced-global");
+        assert_eq!((&expected["limits"][1]["by"], expected["limits"][1].get("slices")), (&json!([]), None));
+        expected["limits"][1]["slices"] = json!({});
+        assert_eq!(config("cluster-paced-slices"), expected);
+    }
+}

@@ -22,7 +22,6 @@ pub(super) fn measure(binary: &Path) -> Result<Vec<Row>> {
         values,
         reference_title: "10⁴ buckets".to_owned(),
         reference,
-        target: None,
     };
     Ok(many.into_iter().zip(few).zip(CALLS).map(row).collect())
 }

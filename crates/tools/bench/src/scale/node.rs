@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use crate::http;
 use crate::process::{Server, free_address};
+use crate::traffic::generator::Generator;
 use crate::traffic::keys::Users;
 use crate::traffic::requests::Request;
 use crate::traffic::sample::Sample;
@@ -33,6 +34,7 @@ pub(crate) const LIVE: Limit = Limit {
     algorithm: Algorithm::TokenBucket { burst: 10_000 },
     rate: 1,
     period_seconds: 3_600,
+    has_slices: false,
 };
 
 /// A window that outlasts a run, and that no run exhausts.
@@ -43,9 +45,9 @@ pub(super) const COUNTER: Limit =
 pub(super) const fn workload(limit: &'static Limit, users: u32) -> Workload {
     Workload {
         limits: std::slice::from_ref(limit),
-        unmatched_limits: 0,
         may_deny: false,
         per_second: None,
+        connections: None,
         tier: Some(limit.name),
         users: Users::Uniform(users),
         call: Call::Acquire,
@@ -117,6 +119,12 @@ impl Node {
     pub(super) fn send(&mut self, workload: &Workload, requests: u32) -> Result<()> {
         self.deployment.request = requests::tollgate(workload);
         generator::send(&self.deployment, workload, requests.into())
+    }
+
+    /// Opens connections that last for several phases.
+    pub(super) fn connect(&mut self, workload: &Workload) -> Result<Generator> {
+        self.deployment.request = requests::tollgate(workload);
+        Generator::connect(&self.deployment, workload)
     }
 
     /// Waits for the commits and snapshots that earlier requests have caused.

@@ -3,16 +3,17 @@
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use serde_json::json;
 
 use super::node::{BUCKETS, LIVE, Node, SNAPSHOTS, workload};
 use super::sampling::{Sample, Second, StealClock};
 use crate::http::Metrics;
-use crate::llm::example_provider;
 use crate::process::Server;
-use crate::row::{Row, Target};
-use crate::traffic::open_loop::OpenLoop;
+use crate::provider::example_provider;
+use crate::row::Row;
+use crate::traffic::generator::Generator;
+use crate::traffic::phase::Phase;
 use crate::traffic::workload::{Limit, Workload};
 use crate::{http, jobs};
 
@@ -48,7 +49,7 @@ pub(super) fn measure(binary: &Path) -> Result<Vec<Row>> {
         let (mut values, mut reference) = (Vec::new(), Vec::new());
         for round in 1..=ROUNDS {
             let mut node = warm_node(binary)?;
-            let mut load = OpenLoop::connect(node.server(), &WORKLOAD, rate)?;
+            let mut load = Load { generator: node.connect(&WORKLOAD)?, per_second: rate };
             load.run(WARM_UP)?;
             let calm = Sample::take(
                 SAMPLE_SECONDS,
@@ -67,7 +68,7 @@ pub(super) fn measure(binary: &Path) -> Result<Vec<Row>> {
         }
         let (title, reference_title) =
             (format!("p99 ms while {}", disturbance.title()), format!("Calm, {rate} requests/s"));
-        rows.push(Row { title, values, reference_title, reference, target: Some(Target::Ratio(2.0)) });
+        rows.push(Row { title, values, reference_title, reference });
     }
     Ok(rows)
 }
@@ -82,8 +83,22 @@ fn warm_node(binary: &Path) -> Result<Node> {
 fn peak_rate(binary: &Path) -> Result<u32> {
     let mut node = warm_node(binary)?;
     std::thread::sleep(WARM_UP);
-    let peak = node.saturate(&WORKLOAD)?;
-    Ok((peak.decisions as f64 / peak.elapsed.as_secs_f64()) as u32)
+    Ok(node.saturate(&WORKLOAD)?.decisions_per_second() as u32)
+}
+
+/// Requests at a fixed rate.
+struct Load {
+    generator: Generator,
+    per_second: u32,
+}
+
+impl Load {
+    /// Sends for `length`, and returns the latency of every request.
+    fn run(&mut self, length: Duration) -> Result<Vec<Duration>> {
+        let sample = self.generator.run(Phase::paced(self.per_second, length))?.all_decided()?;
+        ensure!(sample.denials == 0, "{} requests were denied", sample.denials);
+        Ok(sample.latencies_micros.iter().map(|micros| Duration::from_micros(u64::from(*micros))).collect())
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -108,7 +123,7 @@ impl Disturbance {
             Self::Snapshot => node.fill(&STORED, BACKGROUND_BUCKETS),
             Self::Job => {
                 let address = node.server().address();
-                jobs::prepare_queue(address, provider, &json!({"limit": MESSAGES_PER_SECOND, "time_window": 1}))?;
+                jobs::prepare_queue(node.server(), provider, &json!({"limit": MESSAGES_PER_SECOND, "time_window": 1}))?;
                 let batch = json!({"messages": jobs::distinct("tails", 10 * MESSAGES_PER_SECOND as usize, 100)});
                 http::ask(address, "POST", "/v1/queues/bulk/batches", &batch.to_string())?;
                 Ok(())
@@ -125,7 +140,7 @@ impl Disturbance {
         }
     }
 
-    fn observe_second(self, node: &Node, load: &mut OpenLoop) -> Result<Second> {
+    fn observe_second(self, node: &Node, load: &mut Load) -> Result<Second> {
         let before = Metrics::scrape(node.server().address())?;
         let steal_clock = StealClock::now()?;
         let latencies = load.run(Duration::from_secs(1))?;

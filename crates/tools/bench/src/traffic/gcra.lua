@@ -9,6 +9,6 @@ for i = 1, #KEYS do
   if excess > 0 then return {excess, 0} end
   arrivals[i] = arrival
 end
--- Every bucket of the benchmark refills within a minute.
-for i = 1, #KEYS do redis.call('SET', KEYS[i], arrivals[i], 'EX', '60') end
+-- Every bucket of the benchmark refills within 15 minutes.
+for i = 1, #KEYS do redis.call('SET', KEYS[i], arrivals[i], 'EX', '900') end
 return {0, 1}

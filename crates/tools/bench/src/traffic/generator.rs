@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::runtime::Runtime;
 use tokio::sync::Mutex;
 use tokio::task::{JoinSet, LocalSet};
 use tokio::time::{Instant, sleep, timeout};
@@ -18,8 +19,8 @@ use super::responses::Outcome;
 use super::sample::Sample;
 use super::schedule::schedule;
 use super::servers::Deployment;
+use super::transport::{Stream, Transport};
 use super::workload::Workload;
-use crate::load::{Stream, Way};
 
 /// A request without a response for this long has failed.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
@@ -30,24 +31,14 @@ pub(crate) fn measure(deployment: &Deployment, workload: &Workload, seconds: u64
     measure_phases(deployment, workload, (phase.warm_up(workload.users), phase))
 }
 
-/// Like [`measure`], without a warm-up.
-pub(crate) fn measure_cold(deployment: &Deployment, workload: &Workload, seconds: u64) -> Result<Sample> {
-    measure_phases(deployment, workload, (Phase::counted(0), Phase::of(workload, seconds)))
-}
-
 /// Saturates the servers for a fixed time, whatever the workload. Fails unless every request gets a decision.
 pub(crate) fn measure_for(deployment: &Deployment, workload: &Workload, duration: Duration) -> Result<Sample> {
-    measure_phases(deployment, workload, (Phase::timed(duration / 5), Phase::timed(duration))).and_then(all_decided)
+    measure_phases(deployment, workload, (Phase::timed(duration / 5), Phase::timed(duration)))?.all_decided()
 }
 
 /// Sends a number of requests as fast as possible. Fails unless each gets a decision.
 pub(crate) fn send(deployment: &Deployment, workload: &Workload, requests: u64) -> Result<()> {
-    measure_phases(deployment, workload, (Phase::counted(0), Phase::counted(requests))).and_then(all_decided).map(drop)
-}
-
-fn all_decided(sample: Sample) -> Result<Sample> {
-    ensure!(sample.failures.is_empty(), "requests got no decision: {}", sample.failures);
-    Ok(sample)
+    Generator::connect(deployment, workload)?.run(Phase::counted(requests))?.all_decided().map(drop)
 }
 
 fn measure_phases(
@@ -55,23 +46,40 @@ fn measure_phases(
     workload: &Workload,
     (warm_up, measurement): (Phase, Phase),
 ) -> Result<Sample> {
-    wait_until_ready(deployment)?;
-    let traffic = Rc::new(Traffic::new(workload.users));
+    let mut generator = Generator::connect(deployment, workload)?;
+    let warm_up = generator.run(warm_up).context("warm-up")?;
 
-    block_on(async {
-        let mut connections = Vec::new();
-        for server in deployment.servers.iter().cycle().take(workload.connections()) {
-            connections.push(Connection::open(deployment, server.address()).await?);
-        }
-        let connections = run(connections, &traffic, warm_up).await.context("warm-up")?;
-        let failures = traffic.sample.take().failures;
-        traffic.sample.replace(Sample { failures, ..Sample::default() });
+    let before = deployment.cpu_micros()?;
+    let mut sample = generator.run(measurement)?;
+    sample.cpu = Duration::from_micros(deployment.cpu_micros()? - before);
+    sample.failures.merge(&warm_up.failures);
+    Ok(sample)
+}
 
-        let (before, started) = (deployment.cpu_micros()?, Instant::now());
-        let _still_open = run(connections, &traffic, measurement).await?;
-        let (cpu, elapsed) = (Duration::from_micros(deployment.cpu_micros()? - before), started.elapsed());
-        Ok(Sample { cpu, elapsed, ..traffic.sample.take() })
-    })
+/// Open connections to a deployment. Each phase continues the sequence of users.
+pub(crate) struct Generator {
+    connections: Vec<Connection>,
+    traffic: Rc<Traffic>,
+    runtime: Runtime,
+}
+
+impl Generator {
+    /// Waits until the servers are ready, and spreads the workload's connections over them.
+    pub(crate) fn connect(deployment: &Deployment, workload: &Workload) -> Result<Self> {
+        wait_until_ready(deployment)?;
+        let runtime = runtime()?;
+        let servers = deployment.servers.iter().cycle().take(workload.connections());
+        let connections = servers.map(|server| runtime.block_on(Connection::open(deployment, server.address())));
+        let connections = connections.collect::<Result<_>>()?;
+        Ok(Self { connections, traffic: Rc::new(Traffic::new(workload.users)), runtime })
+    }
+
+    /// Runs a phase. The sample has no CPU time.
+    pub(crate) fn run(&mut self, phase: Phase) -> Result<Sample> {
+        let connections = std::mem::take(&mut self.connections);
+        self.connections = LocalSet::new().block_on(&self.runtime, run(connections, &self.traffic, phase))?;
+        Ok(self.traffic.sample.take())
+    }
 }
 
 /// Waits for a decision from every server. A node can listen before its limits are applied.
@@ -82,7 +90,7 @@ pub(crate) fn wait_until_ready(deployment: &Deployment) -> Result<()> {
             loop {
                 let mut connection = Connection::open(deployment, server.address()).await?;
                 let result = connection.round_trip(&traffic, Instant::now()).await;
-                let Err(error) = result.and_then(|_| all_decided(traffic.sample.take())) else { break };
+                let Err(error) = result.and_then(|_| traffic.sample.take().all_decided()) else { break };
                 ensure!(started.elapsed() < TIMEOUT, "the server did not become ready: {error:#}");
                 sleep(Duration::from_millis(20)).await;
             }
@@ -92,8 +100,11 @@ pub(crate) fn wait_until_ready(deployment: &Deployment) -> Result<()> {
 }
 
 pub(crate) fn block_on<T>(future: impl Future<Output = Result<T>>) -> Result<T> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    LocalSet::new().block_on(&runtime, future)
+    LocalSet::new().block_on(&runtime()?, future)
+}
+
+fn runtime() -> Result<Runtime> {
+    Ok(tokio::runtime::Builder::new_current_thread().enable_all().build()?)
 }
 
 /// The state that all connections share.
@@ -101,12 +112,18 @@ struct Traffic {
     keys: RefCell<Keys>,
     /// Requests in the current phase. A batch counts as its size.
     sent: Cell<u64>,
+    last_sent_at: Cell<Instant>,
     sample: RefCell<Sample>,
 }
 
 impl Traffic {
     fn new(users: Users) -> Self {
-        Self { keys: RefCell::new(Keys::new(users)), sent: Cell::new(0), sample: RefCell::default() }
+        Self {
+            keys: RefCell::new(Keys::new(users)),
+            sent: Cell::new(0),
+            last_sent_at: Cell::new(Instant::now()),
+            sample: RefCell::default(),
+        }
     }
 
     fn record(&self, outcome: &Outcome, latency: Duration) {
@@ -124,8 +141,11 @@ impl Traffic {
 /// and its latency includes the wait.
 async fn run(connections: Vec<Connection>, traffic: &Rc<Traffic>, phase: Phase) -> Result<Vec<Connection>> {
     traffic.sent.set(0);
-    let (mut tasks, until) = (JoinSet::new(), Instant::now() + phase.duration);
-    let due_times = phase.per_second.map(|per_second| Rc::new(Mutex::new(schedule(per_second, phase.requests as u32))));
+    let (mut tasks, started) = (JoinSet::new(), Instant::now());
+    let until = started + phase.duration;
+    let batch = connections.first().context("no connections")?.request.template.decisions() as u32;
+    let due_times = phase.per_second.map(|per_second| schedule(per_second / batch, phase.requests as u32 / batch));
+    let due_times = due_times.map(|due_times| Rc::new(Mutex::new(due_times)));
     for mut connection in connections {
         let (traffic, due_times) = (Rc::clone(traffic), due_times.clone());
         tasks.spawn_local(async move {
@@ -149,6 +169,7 @@ async fn run(connections: Vec<Connection>, traffic: &Rc<Traffic>, phase: Phase) 
     while let Some(connection) = tasks.join_next().await {
         finished.push(connection??);
     }
+    traffic.sample.borrow_mut().elapsed = traffic.last_sent_at.get().saturating_duration_since(started);
     Ok(finished)
 }
 
@@ -161,7 +182,7 @@ enum Completion {
 
 struct Connection {
     stream: Box<dyn Stream>,
-    way: Way,
+    transport: Transport,
     address: SocketAddr,
     request: Request,
     received: Vec<u8>,
@@ -169,10 +190,10 @@ struct Connection {
 
 impl Connection {
     async fn open(deployment: &Deployment, address: SocketAddr) -> Result<Self> {
-        let (way, request) = (deployment.way.clone(), deployment.request.clone());
+        let (transport, request) = (deployment.transport.clone(), deployment.request.clone());
         Ok(Self {
-            stream: connect(&way, address).await?,
-            way,
+            stream: connect(&transport, address).await?,
+            transport,
             address,
             request,
             received: Vec::with_capacity(64 << 10),
@@ -183,6 +204,7 @@ impl Connection {
     async fn round_trip(&mut self, traffic: &Traffic, due: Instant) -> Result<Completion> {
         let requests = self.request.template.decisions() as u64;
         traffic.sent.update(|sent| sent + requests);
+        traffic.last_sent_at.set(Instant::now());
         let (outcome, completion) = match timeout(TIMEOUT, self.exchange(traffic)).await.ok().transpose()? {
             Some(Some(outcome)) => (outcome, Completion::Responded),
             Some(None) => (Outcome::failed("disconnect", requests), Completion::Disconnected),
@@ -191,7 +213,7 @@ impl Connection {
         traffic.record(&outcome, due.elapsed());
 
         if completion != Completion::Responded {
-            self.stream = connect(&self.way, self.address).await?;
+            self.stream = connect(&self.transport, self.address).await?;
         }
         Ok(completion)
     }
@@ -214,8 +236,8 @@ impl Connection {
     }
 }
 
-async fn connect(way: &Way, address: SocketAddr) -> Result<Box<dyn Stream>> {
-    timeout(TIMEOUT, way.connect(address)).await?.with_context(|| format!("failed to connect to {address}"))
+async fn connect(transport: &Transport, address: SocketAddr) -> Result<Box<dyn Stream>> {
+    timeout(TIMEOUT, transport.connect(address)).await?.with_context(|| format!("failed to connect to {address}"))
 }
 
 #[cfg(test)]
@@ -257,6 +279,14 @@ mod tests {
         let sample = run_against(&[(0, "-BUSY later\r\n"), (0, ""), (0, ALLOWED)], Phase::counted(3));
         assert_eq!((sample.decisions, sample.latencies_micros.len()), (1, 3));
         assert_eq!(sample.failures.to_string(), "1 × disconnect, 1 × error BUSY");
+    }
+
+    #[test]
+    fn the_wait_for_the_last_response_does_not_lower_the_throughput() {
+        let started = Instant::now();
+        let sample = run_against(&[(20, ALLOWED), (100, ALLOWED)], Phase::counted(2));
+        assert!(sample.elapsed >= Duration::from_millis(20));
+        assert!(sample.elapsed + Duration::from_millis(100) <= started.elapsed());
     }
 
     #[test]

@@ -11,7 +11,7 @@ use xtask::prepare::target;
 use super::generator::TIMEOUT;
 use super::requests;
 use super::servers::{Deployment, load_counter_script};
-use super::workload::{Algorithm, Workload};
+use super::workload::Workload;
 use crate::install;
 use crate::process::{Server, free_address};
 
@@ -34,8 +34,12 @@ pub(crate) enum Durability {
 pub(crate) enum Method {
     /// Its own command for a fixed window.
     Increx,
-    /// `gcra.lua` for token buckets, or `windows.lua` for several fixed windows.
-    Script,
+    /// `gcra.lua`, for token buckets.
+    Gcra,
+    /// `windows.lua`, for several fixed windows.
+    Windows,
+    /// `window_and_gcra.lua`, for a fixed window and a token bucket.
+    WindowAndGcra,
     /// `INCR` and `EXPIRE`, as Tollgate gets them.
     Incr,
     /// `counter.lua`, as Tollgate gets it.
@@ -45,12 +49,13 @@ pub(crate) enum Method {
 pub(crate) fn deploy(workload: &Workload, method: Method, durability: Durability) -> Result<Deployment> {
     let primary = start(durability)?;
     let load = |script| run(cli(&primary)?.args(["SCRIPT", "LOAD", script]));
-    let request = match (method, workload.limits[0].algorithm) {
-        (Method::Increx, _) => requests::increx(workload),
-        (Method::Incr, _) => requests::incr(workload),
-        (Method::CounterScript, _) => load_counter_script(&primary).map(|()| requests::counter_script(workload))?,
-        (Method::Script, Algorithm::FixedWindow) => requests::windows(workload, &load(include_str!("windows.lua"))?),
-        (Method::Script, _) => requests::gcra(workload, &load(include_str!("gcra.lua"))?),
+    let request = match method {
+        Method::Increx => requests::increx(workload),
+        Method::Gcra => requests::gcra(workload, &load(include_str!("gcra.lua"))?),
+        Method::Windows => requests::windows(workload, &load(include_str!("windows.lua"))?),
+        Method::WindowAndGcra => requests::window_and_gcra(workload, &load(include_str!("window_and_gcra.lua"))?),
+        Method::Incr => requests::incr(workload),
+        Method::CounterScript => load_counter_script(&primary).map(|()| requests::counter_script(workload))?,
     };
     if durability != Durability::Replicated {
         return Ok(Deployment::plain(vec![primary], request));

@@ -6,7 +6,9 @@ use tollgate_api::{AcquireRequest, frames};
 use super::responses::{Format, RedisReply};
 use super::template::{ORG, SAME_USER, Template, USER};
 use super::workload::{Call, ENDPOINT, Limit, Workload};
-use crate::load::{ACQUIRE, ACQUIRE_MANY};
+
+const ACQUIRE: &str = "/v1/acquire";
+const ACQUIRE_MANY: &str = "/v1/acquire_many";
 
 /// The script of [`counter_script`], and its SHA-1 digest.
 pub(super) const COUNTER_SCRIPT: &str = include_str!("counter.lua");
@@ -61,13 +63,6 @@ pub(crate) fn forward_auth() -> Request {
     Request { template: Template::new(head.into_bytes()), response: Format::ForwardAuth }
 }
 
-/// An acquire with the labels that the node derives from [`forward_auth`].
-pub(crate) fn acquire_like_forward_auth() -> Request {
-    let (path, user) = (format!("/{ENDPOINT}"), value_template("user"));
-    let labels = json!({"host": "example.com", "ip": "192.0.2.1", "method": "GET", "path": path, "user": user});
-    post_json(ACQUIRE, &json!({"endpoint": ENDPOINT, "labels": labels}), Format::Json { limits: 1 })
-}
-
 /// A chat completion of 200 tokens. The number in the prompt prevents caching and coalescing.
 pub(super) fn completion(path: &str, workload: &Workload) -> Request {
     const LINE: &str = "\nA limit admits a request if its bucket has enough units, and denies it otherwise.";
@@ -114,11 +109,7 @@ pub(crate) fn throttle(workload: &Workload) -> Request {
 
 /// Calls `gcra.lua`, which Redis has loaded as `digest`.
 pub(super) fn gcra(workload: &Workload, digest: &str) -> Request {
-    let parameters = workload.limits.iter().map(|limit| {
-        // Rounding up caps a key at a million decisions a second, more than Redis runs scripts.
-        let interval_micros = (limit.period_seconds * 1_000_000).div_ceil(limit.rate);
-        format!("{interval_micros} {}", interval_micros * limit.capacity())
-    });
+    let parameters = workload.limits.iter().map(gcra_parameters);
     let arguments: Vec<String> = workload.limits.iter().map(key).chain(parameters).collect();
     let command = format!("EVALSHA {digest} {} {}", workload.limits.len(), arguments.join(" "));
     pipeline(&command, workload.batch(), RedisReply::Granted)
@@ -130,6 +121,22 @@ pub(super) fn windows(workload: &Workload, digest: &str) -> Request {
         workload.limits.iter().map(|limit| format!("{} {}", limit.rate, limit.period_seconds)).collect();
     let command = format!("EVALSHA {digest} 1 {} {}", key(&workload.limits[0]), windows.join(" "));
     pipeline(&command, workload.batch(), RedisReply::Granted)
+}
+
+/// Calls `window_and_gcra.lua`, which Redis has loaded as `digest`.
+pub(super) fn window_and_gcra(workload: &Workload, digest: &str) -> Request {
+    let [window, bucket] = workload.limits else { unreachable!("the script enforces two limits") };
+    let keys = format!("{} {}", key(window), key(bucket));
+    let command =
+        format!("EVALSHA {digest} 2 {keys} {} {} {}", window.rate, window.period_seconds, gcra_parameters(bucket));
+    pipeline(&command, workload.batch(), RedisReply::Granted)
+}
+
+/// The emission interval and the burst tolerance, in microseconds.
+fn gcra_parameters(limit: &Limit) -> String {
+    // Rounding up caps a key at a million decisions a second, more than Redis runs scripts.
+    let interval_micros = (limit.period_seconds * 1_000_000).div_ceil(limit.rate);
+    format!("{interval_micros} {}", interval_micros * limit.capacity())
 }
 
 /// Makes a command wait until the primary and one replica have synced it. Both commands share one write.
@@ -179,7 +186,7 @@ fn encode(command: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::peers::rows::{BUCKET, ONE, ROWS, THREE, TWO_WINDOWS};
+    use crate::peers::rows::{BESIDE_GLOBAL, BUCKET, ONE, ROWS, THREE, TWO_WINDOWS};
 
     fn words(mut request: Request) -> String {
         let text = String::from_utf8_lossy(request.template.fill(|| 1_234));
@@ -198,6 +205,7 @@ mod tests {
         assert_eq!(words(counter_script(&ONE)), format!("EVALSHA {COUNTER_DIGEST} 1 user00001234 60000"));
         assert_eq!(words(throttle(&BUCKET)), "CL.THROTTLE user00001234 14 30 60");
         assert_eq!(words(gcra(&BUCKET, "x")), "EVALSHA x 1 user00001234 2000000 30000000");
+        assert_eq!(words(window_and_gcra(&BESIDE_GLOBAL, "x")), "EVALSHA x 2 user00001234 total 100 900 100 1000000");
         let replicated = with_waitaof(windows(&TWO_WINDOWS, "x"));
         assert_eq!(words(replicated), "EVALSHA x 1 user00001234 200 86400 50 3600 WAITAOF 1 1 0");
     }

@@ -91,7 +91,7 @@ impl Format {
         })
     }
 
-    pub(super) fn http_outcome(self, message: &Message<'_>, requests: u64) -> Result<Outcome> {
+    fn http_outcome(self, message: &Message<'_>, requests: u64) -> Result<Outcome> {
         let (body, decided) = (message.body, |denials| Ok(Outcome::decided(1, denials)));
         match (self, message.status().context("no status")?) {
             (Self::Json { limits }, status @ ("200" | "429")) => json_outcome(status, body, requests, limits),

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
+use anyhow::{Result, ensure};
 use serde::Deserialize;
 
 use super::failures::Failures;
@@ -18,6 +19,8 @@ pub(crate) struct Sample {
     /// One for each round trip, whatever its outcome.
     pub(crate) latencies_micros: Vec<u32>,
     pub(crate) cpu: Duration,
+    /// Until the last request was sent. Redis delays its last replies to `WAITAOF` by up to 100 ms, because no later
+    /// request makes it ask its replicas, and that must not count against its throughput.
     pub(crate) elapsed: Duration,
 }
 
@@ -34,6 +37,16 @@ impl Sample {
             total.elapsed += sample.elapsed;
         }
         total
+    }
+
+    /// Fails unless every request got a decision.
+    pub(crate) fn all_decided(self) -> Result<Self> {
+        ensure!(self.failures.is_empty(), "requests got no decision: {}", self.failures);
+        Ok(self)
+    }
+
+    pub(crate) fn decisions_per_second(&self) -> f64 {
+        self.decisions as f64 / self.elapsed.as_secs_f64()
     }
 
     /// Failures add to the CPU but not to the decisions, so a server gains nothing by shedding requests.
@@ -60,7 +73,7 @@ impl Sample {
 impl fmt::Display for Sample {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (cpu, denied) = (self.cpu_micros_per_decision(), self.denied_percent());
-        let rate = self.decisions as f64 / self.elapsed.as_secs_f64();
+        let rate = self.decisions_per_second();
         write!(formatter, "{cpu:.2} µs, {rate:.0} decisions/s, {denied:.1} % denied")?;
         if let Some((p50, p99)) = self.latency_millis(50).zip(self.latency_millis(99)) {
             write!(formatter, ", p50 {p50:.2} ms, p99 {p99:.2} ms")?;

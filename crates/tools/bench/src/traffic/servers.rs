@@ -13,13 +13,14 @@ use xtask::prepare::target;
 
 use super::generator::TIMEOUT;
 use super::requests::{self, COUNTER_DIGEST, COUNTER_SCRIPT, Request};
+use super::transport::Transport;
 use super::workload::{Call, Topology, Workload};
-use crate::cluster::{Cluster, start_node};
-use crate::install;
-use crate::llm::{example_provider, register_provider};
-use crate::load::Way;
-use crate::process::{Server, free_address};
-use crate::tls::{GOOD_UNTIL, connector};
+use crate::process::{Server, cpu_micros, free_address};
+use crate::provider::{example_provider, register_provider, unreachable_limits};
+use crate::{cluster, install};
+
+/// The year in which the certificates expire.
+const GOOD_UNTIL: i32 = 2100;
 
 /// The servers whose CPU is measured, and how to call them. They stop when this is dropped.
 pub(crate) struct Deployment {
@@ -28,14 +29,14 @@ pub(crate) struct Deployment {
     /// Servers that receive no requests from the generator.
     replicas: Vec<Server>,
     pub(crate) servers: Vec<Server>,
-    pub(crate) way: Way,
+    pub(super) transport: Transport,
     pub(crate) request: Request,
     _certificates: Option<TempDir>,
 }
 
 impl Deployment {
     pub(crate) fn plain(servers: Vec<Server>, request: Request) -> Self {
-        Self { _client: None, replicas: Vec::new(), servers, way: Way::default(), request, _certificates: None }
+        Self { _client: None, replicas: Vec::new(), servers, transport: Transport::Plain, request, _certificates: None }
     }
 
     pub(super) fn replicated(primary: Server, replicas: Vec<Server>, client: Server, request: Request) -> Self {
@@ -44,7 +45,7 @@ impl Deployment {
 
     /// CPU time that all servers and replicas have used, in microseconds.
     pub(crate) fn cpu_micros(&self) -> Result<u64> {
-        self.servers.iter().chain(&self.replicas).map(Server::cpu_micros).sum()
+        Ok(cpu_micros(&self.servers)? + cpu_micros(&self.replicas)?)
     }
 }
 
@@ -53,7 +54,7 @@ pub(crate) fn tollgate(binary: &Path, workload: &Workload, config: Value) -> Res
     let servers = match workload.topology {
         Topology::OneNodeWithTls => return tollgate_with_tls(binary, workload, config),
         _ if workload.uses_resp() => resp_nodes(binary, workload.nodes(), config)?,
-        _ => Cluster::start_binary(binary, workload.nodes(), &config.to_string())?.servers,
+        _ => cluster::start(binary, workload.nodes(), &config.to_string())?,
     };
     if workload.call == Call::Script {
         servers.iter().try_for_each(load_counter_script)?;
@@ -85,7 +86,7 @@ pub(crate) fn provider_and_tollgate(
     let provider = workload.needs_provider().then(|| example_provider(provider_binary)).transpose()?;
     let deployment = tollgate(binary, workload, config)?;
     if let Some(provider) = &provider {
-        register_provider(&deployment.servers[0], provider)?;
+        register_provider(&deployment.servers[0], provider, &unreachable_limits())?;
     }
     Ok((provider, deployment))
 }
@@ -97,7 +98,7 @@ fn resp_nodes(binary: &Path, count: usize, mut config: Value) -> Result<Vec<Serv
         config["resp"] = json!(address);
         config.to_string()
     });
-    let servers = Cluster::start_each(binary, &configs.collect::<Vec<_>>())?.servers;
+    let servers = cluster::start_each(binary, &configs.collect::<Vec<_>>())?;
     Ok(servers.into_iter().zip(addresses).map(|(server, address)| server.reached_at(address)).collect())
 }
 
@@ -105,7 +106,7 @@ fn resp_nodes(binary: &Path, count: usize, mut config: Value) -> Result<Vec<Serv
 pub(crate) fn ready_node(binary: &Path, mut config: Value) -> Result<Server> {
     config["cluster"] = json!({"deadline": "5s"});
     config["log"] = json!({"filter": "error"});
-    Ok(Cluster::start_binary(binary, 1, &config.to_string())?.servers.remove(0))
+    Ok(cluster::start(binary, 1, &config.to_string())?.remove(0))
 }
 
 fn tollgate_with_tls(binary: &Path, workload: &Workload, mut config: Value) -> Result<Deployment> {
@@ -114,9 +115,13 @@ fn tollgate_with_tls(binary: &Path, workload: &Workload, mut config: Value) -> R
     let files = authority.certify(&["127.0.0.1"], GOOD_UNTIL);
     config["tls"] = json!({"cert_file": files.cert, "key_file": files.key});
 
-    let servers = vec![start_node(binary, 1, 1, "", &config.to_string())?.started()?];
-    let way = Way { tls: Some(connector(&authority.certificate(), None)?), is_brief: false };
-    Ok(Deployment { way, _certificates: Some(folder), ..Deployment::plain(servers, requests::tollgate(workload)) })
+    let servers = vec![cluster::start_node(binary, 1, 1, "", &config.to_string())?.started()?];
+    let transport = Transport::tls(&authority.certificate())?;
+    Ok(Deployment {
+        transport,
+        _certificates: Some(folder),
+        ..Deployment::plain(servers, requests::tollgate(workload))
+    })
 }
 
 pub(crate) fn throttlecrab(workload: &Workload) -> Result<Deployment> {

@@ -11,8 +11,6 @@ pub(crate) const ENDPOINT: &str = "bench";
 pub(crate) struct Workload {
     /// The limits that every request matches.
     pub(crate) limits: &'static [Limit],
-    /// Number of further configured limits that no request matches.
-    pub(crate) unmatched_limits: usize,
     /// The label `tier` of the requests. If set, the limits match on it instead of the endpoint.
     pub(crate) tier: Option<&'static str>,
     pub(crate) users: Users,
@@ -20,6 +18,8 @@ pub(crate) struct Workload {
     pub(crate) may_deny: bool,
     /// Requests a second in an open loop; `None` saturates the servers.
     pub(crate) per_second: Option<u32>,
+    /// `None` for the usual 64, or 16 for batches.
+    pub(crate) connections: Option<usize>,
     pub(crate) call: Call,
     pub(crate) topology: Topology,
 }
@@ -32,6 +32,8 @@ pub(crate) struct Limit {
     pub(crate) algorithm: Algorithm,
     pub(crate) rate: u64,
     pub(crate) period_seconds: u64,
+    /// Whether nodes decide from slices of the bucket, with the default settings.
+    pub(crate) has_slices: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -80,7 +82,7 @@ impl Workload {
     }
 
     pub(crate) fn connections(&self) -> usize {
-        if self.batch() == 1 { 64 } else { 16 }
+        self.connections.unwrap_or(if self.batch() == 1 { 64 } else { 16 })
     }
 
     pub(crate) fn uses_resp(&self) -> bool {
@@ -103,9 +105,12 @@ impl Workload {
             document["name"] = json!(limit.name);
             document["by"] = json!(limit.by.as_slice());
             document["match"] = self.tier.map_or_else(|| json!({"endpoint": ENDPOINT}), |tier| json!({"tier": tier}));
+            if limit.has_slices {
+                document["slices"] = json!({});
+            }
             document
         });
-        let limits: Vec<Value> = matched.chain((0..self.unmatched_limits).map(unmatched_limit)).collect();
+        let limits: Vec<Value> = matched.collect();
         json!({"rate_limits": {}, "limits": limits, "log": {"filter": "error"}})
     }
 
@@ -132,15 +137,4 @@ impl Limit {
             Algorithm::FixedWindow => json!({"rate": rate, "per": per, "algorithm": "fixed_window"}),
         }
     }
-}
-
-/// Eight in ten match an exact endpoint, one a pattern, and one only a label.
-fn unmatched_limit(number: usize) -> Value {
-    let name = format!("other{number}");
-    let condition = match number % 10 {
-        0 => json!({"endpoint": format!("{name}/*")}),
-        1 => json!({"tier": name}),
-        _ => json!({"endpoint": name}),
-    };
-    json!({"name": name, "match": condition, "by": ["user"], "rate": 100, "per": "1s"})
 }

@@ -17,11 +17,10 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
 use super::STEP;
-use crate::cluster::Cluster;
-use crate::llm::{example_provider, unreachable_limits};
-use crate::process::shut_down;
+use crate::process::{Server, shut_down};
+use crate::provider::{example_provider, unreachable_limits};
 use crate::traffic::generator::{TIMEOUT, block_on};
-use crate::{http, jobs};
+use crate::{cluster, http, jobs};
 
 const CALLERS: usize = 16;
 const JOB_MESSAGES: usize = 1_000;
@@ -37,9 +36,9 @@ limits:
 ";
 
 pub(super) fn run(binary: &Path, nodes: usize) -> Result<()> {
-    let (provider, cluster) = (example_provider(binary)?, Cluster::start_binary(binary, nodes, CONFIG)?);
-    let addresses = cluster.addresses();
-    jobs::prepare_queue(addresses[0], &provider, &unreachable_limits())?;
+    let (provider, servers) = (example_provider(binary)?, cluster::start(binary, nodes, CONFIG)?);
+    let addresses: Vec<_> = servers.iter().map(Server::address).collect();
+    jobs::prepare_queue(&servers[0], &provider, &unreachable_limits())?;
     let (base_url, models) = (format!("http://{}", provider.address()), json!({"other": {"name": "example"}}));
     let anthropic = json!({"id": "anthropic", "kind": "anthropic", "base_url": base_url, "models": models});
     http::ask(addresses[0], "POST", "/v1/providers", &anthropic.to_string())?;
@@ -56,10 +55,10 @@ pub(super) fn run(binary: &Path, nodes: usize) -> Result<()> {
         Ok(())
     })?;
 
-    let (address, messages) = (cluster.servers[0].address(), jobs::distinct("training", JOB_MESSAGES, 1_000));
+    let (address, messages) = (servers[0].address(), jobs::distinct("training", JOB_MESSAGES, 1_000));
     let batch = http::ask(address, "POST", "/v1/queues/bulk/batches", &json!({"messages": messages}).to_string())?;
-    jobs::wait(address, &batch, || Ok(()))?;
-    shut_down(cluster.servers)
+    jobs::wait(address, &batch)?;
+    shut_down(servers)
 }
 
 #[derive(Clone, Copy, Debug)]
