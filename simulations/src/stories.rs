@@ -20,6 +20,7 @@ mod interrupted_moves;
 mod job_driver;
 mod large_cluster;
 mod late_clocks;
+mod local_slices;
 mod lost_cluster;
 mod lost_messages;
 mod lost_releases;
@@ -65,6 +66,7 @@ pub(crate) enum Story {
     CrashedGrants,
     RegionalLimits,
     NodeSlices,
+    LocalSlices,
     ZonesAdded,
     RegionsAdded,
     TotalPartition,
@@ -126,6 +128,7 @@ impl Story {
             21 => Some(Self::ZonesAdded),
             19 if (seed / INTERVAL).is_multiple_of(2) => Some(Self::PlainCounters),
             23 => Some(Self::RegionalLimits),
+            24 if seed / INTERVAL % 2 == 1 => Some(Self::LocalSlices),
             24 => Some(Self::NodeSlices),
             28 if seed / INTERVAL % 2 == 1 => Some(Self::StrayRefunds),
             28 => Some(Self::CleanRestarts),
@@ -197,6 +200,7 @@ impl Story {
             Self::LargeCluster { nodes } => (Layout::regions(nodes, 80, 32), large_cluster::run),
             Self::RegionalLimits => (Layout::regions(6, 80, 8), regional_limits::run),
             Self::NodeSlices => (Layout::regions(3, 80, 4), node_slices::run),
+            Self::LocalSlices => (local_slices::layout(), local_slices::run),
             Self::Credits => (Layout::local(3), credits::run),
             Self::SpendLedger => (Layout::local(3), spend_ledger::run),
             Self::InterruptedBatches => (Layout::local(3), interrupted_batches::run),

@@ -35,6 +35,7 @@ mod links;
 mod logs;
 mod membership;
 mod no_quorum;
+mod node_slices;
 mod overload;
 mod overview;
 mod partitions;

@@ -127,7 +127,7 @@ pub struct LimitDocument {
     /// instead, unless `on_unavailable` is `deny`. Default: `false`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub shared_strict: bool,
-    /// Lets busy clients, and nodes in other regions, take units in advance and decide requests locally. If omitted,
+    /// Lets busy clients and nodes take units in advance and decide requests locally. If omitted,
     /// the bucket's leader decides every request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]

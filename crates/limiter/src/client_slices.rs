@@ -29,7 +29,7 @@ pub struct SliceSize {
 /// refill for its lifetime.
 const MAX_TTL_PERMILLE: u32 = 250;
 
-/// The same bound for the slice of a node in another region, which must also outlast its transit.
+/// The same bound for the slice of a node, which must also outlast its transit.
 const MAX_DISTANT_TTL_PERMILLE: u32 = 500;
 
 /// Minimum lifetime of a slice, because clients receive it in whole milliseconds.
@@ -41,7 +41,7 @@ impl ClientSlices {
         self.largest_within(algorithm, status, self.max_permille.min(MAX_TTL_PERMILLE))
     }
 
-    /// Like [`ClientSlices::largest`], for a node in another region. Its slice lasts `transit_ns` longer.
+    /// Like [`ClientSlices::largest`], for a node. Its slice lasts `transit_ns` longer.
     pub fn largest_distant(self, algorithm: &Algorithm, status: BucketStatus, transit_ns: i64) -> Option<SliceSize> {
         let longer = Self { ttl_ns: self.ttl_ns.saturating_add(transit_ns), ..self };
         longer.largest_within(algorithm, status, MAX_DISTANT_TTL_PERMILLE)

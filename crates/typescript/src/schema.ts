@@ -335,7 +335,7 @@ export interface components {
              */
             shared_strict?: boolean;
             /**
-             * @description Lets busy clients, and nodes in other regions, take units in advance and decide requests locally. If omitted,
+             * @description Lets busy clients and nodes take units in advance and decide requests locally. If omitted,
              *     the bucket's leader decides every request.
              */
             slices?: components["schemas"]["SlicesDocument"];

@@ -12,22 +12,22 @@ use crate::oracles::Violation;
 use crate::random::Random;
 use crate::scenario::limit;
 
-const NODES: [NodeId; 3] = [1, 2, 3];
-const RATE: u64 = 200;
-const QUOTA: u64 = 1_000;
-const LARGE_QUOTA: u64 = 100_000;
+pub(super) const NODES: [NodeId; 3] = [1, 2, 3];
+pub(super) const RATE: u64 = 200;
+pub(super) const QUOTA: u64 = 1_000;
+pub(super) const LARGE_QUOTA: u64 = 100_000;
 
-fn sliced(name: &str, endpoints: &[&str], algorithm: Algorithm) -> Limit {
+pub(super) fn sliced(name: &str, endpoints: &[&str], algorithm: Algorithm) -> Limit {
     let slices = Some(ClientSlices { max_permille: 100, ttl_ns: 200 * MS_NS });
     Limit { slices, by: Vec::new(), ..limit(name, endpoints, algorithm) }
 }
 
-fn per_second(rate: u64) -> Algorithm {
+pub(super) fn per_second(rate: u64) -> Algorithm {
     Algorithm::TokenBucket(Pace::new(rate, 1_000 * MS_NS, rate).expect("a legal pace"))
 }
 
 /// Returns an algorithm that refills nothing during the story.
-fn lasting(random: &mut Random, units: u64) -> Algorithm {
+pub(super) fn lasting(random: &mut Random, units: u64) -> Algorithm {
     let day_ns = CalendarUnit::Day.longest_ns();
     *random.one_of(&[
         Algorithm::TokenBucket(Pace::new(24, day_ns, units).expect("a legal pace")),
@@ -81,13 +81,13 @@ fn deny_across_regions(stage: &mut Stage) -> Result<(), Violation> {
     Ok(())
 }
 
-fn charged(stage: &mut Stage) -> u64 {
+pub(super) fn charged(stage: &mut Stage) -> u64 {
     let status = stage.call(1, async |node| node.buckets().status("total", "app", &BTreeMap::new()).await);
     status.and_then(Result::ok).flatten().map_or(0, |status| LARGE_QUOTA - status.remaining)
 }
 
 /// Checks that no node uses a slice after a change of its limit has returned.
-fn ban(stage: &mut Stage, total: Limit) -> Result<(), Violation> {
+pub(super) fn ban(stage: &mut Stage, total: Limit) -> Result<(), Violation> {
     SteadyLoad::new("warm").send(stage, &NODES, 20, 2_000);
     stage.pass(1_500);
     stage.put_limit(&Limit { is_ban: true, ..total })?;
@@ -95,7 +95,7 @@ fn ban(stage: &mut Stage, total: Limit) -> Result<(), Violation> {
 }
 
 /// Loses a region while it holds slices. Bursts on top of the steady load keep emptying the bucket of `rate`.
-fn lose_region(stage: &mut Stage, random: &mut Random) -> Result<(), Violation> {
+pub(super) fn lose_region(stage: &mut Stage, random: &mut Random) -> Result<(), Violation> {
     let ([rate, quota], region) = (["rate", "quota"].map(SteadyLoad::new), *random.one_of(&REGIONS));
     let load = |stage: &mut Stage, random: &mut Random, rounds: u64| {
         for _ in 0..rounds {

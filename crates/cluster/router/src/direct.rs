@@ -277,7 +277,7 @@ impl<'a> Decisions<'a> {
     fn defer_indirect(&mut self, run: Range<usize>, slots: &[Arc<ShardSlot>], locality: &Locality) -> ShardSet {
         let mut needed = ShardSet::default();
         let is_direct = |verdict: &BucketVerdict<'_>| {
-            !locality.takes_slices(verdict.limit) && slots[verdict.shard as usize].is_open()
+            !locality.always_takes_slices(verdict.limit) && slots[verdict.shard as usize].is_open()
         };
         for entry in &mut self.entries[run] {
             let verdicts = &self.verdicts[entry.buckets.clone()];

@@ -19,7 +19,7 @@
 //! A deferred request passes these steps first. Each can decide it, or one of its limits, without a round trip.
 //!
 //! 1. `router::plan` rejects a request that can never pass. A node without a lease sends nothing to a leader.
-//! 2. This node's [`slices`] admit requests for global limits, if the cluster spans regions ([`locality`]).
+//! 2. This node's [`slices`] supply the units of the limits that enable them. Only the other limits need a leader.
 //! 3. A ban denies, and the [`denial_cache`] repeats a remote leader's denial until its `retry_after`.
 //!
 //! # Other modules

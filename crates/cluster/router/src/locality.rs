@@ -58,10 +58,10 @@ impl Locality {
         self.neighbors.load(Ordering::Relaxed).max(1)
     }
 
-    /// Returns whether this node takes slices of a limit. It does so even in the leader's region, where requests would
-    /// otherwise wait for commits.
+    /// Returns whether this node takes slices of a limit even if it leads all buckets of a request, which would otherwise
+    /// wait for commits across regions.
     #[inline]
-    pub(crate) fn takes_slices(&self, limit: &Limit) -> bool {
+    pub(crate) fn always_takes_slices(&self, limit: &Limit) -> bool {
         limit.slices.is_some() && !limit.is_regional() && self.spans_regions()
     }
 

@@ -206,9 +206,9 @@ impl Router {
         &self.charges
     }
 
-    /// Starts maintaining this node's slices of global limits.
+    /// Starts maintaining this node's slices.
     pub fn start_prefetching(&self) -> PrefetchTask {
-        PrefetchTask::start(Arc::clone(&self.buckets), Arc::clone(&self.refunds))
+        PrefetchTask::start(Arc::clone(&self.buckets), Arc::clone(&self.refunds), Arc::clone(&self.census))
     }
 
     /// The slices that this node holds.

@@ -65,7 +65,7 @@ pub struct LimitFacts {
     pub used: BTreeSet<String>,
 }
 
-/// A sign that a limit does not do what its author meant.
+/// A sign that a limit does not do what its author meant, or costs more than it has to.
 pub enum LimitSymptom {
     /// It matches no recent request, but very similar ones occur.
     Unmatched(ReviewFinding),
@@ -73,6 +73,8 @@ pub enum LimitSymptom {
     MissingKey(ReviewFinding),
     /// A part of the definition has no effect, or not the one that it looks like.
     Definition(ReviewFinding),
+    /// It makes most of its many requests span leaders, which `slices` would avoid.
+    SpansLeaders(ReviewFinding),
 }
 
 /// Wall clocks that were read at about the same time.

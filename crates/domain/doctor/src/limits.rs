@@ -1,4 +1,4 @@
-//! Checks that limits do what their authors meant.
+//! Checks that limits do what their authors meant, and at no needless cost.
 
 use std::collections::BTreeSet;
 
@@ -29,6 +29,12 @@ pub(crate) fn check(LimitFacts { checked, traffic, symptoms, used }: &LimitFacts
             LimitSymptom::Definition(finding) => {
                 ("", finding, "Edit the limit in its file, or with `tollgate limits put`.")
             }
+            LimitSymptom::SpansLeaders(finding) => (
+                "",
+                finding,
+                "Add `slices: {}` to save CPU and a round trip. The limit still holds, but can deny a request while \
+                 another node has its last units. See docs/reference/limits.md#slices.",
+            ),
         };
         findings.add(Warning, None, &format!("limit {name}{lead}: {}: {}", finding.field, finding.problem), advice);
     }

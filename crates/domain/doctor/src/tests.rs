@@ -293,6 +293,13 @@ fn a_limit_that_has_matched_before_is_only_idle() {
 }
 
 #[test]
+fn a_limit_that_spans_leaders_gets_the_advice_to_enable_slices() {
+    finds("limits Warning [] limit total: prefix: is odd. Add `slices: {}`", |facts| {
+        facts.limits.symptoms = vec![("total".to_owned(), LimitSymptom::SpansLeaders(review_finding()))];
+    });
+}
+
+#[test]
 fn the_findings_about_limits_are_bounded() {
     let symptom = |number| (format!("l{number}"), LimitSymptom::MissingKey(review_finding()));
     let lines = findings(|facts| facts.limits.symptoms = (0..10_000).map(symptom).collect());

@@ -7,6 +7,8 @@
 //! The author of a new limit is shown every near miss. A limit can also just be idle, so `tollgate doctor` reports only
 //! the [strong](NearMiss::is_strong) ones.
 //!
+//! `spanning` uses the same requests to find the limits that should enable `slices`.
+//!
 //! Every quoted text is escaped. A value that may be a secret is neither quoted nor compared loosely.
 #![warn(missing_docs)]
 
@@ -15,6 +17,7 @@ mod definition;
 mod label_names;
 mod near_miss;
 mod resemblance;
+mod spanning;
 #[cfg(test)]
 mod tests;
 mod traffic;
@@ -24,6 +27,7 @@ use tollgate_api::ReviewFinding;
 use tollgate_limiter::{Limit, Limits};
 
 pub use definition::{definition_warnings, exception_field, is_managed, is_tier};
+pub use spanning::slice_candidates;
 pub use traffic::{ObservedRequest, Traffic};
 
 use near_miss::Search;

@@ -1,17 +1,18 @@
 //! Reviews limits, written as in a file, against requests, written as `name=value` words.
 
 use std::cell::Cell;
+use std::time::Duration;
 
 use tollgate_api::LimitDocument;
 use tollgate_limit_spec::limit_from_document;
 use tollgate_limiter::{Limit, Limits};
 
-use crate::{ObservedRequest, Review, Traffic, definition_warnings, is_managed, review};
+use crate::{ObservedRequest, Review, Traffic, definition_warnings, is_managed, review, slice_candidates};
 
 /// Parses the fields of a limit, which has the name `own` and a rate unless they say otherwise.
 fn limit(fields: &str) -> Limit {
     let name = if fields.starts_with("name:") { "" } else { "name: own, " };
-    let rate = if fields.contains("rate: 0") { "" } else { ", rate: 5, per: 1h" };
+    let rate = if fields.contains("rate: ") { "" } else { ", rate: 5, per: 1h" };
     let document: LimitDocument = serde_saphyr::from_str(&format!("{{{name}{fields}{rate}}}")).expect(fields);
     limit_from_document(&document).expect(fields)
 }
@@ -291,4 +292,51 @@ fn near_misses_are_found_among_thousands_of_limits_and_requests() {
 
     let checks = Cell::new(0);
     assert_eq!(review(&limits, &subjects, &traffic, &|| checks.replace(checks.get() + 1) == 100), None);
+}
+
+/// Returns the limits that should enable slices, after 300 users have sent ten requests each to `nodes` in `seconds`.
+fn candidates(definitions: &str, nodes: u128, seconds: u64) -> Vec<String> {
+    let all: Vec<_> = definitions.split(" | ").map(limit).collect();
+    let texts: Vec<_> = (0..300).map(|user| format!("search user={user}")).collect();
+    let traffic: Traffic<'_> = texts.iter().map(|text| (request(text).0, 10)).collect();
+    let leader_of = |key: tollgate_limiter::Key| Some((key.bits() % nodes) as u64);
+    let found = slice_candidates(&limits(&all), (&traffic, Duration::from_secs(seconds)), &leader_of, &|| false);
+    found.expect("it has time").into_iter().map(|(name, _)| name).collect()
+}
+
+#[test]
+fn slices_are_suggested_for_a_large_limit_that_allows_them() {
+    for (fields, is_suggested) in [
+        ("rate: 1000, per: 1s", true),
+        ("rate: 1000, per: 1s, algorithm: fixed_window", true),
+        ("rate: 9000, per: 1m, algorithm: sliding_window", true),
+        ("rate: 999, per: 1s", false),
+        ("rate: 9000, per: 1s, burst: 1000", false),
+        ("rate: 9000, per: 1s, algorithm: sliding_window", false),
+        ("rate: 9000, per: 1s, by: [endpoint]", false),
+        ("rate: 9000, per: 1s, match: {endpoint: other}", false),
+        ("rate: 9000, per: 1s, slices: {}", false),
+        ("rate: 9000, per: 1s, consistency: eventual", false),
+        ("rate: 9000, per: 1s, adaptive: true", false),
+        ("rate: 9000, per: 1m, algorithm: sliding_window, shared_strict: true", false),
+        ("rate: 9000, per: 1s, burst: 9000, algorithm: leaky_bucket", false),
+        ("rate: 0", false),
+    ] {
+        let found = candidates(&format!("{fields} | name: user, by: [user]"), 3, 30);
+        assert_eq!(found, Vec::from_iter(is_suggested.then_some("own")), "{fields}");
+    }
+}
+
+#[test]
+fn slices_are_suggested_only_if_most_of_many_requests_span_leaders() {
+    for (others, nodes, seconds, is_suggested) in [
+        ("by: [user]", 3, 30, true),
+        ("by: [user]", 3, 31, false),
+        ("by: [user]", 1, 30, false),
+        ("by: [user], match: {user: '1*'}", 3, 30, false),
+        ("by: [user], slices: {}", 3, 30, false),
+    ] {
+        let found = candidates(&format!("rate: 9000, per: 1s | name: user, {others}"), nodes, seconds);
+        assert_eq!(found == ["own"], is_suggested, "{others} on {nodes} nodes in {seconds} s");
+    }
 }

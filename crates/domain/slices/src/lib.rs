@@ -1,5 +1,5 @@
-//! Local decisions for one bucket from slices: units received in advance. A client holds [`Slices`], and a node in
-//! a cluster that spans regions holds a [`Stock`].
+//! Local decisions for one bucket from slices: units received in advance. A client holds [`Slices`], and a node
+//! holds a [`Stock`].
 //!
 //! The crate performs no I/O. The caller passes the time, in nanoseconds of a clock that advances during suspend
 //! (`CLOCK_BOOTTIME`). The server charges a slice before granting it, as if its units were used at its expiry. A client

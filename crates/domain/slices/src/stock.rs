@@ -34,6 +34,9 @@ pub struct Stock<T> {
     /// Units requested since `counted_from`. `demand_before` is the preceding rate per period.
     demand: u64,
     demand_before: u64,
+    /// The same for the number of requests.
+    count: u64,
+    count_before: u64,
     counted_from: i64,
     /// The recent peak of the time that an order takes.
     latency_ns: i64,
@@ -101,6 +104,8 @@ impl<T> Stock<T> {
             last_cost: 0,
             demand: 0,
             demand_before: 0,
+            count: 0,
+            count_before: 0,
             counted_from: now,
             latency_ns: 0,
             orders_from: Some(now),
@@ -111,7 +116,7 @@ impl<T> Stock<T> {
     /// Takes `cost` units from the oldest slice that has them. The request counts as demand even if none has.
     pub fn draw(&mut self, now: i64, cost: u64) -> Option<Draw> {
         self.roll(now);
-        self.demand = self.demand.saturating_add(cost);
+        (self.demand, self.count) = (self.demand.saturating_add(cost), self.count + 1);
         (self.requests, self.last_request, self.last_cost) = (self.requests + 1, now, cost);
 
         let slice = self.slices.iter_mut().find(|slice| now < slice.ends && cost <= slice.left)?;
@@ -133,15 +138,20 @@ impl<T> Stock<T> {
     }
 
     /// Starts an order if the slices will soon expire or run out. End it with [`Stock::delivered`], [`Stock::probed`]
-    /// or [`Stock::failed`]. `round_trip_ns` is that between regions.
-    pub fn order(&mut self, now: i64, round_trip_ns: i64) -> Option<Order> {
+    /// or [`Stock::failed`]. `round_trip_ns` is that between regions, or `None` if the cluster is in one.
+    pub fn order(&mut self, now: i64, round_trip_ns: Option<i64>) -> Option<Order> {
         if self.requests < WARM_REQUESTS || now < self.orders_from? {
             return None;
         }
         self.roll(now);
 
+        // Between regions, any request is worth a slice. Within one, a slice must save more messages than it costs.
+        if round_trip_ns.is_none() && !self.is_busy(now) {
+            return None;
+        }
+
         // Even a near leader may wait for two commits: the one in flight, and then that of the grant.
-        let margin_ns = self.latency_ns.max(round_trip_ns.saturating_mul(2));
+        let margin_ns = self.latency_ns.max(round_trip_ns.unwrap_or(0).saturating_mul(2));
         let lead_ns = self.latency_ns.saturating_add(margin_ns).saturating_add(MIN_LEAD_NS);
         let order = Order { cost: self.last_cost, lead_ns, rate: self.demand.max(self.demand_before) };
         let usable = || self.slices.iter().filter(|slice| slice.left >= order.cost && now < slice.ends);
@@ -211,10 +221,16 @@ impl<T> Stock<T> {
         self.orders_from.is_some() && now.saturating_sub(self.last_request) >= IDLE_NS
     }
 
+    /// Returns whether the last period had enough requests for a slice, and they have not stopped since.
+    fn is_busy(&self, now: i64) -> bool {
+        self.count_before >= LEAST_REQUESTS && now.saturating_sub(self.last_request) < PERIOD_NS / 2
+    }
+
     fn roll(&mut self, now: i64) {
         let elapsed = now.saturating_sub(self.counted_from);
         if elapsed >= PERIOD_NS {
             (self.demand_before, self.demand, self.counted_from) = (scaled(self.demand, PERIOD_NS, elapsed), 0, now);
+            (self.count_before, self.count) = (scaled(self.count, PERIOD_NS, elapsed), 0);
         }
     }
 }
@@ -242,7 +258,7 @@ mod tests {
             }
             stock.expire(now);
             misses += usize::from(now % (gap_ms * MS) == 0 && stock.draw(now, 1).is_none() && now > 2_000 * MS);
-            if let Some(order) = stock.order(now, commit_ms * MS) {
+            if let Some(order) = stock.order(now, Some(commit_ms * MS)) {
                 assert_eq!(in_flight.replace((now, order)), None, "two orders are in flight");
                 orders += 1;
             }
@@ -264,7 +280,7 @@ mod tests {
     fn an_order_can_wait_for_two_commits_after_many_fast_ones() {
         let mut stock = holding(100);
         assert!((0..3).all(|_| stock.draw(80 * MS, 1).is_some()));
-        let ordered = (80..400).map(|ms| ms * MS).find(|now| stock.order(*now, 80 * MS).is_some());
+        let ordered = (80..400).map(|ms| ms * MS).find(|now| stock.order(*now, Some(80 * MS)).is_some());
         let delivered = ordered.expect("the slice expires") + 3 * 80 * MS;
         assert!(stock.draw(delivered, 1).is_some());
     }
@@ -312,8 +328,26 @@ mod tests {
     #[test]
     fn orders_start_at_the_third_request_and_back_off_after_a_failure() {
         let mut stock = Stock::<()>::new(0);
-        assert_eq!([(); 3].map(|()| stock.draw(0, 1).is_none() && stock.order(0, 0).is_some()), [false, false, true]);
+        let is_ordered = [(); 3].map(|()| stock.draw(0, 1).is_none() && stock.order(0, Some(0)).is_some());
+        assert_eq!(is_ordered, [false, false, true]);
         stock.failed(0);
-        assert!(stock.order(PERIOD_NS - 1, 0).is_none() && stock.order(PERIOD_NS, 0).is_some());
+        assert!(stock.order(PERIOD_NS - 1, Some(0)).is_none() && stock.order(PERIOD_NS, Some(0)).is_some());
+    }
+
+    #[test]
+    fn within_one_region_only_a_lasting_load_orders_slices() {
+        // (milliseconds between requests, their end, their cost, the time of the first order)
+        for (gap_ms, until_ms, cost, expected) in
+            [(10, 2_000, 1, Some(200)), (50, 2_000, 1, Some(200)), (100, 2_000, 500, None), (1, 50, 1, None)]
+        {
+            let mut stock = Stock::<()>::new(0);
+            let first = (0..2_000).find(|ms| {
+                if ms % gap_ms == 0 && *ms < until_ms {
+                    stock.draw(ms * MS, cost);
+                }
+                stock.order(ms * MS, None).is_some()
+            });
+            assert_eq!(first, expected, "every {gap_ms} ms until {until_ms} ms");
+        }
     }
 }

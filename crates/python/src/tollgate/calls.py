@@ -616,7 +616,7 @@ def put_limit(
             limiters. Requires a one-minute sliding window that matches a single endpoint. If Redis does
             not respond within 300 ms, the cluster decides instead, unless `on_unavailable` is `deny`.
             Default: `false`.
-        slices: Lets busy clients, and nodes in other regions, take units in advance and decide requests
+        slices: Lets busy clients and nodes take units in advance and decide requests
             locally. If omitted, the bucket's leader decides every request.
         source: Origin of the current definition, as reported by `GET /v1/limits`. Ignored on input.
         ttl: Lifetime of a reservation (`1s` to `7d`) or, for `concurrency`, of a permit (`1ms` to `7d`).
@@ -744,7 +744,7 @@ def check_limit(
             limiters. Requires a one-minute sliding window that matches a single endpoint. If Redis does
             not respond within 300 ms, the cluster decides instead, unless `on_unavailable` is `deny`.
             Default: `false`.
-        slices: Lets busy clients, and nodes in other regions, take units in advance and decide requests
+        slices: Lets busy clients and nodes take units in advance and decide requests
             locally. If omitted, the bucket's leader decides every request.
         source: Origin of the current definition, as reported by `GET /v1/limits`. Ignored on input.
         ttl: Lifetime of a reservation (`1s` to `7d`) or, for `concurrency`, of a permit (`1ms` to `7d`).

@@ -1597,7 +1597,7 @@ class LimitDocument:
     #: one-minute sliding window that matches a single endpoint. If Redis does not respond within 300 ms, the cluster
     #: decides instead, unless `on_unavailable` is `deny`. Default: `false`.
     shared_strict: Optional[bool] = None
-    #: Lets busy clients, and nodes in other regions, take units in advance and decide requests locally. If omitted,
+    #: Lets busy clients and nodes take units in advance and decide requests locally. If omitted,
     #: the bucket's leader decides every request.
     slices: Optional[SlicesDocument] = None
     #: Origin of the current definition, as reported by `GET /v1/limits`. Ignored on input.

@@ -3,7 +3,8 @@
 //! The attempt *holds* units at all buckets concurrently. It confirms the holds if every limit admits the request, and
 //! releases them otherwise. Buckets of a single shard need no holds, because their leader decides them in one step.
 //! Nor does the last bucket, if all others have admitted the request before it is sent. Local buckets go first, so one
-//! remote bucket often takes only one round trip.
+//! remote bucket often takes only one round trip. Units from this node's slices precede all of these and need no hold,
+//! so the remaining buckets are decided as if the request had no others.
 //!
 //! A bucket is *contended* if its denial depends on other requests' holds. The attempt then waits for those to end.
 //!
@@ -97,20 +98,26 @@ impl<'a> Attempt<'a> {
     /// Sends the request to every bucket that has no result, without waiting for other requests.
     pub(crate) async fn send(&mut self) {
         let Coordinator { shards, buckets, census, .. } = self.coordinator;
-        let count = self.parts.len();
-        if self.may_send_whole && count > 1 && self.parts.iter().all(|part| part.result.is_none()) {
-            let matched = || self.parts.iter().map(|part| &part.matched);
-            if buckets.may_acquire_whole(matched(), census) {
-                let results = buckets.acquire_whole(matched().collect(), self.options).await;
-                self.may_send_whole = !results.is_empty();
-                return self.parts.iter_mut().zip(results).for_each(|(part, result)| part.result = Some(result));
-            }
+        for Part { matched, result } in self.parts.iter_mut().filter(|part| part.result.is_none()) {
+            *result = buckets.draw(matched, &self.options).map(Ok);
+        }
+
+        // A second draw would count the request twice in the demand for slices.
+        let options = AcquireOptions { may_use_slices: false, ..self.options };
+        let (count, drawn) = (self.parts.len(), self.results().filter(|result| result.drawn.is_some()).count());
+        let rest = || self.parts.iter().filter(|part| part.result.is_none()).map(|part| &part.matched);
+        let is_whole = self.may_send_whole && count - drawn > 1 && rest().count() == count - drawn;
+        if is_whole && buckets.may_acquire_whole(rest(), census) {
+            let results = buckets.acquire_whole(rest().collect(), options).await;
+            self.may_send_whole = !results.is_empty();
+            let rest = self.parts.iter_mut().filter(|part| part.result.is_none());
+            return rest.zip(results).for_each(|(part, result)| part.result = Some(result));
         }
 
         // Results that need no round trip come first, and decide what the other buckets take.
         let passed = AtomicUsize::new(self.results().filter(|result| result.passes()).count());
         let is_denied = AtomicBool::new(self.results().any(LimitResult::denies));
-        let (options, may_check) = (self.options, census.all_support(Feature::WholeRequests));
+        let may_check = census.all_support(Feature::WholeRequests);
         let mut pending: Vec<_> = self.parts.iter_mut().filter(|part| part.result.is_none()).collect();
         pending.sort_by_cached_key(|part| {
             (!buckets.is_known_to_deny(&part.matched), !shards.is_led_here(part.matched.bucket.key))

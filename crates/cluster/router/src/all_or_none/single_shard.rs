@@ -25,7 +25,6 @@ impl BucketClient {
             let shard = self.shards.shard(matched.bucket.key);
             *first_shard.get_or_insert(shard) == shard
                 && matched.cost <= matched.limit.algorithm.capacity()
-                && !self.degraded.locality.takes_slices(&matched.limit)
                 && !self.is_known_to_deny(matched)
         };
         matched.all(is_plain) && self.allows_fast_paths(census) && census.all_support(Feature::WholeRequests)

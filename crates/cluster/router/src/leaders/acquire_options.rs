@@ -22,7 +22,7 @@ pub struct AcquireOptions {
     /// The caller retries if the shard has no leader.
     pub caller_retries: bool,
     pub take: Take,
-    /// The request is never settled, so it may use this node's slices.
+    /// The request tries this node's slices first. It is never settled.
     pub may_use_slices: bool,
     /// Version of the limits that the request was matched with.
     pub version: u64,

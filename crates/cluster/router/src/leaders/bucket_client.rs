@@ -71,11 +71,11 @@ impl BucketClient {
     /// Admits a request from this node's slices, if it holds enough units of the bucket.
     #[inline]
     pub(crate) fn draw(&self, matched: &Matched, options: &AcquireOptions) -> Option<LimitResult> {
-        if self.degraded.locality.takes_slices(&matched.limit) { self.draw_sliced(matched, options) } else { None }
+        if options.may_use_slices && matched.limit.slices.is_some() { self.draw_sliced(matched, options) } else { None }
     }
 
     fn draw_sliced(&self, matched: &Matched, options: &AcquireOptions) -> Option<LimitResult> {
-        if !options.may_use_slices || matched.cost == 0 || matched.limit.is_ban {
+        if matched.cost == 0 || matched.limit.is_ban {
             return None;
         }
 

@@ -70,9 +70,19 @@ impl Router {
 
         let Request { reserve, tenant, .. } = *request;
         let ttl_ns = Some(ttl_ns(matched.iter().map(|matched| &*matched.limit), reserve));
-        let may_use_slices = !is_settled_later && foreign.is_none();
+        let may_use_slices =
+            !is_settled_later && foreign.is_none() && !has_older_peer && self.gains_by_slices(&matched);
         let options = AcquireOptions::new(limits.version());
         Ok(Plan::Send(matched, AcquireOptions { reserve, ttl_ns, has_older_peer, may_use_slices, tenant, ..options }))
+    }
+
+    /// Returns whether slices can spare a request a round trip or a hold. If another node leads any of its buckets, it
+    /// draws from the slices of all, including those that this node leads.
+    fn gains_by_slices(&self, matched: &[Matched]) -> bool {
+        let involves_others = |Matched { bucket, limit, .. }: &Matched| {
+            !self.shards.is_led_here(bucket.key) || self.degraded.locality.always_takes_slices(limit)
+        };
+        matched.iter().any(|matched| matched.limit.slices.is_some()) && matched.iter().any(involves_others)
     }
 }
 

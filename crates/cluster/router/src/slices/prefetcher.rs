@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use tokio::task::{AbortHandle, JoinSet};
 use tollgate_limiter::{Matched, Receipt, Settlement, SettlementId};
+use tollgate_peers::census::Census;
 use tollgate_peers::span::{duration, nanos};
 use tollgate_shard::{BucketResult, Outcome, SettleFailure};
 
@@ -30,8 +31,8 @@ const SETTLE_ATTEMPTS: u32 = 5;
 pub struct PrefetchTask(AbortHandle);
 
 impl PrefetchTask {
-    pub(crate) fn start(buckets: Arc<BucketClient>, refunds: Arc<Refunds>) -> Self {
-        Self(tokio::spawn(Prefetcher { buckets, refunds }.run()).abort_handle())
+    pub(crate) fn start(buckets: Arc<BucketClient>, refunds: Arc<Refunds>, census: Arc<Census>) -> Self {
+        Self(tokio::spawn(Prefetcher { buckets, refunds, census }.run()).abort_handle())
     }
 
     /// Waits until the slices of a closed table are returned, including those that were in flight.
@@ -52,6 +53,7 @@ impl Drop for PrefetchTask {
 struct Prefetcher {
     buckets: Arc<BucketClient>,
     refunds: Arc<Refunds>,
+    census: Arc<Census>,
 }
 
 impl Prefetcher {
@@ -66,13 +68,14 @@ impl Prefetcher {
             tokio::time::sleep(TICK).await;
             while in_flight.try_join_next().is_some() {}
 
-            let (has_lease, limits) = (shards.has_lease(), degraded.limits.load_full());
+            let may_hold = shards.has_lease() && !self.census.has_older_peer();
+            let limits = degraded.limits.load_full();
             let is_wanted = |Matched { bucket, limit, .. }: &Matched| {
                 let is_current = bucket.limit.is_inline()
                     || limits.with_id(bucket.limit).is_some_and(|current| Arc::ptr_eq(current, limit));
-                has_lease && is_current
+                may_hold && is_current
             };
-            let round_trip_ns = nanos(shards.peers.timeouts().round_trip());
+            let round_trip_ns = degraded.locality.spans_regions().then(|| nanos(shards.peers.timeouts().round_trip()));
             let is_last = slices.is_closed();
             let due = slices.sweep(shards.environment.clock.mono_ns(), round_trip_ns, is_wanted);
             for receipt in due.refunds {

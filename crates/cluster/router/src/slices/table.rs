@@ -137,7 +137,8 @@ impl NodeSlices {
     }
 
     /// Ends expired slices, and starts the requests for new ones. Removes buckets that are idle or no longer wanted.
-    pub(crate) fn sweep(&self, now_ns: i64, round_trip_ns: i64, is_wanted: impl Fn(&Matched) -> bool) -> Due {
+    /// `round_trip_ns` is that between regions, if the cluster has several.
+    pub(crate) fn sweep(&self, now_ns: i64, round_trip_ns: Option<i64>, is_wanted: impl Fn(&Matched) -> bool) -> Due {
         let (mut due, is_open) = (Due::default(), !self.is_closed());
         for stripe in &self.stripes {
             stripe.lock().retain(|_, entry| {
@@ -208,7 +209,7 @@ impl Entry {
     }
 
     /// Starts the next request to the leader, if one is due.
-    fn request(&mut self, now_ns: i64, round_trip_ns: i64) -> Option<SliceRequest> {
+    fn request(&mut self, now_ns: i64, round_trip_ns: Option<i64>) -> Option<SliceRequest> {
         let (limit, settings) = (&self.matched.limit, self.matched.limit.slices?);
         let order = self.stock.order(now_ns, round_trip_ns)?;
         let mut size = SliceSize { units: 0, ttl_ns: 0 };

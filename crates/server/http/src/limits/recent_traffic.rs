@@ -21,6 +21,16 @@ pub(crate) fn traffic(records: &[Record]) -> Traffic<'_> {
     records.iter().filter(|record| record.selects_budgets != Some(true)).map(observed).collect()
 }
 
+/// Converts the records that a node's slices could have served one by one: those of neither LLM calls nor batches.
+pub(crate) fn plain_traffic(records: &[Record]) -> Traffic<'_> {
+    records.iter().filter(|record| record.selects_budgets.is_none() && record.items == 1).map(observed).collect()
+}
+
+/// Returns the time that a recording covers.
+pub(crate) fn duration(coverage: &RecordingCoverage) -> Duration {
+    Duration::from_millis(coverage.to_ms.abs_diff(coverage.from_ms))
+}
+
 fn observed(record: &Record) -> (ObservedRequest<'_>, u64) {
     let mut units: Vec<_> = record.units().chain(record.selects_budgets.iter().flat_map(|_| BUDGET_UNITS)).collect();
     units.sort_unstable();
@@ -47,7 +57,7 @@ pub(crate) fn why_empty(coverage: &RecordingCoverage) -> String {
 }
 
 fn span(coverage: &RecordingCoverage) -> String {
-    match (coverage.to_ms - coverage.from_ms).unsigned_abs().div_ceil(1_000) {
+    match duration(coverage).as_millis().div_ceil(1_000) {
         seconds @ ..120 => format!("{} s", seconds.max(1)),
         seconds => format!("{} min", (seconds + 30) / 60),
     }

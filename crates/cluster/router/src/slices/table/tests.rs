@@ -30,8 +30,8 @@ fn admit(table: &NodeSlices, request: &SliceRequest, remaining: u64) -> Option<R
 fn probed(matched: &Matched, remaining: u64) -> (NodeSlices, Option<SliceRequest>) {
     let table = NodeSlices::default();
     assert!((0..100).all(|_| table.draw(matched, None, 0).is_none()));
-    admit(&table, &table.sweep(0, 0, |_| true).requests[0], remaining);
-    let request = table.sweep(80 * MS, 0, |_| true).requests.pop();
+    admit(&table, &table.sweep(0, Some(0), |_| true).requests[0], remaining);
+    let request = table.sweep(80 * MS, Some(0), |_| true).requests.pop();
     (table, request)
 }
 
@@ -78,7 +78,7 @@ fn an_unwanted_idle_or_closed_bucket_returns_its_unused_units() {
         if is_closed {
             table.close();
         }
-        let due = table.sweep(now_ms * MS, 0, |_| is_wanted);
+        let due = table.sweep(now_ms * MS, Some(0), |_| is_wanted);
         assert_eq!(due.refunds.iter().map(|receipt| receipt.units).collect::<Vec<_>>(), [49]);
         assert!(due.requests.is_empty() && table.is_empty());
     }
@@ -89,7 +89,7 @@ fn a_slice_that_was_requested_before_a_reset_is_returned() {
     let matched = matched(1);
     let (table, request) = probed(&matched, 500);
     table.revoke(matched.bucket);
-    table.sweep(90 * MS, 0, |_| true);
+    table.sweep(90 * MS, Some(0), |_| true);
     table.draw(&matched, None, 100 * MS);
     assert_eq!(admit(&table, &request.expect("a slice is due"), 500).map(|receipt| receipt.units), Some(50));
     assert!(table.draw(&matched, None, 200 * MS).is_none());

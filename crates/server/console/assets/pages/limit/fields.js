@@ -138,7 +138,7 @@ const advancedFields = () => [
   }),
   checkField({ name: "adaptive", label: "Adaptive", hint: "Lower the limit under load." }),
   checkField({ name: "shared_strict", label: "Decide in Redis", hint: "Share counters with legacy rate limiters." }),
-  checkField({ name: "slices", label: "Client slices", hint: "Clients and other regions take units ahead." }),
+  checkField({ name: "slices", label: "Client slices", hint: "Busy clients and nodes take units ahead." }),
   numberField({
     name: "slices.max_share",
     label: "Largest share",

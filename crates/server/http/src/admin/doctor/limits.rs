@@ -7,7 +7,7 @@ use std::time::Duration;
 use tollgate_api_service::ApiService;
 use tollgate_doctor::{LimitFacts, LimitSymptom, USED_LIMITS_TOPIC};
 use tollgate_limiter::LimitName;
-use tollgate_review::{is_managed, review};
+use tollgate_review::{is_managed, review, slice_candidates};
 use tollgate_telemetry::recorder::{ClusterRecording, Viewer};
 
 use crate::cluster_stats::shared::ClusterStats;
@@ -42,10 +42,13 @@ fn examine(api_service: &ApiService, check: &ForwardAuthCheck, is_overdue: &dyn 
             0 => recent_traffic::why_empty(&coverage),
             requests => recent_traffic::describe(requests, &coverage),
         };
-        Some((review(&limits, &subjects, &traffic, is_overdue)?, check.observing(&traffic), description))
+        let reviews = review(&limits, &subjects, &traffic, is_overdue)?;
+        let plain = (&recent_traffic::plain_traffic(&records), recent_traffic::duration(&coverage));
+        let spanning = slice_candidates(&limits, plain, &|key| node.router().leader_of(key), is_overdue);
+        Some((reviews, spanning.unwrap_or_default(), check.observing(&traffic), description))
     });
-    let (reviews, check, traffic) =
-        reviewed.unwrap_or_else(|| (Vec::new(), check.clone(), "the comparison with traffic took too long".into()));
+    let (reviews, spanning, check, traffic) = reviewed
+        .unwrap_or_else(|| (Vec::new(), Vec::new(), check.clone(), "the comparison with traffic took too long".into()));
 
     let (mut reviews, mut symptoms) = (reviews.into_iter(), Vec::new());
     for limit in &subjects {
@@ -57,5 +60,6 @@ fn examine(api_service: &ApiService, check: &ForwardAuthCheck, is_overdue: &dyn 
         let own = unmatched.into_iter().chain(missing_keys).chain(doubts);
         symptoms.extend(own.map(|symptom| (limit.name.to_string(), symptom)));
     }
+    symptoms.extend(spanning.into_iter().map(|(name, finding)| (name, LimitSymptom::SpansLeaders(finding))));
     LimitFacts { checked: subjects.len() as u64, traffic, symptoms, used: BTreeSet::new() }
 }
