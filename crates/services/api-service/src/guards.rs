@@ -57,11 +57,7 @@ impl ApiService {
     }
 
     /// Returns the denial of a request that a breaker or penalty blocks, and counts it in the metrics.
-    pub(crate) fn blocked(
-        &self,
-        permissions: &Permissions,
-        request: &Request<'_>,
-    ) -> Option<Result<Verdict, NotDecided>> {
+    fn blocked(&self, permissions: &Permissions, request: &Request<'_>) -> Option<Result<Verdict, NotDecided>> {
         if is_peek(request) {
             return None;
         }
@@ -70,12 +66,7 @@ impl ApiService {
     }
 
     /// Counts a denial toward the user's penalty, unless it was decided without a quorum.
-    pub(crate) fn count_if_denied(
-        &self,
-        permissions: &Permissions,
-        request: &Request<'_>,
-        decided: &Result<Verdict, NotDecided>,
-    ) {
+    fn count_if_denied(&self, permissions: &Permissions, request: &Request<'_>, decided: &Result<Verdict, NotDecided>) {
         if decided.as_ref().is_ok_and(|verdict| !verdict.allowed && !verdict.degraded) {
             self.count_denial(permissions, request);
         }

@@ -1,7 +1,7 @@
 //! The entry point for all protocols: validates requests, passes them to the node and records the decisions.
 //!
-//! Most acquires take [`ApiService::acquire_each`]. It has the router decide each request directly, and sends those that
-//! the router defers to their leaders together. [`ApiService::acquire`] takes a fully parsed request, with any option.
+//! [`ApiService::acquire_each`] has the router decide each request directly, and sends those that the router defers to
+//! their leaders together. [`ApiService::acquire`] validates one request, and decides it as a list of one.
 
 #![warn(missing_docs)]
 
@@ -42,7 +42,6 @@ use tollgate_node::{AcquireError, InlineLimit, Node, Request, ReserveOptions, Ve
 use tollgate_telemetry::Telemetry;
 use tollgate_telemetry::analytics::Analytics;
 use tollgate_upstreams::Lanes;
-use tracing::Instrument;
 
 use crate::inline_cache::InlineCache;
 use crate::inline_shapes::InlineShapes;
@@ -209,12 +208,14 @@ impl ApiService {
         self.check(request.validate())?;
         let inline = self.inline_limits(permissions, request, reserve)?;
         let request = to_decide(permissions.tenant(), request, &inline, reserve);
-        if let Some(denial) = self.blocked(permissions, &request) {
-            return denial;
-        }
-        let decided = self.decide_and_count(&request).await;
-        self.count_if_denied(permissions, &request, &decided);
-        decided
+        let mut decided = None;
+        let mut keep = |_: &Request<'_>, outcome: Outcome<'_>| match outcome {
+            Outcome::Direct(verdict) => decided = Some(Ok(verdict.to_verdict())),
+            Outcome::Routed(routed) => decided = Some(routed),
+            Outcome::MemoryExhausted => {}
+        };
+        self.acquire_each(permissions, &[request], &mut keep).await;
+        decided.expect("a list of one needs no memory from the pool")
     }
 
     /// Like [`ApiService::acquire`], on behalf of a tenant whose token is not available. It checks no breaker or
@@ -238,16 +239,6 @@ impl ApiService {
             return Ok(decided.0?);
         }
         self.record(&request, decided, started.elapsed())
-    }
-
-    async fn decide_and_count(&self, request: &Request<'_>) -> Result<Verdict, NotDecided> {
-        if let Some(charging) = self.legacy_usage(std::slice::from_ref(request)) {
-            charging.await;
-        }
-        let started = Instant::now();
-        let span = tracing::debug_span!("acquire", endpoint = request.endpoint);
-        let decided = self.decide(request).instrument(span).await;
-        self.record(request, decided, started.elapsed())
     }
 
     /// Records a decision or an error in the metrics.

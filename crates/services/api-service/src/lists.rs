@@ -3,7 +3,7 @@
 use tokio::time::Instant;
 use tollgate_node::{Decisions, Request, Verdict, VerdictView, Yielder};
 
-use crate::memory_pool::HeldBytes;
+use crate::memory_pool::{FREE_BYTES, HeldBytes};
 use crate::observer::Decided;
 use crate::{ApiService, NotDecided, Permissions};
 
@@ -11,13 +11,15 @@ use crate::{ApiService, NotDecided, Permissions};
 const REQUEST_BYTES: usize = 2 << 10;
 const FURTHER_LIMIT_BYTES: usize = 1_280;
 
+const _: () = assert!(REQUEST_BYTES <= FREE_BYTES, "a list of one always fits");
+
 /// The result of one request.
 pub enum Outcome<'a> {
     /// The request was decided on this thread and holds no permit.
     Direct(VerdictView<'a>),
     /// The request was routed to the bucket actors.
     Routed(Result<Verdict, NotDecided>),
-    /// The memory pool was exhausted. Nothing was charged.
+    /// The memory pool was exhausted. Nothing was charged. This never happens to a list of one.
     MemoryExhausted,
 }
 
@@ -64,9 +66,13 @@ impl ApiService {
         let (mut only, mut routed) = (None, Vec::new().into_iter());
         match first_deferred {
             None => {}
-            Some(deferred) if requests.len() == 1 && !limits.has_shared() => {
-                let decided = self.node.router().decide_all_deferred(&[deferred]).await.pop();
-                only = decided.map(|decided| self.record(deferred.request, (decided, None), started.elapsed()));
+            Some(deferred) if requests.len() == 1 => {
+                let counted = if limits.has_shared() {
+                    Some(Box::pin(self.decide(deferred.request)).await)
+                } else {
+                    self.node.router().decide_all_deferred(&[deferred]).await.pop().map(|decided| (decided, None))
+                };
+                only = counted.map(|counted| self.record(deferred.request, counted, started.elapsed()));
             }
             Some(_) => routed = Box::pin(self.route_within(&decisions, &mut held, bytes)).await.into_iter(),
         }
