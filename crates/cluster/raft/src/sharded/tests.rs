@@ -92,6 +92,19 @@ fn a_shard_takes_commands_in_one_group_at_a_time_however_often_a_step_is_repeate
 }
 
 #[test]
+fn a_late_drop_of_an_earlier_move_keeps_the_only_copy_of_a_later_one() {
+    let (first, second) = (open(&FirstShards::Own(3), None), open(&FirstShards::Own(4), None));
+    apply_entry(&first, encode(&"a"));
+    import(&second, 3, 1, &seal(&first, 3, 0));
+    import(&first, 3, 2, &seal(&second, 3, 1));
+    seal(&first, 3, 2);
+
+    assert_eq!(apply(&first, 3, 0, Operation::Drop), Some(Residence { moves: 2, stage: Stage::Sealed { to: 9 } }));
+    import(&second, 3, 3, &seal(&first, 3, 2));
+    assert_eq!(text(&second, 3).as_deref(), Some("a>>>"));
+}
+
+#[test]
 fn a_shard_that_could_lose_something_is_not_sealed_and_an_open_one_is_not_dropped() {
     let state = open(&FirstShards::Shared(vec![1]), None);
     apply(&state, 1, 0, command("!"));

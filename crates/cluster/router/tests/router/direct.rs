@@ -2,6 +2,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::FutureExt;
@@ -172,6 +173,20 @@ async fn nothing_is_decided_directly_with_stale_limits_or_without_a_lease() {
 
     fixture.clock.pass(60 * SECOND);
     assert_eq!(directly(&fixture, &requests).await, [None]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_admission_has_no_verdict_if_its_shard_fails_before_the_commit() {
+    let (fixture, ann) = (warm(vec![limit("a", token_bucket(1, 60 * SECOND, 5))]).await, user("ann"));
+    let requests = [request(&ann, 1)];
+    fixture.storage.set_stuck(true);
+    let mut waiting = Box::pin(directly(&fixture, &requests));
+    assert_eq!((&mut waiting).now_or_never(), None);
+
+    // The failed shard drops its reply handles.
+    fixture.recorder.panic_next.store(true, Ordering::SeqCst);
+    assert_eq!(directly(&fixture, &requests).await, [None]);
+    assert_eq!(waiting.await, [None]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -23,6 +23,9 @@ pub struct MutantsArgs {
     /// A library to mutate, without the prefix `tollgate-`. Can be repeated.
     #[arg(long = "crate", value_name = "CRATE", default_values = ["shard", "router", "node", "raft"])]
     crates: Vec<String>,
+    /// Draw only from the files that match this glob, such as `**/direct/*.rs`. Can be repeated.
+    #[arg(long = "file", value_name = "GLOB")]
+    files: Vec<String>,
     /// Mutants to draw from each crate, including those that do not compile.
     #[arg(long, default_value = "40")]
     sample: NonZero<usize>,
@@ -46,7 +49,7 @@ pub fn mutants(args: &MutantsArgs) -> Result<()> {
     let packages: Vec<_> = args.crates.iter().map(|name| format!("tollgate-{name}")).collect();
     let mut mutants = Vec::new();
     for package in &packages {
-        mutants.extend(sample::draw(&copy.source, package, args.sample.get(), args.seed)?);
+        mutants.extend(sample::draw(&copy.source, package, &args.files, args.sample.get(), args.seed)?);
     }
 
     let record = copy.root.with_file_name("killed.txt");

@@ -57,10 +57,12 @@ struct Position {
     column: usize,
 }
 
-/// Returns up to `size` mutants of a package. A larger sample of the same seed starts with the smaller one.
-pub(super) fn draw(workspace: &Path, package: &str, size: usize, seed: u64) -> Result<Vec<Mutant>> {
+/// Returns up to `size` mutants of a package, from `files` unless that is empty. A larger sample of the same seed starts
+/// with the smaller one.
+pub(super) fn draw(workspace: &Path, package: &str, files: &[String], size: usize, seed: u64) -> Result<Vec<Mutant>> {
     let mut list = Command::new(CARGO_MUTANTS.installed()?);
     list.args(["mutants", "--list", "--json", "--package", package, "--exclude-re", PLANTED]);
+    list.args(files.iter().flat_map(|glob| ["--file", glob]));
     let output = list.current_dir(workspace).stderr(Stdio::inherit()).output()?;
     ensure!(output.status.success(), "failed to list the mutants of {package}");
     let listed: Vec<Listed> = serde_json::from_slice(&output.stdout)?;
@@ -70,7 +72,7 @@ pub(super) fn draw(workspace: &Path, package: &str, size: usize, seed: u64) -> R
         let source = fs::read_to_string(workspace.join(&listed.file))?;
         mutants.extend(listed.eligible(&source));
     }
-    ensure!(!mutants.is_empty(), "{package} has no mutants; check its name");
+    ensure!(!mutants.is_empty(), "{package} has no mutants; check its name and `--file`");
     println!("{package}: {} of {total} mutants are eligible", mutants.len());
 
     mutants.sort_by_cached_key(|mutant| BuildHasherDefault::<DefaultHasher>::new().hash_one((seed, &mutant.name)));
