@@ -211,7 +211,7 @@ impl Leader {
             self.durable.set(*id, *limit);
         }
 
-        // A changed limit may permit smaller advances. No grants are proposed before the change has been applied.
+        // A lower `max_loss` applies at once.
         self.advances.of_limits(|id| changed.contains_key(id)).for_each(|bucket| self.pending.mark_excess(bucket));
         self.followed_version = limits.version();
     }
@@ -247,6 +247,9 @@ impl Leader {
                 }
             }
             self.resets.extend(state, &changed);
+
+            // A smaller limit permits smaller advances.
+            self.advances.of_limits(|id| changed.contains(id)).for_each(|bucket| self.pending.mark_excess(bucket));
         }
 
         true

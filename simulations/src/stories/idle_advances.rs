@@ -85,7 +85,7 @@ fn remaining(stage: &mut Stage, users: Range<u64>) -> Result<Vec<u64>, Violation
     stage.until("the buckets are read", |stage| {
         let peek = Request { costs: Costs::of_requests(0), ..request("quota") };
         let exact = stage.decide_for(1, peek, users.clone().collect()).into_iter().filter(|(_, told)| !told.degraded);
-        left = exact.map(|(_, verdict)| verdict.limits[0].remaining).collect();
+        left = exact.map(|(_, verdict)| verdict.limits[0].status.remaining).collect();
         left.len() == users.clone().count()
     })?;
     Ok(left)

@@ -33,7 +33,8 @@ pub(crate) fn check(LimitFacts { checked, traffic, symptoms, used }: &LimitFacts
                 "",
                 finding,
                 "Add `slices: {}` to save CPU and a round trip. The limit still holds, but can deny a request while \
-                 another node has its last units. See docs/reference/limits.md#slices.",
+                 another node has its last units, and a crash loses that node's units. Reservations use no slices. \
+                 See docs/reference/limits.md#slices.",
             ),
         };
         findings.add(Warning, None, &format!("limit {name}{lead}: {}: {}", finding.field, finding.problem), advice);

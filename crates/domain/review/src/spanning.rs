@@ -82,10 +82,14 @@ fn is_suited(limit: &Limit) -> bool {
         Algorithm::LeakyBucket(_) | Algorithm::Concurrency { .. } => 0,
     };
     let sliced = || LimitDocument { slices: Some(SlicesDocument::default()), ..document_from_limit(limit) };
+
+    // A crash loses a node's slices, whatever `max_loss` says.
+    let limits_its_loss = limit.max_loss.is_some() || limit.is_budget();
     limit.by.is_empty()
         && limit.algorithm.capacity() >= MIN_CAPACITY
         && longest_slice_ns >= SLICE_NS
         && !is_managed(limit)
+        && !limits_its_loss
         && limit_from_document(&sliced()).is_ok()
 }
 

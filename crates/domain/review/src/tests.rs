@@ -316,6 +316,7 @@ fn slices_are_suggested_for_a_large_limit_that_allows_them() {
         ("rate: 9000, per: 1s, by: [endpoint]", false),
         ("rate: 9000, per: 1s, match: {endpoint: other}", false),
         ("rate: 9000, per: 1s, slices: {}", false),
+        ("rate: 9000, per: 1s, max_loss: 0", false),
         ("rate: 9000, per: 1s, consistency: eventual", false),
         ("rate: 9000, per: 1s, adaptive: true", false),
         ("rate: 9000, per: 1m, algorithm: sliding_window, shared_strict: true", false),

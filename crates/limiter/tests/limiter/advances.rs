@@ -196,6 +196,17 @@ fn a_lower_max_loss_applies_to_the_advances_that_are_out() {
 }
 
 #[test]
+fn a_lowered_limit_lowers_the_advances_that_are_out() {
+    for (before, after) in daily(100_000).into_iter().zip(daily(2_000)) {
+        let mut visited = Visited::configured(before, None);
+        visited.visit(1, 900);
+        visited.shard.set_limit(LimitId(0), after);
+        visited.shard.commit();
+        assert!(visited.lost_in_a_crash(1) < 200, "{after:?}");
+    }
+}
+
+#[test]
 fn a_limit_is_busy_by_the_load_of_all_shards_of_a_group() {
     let waits_in_fourth_second = |shards: usize| {
         let group = GroupLoad::default();
