@@ -13,7 +13,11 @@ use crate::random::Random;
 use crate::scenario::limit;
 
 const QUOTA: u64 = 300;
-const MAX_LOSS: u64 = QUOTA / 100;
+const ALLOWANCE: u64 = QUOTA / 100;
+
+/// The users spend so little before a fault that their first advance doubles at most once.
+const ADVANCE: u64 = 16;
+
 const CROWD: Range<u64> = 1_000..6_000;
 
 /// Longer than the users of a round take, and shorter than the story.
@@ -69,8 +73,7 @@ pub(super) fn run(stage: &mut Stage, random: &mut Random) -> Result<(), Violatio
         if (stage.world.now - started) as i64 * MS_NS < algorithm.window_ns() {
             admitted.iter().try_for_each(|admitted| at_most("the busy quota", *admitted, QUOTA))?;
         }
-        // They had spent too little before the fault to be granted more than a unit or two.
-        if let Some(few) = admitted.iter().find(|admitted| **admitted + crashes * (MAX_LOSS + 3) < QUOTA) {
+        if let Some(few) = admitted.iter().find(|admitted| **admitted + crashes * (ALLOWANCE + ADVANCE + 3) < QUOTA) {
             return Err(Violation {
                 promise: "a failover costs what is stated",
                 how: format!("{few} of {QUOTA} after {crashes} crashes"),

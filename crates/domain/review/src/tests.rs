@@ -311,7 +311,7 @@ fn slices_are_suggested_for_a_large_limit_that_allows_them() {
         ("rate: 1000, per: 1s, algorithm: fixed_window", true),
         ("rate: 9000, per: 1m, algorithm: sliding_window", true),
         ("rate: 999, per: 1s", false),
-        ("rate: 9000, per: 1s, burst: 1000", false),
+        ("rate: 9000, per: 1s, burst_limit: 1000", false),
         ("rate: 9000, per: 1s, algorithm: sliding_window", false),
         ("rate: 9000, per: 1s, by: [endpoint]", false),
         ("rate: 9000, per: 1s, match: {endpoint: other}", false),
@@ -320,7 +320,7 @@ fn slices_are_suggested_for_a_large_limit_that_allows_them() {
         ("rate: 9000, per: 1s, consistency: eventual", false),
         ("rate: 9000, per: 1s, adaptive: true", false),
         ("rate: 9000, per: 1m, algorithm: sliding_window, shared_strict: true", false),
-        ("rate: 9000, per: 1s, burst: 9000, algorithm: leaky_bucket", false),
+        ("rate: 9000, per: 1s, burst_limit: 9000, algorithm: leaky_bucket", false),
         ("rate: 0", false),
     ] {
         let found = candidates(&format!("{fields} | name: user, by: [user]"), 3, 30);

@@ -10,6 +10,7 @@ use super::counters::Counter;
 use super::limit_usage::LimitUsage;
 use super::options::LeaderOptions;
 use super::pending_grants::{GrantRequest, PendingGrants};
+use super::window_usages::units_granted;
 use super::{token_buckets, windows};
 use crate::gcra::Ticks;
 use crate::state::LimitState;
@@ -91,7 +92,7 @@ impl<'a> Fitting<'a> {
     fn fit_slices(&mut self, rule: WindowRule, used: &WindowUsage) -> bool {
         let present = self.slices();
         let changes = windows::changed_slices(rule, used, present, self);
-        let is_lower = |slice: &&SliceGrant| slice.units < windows::units_granted(present, slice.start);
+        let is_lower = |slice: &&SliceGrant| slice.units < units_granted(present, slice.start);
         let spendable = |slice: &SliceGrant| {
             let deducted = u64::try_from(self.deducted(Some(slice.start))).unwrap_or(0);
             SliceGrant { units: slice.units.saturating_add(deducted), ..*slice }

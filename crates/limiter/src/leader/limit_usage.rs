@@ -2,9 +2,9 @@
 
 use super::arrivals::Arrivals;
 use super::receipt_ends::{earliest_end, has_passed, latest_end, nominal_end, slice_now};
-use super::window_usages::WindowUsages;
+use super::token_buckets;
+use super::window_usages::{WindowUsages, exact_slices};
 use super::withheld_refunds::Freed;
-use super::{token_buckets, windows};
 use crate::gcra::Rounding;
 use crate::refunds::{Refund, RefundHistory, Refunds};
 use crate::state::LimitState;
@@ -317,7 +317,7 @@ impl LimitUsage {
                 let Some(rule) = WindowRule::of(algorithm) else { return };
                 let Some(used) = usages.unexpired(bucket.key, now) else { return };
                 if !used.is_empty() || granted.is_live(bucket.key, now) {
-                    let exact = windows::exact_slices(rule, &used, granted.slices(bucket.key));
+                    let exact = exact_slices(rule, &used, granted.slices(bucket.key));
                     grants.slices.extend(exact.into_iter().map(|slice| (bucket, slice)));
                 }
             }

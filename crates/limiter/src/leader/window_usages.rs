@@ -167,3 +167,20 @@ fn implied(rule: WindowRule, grants: &[SliceGrant], end: Option<ShardTime>) -> W
     }
     used
 }
+
+pub(super) fn units_granted(slices: &[SliceGrant], start: ShardTime) -> u64 {
+    slices.iter().find(|slice| slice.start == start).map_or(0, |slice| slice.units)
+}
+
+/// Returns an exact grant for each slice whose usage differs from its grant.
+pub(super) fn exact_slices(rule: WindowRule, used: &WindowUsage, granted: &[SliceGrant]) -> Vec<SliceGrant> {
+    // The end of a counter's grant can differ from its usage too.
+    if let (WindowRule::Counter(..), Some(exact)) = (rule, used.as_grants(rule).next()) {
+        return if granted == [exact] { Vec::new() } else { vec![exact] };
+    }
+
+    let spent_more = used.as_grants(rule).filter(|slice| units_granted(granted, slice.start) < slice.units);
+    let granted_more = granted.iter().filter(|slice| used.units_in(slice.start) < slice.units);
+    let lowered = granted_more.map(|slice| SliceGrant { units: used.units_in(slice.start), ..*slice });
+    spent_more.chain(lowered).collect()
+}

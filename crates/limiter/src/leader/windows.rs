@@ -10,7 +10,7 @@ use std::borrow::Cow;
 use super::advances::MAX_DELAY_NS;
 use super::decision_context::DecisionContext;
 use super::fitting::Fitting;
-use super::window_usages::WindowUsages;
+use super::window_usages::{WindowUsages, exact_slices, units_granted};
 use crate::window::{Quota, Slice, SliceGrant, WindowRule, WindowUsage};
 use crate::{BucketStatus, Decision, Refusal, ShardTime, SpentAt};
 
@@ -165,10 +165,6 @@ pub(super) fn assert_within_quota(units: u64, quota: Quota) {
     assert!(units <= quota.units(), "an admission exceeds the quota: {units} units are spent of {}", quota.units());
 }
 
-pub(super) fn units_granted(slices: &[SliceGrant], start: ShardTime) -> u64 {
-    slices.iter().find(|slice| slice.start == start).map_or(0, |slice| slice.units)
-}
-
 /// Returns the changes that set a bucket's `granted` slices to its usage plus its advance.
 pub(super) fn changed_slices(
     rule: WindowRule,
@@ -201,19 +197,6 @@ pub(super) fn changed_slices(
         slice.units < before || slice.units > before && request.is_some()
     });
     changes
-}
-
-/// Returns an exact grant for each slice whose usage differs from its grant.
-pub(super) fn exact_slices(rule: WindowRule, used: &WindowUsage, granted: &[SliceGrant]) -> Vec<SliceGrant> {
-    // The end of a counter's grant can differ from its usage too.
-    if let (WindowRule::Counter(..), Some(exact)) = (rule, used.as_grants(rule).next()) {
-        return if granted == [exact] { Vec::new() } else { vec![exact] };
-    }
-
-    let spent_more = used.as_grants(rule).filter(|slice| units_granted(granted, slice.start) < slice.units);
-    let granted_more = granted.iter().filter(|slice| used.units_in(slice.start) < slice.units);
-    let lowered = granted_more.map(|slice| SliceGrant { units: used.units_in(slice.start), ..*slice });
-    spent_more.chain(lowered).collect()
 }
 
 #[cfg(test)]

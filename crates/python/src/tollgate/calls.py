@@ -591,9 +591,10 @@ def put_limit(
             empty, the limit matches every request. Default: `{}`.
         max_debt: Maximum number of units that a settlement can charge beyond its reservation. If omitted,
             it is ten times the burst or window quota.
-        max_loss: Maximum number of units that a bucket can spend before committing them. A failover under
-            load can cost every bucket this many. It can be up to 10% of the burst or quota, and must be 0
-            for `leaky_bucket` and `concurrency`. If omitted, it is 1%, or 0 for the unit `cost_micros`.
+        max_loss: Maximum number of unused units that a crash can cost a bucket, apart from a token
+            bucket's refill. It can be up to 10% of the burst or quota, and must be 0 for `leaky_bucket`
+            and `concurrency`. If omitted, an active bucket can lose 10% and an idle one 1%. Token budgets
+            default to 1%, and the unit `cost_micros` to 0.
         on_unavailable: How requests are decided while their shard has no quorum. Default: `local`.
         per: The period of `rate`, such as `1s`, `1d` or `15 minutes`. Required if `rate` is a number
             above 0, except for `concurrency`, where it is an alternative to `ttl`. `1mo` requires
@@ -616,8 +617,8 @@ def put_limit(
             limiters. Requires a one-minute sliding window that matches a single endpoint. If Redis does
             not respond within 300 ms, the cluster decides instead, unless `on_unavailable` is `deny`.
             Default: `false`.
-        slices: Lets busy clients and nodes take units in advance and decide requests
-            locally. If omitted, the bucket's leader decides every request.
+        slices: Lets busy clients and nodes take units in advance and decide requests locally. If omitted,
+            the bucket's leader decides every request.
         source: Origin of the current definition, as reported by `GET /v1/limits`. Ignored on input.
         ttl: Lifetime of a reservation (`1s` to `7d`) or, for `concurrency`, of a permit (`1ms` to `7d`).
             If omitted, reservations last ten minutes and permits one minute.
@@ -719,9 +720,10 @@ def check_limit(
             empty, the limit matches every request. Default: `{}`.
         max_debt: Maximum number of units that a settlement can charge beyond its reservation. If omitted,
             it is ten times the burst or window quota.
-        max_loss: Maximum number of units that a bucket can spend before committing them. A failover under
-            load can cost every bucket this many. It can be up to 10% of the burst or quota, and must be 0
-            for `leaky_bucket` and `concurrency`. If omitted, it is 1%, or 0 for the unit `cost_micros`.
+        max_loss: Maximum number of unused units that a crash can cost a bucket, apart from a token
+            bucket's refill. It can be up to 10% of the burst or quota, and must be 0 for `leaky_bucket`
+            and `concurrency`. If omitted, an active bucket can lose 10% and an idle one 1%. Token budgets
+            default to 1%, and the unit `cost_micros` to 0.
         on_unavailable: How requests are decided while their shard has no quorum. Default: `local`.
         per: The period of `rate`, such as `1s`, `1d` or `15 minutes`. Required if `rate` is a number
             above 0, except for `concurrency`, where it is an alternative to `ttl`. `1mo` requires
@@ -744,8 +746,8 @@ def check_limit(
             limiters. Requires a one-minute sliding window that matches a single endpoint. If Redis does
             not respond within 300 ms, the cluster decides instead, unless `on_unavailable` is `deny`.
             Default: `false`.
-        slices: Lets busy clients and nodes take units in advance and decide requests
-            locally. If omitted, the bucket's leader decides every request.
+        slices: Lets busy clients and nodes take units in advance and decide requests locally. If omitted,
+            the bucket's leader decides every request.
         source: Origin of the current definition, as reported by `GET /v1/limits`. Ignored on input.
         ttl: Lifetime of a reservation (`1s` to `7d`) or, for `concurrency`, of a permit (`1ms` to `7d`).
             If omitted, reservations last ten minutes and permits one minute.

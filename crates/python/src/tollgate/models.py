@@ -1597,8 +1597,8 @@ class LimitDocument:
     #: one-minute sliding window that matches a single endpoint. If Redis does not respond within 300 ms, the cluster
     #: decides instead, unless `on_unavailable` is `deny`. Default: `false`.
     shared_strict: Optional[bool] = None
-    #: Lets busy clients and nodes take units in advance and decide requests locally. If omitted,
-    #: the bucket's leader decides every request.
+    #: Lets busy clients and nodes take units in advance and decide requests locally. If omitted, the bucket's leader
+    #: decides every request.
     slices: Optional[SlicesDocument] = None
     #: Origin of the current definition, as reported by `GET /v1/limits`. Ignored on input.
     source: Optional[LimitSource] = None
@@ -1608,9 +1608,9 @@ class LimitDocument:
     #: The unit that the limit counts, such as `tokens`. The limit matches only requests with a cost in this unit.
     #: Default: `requests`.
     unit: Optional[str] = None
-    #: Maximum number of units that a bucket can spend before committing them. A failover under load can cost every
-    #: bucket this many. It can be up to 10% of the burst or quota, and must be 0 for `leaky_bucket` and
-    #: `concurrency`. If omitted, it is 1%, or 0 for the unit `cost_micros`.
+    #: Maximum number of unused units that a crash can cost a bucket, apart from a token bucket's refill. It can be up
+    #: to 10% of the burst or quota, and must be 0 for `leaky_bucket` and `concurrency`. If omitted, an active bucket
+    #: can lose 10% and an idle one 1%. Token budgets default to 1%, and the unit `cost_micros` to 0.
     max_loss: Optional[int] = None
     #: With `region`, each region has its own buckets and admits the full limit. A request counts in the region of the
     #: node that receives it. Default: `global`.
