@@ -12,7 +12,7 @@ use super::decision_context::DecisionContext;
 use super::fitting::Fitting;
 use super::window_usages::{WindowUsages, exact_slices, units_granted};
 use crate::window::{Quota, Slice, SliceGrant, WindowRule, WindowUsage};
-use crate::{BucketStatus, Decision, Refusal, ShardTime, SpentAt};
+use crate::{BucketStatus, Decision, Refusal, SpentAt};
 
 /// A waiting request is expected to be decided within this many commit latencies.
 const COMMITS_TO_DECIDE: i64 = 4;
