@@ -46,6 +46,7 @@ impl<W: Waiter> Shard<W> {
             }
             (ShardRequest::AcquireAll(parts), Some(waiter)) => self.acquire_all(step, &parts, waiter),
             (ShardRequest::Departed(bucket, requester), _) => {
+                self.regroup_at_next_leader();
                 drop(self.take_cancelled(step.now, bucket, |pending| has_cancelled(&pending.waiter, requester)));
                 for DelayedReply { content, .. } in self.delayed.take_cancelled(requester) {
                     self.undo(step, &content);

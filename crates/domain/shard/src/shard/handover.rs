@@ -18,6 +18,7 @@ use crate::delayed_replies::DelayedReply;
 use crate::holds::{HOLD_NS, HoldId};
 use crate::requester::Waiter;
 use crate::response::Outcome;
+use crate::seniority::Regrouping;
 use crate::step::{Effect, Milestone};
 
 /// Maximum number of buckets whose exact state goes into one handover entry.
@@ -43,6 +44,14 @@ impl<W: Waiter> Shard<W> {
         } else {
             // It has not even taken over, so there is nothing to lose.
             self.handed_over();
+        }
+    }
+
+    /// Stops serving the queues if a handover is due. Other nodes then withdraw their waiting requests to send them to the
+    /// next leader, and those that stay must not take their turns.
+    pub(super) fn regroup_at_next_leader(&mut self) {
+        if let Some(until) = self.handover_until {
+            self.regrouping = Regrouping::Until(until);
         }
     }
 
