@@ -14,6 +14,9 @@ use crate::scenario::Scenario;
 /// Time in which a change of the mode reaches every node, once all faults have healed.
 const MODE_SPREADS: Ms = 1_000;
 
+/// A failed probe that its size may explain is repeated with a smaller call. A new lane needs up to two such rounds.
+const PROBE_ROUNDS: u64 = 3;
+
 pub(super) fn judge(scenario: &Scenario, world: &World, batches: &Batches, leaders: &Leaders) -> Vec<Violation> {
     if !scenario.has_batches {
         return Vec::new();
@@ -32,7 +35,7 @@ fn probes(world: &World, batches: &Batches) -> Option<Violation> {
             |subject: &GuardSubject| matches!(subject, GuardSubject::Breaker(_, _, BreakerState::HalfOpen));
         guard.changes().iter().filter(|change| half_opens(&change.subject)).count() as u64
     });
-    let allowed = half_openings.max()? * u64::from(options().breaker.probes);
+    let allowed = half_openings.max()? * u64::from(options().breaker.probes) * PROBE_ROUNDS;
     let calls = batches.granted.iter().filter(|granted| granted.sent >= known).count() as u64;
     (calls > allowed).then(|| Violation {
         promise: "a failing upstream gets a bounded number of probes",
