@@ -8,7 +8,7 @@ use crate::{Period, PeriodUnit};
 /// client fails. If a client crashes, its unused units are lost until the bucket refills.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[serde(deny_unknown_fields, default, expecting = "slices: an object with `max_share` and `ttl`")]
+#[serde(deny_unknown_fields, default, expecting = "an object such as `{}`, with optional `max_share` and `ttl`")]
 pub struct SlicesDocument {
     /// Maximum fraction of a bucket's remaining units in one slice, 0.001 to 1. Default: `0.1`.
     pub max_share: Share,

@@ -64,6 +64,10 @@ pub fn doubts(limit: &Limit) -> Vec<Doubt> {
     doubts.extend(unit_doubt(limit.unit.as_str()).map(|doubt| doubt.at("unit")));
     doubts.extend(exception_doubt(limit).map(|doubt| doubt.at("except")));
     doubts.extend(replacement_doubt(limit).map(|doubt| doubt.at("replaces")));
+    if limit.max_loss.is_some() && limit.slices.is_some() {
+        let problem = "does not cap the units in slices, which a crash also loses: remove `slices` to cap all losses";
+        doubts.push(Doubt::warning(problem).at("max_loss"));
+    }
     doubts
 }
 

@@ -256,6 +256,12 @@ fn a_definition_warns_of_doubts_and_of_replacements_without_effect() {
 }
 
 #[test]
+fn a_definition_warns_that_max_loss_does_not_cap_slices() {
+    let all = ["max_loss: 0, slices: {}", "max_loss: 0", "slices: {}"].map(limit);
+    assert_eq!(all.map(|limit| definition_warnings(&limit, &Limits::default(), &[]).len()), [1, 0, 0]);
+}
+
+#[test]
 fn the_limits_of_keys_and_teams_are_managed() {
     for (fields, expected) in [
         ("name: key.ci.v2.day, match: {token: ci.v2}", true),

@@ -592,9 +592,9 @@ def put_limit(
         max_debt: Maximum number of units that a settlement can charge beyond its reservation. If omitted,
             it is ten times the burst or window quota.
         max_loss: Maximum number of unused units that a crash can cost a bucket, apart from a token
-            bucket's refill. It can be up to 10% of the burst or quota, and must be 0 for `leaky_bucket`
-            and `concurrency`. If omitted, an active bucket can lose 10% and an idle one 1%. Token budgets
-            default to 1%, and the unit `cost_micros` to 0.
+            bucket's refill, slices and open reservations. It can be up to 10% of the burst or quota, and
+            must be 0 for `leaky_bucket` and `concurrency`. If omitted, an active bucket can lose 10% and
+            an idle one 1%. Token budgets default to 1%, and the unit `cost_micros` to 0.
         on_unavailable: How requests are decided while their shard has no quorum. Default: `local`.
         per: The period of `rate`, such as `1s`, `1d` or `15 minutes`. Required if `rate` is a number
             above 0, except for `concurrency`, where it is an alternative to `ttl`. `1mo` requires
@@ -721,9 +721,9 @@ def check_limit(
         max_debt: Maximum number of units that a settlement can charge beyond its reservation. If omitted,
             it is ten times the burst or window quota.
         max_loss: Maximum number of unused units that a crash can cost a bucket, apart from a token
-            bucket's refill. It can be up to 10% of the burst or quota, and must be 0 for `leaky_bucket`
-            and `concurrency`. If omitted, an active bucket can lose 10% and an idle one 1%. Token budgets
-            default to 1%, and the unit `cost_micros` to 0.
+            bucket's refill, slices and open reservations. It can be up to 10% of the burst or quota, and
+            must be 0 for `leaky_bucket` and `concurrency`. If omitted, an active bucket can lose 10% and
+            an idle one 1%. Token budgets default to 1%, and the unit `cost_micros` to 0.
         on_unavailable: How requests are decided while their shard has no quorum. Default: `local`.
         per: The period of `rate`, such as `1s`, `1d` or `15 minutes`. Required if `rate` is a number
             above 0, except for `concurrency`, where it is an alternative to `ttl`. `1mo` requires

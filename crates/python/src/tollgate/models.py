@@ -1608,9 +1608,10 @@ class LimitDocument:
     #: The unit that the limit counts, such as `tokens`. The limit matches only requests with a cost in this unit.
     #: Default: `requests`.
     unit: Optional[str] = None
-    #: Maximum number of unused units that a crash can cost a bucket, apart from a token bucket's refill. It can be up
-    #: to 10% of the burst or quota, and must be 0 for `leaky_bucket` and `concurrency`. If omitted, an active bucket
-    #: can lose 10% and an idle one 1%. Token budgets default to 1%, and the unit `cost_micros` to 0.
+    #: Maximum number of unused units that a crash can cost a bucket, apart from a token bucket's refill, slices and
+    #: open reservations. It can be up to 10% of the burst or quota, and must be 0 for `leaky_bucket` and
+    #: `concurrency`. If omitted, an active bucket can lose 10% and an idle one 1%. Token budgets default to 1%, and
+    #: the unit `cost_micros` to 0.
     max_loss: Optional[int] = None
     #: With `region`, each region has its own buckets and admits the full limit. A request counts in the region of the
     #: node that receives it. Default: `global`.
