@@ -325,7 +325,7 @@ fn slices_are_suggested_for_a_large_limit_that_allows_them() {
         ("rate: 9000, per: 1s, max_loss: 0", false),
         ("rate: 9000, per: 1s, consistency: eventual", false),
         ("rate: 9000, per: 1s, adaptive: true", false),
-        ("rate: 9000, per: 1m, algorithm: sliding_window, shared_strict: true", false),
+        ("rate: 9000, per: 1m, algorithm: sliding_window, match: {endpoint: search}, shared_strict: true", false),
         ("rate: 9000, per: 1s, burst_limit: 9000, algorithm: leaky_bucket", false),
         ("rate: 0", false),
     ] {
