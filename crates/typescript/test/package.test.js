@@ -105,7 +105,7 @@ test("it works with an old rate-limiter-flexible, and rejects the options that i
 function newCheckout() {
   const checkout = newFolder();
   const filter = (path) => !/\/typescript\/(dist|node_modules)$/.test(path);
-  for (const path of ["package.json", "LICENSE", ".gitignore", "crates/typescript"]) {
+  for (const path of ["LICENSE", ".gitignore", "crates/typescript"]) {
     cpSync(join(PACKAGE, "../..", path), join(checkout, path), { recursive: true, filter });
   }
   return checkout;
@@ -125,7 +125,10 @@ test("it installs from a git URL", async () => {
   const commit = ["-c", "user.name=test", "-c", "user.email=test@example.com", "commit", "-m", "Test"];
   for (const args of [["init"], ["add", "."], commit]) await run("git", args, { cwd: checkout });
   writeFileSync(join(cwd, "package.json"), '{ "private": true }');
-  await run("npm", ["install", "--prefer-offline", "--no-audit", `git+file://${checkout}`], { cwd });
+  const clone = join(newFolder(), "tollgate");
+  await run("git", ["clone", "--depth", "1", `file://${checkout}`, clone], { cwd });
+  const tarball = await run("npm", ["pack", "--silent", join(clone, "crates/typescript")], { cwd });
+  await run("npm", ["install", "--prefer-offline", "--no-audit", `./${tarball.trim()}`], { cwd });
 
   const program = `import("tollgate/express").then(async ({ TollgateStore }) => {
     const client = new (require("tollgate").Client)({ url: "${node.url}", deadlineMs: 60000 });

@@ -5,13 +5,14 @@ import { copyFileSync, existsSync, rmSync, writeFileSync } from "node:fs";
 import { resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 
-// npm starts it in this package or, for a git URL, in the repository's root. `npm pack --json` needs stdout to itself.
+process.chdir(fileURLToPath(new URL("..", import.meta.url)));
+
+// `npm pack --json` needs stdout to itself.
 const compiler = resolve("node_modules/typescript/bin/tsc");
 const stdio = ["ignore", process.stderr, process.stderr];
 if (!existsSync(compiler)) execSync("npm ci --include=dev --ignore-scripts --no-audit --no-dry-run", { stdio });
 const compile = (...flags) => execFileSync(process.execPath, [compiler, ...flags], { stdio });
 
-process.chdir(fileURLToPath(new URL("..", import.meta.url)));
 rmSync("dist", { recursive: true, force: true });
 compile("--outDir", "dist/esm");
 compile("--outDir", "dist/cjs", "--module", "CommonJS", "--moduleResolution", "Node10");
