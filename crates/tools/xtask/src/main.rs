@@ -40,7 +40,7 @@ enum Task {
     Reference,
     /// Check licences, sources and banned crates, offline.
     Deny,
-    /// Measure the cost of each fault: excess admissions, lost tokens and client wait. Takes three minutes.
+    /// Measure the cost of each fault: excess admissions, lost tokens and client wait. Takes five minutes.
     Chaos {
         /// Measure this binary instead of building one.
         #[arg(long, value_name = "FILE")]
