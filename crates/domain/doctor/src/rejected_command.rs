@@ -16,8 +16,9 @@ pub struct RejectedCommand {
     pub address: Option<IpAddr>,
     /// The client's name from `CLIENT SETNAME`, or empty.
     pub client_name: String,
-    /// The client's library from `CLIENT SETINFO`, or empty.
-    pub library: String,
+    /// The client's library from `CLIENT SETINFO lib-name`, or empty.
+    #[serde(rename = "library")]
+    pub lib_name: String,
     /// The name of the client's token, or empty.
     pub token: String,
 }
@@ -66,7 +67,7 @@ impl Display for RejectedCommand {
         let Some(address) = self.address else { return f.write_str("further commands") };
         write!(f, "{} from {address}", self.command)?;
 
-        let details = [("name", &self.client_name), ("library", &self.library), ("token", &self.token)];
+        let details = [("name", &self.client_name), ("library", &self.lib_name), ("token", &self.token)];
         let known = details.iter().filter(|(_, text)| !text.is_empty());
         let known: Vec<_> = known.map(|(detail, text)| format!("{detail} {text}")).collect();
         if known.is_empty() { Ok(()) } else { write!(f, " ({})", known.join(", ")) }

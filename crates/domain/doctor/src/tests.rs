@@ -245,10 +245,10 @@ fn a_proxy_with_one_client_address_is_reported_once_it_has_enough_samples() {
 }
 
 fn rejection(reason: RejectionReason, client: u8, count: u64, idle_s: u64) -> RejectionFacts {
-    let [command, client_name, library, token] = ["EVAL", "", "ioredis", "shop"].map(str::to_owned);
+    let [command, client_name, lib_name, token] = ["EVAL", "", "ioredis", "shop"].map(str::to_owned);
     let address = Some([10, 0, 0, client].into());
     RejectionFacts {
-        rejected: RejectedCommand { reason, command, address, client_name, library, token },
+        rejected: RejectedCommand { reason, command, address, client_name, lib_name, token },
         count,
         idle_s,
     }

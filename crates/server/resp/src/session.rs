@@ -33,7 +33,7 @@ pub(crate) struct Session<'a> {
     id: u64,
     address: IpAddr,
     name: Vec<u8>,
-    library: Vec<u8>,
+    lib_name: Vec<u8>,
     identity: Identity,
     /// The name of the last valid token.
     token_name: Option<String>,
@@ -74,7 +74,7 @@ impl<'a> Session<'a> {
             id,
             address,
             name: Vec::new(),
-            library: Vec::new(),
+            lib_name: Vec::new(),
             identity: Identity::Anonymous,
             token_name: None,
             database: 0,
@@ -118,7 +118,7 @@ impl<'a> Session<'a> {
         replies.error(self.api_service, error);
         if let Some(reason) = error.rejection {
             let token = self.token_name.as_deref();
-            let client = RedisClient { address: self.address, name: &self.name, library: &self.library, token };
+            let client = RedisClient { address: self.address, name: &self.name, lib_name: &self.lib_name, token };
             self.api_service.report_rejected(&shown(command), reason, &client);
         }
     }
@@ -215,7 +215,7 @@ impl<'a> Session<'a> {
                 replies.status("OK");
             }
             (b"setinfo", Some(field), 1) if field.eq_ignore_ascii_case(b"lib-name") => {
-                self.library = words.flatten().take(MAX_NAME_BYTES).copied().collect();
+                self.lib_name = words.flatten().take(MAX_NAME_BYTES).copied().collect();
                 replies.status("OK");
             }
             (b"setinfo", Some(field), 1) if field.eq_ignore_ascii_case(b"lib-ver") => replies.status("OK"),

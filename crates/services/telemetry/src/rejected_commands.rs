@@ -38,7 +38,7 @@ pub struct RedisClient<'a> {
     /// Its name from `CLIENT SETNAME`, or empty.
     pub name: &'a [u8],
     /// Its library from `CLIENT SETINFO lib-name`, or empty.
-    pub library: &'a [u8],
+    pub lib_name: &'a [u8],
     /// The name of its token, if it has one.
     pub token: Option<&'a str>,
 }
@@ -64,7 +64,7 @@ impl RejectedCommands {
             command: plain(command.as_bytes()).to_ascii_uppercase(),
             address: Some(client.address.to_canonical()),
             client_name: plain(client.name),
-            library: plain(client.library),
+            lib_name: plain(client.lib_name),
             token: client.token.unwrap_or_default().to_owned(),
         };
         let Some((rejected, count)) = self.count(rejected, Instant::now()) else { return };
@@ -140,8 +140,8 @@ fn make_room(rows: &mut BTreeMap<RejectedCommand, Row>, reason: RejectionReason,
 }
 
 fn overflow(reason: RejectionReason) -> RejectedCommand {
-    let [command, client_name, library, token] = Default::default();
-    RejectedCommand { reason, command, address: None, client_name, library, token }
+    let [command, client_name, lib_name, token] = Default::default();
+    RejectedCommand { reason, command, address: None, client_name, lib_name, token }
 }
 
 /// Returns the labels of the metric and the alert, without those that are empty.
@@ -151,7 +151,7 @@ fn labels(rejected: &RejectedCommand) -> Vec<(&'static str, String)> {
         ("reason", rejected.reason.name().to_owned()),
         ("client", rejected.address.map_or_else(|| "other".to_owned(), |address| address.to_string())),
         ("client_name", rejected.client_name.clone()),
-        ("library", rejected.library.clone()),
+        ("library", rejected.lib_name.clone()),
         ("token", rejected.token.clone()),
     ];
     labels.into_iter().filter(|(_, value)| !value.is_empty()).collect()
@@ -176,7 +176,7 @@ mod tests {
     use super::*;
 
     fn client(number: u8) -> RedisClient<'static> {
-        RedisClient { address: [10, 0, 0, number].into(), name: b"", library: b"", token: None }
+        RedisClient { address: [10, 0, 0, number].into(), name: b"", lib_name: b"", token: None }
     }
 
     fn rows(table: &RejectedCommands) -> Vec<String> {

@@ -339,7 +339,7 @@ async fn record_services(telemetry: &Telemetry) {
 fn record_protocols(telemetry: &Telemetry) -> OpenConnection {
     telemetry.protocols().requests(Front::Resp, 1);
     telemetry.protocols().error(Front::Rls, FrontError::Unauthorized);
-    let client = RedisClient { address: [10, 0, 0, 1].into(), name: b"n", library: b"l", token: Some("t") };
+    let client = RedisClient { address: [10, 0, 0, 1].into(), name: b"n", lib_name: b"l", token: Some("t") };
     telemetry.rejected_commands().record("zadd", RejectionReason::Unsupported, &client);
     telemetry.rls_rule("d", "r").count(RuleHits {
         total: 2,
