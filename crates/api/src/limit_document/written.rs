@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
-use serde::de::{self, MapAccess, SeqAccess, Visitor};
+use serde::de::{self, MapAccess, SeqAccess, Unexpected, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::rate::{WrittenPeriod, WrittenRate};
@@ -51,7 +51,7 @@ pub(super) struct WrittenLimit {
     ttl: Option<crate::Period>,
     #[serde(deserialize_with = "integer::some_whole")]
     max_debt: Option<u64>,
-    #[serde(deserialize_with = "integer::some_whole")]
+    #[serde(deserialize_with = "max_loss")]
     max_loss: Option<u64>,
     consistency: Consistency,
     on_unavailable: OnUnavailable,
@@ -111,6 +111,33 @@ where
     T: Deserialize<'de>,
 {
     T::deserialize(deserializer).map(Some)
+}
+
+/// Reads `max_loss`. Its bounds are documented in percent, so its error shows how to convert one.
+fn max_loss<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
+    deserializer.deserialize_any(MaxLossVisitor).map(Some)
+}
+
+struct MaxLossVisitor;
+
+impl Visitor<'_> for MaxLossVisitor {
+    type Value = u64;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("a whole number of units, such as `50` for 5% of a quota of 1000")
+    }
+
+    fn visit_u64<E: de::Error>(self, units: u64) -> Result<u64, E> {
+        Ok(units)
+    }
+
+    fn visit_i64<E: de::Error>(self, units: i64) -> Result<u64, E> {
+        u64::try_from(units).map_err(|_| E::invalid_value(Unexpected::Signed(units), &self))
+    }
+
+    fn visit_f64<E: de::Error>(self, units: f64) -> Result<u64, E> {
+        integer::from_float(units).ok_or_else(|| E::invalid_value(Unexpected::Float(units), &self))
+    }
 }
 
 /// One name, or a list of them.

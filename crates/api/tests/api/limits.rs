@@ -98,6 +98,16 @@ fn a_mistake_is_found_on_its_line() {
 }
 
 #[test]
+fn max_loss_as_a_share_is_rejected_with_an_example_in_units() {
+    for share in ["5%", "0.05", "-1"] {
+        refuses(&format!("name: daily\nmax_loss: {share}\nrate: 1000/day\n"), 2, "such as `50` for 5%");
+    }
+    for units in ["50", "50.0"] {
+        assert_eq!(from_yaml(&format!("max_loss: {units}")).expect(units).max_loss, Some(50));
+    }
+}
+
+#[test]
 fn a_list_is_not_a_limit() {
     assert!(from_yaml("[search, app]").is_err());
     assert!(parse_json::<LimitDocument>(br#"["search","app"]"#).is_err());
