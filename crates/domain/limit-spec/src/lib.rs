@@ -353,7 +353,7 @@ fn slices_of(document: &LimitDocument, algorithm: Algorithm) -> Result<Option<Cl
     let Some(SlicesDocument { max_share, ttl }) = document.slices else { return Ok(None) };
     let ttl_ns = length_ns("slices.ttl", ttl)?;
     if !(MIN_SLICE_NS..=MAX_SLICE_NS).contains(&ttl_ns) {
-        return Err(FieldError::new("slices.ttl", "must be from 10ms to 5s"));
+        return Err(slice_ttl_error(ttl));
     }
     let problem = match algorithm {
         Algorithm::LeakyBucket(_) | Algorithm::Concurrency { .. } => Some("needs a token bucket or a window"),
@@ -366,6 +366,19 @@ fn slices_of(document: &LimitDocument, algorithm: Algorithm) -> Result<Option<Cl
         Some(problem) => Err(FieldError::new("slices", problem)),
         None => Ok(Some(ClientSlices { max_permille: max_share.permille(), ttl_ns })),
     }
+}
+
+/// Returns the error for a slice lifetime that is out of range. A plain number was probably meant in milliseconds.
+fn slice_ttl_error(ttl: Period) -> FieldError {
+    const RANGE: &str = "must be from 10ms to 5s";
+    let in_millis = Period::new(ttl.count(), PeriodUnit::Millisecond);
+    let would_fit = in_millis.nanos().is_some_and(|ttl_ns| (MIN_SLICE_NS..=MAX_SLICE_NS).contains(&ttl_ns));
+    let problem = if ttl.unit() == PeriodUnit::Second && would_fit {
+        format!("{RANGE}, and a number without a unit is in seconds: did you mean `{in_millis}`?")
+    } else {
+        RANGE.to_owned()
+    };
+    FieldError::new("slices.ttl", problem)
 }
 
 fn length_ns(field: &str, period: Period) -> Result<i64, FieldError> {

@@ -410,3 +410,15 @@ fn slices_are_refused_where_a_client_could_not_keep_the_limit() {
     assert_eq!(sliced.slices, Some(ClientSlices { max_permille: 100, ttl_ns: 200_000_000 }));
     assert_eq!(limit_from_document(&document_from_limit(&sliced)), Ok(sliced));
 }
+
+#[test]
+fn a_slice_ttl_without_a_unit_suggests_milliseconds() {
+    refuses(&[
+        (
+            "rate: 50/s, slices: {ttl: 200}",
+            "slices.ttl: must be from 10ms to 5s, and a number without a unit is in seconds: did you mean `200ms`?",
+        ),
+        ("rate: 50/s, slices: {ttl: 6000}", "slices.ttl: must be from 10ms to 5s"),
+        ("rate: 50/s, slices: {ttl: 10m}", "slices.ttl: must be from 10ms to 5s"),
+    ]);
+}
