@@ -262,6 +262,30 @@ async fn statistics_and_their_names_are_those_of_the_reference_service() {
     }
 }
 
+/// Compares all hits of a rule, and those within, near and over its limit.
+async fn check_statistics(node: &Node, rule: &str, expected: [u64; 4]) {
+    let metrics = node.metrics().await;
+    for (name, count) in ["hits", "within_limit", "near_limit", "over_limit"].into_iter().zip(expected) {
+        let line = format!("\ntollgate_rls_{name}_total{{domain=\"web\",rule=\"{rule}\"}} {count}\n");
+        assert!(metrics.contains(&line), "{line}: {metrics}");
+    }
+}
+
+#[tokio::test]
+async fn hits_that_another_descriptor_denies_fill_the_statistics_but_not_the_bucket() {
+    let node = start("");
+    check(&node, &"ten=a priced=a banned=a -> 429 10 10 over\n".repeat(20)).await;
+    check_statistics(&node, "ten_a", [20, 10, 2, 10]).await;
+    check_statistics(&node, "priced", [20, 20, 0, 0]).await;
+
+    check(&node, "ten=a -> 200 9").await;
+    check_statistics(&node, "ten_a", [21, 11, 2, 10]).await;
+
+    check(&node, "ten=b:7 -> 200 3").await;
+    check(&node, &"ten=b ten=b banned=a -> 429 3 3 over\n".repeat(2)).await;
+    check_statistics(&node, "ten_b", [11, 10, 2, 1]).await;
+}
+
 #[tokio::test]
 async fn the_near_limit_ratio_moves_the_threshold() {
     let node = start("near_limit_ratio: 0.5");

@@ -26,6 +26,7 @@ mod rule_set;
 mod service;
 mod statistics;
 mod unary;
+mod uncharged_hits;
 
 pub use descriptors::Rules;
 pub use error::RlsError;

@@ -16,7 +16,8 @@ use crate::messages::{OVER_LIMIT, RateLimitRequest, RateLimitResponse};
 use crate::options::Options;
 use crate::response::Decided;
 use crate::rule_set::{Lookup, RuleSet};
-use crate::{json, statistics, unary};
+use crate::statistics::Statistics;
+use crate::{json, unary};
 
 /// The protocol's name, and the namespace of its buckets. Usage is stored under it, so it must never change.
 pub(crate) const NAME: &str = "rls";
@@ -31,6 +32,7 @@ pub struct Rls {
     pub(crate) options: Options,
     pub(crate) calls: RlsCalls,
     debts: Arc<Debts>,
+    statistics: Statistics,
     domain_warning: Warning,
     token_warning: Warning,
 }
@@ -51,6 +53,7 @@ impl Rls {
             rules: ArcSwap::from_pointee(RuleSet::new(&api_service, rules, options.on_unavailable)),
             calls: api_service.telemetry().rls_calls(),
             debts: Arc::new(Debts::new(Arc::clone(api_service.node()))),
+            statistics: Statistics::new(options.near_limit_ratio),
             api_service,
             options,
             domain_warning: Warning::default(),
@@ -123,7 +126,7 @@ impl Rls {
             .apply(&mut claims)
             .await?;
 
-        statistics::count(&lookups, &claims, options.near_limit_ratio);
+        self.statistics.count(&lookups, &claims, wall_ns);
         if options.shadow_mode && claims.deny() {
             self.calls.shadowed();
         }

@@ -2,8 +2,9 @@
 
 use tollgate_telemetry::RuleHits;
 
-use crate::claims::{Action, Claim, Claims};
+use crate::claims::{Action, Claim, Claims, Share};
 use crate::rule_set::Lookup;
+use crate::uncharged_hits::UnchargedHits;
 
 /// The hits of one descriptor, and the state of their bucket.
 struct Hits {
@@ -14,21 +15,47 @@ struct Hits {
     is_shadow: bool,
 }
 
-/// Adds the hits of each descriptor to the metrics of its rule.
-pub(crate) fn count(lookups: &[Lookup<'_>], claims: &Claims<'_>, near_limit_ratio: f32) {
-    for (lookup, share) in lookups.iter().zip(&claims.shares) {
-        let (Some(prepared), Some(share)) = (&lookup.prepared, share) else { continue };
-        let claim = &claims.all[share.claim];
-        if claim.action == Action::Charge {
-            let hits = Hits {
-                // No limit is higher, and larger values could wrap a counter.
-                count: share.hits.min(u32::MAX.into()),
-                before: usage_before(claim).saturating_add(share.earlier_hits),
-                limit: claim.prepared.rate.capacity(),
-                is_shadow: claim.prepared.limit.shadow,
-            };
-            prepared.metrics.count(hits.classify(near_limit_ratio));
+/// Counts the hits of decided requests in the metrics of their rules.
+pub(crate) struct Statistics {
+    near_limit_ratio: f32,
+    uncharged: UnchargedHits,
+}
+
+impl Statistics {
+    pub(crate) fn new(near_limit_ratio: f32) -> Self {
+        Self { near_limit_ratio, uncharged: UnchargedHits::default() }
+    }
+
+    /// Adds the hits of each descriptor to the metrics of its rule. The request arrived at the Unix time `wall_ns`.
+    pub(crate) fn count(&self, lookups: &[Lookup<'_>], claims: &Claims<'_>, wall_ns: i64) {
+        for (lookup, share) in lookups.iter().zip(&claims.shares) {
+            let (Some(prepared), Some(share)) = (&lookup.prepared, share) else { continue };
+            let claim = &claims.all[share.claim];
+            if claim.action == Action::Charge {
+                let hits = Hits {
+                    // No limit is higher, and larger values could wrap a counter.
+                    count: share.hits.min(u32::MAX.into()),
+                    before: usage_before(claim).saturating_add(self.earlier_hits(claim, share, wall_ns)),
+                    limit: claim.prepared.rate.capacity(),
+                    is_shadow: claim.prepared.limit.shadow,
+                };
+                prepared.metrics.count(hits.classify(self.near_limit_ratio));
+            }
         }
+    }
+
+    /// Returns the hits that precede a descriptor's, beyond its bucket's usage. Tallies its own if they were not
+    /// charged only because another descriptor denied the request.
+    fn earlier_hits(&self, claim: &Claim<'_>, share: &Share, wall_ns: i64) -> u64 {
+        // The reference service has only fixed windows. `count_denied: false` stands for its
+        // `STOP_CACHE_KEY_INCREMENT_WHEN_OVERLIMIT`, with which such hits all stay within the limit.
+        let rate = &claim.prepared.rate;
+        if claim.is_charged || claim.is_over || !claim.counts_denied || !rate.is_fixed_window() {
+            return share.earlier_hits;
+        }
+
+        // The tally already includes the claim's earlier descriptors.
+        self.uncharged.add(claim.bucket.id(), share.hits, rate.unit.length_ns(), wall_ns)
     }
 }
 
