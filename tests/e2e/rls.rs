@@ -287,6 +287,21 @@ async fn hits_that_another_descriptor_denies_fill_the_statistics_but_not_the_buc
 }
 
 #[tokio::test]
+async fn overrides_are_counted_by_value_until_the_names_run_out() {
+    let node = start("");
+    check(&node, "plan=gold@1 -> 200 0\nplan=gold@1 -> 429 over").await;
+    check_statistics(&node, "plan_gold", [2, 1, 1, 1]).await;
+
+    // `plan` and `plan_gold` leave 998 of the 1,000 names.
+    for first in (0..1_000).step_by(10) {
+        let descriptors: Vec<_> = (first..first + 10).map(|value| format!("plan={value}@100")).collect();
+        assert_eq!(node.post("/json", request(&descriptors.join(" "))).await.status, 200);
+    }
+    check_statistics(&node, "plan_997", [1, 1, 0, 0]).await;
+    check_statistics(&node, "plan", [2, 2, 0, 0]).await;
+}
+
+#[tokio::test]
 async fn the_near_limit_ratio_moves_the_threshold() {
     let node = start("near_limit_ratio: 0.5");
     check(&node, "hundred=a:60 -> 200 40").await;

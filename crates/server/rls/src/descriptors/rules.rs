@@ -114,20 +114,25 @@ impl Domain {
                 let text = String::from_utf8_lossy(value);
                 let shown = tollgate_text::hide_credential(&text);
                 let value = if shown == text { value } else { shown.as_bytes() };
-                found.add_to_metric(if shows_value(descriptor) { (key, value) } else { (configured, b"") });
+                let entry: Entry<'_> = if shows_value(descriptor) { (key, value) } else { (configured, b"") };
+                add_to_metric(&mut found.metric, entry);
             }
         }
         Some(found)
     }
 
-    /// Returns the bucket of a descriptor that carries its own limit. Its metric omits the values, which no rule bounds.
-    pub(crate) fn overridden(&self, entries: &[Entry<'_>]) -> Match {
-        let mut found = Match::new(&self.name, None);
+    /// Returns the bucket of a descriptor that carries its own limit, and the name of its metric without any value.
+    ///
+    /// As in the reference service, [`Match::metric`] has the values. No rule opts in to that, so it omits secrets.
+    pub(crate) fn overridden(&self, entries: &[Entry<'_>]) -> (Match, Name) {
+        let (mut found, mut keys) = (Match::new(&self.name, None), Name::new());
         for &(key, value) in entries {
             found.add_to_bucket(&[key, value]);
-            found.add_to_metric((key, b""));
+            let is_secret = tollgate_text::is_secret(&String::from_utf8_lossy(key), &String::from_utf8_lossy(value));
+            add_to_metric(&mut found.metric, (key, if is_secret { b"".as_slice() } else { value }));
+            add_to_metric(&mut keys, (key, b""));
         }
-        found
+        (found, keys)
     }
 }
 
@@ -145,16 +150,16 @@ impl Match {
             self.bucket.extend_from_slice(part);
         }
     }
+}
 
-    fn add_to_metric(&mut self, (key, value): Entry<'_>) {
-        if !self.metric.is_empty() {
-            self.metric.push(b'.');
-        }
-        self.metric.extend_from_slice(key);
-        if !value.is_empty() {
-            self.metric.push(b'_');
-            self.metric.extend_from_slice(value);
-        }
+fn add_to_metric(metric: &mut Name, (key, value): Entry<'_>) {
+    if !metric.is_empty() {
+        metric.push(b'.');
+    }
+    metric.extend_from_slice(key);
+    if !value.is_empty() {
+        metric.push(b'_');
+        metric.extend_from_slice(value);
     }
 }
 

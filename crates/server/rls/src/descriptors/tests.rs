@@ -90,6 +90,16 @@ fn metrics_carry_values_only_on_request() {
 }
 
 #[test]
+fn the_metric_of_an_override_has_its_values_except_secrets() {
+    let rules = parse("{key: k, RATE 1}}").expect("valid rules");
+    let entries = [("generic_key", "shop"), ("empty", ""), ("api_key", "1"), ("user", "sk-01234567890123456789")];
+    let entries = entries.map(|(key, value)| (key.as_bytes(), value.as_bytes()));
+    let (found, keys) = rules.domain("web").expect("the domain").overridden(&entries);
+    assert_eq!(String::from_utf8_lossy(&found.metric), "generic_key_shop.empty.api_key.user");
+    assert_eq!(String::from_utf8_lossy(&keys), "generic_key.empty.api_key.user");
+}
+
+#[test]
 fn invalid_rules_name_their_file_and_cause() {
     for (descriptors, expected) in [
         ("{value: v}", "descriptor has empty key"),
