@@ -46,6 +46,22 @@ enum Holders {
     CallsAndBatches,
 }
 
+/// A budget that has denied a call.
+struct Shortage<'a> {
+    budget: &'a Matched,
+    remaining: u64,
+    /// The units that the calls of all nodes hold in it. Reading them queries every node, so it happens at most once.
+    in_calls: Option<u64>,
+}
+
+fn shortages_of<'a>(verdict: &Verdict, budgets: &'a [Matched]) -> Vec<Shortage<'a>> {
+    let shortage = |budget: &'a Matched| {
+        let denied = verdict.denying().find(|denied| denied.limit.name == budget.limit.name)?;
+        Some(Shortage { budget, remaining: denied.status.remaining, in_calls: None })
+    };
+    budgets.iter().filter_map(shortage).collect()
+}
+
 /// Returns the budgets that a call is charged to.
 pub(crate) fn budgets_of(node: &Node, request: Request<'_>, prepared: &Prepared<'_>) -> Vec<Matched> {
     let (every_unit, options) = (Charge::default().settled_costs(), only_budgets(None));
@@ -200,7 +216,8 @@ impl Caller {
                 return Ok(verdict);
             }
 
-            let (took, is_held) = (started.elapsed(), self.is_held(&verdict, budgets, sizing, Holders::Calls).await);
+            let (took, mut shortages) = (started.elapsed(), shortages_of(&verdict, budgets));
+            let is_held = self.is_held(&mut shortages, sizing, Holders::Calls).await;
             rounds += 1;
             if !is_held && rounds == 1 {
                 // A reservation or refund may have been committing. Confirm that the budget is spent.
@@ -222,7 +239,7 @@ impl Caller {
             if is_held || fits {
                 advice += "; calls in flight hold part of the budget until they end";
                 longest_wait_ns = HELD_RETRY_NS;
-            } else if self.is_held(&verdict, budgets, sizing, Holders::CallsAndBatches).await {
+            } else if self.is_held(&mut shortages, sizing, Holders::CallsAndBatches).await {
                 advice += "; provider batches hold part of the budget, and refund what they do not use within a day";
                 longest_wait_ns = BATCH_RETRY_NS;
             }
@@ -252,17 +269,24 @@ impl Caller {
     }
 
     /// Returns whether the refunds of `holders` could make room for a denied call.
-    async fn is_held(&self, verdict: &Verdict, budgets: &[Matched], sizing: &Sizing<'_>, holders: Holders) -> bool {
-        for Matched { bucket, limit, .. } in budgets {
-            let Some(denied) = verdict.denying().find(|denied| denied.limit.name == limit.name) else { continue };
-            let missing = sizing.worst.of(limit.unit.as_str()).saturating_sub(denied.status.remaining);
+    ///
+    /// The holds of provider batches do not record their window. A batch of an earlier window therefore counts too,
+    /// although its refund will not reach this one.
+    async fn is_held(&self, shortages: &mut [Shortage<'_>], sizing: &Sizing<'_>, holders: Holders) -> bool {
+        for shortage in shortages {
+            let Matched { bucket, limit, .. } = shortage.budget;
+            let missing = sizing.worst.of(limit.unit.as_str()).saturating_sub(shortage.remaining);
             let mut needed = if sizing.may_cap { 1 } else { missing.max(1) };
             if holders == Holders::CallsAndBatches && !limit.is_ban {
                 needed = needed.saturating_sub(self.held_by_batches(bucket.key).await.unwrap_or(0));
             }
-            if self.api_service.node().budget_holds().of(bucket.key) < needed
-                && self.sharing.held(bucket.key).await < needed
-            {
+            if self.api_service.node().budget_holds().of(bucket.key) >= needed {
+                continue;
+            }
+            if shortage.in_calls.is_none() {
+                shortage.in_calls = Some(self.sharing.held(bucket.key).await);
+            }
+            if shortage.in_calls.is_some_and(|held| held < needed) {
                 return false;
             }
         }
