@@ -138,7 +138,17 @@ async fn the_statistics_name_the_model_and_not_the_route() {
         node.chat("r", json!({"temperature": 0})).await.assert(200, "");
     }
     let models = node.cluster.get(1, "/v1/llm/stats").await.body["models"].take();
-    assert_eq!((&models[0]["model"], &models[0]["calls"], &models[1]), (&json!("gpt-4o"), &json!(2), &Value::Null));
+    assert_eq!((&models[1]["model"], &models[1]["calls"], &models[2]), (&json!("gpt-4o"), &json!(2), &Value::Null));
+}
+
+#[tokio::test]
+async fn the_statistics_show_the_error_of_a_provider_whose_call_a_fallback_saved() {
+    let node = failing_over_to("openai/gpt-4o").await;
+    node.chat("r", json!({})).await.assert(200, "");
+
+    let models = node.cluster.get(1, "/v1/llm/stats").await.body["models"].take();
+    let row = |place: usize| json!([models[place]["provider"], models[place]["calls"], models[place]["errors"]]);
+    assert_eq!([row(0), row(1)], [json!(["down", 1, {"provider": 1}]), json!(["openai", 1, {}])]);
 }
 
 #[tokio::test]

@@ -167,7 +167,10 @@ impl Caller {
         });
         match &answered {
             Ok(_) => plan.history.lock().answered(started.elapsed()),
-            Err(failed) => self.last_errors.record(id, failed),
+            Err(failed) => {
+                self.last_errors.record(id, failed);
+                plan.trace.provider_failed(id, failed.class());
+            }
         }
         self.observe(plan, (permit, account), started.elapsed(), answered.as_ref().err());
         answered

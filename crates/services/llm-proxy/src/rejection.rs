@@ -5,9 +5,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::de::IgnoredAny;
 use tokio::time::timeout;
-use tollgate_llm::{Failure, ProviderError, WireForm};
+use tollgate_llm::{CallFailure, Failure, ProviderError, WireForm};
 
-use crate::call_error::{CallError, LONGEST_CLIENT_WAIT};
+use crate::call_error::{CallError, LONGEST_CLIENT_WAIT, class_of};
 use crate::client_response::ClientResponse;
 use crate::provider_client::Response;
 use crate::provider_response::{SHOULD_RETRY, passed_back, read, requested_delay};
@@ -72,6 +72,14 @@ impl Failed {
     /// The provider's error, if it returned one.
     pub(crate) fn provider_error(&self) -> Option<&ProviderError> {
         self.result.as_ref().ok()?.error.as_deref()
+    }
+
+    /// Returns the error class for statistics.
+    pub(crate) fn class(&self) -> CallFailure {
+        match &self.result {
+            Ok(response) => class_of(response.error.as_ref().map_or(response.status, |error| error.status)),
+            Err(error) => error.class(),
+        }
     }
 }
 

@@ -1,5 +1,6 @@
 //! Builds the record of a call while it runs.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,6 +26,8 @@ struct Inner {
     /// The providers for which the route chooses another model, each with that model.
     chosen_models: Mutex<Vec<(String, String)>>,
     failed_fallback: Mutex<Option<FailedFallback>>,
+    /// The latest failure of each provider that was sent the call.
+    provider_failures: Mutex<BTreeMap<String, CallFailure>>,
     cost: Mutex<CallCost>,
     span: Mutex<Option<CallSpan>>,
     #[expect(dead_code, reason = "counts the call as in flight until dropped")]
@@ -48,6 +51,7 @@ impl Trace {
             in_flight,
             chosen_models: Mutex::default(),
             failed_fallback: Mutex::default(),
+            provider_failures: Mutex::default(),
             cost: Mutex::default(),
             span: Mutex::default(),
             started: Instant::now(),
@@ -74,6 +78,11 @@ impl Trace {
         let chosen = candidates.iter().filter(|candidate| candidate.model_for(model) != model);
         *self.0.chosen_models.lock() =
             chosen.map(|candidate| (candidate.id.clone(), candidate.model_for(model).to_owned())).collect();
+    }
+
+    /// Records that a request to a provider failed.
+    pub(crate) fn provider_failed(&self, provider: &str, failure: CallFailure) {
+        self.0.provider_failures.lock().insert(provider.to_owned(), failure);
     }
 
     /// Records the failure of a fallback provider.
@@ -166,8 +175,16 @@ impl Drop for Inner {
             span.end(&record);
         }
         if let Some(tracker) = &self.tracker {
-            let chosen = self.chosen_models.get_mut().drain(..).find(|(provider, _)| *provider == record.provider);
-            record.model = chosen.map_or(record.model, |(_, model)| model);
+            let mut chosen: BTreeMap<String, String> = self.chosen_models.get_mut().drain(..).collect();
+
+            // The record names only the last provider. A working fallback must not hide the outage of the others.
+            for (provider, failure) in std::mem::take(self.provider_failures.get_mut()) {
+                if provider != record.provider {
+                    let model = chosen.remove(&provider).unwrap_or_else(|| record.model.clone());
+                    tracker.count(&CallRecord { provider, model, error: Some(failure), ..CallRecord::default() });
+                }
+            }
+            record.model = chosen.remove(&record.provider).unwrap_or(record.model);
             record.fallback_error = self.failed_fallback.get_mut().take().map(|failure| failure.reason);
             tracker.note(record);
         }

@@ -43,16 +43,22 @@ impl Tracker {
         tracker
     }
 
+    /// Counts a call, and queues its record for the hourly file.
     pub(crate) fn note(&self, record: CallRecord) {
-        let is_slow = self.stats.lock().add(&record).latency.is_degraded();
-        let is_timed = record.source == AnswerSource::Provider && record.error.is_none() && !record.is_batched;
-        let is_slow = is_timed.then_some(is_slow);
-        if let Some(api_service) = &self.api_service {
-            api_service.telemetry().llm_call(&LlmCall { is_slow, ..counted(&record) });
-        }
+        self.count(&record);
         let mut waiting = self.waiting.lock();
         if waiting.len() < MAX_WAITING {
             waiting.push(record);
+        }
+    }
+
+    /// Adds a call to the statistics and the metrics.
+    pub(crate) fn count(&self, record: &CallRecord) {
+        let is_slow = self.stats.lock().add(record).latency.is_degraded();
+        let is_timed = record.source == AnswerSource::Provider && record.error.is_none() && !record.is_batched;
+        let is_slow = is_timed.then_some(is_slow);
+        if let Some(api_service) = &self.api_service {
+            api_service.telemetry().llm_call(&LlmCall { is_slow, ..counted(record) });
         }
     }
 
