@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Output, Stdio};
 
 use axum::response::Response;
+use reqwest::Method;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tollgate_test_support::binary::tollgate;
@@ -212,6 +213,24 @@ async fn raising_the_cost_limit_runs_only_the_remaining_messages() {
     shell.check(&format!("{line} 0.25"), 1, &[&id, "cost: $0.20"]);
     shell.check(&format!("batches resume {id} --max-cost 1 --wait"), 0, &["cost: $0.30", "results expire: "]);
     assert_eq!(node.requests.lock().len(), 3);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn resuming_says_that_a_message_cancelled_individually_does_not_run() {
+    let (node, shell) = priced().await;
+    shell.check("queues pause mail", 0, &[]);
+    let id = batch_id(&shell.check(SUBMIT, 0, &[]));
+    let message = format!("/v1/messages/{}_0", id.replace("batch_", "msg_"));
+    let cancelled = node.cluster.ask(1, Method::DELETE, &message, Value::Null).await;
+    assert!(cancelled.is_ok_and(|answer| answer.status == 200));
+    shell.check(&format!("batches cancel {id}"), 0, &[]);
+    shell.check("queues resume mail", 0, &[]);
+
+    // The first command resumes the other message, and the second finds nothing to resume.
+    for _ in 0..2 {
+        shell.check(&format!("batches resume {id} --wait"), 1, &["cancelled individually: 1", "completed"]);
+    }
+    assert_eq!(node.requests.lock().len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -135,7 +135,8 @@ impl Runner {
         let output = Output::by_extension(results.output.as_deref(), results.export)?;
         self.nodes.limit_outage(*reconnect);
         let reply = self.nodes.send(&Call::resume_batch(id, &arguments.limits.to_request())).await?;
-        let batch = reply.answer()?;
+        let batch: BatchAnswer = reply.answer()?;
+        notices::not_resumed(&batch);
         if arguments.wait || output.is_some() {
             return self.finish(id, output.as_ref(), *reconnect).await;
         }

@@ -2,7 +2,7 @@
 
 use std::io::{self, IsTerminal, Write};
 
-use tollgate_api::InvalidLine;
+use tollgate_api::{BatchAnswer, InvalidLine};
 
 use crate::command::rendering::cells::printable;
 
@@ -22,5 +22,16 @@ pub(super) fn reading(skipped: &[InvalidLine], skipped_count: u64, notes: &[Stri
     }
     for note in notes {
         notice(note);
+    }
+}
+
+/// Reports the messages that stay cancelled in a batch that was just resumed.
+pub(super) fn not_resumed(batch: &BatchAnswer) {
+    // With a `stop_reason`, the maximum cost has already cancelled the batch again.
+    if batch.cancelled > 0 && batch.stop_reason.is_none() {
+        notice(&format!(
+            "cancelled individually: {}; resuming does not run such messages, so submit them again",
+            batch.cancelled
+        ));
     }
 }

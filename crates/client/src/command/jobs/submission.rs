@@ -153,6 +153,7 @@ impl<'a> Submission<'a> {
         if is_stopped || (has_new_limit && batch.status == "in_progress") {
             batch = nodes.send(&Call::resume_batch(&batch.id, &limits.to_request())).await?.answer()?;
         }
+        notices::not_resumed(&batch);
         if batch.failed > 0 {
             notice(&format!("to run the failed messages again: tollgate batches retry {}", batch.id));
         }
