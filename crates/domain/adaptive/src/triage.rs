@@ -10,6 +10,18 @@
 //!
 //! If calls of the smallest size fail too, or callers ignore the smaller size, the upstream is *unhealthy*. All open
 //! failures count, and for a while so does every failure at a size that has worked.
+//!
+//! Compared with counting every failure, and with the default thresholds, an outage changes the mode this much later:
+//!
+//! - Not at all, if every call of a sequential caller fails.
+//! - Up to one round, if every call of concurrent callers fails. A lower size limit looks the same until a smaller call
+//!   ends. [`Triage::is_overdue`] bounds that wait.
+//! - Up to two rounds, if new lanes start together. A failure at a size that has never worked does not count if another
+//!   call failed while it ran, so that such lanes can start above a size limit.
+//! - Usually not at all if 30% of calls fail at any size, or by a few failed calls if the lane is still growing.
+//!
+//! Two errors remain. Five lanes that each fail one call before any smaller call succeeds look like an outage. Rare
+//! failures at any size, such as 2% of calls, are mostly excused, because the smaller calls seldom meet one.
 
 mod check;
 mod rounds;

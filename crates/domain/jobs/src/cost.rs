@@ -52,7 +52,8 @@ pub(crate) fn settle(record: &mut MessageRecord, result: &CallResult) {
     }
 }
 
-/// Counts an unsettled reservation as spent, because the provider may have processed the call.
+/// Counts an unsettled reservation as spent, because the provider may have processed the call. The amount is not stored
+/// with the message, so [`bill_cancelled`] cannot release what the call did not use.
 pub(crate) fn forfeit(record: &mut MessageRecord) {
     let reserved_micros = take_reservation(record);
     charge(record, reserved_micros);

@@ -105,6 +105,7 @@ impl Attempt<'_> {
                 };
                 waiting(*left, WaitCause::Provider, &reason)
             }
+            // The proxy does not wrap the error of a single attempt. If it did, the cause would decide.
             CallError::NoFailover(error, _) => self.failed(error, call, last_error_of),
             CallError::Mode => waiting(MODE_PAUSE, WaitCause::Provider, &reason),
             CallError::OverMaxCost | CallError::NoBatchRoom(_) => waiting(COST_PAUSE, WaitCause::Provider, &reason),
