@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import json
+import re
+import subprocess
 import types
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager
@@ -17,7 +20,7 @@ from django.http import HttpResponse
 from django.test.utils import override_settings
 from django.urls import path, re_path
 from fastapi import FastAPI
-from processes import PATIENCE, Node, running, wait_until
+from processes import BINARY, PATIENCE, Node, running, wait_until
 from starlette.applications import Starlette
 from starlette.responses import Response
 from starlette.routing import Route
@@ -102,6 +105,26 @@ def test_a_route_is_limited(serve: Serve, route: str, target: str, is_in_memory:
             assert (statuses(shop + target), statuses(f"{shop}/other")) == ([200, 429, 429], [200] * 3)
         finally:
             client.delete_limit("route")
+
+
+def test_the_limit_in_the_guide_counts_what_the_guide_says_is_sent(own_node: Node) -> None:
+    guide = (Path(__file__).parents[3] / "docs/guides/python.md").read_text()
+    (sent,), (limit,) = (re.findall(rf"```{kind}\n(.*?)```", guide, re.DOTALL) for kind in ("json", "yaml"))
+    subprocess.run([BINARY, "--url", own_node.url, "limits", "put", "-"], input=limit, text=True, check=True)
+    app = flask.Flask("shop")
+    RateLimit(app, url=own_node.url, timeout=PATIENCE)
+    app.add_url_rule("/users/<int:id>", "user", lambda **_: "ok")
+
+    def remaining(address: str) -> str | None:
+        response = app.test_client().get("/users/42", environ_base={"REMOTE_ADDR": address})
+        return response.headers.get("x-ratelimit-remaining")
+
+    with Client(own_node.url, timeout=PATIENCE) as client:
+        try:
+            assert client.acquire(**json.loads(sent)).remaining == 99
+            assert [remaining(each) for each in ("192.0.2.7", "192.0.2.8", "10.0.0.1")] == ["98", "99", None]
+        finally:
+            client.delete_limit("users")
 
 
 def test_the_fallback_applies_routes_networks_exceptions_and_replacements(tmp_path: Path) -> None:
