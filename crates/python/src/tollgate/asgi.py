@@ -73,7 +73,8 @@ class RateLimitMiddleware(GateMiddleware):
                 `"allow"` allows all requests, and `"deny"` responds with 503. If `identify` raises, `"deny"` also
                 responds with 503. With the other policies, such requests share one bucket.
             timeout: Timeout per decision in seconds. Default: 1, or 5 during a leader election.
-            client: Existing client to use instead of creating one.
+            client: Existing client to use instead of creating one. Its URLs and timeouts replace `url` and `timeout`.
+                If it has a fallback, that decides during an outage.
             **options: `default_limits` is short for the key `*`. `application_limits` have one bucket per caller for
                 all routes. `cost` is the cost of a request, or a function that returns it. `enabled=False` counts and
                 denies nothing. `exempt_preflights=True` exempts CORS preflights even if they run a handler.

@@ -132,7 +132,10 @@ class RateLimit:
         return plan.declaring(decorate, checkpoint)
 
     def exempt(self, target: _Target) -> _Target:
-        """Exempts a view or a blueprint from the limits of the application, outer blueprints and the cluster."""
+        """Exempts a view or a blueprint from the limits of the application, outer blueprints and the cluster.
+
+        Its own limits and a key of `limits` that names it still apply. The cluster's limits then apply with them.
+        """
         if isinstance(target, flask.Blueprint):
             self._exempt_blueprints.add(target)
             return cast(_Target, target)

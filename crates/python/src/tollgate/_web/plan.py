@@ -86,7 +86,10 @@ def declaring(decorator: F, checkpoint: Optional[Checkpoint]) -> F:
 
 
 def exempt(handler: T) -> T:
-    """Exempts a handler from the limits of the application, its routers and the cluster."""
+    """Exempts a handler from the limits of the application, its routers and the cluster.
+
+    Its own decorators and a key of `limits` that names it still apply. The cluster's limits then apply with them.
+    """
     if not (inspect.isfunction(handler) or inspect.isclass(handler)):
         raise TypeError(f"`exempt` decorates a function or a class, not {handler!r}")
     setattr(handler, _EXEMPT, True)
