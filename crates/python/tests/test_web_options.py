@@ -110,3 +110,12 @@ def test_the_documented_applications_limit(example: str) -> None:
     exec(example, module)
     with connected((serving_asgi if "FastAPI" in example else serving_wsgi)(module["app"])) as http:
         assert statuses(http, *["GET /search"] * 6) == [200] * 5 + [429]
+
+
+def test_an_option_that_the_client_replaces_is_reported(caplog):
+    client = Client("http://127.0.0.1:1", fallback="allow")
+    RateLimitMiddleware(wsgi_ok, client=client)
+    assert not caplog.records
+
+    RateLimitMiddleware(wsgi_ok, client=client, fallback="deny", timeout=0.2)
+    assert [record.args for record in caplog.records] == [("timeout",), ("fallback",)]

@@ -116,6 +116,14 @@ class Gate:
         failover_timeout = timeout + ELECTION if isinstance(timeout, _DefaultTimeout) else None
         self.client = client or client_type(url, timeout=timeout, failover_timeout=failover_timeout, fallback=fallback)
         settings = self.client._settings
+        if client is not None:
+            overridden = {
+                "url": url is not None,
+                "timeout": not isinstance(timeout, _DefaultTimeout) and timeout != settings.timeout,
+                "fallback": fallback != "local" and settings.fallback not in (None, fallback),
+            }
+            for name in (name for name, is_overridden in overridden.items() if is_overridden):
+                logger.warning("`%s` has no effect, because `client` has its own; set it on the client", name)
         #: Limits with the same destination are decided in one call.
         self.destination = (frozenset(settings.urls), frozenset(settings.headers.items()), prefix)
 
