@@ -24,7 +24,8 @@ pub struct Agreement {
     pub has_extensions: bool,
     /// All nodes would count an allowance at a takeover, and read `max_loss`.
     pub has_allowances: bool,
-    /// All nodes read encoding extension 3, which includes the spend ledger.
+    /// All nodes read encoding extension 3, which includes the spend ledger. A budget's reservation survives a crash
+    /// only if this held when it was made. Nodes remember it across restarts.
     pub has_llm_extensions: bool,
     /// Offset of the majority's wall clocks from this node's monotonic clock, in nanoseconds; `None` while they
     /// disagree.

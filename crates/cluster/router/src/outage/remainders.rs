@@ -1,6 +1,10 @@
 //! Finds how many units a bucket has left while its shard has no quorum, from every replica that this node can reach.
 //!
 //! With more nodes than replicas, a node has no replica of most shards. Its own replica may also be behind another's.
+//!
+//! Even the least remainder can include the units of the last commit. A follower learns of a commit after its leader,
+//! and up to 20 ms later still in a busy group, so it can lose contact in between. A replica also saves the commit
+//! position lazily, so one that crashes within 120 ms of a commit can restart without having applied it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
