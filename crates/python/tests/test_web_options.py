@@ -98,11 +98,16 @@ def test_nested_wsgi_middlewares_are_one_call(client: Client, endpoint: str) -> 
     assert client.bucket(endpoint, prefix=endpoint).remaining == 8
 
 
+def limits_search(example):
+    # The Flask-Limiter example checks its own responses, and some FastAPI examples have other routes.
+    is_other = "flask_limiter" in example or ("FastAPI" in example and "/search" not in example)
+    return "app = " in example and not is_other
+
+
 @pytest.mark.usefixtures("tollgate_clock")
 @pytest.mark.parametrize(
     "example",
-    # The Flask-Limiter example checks its own responses.
-    [each for page in PAGES for each in examples(page) if "app = " in each and "flask_limiter" not in each],
+    [each for page in PAGES for each in examples(page) if limits_search(each)],
     ids=lambda text: text.split()[1],
 )
 def test_the_documented_applications_limit(example: str) -> None:
@@ -114,8 +119,8 @@ def test_the_documented_applications_limit(example: str) -> None:
 
 def test_an_option_that_the_client_replaces_is_reported(caplog):
     client = Client("http://127.0.0.1:1", fallback="allow")
-    RateLimitMiddleware(wsgi_ok, client=client)
+    RateLimitMiddleware(wsgi_ok, endpoint="e", client=client)
     assert not caplog.records
 
-    RateLimitMiddleware(wsgi_ok, client=client, fallback="deny", timeout=0.2)
+    RateLimitMiddleware(wsgi_ok, endpoint="e", client=client, fallback="deny", timeout=0.2)
     assert [record.args for record in caplog.records] == [("timeout",), ("fallback",)]
