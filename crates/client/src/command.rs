@@ -6,7 +6,6 @@
 
 mod analytics;
 mod arguments;
-mod atomic_file;
 mod backup_files;
 mod doctor;
 mod examples;

@@ -7,7 +7,6 @@ use tokio::time::{Instant, sleep};
 use tollgate_api::{Backup, ClusterAnswer, NodeAnswer, NodeDuty};
 
 use super::arguments::{ClusterCommand, PruneArguments};
-use super::atomic_file;
 use super::backup_files;
 use super::failure::Failure;
 use super::subcommands::Command;
@@ -28,7 +27,7 @@ pub(super) async fn follow_up(command: &Command, client: &Client, reply: Reply) 
             reply.answer::<Backup>()?;
             let unwritable = |source| Failure::Unwritable { file: file.display().to_string(), source };
             backup_files::check_definitions_replace(file).map_err(unwritable)?;
-            atomic_file::write_private(file, &reply.body).map_err(unwritable)?;
+            tollgate_atomic_file::write_private(file, &reply.body).map_err(unwritable)?;
         }
         Command::Cluster(arguments) if let ClusterCommand::Prune(arguments) = arguments.command() => {
             return prune(arguments, client, reply).await;

@@ -3,7 +3,6 @@
 mod renames;
 
 use std::collections::BTreeSet;
-use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -56,12 +55,7 @@ impl LastConfig {
 
     /// Replaces the record with an encoded one. Empty bytes read as no record.
     pub(crate) fn write(encoded: &[u8], data: &Path) -> io::Result<()> {
-        let new = data.join(format!("{RECORD_FILE}.new"));
-
-        // A restore can run as root, and must not follow a link that the directory's owner has placed here.
-        fs::remove_file(&new).ok();
-        fs::File::create_new(&new)?.write_all(encoded)?;
-        fs::rename(new, data.join(RECORD_FILE))
+        tollgate_atomic_file::replace(&data.join(RECORD_FILE), tollgate_atomic_file::ORDINARY, encoded)
     }
 
     pub(crate) fn erase(data: &Path) {

@@ -75,12 +75,7 @@ pub(crate) fn discard(data: &Path) -> io::Result<()> {
 /// # Errors
 /// Returns any I/O error.
 pub(crate) fn keep(data: &Path, keys: &ClusterKeys) -> io::Result<()> {
-    let (file, new) = (data.join(KEY_FILE), data.join(format!("{KEY_FILE}.new")));
-    let mut written = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
-    written.write_all(keys.expose().as_bytes())?;
-    written.sync_all()?;
-    fs::rename(&new, &file)?;
-    File::open(data)?.sync_all()
+    tollgate_atomic_file::replace(&data.join(KEY_FILE), tollgate_atomic_file::PRIVATE, keys.expose().as_bytes())
 }
 
 #[cfg(test)]

@@ -1,8 +1,7 @@
 //! Stores uncommitted ledger batches or settlements across a restart.
 
 use std::fs::{self, File};
-use std::io::{self, ErrorKind, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 
 use serde::Serialize;
@@ -51,13 +50,9 @@ impl LedgerFile {
 
         // Only the owner may read the file, because labels identify users.
         fs::create_dir_all(&self.folder)?;
-        let (temporary, bytes) = (path.with_extension("tmp"), encode(&entries));
-        let mut file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
-        file.write_all(blake3::hash(&bytes).as_bytes())?;
-        file.write_all(&bytes)?;
-        file.sync_all()?;
-        fs::rename(temporary, path)?;
-        File::open(&self.folder)?.sync_all()?;
+        let bytes = encode(&entries);
+        let content = [blake3::hash(&bytes).as_bytes().as_slice(), &bytes].concat();
+        tollgate_atomic_file::replace(&path, tollgate_atomic_file::PRIVATE, &content)?;
 
         // The folder may be new.
         File::open(self.folder.join(".."))?.sync_all()

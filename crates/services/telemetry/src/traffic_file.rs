@@ -1,9 +1,7 @@
 //! Stores the daily traffic totals, so that they survive a restart.
 
-use std::fs;
-use std::io::{self, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use tokio::task::JoinHandle;
 use tollgate_alerts::traffic::DailyTraffic;
@@ -47,12 +45,7 @@ impl TrafficFile {
 
 /// Replaces the file atomically. Only its owner may read it, because keys identify users.
 fn replace(path: &Path, daily: &DailyTraffic) -> io::Result<()> {
-    let temporary = path.with_extension("tmp");
-    let mut file = fs::File::options().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
-    file.write_all(&serde_json::to_vec(daily)?)?;
-    file.sync_data()?;
-    fs::rename(temporary, path)?;
-    fs::File::open(path.with_file_name("."))?.sync_all()
+    tollgate_atomic_file::replace(path, tollgate_atomic_file::PRIVATE, &serde_json::to_vec(daily)?)
 }
 
 #[cfg(test)]

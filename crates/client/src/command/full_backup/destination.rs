@@ -10,7 +10,7 @@ use rustix::fs::OFlags;
 use tollgate_backup::Manifest;
 
 use super::FullBackupArguments;
-use crate::command::{Failure, atomic_file, backup_files};
+use crate::command::{Failure, backup_files};
 
 pub(super) enum Destination {
     StandardOutput,
@@ -72,7 +72,7 @@ impl Draft {
         } else if target.as_os_str().as_encoded_bytes().ends_with(b"/") {
             return Err(io::Error::other("the directory does not exist"));
         } else {
-            atomic_file::check(target)?;
+            tollgate_atomic_file::check(target)?;
             let name = [".".as_ref(), target.file_name().unwrap_or_default(), ".partial".as_ref()];
             target.with_file_name(OsString::from_iter(name))
         };
@@ -115,7 +115,7 @@ impl Draft {
     fn rename(&mut self, path: PathBuf) -> io::Result<PathBuf> {
         self.path.iter().try_for_each(|draft| fs::rename(draft, &path))?;
         self.path = None;
-        File::open(atomic_file::folder(&path))?.sync_all()?;
+        File::open(tollgate_atomic_file::folder(&path))?.sync_all()?;
         Ok(path)
     }
 }

@@ -6,7 +6,6 @@ use std::{env, fs, io};
 use serde::{Deserialize, Serialize};
 
 use super::notices::notice;
-use crate::command::atomic_file;
 
 /// Maximum number of files. Beyond it, the least recently used are deleted.
 const MAX_ENTRIES: usize = 10_000;
@@ -83,7 +82,7 @@ impl Entry {
             fs::create_dir_all(folder)?;
             prune(folder, MAX_ENTRIES - 1)?;
         }
-        atomic_file::write_private(path, &serde_json::to_vec(self)?)
+        tollgate_atomic_file::write_private(path, &serde_json::to_vec(self)?)
     }
 }
 

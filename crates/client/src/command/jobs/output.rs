@@ -8,7 +8,6 @@ use super::nodes::Nodes;
 use super::notices::notice;
 use crate::Error;
 use crate::call::Call;
-use crate::command::atomic_file;
 use crate::command::failure::Failure;
 use crate::command::job_flags::{ExportFlags, format_of};
 use crate::reply::Reply;
@@ -28,7 +27,7 @@ impl Output {
         let dangling_target = |_| fs::read_link(file).map(|target| Path::new(file).with_file_name(target));
         let target = fs::canonicalize(file).or_else(dangling_target).unwrap_or_else(|_| file.into());
         let output = Self { file: file.to_owned(), target, format: format.to_owned(), export };
-        atomic_file::check(&output.target).map_err(|source| output.unwritable(source))?;
+        tollgate_atomic_file::check(&output.target).map_err(|source| output.unwritable(source))?;
         Ok(output)
     }
 
@@ -63,7 +62,7 @@ impl Output {
     /// Downloads a batch's results and replaces the file.
     pub(super) async fn save(&self, nodes: &mut Nodes, id: &str) -> Result<(), Failure> {
         let results = download(nodes, id, &self.format, self.export).await?;
-        atomic_file::write(&self.target, &results.body).map_err(|source| self.unwritable(source))?;
+        tollgate_atomic_file::write(&self.target, &results.body).map_err(|source| self.unwritable(source))?;
         notice(&format!("wrote {}", self.file));
         Ok(())
     }

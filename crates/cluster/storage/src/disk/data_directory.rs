@@ -200,10 +200,6 @@ fn write_pid(file: &mut File) -> io::Result<()> {
 
 /// Writes the format file atomically.
 fn write_format(path: &Path) -> io::Result<()> {
-    let draft = path.join(FORMAT_DRAFT_FILE);
-    let mut file = File::create(&draft)?;
-    writeln!(file, "{FORMAT_NAME} {FORMAT_VERSION}")?;
-    file.sync_all()?;
-    fs::rename(&draft, path.join(FORMAT_FILE))?;
-    File::open(path)?.sync_all()
+    let text = format!("{FORMAT_NAME} {FORMAT_VERSION}\n");
+    tollgate_atomic_file::replace(&path.join(FORMAT_FILE), tollgate_atomic_file::ORDINARY, text.as_bytes())
 }
