@@ -1,10 +1,12 @@
 //! Checks that the cluster has a recent full backup.
 
+use std::time::Duration;
+
 use tollgate_api::DoctorCheck;
 use tollgate_api::DoctorStatus::{Error, Warning};
 
 use crate::facts::{Facts, UnfinishedBackup};
-use crate::findings::{Findings, span};
+use crate::findings::{Findings};
 
 /// The default threshold of the alert `backup_age`: a day, and two hours for the backup to run.
 const MAX_AGE_MS: i64 = 26 * 3_600_000;
@@ -29,7 +31,7 @@ pub(crate) fn check(facts: &Facts) -> DoctorCheck {
 
     let summary = match facts.backup_age_ms {
         Some(age_ms) => {
-            let age = span(age_ms.max(0).unsigned_abs() / 1_000);
+            let age = tollgate_text::duration(Duration::from_secs(age_ms.max(0).unsigned_abs() / 1_000));
             if age_ms > MAX_AGE_MS {
                 findings.add(Warning, None, &format!("the latest full backup is {age} old"), RETRY);
             }

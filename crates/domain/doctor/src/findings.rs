@@ -32,12 +32,3 @@ impl Findings {
 pub(crate) fn counted(count: u64, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
-
-/// Formats a duration in whole hours or days.
-pub(crate) fn span(seconds: u64) -> String {
-    match seconds / 3_600 {
-        0 => "less than an hour".to_owned(),
-        hours @ 1..48 => counted(hours, "hour"),
-        hours => counted(hours / 24, "day"),
-    }
-}

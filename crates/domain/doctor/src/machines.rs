@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use tollgate_api::DoctorCheck;
 use tollgate_api::DoctorStatus::{Error, Warning};
+use tollgate_text::duration;
 
 use crate::facts::{Clocks, Disk, Facts, FileSystem};
 use crate::findings::Findings;
@@ -42,7 +43,7 @@ pub(crate) fn clocks(clocks: &Clocks) -> DoctorCheck {
             findings.add(
                 if skew > MAX_SKEW { Error } else { Warning },
                 Some(*id),
-                &format!("the clock is {} {direction} the cluster's median", span(offset)),
+                &format!("the clock is {} {direction} the cluster's median", duration(offset)),
                 "Run NTP on every node. Calendar windows, token expiry and certificates depend on the wall clock.",
             );
         }
@@ -51,7 +52,7 @@ pub(crate) fn clocks(clocks: &Clocks) -> DoctorCheck {
         findings.add(Warning, None, "the nodes responded too slowly to compare their clocks", "Retry under less load.");
     }
     let spread = Duration::from_millis(latest_ms.abs_diff(earliest_ms)) + clocks.uncertainty;
-    findings.finish("clocks", &format!("at most {} apart", span(spread)))
+    findings.finish("clocks", &format!("at most {} apart", duration(spread)))
 }
 
 pub(crate) fn disks(facts: &Facts) -> DoctorCheck {
@@ -99,12 +100,12 @@ pub(crate) fn sync(facts: &Facts) -> DoctorCheck {
             ),
             Ok(time) if *time > timeout / SYNCS_PER_REQUEST => add(
                 Error,
-                format!("a sync takes {}, too long for the commit timeout of {}", span(*time), span(timeout)),
+                format!("a sync takes {}, too long for the commit timeout of {}", duration(*time), duration(timeout)),
                 "Use a faster disk, or set `cluster.deadline` to a longer timeout.",
             ),
             Ok(time) if *time > SLOW_SYNC => add(
                 Warning,
-                format!("a sync takes {}, which delays new buckets and permits", span(*time)),
+                format!("a sync takes {}, which delays new buckets and permits", duration(*time)),
                 "Use an SSD that no other busy service writes to.",
             ),
             Ok(_) => {}
@@ -113,7 +114,7 @@ pub(crate) fn sync(facts: &Facts) -> DoctorCheck {
     let slowest = facts.nodes.iter().filter_map(|(_, node)| node.sync.as_ref().ok()).max();
     findings.finish(
         "sync",
-        &slowest.map_or("not measured".to_owned(), |time| format!("{} on the slowest disk", span(*time))),
+        &slowest.map_or("not measured".to_owned(), |time| format!("{} on the slowest disk", duration(*time))),
     )
 }
 
@@ -128,7 +129,7 @@ pub(crate) fn network(facts: &Facts) -> DoctorCheck {
             findings.add(
                 Error,
                 Some(*id),
-                &format!("a round trip takes {}, too long for the deadline of {}", span(time), span(node.deadline)),
+                &format!("a round trip takes {}, too long for the deadline of {}", duration(time), duration(node.deadline)),
                 "Remove `cluster.deadline` and `cluster.round_trip`, so that the deadline follows the measured time.",
             );
         }
@@ -136,14 +137,6 @@ pub(crate) fn network(facts: &Facts) -> DoctorCheck {
     let longest = facts.nodes.iter().filter_map(|(_, node)| node.round_trip).max();
     findings.finish(
         "network",
-        &longest.map_or("no round trip measured".to_owned(), |time| format!("round trips of up to {}", span(time))),
+        &longest.map_or("no round trip measured".to_owned(), |time| format!("round trips of up to {}", duration(time))),
     )
-}
-
-fn span(time: Duration) -> String {
-    match time.as_millis() {
-        0..10 => format!("{:.1} ms", time.as_secs_f64() * 1e3),
-        milliseconds @ 10..1_000 => format!("{milliseconds} ms"),
-        _ => format!("{:.1} s", time.as_secs_f64()),
-    }
 }

@@ -1,10 +1,12 @@
 //! Checks certificates and anonymous access.
 
+use std::time::Duration;
+
 use tollgate_api::DoctorCheck;
 use tollgate_api::DoctorStatus::{Error, Warning};
 
 use crate::facts::{Certificate, Facts};
-use crate::findings::{Findings, span};
+use crate::findings::{Findings};
 
 const DAY_S: i64 = 86_400;
 
@@ -41,7 +43,7 @@ fn is_due(Certificate { age_s, remaining_s }: Certificate) -> bool {
 }
 
 fn expiry(remaining_s: i64) -> String {
-    let span = span(remaining_s.unsigned_abs());
+    let span = tollgate_text::duration(Duration::from_secs(remaining_s.unsigned_abs()));
     if remaining_s < 0 { format!("expired {span} ago") } else { format!("expires in {span}") }
 }
 

@@ -96,20 +96,20 @@ fn a_cluster_at_the_thresholds_is_healthy() {
     let summaries: Vec<_> = report.checks.iter().map(|check| &*check.summary).collect();
     let expected = [
         "3 of 3 checked",
-        "at most 350 ms apart",
+        "at most 350ms apart",
         "at most 79% full",
-        "10 ms on the slowest disk",
-        "round trips of up to 33 ms",
+        "10ms on the slowest disk",
+        "round trips of up to 33ms",
         "1.0.0",
         "survives the loss of 1 node or 1 zone",
-        "the first expires in 10 days",
+        "the first expires in 10d",
         "network clients must authenticate",
         "slack",
         "client addresses vary",
         "no rejected commands",
         "1 limit; 9 requests",
         "loaded on 3 nodes",
-        "the latest is 26 hours old",
+        "the latest is 1d 2h old",
     ];
     assert_eq!((report.status, summaries), (DoctorStatus::Ok, expected.to_vec()));
 }
@@ -125,9 +125,9 @@ fn the_worst_finding_sets_the_status() {
 
 #[test]
 fn a_slow_sync_is_an_error_only_if_requests_would_time_out() {
-    finds_at_node("sync Warning [2] a sync takes 500 ms", |node| node.sync = Ok(500 * MS));
+    finds_at_node("sync Warning [2] a sync takes 500ms", |node| node.sync = Ok(500 * MS));
     for commit_timeout in [Some(100 * MS), None] {
-        finds_at_node("sync Error [2] a sync takes 51 ms, too long for the commit timeout of 100 ms", |node| {
+        finds_at_node("sync Error [2] a sync takes 51ms, too long for the commit timeout of 100ms", |node| {
             (node.sync, node.commit_timeout) = (Ok(51 * MS), commit_timeout);
         });
     }
@@ -135,8 +135,8 @@ fn a_slow_sync_is_an_error_only_if_requests_would_time_out() {
 
 #[test]
 fn a_slow_response_is_not_taken_for_skew() {
-    finds("clocks Warning [2] the clock is 301 ms ahead", |facts| facts.clocks.readings_ms[1].1 = 301);
-    finds("clocks Error [2] the clock is 5.0 s behind", |facts| facts.clocks.readings_ms[1].1 = -5_000);
+    finds("clocks Warning [2] the clock is 301ms ahead", |facts| facts.clocks.readings_ms[1].1 = 301);
+    finds("clocks Error [2] the clock is 5s behind", |facts| facts.clocks.readings_ms[1].1 = -5_000);
     finds("clocks Warning [] the nodes responded too slowly", |facts| {
         (facts.clocks.readings_ms[1].1, facts.clocks.uncertainty) = (1_400, 1_500 * MS);
     });
@@ -149,7 +149,7 @@ fn machine_problems_name_their_node() {
     finds_at_node("disks Warning [2] the data directory is in memory", |node| node.disk = disk(FileSystem::Memory, 1));
     finds_at_node("disks Error [2] cannot inspect", |node| node.disk = Err("gone".to_owned()));
     finds_at_node("sync Error [2] cannot write", |node| node.sync = Err("read-only".to_owned()));
-    finds_at_node("network Error [2] a round trip takes 80 ms", |node| node.round_trip = Some(80 * MS));
+    finds_at_node("network Error [2] a round trip takes 80ms", |node| node.round_trip = Some(80 * MS));
     finds_at_node("network Error [2] no contact with node 3", |node| node.unreachable = vec![3, 4]);
     finds_at_node("nodes Error [2] memory: full. Raise", |node| {
         node.impaired = [("memory".into(), "full".into())].into()
@@ -197,9 +197,9 @@ fn placement_advice_fits_the_cause() {
 #[test]
 fn certificates_are_reported_before_they_expire() {
     for (age, remaining, expected) in [
-        (82, 8, "Warning [2] `tls` expires in 8 days"),
-        (0, 1, "Warning [2] `tls` expires in 24 hours"),
-        (93, -3, "Error [2] `tls` expired 3 days ago"),
+        (82, 8, "Warning [2] `tls` expires in 8d"),
+        (0, 1, "Warning [2] `tls` expires in 1d"),
+        (93, -3, "Error [2] `tls` expired 3d ago"),
         (-1, 91, "Error [2] `tls` is not valid yet"),
     ] {
         finds_at_node(&format!("certificates {expected}"), |node| node.certificates = certificate(age, remaining));
@@ -314,7 +314,7 @@ fn backups(node: &mut NodeFacts) -> &mut BackupFacts {
 #[test]
 fn a_missing_old_or_failed_backup_is_found() {
     finds("backups Warning [] no full backup was ever recorded", |facts| facts.backup_age_ms = None);
-    finds("backups Warning [] the latest full backup is 3 days old", |facts| {
+    finds("backups Warning [] the latest full backup is 3d old", |facts| {
         facts.backup_age_ms = Some(72 * 3_600_000)
     });
     finds_at_node("backups Error [2] the last full backup failed: no leader", |node| {

@@ -75,16 +75,6 @@ pub(super) fn readable_minute(at: ShardTime) -> String {
     Offset::UTC.to_datetime(timestamp(at)).strftime("%Y-%m-%d %H:%M").to_string()
 }
 
-/// Formats a duration in its two largest units: `3d 11h`, `2m 5s`, `0s`.
-pub(super) fn span(span_ns: i64) -> String {
-    let seconds = SignedDuration::from_nanos(span_ns).as_secs().max(0);
-    let units = [("d", 86_400, i64::MAX), ("h", 3_600, 24), ("m", 60, 60), ("s", 1, 60)];
-    let counted = units.map(|(name, length, most)| (seconds / length % most, name));
-    let from = counted.iter().position(|(count, _)| *count > 0).unwrap_or(units.len() - 1);
-    let shown = counted.iter().skip(from).take(2).filter(|(count, _)| *count > 0 || seconds == 0);
-    shown.map(|(count, name)| format!("{count}{name}")).collect::<Vec<_>>().join(" ")
-}
-
 fn timestamp(at: ShardTime) -> Timestamp {
     Timestamp::from_nanosecond(at.nanos().into()).expect("63 bits of nanoseconds are within jiff's 20,000 years")
 }

@@ -1,5 +1,7 @@
 //! Plots allowed and denied requests over time as a text chart.
 
+use std::time::Duration;
+
 use super::log_time;
 use super::screen::Screen;
 use super::series::{Bin, Series};
@@ -72,6 +74,6 @@ fn time_axis(series: &Series, columns: usize) -> String {
 
 fn legend(series: &Series, screen: Screen) -> String {
     let denied = painted(&DENIED.to_string(), screen);
-    let width = log_time::span(series.width_s().saturating_mul(1_000_000_000));
+    let width = tollgate_text::duration(Duration::from_secs(series.width_s().unsigned_abs()));
     format!("{}{ALLOWED} allowed  {denied} denied, {width} per column, UTC\n", " ".repeat(AXIS_COLUMNS))
 }

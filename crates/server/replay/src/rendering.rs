@@ -1,9 +1,12 @@
 //! Renders a replay report as text.
 
+use std::time::Duration;
+
 use std::collections::BTreeMap;
 
 use tollgate_api::ReviewFinding;
 use tollgate_table::{Column, Style};
+use tollgate_text::duration;
 
 use super::difference::{Difference, KeyDifference, LimitDifference};
 use super::log_time;
@@ -25,7 +28,7 @@ pub(super) fn render(report: &Report, screen: Screen) -> String {
 
 fn log(log: &LogReport) -> String {
     let (first, last) = (log.first.0, log.last.0);
-    let span = log_time::span(last.since(first));
+    let span = duration(Duration::from_nanos(last.since(first).unsigned_abs()));
     let (first, last) = (log_time::readable(first), log_time::readable(last));
     let mut text = format!("{}: {} requests in {span}, {first} to {last} UTC\n", log.file, log.requests);
     if let Some(damage) = &log.damage {
@@ -40,7 +43,7 @@ fn log(log: &LogReport) -> String {
 
     // Servers log a request when it finishes, so timestamps can be out of order.
     if log.out_of_order > 0 {
-        let late = log_time::span(log.most_late_ms.saturating_mul(1_000_000));
+        let late = duration(Duration::from_millis(log.most_late_ms.unsigned_abs()));
         text += &format!("requests out of order by up to {late}: {}\n", log.out_of_order);
         text += "  these count at the latest timestamp seen; sorting the log by time may reduce denials\n";
     }

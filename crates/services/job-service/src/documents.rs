@@ -4,6 +4,7 @@ use jiff::Timestamp;
 use serde_json::Value;
 use tollgate_api::{BatchAnswer, BatchEvent, BatchOutcome, FieldError, WebhookState, WorkerAnswer};
 use tollgate_jobs::{self as jobs, Batch, BatchPhase, Closed, DeliveryPhase, Progress, Webhook, WorkerId, WorkerLease};
+use tollgate_text::dollars;
 
 /// Formats Unix milliseconds as an RFC 3339 timestamp in UTC.
 pub fn time(unix_ms: i64) -> String {
@@ -118,10 +119,9 @@ fn stop_reason(batch: &Batch, progress: &Progress) -> Option<String> {
         let problem = error["message"].as_str().unwrap_or("it has no messages");
         return Some(format!("the input file failed validation{place}: {problem}"));
     }
-    let dollars = |micros: u64| micros as f64 / 1e6;
     let (next, limit) = (dollars(progress.details.unaffordable_micros?), dollars(progress.details.max_cost_micros?));
     Some(format!(
-        "the next message can cost up to ${next}, which could exceed the batch's maximum cost of ${limit}; resume the \
+        "the next message can cost up to {next}, which could exceed the batch's maximum cost of {limit}; resume the \
          batch with a higher maximum, or submit it with a lower `max_tokens` (--max-tokens)"
     ))
 }

@@ -12,8 +12,8 @@ use tollgate_llm::{
     COST_UNIT, Candidate, Charge, ProviderKind, SpendAmount, SpendLabels, TEAM_LABEL, Tariff, USER_LABEL, Usage,
     WireForm, rate_headers,
 };
+use tollgate_text::decimal_dollars;
 
-use crate::client_response::dollars;
 
 use crate::caller::Caller;
 use crate::follower::Follower;
@@ -163,7 +163,7 @@ impl Bill {
                 .min_by_key(|status| status.remaining)
         };
         let mut headers = rate_headers(form, tightest, |name| provider.get(name)?.to_str().ok(), self.rates.at_ms);
-        headers.extend(of_budgets(COST_UNIT).map(|status| ("x-tollgate-budget-remaining", dollars(status.remaining))));
+        headers.extend(of_budgets(COST_UNIT).map(|status| ("x-tollgate-budget-remaining", decimal_dollars(status.remaining))));
         headers.extend(self.cap.map(|cap| (CAP_HEADER, cap.to_string())));
         headers
     }

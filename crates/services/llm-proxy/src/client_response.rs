@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use tollgate_llm::ProviderError;
+use tollgate_text::decimal_dollars;
 
 /// A response to a client.
 pub struct ClientResponse {
@@ -42,13 +43,8 @@ impl ClientResponse {
     /// Sets the cost and its headers.
     pub(crate) fn set_cost(&mut self, micros: u64) {
         self.cost_micros = micros;
-        self.headers.extend([("x-tollgate-cost", dollars(micros)), ("x-tollgate-cost-micros", micros.to_string())]);
+        self.headers.extend([("x-tollgate-cost", decimal_dollars(micros)), ("x-tollgate-cost-micros", micros.to_string())]);
     }
-}
-
-/// Formats millionths of a dollar as an exact decimal.
-pub fn dollars(micros: u64) -> String {
-    format!("{}.{:06}", micros / 1_000_000, micros % 1_000_000)
 }
 
 /// A response body.

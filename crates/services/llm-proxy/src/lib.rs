@@ -75,7 +75,7 @@ mod tracker;
 
 pub use call::{Attempts, Call, CallCost, CostLimit, FORWARDED_HEADERS, user_label};
 pub use call_error::CallError;
-pub use client_response::{ClientResponse, ResponseBody, dollars};
+pub use client_response::{ClientResponse, ResponseBody};
 pub use ledger::SETTLEMENTS_FILE;
 pub use ledger::{Ledger, LedgerError};
 pub use options::{ProxyOptions, RecordOptions};

@@ -2,9 +2,9 @@
 
 use tollgate_limiter::Matched;
 use tollgate_llm::{COST_UNIT, Charge, Failure, MIN_OUTPUT_CAP, output_cap};
+use tollgate_text::dollars;
 
 use crate::call_error::CallError;
-use crate::client_response::dollars;
 use crate::prepared::Prepared;
 use crate::rejection::Failed;
 use crate::tokenizer::tokenized_bound;
@@ -87,7 +87,7 @@ impl Sizing<'_> {
     /// Explains why the call does not fit in `room`.
     pub(crate) fn advice(&self, room: &Room<'_>) -> String {
         let Charge { input, output, cost_micros, .. } = self.worst;
-        let price = |micros: u64| if micros > 0 { format!(" (${})", dollars(micros)) } else { String::new() };
+        let price = |micros: u64| if micros > 0 { format!(" ({})", dollars(micros)) } else { String::new() };
         let worst_case = format!("its worst case of {input} input and {output} output tokens{}", price(cost_micros));
         let mut advice = if self.may_cap || self.cap.is_some() {
             // Tollgate chose this output size, so the number would mean nothing to the client.
@@ -112,6 +112,6 @@ impl Sizing<'_> {
 
 /// Describes a call that can never fit in a limit. Money is stated in dollars.
 pub fn exceeds_capacity(limit: &str, capacity: u64, unit: &str) -> String {
-    let capacity = if unit == COST_UNIT { format!("${}", dollars(capacity)) } else { format!("{capacity} {unit}") };
+    let capacity = if unit == COST_UNIT { dollars(capacity) } else { format!("{capacity} {unit}") };
     format!("limit {limit}: the cost exceeds the capacity of {capacity}")
 }

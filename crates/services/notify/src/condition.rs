@@ -1,13 +1,14 @@
 //! Describes an alert's value in words.
 
 use std::fmt::Display;
+use std::time::Duration;
 
 use tollgate_alerts::{Alerts, Named, Signal, Status};
 
 /// Returns a phrase such as "7 denials per minute", which reads correctly after "was". `value` is the rounded value.
 pub(super) fn condition(alerts: &Alerts, alert: &Named, value: &dyn Display) -> String {
     let s = if alert.value == 1.0 { "" } else { "s" };
-    let lasted = duration(alert.value);
+    let lasted = tollgate_text::duration(Duration::from_secs(alert.value as u64));
     match alert.signal {
         Signal::ErrorRate => format!("{value} % of requests without a decision"),
         Signal::QueueFull => format!("{value} % of a request queue in use"),
@@ -47,8 +48,4 @@ fn mode(alerts: &Alerts, level: f64) -> String {
     }
     let from = if alerts.rule == "mode_change" { " from normal" } else { "" };
     format!("switched{from} to {mode} mode, which cuts adaptive limits to {percent} %")
-}
-
-fn duration(seconds: f64) -> String {
-    if seconds < 120.0 { format!("{} s", seconds.floor()) } else { format!("{} min", (seconds / 60.0).floor()) }
 }

@@ -1,8 +1,9 @@
-//! Handles the text that users supply: decodes files in any common encoding and with any line ending, recognizes typos,
-//! and hides credentials.
+//! Handles the text that users write and read: decodes files in any common encoding and with any line ending,
+//! recognizes typos, hides credentials, and formats money and durations.
 
 #![warn(missing_docs)]
 
+mod amounts;
 mod encoding;
 mod error;
 mod file;
@@ -15,6 +16,7 @@ mod survey;
 mod tests;
 mod transcoder;
 
+pub use amounts::{decimal_dollars, dollars, duration};
 pub use encoding::{Encoding, UnknownEncoding};
 pub use error::DecodeError;
 pub use file::{decode, decode_lenient, decode_secret, lenient_reader, read, read_lenient};

@@ -1,7 +1,12 @@
 //! Recognizes a name that is probably a typo of another.
 
+use strsim::osa_distance;
+
 /// Parts of a name up to this length, such as `eu`, `1` or `b`, differ by design.
 const SHORT_PART: usize = 2;
+
+/// Nobody types a longer word, and the edit distance takes quadratic time.
+const LONG_PART: usize = 64;
 
 /// Returns whether two different names differ only in case and punctuation, or by one slip of the finger within a word.
 pub fn is_lookalike(first: &str, second: &str) -> bool {
@@ -11,9 +16,13 @@ pub fn is_lookalike(first: &str, second: &str) -> bool {
     }
     let mut differing = left.iter().zip(&right).filter(|(left, right)| left != right);
     let (Some((word, other)), None) = (differing.next(), differing.next()) else { return false };
-    let (word, other) = (word.as_bytes(), other.as_bytes());
-    let is_slip = is_swap(word, other) || word.len().max(other.len()) > SHORT_PART && is_one_edit(word, other);
-    is_slip && left.len() == right.len() && !word[0].is_ascii_digit()
+    if left.len() != right.len() || word.starts_with(|letter: char| letter.is_ascii_digit()) {
+        return false;
+    }
+
+    let is_slip = word.len().abs_diff(other.len()) <= 1 && word.len() <= LONG_PART && osa_distance(word, other) == 1;
+    let is_reversed = word.chars().rev().eq(other.chars());
+    is_slip && (word.len().max(other.len()) > SHORT_PART || is_reversed)
 }
 
 /// Splits a name into lowercase words and numbers.
@@ -21,24 +30,6 @@ fn parts(name: &str) -> Vec<String> {
     let pieces = name.split(|letter: char| !letter.is_ascii_alphanumeric());
     let runs = pieces.flat_map(|piece| piece.as_bytes().chunk_by(|a, b| a.is_ascii_digit() == b.is_ascii_digit()));
     runs.map(|run| String::from_utf8_lossy(run).to_lowercase()).collect()
-}
-
-/// Returns whether one letter is added, removed or replaced.
-fn is_one_edit(left: &[u8], right: &[u8]) -> bool {
-    let (left, right) = without_common_ends(left, right);
-    left.len() <= 1 && right.len() <= 1
-}
-
-/// Returns whether two neighboring letters are exchanged.
-fn is_swap(left: &[u8], right: &[u8]) -> bool {
-    matches!(without_common_ends(left, right), ([a, b], [c, d]) if (a, b) == (d, c))
-}
-
-fn without_common_ends<'a>(left: &'a [u8], right: &'a [u8]) -> (&'a [u8], &'a [u8]) {
-    let start = left.iter().zip(right).take_while(|(a, b)| a == b).count();
-    let (left, right) = (&left[start..], &right[start..]);
-    let end = left.iter().rev().zip(right.iter().rev()).take_while(|(a, b)| a == b).count();
-    (&left[..left.len() - end], &right[..right.len() - end])
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Renders the results of `buckets set`, `adjust` and `reconcile`.
 
 use tollgate_api::{CorrectionAnswer, ReconcileAnswer};
+use tollgate_text::dollars;
 
 use super::Rendered;
 use crate::Error;
@@ -42,10 +43,4 @@ pub(super) fn reconciled(reply: &Reply, is_dry_run: bool) -> Result<Rendered, Er
     let bound = if is_exact { "" } else { " at most, because it may include calls that this budget never counted" };
     let [used, ledger, in_flight] = [used, ledger, in_flight].map(amount);
     Ok((format!("bucket:     {used}\nledger:     {ledger}{bound}\nin flight:  {in_flight}\n{effect}\n"), Verdict::Yes))
-}
-
-/// Formats micros exactly, with at least two decimals.
-fn dollars(micros: u64) -> String {
-    let fraction = format!("{:06}", micros % 1_000_000);
-    format!("${}.{:0<2}", micros / 1_000_000, fraction.trim_end_matches('0'))
 }

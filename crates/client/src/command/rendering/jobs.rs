@@ -3,6 +3,7 @@
 use tollgate_api::{
     BatchAnswer, BatchEstimate, BatchList, QueueAnswer, QueueList, WebhookState, WorkerAnswer, WorkerList,
 };
+use tollgate_text::dollars;
 
 use super::cells::{or_nothing, printable};
 use super::rendered::{Rendered, done};
@@ -90,8 +91,8 @@ pub(crate) fn summary(batch: &BatchAnswer, is_terminal: bool) -> String {
         has_usage.then(|| {
             format!("tokens: {} input{cached}, {} output{reasoning}", batch.input_tokens, batch.output_tokens)
         }),
-        has_usage.then(|| format!("cost: {}{caveat}", money(batch.cost_micros))),
-        batch.max_cost_micros.map(|micros| format!("cost limit: {}", money(micros))),
+        has_usage.then(|| format!("cost: {}{caveat}", dollars(batch.cost_micros))),
+        batch.max_cost_micros.map(|micros| format!("cost limit: {}", dollars(micros))),
         batch.expires_at.as_ref().filter(|_| batch.ended_at.is_none()).map(|time| format!("expires: {time}")),
         batch
             .results_expire_at
@@ -142,8 +143,8 @@ fn webhook(state: &WebhookState) -> String {
 /// Output of `batches submit --dry-run`.
 pub(crate) fn estimate(estimate: &BatchEstimate, limit_micros: Option<u64>) -> String {
     let cost = |input, total| match (input, total) {
-        (Some(input), Some(total)) => format!("about {} for input, up to {} with output", money(input), money(total)),
-        (Some(input), None) => format!("about {} for input, plus output", money(input)),
+        (Some(input), Some(total)) => format!("about {} for input, up to {} with output", dollars(input), dollars(total)),
+        (Some(input), None) => format!("about {} for input, plus output", dollars(input)),
         (None, _) => "unknown, because a model has no price; see `tollgate prices`".to_owned(),
     };
     let output = estimate.max_output_tokens.map(|tokens| format!("up to {tokens}"));
@@ -169,7 +170,7 @@ pub(crate) fn estimate(estimate: &BatchEstimate, limit_micros: Option<u64>) -> S
         Some(format!("cost: {cost}")),
         other,
         estimate.uses_batch_api.then_some(rounds),
-        reachable.map(|limit| format!("the cost limit of {} may stop the batch early", money(limit))),
+        reachable.map(|limit| format!("the cost limit of {} may stop the batch early", dollars(limit))),
     ];
     format!("dry run: nothing was submitted\n{}", paragraph(facts.into_iter().flatten()))
 }
@@ -178,10 +179,6 @@ pub(crate) fn estimate(estimate: &BatchEstimate, limit_micros: Option<u64>) -> S
 fn paragraph(lines: impl Iterator<Item = String>) -> String {
     let text: String = lines.map(|line| printable(&line) + "\n").collect();
     if text.is_empty() { text } else { format!("\n{text}") }
-}
-
-fn money(micros: u64) -> String {
-    super::keys::money(&format!("{}.{:06}", micros / 1_000_000, micros % 1_000_000))
 }
 
 pub(crate) fn batch_table(batches: &[BatchAnswer], is_terminal: bool) -> String {

@@ -1,6 +1,7 @@
 //! Renders the output of `tollgate keys` and `budget`.
 
 use tollgate_api::{BudgetAnswer, KeyAnswer, KeyLimit, KeyList, KeyRevocation};
+use tollgate_text::dollars;
 
 use super::cells::{NOTHING, or_nothing, printable, time};
 use crate::command::table;
@@ -11,9 +12,9 @@ pub(crate) fn list(KeyList { keys }: &KeyList, is_terminal: bool) -> String {
         let mut columns = [Vec::new(), Vec::new(), Vec::new()];
         for limit in &key.limits {
             let allowed = allowance(limit);
-            match &limit.spent_usd {
+            match limit.spent.filter(|_| limit.spent_usd.is_some()) {
                 Some(spent) => {
-                    columns[usize::from(limit.scope != "key")].push(format!("{} of {allowed}", money(spent)))
+                    columns[usize::from(limit.scope != "key")].push(format!("{} of {allowed}", dollars(spent)))
                 }
                 None => columns[2].push(limit.by.iter().fold(allowed, |text, label| text + " per " + label)),
             }
@@ -81,7 +82,7 @@ fn audience(limit: &KeyLimit) -> String {
 }
 
 fn allowance(limit: &KeyLimit) -> String {
-    let amount = limit.limit_usd.as_deref().map_or_else(|| format!("{} {}", limit.limit, limit.unit), money);
+    let amount = if limit.limit_usd.is_some() { dollars(limit.limit) } else { format!("{} {}", limit.limit, limit.unit) };
     let period = match limit.per.as_deref() {
         None => return amount + " in flight",
         Some("1m") => "minute",
@@ -93,17 +94,11 @@ fn allowance(limit: &KeyLimit) -> String {
     match limit.refill {
         None => format!("{amount}/{period}"),
         Some(micros) if limit.limit_usd.is_some() => {
-            let refill = money(&format!("{}.{:06}", micros / 1_000_000, micros % 1_000_000));
+            let refill = dollars(micros);
             format!("{refill}/{period}, in bursts of up to {amount}")
         }
         Some(refill) => format!("{refill} {}/{period}, in bursts of up to {}", limit.unit, limit.limit),
     }
-}
-
-/// Drops the zeros after the cents.
-pub(super) fn money(decimal: &str) -> String {
-    let (whole, fraction) = decimal.split_once('.').unwrap_or((decimal, ""));
-    format!("${whole}.{:0<2}", fraction.trim_end_matches('0'))
 }
 
 fn or_never(at_ms: Option<i64>) -> String {

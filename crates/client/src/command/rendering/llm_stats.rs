@@ -35,7 +35,7 @@ fn row(model: &LlmModelStats) -> [String; 9] {
         or_nothing(errors.join(" ")),
         model.tokens.to_string(),
         model.tokens_saved.to_string(),
-        format!("${:.4}", model.cost_micros as f64 / 1e6),
+        format!("${}", tollgate_text::decimal_dollars(model.cost_micros)),
         format!("{} ({} succeeded)", model.retries, model.rescued),
         format!("{:.0}ms{slow}", model.recent_latency_ms),
     ]

@@ -86,7 +86,7 @@ fn losses(recovery: &Recovery) -> Vec<String> {
 fn capacity(limit: &Limit) -> String {
     let units = limit.algorithm.capacity();
     match limit.unit.as_str() {
-        COST_UNIT => format!("${}", tollgate_llm_proxy::dollars(units).trim_end_matches('0').trim_end_matches('.')),
+        COST_UNIT => tollgate_text::dollars(units),
         unit => format!("{units} {unit}"),
     }
 }
@@ -137,7 +137,7 @@ mod tests {
     #[test]
     fn money_is_shown_in_dollars() {
         for (unit, units, expected) in
-            [("cost_micros", 20_000_000, "$20"), ("cost_micros", 1_500, "$0.0015"), ("tokens", 100, "100 tokens")]
+            [("cost_micros", 20_000_000, "$20.00"), ("cost_micros", 1_500, "$0.0015"), ("tokens", 100, "100 tokens")]
         {
             let algorithm = Algorithm::Concurrency { permits: units, ttl_ns: 1 };
             let limit = Limit::new(LimitName::new("budget").expect("a name"), algorithm);

@@ -38,7 +38,7 @@ fn observed(record: &Record) -> (ObservedRequest<'_>, u64) {
     (ObservedRequest { prefix: record.prefix(), labels: record.own_labels().collect(), units }, record.weight().into())
 }
 
-/// Describes recorded requests, such as `340 requests of the last 15 min`.
+/// Describes recorded requests, such as `340 requests of the last 15m`.
 pub(crate) fn describe(requests: u64, coverage: &RecordingCoverage) -> String {
     let (noun, span) = (if requests == 1 { "request" } else { "requests" }, span(coverage));
     let estimate = if coverage.sampled { ", estimated from a sample" } else { "" };
@@ -57,8 +57,5 @@ pub(crate) fn why_empty(coverage: &RecordingCoverage) -> String {
 }
 
 fn span(coverage: &RecordingCoverage) -> String {
-    match duration(coverage).as_millis().div_ceil(1_000) {
-        seconds @ ..120 => format!("{} s", seconds.max(1)),
-        seconds => format!("{} min", (seconds + 30) / 60),
-    }
+    tollgate_text::duration(Duration::from_secs(coverage.to_ms.abs_diff(coverage.from_ms).div_ceil(1_000).max(1)))
 }

@@ -11,7 +11,8 @@ use tollgate_api_service::{ApiService, Permissions, TOKEN_LABEL};
 use tollgate_config::document_from_limit;
 use tollgate_limiter::{Algorithm, BUDGET_UNITS, BucketStatus, Limit, Pattern, Selector, ShardTime, endpoint_of_route};
 use tollgate_llm::{ALLOWED_MODELS_LABEL, COST_UNIT, MODEL_LABEL, PROVIDER_LABEL, ROUTE_LABEL, TEAM_LABEL, USER_LABEL};
-use tollgate_llm_proxy::{dollars, user_label};
+use tollgate_llm_proxy::{user_label};
+use tollgate_text::decimal_dollars;
 
 use crate::parameters::Parameters;
 use crate::respond::{ProblemResponse, bad_field, bad_request, refusal};
@@ -194,7 +195,7 @@ fn is_for_llm_calls(pattern: &Pattern) -> bool {
 }
 
 fn in_dollars(limit: &Limit, units: u64) -> Option<String> {
-    (limit.unit.as_str() == COST_UNIT).then(|| dollars(units))
+    (limit.unit.as_str() == COST_UNIT).then(|| decimal_dollars(units))
 }
 
 /// The time at which the bucket is full again, rounded to its calendar's midnight or else to a second.

@@ -13,8 +13,9 @@ use tollgate_api::headers::retry_after;
 use tollgate_api::{Problem, QuotaExceeded};
 use tollgate_api_service::NotDecided;
 use tollgate_llm::{COST_UNIT, WireForm};
-use tollgate_llm_proxy::{CallError, LlmProxy, dollars, exceeds_capacity};
+use tollgate_llm_proxy::{CallError, LlmProxy, exceeds_capacity};
 use tollgate_node::{AcquireError, Verdict};
+use tollgate_text::dollars;
 
 use crate::llm::call_paths::split;
 use crate::render::Renderer;
@@ -63,7 +64,7 @@ impl ErrorFormat {
         }
         let denying = denial.answer.limits.iter().filter(|limit| !limit.allowed && !limit.shadow && !limit.undecided);
         denial.detail.extend(denying.filter(|limit| limit.unit.as_deref() == Some(COST_UNIT)).map(|limit| {
-            format!(" The budget {} has ${} of ${} left.", limit.name, dollars(limit.remaining), dollars(limit.limit))
+            format!(" The budget {} has {} of {} left.", limit.name, dollars(limit.remaining), dollars(limit.limit))
         }));
         denial.detail.extend(error.advice().map(|advice| format!(" Note: {advice}.")));
 

@@ -33,7 +33,7 @@ pub(super) fn parse_micros(text: &str) -> Result<u64, &'static str> {
 
 #[cfg(test)]
 mod tests {
-    use tollgate_llm_proxy::dollars;
+    use tollgate_text::decimal_dollars;
 
     use super::*;
 
@@ -47,7 +47,7 @@ mod tests {
             (" 1.005 USD", "1.005000"),
             ("$999,999,999.999999", "999999999.999999"),
         ] {
-            assert_eq!(parse_micros(text).map(dollars).as_deref(), Ok(expected));
+            assert_eq!(parse_micros(text).map(decimal_dollars).as_deref(), Ok(expected));
         }
     }
 

@@ -15,7 +15,8 @@ use tollgate_api::{Problem, SpendAnswer, SpendGroup};
 use tollgate_api_service::{ApiService, Permissions, TOKEN_LABEL};
 use tollgate_auth::{Scope, Token};
 use tollgate_llm::{ALLOWED_MODELS_LABEL, SpendAmount, SpendDimension, SpendQuery, SpendRow, TEAM_LABEL, USER_LABEL};
-use tollgate_llm_proxy::{LedgerError, LlmProxy, dollars, user_label};
+use tollgate_llm_proxy::{LedgerError, LlmProxy, user_label};
+use tollgate_text::decimal_dollars;
 
 use crate::parameters::Parameters;
 use crate::respond::{ProblemResponse, bad_field, problem};
@@ -187,7 +188,7 @@ fn amounts(amount: &SpendAmount) -> SpendGroup {
         cached_input_tokens: amount.cached_input_tokens,
         output_tokens: amount.output_tokens,
         cost_micros: amount.cost_micros,
-        cost_usd: dollars(amount.cost_micros),
+        cost_usd: decimal_dollars(amount.cost_micros),
         ..SpendGroup::default()
     }
 }

@@ -130,15 +130,6 @@ fn times_are_read_in_their_zone_and_only_if_they_are_in_the_calendar() {
     }
 }
 
-#[test]
-fn a_span_is_told_in_its_two_greatest_units() {
-    let second = 1_000_000_000;
-    let cases = [(0, "0s"), (59, "59s"), (3_600, "1h"), (3_605, "1h"), (90_061, "1d 1h"), (300_000, "3d 11h")];
-    for (seconds, expected) in cases {
-        assert_eq!(log_time::span(seconds * second), expected);
-    }
-}
-
 /// The lengths of the lines in `bytes`; `None` for one that is too long.
 fn lengths(bytes: &[u8]) -> Vec<Option<usize>> {
     let mut lines = LogLines::new(tollgate_text::lenient_reader(bytes).expect("it is text"));
