@@ -6,7 +6,7 @@ use tollgate_api::DoctorCheck;
 use tollgate_api::DoctorStatus::{Error, Warning};
 
 use crate::facts::{Facts, UnfinishedBackup};
-use crate::findings::{Findings};
+use crate::findings::Findings;
 
 /// The default threshold of the alert `backup_age`: a day, and two hours for the backup to run.
 const MAX_AGE_MS: i64 = 26 * 3_600_000;

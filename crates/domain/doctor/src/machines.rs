@@ -129,7 +129,11 @@ pub(crate) fn network(facts: &Facts) -> DoctorCheck {
             findings.add(
                 Error,
                 Some(*id),
-                &format!("a round trip takes {}, too long for the deadline of {}", duration(time), duration(node.deadline)),
+                &format!(
+                    "a round trip takes {}, too long for the deadline of {}",
+                    duration(time),
+                    duration(node.deadline)
+                ),
                 "Remove `cluster.deadline` and `cluster.round_trip`, so that the deadline follows the measured time.",
             );
         }

@@ -6,7 +6,7 @@ use tollgate_api::DoctorCheck;
 use tollgate_api::DoctorStatus::{Error, Warning};
 
 use crate::facts::{Certificate, Facts};
-use crate::findings::{Findings};
+use crate::findings::Findings;
 
 const DAY_S: i64 = 86_400;
 

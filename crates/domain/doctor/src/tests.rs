@@ -314,9 +314,7 @@ fn backups(node: &mut NodeFacts) -> &mut BackupFacts {
 #[test]
 fn a_missing_old_or_failed_backup_is_found() {
     finds("backups Warning [] no full backup was ever recorded", |facts| facts.backup_age_ms = None);
-    finds("backups Warning [] the latest full backup is 3d old", |facts| {
-        facts.backup_age_ms = Some(72 * 3_600_000)
-    });
+    finds("backups Warning [] the latest full backup is 3d old", |facts| facts.backup_age_ms = Some(72 * 3_600_000));
     finds_at_node("backups Error [2] the last full backup failed: no leader", |node| {
         backups(node).unfinished = Some(UnfinishedBackup::Failed("no leader".to_owned()));
     });

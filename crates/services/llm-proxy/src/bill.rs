@@ -14,7 +14,6 @@ use tollgate_llm::{
 };
 use tollgate_text::decimal_dollars;
 
-
 use crate::caller::Caller;
 use crate::follower::Follower;
 use crate::plan::Plan;
@@ -163,7 +162,9 @@ impl Bill {
                 .min_by_key(|status| status.remaining)
         };
         let mut headers = rate_headers(form, tightest, |name| provider.get(name)?.to_str().ok(), self.rates.at_ms);
-        headers.extend(of_budgets(COST_UNIT).map(|status| ("x-tollgate-budget-remaining", decimal_dollars(status.remaining))));
+        headers.extend(
+            of_budgets(COST_UNIT).map(|status| ("x-tollgate-budget-remaining", decimal_dollars(status.remaining))),
+        );
         headers.extend(self.cap.map(|cap| (CAP_HEADER, cap.to_string())));
         headers
     }

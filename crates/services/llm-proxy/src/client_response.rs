@@ -43,7 +43,8 @@ impl ClientResponse {
     /// Sets the cost and its headers.
     pub(crate) fn set_cost(&mut self, micros: u64) {
         self.cost_micros = micros;
-        self.headers.extend([("x-tollgate-cost", decimal_dollars(micros)), ("x-tollgate-cost-micros", micros.to_string())]);
+        self.headers
+            .extend([("x-tollgate-cost", decimal_dollars(micros)), ("x-tollgate-cost-micros", micros.to_string())]);
     }
 }
 

@@ -84,7 +84,8 @@ pub use program_epochs::ProgramTenant;
 pub use program_table::ProgramFilter;
 pub use programs::{InvalidationError, Programs};
 pub use provider_batch::{
-    BatchAdmission, BatchClient, BatchError, BatchOutcome, BatchRequest, ResultLine, ResultLines, RoundEstimate, Rounds,
+    BatchAdmission, BatchClient, BatchError, BatchErrorCause, BatchOutcome, BatchRequest, ResultLine, ResultLines,
+    RoundEstimate, Rounds,
 };
 pub use proxy::{CallOutcome, LlmProxy};
 pub use quote::{Quote, check_batch_api, check_destination, quote};

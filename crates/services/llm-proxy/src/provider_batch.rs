@@ -11,7 +11,7 @@ mod receipt;
 mod results;
 mod rounds;
 
-pub use client::{BatchClient, BatchError};
+pub use client::{BatchClient, BatchError, BatchErrorCause};
 pub use preparing::{BatchAdmission, BatchRequest};
 pub(crate) use preparing::{prepare, with_batch_api};
 pub use results::{BatchOutcome, ResultLine, ResultLines};

@@ -143,7 +143,9 @@ fn webhook(state: &WebhookState) -> String {
 /// Output of `batches submit --dry-run`.
 pub(crate) fn estimate(estimate: &BatchEstimate, limit_micros: Option<u64>) -> String {
     let cost = |input, total| match (input, total) {
-        (Some(input), Some(total)) => format!("about {} for input, up to {} with output", dollars(input), dollars(total)),
+        (Some(input), Some(total)) => {
+            format!("about {} for input, up to {} with output", dollars(input), dollars(total))
+        }
         (Some(input), None) => format!("about {} for input, plus output", dollars(input)),
         (None, _) => "unknown, because a model has no price; see `tollgate prices`".to_owned(),
     };

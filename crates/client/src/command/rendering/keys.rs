@@ -82,7 +82,8 @@ fn audience(limit: &KeyLimit) -> String {
 }
 
 fn allowance(limit: &KeyLimit) -> String {
-    let amount = if limit.limit_usd.is_some() { dollars(limit.limit) } else { format!("{} {}", limit.limit, limit.unit) };
+    let amount =
+        if limit.limit_usd.is_some() { dollars(limit.limit) } else { format!("{} {}", limit.limit, limit.unit) };
     let period = match limit.per.as_deref() {
         None => return amount + " in flight",
         Some("1m") => "minute",

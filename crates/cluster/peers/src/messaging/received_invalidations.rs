@@ -26,58 +26,69 @@ struct Received {
     latest: u64,
 }
 
+/// Whether a node has received all invalidations of a shard.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[must_use]
+pub enum Continuity {
+    /// None is known to be missing.
+    Complete,
+    /// One may be lost, so the shard's cached denials must be cleared.
+    Gap,
+}
+
 impl ReceivedInvalidations {
-    /// Records an invalidation. Returns whether an earlier one may have been lost.
-    pub fn is_gap_before(&mut self, leader: NodeId, shard: ShardId, number: u64) -> bool {
+    /// Records an invalidation. There is a gap if an earlier one may have been lost.
+    pub fn record_invalidation(&mut self, leader: NodeId, shard: ShardId, number: u64) -> Continuity {
         let unknown = Received { leader, term: 0, latest: 0 };
         let received = self.by_shard.entry(shard).or_insert(unknown);
         if received.leader != leader {
             // The sender's next status will show whether it leads the shard.
-            return true;
+            return Continuity::Gap;
         }
         let is_gap = number > received.latest + 1;
         received.latest = received.latest.max(number);
-        is_gap
+        if is_gap { Continuity::Gap } else { Continuity::Complete }
     }
 
-    /// Records a leader's invalidation count. Returns whether any were missed or the leadership has changed.
-    pub fn is_behind(&mut self, leader: NodeId, sent: Invalidations) -> bool {
+    /// Records a leader's invalidation count. There is a gap if any were missed or the leadership has changed.
+    pub fn record_count(&mut self, leader: NodeId, sent: Invalidations) -> Continuity {
         let announced = Received { leader, term: sent.term, latest: sent.sent };
         let received = self.by_shard.entry(sent.shard).or_insert(Received { term: 0, ..announced });
         if received.term > sent.term {
             // The sender is deposed and does not know it yet.
-            return false;
+            return Continuity::Complete;
         }
         let is_other = (received.leader, received.term) != (leader, sent.term);
-        let is_behind = is_other || received.latest < sent.sent;
-        if is_behind {
-            *received = announced;
+        if !is_other && received.latest >= sent.sent {
+            return Continuity::Complete;
         }
-        is_behind
+        *received = announced;
+        Continuity::Gap
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use super::Continuity::{Complete, Gap};
     use super::*;
 
     #[test]
     fn a_lost_invalidation_is_detected_by_the_next_one_or_by_the_status() {
         let mut received = ReceivedInvalidations::default();
         let sent = |term, sent| Invalidations { shard: 3, term, sent };
-        assert!(received.is_behind(1, sent(7, 0)), "nothing is known of a leader that is new");
-        assert!(!received.is_behind(1, sent(7, 0)));
-        assert!(!received.is_gap_before(1, 3, 1));
-        assert!(!received.is_behind(1, sent(7, 1)), "it was received");
-        assert!(received.is_gap_before(1, 3, 3), "the second was lost");
-        assert!(!received.is_gap_before(1, 3, 4));
-        assert!(received.is_behind(1, sent(7, 5)), "the fifth was lost");
-        assert!(!received.is_behind(1, sent(7, 5)), "it is forgotten once");
-        assert!(!received.is_behind(1, sent(7, 4)), "a status that comes late");
-        assert!(!received.is_gap_before(1, 3, 5), "an invalidation that comes late");
-        assert!(received.is_behind(2, sent(8, 0)), "another leader");
-        assert!(!received.is_behind(1, sent(7, 9)), "it is deposed");
-        assert!(received.is_gap_before(1, 3, 9), "from a node that is not known to lead");
-        assert!(received.is_behind(2, sent(9, 0)), "the same node leads again");
+        assert_eq!(received.record_count(1, sent(7, 0)), Gap, "nothing is known of a leader that is new");
+        assert_eq!(received.record_count(1, sent(7, 0)), Complete);
+        assert_eq!(received.record_invalidation(1, 3, 1), Complete);
+        assert_eq!(received.record_count(1, sent(7, 1)), Complete, "it was received");
+        assert_eq!(received.record_invalidation(1, 3, 3), Gap, "the second was lost");
+        assert_eq!(received.record_invalidation(1, 3, 4), Complete);
+        assert_eq!(received.record_count(1, sent(7, 5)), Gap, "the fifth was lost");
+        assert_eq!(received.record_count(1, sent(7, 5)), Complete, "it is forgotten once");
+        assert_eq!(received.record_count(1, sent(7, 4)), Complete, "a status that comes late");
+        assert_eq!(received.record_invalidation(1, 3, 5), Complete, "an invalidation that comes late");
+        assert_eq!(received.record_count(2, sent(8, 0)), Gap, "another leader");
+        assert_eq!(received.record_count(1, sent(7, 9)), Complete, "it is deposed");
+        assert_eq!(received.record_invalidation(1, 3, 9), Gap, "from a node that is not known to lead");
+        assert_eq!(received.record_count(2, sent(9, 0)), Gap, "the same node leads again");
     }
 }

@@ -11,7 +11,7 @@ use tollgate_api_service::{ApiService, Permissions, TOKEN_LABEL};
 use tollgate_config::document_from_limit;
 use tollgate_limiter::{Algorithm, BUDGET_UNITS, BucketStatus, Limit, Pattern, Selector, ShardTime, endpoint_of_route};
 use tollgate_llm::{ALLOWED_MODELS_LABEL, COST_UNIT, MODEL_LABEL, PROVIDER_LABEL, ROUTE_LABEL, TEAM_LABEL, USER_LABEL};
-use tollgate_llm_proxy::{user_label};
+use tollgate_llm_proxy::user_label;
 use tollgate_text::decimal_dollars;
 
 use crate::parameters::Parameters;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tollgate_jobs::{CallResult, CallSummary, ProviderBatch, Rejection, Throttle, WaitCause};
 use tollgate_llm::{BatchFault, Failure, ProviderError};
-use tollgate_llm_proxy::{BatchError, CallError};
+use tollgate_llm_proxy::{BatchError, BatchErrorCause, CallError};
 
 use super::ATTEMPT;
 use crate::call_results::{failure, waiting};
@@ -28,11 +28,11 @@ const MAX_INVALID: usize = 100;
 pub(super) fn of_submission(error: BatchError, batch: &ProviderBatch, call: CallSummary) -> Rejection {
     let reason = error.to_string();
     let mut response = match error.cause {
-        Ok(response) => *response,
-        Err(error @ (CallError::KeyRefused(..) | CallError::Redirected(_))) => {
+        BatchErrorCause::Rejected(response) => *response,
+        BatchErrorCause::Failed(error @ (CallError::KeyRefused(..) | CallError::Redirected(_))) => {
             return ATTEMPT.failed(&error, call, |_| None).into();
         }
-        Err(_) => return waiting(RETRY_WAIT, WaitCause::Provider, &reason).into(),
+        BatchErrorCause::Failed(_) => return waiting(RETRY_WAIT, WaitCause::Provider, &reason).into(),
     };
     let asked = response.header("retry-after").and_then(|seconds| seconds.parse().ok()).map(Duration::from_secs);
     let error = response.error.take().map_or_else(|| ProviderError::of_response(response.status, b""), |error| *error);

@@ -46,29 +46,37 @@ pub struct BatchClient {
 
 /// A failed request to a batch API.
 pub struct BatchError {
-    /// The provider's response, or why there is none.
-    pub cause: Result<Box<ClientResponse>, CallError>,
+    /// Why it failed.
+    pub cause: BatchErrorCause,
     /// Whether the request may have taken effect.
     pub is_uncertain: bool,
 }
 
+/// Why a request to a batch API failed.
+pub enum BatchErrorCause {
+    /// The provider rejected it, with this response.
+    Rejected(Box<ClientResponse>),
+    /// There is no response that a caller could be given.
+    Failed(CallError),
+}
+
 impl From<CallError> for BatchError {
     fn from(error: CallError) -> Self {
-        Self { cause: Err(error), is_uncertain: true }
+        Self { cause: BatchErrorCause::Failed(error), is_uncertain: true }
     }
 }
 
 impl std::fmt::Display for BatchError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match &self.cause {
-            Ok(client_response) => {
+            BatchErrorCause::Rejected(client_response) => {
                 let provider = client_response.header("x-tollgate-provider").unwrap_or_default();
                 write!(f, "the provider `{provider}` returned status {}", client_response.status)?;
                 let message =
                     client_response.error.as_ref().map(|error| &error.message).filter(|message| !message.is_empty());
                 message.map_or(Ok(()), |message| write!(f, ": {message}"))
             }
-            Err(error) => error.fmt(f),
+            BatchErrorCause::Failed(error) => error.fmt(f),
         }
     }
 }
@@ -251,7 +259,7 @@ impl BatchClient {
         let outbound = Outbound { method, form, path, content_type, headers: &self.headers, body };
         let sending = self.caller.client.send(&self.candidate.provider, self.key.as_str(), outbound);
         let response = timeout(self.timeout(), sending).await.map_err(|_| self.timed_out())?.map_err(|error| {
-            let cause = Err(CallError::Unreachable(id.to_owned(), error.to_string()));
+            let cause = BatchErrorCause::Failed(CallError::Unreachable(id.to_owned(), error.to_string()));
             BatchError { cause, is_uncertain: error.was_sent() }
         })?;
         let status = response.status().as_u16();
@@ -261,7 +269,10 @@ impl BatchClient {
 
         let is_translated = self.operation != self.requested;
         let failed = rejection(id, self.requested.form(), is_translated, &self.key, response, self.caller.now_ms());
-        let cause = Box::pin(failed).await.result.map(|client_response| Box::new(self.with_provider(client_response)));
+        let cause = match Box::pin(failed).await.result {
+            Ok(response) => BatchErrorCause::Rejected(Box::new(self.with_provider(response))),
+            Err(error) => BatchErrorCause::Failed(error),
+        };
 
         // A gateway can fail after the provider has acted.
         Err(BatchError { cause, is_uncertain: matches!(status, 408 | 499..) })

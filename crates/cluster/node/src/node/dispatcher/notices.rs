@@ -2,6 +2,7 @@
 
 use tollgate_limiter::{BucketId, ShardId};
 use tollgate_peers::messaging::outbox::Outbox;
+use tollgate_peers::messaging::received_invalidations::Continuity;
 use tollgate_peers::messaging::wire::{Invalidations, PeerBatch, QuorumAge, ShardClaim, Status};
 use tollgate_raft::NodeId;
 use tollgate_router::leaders::remote_caller::RemoteCaller;
@@ -12,7 +13,7 @@ use super::RpcDispatcher;
 impl RpcDispatcher {
     /// Records an invalidation's sequence number. A gap clears all cached denials of the shard.
     pub(super) fn invalidated(&self, from: NodeId, shard: ShardId, number: u64) {
-        if self.invalidations.lock().is_gap_before(from, shard, number) {
+        if self.invalidations.lock().record_invalidation(from, shard, number) == Continuity::Gap {
             self.clear_denials_of(shard);
         }
     }
@@ -21,7 +22,7 @@ impl RpcDispatcher {
     pub(super) fn count_invalidations(&self, from: NodeId, invalidations: &[Invalidations]) {
         let gaps: Vec<ShardId> = {
             let mut received = self.invalidations.lock();
-            let gaps = invalidations.iter().filter(|sent| received.is_behind(from, **sent));
+            let gaps = invalidations.iter().filter(|sent| received.record_count(from, **sent) == Continuity::Gap);
             gaps.map(|sent| sent.shard).collect()
         };
         gaps.into_iter().for_each(|shard| self.clear_denials_of(shard));
