@@ -8,6 +8,7 @@
 //!
 //! # Invariants
 //!
+//! - An ID names at most one open hold. The shard rejects a request whose ID is in use.
 //! - A hold is refunded at most once, and cannot be confirmed after that.
 //! - A hold does not expire before its response is sent, and a confirmed one never does.
 //! - Holds exist only in this leadership's memory. If it crashes, their units are spent like any others. If their
@@ -74,6 +75,11 @@ impl Holds {
     fn expiry_after(&self, expiries: &VecDeque<(ShardTime, HoldId)>, now: ShardTime) -> ShardTime {
         let expiry = now.plus(HOLD_NS + self.extension_ns);
         expiries.back().map_or(expiry, |(last, _)| expiry.max(*last))
+    }
+
+    /// Returns whether a hold with this ID is open, or can still be released.
+    pub(crate) fn contains(&self, id: HoldId) -> bool {
+        self.open.contains_key(&id) || self.confirmed.contains_key(&id)
     }
 
     /// Returns whether there are no open holds.

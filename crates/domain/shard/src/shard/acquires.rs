@@ -116,7 +116,10 @@ impl<W: Waiter> Shard<W> {
 
         // The next leader could not release a new hold.
         let is_part_during_handover = self.handover_until.is_some() && pending.acquire.is_part;
-        if !step.context.has_lease || is_part_during_handover {
+
+        // A second hold with one ID could never end, and its bucket's denials would wait for it.
+        let is_duplicate = pending.acquire.hold.is_some_and(|id| self.holds.contains(id));
+        if !step.context.has_lease || is_part_during_handover || is_duplicate {
             if pending.arrival.has_seniority() && !step.context.has_lease {
                 self.regrouping = Regrouping::Due;
             }
