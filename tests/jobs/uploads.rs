@@ -1,5 +1,8 @@
 //! Uploads files with their settings, as raw bodies and as forms.
 
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpStream;
+
 use reqwest::Method;
 use serde_json::{Value, json};
 use tollgate_test_support::http::client;
@@ -42,6 +45,28 @@ async fn a_form_is_replayed_only_with_the_same_file_and_settings() {
     assert_eq!(service.ended(0, id).await["succeeded"], 1);
     let result = &service.get(0, &format!("/v1/batches/{id}/results")).await["results"][0];
     assert_eq!([&result["custom_id"], &result["prompt"]], ["001", "Summarise Good, thanks"]);
+}
+
+#[tokio::test]
+async fn an_upload_that_announces_too_much_is_not_told_to_continue() {
+    let service = Service::start(1, json!({})).await;
+    let status = |path: &str, media_type: &str, bytes: u64| {
+        let mut stream = TcpStream::connect(service.urls[0].trim_start_matches("http://")).expect("the node listens");
+        let headers = format!("host: localhost\r\ncontent-type: {media_type}\r\ncontent-length: {bytes}");
+        write!(stream, "POST {path} HTTP/1.1\r\n{headers}\r\nexpect: 100-continue\r\n\r\n").expect("the node reads");
+        BufReader::new(stream).lines().next().expect("a response").expect("it is text")[9..12].to_owned()
+    };
+
+    let form = "multipart/form-data; boundary=b";
+    for media_type in ["application/json", "text/csv", form] {
+        assert_eq!(status(BATCHES, media_type, 2_000_000_000), "413", "{media_type}");
+        assert_eq!(status(BATCHES, media_type, 1 << 30), "100", "{media_type}");
+    }
+    for (path, media_type) in
+        [("/v1/files", form), ("/v1/batches", "application/json"), ("/v1/messages/batches", "application/json")]
+    {
+        assert_eq!(status(path, media_type, 2_000_000_000), "413", "{path}");
+    }
 }
 
 #[tokio::test]

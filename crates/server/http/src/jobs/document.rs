@@ -14,7 +14,7 @@ use tollgate_job_service::{JobService, RawMessage, Upload};
 
 use super::file::within;
 use super::problems::refused;
-use super::spool::{Digest, Spool, blocking, unreadable};
+use super::spool::{Digest, Spool, blocking, check_announced_size, unreadable};
 use crate::respond::ProblemResponse;
 
 /// Number of messages that the parser may read ahead of the upload.
@@ -34,6 +34,7 @@ impl Document {
         request: Request,
         list: &'static str,
     ) -> Result<Self, ProblemResponse> {
+        check_announced_size(&request, 0)?;
         Ok(Self { spool: Spool::receive(jobs, request.into_body().into_data_stream()).await?, list })
     }
 

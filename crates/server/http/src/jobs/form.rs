@@ -13,7 +13,7 @@ use futures::StreamExt;
 use tollgate_job_service::JobService;
 
 use super::settings::{Settings, WEBHOOK_SECRET};
-use super::spool::{Spool, invalid, too_large, within_time};
+use super::spool::{Spool, check_announced_size, invalid, too_large, within_time};
 use crate::parameters::Parameters;
 use crate::respond::{ProblemResponse, bad_request};
 
@@ -44,6 +44,7 @@ impl Form {
         if media_type.as_ref().is_some_and(|media_type| media_type.starts_with("multipart/")) {
             return Self::receive_parts(jobs, given, request).await;
         }
+        check_announced_size(&request, 0)?;
         let settings = Settings::parse(given)?;
         let spool = Spool::receive(jobs, request.into_body().into_data_stream()).await?;
         Ok(Self { spool, settings, media_type })
@@ -54,6 +55,7 @@ impl Form {
         mut given: BTreeMap<String, String>,
         request: Request,
     ) -> Result<Self, ProblemResponse> {
+        check_announced_size(&request, MAX_BUFFERED_BYTES)?;
         let (mut parts, buffered) = parts_of(request).await?;
 
         let (mut file, mut settings_bytes) = (None, 0);

@@ -5,7 +5,9 @@ use std::io::{self, Seek, Write};
 use std::pin::pin;
 use std::time::Duration;
 
+use axum::extract::Request;
 use axum::http::StatusCode;
+use axum::http::header::CONTENT_LENGTH;
 use bytes::{Bytes, BytesMut};
 use futures::{Stream, StreamExt};
 use tempfile::SpooledTempFile;
@@ -47,7 +49,7 @@ impl Spool {
         let (mut hasher, mut waiting) = (blake3::Hasher::new(), BytesMut::new());
         while let Some(part) = within_time(parts.next()).await?.transpose().map_err(interrupted)? {
             if hasher.update(&part).count() > MAX_UPLOAD_BYTES {
-                return Err(too_large(format!("the upload exceeds {} MiB", MAX_UPLOAD_BYTES >> 20)));
+                return Err(upload_too_large());
             }
             waiting.extend_from_slice(&part);
             if waiting.len() >= IN_MEMORY {
@@ -58,6 +60,18 @@ impl Spool {
         file.rewind().map_err(|error| unreadable(error.into()))?;
         Ok(Self { file, digest: *hasher.finalize().as_bytes() })
     }
+}
+
+/// Rejects a request whose `Content-Length` exceeds an upload and `other_bytes`. Call it before reading the body, because
+/// the first read tells a client with `Expect: 100-continue` to send.
+pub(super) fn check_announced_size(request: &Request, other_bytes: usize) -> Result<(), ProblemResponse> {
+    let announced = request.headers().get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
+    let is_too_large = announced.is_some_and(|bytes: u64| bytes > MAX_UPLOAD_BYTES + other_bytes as u64);
+    if is_too_large { Err(upload_too_large()) } else { Ok(()) }
+}
+
+fn upload_too_large() -> ProblemResponse {
+    too_large(format!("the upload exceeds {} MiB", MAX_UPLOAD_BYTES >> 20))
 }
 
 #[expect(clippy::disallowed_methods, reason = "the HTTP API is not simulated")]
