@@ -134,13 +134,18 @@ fn a_file_that_blocks_its_reader_is_given_up_and_the_node_still_stops() {
     assert_eq!(node.stop().0, Some(0));
 }
 
-#[test]
-fn every_reload_warns_while_the_file_differs_from_the_running_settings() {
+#[tokio::test]
+async fn the_log_and_doctor_warn_while_the_file_differs_from_the_running_settings() {
     let mut node = Home::with_config("max_buckets: 1000").start();
     for buckets in [2_000, 2_000, 1_000] {
         node.home.write_config(&format!("max_buckets: {buckets}"));
         node.signal(Signal::HUP);
         node.until_logged("finished reloading keys");
+
+        // A node reuses its report for a moment.
+        let is_reported = async || node.get("/v1/doctor").await.body.to_string().contains("`max_buckets` has changed");
+        until("doctor follows the file", Duration::from_secs(20), async || is_reported().await == (buckets != 1_000))
+            .await;
     }
     let (_, log, _) = node.stop();
     let warns: Vec<_> = log.split("finished reloading keys").map(|part| part.contains("require a restart")).collect();

@@ -36,6 +36,11 @@ pub(crate) fn nodes(facts: &Facts) -> DoctorCheck {
         for problem in &node.ignored_settings {
             findings.add(Warning, Some(*id), problem, "Correct the node's configuration, then reload or restart it.");
         }
+        for setting in &node.awaiting_restart {
+            let problem =
+                format!("`{setting}` has changed in the configuration, but the node still uses its old value");
+            findings.add(Warning, Some(*id), &problem, "Restart the node to apply it, or undo the change and reload.");
+        }
     }
     if facts.cluster.paused {
         let advice = "Unless this is a drill, stop the original cluster and run `tollgate cluster resume`.";

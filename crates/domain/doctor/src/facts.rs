@@ -114,6 +114,9 @@ pub struct NodeFacts {
     /// The parts of the node's configuration that are not in effect, each with its reason.
     #[serde(default)]
     pub ignored_settings: Vec<String>,
+    /// The settings that a reload has changed, and that keep their old value until a restart.
+    #[serde(default)]
+    pub awaiting_restart: Vec<String>,
     /// Its master keys and backups. `None` from a release that does not report them.
     #[serde(default)]
     pub backups: Option<BackupFacts>,

@@ -22,6 +22,7 @@ fn healthy() -> Facts {
         version: "1.0.0".to_owned(),
         impaired: BTreeMap::new(),
         ignored_settings: Vec::new(),
+        awaiting_restart: Vec::new(),
         disk: disk(FileSystem::Persistent, 79),
         sync: Ok(10 * MS),
         deadline: 100 * MS,

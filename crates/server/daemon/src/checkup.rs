@@ -37,6 +37,8 @@ pub(crate) struct Checkup {
     files: Mutex<certificates::Files>,
     /// `cluster.replication`, if the configuration states it.
     replication: Mutex<Option<u32>>,
+    /// The reloaded settings that take effect only at a restart.
+    awaiting_restart: Mutex<Vec<&'static str>>,
     probes: Mutex<Option<Probes>>,
 }
 
@@ -65,6 +67,7 @@ impl Checkup {
             config_status,
             files,
             replication: Mutex::new(stated_replication(config)),
+            awaiting_restart: Mutex::default(),
             probes: Mutex::default(),
         });
         let (weak, node) = (Arc::downgrade(&checkup), Arc::downgrade(api_service.node()));
@@ -75,7 +78,8 @@ impl Checkup {
     }
 
     /// Follows a reloaded configuration.
-    pub(crate) fn reconfigure(&self, config: &Config) {
+    pub(crate) fn reconfigure(&self, at_start: &Config, config: &Config) {
+        *self.awaiting_restart.lock() = at_start.needs_restart(config);
         self.files.lock().reload(config);
         access::reload(&mut self.exposed.lock(), config);
         *self.probes.lock() = None;
@@ -110,6 +114,7 @@ impl Checkup {
         }
         NodeFacts {
             ignored_settings,
+            awaiting_restart: self.awaiting_restart.lock().iter().map(|&key| key.to_owned()).collect(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             impaired: components.filter_map(|(name, health)| Some((name, health.detail?))).collect(),
             disk: disk::inspect(&self.data).map_err(|error| error.to_string()),

@@ -120,7 +120,7 @@ impl Running {
                             _ = signals.interrupt.recv() => return Ok(()),
                         };
                         credentials = watch(&config);
-                        self.checkup.reconfigure(&config);
+                        self.checkup.reconfigure(&at_start, &config);
                         self.renew_credentials(&config).await;
                         if has_started {
                             service_manager::ready();
