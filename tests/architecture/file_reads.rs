@@ -19,7 +19,7 @@ const EXEMPT: &[&str] = &[
     // Uploads a batch file unchanged, for the server to decode.
     "client::command::jobs::input",
     // These read only files that Tollgate or the kernel wrote.
-    "client::command::atomic_file",
+    "atomic-file",
     "client::command::backup_files",
     "client::command::full_backup::destination",
     "daemon::audit_file",

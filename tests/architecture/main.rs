@@ -1,5 +1,6 @@
 //! Enforces the boundaries between folders, crates and modules that `docs/internals/architecture.md` describes.
 
+mod checked_responses;
 mod file_reads;
 mod first_build;
 mod imports;

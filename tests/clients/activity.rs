@@ -5,6 +5,7 @@ use axum::routing::get;
 use serde_json::json;
 use tollgate_client::Client;
 use tollgate_middleware::RateLimitLayer;
+use tollgate_test_support::http::SendChecked;
 use tollgate_test_support::node::Node;
 
 use crate::Service;
@@ -24,7 +25,7 @@ async fn each_declared_limit_is_reported_with_its_route_rate_and_keys() {
     let service = Service::serve(Router::new().route("/login", ok()).route("/users/{id}", ok()).layer(layer)).await;
     for (method, path) in [("POST", "login"), ("GET", "users/1"), ("GET", "users/2?signed-in"), ("POST", "users/1")] {
         let request = service.http.request(method.parse().expect("a method"), format!("{}/{path}", service.url));
-        assert_eq!(request.send().await.expect("a response").status(), 200);
+        assert_eq!(request.send_checked().await.expect("a response").status(), 200);
     }
 
     let activity = node.get("/v1/activity?limit=request/limit").await.body;

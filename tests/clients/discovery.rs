@@ -9,7 +9,7 @@ use tollgate_api::Secret;
 use tollgate_client::{ClusterClient, Options};
 use tollgate_middleware::RateLimitLayer;
 use tollgate_test_support::cluster::Cluster;
-use tollgate_test_support::http::client;
+use tollgate_test_support::http::{SendChecked, client};
 use tollgate_test_support::node::{Home, Node};
 use tollgate_test_support::wait::until;
 
@@ -19,7 +19,7 @@ const QUOTA: usize = 20;
 const DEADLINE: Duration = Duration::from_secs(60);
 
 async fn create_token(url: &str, admin: &str, request: Value) -> String {
-    let response = client().post(format!("{url}/v1/tokens")).bearer_auth(admin).json(&request).send().await;
+    let response = client().post(format!("{url}/v1/tokens")).bearer_auth(admin).json(&request).send_checked().await;
     let body: Value = response.expect("a response").json().await.expect("JSON");
     body["token"].as_str().unwrap_or_else(|| panic!("{body}")).to_owned()
 }
@@ -29,7 +29,7 @@ async fn create_admin(url: &str) -> String {
 }
 
 async fn read(url: &str, token: &str, path: &str) -> (u16, Value) {
-    let response = client().get(format!("{url}{path}")).bearer_auth(token).send().await.expect("a response");
+    let response = client().get(format!("{url}{path}")).bearer_auth(token).send_checked().await.expect("a response");
     (response.status().as_u16(), response.json().await.expect("JSON"))
 }
 

@@ -9,7 +9,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use tollgate_test_support::binary::{run, tollgate};
 use tollgate_test_support::cluster::{Cluster, Place, patient_places};
-use tollgate_test_support::http::client;
+use tollgate_test_support::http::{SendChecked, client};
 use tollgate_test_support::llm::{MASTER_KEY, set};
 use tollgate_test_support::provider::Provider;
 use tollgate_test_support::wait::until;
@@ -92,14 +92,14 @@ pub(crate) async fn add_key(url: &str, provider: &Provider) -> String {
 pub(crate) async fn chat(url: String, key: String, text: &str) -> Option<u16> {
     let body = json!({"model": "example", "max_tokens": 180, "messages": [{"role": "user", "content": text}]});
     let call = client().post(format!("{url}/openai/v1/chat/completions")).bearer_auth(key).body(body.to_string());
-    call.send().await.ok().map(|response| response.status().as_u16())
+    call.send_checked().await.ok().map(|response| response.status().as_u16())
 }
 
 /// Returns the key's budget, once its shard has a leader.
 pub(crate) async fn budget(url: &str, key: &str) -> Value {
     let mut found = Value::Null;
     until("the budget is read", BATCH_WAIT, async || {
-        let response = client().get(format!("{url}/v1/budget")).bearer_auth(key).send().await.unwrap();
+        let response = client().get(format!("{url}/v1/budget")).bearer_auth(key).send_checked().await.unwrap();
         found = serde_json::from_slice::<Value>(&response.bytes().await.unwrap()).unwrap()["limits"][0].take();
         found["spent"].is_u64()
     })

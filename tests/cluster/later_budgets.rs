@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use tollgate_test_support::binary::run;
 use tollgate_test_support::cluster::Cluster;
-use tollgate_test_support::http::client;
+use tollgate_test_support::http::{SendChecked, client};
 use tollgate_test_support::provider::Provider;
 
 use crate::durable_state::{add_key, budget, chat, places_in};
@@ -103,7 +103,8 @@ async fn an_omitted_label_is_named() {
         assert!(text.contains(expected), "{line}: {text}");
     }
     for (query, expected) in [("", Some("user")), ("?user=ann", None)] {
-        let response = client().get(format!("{url}/v1/buckets/key.search.user-day{query}")).send().await.unwrap();
+        let response =
+            client().get(format!("{url}/v1/buckets/key.search.user-day{query}")).send_checked().await.unwrap();
         assert_eq!(response.headers().get("tollgate-omitted-labels").map(|value| value.to_str().unwrap()), expected);
     }
 }

@@ -8,7 +8,7 @@ use serde_json::json;
 use tokio::time::Instant;
 use tollgate_test_support::binary::tollgate;
 use tollgate_test_support::cluster::{Cluster, HEALED, places};
-use tollgate_test_support::http::{Answer, client};
+use tollgate_test_support::http::{Answer, SendChecked, client};
 use tollgate_test_support::wait::until;
 
 use crate::load::put_limits;
@@ -62,7 +62,7 @@ async fn check_stale_reads(cluster: &Cluster) {
     let (url, client) = (&cluster.urls()[2], client());
     let read = async |path: &str, cache_control: &str| {
         let request = client.get(format!("{url}/v1/{path}")).header("cache-control", cache_control);
-        let response = request.send().await.expect("the node responds");
+        let response = request.send_checked().await.expect("the node responds");
         (response.status().as_u16(), response.headers().contains_key("tollgate-stale"))
     };
     until("the lease has expired", HEALED, async || read("limits", "").await.1).await;

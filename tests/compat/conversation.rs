@@ -13,7 +13,7 @@ use serde_json::Value;
 use tempfile::NamedTempFile;
 use tokio::time::{Instant, sleep};
 use tollgate_test_support::cluster::{Cluster, READY, places};
-use tollgate_test_support::http::client;
+use tollgate_test_support::http::{SendChecked, client};
 use tollgate_test_support::provider::Provider;
 use tollgate_test_support::wait::until;
 
@@ -133,7 +133,7 @@ impl Session {
         let method: Method = request.method.parse().expect("the method is valid");
         let call = self.client.request(method, format!("{}{}", self.cluster.urls()[0], fill(&request.path)));
         let call = call.header(CONTENT_TYPE, &request.content_type).body(fill(&request.body));
-        let response = call.send().await.expect("the node responds");
+        let response = call.send_checked().await.expect("the node responds");
 
         let content_type = response.headers().get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
         let media_type = content_type.and_then(|value| value.split(';').next()).unwrap_or_default().to_owned();

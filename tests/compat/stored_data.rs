@@ -22,7 +22,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tollgate_storage::GroupId;
 use tollgate_test_support::cluster::{Cluster, Place, READY, places};
-use tollgate_test_support::http::{Answer, client};
+use tollgate_test_support::http::{Answer, SendChecked, client};
 use tollgate_test_support::programs::libfaketime;
 use tollgate_test_support::provider::Provider;
 use tollgate_test_support::wait::until;
@@ -234,7 +234,7 @@ async fn check_tokens(cluster: &Cluster, round: &Round) {
         [(&round.token, "app", 200), (&round.token, "other", 403), (&round.revoked_token, "app", 401)]
     {
         let request = client().post(format!("{}/v1/acquire", cluster.urls()[0])).bearer_auth(token);
-        let response = request.json(&json!({"prefix": prefix, "endpoint": "any"})).send().await;
+        let response = request.json(&json!({"prefix": prefix, "endpoint": "any"})).send_checked().await;
         assert_eq!(response.expect("the node responds").status(), status, "{token} with the prefix {prefix}");
     }
 }

@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use reqwest::Method;
 use serde_json::{Value, json};
 use tollgate_test_support::binary::run;
-use tollgate_test_support::http::client;
+use tollgate_test_support::http::{SendChecked, client};
 use tollgate_test_support::node::{Home, Node};
 use tollgate_test_support::provider::Provider;
 
@@ -68,7 +68,7 @@ async fn a_new_cluster_gets_all_definitions_back_and_tokens_with_new_secrets() {
     // The provider answers only to its key.
     let call = client().post(format!("{}/openai/v1/chat/completions", new.url)).bearer_auth(token("root "));
     let call = call.json(&json!({"model": "chat/m", "messages": [{"role": "user", "content": "Hello"}]}));
-    assert_eq!(call.send().await.expect("it answers").status(), 200);
+    assert_eq!(call.send_checked().await.expect("it answers").status(), 200);
 }
 
 #[tokio::test]

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 use serde_json::json;
-use tollgate_test_support::http::client_builder;
+use tollgate_test_support::http::{SendChecked, client_builder};
 use tollgate_test_support::node::{Home, Node};
 use tollgate_test_support::wait::until;
 
@@ -206,7 +206,7 @@ async fn beyond_the_bound_of_connections_only_probes_are_answered_until_one_is_i
         assert_eq!(requests.each_ref().map(|request| Connection::open(&node).ask(request)), [200, 200, 200, 503]);
 
         let other = client_builder().local_address(Some([127, 0, 0, 2].into())).build().expect("a client");
-        let answer = other.get(format!("{}/v1/limits", node.url)).send().await.expect("it answers");
+        let answer = other.get(format!("{}/v1/limits", node.url)).send_checked().await.expect("it answers");
         assert_eq!(answer.status(), status_of_others, "{bound}");
 
         assert_eq!(idle.ask(ACQUIRE), 200);

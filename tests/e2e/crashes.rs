@@ -1,7 +1,7 @@
 //! Tests that admitted usage and acknowledged changes survive `kill -9`.
 
 use serde_json::json;
-use tollgate_test_support::http::client;
+use tollgate_test_support::http::{SendChecked, client};
 use tollgate_test_support::node::Node;
 
 #[tokio::test]
@@ -40,7 +40,7 @@ async fn a_burst_under_way_when_the_node_is_killed_is_not_given_twice() {
             let (client, url, body) = (client.clone(), url.clone(), request.to_string());
             tokio::spawn(async move {
                 let mut admitted = 0_u64;
-                while let Ok(response) = client.post(&url).body(body.clone()).send().await {
+                while let Ok(response) = client.post(&url).body(body.clone()).send_checked().await {
                     match response.status().as_u16() {
                         200 => admitted += 1,
                         _ => break,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use reqwest::Method;
 use serde_json::{Value, json};
-use tollgate_test_support::http::{Answer, client};
+use tollgate_test_support::http::{Answer, SendChecked, client};
 use tollgate_test_support::node::{Home, Node};
 use tollgate_test_support::small_disk::SmallDisk;
 use tollgate_test_support::wait::until;
@@ -54,7 +54,7 @@ async fn clients_that_only_connect_leave_files_for_storage() {
     }
     assert_eq!(store(&node).await, json!("ok"));
     drop(idle);
-    let fresh = client().get(format!("{}/ready", node.url)).send().await.expect("it answers");
+    let fresh = client().get(format!("{}/ready", node.url)).send_checked().await.expect("it answers");
     assert_eq!(fresh.status(), 200);
 }
 

@@ -1,7 +1,7 @@
 //! Searching the limits, and listing the buckets of one caller.
 
 use serde_json::{Value, json};
-use tollgate_test_support::http::client;
+use tollgate_test_support::http::{SendChecked, client};
 use tollgate_test_support::node::{Home, Node};
 
 const CONFIG: &str = "
@@ -22,7 +22,8 @@ fn names(list: &Value, pointer: &str) -> String {
 }
 
 async fn get_as(node: &Node, token: &str, path: &str) -> Value {
-    let response = client().get(format!("{}{path}", node.url)).bearer_auth(token).send().await.expect("a response");
+    let response =
+        client().get(format!("{}{path}", node.url)).bearer_auth(token).send_checked().await.expect("a response");
     serde_json::from_slice(&response.bytes().await.expect("a body")).expect("JSON")
 }
 

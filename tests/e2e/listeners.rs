@@ -11,7 +11,7 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use tollgate_test_support::binary::tollgate;
 use tollgate_test_support::cluster::{Cluster, places};
-use tollgate_test_support::http::client;
+use tollgate_test_support::http::{SendChecked, client};
 use tollgate_test_support::node::{Home, Node};
 use tollgate_test_support::wait::until;
 
@@ -80,7 +80,7 @@ async fn one_connection_limit_covers_all_ports() {
 
     // Connections to another port fill the reserve, and a probe still gets a response.
     let silent: Vec<_> = (0..100).map(|_| Connection::open(&node.rls())).collect();
-    let is_healthy = async || client().get(format!("{}/health", node.url)).send().await.is_ok();
+    let is_healthy = async || client().get(format!("{}/health", node.url)).send_checked().await.is_ok();
     until("a probe gets a response", DEADLINE, is_healthy).await;
     drop(silent);
 }

@@ -2,8 +2,10 @@
 
 use std::fs;
 
+use reqwest::Method;
 use serde_json::{Value, json};
 use tollgate_test_support::node::Node;
+use tollgate_test_support::openapi::{Exchange, check};
 use tollgate_test_support::programs::python;
 
 #[tokio::test]
@@ -22,6 +24,28 @@ async fn the_document_is_valid_and_a_null_default_is_not() {
 
     document["components"]["schemas"]["QueueQuota"]["properties"]["tokens"]["default"] = Value::Null;
     assert!(!validate(&document).status.success());
+}
+
+#[tokio::test]
+async fn the_check_of_responses_finds_each_kind_of_difference() {
+    let path = "/v1/acquire_batch";
+    let valid = Node::start().post(path, json!({"endpoint": "e", "count": 1})).await.body;
+    let check_with = |status: u16, field: &str, value: Value| {
+        let mut body = valid.clone();
+        body[field] = value;
+        check(Exchange { method: &Method::POST, path, status, media_type: "application/json", body: &body })
+    };
+
+    assert_eq!(check_with(200, "degraded", json!(true)), Ok(()));
+    for (status, field, value, expected) in [
+        (200, "undocumented", json!(1), "undocumented"),
+        (200, "granted", json!("1"), "want integer"),
+        (200, "reason", json!("other"), "must be one of"),
+        (201, "granted", json!(1), "does not document status 201"),
+    ] {
+        let error = check_with(status, field, value).expect_err(expected);
+        assert!(error.contains(expected), "{error}");
+    }
 }
 
 #[tokio::test]

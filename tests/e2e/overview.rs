@@ -4,13 +4,13 @@ use reqwest::Response;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 use tollgate_test_support::cluster::READY;
-use tollgate_test_support::http::client;
+use tollgate_test_support::http::{SendChecked, client};
 use tollgate_test_support::node::Node;
 use tollgate_test_support::wait::until;
 
 async fn subscribe(node: &Node, token: &Value) -> Response {
     let request = client().get(format!("{}/v1/overview", node.url)).header("accept", "text/event-stream");
-    request.bearer_auth(secret(token)).send().await.expect("the node responds")
+    request.bearer_auth(secret(token)).send_checked().await.expect("the node responds")
 }
 
 fn secret(token: &Value) -> &str {
@@ -19,7 +19,14 @@ fn secret(token: &Value) -> &str {
 
 async fn create_token(node: &Node, admin: &Value, document: Value) -> Value {
     let request = client().post(format!("{}/v1/tokens", node.url)).bearer_auth(secret(admin)).json(&document);
-    request.send().await.and_then(Response::error_for_status).expect("it is created").json().await.expect("it is JSON")
+    request
+        .send_checked()
+        .await
+        .and_then(Response::error_for_status)
+        .expect("it is created")
+        .json()
+        .await
+        .expect("it is JSON")
 }
 
 async fn read_to_end(stream: Response) {
@@ -68,7 +75,7 @@ async fn a_stream_ends_with_its_token_or_its_node() {
     let (revoked, mut lasting) = (subscribe(&node, &reader).await, subscribe(&node, &admin).await);
     assert_eq!(revoked.status(), 200);
     let url = format!("{}/v1/tokens/{}", node.url, reader["id"].as_str().expect("it has an ID"));
-    client().delete(url).bearer_auth(secret(&admin)).send().await.expect("the node responds");
+    client().delete(url).bearer_auth(secret(&admin)).send_checked().await.expect("the node responds");
     read_to_end(revoked).await;
 
     let mut received = String::new();

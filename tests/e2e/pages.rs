@@ -2,7 +2,7 @@
 
 use reqwest::Method;
 use reqwest::header::{ACCESS_CONTROL_ALLOW_ORIGIN, CONTENT_TYPE, HOST, ORIGIN};
-use tollgate_test_support::http::client;
+use tollgate_test_support::http::{SendChecked, client};
 use tollgate_test_support::node::{Home, Node};
 
 /// A page's request that needs no permission of the browser.
@@ -13,7 +13,7 @@ async fn ask(node: &Node, method: Method, path: &str, headers: &[(&str, &str)]) 
     for (name, value) in headers {
         request = request.header(*name, *value);
     }
-    request.send().await.expect("the node answers")
+    request.send_checked().await.expect("the node answers")
 }
 
 #[tokio::test]

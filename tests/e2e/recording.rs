@@ -7,7 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use reqwest::Method;
 use serde_json::{Value, json};
 use tollgate_test_support::binary::run;
-use tollgate_test_support::http::client;
+use tollgate_test_support::http::{SendChecked, client};
 use tollgate_test_support::node::{Home, Node};
 use tollgate_test_support::wait::until;
 
@@ -123,8 +123,9 @@ async fn a_bound_token_sees_only_its_own_requests() {
             .push((node.post("/v1/tokens", token).await.body["token"].as_str().expect("a token").to_owned(), visible));
     }
     for (token, visible) in tokens {
-        let send =
-            |method, path| client().request(method, format!("{}/v1/{path}", node.url)).bearer_auth(&token).send();
+        let send = |method, path| {
+            client().request(method, format!("{}/v1/{path}", node.url)).bearer_auth(&token).send_checked()
+        };
         for path in ["activity?limit=api", "decisions"] {
             let text = send(Method::GET, path).await.unwrap().text().await.unwrap();
             assert_eq!(["\"ann\"", "\"bob\""].map(|user| text.contains(user)), visible, "{text}");
@@ -202,7 +203,11 @@ async fn an_edit_can_be_checked_and_made_conditional() {
         (Method::PUT, "new", "if-none-match", "*", 201),
     ] {
         let request = client().request(method, format!("{}/v1/limits/{name}", node.url)).header(header, value);
-        assert_eq!(request.body(edit.to_string()).send().await.unwrap().status(), status, "{name} {header}: {value}");
+        assert_eq!(
+            request.body(edit.to_string()).send_checked().await.unwrap().status(),
+            status,
+            "{name} {header}: {value}"
+        );
     }
 
     let banned = node.send(Method::PUT, "/v1/limits/api", r#"{"rate": 0, "per": "1s"}"#).await;

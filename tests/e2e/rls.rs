@@ -7,7 +7,7 @@ use futures::future::join_all;
 use reqwest::Method;
 use serde_json::{Value, json};
 use tollgate_test_support::cluster::{Cluster, Place, patient_places, places};
-use tollgate_test_support::http::client;
+use tollgate_test_support::http::{SendChecked, client};
 use tollgate_test_support::node::{Home, Node};
 use tollgate_test_support::wait::until;
 
@@ -319,7 +319,7 @@ async fn the_routes_accept_the_name_of_the_reference_service_except_from_browser
     ] {
         let call = client().request(method, format!("{}{path}", node.url)).header("host", "ratelimit:8080");
         let call = origin.into_iter().fold(call, |call, origin| call.header("origin", origin));
-        let response = call.body(request("ten=a").to_string()).send().await.expect("a response");
+        let response = call.body(request("ten=a").to_string()).send_checked().await.expect("a response");
         assert_eq!(response.status(), expected, "{path} from {origin:?}");
     }
 }
@@ -329,7 +329,7 @@ async fn wrong_tokens_never_look_like_a_denial() {
     let node = start("");
     for attempt in 0..15 {
         let call = client().post(format!("{}/json", node.url)).bearer_auth("tg_wrong");
-        let response = call.body(request("ten=a").to_string()).send().await.expect("a response");
+        let response = call.body(request("ten=a").to_string()).send_checked().await.expect("a response");
         assert_eq!(response.status(), 401, "attempt {attempt}");
     }
     let errors = "tollgate_protocol_errors_total{protocol=\"rls\",reason=\"unauthorized\"} 15\n";

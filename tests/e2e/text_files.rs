@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 
 use serde_json::Value;
 use tollgate_test_support::binary::run;
-use tollgate_test_support::http::client;
+use tollgate_test_support::http::{SendChecked, client};
 use tollgate_test_support::node::{Home, Node};
 
 const LIMIT: &str = "name: nordic\nmatch: {country: no, mode: [on, y], city: Tromsø}\nrate: 1e3\nper: 1h\n";
@@ -68,7 +68,7 @@ async fn a_resaved_master_key_opens_a_resaved_backup() {
     for content in saved_forms(&backup) {
         fs::write(&file, &content).expect("it is written");
         let request = client().post(format!("{}/v1/restore?replace=true", new.url)).body(content);
-        assert_eq!(request.send().await.expect("it responds").status(), 200);
+        assert_eq!(request.send_checked().await.expect("it responds").status(), 200);
         assert_eq!(definition(&new), definition(&old));
         assert!(run(&new.url, &format!("restore --replace {path}"), 0).starts_with("nothing to restore"));
     }

@@ -4,7 +4,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use tollgate_test_support::binary::run;
 use tollgate_test_support::cluster::Cluster;
-use tollgate_test_support::http::client;
+use tollgate_test_support::http::{SendChecked, client};
 use tollgate_test_support::llm::{nodes_with, set};
 use tollgate_test_support::wait::until;
 
@@ -60,7 +60,7 @@ impl Setup {
         batch["messages"] = words.iter().enumerate().map(|(index, word)| prompt(word, index)).collect();
         let request = client().post(format!("{}/v1/queues/mail/batches", self.url)).timeout(PATIENCE);
         let request = request.header("x-api-key", &self.key).header("anthropic-workspace-id", "w1");
-        let batch: Value = request.json(&batch).send().await.expect("a response").json().await.expect("JSON");
+        let batch: Value = request.json(&batch).send_checked().await.expect("a response").json().await.expect("JSON");
         batch["id"].as_str().unwrap_or_else(|| panic!("{batch}")).to_owned()
     }
 
@@ -92,7 +92,7 @@ impl Setup {
 
     pub(crate) async fn used(&self) -> u64 {
         let request = client().get(format!("{}/v1/budget", self.url)).header("x-api-key", &self.key);
-        let budget: Value = request.send().await.expect("a response").json().await.expect("JSON");
+        let budget: Value = request.send_checked().await.expect("a response").json().await.expect("JSON");
         budget["limits"][0]["spent"].as_u64().unwrap_or_else(|| panic!("{budget}"))
     }
 

@@ -2,6 +2,7 @@
 
 use reqwest::Method;
 use serde_json::{Value, json};
+use tollgate_test_support::http::SendChecked;
 
 use crate::service::Service;
 
@@ -70,7 +71,7 @@ async fn a_repeated_submission_is_the_same_batch_at_any_node() {
     let submit = async |node: usize, text: &str| {
         let url = format!("{}/v1/queues/mail/batches", service.urls[node]);
         let request = tollgate_test_support::http::client().post(url).header("idempotency-key", "k");
-        let answer = request.body(json!({"messages": [text]}).to_string()).send().await.expect("it answers");
+        let answer = request.body(json!({"messages": [text]}).to_string()).send_checked().await.expect("it answers");
         (answer.status().as_u16(), answer.json::<Value>().await.expect("it is JSON")["id"].clone())
     };
     let (first, again) = (submit(0, "a").await, submit(1, "a").await);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use tollgate_test_support::capture::Capture;
-use tollgate_test_support::http::client;
+use tollgate_test_support::http::{SendChecked, client};
 use tollgate_test_support::wait::until;
 
 use crate::service::Service;
@@ -35,7 +35,7 @@ const POINTS: [Point; 7] =
 async fn submit(urls: Vec<String>, batch: String) -> String {
     for url in urls.iter().cycle() {
         let request = client().post(format!("{url}/v1/queues/mail/batches")).header("idempotency-key", "k");
-        let answer = request.body(batch.clone()).send().await;
+        let answer = request.body(batch.clone()).send_checked().await;
         if let Some(answer) = answer.ok().filter(|answer| answer.status().as_u16() == 201) {
             let batch: Value = answer.json().await.expect("it is JSON");
             return batch["id"].as_str().expect("it has an id").to_owned();
@@ -48,7 +48,7 @@ async fn submit(urls: Vec<String>, batch: String) -> String {
 /// A batch, as one of the nodes that live shows it.
 async fn look(urls: &[String], path: &str) -> Option<Value> {
     for url in urls {
-        let answer = client().get(format!("{url}{path}")).send().await.ok();
+        let answer = client().get(format!("{url}{path}")).send_checked().await.ok();
         if let Some(answer) = answer.filter(|answer| answer.status().is_success()) {
             return answer.json().await.ok();
         }

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use tollgate_api::{ResultList, ResumeRequest};
 use tollgate_client::{BatchFile, Client, ResultOptions};
 use tollgate_test_support::capture::{Answering, Capture};
-use tollgate_test_support::http::client;
+use tollgate_test_support::http::{SendChecked, client};
 use tollgate_test_support::wait::until;
 
 use crate::scripted::{Reply, Scripted, reply, status};
@@ -146,7 +146,7 @@ async fn expiry_aborts_a_download_in_progress() {
     let line = format!("{}\n", json!({"prompt": "a", "supportive_variable": "x".repeat(1 << 20)}));
     let id = api.submit_file("q", &BatchFile::new("a.jsonl", line.repeat(16))).await.expect("a valid file").id;
     let request = client().get(format!("{}/v1/batches/{id}/results?format=jsonl", node.url)).timeout(PATIENCE);
-    let download = request.header("accept-encoding", "identity").send().await.expect("a response");
+    let download = request.header("accept-encoding", "identity").send_checked().await.expect("a response");
     assert_eq!(download.status(), 200);
 
     api.cancel_batch(&id).await.expect("a batch");

@@ -6,7 +6,7 @@ use reqwest::header::CONTENT_TYPE;
 use reqwest::{Client, Method};
 use serde_json::{Value, json};
 use tollgate_test_support::cluster::Cluster;
-use tollgate_test_support::http::{Answer, call, client};
+use tollgate_test_support::http::{Answer, SendChecked, call, client};
 use tollgate_test_support::llm::{nodes_with, set};
 use tollgate_test_support::provider::Provider;
 use tollgate_test_support::wait::until;
@@ -70,14 +70,14 @@ impl Service {
     pub(crate) async fn upload(&self, query: &str, lines: impl Into<reqwest::Body>) -> Answer {
         let url = format!("{}/v1/queues/mail/batches{query}", self.urls[0]);
         let request = self.client.post(url).header(CONTENT_TYPE, "application/jsonl").body(lines);
-        let answer = request.send().await.expect("it answers");
+        let answer = request.send_checked().await.expect("it answers");
         let status = answer.status().as_u16();
         Answer { status, body: answer.json().await.unwrap_or_default() }
     }
 
     /// The text that a call answers with.
     pub(crate) async fn text(&self, path: &str) -> String {
-        let answer = self.client.get(format!("{}{path}", self.urls[0])).send().await.expect("it answers");
+        let answer = self.client.get(format!("{}{path}", self.urls[0])).send_checked().await.expect("it answers");
         answer.text().await.expect("it is text")
     }
 

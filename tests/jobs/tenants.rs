@@ -5,7 +5,7 @@ use std::time::Duration;
 use reqwest::Method;
 use serde_json::{Value, json};
 use tollgate_test_support::binary::tollgate;
-use tollgate_test_support::http::{Answer, call, client};
+use tollgate_test_support::http::{Answer, SendChecked, call, client};
 use tollgate_test_support::llm::set;
 use tollgate_test_support::wait::until;
 
@@ -30,7 +30,7 @@ impl<'a> Tenant<'a> {
         let url = format!("{}{path}", self.service.urls[0]);
         let body = if body.is_null() { String::new() } else { body.to_string() };
         let request = client().request(method, url).bearer_auth(&self.token).body(body);
-        let answer = request.send().await.expect("it answers");
+        let answer = request.send_checked().await.expect("it answers");
         Answer { status: answer.status().as_u16(), body: answer.json().await.unwrap_or_default() }
     }
 }

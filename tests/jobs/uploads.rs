@@ -5,7 +5,7 @@ use std::net::TcpStream;
 
 use reqwest::Method;
 use serde_json::{Value, json};
-use tollgate_test_support::http::client;
+use tollgate_test_support::http::{SendChecked, client};
 
 use crate::service::Service;
 
@@ -21,7 +21,7 @@ async fn submit_form(service: &Service, boundary: &str, parts: &[(&str, &str)]) 
         .post(format!("{}{BATCHES}", service.urls[0]))
         .header("content-type", format!("multipart/form-data; boundary={boundary}"))
         .header("idempotency-key", "monday");
-    let response = request.body(body).send().await.expect("the node responds");
+    let response = request.body(body).send_checked().await.expect("the node responds");
     let (status, is_replayed) = (response.status().as_u16(), response.headers().contains_key("idempotent-replayed"));
     (status, is_replayed, response.json().await.expect("the body is JSON"))
 }
@@ -62,9 +62,11 @@ async fn an_upload_that_announces_too_much_is_not_told_to_continue() {
         assert_eq!(status(BATCHES, media_type, 2_000_000_000), "413", "{media_type}");
         assert_eq!(status(BATCHES, media_type, 1 << 30), "100", "{media_type}");
     }
-    for (path, media_type) in
-        [("/v1/files", form), ("/v1/batches", "application/json"), ("/v1/messages/batches", "application/json")]
-    {
+    for (path, media_type) in [
+        ("/openai/v1/files", form),
+        ("/openai/v1/batches", "application/json"),
+        ("/anthropic/v1/messages/batches", "application/json"),
+    ] {
         assert_eq!(status(path, media_type, 2_000_000_000), "413", "{path}");
     }
 }

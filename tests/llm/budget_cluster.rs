@@ -6,7 +6,7 @@ use futures::future::join_all;
 use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
 use tollgate_test_support::cluster::{Cluster, READY};
-use tollgate_test_support::http::client;
+use tollgate_test_support::http::{SendChecked, client};
 use tollgate_test_support::llm::nodes_with;
 use tollgate_test_support::wait::until;
 
@@ -31,7 +31,7 @@ async fn call_until_spent(urls: &[String], caller: usize) {
         if fastrand::bool() {
             body["max_tokens"] = json!(MAX_TOKENS);
         }
-        let Ok(response) = client.post(format!("{}{CHAT}", urls[node - 1])).json(&body).send().await else {
+        let Ok(response) = client.post(format!("{}{CHAT}", urls[node - 1])).json(&body).send_checked().await else {
             node = node % urls.len() + 1;
             continue;
         };
@@ -91,7 +91,8 @@ async fn without_a_quorum_a_call_under_a_budget_gets_503_and_is_not_billed() {
     until("the local fallback admits other callers", READY, is_local).await;
 
     // The proxy retries with random backoff first, which can outlast the timeout of the cluster's client.
-    let send = |stream| client().post(format!("{}{CHAT}", urls[0])).timeout(4 * READY).json(&body(stream)).send();
+    let send =
+        |stream| client().post(format!("{}{CHAT}", urls[0])).timeout(4 * READY).json(&body(stream)).send_checked();
     for response in join_all([false, true].map(send)).await {
         assert_eq!(response.expect("the node responds").status(), 503);
     }

@@ -5,7 +5,7 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use serde_json::{Value, json};
 use tollgate_test_support::cluster::HEALED;
-use tollgate_test_support::http::client;
+use tollgate_test_support::http::{SendChecked, client};
 use tollgate_test_support::llm::left;
 use tollgate_test_support::wait::until;
 
@@ -113,13 +113,13 @@ async fn an_abandoned_call_pays_its_true_usage() {
     node.budget("tokens", 100_000).await;
     let body = |stream: bool| prompt("m", json!({"stream": stream, "max_tokens": 9_000, "seed": 5_000}));
     for last in ["Hi", "finish_reason"] {
-        let mut response = node.request(CHAT, &body(true)).send().await.expect("a response");
+        let mut response = node.request(CHAT, &body(true)).send_checked().await.expect("a response");
         while !String::from_utf8_lossy(&response.chunk().await.expect("a stream").expect("an event")).contains(last) {}
     }
 
     node.responds.send_replace(false);
     tokio::select! {
-        response = node.request(CHAT, &body(false)).send() => panic!("{response:?}"),
+        response = node.request(CHAT, &body(false)).send_checked() => panic!("{response:?}"),
         () = node.await_requests(3) => {}
     }
     assert!(node.remaining("tokens").await < 100_000 - 2 * 5_010 - 9_000);

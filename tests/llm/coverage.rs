@@ -4,7 +4,7 @@ use axum::Router;
 use reqwest::Method;
 use reqwest::header::HeaderMap;
 use serde_json::{Value, json};
-use tollgate_test_support::http::client;
+use tollgate_test_support::http::{SendChecked, client};
 use tollgate_test_support::llm::{nodes, set};
 use tollgate_test_support::programs::{python, succeeds};
 use tollgate_test_support::repository;
@@ -26,7 +26,7 @@ pub(crate) async fn send(url: &str, line: &str, headers: &[(&str, &str)], body: 
     let request = client().request(method.parse().expect("a method"), format!("{url}{path}"));
     let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
     let request = if body.is_null() { request } else { request.body(body.to_string()) };
-    let response = request.send().await.expect("the node responds");
+    let response = request.send_checked().await.expect("the node responds");
     let (status, headers) = (response.status().as_u16(), response.headers().clone());
     let text = response.text().await.expect("the body is complete");
     Reply { status, headers, json: serde_json::from_str(&text).unwrap_or_default(), text }

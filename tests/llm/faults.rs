@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use reqwest::Method;
 use serde_json::json;
-use tollgate_test_support::http::{call, client};
+use tollgate_test_support::http::{SendChecked, call, client};
 use tollgate_test_support::llm::{ask, left, nodes, set};
 use tollgate_test_support::provider::Provider;
 use tollgate_test_support::wait::until;
@@ -78,7 +78,7 @@ async fn a_stream_that_breaks_off_ends_in_an_error_and_bodies_that_are_no_calls_
     let stream = async |text: &str| {
         let body = json!({"model": "example", "stream": true, "messages": [{"role": "user", "content": text}]});
         let request = client.post(format!("{url}/openai/v1/chat/completions")).body(body.to_string());
-        request.send().await.expect("it answers").text().await.expect("it ends in order")
+        request.send_checked().await.expect("it answers").text().await.expect("it ends in order")
     };
     let whole = stream("Hello").await;
     assert!(whole.ends_with("data: [DONE]\n\n") && !whole.contains("usage"), "{whole}");

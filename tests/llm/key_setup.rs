@@ -4,7 +4,7 @@ use reqwest::{Method, RequestBuilder};
 use serde_json::{Value, json};
 use tollgate_test_support::binary::{run, tollgate};
 use tollgate_test_support::cluster::{Cluster, HEALED};
-use tollgate_test_support::http::{Answer, client};
+use tollgate_test_support::http::{Answer, SendChecked, client};
 use tollgate_test_support::llm::{nodes, set};
 use tollgate_test_support::provider::Provider;
 use tollgate_test_support::wait::until;
@@ -25,7 +25,7 @@ pub(crate) fn chat(model: &str, user: &str) -> Value {
 }
 
 pub(crate) async fn answer(request: RequestBuilder) -> Answer {
-    let response = request.send().await.expect("the node responds");
+    let response = request.send_checked().await.expect("the node responds");
     Answer { status: response.status().as_u16(), body: response.json().await.unwrap_or_default() }
 }
 

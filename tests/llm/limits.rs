@@ -6,7 +6,7 @@ use futures::future::join_all;
 use reqwest::Method;
 use serde_json::json;
 use tokio::time::Instant;
-use tollgate_test_support::http::{call, client};
+use tollgate_test_support::http::{SendChecked, call, client};
 use tollgate_test_support::llm::{ask, left, nodes, set};
 use tollgate_test_support::provider::Provider;
 use tollgate_test_support::wait::until;
@@ -83,7 +83,7 @@ async fn permits_come_back_when_clients_leave_and_when_the_node_stops_or_dies() 
     let begin = async |text: &str| {
         let body = json!({"model": "m", "stream": true, "messages": [{"role": "user", "content": text}]});
         let request = client().post(format!("{url}/openai/v1/chat/completions")).body(body.to_string());
-        request.send().await.expect("it answers")
+        request.send_checked().await.expect("it answers")
     };
 
     // The next event of either comes in a minute.
@@ -147,7 +147,7 @@ async fn a_permit_is_free_when_its_response_ends() {
         let messages = json!([{"role": "user", "content": "Hello"}]);
         let body = json!({"model": "strict/m", "stream": stream, "temperature": temperature, "messages": messages});
         let request = client.post(format!("{url}/openai/v1/chat/completions")).body(body.to_string());
-        let response = request.send().await.expect("the node responds");
+        let response = request.send_checked().await.expect("the node responds");
         hits += usize::from(response.headers().get("x-tollgate-cache").is_some_and(|value| value == "hit"));
         let (status, text) = (response.status(), response.text().await.expect("the response ends"));
         assert_eq!(status, 200, "{text}");

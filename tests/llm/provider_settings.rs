@@ -12,7 +12,7 @@ use tokio::net::TcpSocket;
 use tollgate_test_support::Authority;
 use tollgate_test_support::binary::run;
 use tollgate_test_support::cluster::{Cluster, READY, patient_places};
-use tollgate_test_support::http::client;
+use tollgate_test_support::http::{SendChecked, client};
 use tollgate_test_support::llm::{MASTER_KEY, ask, nodes_with, set};
 use tollgate_test_support::node::{Home, Node};
 use tollgate_test_support::provider::Provider;
@@ -25,7 +25,7 @@ use crate::secrets::files_with;
 async fn chat(url: &str, model: &str, text: &str) -> (Value, Option<u64>) {
     let body = json!({"model": model, "temperature": 0, "messages": [{"role": "user", "content": text}]});
     let request = client().post(format!("{url}/openai/v1/chat/completions")).header("openai-project", "of-caller");
-    let response = request.json(&body).send().await.expect("the node responds");
+    let response = request.json(&body).send_checked().await.expect("the node responds");
     let cost = response.headers().get("x-tollgate-cost-micros").and_then(|cost| cost.to_str().ok()?.parse().ok());
     let (status, body) = (response.status(), response.json::<Value>().await.expect("the body is JSON"));
     assert_eq!(status, 200, "{model}: {body}");

@@ -5,7 +5,7 @@ use std::time::Duration;
 use reqwest::Method;
 use serde_json::{Value, json};
 use tollgate_test_support::cluster::{Cluster, places};
-use tollgate_test_support::http::{call, client};
+use tollgate_test_support::http::{SendChecked, call, client};
 use tollgate_test_support::llm::{ask, set};
 use tollgate_test_support::provider::Provider;
 use tollgate_test_support::wait::until;
@@ -38,8 +38,14 @@ async fn calls_are_counted_with_their_cost_and_what_was_saved_and_no_question_is
     assert_eq!((&model["errors"], &model["tokens_saved"]), (&json!({"invalid": 1}), &json!(22)), "{told}");
     assert_eq!(model["cost_micros"], 10_000_000, "{told}");
 
-    let metrics =
-        client().get(format!("{url}/metrics")).send().await.expect("it answers").text().await.expect("it is text");
+    let metrics = client()
+        .get(format!("{url}/metrics"))
+        .send_checked()
+        .await
+        .expect("it answers")
+        .text()
+        .await
+        .expect("it is text");
     let line = r#"tollgate_llm_calls_total{provider="example",model="m",outcome="answered"} 1"#;
     assert!(metrics.contains(line), "{metrics}");
 

@@ -4,6 +4,7 @@ use reqwest::Method;
 use serde_json::json;
 use tollgate_test_support::binary::run;
 use tollgate_test_support::cluster::HEALED;
+use tollgate_test_support::http::SendChecked;
 use tollgate_test_support::llm::set;
 use tollgate_test_support::wait::until;
 
@@ -66,7 +67,8 @@ async fn a_stream_ends_with_an_error_when_its_token_is_revoked() {
     node.provider("a", json!({})).await;
     let token = node.cluster.post(1, "/v1/tokens", json!({"name": "app", "scopes": ["llm"]})).await.body;
     let request = node.request(CHAT, &prompt("a/m", json!({"stream": true})));
-    let stream = request.bearer_auth(token["token"].as_str().expect("a secret")).send().await.expect("a response");
+    let stream =
+        request.bearer_auth(token["token"].as_str().expect("a secret")).send_checked().await.expect("a response");
     assert_eq!(stream.status(), 200);
 
     run(&node.url, &format!("tokens revoke {}", token["id"].as_str().expect("an ID")), 0);
@@ -82,7 +84,7 @@ async fn the_events_of_a_batch_end_with_their_token() {
     let token = setup.cluster.post(1, "/v1/tokens", json!({"name": "ci", "scopes": ["jobs"]})).await.body;
     let secret = token["token"].as_str().expect("a secret");
     let path = format!("{}/events", setup.submit(secret, "gpt-x").await);
-    let stream = setup.request(secret, Method::GET, &path).send().await.expect("a response");
+    let stream = setup.request(secret, Method::GET, &path).send_checked().await.expect("a response");
     assert_eq!(stream.status(), 200);
 
     setup.run(&format!("tokens revoke {}", token["id"].as_str().expect("an ID")), 0);

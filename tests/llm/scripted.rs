@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tollgate_test_support::cluster::{Cluster, HEALED};
-use tollgate_test_support::http::client;
+use tollgate_test_support::http::{SendChecked, client};
 use tollgate_test_support::llm::{nodes, set};
 use tollgate_test_support::wait::until;
 
@@ -118,7 +118,7 @@ impl Scripted {
 }
 
 pub(crate) async fn reply(request: reqwest::RequestBuilder) -> Reply {
-    let response = request.send().await.expect("a response");
+    let response = request.send_checked().await.expect("a response");
     let (status, headers) = (response.status().as_u16(), response.headers().clone());
     Reply { status, headers, text: response.text().await.expect("a body") }
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 use reqwest::Method;
 use serde_json::json;
 use tollgate_test_support::cluster::{Cluster, places};
-use tollgate_test_support::http::{call, client};
+use tollgate_test_support::http::{SendChecked, call, client};
 use tollgate_test_support::llm::{MASTER_KEY, ask, set};
 use tollgate_test_support::provider::Provider;
 
@@ -46,8 +46,14 @@ async fn a_key_is_seen_nowhere_and_needs_the_master_key() {
 
     let client = client();
     for path in ["v1/providers", "v1/providers/right", "v1/audit", "v1/stats", "metrics", "v1/limits", "openapi.json"] {
-        let text =
-            client.get(format!("{url}/{path}")).send().await.expect("it answers").text().await.expect("it is text");
+        let text = client
+            .get(format!("{url}/{path}"))
+            .send_checked()
+            .await
+            .expect("it answers")
+            .text()
+            .await
+            .expect("it is text");
         assert!(!text.contains("canary"), "{path}: {text}");
     }
     assert!(!cluster.log(1).contains(KEY), "in the log");

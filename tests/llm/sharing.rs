@@ -6,7 +6,7 @@ use futures::future::join_all;
 use reqwest::Method;
 use serde_json::{Value, json};
 use tollgate_test_support::cluster::HEALED;
-use tollgate_test_support::http::{call, client};
+use tollgate_test_support::http::{SendChecked, call, client};
 use tollgate_test_support::llm::{ask, nodes, set};
 use tollgate_test_support::provider::Provider;
 use tollgate_test_support::wait::until;
@@ -124,7 +124,7 @@ async fn a_stream_reaches_all_who_ask_the_same_while_it_comes_though_the_first_o
     let body = json!({"model": "m", "temperature": 0, "stream": true, "messages": [{"role": "user", "content": "/pace 100\n/tokens 40"}]});
     let begin = async |url: &String| {
         let request = client().post(format!("{url}/openai/v1/chat/completions")).body(body.to_string());
-        let mut stream = request.send().await.expect("it answers");
+        let mut stream = request.send_checked().await.expect("it answers");
         assert_eq!(stream.status(), 200);
         let first = stream.chunk().await.expect("it goes on").expect("it has events");
         (stream, first.to_vec())

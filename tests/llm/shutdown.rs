@@ -7,7 +7,7 @@ use reqwest::{Method, Response};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use tollgate_test_support::cluster::{Cluster, READY};
-use tollgate_test_support::http::client;
+use tollgate_test_support::http::{SendChecked, client};
 use tollgate_test_support::llm::{nodes_with, set};
 use tollgate_test_support::wait::until;
 
@@ -18,7 +18,7 @@ async fn call(url: &str, user: &str, is_streamed: bool) -> Response {
     // The fast path does not serve a request with a query.
     let query = if user.starts_with("hyper") { "?api-version=1" } else { "" };
     let body = prompt("m", json!({"user": user, "stream": is_streamed, "max_tokens": 100}));
-    client().post(format!("{url}{CHAT}{query}")).json(&body).send().await.expect("a response")
+    client().post(format!("{url}{CHAT}{query}")).json(&body).send_checked().await.expect("a response")
 }
 
 async fn terminate(cluster: &Cluster) {

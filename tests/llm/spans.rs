@@ -12,7 +12,7 @@ use protobuf::{Message, UnknownValues};
 use reqwest::Method;
 use serde_json::json;
 use tollgate_test_support::cluster::READY;
-use tollgate_test_support::http::client;
+use tollgate_test_support::http::{SendChecked, client};
 use tollgate_test_support::llm::set;
 use tollgate_test_support::node::{Home, Node};
 use tollgate_test_support::provider::Provider;
@@ -54,7 +54,7 @@ async fn call(node: &Node, model: &str, flags: &str) {
     let body = json!({"model": model, "stream": true, "messages": [{"role": "user", "content": "confidential"}]});
     let request = client().post(format!("{}/openai/v1/chat/completions", node.url)).json(&body);
     let request = request.header("traceparent", format!("00-{}-{}-{flags}", "ab".repeat(16), "cd".repeat(8)));
-    request.send().await.expect("a response").bytes().await.expect("a body");
+    request.send_checked().await.expect("a response").bytes().await.expect("a body");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -2,6 +2,7 @@
 
 use reqwest::Method;
 use serde_json::json;
+use tollgate_test_support::http::SendChecked;
 
 use crate::key_setup::{CENT, Setup, chat};
 
@@ -21,7 +22,7 @@ async fn the_report_equals_the_budgets_charge_with_jobs_abandoned_calls_and_a_cr
         let mut body = chat("gpt-x", "bob");
         (body["stream"], body["max_tokens"]) = (json!(true), json!(200));
         body["messages"][0]["content"] = json!(format!("/tokens 100\n{script}"));
-        let response = setup.completion(&key, &body).send().await.expect("the stream starts");
+        let response = setup.completion(&key, &body).send_checked().await.expect("the stream starts");
         assert_eq!(response.status(), 200);
         if !is_abandoned {
             drop(response.bytes().await);
@@ -122,7 +123,8 @@ async fn labels_stay_text_in_spreadsheets_and_terminals() {
         assert!(csv.contains(part), "{part:?} in {csv}");
     }
     let request = setup.request("", Method::GET, "/v1/spend?by=user&since=2020-01-01&until=2999-01-01");
-    let response = request.header("accept", "text/csv, application/json;q=0.5").send().await.expect("a response");
+    let response =
+        request.header("accept", "text/csv, application/json;q=0.5").send_checked().await.expect("a response");
     assert_eq!(response.bytes().await.expect("a body"), csv);
 
     let text = setup.run("spend --by user --since 2d", 0);

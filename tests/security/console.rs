@@ -6,7 +6,7 @@ use flate2::read::GzDecoder;
 use reqwest::header::HeaderMap;
 use serde_json::{Value, json};
 use tollgate_test_support::cluster::{Cluster, READY, patient_places};
-use tollgate_test_support::http::client;
+use tollgate_test_support::http::{SendChecked, client};
 use tollgate_test_support::node::{Home, Node};
 use tollgate_test_support::wait::until;
 
@@ -38,7 +38,7 @@ async fn send(url: &str, line: &str, headers: &[(&str, &str)]) -> Response {
     let [method, path, body] = [(); 3].map(|()| parts.next().unwrap_or_default());
     let request = client().request(method.parse().expect("a method"), format!("{url}{path}")).body(body.to_owned());
     let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
-    let response = request.send().await.expect("the node responds");
+    let response = request.send_checked().await.expect("the node responds");
     let (status, headers) = (response.status().as_u16(), response.headers().clone());
     Response { status, headers, body: response.bytes().await.expect("the body arrives").to_vec() }
 }
@@ -190,7 +190,7 @@ async fn the_page_and_a_session_work_on_every_node_and_without_a_quorum() {
     let mut cluster = Cluster::at(&places);
     let urls = cluster.urls();
     cluster.start(1);
-    until("the node listens", READY, async || client().get(&urls[0]).send().await.is_ok()).await;
+    until("the node listens", READY, async || client().get(&urls[0]).send_checked().await.is_ok()).await;
     assert_eq!(send(&urls[0], "GET /", &[HTML]).await.status, 200, "the node is starting");
 
     cluster.start(2);
@@ -222,7 +222,7 @@ async fn signing_out_ends_that_session_on_every_node_and_for_good() {
     };
     let (copied, other) = (start_session().await, start_session().await);
     let stream = client().get(format!("{}/v1/overview", urls[1])).header("accept", "text/event-stream");
-    let stream = stream.header("cookie", &copied).send().await.expect("the node responds");
+    let stream = stream.header("cookie", &copied).send_checked().await.expect("the node responds");
     assert_eq!(stream.status(), 200);
 
     assert_eq!(send(&urls[0], "DELETE /v1/session", &[("cookie", &copied), CONSOLE]).await.status, 204);

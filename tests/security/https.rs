@@ -9,7 +9,7 @@ use reqwest::{Certificate, Client, Identity};
 use rustix::process::Signal;
 use tollgate_test_support::Authority;
 use tollgate_test_support::binary::tollgate;
-use tollgate_test_support::http::client_builder;
+use tollgate_test_support::http::{SendChecked, client_builder};
 use tollgate_test_support::wait::until;
 
 use crate::single::Single;
@@ -64,7 +64,7 @@ async fn clients_come_by_tls_and_see_a_new_certificate_without_losing_a_connecti
     // A connection that is open outlives the certificate that it was made with.
     let client = client(&authority, None);
     let health = format!("{}/health", node.url);
-    assert_eq!(client.get(&health).send().await.expect("it answers").status(), 200);
+    assert_eq!(client.get(&health).send_checked().await.expect("it answers").status(), 200);
     let open = || {
         Command::new("ss")
             .args([
@@ -87,7 +87,7 @@ async fn clients_come_by_tls_and_see_a_new_certificate_without_losing_a_connecti
             .contains("Verify return code: 0 (ok)")
     };
     until("the new certificate is shown", Duration::from_secs(10), is_shown).await;
-    assert_eq!(client.get(&health).send().await.expect("it answers").status(), 200);
+    assert_eq!(client.get(&health).send_checked().await.expect("it answers").status(), 200);
     assert_eq!(open(), before, "the same connection");
 
     // One that has expired is shown, too, because clients may take it; but the log tells of it.
@@ -153,7 +153,7 @@ async fn clients_without_a_certificate_are_refused_where_one_is_asked_for() {
     for (identity, is_let_in) in
         [(identity(&ours, FAR), true), (None, false), (identity(&theirs, FAR), false), (identity(&ours, 2020), false)]
     {
-        let answered = client(&ours, identity).get(format!("{}/health", node.url)).send().await;
+        let answered = client(&ours, identity).get(format!("{}/health", node.url)).send_checked().await;
         assert_eq!(answered.is_ok(), is_let_in, "{answered:?}");
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use fastrand::Rng;
 use reqwest::{Client, Method};
 use serde_json::{Value, json};
-use tollgate_test_support::http::{Answer, client};
+use tollgate_test_support::http::{Answer, SendChecked, client};
 use tollgate_test_support::llm::{nodes_with, set};
 use tollgate_test_support::provider::Provider;
 use tollgate_test_support::wait::until;
@@ -35,7 +35,7 @@ struct Caller {
 impl Caller {
     async fn send(&self, method: Method, path: &str, body: &Value) -> Answer {
         let request = self.http.request(method, format!("{}{path}", self.url)).bearer_auth(&self.token).json(body);
-        let response = request.send().await.expect("the node responds");
+        let response = request.send_checked().await.expect("the node responds");
         let (status, text) = (response.status().as_u16(), response.text().await.expect("a whole body"));
         Answer { status, body: serde_json::from_str(&text).unwrap_or(Value::String(text)) }
     }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 use tollgate_test_support::Authority;
-use tollgate_test_support::http::client;
+use tollgate_test_support::http::{SendChecked, client};
 use tollgate_test_support::resp::RespClient;
 use tollgate_test_support::wait::until;
 
@@ -34,7 +34,7 @@ async fn any_exposed_port_ends_anonymous_admin_access() {
         let node = Single::start("127.0.0.1:0", &folder.path().join("data"), &[(variable, "0.0.0.0:0")], 8);
         assert!(node.greeting.contains("Any client that can reach 0.0.0.0:"), "{}", node.greeting);
 
-        let change = client().delete(format!("{}/v1/limits/pro", node.url)).send().await.expect("a response");
+        let change = client().delete(format!("{}/v1/limits/pro", node.url)).send_checked().await.expect("a response");
         assert_eq!(change.status(), 403);
     }
 }
@@ -140,7 +140,10 @@ async fn the_redis_port_has_its_own_anonymous_access_and_doctor_reports_it() {
     let port = node.greeting.lines().nth(1).and_then(|line| line.rsplit(':').next()).expect("a port");
     let reply = RespClient::connect(&format!("127.0.0.1:{port}")).call("CL.THROTTLE key 4 1 9000");
     assert_eq!(reply[2], 4, "{reply}");
-    assert_eq!(client().post(format!("{}/v1/acquire", node.url)).send().await.expect("a response").status(), 401);
+    assert_eq!(
+        client().post(format!("{}/v1/acquire", node.url)).send_checked().await.expect("a response").status(),
+        401
+    );
 
     let mut admin = UnixStream::connect(folder.path().join("data/admin.sock")).expect("the node listens");
     admin.write_all(b"GET /v1/doctor HTTP/1.0\r\nhost: localhost\r\n\r\n").expect("an open connection");

@@ -10,7 +10,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use tollgate_test_support::binary::tollgate;
 use tollgate_test_support::cluster::{Cluster, places};
-use tollgate_test_support::http::{Answer, call, client_builder};
+use tollgate_test_support::http::{Answer, SendChecked, call, client_builder};
 use tollgate_test_support::wait::until;
 
 use crate::single::Single;
@@ -262,7 +262,7 @@ async fn nothing_that_a_node_writes_or_shows_holds_a_token() {
     for path in ["/v1/tokens", "/metrics", "/v1/stats", "/v1/limits", "/openapi.json"] {
         let client = client_builder().build().expect("a client can be made");
         let request = client.get(format!("{url}{path}")).header("authorization", &bearer);
-        let shown = request.send().await.expect("it answers").text().await.expect("it is text");
+        let shown = request.send_checked().await.expect("it answers").text().await.expect("it is text");
         assert!(!shown.contains(secret), "{path}");
     }
     assert!(!cluster.log(1).contains(secret), "the log");

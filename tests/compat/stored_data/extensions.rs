@@ -12,7 +12,7 @@ use tollgate_limiter::Command;
 use tollgate_raft::codec::decode;
 use tollgate_storage::GroupId;
 use tollgate_test_support::cluster::Cluster;
-use tollgate_test_support::http::client;
+use tollgate_test_support::http::{SendChecked, client};
 use tollgate_test_support::programs::libfaketime;
 use tollgate_test_support::resp::RespClient;
 use tollgate_test_support::scripted::{Scripted, answer};
@@ -64,7 +64,7 @@ impl Pin {
         let mut found = Vec::new();
         for (caller, key, expected) in [("owner", &self.owner, 200), ("stranger", &self.stranger, 404)] {
             let request = client().get(format!("{}/openai/v1/responses/{}", cluster.urls()[0], self.id));
-            let status = request.bearer_auth(key).send().await.expect("the node responds").status().as_u16();
+            let status = request.bearer_auth(key).send_checked().await.expect("the node responds").status().as_u16();
             found.extend((status != expected).then(|| format!("the {caller} of {} gets {status}", self.id)));
         }
         found

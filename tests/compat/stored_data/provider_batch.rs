@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tollgate_test_support::cluster::{Cluster, READY};
-use tollgate_test_support::http::client;
+use tollgate_test_support::http::{SendChecked, client};
 use tollgate_test_support::wait::until;
 
 use super::read;
@@ -124,7 +124,7 @@ impl ProviderBatch {
     /// After the collection, the budget must have got back what the messages did not use.
     pub(super) async fn check_refund(&self, cluster: &Cluster) {
         let request = client().get(format!("{}/v1/budget", cluster.urls()[0])).bearer_auth(&self.key);
-        let budget: Value = request.send().await.expect("the node responds").json().await.expect("it is JSON");
+        let budget: Value = request.send_checked().await.expect("the node responds").json().await.expect("it is JSON");
         assert_eq!(budget["limits"][0]["spent"], self.cost(), "{budget}");
     }
 

@@ -55,6 +55,7 @@ fn generate() -> Value {
     add_security_components(&mut document["components"]);
     add_batch_limits(&mut document["components"]["schemas"]);
     add_missing_nodes(&mut document["components"]["schemas"]);
+    add_degraded(&mut document["components"]["schemas"]);
     remove_null_defaults(&mut document);
     document
 }
@@ -104,6 +105,13 @@ fn add_batch_limits(schemas: &mut Value) {
     for field in ["limit", "limits"] {
         schemas["AcquireBatchRequest"]["properties"][field] = schemas["AcquireRequest"]["properties"][field].clone();
     }
+}
+
+/// Adds the field that `BatchResponse` has beside those of `AcquireBatchAnswer`.
+fn add_degraded(schemas: &mut Value) {
+    let description =
+        "True if the node had no quorum, so that each limit followed its `on_unavailable`. Omitted otherwise.";
+    schemas["AcquireBatchAnswer"]["properties"]["degraded"] = json!({"type": "boolean", "description": description});
 }
 
 /// Adds the field that `scope=cluster` returns beside those of `LlmStatsAnswer`.

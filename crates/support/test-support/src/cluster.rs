@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::time::Instant;
 
-use crate::http::{self, Answer, call, client_builder};
+use crate::http::{self, Answer, SendChecked, call, client_builder};
 use crate::member::{Launch, Member};
 use crate::ports::free_port;
 use crate::wait::until;
@@ -351,7 +351,7 @@ impl Cluster {
     /// The `Date` header of a node's response, in Unix seconds.
     pub async fn date(&self, node: usize) -> i64 {
         let url = format!("http://{}/health", self.members[node - 1].http);
-        let response = http::send(self.client.get(url)).await.expect("it answers");
+        let response = self.client.get(url).send_checked().await.expect("it answers");
         let date = response.headers()[DATE].to_str().expect("a date is text");
         jiff::fmt::rfc2822::parse(date).expect("a date of HTTP").timestamp().as_second()
     }

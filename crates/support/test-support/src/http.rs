@@ -1,9 +1,12 @@
-//! HTTP clients for tests.
+//! HTTP clients for tests. They check each JSON response against the [OpenAPI document](crate::openapi).
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use reqwest::{Body, Client, ClientBuilder, Method, RequestBuilder, Response};
+use reqwest::header::CONTENT_TYPE;
+use reqwest::{Body, Client, ClientBuilder, Method, RequestBuilder, Response, ResponseBuilderExt};
 use serde_json::Value;
+
+use crate::openapi::{self, Exchange};
 
 /// A response that has been read to its end.
 #[derive(Clone, Debug, PartialEq)]
@@ -39,7 +42,7 @@ pub fn call(
 
 fn answer(request: RequestBuilder) -> BoxFuture<'static, reqwest::Result<Answer>> {
     async move {
-        let response = send(request).await?;
+        let response = request.send_checked().await?;
         let status = response.status().as_u16();
         let text = response.text().await?;
         Ok(Answer { status, body: serde_json::from_str(&text).unwrap_or(Value::Null) })
@@ -47,10 +50,44 @@ fn answer(request: RequestBuilder) -> BoxFuture<'static, reqwest::Result<Answer>
     .boxed()
 }
 
-pub(crate) fn send(request: RequestBuilder) -> BoxFuture<'static, reqwest::Result<Response>> {
-    async move { request.send().await }.boxed()
+/// Replaces [`RequestBuilder::send`] for requests to a node.
+pub trait SendChecked {
+    /// Sends the request. A JSON response is read to its end, and must match the OpenAPI document.
+    fn send_checked(self) -> BoxFuture<'static, reqwest::Result<Response>>;
+}
+
+impl SendChecked for RequestBuilder {
+    fn send_checked(self) -> BoxFuture<'static, reqwest::Result<Response>> {
+        async move {
+            let (client, request) = self.build_split();
+            let request = request?;
+            let method = request.method().clone();
+            checked(&method, client.execute(request).await?).await
+        }
+        .boxed()
+    }
+}
+
+async fn checked(method: &Method, response: Response) -> reqwest::Result<Response> {
+    let media_type = response.headers().get(CONTENT_TYPE).and_then(|value| value.to_str().ok()?.split(';').next());
+    let is_json = |media_type: &&str| media_type.ends_with("/json") || media_type.ends_with("+json");
+    let Some(media_type) = media_type.filter(is_json).map(str::to_owned) else { return Ok(response) };
+    let (url, status, version) = (response.url().clone(), response.status(), response.version());
+    let headers = response.headers().clone();
+    let bytes = response.bytes().await?;
+
+    // A response to HEAD has no body, and a compressed one is not JSON.
+    if let Ok(body) = &serde_json::from_slice(&bytes) {
+        let exchange = Exchange { method, path: url.path(), status: status.as_u16(), media_type: &media_type, body };
+        openapi::check(exchange)
+            .unwrap_or_else(|error| panic!("the response differs from openapi.json: {error}\n{body}"));
+    }
+    let mut copy =
+        axum::http::Response::builder().status(status).version(version).url(url).body(bytes).expect("it is valid");
+    *copy.headers_mut() = headers;
+    Ok(copy.into())
 }
 
 pub(crate) fn text(request: RequestBuilder) -> BoxFuture<'static, reqwest::Result<String>> {
-    async move { send(request).await?.text().await }.boxed()
+    async move { request.send_checked().await?.text().await }.boxed()
 }

@@ -33,6 +33,8 @@ pub mod namespaces;
 #[cfg(feature = "harness")]
 pub mod node;
 #[cfg(feature = "harness")]
+pub mod openapi;
+#[cfg(feature = "harness")]
 pub mod provider;
 #[cfg(feature = "harness")]
 pub mod redis_server;

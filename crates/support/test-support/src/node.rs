@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::binary::{tell, tollgate};
-use crate::http::{self, Answer, call, client};
+use crate::http::{self, Answer, SendChecked, call, client};
 
 /// A node that is killed when it is dropped.
 pub struct Node {
@@ -166,7 +166,7 @@ impl Node {
     /// Sends a request, and returns the response with its body unread.
     pub async fn send(&self, method: Method, path: &str, body: impl Into<reqwest::Body>) -> Response {
         let url = format!("{}{path}", self.url);
-        http::send(self.client.request(method, url).body(body)).await.expect("the node answers")
+        self.client.request(method, url).body(body).send_checked().await.expect("the node answers")
     }
 
     /// Sends a request with a JSON body, or with none if `body` is null.
