@@ -195,10 +195,13 @@ impl Limit {
     /// Returns whether the limit is a budget: an enforced limit on money, or on tokens over more than a minute.
     pub fn is_budget(&self) -> bool {
         let is_enforced = !self.shadow && !self.algorithm.is_of_permits();
+        is_enforced && self.has_budget_unit() && (self.unit.as_str() == COST_UNIT || self.is_long_quota())
+    }
+
+    /// Returns whether the limit is a window or a token bucket with a period above a minute.
+    pub fn is_long_quota(&self) -> bool {
         let is_short_window = self.algorithm.pace().is_none() && self.algorithm.window_ns() <= LONGEST_RATE_PERIOD_NS;
-        is_enforced
-            && self.has_budget_unit()
-            && (self.unit.as_str() == COST_UNIT || self.is_quota() && !is_short_window)
+        self.is_quota() && !is_short_window
     }
 
     /// Returns whether each region has its own buckets.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tollgate_api_service::NotDecided;
-use tollgate_limiter::{Algorithm, Limit};
+use tollgate_limiter::Limit;
 use tollgate_llm::{CallBodyError, CallFailure, ResolveError, Untranslatable};
 use tollgate_node::{AcquireError, Verdict};
 
@@ -12,8 +12,6 @@ pub(crate) const LONGEST_CLIENT_WAIT: Duration = Duration::from_secs(60);
 
 /// An agent can sleep this long for a quota of requests.
 const LONGEST_QUOTA_WAIT: Duration = Duration::from_secs(300);
-
-const MINUTE_NS: i64 = 60_000_000_000;
 
 /// Why a call has no provider response. Messages contain provider IDs, but never keys or URLs.
 #[derive(Debug, thiserror::Error)]
@@ -180,11 +178,7 @@ impl CallError {
     /// Returns whether a denial lasts so long that an agent should stop, instead of sleeping as for a rate limit.
     pub fn is_spent_quota(&self) -> bool {
         // After a large call, the debt of a limit per minute can take long too.
-        let is_long_term = |limit: &Limit| {
-            let is_short_window =
-                !matches!(limit.algorithm, Algorithm::TokenBucket(_)) && limit.algorithm.window_ns() <= MINUTE_NS;
-            limit.is_ban || limit.is_quota() && !is_short_window
-        };
+        let is_long_term = |limit: &Limit| limit.is_ban || limit.is_long_quota();
         match self {
             Self::OverBudget(verdict, _) => verdict.wait() > LONGEST_CLIENT_WAIT,
             Self::Denied(verdict) => {
