@@ -30,7 +30,7 @@ pub struct LlmModelStats {
     pub provider: String,
     /// The model name that clients use, or the provider's model if a route chooses it.
     pub model: String,
-    /// Total number of calls.
+    /// Total number of calls. A call that fails over counts at each provider that it tried.
     pub calls: u64,
     /// Failed calls by error class: `invalid`, `limited`, `provider`, `timeout`, `broken_off` or `abandoned`.
     pub errors: BTreeMap<String, u64>,

@@ -178,7 +178,8 @@ pub(crate) const LLM_CALLS: Metric = metric(
     "tollgate_llm_calls_total",
     "LLM calls by provider, model and outcome: `answered` (the provider responded), `cached` (a response was reused), \
      `invalid` (bad request), `limited` (denied by a limit), `provider` (provider failure or open circuit breaker), \
-     `timeout`, `broken_off` (interrupted response) or `abandoned` (the client disconnected).",
+     `timeout`, `broken_off` (interrupted response) or `abandoned` (the client disconnected). A call that fails over \
+     counts at each provider that it tried.",
 );
 pub(crate) const LLM_TOKENS: Metric = metric(
     "tollgate_llm_tokens_total",

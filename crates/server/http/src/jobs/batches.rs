@@ -124,7 +124,7 @@ pub(super) async fn cancel(
 
 /// Resumes a cancelled or expired batch.
 ///
-/// Its cancelled and expired messages run. Messages that succeeded or failed do not run again.
+/// Its cancelled and expired messages run. Messages that succeeded, failed or were cancelled individually do not.
 #[cfg_attr(test, utoipa::path(
     post, path = "/v1/batches/{batch}/resume", params(("batch" = String, Path, description = "ID of the batch")),
     request_body = Option<ResumeRequest>,
