@@ -33,7 +33,7 @@ pub struct LimitReview {
     pub name: String,
     /// Number of requests that the limit applies to.
     pub matched: u64,
-    /// The result in words, such as `matches 12 of the 340 requests of the last 15 min`.
+    /// The result in words, such as `matches 12 of the 340 requests of the last 15m`.
     pub summary: String,
     /// Why similar requests do not match. Omitted if the limit matches a request, or if no request is similar.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -1,5 +1,7 @@
 //! Renders errors in the API format of the caller.
 
+use std::time::Duration;
+
 use axum::Router;
 use axum::body::to_bytes;
 use axum::extract::Request;
@@ -15,7 +17,7 @@ use tollgate_api_service::NotDecided;
 use tollgate_llm::{COST_UNIT, WireForm};
 use tollgate_llm_proxy::{CallError, LlmProxy, exceeds_capacity};
 use tollgate_node::{AcquireError, Verdict};
-use tollgate_text::dollars;
+use tollgate_text::{dollars, duration};
 
 use crate::llm::call_paths::split;
 use crate::render::Renderer;
@@ -101,16 +103,12 @@ impl ErrorFormat {
     }
 }
 
-/// Describes a wait to the nearest minute, such as `in 7 h 5 min, at 2027-01-06 00:00 UTC`.
+/// Describes a wait to the nearest minute, such as `in 7h 5m, at 2027-01-06 00:00 UTC`.
 fn when(now_ms: i64, wait_ms: u64) -> Option<String> {
     const MINUTE_MS: u64 = 60_000;
     let rounded_ms = wait_ms.checked_add(MINUTE_MS / 2)?;
     let end = Timestamp::from_millisecond(now_ms.checked_add_unsigned(rounded_ms)?).ok()?;
-    let wait = match rounded_ms / MINUTE_MS {
-        minutes @ ..60 => format!("{minutes} min"),
-        minutes @ ..2_880 => format!("{} h {} min", minutes / 60, minutes % 60),
-        minutes => format!("{} days", (minutes + 720) / 1_440),
-    };
+    let wait = duration(Duration::from_mins(rounded_ms / MINUTE_MS));
     Some(format!("in {wait}, at {} UTC", end.strftime("%Y-%m-%d %H:%M")))
 }
 
