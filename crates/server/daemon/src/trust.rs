@@ -1,8 +1,7 @@
 //! Loads and stores the keys and certificates that authenticate peers.
 
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
 
 use tollgate_config::{Cluster, PeerTls};

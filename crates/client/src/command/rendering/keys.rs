@@ -58,8 +58,8 @@ fn limits(limits: &[KeyLimit], is_terminal: bool) -> String {
         table::render(["LIMIT", "APPLIES TO", "ALLOWS"], rows, is_terminal)
     } else {
         let rows = limits.iter().map(|limit| {
-            let [spent, remaining] = [(limit.spent, &limit.spent_usd), (limit.remaining, &limit.remaining_usd)]
-                .map(|(units, dollars)| dollars.as_deref().map(money).or(units.map(|units| units.to_string())));
+            let amount = |units| if limit.limit_usd.is_some() { dollars(units) } else { units.to_string() };
+            let [spent, remaining] = [limit.spent, limit.remaining].map(|units| units.map(amount));
             let [spent, remaining, resets] =
                 [spent, remaining, limit.resets_at.clone()].map(|text| or_nothing(text.unwrap_or_default()));
             [limit.name.clone(), audience(limit), allowance(limit), spent, remaining, resets]
