@@ -83,28 +83,6 @@ async fn a_dry_run_says_how_many_rounds_a_batch_takes() {
 }
 
 #[tokio::test]
-async fn a_cap_above_the_models_maximum_is_rejected_at_submission() {
-    let setup = Setup::start(1, "gpt-5.4", 60).await;
-    let batch = |cap: u64| json!({"messages": ["Hello"], "parameters": {"max_tokens": cap}});
-    let conversation =
-        |cap: u64| json!({"messages": [{"role": "user", "content": "Hello"}], "parameters": {"max_tokens": cap}});
-    let estimate = "/v1/queues/mail/batches/estimate";
-    for (path, body) in [
-        (estimate, batch(128_001)),
-        ("/v1/queues/mail/batches", batch(128_001)),
-        (estimate, json!({"messages": [conversation(10), conversation(128_001)]})),
-    ] {
-        let rejected = setup.cluster.post(1, path, body).await;
-        assert_eq!(rejected.status, 400, "{}", rejected.body);
-        assert!(rejected.body.to_string().contains("at most 128000 tokens"), "{}", rejected.body);
-    }
-    assert_eq!(setup.cluster.post(1, estimate, batch(128_000)).await.status, 200);
-
-    setup.run("prices set p gpt-5.4 --max-output-tokens 200000");
-    assert_eq!(setup.cluster.post(1, estimate, batch(128_001)).await.status, 200);
-}
-
-#[tokio::test]
 async fn a_batch_of_direct_calls_leaves_room_for_live_calls() {
     let node = Scripted::start(|_, _| completion(1)).await;
     node.provider("p", json!({})).await;

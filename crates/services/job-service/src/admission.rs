@@ -8,10 +8,10 @@ use tollgate_jobs::{NewBatch, QueueSettings};
 use tollgate_llm_proxy::{LlmProxy, Quote, RoundEstimate};
 use tollgate_node::Node;
 
-use crate::conversation::{output_cap, request};
+use crate::conversation::request;
 use crate::defaults::{Defaults, check_parameters, uses_batch_api};
 use crate::message::RawMessage;
-use crate::quote::{add_to_rounds, check_model, check_output_cap, quote};
+use crate::quote::{add_to_rounds, check_model, quote};
 
 /// Maximum number of remembered targets. Any others are checked for each message.
 const MAX_TARGETS: usize = 256;
@@ -19,14 +19,12 @@ const MAX_TARGETS: usize = 256;
 /// Maximum length of the prompt that an estimate shows.
 const MAX_PREVIEW_CHARACTERS: usize = 2_000;
 
-/// The fields that decide which providers serve a message, and whether they accept it.
+/// The fields that decide which providers serve a message.
 #[derive(Eq, Ord, PartialEq, PartialOrd)]
 struct Target {
     url: Option<String>,
     model: Option<String>,
     is_prompt: bool,
-    /// The output cap in the message's own body, if it is checked.
-    cap: Option<u64>,
 }
 
 /// Checks the messages of one upload against the provider catalog.
@@ -63,11 +61,7 @@ impl Admission {
     /// Checks that a provider serves the message and, if the batch has a maximum cost, that its model has a price.
     pub(crate) fn admit(&mut self, node: &Node, batch: &NewBatch, message: &RawMessage) -> Result<(), FieldError> {
         let model = message.body_field("model").and_then(|model| model.parse()).or_else(|| message.model.clone());
-
-        // A line of a provider's own batch file has a `url`. As at the provider, a wrong cap fails only that line.
-        let checks_cap = message.url.is_none();
-        let cap = message.body.as_ref().filter(|_| checks_cap).and_then(output_cap);
-        let target = Target { url: message.url.clone(), model, is_prompt: message.prompt.is_some(), cap };
+        let target = Target { url: message.url.clone(), model, is_prompt: message.prompt.is_some() };
         let is_checked = message.parameters.is_none() && self.checked.contains(&target);
         let has_max_cost = batch.options.max_cost_micros.is_some();
         let needs_quote = has_max_cost || self.estimate.is_some();
@@ -79,9 +73,6 @@ impl Admission {
         if !is_checked {
             message.parameters.as_ref().map_or(Ok(()), check_parameters)?;
             check_model(node, &request, &batch.queue, &self.settings, &batch.labels)?;
-            if checks_cap {
-                check_output_cap(node, &request, &batch.queue, &self.settings)?;
-            }
             if message.parameters.is_none() && self.checked.len() < MAX_TARGETS {
                 self.checked.insert(target);
             }

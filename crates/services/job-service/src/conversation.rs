@@ -50,11 +50,6 @@ pub(crate) fn operation_of(url: Option<&str>) -> Result<Operation, FieldError> {
     }
 }
 
-/// Returns the largest output cap that a request body sets.
-pub(crate) fn output_cap(body: &RawObject) -> Option<u64> {
-    CAPS.into_iter().filter_map(|name| body.get(name)?.parse::<u64>()).max()
-}
-
 /// Adds the version to an API path. Azure's batches omit it.
 pub(crate) fn versioned(url: &str) -> String {
     if url.starts_with("/v1/") { url.to_owned() } else { format!("/v1{url}") }

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use tollgate_api::{FieldError, Labels};
 use tollgate_jobs::{NewBatch, QueueName, QueueSettings, tenant_prefix};
-use tollgate_llm::{CacheControl, Candidate, Catalog, ProviderKind};
+use tollgate_llm::{CacheControl, Catalog};
 use tollgate_llm_proxy::{Attempts, Call, Quote, RoundEstimate, check_batch_api, check_destination};
 use tollgate_node::Node;
 
-use crate::conversation::{ProviderRequest, output_cap};
+use crate::conversation::ProviderRequest;
 use crate::defaults::uses_batch_api;
 
 /// The label that holds a call's queue name.
@@ -35,44 +35,6 @@ pub(crate) fn check_model(
     };
     let check = if is_batched { check_batch_api } else { check_destination };
     check(&catalog, &call, &request.model).map_err(|error| FieldError::new("model", error.to_string()))
-}
-
-/// Rejects a chat request whose output cap every provider would reject, because it exceeds the model's maximum.
-pub(crate) fn check_output_cap(
-    node: &Node,
-    request: &ProviderRequest,
-    queue: &QueueName,
-    settings: &QueueSettings,
-) -> Result<(), FieldError> {
-    let Some(cap) = output_cap(&request.body) else { return Ok(()) };
-    let catalog = node.catalog();
-    let resolved = if settings.providers.is_empty() {
-        catalog.resolve(&request.model)
-    } else {
-        catalog.resolve_among(queue.as_str(), &settings.providers, &request.model)
-    };
-    let Ok(resolved) = resolved else { return Ok(()) };
-
-    // The proxy lowers the cap if it translates the request or chooses the model. A beta can raise Anthropic's maximum,
-    // and other kinds of providers may accept any cap.
-    let translates = resolved.settings.translate || request.translates || uses_batch_api(settings);
-    let has_beta = request.headers.iter().any(|(name, _)| *name == "anthropic-beta");
-    let maximum_of = |Candidate { provider, model, .. }: &Candidate| {
-        let kind = provider.kind;
-        let is_strict = kind.is_openai() || kind == ProviderKind::Anthropic && !translates && !has_beta;
-        let is_enforced = is_strict && request.model.ends_with(model.name.as_str());
-        provider.spec(model).max_output.filter(|_| is_enforced).unwrap_or(u64::MAX)
-    };
-    let maximum = resolved.candidates.iter().map(maximum_of).max().unwrap_or(u64::MAX);
-    if cap <= maximum {
-        return Ok(());
-    }
-    let problem = format!(
-        "is {cap}, but {:?} produces at most {maximum} tokens; lower it, or correct the model's maximum with \
-         `tollgate prices set PROVIDER MODEL --max-output-tokens TOKENS`",
-        request.model
-    );
-    Err(FieldError::new("parameters.max_tokens", problem))
 }
 
 /// Estimates a request's tokens and cost.
