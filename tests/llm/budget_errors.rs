@@ -37,8 +37,8 @@ async fn a_spent_budget_or_quota_stops_an_agent_and_a_rate_limit_does_not() {
         (["429 insufficient_quota", "402 billing_error"], ["429 rate_limit_exceeded", "429 rate_limit_error"]);
     for (unit, rate, per, text, expected) in [
         ("cost_micros", 5_000_000, "7h", " UTC. The budget spent has $0.00 of $5.00 left", stopping),
-        ("tokens", 1_000, "30d", " days, at 20", stopping),
-        ("requests", 1, "7h", " min, at 20", stopping),
+        ("tokens", 1_000, "30d", ", at 20", stopping),
+        ("requests", 1, "7h", ", at 20", stopping),
         ("requests", 1, "1m", "retry in ", passing),
     ] {
         let limit = json!({"unit": unit, "rate": rate, "per": per, "algorithm": "sliding_window"});

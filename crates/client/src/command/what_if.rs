@@ -97,7 +97,10 @@ impl WhatIfArguments {
 fn render(answer: &ReplayAnswer, is_terminal: bool) -> String {
     let ReplayAnswer { requests, matched, newly_denied, newly_allowed, .. } = answer;
     let source = match &answer.coverage {
-        Some(coverage) => format!("the last {} s", (coverage.to_ms - coverage.from_ms + 999) / 1_000),
+        Some(coverage) => {
+            let seconds = coverage.to_ms.abs_diff(coverage.from_ms).div_ceil(1_000);
+            format!("the last {}", tollgate_text::duration(std::time::Duration::from_secs(seconds)))
+        }
         None => "the log".to_owned(),
     };
     let mut text = format!(

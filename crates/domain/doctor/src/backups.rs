@@ -1,7 +1,5 @@
 //! Checks that the cluster has a recent full backup.
 
-use std::time::Duration;
-
 use tollgate_api::DoctorCheck;
 use tollgate_api::DoctorStatus::{Error, Warning};
 
@@ -31,7 +29,7 @@ pub(crate) fn check(facts: &Facts) -> DoctorCheck {
 
     let summary = match facts.backup_age_ms {
         Some(age_ms) => {
-            let age = tollgate_text::duration(Duration::from_secs(age_ms.max(0).unsigned_abs() / 1_000));
+            let age = tollgate_text::duration_rounded_down(age_ms.max(0).unsigned_abs() / 1_000);
             if age_ms > MAX_AGE_MS {
                 findings.add(Warning, None, &format!("the latest full backup is {age} old"), RETRY);
             }

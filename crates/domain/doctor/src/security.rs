@@ -1,7 +1,5 @@
 //! Checks certificates and anonymous access.
 
-use std::time::Duration;
-
 use tollgate_api::DoctorCheck;
 use tollgate_api::DoctorStatus::{Error, Warning};
 
@@ -43,7 +41,7 @@ fn is_due(Certificate { age_s, remaining_s }: Certificate) -> bool {
 }
 
 fn expiry(remaining_s: i64) -> String {
-    let span = tollgate_text::duration(Duration::from_secs(remaining_s.unsigned_abs()));
+    let span = tollgate_text::duration_rounded_down(remaining_s.unsigned_abs());
     if remaining_s < 0 { format!("expired {span} ago") } else { format!("expires in {span}") }
 }
 

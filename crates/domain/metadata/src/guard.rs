@@ -196,7 +196,7 @@ impl Guard {
         let before = self.breakers.get(lane).map_or(BreakerState::Closed, |breaker| breaker.state);
         if to.state == BreakerState::Closed {
             self.breakers.remove(lane);
-        } else if !self.breakers.contains_key(lane) && !self.has_capacity(at_ms) {
+        } else if !self.breakers.contains_key(lane) && !self.make_capacity(at_ms) {
             return false;
         } else {
             self.breakers.insert(lane.to_owned(), to);
@@ -212,7 +212,7 @@ impl Guard {
     }
 
     /// True if another breaker fits. A full table first evicts, and thus closes, breakers long overdue for a probe.
-    fn has_capacity(&mut self, at_ms: i64) -> bool {
+    fn make_capacity(&mut self, at_ms: i64) -> bool {
         if self.breakers.len() >= MAX_BREAKERS {
             self.breakers.retain(|_, breaker| breaker.until_ms.saturating_add(EVICTABLE_AFTER_MS) > at_ms);
         }

@@ -129,7 +129,7 @@ impl Running {
                     SignalAction::Stop => return Ok(()),
                 },
                 _ = renewal.tick() => {
-                    if credentials.has_changed() {
+                    if credentials.take_change() {
                         self.renew_credentials(&config).await;
                     }
                 }

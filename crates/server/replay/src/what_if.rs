@@ -88,7 +88,7 @@ impl<'a> WhatIf<'a> {
 
     /// Replays a request. Returns `false` if the replay has reached a bound and must be finished.
     pub fn decide(&mut self, at: ShardTime, request: &ReplayedRequest<'_>) -> bool {
-        if !self.has_time() {
+        if !self.check_deadline() {
             return false;
         }
         let (Ok(current), Ok(proposed)) =
@@ -140,7 +140,7 @@ impl<'a> WhatIf<'a> {
         }
     }
 
-    fn has_time(&mut self) -> bool {
+    fn check_deadline(&mut self) -> bool {
         let is_overdue = (self.is_overdue)();
         if is_overdue {
             self.note_stop("its time limit");

@@ -1,14 +1,13 @@
 //! Describes an alert's value in words.
 
 use std::fmt::Display;
-use std::time::Duration;
 
 use tollgate_alerts::{Alerts, Named, Signal, Status};
 
 /// Returns a phrase such as "7 denials per minute", which reads correctly after "was". `value` is the rounded value.
 pub(super) fn condition(alerts: &Alerts, alert: &Named, value: &dyn Display) -> String {
     let s = if alert.value == 1.0 { "" } else { "s" };
-    let lasted = tollgate_text::duration(Duration::from_secs(alert.value as u64));
+    let lasted = tollgate_text::duration_rounded_down(alert.value as u64);
     match alert.signal {
         Signal::ErrorRate => format!("{value} % of requests without a decision"),
         Signal::QueueFull => format!("{value} % of a request queue in use"),

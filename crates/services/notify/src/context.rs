@@ -105,7 +105,7 @@ struct DigestContext {
 
 #[derive(Debug, Serialize)]
 struct TrafficContext {
-    minutes: u64,
+    observed: String,
     requests: u64,
     allowed: u64,
     denied: u64,
@@ -210,7 +210,7 @@ impl TrafficContext {
             (format!("{} (limit {}, prefix {})", short(key), short(limit), short(prefix)), *count)
         };
         Self {
-            minutes: observed_ms.saturating_add(30_000) / 60_000,
+            observed: tollgate_text::duration_rounded_down(observed_ms.saturating_add(30_000) / 60_000 * 60),
             requests: allowed.saturating_add(denied).saturating_add(failed),
             allowed,
             denied,

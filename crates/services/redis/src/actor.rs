@@ -312,7 +312,7 @@ impl RedisActor {
         // a leaderless shard does not delay the others.
         let charged = self.tally.during(charge_all(&self.node, due)).await;
         charged.iter().for_each(|(due, is_charged)| self.reader.charged(due, *is_charged));
-        self.reader.has_read(now_us, are_all_read?);
+        self.reader.record_read(now_us, are_all_read?);
         self.store_checkpoints().await
     }
 

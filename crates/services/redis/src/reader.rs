@@ -150,7 +150,7 @@ impl Reader {
     }
 
     /// Records a finished read. The read position advances only if all endpoints were read.
-    pub(crate) fn has_read(&mut self, now_us: i64, are_all: bool) {
+    pub(crate) fn record_read(&mut self, now_us: i64, are_all: bool) {
         self.read = Instant::now();
         self.read_until_us = if are_all { now_us } else { self.read_until_us };
     }

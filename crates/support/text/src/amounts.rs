@@ -29,6 +29,16 @@ pub fn duration(length: Duration) -> String {
     }
 }
 
+/// Like [`duration`], but rounds down to whole seconds, minutes or hours, for an age or for the time that is left.
+pub fn duration_rounded_down(seconds: u64) -> String {
+    let unit = match seconds {
+        ..3_600 => 1,
+        3_600..86_400 => 60,
+        _ => 3_600,
+    };
+    duration(Duration::from_secs(seconds - seconds % unit))
+}
+
 fn tenths(tenths: u128, unit: &str) -> String {
     match tenths % 10 {
         0 => format!("{}{unit}", tenths / 10),
@@ -58,6 +68,7 @@ mod tests {
     #[test]
     fn durations_are_short_and_never_too_short() {
         assert_eq!(duration(Duration::from_micros(310)), "0.4ms");
+        assert_eq!([59, 3_659, 86_460].map(duration_rounded_down), ["59s", "1h", "1d"]);
         for (duration_ms, expected) in [
             (0, "0s"),
             (1, "1ms"),

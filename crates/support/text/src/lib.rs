@@ -16,7 +16,7 @@ mod survey;
 mod tests;
 mod transcoder;
 
-pub use amounts::{decimal_dollars, dollars, duration};
+pub use amounts::{decimal_dollars, dollars, duration, duration_rounded_down};
 pub use encoding::{Encoding, UnknownEncoding};
 pub use error::DecodeError;
 pub use file::{decode, decode_lenient, decode_secret, lenient_reader, read, read_lenient};

@@ -197,7 +197,7 @@ impl Handler for RpcHandler {
                 self.0.invalidated(from.0, shard, number);
             }
             Ok(Notice::Service { part, incarnation, sequence, message }) => {
-                let is_new = self.0.seen_messages.lock().entry(from.0).or_default().is_new(incarnation, sequence);
+                let is_new = self.0.seen_messages.lock().entry(from.0).or_default().insert(incarnation, sequence);
                 if let Some(service) = self.0.peer_services[part as usize].get().filter(|_| is_new) {
                     service.receive(from.0, &message);
                 }

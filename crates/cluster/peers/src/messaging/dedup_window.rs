@@ -28,9 +28,9 @@ struct SeenNumbers {
 }
 
 impl DedupWindow {
-    /// Returns whether this is the first frame with this sequence number. Numbers start at 1. A very late frame counts
-    /// as a duplicate, which is equivalent to network loss.
-    pub fn is_new(&mut self, incarnation: u64, sequence: u64) -> bool {
+    /// Records a frame, and returns whether it is the first with its sequence number. Numbers start at 1. A very late
+    /// frame counts as a duplicate, which is equivalent to network loss.
+    pub fn insert(&mut self, incarnation: u64, sequence: u64) -> bool {
         if Planted::RepeatsAreDone.is_made() {
             return true;
         }
@@ -44,12 +44,12 @@ impl DedupWindow {
         }
 
         self.incarnations[..=place].rotate_right(1);
-        self.incarnations[0].is_new(sequence)
+        self.incarnations[0].insert(sequence)
     }
 }
 
 impl SeenNumbers {
-    fn is_new(&mut self, sequence: u64) -> bool {
+    fn insert(&mut self, sequence: u64) -> bool {
         if sequence > self.latest {
             let ahead = sequence - self.latest;
             self.recent = if ahead < WINDOW { (self.recent << ahead) | 1 } else { 1 };
@@ -99,7 +99,7 @@ mod tests {
         ];
         for (step, (incarnation, sequence, expected)) in cases.into_iter().enumerate() {
             assert_eq!(
-                seen.is_new(incarnation, sequence),
+                seen.insert(incarnation, sequence),
                 expected,
                 "step {step}: {sequence} of incarnation {incarnation}"
             );
@@ -110,9 +110,9 @@ mod tests {
     fn the_most_recent_incarnation_is_never_evicted() {
         let mut seen = DedupWindow::default();
         for incarnation in 2..100 {
-            assert!(seen.is_new(1, incarnation), "a frame of the one that runs");
-            assert!(seen.is_new(incarnation, 1), "the first of incarnation {incarnation}");
-            assert!(!seen.is_new(1, incarnation), "a repeat");
+            assert!(seen.insert(1, incarnation), "a frame of the one that runs");
+            assert!(seen.insert(incarnation, 1), "the first of incarnation {incarnation}");
+            assert!(!seen.insert(1, incarnation), "a repeat");
         }
     }
 }

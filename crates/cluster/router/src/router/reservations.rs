@@ -16,7 +16,7 @@ impl Router {
     /// Returns whether there is memory to settle a reservation with this many limits.
     pub(super) fn may_reserve(&self, request: &Request<'_>, limits: usize) -> bool {
         let clock = &self.shards.environment.clock;
-        let has_quota = |tenant| self.tenant_quotas.lock().has_capacity(tenant, limits as u64, clock.mono_ns());
+        let has_quota = |tenant| self.tenant_quotas.lock().make_capacity(tenant, limits as u64, clock.mono_ns());
         self.census.may_reserve() || request.tenant.is_some_and(has_quota)
     }
 

@@ -23,8 +23,8 @@ impl TenantQuotas {
         Self { free: max_memory / MEMORY_DIVISOR / SETTLEMENT_BYTES, held: BTreeMap::new(), expiries: BTreeMap::new() }
     }
 
-    /// Returns whether the tenant's quota has capacity for a reservation with this many limits.
-    pub(crate) fn has_capacity(&mut self, tenant: TenantId, limits: u64, now_ns: i64) -> bool {
+    /// Drops the expired reservations, and returns whether one with this many limits then fits the tenant's quota.
+    pub(crate) fn make_capacity(&mut self, tenant: TenantId, limits: u64, now_ns: i64) -> bool {
         while let Some(first) = self.expiries.first_entry().filter(|first| first.key().0 <= now_ns) {
             let ((_, owner), count) = first.remove_entry();
             self.free += count;
@@ -52,7 +52,8 @@ mod tests {
         let mut quotas = TenantQuotas::new(100 * MEMORY_DIVISOR * SETTLEMENT_BYTES);
         let issued = [("a", 0), ("b", 0), ("a", 1), ("a", RETENTION_NS)].map(|(name, now_ns)| {
             let tenant = TenantId::of(name);
-            std::iter::from_fn(|| quotas.has_capacity(tenant, 1, now_ns).then(|| quotas.add(tenant, 1, now_ns))).count()
+            std::iter::from_fn(|| quotas.make_capacity(tenant, 1, now_ns).then(|| quotas.add(tenant, 1, now_ns)))
+                .count()
         });
         assert_eq!(issued, [50, 25, 0, 50]);
     }
@@ -62,6 +63,6 @@ mod tests {
         let (mut quotas, tenant) = (TenantQuotas::new(100 * MEMORY_DIVISOR * SETTLEMENT_BYTES), TenantId::of("a"));
         quotas.add(tenant, 10, 0);
         quotas.add(tenant, 30, 1);
-        assert_eq!([40, 41].map(|limits| quotas.has_capacity(tenant, limits, RETENTION_NS)), [true, false]);
+        assert_eq!([40, 41].map(|limits| quotas.make_capacity(tenant, limits, RETENTION_NS)), [true, false]);
     }
 }

@@ -302,7 +302,7 @@ impl Writing {
 
         // Rewriting entries needs space, so a full disk settles once it has some again.
         let may_settle = self.settling.is_pending() && self.writer.shared.health().is_healthy();
-        let is_due = has_grown || may_settle && self.settling.is_due(self.stopwatch.elapsed());
+        let is_due = has_grown || may_settle && self.settling.take_due(self.stopwatch.elapsed());
         if !is_due {
             return Ok(());
         }

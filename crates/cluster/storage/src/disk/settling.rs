@@ -38,8 +38,8 @@ impl Settling {
         self.reclaims_left > 0
     }
 
-    /// Returns whether to reclaim now.
-    pub(super) fn is_due(&mut self, now: Duration) -> bool {
+    /// Returns whether to reclaim now, and counts that reclaim as done.
+    pub(super) fn take_due(&mut self, now: Duration) -> bool {
         if !self.is_pending() || now < self.next_check {
             return false;
         }
@@ -57,11 +57,11 @@ mod tests {
     #[test]
     fn a_burst_is_followed_by_a_few_reclaims_once_the_log_is_quiet() {
         let mut settling = Settling::default();
-        assert!(!settling.is_due(Duration::ZERO));
+        assert!(!settling.take_due(Duration::ZERO));
         settling.note_burst();
         let is_due = |second: &u64| {
             settling.note_write(if *second < 5 { 1 << 20 } else { 100 });
-            settling.is_due(Duration::from_secs(*second))
+            settling.take_due(Duration::from_secs(*second))
         };
         assert_eq!((0..60).filter(is_due).collect::<Vec<_>>(), [6, 8, 10, 12]);
     }

@@ -22,7 +22,7 @@ impl FileWatch {
     }
 
     /// True if any file has changed since the last call.
-    pub(crate) fn has_changed(&mut self) -> bool {
+    pub(crate) fn take_change(&mut self) -> bool {
         let now: Vec<_> = self.files.iter().map(|file| version(file)).collect();
         let has_changed = now != self.seen;
         self.seen = now;
@@ -44,13 +44,13 @@ mod tests {
         let folder = tempfile::tempdir().expect("a folder can be made");
         let (file, new) = (folder.path().join("file"), folder.path().join("new"));
         let mut watch = FileWatch::new(vec![file.clone()]);
-        assert!(!watch.has_changed());
+        assert!(!watch.take_change());
         fs::write(&file, "one").expect("it is written");
-        assert_eq!([watch.has_changed(), watch.has_changed()], [true, false]);
+        assert_eq!([watch.take_change(), watch.take_change()], [true, false]);
         fs::write(&new, "two").expect("it is written");
         fs::rename(&new, &file).expect("it is replaced");
-        assert_eq!([watch.has_changed(), watch.has_changed()], [true, false]);
+        assert_eq!([watch.take_change(), watch.take_change()], [true, false]);
         fs::remove_file(&file).expect("it is removed");
-        assert!(watch.has_changed());
+        assert!(watch.take_change());
     }
 }

@@ -83,7 +83,7 @@ fn digest_lists_traffic_denials_and_top_keys() {
     let digest = Content::Digest(Digest { traffic: Some(Box::new(traffic)), ..Digest::default() });
     let text = Templates::new(&BTreeMap::new()).render(&delivery("email", digest), None, None);
     for expected in [
-        "Cluster traffic (24 h 0 min observed): 100 requests\nAllowed: 90\nDenied: 9\nFailed: 1\n",
+        "Cluster traffic (1d observed): 100 requests\nAllowed: 90\nDenied: 9\nFailed: 1\n",
         "Top keys by requests (estimated):\n• user=42 (limit api, prefix app): 70\n",
         "Top keys by denials (estimated):\n• user=<b> (limit api, prefix app): 9\n",
     ] {

@@ -75,7 +75,7 @@ impl RpcDispatcher {
 
     pub(super) fn batch(&self, from: NodeId, batch: PeerBatch) {
         let PeerBatch { incarnation, sequence, requests, responses } = batch;
-        if !self.seen_batches.lock().entry(from).or_default().is_new(incarnation, sequence) {
+        if !self.seen_batches.lock().entry(from).or_default().insert(incarnation, sequence) {
             return;
         }
 
