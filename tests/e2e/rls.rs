@@ -292,13 +292,13 @@ async fn overrides_are_counted_by_value_until_the_names_run_out() {
     check(&node, "plan=gold@1 -> 200 0\nplan=gold@1 -> 429 over").await;
     check_statistics(&node, "plan_gold", [2, 1, 1, 1]).await;
 
-    // `plan` and `plan_gold` leave 998 of the 1,000 names.
+    // `plan_gold` leaves 999 of the 1,000 names.
     for first in (0..1_000).step_by(10) {
         let descriptors: Vec<_> = (first..first + 10).map(|value| format!("plan={value}@100")).collect();
         assert_eq!(node.post("/json", request(&descriptors.join(" "))).await.status, 200);
     }
-    check_statistics(&node, "plan_997", [1, 1, 0, 0]).await;
-    check_statistics(&node, "plan", [2, 2, 0, 0]).await;
+    check_statistics(&node, "plan_998", [1, 1, 0, 0]).await;
+    check_statistics(&node, "plan", [1, 1, 0, 0]).await;
 }
 
 #[tokio::test]

@@ -124,10 +124,8 @@ impl RuleSet {
             let rate = Rate::fixed_window(limit.requests_per_unit, unit);
             let limit = self.api_service.keyed_limit(permissions, limit_of(&rate, self.on_unavailable))?;
             let (Match { bucket, metric, .. }, keys) = domain.overridden(&entries);
-
-            // The name without values is registered first, so that it exists when the values have filled the table.
-            let fallback = detail(&keys);
-            let metrics = detail(&metric).or(fallback).unwrap_or_else(|| telemetry.rls_rule(name, "other"));
+            let metrics = telemetry.rls_override(name, &String::from_utf8_lossy(&metric));
+            let metrics = metrics.or_else(|| detail(&keys)).unwrap_or_else(|| telemetry.rls_rule(name, "other"));
             let prepared = Prepared { rate, limit, metrics, is_checked: Arc::clone(&self.is_override_checked) };
             return Ok(Lookup { rule: None, prepared: Some(Cow::Owned(prepared)), bucket });
         }

@@ -551,6 +551,11 @@ impl Telemetry {
         self.rls.detail(&self.registry, domain, name)
     }
 
+    /// Like [`Telemetry::rls_detail`], for a limit override's name with its values. These have a bound of their own.
+    pub fn rls_override(&self, domain: &str, name: &str) -> Option<Arc<RuleMetrics>> {
+        self.rls.overridden(&self.registry, domain, name)
+    }
+
     /// Creates the metrics of the rate limit service's calls.
     pub fn rls_calls(&self) -> RlsCalls {
         self.rls.calls(&self.registry)

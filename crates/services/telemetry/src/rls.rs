@@ -83,6 +83,8 @@ pub(super) struct RlsMetrics {
     rules: RwLock<Table>,
     /// Names that contain request values. They have their own table, so that traffic cannot displace a rule.
     details: RwLock<Table>,
+    /// The same for limit overrides, whose values no rule has opted in to.
+    overrides: RwLock<Table>,
     other: Arc<RuleMetrics>,
     has_envoy_names: bool,
     load_successes: Counter,
@@ -101,6 +103,7 @@ impl RlsMetrics {
         Self {
             rules: RwLock::default(),
             details: RwLock::default(),
+            overrides: RwLock::default(),
             other: Arc::new(RuleMetrics::new(registry, ("other", "other"), false)),
             has_envoy_names,
             load_successes: registry.counter(&names::RLS_CONFIG_LOAD_SUCCESS),
@@ -115,6 +118,10 @@ impl RlsMetrics {
 
     pub(super) fn detail(&self, registry: &MetricRegistry, domain: &str, name: &str) -> Option<Arc<RuleMetrics>> {
         self.get_or_create(&self.details, registry, domain, name)
+    }
+
+    pub(super) fn overridden(&self, registry: &MetricRegistry, domain: &str, name: &str) -> Option<Arc<RuleMetrics>> {
+        self.get_or_create(&self.overrides, registry, domain, name)
     }
 
     pub(super) fn calls(&self, registry: &MetricRegistry) -> RlsCalls {
@@ -171,6 +178,7 @@ mod tests {
         let details = (0..2 * MAX_NAMES).filter_map(|user| metrics.detail(&registry, "d", &format!("user_{user}")));
         assert_eq!(details.count(), MAX_NAMES);
         assert!(metrics.detail(&registry, "d", "user_0").is_some());
+        assert!(metrics.overridden(&registry, "d", "plan_gold").is_some());
 
         for rule in (0..MAX_NAMES + 3).chain([0]) {
             metrics.rule(&registry, "d", &rule.to_string()).count(RuleHits { total: 1, ..RuleHits::default() });
