@@ -169,7 +169,7 @@ impl Caller {
             Ok(_) => plan.history.lock().answered(started.elapsed()),
             Err(failed) => {
                 self.last_errors.record(id, failed);
-                plan.trace.provider_failed(id, failed.class());
+                plan.trace.provider_failed(id, candidate.model_for(plan.model), failed.class());
             }
         }
         self.observe(plan, (permit, account), started.elapsed(), answered.as_ref().err());

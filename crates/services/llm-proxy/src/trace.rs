@@ -26,8 +26,8 @@ struct Inner {
     /// The providers for which the route chooses another model, each with that model.
     chosen_models: Mutex<Vec<(String, String)>>,
     failed_fallback: Mutex<Option<FailedFallback>>,
-    /// The latest failure of each provider that was sent the call.
-    provider_failures: Mutex<BTreeMap<String, CallFailure>>,
+    /// The latest failure of each provider that was sent the call, with its model.
+    provider_failures: Mutex<BTreeMap<String, (String, CallFailure)>>,
     cost: Mutex<CallCost>,
     span: Mutex<Option<CallSpan>>,
     #[expect(dead_code, reason = "counts the call as in flight until dropped")]
@@ -81,8 +81,8 @@ impl Trace {
     }
 
     /// Records that a request to a provider failed.
-    pub(crate) fn provider_failed(&self, provider: &str, failure: CallFailure) {
-        self.0.provider_failures.lock().insert(provider.to_owned(), failure);
+    pub(crate) fn provider_failed(&self, provider: &str, model: &str, failure: CallFailure) {
+        self.0.provider_failures.lock().insert(provider.to_owned(), (model.to_owned(), failure));
     }
 
     /// Records the failure of a fallback provider.
@@ -175,16 +175,14 @@ impl Drop for Inner {
             span.end(&record);
         }
         if let Some(tracker) = &self.tracker {
-            let mut chosen: BTreeMap<String, String> = self.chosen_models.get_mut().drain(..).collect();
-
             // The record names only the last provider. A working fallback must not hide the outage of the others.
-            for (provider, failure) in std::mem::take(self.provider_failures.get_mut()) {
+            for (provider, (model, failure)) in std::mem::take(self.provider_failures.get_mut()) {
                 if provider != record.provider {
-                    let model = chosen.remove(&provider).unwrap_or_else(|| record.model.clone());
                     tracker.count(&CallRecord { provider, model, error: Some(failure), ..CallRecord::default() });
                 }
             }
-            record.model = chosen.remove(&record.provider).unwrap_or(record.model);
+            let chosen = self.chosen_models.get_mut().drain(..).find(|(provider, _)| *provider == record.provider);
+            record.model = chosen.map_or(record.model, |(_, model)| model);
             record.fallback_error = self.failed_fallback.get_mut().take().map(|failure| failure.reason);
             tracker.note(record);
         }
