@@ -166,6 +166,8 @@ class AcquireBatchAnswer:
     #: Milliseconds to wait before requesting the remaining items, rounded up. It is 0 if none remain, and omitted if
     #: waiting would not help.
     retry_after_ms: Optional[int] = None
+    #: True if the node had no quorum, so that each limit followed its `on_unavailable`. Omitted otherwise.
+    degraded: Optional[bool] = None
 
 
 @dataclass(frozen=True)
@@ -1656,7 +1658,7 @@ class LimitReview:
     matched: int
     #: Name of the limit.
     name: str
-    #: The result in words, such as `matches 12 of the 340 requests of the last 15 min`.
+    #: The result in words, such as `matches 12 of the 340 requests of the last 15m`.
     summary: str
     #: Other signs that the limit does not do what its author meant.
     warnings: list[ReviewFinding]
@@ -1778,7 +1780,7 @@ class LlmCleanupAnswer:
 class LlmModelStats:
     """Call statistics for one model."""
 
-    #: Total number of calls.
+    #: Total number of calls. A call that fails over counts at each provider that it tried.
     calls: int
     #: Cost in millionths of a dollar. Calls without a configured price are excluded.
     cost_micros: int

@@ -56,6 +56,7 @@ fn generate() -> Value {
     add_batch_limits(&mut document["components"]["schemas"]);
     add_missing_nodes(&mut document["components"]["schemas"]);
     add_degraded(&mut document["components"]["schemas"]);
+    inline_queue_settings(&mut document["components"]["schemas"]);
     remove_null_defaults(&mut document);
     document
 }
@@ -98,6 +99,14 @@ fn add_security(operation: &mut Value, method: &str, path: &str) {
     for (status, name) in [("401", "Unauthorized"), ("403", "Forbidden")] {
         responses.entry(status).or_insert_with(|| json!({"$ref": format!("#/components/responses/{name}")}));
     }
+
+    // The check also responds with 429, but has no decision to report.
+    let denial =
+        responses.get_mut("429").and_then(|denial| denial.pointer_mut("/content/application~1problem+json/schema"));
+    let problem = json!({"$ref": "#/components/schemas/Problem"});
+    if let Some(schema) = denial.filter(|schema| **schema != problem) {
+        *schema = json!({"anyOf": [schema.take(), problem]});
+    }
 }
 
 /// Adds the fields that `BatchBody` accepts beside those of `AcquireBatchRequest`.
@@ -112,6 +121,17 @@ fn add_degraded(schemas: &mut Value) {
     let description =
         "True if the node had no quorum, so that each limit followed its `on_unavailable`. Omitted otherwise.";
     schemas["AcquireBatchAnswer"]["properties"]["degraded"] = json!({"type": "boolean", "description": description});
+}
+
+/// Copies the fields of `QueueChange` into `QueueAnswer`. That request forbids other fields, so no response could match an
+/// `allOf` that refers to it.
+fn inline_queue_settings(schemas: &mut Value) {
+    let mut answer = schemas["QueueAnswer"]["allOf"][1].take();
+    answer["description"] = schemas["QueueAnswer"]["description"].take();
+    for (field, schema) in schemas["QueueChange"]["properties"].as_object().expect("it has fields") {
+        answer["properties"][field] = schema.clone();
+    }
+    schemas["QueueAnswer"] = answer;
 }
 
 /// Adds the field that `scope=cluster` returns beside those of `LlmStatsAnswer`.
@@ -130,7 +150,8 @@ fn add_security_components(components: &mut Value) {
     });
     components["responses"] = json!({
         "Unauthorized": {
-            "description": "The API token is missing, unknown, expired or revoked",
+            "description": "The API token is missing, unknown, expired or revoked. After too many failures from one \
+                address, the status is 429 instead",
             "headers": {"WWW-Authenticate": {"description": "Always `Bearer`", "schema": {"type": "string"}}},
             "content": problem_content(),
         },

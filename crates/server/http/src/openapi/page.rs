@@ -115,7 +115,8 @@ fn type_name(schema: &Value) -> String {
         ("object", values @ Value::Object(_)) => format!("map of {}", type_name(values)),
         (name, _) => name.to_owned(),
     });
-    let names: Vec<_> = types.chain(elements(&schema["oneOf"]).map(type_name)).collect();
+    let cases = elements(&schema["oneOf"]).chain(elements(&schema["anyOf"]));
+    let names: Vec<_> = types.chain(cases.map(type_name)).collect();
     if names.is_empty() { "any".to_owned() } else { names.join(" or ") }
 }
 
