@@ -50,6 +50,24 @@ async fn a_spent_budget_or_quota_stops_an_agent_and_a_rate_limit_does_not() {
 }
 
 #[tokio::test]
+async fn a_budget_of_zero_stops_an_agent_although_a_call_is_in_flight() {
+    let node = Scripted::start(|_, _| completion(1)).await;
+    node.provider("p", json!({})).await;
+    node.budget("tokens", 100_000).await;
+    node.responds.send_replace(false);
+
+    let denied = async {
+        node.await_requests(1).await;
+        node.budget("tokens", 0).await;
+        let reply = node.chat("m", json!({"max_tokens": 9})).await;
+        node.responds.send_replace(true);
+        reply
+    };
+    let (_, denied) = tokio::join!(node.chat("m", json!({"max_tokens": 9_000})), denied);
+    denied.assert(429, "insufficient_quota");
+}
+
+#[tokio::test]
 async fn the_sessions_of_claude_code_share_a_users_budget() {
     let usage =
         |_: &str, _: &Value| status(200, json!({"content": [], "usage": {"input_tokens": 1, "output_tokens": 900}}));

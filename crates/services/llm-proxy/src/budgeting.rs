@@ -275,9 +275,12 @@ impl Caller {
     async fn is_held(&self, shortages: &mut [Shortage<'_>], sizing: &Sizing<'_>, holders: Holders) -> bool {
         for shortage in shortages {
             let Matched { bucket, limit, .. } = shortage.budget;
+            if limit.is_ban {
+                return false;
+            }
             let missing = sizing.worst.of(limit.unit.as_str()).saturating_sub(shortage.remaining);
             let mut needed = if sizing.may_cap { 1 } else { missing.max(1) };
-            if holders == Holders::CallsAndBatches && !limit.is_ban {
+            if holders == Holders::CallsAndBatches {
                 needed = needed.saturating_sub(self.held_by_batches(bucket.key).await.unwrap_or(0));
             }
             if self.api_service.node().budget_holds().of(bucket.key) >= needed {
