@@ -39,7 +39,7 @@ impl ResultLine {
     }
 }
 
-/// The lines of a batch's results. Memory is bounded by [`MAX_RESPONSE_BYTES`].
+/// The lines of a batch's results. Memory is bounded by `MAX_RESPONSE_BYTES`.
 pub struct ResultLines {
     /// The paths that have not been opened, each with its least number of lines.
     paths: Vec<(String, u32)>,
