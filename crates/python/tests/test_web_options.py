@@ -98,7 +98,7 @@ def test_nested_wsgi_middlewares_are_one_call(client: Client, endpoint: str) -> 
     assert client.bucket(endpoint, prefix=endpoint).remaining == 8
 
 
-def limits_search(example):
+def limits_search(example: str) -> bool:
     # The Flask-Limiter example checks its own responses, and some FastAPI examples have other routes.
     is_other = "flask_limiter" in example or ("FastAPI" in example and "/search" not in example)
     return "app = " in example and not is_other
@@ -117,7 +117,7 @@ def test_the_documented_applications_limit(example: str) -> None:
         assert statuses(http, *["GET /search"] * 6) == [200] * 5 + [429]
 
 
-def test_an_option_that_the_client_replaces_is_reported(caplog):
+def test_an_option_that_the_client_replaces_is_reported(caplog: pytest.LogCaptureFixture) -> None:
     client = Client("http://127.0.0.1:1", fallback="allow")
     RateLimitMiddleware(wsgi_ok, endpoint="e", client=client)
     assert not caplog.records
