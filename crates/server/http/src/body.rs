@@ -82,6 +82,11 @@ impl<S: Send + Sync> FromRequest<S> for Raw {
     }
 }
 
+/// Returns the size of the body that `Content-Length` announces.
+pub(crate) fn announced_bytes<T: std::str::FromStr>(headers: &axum::http::HeaderMap) -> Option<T> {
+    headers.get(CONTENT_LENGTH)?.to_str().ok()?.parse().ok()
+}
+
 /// Buffers a request body of up to `max_bytes`. The caller must hold the returned memory until it responds.
 pub(crate) async fn receive(
     request: Request,
@@ -89,7 +94,7 @@ pub(crate) async fn receive(
     pool: &MemoryPool,
 ) -> Result<(Request, HeldBytes<'_>), Problem> {
     let (head, mut body) = request.into_parts();
-    let announced = head.headers.get(CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse().ok());
+    let announced = announced_bytes(&head.headers);
     let most = announced.unwrap_or(max_bytes);
 
     // With `Expect: 100-continue`, reject immediately. Other clients send the body before they read the response.

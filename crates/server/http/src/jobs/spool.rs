@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use axum::extract::Request;
 use axum::http::StatusCode;
-use axum::http::header::CONTENT_LENGTH;
 use bytes::{Bytes, BytesMut};
 use futures::{Stream, StreamExt};
 use tempfile::SpooledTempFile;
@@ -15,6 +14,7 @@ use tollgate_api::{BodyError, FieldError, Problem};
 use tollgate_job_files::InputError;
 use tollgate_job_service::JobService;
 
+use crate::body::announced_bytes;
 use crate::respond::{ProblemResponse, problem};
 
 /// Maximum size of an upload in memory. A larger one is written to disk.
@@ -65,7 +65,7 @@ impl Spool {
 /// Rejects a request whose `Content-Length` exceeds an upload and `other_bytes`. Call it before reading the body, because
 /// the first read tells a client with `Expect: 100-continue` to send.
 pub(super) fn check_announced_size(request: &Request, other_bytes: usize) -> Result<(), ProblemResponse> {
-    let announced = request.headers().get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
+    let announced = announced_bytes(request.headers());
     let is_too_large = announced.is_some_and(|bytes: u64| bytes > MAX_UPLOAD_BYTES + other_bytes as u64);
     if is_too_large { Err(upload_too_large()) } else { Ok(()) }
 }

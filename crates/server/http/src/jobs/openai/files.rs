@@ -4,15 +4,11 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use crate::confirmation::{Confirmation, refusal};
-use crate::jobs::form::parts_of;
-use crate::parameters::Name;
-use crate::respond::{ProblemResponse, bad_field, bad_request};
 use axum::body::Body;
 use axum::extract::Request;
 use axum::extract::multipart::{Field, MultipartError};
 use axum::http::HeaderMap;
-use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
+use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use serde_json::{Value, json};
@@ -20,10 +16,15 @@ use tollgate_job_service::{FileUpload, JobService};
 use tollgate_jobs::{File, Refusal};
 
 use super::result_file::{ResultFile, Sizes};
+use crate::body::announced_bytes;
+use crate::confirmation::{Confirmation, refusal};
 use crate::jobs::authorized_jobs::AuthorizedJobs;
+use crate::jobs::form::parts_of;
 use crate::jobs::problems::refused;
 use crate::jobs::protocol::DAY_S;
 use crate::jobs::spool::within_time;
+use crate::parameters::Name;
+use crate::respond::{ProblemResponse, bad_field, bad_request};
 
 /// The only supported purpose of uploads.
 pub(super) const INPUT_PURPOSE: &str = "batch";
@@ -72,7 +73,7 @@ pub(super) async fn create(
     headers: HeaderMap,
     request: Request,
 ) -> Result<Response, ProblemResponse> {
-    let announced = headers.get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
+    let announced = announced_bytes(&headers);
     if announced.is_some_and(|announced: u64| announced > MAX_FORM_BYTES) {
         return Err(refused(Refusal::FileTooLarge.into()));
     }
