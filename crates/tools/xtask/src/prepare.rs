@@ -174,6 +174,11 @@ pub(crate) fn deploy_tools() -> Result<()> {
         }
         println!("{error}; the tests of deploy/ that need it cannot run");
     }
+    Ok(())
+}
+
+/// Installs the Python package, which the examples of the manual and of `deploy/` import.
+pub(crate) fn python_client() -> Result<()> {
     python_package(&workspace().join("crates/python")).map(drop)
 }
 

@@ -26,13 +26,16 @@ pub struct TestArgs {
     /// Run only the library tests and a few simulation seeds. Installs nothing and needs no root.
     #[arg(long)]
     fast: bool,
-    /// Add the slow suites: rustdoc, fuzzing, long sweeps, upgrades, a browser, LiteLLM, agent frameworks, llama.cpp,
-    /// Ruby and PHP limiters, the image and the Debian package.
+    /// Add the slow suites: those of --deploy, rustdoc, fuzzing, long sweeps, upgrades, a browser, LiteLLM, agent
+    /// frameworks, llama.cpp, Ruby and PHP limiters, the image and the Debian package.
     #[arg(long)]
     all: bool,
     /// Run only the suites that --all adds. They need the tools that a default run installs.
     #[arg(long)]
     slow: bool,
+    /// Run only the tests of the deployment files, the gateways, and the Redis libraries from npm and PyPI.
+    #[arg(long)]
+    deploy: bool,
     /// Run only the tests of the Python package, against the binary TOLLGATE_BIN or else a new debug build.
     #[arg(long)]
     python: bool,
@@ -49,6 +52,7 @@ pub fn test(args: &TestArgs, steps: &mut Steps) -> Result<()> {
     let skips = SkipLog::new()?;
     let outcome = match args {
         TestArgs { fast: true, .. } => fast(steps, &skips),
+        TestArgs { deploy: true, .. } => deploy(steps, &skips),
         TestArgs { python: true, .. } => python_only(steps, &skips),
         TestArgs { typescript: true, .. } => typescript_only(steps),
         TestArgs { console: true, .. } => console_only(steps),
@@ -84,7 +88,7 @@ fn standard(steps: &mut Steps, skips: &SkipLog) -> Result<()> {
             prepare::python_modules()?;
             // The smoke test reports a missing browser, so that the other tests still run.
             drop(prepare::browser());
-            prepare::deploy_tools()
+            prepare::python_client()
         })?;
         prepare::nextest()
     })?;
@@ -106,8 +110,24 @@ fn standard(steps: &mut Steps, skips: &SkipLog) -> Result<()> {
     Ok(())
 }
 
+/// The tests of `tests/deploy` that are not ignored. [`slow`] runs the others.
+fn deploy(steps: &mut Steps, skips: &SkipLog) -> Result<()> {
+    let runner = steps.must("install deployment tools", || {
+        prepare::machine()?;
+        prepare::python_modules()?;
+        prepare::python_client()?;
+        prepare::deploy_tools()?;
+        prepare::nextest()
+    })?;
+    steps.check("deployment tests", || {
+        run(nextest(runner, "deploy").args(WORKSPACE).args(["--test", "deploy"]).envs(skips.variable()))
+    });
+    Ok(())
+}
+
 /// What `--all` adds.
 fn slow(steps: &mut Steps, skips: &SkipLog) -> Result<()> {
+    deploy(steps, skips)?;
     let runner = steps.must("install more tools", || {
         prepare::litellm()?;
         prepare::agent_frameworks()?;
