@@ -45,20 +45,17 @@ fn variable_break(folder: &Path, Variable { name, valid, invalid }: &Variable) -
 
 #[test]
 fn every_key_and_value_is_accepted() {
-    for fixture in Fixture::ALL {
-        assert_compatible("the configuration", fixture.0, &rejected_files(fixture.unpack(ARCHIVE).path()));
-    }
+    let folder = Fixture::BASELINE.unpack(ARCHIVE);
+    assert_compatible("the configuration", Fixture::BASELINE.0, &rejected_files(folder.path()));
 }
 
 #[test]
 fn every_variable_is_read() {
-    for fixture in Fixture::ALL {
-        let folder = fixture.unpack(ARCHIVE);
-        let cases = fs::read(folder.path().join("variables.json")).expect("the file is in the archive");
-        let variables: Vec<Variable> = serde_json::from_slice(&cases).expect("the file lists variables");
-        let breaks: Vec<_> = variables.iter().filter_map(|variable| variable_break(folder.path(), variable)).collect();
-        assert_compatible("the environment", fixture.0, &breaks);
-    }
+    let folder = Fixture::BASELINE.unpack(ARCHIVE);
+    let cases = fs::read(folder.path().join("variables.json")).expect("the file is in the archive");
+    let variables: Vec<Variable> = serde_json::from_slice(&cases).expect("the file lists variables");
+    let breaks: Vec<_> = variables.iter().filter_map(|variable| variable_break(folder.path(), variable)).collect();
+    assert_compatible("the environment", Fixture::BASELINE.0, &breaks);
 }
 
 #[test]
@@ -87,14 +84,4 @@ fn a_key_a_value_and_a_variable_that_the_binary_lacks_are_reported() {
 
     let retired = Variable { name: "RETIRED_NAME".to_owned(), valid: "1".to_owned(), invalid: "many".to_owned() };
     assert_eq!(variable_break(folder.path(), &retired).as_deref(), Some("RETIRED_NAME is not read"));
-}
-
-#[test]
-fn a_later_key_that_the_binary_lacks_is_reported() {
-    let folder = Fixture::EXTENDED.unpack(ARCHIVE);
-    let file = folder.path().join("every-key.yaml");
-    let recorded = fs::read_to_string(&file).expect("the file is in the archive");
-    fs::write(&file, replaced(&recorded, "batch_scheduling:", "retired:")).expect("the folder is writable");
-    let errors = rejected_files(folder.path());
-    assert!(matches!(&errors[..], [error] if error.contains("retired")), "{errors:?}");
 }

@@ -5,7 +5,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures::future::join_all;
 use reqwest::header::CONTENT_TYPE;
 use reqwest::{Client, Method};
 use serde::Deserialize;
@@ -31,8 +30,8 @@ const POLL: Duration = Duration::from_millis(50);
 struct Conversation {
     environment: BTreeMap<String, String>,
     provider_key: String,
-    /// The rules of the Envoy rate limit service, if the release has it.
-    rules: Option<String>,
+    /// The rules of the Envoy rate limit service.
+    rules: String,
     exchanges: Vec<Exchange>,
 }
 
@@ -98,11 +97,8 @@ impl Session {
         let provider = Provider::start(&["--key", &conversation.provider_key]);
         let (mut place, rules) = (places(1).remove(0), NamedTempFile::new().expect("a file can be created"));
         place.environment.extend(conversation.environment.clone());
-        if let Some(text) = &conversation.rules {
-            std::fs::write(&rules, text).expect("the file is writable");
-            place = place.with_rls(rules.path()).with_resp();
-        }
-        let cluster = Cluster::of(&[place]).await;
+        std::fs::write(&rules, &conversation.rules).expect("the file is writable");
+        let cluster = Cluster::of(&[place.with_rls(rules.path()).with_resp()]).await;
         until("the batch service is ready", READY, async || cluster.get(1, "/v1/queues").await.status == 200).await;
         let variables = BTreeMap::from([("provider".to_owned(), provider.url.clone())]);
         Self { cluster, client: client(), variables, _provider: provider, _rules: rules }
@@ -155,18 +151,16 @@ impl Session {
 }
 
 #[tokio::test]
-async fn undocumented_routes_and_metrics_are_compatible() {
-    let replay = async |fixture: Fixture| {
-        let conversation: Conversation = fixture.json(CONVERSATION);
-        let mut session = Session::start(&conversation).await;
-        for exchange in &conversation.exchanges {
-            let response = session.replay(&exchange.request).await;
-            let subject = format!("the response {} {}", response.status, response.text);
-            assert_compatible(&subject, fixture.0, &exchange.breaks_in(&response));
-        }
-        assert_compatible("/metrics", fixture.0, &session.metric_breaks(&fixture.text(METRICS)).await);
-    };
-    join_all(Fixture::ALL.map(replay)).await;
+async fn routes_outside_the_openapi_document_and_metrics_are_compatible() {
+    let fixture = Fixture::BASELINE;
+    let conversation: Conversation = fixture.json(CONVERSATION);
+    let mut session = Session::start(&conversation).await;
+    for exchange in &conversation.exchanges {
+        let response = session.replay(&exchange.request).await;
+        let subject = format!("the response {} {}", response.status, response.text);
+        assert_compatible(&subject, fixture.0, &exchange.breaks_in(&response));
+    }
+    assert_compatible("/metrics", fixture.0, &session.metric_breaks(&fixture.text(METRICS)).await);
 }
 
 fn recorded_exchange<'a>(conversation: &'a mut Conversation, path: &str) -> &'a mut Exchange {

@@ -1,4 +1,4 @@
-//! The files that `recorder/record.py` wrote with the binary of an earlier commit.
+//! The files that `recorder/record.py` wrote with the binary of a release.
 
 use std::fs;
 use std::path::PathBuf;
@@ -13,17 +13,20 @@ use tollgate_test_support::repository;
 pub(crate) struct Fixture(pub(crate) &'static str);
 
 impl Fixture {
-    /// The oldest commit whose interfaces are promised. The tests of the guards plant their breaks in its files.
-    pub(crate) const BASELINE: Self = Self("29a42c8");
+    /// The latest release, and the only one whose interfaces are recorded. It has every kind of stored state.
+    pub(crate) const BASELINE: Self = Self("d634ccb4");
 
-    /// The last commit of version 0.2.0. Its data has encoding extensions 1 to 7.
+    /// Its data has limits, usage, reservations, tokens, providers and a batch.
+    pub(crate) const OLDEST: Self = Self("29a42c8");
+
+    /// Its data adds allowances, spend, pins, windows of `INCREX`, lane bounds and regions.
     pub(crate) const EXTENDED: Self = Self("2aff97bf");
 
-    /// Version 0.3.0, whose shards share groups. Its data has encoding extensions 1 to 11.
+    /// Its shards share groups. Its data adds corrections, full backups and a provider batch.
     pub(crate) const SHARED: Self = Self("1f06380d");
 
-    /// Every commit that the current code must be compatible with.
-    pub(crate) const ALL: [Self; 3] = [Self::BASELINE, Self::EXTENDED, Self::SHARED];
+    /// Every release whose stored data is recorded.
+    pub(crate) const ALL: [Self; 4] = [Self::OLDEST, Self::EXTENDED, Self::SHARED, Self::BASELINE];
 
     pub(crate) fn path(self, file: &str) -> PathBuf {
         repository("tests/fixtures").join(self.0).join(file)

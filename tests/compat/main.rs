@@ -1,4 +1,4 @@
-//! Compatibility with earlier commits: their stored data opens, and their interfaces remain.
+//! Compatibility: the stored data of every release opens, and the documented interfaces of the latest one remain.
 //!
 //! `recorder/record.py` writes the fixtures in `tests/fixtures`. Each guard reads the recorded and the current version of
 //! an interface in the same way, and reports what was removed, changed or made required. Additions pass.
@@ -18,7 +18,6 @@ mod provider_encoding;
 mod recovery_encoding;
 mod removal_encoding;
 mod resp;
-mod rust_api;
 mod scope_encoding;
 mod shape;
 mod sharing_encoding;

@@ -45,9 +45,3 @@ fn planted_breaks_are_reported_and_additions_pass() {
         assert_reported(&breaks(&recorded, &replaced(&recorded, from, to)), expected);
     }
 }
-
-#[test]
-fn the_loss_of_a_later_metric_is_reported() {
-    let found = breaks(&Fixture::EXTENDED.text(METRICS), &Fixture::BASELINE.text(METRICS));
-    assert_reported(&found, "removed or changed: tollgate_rls_hits_total has the label rule");
-}

@@ -19,14 +19,6 @@ const SESSION: &str = "resp.json.xz";
 /// Smaller numbers in a reply are counts. Larger ones are times of several days, which shrink during a session.
 const MIN_TIME: u64 = 100_000;
 
-/// The replies of [`Fixture::EXTENDED`] that changed when keys and databases were added. Each was an error, or the number of databases.
-const EXTENDED_REPLIES: [&str; 4] = [
-    "SELECT 1 was -ERR DB index is out of range and is +OK",
-    "GET key was -ERR unknown command 'GET': Tollgate supports CL.THROTTLE, THROTTLE, INCREX and TG.*; see COMMAND DOCS and is $-1",
-    "CONFIG GET databases was *2 $databases $1 and is *2 $databases $16",
-    "CONFIG GET databases was %1 $databases $1 and is %1 $databases $16",
-];
-
 #[derive(Deserialize)]
 struct Session {
     environment: BTreeMap<String, String>,
@@ -113,17 +105,13 @@ fn is_same(recorded: &str, current: &str) -> bool {
 
 #[tokio::test]
 async fn commands_and_replies_are_compatible() {
-    // The baseline has no such listener.
-    for fixture in Fixture::ALL.into_iter().filter(|fixture| *fixture != Fixture::BASELINE) {
-        let mut breaks = fixture.json::<Session>(SESSION).breaks().await;
-        breaks.retain(|found| fixture != Fixture::EXTENDED || !EXTENDED_REPLIES.contains(&found.as_str()));
-        assert_compatible("the Redis protocol", fixture.0, &breaks);
-    }
+    let breaks = Fixture::BASELINE.json::<Session>(SESSION).breaks().await;
+    assert_compatible("the Redis protocol", Fixture::BASELINE.0, &breaks);
 }
 
 #[tokio::test]
 async fn a_missing_command_and_changed_replies_are_reported() {
-    let mut session: Session = Fixture::EXTENDED.json(SESSION);
+    let mut session: Session = Fixture::BASELINE.json(SESSION);
     let exchange = |(command, reply): (&str, &str)| Exchange {
         command: command.to_owned(),
         reply: reply.split(' ').map(str::to_owned).collect(),

@@ -4,7 +4,10 @@
 //! Reservations, permits, tokens, silences and calendar windows therefore have the same age in every run.
 
 mod backups;
-mod extensions;
+mod counters;
+mod coverage;
+mod features;
+mod matching;
 mod operations;
 mod patterns;
 mod provider_batch;
@@ -20,27 +23,36 @@ use reqwest::Method;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tollgate_storage::GroupId;
 use tollgate_test_support::cluster::{Cluster, Place, READY, places};
 use tollgate_test_support::http::{Answer, SendChecked, client};
 use tollgate_test_support::programs::libfaketime;
 use tollgate_test_support::provider::Provider;
 use tollgate_test_support::wait::until;
 
-use self::extensions::Pin;
+use self::counters::{Alert, HttpCounter, RedisCounter};
+use self::features::Pin;
+use self::matching::Match;
 use self::provider_batch::{Account, ProviderBatch};
+use self::raft_log::METADATA;
 use crate::fixture::Fixture;
 use crate::surface::{assert_compatible, assert_reported};
 
 const ONE_NODE: &str = "one-node";
 const THREE_NODES: &str = "three-nodes";
 
+/// The successor of the three nodes, restored from their full backup: during its pause, and after it.
+const PAUSED: &str = "paused";
+const RESUMED: &str = "resumed";
+
+/// The recorded path with the end of the audit log.
+const LATEST_AUDIT: &str = "/v1/audit?limit=8";
+
 /// The description that `recorder/stored_data.py` writes beside an archive.
 #[derive(Deserialize)]
 struct Recording {
     nodes: usize,
     environment: BTreeMap<String, String>,
-    /// The text of the nodes' configuration file, if they had one. It has some of the limits of [`patterns`].
+    /// The text of the nodes' configuration file, if they had one. The names of its limits start with `file-`.
     configuration: Option<String>,
     /// The variables that give each node its region and zone, if it has them.
     #[serde(default)]
@@ -61,6 +73,17 @@ struct Recording {
     /// The first numbers of its replies to Redis commands that change nothing.
     #[serde(default)]
     replies: BTreeMap<String, Vec<i64>>,
+    #[serde(default)]
+    matches: Vec<Match>,
+    #[serde(default)]
+    redis_counters: Vec<RedisCounter>,
+    #[serde(default)]
+    http_counters: Vec<HttpCounter>,
+    #[serde(default)]
+    alerts: Vec<Alert>,
+    /// The paths of batches whose only message was cancelled during its call.
+    #[serde(default)]
+    cancelled_batches: Vec<String>,
 }
 
 /// What clients hold. On one node, the first round is in the snapshots and the second in the log.
@@ -76,7 +99,7 @@ struct Round {
     permit: Reservation,
     token: String,
     revoked_token: String,
-    /// `None` for the baseline, which stores no pins.
+    /// `None` if the release stores no pins.
     pin: Option<Pin>,
 }
 
@@ -149,8 +172,20 @@ impl Recording {
         until("the batch service is ready", READY, async || cluster.get(node, "/v1/queues").await.status == 200).await;
         let mut found = Vec::new();
         for (path, recorded) in &self.responses {
-            differences(&format!("GET {path} $"), recorded, &read(cluster, node, path).await, &mut found);
+            // An upgrade may add entries after the recorded ones.
+            let last_entry = recorded["entries"][0]["number"].as_u64().filter(|_| path == LATEST_AUDIT);
+            let bounded = last_entry.map_or_else(|| path.clone(), |number| format!("{path}&before={}", number + 1));
+            differences(&format!("GET {path} $"), recorded, &read(cluster, node, &bounded).await, &mut found);
         }
+        found
+    }
+
+    /// The differences that only requests can show. Those change the state, so compare the responses first.
+    async fn behavior_differences(&self, cluster: &Cluster, resp: &str) -> Vec<String> {
+        let mut found = self.feature_differences(cluster, resp).await;
+        found.extend(self.counter_differences(cluster, resp).await);
+        found.extend(self.alert_differences(cluster).await);
+        found.extend(self.matching_differences(cluster).await);
         found
     }
 }
@@ -262,12 +297,12 @@ async fn check_batch(cluster: &Cluster, batch: &Batch, provider: &Provider) {
     assert_eq!(provider.counted().await.answered, batch.messages - batch.done, "only the waiting messages are sent");
 }
 
-/// Finalizes the upgrade, and restarts the cluster once its shards have moved.
+/// Restarts the cluster once the upgrade is finalized and its shards have moved.
 async fn finalize(cluster: &mut Cluster) {
     for (query, body) in [("?dry_run=true", json!({})), ("", json!({"dry_run": true}))] {
         assert_eq!(cluster.post(1, &format!("/v1/cluster/finalize{query}"), body).await.status, 400);
     }
-    let finalized = async || cluster.post(1, "/v1/cluster/finalize", json!({})).await.status == 202;
+    let finalized = async || cluster.post(1, "/v1/cluster/finalize", json!({})).await.status == 200;
     until("the upgrade is finalized", READY, finalized).await;
     cluster.balanced().await;
     cluster.numbers().for_each(|node| cluster.kill(node));
@@ -277,15 +312,12 @@ async fn finalize(cluster: &mut Cluster) {
 async fn opens_whole(name: &str, fixtures: &[Fixture], is_finalized: bool) {
     let Some(faketime) = libfaketime() else { return };
     let open = async |fixture: Fixture| {
-        let (mut recording, data) = (Recording::read(fixture, name), fixture.unpack(&format!("{name}.tar.xz")));
+        let (recording, data) = (Recording::read(fixture, name), fixture.unpack(&format!("{name}.tar.xz")));
         let providers = recording.start_providers().await;
         let places = recording.places(&faketime, &data);
         let mut cluster = Cluster::of(&places).await;
         if is_finalized {
             finalize(&mut cluster).await;
-
-            // The audit log has gained an entry.
-            recording.responses.retain(|path, _| !path.starts_with("/v1/audit"));
         }
 
         for node in cluster.numbers() {
@@ -293,9 +325,9 @@ async fn opens_whole(name: &str, fixtures: &[Fixture], is_finalized: bool) {
             let set_aside = data.path().join(format!("{node}/state.damaged-1"));
             assert!(!set_aside.exists(), "node {node} could not read its snapshots");
         }
-        let found = recording.extension_differences(&cluster, &places[0].resp()).await;
-        assert_compatible("counters and pins", fixture.0, &found);
-        assert_compatible("the cluster", fixture.0, &recording.operation_differences(&cluster).await);
+        let mut found = recording.behavior_differences(&cluster, &places[0].resp()).await;
+        found.extend(recording.backup_time_difference(&cluster).await);
+        assert_compatible("the cluster", fixture.0, &found);
         for round in &recording.rounds {
             check_usage(&cluster, round).await;
             check_reservations(&cluster, round).await;
@@ -304,7 +336,7 @@ async fn opens_whole(name: &str, fixtures: &[Fixture], is_finalized: bool) {
         }
         check_batch(&cluster, &recording.batch, &providers.example).await;
         check_provider_key(&cluster).await;
-        if recording.configuration.is_some() {
+        if fixture == Fixture::SHARED {
             patterns::check_meaning(&cluster).await;
             patterns::check_usage(&cluster).await;
         }
@@ -329,14 +361,14 @@ async fn three_nodes_that_were_killed_open_whole() {
 #[tokio::test]
 async fn a_finalized_upgrade_keeps_everything() {
     for name in [ONE_NODE, THREE_NODES] {
-        opens_whole(name, &[Fixture::EXTENDED], true).await;
+        opens_whole(name, &[Fixture::EXTENDED, Fixture::BASELINE], true).await;
     }
 }
 
 /// The differences from the recording of one node, after `plant` has changed the recording or the data.
 async fn planted(faketime: &Path, plant: impl AsyncFnOnce(&mut Recording, &Path)) -> Vec<String> {
-    let mut recording = Recording::read(Fixture::BASELINE, ONE_NODE);
-    let data = Fixture::BASELINE.unpack(&format!("{ONE_NODE}.tar.xz"));
+    let mut recording = Recording::read(Fixture::OLDEST, ONE_NODE);
+    let data = Fixture::OLDEST.unpack(&format!("{ONE_NODE}.tar.xz"));
     plant(&mut recording, &data.path().join("1")).await;
     let cluster = Cluster::of(&recording.places(faketime, &data)).await;
     recording.differences_at(&cluster, 1).await
@@ -349,7 +381,7 @@ async fn a_changed_stored_type_is_reported() {
     // The author and the comment of a silence change places, as if the fields of its type had been reordered.
     let (author, comment) = (&b"\x04\0\0\0\0\0\0\0late"[..], &b"\x05\0\0\0\0\0\0\0known"[..]);
     let (from, to) = ([author, comment].concat(), [comment, author].concat());
-    let found = planted(&faketime, async |_, data| raft_log::rewrite(data, &[(&[GroupId(0)], &from, &to)]).await).await;
+    let found = planted(&faketime, async |_, data| raft_log::rewrite(data, &[(METADATA, &from, &to)]).await).await;
     assert_reported(&found, r#"GET /v1/silences $.silences[1].author was "late" and is "known""#);
 }
 

@@ -12,6 +12,7 @@ from archives import write_compressed
 from processes import Binary, Server, expect, free_address, wait_until
 from settings import RULES
 
+METRICS_PAGE = Path(__file__).resolve().parents[3] / "docs/reference/metrics.md"
 PROVIDER_KEY = "sk-fixture-0123456789"
 MESSAGES = [{"role": "user", "content": "Hello"}]
 CHAT = {"model": "example", "messages": MESSAGES}
@@ -90,7 +91,7 @@ def gateways() -> list[Request]:
     ]
 
 
-def later_llm_calls() -> list[Request]:
+def other_llm_calls() -> list[Request]:
     """Azure's paths, and the routes that the example provider lacks, which get an invalid body or an unknown ID."""
     images = ["images/generations", "images/edits", "images/variations"]
     audio = ["audio/speech", "audio/transcriptions", "audio/translations"]
@@ -194,9 +195,9 @@ def legacy(root: str, queue: str) -> list[Request]:
     ]
 
 
-def record(binary: Binary, checkout: Path, work: Path, out: Path) -> None:
+def record(binary: Binary, work: Path, out: Path) -> None:
     """Has the conversation with a new node."""
-    requests = [*setup(), *gateways(), *llm_calls(), *openai_batches(), *anthropic_batches(), *later_llm_calls()]
+    requests = [*setup(), *gateways(), *llm_calls(), *openai_batches(), *anthropic_batches(), *other_llm_calls()]
     requests += [*legacy("", "letters"), *legacy("/api/v1", "parcels")]
     environment = {
         "TOLLGATE_CLUSTER__SHARDS": "1",
@@ -227,7 +228,7 @@ def record(binary: Binary, checkout: Path, work: Path, out: Path) -> None:
 
         wait_until("queues are measured", lambda: "tollgate_jobs_messages{" in node.send("GET", "/metrics").text)
         metrics = node.send("GET", "/metrics").text
-        documented = re.findall(r"^\| `(\w+)`", (checkout / "docs/reference/metrics.md").read_text(), re.MULTILINE)
+        documented = re.findall(r"^\| `(\w+)`", METRICS_PAGE.read_text(), re.MULTILINE)
         missing = [name for name in documented if not re.search(rf"^{name}(_count)?[ {{]", metrics, re.MULTILINE)]
         expect(not missing, f"the conversation creates no series of {missing}")
         write_compressed(out / "metrics.txt.xz", metrics)

@@ -1,4 +1,4 @@
-"""Makes the changes to a cluster that encoding extensions 8 to 10 hold, and takes and restores full backups."""
+"""Changes a cluster's members and replication factor, corrects buckets, and takes and restores full backups."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ from processes import Binary, Server, expect, wait_until
 CORRECTED_LIMIT = "sliding_window"
 CORRECTIONS = {"set": {"used": 7}, "adjusted": {"adjust": -3}}
 
-#: Actions that only these extensions can store in the audit log.
+#: The actions of these changes in the audit log.
 AUDITED = ["replication_changed", "bucket_set", "bucket_adjusted", "full_backup_stored"]
 
 
 def cancel_removal(nodes: Sequence[Server]) -> None:
-    """Extension 8: removes the last node, and cancels that before it has left. The only node cannot be removed."""
+    """Removes the last node, and cancels that before it has left. The only node cannot be removed."""
     if len(nodes) == 1:
         return
     path = f"/v1/cluster/nodes/{len(nodes)}"
@@ -28,13 +28,8 @@ def cancel_removal(nodes: Sequence[Server]) -> None:
     wait_for_balance(nodes)
 
 
-def expect_shared_groups(node: Server) -> None:
-    """Extension 9: a new cluster has it from the start, so there is no upgrade to finalize."""
-    expect(node.send("POST", "/v1/cluster/finalize", "{}").status == 200, "the shards do not share groups")
-
-
 def change_replication(nodes: Sequence[Server]) -> None:
-    """Extension 10: sets the replication factor to the number of nodes."""
+    """Sets the replication factor to the number of nodes."""
     response = nodes[0].send("PUT", "/v1/cluster/replication", f'{{"replication": {len(nodes)}, "force": true}}')
     expect(response.status == 202, f"the replication factor has not changed: {response}")
     wait_for_balance(nodes)
@@ -57,14 +52,14 @@ def corrected_bucket(name: str, user: str) -> str:
 
 
 def correct(node: Server, name: str) -> None:
-    """Extension 10: sets the usage of one bucket, and adjusts that of another."""
+    """Sets the usage of one bucket, and adjusts that of another."""
     for user, correction in CORRECTIONS.items():
         node.call("POST", "/v1/acquire", {"endpoint": CORRECTED_LIMIT, "labels": {"user": f"{name}-{user}"}, "cost": 4})
         node.call("PATCH", corrected_bucket(name, user), correction)
 
 
 def back_up(binary: Binary, node: Server, file: Path) -> None:
-    """Extension 10: takes a full backup, which the cluster records."""
+    """Takes a full backup, which the cluster records."""
     taken = binary.run(["backup", "--full", "--url", node.url, str(file)])
     expect(taken.returncode == 0, taken.stderr)
 

@@ -1,4 +1,4 @@
-"""Leaves a batch in flight at a provider, which encoding extension 11 holds."""
+"""Leaves a batch in flight at a provider."""
 
 from __future__ import annotations
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import json
 import re
 import socket
@@ -108,6 +109,43 @@ def decisions(user: str) -> list[Step]:
     ]
 
 
+def counters(user: str) -> list[Step]:
+    """Each command on plain counters, with its options and its errors."""
+    key, other, days_s, days_ms = f"hits:{{{user}}}", f"bans:{{{user}}}", 864_000, 864_000_000
+    # A time in 2065, whose distance is never read.
+    far_s = 3_000_000_000
+    return [
+        *steps(f"GET {key}", f"INCR {key}", f"INCRBY {key} 5", f"DECR {key}", f"DECRBY {key} 2", f"INCRBY {key} many"),
+        *steps(f"GET {key}", f"MGET {key} missing", f"EXISTS {key} missing", f"TTL {key}", f"PTTL {key}"),
+        *steps(*(f"EXPIRE {key} {days_s} {option}" for option in ["XX", "NX", "NX"]), f"TTL {key}"),
+        *steps(f"PEXPIRE {key} {2 * days_ms} LT", f"PEXPIRE {key} {2 * days_ms} GT", f"PTTL {key}"),
+        *steps(f"EXPIREAT {key} {far_s}", f"PEXPIREAT {key} {far_s}000", f"PERSIST {key}", f"PERSIST {key}"),
+        *steps(f"SETEX {key} {days_s} 7", f"PSETEX {key} {days_ms} 8", f"SETNX {key} 9", f"SET {key} 9 NX"),
+        *steps(f"SET {key} 1.50 XX GET KEEPTTL", f"GET {key}", f"TTL {key}", f"INCR {key}", f"SET {key} text"),
+        *steps(f"SET {key} 1 EXAT {far_s}", f"SET {key} 2 PXAT {far_s}000", f"SET {key} 3 PX {days_ms}"),
+        *steps(f"SET {key} 4 EX {days_s}", f"RENAME {key} {other}", f"RENAME {key} {other}", f"RENAME {other} apart"),
+        *steps("SELECT 3", f"GET {other}", "SELECT 0", f"DEL {other} missing", f"HSET {key} field 1"),
+        *steps("MULTI", f"INCR {key}", f"EXPIRE {key} {days_s}", "EXEC", "MULTI", "INCR", "EXEC"),
+        *steps(f"INCR {user}-multi", f"INCR {user}-plain", f"INCREX {user}-plain UBOUND 5 EX {days_s}"),
+        Step("TIME", {1: "seconds", 2: "microseconds"}),
+    ]
+
+
+def scripts(user: str) -> list[Step]:
+    """Each command on scripts. The scripts have no spaces, because those separate the words of a step."""
+    write, read = "return(redis.call('INCRBY',KEYS[1],ARGV[1]))", "return{redis.call('GET',KEYS[1]),true,1.5}"
+    write_digest, read_digest = (
+        hashlib.sha1(text.encode(), usedforsecurity=False).hexdigest() for text in (write, read)
+    )
+    keys = f"1 {user}-script"
+    return [
+        *steps(f"EVALSHA {write_digest} {keys} 2", f"SCRIPT LOAD {write}", f"EVALSHA {write_digest} {keys} 2"),
+        *steps(f"EVAL {write} {keys} 3", f"EVAL_RO {read} {keys}", f"EVALSHA_RO {read_digest} {keys}"),
+        *steps(f"EVAL_RO {write} {keys} 1", f"EVAL {write} 2 one two 1", "EVAL return( 0"),
+        *steps("SCRIPT KILL", f"SCRIPT EXISTS {write_digest}", "SCRIPT FLUSH", f"SCRIPT EXISTS {write_digest}"),
+    ]
+
+
 def session(names: list[str]) -> list[Step]:
     """The decisions in RESP2 and in RESP3, after a description of each command."""
     identity = {4: "version", 8: "id"}
@@ -116,8 +154,12 @@ def session(names: list[str]) -> list[Step]:
         *steps(*(f"COMMAND INFO {name}" for name in names)),
         Step("HELLO 2", identity),
         *decisions("ada"),
+        *counters("ada"),
+        *scripts("ada"),
         Step("HELLO 3 AUTH default <token> SETNAME worker", identity),
         *decisions("bob"),
+        *counters("bob"),
+        *scripts("bob"),
         *steps("CONFIG GET databases", "QUIT"),
     ]
 

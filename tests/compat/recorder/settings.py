@@ -19,7 +19,7 @@ ALERT_METRICS = """
     error_rate queue_full circuit_trips response_time batch_failures redis_latency redis_unavailable breaches
     key_denials usage_spike degraded leaderless disk_failed disk_full node_down mode provider_slow queue_stuck
     dead_letters workers_away no_room
-    budget_used queue_paused proxy_rejected backup_age
+    budget_used queue_paused proxy_rejected backup_age command_rejected
 """
 SEVERITIES = ["info", "warning", "error", "critical"]
 
@@ -57,6 +57,10 @@ LIMITS: list[dict[str, Any]] = [
     {"name": "permits", "algorithm": "concurrency", "burst_limit": 9, "ttl": "30s", "on_unavailable": "deny"},
     {"name": "open", "requests_per_minute": 9, "on_unavailable": "allow", "source": "provider"},
     {"name": "regional", "requests_per_minute": 9, "scope": "region"},
+    {"name": "everyone", "by": "user", "rate": "100/min", "except": [{"ip": "10.0.0.0/8"}, {"user": "monitor"}]},
+    {"name": "paying", "match": {"plan": "paid"}, "rate": "5 per 15 minutes", "replaces": "everyone"},
+    {"name": "route", "match": {"endpoint": "/users/{id}"}, "rate": 5, "per": "15 minutes", "except": {"user": "ann"}},
+    {"name": "office", "match": {"ip": "192.0.2.0/24"}, "rate": "9/s", "replaces": ["everyone", "paying"]},
 ]
 
 PROVIDERS: list[dict[str, Any]] = [
@@ -166,6 +170,7 @@ EVERY_KEY: dict[str, Any] = {
     },
     "console": False,
     "batch_scheduling": True,
+    "scripts": False,
     "hosts": ["tollgate.example"],
     "cors": ["https://console.example"],
     "trusted_proxies": ["10.0.0.0/8", "::1"],

@@ -2,35 +2,37 @@
 
 from __future__ import annotations
 
-import os
-import shutil
 import time
-from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-import extensions
+import cancellations
+import counters
+import features
+import matching
 import operations
-import patterns
 import provider_batches
 import resp
-from archives import pack, write_json
-from processes import Binary, Server, clock_at, expect, free_address, on_another_boot, wait_until
-
-#: The wall clock of the recording, 2026-01-15T12:00:00Z. No calendar window ends near it.
-RECORDED_AT_S = 1_768_478_400
-
-#: The wall clock of the first start, which ends in a crash under load.
-FIRST_START_S = RECORDED_AT_S - 300
-
-#: The wall clock at which the data is opened. Nothing has expired by then, and no unit has refilled.
-OPENED_AT_S = RECORDED_AT_S + 1_800
+from archives import write_json
+from clusters import (
+    FIRST_START_S,
+    OPENED_AT_S,
+    PROVIDER_KEY,
+    RECORDED_AT_S,
+    Layout,
+    Node,
+    cluster,
+    pack_data,
+    providers,
+)
+from processes import Binary, Server, clock_at, expect, wait_until
 
 HALF_A_DAY_MS = 12 * 3_600_000
-PROVIDER_KEY = "sk-fixture-0123456789"
 MESSAGES = 12
+
+#: Most state is created twice. With snapshots, the first round is in a snapshot and the second in the log after it.
+ROUNDS = ["early", "late"]
 
 #: Limits of ten units for each user. The name of a limit is also its endpoint.
 LIMITS: dict[str, dict[str, Any]] = {
@@ -51,62 +53,17 @@ UNUSED_LIMITS: dict[str, dict[str, Any]] = {
 }
 
 
-@dataclass(frozen=True)
-class Layout:
-    """A cluster to record."""
-
-    name: str
-    nodes: int
-    shards: int
-    #: A sealed key is bound to the address of its provider, so the tests start theirs at the same one.
-    provider: str
-    #: The same for the provider with a batch API.
-    batch_provider: str
-
-    def locations(self) -> list[dict[str, str]]:
-        """The settings of each node."""
-        return [extensions.location(region) for region in extensions.REGIONS[: self.nodes]]
-
-    def environment(self) -> dict[str, str]:
-        """The settings that the data depends on."""
-        return {
-            "TOLLGATE_CLUSTER__SHARDS": str(self.shards),
-            # The recording changes this factor, so only the data has the one in force.
-            "TOLLGATE_CLUSTER__REPLICATION": "2",
-            "TOLLGATE_CLUSTER__DEADLINE": "5s",
-            "TOLLGATE_JOBS__GROUPS": "1",
-            "TOLLGATE_SECRETS__MASTER_KEY": "a" * 64,
-        }
-
-
-@dataclass(frozen=True)
-class Node(Server):
-    """A running node."""
-
-    #: The address of its Redis protocol listener.
-    resp: str
-
-
-# Each fixture has its own provider addresses, so that the tests can open several at the same time.
-ONE_NODE = Layout("one-node", nodes=1, shards=1, provider="127.29.42.7:19555", batch_provider="127.29.42.7:19556")
-THREE_NODES = Layout("three-nodes", nodes=3, shards=4, provider="127.29.42.8:19555", batch_provider="127.29.42.8:19556")
-
-
-def record(binary: Binary, layout: Layout, work: Path, out: Path) -> None:
+def record(binary: Binary, layout: Layout, work: Path, out: Path) -> dict[str, Any]:
     """Records one cluster. A single node has snapshots and stops cleanly; three nodes have only logs and are killed."""
     data = work / layout.name
     full_backup = out / f"{layout.name}.backup"
-    with (
-        binary.provider(layout.provider, PROVIDER_KEY) as provider,
-        provider_batches.account(layout.batch_provider) as account,
-    ):
+    with providers(binary, layout) as (provider, account):
         with cluster(binary, layout, data, FIRST_START_S) as nodes:
-            operations.expect_shared_groups(nodes[0])
             operations.change_replication(nodes)
             operations.cancel_removal(nodes)
             define_limits(nodes[0])
-            extensions.use_regions(nodes[:1], "first")
-            extensions.open_allowances(nodes[0], "first")
+            features.use_regions(nodes[:1], "first")
+            features.open_allowances(nodes[0], "first")
 
         with cluster(binary, layout, data, RECORDED_AT_S) as nodes:
             # An earlier full backup, so that a snapshot and the last backup have such a time too.
@@ -115,7 +72,7 @@ def record(binary: Binary, layout: Layout, work: Path, out: Path) -> None:
             state["provider_batch"] = provider_batches.submit(nodes[0], account, PROVIDER_KEY)
             operations.back_up(binary, nodes[0], full_backup)
             if layout.nodes == 1:
-                extensions.open_allowances(nodes[0], "last")
+                features.open_allowances(nodes[0], "last")
                 backup = binary.run(["backup", "--url", nodes[0].url, str(out / "backup.json")])
                 expect(backup.returncode == 0, backup.stderr)
                 nodes[0].process.terminate()
@@ -123,97 +80,68 @@ def record(binary: Binary, layout: Layout, work: Path, out: Path) -> None:
             else:
                 # Every replica gets the last entries, so the state does not depend on which one is elected.
                 time.sleep(3)
-                extensions.open_allowances(nodes[0], "last")
+                features.open_allowances(nodes[0], "last")
 
-        # Preallocated log files hold no data.
-        for file in [*data.rglob("*.reserved"), *data.rglob("admin.sock")]:
-            file.unlink()
-        pack(out / f"{layout.name}.tar.xz", data, sorted(data.iterdir()))
-
-        copy = shutil.copytree(data, work / f"{layout.name}-copy")
+        copy = pack_data(data, out / f"{layout.name}.tar.xz", work / f"{layout.name}-copy")
         with cluster(binary, layout, copy, OPENED_AT_S) as nodes, resp.connect(nodes[0].resp) as connection:
-            names = [spent["name"] for spent in state["rounds"]]
             state["responses"] = {
                 **responses(nodes[0], state),
-                **extensions.responses(nodes[0], names, layout.nodes),
-                **operations.responses(nodes[0], names, layout.nodes),
+                **features.responses(nodes[0], ROUNDS, layout.nodes),
+                **operations.responses(nodes[0], ROUNDS, layout.nodes),
                 **provider_batches.responses(nodes[0], state["provider_batch"]),
+                **matching.responses(nodes[0], ["file", *ROUNDS]),
+                **cancellations.responses(nodes[0], state["cancelled_batches"]),
             }
-            state["replies"] = extensions.replies(connection, state.pop("reads"))
+            state["replies"] = features.replies(connection, state.pop("reads"))
+            state["matches"] = [case for name in ["file", *ROUNDS] for case in matching.matches(name)]
+            state["redis_counters"] = counters.redis_counters(nodes[0], ROUNDS)
+            state["http_counters"] = counters.http_counters(nodes[0], ROUNDS)
             state["last_backup_s"] = operations.last_backup_s(nodes[0])
 
-        restored = work / f"{layout.name}-restored"
-        operations.restore(binary, full_backup, restored / "1", {**layout.environment(), **clock_at(OPENED_AT_S)})
-        with cluster(binary, replace(layout, nodes=1), restored, OPENED_AT_S) as nodes:
-            state["restored_buckets"] = buckets(nodes[0], state["responses"])
+        description = {**layout.description(OPENED_AT_S), **state}
+        description["restored_buckets"] = restored_buckets(binary, layout, full_backup, description, work)
         expect(len(account.submissions) == 1, "the provider batch was submitted again")
 
-    settings = {"environment": layout.environment(), "configuration": patterns.CONFIGURATION}
-    setup = {"nodes": layout.nodes, **settings, "locations": layout.locations()}
-    provider_setup = {"provider_address": layout.provider, "provider_key": PROVIDER_KEY}
-    write_json(out / f"{layout.name}.json", {**setup, "opened_at_s": OPENED_AT_S, **provider_setup, **state})
-
-
-@contextmanager
-def cluster(binary: Binary, layout: Layout, data: Path, unix_s: int) -> Iterator[list[Node]]:
-    """Starts the nodes, each on a machine that has just booted."""
-    key = data.parent / "cluster.key"
-    key.touch(mode=0o600)
-    key.write_text("b" * 64)
-    file = data.parent / "tollgate.yaml"
-    file.write_text(patterns.CONFIGURATION)
-    os.utime(file, (FIRST_START_S, FIRST_START_S))
-    files = {"TOLLGATE_CLUSTER__KEY_FILE": str(key), "TOLLGATE_CONFIG": str(file)}
-    variables = {**layout.environment(), **clock_at(unix_s), **files}
-    peers = {number: free_address(f"127.29.43.{number}") for number in range(1, layout.nodes + 1)}
-    members = ",".join(f"{number}={peer}" for number, peer in peers.items())
-    locations = layout.locations()
-    if unix_s == FIRST_START_S:
-        locations[0] = extensions.location(extensions.FORMER_REGION)
-
-    with ExitStack() as stack:
-        nodes = []
-        for number, location in zip(peers, locations):
-            http, listener = free_address(f"127.29.44.{number}"), free_address(f"127.29.45.{number}")
-            arguments = ["serve", "--http", http, "--data", str(data / str(number)), "--node", str(number)]
-            arguments += ["--nodes", members, "--resp", listener]
-            if unix_s == RECORDED_AT_S and number == 1:
-                # Confirms that the node leaves its former region.
-                arguments.append("--force")
-            serving = binary.serving(http, arguments, {**variables, **location}, on_another_boot(data.parent))
-            server = stack.enter_context(serving)
-            nodes.append(Node(server.url, server.process, listener))
-        wait_until("the nodes are ready", lambda: all(node.responds("/ready") for node in nodes))
-        wait_until("the batch service is ready", lambda: nodes[0].responds("/v1/queues"))
-        yield nodes
+    write_json(out / f"{layout.name}.json", description)
+    return description
 
 
 def define_limits(node: Server) -> None:
     """Creates the limits."""
-    for name, limit in {**LIMITS, **UNUSED_LIMITS, **extensions.BUSY_LIMITS, **extensions.REGIONAL_LIMITS}.items():
+    for name, limit in {**LIMITS, **UNUSED_LIMITS, **features.BUSY_LIMITS, **features.REGIONAL_LIMITS}.items():
         node.call("PUT", f"/v1/limits/{name}", {"match": {"endpoint": name}, "by": ["user"], **limit})
-    patterns.define(node)
 
 
 def fill(nodes: list[Node], provider: Server, *, with_snapshots: bool) -> dict[str, Any]:
     """Creates the state, and returns the handles that clients would hold."""
-    node, rounds, reads = nodes[0], [], []
+    node, rounds, reads, alerts, cancelled = nodes[0], [], [], [], []
     add_provider(node, provider)
-    patterns.exhaust_route(node)
+    matching.use(node, "file")
 
-    with extensions.responses_provider(node):
-        for name in ["early", "late"]:
-            # With snapshots, the first round is in a snapshot and the second is in the log after it.
+    with features.responses_provider(node):
+        for name in ROUNDS:
             if with_snapshots and name == "late":
                 force_snapshots(node)
-            extensions.change_among_many_limits(node)
-            extensions.bound_lane(node, name)
-            extensions.use_regions(nodes, name)
+            features.change_among_many_limits(node)
+            alerts.append(define_and_count(node, provider, name))
+            cancelled.append(cancellations.cancel_running_message(node, name))
+            features.use_regions(nodes, name)
             operations.correct(node, name)
             with resp.connect(node.resp) as connection:
-                reads += extensions.count(connection, name)
-            rounds.append({**spend(node, name), "pin": extensions.spend_and_pin(node, name)})
-    return {"rounds": rounds, "reads": reads, "batch": start_batch(node, provider)}
+                reads += features.count(connection, name)
+            rounds.append({**spend(node, name), "pin": features.spend_and_pin(node, name)})
+    batch = start_batch(node, provider)
+    return {"rounds": rounds, "reads": reads, "alerts": alerts, "cancelled_batches": cancelled, "batch": batch}
+
+
+def define_and_count(node: Node, provider: Server, name: str) -> dict[str, Any]:
+    """Makes the changes of a round that a paused cluster can make too. Returns the alert that they raise."""
+    matching.define(node, name)
+    matching.use(node, name)
+    features.add_route(node, provider, name)
+    features.bound_lane(node, name)
+    counters.write(node, name)
+    return counters.reject_command(node, name)
 
 
 def add_provider(node: Server, provider: Server) -> None:
@@ -226,7 +154,7 @@ def add_provider(node: Server, provider: Server) -> None:
         "models": {"small": {"name": "example-small", "context_window": 8000, "input_price": 0.5, "output_price": 2}},
         "limits": {"rpm": 6000, "tpm": 1_000_000, "concurrency": 50},
         "headers": {"x-team": "fixtures"},
-        **extensions.PROVIDER_FIELDS,
+        **features.PROVIDER_FIELDS,
     }
     node.call("POST", "/v1/providers", document)
     node.call("PUT", "/v1/routes/chat", {"providers": [{"id": "example", "weight": 2}], "attempts": 2})
@@ -307,12 +235,12 @@ def force_snapshots(node: Server) -> None:
 def start_batch(node: Server, provider: Server) -> dict[str, Any]:
     """Submits a batch, and removes the workers when about half of it is done."""
     queue = {"name": "mail", "model": "small", "route": "chat", "workers": {"total": 0}}
-    node.call("POST", "/v1/queues", {**queue, **extensions.QUEUE_DEFAULTS})
+    node.call("POST", "/v1/queues", {**queue, **features.QUEUE_DEFAULTS})
     answered_before = provider.call("GET", "/calls")["answered"]
     messages = [{"custom_id": f"m{number}", "prompt": f"message {number}"} for number in range(MESSAGES)]
     for message in messages[MESSAGES // 2 :]:
         message["not_before"] = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(OPENED_AT_S - 60))
-    submission = {"messages": messages, "metadata": {"of": "fixture"}, **extensions.BATCH_OPTIONS}
+    submission = {"messages": messages, "metadata": {"of": "fixture"}, **features.BATCH_OPTIONS}
     batch = node.call("POST", "/v1/queues/mail/batches", submission)
 
     node.call("PUT", "/v1/queues/mail/workers", {"total": 1})
@@ -335,7 +263,7 @@ def responses(node: Server, state: dict[str, Any]) -> dict[str, Any]:
         result.pop("waiting_reason", None)
 
     queue = node.call("GET", "/v1/queues/mail")
-    settings = ["name", "model", "route", "workers", "created_at", *extensions.QUEUE_DEFAULTS]
+    settings = ["name", "model", "route", "workers", "created_at", *features.QUEUE_DEFAULTS]
     described["/v1/queues/mail"] = {key: queue[key] for key in settings}
     expect(described[batch]["truncated"] == MESSAGES // 2, f"the finish reasons are missing: {described[batch]}")
     members = node.call("GET", "/v1/cluster")
@@ -344,7 +272,7 @@ def responses(node: Server, state: dict[str, Any]) -> dict[str, Any]:
         "shards": [{"id": shard["id"]} for shard in members["shards"]],
     }
 
-    for name in [spent["name"] for spent in state["rounds"]]:
+    for name in ROUNDS:
         for limit in LIMITS:
             for user in ["unused", "partial", "exhausted"]:
                 path = f"/v1/buckets/{limit}?user={name}-{user}"
@@ -352,11 +280,17 @@ def responses(node: Server, state: dict[str, Any]) -> dict[str, Any]:
     return described
 
 
-def buckets(node: Server, recorded: dict[str, Any]) -> dict[str, Any]:
-    """The buckets among `recorded` after a restore, which counts every unit that a leader was granted as spent."""
-    described = {}
-    for path in [path for path in recorded if path.startswith("/v1/buckets/")]:
-        described[path] = {"remaining": node.call("GET", path)["remaining"]}
+def restored_buckets(
+    binary: Binary, layout: Layout, backup: Path, description: dict[str, Any], work: Path
+) -> dict[str, Any]:
+    """The described buckets after a restore, which counts every unit that a leader was granted as spent."""
+    data, recorded, opened_at_s = work / f"{backup.stem}-restored", description["responses"], description["opened_at_s"]
+    operations.restore(binary, backup, data / "1", {**layout.environment(), **clock_at(opened_at_s)})
+    with cluster(binary, replace(layout, nodes=1), data, opened_at_s) as (node,):
+        paths = [path for path in recorded if path.startswith("/v1/buckets/")]
+        described = {path: {"remaining": node.call("GET", path)["remaining"]} for path in paths}
+
+    for path in paths:
         # The last load came after the backup.
         if "/busy_" not in path:
             lost = recorded[path]["remaining"] - described[path]["remaining"]

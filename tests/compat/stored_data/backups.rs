@@ -1,4 +1,4 @@
-//! Tests that the current binary restores the recorded backups: those of definitions, and the full ones.
+//! Tests that the current binary restores both kinds of recorded backup, and opens the data of a restored cluster.
 
 use futures::future::join_all;
 use serde_json::json;
@@ -8,8 +8,8 @@ use tollgate_test_support::cluster::Cluster;
 use tollgate_test_support::programs::libfaketime;
 
 use super::{
-    ONE_NODE, Recording, THREE_NODES, check_batch, check_provider_key, check_tokens, check_usage, differences,
-    patterns, read,
+    ONE_NODE, PAUSED, RESUMED, RecordedProviders, Recording, THREE_NODES, check_batch, check_provider_key,
+    check_tokens, check_usage, differences, patterns, read,
 };
 use crate::fixture::{Fixture, output_of};
 use crate::surface::assert_compatible;
@@ -23,12 +23,12 @@ async fn a_backup_of_definitions_restores() {
         let _providers = recording.start_providers().await;
 
         // Without the file, its limits can only come from the backup.
-        let had_file = recording.configuration.take().is_some();
+        recording.configuration = None;
         let cluster = Cluster::of(&recording.places(&faketime, &empty)).await;
         output_of(tollgate().args(["restore", "--url", &cluster.urls()[0]]).arg(fixture.path("backup.json")));
 
         // A restored token has a new id and a new secret.
-        let mut expected = recording.responses;
+        let mut expected = std::mem::take(&mut recording.responses);
         let tokens = expected.get_mut("/v1/tokens").and_then(|list| list["tokens"].as_array_mut());
         for token in tokens.expect("tokens are recorded") {
             *token = json!({"scopes": token["scopes"], "prefixes": token["prefixes"]});
@@ -45,9 +45,10 @@ async fn a_backup_of_definitions_restores() {
             let Some(recorded) = expected.get(path) else { continue };
             differences(&format!("GET {path} $"), recorded, &read(&cluster, 1, path).await, &mut found);
         }
+        found.extend(recording.matching_differences(&cluster).await);
         assert_compatible("the restored cluster", fixture.0, &found);
         check_provider_key(&cluster).await;
-        if had_file {
+        if fixture == Fixture::SHARED {
             patterns::check_meaning(&cluster).await;
         }
     };
@@ -64,9 +65,7 @@ async fn restores_whole(fixture: Fixture, name: &str) {
     restore.arg("restore").arg(fixture.path(&format!("{name}.backup"))).arg("--data").arg(folder.path().join("1"));
     output_of(restore.args(["--node", "1"]).envs(place.environment.clone()));
     let (resp, cluster) = (place.resp(), Cluster::of(&[place]).await);
-    let (batch, account) = recording.provider_batch.as_ref().zip(providers.account.as_ref()).expect("it is recorded");
-    batch.check_untouched(&cluster, account).await;
-    assert_eq!(cluster.post(1, "/v1/cluster/resume", json!({})).await.status, 202);
+    resume(&recording, &cluster, &providers).await;
 
     // The successor has other members, and a backup cannot contain the audit entry of its own completion.
     recording
@@ -74,26 +73,80 @@ async fn restores_whole(fixture: Fixture, name: &str) {
         .retain(|path, response| path != "/v1/cluster" && response["entries"][0]["action"] != "full_backup_stored");
     recording.responses.append(&mut recording.restored_buckets);
     assert_compatible("the restored cluster", fixture.0, &recording.differences_at(&cluster, 1).await);
-    assert_compatible("counters and pins", fixture.0, &recording.extension_differences(&cluster, &resp).await);
+    check_successor(fixture, &recording, &cluster, &resp, &providers).await;
+}
+
+/// Checks that the cluster is paused, and ends the pause.
+async fn resume(recording: &Recording, cluster: &Cluster, providers: &RecordedProviders) {
+    let (batch, account) = recording.provider_batch.as_ref().zip(providers.account.as_ref()).expect("it is recorded");
+    batch.check_untouched(cluster, account).await;
+    assert_eq!(cluster.post(1, "/v1/cluster/resume", json!({})).await.status, 202);
+}
+
+/// Checks that a restored cluster enforces what its original did, and finishes its batches.
+async fn check_successor(
+    fixture: Fixture,
+    recording: &Recording,
+    cluster: &Cluster,
+    resp: &str,
+    providers: &RecordedProviders,
+) {
+    assert_compatible("the restored cluster", fixture.0, &recording.behavior_differences(cluster, resp).await);
 
     // A successor settles no old reservation, so it refunds nothing for the provider batch either.
     for round in &recording.rounds {
-        check_usage(&cluster, round).await;
-        check_tokens(&cluster, round).await;
+        check_usage(cluster, round).await;
+        check_tokens(cluster, round).await;
     }
-    patterns::check_meaning(&cluster).await;
-    patterns::check_usage(&cluster).await;
-    check_batch(&cluster, &recording.batch, &providers.example).await;
-    check_provider_key(&cluster).await;
-    batch.check_collection(&cluster, account).await;
+    if fixture == Fixture::SHARED {
+        patterns::check_meaning(cluster).await;
+        patterns::check_usage(cluster).await;
+    }
+    check_batch(cluster, &recording.batch, &providers.example).await;
+    check_provider_key(cluster).await;
+    let (batch, account) = recording.provider_batch.as_ref().zip(providers.account.as_ref()).expect("it is recorded");
+    batch.check_collection(cluster, account).await;
 }
 
 #[tokio::test]
 async fn a_full_backup_of_one_node_restores_whole() {
-    restores_whole(Fixture::SHARED, ONE_NODE).await;
+    join_all([Fixture::SHARED, Fixture::BASELINE].map(|fixture| restores_whole(fixture, ONE_NODE))).await;
 }
 
 #[tokio::test]
 async fn a_full_backup_of_three_nodes_restores_whole() {
-    restores_whole(Fixture::SHARED, THREE_NODES).await;
+    join_all([Fixture::SHARED, Fixture::BASELINE].map(|fixture| restores_whole(fixture, THREE_NODES))).await;
+}
+
+#[tokio::test]
+async fn a_full_backup_of_a_paused_cluster_restores_whole() {
+    restores_whole(Fixture::BASELINE, PAUSED).await;
+}
+
+/// Opens the data directory of a restored cluster.
+async fn successor_opens_whole(name: &str) {
+    let Some(faketime) = libfaketime() else { return };
+    let fixture = Fixture::BASELINE;
+    let (recording, data) = (Recording::read(fixture, name), fixture.unpack(&format!("{name}.tar.xz")));
+    let providers = recording.start_providers().await;
+    let places = recording.places(&faketime, &data);
+    let cluster = Cluster::of(&places).await;
+
+    let mut found = recording.differences_at(&cluster, 1).await;
+    found.extend(recording.backup_time_difference(&cluster).await);
+    assert_compatible("the restored cluster", fixture.0, &found);
+    if name == PAUSED {
+        resume(&recording, &cluster, &providers).await;
+    }
+    check_successor(fixture, &recording, &cluster, &places[0].resp(), &providers).await;
+}
+
+#[tokio::test]
+async fn a_paused_cluster_opens_whole_and_stays_paused() {
+    successor_opens_whole(PAUSED).await;
+}
+
+#[tokio::test]
+async fn a_resumed_cluster_opens_whole_and_runs_its_batches() {
+    successor_opens_whole(RESUMED).await;
 }

@@ -1,34 +1,25 @@
-//! The state of encoding extensions 8 to 10, which `recorder/operations.py` creates.
+//! The state that `recorder/operations.py` creates.
 //!
 //! The recorded responses show the nodes' duties, the replication factor, corrected buckets and their audit entries.
 
 use std::path::Path;
 
-use serde_json::json;
-use tollgate_storage::GroupId;
 use tollgate_test_support::cluster::Cluster;
 use tollgate_test_support::programs::libfaketime;
 
-use super::{Recording, THREE_NODES, raft_log};
+use super::raft_log::{self, JOBS, METADATA};
+use super::{LATEST_AUDIT, Recording, THREE_NODES};
 use crate::fixture::Fixture;
 use crate::surface::assert_reported;
-
-const METADATA: &[GroupId] = &[GroupId(0)];
-const JOBS: &[GroupId] = &[GroupId(5)];
 
 const LAST_BACKUP: &str = "tollgate_last_backup_timestamp_seconds";
 
 impl Recording {
-    /// The differences in what no recorded response shows: shared groups, and the time of the last full backup.
-    pub(super) async fn operation_differences(&self, cluster: &Cluster) -> Vec<String> {
-        let Some(recorded) = self.last_backup_s else { return Vec::new() };
+    /// The difference in the time of the last full backup, which no recorded response shows.
+    pub(super) async fn backup_time_difference(&self, cluster: &Cluster) -> Option<String> {
+        let recorded = self.last_backup_s?;
         let current = cluster.metric(1, LAST_BACKUP).await;
-        let mut found =
-            Vec::from_iter((current != recorded).then(|| format!("{LAST_BACKUP} was {recorded} and is {current}")));
-
-        let status = cluster.post(1, "/v1/cluster/finalize", json!({})).await.status;
-        found.extend((status != 200).then(|| format!("the cluster shared its groups, and finalizing gets {status}")));
-        found
+        (current != recorded).then(|| format!("{LAST_BACKUP} was {recorded} and is {current}"))
     }
 }
 
@@ -37,7 +28,7 @@ fn change(variant: u32, value: &[u8]) -> Vec<u8> {
     [&variant.to_le_bytes(), value].concat()
 }
 
-/// Changes the values of extensions 8, 10 and 11 in the logs of a node, from which it then rebuilds all of its state.
+/// Changes the operations and the provider batch in the logs of a node, from which it then rebuilds all of its state.
 async fn plant_changes(data: &Path, backup_ms: i64) {
     std::fs::remove_dir_all(data.join("records")).expect("the folder is writable");
     let cancel_removal = |node: u64| change(20, &node.to_le_bytes());
@@ -57,11 +48,11 @@ async fn plant_changes(data: &Path, backup_ms: i64) {
 }
 
 #[tokio::test]
-async fn a_change_in_the_state_of_the_later_extensions_is_reported() {
+async fn a_changed_operation_and_provider_batch_are_reported() {
     let Some(faketime) = libfaketime() else { return };
     let recording = Recording::read(Fixture::SHARED, THREE_NODES);
     let data = Fixture::SHARED.unpack(&format!("{THREE_NODES}.tar.xz"));
-    let backup_ms = recording.responses["/v1/audit?limit=8"]["entries"][0]["after"]["taken_ms"].as_i64();
+    let backup_ms = recording.responses[LATEST_AUDIT]["entries"][0]["after"]["taken_ms"].as_i64();
     for node in 1..=recording.nodes {
         plant_changes(&data.path().join(node.to_string()), backup_ms.expect("the backup is the last change")).await;
     }
@@ -73,7 +64,7 @@ async fn a_change_in_the_state_of_the_later_extensions_is_reported() {
     [1, 2].into_iter().for_each(|node| cluster.start(node));
     cluster.ready().await;
     let mut found = recording.differences_at(&cluster, 1).await;
-    found.extend(recording.operation_differences(&cluster).await);
+    found.extend(recording.backup_time_difference(&cluster).await);
 
     assert_reported(&found, "GET /v1/cluster/replication $.replication was 3 and is 4");
     let batch = recording.provider_batch.expect("it is recorded");

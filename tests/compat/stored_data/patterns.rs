@@ -1,4 +1,6 @@
-//! The limits of `recorder/patterns.py`, whose patterns were plain text to the release that stored them.
+//! The limits of [`Fixture::SHARED`](crate::fixture::Fixture::SHARED) whose patterns were plain text when they were stored.
+//!
+//! Its file and its API each defined a ban of `203.0.113.0/24` and a limit of `/search`, which one user has exhausted.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! The batch that `recorder/provider_batches.py` leaves in flight at a provider, which is encoding extension 11.
+//! The batch that `recorder/provider_batches.py` leaves in flight at a provider.
 #![expect(clippy::disallowed_types, reason = "the provider listens on loopback")]
 
 use std::fs::File;

@@ -4,12 +4,28 @@ use std::path::Path;
 
 use tollgate_storage::{DiskOptions, DiskStorage, GroupId, LogBatch, Storage};
 
+/// The groups of a recording of three nodes. One node has only the first of these shard groups.
+pub(super) const METADATA: &[GroupId] = &[GroupId(0)];
+pub(super) const SHARDS: &[GroupId] = &[GroupId(1), GroupId(2), GroupId(3), GroupId(4)];
+pub(super) const JOBS: &[GroupId] = &[GroupId(5)];
+
 /// The groups to change, bytes in their entries, and as many other bytes.
 pub(super) type Replacement<'a> = (&'a [GroupId], &'a [u8], &'a [u8]);
 
 /// The entries of a group in a data directory.
 pub(super) async fn entries(data: &Path, group: GroupId) -> Vec<Vec<u8>> {
     read(&open(data), group).await.1
+}
+
+/// The data of the groups' snapshots, and their entries.
+pub(super) async fn snapshots_and_entries(data: &Path, groups: &[GroupId]) -> (Vec<Vec<u8>>, Vec<Vec<u8>>) {
+    let (storage, mut snapshots, mut entries) = (open(data), Vec::new(), Vec::new());
+    for group in groups.iter().copied().filter(|group| storage.log_bounds(*group).is_some()) {
+        let snapshot = storage.load_snapshot(group).await.expect("the snapshot is readable");
+        snapshots.extend(snapshot.map(|snapshot| snapshot.data.to_vec()));
+        entries.extend(read(&storage, group).await.1);
+    }
+    (snapshots, entries)
 }
 
 /// Makes each replacement wherever its bytes occur, which must be somewhere.
