@@ -16,7 +16,7 @@ import {
 const REVIEWS =
   "Order;Product;Review\n001;Kettle;Arrived early, works well\n002;Teapot;The lid was cracked\n003;Mug;\n";
 
-/** @type {(page: Page, node: Node, name: string, text: string) => Promise<void>} */
+/** @type {(page: Page, node: Node, name: string, text: string | Buffer) => Promise<void>} */
 async function choose(page, node, name, text) {
   await writeFile(`${node.folder}/${name}`, text);
   await page.getByLabel("File", { exact: true }).setInputFiles(`${node.folder}/${name}`);
@@ -105,6 +105,29 @@ test("a missing model and an invalid row are each explained once", async ({ page
   await press(page, "Submit batch");
   await expect(dialog.getByText("Nothing was submitted")).toHaveCount(1);
   await screenshots(page, "batches-invalid");
+});
+
+test("a file that is not UTF-8 asks for its encoding, and the command does the same", async ({ page, node }) => {
+  const dialog = page.getByRole("dialog");
+  await addQueue(node);
+  await page.goto(`${node.url}/console/batches`);
+  await press(page, "New batch");
+  await choose(page, node, "czech.csv", Buffer.from("id;prompt\n1;Dobr\xfd ve\xe8er\n", "latin1"));
+  await expect(dialog).toContainText("line 2 is not valid UTF-8");
+  await expect(dialog.getByLabel("Encoding")).toBeVisible();
+
+  await fill(page, "Encoding", "klingon");
+  await expect(dialog).toContainText("unknown encoding");
+  await fill(page, "Encoding", "windows-1250");
+  await expect(dialog.getByRole("region", { name: "First rows" })).toContainText("Dobrý večer");
+  await node.shell(await shownCommand(page));
+  await complete(page, node);
+
+  const { batches } = await node.get("/v1/batches");
+  expect(batches).toHaveLength(2);
+  for (const { id } of batches) {
+    await expectState(node, `/v1/batches/${id}/messages`, { messages: [{ prompt: "Dobrý večer" }] });
+  }
 });
 
 test("submitting again after a lost response creates no second batch", async ({ page, node }) => {

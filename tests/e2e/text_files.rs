@@ -10,13 +10,11 @@ use tollgate_test_support::node::{Home, Node};
 
 const LIMIT: &str = "name: nordic\nmatch: {country: no, mode: [on, y], city: Tromsø}\nrate: 1e3\nper: 1h\n";
 
-/// Returns `text` as Notepad, PowerShell and a legacy editor save it.
+/// Returns `text` as Notepad, PowerShell and an editor with CR line endings save it.
 fn saved_forms(text: &str) -> [Vec<u8>; 3] {
     let windows = format!("\u{feff}{}", text.replace('\n', "\r\n"));
     let utf16 = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
-    let windows_1252 = |letter| if letter == '…' { 0x85 } else { u8::try_from(letter).expect("Latin-1") };
-    let legacy = text.replace('\n', "\r").chars().map(windows_1252).collect();
-    [windows.into_bytes(), utf16, legacy]
+    [windows.into_bytes(), utf16, text.replace('\n', "\r").into_bytes()]
 }
 
 fn definition(node: &Node) -> Value {
@@ -41,6 +39,11 @@ fn limits_put_reads_a_limit_as_the_configuration_does() {
         run(&node.url, &format!("limits put {}", file.display()), 0);
         assert_eq!(definition(&node), configured);
     }
+
+    let latin1: Vec<u8> = LIMIT.chars().map(|letter| u8::try_from(letter).expect("Latin-1")).collect();
+    fs::write(&file, latin1).expect("it is written");
+    let error = run(&node.url, &format!("limits put {}", file.display()), 1);
+    assert!(error.contains("line 2 is not valid UTF-8; save the file as UTF-8"), "{error}");
 
     fs::write(&file, format!("{LIMIT}shadow: yes\n")).expect("it is written");
     run(&node.url, &format!("limits put {}", file.display()), 0);

@@ -165,12 +165,17 @@ class OpenAi(unittest.TestCase):
 
     def test_files_are_stored_as_sent_and_decoded_for_the_batch(self):
         text = "\n" + jsonl([line("café"), line(0, custom_id=7)])
-        variants = [("utf-8-sig", "\r\n"), ("utf-16", "\r\n"), ("utf-16-be", "\n"), ("cp1252", "\r")]
-        files = [text.replace("\n", end).encode(encoding) for encoding, end in variants]
-        for data, batch in [(data, self.create(data)) for data in files]:
+        variants = [("utf-8-sig", "\r\n", None), ("utf-16", "\r\n", None), ("cp1252", "\r", "windows-1252")]
+        for codec, end, encoding in variants:
+            data = text.replace("\n", end).encode(codec)
+            batch = self.create(data, extra_body={"encoding": encoding})
             self.assertEqual(self.client.files.content(batch.input_file_id).content, data)
             ids = [line["custom_id"] for line in self.lines(self.ended(batch).output_file_id)]
             self.assertEqual(ids, ["café", "7"])
+
+        (error,) = self.create(text.encode("cp1252")).errors.data
+        self.assertEqual((error.line, error.code), (2, "invalid_file_format"))
+        self.assertIn("`encoding`", error.message)
 
     def test_invalid_lines_fail_the_batch_in_every_api(self):
         cases = [
@@ -210,6 +215,7 @@ class OpenAi(unittest.TestCase):
             ("output_expires_after.anchor", lambda: self.create([], output_expires_after={**HOUR, "anchor": "now"})),
             ("metadata", lambda: self.create([], metadata={"a": "a" * 65_536})),
             ("extra", lambda: self.create([], extra_body={"extra": 1})),
+            ("encoding", lambda: self.create([], extra_body={"encoding": "klingon"})),
             ("endpoint", lambda: self.create([], "/v1/videos")),
             ("expires_after[anchor]", lambda: self.upload([], expires_after={**HOUR, "anchor": "now"})),
             ("extra", lambda: self.upload([], extra_body={"extra": 1})),

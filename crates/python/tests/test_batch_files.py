@@ -52,6 +52,11 @@ def test_json_lines_keep_their_encoding(client: Client, queue: str) -> None:
     for batch in (client.submit_jsonl(queue, text), client.submit_jsonl(queue, io.BytesIO(text.encode("utf-16-be")))):
         assert [result.prompt for result in client.batch_results(batch.id).results] == ["上", "b"]
 
+    batch = client.submit_jsonl(queue, '"večer"'.encode("cp1250"), encoding="windows-1250")
+    assert [result.prompt for result in client.batch_results(batch.id).results] == ["večer"]
+    with pytest.raises(ValueError, match="already decoded"):
+        client.submit_file(queue, io.StringIO("večer"), encoding="windows-1250")
+
 
 def test_a_cancelled_batch_is_resumed(queue: str) -> None:
     async def run() -> None:

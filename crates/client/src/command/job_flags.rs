@@ -89,7 +89,7 @@ struct InputFlags {
     /// Column separator [default: detected]
     #[arg(long, value_name = "CHARACTER")]
     delimiter: Option<String>,
-    /// Text encoding, such as windows-1252 [default: detected]
+    /// Text encoding of a file without a byte order mark, such as windows-1250 [default: utf-8]
     #[arg(long, value_name = "NAME")]
     encoding: Option<String>,
     /// Number of the header row, or 0 if there is none [default: detected]

@@ -5,14 +5,14 @@ use std::io::{self, Read};
 /// The file name that selects standard input.
 pub(super) const STANDARD_INPUT: &str = "-";
 
-/// Reads a file, or standard input for `-`, in any common encoding. Converts line endings to LF.
+/// Reads a file, or standard input for `-`. Converts line endings to LF.
 pub(super) fn read_text(file: &str) -> io::Result<String> {
     Ok(tollgate_text::normalize_lines(&tollgate_text::decode(&read_bytes(file)?)?))
 }
 
 /// Like [`read_text`], but preserves line endings, which may be part of the secret.
 pub(super) fn read_secret(file: &str) -> io::Result<String> {
-    Ok(tollgate_text::decode_secret(&read_bytes(file)?)?)
+    Ok(tollgate_text::decode(&read_bytes(file)?)?)
 }
 
 /// Reads a file, or standard input for `-`, without decoding it.

@@ -78,7 +78,7 @@ def _upload(url_path: str, answer: type[T], file: File, settings: Mapping[str, A
     """Builds a multipart form, which keeps long prompts and the webhook secret out of the URL."""
     if unknown := sorted(settings.keys() - FileSettings.__annotations__.keys()):
         raise TypeError(f"unexpected keyword argument {unknown[0]!r}")
-    content, filename = _read(file)
+    content, filename = _read(file, settings.get("encoding"))
     fields = present({"filename": filename, **present(settings)})
     if not isinstance(fields.get("webhook_events", ""), str):
         fields["webhook_events"] = ",".join(fields["webhook_events"])
@@ -94,11 +94,20 @@ def _upload(url_path: str, answer: type[T], file: File, settings: Mapping[str, A
     return Call("POST", url_path, answer, lines=b"".join(form), media_type=media_type, takes_ms=READ_MS)
 
 
-def _read(file: File) -> tuple[bytes, Optional[str]]:
+def _read(file: File, encoding: Optional[str]) -> tuple[bytes, Optional[str]]:
     """Returns a file's contents, and its name if it has one."""
     if isinstance(file, bytes):
         return file, None
     if isinstance(file, (str, os.PathLike)):
         return Path(file).read_bytes(), Path(file).name
     content, name = file.read(), getattr(file, "name", None)
-    return content.encode() if isinstance(content, str) else content, Path(name).name if isinstance(name, str) else None
+    return as_bytes(content, encoding), Path(name).name if isinstance(name, str) else None
+
+
+def as_bytes(content: Union[str, bytes], encoding: Optional[str]) -> bytes:
+    """Returns the bytes to upload. Text is sent as UTF-8, which the node would misread in another `encoding`."""
+    if not isinstance(content, str):
+        return content
+    if encoding is not None and encoding.lower() not in ("utf-8", "utf8"):
+        raise ValueError("encoding: does not apply to text that is already decoded; omit it, or pass a path or bytes")
+    return content.encode()

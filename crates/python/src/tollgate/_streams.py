@@ -10,6 +10,7 @@ from typing import Any, Optional, Union
 
 import httpx
 
+from tollgate._batch_files import as_bytes
 from tollgate._call import Call, path, present
 from tollgate._json import loads
 from tollgate.models import BatchAnswer, BatchProgress
@@ -25,6 +26,7 @@ def submit_jsonl(
     queue: str,
     lines: Lines,
     *,
+    encoding: Optional[str] = None,
     skip_invalid: Optional[bool] = None,
     expires_in: Optional[int] = None,
     metadata: Optional[Mapping[str, Any]] = None,
@@ -41,6 +43,7 @@ def submit_jsonl(
     Args:
         queue: Name of the queue.
         lines: A `pathlib.Path`, the contents of a file, or an iterable of lines, such as an open file.
+        encoding: Encoding of a path or bytes without a byte order mark, such as `"windows-1250"`. Default: UTF-8.
         skip_invalid: True to skip invalid lines and list them in the response's `skipped`. Default: an invalid line
             rejects the whole batch.
         expires_in: Seconds until queued messages expire, up to 30 days. Default: never.
@@ -51,6 +54,7 @@ def submit_jsonl(
         idempotency_key: Key that lets the server deduplicate retries.
     """
     query = {
+        "encoding": encoding,
         "skip_invalid": skip_invalid,
         "expires_in": expires_in,
         "metadata": metadata,
@@ -63,13 +67,13 @@ def submit_jsonl(
         path("/v1/queues/{}/batches", queue),
         BatchAnswer,
         query=present(query),
-        lines=_content(lines),
+        lines=_content(lines, encoding),
         idempotency_key=idempotency_key,
         idempotent=idempotency_key is not None,
     )
 
 
-def _content(lines: Lines) -> bytes:
+def _content(lines: Lines, encoding: Optional[str]) -> bytes:
     if isinstance(lines, os.PathLike):
         return Path(lines).read_bytes()
     if isinstance(lines, bytes):
@@ -81,8 +85,8 @@ def _content(lines: Lines) -> bytes:
         # Catch a file name passed as a string, which the node would reject as invalid JSON.
         if not lines.lstrip("\ufeff").lstrip().startswith(("{", '"')):
             raise ValueError(f"lines: {lines[:50]!r} is not JSON; to submit a file, pass a pathlib.Path")
-        return lines.encode()
-    encoded = (line.encode() if isinstance(line, str) else line for line in lines)
+        return as_bytes(lines, encoding)
+    encoded = (as_bytes(line, encoding) for line in lines)
     return b"\n".join(line.rstrip(b"\r\n") for line in encoded)
 
 

@@ -26,7 +26,7 @@ pub(super) fn read(path: &Path, max_bytes: u64) -> Result<String, TextFileError>
 
 /// Reads a file of at most `max_bytes`, and preserves its line endings, which may be part of the secret.
 pub(super) fn read_secret(path: &Path, max_bytes: u64) -> Result<String, TextFileError> {
-    Ok(tollgate_text::decode_secret(&read_bytes(path, max_bytes)?)?)
+    Ok(tollgate_text::decode(&read_bytes(path, max_bytes)?)?)
 }
 
 fn read_bytes(path: &Path, max_bytes: u64) -> Result<Vec<u8>, TextFileError> {

@@ -145,6 +145,7 @@ impl Replay {
     fn line(&mut self, line: &RawLine<'_>, format: &LogFormat) {
         let read = match line {
             RawLine::Text(text) => format.read(text, |line| self.request(line)),
+            RawLine::NotUtf8 => Err(LineProblem::NotUtf8),
             RawLine::TooLong => Err(LineProblem::TooLong(MAX_LINE_BYTES)),
         };
         if let Err(problem) = read {

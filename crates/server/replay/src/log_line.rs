@@ -43,6 +43,8 @@ pub(super) enum LineProblem {
     Empty,
     #[error("longer than {0} bytes")]
     TooLong(usize),
+    #[error("not UTF-8 text; save the log as UTF-8")]
+    NotUtf8,
     #[error("expected an address, two fields and a time in brackets")]
     NoTime,
     #[error("`{0}` is not a time such as 17/May/2015:10:05:03 +0000")]

@@ -1,6 +1,5 @@
 //! Splits arbitrary bytes into lines of bounded length.
 
-use std::borrow::Cow;
 use std::io::{self, BufRead, Read};
 
 /// Maximum line length, far above the length at which web servers truncate their lines.
@@ -15,8 +14,10 @@ pub(super) struct LogLines<R> {
 /// A line without its terminator.
 #[derive(Debug, Eq, PartialEq)]
 pub(super) enum RawLine<'a> {
-    /// The text, with invalid UTF-8 read as Windows-1252.
-    Text(Cow<'a, str>),
+    /// The text, without a byte order mark.
+    Text(&'a str),
+    /// The line is invalid UTF-8, or has the NULs of UTF-16 without a byte order mark.
+    NotUtf8,
     /// The line exceeds [`MAX_LINE_BYTES`].
     TooLong,
 }
@@ -47,7 +48,9 @@ impl<R: BufRead> LogLines<R> {
         }
 
         let line = self.buffer.strip_suffix(b"\n").unwrap_or(&self.buffer);
-        Ok(Some(RawLine::Text(tollgate_text::decode_lenient(line))))
+        let text = str::from_utf8(line).ok().filter(|text| !text.contains('\0'));
+        // Concatenated logs have a byte order mark at each joint.
+        Ok(Some(text.map_or(RawLine::NotUtf8, |text| RawLine::Text(text.trim_start_matches('\u{feff}')))))
     }
 
     /// Skips the hole that logrotate's `copytruncate`, or a crash, leaves before a line.

@@ -13,6 +13,9 @@ use super::progress;
 /// The first bytes of a gzip stream (RFC 1952 §2.3.1).
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 
+/// The number of bytes that identify a file format.
+const SIGNATURE_BYTES: u64 = 16;
+
 /// Read buffer size. It exceeds the default because logs are large.
 const BUFFER_BYTES: usize = 128 << 10;
 
@@ -44,13 +47,17 @@ impl LogSource {
     pub(super) fn new(reader: impl Read + 'static, progress: ProgressBar) -> io::Result<Self> {
         let mut reader = progress.wrap_read(reader);
         let mut start = Vec::new();
-        reader.by_ref().take(GZIP_MAGIC.len() as u64).read_to_end(&mut start)?;
-        let is_gzip = start == GZIP_MAGIC;
+        reader.by_ref().take(SIGNATURE_BYTES).read_to_end(&mut start)?;
+        let is_gzip = start.starts_with(&GZIP_MAGIC);
+        if !is_gzip {
+            tollgate_text::reject_binary(&start)?;
+        }
+
         let whole = BufReader::with_capacity(BUFFER_BYTES, Cursor::new(start).chain(reader));
         let reader: Box<dyn BufRead> = if is_gzip {
-            Box::new(tollgate_text::lenient_reader(MultiGzDecoder::new(whole))?)
+            Box::new(tollgate_text::lenient_reader(MultiGzDecoder::new(whole)))
         } else {
-            Box::new(tollgate_text::lenient_reader(whole)?)
+            Box::new(tollgate_text::lenient_reader(whole))
         };
         Ok(Self { reader, is_gzip, progress })
     }

@@ -103,8 +103,6 @@ fn of_media_type(media_type: &str) -> Option<InputFormat> {
 fn reject_markup(start: &str) -> Result<(), InputError> {
     let kinds = [
         ("```", "starts with a Markdown code fence (```); remove the fence"),
-        ("{\\rtf", "is rich text (RTF); save it as plain text"),
-        ("%pdf-", "is a PDF document; save the prompts as text, CSV or xlsx"),
         ("<?xml", "is XML; save it as CSV or xlsx"),
         ("<!doctype", "is HTML; save it as CSV or xlsx"),
         ("<html", "is HTML; save it as CSV or xlsx"),

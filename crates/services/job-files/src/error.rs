@@ -2,6 +2,8 @@
 
 use std::io;
 
+use tollgate_text::DecodeError;
+
 /// The reason why a file cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub enum InputError {
@@ -43,6 +45,9 @@ impl InputError {
 
 impl From<io::Error> for InputError {
     fn from(error: io::Error) -> Self {
+        if let Some(problem) = DecodeError::advise_encoding(&error) {
+            return Self::invalid("encoding", problem);
+        }
         match error.kind() {
             io::ErrorKind::InvalidData => Self::file(error.to_string()),
             io::ErrorKind::FileTooLarge => Self::TooLarge(error.to_string()),

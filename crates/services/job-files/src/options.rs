@@ -51,7 +51,7 @@ impl fmt::Display for InputFormat {
     }
 }
 
-/// How to read a file. Options that are `None` are detected.
+/// How to read a file. The format and the layout are detected unless an option sets them.
 #[derive(Clone, Debug, Default)]
 pub struct InputOptions {
     /// The file's format.
@@ -70,7 +70,7 @@ pub struct InputOptions {
     pub sheet: Option<String>,
     /// The separator of cells: one ASCII character, or `tab`.
     pub delimiter: Option<String>,
-    /// The name of the text encoding.
+    /// The WHATWG label of the text encoding, for a file without a byte order mark. The default is UTF-8.
     pub encoding: Option<String>,
     /// The row with the column names, starting at 1. With 0, the columns are named `1`, `2` and so on.
     pub header_row: Option<u64>,

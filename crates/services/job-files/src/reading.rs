@@ -2,6 +2,8 @@
 
 use std::io::{Read, Seek};
 
+use tollgate_text::Encoding;
+
 use crate::error::InputError;
 use crate::header::Selection;
 use crate::options::{InputFormat, InputOptions};
@@ -54,9 +56,8 @@ fn read_input(
     let mut source = Source::open(file, options.encoding.as_deref())?;
     let format = detection::format_of(&mut source, options, &selection)?;
     options.check(format)?;
-    let encoding = source.encoding.to_string();
-    if !encoding.eq_ignore_ascii_case("utf-8") {
-        output.notes.push(format!("decoded as {encoding}"));
+    if source.encoding != Encoding::UTF_8 {
+        output.notes.push(format!("decoded as {}", source.encoding));
     }
 
     match format {

@@ -2,7 +2,7 @@
 
 use std::io::{BufRead, ErrorKind, Read, Seek};
 
-use tollgate_text::Encoding;
+use tollgate_text::{Encoding, TextReader};
 
 use crate::MAX_RECORD_BYTES;
 use crate::error::InputError;
@@ -30,20 +30,20 @@ pub(crate) struct Source<'a> {
 }
 
 impl<'a> Source<'a> {
-    pub(crate) fn open(mut file: &'a mut dyn Input, encoding: Option<&str>) -> Result<Self, InputError> {
-        let encoding = match encoding {
-            Some(name) => {
-                name.parse::<Encoding>().map_err(|error| InputError::invalid("encoding", error.to_string()))?
-            }
-            None => Encoding::detect(&mut file)?,
-        };
+    /// Opens a file at its start. Its encoding is that of its byte order mark, or else `label`, or else UTF-8.
+    pub(crate) fn open(file: &'a mut dyn Input, label: Option<&str>) -> Result<Self, InputError> {
+        let chosen = label.map_or(Ok(Encoding::UTF_8), str::parse);
+        let chosen = chosen.map_err(|error| InputError::invalid("encoding", error.to_string()))?;
+        let mut text = TextReader::new(&mut *file, chosen);
+        text.fill_buf()?;
+        let encoding = text.encoding();
         Ok(Self { file, encoding, head: None })
     }
 
     /// Returns the text from its start, as UTF-8.
     pub(crate) fn text(&mut self) -> Result<Box<dyn BufRead + '_>, InputError> {
         self.file.rewind()?;
-        Ok(Box::new(self.encoding.reader(&mut *self.file)))
+        Ok(Box::new(TextReader::new(&mut *self.file, self.encoding)))
     }
 
     pub(crate) fn lines(&mut self) -> Result<Box<dyn Iterator<Item = Line> + '_>, InputError> {
@@ -55,8 +55,7 @@ impl<'a> Source<'a> {
                 }
                 _ => error.into(),
             })?;
-            // Concatenated files have a byte order mark at each joint.
-            Ok((number, line.strip_prefix('\u{feff}').map(str::to_owned).unwrap_or(line)))
+            Ok((number, line))
         })))
     }
 

@@ -68,13 +68,11 @@ fn rejects(settings: &str, file: impl AsRef<[u8]>, cause: &str) {
     assert!(found.as_ref().is_err_and(|error| error.contains(cause)), "expected {cause:?}, found {found:?}");
 }
 
-/// Returns Latin-1 `text` in each encoding, with each line ending.
+/// Returns `text` in each encoding that needs no option, with each line ending.
 fn saved(text: &str) -> Vec<Vec<u8>> {
     let encoded = |text: String| {
         let marked = format!("\u{feff}{text}");
         [
-            text.chars().map(|c| c as u8).collect(),
-            text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
             marked.encode_utf16().flat_map(u16::to_le_bytes).collect(),
             marked.encode_utf16().flat_map(u16::to_be_bytes).collect(),
             marked.into_bytes(),
@@ -102,6 +100,30 @@ fn plain_lines_are_prompts() {
     rejects("a.txt", "{\\rtf1 Hello}", "RTF");
     rejects("a.txt", " \n", "empty");
     rejects("", "messages=a", "format: is required");
+}
+
+#[test]
+fn an_unmarked_file_is_utf8_unless_its_encoding_is_named() {
+    for (name, file) in [
+        ("a.csv", &b"prompt\nve\xe8er"[..]),
+        ("a.txt", b"\nve\xe8er"),
+        ("a.jsonl", b"\n\"ve\xe8er\""),
+        ("a.json", b"[\n\"ve\xe8er\"]"),
+    ] {
+        for settings in [name.to_owned(), format!("format={}", &name[2..])] {
+            rejects(&settings, file, "encoding: line 2 is not valid UTF-8; save the file as UTF-8, or set `encoding`");
+            check(&format!("{settings}&encoding=windows-1250"), file, &["večer"]);
+        }
+    }
+
+    let late = ["prompt\n".as_bytes(), &b"Say hello\n".repeat(20_000), b"ve\xe8er\n"].concat();
+    rejects("a.csv", late, "encoding: line 20002 is not valid UTF-8");
+    let utf16 = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>();
+    rejects("a.csv", utf16("prompt\na"), "encoding: line 1 has a NUL");
+    check("a.csv&encoding=utf-16le", utf16("prompt\nvečer"), &["večer"]);
+    let marked = contents("a.csv&encoding=windows-1250", utf16("\u{feff}prompt\nvečer")).expect("the mark decides");
+    assert!(marked.notes.contains("decoded as UTF-16LE") && marked.messages[0].contains("večer"), "{marked:?}");
+    rejects("a.csv&encoding=windows-1250", b"\x1f\x8b\x08", "file: the file is compressed");
 }
 
 #[test]

@@ -1,9 +1,10 @@
-//! Handles the text that users write and read: decodes files in any common encoding and with any line ending,
+//! Handles the text that users write and read: decodes files, treats all line endings alike,
 //! recognizes typos, hides credentials, and formats money and durations.
 
 #![warn(missing_docs)]
 
 mod amounts;
+mod decoder;
 mod encoding;
 mod error;
 mod file;
@@ -11,15 +12,15 @@ mod lines;
 mod lookalike;
 mod redaction;
 mod signature;
-mod survey;
 #[cfg(test)]
 mod tests;
-mod transcoder;
 
 pub use amounts::{decimal_dollars, dollars, duration, duration_rounded_down};
+pub use decoder::{TextReader, decode};
 pub use encoding::{Encoding, UnknownEncoding};
 pub use error::DecodeError;
-pub use file::{decode, decode_lenient, decode_secret, lenient_reader, read, read_lenient};
+pub use file::{lenient_reader, read, read_lenient};
 pub use lines::{lines, normalize_lines};
 pub use lookalike::is_lookalike;
 pub use redaction::{hide_credential, is_secret, redact};
+pub use signature::reject_binary;

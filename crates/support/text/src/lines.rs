@@ -18,7 +18,7 @@ pub fn normalize_lines(text: &str) -> String {
     normal
 }
 
-/// Splits UTF-8 into lines without their endings or a leading byte order mark.
+/// Splits UTF-8 into lines without their endings, or the byte order marks that concatenated files have.
 ///
 /// A line longer than `max_bytes` yields an error of the kind [`io::ErrorKind::InvalidInput`], and iteration
 /// continues with the next line. A read error ends the iteration.
@@ -45,9 +45,7 @@ fn next_line(source: &mut impl BufRead, max_bytes: usize) -> io::Result<Option<S
     }
 
     let mut line = String::from_utf8(line).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
-    if line.starts_with('\u{feff}') {
-        line.remove(0);
-    }
+    line.drain(..line.len() - line.trim_start_matches('\u{feff}').len());
     Ok(Some(line))
 }
 
@@ -95,9 +93,11 @@ pub(crate) struct LineCounter {
 }
 
 impl LineCounter {
-    pub(crate) fn add(&mut self, character: char) {
-        self.endings += u64::from(character == '\r' || (character == '\n' && !self.follows_cr));
-        self.follows_cr = character == '\r';
+    pub(crate) fn add(&mut self, text: &str) {
+        for byte in text.bytes() {
+            self.endings += u64::from(byte == b'\r' || (byte == b'\n' && !self.follows_cr));
+            self.follows_cr = byte == b'\r';
+        }
     }
 
     pub(crate) fn current(&self) -> u64 {

@@ -46,8 +46,8 @@ fn what_is_not_yaml_is_told_by_line() {
         ("alerts: {error_rate_threshold: .nan}", "t.yaml:1:32: is not valid YAML: value `.nan` is not a finite number"),
         (
             "log: a\0b",
-            "t.yaml: cannot be read: line 1 has a NUL or control byte, so the file is binary or mixes encodings; \
-             save it as UTF-8 text",
+            "t.yaml: cannot be read: line 1 has a NUL character, as in UTF-16 without a byte order mark or UTF-32; \
+             save the file as UTF-8",
         ),
         ("- a", "t.yaml:1:1: must be a map of settings, such as `http: 127.0.0.1:8080`"),
         ("just words", "t.yaml:1:1: must be a map of settings, such as `http: 127.0.0.1:8080`"),
@@ -387,11 +387,7 @@ fn files_that_hold_no_configuration_are_told() {
     files.write("huge.yaml", vec![b'#'; 4 * 1024 * 1024 + 1]);
     check("missing.yaml", "missing.yaml: cannot be read: No such file or directory (os error 2)");
     check("directory.yaml", "directory.yaml: is a directory, not a file");
-    check(
-        "mixed.yaml",
-        "mixed.yaml: cannot be read: the file mixes encodings: line 2 is not UTF-8, but other parts are; \
-         save it as UTF-8",
-    );
+    check("mixed.yaml", "mixed.yaml: cannot be read: line 2 is not valid UTF-8; save the file as UTF-8");
     check("huge.yaml", "huge.yaml: is larger than 4096 KiB");
 }
 

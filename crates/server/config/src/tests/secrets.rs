@@ -206,7 +206,7 @@ fn no_mistake_in_a_variable_shows_a_secret() {
 fn a_secret_does_not_depend_on_the_encoding_of_its_file() {
     let files = Files::new();
     let utf16: Vec<_> = "\u{feff} clé\r\nb\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
-    for content in [" clé\r\nb\n".as_bytes(), "\u{feff} clé\r\nb".as_bytes(), b" cl\xe9\r\nb\r", &utf16] {
+    for content in [" clé\r\nb\n".as_bytes(), "\u{feff} clé\r\nb".as_bytes(), " clé\r\nb\r".as_bytes(), &utf16] {
         let file = files.write("secret", content);
         let yaml = format!("alerts: {{receivers: {{webhook: {{url: 'http://localhost', secret_file: {file:?}}}}}}}");
         let webhook = load_yaml(yaml).expect("it is valid").alerts.receivers.webhook.expect("it is configured");

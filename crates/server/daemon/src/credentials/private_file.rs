@@ -53,7 +53,7 @@ pub(crate) fn read_private(path: &Path) -> Result<Zeroizing<String>, CredentialE
     if bytes.len() as u64 > MAX_BYTES {
         return Err(CredentialError::new(path, format!("is larger than {MAX_BYTES} bytes")));
     }
-    let text = Zeroizing::new(tollgate_text::decode_secret(&bytes).map_err(|error| unreadable(error.into()))?);
+    let text = Zeroizing::new(tollgate_text::decode(&bytes).map_err(|error| unreadable(error.into()))?);
     Ok(Zeroizing::new(tollgate_text::normalize_lines(&text)))
 }
 

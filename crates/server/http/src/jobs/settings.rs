@@ -32,7 +32,7 @@ pub(super) struct Settings {
     sheet: Option<String>,
     /// Separator of cells: one ASCII character, or `tab`. Detected by default.
     delimiter: Option<String>,
-    /// Text encoding, such as `shift_jis`. Unicode and Windows-1252 are detected.
+    /// Text encoding of a file without a byte order mark, such as `windows-1250`. Default: `utf-8`.
     encoding: Option<String>,
     /// Row with the column names, or 0 if there is none. Detected by default.
     header_row: Option<u64>,
@@ -157,7 +157,7 @@ impl Settings {
         Ok(Some(webhook))
     }
 
-    /// Returns the idempotency digest of an upload. For JSON without settings it is the file's hash, as in `29a42c8`.
+    /// Returns the idempotency digest of an upload. For JSON without settings it is the file's hash.
     pub(super) fn digest(&self, file: Digest, format: InputFormat) -> Digest {
         let mut given = self.given();
         given.retain(|name, value| name != "filename" && name != "format" && *value != Value::Bool(false));

@@ -130,14 +130,14 @@ fn times_are_read_in_their_zone_and_only_if_they_are_in_the_calendar() {
     }
 }
 
-/// The lengths of the lines in `bytes`; `None` for one that is too long.
+/// The lengths of the lines in `bytes`; `None` for one that is too long or not UTF-8.
 fn lengths(bytes: &[u8]) -> Vec<Option<usize>> {
-    let mut lines = LogLines::new(tollgate_text::lenient_reader(bytes).expect("it is text"));
+    let mut lines = LogLines::new(tollgate_text::lenient_reader(bytes));
     let mut lengths = Vec::new();
     while let Some(line) = lines.next().expect("memory can be read") {
         lengths.push(match line {
             RawLine::Text(text) => Some(text.chars().count()),
-            RawLine::TooLong => None,
+            RawLine::NotUtf8 | RawLine::TooLong => None,
         });
     }
     lengths
@@ -154,7 +154,7 @@ fn a_line_of_any_length_and_any_bytes_is_one_line() {
         (b"".to_vec(), vec![]),
         (b"ab\nc".to_vec(), vec![Some(2), Some(1)]),
         (b"ab\r\n\nc\n".to_vec(), vec![Some(2), Some(0), Some(1)]),
-        (b"a\xff\xfe\0b\n".to_vec(), vec![Some(5)]),
+        (b"a\xff\xfe\0b\nab".to_vec(), vec![None, Some(2)]),
         (format!("{longest}\nab\n").into_bytes(), vec![Some(MAX_LINE_BYTES), Some(2)]),
         (format!("{too_long}\nab\n").into_bytes(), vec![None, Some(2)]),
         (format!("{far_too_long}\n{far_too_long}").into_bytes(), vec![None, None]),

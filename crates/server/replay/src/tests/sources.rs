@@ -73,12 +73,16 @@ invalid lines skipped: 7 of 9
 #[test]
 fn a_log_without_a_request_is_an_error_that_names_it() {
     let cut = &gzip(LINE)[..12];
-    let cases: [(&[u8], &str); 5] = [
+    let cases: [(&[u8], &str); 6] = [
         (b"", "log: the log is empty"),
         (b"\n", "log: not an access log: none of its 1 lines is a request (line 1: empty line)"),
         (
             b"a\nb\n",
             "log: not an access log: none of its 2 lines is a request (line 1: expected an address, two fields and a time in brackets)",
+        ),
+        (
+            b"a\0b\0",
+            "log: not an access log: none of its 1 lines is a request (line 1: not UTF-8 text; save the log as UTF-8)",
         ),
         (b"\x1f\x8bnot gzip", "log: damaged before its first request: invalid gzip header"),
         (cut, "log: damaged before its first request: incomplete deflate stream"),
@@ -130,9 +134,17 @@ fn encodings_and_line_endings_do_not_change_the_report() {
     let clean = LINE.repeat(3);
     let expected = head(clean.as_bytes());
     for text in [clean.replace('\n', "\r"), format!("\u{feff}{}", clean.replace('\n', "\r\n"))] {
-        let utf16: Vec<_> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let marked = format!("\u{feff}{}", text.trim_start_matches('\u{feff}'));
+        let utf16: Vec<_> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
         for log in [gzip(&text), gzip(&utf16), text.into_bytes(), utf16] {
             assert_eq!(head(&log), expected);
         }
     }
+}
+
+#[test]
+fn a_line_in_another_encoding_is_skipped_and_named() {
+    let log = [LINE.as_bytes(), LINE.trim_end().as_bytes(), b" \"-\" \"caf\xe9\"\n", LINE.as_bytes()].concat();
+    let report = head(&log).expect("it has requests");
+    assert!(report.ends_with("skipped: 1 of 3\n  line 2: not UTF-8 text; save the log as UTF-8"), "{report}");
 }

@@ -59,7 +59,8 @@ impl WhatIf<'_> {
         let mut journal = Journal::default();
         loop {
             let parsed = match lines.next() {
-                Ok(Some(RawLine::Text(text))) => format.read(&text, |line| (line.at, mapping.request(line))),
+                Ok(Some(RawLine::Text(text))) => format.read(text, |line| (line.at, mapping.request(line))),
+                Ok(Some(RawLine::NotUtf8)) => Err(LineProblem::NotUtf8),
                 Ok(Some(RawLine::TooLong)) => Err(LineProblem::TooLong(MAX_LINE_BYTES)),
                 Ok(None) => return journal,
                 Err(error) => return Journal { damage: Some(error.to_string()), ..journal },

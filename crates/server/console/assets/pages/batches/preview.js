@@ -15,8 +15,9 @@ const TYPING_PAUSE_MS = 400;
  * Keeps the first rows, the column buttons and the estimate in step with the form.
  * @param {import("../../kit.js").Field} prompt
  * @param {import("../../kit.js").Field} model
+ * @param {import("../../kit.js").Field} encoding Is revealed when the file needs it.
  */
-export function livePreview(prompt, model) {
+export function livePreview(prompt, model, encoding) {
   const [sample, columns] = [h("div.batches-slot"), h("div.batches-slot.batches-columns.row")];
   const estimate = h("div.batches-slot", { role: "status" });
   /** @type {File | undefined} */
@@ -35,6 +36,7 @@ export function livePreview(prompt, model) {
     const result = await send("/estimate", values, { signal }).catch((error) => error);
     if (signal.aborted) return;
     model.report(result.field === "model" ? result.message : "");
+    if (result.field === "encoding") encoding.el.closest("details")?.setAttribute("open", "");
     showEstimate(result instanceof Error ? problemView(result) : estimateView(result));
   }
 

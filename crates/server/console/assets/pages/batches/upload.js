@@ -47,7 +47,15 @@ export async function upload(queue) {
     placeholder: "Queue default",
     suggestions: models?.flat(),
   });
-  const preview = livePreview(prompt, model);
+  const encoding = textField({
+    name: "encoding",
+    label: "Encoding",
+    half: true,
+    placeholder: "utf-8",
+    suggestions: ["windows-1250", "windows-1251", "windows-1252", "macintosh", "shift_jis", "gbk", "utf-16le"],
+    hint: "For a file that is not UTF-8. Check the letters in the preview.",
+  });
+  const preview = livePreview(prompt, model, encoding);
   const closing = new AbortController();
   let last = { file: undefined, name: "", settings: "", key: "" };
 
@@ -72,7 +80,7 @@ export async function upload(queue) {
     fields: [
       models?.length === 0 &&
         notice("warn", "There is no provider to run the batch", link("providers", {}, "Add a provider")),
-      h("div.grid.top.batches-upload", h("div.fields", inputs(prompt, preview.columns, queueField, model)), preview.el),
+      h("div.grid.top.batches-upload", h("div.fields", inputs(prompt, preview.columns, queueField, model, encoding)), preview.el),
     ],
     submit: "Submit batch",
     onInput,
@@ -104,8 +112,9 @@ async function knownQueues() {
  * @param {HTMLElement} columns The buttons that insert a column into the prompt.
  * @param {import("../../kit.js").Field} queue
  * @param {import("../../kit.js").Field} model
+ * @param {import("../../kit.js").Field} encoding
  */
-function inputs(prompt, columns, queue, model) {
+function inputs(prompt, columns, queue, model, encoding) {
   return [
     fileField({
       name: "file",
@@ -120,7 +129,7 @@ function inputs(prompt, columns, queue, model) {
     textField({ name: "name", label: "Name", errors: ["metadata"] }),
     checkField({ name: "skip_invalid", label: "Skip invalid rows" }),
     disclosure("Model settings and limits", h("div.fields", runFields())),
-    disclosure("File options", h("div.fields", fileFields())),
+    disclosure("File options", h("div.fields", fileFields(encoding))),
   ];
 }
 
@@ -134,7 +143,8 @@ function runFields() {
   ];
 }
 
-function fileFields() {
+/** @param {import("../../kit.js").Field} encoding */
+function fileFields(encoding) {
   const detected = { half: true, placeholder: "Detected" };
   return [
     textField({ name: "id_column", label: "ID column", half: true, hint: "Identifies each row in the results." }),
@@ -162,11 +172,6 @@ function fileFields() {
     }),
     textField({ name: "sheet", label: "Sheet", ...detected }),
     textField({ name: "delimiter", label: "Delimiter", suggestions: [",", ";", "tab", "|"], ...detected }),
-    textField({
-      name: "encoding",
-      label: "Encoding",
-      suggestions: ["utf-8", "windows-1252", "shift_jis"],
-      ...detected,
-    }),
+    encoding,
   ];
 }

@@ -6,6 +6,7 @@ use serde_json::{Map, Value};
 use tollgate_api::BatchRequest;
 use tollgate_job_service::{JobService, Submitted};
 use tollgate_jobs::BatchId;
+use tollgate_text::Encoding;
 
 use super::files::{check_anchor, life_s};
 use super::input::Input;
@@ -24,6 +25,8 @@ pub(super) struct NewBatch {
     completion_window: String,
     metadata: Option<Map<String, Value>>,
     output_expires_after: Option<Expiry>,
+    /// The input file's encoding. OpenAI has no such field.
+    encoding: Option<String>,
 }
 
 /// The retention of result files, from the end of the batch.
@@ -37,7 +40,9 @@ struct Expiry {
 impl NewBatch {
     /// Submits the batch. An invalid file yields a failed batch, because OpenAI validates files asynchronously.
     pub(super) async fn submit(self, jobs: &JobService, headers: &HeaderMap) -> Result<BatchId, ProblemResponse> {
-        let Self { input_file_id, endpoint, completion_window, metadata, output_expires_after } = self;
+        let Self { input_file_id, endpoint, completion_window, metadata, output_expires_after, encoding } = self;
+        let encoding = encoding.as_deref().map_or(Ok(Encoding::UTF_8), str::parse);
+        let encoding = encoding.map_err(|error| bad_field("encoding", error.to_string()))?;
         let (expires_in, metadata) = (Some(window_s(&completion_window)?), metadata.unwrap_or_default());
         let submitted = Submitted {
             request: BatchRequest { expires_in, metadata, ..BatchRequest::default() },
@@ -51,16 +56,12 @@ impl NewBatch {
         let file = jobs.file(&input_file_id).await.map_err(refused)?;
         let mut origin = Origin { input_file_id, endpoint, completion_window, ..Origin::default() };
 
-        origin.errors = match Input::open(jobs, &file).await? {
-            Ok(input) => {
-                origin.model = input.model();
-                let upload = jobs.submit(Submitted { protocol: origin.protocol(), ..submitted.clone() }).await;
-                match input.submit(upload.map_err(refused)?).await.map_err(refused)? {
-                    Ok(id) => return Ok(id),
-                    Err(errors) => errors,
-                }
-            }
-            Err(error) => vec![error],
+        let input = Input::open(jobs, &file, encoding).await?;
+        origin.model = input.model();
+        let upload = jobs.submit(Submitted { protocol: origin.protocol(), ..submitted.clone() }).await;
+        origin.errors = match input.submit(upload.map_err(refused)?).await.map_err(refused)? {
+            Ok(id) => return Ok(id),
+            Err(errors) => errors,
         };
         jobs.submit_empty(Submitted { key: None, protocol: origin.protocol(), ..submitted }).await.map_err(refused)
     }

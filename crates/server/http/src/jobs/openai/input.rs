@@ -7,7 +7,7 @@ use tollgate_api::FieldError;
 use tollgate_job_files::MAX_RECORD_BYTES;
 use tollgate_job_service::{JobRequestError, JobService, RawMessage, Upload};
 use tollgate_jobs::{BatchId, File, MAX_MESSAGES};
-use tollgate_text::Encoding;
+use tollgate_text::{DecodeError, Encoding, TextReader};
 
 use super::line_error::LineError;
 use crate::jobs::problems::refused;
@@ -31,21 +31,17 @@ pub(super) struct Input {
 }
 
 impl Input {
-    /// Opens a file. The inner error means that it is not text.
-    pub(super) async fn open(jobs: &JobService, file: &File) -> Result<Result<Self, LineError>, ProblemResponse> {
-        // Detecting the encoding takes a pass over the whole file, so read a local copy.
+    /// Opens a file, which is in `encoding` unless it has a byte order mark.
+    pub(super) async fn open(jobs: &JobService, file: &File, encoding: Encoding) -> Result<Self, ProblemResponse> {
+        // The reader blocks, so it reads a local copy.
         let mut failure = None;
         let contents = jobs.file_contents(file).inspect_err(|error| failure = Some(error.clone()));
         let spool = Spool::receive(jobs, contents).await;
         // An unavailable job group must yield a status that clients retry.
-        let Spool { file: mut copy, digest } = spool.map_err(|problem| failure.map_or(problem, refused))?;
+        let Spool { file: copy, digest } = spool.map_err(|problem| failure.map_or(problem, refused))?;
 
-        let opened = blocking(move || {
-            let text = Encoding::detect(&mut copy).map_err(|error| unreadable(&error))?.reader(copy);
-            let lines = Box::new((1..).zip(tollgate_text::lines(text, MAX_RECORD_BYTES)));
-            Ok(Self { lines, page: Vec::new(), digest }.with_next_page())
-        });
-        Ok(opened.await)
+        let lines = Box::new((1..).zip(tollgate_text::lines(TextReader::new(copy, encoding), MAX_RECORD_BYTES)));
+        Ok(blocking(move || Self { lines, page: Vec::new(), digest }.with_next_page()).await)
     }
 
     /// Returns the model that the first request names.
@@ -123,7 +119,7 @@ fn reason_to_stop(count: u32, errors: &[LineError]) -> Option<LineError> {
 }
 
 fn unreadable(error: &io::Error) -> LineError {
-    LineError::new("invalid_file_format", &error.to_string())
+    LineError::new("invalid_file_format", &DecodeError::advise_encoding(error).unwrap_or_else(|| error.to_string()))
 }
 
 fn parse(line: &str) -> Result<RawMessage, LineError> {
