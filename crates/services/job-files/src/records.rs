@@ -1,9 +1,10 @@
-//! Splits delimited text into rows.
+//! Splits delimited text into rows with the `csv` parser.
 //!
-//! The `csv` parser accepts any input: an unclosed quote swallows the following rows, and a space before a quote
-//! disables it. Each record's quoting is therefore checked and normalized to RFC 4180 before it is parsed.
+//! That parser accepts any input: an unclosed quote swallows the following rows, and the quotes of `"Hello" in French`
+//! vanish. Each record is therefore compared with the text that it was parsed from.
 
-use std::collections::VecDeque;
+use std::io::{self, Read};
+use std::mem;
 
 use crate::MAX_RECORD_BYTES;
 use crate::error::InputError;
@@ -13,112 +14,156 @@ use crate::source::Line;
 /// Maximum number of empty cells beyond [`MAX_COLUMNS`]: the width of a spreadsheet.
 const MAX_PADDING: usize = 16_384;
 
+/// Maximum number of separators in a record, including quoted ones. The parser needs eight bytes for each cell.
+const MAX_SEPARATORS: usize = MAX_RECORD_BYTES / 8;
+
+/// The separator of a single column. Decoded text never has it.
+const NO_DELIMITER: char = '\0';
+
 /// The rows of delimited text.
 pub(crate) struct Records<'a> {
-    lines: Box<dyn Iterator<Item = Line> + 'a>,
-    /// `None` for a single column, whose text may contain any separator.
-    delimiter: Option<char>,
-    /// Whether the cells beyond [`MAX_COLUMNS`] are dropped instead of rejected.
+    parser: csv::Reader<Feed<'a>>,
+    delimiter: char,
+    /// Whether surplus columns and spaces before a quote are accepted.
     is_lenient: bool,
-    /// Its input holds at most one record.
-    parser: csv::Reader<VecDeque<u8>>,
 }
 
 impl<'a> Records<'a> {
+    /// `delimiter` is ASCII, or `None` for a single column, whose text may contain any separator.
     pub(crate) fn new(lines: Box<dyn Iterator<Item = Line> + 'a>, delimiter: Option<char>) -> Self {
-        let parser = csv::ReaderBuilder::new().has_headers(false).flexible(true).from_reader(VecDeque::new());
-        Self { lines, delimiter, is_lenient: false, parser }
+        let delimiter = delimiter.unwrap_or(NO_DELIMITER);
+        let parser = csv::ReaderBuilder::new()
+            .delimiter(delimiter as u8)
+            .has_headers(false)
+            .flexible(true)
+            .from_reader(Feed { lines, delimiter, record: RecordText::default() });
+        Self { parser, delimiter, is_lenient: false }
     }
 
-    /// Like [`Records::new`], for guessing the separator. A table with too many columns is still recognized, and then
-    /// rejected for that bound.
+    /// Like [`Records::new`], for guessing the separator. A table with a flaw is still recognized, and then rejected
+    /// for that flaw.
     pub(crate) fn sampled(lines: Box<dyn Iterator<Item = Line> + 'a>, delimiter: Option<char>) -> Self {
         Self { is_lenient: true, ..Self::new(lines, delimiter) }
     }
 
-    /// Returns the record that starts with the line `text`, with commas between its fields and each field quoted.
-    fn normalize(&mut self, number: u64, mut text: String) -> Result<String, InputError> {
-        let (mut record, mut start) = (String::new(), 0);
-        for _ in 0..MAX_COLUMNS {
-            let quote = self.skip_spaces(&text, start);
-            let end = if let Some(end) = self.quoted_end(number, &mut text, quote)? {
-                record.push_str(&text[quote..end]);
-                self.skip_spaces(&text, end)
-            } else {
-                let length = self.delimiter.and_then(|delimiter| text[start..].find(delimiter));
-                let end = length.map_or(text.len(), |length| start + length);
-                record.extend(["\"", &text[start..end].replace('"', "\"\""), "\""]);
-                end
-            };
-            if end == text.len() {
-                return Ok(record + "\n");
-            }
-            record.push(',');
-            start = end + 1;
+    /// Converts the `fields` that the parser found in `text`, which starts in line `number`.
+    fn row(&self, number: u64, fields: &csv::StringRecord, mut text: &str) -> Result<Row, InputError> {
+        let mut cells = Vec::new();
+        for field in fields.iter().take(MAX_COLUMNS) {
+            let (cell, bytes) =
+                self.cell(field, text).map_err(|problem| InputError::file(format!("line {number} {problem}")))?;
+            cells.push(Cell::Text(cell.to_owned()));
+            text = text.get(bytes + 1..).unwrap_or_default();
         }
+
         // Spreadsheets export formatted but empty columns as bare separators.
-        let is_padding = text.len() - start <= MAX_PADDING && text[start..].chars().all(|c| Some(c) == self.delimiter);
-        if is_padding || self.is_lenient { Ok(record + "\n") } else { Err(too_many_columns(number)) }
+        let is_padding =
+            fields.len() <= MAX_COLUMNS + MAX_PADDING && fields.iter().skip(MAX_COLUMNS).all(str::is_empty);
+        if is_padding || self.is_lenient { Ok(Row::new(number, cells)) } else { Err(too_many_columns(number)) }
     }
 
-    fn skip_spaces(&self, text: &str, from: usize) -> usize {
-        text.len() - text[from..].trim_start_matches(|c| c == ' ' && Some(c) != self.delimiter).len()
-    }
-
-    /// Returns the end of the quoted field at `start`, and appends the lines that it spans to `text`. Returns `None`
-    /// if the field is not quoted, which includes `"Hello" in French`.
-    fn quoted_end(&mut self, number: u64, text: &mut String, start: usize) -> Result<Option<usize>, InputError> {
-        if !text[start..].starts_with('"') {
-            return Ok(None);
-        }
-        let unclosed = || {
-            InputError::file(format!("line {number} has an unclosed quote; write a quote inside a quoted cell as \"\""))
-        };
-        let mut end = start + 1;
-        loop {
-            if let Some(offset) = text[end..].find('"') {
-                end += offset + 1;
-                if !text[end..].starts_with('"') {
-                    break;
-                }
-                end += 1;
+    /// Checks a field against the start of `text`. Returns the cell, and its length in `text`.
+    fn cell<'t>(&self, field: &'t str, text: &'t str) -> Result<(&'t str, usize), &'static str> {
+        if !text.starts_with('"') {
+            let hides_quote = field.trim_start_matches(' ').starts_with('"') && !self.is_lenient;
+            return if hides_quote {
+                Err("has a space before an opening quote; remove it")
             } else {
-                end = text.len();
-                let (_, line) = self.lines.next().filter(|_| end < MAX_RECORD_BYTES).ok_or_else(unclosed)??;
-                text.extend(["\n", &line]);
+                Ok((field, field.len()))
+            };
+        }
+
+        // The parser appends any spaces after the closing quote to the field.
+        for cell in [field, field.trim_end_matches(' ')] {
+            let quoted = format!("\"{}\"", cell.replace('"', "\"\""));
+            if text.starts_with(&quoted) {
+                return Ok((cell, quoted.len() + field.len() - cell.len()));
             }
         }
 
-        let next = text[self.skip_spaces(text, end)..].chars().next();
-        let field = &text[start..end];
-        if next.is_none() || next == self.delimiter {
-            Ok(Some(end))
-        } else if field.contains(|c| c == '\n' || Some(c) == self.delimiter) || field.ends_with("\\\"") {
-            Err(unclosed())
-        } else {
-            Ok(None)
+        // Quotes that enclose no separator and no line break are part of the text.
+        let ends = [self.delimiter, '\n'];
+        let written = text.split(ends).next().unwrap_or_default();
+        if field.contains(ends) || written.contains("\\\"") {
+            return Err("has an unclosed quote; write a quote inside a quoted cell as \"\"");
         }
+        Ok((written, written.len()))
     }
 }
 
 impl Rows for Records<'_> {
     fn next_row(&mut self) -> Result<Option<Row>, InputError> {
         let mut fields = csv::StringRecord::new();
-        while let Some((number, line)) = self.lines.next().transpose()? {
-            // DOS tools end a file with Ctrl-Z.
-            if line.chars().all(|c| c.is_whitespace() || matches!(c, ',' | ';' | '\x1a')) {
-                continue;
+        loop {
+            let result = self.parser.read_record(&mut fields);
+            let RecordText { number, text, failure, .. } = mem::take(&mut self.parser.get_mut().record);
+            if let Some(failure) = failure {
+                return Err(failure);
             }
-            let record = self.normalize(number, line)?;
-            *self.parser.get_mut() = record.into_bytes().into();
-            self.parser
-                .read_record(&mut fields)
-                .map_err(|error| InputError::file(format!("line {number}: {error}")))?;
-            let row = Row::new(number, fields.iter().map(|field| Cell::Text(field.to_owned())).collect());
+            if !result.map_err(|error| InputError::file(format!("line {number}: {error}")))? {
+                return Ok(None);
+            }
+
+            let row = self.row(number, &fields, &text)?;
             if row.width() > 0 {
                 return Ok(Some(row));
             }
         }
-        Ok(None)
+    }
+}
+
+/// The parser's input. A read never passes the end of a line, so the parser has received one record when it returns it.
+struct Feed<'a> {
+    lines: Box<dyn Iterator<Item = Line> + 'a>,
+    delimiter: char,
+    record: RecordText,
+}
+
+/// The lines of the record that is being parsed.
+#[derive(Default)]
+struct RecordText {
+    /// The number of the first line.
+    number: u64,
+    text: String,
+    /// How much of `text` the parser has read.
+    read_bytes: usize,
+    separators: usize,
+    /// The error that ended the input.
+    failure: Option<InputError>,
+}
+
+impl Feed<'_> {
+    /// Adds the next line to the record. Adds none at the end of the file, or if an open quote has reached the bound.
+    fn add_line(&mut self) -> Result<(), InputError> {
+        let record = &mut self.record;
+        while record.text.len() < MAX_RECORD_BYTES
+            && let Some((number, line)) = self.lines.next().transpose()?
+        {
+            if record.text.is_empty() {
+                // DOS tools end a file with Ctrl-Z.
+                if line.chars().all(|c| c.is_whitespace() || matches!(c, ',' | ';' | '\x1a')) {
+                    continue;
+                }
+                record.number = number;
+            }
+            record.separators += line.matches(self.delimiter).count();
+            if record.separators > MAX_SEPARATORS {
+                return Err(too_many_columns(record.number));
+            }
+            record.text.extend([line.as_str(), "\n"]);
+            break;
+        }
+        Ok(())
+    }
+}
+
+impl Read for Feed<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if self.record.read_bytes == self.record.text.len() && self.record.failure.is_none() {
+            self.record.failure = self.add_line().err();
+        }
+        let count = (&self.record.text.as_bytes()[self.record.read_bytes..]).read(buffer)?;
+        self.record.read_bytes += count;
+        Ok(count)
     }
 }

@@ -16,7 +16,7 @@ fn variants_equal_the_clean_table() {
         format!("\n\n{TABLE}¦¦\n  \n"),
         TABLE.replace("id¦text", "ID ¦TEXT\u{a0}"),
         TABLE.replace("\n002", "\n¦¦\nid¦text¦size\n002"),
-        TABLE.replace('¦', "¦ "),
+        TABLE.replace('¦', " ¦"),
     ];
     for layout in &layouts {
         for delimiter in [",", ";", "\t", "|"] {
@@ -55,10 +55,25 @@ fn one_column_keeps_its_commas_and_loses_its_header() {
 }
 
 #[test]
+fn cells_keep_the_text_that_was_written() {
+    check("a.csv", "id, prompt\n1, Hello\n", &["Hello"]);
+    check("a.tsv", "prompt\tid\n\"Hi\" in \"French\"\t\"1\"\n\"\"\"Hi\"\"\"\t2\n", &["\"Hi\" in \"French\"", "\"Hi\""]);
+    check("a.csv", "id,prompt\n1,\"a\n,,\n\nb\"\n\u{feff}\"2\",c", &["a\n,,\n\nb", "c"]);
+    let long = "é, \"a\"\n".repeat(10_000) + "end";
+    check("a.csv", format!("id,prompt\n1,\"{}\"\n2,b\n", long.replace('"', "\"\"")), &[&long, "b"]);
+}
+
+#[test]
 fn malformed_tables_name_the_cause() {
     for (file, cause) in [
         ("id,prompt\n1,\"a\n2,b\n", "line 2 has an unclosed quote"),
         ("id,prompt\n1,\"a\n2,\"b\"\n", "line 2 has an unclosed quote"),
+        ("id,prompt\n1,a\n\n2,\"b", "line 4 has an unclosed quote"),
+        ("id,prompt\n1,\"a\"\"\n2,b\n", "line 2 has an unclosed quote"),
+        ("id,prompt\n1,\"a, b\" c\n", "line 2 has an unclosed quote"),
+        ("id,prompt\n1,\"say \\\"a\\\"\"\n", "line 2 has an unclosed quote"),
+        ("id, prompt\n1, \"a, b\"\n", "line 2 has a space before an opening quote"),
+        ("\"id\", \"prompt\"\n1, a\n", "line 1 has a space before an opening quote"),
         ("id,prompt\n\n1,Hello, world\n", "row 3: has 3 cells instead of 2"),
         ("id,prompt,note\n1,a,\n2,Hello, world,\n", "row 3: has 4 cells"),
         ("id,prompt,note\n2,Hello, world,\n", "row 2: has 4 cells"),
@@ -76,6 +91,7 @@ fn malformed_tables_name_the_cause() {
     }
     rejects("a.csv", format!("id,prompt\n{}", "a,".repeat(2_000)), "1024 columns");
     rejects("a.csv", format!("id,prompt\n1,a{}", ",".repeat(20_000)), "1024 columns");
+    rejects("a.csv", format!("id,prompt\n1,a{}", ",".repeat(5 << 20)), "1024 columns");
     let wide = |cell: &str| (0..1_025).map(|number| format!("{cell}{number}")).collect::<Vec<_>>().join(",");
     for settings in ["a.csv", "a.csv&header_row=1", "a.csv&header_row=0", "a.csv&column=c1"] {
         rejects(settings, format!("{}\n{}\n", wide("c"), wide("v")), "1024 columns");
