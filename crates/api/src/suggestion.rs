@@ -6,15 +6,13 @@
 
 mod limit_keys;
 mod settings;
-mod spelling;
 mod table;
 #[cfg(test)]
 mod tests;
 mod words;
 
-use spelling::compact;
-pub use spelling::nearest;
-use table::{did_you_mean, look_up};
+use table::{compact, did_you_mean, look_up};
+use tollgate_text::nearest;
 
 /// The kind of map that has an unknown key.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -46,7 +44,7 @@ pub fn for_key(written: &str, known: &[&str]) -> Option<String> {
     if let Some(advice) = for_punctuation(written) {
         return Some(advice.to_owned());
     }
-    let typo = || nearest(written, known).map(did_you_mean);
+    let typo = || nearest(written, known.iter().copied()).map(did_you_mean);
     if known.iter().any(|key| compact(key) == compact(written)) {
         return typo();
     }
@@ -64,7 +62,9 @@ pub fn for_key(written: &str, known: &[&str]) -> Option<String> {
 /// Returns advice for the value `written` of a key that accepts the words `known`.
 pub fn for_word(written: &str, known: &[&str]) -> Option<String> {
     let table = words::TABLES.iter().find(|(words, _)| words.iter().all(|word| known.contains(word)));
-    table.and_then(|(_, table)| look_up(table, written)).or_else(|| nearest(written, known).map(did_you_mean))
+    table
+        .and_then(|(_, table)| look_up(table, written))
+        .or_else(|| nearest(written, known.iter().copied()).map(did_you_mean))
 }
 
 /// Adds advice to serde's message about an unknown word, or an unknown key of a limit. Returns `None` if it has none.

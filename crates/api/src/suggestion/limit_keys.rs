@@ -1,6 +1,7 @@
 //! The keys that people guess for a limit or remember from other limiters, and the fields that do their jobs.
 
-use super::spelling::words_of;
+use tollgate_text::words_of;
+
 use super::table::{Table, is_among, look_up};
 
 /// Names of the size of a burst.

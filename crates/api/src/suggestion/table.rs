@@ -1,6 +1,6 @@
 //! Looks up the advice for a name.
 
-use super::spelling::compact;
+use tollgate_text::words_of;
 
 /// Names, separated by spaces, and the advice for each of them. Case and punctuation do not matter in a name.
 pub(super) type Table = &'static [(&'static str, &'static str)];
@@ -17,4 +17,9 @@ pub(super) fn is_among(names: &str, written: &str) -> bool {
 
 pub(super) fn did_you_mean(name: &str) -> String {
     format!("did you mean `{name}`?")
+}
+
+/// Returns a name in lowercase and without punctuation.
+pub(super) fn compact(name: &str) -> String {
+    words_of(name).concat()
 }

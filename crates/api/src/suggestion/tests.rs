@@ -39,26 +39,6 @@ fn keys_of_other_limiters_lead_to_the_field_with_their_meaning() {
 }
 
 #[test]
-fn a_similar_name_with_another_meaning_is_not_suggested() {
-    for (written, known) in [
-        ("requests_per_second", "requests_per_minute"),
-        ("requests_per_month", "requests_per_minute"),
-        ("port", "cors"),
-        ("path", "auth"),
-        ("rps", "rpm"),
-        ("timeout_s", "timeout_ms"),
-        ("cache_gb", "cache_mb"),
-        ("max_calls", "min_calls"),
-        ("ca_file", "key_file"),
-        ("max_cost", "max_loss"),
-        ("", "by"),
-    ] {
-        assert_eq!(nearest(written, &[known]), None, "{written}");
-    }
-    assert_eq!(nearest("cert", &["key_file", "cert_file"]), Some("cert_file"));
-}
-
-#[test]
 fn words_of_other_limiters_lead_to_ours() {
     for (fields, expected) in [
         (r#""algorithm": "gcra""#, "did you mean `token_bucket`?"),

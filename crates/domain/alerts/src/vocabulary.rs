@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use tollgate_text::{is_lookalike, nearest};
+
 use crate::policy::{RULE_LABEL, SEVERITY_LABEL, fits};
 use crate::{Matcher, Rule, Severity, Signal, Thresholds};
 
@@ -25,7 +27,7 @@ const LABELS: [&str; 12] = [
 const COMMAND_LABELS: [&str; 6] = ["client", "client_name", "command", "library", "reason", "token"];
 
 /// Plausible labels of a budget that are one edit away from one of [`LABELS`].
-const NOT_TYPOS: [&str; 3] = ["code", "mode", "role"];
+const NOT_TYPOS: [&str; 2] = ["mode", "role"];
 
 /// The names that a matcher can refer to, in addition to the built-in ones.
 #[derive(Clone, Debug, Default)]
@@ -75,7 +77,7 @@ impl Vocabulary {
         if label == "alertname" {
             return Some(format!("unknown alert label: did you mean `{RULE_LABEL}`?"));
         }
-        let is_typo = !NOT_TYPOS.contains(&label) && LABELS.iter().any(|known| distance(label, known) <= 1);
+        let is_typo = !NOT_TYPOS.contains(&label) && LABELS.iter().any(|known| is_lookalike(label, known));
         let is_unknown = !known.contains(label) && (is_typo || self.budget_labels.is_some());
         is_unknown.then(|| format!("unknown alert label: {}", advice(label, &known)))
     }
@@ -97,17 +99,10 @@ fn advice(written: &str, known: &BTreeSet<&str>) -> String {
     suggestion(written, &known).unwrap_or_else(|| format!("expected one of {}", known.join(", ")))
 }
 
-/// Returns "did you mean …?" with the closest known name, if at most a third of it differs.
+/// Returns "did you mean …?" with the nearest known name, if one is near.
 #[must_use]
 pub fn suggestion(written: &str, known: &[&str]) -> Option<String> {
-    // Comparing the lengths first bounds the work for a long input.
-    let comparable = known.iter().filter(|name| written.len() <= 2 * name.len());
-    let closest = comparable.min_by_key(|name| distance(written, name))?;
-    (distance(written, closest) <= closest.len().div_ceil(3)).then(|| format!("did you mean `{closest}`?"))
-}
-
-fn distance(written: &str, known: &str) -> usize {
-    strsim::osa_distance(&written.to_lowercase(), &known.to_lowercase())
+    nearest(written, known.iter().copied()).map(|name| format!("did you mean `{name}`?"))
 }
 
 #[cfg(test)]

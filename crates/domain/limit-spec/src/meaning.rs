@@ -8,6 +8,7 @@ use std::fmt;
 
 use tollgate_api::FieldError;
 use tollgate_limiter::{BUDGET_UNITS, COST_UNIT, Limit, Limits, Selector, endpoint_of_route};
+use tollgate_text::{is_lookalike, nearest};
 
 /// The labels that Tollgate's middleware, gateways and tiers use.
 const BUILT_IN_LABELS: [&str; 7] = ["endpoint", "ip", "user", "tier", "method", "path", "host"];
@@ -71,8 +72,8 @@ pub fn doubts(limit: &Limit) -> Vec<Doubt> {
     doubts
 }
 
-/// Rejects a limit with a certain doubt. One that the `present` definition has too is accepted, so that a limit from
-/// an earlier release can still be edited.
+/// Rejects a limit with a certain doubt. One that the `present` definition has too is accepted, so that a stored
+/// limit can still be edited.
 ///
 /// # Errors
 /// Returns the first such doubt.
@@ -96,8 +97,7 @@ pub fn check_replaces(limit: &Limit, limits: &Limits) -> Result<(), FieldError> 
 
     for name in &limit.replaces {
         let Some((_, other)) = limits.get(name.as_str()) else {
-            let known: Vec<_> = limits.iter().map(|(_, other)| other.name.as_str()).collect();
-            let nearest = tollgate_api::suggestion::nearest(name.as_str(), &known);
+            let nearest = nearest(name.as_str(), limits.iter().map(|(_, other)| other.name.as_str()));
             let advice = match nearest.filter(|nearest| *nearest != limit.name.as_str()) {
                 Some(nearest) => format!("did you mean `{nearest}`?"),
                 None => "define it first".to_owned(),
@@ -119,7 +119,7 @@ pub fn check_replaces(limit: &Limit, limits: &Limits) -> Result<(), FieldError> 
     Ok(())
 }
 
-/// Rejects a pattern for `endpoint` that is neither an endpoint nor a route. No release has stored one.
+/// Rejects a pattern for `endpoint` that is neither an endpoint nor a route. No stored limit has one.
 pub(crate) fn check_routes(limit: &Limit) -> Result<(), FieldError> {
     for (field, selector) in conditions(limit).filter(|(_, selector)| selector.label == "endpoint") {
         let mut routes = selector.any_of.iter().map(|route| route.as_str()).filter(|route| !values::is_endpoint(route));
@@ -174,19 +174,11 @@ fn unit_doubt(unit: &str) -> Option<Doubt> {
     })
 }
 
-/// Returns whether a name is a known one in another case, in the plural, or with a letter dropped or two exchanged.
-/// A replaced or added letter too often makes another word, such as `cost` or `patch`.
+/// Returns whether a name is a typo or the plural of a built-in one. Any other added letter too often makes a name that
+/// an application uses, such as `patch` or `timer`.
 fn is_slip(written: &str, known: &str) -> bool {
-    let lowercase = written.to_ascii_lowercase().replace(['-', '_'], "").into_bytes();
-    let letters = known.replace('_', "").into_bytes();
-    let is_edited = |place: usize| {
-        let (mut dropped, mut exchanged) = (letters.clone(), letters.clone());
-        dropped.remove(place);
-        exchanged.swap(place, place - 1);
-        letters.len() > 2 && (lowercase == dropped || lowercase == exchanged)
-    };
-    let is_plural = lowercase.strip_suffix(b"s") == Some(&letters);
-    written != known && (lowercase == letters || is_plural || (1..letters.len()).any(is_edited))
+    let letters = |name: &str| name.chars().filter(|letter| letter.is_alphanumeric()).count();
+    is_lookalike(written, known) && (letters(written) <= letters(known) || written.ends_with(['s', 'S']))
 }
 
 fn exception_doubt(limit: &Limit) -> Option<Doubt> {

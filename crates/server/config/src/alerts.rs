@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use serde::Deserialize;
 use tollgate_alerts::{Rule, Severity, Signal, Unmatchable, Vocabulary, suggestion};
-use tollgate_api::suggestion::nearest;
 use tollgate_api::{FieldError, LabelPatterns, validate_url};
 
 use super::checks::in_range;
@@ -252,8 +251,8 @@ fn check_metric(rule: &AlertRule, built_in: &[Rule]) -> Result<(), FieldError> {
 fn signal_named(metric: &str) -> Result<Signal, FieldError> {
     let names = Signal::ALL.map(Signal::name);
     Signal::named(metric).ok_or_else(|| {
-        let problem = match nearest(metric, &names) {
-            Some(name) => format!("unknown metric: did you mean `{name}`?"),
+        let problem = match suggestion(metric, &names) {
+            Some(suggestion) => format!("unknown metric: {suggestion}"),
             None => format!("unknown metric: expected one of {}", names.join(", ")),
         };
         FieldError::new("metric", problem)

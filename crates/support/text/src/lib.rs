@@ -9,9 +9,9 @@ mod encoding;
 mod error;
 mod file;
 mod lines;
-mod lookalike;
 mod redaction;
 mod signature;
+mod spelling;
 #[cfg(test)]
 mod tests;
 
@@ -21,6 +21,6 @@ pub use encoding::{Encoding, UnknownEncoding};
 pub use error::DecodeError;
 pub use file::{lenient_reader, read, read_lenient};
 pub use lines::{lines, normalize_lines};
-pub use lookalike::is_lookalike;
 pub use redaction::{hide_credential, is_secret, redact};
 pub use signature::reject_binary;
+pub use spelling::{is_lookalike, nearest, words_of};

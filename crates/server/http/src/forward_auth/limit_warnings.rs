@@ -8,12 +8,10 @@ use tollgate_api::ReviewFinding;
 use tollgate_config::{Config, ForwardAuth, LabelSource};
 use tollgate_limiter::{Grouping, Limit, Limits, Network, Pattern, Selector, endpoint_of_route};
 use tollgate_review::{Review, Traffic, definition_warnings, exception_field};
+use tollgate_text::is_lookalike;
 
 use super::label_values::{self, HASH_DIGITS};
 use super::path;
-
-/// Jaro similarity from which a name counts as a misspelling. It includes `pth` for `path`, but not `cost` for `host`.
-const MIN_SIMILARITY: f64 = 0.85;
 
 /// Returns a warning for each part of a configured limit that forward auth requests cannot satisfy. Returns none
 /// unless the configuration sets `trusted_proxies` or changes `forward_auth`.
@@ -142,8 +140,7 @@ impl ForwardAuthCheck {
         if self.observed.contains(Grouping::new(label).label) {
             return None;
         }
-        let label = label.to_ascii_lowercase();
-        match self.labels.iter().find(|(name, _)| strsim::jaro(&label, &name.to_ascii_lowercase()) >= MIN_SIMILARITY) {
+        match self.labels.iter().find(|(name, _)| is_lookalike(Grouping::new(label).label, name)) {
             Some((name, _)) => Some(format!("did you mean {name:?}?")),
             None => is_for_proxies.then(|| "add it to forward_auth.labels, unless the proxy's token sets it".into()),
         }

@@ -5,11 +5,9 @@ use std::collections::BTreeSet;
 use tollgate_api::Labels;
 use tollgate_limiter::{Limit, Matched};
 use tollgate_node::{AcquireError, MAX_MATCHED, Request};
+use tollgate_text::nearest;
 
 use crate::Permissions;
-
-/// The least Jaro similarity, from 0 to 1, of a suggested name. `teir` scores 0.92 against `tier`, and `team` 0.67.
-const MIN_SIMILARITY: f64 = 0.8;
 
 const TIER_LABEL: &str = "tier";
 
@@ -73,8 +71,5 @@ pub(super) fn find(
 
 /// Returns a clause that suggests the most similar known name, or an empty string.
 fn suggestion(name: &str, known: &BTreeSet<&str>) -> String {
-    let name = name.to_ascii_lowercase();
-    let scored = known.iter().map(|known| (strsim::jaro(&name, &known.to_ascii_lowercase()), known));
-    let best = scored.filter(|(score, _)| *score >= MIN_SIMILARITY).max_by(|left, right| left.0.total_cmp(&right.0));
-    best.map_or_else(String::new, |(_, known)| format!("; did you mean {known:?}?"))
+    nearest(name, known.iter().copied()).map_or_else(String::new, |known| format!("; did you mean {known:?}?"))
 }
