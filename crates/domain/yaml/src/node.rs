@@ -34,7 +34,8 @@ pub enum Value {
     Float(f64),
     /// A string.
     Text(String),
-    /// The raw value of a variable or flag. The target type determines whether it is parsed as YAML.
+    /// The raw value of a variable or flag, or a scalar from [`read_documents`](crate::read_documents). The target type
+    /// determines whether it is parsed as YAML.
     Unparsed(String),
     /// Elements in source order.
     List(Vec<Node>),

@@ -9,7 +9,7 @@ mod rate;
 mod rules;
 #[cfg(test)]
 mod tests;
-mod yaml;
+mod values;
 
 pub(crate) use parse::{RepeatedDomains, RulesError};
 pub(crate) use rate::{Rate, TimeUnit};

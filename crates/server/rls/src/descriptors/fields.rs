@@ -1,8 +1,9 @@
 //! Checks the keys of a map in a rules file, and reads its values by type.
 
-use serde_json::{Map, Value};
+use serde_json::{Map, Value as Json};
+use tollgate_yaml::{Node, Value};
 
-use super::yaml::Node;
+use super::values::{shown, text_of, to_json};
 
 /// A kind of map, and the keys that it takes.
 pub(super) struct Section {
@@ -37,21 +38,19 @@ const NEVER_IGNORED: [&str; 7] =
     ["descriptors", "rate_limit", "unit", "requests_per_unit", "algorithm", "burst_limit", "count_denied"];
 
 /// A map whose keys are valid.
-pub(super) struct Fields<'a>(&'a [(Node, Node)]);
+pub(super) struct Fields<'a>(&'a Node);
 
 impl<'a> Fields<'a> {
     /// Checks `node` as a map of `section`, and adds a warning for each key that has no effect there.
     pub(super) fn new(node: &'a Node, section: &Section, warnings: &mut Vec<String>) -> Result<Self, String> {
-        let Node::Map(pairs) = node else {
-            return Err(format!("error loading config file: expected a map {}, found '{node}'", section.place));
+        let Value::Map(entries) = &node.value else {
+            return Err(format!(
+                "error loading config file: expected a map {}, found '{}'",
+                section.place,
+                shown(node)
+            ));
         };
-        for (index, (key, _)) in pairs.iter().enumerate() {
-            let Some(key) = key.text().filter(|_| key.to_json().is_string()) else {
-                return Err(format!("config error, key is not of type string: {key}"));
-            };
-            if pairs[..index].iter().any(|(earlier, _)| earlier.text() == Some(key)) {
-                return Err(format!("config error, key '{key}' appears twice {}", section.place));
-            }
+        for key in entries.iter().map(|(key, _)| key.as_str()) {
             if section.keys.contains(&key) {
                 continue;
             }
@@ -66,49 +65,49 @@ impl<'a> Fields<'a> {
                 warnings.push(misplaced);
             }
         }
-        Ok(Self(pairs))
+        Ok(Self(node))
     }
 
     /// Returns the value of `key`, unless it is missing or null.
     pub(super) fn get(&self, key: &str) -> Option<&'a Node> {
-        self.0.iter().find(|(name, value)| name.text() == Some(key) && !value.is_null()).map(|(_, value)| value)
+        self.0.get(key).filter(|node| !matches!(node.value, Value::Null))
     }
 
     /// Returns whether `key` is present, even without a value.
     pub(super) fn has(&self, key: &str) -> bool {
-        self.0.iter().any(|(name, _)| name.text() == Some(key))
+        self.0.get(key).is_some()
     }
 
     pub(super) fn text(&self, key: &str) -> Result<&'a str, String> {
-        self.get(key).map_or(Ok(""), |node| node.text().ok_or_else(|| wrong_type(key, "a string", node)))
+        self.get(key).map_or(Ok(""), |node| text_of(node).ok_or_else(|| wrong_type(key, "a string", node)))
     }
 
     pub(super) fn flag(&self, key: &str) -> Result<bool, String> {
         let Some(node) = self.get(key) else { return Ok(false) };
-        node.to_json().as_bool().ok_or_else(|| wrong_type(key, "true or false", node))
+        to_json(node).as_bool().ok_or_else(|| wrong_type(key, "true or false", node))
     }
 
     pub(super) fn count(&self, key: &str) -> Result<Option<u32>, String> {
         let Some(node) = self.get(key) else { return Ok(None) };
-        let count = node.to_json().as_u64().and_then(|count| u32::try_from(count).ok());
+        let count = to_json(node).as_u64().and_then(|count| u32::try_from(count).ok());
         count.map(Some).ok_or_else(|| wrong_type(key, "an unquoted integer from 0 to 4294967295", node))
     }
 
-    pub(super) fn object(&self, key: &str) -> Result<Map<String, Value>, String> {
+    pub(super) fn object(&self, key: &str) -> Result<Map<String, Json>, String> {
         let Some(node) = self.get(key) else { return Ok(Map::new()) };
-        if let Value::Object(object) = node.to_json() { Ok(object) } else { Err(wrong_type(key, "a map", node)) }
+        if let Json::Object(object) = to_json(node) { Ok(object) } else { Err(wrong_type(key, "a map", node)) }
     }
 
     pub(super) fn maps(&self, key: &str) -> Result<&'a [Node], String> {
         let Some(node) = self.get(key) else { return Ok(&[]) };
-        let Node::List(items) = node else { return Err(wrong_type(key, "a list", node)) };
-        match items.iter().find(|item| !matches!(item, Node::Map(_))) {
-            Some(item) => Err(format!("config error, yaml file contains list of type other than map: {item}")),
+        let Value::List(items) = &node.value else { return Err(wrong_type(key, "a list", node)) };
+        match items.iter().find(|item| !matches!(item.value, Value::Map(_))) {
+            Some(item) => Err(format!("config error, yaml file contains list of type other than map: {}", shown(item))),
             None => Ok(items),
         }
     }
 }
 
 fn wrong_type(key: &str, expected: &str, found: &Node) -> String {
-    format!("error loading config file: '{key}' must be {expected}, found '{found}'")
+    format!("error loading config file: '{key}' must be {expected}, found '{}'", shown(found))
 }

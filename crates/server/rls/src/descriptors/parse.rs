@@ -1,11 +1,14 @@
 //! Builds rules from the text of their files.
 
 use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use tollgate_yaml::{Node, SourceError};
 
 use super::fields::{DESCRIPTOR, Fields, RATE_LIMIT, REPLACES, ROOT};
 use super::rate::{Rate, TimeUnit};
 use super::rules::{Descriptor, Domain, Level, Rule, Rules};
-use super::yaml::{self, Node};
 
 const EMPTY_DOMAIN: &str = "config file cannot have empty domain";
 
@@ -22,6 +25,7 @@ pub(crate) enum RepeatedDomains {
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 #[error("{file}: {message}")]
 pub struct RulesError {
+    /// The file's name, with the line and column of a syntax error.
     file: String,
     message: String,
 }
@@ -34,8 +38,10 @@ impl Rules {
     pub(crate) fn parse(files: &[(String, String)], repeated: RepeatedDomains) -> Result<Self, RulesError> {
         let mut rules = Self::default();
         for (file, text) in files {
+            let documents = tollgate_yaml::read_documents(&Arc::new(PathBuf::from(file)), text)
+                .map_err(|SourceError { place, problem }| RulesError { file: place.to_string(), message: problem })?;
             let warnings =
-                rules.add_file(text, repeated).map_err(|message| RulesError { file: file.clone(), message })?;
+                rules.add_file(&documents, repeated).map_err(|message| RulesError { file: file.clone(), message })?;
             rules.warnings.extend(warnings.iter().map(|warning| format!("{file}: {warning}")));
         }
 
@@ -50,14 +56,13 @@ impl Rules {
     }
 
     /// Adds the domains of a file, and returns its warnings.
-    fn add_file(&mut self, text: &str, repeated: RepeatedDomains) -> Result<Vec<String>, String> {
-        let documents = yaml::documents(text).map_err(|error| format!("error loading config file: yaml: {error}"))?;
+    fn add_file(&mut self, documents: &[Node], repeated: RepeatedDomains) -> Result<Vec<String>, String> {
         if documents.is_empty() {
             return Err(EMPTY_DOMAIN.to_owned());
         }
 
         let mut warnings = Vec::new();
-        for document in &documents {
+        for document in documents {
             let root = Fields::new(document, &ROOT, &mut warnings)?;
             let name = root.text("domain")?;
             if name.is_empty() {

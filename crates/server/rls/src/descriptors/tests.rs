@@ -105,8 +105,7 @@ fn invalid_rules_name_their_file_and_cause() {
         ("{value: v}", "descriptor has empty key"),
         ("{key: k, value: v}, {key: k_v}", "duplicate descriptor composite key 'web.k_v'"),
         ("{key: k, limit: 1}", "unknown key 'limit'"),
-        ("{key: k, 5: 1}", "key is not of type string: 5"),
-        ("{key: k, key: j}", "key 'key' appears twice"),
+        ("{key: k, 5: 1}", "unknown key '5'"),
         ("k", "list of type other than map: k"),
         ("{key: k, unit: day}", "it belongs under rate_limit"),
         ("{key: k, rate_limit: {unit: days}}", "invalid rate limit unit 'days'"),
@@ -119,12 +118,54 @@ fn invalid_rules_name_their_file_and_cause() {
         ("{key: k, RATE 1, burst_limit: 2}}", "burst_limit requires"),
         ("{key: k, share_threshold: true}", "only be used with wildcard"),
         ("{key: k, shadow_mode: maybe}", "must be true or false"),
-        ("&a {key: k, descriptors: [*a ]}", "yaml: "),
-        ("{key: 'k", "yaml: "),
     ] {
         let error = parse(descriptors).expect_err(descriptors).to_string();
         assert!(error.starts_with("web.yaml: ") && error.contains(expected), "{error}");
     }
+}
+
+#[test]
+fn syntax_errors_name_their_line() {
+    for (descriptors, expected) in [
+        ("{key: k, key: j}", "duplicate key"),
+        ("&a {key: k, descriptors: [*a ]}", "is not valid YAML"),
+        ("{key: 'k", "is not valid YAML"),
+        ("{key: k, value: !admin }", "tags are not supported"),
+    ] {
+        let error = parse(descriptors).expect_err(descriptors).to_string();
+        assert!(error.starts_with("web.yaml:2:") && error.contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn aliased_and_merged_values_keep_their_text() {
+    let text = "\u{feff}# Größe\ndomain: web\ndescriptors:\n\
+        - &first\n  key: a\n  value: &code 007 # é\n  rate_limit: &rate {unit: day, requests_per_unit: 010}\n\
+        - {<<: *first , key: b}\n\
+        - {key: c, value: *code , rate_limit: *rate }\n\
+        - {key: d, value: 12e4567, rate_limit: *rate , metadata: {on: off, n: -1.50, s: 'no', 7: [~]}}\n\
+        ---\n---\ndomain: 1.0\n";
+    let rules = parse_files(&[text], RepeatedDomains::Reject).expect("valid rules");
+    let paths: Vec<_> = rules.all().iter().map(|rule| rule.path.as_str()).collect();
+    assert_eq!(paths, ["a_007", "b_007", "c_007", "d_12e4567"]);
+    assert!(rules.all().iter().all(|rule| rule.rate.is_some_and(|rate| rate.requests_per_unit == 8)));
+    let metadata = serde_json::json!({"on": false, "n": -1.5, "s": "no", "7": [null]});
+    assert_eq!(Some(&rules.all()[3].metadata), metadata.as_object());
+    assert!(rules.domain("1.0").is_some());
+}
+
+#[test]
+fn many_rules_can_share_one_anchor() {
+    let aliases: String = (0..2_000).map(|value| format!(", {{key: k, value: {value}, rate_limit: *r }}")).collect();
+    let rules = parse(&format!("{{key: k, rate_limit: &r {{unit: day, requests_per_unit: 1}}}}{aliases}"));
+    assert_eq!(rules.map(|rules| rules.limits()), Ok(2_001));
+}
+
+#[test]
+fn descriptors_nest_fourteen_levels_deep() {
+    let nested = |levels| "{key: k, descriptors: [".repeat(levels - 1) + "{key: k, RATE 1}}" + &"]}".repeat(levels - 1);
+    assert_eq!(parse(&nested(14)).map(|rules| rules.limits()), Ok(1));
+    assert!(parse(&nested(16)).is_err_and(|error| error.to_string().contains("nested too deeply")));
 }
 
 #[test]
@@ -136,9 +177,9 @@ fn a_misplaced_flag_is_a_warning() {
 
 #[test]
 fn aliases_cannot_expand_without_bound() {
-    let doubling: String = (0..40).map(|level| format!(", &a{} [*a{level} , *a{level} ]", level + 1)).collect();
+    let doubling: String = (0..25).map(|level| format!(", &a{} [*a{level} , *a{level} ]", level + 1)).collect();
     let error = parse(&format!("&a0 x{doubling}")).expect_err("too large");
-    assert!(error.to_string().contains("too large"), "{error}");
+    assert!(error.to_string().contains("alias expansion limit"), "{error}");
 }
 
 #[test]
