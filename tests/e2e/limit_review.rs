@@ -5,7 +5,6 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tollgate_test_support::binary::run;
 use tollgate_test_support::node::{Home, Node};
-use tollgate_test_support::scripted::{Scripted, answer};
 use tollgate_test_support::wait::until;
 
 /// Sends a request until it has been decided `times` times.
@@ -248,52 +247,6 @@ limits:
     assert_has(verb, &["limit verb: match.method"]);
     assert_has(vip, &["limit vip: replaces: the limit \"all\" does not exist"]);
     assert_has(&run(&node.url, "doctor --strict", 1), &["warning (limits): limit dead matches no recent request"]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn put_succeeds_on_a_node_without_the_review() {
-    let (home, missing) = (Home::new(), || answer(404, &json!({"title": "Not Found", "status": 404})));
-    let saved = answer(201, &json!({"name": "a", "match": {"endpoint": "/a"}, "rate": 1, "per": "1s"}));
-    let restored = answer(200, &json!({"restored": ["limit a"], "kept": [], "tokens": []}));
-    for (text, script) in [
-        ("{name: a, match: {endpoint: /a}, rate: 1/s}", [missing(), saved, missing()]),
-        ("limits: [{name: a, match: {endpoint: /a}, rate: 1/s}]", [missing(), missing(), restored]),
-    ] {
-        let older = Scripted::start(script).await;
-        home.write_config(text);
-        let printed = run(&older.url, &format!("limits put {}", home.config().display()), 0);
-        assert_has(
-            &printed,
-            &[
-                "saved",
-                "in bursts of up to 1",
-                r#"does not match "/a" with "a""#,
-                "not compared with recent requests: the node is too old",
-            ],
-        );
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn an_older_node_is_not_sent_a_limit_that_it_cannot_enforce() {
-    let home = Home::new();
-    for (fields, feature) in [
-        ("match: {ip: 192.0.2.0/24}", "a network"),
-        ("match: {endpoint: '/users/{id}'}", "a route"),
-        ("except: {user: ann}", "`except`"),
-        ("match: {user: ann}, replaces: all", "`replaces`"),
-    ] {
-        let limit = format!("{{name: a, {fields}, rate: 0}}");
-        for (command, text) in
-            [("limits put", &limit), ("limits put", &format!("limits: [{limit}]")), ("what-if", &limit)]
-        {
-            let older = Scripted::start([answer(404, &json!({"title": "Not Found", "status": 404}))]).await;
-            home.write_config(text);
-            let printed = run(&older.url, &format!("{command} {}", home.config().display()), 2);
-            assert_has(&printed, &[feature, "upgrade the nodes"]);
-            assert_eq!(older.seen().len(), 1, "{text}");
-        }
-    }
 }
 
 #[tokio::test]

@@ -312,34 +312,18 @@ async fn each_tenant_submits_and_resumes_its_own_batch() {
     assert_eq!(node.requests.lock().len(), 4);
 }
 
-/// A batch as release `29a42c8` reports it.
-fn older_batch() -> Value {
+/// A batch that was created five seconds after the Unix epoch.
+fn early_batch() -> Value {
     json!({"id": "batch_1", "queue": "mail", "status": "in_progress", "request_count": 1, "response_count": 0,
         "succeeded": 0, "failed": 0, "cancelled": 0, "expired": 0, "percent": 0, "input_tokens": 0,
         "output_tokens": 0, "created_at": "1970-01-01T00:00:05Z", "metadata": {}})
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_older_server_receives_only_plain_json_lines() {
-    for (arguments, code, part) in
-        [("in.jsonl --priority 1", 0, "batch_1"), ("in.jsonl --max-cost 1", 2, "upgrade"), ("in.csv", 2, "upgrade")]
-    {
-        let script = [(200, json!({"state": "running"})), (400, json!({})), (404, json!({})), (201, older_batch())];
-        let node = MockNode::start(script.map(|(status, body)| answer(status, &body))).await;
-        let shell = Shell::new(&node.url);
-        shell.write("in.jsonl", "\"one\"");
-        shell.check(&format!("batches submit --queue mail {arguments}"), code, &[part]);
-
-        let expected = (code == 0).then_some(r#"POST /v1/queues/mail/batches?priority=1 "one""#);
-        assert_eq!(node.seen().get(3).map(String::as_str), expected);
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn an_upload_with_an_unknown_outcome_is_not_repeated_after_its_key_expires() {
     let queue = || answer(200, &json!({"state": "running"}));
     let list = |batches: &[Value]| answer(200, &json!({"batches": batches}));
-    let node = MockNode::start([queue(), answer(500, &json!({})), queue(), list(&[older_batch()]), list(&[])]).await;
+    let node = MockNode::start([queue(), answer(500, &json!({})), queue(), list(&[early_batch()]), list(&[])]).await;
     let (shell, line) = (Shell::new(&node.url), format!("{SUBMIT} --wait"));
     shell.check(&line, 2, &["500"]);
 

@@ -171,7 +171,7 @@ impl Call {
         Self { is_of_cluster: true, ..Self::new(Method::GET, ["v1", "cluster"]) }
     }
 
-    /// Needs only the scope `acquire`. An older node ignores the parameter, and requires `read`.
+    /// Needs only the scope `acquire`.
     pub(crate) fn routing() -> Self {
         Self { query: present([("routing", Some("true"))]), ..Self::cluster() }
     }

@@ -19,7 +19,6 @@ mod jobs;
 mod keys;
 mod limit_file;
 mod limit_source;
-mod older_node;
 mod omitted_labels;
 mod operations;
 mod outcome;

@@ -54,10 +54,6 @@ impl Call {
         Self { query, ..Self::new(Method::GET, ["v1", "audit"]) }
     }
 
-    pub(crate) fn first_audit_entry() -> Self {
-        Self { query: vec![("before".to_owned(), "2".to_owned())], ..Self::new(Method::GET, ["v1", "audit"]) }
-    }
-
     pub(crate) fn llm_stats() -> Self {
         Self::new(Method::GET, ["v1", "llm", "stats"])
     }

@@ -10,15 +10,15 @@ use std::time::Duration;
 use indicatif::HumanBytes;
 use serde_json::json;
 use tokio::time::{Instant, timeout};
-use tollgate_api::{AuditList, FullBackupAnswer, FullBackupReport};
+use tollgate_api::{FullBackupAnswer, FullBackupReport};
 use tollgate_backup::{Decoder, Manifest};
 
 use self::destination::Destination;
 use super::outcome::{DEADLINE, Outcome, Verdict};
 use super::{Connection, Failure, backup_files};
+use crate::Client;
 use crate::call::Call;
 use crate::sender::root_cause;
-use crate::{Client, Error};
 
 /// The longest silence of the node. It waits less than this for a leader and its page.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -41,8 +41,7 @@ pub(super) async fn execute(arguments: &FullBackupArguments, connection: &Connec
     let client = connection.client(DEADLINE)?;
     let mut destination = Destination::open(arguments)?;
     let (manifest, bytes) = download(&client, &mut destination).await?;
-    let dated = with_first_change(&client, manifest.clone()).await;
-    let file = destination.commit(&dated)?;
+    let file = destination.commit(&manifest)?;
 
     // The file is stored, so the command has succeeded even if the cluster does not learn of it.
     let report = FullBackupReport { cluster: manifest.cluster.clone(), taken_ms: manifest.taken_ms };
@@ -53,7 +52,7 @@ pub(super) async fn execute(arguments: &FullBackupArguments, connection: &Connec
     }
 
     if let (Some(directory), Some(file), Some(keep)) = (&arguments.file, &file, arguments.keep) {
-        prune(directory, (file, &dated), keep)?;
+        prune(directory, (file, &manifest), keep)?;
     }
 
     let text = match file.map(|file| file.display().to_string()) {
@@ -62,21 +61,6 @@ pub(super) async fn execute(arguments: &FullBackupArguments, connection: &Connec
         Some(file) => format!("wrote a full backup of {} to {file}\n", HumanBytes(bytes)),
     };
     Ok(Outcome { text, verdict: Ok(Verdict::Yes) })
-}
-
-/// Adds what a node of an earlier release leaves out, and what distinguishes its files from those of a wiped cluster.
-async fn with_first_change(client: &Client, mut manifest: Manifest) -> Manifest {
-    if manifest.founding.is_none() {
-        manifest.first_change_ms = match client.send(&Call::first_audit_entry()).await.and_then(|reply| reply.answer())
-        {
-            Ok(AuditList { entries }) => {
-                entries.first().filter(|entry| entry.action != "full_backup_stored").map(|entry| entry.at_ms)
-            }
-            // This run then replaces and deletes nothing.
-            Err(_) => Some(manifest.taken_ms),
-        };
-    }
-    manifest
 }
 
 fn prune(directory: &Path, newest: (&Path, &Manifest), keep: NonZeroU32) -> Result<(), Failure> {
@@ -93,7 +77,7 @@ fn prune(directory: &Path, newest: (&Path, &Manifest), keep: NonZeroU32) -> Resu
 /// Returns the manifest and the size of a complete backup.
 async fn download(client: &Client, destination: &mut Destination) -> Result<(Manifest, u64), Failure> {
     let incomplete = |problem: String| Failure::IncompleteBackup { problem };
-    let mut response = client.target.open(&Call::full_backup()).await.map_err(too_old)?;
+    let mut response = client.target.open(&Call::full_backup()).await?;
     let (mut decoder, mut progress) = (Decoder::default(), Progress::new());
     loop {
         let chunk = timeout(IDLE_TIMEOUT, response.chunk()).await;
@@ -108,15 +92,6 @@ async fn download(client: &Client, destination: &mut Destination) -> Result<(Man
         progress.advance(chunk.len(), &decoder);
     }
     Ok((decoder.finish().map_err(|error| incomplete(error.to_string()))?, progress.bytes))
-}
-
-fn too_old(error: Error) -> Failure {
-    match error {
-        Error::Refused(problem) if problem.status == 404 => {
-            Failure::IncompleteBackup { problem: "the node runs a release without full backups".to_owned() }
-        }
-        error => error.into(),
-    }
 }
 
 /// Reports to standard error. On a terminal, each report replaces the last.

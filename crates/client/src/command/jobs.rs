@@ -93,9 +93,6 @@ impl Runner {
             let source = io::Error::other("the queue keeps no results; raise its `keep_results_hours`");
             return Err(Failure::Unwritable { file: file.clone(), source });
         }
-        if output.as_ref().is_some_and(Output::needs_file_support) && !input.has_file_support(&mut self.nodes).await? {
-            return Err(input::upgrade_required().into());
-        }
 
         if flags.dry_run {
             let reply = input.estimate(&mut self.nodes).await?;

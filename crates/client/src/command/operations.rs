@@ -54,7 +54,7 @@ pub(super) async fn await_redundancy(client: &Client, timeout_ms: u64) -> Result
 
 /// Returns why the failure of one node could stop a group, or why that may soon be so.
 pub(super) fn weakness(cluster: &ClusterAnswer) -> Option<String> {
-    let Some(survives) = &cluster.survives else { return Some("the node is too old to report all groups".to_owned()) };
+    let Some(survives) = &cluster.survives else { return Some("the node does not report all groups".to_owned()) };
     let is_settled =
         cluster.nodes.iter().all(|node| node.alive && node.duty != NodeDuty::Leaving) && survives.is_balanced;
     match (cluster.ready, is_settled && survives.nodes > 0) {

@@ -2,13 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use reqwest::StatusCode;
 use tollgate_api::{LimitDocument, LimitList, LimitReview, RestoreAnswer, ReviewAnswer, ReviewFinding, ReviewRequest};
 
 use super::arguments::Connection;
 use super::failure::Failure;
 use super::limit_source::{Entry, LimitFile, indexed};
-use super::older_node;
 use super::outcome::{DEADLINE, Outcome};
 use super::rendering::cells::printable;
 use super::rendering::limits::{self, MAX_DESCRIBED};
@@ -16,10 +14,6 @@ use super::rendering::operations;
 use crate::call::Call;
 use crate::reply::Reply;
 use crate::{Client, Error};
-
-/// The responses of a node that has no review.
-const UNSUPPORTED: [StatusCode; 3] =
-    [StatusCode::NOT_FOUND, StatusCode::METHOD_NOT_ALLOWED, StatusCode::PAYLOAD_TOO_LARGE];
 
 /// Stored limits by name.
 type Stored = BTreeMap<String, LimitDocument>;
@@ -43,7 +37,6 @@ impl Put {
     pub(super) async fn execute(file: &str, replaces: bool, compares: bool, connection: &Connection) -> Self {
         let save = async {
             let (file, client) = (LimitFile::read(file)?, connection.client(DEADLINE)?);
-            older_node::require_support(&file, &client).await?;
             let before = if compares { stored(&file, &client).await? } else { Stored::new() };
             if file.is_list {
                 save_list(&file, &before, &client).await
@@ -115,7 +108,7 @@ async fn save_list(file: &LimitFile, before: &Stored, client: &Client) -> Result
     let (own, all) = (file.own_entries(), Vec::from_iter(&file.entries));
     let request = ReviewRequest { limits: documents(&own) };
     let review = match client.send(&Call::review(&request)).await {
-        Ok(reply) if !reply.status.is_success() && !UNSUPPORTED.contains(&reply.status) => {
+        Ok(reply) if !reply.status.is_success() => {
             return Ok(Put::of_reply(reply, None, |error| file.locate(error, |field| indexed(&own, "limits", field))));
         }
         review => review,
@@ -140,24 +133,18 @@ fn render(
     reply: &Result<Reply, Error>,
     changes: &dyn Fn(&str) -> Option<Vec<String>>,
 ) -> String {
-    let is_old = reply.as_ref().is_ok_and(|reply| UNSUPPORTED.contains(&reply.status));
-    let answer = match reply {
-        Ok(_) if is_old => Err("the node is too old".to_owned()),
-        Ok(reply) => reply.answer::<ReviewAnswer>().map_err(|error| error.to_string()),
-        Err(error) => Err(error.to_string()),
-    };
+    let answer = reply.as_ref().map_err(Error::clone).and_then(Reply::answer::<ReviewAnswer>);
 
     let (mut lines, mut reviews) = (Vec::new(), answer.iter().flat_map(|answer| &answer.limits));
     for document in documents {
         let (name, review) = (&document.name, reviews.next());
         let has_finding = review.is_some_and(|review| review.near_miss.is_some() || !review.warnings.is_empty());
-        let (changes, outdated) = (changes(name), older_node::route_warning(document).filter(|_| is_old));
-        if changes.is_none() && outdated.is_none() && !has_finding {
+        let changes = changes(name);
+        if changes.is_none() && !has_finding {
             continue;
         }
         lines.push(format!("{name} {}", limits::allowance(document)));
         lines.extend(changes.iter().flatten().map(|change| format!("  {change}")));
-        lines.extend(outdated.map(|problem| format!("  warning: match.endpoint: {problem}")));
         if let Some(LimitReview { summary, near_miss, warnings, .. }) = review {
             let line = |lead, ReviewFinding { field, problem }: &ReviewFinding| format!("  {lead}: {field}: {problem}");
             lines.push(format!("{name} {summary}"));

@@ -8,11 +8,9 @@ use tollgate_api::{DecisionCounts, ReplayAnswer, ReplayKey, ReplayLog, ReplayReq
 use super::arguments::{self, Connection, Label};
 use super::failure::Failure;
 use super::limit_source::{Entry, LimitFile, indexed};
-use super::older_node;
-use super::outcome::{DEADLINE, Outcome};
+use super::outcome::Outcome;
 use super::rendering::cells::printable;
 use super::{limit_file, table};
-use crate::Error;
 use crate::call::Call;
 use crate::reply::Reply;
 
@@ -63,16 +61,11 @@ impl WhatIfArguments {
         let entries = file.own_entries();
         let (first, others) = entries.split_first().ok_or_else(|| file.failure("has no limit to replay"))?;
 
-        Box::pin(older_node::require_support(&file, &connection.client(DEADLINE)?)).await?;
-
         // As in `limits put`, the limits of a list are complete.
         let call = Call::replay(&self.to_request(first, others)?, self.replace || file.is_list);
         let render = |reply: &Reply| Ok(render(&reply.answer()?, is_terminal));
         let Outcome { text, verdict } = Outcome::of_call(&call, connection, &render).await;
         let verdict = verdict.map_err(|failure| match failure {
-            Failure::Call(Error::Refused(problem)) if problem.field.as_deref() == Some("other_limits") => {
-                file.failure("has several limits, and the node is too old to replay more than one")
-            }
             Failure::Call(error) => file.locate(error, |field| {
                 indexed(others, "other_limits", field).or_else(|| Some((*first, field.strip_prefix("limit.")?)))
             }),

@@ -5,8 +5,6 @@ use std::io::{self, Read};
 use std::path::Path;
 
 use bytes::Bytes;
-use reqwest::StatusCode;
-use tollgate_api::Problem;
 
 use super::nodes::Nodes;
 use crate::Error;
@@ -19,9 +17,6 @@ use crate::reply::Reply;
 
 /// The largest upload that a server accepts.
 const MAX_FILE_BYTES: u64 = 1 << 30;
-
-/// The settings of servers that only read JSON Lines, such as release `29a42c8`.
-const BASIC_SETTINGS: [&str; 6] = ["skip_invalid", "priority", "expires_in", "not_before", "webhook", "metadata"];
 
 /// A file to submit.
 pub(super) struct Input {
@@ -64,29 +59,12 @@ impl Input {
 
     /// Submits the file with an idempotency key. Returns only a successful reply.
     pub(super) async fn upload(&self, nodes: &mut Nodes, key: &str) -> Result<Reply, Error> {
-        let keyed = |call: Call| Call { idempotency_key: Some(key.to_owned()), ..call };
-        let reply = nodes.transfer(&keyed(self.to_form())).await?;
-
-        // A server without file support rejects the form as an invalid JSON document.
-        if !matches!(reply.status.as_u16(), 400 | 413 | 415) || self.has_file_support(nodes).await? {
-            return accepted(reply);
-        }
-        let lines = self.to_lines().ok_or_else(upgrade_required)?;
-        accepted(nodes.transfer(&keyed(lines)).await?)
+        accepted(nodes.transfer(&Call { idempotency_key: Some(key.to_owned()), ..self.to_form() }).await?)
     }
 
     /// Validates the file and requests its estimate. Returns only a successful reply.
     pub(super) async fn estimate(&self, nodes: &mut Nodes) -> Result<Reply, Error> {
-        if !self.has_file_support(nodes).await? {
-            return Err(upgrade_required());
-        }
         accepted(nodes.transfer(&self.to_form().into_estimate()).await?)
-    }
-
-    /// Returns whether the server reads and writes spreadsheets. Only such a server has the route for estimates.
-    pub(super) async fn has_file_support(&self, nodes: &mut Nodes) -> Result<bool, Error> {
-        let probe = Call::submit_lines(&self.queue, Bytes::new(), Vec::new()).into_estimate();
-        Ok(!matches!(nodes.send(&probe).await?.status, StatusCode::NOT_FOUND | StatusCode::FORBIDDEN))
     }
 
     fn to_form(&self) -> Call {
@@ -95,22 +73,6 @@ impl Input {
         let name = present([("filename", Some(name))]);
         Call::submit_file(&self.queue, &self.content, &[&self.settings[..], &self.limits, &name].concat())
     }
-
-    /// Builds a JSON Lines upload, unless a server without file support would reject or misread it.
-    fn to_lines(&self) -> Option<Call> {
-        let mut settings = [&self.settings[..], &self.limits].concat();
-        settings.retain(|(name, value)| name != "format" || value != "jsonl");
-        let is_basic = settings.iter().all(|(name, _)| BASIC_SETTINGS.contains(&name.as_str()));
-        let is_table = ["csv", "tsv", "xlsx"].contains(&self.extension.as_str());
-        (is_basic && !is_table).then(|| Call::submit_lines(&self.queue, self.content.clone(), settings))
-    }
-}
-
-/// The error for a feature that the server lacks.
-pub(super) fn upgrade_required() -> Error {
-    let detail =
-        "this server does not support the file format or one of the flags; upgrade it, or submit plain JSON Lines";
-    Error::Refused(Problem::new(400, "Bad Request", detail))
 }
 
 /// Checks a reply, and rewords the server's advice for the command line.

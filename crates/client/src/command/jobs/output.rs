@@ -48,11 +48,6 @@ impl Output {
         Ok(())
     }
 
-    /// Returns whether a server that only reads JSON Lines would reject the download.
-    pub(super) fn needs_file_support(&self) -> bool {
-        self.format == "xlsx" || !self.export.settings().is_empty()
-    }
-
     /// Names the run: the path without its extension, relative to the working directory if it is inside it.
     pub(super) fn run_name(&self) -> String {
         let path = std::path::absolute(&self.file).unwrap_or_else(|_| self.target.clone()).with_extension("");
