@@ -78,7 +78,7 @@ fn config(receivers: &Value) -> String {
     let routes = json!([{"to": RECEIVERS}]);
     let alerts = json!({"receivers": receivers, "rules": Value::Object(rules.collect()), "routes": routes});
     // All that our own code, and the HTTP client, would log of it.
-    json!({"alerts": alerts, "log": "info,openraft=off,tollgate=trace,tollgate_server=trace,tollgate_cluster=trace,reqwest=trace,hyper_util=trace"}).to_string()
+    json!({"alerts": alerts, "log": "info,openraft=off,tollgate=trace,reqwest=trace,hyper_util=trace"}).to_string()
 }
 
 fn check_clean(place: &str, bytes: &[u8]) {

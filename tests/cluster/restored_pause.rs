@@ -20,7 +20,7 @@ async fn submit(node: &Node, queue: &str, batch: Value) -> String {
 }
 
 async fn assert_pause_is_shown(node: &Node, batch: &str) {
-    assert!(run(&node.url, "cluster status", 0).contains(RESUME));
+    assert!(run(&node.url, "cluster show", 0).contains(RESUME));
     assert!(node.get("/v1/doctor").await.body.to_string().contains(RESUME));
     assert_eq!(node.get("/v1/overview").await.body["paused"], true);
     assert!(node.metrics().await.contains("tollgate_cluster_paused 1"));
@@ -108,5 +108,5 @@ async fn a_pause_holds_on_joiners_and_through_a_recovery_and_only_an_admin_ends_
     let url = recovered.urls().remove(0);
     let reader = run(&url, "tokens create --name reader --scope read", 0);
     assert!(run(&url, &format!("cluster resume --token {}", reader.trim()), 2).contains("admin"));
-    assert!(run(&url, &format!("cluster status --token {}", reader.trim()), 0).contains(RESUME));
+    assert!(run(&url, &format!("cluster show --token {}", reader.trim()), 0).contains(RESUME));
 }

@@ -683,7 +683,7 @@ pub struct ClusterArguments {
 
 impl Args for ClusterArguments {
     fn augment_args(command: clap::Command) -> clap::Command {
-        let force = Arg::new("force").long("force").alias("yes").action(ArgAction::SetTrue);
+        let force = Arg::new("force").long("force").action(ArgAction::SetTrue);
         ClusterCommand::augment_subcommands(command).mut_subcommands(|subcommand| {
             let help = match subcommand.get_name() {
                 "remove" => "Confirm a removal that costs the quorum or the last redundancy",
@@ -722,7 +722,6 @@ impl ClusterArguments {
 #[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
 pub enum ClusterCommand {
     /// Show nodes and shards
-    #[command(alias = "status")]
     Show,
     /// Register a node and its peer address
     ///
@@ -807,7 +806,7 @@ pub struct PruneArguments {
     #[arg(long)]
     pub dry_run: bool,
     /// Confirm a removal that costs the quorum or the last redundancy
-    #[arg(long, alias = "yes")]
+    #[arg(long)]
     pub force: bool,
     /// Maximum time to wait for the shards to move
     #[arg(long = "timeout", value_name = "TIME", default_value = "5m", value_parser = milliseconds)]

@@ -64,7 +64,6 @@ enum KeysCommand {
         jobs: bool,
     },
     /// Show a key and every limit that applies to it
-    #[command(alias = "get")]
     Show {
         /// Name of the key
         name: String,
@@ -117,10 +116,10 @@ struct LimitFlags {
 #[derive(Args, Clone, Debug)]
 struct SecretFlags {
     /// Allow only these models: names or patterns, separated by commas (repeatable)
-    #[arg(long, alias = "model", value_name = "PATTERNS")]
+    #[arg(long, value_name = "PATTERNS")]
     models: Option<Vec<String>>,
     /// Expire after this time, such as 90d or 12h
-    #[arg(long = "ttl", alias = "expires", value_name = "DURATION", value_parser = milliseconds_or_none)]
+    #[arg(long = "ttl", value_name = "DURATION", value_parser = milliseconds_or_none)]
     ttl_ms: Option<u64>,
 }
 

@@ -48,7 +48,7 @@ pub(super) struct Document {
     /// Whether the node accepts and runs the Lua scripts of Redis clients. Set it alike on all nodes, because a script
     /// runs on the leader of its keys. Default: `true`.
     pub(super) scripts: bool,
-    /// Has no effect, and causes a warning. It is accepted so that older configurations stay valid.
+    /// Has no effect, and causes a warning.
     pub(super) batch_scheduling: Option<bool>,
     /// IP addresses or CIDR ranges of proxies whose `X-Forwarded-For` header is trusted, such as `10.0.0.0/8`.
     pub(super) trusted_proxies: Vec<AddressRange>,

@@ -193,7 +193,7 @@ impl Config {
     }
 
     /// Like [`Config::load`], but only warns of a limit that cannot mean what it says if the node `has_run_with` the
-    /// file. An earlier release may have accepted that file, and an upgrade must not stop the node.
+    /// file. A restart with an unchanged file must not stop the node.
     ///
     /// # Errors
     /// Returns the first configuration error.

@@ -16,7 +16,7 @@ http: 127.0.0.1:8080
 data: ./tollgate-data
 max_buckets: 1e6
 max_memory: 512MiB
-log: warn,tollgate_server=debug
+log: warn,tollgate_daemon=debug
 metrics: {legacy_names: false}
 cluster:
   node: 1
@@ -75,7 +75,7 @@ fn the_documented_example_is_read_whole() {
     let config = load(EVERYTHING);
     assert_eq!(names(&config), ["basic", "enterprise", "pro", "global", "search", "reports"]);
     assert_eq!((config.max_buckets, config.max_memory), (1_000_000, Some(512 << 20)));
-    assert_eq!(config.log.filter, "warn,tollgate_server=debug");
+    assert_eq!(config.log.filter, "warn,tollgate_daemon=debug");
     assert!(!config.metrics.legacy_names);
     assert_eq!(config.cluster.nodes[&3].as_str(), "127.0.0.1:9103");
     assert_eq!(config.cluster.deadline, Some(Duration::from_millis(50)));

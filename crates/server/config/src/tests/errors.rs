@@ -574,7 +574,7 @@ fn unusable_timeouts_are_rejected() {
 }
 
 #[test]
-fn mistakes_that_older_versions_start_with_are_warnings() {
+fn likely_mistakes_in_valid_settings_are_warnings() {
     let yaml = "circuit_breaker: {slow_call: 0}\nalerts: {receivers: {slack: {url: 'http://a'}}, \
                 routes: [{match: {rule: breachs}, to: [slack]}, {match: {severty: error}, to: [slack]}]}";
     let expected = [

@@ -37,7 +37,7 @@ pub struct RecoverArgs {
     #[arg(long, value_name = "DIR", required = true)]
     data: Vec<PathBuf>,
     /// Replace the first directory's content, which moves into a folder there
-    #[arg(long, alias = "yes")]
+    #[arg(long)]
     confirm: bool,
     /// Only report what would be kept (default)
     #[arg(long, conflicts_with = "confirm")]
