@@ -10,7 +10,7 @@ use crate::api::Api;
 use crate::call::Call;
 use crate::reply::Reply;
 use crate::route::OneNode;
-use crate::sender::{Sender, parse_base, socket_base};
+use crate::sender::Sender;
 use crate::target::Target;
 use crate::{Error, Options};
 
@@ -64,14 +64,9 @@ impl Client {
     /// # Errors
     /// [`Error::InvalidUrl`] if the address is invalid, or [`Error::Setup`].
     pub fn with_options(base_url: &str, options: Options) -> Result<Self, Error> {
-        let http = reqwest::Client::builder();
-        let (http, base) = match base_url.strip_prefix("unix:") {
-            Some(path) => (http.unix_socket(path), socket_base(base_url)?),
-            None => (http, parse_base(base_url)?),
-        };
-        let (base, uses_slices) = (Arc::new(base), options.slices);
-        let sender = Sender::new(http, std::slice::from_ref(&base), None, options)?;
-        Ok(Self::of(Node { base, sender }, uses_slices))
+        let uses_slices = options.slices;
+        let (sender, mut nodes) = Sender::for_addresses(&[base_url], options)?;
+        Ok(Self::of(Node { base: nodes.remove(0), sender }, uses_slices))
     }
 
     /// Returns the node's recent statistics, for all requests or for one endpoint.

@@ -1,10 +1,12 @@
 //! Node selection for the attempts of a call.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use reqwest::Url;
 
 use crate::Error;
+use crate::call::Call;
 use crate::reply::Reply;
 
 /// Chooses the node for each attempt of one call.
@@ -22,6 +24,12 @@ pub(crate) trait Route {
 
     /// Records the outcome of an attempt.
     fn observe(&mut self, node: &Arc<Url>, outcome: &Result<Reply, Error>);
+
+    /// Called when `call` is about to end with `outcome`. Returns the delay after which it gets new attempts and a new
+    /// deadline instead.
+    fn start_over(&mut self, _call: &Call, _outcome: &Result<Reply, Error>) -> Option<Duration> {
+        None
+    }
 }
 
 /// Sends every attempt to the same node.

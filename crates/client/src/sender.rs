@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue};
 use reqwest::redirect::Policy;
 use reqwest::{Certificate, ClientBuilder, RequestBuilder, Response, StatusCode, Url};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::call::Call;
 use crate::direct::Direct;
@@ -35,6 +35,21 @@ pub(crate) struct Sender {
 }
 
 impl Sender {
+    /// Creates a sender for a socket such as `unix:admin.sock`, or for URLs. Also returns the base URL of each node.
+    ///
+    /// # Errors
+    /// [`Error::InvalidUrl`] or [`Error::Setup`].
+    pub(crate) fn for_addresses(addresses: &[&str], options: Options) -> Result<(Self, Vec<Arc<Url>>), Error> {
+        let http = reqwest::Client::builder();
+        let (http, nodes) = match addresses {
+            [socket] if let Some(path) = socket.strip_prefix("unix:") => {
+                (http.unix_socket(path), vec![Arc::new(socket_base(socket)?)])
+            }
+            urls => (http, urls.iter().map(|url| parse_base(url).map(Arc::new)).collect::<Result<_, _>>()?),
+        };
+        Ok((Self::new(http, &nodes, None, options)?, nodes))
+    }
+
     /// Creates a sender, configuring proxies and TLS on `http` to suit `nodes`.
     ///
     /// # Errors
@@ -78,54 +93,45 @@ impl Sender {
         Self { deadline, ..self }
     }
 
-    /// Sends `call` along `route`, retrying until the outcome is final or the deadline passes.
+    /// The retry loop. Sends `call` along `route` until the outcome is final, or the attempts or the time run out.
+    ///
+    /// It does not wait for a retry that would start after the deadline.
     pub(crate) async fn send(&self, call: &Call, route: &mut impl Route) -> Result<Reply, Error> {
-        let allowance = self.allowance(call);
-        let until = Instant::now() + allowance;
-        let mut node = route.next();
-        let answered = tokio::time::timeout_at(until, self.send_until(call, route, &mut node, until)).await;
-        answered.unwrap_or_else(|_| {
-            let late = Err(Error::Deadline { url: address(&node), deadline_ms: allowance.as_millis() });
-            route.observe(&node, &late);
-            late
-        })
-    }
-
-    /// The retry loop. Returns the last outcome immediately if the next retry would start after `until`.
-    async fn send_until(
-        &self,
-        call: &Call,
-        route: &mut impl Route,
-        node: &mut Arc<Url>,
-        until: Instant,
-    ) -> Result<Reply, Error> {
-        self.retries.lock().earn();
-        let mut attempt = 1;
+        let (mut attempt, mut until) = self.begin(call);
         let mut unserved = None;
         loop {
-            let outcome = self.attempt(node, call, until).await;
-            route.observe(node, &outcome);
+            let node = route.next();
+            let late = |_| Err(Error::Deadline { url: address(&node), deadline_ms: self.allowance(call).as_millis() });
+            let outcome = timeout_at(until, self.attempt(&node, call, until)).await.unwrap_or_else(late);
+            route.observe(&node, &outcome);
 
             // Fail over without backoff: nothing was sent, and the unreachable node gets no extra load.
-            let passes_over = matches!(outcome, Err(Error::Connect { .. })) && route.has_other();
-            if !passes_over {
-                // A 503 shows that the cluster is reachable, even if the last node tried is not.
-                let outcome = match (outcome, unserved.take()) {
-                    (Err(Error::Connect { .. }), Some(reply)) => Ok(reply),
-                    (outcome, _) => outcome,
-                };
-                let Some(pause) = self.pause(call, attempt, &outcome, route) else { return outcome };
-                if pause >= until.saturating_duration_since(Instant::now()) {
-                    return outcome;
-                }
-
-                tokio::time::sleep(pause).await;
-                attempt += 1;
-                unserved = outcome.ok();
+            if matches!(outcome, Err(Error::Connect { .. })) && route.has_other() {
+                continue;
             }
 
-            *node = route.next();
+            // A 503 shows that the cluster is reachable, even if the last node tried is not.
+            let outcome = match (outcome, unserved.take()) {
+                (Err(Error::Connect { .. }), Some(reply)) => Ok(reply),
+                (outcome, _) => outcome,
+            };
+            let is_in_time = |pause: &Duration| *pause < until.saturating_duration_since(Instant::now());
+            if let Some(pause) = self.pause(call, attempt, &outcome, route).filter(is_in_time) {
+                sleep(pause).await;
+                (attempt, unserved) = (attempt + 1, outcome.ok());
+            } else if let Some(pause) = route.start_over(call, &outcome) {
+                sleep(pause).await;
+                (attempt, until) = self.begin(call);
+            } else {
+                return outcome;
+            }
         }
+    }
+
+    /// Credits the retry budget for a call. Returns the number of its first attempt, and its deadline.
+    fn begin(&self, call: &Call) -> (u32, Instant) {
+        self.retries.lock().earn();
+        (1, Instant::now() + self.allowance(call))
     }
 
     /// Total time allowed for `call`, capped so that the deadline cannot overflow.
@@ -214,7 +220,7 @@ pub(crate) fn is_on_this_machine(node: &Url) -> bool {
 }
 
 /// The URL for requests to a socket such as `unix:admin.sock`. Its fragment, which is never sent, names the socket in errors.
-pub(crate) fn socket_base(socket: &str) -> Result<Url, Error> {
+fn socket_base(socket: &str) -> Result<Url, Error> {
     parse_base(&format!("http://localhost#{socket}"))
 }
 

@@ -41,13 +41,18 @@ pub(super) fn secret(text: &str) -> Result<Secret, Infallible> {
 impl Connection {
     /// Creates a client with the given call deadline.
     pub(super) fn client(&self, deadline: Duration) -> Result<Client, Error> {
+        Client::with_options(self.addresses()[0], self.options(deadline))
+    }
+
+    /// Returns at least one address. Applications list all nodes in the same variable, but a socket's path may contain
+    /// a comma.
+    pub(super) fn addresses(&self) -> Vec<&str> {
+        if self.url.starts_with("unix:") { vec![&self.url] } else { self.url.split(',').map(str::trim).collect() }
+    }
+
+    pub(super) fn options(&self, deadline: Duration) -> Options {
         let token = self.token.clone().filter(|token| !token.expose().is_empty());
-        // Applications list all nodes in the same variable. A socket's path may contain a comma.
-        let first = self.url.split_once(',').filter(|_| !self.url.starts_with("unix:")).map(|(first, _)| first.trim());
-        Client::with_options(
-            first.unwrap_or(&self.url),
-            Options { deadline, token, ca_file: self.ca_file.clone(), ..Options::default() },
-        )
+        Options { deadline, token, ca_file: self.ca_file.clone(), ..Options::default() }
     }
 }
 

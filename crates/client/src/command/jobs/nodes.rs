@@ -1,17 +1,21 @@
 //! Sends calls to any of the nodes in `--url`, and retries them during an outage.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use tokio::time::{Instant, sleep};
+use reqwest::Url;
+use tokio::time::Instant;
 
 use super::notices::notice;
+use crate::Error;
 use crate::call::Call;
 use crate::command::arguments::Connection;
 use crate::command::job_flags::ReconnectFlag;
 use crate::command::outcome::DEADLINE;
 use crate::reply::Reply;
-use crate::{Client, Error};
+use crate::route::Route;
+use crate::sender::Sender;
 
 /// Deadline of an upload or a download.
 const TRANSFER_DEADLINE: Duration = Duration::from_secs(600);
@@ -24,8 +28,9 @@ const BACKOFF: Duration = Duration::from_secs(1);
 
 /// The nodes of a cluster. Calls go to one node until it fails.
 pub(super) struct Nodes {
+    sender: Sender,
     /// The current node is first.
-    clients: Vec<Client>,
+    urls: Vec<Arc<Url>>,
     max_outage: Duration,
     /// Until a node responds, the address may be wrong, so failures are not retried.
     has_responded: bool,
@@ -33,11 +38,8 @@ pub(super) struct Nodes {
 
 impl Nodes {
     pub(super) fn new(connection: &Connection) -> Result<Self, Error> {
-        // The path of a socket can contain a comma.
-        let count = if connection.url.starts_with("unix:") { 1 } else { usize::MAX };
-        let client = |url: &str| Connection { url: url.trim().to_owned(), ..connection.clone() }.client(DEADLINE);
-        let clients = connection.url.splitn(count, ',').map(client).collect::<Result<_, _>>()?;
-        Ok(Self { clients, max_outage: SHORT_OUTAGE, has_responded: false })
+        let (sender, urls) = Sender::for_addresses(&connection.addresses(), connection.options(DEADLINE))?;
+        Ok(Self { sender, urls, max_outage: SHORT_OUTAGE, has_responded: false })
     }
 
     /// Applies `--reconnect-for`.
@@ -52,66 +54,85 @@ impl Nodes {
 
     /// Tries each node at most once. A call that may have taken effect fails over only if it is idempotent.
     pub(super) async fn send_once(&mut self, call: &Call) -> Result<Reply, Error> {
-        self.try_each(call, DEADLINE).await
+        self.send_within(call, DEADLINE, None).await
     }
 
     /// Sends an idempotent call, and retries it during an outage.
     pub(super) async fn send(&mut self, call: &Call) -> Result<Reply, Error> {
-        self.retry(call, DEADLINE).await
+        self.send_within(call, DEADLINE, Some(self.max_outage)).await
     }
 
     /// Like [`Self::send`], for an upload or a download.
     pub(super) async fn transfer(&mut self, call: &Call) -> Result<Reply, Error> {
-        self.retry(call, TRANSFER_DEADLINE).await
+        self.send_within(call, TRANSFER_DEADLINE, Some(self.max_outage)).await
     }
 
-    async fn retry(&mut self, call: &Call, deadline: Duration) -> Result<Reply, Error> {
-        let mut outage_start = None;
-        loop {
-            let outcome = self.try_each(call, deadline).await;
-            let Some(cause) = outage(&outcome).filter(|_| self.has_responded) else {
-                if outage_start.is_some() {
-                    notice("reconnected");
-                }
-                return outcome;
-            };
+    fn send_within<'a>(
+        &'a mut self,
+        call: &'a Call,
+        deadline: Duration,
+        max_outage: Option<Duration>,
+    ) -> BoxFuture<'a, Result<Reply, Error>> {
+        let sender = self.sender.clone().with_deadline(deadline);
+        let mut route = Reconnecting { nodes: self, failed: 0, max_outage, outage_start: None };
+        Box::pin(async move { sender.send(call, &mut route).await })
+    }
+}
 
-            let start = outage_start.get_or_insert_with(|| {
-                notice(&format!("reconnecting: {cause}"));
-                Instant::now()
-            });
-            if start.elapsed() >= self.max_outage {
-                return outcome;
+/// The route of one call. Each node gets the usual attempts and the full deadline before the next one is tried.
+struct Reconnecting<'a> {
+    nodes: &'a mut Nodes,
+    /// Number of nodes that have failed since the last backoff.
+    failed: usize,
+    /// `None` if the call ends once every node has failed.
+    max_outage: Option<Duration>,
+    outage_start: Option<Instant>,
+}
+
+impl Route for Reconnecting<'_> {
+    fn next(&mut self) -> Arc<Url> {
+        Arc::clone(&self.nodes.urls[0])
+    }
+
+    fn has_other(&self) -> bool {
+        false
+    }
+
+    fn observe(&mut self, _node: &Arc<Url>, outcome: &Result<Reply, Error>) {
+        self.nodes.has_responded |= outcome.is_ok();
+    }
+
+    fn start_over(&mut self, call: &Call, outcome: &Result<Reply, Error>) -> Option<Duration> {
+        let Some(cause) = outage(outcome) else {
+            if self.outage_start.is_some() {
+                notice("reconnected");
             }
-            sleep(BACKOFF).await;
+            return None;
+        };
+        if !call.is_idempotent && !matches!(cause, Error::Connect { .. }) {
+            return None;
         }
-    }
 
-    fn try_each<'a>(&'a mut self, call: &'a Call, deadline: Duration) -> BoxFuture<'a, Result<Reply, Error>> {
-        Box::pin(async move {
-            let mut untried = self.clients.len();
-            loop {
-                let outcome = self.clients[0].clone().with_deadline(deadline).send(call).await;
-                self.has_responded |= outcome.is_ok();
-                untried -= 1;
+        self.failed += 1;
+        if self.failed < self.nodes.urls.len() {
+            self.nodes.urls.rotate_left(1);
+            return Some(Duration::ZERO);
+        }
 
-                let is_safe = call.is_idempotent || matches!(outcome, Err(Error::Connect { .. }));
-                if untried == 0 || !is_safe || outage(&outcome).is_none() {
-                    return outcome;
-                }
-                self.clients.rotate_left(1);
-            }
-        })
+        self.failed = 0;
+        let max_outage = self.max_outage.filter(|_| self.nodes.has_responded)?;
+        let start = self.outage_start.get_or_insert_with(|| {
+            notice(&format!("reconnecting: {cause}"));
+            Instant::now()
+        });
+        (start.elapsed() < max_outage).then_some(BACKOFF)
     }
 }
 
 /// Returns the error if the node, or a load balancer in front of it, is temporarily unavailable.
 fn outage(outcome: &Result<Reply, Error>) -> Option<Error> {
     match outcome {
-        Ok(reply) if matches!(reply.status.as_u16(), 408 | 502..=504) => {
-            // A rolling upgrade lasts too long to wait for.
-            reply.succeeded().err().filter(|error| !error.to_string().contains("has been upgraded"))
-        }
+        Ok(reply) if matches!(reply.status.as_u16(), 408 | 502..=504) => reply.succeeded().err(),
         Err(error @ (Error::Connect { .. } | Error::Interrupted { .. } | Error::Deadline { .. })) => {
             Some(error.clone())
         }
