@@ -1,19 +1,20 @@
-//! Sends `acquire` over plain HTTP/1.1 from the caller's own task or thread, without reqwest's task and channels per connection.
+//! Sends `acquire` over plain HTTP/1.1 on hyper's client connection, driven by the caller's own task or thread.
+//! reqwest drives each connection in another task, which doubles the cost of a call.
 //!
 //! A request owns its connection, and returns it to the pool only after a complete response. Cancellation therefore closes it.
 //! Nothing is resent here: [`Sender`](crate::sender::Sender) decides on retries.
 
 mod connection;
 mod pool;
-mod response;
 mod socket;
 
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::uri::PathAndQuery;
-use http::{HeaderMap, Uri};
+use http::header::{ACCEPT, CONTENT_TYPE, HOST};
+use http::uri::{Authority, PathAndQuery};
+use http::{HeaderMap, Request, Uri};
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::client::proxy::matcher::Matcher;
 use reqwest::Url;
@@ -21,16 +22,13 @@ use tokio::time::Instant;
 use tower_service::Service;
 
 use crate::Error;
-use crate::call::{Call, CallBody};
+use crate::call::Call;
 use crate::reply::Reply;
 use crate::sender::{address, root_cause, url};
-use connection::Connection;
+use connection::{BoxError, Connection};
 use pool::Pool;
 use socket::Socket;
 pub(crate) use socket::allow_blocking;
-
-/// Largest request body. A server may reject a larger one without reading it, and only reqwest reads while it writes.
-const MAX_BODY_BYTES: usize = 16 << 10;
 
 /// Idle time before a TCP keepalive probe, and the interval between probes, as in reqwest.
 const KEEPALIVE: Duration = Duration::from_secs(15);
@@ -68,7 +66,7 @@ impl Direct {
     /// [`Error::Connect`] or [`Error::Interrupted`].
     pub(crate) async fn attempt(&self, node: &Arc<Url>, call: &Call, until: Instant) -> Result<Option<Reply>, Error> {
         let Some(body) = &call.body else { return Ok(None) };
-        if !call.is_acquire || body.content.len() > MAX_BODY_BYTES || !is_plain(node) {
+        if !call.is_acquire || !is_plain(node) {
             return Ok(None);
         }
 
@@ -76,18 +74,17 @@ impl Direct {
             Some(connection) => connection,
             None => {
                 let Some(uri) = self.unproxied(&url(node, call)?) else { return Ok(None) };
-                let connected = self.connect(uri, body).await;
-                connected.map_err(|problem| Error::Connect { url: address(node), problem })?
+                let connected = Box::pin(self.connect(uri, body.media_type)).await;
+                connected.map_err(|error| Error::Connect { url: address(node), problem: root_cause(&*error) })?
             }
         };
 
-        let response = connection.request(&body.content, until).await;
-        let response =
-            response.map_err(|error| Error::Interrupted { url: address(node), problem: error.to_string() })?;
-        if response.is_reusable {
+        let reply = connection.request(body.content.clone(), until).await;
+        let reply = reply.map_err(|error| Error::Interrupted { url: address(node), problem: root_cause(&*error) })?;
+        if connection.is_reusable() {
             self.pool.put(node, connection);
         }
-        Ok(Some(response.reply))
+        Ok(Some(reply))
     }
 
     fn unproxied(&self, url: &Url) -> Option<Uri> {
@@ -95,24 +92,18 @@ impl Direct {
         self.proxies.as_ref().is_none_or(|proxies| proxies.intercept(&uri).is_none()).then_some(uri)
     }
 
-    async fn connect(&self, uri: Uri, body: &CallBody) -> Result<Connection, String> {
-        let head = self.head(&uri, body.media_type);
-        // The system's resolver is always ready, so `poll_ready` is not needed.
-        let stream = self.connector.clone().call(uri).await.map_err(|error| root_cause(&error))?;
-        let socket = Socket::new(stream.into_inner()).map_err(|error| error.to_string())?;
-        Ok(Connection::new(socket, head))
-    }
+    async fn connect(&self, uri: Uri, media_type: &str) -> Result<Connection, BoxError> {
+        let request = Request::post(uri.path_and_query().map_or("/", PathAndQuery::as_str))
+            .header(HOST, uri.authority().map_or("", Authority::as_str))
+            .header(ACCEPT, "*/*")
+            .header(CONTENT_TYPE, media_type);
+        let (mut head, ()) = request.body(())?.into_parts();
+        head.headers.extend(self.headers.clone());
 
-    /// The request line and all headers except `Content-Length`.
-    fn head(&self, uri: &Uri, media_type: &str) -> Vec<u8> {
-        let path = uri.path_and_query().map_or("/", PathAndQuery::as_str);
-        let host = uri.authority().map_or("", |authority| authority.as_str());
-        let mut head = format!("POST {path} HTTP/1.1\r\nhost: {host}\r\naccept: */*\r\ncontent-type: {media_type}\r\n")
-            .into_bytes();
-        for (name, value) in &self.headers {
-            head.extend([name.as_str().as_bytes(), b": ", value.as_bytes(), b"\r\n"].concat());
-        }
-        head
+        // The system's resolver is always ready, so `poll_ready` is not needed.
+        let stream = self.connector.clone().call(uri).await?;
+        let socket = Socket::new(stream.into_inner())?;
+        Ok(Connection::new(socket, head).await?)
     }
 }
 

@@ -43,7 +43,7 @@ impl Pool {
     /// Removes and returns the most recently used connection to `node` that is still open.
     pub(super) fn take(&self, node: &Arc<Url>) -> Option<Connection> {
         // The check must precede the request: a failure after it does not show whether the request was charged.
-        let is_usable = |idle: &Idle| Instant::now() < idle.expires && idle.connection.socket.is_quiet();
+        let is_usable = |idle: &Idle| Instant::now() < idle.expires && idle.connection.is_quiet();
         std::iter::from_fn(|| self.pop(node)).find(is_usable).map(|idle| idle.connection)
     }
 

@@ -3,11 +3,16 @@
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::fd::{AsFd, BorrowedFd};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 
@@ -28,71 +33,129 @@ pub(super) fn may_block() -> bool {
     MAY_BLOCK.try_with(|()| ()).is_ok()
 }
 
-/// A connected socket in non-blocking mode.
-pub(super) enum Socket {
+/// A connected socket in non-blocking mode. Hyper has one clone and its caller the other, so the lock is never contended.
+#[derive(Clone)]
+pub(super) struct Socket(Arc<Mutex<Stream>>);
+
+enum Stream {
     /// Registered with the runtime that opened it.
     Runtime(TcpStream),
-    /// Not registered: the calling thread waits in `poll`.
-    Thread(std::net::TcpStream),
+    /// Not registered, so it wakes no task: [`Socket::run`] waits for it in `poll`.
+    Thread {
+        stream: std::net::TcpStream,
+        /// True from the end of a wait until the next read. It saves the reads that would find nothing.
+        may_read: bool,
+        /// True if the last write found the send buffer full.
+        is_full: bool,
+    },
 }
 
 impl Socket {
     pub(super) fn new(stream: TcpStream) -> io::Result<Self> {
-        if may_block() { stream.into_std().map(Self::Thread) } else { Ok(Self::Runtime(stream)) }
+        let stream = if may_block() {
+            Stream::Thread { stream: stream.into_std()?, may_read: false, is_full: false }
+        } else {
+            Stream::Runtime(stream)
+        };
+        Ok(Self(Arc::new(Mutex::new(stream))))
     }
 
     /// True if the server has neither closed it nor sent data. This asks the kernel, because the runtime's view may be stale.
     pub(super) fn is_quiet(&self) -> bool {
-        let descriptor = match self {
-            Self::Runtime(stream) => stream.as_fd(),
-            Self::Thread(stream) => stream.as_fd(),
+        let stream = self.0.lock();
+        let descriptor = match &*stream {
+            Stream::Runtime(stream) => stream.as_fd(),
+            Stream::Thread { stream, .. } => stream.as_fd(),
         };
         is_ready(descriptor, PollFlags::IN, Duration::ZERO) == Ok(false)
     }
 
-    pub(super) async fn write_all(&mut self, mut bytes: &[u8], until: Instant) -> io::Result<()> {
-        let stream = match self {
-            Self::Runtime(stream) => return stream.write_all(bytes).await,
-            Self::Thread(stream) => stream,
-        };
-        while !bytes.is_empty() {
-            match stream.write(bytes) {
-                Ok(0) => return Err(ErrorKind::WriteZero.into()),
-                Ok(written) => bytes = &bytes[written..],
-                Err(error) if error.kind() == ErrorKind::WouldBlock => {
-                    wait(stream.as_fd(), PollFlags::OUT, until).await?
-                }
-                Err(error) => return Err(error),
+    /// Runs a future that waits for nothing but this socket. After `until` it may stay pending, so that the call's timer
+    /// reports the deadline.
+    pub(super) async fn run<F: Future + Unpin>(&self, mut exchange: F, until: Instant) -> io::Result<F::Output> {
+        if matches!(*self.0.lock(), Stream::Runtime(_)) {
+            return Ok(exchange.await);
+        }
+
+        let woken = Arc::new(Woken::default());
+        let waker = Waker::from(Arc::clone(&woken));
+        loop {
+            if let Poll::Ready(output) = Pin::new(&mut exchange).poll(&mut Context::from_waker(&waker)) {
+                return Ok(output);
+            }
+            let left = until.saturating_duration_since(Instant::now());
+            if left.is_zero() {
+                return std::future::pending().await;
+            }
+            if !woken.0.swap(false, Ordering::Relaxed) {
+                self.wait(left)?;
+            }
+        }
+    }
+
+    /// Blocks until a thread's socket is ready, or at most for `timeout`.
+    fn wait(&self, timeout: Duration) -> io::Result<()> {
+        if let Stream::Thread { stream, may_read, is_full } = &mut *self.0.lock() {
+            let events = if *is_full { PollFlags::IN | PollFlags::OUT } else { PollFlags::IN };
+            match is_ready(stream.as_fd(), events, timeout) {
+                Ok(_) | Err(Errno::INTR) => *may_read = true,
+                Err(error) => return Err(error.into()),
             }
         }
         Ok(())
     }
+}
 
-    pub(super) async fn read(&mut self, buffer: &mut [u8], until: Instant) -> io::Result<usize> {
-        let stream = match self {
-            Self::Runtime(stream) => return stream.read(buffer).await,
-            Self::Thread(stream) => stream,
-        };
-        loop {
-            wait(stream.as_fd(), PollFlags::IN, until).await?;
-            match stream.read(buffer) {
-                Err(error) if error.kind() == ErrorKind::WouldBlock => {}
-                outcome => return outcome,
+impl AsyncRead for Socket {
+    fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        match &mut *self.0.lock() {
+            Stream::Runtime(stream) => Pin::new(stream).poll_read(context, buffer),
+            Stream::Thread { may_read: false, .. } => Poll::Pending,
+            Stream::Thread { stream, may_read, .. } => {
+                *may_read = false;
+                unless_blocked(stream.read(buffer.initialize_unfilled())).map_ok(|bytes| buffer.advance(bytes))
             }
         }
     }
 }
 
-/// Blocks until the socket is ready. After `until` it stays pending, so that the call's timer reports the deadline.
-async fn wait(descriptor: BorrowedFd<'_>, events: PollFlags, until: Instant) -> io::Result<()> {
-    loop {
-        let left = until.saturating_duration_since(Instant::now());
-        match is_ready(descriptor, events, left) {
-            Ok(true) => return Ok(()),
-            Ok(false) if left.is_zero() => return std::future::pending().await,
-            Ok(false) | Err(Errno::INTR) => {}
-            Err(error) => return Err(error.into()),
+impl AsyncWrite for Socket {
+    fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        match &mut *self.0.lock() {
+            Stream::Runtime(stream) => Pin::new(stream).poll_write(context, bytes),
+            Stream::Thread { stream, is_full, .. } => {
+                let written = unless_blocked(stream.write(bytes));
+                *is_full = written.is_pending();
+                written
+            }
         }
+    }
+
+    /// TCP has no buffer to flush.
+    fn poll_flush(self: Pin<&mut Self>, _context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    /// Dropping the connection closes the socket.
+    fn poll_shutdown(self: Pin<&mut Self>, _context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+}
+
+/// Records that a future can continue without the socket, as when hyper has passed on one chunk of several.
+#[derive(Default)]
+struct Woken(AtomicBool);
+
+impl Wake for Woken {
+    fn wake(self: Arc<Self>) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+fn unless_blocked(transferred: io::Result<usize>) -> Poll<io::Result<usize>> {
+    match transferred {
+        Err(error) if error.kind() == ErrorKind::WouldBlock => Poll::Pending,
+        transferred => Poll::Ready(transferred),
     }
 }
 

@@ -64,6 +64,17 @@ impl Echo {
             "twice" => response = response.repeat(2),
             "close" => response = response.replace("OK", "OK\r\nconnection: close"),
             "redirect" => response = "HTTP/1.1 307 Moved\r\nlocation: /other\r\ncontent-length: 0\r\n\r\n".to_owned(),
+            "bytewise" => {
+                let chunks: String = body.to_string().chars().map(|byte| format!("1\r\n{byte}\r\n")).collect();
+                response = format!("HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n{chunks}0\r\n\r\n");
+            }
+            "sized" => response = format!("HTTP/1.1 200 OK\r\ncontent-length: {length}\r\n\r\n{body}"),
+            "until_close" => {
+                return stream.write_all(format!("HTTP/1.1 200 OK\r\n\r\n{body}").as_bytes()).ok().and(None);
+            }
+            "truncated" => return stream.write_all(&response.as_bytes()[..70]).ok().and(None),
+            "garbage" => response = "SSH-2.0\r\n".to_owned(),
+            "huge" => response = format!("HTTP/1.1 200 OK\r\n\r\n{}", " ".repeat(5 << 20)),
             "burst" => wait_until(|| self.requests() == BURST),
             _ => {}
         }
@@ -134,6 +145,32 @@ fn consecutive_requests_share_a_connection() {
         assert_eq!([1_000, 2].map(|cost| acquire(request("a", cost))), [Ok(1_000), Ok(2)]);
         assert_eq!(echo.connections(), 1);
     });
+}
+
+#[test]
+fn a_response_is_read_in_every_framing() {
+    with_both_clients(|echo, acquire| {
+        let requests = [request("bytewise", 1), request("sized", 2), request("until_close", 3), request("a", 4)];
+        assert_eq!(requests.map(acquire), [Ok(1), Ok(2), Ok(3), Ok(4)]);
+        assert_eq!(echo.connections(), 2);
+    });
+}
+
+#[test]
+fn a_truncated_malformed_or_oversized_response_is_an_error() {
+    with_both_clients(|echo, acquire| {
+        for fault in ["truncated", "garbage", "huge"] {
+            let outcome = acquire(request(fault, 1));
+            assert!(matches!(outcome, Err(Error::Interrupted { .. })), "{fault}: {outcome:?}");
+        }
+        assert_eq!((echo.requests(), echo.connections()), (3, 3));
+    });
+}
+
+#[test]
+fn a_request_may_exceed_the_buffers_of_its_socket() {
+    let endpoint = "a".repeat(8 << 20);
+    with_both_clients(|_, acquire| assert_eq!(acquire(request(&endpoint, 1)), Ok(1)));
 }
 
 #[tokio::test]
