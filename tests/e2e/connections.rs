@@ -346,8 +346,7 @@ fn a_malformed_head_is_answered_with_a_problem_after_the_request_before_it() {
         ("POST /v1/acquire HTTP/1.1\nhost: localhost\ncontent-length: 0".to_owned(), "400"),
         ("GET /health HTTP/1.1|no header".to_owned(), "400"),
         ("POST /v1/acquire HTTP/1.1|host: localhost|content-length: -1".to_owned(), "400"),
-        (format!("GET /{} HTTP/1.1|host: localhost", "a".repeat(70_000)), "414"),
-        (format!("GET /{} HTTP/1.1|host: localhost", "a".repeat(90_000)), "414"),
+        (format!("GET /{} HTTP/1.1|host: localhost", "a".repeat(90_000)), "431"),
         (format!("GET / HTTP/1.1{}", "|a: b".repeat(101)), "431"),
         (format!("GET / HTTP/1.1|a: {}", "b".repeat(90_000)), "431"),
     ] {
@@ -357,5 +356,16 @@ fn a_malformed_head_is_answered_with_a_problem_after_the_request_before_it() {
         let (line, headers, body) = connection.response();
         assert!(line.contains(status) && body.contains(status), "{head:.60}: {line} {body}");
         assert!(headers.contains("content-type: application/problem+json"), "{head:.60}: {headers:?}");
+    }
+}
+
+#[test]
+fn an_invalid_target_is_rejected_and_nothing_is_served_after_it() {
+    let node = Node::start();
+    let acquire = post("/v1/acquire", ACQUIRE);
+    for (target, status) in [("http://[".to_owned(), 400), (format!("/{}", "a".repeat(70_000)), 414)] {
+        let mut connection = Connection::open(&node);
+        assert_eq!(connection.ask(&[&*acquire, &get(&target), &acquire].concat()), 200);
+        assert_eq!((connection.ask(""), connection.line()), (status, String::new()));
     }
 }

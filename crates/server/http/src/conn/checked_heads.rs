@@ -1,15 +1,20 @@
-//! Validates each HTTP/1 request head before hyper reads it.
+//! Finds where each HTTP/1 request ends, so that hyper never reads into the next one.
 //!
-//! Hyper rejects a malformed head without a response body. It also accepts a bare LF as a line ending, which a reverse
-//! proxy may not (RFC 9112, 2.2). This module replaces such a head with a synthetic request that names the defect. The
-//! router then returns a problem document, in request order.
+//! The fast path needs this to get a connection back. Hyper reads ahead, and parses the next head as soon as it has
+//! responded. It cannot pause between two requests: its only way to stop also sends `Connection: close`. This module
+//! therefore reports EOF to hyper before a head that the fast path serves.
+//!
+//! Both must then agree on where a request ends, as must a reverse proxy. A head is rejected here if it leaves that in
+//! doubt, or if it does not fit in memory. Hyper alone would accept a bare LF as a line ending (RFC 9112, 2.2), and a body
+//! with two framings. Such a head is replaced with a request that names the defect, so that the router responds in request
+//! order. Hyper validates everything else, such as the target.
 
 use std::io;
 use std::mem::MaybeUninit;
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll, ready};
 
-use axum::http::{HeaderMap, Method, StatusCode, Uri};
+use axum::http::{HeaderMap, StatusCode};
 use bytes::{Buf, BytesMut};
 use httparse::{Request, Status};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
@@ -22,9 +27,8 @@ use crate::respond::problem;
 /// Maximum size of hyper's connection buffer, and thus of a request head. The default of 400 KiB adds up to gigabytes.
 pub(crate) const BUFFER_BYTES: usize = 80 << 10;
 
-/// Hyper's bounds.
+/// Hyper's bound.
 const MAX_HEADERS: usize = 100;
-const MAX_TARGET_OR_NAME_BYTES: usize = u16::MAX as usize - 1;
 
 /// Buffer capacity to reserve for each read.
 const READ_BYTES: usize = 4 << 10;
@@ -41,12 +45,11 @@ enum Defect {
     Syntax,
     BareLineFeed,
     Length,
-    LongTarget,
     LargeHead,
     MemoryExhausted,
 }
 
-const DEFECTS: [(Defect, StatusCode, &str); 6] = [
+const DEFECTS: [(Defect, StatusCode, &str); 5] = [
     (Defect::Syntax, StatusCode::BAD_REQUEST, "the request line or a header is malformed"),
     (Defect::BareLineFeed, StatusCode::BAD_REQUEST, "the request line or a header ends with LF instead of CRLF"),
     (
@@ -54,7 +57,6 @@ const DEFECTS: [(Defect, StatusCode, &str); 6] = [
         StatusCode::BAD_REQUEST,
         "a body needs either one Content-Length or, in HTTP/1.1, `Transfer-Encoding: chunked`",
     ),
-    (Defect::LongTarget, StatusCode::URI_TOO_LONG, "the request target is longer than 65534 bytes"),
     (Defect::LargeHead, StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, "the request head exceeds 100 headers or 80 KiB"),
     (
         Defect::MemoryExhausted,
@@ -95,7 +97,7 @@ pub(crate) enum Rest<R> {
 /// Recognizes a head that hyper does not serve.
 type HeadFilter<'a> = &'a (dyn Fn(&[u8]) -> bool + Sync);
 
-/// A stream wrapper that passes only validated request heads to hyper.
+/// A stream wrapper that passes the input to hyper one request at a time.
 pub(crate) struct CheckedHeads<'a, R> {
     wire: R,
     received: BytesMut,
@@ -289,20 +291,12 @@ fn check_head(bytes: &[u8]) -> Result<Option<Cleared>, Defect> {
     let head_bytes = match request.parse_with_uninit_headers(&bytes[..bytes.len().min(BUFFER_BYTES)], &mut headers) {
         Ok(Status::Complete(head_bytes)) => head_bytes,
         Ok(Status::Partial) if bytes.len() < BUFFER_BYTES => return Ok(None),
-        Ok(Status::Partial) if request.version.is_none() => return Err(Defect::LongTarget),
         Ok(Status::Partial) | Err(httparse::Error::TooManyHeaders) => return Err(Defect::LargeHead),
         Err(_) => return Err(Defect::Syntax),
     };
 
-    let (method, target) = (request.method.unwrap_or_default(), request.path.unwrap_or_default());
-    let defects = [
-        (has_bare_line_feed(&bytes[..head_bytes]), Defect::BareLineFeed),
-        (target.len() > MAX_TARGET_OR_NAME_BYTES, Defect::LongTarget),
-        (request.headers.iter().any(|header| header.name.len() > MAX_TARGET_OR_NAME_BYTES), Defect::LargeHead),
-        (method.parse::<Method>().is_err() || target.parse::<Uri>().is_err(), Defect::Syntax),
-    ];
-    if let Some((_, defect)) = defects.into_iter().find(|(is_there, _)| *is_there) {
-        return Err(defect);
+    if has_bare_line_feed(&bytes[..head_bytes]) {
+        return Err(Defect::BareLineFeed);
     }
     let (body_bytes, next) = body(&request).ok_or(Defect::Length)?;
     Ok(Some((head_bytes as u64 + body_bytes, next)))
@@ -352,7 +346,6 @@ mod tests {
         for (head, defect) in [
             ("GET / HTTP/1.1\nhost: a".to_owned(), Defect::BareLineFeed),
             ("GET / HTTP/1.1\r\nhost : a".to_owned(), Defect::Syntax),
-            ("GET http://[ HTTP/1.1".to_owned(), Defect::Syntax),
             ("PUT / HTTP/1.1\r\ncontent-length: +1".to_owned(), Defect::Length),
             ("PUT / HTTP/1.1\r\ncontent-length: 1\r\ncontent-length: 2".to_owned(), Defect::Length),
             ("PUT / HTTP/1.1\r\ncontent-length: 1\r\ntransfer-encoding: chunked".to_owned(), Defect::Length),

@@ -87,13 +87,14 @@ impl Http1<'_> {
         mut heads: CheckedHeads<'_, &mut (dyn Wire + '_)>,
         half_close: bool,
     ) -> io::Result<Option<BytesMut>> {
-        self.drive_hyper(&mut heads, half_close).await?;
+        // Hyper also fails after it has responded to an invalid request, whose client may still be sending.
+        let ended = self.drive_hyper(&mut heads, half_close).await;
         match heads.into_rest() {
-            Rest::Next(rest) => return Ok(Some(rest)),
+            Rest::Next(rest) => return ended.map(|()| Some(rest)),
             Rest::Unread(wire) => linger(wire, self.socket).await,
             Rest::Nothing => {}
         }
-        Ok(None)
+        ended.map(|()| None)
     }
 
     async fn drive_hyper(
