@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use bytes::Bytes;
 use tollgate_api::{BatchAnswer, BatchEstimate, ResultList, ResumeRequest};
 
 use crate::api::Api;
@@ -78,7 +79,7 @@ impl<T: Target> Api<T> {
 #[derive(Clone)]
 #[must_use]
 pub struct BatchFile {
-    content: Vec<u8>,
+    content: Bytes,
     settings: BTreeMap<String, String>,
     idempotency_key: Option<String>,
 }
@@ -86,7 +87,8 @@ pub struct BatchFile {
 impl BatchFile {
     /// Creates an upload. The node detects the format from the file's name and content.
     pub fn new(name: &str, content: impl Into<Vec<u8>>) -> Self {
-        Self { content: content.into(), settings: BTreeMap::new(), idempotency_key: None }.setting("filename", name)
+        Self { content: content.into().into(), settings: BTreeMap::new(), idempotency_key: None }
+            .setting("filename", name)
     }
 
     /// Sets a setting of the HTTP upload, such as `column`, `prompt` or `max_cost_micros`. The node rejects unknown names.
@@ -101,7 +103,7 @@ impl BatchFile {
     }
 
     fn call(&self, queue: &str) -> Call {
-        let call = Call::submit_file(queue, &self.content, &Vec::from_iter(self.settings.clone()));
+        let call = Call::submit_file(queue, self.content.clone(), Vec::from_iter(self.settings.clone()));
         Call { wait_ms: BATCH_MS, idempotency_key: self.idempotency_key.clone().or(call.idempotency_key), ..call }
     }
 }

@@ -4,7 +4,6 @@
 mod cli;
 
 use std::collections::BTreeMap;
-use std::sync::LazyLock;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -54,11 +53,13 @@ pub struct Call {
     pub(crate) reports_unavailable: bool,
 }
 
-/// A request body and its media type.
+/// The body of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct CallBody {
-    pub(crate) media_type: &'static str,
-    pub(crate) content: Bytes,
+pub(crate) enum CallBody {
+    /// Bytes of this media type.
+    Encoded { media_type: &'static str, content: Bytes },
+    /// A multipart form with these text fields, followed by the field `file`.
+    Form { settings: Vec<(String, String)>, file: Bytes },
 }
 
 impl Call {
@@ -107,7 +108,7 @@ impl Call {
     }
 
     pub(crate) fn pipeline(frame: Vec<u8>, wait_ms: u64) -> Self {
-        let body = Some(CallBody { media_type: frames::MEDIA_TYPE, content: frame.into() });
+        let body = Some(CallBody::Encoded { media_type: frames::MEDIA_TYPE, content: frame.into() });
         Self { body, wait_ms, is_idempotent: false, ..Self::new(Method::POST, ["v1", "pipeline"]) }
     }
 
@@ -389,19 +390,14 @@ impl Call {
         Self::new(Method::POST, ["v1", "batches", id, "cancel"])
     }
 
-    /// Submits a batch as JSON Lines. The idempotency key makes retries safe.
-    pub(crate) fn submit_lines(queue: &str, lines: Bytes, settings: Vec<(String, String)>) -> Self {
+    /// Submits a file in any format. The settings travel in the body, because they can be long or secret. The
+    /// idempotency key makes retries safe.
+    pub(crate) fn submit_file(queue: &str, file: Bytes, settings: Vec<(String, String)>) -> Self {
         Self {
-            query: settings,
-            body: Some(CallBody { media_type: "application/jsonl", content: lines }),
+            body: Some(CallBody::Form { settings, file }),
             idempotency_key: Some(format!("{:032x}", fastrand::u128(..))),
             ..Self::new(Method::POST, ["v1", "queues", queue, "batches"])
         }
-    }
-
-    /// Submits a file in any format. The settings travel in the body, because they can be long or secret.
-    pub(crate) fn submit_file(queue: &str, file: &[u8], settings: &[(String, String)]) -> Self {
-        Self { body: Some(form(file, settings)), ..Self::submit_lines(queue, Bytes::new(), Vec::new()) }
     }
 
     /// Turns a submission into a request for its estimate.
@@ -434,19 +430,7 @@ fn query(bucket: &BucketQuery) -> Vec<(String, String)> {
     prefix.chain(labels).collect()
 }
 
-/// Encodes a multipart form (RFC 7578). The boundary is random, so no content contains it.
-fn form(file: &[u8], settings: &[(String, String)]) -> CallBody {
-    const PREFIX: &str = "multipart/form-data; boundary=";
-    static MEDIA_TYPE: LazyLock<String> = LazyLock::new(|| format!("{PREFIX}{:032x}", fastrand::u128(..)));
-    let boundary = &MEDIA_TYPE[PREFIX.len()..];
-
-    let header = |name: &str| format!("--{boundary}\r\ncontent-disposition: form-data; name=\"{name}\"\r\n\r\n");
-    let fields: String = settings.iter().map(|(name, value)| header(name) + value + "\r\n").collect();
-    let (head, tail) = (fields + &header("file"), format!("\r\n--{boundary}--\r\n"));
-    CallBody { media_type: MEDIA_TYPE.as_str(), content: [head.as_bytes(), file, tail.as_bytes()].concat().into() }
-}
-
 fn json(body: &impl Serialize) -> CallBody {
     let content = serde_json::to_vec(body).expect("API types have string keys and infallible serializers");
-    CallBody { media_type: "application/json", content: content.into() }
+    CallBody::Encoded { media_type: "application/json", content: content.into() }
 }

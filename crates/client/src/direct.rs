@@ -22,7 +22,7 @@ use tokio::time::Instant;
 use tower_service::Service;
 
 use crate::Error;
-use crate::call::Call;
+use crate::call::{Call, CallBody};
 use crate::reply::Reply;
 use crate::sender::{address, root_cause, url};
 use connection::{BoxError, Connection};
@@ -65,7 +65,7 @@ impl Direct {
     /// # Errors
     /// [`Error::Connect`] or [`Error::Interrupted`].
     pub(crate) async fn attempt(&self, node: &Arc<Url>, call: &Call, until: Instant) -> Result<Option<Reply>, Error> {
-        let Some(body) = &call.body else { return Ok(None) };
+        let Some(CallBody::Encoded { media_type, content }) = &call.body else { return Ok(None) };
         if !call.is_acquire || !is_plain(node) {
             return Ok(None);
         }
@@ -74,12 +74,12 @@ impl Direct {
             Some(connection) => connection,
             None => {
                 let Some(uri) = self.unproxied(&url(node, call)?) else { return Ok(None) };
-                let connected = Box::pin(self.connect(uri, body.media_type)).await;
+                let connected = Box::pin(self.connect(uri, media_type)).await;
                 connected.map_err(|error| Error::Connect { url: address(node), problem: root_cause(&*error) })?
             }
         };
 
-        let reply = connection.request(body.content.clone(), until).await;
+        let reply = connection.request(content.clone(), until).await;
         let reply = reply.map_err(|error| Error::Interrupted { url: address(node), problem: root_cause(&*error) })?;
         if connection.is_reusable() {
             self.pool.put(node, connection);

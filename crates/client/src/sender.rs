@@ -9,11 +9,12 @@ use std::time::Duration;
 use hyper_util::client::proxy::matcher::Matcher;
 use parking_lot::Mutex;
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue};
+use reqwest::multipart::{Form, Part};
 use reqwest::redirect::Policy;
 use reqwest::{Certificate, ClientBuilder, RequestBuilder, Response, StatusCode, Url};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::call::Call;
+use crate::call::{Call, CallBody};
 use crate::direct::Direct;
 use crate::reply::Reply;
 use crate::retries::Retries;
@@ -260,7 +261,13 @@ fn with_body(builder: RequestBuilder, call: &Call) -> RequestBuilder {
         None => builder,
     };
     match &call.body {
-        Some(body) => builder.header(CONTENT_TYPE, body.media_type).body(body.content.clone()),
+        Some(CallBody::Encoded { media_type, content }) => {
+            builder.header(CONTENT_TYPE, *media_type).body(content.clone())
+        }
+        Some(CallBody::Form { settings, file }) => {
+            let form = settings.iter().cloned().fold(Form::new(), |form, (name, value)| form.text(name, value));
+            builder.multipart(form.part("file", Part::stream(file.clone())))
+        }
         None => builder,
     }
 }

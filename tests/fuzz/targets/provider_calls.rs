@@ -38,10 +38,10 @@ fn check_request(bytes: &[u8]) {
 /// A forwarded form names the provider's model and keeps its files.
 fn check_multipart(bytes: &[u8]) {
     let Ok(call) = CallBody::parse_as(MULTIPART, bytes) else { return };
-    let forwarded = call.for_provider(Operation::Transcriptions, "own", false);
-    let forwarded = CallBody::parse_as(call.content_type(), &forwarded).expect("a form");
-    assert_eq!(forwarded.model().as_deref(), Ok("own"));
-    assert!(forwarded.files().eq(call.files()));
+    let parts = call.form_for_provider("own").expect("a form");
+    let (texts, files) = parts.split_at(parts.len() - call.files().count());
+    assert!(texts.iter().filter(|part| part.name == "model").map(|part| &part.content[..]).eq([b"own"]));
+    assert!(files.iter().map(|part| &part.content[..]).eq(call.files()));
 }
 
 /// Any body parses as an error with an error status and a bounded message.

@@ -130,7 +130,7 @@ impl Call {
     /// Not retried, even after a 503: the first attempt may have issued tokens, which the second would skip.
     pub(crate) fn restore(backup: String, replaces: bool) -> Self {
         Self {
-            body: Some(CallBody { media_type: "application/json", content: backup.into() }),
+            body: Some(CallBody::Encoded { media_type: "application/json", content: backup.into() }),
             query: vec![("replace".to_owned(), replaces.to_string())],
             wait_ms: RESTORE_MS,
             is_idempotent: false,

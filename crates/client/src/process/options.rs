@@ -68,6 +68,9 @@ impl ProcessOptions {
         };
         let body = Body { request: &request, limits: (!self.limits.is_empty()).then_some(self.limits.as_slice()) };
         let content = serde_json::to_vec(&body).expect("the request serializes to JSON").into();
-        Call { body: Some(CallBody { media_type: "application/json", content }), ..Call::acquire_batch(&request) }
+        Call {
+            body: Some(CallBody::Encoded { media_type: "application/json", content }),
+            ..Call::acquire_batch(&request)
+        }
     }
 }

@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 
 use crate::body_fields::BodyFields;
 use crate::cost_fields::{CAPS, raw};
-use crate::form_data::FormData;
+use crate::form_data::{FormData, FormPart};
 use crate::text_length::{BYTES_FOR_ATTACHMENT, json_text_bytes, text_bytes};
 use crate::{CallBodyError, Operation};
 
@@ -56,11 +56,6 @@ impl CallBody {
         let text: usize = fields.iter().map(|(_, value)| value.get().len()).sum();
         let files: usize = form.files().map(|file| file.len().min(BYTES_FOR_ATTACHMENT)).sum();
         Ok(Self { fields, form: Some(form), text_bytes: text + files, item_tokens: BTreeMap::new() })
-    }
-
-    /// The media type of the result of [`for_provider`](Self::for_provider).
-    pub fn content_type(&self) -> &str {
-        self.form.as_ref().map_or("application/json", FormData::content_type)
     }
 
     /// Iterates over the contents of the uploaded files.
@@ -287,7 +282,7 @@ impl CallBody {
         (beginning, all_bytes)
     }
 
-    /// Serializes the body for a provider, with the provider's model name. `asks_usage` makes a stream report usage.
+    /// Serializes a JSON body for a provider, with the provider's model name. `asks_usage` makes a stream report usage.
     pub fn for_provider(&self, operation: Operation, model: &str, asks_usage: bool) -> Vec<u8> {
         let model = to_raw_value(model).expect("a string serializes to JSON");
 
@@ -302,10 +297,16 @@ impl CallBody {
         } else {
             &[("model", &model)]
         };
-        let Some(form) = &self.form else { return self.fields.to_json(changes) };
+        self.fields.to_json(changes)
+    }
+
+    /// Returns the parts to send to a provider, with the provider's model name, or `None` if the body is not a form.
+    pub fn form_for_provider(&self, model: &str) -> Option<Vec<FormPart>> {
+        let form = self.form.as_ref()?;
+        let model = to_raw_value(model).expect("a string serializes to JSON");
         let mut fields: BTreeMap<_, _> = self.raw_fields().collect();
-        fields.extend(changes.iter().copied());
-        form.encode(&fields)
+        fields.insert("model", &model);
+        Some(form.with_fields(&fields))
     }
 
     /// Parses a field. Returns `None` if it is absent or has another type.

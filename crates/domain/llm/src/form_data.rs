@@ -1,4 +1,4 @@
-//! Reads and writes the `multipart/form-data` bodies of image and audio uploads (RFC 7578).
+//! Reads the `multipart/form-data` bodies of image and audio uploads (RFC 7578).
 //!
 //! A form is encoded again for the provider, which therefore sees only the parts that Tollgate has read.
 
@@ -16,25 +16,26 @@ use crate::cost_fields::{Fields, raw, read_as};
 /// Maximum number of parts. An image edit has up to 16 images and about as many other fields.
 const MAX_PARTS: usize = 256;
 
-/// The media type of a form, up to its boundary.
-const MEDIA_TYPE: &str = "multipart/form-data; boundary=";
-
 /// Lists that some clients send without `[]`.
 const LISTS: [&str; 2] = ["include", "timestamp_granularities"];
 
 /// The files of a form.
 #[derive(Clone, Debug)]
 pub(crate) struct FormData {
-    content_type: String,
-    files: Vec<Part>,
+    files: Vec<FormPart>,
 }
 
+/// A text field or a file of a form.
 #[derive(Clone, Debug)]
-struct Part {
-    name: String,
-    file_name: Option<String>,
-    media_type: Option<String>,
-    content: Bytes,
+pub struct FormPart {
+    /// Letters, digits and `_-.[]`.
+    pub name: String,
+    /// `None` for a text field.
+    pub file_name: Option<String>,
+    /// A valid media type, if the client sent one with a file.
+    pub media_type: Option<String>,
+    /// The text, or the bytes of the file.
+    pub content: Bytes,
 }
 
 impl FormData {
@@ -62,55 +63,36 @@ impl FormData {
             }
         }
         let fields = texts.into_iter().map(|(name, texts)| value(&name, texts).map(|value| (name, raw(&value))));
-
-        // A body cannot contain its own hash, so no part can contain this boundary.
-        let content_type = [MEDIA_TYPE, &blake3::hash(body).to_hex()[..40]].concat();
-        Ok((Self { content_type, files }, fields.collect::<Result<_, _>>()?))
-    }
-
-    /// The media type of the encoded form.
-    pub(crate) fn content_type(&self) -> &str {
-        &self.content_type
+        Ok((Self { files }, fields.collect::<Result<_, _>>()?))
     }
 
     pub(crate) fn files(&self) -> impl Iterator<Item = &[u8]> {
         self.files.iter().map(|file| &file.content[..])
     }
 
-    /// Encodes these text fields, followed by the files.
-    pub(crate) fn encode(&self, fields: &BTreeMap<&str, &RawValue>) -> Vec<u8> {
-        let boundary = &self.content_type[MEDIA_TYPE.len()..];
-        let mut body = Vec::new();
-        let mut add = |name: &str, rest_of_head: &str, content: &[u8]| {
-            let head = format!("--{boundary}\r\nContent-Disposition: form-data; name=\"{name}\"{rest_of_head}\r\n\r\n");
-            [head.as_bytes(), content, b"\r\n"].into_iter().for_each(|bytes| body.extend_from_slice(bytes));
-        };
-        for (name, value) in fields {
+    /// Returns a part for each of these text fields and for each item of a list, followed by the files.
+    pub(crate) fn with_fields(&self, fields: &BTreeMap<&str, &RawValue>) -> Vec<FormPart> {
+        let mut parts = Vec::new();
+        for (&name, value) in fields {
             for item in serde_json::from_str::<Vec<&RawValue>>(value.get()).unwrap_or_else(|_| vec![*value]) {
-                let text = serde_json::from_str::<String>(item.get());
-                add(name, "", text.as_deref().unwrap_or(item.get()).as_bytes());
+                let text: String = serde_json::from_str(item.get()).unwrap_or_else(|_| item.get().to_owned());
+                parts.push(FormPart { name: name.to_owned(), file_name: None, media_type: None, content: text.into() });
             }
         }
-        for Part { name, file_name, media_type, content } in &self.files {
-            let escaped = file_name.as_ref().map(|name| name.replace('"', "%22").replace('\\', "%5C"));
-            let file_name = escaped.map(|name| format!("; filename=\"{name}\"")).unwrap_or_default();
-            let media_type = media_type.as_ref().map(|name| format!("\r\nContent-Type: {name}")).unwrap_or_default();
-            add(name, &[file_name, media_type].concat(), content);
-        }
-        body.extend_from_slice(format!("--{boundary}--\r\n").as_bytes());
-        body
+        parts.extend_from_slice(&self.files);
+        parts
     }
 }
 
 /// Reads up to one part more than [`MAX_PARTS`].
-async fn parts(content_type: &str, body: &[u8]) -> Result<Vec<Part>, multer::Error> {
+async fn parts(content_type: &str, body: &[u8]) -> Result<Vec<FormPart>, multer::Error> {
     let chunks = stream::iter([Ok::<_, Infallible>(Bytes::copy_from_slice(body))]);
     let mut form = multer::Multipart::new(chunks, multer::parse_boundary(content_type)?);
     let mut parts = Vec::new();
     while parts.len() <= MAX_PARTS
         && let Some(field) = form.next_field().await?
     {
-        parts.push(Part {
+        parts.push(FormPart {
             name: field.name().unwrap_or_default().to_owned(),
             file_name: field.file_name().map(str::to_owned),
             media_type: field.content_type().map(ToString::to_string),
@@ -134,28 +116,13 @@ fn value(name: &str, texts: Vec<String>) -> Result<Value, CallBodyError> {
 
 #[cfg(test)]
 mod tests {
-    use crate::{CallBody, CallBodyError, Operation};
+    use crate::{CallBody, CallBodyError};
 
     fn form(parts: &[(&str, &str)]) -> Result<CallBody, CallBodyError> {
         let part =
             |(name, text): &(_, _)| format!("--b\r\nContent-Disposition: form-data; name={name}\r\n\r\n{text}\r\n");
         let body = parts.iter().map(part).collect::<String>() + "--b--\r\n";
         CallBody::parse_as("Multipart/Form-Data; boundary=b", body.as_bytes())
-    }
-
-    #[test]
-    fn a_form_keeps_its_fields_and_files_and_gets_the_providers_model() {
-        let file = ("image; filename=\"a.png\"\r\nContent-Type: image/png", "\0\n--b\n");
-        let texts = [("model", "m"), ("n", "3"), ("stream", "true"), ("user", "42"), ("a[]", "1"), ("a[]", "\"")];
-        let call = form(&[&texts[..], &[file]].concat()).expect("the form is valid");
-        let bytes = call.for_provider(Operation::ImageEdits, "own", true);
-        assert!(String::from_utf8_lossy(&bytes).contains("filename=\"a.png\"\r\nContent-Type: image/png\r\n"));
-
-        let sent = CallBody::parse_as(call.content_type(), &bytes).expect("the form is valid");
-        assert_eq!((sent.model().as_deref(), sent.user().as_deref()), (Ok("own"), Some("42")));
-        assert_eq!((sent.choices(), sent.is_streamed()), (3, true));
-        assert_eq!(sent.field("a[]"), Some(["1", "\""].map(str::to_owned)));
-        assert_eq!(sent.files().collect::<Vec<_>>(), [file.1.as_bytes()]);
     }
 
     #[test]

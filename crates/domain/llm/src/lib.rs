@@ -67,6 +67,7 @@ pub use epochs::{CacheEpochs, CacheScope};
 pub use estimate::{Estimate, Estimator};
 pub use events::{EventMeter, EventSplitter, StreamPhase, event_data, usage_of_failure};
 pub use failure::{Failure, retry_after};
+pub use form_data::FormPart;
 pub use function_history::FunctionHistory;
 pub use items::{ItemReferences, ServedItem, served_items};
 pub use model_spec::ModelSpec;

@@ -15,6 +15,7 @@ use crate::call_error::CallError;
 use crate::calls_in_flight::InFlightGuard;
 use crate::client_response::ClientResponse;
 use crate::follower::Follower;
+use crate::multipart;
 use crate::plan::Plan;
 use crate::prepared::Prepared;
 use crate::provider_client::{Outbound, Response};
@@ -65,6 +66,10 @@ impl Exchange {
     ) -> Self {
         let Prepared { operation, body, spec, .. } = prepared;
         let (caller, provider) = (&bill.caller, &candidate.provider);
+        let (content_type, encoded) = match body.form_for_provider(&candidate.model.name) {
+            Some(parts) => multipart::call(parts),
+            None => ("application/json".to_owned(), prepared.encode(&candidate.model.name, asks_usage)),
+        };
         Self {
             candidate: candidate.clone(),
             key,
@@ -82,9 +87,9 @@ impl Exchange {
             samples: body.samples(),
             is_streamed: body.is_streamed(),
             idle_timeout: provider.idle_timeout.or(caller.options.stream_idle_timeout),
-            content_type: body.content_type().to_owned(),
+            content_type,
             headers: plan.call.headers.clone(),
-            body: prepared.encode(&candidate.model.name, asks_usage),
+            body: encoded,
             counted: caller.calls_in_flight.count(&candidate.id),
             bill,
         }

@@ -36,6 +36,7 @@ mod live_streams;
 mod measurements;
 mod model_lists;
 mod models;
+mod multipart;
 mod omitted_model;
 mod options;
 mod pinning;

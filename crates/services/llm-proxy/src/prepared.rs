@@ -121,7 +121,7 @@ impl<'a> Prepared<'a> {
         })
     }
 
-    /// Encodes the request with the provider's name for the model.
+    /// Encodes a JSON request with the provider's name for the model.
     pub(crate) fn encode(&self, model: &str, asks_usage: bool) -> Vec<u8> {
         let request = self.body.for_provider(self.operation, model, asks_usage);
         if self.omits_model { without_model(&request) } else { request }

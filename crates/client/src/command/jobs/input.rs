@@ -71,7 +71,7 @@ impl Input {
         // Only the extension matters, and a renamed file must match its earlier upload.
         let name = if self.extension.is_empty() { "-".to_owned() } else { format!("input.{}", self.extension) };
         let name = present([("filename", Some(name))]);
-        Call::submit_file(&self.queue, &self.content, &[&self.settings[..], &self.limits, &name].concat())
+        Call::submit_file(&self.queue, self.content.clone(), [&self.settings[..], &self.limits, &name].concat())
     }
 }
 

@@ -15,6 +15,7 @@ use crate::call::{Call, FORWARDED_HEADERS};
 use crate::call_error::CallError;
 use crate::caller::Caller;
 use crate::client_response::ClientResponse;
+use crate::multipart;
 use crate::pinning::is_path_segment;
 use crate::provider_client::{Outbound, Response};
 use crate::provider_response::read;
@@ -138,7 +139,7 @@ impl BatchClient {
     /// Fails if the provider rejects the batch, or does not confirm it.
     pub async fn submit(&self, tag: &str, requests: Vec<Vec<u8>>) -> Result<String, BatchError> {
         if self.operation.form() == WireForm::Anthropic {
-            return self.create(joined("{\"requests\":[", requests, b',', "]}")).await;
+            return self.create(request_list(requests)).await;
         }
 
         // A file by itself runs nothing.
@@ -192,12 +193,8 @@ impl BatchClient {
     }
 
     async fn upload(&self, tag: &str, requests: Vec<Vec<u8>>) -> Result<String, BatchError> {
-        // No request can contain the boundary, which follows a carriage return.
-        let part = format!("--{tag}\r\nContent-Disposition: form-data; name=");
-        let file = format!("{part}\"file\"; filename=\"{tag}.jsonl\"\r\nContent-Type: application/jsonl\r\n\r\n");
-        let head = format!("{part}\"purpose\"\r\n\r\nbatch\r\n{file}");
-        let body = joined(&head, requests, b'\n', &format!("\n\r\n--{tag}--\r\n"));
-        let file = self.fetch(Method::POST, "files", (&format!("multipart/form-data; boundary={tag}"), body)).await?;
+        let (media_type, body) = multipart::batch_file(format!("{tag}.jsonl"), requests);
+        let file = self.fetch(Method::POST, "files", (&media_type, body)).await?;
         file["id"].as_str().map(str::to_owned).ok_or_else(|| self.garbled("has no file ID").into())
     }
 
@@ -292,13 +289,14 @@ impl BatchClient {
     }
 }
 
-/// Concatenates the requests, and frees each as it is copied.
-fn joined(head: &str, requests: Vec<Vec<u8>>, separator: u8, tail: &str) -> Vec<u8> {
+/// Joins the requests into the body of an Anthropic batch, and frees each as it is copied.
+fn request_list(requests: Vec<Vec<u8>>) -> Vec<u8> {
+    let (head, tail) = ("{\"requests\":[", "]}");
     let size = head.len() + requests.iter().map(|request| request.len() + 1).sum::<usize>() + tail.len();
     let mut body = Vec::with_capacity(size);
     body.extend_from_slice(head.as_bytes());
     for (position, request) in requests.into_iter().enumerate() {
-        body.extend((position > 0).then_some(separator));
+        body.extend((position > 0).then_some(b','));
         body.extend(request);
     }
     body.extend_from_slice(tail.as_bytes());
