@@ -5,7 +5,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use jiff::fmt::rfc2822::DateTimeParser;
 
-/// Maximum retry delay that a provider can request.
+/// Maximum retry delay that a server can request.
 const LONGEST_PAUSE: Duration = Duration::from_secs(86_400);
 
 /// Why an attempt failed. Determines whether and where the call is retried.
@@ -33,17 +33,21 @@ pub(crate) fn span(text: &str, unit: f64) -> Option<Duration> {
     Some(Duration::from_secs_f64((figure * unit).min(LONGEST_PAUSE.as_secs_f64())))
 }
 
-/// Parses the retry delay from `retry-after-ms` or `retry-after` (seconds or a date; RFC 9110, 10.2.3). `now_ms` is in
-/// Unix milliseconds.
+/// Parses the retry delay from `retry-after-ms` or `retry-after`. `now_ms` is in Unix milliseconds.
 pub fn retry_after<'a>(header: impl Fn(&str) -> Option<&'a str>, now_ms: i64) -> Option<Duration> {
     if let Some(pause) = header("retry-after-ms").and_then(|text| span(text, 0.001)) {
         return Some(pause);
     }
-    let text = header("retry-after")?;
+    parse_retry_after(header("retry-after")?, now_ms)
+}
+
+/// Parses a `Retry-After` value: seconds, an HTTP date (RFC 9110, 10.2.3) or an email-style date. The delay is at most a
+/// day. `now_ms` is in Unix milliseconds.
+pub fn parse_retry_after(text: &str, now_ms: i64) -> Option<Duration> {
     span(text, 1.0).or_else(|| {
         let until = httpdate::parse_http_date(text.trim()).map(|date| date.try_into().unwrap_or(Timestamp::MAX));
-        let until_ms = until.or_else(|_| DateTimeParser::new().parse_timestamp(text.trim())).ok()?.as_millisecond();
-        let pause = Duration::from_millis(until_ms.saturating_sub(now_ms).max(0).unsigned_abs());
+        let until = until.or_else(|_| DateTimeParser::new().relaxed_weekday(true).parse_timestamp(text.trim())).ok()?;
+        let pause = Duration::from_millis(until.as_millisecond().saturating_sub(now_ms).max(0).unsigned_abs());
         Some(pause.min(LONGEST_PAUSE))
     })
 }

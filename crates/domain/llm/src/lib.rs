@@ -66,7 +66,7 @@ pub use end_user::without_session;
 pub use epochs::{CacheEpochs, CacheScope};
 pub use estimate::{Estimate, Estimator};
 pub use events::{EventMeter, EventSplitter, StreamPhase, event_data, usage_of_failure};
-pub use failure::{Failure, retry_after};
+pub use failure::{Failure, parse_retry_after, retry_after};
 pub use form_data::FormPart;
 pub use function_history::FunctionHistory;
 pub use items::{ItemReferences, ServedItem, served_items};

@@ -7,12 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::Timestamp;
-use jiff::fmt::rfc2822::DateTimeParser;
 use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, RETRY_AFTER};
 use reqwest::redirect::Policy;
 use reqwest::{Client, Proxy, RequestBuilder, Response, StatusCode, Url};
 use tokio::time::{Instant, timeout_at};
 use tollgate_alerts::{Attempt, RetryLater};
+use tollgate_llm::parse_retry_after;
 
 use super::ReceiversError;
 use super::redactor::Redactor;
@@ -30,8 +30,6 @@ const MOST_LIST_BYTES: usize = 16 * 1024 * 1024;
 const MOST_SAID: usize = 200;
 /// Timeout for reading the body after the status has arrived.
 const BODY: Duration = Duration::from_secs(5);
-/// Maximum `Retry-After` delay. Older notifications are abandoned anyway.
-const LONGEST_PAUSE: Duration = Duration::from_secs(86_400);
 
 /// A receiver's HTTP client.
 #[derive(Clone)]
@@ -252,22 +250,9 @@ async fn read_body(mut response: Response, deadline: Instant, most_bytes: usize)
     (body, false)
 }
 
-/// Parses `Retry-After` as seconds or a date (RFC 9110, 10.2.3). Ignores invalid values.
+/// Returns the delay in `Retry-After`, unless it is absent or invalid.
 pub(super) fn retry_after(headers: &HeaderMap, now: Timestamp) -> Option<Duration> {
-    let text = headers.get(RETRY_AFTER)?.to_str().ok()?.trim();
-    let seconds = match text.parse::<f64>() {
-        Ok(seconds) if text.starts_with(|first: char| first.is_ascii_digit()) => seconds,
-        _ => date(text)?.duration_since(now).as_secs_f64(),
-    };
-    Some(Duration::from_secs_f64(seconds.clamp(0.0, LONGEST_PAUSE.as_secs_f64())))
-}
-
-/// Parses any of the three HTTP date formats (RFC 9110, 5.6.7), or an email-style date with a time zone.
-fn date(text: &str) -> Option<Timestamp> {
-    match httpdate::parse_http_date(text) {
-        Ok(date) => Some(Timestamp::try_from(date).unwrap_or(Timestamp::MAX)),
-        Err(_) => DateTimeParser::new().relaxed_weekday(true).parse_timestamp(text).ok(),
-    }
+    parse_retry_after(headers.get(RETRY_AFTER)?.to_str().ok()?, now.as_millisecond())
 }
 
 /// Appends `path` to `url`, before the query. It replaces the first of the `pasted` paths that the URL ends with. In
