@@ -1,7 +1,9 @@
 //! Tests the commands used during installation (`config check`, `version` and `man`), and the allocator setup.
 
+use std::process::Command;
+
 use serde_json::Value;
-use tollgate_test_support::binary::{run, tollgate};
+use tollgate_test_support::binary::{path, run, tollgate};
 use tollgate_test_support::node::Home;
 
 /// None of these commands needs a node.
@@ -103,4 +105,13 @@ fn a_node_runs_the_thread_that_releases_free_memory() {
     let threads = std::fs::read_dir(format!("/proc/{}/task", node.pid())).expect("the node runs").flatten();
     let names: Vec<_> = threads.flat_map(|thread| std::fs::read_to_string(thread.path().join("comm"))).collect();
     assert!(names.iter().any(|name| name.trim() == "allocator"), "{names:?}");
+}
+
+#[test]
+fn the_binary_has_only_the_vocabularies_of_current_models() {
+    // A line of o200k, one of cl100k, and one that r50k and p50k share.
+    for (line, expected) in [("IGNvY29z 199997", "1"), ("IENvbnZleW9y 100255", "1"), ("IGdhemVk 50255", "0")] {
+        let grep = Command::new("grep").args(["-caF", line]).arg(path()).output().expect("grep is installed");
+        assert_eq!(String::from_utf8_lossy(&grep.stdout).trim(), expected, "{line}");
+    }
 }

@@ -2,7 +2,8 @@
 
 use std::cell::Cell;
 
-use tiktoken_rs::bpe_for_model;
+use tiktoken_rs::tokenizer::{Tokenizer, get_tokenizer};
+use tiktoken_rs::{CoreBPE, cl100k_base_singleton, o200k_base_singleton};
 use tollgate_llm::{CallBody, input_bound};
 
 use crate::prepared::Prepared;
@@ -23,7 +24,7 @@ const TOKENS_PER_CUT: usize = 4;
 pub(crate) async fn count_tokens(model: &str, body: &CallBody) -> Option<u64> {
     let (model, (text, all_bytes)) = (model.to_owned(), body.input_text(MAX_COUNTED_BYTES));
     let counting = tokio::task::spawn_blocking(move || {
-        let counted = bpe_for_model(&model).ok()?.encode_ordinary(&text).len();
+        let counted = tokenizer_of(&model)?.encode_ordinary(&text).len();
         (counted * all_bytes).checked_div(text.len())
     });
     counting.await.ok().flatten().map(|tokens| tokens as u64)
@@ -36,7 +37,7 @@ pub(crate) async fn tokenized_bound(model: &str, prepared: &Prepared<'_>, histor
     let (model, body) = (model.to_owned(), CallBody::clone(&prepared.body));
     let (operation, spec) = (prepared.operation, prepared.spec);
     let counting = tokio::task::spawn_blocking(move || {
-        let (tokenizer, left) = (bpe_for_model(&model).ok()?, Cell::new(MAX_BOUNDED_BYTES));
+        let (tokenizer, left) = (tokenizer_of(&model)?, Cell::new(MAX_BOUNDED_BYTES));
         let count = |mut text: &str| {
             let mut tokens = 0;
             while !text.is_empty() && left.get() > 0 {
@@ -52,6 +53,17 @@ pub(crate) async fn tokenized_bound(model: &str, prepared: &Prepared<'_>, histor
     counting.await.ok().flatten()
 }
 
+/// Returns the tokenizer of a current model. A retired model counts as unknown, and gets the estimate and the bound that
+/// need no tokenizer. The library's `bpe_for_model` would link every vocabulary into the binary.
+fn tokenizer_of(model: &str) -> Option<&'static CoreBPE> {
+    match get_tokenizer(model)? {
+        // Harmony adds only special tokens, which ordinary text never contains.
+        Tokenizer::O200kBase | Tokenizer::O200kHarmony => Some(o200k_base_singleton()),
+        Tokenizer::Cl100kBase => Some(cl100k_base_singleton()),
+        Tokenizer::P50kBase | Tokenizer::P50kEdit | Tokenizer::R50kBase | Tokenizer::Gpt2 => None,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -63,9 +75,15 @@ mod tests {
             let call = format!(r#"{{"messages":[{{"role":"user","content":"{text}"}}]}}"#);
             CallBody::parse(call.as_bytes()).expect("it is an object")
         };
-        for (model, words, expected) in
-            [("gpt-4o", 10, Some(10..16)), ("gpt-4o", 100_000, Some(99_000..101_000)), ("my-deployment", 10, None)]
-        {
+        for (model, words, expected) in [
+            ("gpt-4o", 10, Some(10..16)),
+            ("gpt-4o", 100_000, Some(99_000..101_000)),
+            ("gpt-oss-20b", 10, Some(10..16)),
+            ("text-embedding-3-small", 10, Some(10..16)),
+            ("text-davinci-003", 10, None),
+            ("gpt2", 10, None),
+            ("my-deployment", 10, None),
+        ] {
             let counted = count_tokens(model, &body(words)).await;
             assert!(
                 counted.is_some() == expected.is_some()
