@@ -98,9 +98,7 @@ fn main() -> Result<()> {
         Task::Fuzz(args) => fuzz::fuzz(&args),
         Task::Sbom => sbom::list(),
         Task::Bench { arguments } => {
-            // The server's build leaves the client unoptimized, but an application's does not.
-            let optimized = "--config=profile.release.package.tollgate-client.opt-level=3";
-            run(cargo(["run", "--locked", "--release", optimized, "-p", "tollgate-bench", "--"]).args(arguments))
+            run(cargo(["run", "--locked", "--release", "-p", "tollgate-bench", "--"]).args(arguments))
         }
     }
 }
