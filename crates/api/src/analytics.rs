@@ -1,6 +1,6 @@
 //! Historical metrics of a node.
 //!
-//! Nodes read reports that earlier versions stored in this format, so every new field needs a default.
+//! Nodes store reports in this format and read them back, so every new field needs a default.
 
 use std::collections::BTreeMap;
 

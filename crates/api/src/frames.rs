@@ -119,12 +119,6 @@ pub fn write_compact_result<'a>(
     })
 }
 
-/// Calls [`write_compact_result`] for a result that has one limit, and the same status as that limit.
-#[deprecated(since = "0.3.0", note = "use `write_compact_result`")]
-pub fn write_single_result(frame: &mut Vec<u8>, limit: CompactLimit<'_>) -> Option<()> {
-    write_compact_result(frame, limit.status, [Some(limit)].into_iter())
-}
-
 /// Parses a frame of requests without validating them. The requests borrow their strings from the frame.
 ///
 /// # Errors
@@ -359,18 +353,6 @@ mod tests {
     use super::*;
 
     const REQUEST: &[u8] = b"\x01\x00\x03app\x01e\x02\0\0\0\0\0\0\0\x01\x04user\x0242";
-
-    #[test]
-    #[expect(deprecated, reason = "tests a deprecated function")]
-    fn a_single_result_equals_the_compact_one_for_a_name_of_any_length() {
-        let status = CompactStatus { allowed: true, remaining: 2, retry_after_ms: 3, reset_after_ms: u64::MAX };
-        for length in 0..=256 {
-            let limit = CompactLimit { name: &"n".repeat(length), limit: 4, shard: 5, status };
-            let (mut single, mut compact) = (vec![VERSION], vec![VERSION]);
-            let expected = write_compact_result(&mut compact, status, [Some(limit)].into_iter());
-            assert_eq!((write_single_result(&mut single, limit), single), (expected, compact), "{length}");
-        }
-    }
 
     #[test]
     fn a_request_has_the_documented_bytes() {
