@@ -10,7 +10,7 @@ import pytest
 
 from tollgate import calls
 from tollgate._acquire import acquire_call, read_decision
-from tollgate._json import dumps, dumps_body, loads
+from tollgate._json import dumps, loads
 from tollgate._steps import Reply
 from tollgate.models import AcquireAnswer, LimitDocument
 
@@ -22,9 +22,7 @@ ANSWER = {"allowed": True, **USAGE, "degraded": False, "limits": [LIMIT]}
 @pytest.mark.parametrize("labels", [None, {}, {'"': "é\r\n\\", "b": 4}, MappingProxyType({"a": True}), {1: 0.5}, "a"])
 @pytest.mark.parametrize("options", [{}, {"cost": 0, "prefix": None, "limit": LimitDocument(rate=1)}])
 def test_the_request_is_the_generic_one(labels: Any, options: dict[str, Any]) -> None:
-    call = acquire_call('a"', labels, options)
-    assert call == calls.acquire('a"', labels=labels, **options)
-    assert dumps_body(call.body or {}) == dumps(call.body)
+    assert acquire_call('a"', labels, options) == calls.acquire('a"', labels=labels, **options)
 
 
 def test_an_unknown_argument_is_a_type_error() -> None:
@@ -34,7 +32,14 @@ def test_an_unknown_argument_is_a_type_error() -> None:
 
 @pytest.mark.parametrize("status", [200, 429])
 @pytest.mark.parametrize(
-    "change", [{}, {"title": "t"}, {"reservation": "r"}, {"limits": [{**LIMIT, "unit": "u", "new": 1}]}]
+    "change",
+    [
+        {},
+        {"title": "t"},
+        {"reservation": "r", "remaining": None},
+        {"slice": {"requests": 5, "reservation": "r", "ttl_ms": 9}},
+        {"limits": [{**LIMIT, "name": "é\\", "limit": 2**64 - 1}, {**LIMIT, "unit": "u", "new": 1}]},
+    ],
 )
 @pytest.mark.parametrize("layout", ["{}", " {}", "{}\n"])
 def test_the_response_is_the_generic_one(status: int, change: dict[str, object], layout: str) -> None:

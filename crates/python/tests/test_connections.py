@@ -14,12 +14,13 @@ from unittest import mock
 
 import pytest
 from bad_servers import serving
-from processes import PATIENCE, Node, wait_until
+from processes import PATIENCE, wait_until
 
-from tollgate import AsyncClient, Client, ConnectionLost, DeadlineExceeded, NotServed
+from tollgate import AsyncClient, Client, ConnectionLost, DeadlineExceeded, NotServed, UnexpectedAnswer
+from tollgate._call import Call
 from tollgate._connection import _connect
 from tollgate._http_request import Origin
-from tollgate.models import LimitDocument
+from tollgate.models import SettleAnswer
 
 Acquire = Callable[..., Any]
 
@@ -90,12 +91,6 @@ def test_requests_share_a_connection_and_their_arguments_stay_out_of_the_head(ac
     ]
 
 
-def test_a_head_does_not_depend_on_earlier_requests() -> None:
-    origin = Origin("http://127.0.0.1", {})
-    for route, body in ("acquire", b"1"), ("acquire", b"2"), ("acquire", b"33"), ("settle", b"44"), ("limits", b""):
-        assert origin.encode(f"/v1/{route}", body) == Origin("http://127.0.0.1", {}).encode(f"/v1/{route}", body)
-
-
 def test_a_header_with_a_line_break_is_rejected() -> None:
     with pytest.raises(ValueError, match="headers"):
         Origin("http://127.0.0.1", {"authorization": "a\r\nx: y"})
@@ -159,15 +154,9 @@ def test_a_replaced_send_sees_every_acquire(echo: Echo) -> None:
     assert not echo.heads
 
 
-def test_the_decisions_of_a_node_need_no_general_parser(
-    node: Node, endpoint: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    limit = LimitDocument(rate=2, per="1d")
-    with Client(node.url, discover=False, timeout=PATIENCE) as client:
-        monkeypatch.setattr("tollgate._acquire.read_model", None)
-        monkeypatch.setattr("tollgate._acquire.loads", None)
-        monkeypatch.setattr("tollgate._connection.ResponseParser", None)
-        assert [client.acquire(endpoint, limit=limit).allowed for _ in range(3)] == [True, True, False]
+def test_a_decision_is_not_accepted_as_the_response_to_another_call(echo: Echo) -> None:
+    with Client(echo.url, discover=False) as client, pytest.raises(UnexpectedAnswer, match="SettleAnswer"):
+        client.send(Call("POST", "/v1/settle", SettleAnswer, body={"endpoint": "a"}))
 
 
 def test_a_cancelled_request_closes_its_connection(echo: Echo) -> None:

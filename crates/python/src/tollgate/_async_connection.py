@@ -8,12 +8,11 @@ import ssl
 from typing import Any, Callable, Optional, Union, cast
 
 from tollgate._address import is_name
-from tollgate._admission import read_admission
 from tollgate._clock import monotonic
 from tollgate._http_request import Origin
-from tollgate._http_response import READ_SIZE, ProtocolError, ResponseParser, usual_reply
+from tollgate._http_response import READ_SIZE, ProtocolError, ResponseParser
 from tollgate._readiness import poller
-from tollgate._steps import Received
+from tollgate._steps import Reply
 from tollgate._timers import Timer, call_later, wait_first
 
 #: Seconds after which the next address of a host is tried in parallel (RFC 8305).
@@ -31,8 +30,8 @@ class AsyncConnection(asyncio.BufferedProtocol):
         self._origin = origin
         self._loop = asyncio.get_running_loop()
         self._buffer = memoryview(bytearray(READ_SIZE))
-        self._parser: Optional[ResponseParser] = None
-        self._waiter: Optional[asyncio.Future[Union[Received, Exception]]] = None
+        self._parser = ResponseParser()
+        self._waiter: Optional[asyncio.Future[Union[Reply, Exception]]] = None
         self._timer: Optional[Timer] = None
         self._until = self._timer_at = math.inf
 
@@ -63,10 +62,10 @@ class AsyncConnection(asyncio.BufferedProtocol):
             raise ProtocolError("the server disconnected")
         return connection
 
-    def request(self, path: str, content: bytes, until: float) -> asyncio.Future[Union[Received, Exception]]:
+    def request(self, path: str, content: bytes, until: float) -> asyncio.Future[Union[Reply, Exception]]:
         """Sends a request. The result is its response, `TimeoutError` at the deadline, or the connection's error."""
         waiter = self._waiter = self._loop.create_future()
-        self.is_reusable, self._parser, self._until = False, None, until
+        self.is_reusable, self._until = False, until
         # One timer serves consecutive requests: it moves to the current deadline when it fires.
         if until < self._timer_at:
             self._set_timer()
@@ -105,14 +104,6 @@ class AsyncConnection(asyncio.BufferedProtocol):
         if self._waiter is None or self._waiter.done():
             self.close()
             return
-        if self._parser is None:
-            usual: Optional[Received] = read_admission(data)
-            if usual is not None or (usual := usual_reply(data)):
-                self.is_reusable = True
-                self._waiter.set_result(usual)
-                return
-
-        self._parser = self._parser or ResponseParser()
         try:
             if reply := self._parser.feed(data):
                 self.is_reusable = self._parser.is_reusable and not self._transport.get_write_buffer_size()

@@ -7,12 +7,11 @@ import socket
 import ssl
 from typing import Callable
 
-from tollgate._admission import read_admission
 from tollgate._clock import monotonic
 from tollgate._http_request import Origin
-from tollgate._http_response import READ_SIZE, ResponseParser, usual_reply
+from tollgate._http_response import READ_SIZE, ResponseParser
 from tollgate._readiness import poller
-from tollgate._steps import Received
+from tollgate._steps import Reply
 
 #: Longest single wait in milliseconds. `poll` takes a 32-bit timeout.
 MAX_POLL_MS = 3_600_000.0
@@ -27,6 +26,7 @@ class Connection:
     def __init__(self, origin: Origin, tls: ssl.SSLContext, until: float) -> None:
         """Connects before a deadline, or raises `OSError`."""
         self._origin = origin
+        self._parser = ResponseParser()
         self._socket = _connect(origin, until)
         try:
             self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -45,7 +45,7 @@ class Connection:
         """Closes the descriptor. It sends nothing, so a forked child does not disturb its parent."""
         self._socket.close()
 
-    def request(self, path: str, content: bytes, until: float) -> Received:
+    def request(self, path: str, content: bytes, until: float) -> Reply:
         """Sends a request and reads its response.
 
         Raises:
@@ -54,18 +54,10 @@ class Connection:
         """
         self.is_reusable = False
         is_sent = self._send(self._origin.encode(path, content), until)
-        data = self._receive(until)
-        usual: Received | None = read_admission(data)
-        if usual is not None or (usual := usual_reply(data)):
-            self.is_reusable = is_sent
-            return usual
-
-        parser = ResponseParser()
-        while (reply := parser.feed(data)) is None:
+        while (reply := self._parser.feed(self._receive(until))) is None:
             if monotonic() >= until:
                 raise TimeoutError
-            data = self._receive(until)
-        self.is_reusable = is_sent and parser.is_reusable
+        self.is_reusable = is_sent and self._parser.is_reusable
         return reply
 
     def _send(self, data: bytes, until: float) -> bool:

@@ -29,7 +29,7 @@ from tollgate._decider import Decider
 from tollgate._failover import RETRY_DELAY, BadGateway
 from tollgate._fallback import is_decision
 from tollgate._http_request import DIRECT_ROUTES, ROUTING
-from tollgate._json import dumps, dumps_body, loads
+from tollgate._json import dumps, loads
 from tollgate._matching import GUARD
 from tollgate._rejections import logged_reason
 from tollgate._retries import MAX_CREDIT, Backoff, CircuitBreaker, RetryBudget
@@ -184,7 +184,7 @@ class Exchange:
 
     def plan_acquire(self, body: Mapping[str, Any]) -> Plan:
         """Starts a routine acquire. The caller sends it to the first node of the plan."""
-        content, now = dumps_body(body), self._clock()
+        content, now = dumps(body), self._clock()
         until = now + self._settings.timeout + len(content) / UPLOAD_RATE
         if (nodes := self._view.fixed_plan) and self._budget.credit >= MAX_CREDIT:
             return [*nodes], content, until, None
@@ -196,7 +196,7 @@ class Exchange:
 
     def accept(self, node: str, key: Optional[Hashable], outcome: Outcome) -> Optional[AcquireAnswer]:
         """Returns the decision from a first attempt. If there is none, returns None and records nothing."""
-        answer = outcome if type(outcome) is AcquireAnswer else _decision(outcome)
+        answer = _decision(outcome)
         if answer is None:
             return None
         if self._view.fixed_plan or (answer.limits and self._view.is_current(key, answer.limits[0].shard)):
@@ -244,7 +244,7 @@ class Exchange:
 
     def ask(self, call: Call[T], began: float) -> Generator[Step, Outcome, T]:
         """Makes a call without the fallback. `began` is the time at which it was first sent."""
-        content = call.lines if call.body is None else dumps_body(call.body)
+        content = call.lines if call.body is None else dumps(call.body)
         allowance = call.allowance_ms / 1000 + len(content or b"") / UPLOAD_RATE
         now = self._clock()
         until = min(now + self._settings.timeout, began + self._settings.failover_timeout) + allowance
@@ -335,11 +335,7 @@ def _decision(outcome: Outcome) -> Optional[AcquireAnswer]:
 
 def _result(call: Call[T], node: str, outcome: Outcome) -> Union[T, TollgateError]:
     """Returns the result or the error of an attempt."""
-    if isinstance(outcome, Reply):
-        return _understood(call, node, outcome)
-    if isinstance(outcome, AcquireAnswer) and not call.decides:
-        return UnexpectedAnswer(f"unexpected response from {node}: {call.path} does not return a decision")
-    return cast("Union[T, TollgateError]", outcome)
+    return _understood(call, node, outcome) if isinstance(outcome, Reply) else cast(TollgateError, outcome)
 
 
 def _understood(call: Call[T], node: str, reply: Reply) -> Union[T, TollgateError]:

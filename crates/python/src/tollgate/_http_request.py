@@ -41,13 +41,9 @@ class Origin:
             path: "\r\n".join([f"{method} {base}{path} HTTP/1.1", *lines]).encode()
             for path, method in DIRECT_ROUTES.items()
         }
-        self._last_path, self._last_length, self._last_head = "", 0, b""
 
     def encode(self, path: str, content: bytes) -> bytes:
         """The head and body of a request, to be sent in one write."""
-        # A connection's requests mostly have the same length, and formatting a head takes longer than comparing.
-        if len(content) != self._last_length or path != self._last_path:
-            length = b"\r\ncontent-length: %d" % len(content) if content else b""
-            self._last_head = self._heads[path] + length + b"\r\n\r\n"
-            self._last_path, self._last_length = path, len(content)
-        return self._last_head + content
+        if not content:
+            return self._heads[path] + b"\r\n\r\n"
+        return b"%b\r\ncontent-length: %d\r\n\r\n%b" % (self._heads[path], len(content), content)

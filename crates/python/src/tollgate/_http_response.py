@@ -1,67 +1,38 @@
-"""Parses HTTP/1.1 responses (RFC 9112). No I/O."""
+"""Collects the responses of a connection from httptools, and bounds their size. No I/O."""
 
 from __future__ import annotations
 
-import re
-import zlib
-from collections.abc import Generator
-from typing import Optional, cast
+from typing import Optional
+
+import httptools
 
 from tollgate._steps import Reply
 
 #: Bytes per read. It is the largest TLS record, so that no decrypted data stays in the TLS layer.
 READ_SIZE = 16_384
-#: Maximum size of a response head or a chunk header, as in httpx.
+#: Maximum size of a response head, as in httpx.
 MAX_HEAD = 100 * 1024
 #: Maximum size of a response. The largest is the list of limits, at a few hundred bytes each.
 MAX_RESPONSE = 32 << 20
-
-# A node sends Content-Length in one of two places.
-_NODE_HEAD = re.compile(
-    r"HTTP/1\.1 (200 OK|429 Too Many Requests)\r\ncontent-type: [ -~]+\r\n(?:content-length: ([0-9]{1,5})\r\n|)"
-    r"ratelimit-policy: ([ -~]+)\r\nratelimit: ([ -~]+)\r\n(?:retry-after: ([0-9]+)\r\n|)"
-    r"(?:strict-transport-security: [ -~]+\r\n|)(?:date: [ -~]+\r\n|)"
-    r"(?(2)|content-length: ([0-9]{1,5})\r\n)\r\n"
-)
-_STATUS = re.compile(r"HTTP/1\.([01]) ([1-9][0-9][0-9])(?: .*)?\r?")
-# The middleware forwards header values, so they must not contain control characters.
-_FIELD = re.compile(r"^([-!#$%&'*+.^_`|~0-9A-Za-z]+):([\t -~\x80-\xff]*)\r?$", re.MULTILINE)
-_FOLD = re.compile(r"\r?\n[ \t]+")
-_LENGTH = re.compile(r"([0-9]{1,18})(?:, *\1)*")
-_CHUNK = re.compile(r"([0-9A-Fa-f]{1,16})[ \t]*(?:;.*)?\r")
-_HEAD_END = re.compile(rb"\n\r?\n")
-_LINE_END = re.compile(rb"\n")
 
 
 class ProtocolError(OSError):
     """The response is malformed, incomplete or too large."""
 
 
-def usual_reply(data: bytes) -> Optional[Reply]:
-    """Parses one complete decision, exactly as a node formats it. Returns None if `ResponseParser` is needed."""
-    head = _NODE_HEAD.match(data.decode("latin-1"))
-    if head is None:
-        return None
-    status, length, policy, quota, retry_after, late_length = head.groups()
-    body = data[head.end() :]
-    if len(body) != int(length or late_length):
-        return None
-    headers = {"ratelimit": quota, "ratelimit-policy": policy}
-    if retry_after:
-        headers["retry-after"] = retry_after
-    return Reply(200 if status == "200 OK" else 429, headers, body)
-
-
 class ResponseParser:
-    """Incremental parser of one response. Its generators yield when they need more data."""
+    """Parses the responses of one connection, one at a time. httptools calls the methods that start with `on_`."""
 
     def __init__(self) -> None:
-        #: True if the response is complete and the connection can carry another request.
+        #: True if the last response is complete and the connection can carry another request.
         self.is_reusable = False
-        self._buffer = bytearray()
+        self._parser = httptools.HttpResponseParser(self)
         self._received = 0
-        self._is_closed = False
-        self._steps = self._response()
+        #: 0 until the head is complete.
+        self._status = 0
+        self._headers: dict[str, str] = {}
+        self._body: list[bytes] = []
+        self._reply: Optional[Reply] = None
 
     def feed(self, data: bytes) -> Optional[Reply]:
         """Consumes data, which is empty at the end of the stream. Returns the response once it is complete.
@@ -69,102 +40,49 @@ class ResponseParser:
         Raises:
             ProtocolError: The response is malformed, incomplete or too large.
         """
-        self._received += len(data)
-        if self._received > MAX_RESPONSE:
-            raise ProtocolError("the response is too large")
-        self._buffer += data
-        self._is_closed = not data
+        if not data:
+            return self._end_of_stream()
         try:
-            next(self._steps)
-        except StopIteration as end:
-            return cast(Reply, end.value)
-        if self._is_closed:
+            self._parser.feed_data(data)
+        except (httptools.HttpParserError, httptools.HttpParserUpgrade) as error:
+            if self._reply is None:
+                raise ProtocolError(f"malformed response: {error}") from None
+            # Only the data after the response is malformed, and the request may have been charged.
+            self.is_reusable = False
+
+        self._received += len(data)
+        if self._received > (MAX_RESPONSE if self._status else MAX_HEAD):
+            raise ProtocolError("the response is too large")
+        reply = self._reply
+        if reply is not None:
+            self._reply, self._received, self._status = None, 0, 0
+        return reply
+
+    def on_message_begin(self) -> None:
+        # Surplus data after a complete response would be mistaken for the next one.
+        self.is_reusable = False
+        self._headers, self._body = {}, []
+
+    def on_header(self, name: bytes, value: bytes) -> None:
+        key, text = name.lower().decode(), value.strip().decode("latin-1")
+        self._headers[key] = f"{self._headers[key]}, {text}" if key in self._headers else text
+
+    def on_headers_complete(self) -> None:
+        self._status = self._parser.get_status_code()
+
+    def on_body(self, body: bytes) -> None:
+        self._body.append(body)
+
+    def on_message_complete(self) -> None:
+        if self._status < 200:
+            # An interim response, such as 100 Continue, precedes the final one.
+            self._status = 0
+        elif self._reply is None:
+            self._reply = Reply(self._status, self._headers, b"".join(self._body))
+            self.is_reusable = self._parser.should_keep_alive()
+
+    def _end_of_stream(self) -> Reply:
+        """A body without a declared length ends with the stream. httptools has no call that reports this end."""
+        if not self._status or "content-length" in self._headers or "transfer-encoding" in self._headers:
             raise ProtocolError("the server disconnected before the response was complete")
-        return None
-
-    def _response(self) -> Generator[None, None, Reply]:
-        status = 100
-        while status < 200:
-            status, headers, is_persistent = _head((yield from self._until(_HEAD_END)))
-        body = b"" if status in (204, 304) else (yield from self._body(headers))
-        if body and headers.get("content-encoding", "").lower() in ("gzip", "deflate"):
-            body = _inflate(body)
-        # Surplus data would be mistaken for the next response.
-        self.is_reusable = is_persistent and not self._buffer and not self._is_closed
-        return Reply(status, headers, body)
-
-    def _body(self, headers: dict[str, str]) -> Generator[None, None, bytes]:
-        if "transfer-encoding" in headers:
-            if headers["transfer-encoding"].lower() != "chunked":
-                raise ProtocolError("unsupported Transfer-Encoding")
-            return (yield from self._chunks())
-        if "content-length" in headers:
-            return (yield from self._take(int(_parse(_LENGTH, headers["content-length"], "Content-Length")[1])))
-        while not self._is_closed:
-            yield
-        return bytes(self._buffer)
-
-    def _chunks(self) -> Generator[None, None, bytes]:
-        body = bytearray()
-        while size := int(_parse(_CHUNK, (yield from self._until(_LINE_END)), "chunk size")[1], 16):
-            body += yield from self._take(size)
-            if (yield from self._take(2)) != b"\r\n":
-                raise ProtocolError("malformed chunk")
-        while (yield from self._until(_LINE_END)).strip():
-            pass  # Trailers are ignored.
-        return bytes(body)
-
-    def _take(self, size: int) -> Generator[None, None, bytes]:
-        while len(self._buffer) < size:
-            yield
-        taken = bytes(self._buffer[:size])
-        del self._buffer[:size]
-        return taken
-
-    def _until(self, delimiter: re.Pattern[bytes]) -> Generator[None, None, str]:
-        start = 0
-        while not (found := delimiter.search(self._buffer, start, MAX_HEAD)):
-            if len(self._buffer) >= MAX_HEAD:
-                raise ProtocolError("the response head is too large")
-            # A delimiter may span two reads.
-            start = max(len(self._buffer) - 2, 0)
-            yield
-        text = self._buffer[: found.start()].decode("latin-1")
-        del self._buffer[: found.end()]
-        return text
-
-
-def _head(text: str) -> tuple[int, dict[str, str], bool]:
-    """The status, the headers by lower-case name, and whether the connection stays open."""
-    if "\n " in text or "\n\t" in text:
-        text = _FOLD.sub(" ", text)
-    first, _, rest = text.partition("\n")
-    minor, status = _parse(_STATUS, first, "status line").groups()
-    fields = _FIELD.findall(rest)
-    if len(fields) != text.count("\n"):
-        raise ProtocolError("malformed header")
-
-    headers: dict[str, str] = {}
-    for written, padded in fields:
-        name, value = written.lower(), padded.strip(" \t")
-        headers[name] = f"{headers[name]}, {value}" if name in headers else value
-    return int(status), headers, minor == "1" and "close" not in headers.get("connection", "").lower()
-
-
-def _parse(pattern: re.Pattern[str], text: str, name: str) -> re.Match[str]:
-    found = pattern.fullmatch(text)
-    if found is None:
-        raise ProtocolError(f"malformed {name}")
-    return found
-
-
-def _inflate(body: bytes) -> bytes:
-    # Adding 32 accepts both the gzip and the zlib header.
-    inflater = zlib.decompressobj(zlib.MAX_WBITS + 32)
-    try:
-        inflated = inflater.decompress(body, MAX_RESPONSE)
-    except zlib.error as error:
-        raise ProtocolError("malformed compressed body") from error
-    if not inflater.eof:
-        raise ProtocolError("the compressed body is incomplete or too large")
-    return inflated
+        return Reply(self._status, self._headers, b"".join(self._body))

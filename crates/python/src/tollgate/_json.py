@@ -7,7 +7,6 @@ import functools
 import json
 import typing
 from collections.abc import Mapping, Sequence
-from json.encoder import encode_basestring_ascii as _quote
 from typing import Any, Callable, Optional, TypeVar, Union
 
 from tollgate import models
@@ -24,19 +23,6 @@ def dumps(value: Any) -> bytes:
         ValueError: The value contains NaN or infinity.
     """
     return _encode(value).encode()
-
-
-def dumps_body(body: Mapping[str, Any]) -> bytes:
-    """Equivalent to `dumps`, but skips the encoder setup for a body with only an endpoint and labels."""
-    if len(body) != 2 or "labels" not in body:
-        return dumps(body)
-    try:
-        labels = comma = ""
-        for name, value in body["labels"].items():
-            labels, comma = f"{labels}{comma}{_quote(name)}:{_quote(value)}", ","
-        return f'{{"endpoint":{_quote(body["endpoint"])},"labels":{{{labels}}}}}'.encode()
-    except (TypeError, KeyError, AttributeError):
-        return dumps(body)
 
 
 def _plain(value: Any) -> Any:

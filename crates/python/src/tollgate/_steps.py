@@ -9,7 +9,6 @@ from typing import Optional, Union
 import httpx
 
 from tollgate.errors import TollgateError
-from tollgate.models import AcquireAnswer
 
 #: Connect timeout in seconds before trying another node. A host that is down sends no TCP reset.
 CONNECT_DEADLINE = 1.0
@@ -64,6 +63,4 @@ class Reply:
 
 Send = Union[Attempt, DirectAttempt]
 Step = Union[Send, Pause]
-#: A response, or the decision itself if `read_admission` has parsed it.
-Received = Union[Reply, AcquireAnswer]
-Outcome = Union[Received, TollgateError, None]
+Outcome = Union[Reply, TollgateError, None]
