@@ -40,7 +40,7 @@ def test_two_workers_share_a_quota_through_the_crash_of_their_node(tmp_path: Pat
         assert admitted + sum(map(passes, workers * QUOTA)) == QUOTA
 
 
-def test_an_older_node_that_denies_the_discovery_is_asked_again_later(caplog: pytest.LogCaptureFixture) -> None:
+def test_a_node_that_denies_the_discovery_is_asked_again_later(caplog: pytest.LogCaptureFixture) -> None:
     now = 0.0
     exchange = Exchange(settings(NODES[:1], None, 1, 3, "deny", (5, 60), True, None), lambda: now, Random(7))
     assert exchange.due_refreshes(calls.limits()) == []

@@ -8,8 +8,6 @@ export type Result = components["schemas"]["CounterResult"];
 
 /** The server's bound. With the longest labels, so many still fit into its 1 MiB for a body. */
 const MAX_OPERATIONS = 500;
-/** An older node lacks the route. It says so only to administrators, who alone may call unknown routes. */
-const OLDER_NODE = /no such route: \/v1\/counters|scope `admin`|an admin token/;
 
 interface Waiter {
   operation: Operation;
@@ -57,7 +55,7 @@ export class Batcher {
         });
       }
     } catch (error) {
-      for (const { reject } of waiters) reject(explained(error));
+      for (const { reject } of waiters) reject(error);
     }
   }
 }
@@ -65,10 +63,4 @@ export class Batcher {
 function errorOf(problem: Problem): Error {
   if (problem.status < 500) return new RejectedError(problem);
   return new UnavailableError(problem.detail, { maybeCharged: problem.status !== 503 });
-}
-
-function explained(error: unknown): unknown {
-  if (!(error instanceof RejectedError && OLDER_NODE.test(error.problem.detail))) return error;
-  const advice = "the stores need POST /v1/counters, which this node lacks: upgrade every node before the package";
-  return new RejectedError({ ...error.problem, status: 404, title: "Not Found", detail: advice });
 }

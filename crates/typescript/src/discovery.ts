@@ -2,7 +2,7 @@
 
 import { exchange } from "./exchange.js";
 
-/** Needs only the scope `acquire`. An older node ignores the parameter, and requires `read`. */
+/** Needs only the scope `acquire`. */
 const PATH = "/v1/cluster?routing=true";
 /** Bounds how long a discovery can delay the end of a program. */
 const DEADLINE_MS = 2_000;

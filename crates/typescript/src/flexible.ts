@@ -39,20 +39,14 @@ interface StoreHooks {
 
 const StoreBase = base as new (options: object) => RateLimiterStoreAbstract & StoreHooks;
 
-export interface RateLimiterTollgate {
-  /** The inherited method, with the signature that earlier releases declared. */
-  penalty(...parameters: Parameters<RateLimiterStoreAbstract["penalty"]>): Promise<RateLimiterRes>;
-}
-
 /** Replaces `RateLimiterRedis` or `RateLimiterMemory`. The library calls the methods that start with `_`. */
-// biome-ignore lint/suspicious/noUnsafeDeclarationMerging: the base class implements the interface.
 export class RateLimiterTollgate extends StoreBase {
   private readonly counter: Counter;
   private readonly failures: Failures;
 
   constructor(options: RateLimiterTollgateOptions) {
     super(options);
-    // An older version of the library lacks some of them.
+    // Not every supported version of the library has all of them.
     const supported = LIBRARY_OPTIONS.filter((option) => option in this);
     checkKnown(options, [...supported, "keyPrefix", "storeClient", ...FAILURE_OPTIONS]);
     lifetimeMs(this.duration * 1000 || undefined);

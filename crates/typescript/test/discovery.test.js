@@ -13,7 +13,7 @@ const clientOf = (url, options) => new Client({ url, deadlineMs: DEADLINE_MS, ..
 const discovered = (client) => client.nodes.discovered.urls;
 const json = (response, status, body) => response.writeHead(status, { connection: "close" }).end(JSON.stringify(body));
 
-/** A node that reports `members`, or rejects that call as an older node does. It takes its statuses from `statuses`. */
+/** A node that reports `members`, or rejects that call if there are none. It takes its statuses from `statuses`. */
 async function fakeNode(t, members, statuses = []) {
   const paths = [];
   const { server, url } = await listen(t, ({ url: path }, response) => {
@@ -57,12 +57,12 @@ test("a discovered node is used only when the configured one is down, and a fore
 });
 
 test("a node that denies the discovery still decides", async (t) => {
-  const older = await fakeNode(t);
-  const client = clientOf(older.url);
+  const node = await fakeNode(t);
+  const client = clientOf(node.url);
   await client.acquire(request);
-  await until(() => older.paths.includes("/v1/cluster?routing=true"));
+  await until(() => node.paths.includes("/v1/cluster?routing=true"));
   assert.equal((await client.acquire(request)).allowed, true);
-  older.close();
+  node.close();
   await assert.rejects(client.acquire(request), UnavailableError);
 });
 

@@ -206,11 +206,9 @@ test("an operation that is not applied goes to each node once, within one deadli
   }
 });
 
-test("an older node, an unfinished upgrade or a response without a count lets no request pass", async (t) => {
+test("a rejected call, a rejected operation or a response without a count lets no request pass", async (t) => {
   for (const [status, body, name, message] of [
-    [404, { status: 404, detail: "no such route: /v1/counters; see /openapi.json" }, "RejectedError", /upgrade every/],
-    [403, { status: 403, detail: "the token does not have the scope `admin`" }, "RejectedError", /upgrade every/],
-    [403, { status: 403, detail: "changes over the network require an admin token" }, "RejectedError", /upgrade every/],
+    [404, { status: 404, detail: "no such route" }, "RejectedError", /404: no such route/],
     [200, failed(409), "RejectedError", /409: failed/],
     [200, { results: [{}] }, "ProtocolError", /lacks a count/],
     [200, { results: null }, "ProtocolError", /lacks a count/],

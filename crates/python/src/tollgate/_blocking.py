@@ -62,8 +62,7 @@ class BlockingDriver:
 
     def direct(self, node: str, path: str, headers: Mapping[str, str], content: bytes, until: float) -> Outcome:
         """Executes a `DirectAttempt`, passed as separate fields."""
-        route = node, path
-        connection = self._idle.take(route)
+        connection = self._idle.take(node)
         if connection is None:
             try:
                 connection = Connection(Origin(node, headers), self._tls, min(until, monotonic() + CONNECT_DEADLINE))
@@ -74,7 +73,7 @@ class BlockingDriver:
         except OSError as error:
             return failure(node, error)
         finally:
-            self._idle.put(route, connection)
+            self._idle.put(node, connection)
 
     def _attempt(self, attempt: Attempt) -> Outcome:
         deadlines = {"connect": attempt.connect_until, "write": attempt.until, "read": attempt.until}

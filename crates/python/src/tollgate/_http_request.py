@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 import httpx
 
-#: The nodes and shard leaders, for a token with only the scope `acquire`. An older node requires `read`.
+#: The nodes and shard leaders, for a token with only the scope `acquire`.
 ROUTING = "/v1/cluster?routing=true"
 #: HTTP method by path for the routes that bypass httpx: the hot-path calls and the refreshes that they trigger.
 DIRECT_ROUTES = {

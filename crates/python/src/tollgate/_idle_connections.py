@@ -8,14 +8,10 @@ from typing import Callable, Generic, Optional, Protocol, TypeVar
 
 from tollgate._clock import monotonic
 
-#: Maximum number of idle connections per route.
+#: Maximum number of idle connections per node.
 KEPT_CONNECTIONS = 100
 #: Idle timeout in seconds. Shorter than the server's, so the client closes first.
 KEPT_FOR = 5.0
-
-#: A node and a path. Each path has its own connections, because a `29a42c8` node never moves a connection back to its
-#: fast path.
-Route = tuple[str, str]
 
 
 class Pooled(Protocol):
@@ -34,19 +30,19 @@ C = TypeVar("C", bound=Pooled)
 
 
 class IdleConnections(Generic[C]):
-    """Idle connections by route. Threads and signal handlers need no lock: operations on a deque are atomic."""
+    """Idle connections by node. Threads and signal handlers need no lock: operations on a deque are atomic."""
 
     def __init__(self) -> None:
-        self._idle: dict[Route, deque[tuple[float, C]]] = {}
+        self._idle: dict[str, deque[tuple[float, C]]] = {}
         self._next_sweep = 0.0
         self._is_closed = False
 
-    def take(self, route: Route) -> Optional[C]:
+    def take(self, node: str) -> Optional[C]:
         """Removes and returns the most recently used connection that is still open."""
         self._is_closed = False
         while True:
             try:
-                expires, connection = self._idle[route].pop()
+                expires, connection = self._idle[node].pop()
             except LookupError:
                 return None
             # A readable connection was closed by the server, or has unsolicited data. This check must precede the
@@ -55,11 +51,11 @@ class IdleConnections(Generic[C]):
                 return connection
             connection.close()
 
-    def put(self, route: Route, connection: C) -> None:
+    def put(self, node: str, connection: C) -> None:
         """Stores a connection after a request, or closes it."""
-        now, idle = monotonic(), self._idle.get(route)
+        now, idle = monotonic(), self._idle.get(node)
         if idle is None:
-            idle = self._idle.setdefault(route, deque())
+            idle = self._idle.setdefault(node, deque())
         if connection.is_reusable and len(idle) < KEPT_CONNECTIONS and not self._is_closed:
             idle.append((now + KEPT_FOR, connection))
         else:
@@ -74,9 +70,9 @@ class IdleConnections(Generic[C]):
         self._sweep(float("inf"))
 
     def _sweep(self, now: float) -> None:
-        for route, idle in self._idle.copy().items():
+        for node, idle in self._idle.copy().items():
             with contextlib.suppress(IndexError):
                 while idle[0][0] <= now:
                     idle.popleft()[1].close()
                     if not idle:
-                        self._idle.pop(route, None)
+                        self._idle.pop(node, None)

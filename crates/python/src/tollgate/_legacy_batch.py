@@ -93,8 +93,8 @@ class LegacyBatch:
         try:
             answer = await self.client.send(replace(call, attempts=self.max_retries + 1))
         except Refused as error:
-            # A `shared_strict` limit rejects batches, and a node of release `29a42c8` rejects their inline limits.
-            if "`shared_strict`" not in str(error) and "unknown field `limits`" not in str(error):
+            # A `shared_strict` limit rejects batches.
+            if "`shared_strict`" not in str(error):
                 raise
             self._supports_batches = False
             return await self._request_each(count)

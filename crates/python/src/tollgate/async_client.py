@@ -236,8 +236,7 @@ class AsyncClient(BaseClient):
     async def _direct(self, node: str, path: str, headers: Mapping[str, str], content: bytes, until: float) -> Outcome:
         """Executes a `DirectAttempt`, passed as separate fields."""
         idle = (await self._pool()).idle
-        route = node, path
-        connection = idle.take(route)
+        connection = idle.take(node)
         if connection is None:
             origin = Origin(node, headers)
             try:
@@ -248,7 +247,7 @@ class AsyncClient(BaseClient):
             reply = await connection.request(path, content, until)
         finally:
             # After a cancellation the response is still in flight, so `put` closes the connection.
-            idle.put(route, connection)
+            idle.put(node, connection)
         return failure(node, reply) if isinstance(reply, Exception) else reply
 
     async def _attempt(self, attempt: Attempt) -> Outcome:

@@ -8,15 +8,12 @@ import io
 import json
 import sys
 import time
-from dataclasses import replace
 from pathlib import Path
 from typing import Optional
 
-from tollgate.errors import Refused, TollgateError
+from tollgate.errors import TollgateError
 from tollgate.llm._counts import COUNTERS, total
-from tollgate.llm._settings import Settings
 from tollgate.llm._system import MODES, AdvancedRateLimitSystem, get_advanced_rate_limiter
-from tollgate.models import LlmCallCounts
 
 EXAMPLES = """examples:
   python -m tollgate.llm emergency                       put the cluster in emergency mode for an hour
@@ -73,21 +70,10 @@ def _run(system: AdvancedRateLimitSystem, given: argparse.Namespace) -> str:
     return format_analytics(system, given.output) if given.command == "analytics" else format_stats(system)
 
 
-def _has_programs(system: AdvancedRateLimitSystem) -> bool:
-    """False for a node that does not collect the statistics of programs."""
-    try:
-        system.programs()
-    except Refused as error:
-        if error.status not in (404, 501):
-            raise
-        return False
-    return True
-
-
 def format_analytics(system: AdvancedRateLimitSystem, output: Optional[Path]) -> str:
     """Formats the analytics of all programs: as CSV if `output` has that suffix, and otherwise as JSON."""
     if output is None or output.suffix.lower() != ".csv":
-        return json.dumps(system.export_analytics(all_programs=_has_programs(system)), indent=2, default=str)
+        return json.dumps(system.export_analytics(all_programs=True), indent=2, default=str)
     text = io.StringIO()
     writer = csv.DictWriter(text, ["at_ms", "endpoint", *COUNTERS], lineterminator="\n")
     writer.writeheader()
@@ -98,13 +84,9 @@ def format_analytics(system: AdvancedRateLimitSystem, output: Optional[Path]) ->
 def format_stats(system: AdvancedRateLimitSystem) -> str:
     """Formats the cluster mode, the caches and a table of the functions called in the last hour."""
     since, lines = time.time() - 3600, [f"mode: {system.get_mode()}"]
-    if _has_programs(system):
-        rows = [row for program in system.programs() for row in program.report.rows if row.at_ms >= 1000 * since]
-        cache = system.get_comprehensive_stats(all_programs=True)["optimization"]["cache"]
-        lines.append("cache: {total_entries} entries, {total_size_mb:.1f} MB, hit rate {hit_rate:.1f}%".format(**cache))
-    else:
-        rows = _admitted_calls(system, since)
-        lines.append("this node counts only the calls that reached a provider")
+    rows = [row for program in system.programs() for row in program.report.rows if row.at_ms >= 1000 * since]
+    cache = system.get_comprehensive_stats(all_programs=True)["optimization"]["cache"]
+    lines.append("cache: {total_entries} entries, {total_size_mb:.1f} MB, hit rate {hit_rate:.1f}%".format(**cache))
 
     columns = "{:<40}" + " {:>8}" * 6
     lines += ["", columns.format("FUNCTION", "CALLS", "FAILED", "ERRORS", "CACHED", "SHARED", "RETRIED")]
@@ -113,13 +95,3 @@ def format_stats(system: AdvancedRateLimitSystem) -> str:
         rate = f"{sums.errors / max(sums.calls, 1):.1%}"
         lines.append(columns.format(name, sums.calls, sums.errors, rate, sums.cached, sums.shared, sums.retried))
     return "\n".join(lines)
-
-
-def _admitted_calls(system: AdvancedRateLimitSystem, since: float) -> list[LlmCallCounts]:
-    prefix = f"{Settings.from_environment().prefix}:"
-    return [
-        replace(total([], lane.removeprefix(prefix)), calls=stats.calls, errors=stats.failed_calls)
-        for interval in system.cluster_stats(since)[1]
-        for lane, stats in interval.lanes.items()
-        if lane.startswith(prefix)
-    ]

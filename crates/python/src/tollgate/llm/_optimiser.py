@@ -5,7 +5,6 @@ As in `tollgate._exchange`, `Optimiser.run` yields each step, receives the outco
 
 from __future__ import annotations
 
-import contextlib
 import inspect
 import logging
 import threading
@@ -22,7 +21,7 @@ from tollgate import calls
 from tollgate._call import Call
 from tollgate._gate import endpoint_of
 from tollgate._retries import Backoff, CircuitBreaker, RetryBudget
-from tollgate.errors import RateLimitExceeded, TollgateError, Unavailable
+from tollgate.errors import RateLimitExceeded, Refused, TollgateError, Unavailable
 from tollgate.llm._answers import AnswerCache, SharedCalls
 from tollgate.llm._failure import Failure, classify
 from tollgate.llm._key import Key, key_of
@@ -171,12 +170,10 @@ class Optimiser:
         try:
             answer = yield Ask(calls.check_llm_call(self.settings.prefix, context=work.context, tags=sorted(work.tags)))
         except TollgateError as error:
-            is_outage = isinstance(error, Unavailable)
-            self._checks.observe(not is_outage, self._clock())
-            # An older node rejects the route with 401, 403 or 404. If the token is at fault, `_admit` raises.
-            if not is_outage:
-                with contextlib.suppress(TollgateError):
-                    self._mode = (yield Ask(calls.mode())).mode
+            self._checks.observe(not isinstance(error, Unavailable), self._clock())
+            # `memory://` has a mode, but no epochs. If the token is at fault, `_admit` raises.
+            if type(error) is Refused and error.status == 501:
+                self._mode = (yield Ask(calls.mode())).mode
             return self._offline_epoch
         self._checks.observe(True, self._clock())
         self._mode, self._offline_epoch = answer.mode, None

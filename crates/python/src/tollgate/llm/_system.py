@@ -26,7 +26,7 @@ from tollgate.llm._optimiser import Ask, Deferred, Optimiser, Pause, Step, Wait,
 from tollgate.llm._reporter import Reporter
 from tollgate.llm._settings import Settings
 from tollgate.llm._values import with_current_variables
-from tollgate.models import AnalyticsInterval, LlmProgram, NodeMode
+from tollgate.models import LlmProgram, NodeMode
 
 logger = logging.getLogger("tollgate")
 
@@ -224,12 +224,14 @@ class AdvancedRateLimitSystem:
 
     def _invalidate_in_cluster(self, context: Optional[str], tag: Optional[str]) -> None:
         if context is None or tag is None:
-            # The tenant's route follows in any case, because an older node accepts this one without reaching programs.
             try:
                 self._client.invalidate_llm_cache(context=context, tag=tag)
             except Refused as error:
+                # A token without the scope `admin` can still invalidate the responses of its own tenant.
                 if error.status not in (401, 403):
                     raise
+            else:
+                return
         self._client.send(calls.invalidate_llm_programs(prefix=self._settings.prefix, context=context, tag=tag))
 
     def cleanup(self) -> None:
@@ -287,14 +289,6 @@ class AdvancedRateLimitSystem:
                 "retry_success_rate": 100 * day["successful_retries"] / max(day["retried_calls"], 1),
             },
         }
-
-    def cluster_stats(self, since: float) -> tuple[NodeMode, list[AnalyticsInterval]]:
-        """Returns the cluster mode and the responding node's analytics from `since` (Unix seconds) onward.
-
-        Raises:
-            TollgateError: The cluster is unavailable, or the token lacks the scope `read`.
-        """
-        return self._client.mode().mode, self._client.analytics(from_ms=int(1000 * since)).intervals
 
     def export_analytics(self, *, all_programs: bool = False) -> dict[str, Any]:
         """Exports the statistics, this process's call records, each program's counts and the cluster's analytics.
