@@ -33,6 +33,7 @@ from tollgate._json import dumps, loads
 from tollgate._matching import GUARD
 from tollgate._rejections import logged_reason
 from tollgate._retries import MAX_CREDIT, Backoff, CircuitBreaker, RetryBudget
+from tollgate._retry_after import retry_after_seconds
 from tollgate._steps import CONNECT_DEADLINE, Attempt, DirectAttempt, Outcome, Pause, Reply, Send, Step
 from tollgate.errors import (
     ConnectionFailed,
@@ -376,9 +377,8 @@ def _refusal(node: str, reply: Reply) -> TollgateError:
         detail, name = str(problem["detail"]), problem.get("field")
     except (ValueError, KeyError, TypeError) as error:
         return _unexpected(node, reply, error)
-    retry_after = reply.headers.get("retry-after", "")
     kind = NotServed if reply.status >= 500 else Refused
-    return kind(reply.status, detail, name, float(retry_after) if retry_after.isdecimal() else 0.0)
+    return kind(reply.status, detail, name, retry_after_seconds(reply.headers.get("retry-after")) or 0.0)
 
 
 def _unexpected(node: str, reply: Reply, problem: Exception) -> TollgateError:

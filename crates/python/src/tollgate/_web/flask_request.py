@@ -8,6 +8,7 @@ import flask
 from werkzeug.exceptions import HTTPException, ServiceUnavailable, TooManyRequests
 from werkzeug.routing import Rule
 
+from tollgate._retry_after import retry_after_seconds
 from tollgate._web.body import Body
 from tollgate._web.callbacks import run_blocking
 from tollgate._web.passage import PASSAGE, Arrival, Passage
@@ -50,9 +51,9 @@ def current_passage() -> Passage:
 def http_exception(denial: Denial) -> HTTPException:
     """Converts a denial. Without a handler for its status, it has no code, which bypasses catch-all handlers."""
     response = flask.Response(denial.body, denial.status, {**PROBLEM, **denial.headers})
-    retry_after = denial.headers.get("retry-after")
+    retry_after = retry_after_seconds(denial.headers.get("retry-after"))
     kind = TooManyRequests if denial.status == 429 else ServiceUnavailable
-    error = kind(denial.detail, response, int(retry_after) if retry_after else None)
+    error = kind(denial.detail, response, None if retry_after is None else int(retry_after))
     return error if _is_handled(error) else HTTPException(denial.detail, response)
 
 

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import contextlib
-import math
 import re
 from dataclasses import dataclass, field
-from datetime import datetime, timezone
-from email.utils import parsedate_to_datetime
+from datetime import datetime
 from typing import Any, Literal, Optional
+
+from tollgate._retry_after import retry_after_seconds
 
 #: `throttled`: the provider's rate limit was exceeded. `transient`: a retryable provider or network error. `permanent`:
 #: a non-retryable error, such as an invalid request.
@@ -129,17 +129,8 @@ def _retry_after(headers: Any, message: str, now: datetime) -> Optional[float]:
     milliseconds, text = lowered.get("retry-after-ms"), lowered.get("retry-after")
     if milliseconds is None and text is None and (stated := RETRY_TEXT.search(message)):
         milliseconds = float(stated[1]) * (1 if stated[2] == "ms" else 1000)
-    try:
-        seconds: Optional[float] = float(str(text)) if milliseconds is None else float(milliseconds) / 1000
-    except ValueError:
-        seconds = _until(str(text), now)
-    return None if seconds is None or math.isnan(seconds) else min(max(seconds, 0.0), MAX_RETRY_AFTER)
-
-
-def _until(date: str, now: datetime) -> Optional[float]:
-    try:
-        moment = parsedate_to_datetime(date)
-    except (TypeError, ValueError):  # Python 3.9 raises TypeError
-        return None
-    moment = moment if moment.tzinfo else moment.replace(tzinfo=timezone.utc)
-    return max((moment - now).total_seconds(), 0.0)
+    if milliseconds is not None:
+        with contextlib.suppress(ValueError):
+            text = float(milliseconds) / 1000
+    seconds = retry_after_seconds(text, now)
+    return None if seconds is None else min(seconds, MAX_RETRY_AFTER)
