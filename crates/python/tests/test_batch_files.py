@@ -58,6 +58,22 @@ def test_json_lines_keep_their_encoding(client: Client, queue: str) -> None:
         client.submit_file(queue, io.StringIO("večer"), encoding="windows-1250")
 
 
+def test_a_file_is_decoded_with_the_given_encoding(client: Client, queue: str) -> None:
+    content = '"Łódź"\n'.encode("windows-1250")
+    for batch in (
+        client.submit_jsonl(queue, content, encoding="windows-1250"),
+        client.submit_file(queue, content, format="jsonl", encoding="windows-1250"),
+        client.submit_file(queue, io.StringIO('"Łódź"'), format="jsonl", encoding="UTF-8"),
+    ):
+        assert [result.prompt for result in client.batch_results(batch.id).results] == ["Łódź"]
+
+
+def test_decoded_text_cannot_have_another_encoding(client: Client) -> None:
+    for submit in (client.submit_jsonl, client.submit_file, client.estimate_file):
+        with pytest.raises(ValueError, match="encoding: does not apply"):
+            submit("any", io.StringIO('"Łódź"'), encoding="windows-1250")
+
+
 def test_a_cancelled_batch_is_resumed(queue: str) -> None:
     async def run() -> None:
         async with AsyncClient(timeout=PATIENCE) as client:

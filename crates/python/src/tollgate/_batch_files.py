@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import os
-import secrets
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import IO, TYPE_CHECKING, Any, Optional, TypedDict, TypeVar, Union
 
+import httpx
+
 from tollgate._call import Call, path, present
 from tollgate._json import dumps
+from tollgate._streams import as_utf8
 from tollgate.models import BatchAnswer, BatchEstimate
 
 if TYPE_CHECKING:
@@ -61,7 +63,8 @@ def submit_file(
         file: A path, the contents as bytes, or an open file.
         idempotency_key: Key that lets the server deduplicate retries.
         **settings: Settings of the upload, such as `column="text"`, `prompt="Summarise {text}"`, `model`,
-            `parameters` or `max_cost_micros`.
+            `parameters` or `max_cost_micros`. Set `encoding`, such as `"windows-1250"`, for a file that is not UTF-8
+            and has no byte order mark.
     """
     call = _upload(path("/v1/queues/{}/batches", queue), BatchAnswer, file, settings)
     return replace(call, idempotency_key=idempotency_key, idempotent=idempotency_key is not None)
@@ -82,16 +85,10 @@ def _upload(url_path: str, answer: type[T], file: File, settings: Mapping[str, A
     fields = present({"filename": filename, **present(settings)})
     if not isinstance(fields.get("webhook_events", ""), str):
         fields["webhook_events"] = ",".join(fields["webhook_events"])
-    parts = {name: value.encode() if isinstance(value, str) else dumps(value) for name, value in fields.items()}
-    parts["file"] = content
+    parts = {name: value if isinstance(value, str) else dumps(value) for name, value in fields.items()}
 
-    boundary = secrets.token_hex(16)
-    form: list[bytes] = []
-    for name, part in parts.items():
-        form += [f'--{boundary}\r\ncontent-disposition: form-data; name="{name}"\r\n\r\n'.encode(), part, b"\r\n"]
-    form.append(f"--{boundary}--\r\n".encode())
-    media_type = f"multipart/form-data; boundary={boundary}"
-    return Call("POST", url_path, answer, lines=b"".join(form), media_type=media_type, takes_ms=READ_MS)
+    form = httpx.Request("POST", url_path, data=parts, files={"file": (None, content)})
+    return Call("POST", url_path, answer, lines=form.read(), media_type=form.headers["content-type"], takes_ms=READ_MS)
 
 
 def _read(file: File, encoding: Optional[str]) -> tuple[bytes, Optional[str]]:
@@ -101,13 +98,5 @@ def _read(file: File, encoding: Optional[str]) -> tuple[bytes, Optional[str]]:
     if isinstance(file, (str, os.PathLike)):
         return Path(file).read_bytes(), Path(file).name
     content, name = file.read(), getattr(file, "name", None)
-    return as_bytes(content, encoding), Path(name).name if isinstance(name, str) else None
-
-
-def as_bytes(content: Union[str, bytes], encoding: Optional[str]) -> bytes:
-    """Returns the bytes to upload. Text is sent as UTF-8, which the node would misread in another `encoding`."""
-    if not isinstance(content, str):
-        return content
-    if encoding is not None and encoding.lower() not in ("utf-8", "utf8"):
-        raise ValueError("encoding: does not apply to text that is already decoded; omit it, or pass a path or bytes")
-    return content.encode()
+    encoded = as_utf8(content, encoding) if isinstance(content, str) else content
+    return encoded, Path(name).name if isinstance(name, str) else None

@@ -10,7 +10,6 @@ from typing import Any, Optional, Union
 
 import httpx
 
-from tollgate._batch_files import as_bytes
 from tollgate._call import Call, path, present
 from tollgate._json import loads
 from tollgate.models import BatchAnswer, BatchProgress
@@ -43,7 +42,7 @@ def submit_jsonl(
     Args:
         queue: Name of the queue.
         lines: A `pathlib.Path`, the contents of a file, or an iterable of lines, such as an open file.
-        encoding: Encoding of a path or bytes without a byte order mark, such as `"windows-1250"`. Default: UTF-8.
+        encoding: Encoding of a file or of bytes, such as `windows-1250`. Default: UTF-8, or that of a byte order mark.
         skip_invalid: True to skip invalid lines and list them in the response's `skipped`. Default: an invalid line
             rejects the whole batch.
         expires_in: Seconds until queued messages expire, up to 30 days. Default: never.
@@ -85,9 +84,16 @@ def _content(lines: Lines, encoding: Optional[str]) -> bytes:
         # Catch a file name passed as a string, which the node would reject as invalid JSON.
         if not lines.lstrip("\ufeff").lstrip().startswith(("{", '"')):
             raise ValueError(f"lines: {lines[:50]!r} is not JSON; to submit a file, pass a pathlib.Path")
-        return as_bytes(lines, encoding)
-    encoded = (as_bytes(line, encoding) for line in lines)
+        return as_utf8(lines, encoding)
+    encoded = (as_utf8(line, encoding) if isinstance(line, str) else line for line in lines)
     return b"\n".join(line.rstrip(b"\r\n") for line in encoded)
+
+
+def as_utf8(text: str, encoding: Optional[str]) -> bytes:
+    """Encodes text for an upload. Raises `ValueError` if the node would decode it with another `encoding`."""
+    if encoding is not None and encoding.lower() not in ("utf-8", "utf8"):
+        raise ValueError("encoding: does not apply to text that is already decoded; pass a pathlib.Path or bytes")
+    return text.encode()
 
 
 def batch_events(batch: str) -> Call[httpx.Response]:
