@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import itertools
 from pathlib import Path
 from random import Random
 from typing import Any
 
+import pytest
 from processes import PATIENCE, Node, running
 
 from tollgate import Client, Refused
@@ -119,7 +121,6 @@ def test_a_node_accepts_the_same_configured_limits(tmp_path: Path) -> None:
         assert [found for case in cases if (found := disagreement(client, case, is_inline=False))] == []
 
 
-LABELS = ["endpoint", "ip", "method", "host", "path", "tier", "user"]
 GUESSES = [
     *("!192.0.2.1", "!admin", "!= a b", "not admin", "!10.0.0.0/8", "GET /search", "post:/login", "/search?q=1"),
     *(
@@ -147,14 +148,38 @@ GUESSES = [
 ]
 
 
-def test_a_node_finds_the_same_mistakes(tmp_path: Path) -> None:
+def test_a_node_rejects_every_pattern_that_the_package_rejects(client: Client) -> None:
     random = Random(7)
     combined = ["".join(random.sample(GUESSES, 2))[random.randrange(3) :] for _ in range(60)]
-    changes: list[dict[str, Any]] = [{"match": {label: each}} for label in LABELS for each in GUESSES + combined]
-    changes += [{"except_": {"ip": each}} for each in GUESSES]
-    changes += [{"unit": each} for each in ("request", "Requests", "rps", "minute", "user", "token", "tokens")]
-    for label in ("endpoints", "Endpoint", "end_point", "endpont", "enpdoint", "IP", "users"):
-        changes += [{"by": label}, {"match": {label: "a"}}]
+    rejected = set()
+    for label, pattern in itertools.product(("endpoint", "ip"), GUESSES + combined):
+        fields = {"match": {label: pattern}, **BASES[0]}
+        try:
+            validate_limit(LimitDocument(name="checked", **fields), is_inline=False)
+        except InvalidLimit as error:
+            rejected.add((error.field, pattern))
+            with pytest.raises(Refused, match=f"match.{label}"):
+                client.put_limit("checked", **fields)
+
+    assert rejected >= {("match.endpoint", each) for each in ("GET /search", "/search?q=1", "^/api", "a,b", "!admin")}
+    assert rejected >= {("match.ip", each) for each in ("10.0.0", "10.0.0.x", "10.0.0.0/33", "10.0.0.1-10.0.0.9")}
+
+
+@pytest.mark.parametrize(
+    ("fields", "message"),
+    [
+        ({"by": "endpont"}, "by: .*`endpoint`"),
+        ({"unit": "request"}, "unit: "),
+        ({"match": {"ip": "!192.0.2.1"}}, "match.ip: .*except"),
+    ],
+)
+def test_the_node_explains_a_probable_mistake(client: Client, fields: dict[str, Any], message: str) -> None:
+    with pytest.raises(Refused, match=message):
+        client.put_limit("checked", **BASES[0], **fields)
+
+
+def test_a_node_rejects_the_same_exceptions_and_replacements(tmp_path: Path) -> None:
+    changes: list[dict[str, Any]] = [{"except_": {"ip": "10.0.0.x"}}, {"except_": {"endpoint": "GET /search"}}]
     for match, exempt in (("10.0.0.0/8", "10.0.0.0/8"), ("10.0.0.1", "10.0.0.0/8"), ("10.0.0.0/8", "10.0.0.1")):
         changes.append({"match": {"ip": match}, "except_": {"ip": exempt}})
     for match, exempt in (("10.1.0.0/16", "10.0.0.0/8"), ("10.0.0.0/8", "10.0.0.0/16"), ("10.0.0.0/8", "10.0.0.*")):

@@ -1,18 +1,19 @@
 """Validates a limit with the rules of a node, so that an invalid limit fails at startup.
 
 The rules are those of the crates `api` and `limit-spec`. `test_limit_validation.py` compares them with a real node.
+Only a node guesses what the author meant, for example by a misspelled label.
 """
 
 from __future__ import annotations
 
 import re
 import zoneinfo
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from functools import cache
 from typing import Optional, get_args
 
-from tollgate._limit_meaning import mistakes
-from tollgate._matching import exception_fields
+from tollgate._matching import Conditions, exception_fields, patterns_of
+from tollgate._patterns import Selector, address_of, endpoint_of_route, flatten_parameters, network_of
 from tollgate._shorthands import PERIOD, expanded
 from tollgate.models import Algorithm, Consistency, LimitDocument, LimitSource, OnUnavailable, SlicesDocument
 
@@ -89,8 +90,8 @@ def validate_limit(document: LimitDocument, *, is_inline: bool) -> LimitDocument
         _require(is_in_range, "ttl", "must be from 1s to 7d (the reservation lifetime)")
     _check_max_loss(document, capacity)
     _check_slices(document)
-    if not is_inline and (mistake := next(mistakes(document), None)):
-        raise InvalidLimit(*mistake)
+    if not is_inline:
+        _check_effect(document)
     return document
 
 
@@ -216,6 +217,69 @@ def _check_conditions(within: str, conditions: object) -> int:
             wildcards += str(pattern).count("*")
     _require(len(conditions) <= MAX_LABELS, within, f"must have at most {MAX_LABELS} labels")
     return wildcards
+
+
+def _check_effect(document: LimitDocument) -> None:
+    """Rejects a pattern that no endpoint or address matches, and a limit that applies to nobody or replaces for all."""
+    match, exceptions = document.match or {}, exception_fields(document)
+    for within, conditions in {"match": match, **exceptions}.items():
+        for label, check in (("endpoint", _check_route), ("ip", _check_address)):
+            for pattern in patterns_of(conditions, label) if label in conditions else ():
+                check(f"{within}.{label}", pattern)
+
+    limits_nobody = any(_exempts_all(exception, match) for exception in exceptions.values())
+    _require(not limits_nobody, "except", "exempts every request that the limit matches, so it would limit nobody")
+    is_narrow = document.shadow or document.prefix or match or exceptions
+    _require(
+        is_narrow or not document.replaces, "replaces", "would turn the other limit off for everyone: add a `match`"
+    )
+
+
+def _check_route(field: str, pattern: str) -> None:
+    flattened = _flattened_route(pattern)
+    is_route = pattern.startswith("/") or pattern != flattened or "/:" in pattern
+    is_endpoint = re.fullmatch(r"[A-Za-z0-9._/*-]*", pattern)
+    has_other_syntax = re.search(r"://|[?#{}<>\[\]\\ ]|(^|/):[^/]*\*$", flattened)
+    problem = "must be an endpoint, or a route such as `/users/{id}` without a method, a host or a query"
+    _require((is_route or is_endpoint) and not has_other_syntax, field, f"{problem}, not {pattern!r}")
+
+
+def _flattened_route(route: str) -> str:
+    """A route without the syntax of its parameters, and a Django expression without its anchors and plain escapes."""
+    if not (route.endswith("$") and (route.startswith("^") or "(?P<" in route)):
+        return flatten_parameters(route)
+    flattened = flatten_parameters(re.sub(r"/\?$", "", route[:-1]))
+    return re.sub(r"\\([.-])", r"\1", flattened.lstrip("^").replace("/^", "/"))
+
+
+def _check_address(field: str, pattern: str) -> None:
+    is_numeric = re.search("[.:]", pattern) and re.fullmatch(r"[0-9A-Fa-f.:/*x\[\]-]*", pattern)
+    is_address = (address_of(pattern) and not pattern.startswith("[")) or network_of(pattern)
+    has_wildcard = "*" in pattern and "/" not in pattern
+    problem = f"{pattern!r} is not an address or a network, such as `192.0.2.7` or `192.0.2.0/24`"
+    _require(not is_numeric or is_address or has_wildcard, field, problem)
+
+
+def _exempts_all(exception: Conditions, match: Conditions) -> bool:
+    def holds_always(label: str) -> bool:
+        exempt = patterns_of(exception, label)
+        if label not in match:
+            return label == "endpoint" and Selector(label, exempt).takes("*")
+        return all(_covers(label, exempt, pattern) for pattern in patterns_of(match, label))
+
+    return all(map(holds_always, exception))
+
+
+def _covers(label: str, wide: Iterable[str], pattern: str) -> bool:
+    """True if the patterns `wide` evidently match every value that `pattern` does."""
+    selector, network = Selector(label, wide), network_of(pattern)
+    if label == "endpoint" or network is None:
+        return selector.takes(endpoint_of_route(pattern) if label == "endpoint" else pattern)
+    (version, bits), leading = network
+    larger = (
+        (mask, known) for mask, known in selector.networks.items() if mask.version == version and mask.bits <= bits
+    )
+    return selector.takes("*") or any((leading or 0) >> (bits - mask.bits) in known for mask, known in larger)
 
 
 def _patterns(written: object) -> list[object]:
