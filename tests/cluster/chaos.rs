@@ -34,9 +34,8 @@ const HANDED_OVER: Duration = Duration::from_secs(10);
 /// The size of a disk that fills up.
 const DISK_BYTES: u64 = 64 << 20;
 
-/// Becomes the program that follows, whose syncs are delayed.
-const SLOW_SYNCS: &str =
-    "strace -D -f --seccomp-bpf -o /dev/null -e trace=fdatasync -e inject=fdatasync:delay_exit=20000";
+/// The delay of each sync on a slow disk.
+const SYNC_DELAY: Duration = Duration::from_millis(20);
 
 /// Buckets of the limit `saved`, of one unit a day, and what is spent of each before the fault.
 const SAVED: usize = 64;
@@ -161,7 +160,7 @@ impl Arena {
             disk = Some(mounted);
         }
         if matches!(fault, Fault::SlowDisk) {
-            places[0].prefix = SLOW_SYNCS.split(' ').map(str::to_owned).collect();
+            places[0] = places[0].clone().with_slow_syncs(SYNC_DELAY)?;
         }
         let cluster = Cluster::of(&places).await;
         let saved = json!({"match": {"endpoint": "saved"}, "by": ["user"], "rate": 1, "per": "24h",

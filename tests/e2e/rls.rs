@@ -6,8 +6,8 @@ use std::time::Duration;
 use futures::future::join_all;
 use reqwest::Method;
 use serde_json::{Value, json};
-use tollgate_test_support::cluster::{Cluster, Place, patient_places, places};
-use tollgate_test_support::http::{SendChecked, client};
+use tollgate_test_support::cluster::{Cluster, Place, SLOW_SYNC, patient_places, places};
+use tollgate_test_support::http::{Answer, SendChecked, client};
 use tollgate_test_support::node::{Home, Node};
 use tollgate_test_support::wait::until;
 
@@ -66,9 +66,14 @@ fn request(descriptors: &str) -> Value {
 
 /// Runs lines of `descriptors -> status results`. A result is `over`, the remaining hits, or `-` without a limit.
 async fn check(node: &Node, script: &str) {
+    check_with(async |body| node.post("/json", body).await, script).await;
+}
+
+/// Like [`check`], with a function that sends each request.
+async fn check_with(send: impl AsyncFn(Value) -> Answer, script: &str) {
     for line in script.lines() {
         let (descriptors, expected) = line.trim().split_once(" -> ").expect("an arrow");
-        let response = node.post("/json", request(descriptors)).await;
+        let response = send(request(descriptors)).await;
         let results = response.body["statuses"].as_array().into_iter().flatten().map(|status| {
             assert_ne!(status["durationUntilReset"], "0s", "{line}");
             match status["limitRemaining"].as_u64() {
@@ -180,6 +185,34 @@ async fn concurrent_reports_are_all_counted() {
         async || node.post("/json", request("ten=a:0@100")).await.body["statuses"][0]["limitRemaining"].take();
     until("all debts are written", Duration::from_secs(30), async || remaining().await == 20).await;
     check(&node, "hundred=a:0 -> 200 20\nten=a:-70 -> 200 0\nten=a:0 -> 200 0\nten=a:-1 -> 200 1").await;
+}
+
+/// Runs a script while a report that raises the usage of `ten=a` from 10 to 15 is applied, but not committed.
+async fn check_during_commit(script: &str) {
+    let rules = tempfile::NamedTempFile::new().expect("a temporary file");
+    fs::write(&rules, RULES).expect("the rules are written");
+    let place = places(1).remove(0).with("TOLLGATE_CLUSTER__DEADLINE", "10s").with_rls(rules.path());
+    let Some(place) = place.with_slow_syncs(SLOW_SYNC) else { return };
+    let cluster = Cluster::of(&[place]).await;
+    let send = async |body| cluster.post(1, "/json", body).await;
+    check_with(&send, "ten=a:10 -> 200 0\nten=a:0@100 -> 200 90").await;
+
+    let during_commit = async {
+        let is_applied = async || send(request("ten=a:0@100")).await.body["statuses"][0]["limitRemaining"] == 85;
+        until("the report is applied", Duration::from_secs(30), is_applied).await;
+        check_with(&send, script).await;
+    };
+    tokio::join!(check_with(&send, "ten=a:5 -> 429 over"), during_commit);
+}
+
+#[tokio::test]
+async fn a_check_passes_after_the_refund_of_an_excess_that_is_committing() {
+    check_during_commit("ten=a:-5 -> 200 0\nten=a:0 -> 200 0").await;
+}
+
+#[tokio::test]
+async fn a_refund_does_not_overtake_a_queued_report() {
+    check_during_commit("ten=a:60 -> 429 over\nten=a:-68 -> 200 3\nten=a:0 -> 200 3").await;
 }
 
 #[tokio::test]

@@ -120,6 +120,11 @@ impl Decision<'_> {
     async fn refund(&self, claims: &mut Claims<'_>) -> Result<(), RlsError> {
         let refunds: Vec<_> = claims.applying(Action::Refund).collect();
         for claim in refunds.into_iter().filter(|claim| claim.prepared.rate.capacity() > 0) {
+            // A refund stops at a full bucket, so it must follow the hits that it returns. While those are pending,
+            // they would also fail the next check.
+            if !claim.is_degraded {
+                self.debts.written(claim.bucket.id()).await;
+            }
             let status = self.api_service.refund(self.permissions, claim.bucket).await?;
             claim.status = Some(self.with_window_end(claim, status));
         }

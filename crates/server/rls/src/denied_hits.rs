@@ -76,8 +76,8 @@ impl Decision<'_> {
         });
 
         // A debt needs a quorum, and the denial must not wait for one.
-        if !claim.is_degraded {
-            drop(written.await);
+        if let Some(written) = written.filter(|_| !claim.is_degraded) {
+            written.await;
         }
         Ok(())
     }

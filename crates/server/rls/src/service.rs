@@ -93,11 +93,11 @@ impl Rls {
         request: RateLimitRequest,
     ) -> Result<RateLimitResponse, RlsError> {
         request.validate()?;
-        if !request.has_own_cost() {
+        if !request.has_own_cost() && !request.descriptors.iter().any(|descriptor| descriptor.is_negative_hits) {
             return self.apply(permissions, &request).await;
         }
 
-        // Envoy cancels a call after 20 ms by default. A task counts the reported usage even then.
+        // Envoy cancels a call after 20 ms by default. A task applies a report or a refund even then.
         let (service, permissions) = (Arc::clone(self), permissions.clone());
         let mut held = self.api_service.in_flight().nothing_owned();
         held.grow_to(unary::CALL_BYTES + prost::Message::encoded_len(&request))?;

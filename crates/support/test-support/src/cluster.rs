@@ -18,6 +18,7 @@ use tokio::time::Instant;
 use crate::http::{self, Answer, SendChecked, call, client_builder};
 use crate::member::{Launch, Member};
 use crate::ports::free_port;
+use crate::programs::find;
 use crate::wait::until;
 
 /// The readiness timeout. It allows for a debug build on a busy machine.
@@ -25,6 +26,9 @@ pub const READY: Duration = Duration::from_secs(30);
 
 /// The maximum time from the end of a fault until decisions are exact again.
 pub const HEALED: Duration = Duration::from_secs(10);
+
+/// A delay of each sync that is long enough for a test to act during a commit.
+pub const SLOW_SYNC: Duration = Duration::from_millis(100);
 
 /// The request timeout. It exceeds the time that a limit change waits for an unresponsive node.
 const ANSWER: Duration = Duration::from_secs(8);
@@ -75,6 +79,16 @@ impl Place {
     pub fn with_rls(self, rules: &Path) -> Self {
         self.with("TOLLGATE_RLS__ADDRESS", &format!("127.0.0.1:{}", free_port()))
             .with("TOLLGATE_RLS__CONFIG", &rules.display().to_string())
+    }
+
+    /// Requires strace, with which it delays each sync of the node's log.
+    #[track_caller]
+    pub fn with_slow_syncs(mut self, delay: Duration) -> Option<Self> {
+        self.prefix.push(find("strace")?.display().to_string());
+        let inject = format!("inject=fdatasync:delay_exit={}", delay.as_micros());
+        let arguments = ["-D", "-f", "--seccomp-bpf", "-o", "/dev/null", "-e", "trace=fdatasync", "-e", &inject];
+        self.prefix.extend(arguments.map(str::to_owned));
+        Some(self)
     }
 
     /// Host and port of the listener that [`Self::with_resp`] added.
