@@ -99,3 +99,16 @@ async fn a_batch_of_direct_calls_leaves_room_for_live_calls() {
     node.responds.send_replace(true);
     until("the batch completes", PATIENCE, async || has("succeeded", "8").await).await;
 }
+
+#[tokio::test]
+async fn a_message_that_is_denied_while_another_reservation_commits_is_retried_soon() {
+    let Some(node) = Scripted::with_slow_commits(|_, _| completion(1)).await else { return };
+    node.provider("p", json!({})).await;
+    node.budget("output_tokens", 4_000).await;
+    node.chat("m", json!({"max_tokens": 1})).await.assert(200, "");
+
+    tollgate_test_support::binary::run(&node.url, "queues create mail --model m --max-tokens 3000", 0);
+    let batch = node.cluster.post(1, "/v1/queues/mail/batches", json!({"messages": ["Hello", "Goodbye"]})).await.body;
+    let path = format!("/v1/batches/{}", batch["id"].as_str().unwrap());
+    until("the batch completes", PATIENCE, async || node.cluster.get(1, &path).await.body["succeeded"] == 2).await;
+}

@@ -214,3 +214,20 @@ async fn a_budget_that_another_node_holds_is_not_reported_as_spent() {
     node.responds.send_replace(true);
     holder.await.expect("a response").assert(200, "");
 }
+
+#[tokio::test]
+async fn a_reservation_that_is_committing_is_not_reported_as_spend() {
+    let Some(node) = Scripted::with_slow_commits(verbose).await else { return };
+    node.provider("p", json!({})).await;
+    node.budget("output_tokens", 5_000).await;
+    node.chat("m", json!({"max_tokens": 1})).await.assert(200, "");
+
+    node.responds.send_replace(false);
+    let call = |user: u32| node.chat("m", json!({"max_tokens": 4_000, "user": user.to_string()}));
+    let mut calls: FuturesUnordered<_> = (0..2).map(call).collect();
+    let denied = calls.next().await.expect("two calls");
+    denied.assert(429, "rate_limit_exceeded");
+    assert_eq!(denied.header("retry-after"), "1");
+    node.responds.send_replace(true);
+    calls.next().await.expect("two calls").assert(200, "");
+}

@@ -19,7 +19,7 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tollgate_test_support::cluster::{Cluster, HEALED};
 use tollgate_test_support::http::{SendChecked, client};
-use tollgate_test_support::llm::{nodes, set};
+use tollgate_test_support::llm::{nodes, set, slow_node};
 use tollgate_test_support::wait::until;
 
 pub(crate) const CHAT: &str = "/openai/v1/chat/completions";
@@ -62,6 +62,15 @@ impl Scripted {
     }
 
     pub(crate) async fn with_nodes(count: usize, script: fn(&str, &Value) -> Response) -> Self {
+        Self::on(nodes(count).await, script).await
+    }
+
+    /// Returns `None` if the test must be skipped.
+    pub(crate) async fn with_slow_commits(script: fn(&str, &Value) -> Response) -> Option<Self> {
+        Some(Self::on(slow_node().await?, script).await)
+    }
+
+    async fn on((cluster, mut urls): (Cluster, Vec<String>), script: fn(&str, &Value) -> Response) -> Self {
         let (requests, (responds, gate)) = (Arc::<Mutex<Vec<_>>>::default(), watch::channel(true));
         let received = Arc::clone(&requests);
         let handler = move |uri: Uri, body: Bytes| {
@@ -79,7 +88,6 @@ impl Scripted {
         tokio::spawn(
             axum::serve(listener, Router::new().fallback(handler).layer(DefaultBodyLimit::disable())).into_future(),
         );
-        let (cluster, mut urls) = nodes(count).await;
         Self { cluster, url: urls.remove(0), other_urls: urls, requests, responds, provider_url }
     }
 

@@ -2,8 +2,8 @@
 //!
 //! A bucket does not know which of its units are reserved. A node therefore measures what is unspent, which changes only
 //! with real spend, and compares it with the remainder that each reservation leaves. The bucket orders those, so
-//! the bound applies to the messages of all nodes together. It is approximate, because a measurement misses the
-//! reservations that are committing at that moment. The budget itself stays exact.
+//! the bound applies to the messages of all nodes together. It is approximate, because a measurement reads the bucket
+//! and the nodes at different times. The budget itself stays exact.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -8,7 +8,7 @@ use tollgate_api::AcquireRequest;
 use tollgate_api_service::to_decide;
 use tollgate_limiter::{Costs, Limit, Matched, OnUnavailable};
 use tollgate_llm::{COST_UNIT, Candidate, Charge, Failure, MIN_OUTPUT_CAP, ProviderKind, batch_room};
-use tollgate_node::{AcquireError, LimitVerdict, Node, Request, ReserveOptions, Verdict};
+use tollgate_node::{AcquireError, BudgetHold, LimitVerdict, Node, Request, ReserveOptions, Verdict};
 
 use crate::batch_room::BatchRoom;
 use crate::bill::spend_labels;
@@ -103,8 +103,7 @@ impl Caller {
         }
 
         // The budget alert must also check the buckets of denied calls.
-        let holds = self.api_service.node().budget_holds();
-        drop(holds.add(&request, &budgets, |_| 0));
+        drop(self.api_service.node().budget_holds().add(&request, &budgets, |_| 0));
 
         let sizing = self.sizing(plan, candidate, prepared, &budgets);
         let mut sizing = sizing.map_err(|error| Failed::new(Failure::Unfit, error))?;
@@ -114,10 +113,10 @@ impl Caller {
         } else {
             BatchRoom::default()
         };
-        let verdict = self.reserve_fitting(plan, request, &budgets, &mut sizing).await?;
+        let (verdict, hold) = self.reserve_fitting(plan, request, &budgets, &mut sizing).await?;
         let Sizing { worst, cap, .. } = sizing;
         let leaves_room = room.check_after(&worst, &verdict);
-        let reserved = self.reserved(verdict, worst).holding(holds.add(&request, &budgets, |unit| worst.of(unit)));
+        let reserved = self.reserved(verdict, worst).holding(hold);
         if let Err(failed) = leaves_room {
             drop(reserved.accounted(Arc::clone(&self.ledger), spend_labels(plan, candidate)));
             return Err(failed);
@@ -199,11 +198,13 @@ impl Caller {
         request: Request<'_>,
         budgets: &[Matched],
         sizing: &mut Sizing<'_>,
-    ) -> Result<Verdict, Failed> {
+    ) -> Result<(Verdict, BudgetHold), Failed> {
         let (telemetry, calls, mut rounds) = (self.api_service.telemetry(), request.costs.requests(), 0);
         loop {
             let (requested, costs, started) = (sizing.worst, sizing.worst.reserved_costs(), Instant::now());
             let request = Request { costs: Costs::new(None, &costs), ..request };
+            let units = budgets.iter().map(|budget| (budget.bucket.key, requested.of(budget.limit.unit.as_str())));
+            let pending = self.sharing.reservations.add(units);
             let mut verdict = self.decide(&request, plan.deadline).await?;
             // A local share rests on a remainder that may be stale, so it can overspend the budget.
             let is_local = |budget: &Matched| budget.limit.on_unavailable == OnUnavailable::Local;
@@ -213,14 +214,16 @@ impl Caller {
             }
             if verdict.allowed {
                 telemetry.record_uncounted(&verdict, &request, 1);
-                return Ok(verdict);
+                let hold = self.api_service.node().budget_holds().add(&request, budgets, |unit| requested.of(unit));
+                return Ok((verdict, hold));
             }
+            pending.deny();
 
             let (took, mut shortages) = (started.elapsed(), shortages_of(&verdict, budgets));
             let is_held = self.is_held(&mut shortages, sizing, Holders::Calls).await;
             rounds += 1;
             if !is_held && rounds == 1 {
-                // A reservation or refund may have been committing. Confirm that the budget is spent.
+                // A call may have refunded its units since the denial. Confirm that the budget is spent.
                 tokio::time::sleep(CONFIRMATION_PAUSE).await;
                 continue;
             }

@@ -39,6 +39,7 @@ mod models;
 mod multipart;
 mod omitted_model;
 mod options;
+mod pending_reservations;
 mod pinning;
 mod plan;
 mod prepared;

@@ -8,7 +8,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures::StreamExt;
-use futures::future::join_all;
+use futures::future::{join, join_all};
 use futures::stream::{self, BoxStream};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -23,6 +23,7 @@ use crate::client_response::{ClientResponse, ResponseBody};
 use crate::live_stream::{LiveStream, Read};
 use crate::live_streams::LiveStreams;
 use crate::options::ProxyOptions;
+use crate::pending_reservations::{PendingReservations, RESULT_WAIT};
 use crate::program_table::{ProgramFilter, ProgramTable};
 use crate::response_cache::{Followed, JoinOptions, Joined, Progress, RENEWAL, ROUND, ResponseCache};
 use crate::retry_delays::RetryDelays;
@@ -37,7 +38,7 @@ const NOTE_ATTEMPTS: u32 = 3;
 const PROGRAMS_DEADLINE: Duration = Duration::from_secs(2);
 
 /// Timeout for reading a peer's budget reservations. It delays a denial.
-const HELD_DEADLINE: Duration = Duration::from_millis(200);
+const HELD_DEADLINE: Duration = Duration::from_millis(200).saturating_add(RESULT_WAIT);
 
 /// Initial and maximum backoff before rejoining after a lost stream. Beyond the maximum, the call runs unshared.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -93,6 +94,8 @@ pub(crate) struct Sharing {
     retry_delays: Arc<RetryDelays>,
     /// The reports that this node received, which peers can read.
     pub(crate) programs: Arc<Mutex<ProgramTable>>,
+    /// This node's reservations in budgets that have no result yet.
+    pub(crate) reservations: Arc<PendingReservations>,
 }
 
 /// The right to call the provider for all identical calls. If dropped without a response, a waiter takes over.
@@ -131,6 +134,7 @@ impl Sharing {
             live: Arc::default(),
             retry_delays: Arc::default(),
             programs: Arc::default(),
+            reservations: Arc::default(),
         });
 
         // The node owns the peer handler, so a strong reference would form a cycle.
@@ -184,13 +188,14 @@ impl Sharing {
         }
     }
 
-    /// Sums the units that calls in flight hold in a budget's bucket, on the nodes that respond.
+    /// Sums the units that calls in flight hold or are reserving in a budget's bucket, on the nodes that respond.
     pub(crate) async fn held(&self, key: Key) -> u64 {
-        let own = self.node.budget_holds().of(key);
+        let own = self.reservations.count(key, || self.node.budget_holds().of(key));
         let peers = self.node.alive_nodes().into_iter().filter(|node| *node != self.node.number());
         let asked: Vec<_> = peers.map(|node| self.query(node, PeerRequest::Held(key), HELD_DEADLINE)).collect();
         let units = |reply| if let Some(Reply::Held(units)) = reply { units } else { 0 };
-        join_all(asked).await.into_iter().map(units).fold(own, u64::saturating_add)
+        let (own, replies) = join(own, join_all(asked)).await;
+        replies.into_iter().map(units).fold(own, u64::saturating_add)
     }
 
     /// Reads from a peer. Returns `None` if it is too old for the request, restarts or does not respond in time.
@@ -444,7 +449,7 @@ impl PeerService for PeerSharing {
         }
         let (node, cache) = (Arc::clone(&sharing.node), Arc::clone(&sharing.cache));
         let (live, retry_delays) = (Arc::clone(&sharing.live), Arc::clone(&sharing.retry_delays));
-        let programs = Arc::clone(&sharing.programs);
+        let (programs, reservations) = (Arc::clone(&sharing.programs), Arc::clone(&sharing.reservations));
         sharing.calls.serve(&sharing.node, (from, number), async move {
             match request {
                 PeerRequest::Join(identity, join_options) => {
@@ -461,7 +466,7 @@ impl PeerService for PeerSharing {
                     Reply::Noted
                 }
                 PeerRequest::Programs(filter) => Reply::Programs(programs.lock().list(&filter, Instant::now())),
-                PeerRequest::Held(key) => Reply::Held(node.budget_holds().of(key)),
+                PeerRequest::Held(key) => Reply::Held(reservations.count(key, || node.budget_holds().of(key)).await),
                 PeerRequest::Renew(calls) => {
                     calls.into_iter().for_each(|(identity, number)| cache.renew(identity, number));
                     Reply::Noted

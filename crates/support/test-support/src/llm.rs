@@ -3,7 +3,7 @@
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, HEALED, Place, patient_places};
+use crate::cluster::{Cluster, HEALED, Place, SLOW_SYNC, patient_places};
 use crate::http::{Answer, call, client};
 use crate::wait::until;
 
@@ -19,6 +19,12 @@ pub async fn nodes(number: usize) -> (Cluster, Vec<String>) {
 pub async fn nodes_with(number: usize, variables: &[(&str, &str)]) -> (Cluster, Vec<String>) {
     let (places, urls) = places_with(number, variables);
     (Cluster::of(&places).await, urls)
+}
+
+/// Like [`nodes`], for one node whose commits take at least [`SLOW_SYNC`]. Requires strace.
+pub async fn slow_node() -> Option<(Cluster, Vec<String>)> {
+    let (mut places, urls) = places_with(1, &[("TOLLGATE_CLUSTER__DEADLINE", "10s")]);
+    Some((Cluster::of(&[places.remove(0).with_slow_syncs(SLOW_SYNC)?]).await, urls))
 }
 
 fn places_with(number: usize, variables: &[(&str, &str)]) -> (Vec<Place>, Vec<String>) {
