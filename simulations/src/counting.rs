@@ -15,7 +15,7 @@ use tollgate_counters::{
     Call, CounterStep, Operation, Reply, Script, ScriptCall, ScriptRunner, Slot, StepClock, StepKey,
 };
 use tollgate_limiter::Key;
-use tollgate_node::{AcquireError, Feature, Node, NodeId};
+use tollgate_node::{AcquireError, Node, NodeId};
 
 use crate::kernel::{Ms, World};
 use crate::random::Random;
@@ -214,9 +214,6 @@ impl ScriptRunner for SequenceScript {
 /// Sends a step as the API service does.
 async fn count(node: &Node, step: CounterStep) -> Response {
     let until = Instant::now() + node.router().max_count_wait();
-    if !node.await_support(Feature::PlainCounters).await {
-        return Err(AcquireError::NotUpgraded);
-    }
     node.router().count(step, until).await
 }
 

@@ -83,7 +83,7 @@ impl World {
     pub(crate) fn start(&mut self, id: NodeId) {
         if let Some(machine) = self.machines.get_mut(&id).filter(|machine| !machine.has_process()) {
             self.trace.event(self.now, format_args!("node {id} starts"));
-            machine.start(&self.settings, &self.network);
+            machine.start(self.now, &self.settings, &self.network);
         }
     }
 

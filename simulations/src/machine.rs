@@ -1,7 +1,7 @@
 //! A simulated machine: a node process, and the disk and clocks that outlive it.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -10,6 +10,7 @@ use tokio::time::{Instant, advance, sleep};
 use tollgate_adaptive::ModeRules;
 use tollgate_job_workers::WorkerPool;
 use tollgate_limiter::Planted;
+use tollgate_metadata::version::{CLUSTER_VERSION, PREVIOUS_VERSION};
 use tollgate_node::{
     Bootstrap, Environment, Event, Events, Link, Location, Node, NodeId, NodeIdentity, NodeOptions, StartError,
 };
@@ -24,7 +25,7 @@ use crate::kernel::{MS_NS, Ms};
 use crate::network::Network;
 use crate::random::Random;
 use crate::receivers::{NodeCourier, Receivers};
-use crate::scenario::{Groups, Scenario};
+use crate::scenario::Scenario;
 use crate::{alert_conditions, batches, interposer, log};
 
 /// For how long nodes wait for a quorum before they decide alone: the default, which is longer than an election.
@@ -81,6 +82,8 @@ pub(crate) struct Machine {
     /// Milliseconds that passed while the process stood still.
     missed: Ms,
     forming: Bootstrap,
+    /// The cluster version that its latest process supports.
+    pub(crate) version: u32,
     /// Number of starts of processes.
     pub(crate) starts: u64,
     process: Option<Process>,
@@ -142,6 +145,7 @@ impl Machine {
             replaced: None,
             missed: 0,
             forming,
+            version: CLUSTER_VERSION,
             starts: 0,
             process: None,
         }
@@ -167,8 +171,9 @@ impl Machine {
     }
 
     /// Starts a process.
-    pub(crate) fn start(&mut self, settings: &Settings, network: &Network) {
+    pub(crate) fn start(&mut self, now: Ms, settings: &Settings, network: &Network) {
         assert!(self.process.is_none(), "machine {} has a process", self.id);
+        self.version = if now < settings.scenario.upgraded_at { PREVIOUS_VERSION } else { CLUSTER_VERSION };
         let start = Arc::new(Mutex::new(Start::Starting));
 
         // How many tasks run between two looks at timers: the interleavings of tasks differ with it.
@@ -191,6 +196,7 @@ impl Machine {
             workers: Arc::clone(&workers),
             records: self.records.clone(),
             id: self.id,
+            version: self.version,
             settings: settings.clone(),
             forming: self.forming.clone(),
             disk: self.disk.clone(),
@@ -332,6 +338,7 @@ impl Machine {
 /// All that a process takes from its machine.
 struct NodeProcess {
     id: NodeId,
+    version: u32,
     settings: Settings,
     forming: Bootstrap,
     disk: Disk,
@@ -362,10 +369,6 @@ impl NodeProcess {
                     *self.workers.lock() = Some(workers);
                 }
 
-                if let Groups::FinalizedAfter(after) = self.settings.scenario.groups {
-                    tokio::spawn(finalize(Arc::downgrade(&node), Duration::from_millis(after)));
-                }
-
                 self.set(Start::Running(Arc::clone(&node)));
                 tokio::select! {
                     biased;
@@ -390,7 +393,7 @@ impl NodeProcess {
         let options = NodeOptions {
             identity,
             forming: self.forming.clone(),
-            startup: tollgate_node::Startup { has_own_groups: scenario.groups != Groups::Shared, ..Default::default() },
+            startup: tollgate_node::Startup { supported_version: Some(self.version), ..Default::default() },
             cluster: tollgate_node::cluster_of(&founders),
             peer: address(self.id),
             addresses: founders,
@@ -422,17 +425,6 @@ impl NodeProcess {
         };
 
         Node::start(options, environment, link).await
-    }
-}
-
-/// Finalizes the upgrade, as soon after the delay as every node is up.
-async fn finalize(node: Weak<Node>, after: Duration) {
-    sleep(after).await;
-    while let Some(node) = node.upgrade()
-        && node.membership().finalize_upgrade().await.is_err()
-    {
-        drop(node);
-        sleep(Duration::from_millis(200)).await;
     }
 }
 

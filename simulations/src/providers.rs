@@ -330,7 +330,7 @@ fn provider(tpm: u64) -> Provider {
     }
 }
 
-/// Returns a version of [`CHANGED`]. Every third one has the fields of extension 3, so updates mix both encodings.
+/// Returns a version of [`CHANGED`]. Every third one has the optional fields, so updates mix both stored forms.
 fn changed_provider(tpm: u64) -> Provider {
     if !tpm.is_multiple_of(3) {
         return provider(tpm);

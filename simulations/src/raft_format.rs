@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use tollgate_node::NodeId;
+use tollgate_node::{CLUSTER_VERSION, NodeId};
 
 /// A term and its candidate, in Raft's order.
 pub(crate) type Ballot = (u64, NodeId);
@@ -56,7 +56,10 @@ pub(crate) enum GroupRequest {
 impl GroupRequest {
     /// Decodes a peer request and its group. Returns `None` for heartbeats and for requests outside of Raft.
     pub(crate) fn of(request: &[u8]) -> Option<(u32, Self)> {
-        // After the version come two tags, which both select the first variant.
+        // The cluster version precedes a request once it has risen.
+        let request = request.strip_prefix(&[CLUSTER_VERSION as u8]).unwrap_or(request);
+
+        // After the encoding come two tags, which both select the first variant.
         (request.get(1..9)? == [0; 8]).then(|| read::<(u64, _)>(request).1)
     }
 }

@@ -80,17 +80,6 @@ pub(crate) enum Profile {
     Breakdowns,
 }
 
-/// How a cluster's shards are assigned to Raft groups.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum Groups {
-    /// As in a new cluster.
-    Shared,
-    /// One shard in each group, as after an upgrade.
-    Own,
-    /// Like `Own`, until a node has run for this long and finalizes the upgrade.
-    FinalizedAfter(Ms),
-}
-
 /// The scenario of a run.
 #[derive(Clone, Debug)]
 pub(crate) struct Scenario {
@@ -99,7 +88,8 @@ pub(crate) struct Scenario {
     pub(crate) nodes: u64,
     /// Shards of the cluster.
     pub(crate) shards: u32,
-    pub(crate) groups: Groups,
+    /// A process that starts before this time stands in for the previous release, and reports its cluster version.
+    pub(crate) upgraded_at: Ms,
     /// All limits, as they are in the beginning.
     pub(crate) limits: Vec<Limit>,
     /// Further limits that nobody asks. Of many limits, shards commit only the changes.
@@ -190,7 +180,7 @@ impl Scenario {
             general.endpoints.push(INLINE);
         }
         general.limits.extend(sliced_limit(seed).filter(|_| !general.is_short_of_room()));
-        let general = general.with_groups(&mut Random::new(seed, "groups"));
+        let general = general.with_upgrade(&mut Random::new(seed, "groups"));
         let profile = if random.happens(400_000) { Profile::General } else { *random.one_of(&PROFILES) };
         let focused = general.focused(profile, &mut random);
 
@@ -198,12 +188,12 @@ impl Scenario {
         Self { has_counters: COUNTING_SEEDS.contains(&(seed % 50)) && !focused.is_short_of_room(), ..focused }
     }
 
-    /// Shards share a group only if they outnumber the nodes, so some runs get more of them.
-    fn with_groups(self, random: &mut Random) -> Self {
-        let finalized = Groups::FinalizedAfter(random.within(1_000..=FAULTS_UNTIL / 2));
-        let groups = *random.one_of(&[Groups::Shared, Groups::Shared, Groups::Own, finalized]);
-        let needs_more = !self.is_short_of_room() && (groups == finalized || random.happens(300_000));
-        Self { groups, shards: if needs_more { self.shards.max(6) } else { self.shards }, ..self }
+    /// Some runs begin before an upgrade. Shards share a group only if they outnumber the nodes, so some get more of them.
+    fn with_upgrade(self, random: &mut Random) -> Self {
+        let during_faults = random.within(1_000..=FAULTS_UNTIL / 2);
+        let upgraded_at = *random.one_of(&[0, 0, Ms::MAX, during_faults]);
+        let needs_more = !self.is_short_of_room() && (upgraded_at == during_faults || random.happens(300_000));
+        Self { upgraded_at, shards: if needs_more { self.shards.max(6) } else { self.shards }, ..self }
     }
 
     /// The general scenario, changed so that the faults of a profile hurt.
@@ -282,7 +272,7 @@ impl Scenario {
             profile: Profile::General,
             nodes: *random.one_of(&[3, 3, 3, 3, 3, 5]),
             shards: *random.one_of(&[1, 2, 2, 2, 3, 4, 4, 8]),
-            groups: Groups::Shared,
+            upgraded_at: 0,
             limits: limits(random),
             idle_limits: if random.happens(150_000) { 60 } else { 0 },
             max_buckets: ENOUGH_BUCKETS,

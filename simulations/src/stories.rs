@@ -53,7 +53,6 @@ use self::stage::{Layout, Stage};
 use crate::oracles::Violation;
 use crate::random::Random;
 use crate::run::Outcome;
-use crate::scenario::Groups;
 use crate::trace::Trace;
 
 /// The stories repeat at this interval of seeds.
@@ -162,7 +161,7 @@ impl Story {
     pub(crate) fn run(self, seed: u64, trace: &Trace) -> Outcome {
         type Steps = fn(&mut Stage, &mut Random) -> Result<(), Violation>;
         let (layout, steps): (Layout, Steps) = match self {
-            Self::ReplacedNode => (Layout { groups: Groups::Own, ..Layout::local(1) }, replaced_node::run),
+            Self::ReplacedNode => (Layout::local(1), replaced_node::run),
             Self::CrashedGrants => (Layout::local(1), crashed_grants::run),
             Self::ZonesAdded => (rebalancing::layout(), rebalancing::over_zones),
             Self::RegionsAdded => (rebalancing::layout(), rebalancing::over_regions),

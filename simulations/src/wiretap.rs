@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tollgate_node::{NodeId, decode};
+use tollgate_migration::{read_notice, read_request};
+use tollgate_node::NodeId;
 use tollgate_peers::messaging::wire::{Notice, Request};
 use tollgate_shard::{ShardRequest, ShardResponse};
 
@@ -159,7 +160,7 @@ impl Wiretap {
         if self.rules.is_empty() {
             return None;
         }
-        let topic = match decode(request).ok()? {
+        let topic = match read_request(request).ok()??.0 {
             Request::Raft(_) => Topic::Heartbeat,
             Request::Lease { .. } => Topic::Lease,
             Request::Change(..) => Topic::Change,
@@ -173,22 +174,16 @@ impl Wiretap {
 
 /// Returns the shard requests and responses in a notice.
 fn forwarded(notice: &[u8]) -> Vec<Message> {
-    let Ok(Notice::Batch(batch)) = decode(notice) else { return Vec::new() };
+    let Ok(Some(Notice::Batch(batch))) = read_notice(notice) else { return Vec::new() };
     let requests = batch.requests.iter().filter_map(|ask| match ask.request {
         ShardRequest::Confirm(_) => Some(Topic::Confirm),
-        ShardRequest::Refund(_) | ShardRequest::Release(_) | ShardRequest::Cancel(..) => Some(Topic::Refund),
+        ShardRequest::Refund(_) | ShardRequest::Release(_) => Some(Topic::Refund),
         ShardRequest::Settle(_) | ShardRequest::Renew(..) | ShardRequest::Correct(..) => Some(Topic::Settle),
         ShardRequest::Return(..) | ShardRequest::Reset(..) => Some(Topic::Return),
-        ShardRequest::Acquire(_)
-        | ShardRequest::AcquireFrom(..)
-        | ShardRequest::AcquirePart(..)
-        | ShardRequest::AcquireAll(_)
-        | ShardRequest::Queue(..)
-        | ShardRequest::Count(_)
-        | ShardRequest::Check(..) => Some(Topic::Acquire),
-        ShardRequest::Departed(..) | ShardRequest::StillWaits(_) | ShardRequest::Keep(_) | ShardRequest::Credit(_) => {
-            None
+        ShardRequest::Acquire(..) | ShardRequest::AcquireAll(_) | ShardRequest::Count(_) | ShardRequest::Check(..) => {
+            Some(Topic::Acquire)
         }
+        ShardRequest::Departed(..) | ShardRequest::StillWaits(_) | ShardRequest::Credit(_) => None,
     });
     let responses = batch.responses.iter().filter_map(|answer| match answer.response {
         ShardResponse::Acquired(_) | ShardResponse::AcquiredAll(_) | ShardResponse::Counted(_) => Some(Topic::Acquire),

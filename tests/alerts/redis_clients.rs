@@ -15,10 +15,9 @@ async fn five_unsupported_commands_at_a_follower_are_reported_with_their_client(
     let leader = scene.evaluator().await;
     let follower = leader % 3 + 1;
 
-    // The first count waits until the node knows that its peers are upgraded, which the alert needs too.
     let mut client = RespClient::connect(&places[follower - 1].resp());
-    let greeting = ["INCR warm", "CLIENT SETNAME <!here>", "CLIENT SETINFO lib-name ioredis"];
-    assert_eq!(client.pipeline(&greeting), [json!(1), json!("OK"), json!("OK")]);
+    let greeting = ["CLIENT SETNAME <!here>", "CLIENT SETINFO lib-name ioredis"];
+    assert_eq!(client.pipeline(&greeting), [json!("OK"), json!("OK")]);
     for _ in 0..5 {
         assert!(client.call("zadd private 1 a").as_str().is_some_and(|reply| reply.starts_with("-ERR")));
     }

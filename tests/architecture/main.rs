@@ -6,6 +6,7 @@ mod first_build;
 mod imports;
 mod links;
 mod metrics;
+mod releases;
 mod required_packages;
 mod source;
 mod test_targets;

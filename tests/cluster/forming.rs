@@ -47,7 +47,7 @@ async fn two_of_three_form_a_cluster_and_the_third_takes_part_later() {
 }
 
 #[tokio::test]
-async fn a_missing_founder_delays_max_loss_but_not_its_limit() {
+async fn a_missing_founder_delays_no_field_of_a_limit() {
     let home = Home::with_config("limits: [{name: only, rate: 1, per: 1d, max_loss: 0}]");
     let configured = |place: Place| place.with("TOLLGATE_CONFIG", &home.config().to_string_lossy());
     let mut cluster = Cluster::at(&patient_places(3).into_iter().map(configured).collect::<Vec<_>>());
@@ -55,10 +55,7 @@ async fn a_missing_founder_delays_max_loss_but_not_its_limit() {
     cluster.start(2);
     cluster.ready().await;
     until("the limit denies", HEALED, async || cluster.acquire(1, "only", "a").await.status == 429).await;
-    assert_eq!(cluster.get(1, "/v1/limits/only").await.body["max_loss"], json!(null));
-
-    cluster.start(3);
-    until("max_loss is applied", HEALED, async || cluster.get(1, "/v1/limits/only").await.body["max_loss"] == 0).await;
+    assert_eq!(cluster.get(1, "/v1/limits/only").await.body["max_loss"], 0);
 }
 
 fn words(options: &str, value: &str) -> Vec<String> {

@@ -1,14 +1,11 @@
-//! Compatibility with older releases.
+//! Upgrades of running nodes.
 //!
-//! The ordinary tests read fixtures that the first build of version 0.2.0 wrote. The tests of mixed clusters run an older
-//! binary and are ignored: `cargo xtask upgrade` builds each release and runs them with it.
+//! `baseline_data` reads a fixture that the first build of version 0.2.0 wrote. The other tests run the previous release
+//! and are ignored: `cargo xtask upgrade` builds it and runs them.
 
 mod baseline_data;
-mod baseline_frames;
 mod contents;
-mod new_limits;
-mod plain_counters;
-mod restored;
+mod matching;
 mod rolling;
 mod scheduled_backups;
 mod shared_counters;
@@ -17,7 +14,7 @@ use std::path::{Path, PathBuf};
 
 use tollgate_test_support::cluster::Place;
 
-/// The binary of the older release.
+/// The binary of the previous release.
 fn baseline() -> PathBuf {
     std::env::var_os("BASELINE_BINARY").expect("`cargo xtask upgrade` builds the binary and runs this test").into()
 }

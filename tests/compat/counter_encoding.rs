@@ -1,9 +1,9 @@
 //! Pins the stored bytes of encoding extension 14: plain counters. Never rewrite these constants.
 
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use tollgate_limiter::{Applied, Command, Counter, Key, Number, ShardTime, Stamp, State};
 use tollgate_node::{decode, encode};
-
-use crate::sizing_encoding::read;
 
 /// Sets an integer with an expiry and a decimal with an owner, and deletes a third key.
 const ENTRY: &str = "\
@@ -31,6 +31,16 @@ const STATE_WITHOUT_COUNTERS: &str = "\
 /// The position of the byte that announces counters.
 const FLAGS: usize = 67;
 
+/// Decodes a value, and checks that it encodes to the same bytes.
+#[track_caller]
+fn read<T: DeserializeOwned + Serialize>(hex: &str) -> T {
+    let byte = |at: usize| u8::from_str_radix(&hex[at..at + 2], 16).expect("hexadecimal digits");
+    let bytes: Vec<u8> = (0..hex.len()).step_by(2).map(byte).collect();
+    let value: T = decode(&bytes).expect("the bytes decode");
+    assert_eq!(encode(&value), bytes);
+    value
+}
+
 fn counter(text: &str, expires_ms: Option<i64>) -> Option<Counter> {
     Number::parse(text.as_bytes()).map(|number| Counter { number, expires_ms })
 }
@@ -48,9 +58,8 @@ fn the_encoding_of_counters_is_stable() {
 }
 
 #[test]
-fn an_older_release_rejects_a_state_with_counters_and_this_one_rejects_unknown_flags() {
+fn a_state_with_unknown_flags_is_rejected() {
     let mut bytes = encode(&read::<State>(STATE));
-    assert!(decode::<bool>(&[bytes[0], bytes[FLAGS]]).is_err());
     bytes[FLAGS] = 6;
     assert!(decode::<State>(&bytes).is_err_and(|error| error.to_string().contains("unknown flags")));
 }

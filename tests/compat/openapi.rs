@@ -10,6 +10,9 @@ use crate::surface::{Surface, assert_compatible, assert_reported};
 
 const DOCUMENT: &str = "openapi.json.xz";
 
+/// The ends of the breaks that the changelog announces for the next release.
+const ANNOUNCED: [&str; 1] = [r#".reason can be "older_version""#];
+
 /// Deepest nesting of schemas. Only a schema that contains itself reaches it.
 const MAX_DEPTH: usize = 24;
 
@@ -152,7 +155,8 @@ fn breaks(recorded: &Value, current: &Value) -> Vec<String> {
 #[tokio::test]
 async fn documented_routes_are_compatible() {
     let current = Node::start().get("/openapi.json").await.body;
-    let breaks = breaks(&Fixture::BASELINE.json(DOCUMENT), &current);
+    let mut breaks = breaks(&Fixture::BASELINE.json(DOCUMENT), &current);
+    breaks.retain(|found| !ANNOUNCED.iter().any(|announced| found.ends_with(announced)));
     assert_compatible("/openapi.json", Fixture::BASELINE.0, &breaks);
 }
 

@@ -42,7 +42,7 @@ fn limits_put_reads_a_limit_as_the_configuration_does() {
 
     let latin1: Vec<u8> = LIMIT.chars().map(|letter| u8::try_from(letter).expect("Latin-1")).collect();
     fs::write(&file, latin1).expect("it is written");
-    let error = run(&node.url, &format!("limits put {}", file.display()), 1);
+    let error = run(&node.url, &format!("limits put {}", file.display()), 2);
     assert!(error.contains("line 2 is not valid UTF-8; save the file as UTF-8"), "{error}");
 
     fs::write(&file, format!("{LIMIT}shadow: yes\n")).expect("it is written");

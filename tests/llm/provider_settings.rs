@@ -11,12 +11,10 @@ use serde_json::{Value, json};
 use tokio::net::TcpSocket;
 use tollgate_test_support::Authority;
 use tollgate_test_support::binary::run;
-use tollgate_test_support::cluster::{Cluster, READY, patient_places};
 use tollgate_test_support::http::{SendChecked, client};
 use tollgate_test_support::llm::{MASTER_KEY, ask, nodes_with, set};
 use tollgate_test_support::node::{Home, Node};
 use tollgate_test_support::provider::Provider;
-use tollgate_test_support::wait::until;
 
 use self::forward_proxy::{CREDENTIALS, Relay};
 use crate::secrets::files_with;
@@ -194,27 +192,4 @@ async fn https_calls_are_tunneled_and_verified_end_to_end() {
         assert!(inner.starts_with("post /v1/") && !inner.contains("proxy-authorization"), "{inner}");
     }
     assert_eq!(provider.counted().await.answered, 2);
-}
-
-#[tokio::test]
-async fn a_missing_founder_defers_only_the_extended_entries() {
-    let (home, unused) = (Home::new(), refusing_url());
-    let file = home.path().join("proxy");
-    fs::write(&file, &unused).expect("the folder is writable");
-    let providers = json!([
-        {"id": "proxied", "kind": "openai", "base_url": unused, "proxy_file": file},
-        {"id": "plain", "kind": "openai", "base_url": unused},
-    ]);
-    let places = patient_places(3).into_iter().map(|place| place.with("TOLLGATE_PROVIDERS", &providers.to_string()));
-    let mut cluster = Cluster::at(&places.collect::<Vec<_>>());
-    (1..=2).for_each(|node| cluster.start(node));
-    until("the entry is deferred", READY, async || cluster.log(1).contains("deferring configured provider")).await;
-    until("the other is applied", READY, async || cluster.get(1, "/v1/providers/plain").await.status == 200).await;
-    assert_ne!(cluster.get(1, "/v1/providers/proxied").await.status, 200);
-
-    cluster.start(3);
-    until("the entry is applied", READY, async || {
-        cluster.get(1, "/v1/providers/proxied").await.body["proxy"] == unused
-    })
-    .await;
 }

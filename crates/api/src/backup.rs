@@ -105,6 +105,6 @@ pub struct FullBackupReport {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "an object with `is_recorded`")]
 pub struct FullBackupAnswer {
-    /// False until an upgrade is finalized, because the record would prevent a rollback.
+    /// Whether the cluster has recorded the backup. It is always true.
     pub is_recorded: bool,
 }

@@ -17,7 +17,10 @@ pub struct ClusterAnswer {
     /// `POST /v1/cluster/resume`. Omitted if `false`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub paused: bool,
-    /// The failures that the present placement survives. Older versions omit it.
+    /// Whether the cluster version has risen to that of the responding node's release. Omitted if `false`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub finalized: bool,
+    /// The failures that the present placement survives.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub survives: Option<SurvivalAnswer>,
 }

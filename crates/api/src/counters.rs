@@ -108,7 +108,7 @@ pub struct CounterResult {
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub ttl_ms: Option<u64>,
     /// Why the operation failed. With status 503 it was not applied. With 504 it may have been, so a retry can count
-    /// twice. With 409, a node of the cluster must be upgraded first.
+    /// twice.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub error: Option<Problem>,

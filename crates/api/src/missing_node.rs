@@ -21,6 +21,4 @@ pub enum MissingReason {
     Down,
     /// It did not report in time, for example because it is starting or overloaded.
     Timeout,
-    /// It runs a version that cannot report these statistics.
-    OlderVersion,
 }

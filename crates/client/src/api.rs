@@ -515,7 +515,7 @@ impl<T: Target> Api<T> {
         self.ask_for_cluster(&Call::resume_cluster()).await
     }
 
-    /// Finalizes an upgrade, which makes commits cheaper. The cluster can then no longer roll back.
+    /// Waits briefly for the cluster version to rise, which ends an upgrade.
     ///
     /// # Errors
     /// See [`Api`].

@@ -212,10 +212,12 @@ fn send<'a>(command: &'a Command, connection: &'a Connection) -> BoxFuture<'a, R
             return jobs::send(command, connection).await;
         }
         let client = connection.client(DEADLINE)?;
-        if let Command::Cluster(arguments) = command
-            && let ClusterCommand::Wait { timeout_ms } = arguments.command()
-        {
-            return operations::await_redundancy(&client, *timeout_ms).await;
+        if let Command::Cluster(arguments) = command {
+            match *arguments.command() {
+                ClusterCommand::Wait { timeout_ms } => return operations::await_redundancy(&client, timeout_ms).await,
+                ClusterCommand::Finalize { timeout_ms } => return operations::await_upgrade(&client, timeout_ms).await,
+                _ => {}
+            }
         }
         let call = command.to_call()?;
         let reply = client.send(&call).await?;

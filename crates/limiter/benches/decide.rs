@@ -48,13 +48,12 @@ impl Shard {
             cost: 1,
             consistency: Consistency::Exact,
             ahead: 0,
-            permit: None,
             ttl_ns: None,
             claim: 0,
             inline: None,
             usable_ns: 0,
         };
-        self.leader.charge(DecisionMode::MayWait, &self.state, now, &input, AcquireOrigin::default())
+        self.leader.charge(DecisionMode::Take, &self.state, now, &input, AcquireOrigin::default())
     }
 
     fn commit(&mut self, stamp: Stamp) {

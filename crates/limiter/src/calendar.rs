@@ -41,7 +41,7 @@ impl ClockCorrection {
     const NONE: Self = Self { offset_ns: 0, begun: ShardTime::MIN };
 }
 
-/// The stored form of a calendar. `Corrected` belongs to encoding extension 1, and `Counter` to extension 5.
+/// The stored form of a calendar.
 #[derive(Deserialize, Serialize)]
 enum Encoded {
     Day(Option<Zone>),

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Algorithm, BucketId, BucketStatus, Consistency, PermitId, Receipt};
+use crate::{Algorithm, BucketId, BucketStatus, Consistency, Receipt};
 
 /// A request for units of one bucket.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -15,8 +15,6 @@ pub struct AcquireInput {
     pub consistency: Consistency,
     /// Units of the requests queued ahead at this bucket. This request cannot overtake them.
     pub ahead: u64,
-    /// The permit from the last [`Decision::Wait`] for this request.
-    pub permit: Option<PermitId>,
     /// Maximum lifetime of a permit, in nanoseconds; `None` for the limit's lifetime.
     pub ttl_ns: Option<i64>,
     /// An id that the caller chooses so that it can release the permit even if the response is lost; 0 for none.
@@ -34,10 +32,9 @@ pub enum Decision {
     Admitted(BucketStatus, Receipt),
     /// The bucket lacks capacity. Nothing was charged.
     Denied(BucketStatus),
-    /// The units are not granted yet, or a limit change is in flight. Commit the next
-    /// [`Leader::proposal`](crate::Leader::proposal), then decide the request again with this permit, if any.
-    /// [`Leader::charge`](crate::Leader::charge) does not wait for a grant: it admits, and sets `awaits_commit`.
-    Wait(Option<PermitId>),
+    /// The bucket is about to change, or the next entry has no capacity for its usage. Nothing was charged. Commit the
+    /// next [`Leader::proposal`](crate::Leader::proposal), then decide the request again.
+    Wait,
     /// The request was rejected without a decision.
     Refused(Refusal),
 }
@@ -67,7 +64,7 @@ impl Decision {
     pub(crate) fn spends(&self) -> bool {
         match self {
             Self::Admitted(_, receipt) => receipt.units > 0,
-            Self::Wait(_) => true,
+            Self::Wait => true,
             Self::Denied(_) | Self::Refused(_) => false,
         }
     }
@@ -76,7 +73,7 @@ impl Decision {
 /// The result of [`Leader::charge`](crate::Leader::charge).
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Charge {
-    /// The decision. [`Decision::Wait`] means that the bucket is about to change: decide again after the next commit.
+    /// The decision.
     pub decision: Decision,
     /// True if the admission exceeds the committed grants. It must not be reported until the next
     /// [`Leader::proposal`](crate::Leader::proposal) has committed.

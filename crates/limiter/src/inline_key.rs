@@ -1,8 +1,10 @@
 //! The bucket key of an inline limit.
 //!
-//! A request's prefix, endpoint and labels give a base key, under which `29a42c8` counted all of its inline limits.
-//! Everything else about a limit, except rate and burst, selects a variant of that key. Variants stay in the shard of
-//! their base key, so its leader can carry over the usage from before an upgrade.
+//! A request's prefix, endpoint and labels give a base key. Everything else about a limit, except rate and burst,
+//! selects a variant of that key.
+//!
+//! Stored data can have usage under a base key. Keys are hashes, so no migration can move it. Variants therefore stay in
+//! the shard of their base key, whose leader carries the usage over when a request names both.
 
 use crate::{Algorithm, Calendar, Key, Limit, Planted, Zone};
 

@@ -62,7 +62,6 @@ mod tenant_shares;
 #[cfg(test)]
 mod tests;
 mod token_buckets;
-mod uncharged_waits;
 mod window_ends;
 mod window_usages;
 mod windows;
@@ -183,27 +182,21 @@ impl Leader {
         self.options.commit_ns = if is_capped { commit_ns.min(MAX_COMMIT_NS) } else { commit_ns };
     }
 
-    /// Sets whether the next [`Leader::proposal`] may open allowances, and the limits whose `max_loss` bounds them.
-    /// Without allowances, a leader reports only units that the horizon or the bucket's own grant covers.
-    pub fn permit_allowances(&mut self, limits: &Limits, is_permitted: bool) {
-        self.follow(limits);
-        self.allowances.is_permitted = is_permitted;
+    /// Lets the next [`Leader::proposal`] open allowances, until [`Leader::close_allowances`]. Without allowances, a
+    /// leader reports only units that the horizon or the bucket's own grant covers.
+    pub fn permit_allowances(&mut self) {
+        self.allowances.is_permitted = true;
     }
 
-    /// Sets the limits whose `max_loss` caps the advances. If every node supports that, the receipts of their
+    /// Sets the limits whose `max_loss` caps the advances and allowances. The receipts of their
     /// [budgets](crate::Limit::is_budget) are [durable](crate::Receipt::is_durable).
-    pub fn follow_budgets(&mut self, limits: &Limits, supports_durable: bool) {
-        self.follow(limits);
-        self.durable.is_supported = supports_durable;
-    }
-
-    fn follow(&mut self, limits: &Limits) {
+    pub fn follow_limits(&mut self, limits: &Limits) {
         if self.followed_version == limits.version() {
             return;
         }
         let changed = limits.changed_since(self.followed_version).unwrap_or_else(|| {
             self.max_losses = MaxLosses::default();
-            self.durable.clear();
+            self.durable = DurableLimits::default();
             limits.iter().map(|(id, limit)| (id, Some(&**limit))).collect()
         });
         for (id, limit) in &changed {

@@ -56,7 +56,6 @@ mod clock;
 mod costs;
 mod counter;
 mod decision;
-mod deprecated;
 mod gcra;
 mod inline_key;
 mod key;
@@ -85,8 +84,6 @@ pub use clock::{ArrivalWitness, ClockReading, ShardClock, Stamp};
 pub use costs::{Costs, Unit, UnitCost};
 pub use counter::Expiry;
 pub use decision::{AcquireInput, Charge, Decision, Refusal};
-#[expect(deprecated, reason = "exports deprecated items")]
-pub use deprecated::{LANES, LabelColumn, WarmBuckets};
 pub use gcra::Pace;
 pub use key::{BucketId, Key, LimitId, MAX_SHARDS, ShardId};
 pub use labels::{Grouping, Network, Pattern, Patterns, Selector, endpoint_of_route, flatten_parameters};

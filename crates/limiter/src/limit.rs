@@ -97,48 +97,63 @@ impl fmt::Display for LimitName {
 
 /// A named rule that caps the usage of matching requests.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
-#[serde(from = "stored::StoredLimit", into = "stored::StoredLimit")]
+#[serde(remote = "Self", deny_unknown_fields)]
 pub struct Limit {
     /// The limit's name, unique in the cluster.
     pub name: LimitName,
     /// The prefix that a request must have; `None` matches any prefix.
+    #[serde(default, skip_serializing_if = "stored::is_unset")]
     pub prefix: Option<String>,
     /// Label conditions, all of which a request must satisfy.
+    #[serde(default, skip_serializing_if = "stored::is_unset")]
     pub selectors: Vec<Selector>,
     /// Exemptions. A request that satisfies all conditions of one of them does not match.
+    #[serde(default, skip_serializing_if = "stored::is_unset")]
     pub exceptions: Vec<Vec<Selector>>,
     /// The limits that do not apply to a request that matches this one: see [`Limit::lifts`].
+    #[serde(default, skip_serializing_if = "stored::is_unset")]
     pub replaces: Vec<LimitName>,
     /// The unit that the limit counts. A request without a cost in this unit does not match.
+    #[serde(default, skip_serializing_if = "stored::is_unset")]
     pub unit: Unit,
     /// The labels whose values select a bucket. If empty, matching requests share one bucket.
+    #[serde(default, skip_serializing_if = "stored::is_unset")]
     pub by: Vec<String>,
     /// True if all prefixes share the buckets. Otherwise each prefix has its own.
+    #[serde(default, skip_serializing_if = "stored::is_unset")]
     pub spans_prefixes: bool,
     /// Whether all regions share the buckets.
+    #[serde(default, skip_serializing_if = "stored::is_unset")]
     pub scope: Scope,
     /// The algorithm in effect. During a ban, buckets keep refilling by it. A ban inherits it from the limit that it
     /// replaces, if both are of the same kind.
     pub algorithm: Algorithm,
     /// The full-rate algorithm of an adaptive limit, whose rate is reduced under load; `None` for other limits.
+    #[serde(default, skip_serializing_if = "stored::is_unset")]
     pub adaptive: Option<Box<Algorithm>>,
     /// True if limiters outside the cluster share this limit. The shared backend then decides a request first.
+    #[serde(default, skip_serializing_if = "stored::is_unset")]
     pub is_shared: bool,
     /// True if the rate is 0. Every matching request is denied, regardless of its bucket.
+    #[serde(default, skip_serializing_if = "stored::is_unset")]
     pub is_ban: bool,
     /// Guarantee across crashes.
     pub consistency: Consistency,
     /// Fallback while the shard cannot commit.
     pub on_unavailable: OnUnavailable,
     /// Counts and reports, but never denies.
+    #[serde(default, skip_serializing_if = "stored::is_unset")]
     pub shadow: bool,
     /// Lifetime of a reservation, in nanoseconds.
     pub reservation_ttl_ns: i64,
     /// Maximum units that a settlement may charge beyond its reservation; `None` for ten times the capacity.
+    #[serde(default, skip_serializing_if = "stored::is_unset")]
     pub max_debt: Option<u64>,
     /// Maximum units of a bucket's advance and its limit's allowance together; `None` for the defaults.
+    #[serde(default, skip_serializing_if = "stored::is_unset")]
     pub max_loss: Option<u64>,
     /// Settings for client slices; `None` disables them.
+    #[serde(default, skip_serializing_if = "stored::is_unset")]
     pub slices: Option<ClientSlices>,
 }
 
@@ -414,7 +429,7 @@ impl Algorithm {
 }
 
 /// The nodes that share a limit's buckets.
-#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+#[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 pub enum Scope {
     /// All nodes of the cluster.
     #[default]

@@ -3,6 +3,8 @@
 tollgate_planted_bugs::planted! {
     /// A takeover does not count the previous leader's horizon as spent.
     TakeoverIgnoresHorizon = "takeover-ignores-horizon",
+    /// The cluster version rises although a member does not respond.
+    SilentMemberCountsAsUpgraded = "silent-member-counts-as-upgraded",
     /// A takeover does not count the previous leader's ceilings as spent.
     TakeoverIgnoresCeilings = "takeover-ignores-ceilings",
     /// An admission is reported before its grant commits.

@@ -24,7 +24,7 @@ pub struct Receipt {
 }
 
 impl Receipt {
-    /// Marks a durable receipt. Earlier versions see an unknown leadership, so they never refund one unsafely.
+    /// The bit of the leadership that marks a durable receipt.
     pub(crate) const DURABLE: u64 = 1 << 63;
 
     /// Returns whether a settlement refunds the units even after a leader crash, as it does for budgets.

@@ -156,7 +156,7 @@ export interface components {
             count?: number;
             /**
              * @description Why the operation failed. With status 503 it was not applied. With 504 it may have been, so a retry can count
-             *     twice. With 409, a node of the cluster must be upgraded first.
+             *     twice.
              */
             error?: components["schemas"]["Problem"];
             /**

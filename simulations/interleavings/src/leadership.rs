@@ -8,7 +8,7 @@ use tollgate_limiter::{Budget, ClockReading, Command, LeaderOptions, Limits, Sha
 use tollgate_peers::environment::{Clock, Event, Events};
 use tollgate_peers::groups::ShardState;
 use tollgate_peers::shard::reply::Reply;
-use tollgate_shard::{Agreement, Context, Effect, Input, Shard, ShardOptions};
+use tollgate_shard::{Context, Effect, Input, Shard, ShardOptions};
 
 pub(crate) use crate::inbox::Inbox;
 use crate::lease::Lease;
@@ -61,7 +61,7 @@ impl Leadership {
     pub(crate) fn step(&mut self, input: Input<Reply>) {
         let limits = &Arc::clone(&self.args.limits.borrow());
         let state = &self.args.state.read();
-        let context = Context { state, clocks: NOW, limits, has_lease: true, agreement: Agreement::default() };
+        let context = Context { state, clocks: NOW, limits, has_lease: true, wall_lead_ns: None };
         for effect in self.shard.step(&context, input) {
             match effect {
                 Effect::Reply(reply, response) => reply.send(response),

@@ -27,6 +27,7 @@ mod retries;
 mod settlements;
 mod slices;
 pub(crate) mod spend;
+pub(crate) mod versions;
 
 use std::fmt;
 
@@ -107,6 +108,7 @@ impl<'a> Oracles<'a> {
         self.seen.extend(self.replicas.look(world));
         self.seen.extend(self.groups.look(world));
         self.seen.extend(restores::look(world));
+        self.seen.extend(versions::look(world));
         self.seen.extend(world.network.wiretap().durability.violation.take());
         self.alerts.look(world);
         self.commits.look(world);

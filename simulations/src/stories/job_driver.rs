@@ -57,9 +57,8 @@ impl<'a> JobDriver<'a> {
     }
 
     fn await_nodes(&mut self) -> Result<(), Violation> {
-        self.stage.until("all nodes use extension 4", |stage| {
-            (1..=3).all(|id| stage.node(id).is_some_and(|node| node.is_ready() && node.jobs().has_extensions()))
-        })
+        self.stage
+            .until("all nodes are ready", |stage| (1..=3).all(|id| stage.node(id).is_some_and(|node| node.is_ready())))
     }
 
     pub(super) fn change(&mut self, change: &Change) -> Result<Applied, Violation> {

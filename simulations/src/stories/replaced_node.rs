@@ -67,8 +67,9 @@ fn write_early_entries(stage: &mut Stage, random: &mut Random) -> Result<u32, Vi
     for entry in 0..EARLY_ENTRIES {
         if in_metadata {
             stage.call(1, async move |node| node.membership().record_join_token(entry.into()).await);
-        } else if let Some(verdict) = stage.admit(1, "permits", &[]) {
-            group = verdict.limits[0].shard + 1;
+        } else if stage.admit(1, "permits", &[]).is_some() {
+            // The shards of a single node share its first group.
+            group = 1;
         }
     }
     Ok(group)

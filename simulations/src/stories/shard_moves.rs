@@ -1,4 +1,4 @@
-//! Shards move between groups under load, while an upgraded cluster is finalized, grows and shrinks.
+//! Shards move between groups under load, while a cluster that was just upgraded grows and shrinks.
 //!
 //! Without faults, every request is decided and every unit stays available. With a crash or a partition at a step of a
 //! move, no usage is forgotten, and the shard's clock keeps running.
@@ -11,9 +11,9 @@ use tollgate_node::{Event, NodeId};
 use super::stage::{Layout, Stage, at_most, exactly, request};
 use super::targeting::ensure;
 use crate::kernel::{MS_NS, Ms};
-use crate::oracles::Violation;
+use crate::oracles::{Violation, versions};
 use crate::random::Random;
-use crate::scenario::{Groups, limit};
+use crate::scenario::limit;
 
 const SHARDS: u32 = 8;
 const USERS: u64 = 24;
@@ -28,7 +28,7 @@ const PAUSE: Ms = 30;
 
 /// The founders are one node or three.
 pub(super) fn layout(round: u64) -> Layout {
-    Layout { shards: Some(SHARDS), groups: Groups::Own, ..Layout::local(1 + 2 * (round % 2)) }
+    Layout { shards: Some(SHARDS), upgraded_at: Ms::MAX, ..Layout::local(1 + 2 * (round % 2)) }
 }
 
 pub(super) fn run(stage: &mut Stage, random: &mut Random) -> Result<(), Violation> {
@@ -39,24 +39,20 @@ pub(super) fn run(stage: &mut Stage, random: &mut Random) -> Result<(), Violatio
     let has_faults = random.happens(700_000);
     let mut load = Load { admitted: BTreeMap::new(), undecided: 0, moves: 0, faults: 0 };
 
+    upgrade(stage)?;
     stage.pass(REFILL);
     stage.start_counting_in_later_runs();
-    stage.decide_for(1, request("paced"), (0..USERS).collect());
-    stage.until("the upgrade is finalized", |stage| {
-        stage.begin(1, async |node| node.membership().finalize_upgrade().await.is_ok());
-        stage.pass(1);
-        stage.node(1).is_some_and(|node| node.membership().is_finalized())
-    })?;
-    if has_faults {
-        interrupt_all(stage)?;
-    }
 
     let founders = stage.world.machines.len() as NodeId;
     let (added, faults) = (founders + 1..=founders + 2, if has_faults { 3 } else { 0 });
     load.until_balanced(stage, random, faults)?;
+    stage.decide_for(1, request("paced"), (0..USERS).collect());
     for id in added.clone() {
         stage.world.add(id, 1);
         stage.world.start(id);
+    }
+    if has_faults {
+        interrupt_all(stage)?;
     }
     stage.until_ready()?;
     load.until_balanced(stage, random, faults)?;
@@ -68,6 +64,22 @@ pub(super) fn run(stage: &mut Stage, random: &mut Random) -> Result<(), Violatio
     load.until_balanced(stage, random, 0)?;
     stage.audit_counters(1, |step| !has_faults && step.node <= founders)?;
     load.check(stage, has_faults)
+}
+
+/// Restarts the founders with this release. The last one stays down for a while, which must not count as an upgrade.
+fn upgrade(stage: &mut Stage) -> Result<(), Violation> {
+    let last = stage.world.machines.len() as NodeId;
+    stage.world.settings.scenario.upgraded_at = 0;
+    (1..last).try_for_each(|id| stage.restart(id))?;
+    stage.world.kill(last);
+    stage.pass(REFILL);
+    versions::look(&stage.world).map_or(Ok(()), Err)?;
+
+    stage.world.start(last);
+    stage.until("the version has risen", |stage| {
+        (1..=last).all(|id| stage.node(id).is_some_and(|it| it.is_finalized()))
+    })?;
+    stage.until_ready()
 }
 
 /// Cuts the power of all machines while a shard is sealed. Every bucket must have refilled afterwards.

@@ -15,7 +15,7 @@ use crate::machine::Start;
 use crate::network::Link;
 use crate::oracles::Violation;
 use crate::run::Outcome;
-use crate::scenario::{Groups, Scenario};
+use crate::scenario::Scenario;
 use crate::trace::Trace;
 
 /// Longest time for one step of a story.
@@ -32,7 +32,8 @@ pub(super) struct Layout {
     pub(super) round_trip: Ms,
     /// `None` lets the seed choose one shard or two.
     pub(super) shards: Option<u32>,
-    pub(super) groups: Groups,
+    /// See [`Scenario::upgraded_at`].
+    pub(super) upgraded_at: Ms,
 }
 
 impl Layout {
@@ -42,7 +43,7 @@ impl Layout {
             founders: (0..founders).map(|_| Location::default()).collect(),
             round_trip: 0,
             shards: None,
-            groups: Groups::Shared,
+            upgraded_at: 0,
         }
     }
 
@@ -56,7 +57,7 @@ impl Layout {
             founders: (0..founders as usize).map(location).collect(),
             round_trip,
             shards: Some(shards),
-            groups: Groups::Shared,
+            upgraded_at: 0,
         }
     }
 }
@@ -79,7 +80,7 @@ impl Stage {
         let shards = layout.shards.unwrap_or(scenario.shards.min(2));
         (scenario.nodes, scenario.shards, scenario.job_groups) = (layout.founders.len() as u64, shards, 1);
         (scenario.max_buckets, scenario.snapshot_log_bytes) = (max_buckets, 1 << 30);
-        (scenario.limits, scenario.power_fails, scenario.groups) = (Vec::new(), true, layout.groups);
+        (scenario.limits, scenario.power_fails, scenario.upgraded_at) = (Vec::new(), true, layout.upgraded_at);
         if layout.round_trip > 0 {
             scenario.horizon_lead = Duration::from_secs(2);
         }

@@ -1,6 +1,5 @@
-//! Tests clusters that mix an older release with this one: an upgrade, its rollback or finalization, and failures.
+//! Tests clusters that mix the previous release with this one: an upgrade, its rollback, and failures.
 
-use std::collections::BTreeSet;
 use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::Command;
@@ -8,23 +7,19 @@ use std::process::Command;
 use reqwest::Method;
 use serde_json::{Value, json};
 use tollgate_test_support::cluster::{Cluster, READY, places};
+use tollgate_test_support::http::Answer;
 use tollgate_test_support::provider::Provider;
 use tollgate_test_support::wait::until;
 
 use super::contents::{assert_kept, completed, configured, describe, fill, must, submit};
-use super::{baseline, new_limits, running};
+use super::{baseline, matching, running};
 use crate::load::{Load, put_limits};
 use crate::rolling::{CLIENTS_WAIT, check_answers, restart};
 
 /// Users whose buckets are counted to the unit: enough to be in most shards.
 const USERS: usize = 12;
 
-/// The encoding extensions that batches write, and that shared groups need.
-const BATCH_EXTENSION: u64 = 4;
-const SHARING_EXTENSION: u64 = 9;
-
 const SNAPSHOTS: &str = "tollgate_snapshots_total";
-const MOVES: &str = "tollgate_shard_moves_total";
 
 /// Points the link by which a node is started to a binary.
 pub(super) fn install(binary: &Path, link: &Path) {
@@ -37,17 +32,8 @@ fn version(binary: &Path) -> Value {
     serde_json::from_slice(&output.stdout).expect("the version is JSON")
 }
 
-/// Whether a binary supports an encoding extension. The oldest release reports none.
-pub(super) fn supports(binary: &Path, extension: u64) -> bool {
-    version(binary)["formats"]["extensions"].as_u64().is_some_and(|last| last >= extension)
-}
-
-/// The nodes to restart, each with its next binary.
-fn steps<'a>(old: &'a Path, new: &'a Path) -> Vec<(usize, &'a Path)> {
-    // Once all nodes are new, batches write their extension. A release without it must return while one is still old.
-    let upgraded = if supports(old, BATCH_EXTENSION) { 3 } else { 2 };
-    let (first, rollback) = ((1..=upgraded).map(|node| (node, new)), (1..=upgraded).rev().map(|node| (node, old)));
-    first.chain(rollback).chain((1..=3).map(|node| (node, new))).collect()
+async fn finalize(cluster: &Cluster, node: usize) -> Answer {
+    cluster.post(node, "/v1/cluster/finalize", json!({})).await
 }
 
 #[tokio::test]
@@ -70,9 +56,9 @@ async fn a_rolling_upgrade_and_its_rollback_over_admit_nothing_and_lose_nothing(
     let load = Load::of_patience(&cluster, CLIENTS_WAIT).await;
     cluster.exact().await;
 
-    let (mut restarts, mut upgraded) = (Vec::new(), BTreeSet::new());
-    let lacks_new_limits = !supports(&old, new_limits::EXTENSION);
-    for (node, binary) in steps(&old, &new) {
+    // The last upgraded node would raise the cluster version, so the rollback comes before it.
+    let mut restarts = Vec::new();
+    for (node, binary) in [(1, &new), (2, &new), (2, &old), (1, &old), (1, &new), (2, &new), (3, &new)] {
         // Work of the release before: a change, units, an open reservation, and a batch under way.
         let step = restarts.len() + 1;
         cluster.put_limit(node, "step", json!({"match": {"endpoint": "step"}, "rate": step, "per": "1h"})).await;
@@ -93,7 +79,7 @@ async fn a_rolling_upgrade_and_its_rollback_over_admit_nothing_and_lose_nothing(
 
         // The older release may lack fields of the newer.
         let after = describe(&cluster, node).await;
-        let (of_old, of_new) = if binary == old { (after, before) } else { (before, after) };
+        let (of_old, of_new) = if *binary == old { (after, before) } else { (before, after) };
         assert_kept(&of_old, &of_new, &format!("step {step}"));
         for user in 0..USERS {
             assert_eq!(cluster.remaining(node, "saved", &user.to_string()).await, 100 - step, "user {user}");
@@ -102,25 +88,33 @@ async fn a_rolling_upgrade_and_its_rollback_over_admit_nothing_and_lose_nothing(
             must(&cluster, Method::POST, "/v1/settle", json!({"reservation": reservation, "actual": 10})).await;
         assert_eq!(cluster.remaining(node, "saved", &format!("r{step}")).await, 90, "{settled}");
         completed(&cluster, &batch).await;
-
-        upgraded.retain(|other| *other != node);
-        upgraded.extend((binary == new).then_some(node));
-        if lacks_new_limits && upgraded.len() < 3 {
-            new_limits::assert_rejected(&cluster, &upgraded).await;
+        if step == 1 {
+            matching::assert_enforced(&cluster).await;
+            let unfinished = tollgate_test_support::binary::run(&cluster.urls()[2], "cluster finalize --timeout 1s", 1);
+            assert!(unfinished.contains("not finalized"), "{unfinished}");
         }
     }
-    new_limits::assert_enforced(&cluster).await;
+    until("the cluster version has risen", READY, async || finalize(&cluster, 3).await.status == 200).await;
+    matching::assert_enforced(&cluster).await;
     check_answers(load, &restarts).await;
+
+    cluster.stop(3, READY).await;
+    install(&old, &link(3));
+    cluster.start(3);
+    assert_ne!(cluster.ended(3, READY).await, Some(0), "the rollback is too late");
+    assert!(cluster.log(3).contains("encoded in format 21"), "{}", cluster.log(3));
+    install(&new, &link(3));
+    cluster.start(3);
+    cluster.ready().await;
+    cluster.exact().await;
+    assert_eq!(cluster.remaining(3, "saved", "0").await, 100 - restarts.len());
 }
 
 #[tokio::test]
 #[ignore = "needs an older binary: cargo xtask upgrade"]
-async fn a_finalized_upgrade_loses_nothing_and_continues_after_kills() {
+async fn kills_during_the_rise_of_the_cluster_version_lose_nothing() {
     let (old, new) = (baseline(), tollgate_test_support::binary::path());
-    // A cluster that such a release has created is finalized from the start, so it has no shards to move.
-    let is_finalized = supports(&old, SHARING_EXTENSION);
-    let (while_mixed, once_upgraded) = if is_finalized { (200, 200) } else { (503, 202) };
-    for killed in [&[][..], &[2], &[1, 2, 3]] {
+    for killed in [&[2][..], &[1, 2, 3]] {
         let folder = tempfile::tempdir().expect("a folder can be made");
         let link = |node: usize| folder.path().join(node.to_string());
         (1..=3).for_each(|node| install(&old, &link(node)));
@@ -133,30 +127,25 @@ async fn a_finalized_upgrade_loses_nothing_and_continues_after_kills() {
             assert_eq!(cluster.acquire(user % 3 + 1, "saved", &user.to_string()).await.status, 200);
         }
 
-        let finalize = async |cluster: &Cluster| cluster.post(1, "/v1/cluster/finalize", json!({})).await.status;
-        let mut restarts = Vec::new();
         for node in cluster.numbers() {
-            assert!(node == 1 || finalize(&cluster).await == while_mixed, "node {node} is still old");
+            if node > 1 {
+                let Answer { status, body, .. } = finalize(&cluster, 1).await;
+                assert!(status == 503 && body.to_string().contains(&format!("node {node} does not run")), "{body}");
+            }
             install(&new, &link(node));
-            restarts.push(restart(&mut cluster, node, &load).await);
+            restart(&mut cluster, node, &load).await;
         }
-        cluster.balanced().await;
-        assert_eq!((finalize(&cluster).await, finalize(&cluster).await), (once_upgraded, 200));
 
-        until("a shard has moved", READY, async || is_finalized || cluster.metric(2, MOVES).await > 0.0).await;
         killed.iter().for_each(|node| cluster.kill(*node));
         killed.iter().for_each(|node| cluster.start(*node));
         cluster.ready().await;
         cluster.balanced().await;
+        until("the cluster version has risen", READY, async || finalize(&cluster, 1).await.status == 200).await;
         load.answers_resume(&[1, 2, 3]).await;
         for user in 0..4 * USERS {
             assert_eq!(cluster.remaining(1, "saved", &user.to_string()).await, 8, "user {user}, {killed:?} killed");
         }
-        if killed.is_empty() {
-            check_answers(load, &restarts).await;
-        } else {
-            load.checked().await;
-        }
+        load.checked().await;
     }
 }
 
@@ -169,7 +158,7 @@ async fn snapshots_and_votes_pass_between_releases() {
         let places = [majority, majority, minority].into_iter().zip(places(3));
         let mut cluster = Cluster::at(&places.map(|(binary, place)| running(binary, small(place))).collect::<Vec<_>>());
 
-        // Without an older founder, a cluster would begin finalized.
+        // Without an older founder, a cluster would begin with the new version.
         [1, 3].into_iter().for_each(|node| cluster.start(node));
         cluster.ready().await;
         cluster.start(2);

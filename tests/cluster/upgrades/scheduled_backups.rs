@@ -1,23 +1,17 @@
-//! Tests that scheduled backups keep working through an upgrade and a rollback, and spare a wiped cluster's files.
+//! Tests that scheduled backups keep working through an upgrade, and spare a wiped cluster's files.
 
 use tollgate_test_support::binary::path;
 use tollgate_test_support::cluster::{Cluster, READY};
 
-use super::rolling::{install, supports};
+use super::rolling::install;
 use super::{baseline, running};
 use crate::backup_files::back_up;
 use crate::durable_state::{offline, output};
 use crate::rejoining::{small_places, wipe};
 
-/// The encoding extension of the oldest release with full backups.
-const EXTENSION: u64 = 10;
-
 #[tokio::test]
 #[ignore = "needs an older binary: cargo xtask upgrade"]
-async fn backups_of_both_releases_replace_each_other() {
-    if !supports(&baseline(), EXTENSION) {
-        return;
-    }
+async fn backups_of_the_new_release_replace_those_of_the_previous_one() {
     let temporary = tempfile::tempdir().unwrap();
     let (folder, link) = (temporary.path(), temporary.path().join("binary"));
     install(&baseline(), &link);
@@ -25,7 +19,7 @@ async fn backups_of_both_releases_replace_each_other() {
     let url = cluster.urls().remove(0);
     let run = |line: &str| output(offline(folder, line).env("TOLLGATE_URL", &url), 0);
     run("backup --full same");
-    for binary in [baseline(), path(), baseline()] {
+    for binary in [baseline(), path()] {
         let older = back_up(folder, &url, 2001);
         cluster.stop(1, READY).await;
         install(&binary, &link);

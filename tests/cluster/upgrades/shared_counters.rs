@@ -3,20 +3,14 @@
 use tollgate_test_support::cluster::{Cluster, READY};
 use tollgate_test_support::redis_server::Redis;
 
-use super::rolling::{install, supports};
+use super::rolling::install;
 use super::{baseline, running};
 use crate::redis_persistence::{sharing_places, spend};
 use crate::rejoining::wipe;
 
-/// The encoding extension of the oldest tested release that shares inline limits.
-const EXTENSION: u64 = 11;
-
 #[tokio::test]
 #[ignore = "needs an older binary: cargo xtask upgrade"]
 async fn an_upgraded_cluster_knows_its_own_usage_and_its_wiped_successor_takes_it_over() {
-    if !supports(&baseline(), EXTENSION) {
-        return;
-    }
     let (temporary, redis) = (tempfile::tempdir().unwrap(), Redis::start().await);
     let (folder, old) = (temporary.path(), baseline());
     let link = |node: usize| folder.join(format!("binary-{node}"));

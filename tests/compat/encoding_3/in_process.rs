@@ -12,8 +12,8 @@ use tollgate_alerts::{AlertOptions, Attempt, Delivery};
 use tollgate_config::{Config, Flags};
 use tollgate_limiter::{ClockReading, Limit};
 use tollgate_node::{
-    Bootstrap, Clock, ENCODING_VERSION, Entropy, Environment, Event, Events, Link, Node, NodeIdentity, NodeOptions,
-    Notifier, SNAPSHOT_LOG_BYTES,
+    Bootstrap, Clock, Entropy, Environment, Event, Events, Link, Node, NodeIdentity, NodeOptions, Notifier,
+    SNAPSHOT_LOG_BYTES,
 };
 use tollgate_storage::{MemoryRecords, MemoryStorage};
 use tollgate_test_support::wait::until;
@@ -87,7 +87,8 @@ impl Running<'_> {
         self.nodes.extend(started);
 
         let is_migrated = |(number, node): (&u64, &Arc<Node>)| {
-            let is_saved = |group| snapshot_encoding(&self.machines.data[number], group) == Some(ENCODING_VERSION);
+            let is_saved =
+                |group| snapshot_encoding(&self.machines.data[number], group).is_some_and(|first| first != 3);
             let has_jobs = node.job_status().iter().all(|group| group.leader.is_some());
             node.is_ready() && has_jobs && old_groups().all(is_saved)
         };

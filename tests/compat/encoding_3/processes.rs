@@ -68,7 +68,7 @@ async fn check_upgrade(name: &str) {
 
     // The first attempt is killed as soon as it has begun.
     cluster.start(1);
-    until("the migration begins", READY, async || cluster.log(1).contains("migrating data from encoding 3")).await;
+    until("the migration begins", READY, async || cluster.log(1).contains("migrating the data directory")).await;
     cluster.kill(1);
 
     cluster.start_all().await;
@@ -128,7 +128,7 @@ fn missing_cluster_key_is_reported_before_the_migration_begins() {
 }
 
 #[tokio::test]
-async fn unreadable_encoding_is_rejected_with_advice_that_its_version_can_follow() {
+async fn unreadable_encoding_is_rejected_with_advice() {
     let fixture = Fixture::unpack("single");
     let storage = open(&fixture);
     let mut identity = storage.metadata(GroupId(0), MetadataKey::Identity).expect("it has an identity");
@@ -139,6 +139,5 @@ async fn unreadable_encoding_is_rejected_with_advice_that_its_version_can_follow
     drop(storage);
 
     let error = start_error(&fixture, &[]);
-    assert!(error.contains("encoded in format 4") && error.contains("GET /v1/limits"), "{error}");
-    assert!(!error.contains("tollgate backup"), "{error}");
+    assert!(error.contains("encoded in format 4") && error.contains("upgrading.md"), "{error}");
 }

@@ -98,17 +98,13 @@ async fn without_a_quorum_the_commands_fail_and_afterwards_include_the_local_hit
 }
 
 #[tokio::test]
-async fn the_commands_are_rejected_until_every_node_is_known_to_support_counters() {
+async fn the_commands_work_before_every_founder_has_started() {
     let places = places("60s");
     let mut cluster = Cluster::at(&places);
     cluster.start(1);
     cluster.start(2);
     cluster.ready().await;
-    for command in ["GET k", "DEL k"] {
-        check(&places[0], command, "-ERR *until every node of the cluster is upgraded*").await;
-    }
-    eventually(&places[0], "INCR k", "-TRYAGAIN *until every node of the cluster is upgraded*").await;
-
-    cluster.start(3);
-    eventually(&places[0], "GET k", "null").await;
+    check(&places[0], "GET k", "null").await;
+    check(&places[0], "INCR k", "1").await;
+    check(&places[0], "DEL k", "1").await;
 }

@@ -182,6 +182,7 @@ fn a_cluster_has_nodes_and_shards_some_of_them_without_an_address_or_a_leader() 
             shards: vec![shard(0, Some(1)), shard(1, None)],
             ready: true,
             paused: false,
+            finalized: false,
             survives: None,
         },
         json!({"nodes":[

@@ -128,8 +128,14 @@ mod tests {
     #[test]
     fn a_loopback_address_is_used_only_on_the_host_of_a_seed() {
         let nodes = vec![node(1, Some("127.0.0.1:8080"), true, NodeDuty::Serving)];
-        let answer =
-            ClusterAnswer { nodes, shards: vec![shard(0, Some(1))], ready: true, paused: false, survives: None };
+        let answer = ClusterAnswer {
+            nodes,
+            shards: vec![shard(0, Some(1))],
+            ready: true,
+            paused: false,
+            finalized: false,
+            survives: None,
+        };
         for (seed, expected) in [("http://tollgate:8080", 0), ("http://localhost:8080", 1)] {
             let map = ShardMap::new(&answer, &[Arc::new(Url::parse(seed).expect("an address"))], None);
             assert_eq!((map.nodes.len(), map.leaders.len(), map.spare.len()), (expected, expected, 1), "{seed}");
@@ -150,7 +156,7 @@ mod tests {
         ];
         let leaders = [Some(1), Some(3), Some(4), Some(5), Some(6), Some(7), None];
         let shards = leaders.into_iter().zip(0..).map(|(leader, id)| shard(id, leader)).collect();
-        let answer = ClusterAnswer { nodes, shards, ready: true, paused: false, survives: None };
+        let answer = ClusterAnswer { nodes, shards, ready: true, paused: false, finalized: false, survives: None };
         let map = ShardMap::new(&answer, &seeds, None);
         assert_eq!(urls(&map.nodes), ["http://a:1/", "http://draining:2/"]);
         assert_eq!(urls(&map.spare), ["http://dead:4/", "http://balancer/base"]);

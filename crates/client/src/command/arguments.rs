@@ -769,11 +769,15 @@ pub enum ClusterCommand {
         #[arg(value_parser = value_parser!(u64).range(1..))]
         id: u64,
     },
-    /// Finalize an upgrade, and give up the rollback
+    /// Wait until an upgrade is complete
     ///
-    /// The shards that each node leads move into one Raft group, which makes commits cheaper. Afterwards the cluster cannot
-    /// roll back to 0.2.0. All nodes must be up and upgraded. A new cluster does not need this command.
-    Finalize,
+    /// The cluster version rises by itself once every node runs the new release, and no node can then be rolled back. This
+    /// command waits for that, and for the shard moves that follow. It changes nothing.
+    Finalize {
+        /// Maximum time to wait
+        #[arg(long = "timeout", value_name = "TIME", default_value = "5m", value_parser = milliseconds)]
+        timeout_ms: u64,
+    },
     /// Let a restored cluster run jobs and send notifications
     ///
     /// A cluster that was restored from a full backup serves requests, but starts nothing by itself until this command.

@@ -57,7 +57,7 @@ Examples:
   tollgate cluster wait --timeout 10m  # after you add, replace or restart a node
   tollgate cluster drain 2  # before you restart node 2
   tollgate cluster undrain 2  # after the restart
-  tollgate cluster finalize  # after an upgrade that you will not roll back
+  tollgate cluster finalize  # after the last node is upgraded
   tollgate cluster resume  # after a restore, once the original cluster is gone
   tollgate cluster replication 5
   tollgate cluster remove 3

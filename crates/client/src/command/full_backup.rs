@@ -45,10 +45,10 @@ pub(super) async fn execute(arguments: &FullBackupArguments, connection: &Connec
 
     // The file is stored, so the command has succeeded even if the cluster does not learn of it.
     let report = FullBackupReport { cluster: manifest.cluster.clone(), taken_ms: manifest.taken_ms };
-    match client.send(&Call::report_full_backup(&report)).await.and_then(|reply| reply.answer()) {
-        Ok(FullBackupAnswer { is_recorded: true }) => {}
-        Ok(_) => note("tollgate: the alert `backup_age` starts to work after `tollgate cluster finalize`\n"),
-        Err(error) => note(&format!("tollgate: the alert `backup_age` does not know of this backup: {error}\n")),
+    if let Err(error) =
+        client.send(&Call::report_full_backup(&report)).await.and_then(|reply| reply.answer::<FullBackupAnswer>())
+    {
+        note(&format!("tollgate: the alert `backup_age` does not know of this backup: {error}\n"));
     }
 
     if let (Some(directory), Some(file), Some(keep)) = (&arguments.file, &file, arguments.keep) {

@@ -133,7 +133,7 @@ fn single(tree: &Node, text: &str) -> Result<Entry, SourceError> {
     Ok(Entry { document, place: String::new() })
 }
 
-/// For compatibility, a single limit may have a number for a string, and `yes` or `no` in a boolean field.
+/// A single limit may have a number for a string, and `yes` or `no` in a boolean field.
 fn leniently(text: &str) -> Option<LimitDocument> {
     let strict = || serde_saphyr::options! { strict_booleans: true };
     serde_saphyr::from_str_with_options(text, strict()).ok().or_else(|| {

@@ -37,19 +37,40 @@ pub(super) async fn follow_up(command: &Command, client: &Client, reply: Reply) 
     Ok(reply)
 }
 
-/// Polls the cluster until it is redundant or the time is up, and returns the last reply. The node may still be starting.
+/// Polls the cluster until it is redundant or the time is up, and returns the last reply.
 pub(super) async fn await_redundancy(client: &Client, timeout_ms: u64) -> Result<Reply, Failure> {
+    poll(client, &Call::cluster(), timeout_ms, |cluster| weakness(cluster).is_none()).await
+}
+
+/// Like [`await_redundancy`], until the cluster version has risen and no shard moves. Until the rise, the node responds
+/// with an error that names the obstacle.
+pub(super) async fn await_upgrade(client: &Client, timeout_ms: u64) -> Result<Reply, Failure> {
+    poll(client, &Call::finalize_upgrade(), timeout_ms, |cluster| cluster.finalized && has_settled(cluster)).await
+}
+
+/// Repeats a call, also after an error: the node may still be starting.
+async fn poll(
+    client: &Client,
+    call: &Call,
+    timeout_ms: u64,
+    is_done: fn(&ClusterAnswer) -> bool,
+) -> Result<Reply, Failure> {
     let deadline = Instant::now() + Duration::from_millis(timeout_ms);
     loop {
-        let reply = client.send(&Call::cluster()).await;
-        let is_final = reply.as_ref().is_ok_and(|reply| {
-            reply.status.is_client_error() || reply.answer().is_ok_and(|cluster| weakness(&cluster).is_none())
-        });
+        let reply = client.send(call).await;
+        let is_final = reply
+            .as_ref()
+            .is_ok_and(|reply| reply.status.is_client_error() || reply.answer().is_ok_and(|cluster| is_done(&cluster)));
         if is_final || Instant::now() >= deadline {
             return Ok(reply?);
         }
         sleep(POLL).await;
     }
+}
+
+/// Returns whether every shard and replica is in its place.
+pub(super) fn has_settled(cluster: &ClusterAnswer) -> bool {
+    cluster.ready && cluster.survives.as_ref().is_some_and(|survives| survives.is_balanced)
 }
 
 /// Returns why the failure of one node could stop a group, or why that may soon be so.

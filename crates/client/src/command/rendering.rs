@@ -182,10 +182,7 @@ fn cluster(arguments: &ClusterArguments, reply: &Reply, is_terminal: bool) -> Re
         ClusterCommand::Prune(arguments) => operations::pruned(arguments.keep, reply),
         ClusterCommand::Drain { id } => done(reply, &format!("node {id} is draining")),
         ClusterCommand::Undrain { id } => done(reply, &format!("node {id} can lead shards again")),
-        ClusterCommand::Finalize if reply.status == StatusCode::ACCEPTED => {
-            done(reply, "finalized the upgrade; the shards now move into shared groups")
-        }
-        ClusterCommand::Finalize => done(reply, "the cluster is already finalized"),
+        ClusterCommand::Finalize { .. } => operations::finalized(reply),
         ClusterCommand::Resume if reply.status == StatusCode::ACCEPTED => {
             done(reply, "resumed the cluster; it now runs jobs and sends notifications")
         }
@@ -195,7 +192,7 @@ fn cluster(arguments: &ClusterArguments, reply: &Reply, is_terminal: bool) -> Re
 }
 
 fn cluster_tables(reply: &Reply, is_terminal: bool) -> Result<Rendered, Error> {
-    let ClusterAnswer { nodes, shards, ready, paused, survives } = reply.answer()?;
+    let ClusterAnswer { nodes, shards, ready, paused, survives, .. } = reply.answer()?;
     let risks = survives.as_ref().map(survival::risks).unwrap_or_default();
     let survival = survives.map(|survives| survival::render(&survives, &nodes)).unwrap_or_default();
     let nodes = node_table(nodes, is_terminal);

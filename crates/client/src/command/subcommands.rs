@@ -218,7 +218,7 @@ impl ClusterArguments {
             ClusterCommand::Drain { id } if self.force => Call::force_drain_node(*id),
             ClusterCommand::Drain { id } => Call::drain_node(*id),
             ClusterCommand::Undrain { id } => Call::undrain_node(*id),
-            ClusterCommand::Finalize => Call::finalize_upgrade(),
+            ClusterCommand::Finalize { .. } => Call::finalize_upgrade(),
             ClusterCommand::Resume => Call::resume_cluster(),
             ClusterCommand::Replication { replication: None, .. } => Call::replication(),
             &ClusterCommand::Replication { replication: Some(replication), force } => {

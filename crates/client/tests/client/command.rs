@@ -379,7 +379,6 @@ async fn the_nodes_of_a_cluster_are_changed() {
         ),
         ("tollgate cluster drain 2", "POST /v1/cluster/nodes/2/drain", 200, "node 2 is draining\n"),
         ("tollgate cluster undrain 2", "DELETE /v1/cluster/nodes/2/drain", 200, "node 2 can lead shards again\n"),
-        ("tollgate cluster finalize", "POST /v1/cluster/finalize", 200, "the cluster is already finalized\n"),
         ("tollgate cluster resume", "POST /v1/cluster/resume", 200, "the cluster is not paused\n"),
     ] {
         check(line, request, answer(status, &cluster(false)), text, Verdict::Yes).await;

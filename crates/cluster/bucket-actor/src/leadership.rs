@@ -210,10 +210,10 @@ impl Leadership {
         while let Some(input) = next {
             let BucketArgs { state, environment, limits, lease, census, .. } = &self.args;
             let (clocks, limits) = (environment.clock.read(), Arc::clone(&limits.borrow()));
-            let (has_lease, agreement) = (lease.is_valid(clocks.mono_ns), census.agreement());
+            let (has_lease, wall_lead_ns) = (lease.is_valid(clocks.mono_ns), census.wall_lead_ns());
             let shard = &mut self.shard;
             let effects = state
-                .read(|state| shard.step(&Context { state, clocks, limits: &limits, has_lease, agreement }, input));
+                .read(|state| shard.step(&Context { state, clocks, limits: &limits, has_lease, wall_lead_ns }, input));
 
             // Outside the state's lock, so that the group never waits for responses.
             let mut refunds = Vec::new();
@@ -238,7 +238,7 @@ impl Leadership {
     /// the inbox, so their routers must send them again.
     fn decide_buffered(&mut self) {
         let mut calls = self.args.inbox.drain();
-        let queueing = calls.extract_if(.., |call| matches!(call.request, ShardRequest::Queue(..)));
+        let queueing = calls.extract_if(.., |call| matches!(call.request, ShardRequest::Acquire(_, _, Some(_))));
         queueing.for_each(|call| self.args.inbox.reject(call));
         self.decide(calls);
     }
@@ -281,8 +281,8 @@ impl Leadership {
         match result {
             Ok(applied) => self.step(Input::Committed(applied)),
             Err(ProposeError::NotLeader) => self.myself.stop(Some("the leadership has ended".to_owned())),
-            Err(ProposeError::Stopped(reason)) => {
-                tracing::error!(target: LOG_TARGET, reason, "failed to commit: the shard's Raft group has stopped on this node");
+            Err(error @ (ProposeError::Stopped(_) | ProposeError::Unreadable)) => {
+                tracing::error!(target: LOG_TARGET, %error, "failed to commit to the shard's Raft group");
                 self.myself.stop(Some("the group has stopped".to_owned()));
             }
         }

@@ -48,7 +48,6 @@ pub use node::handle::{
 pub use node::identity::{IdentityError, NodeIdentity, cluster_of};
 pub use node::ignored_limits::IgnoredLimits;
 pub use node::layout::Layout;
-pub use node::migration::is_unmigrated_cluster;
 pub use node::options::{Bootstrap, Link, MAX_JOB_GROUPS, NodeOptions};
 pub use node::origin::Origin;
 pub use node::peer_calls::{PeerCalls, PeerMessage};
@@ -75,15 +74,16 @@ pub use tollgate_metadata::removal::RemovalRisk;
 pub use tollgate_metadata::size_overrides::{MAX_BOUNDED_LANES, SizeBounds};
 pub use tollgate_metadata::state::{Duty, MAX_LIMITS, MAX_NODES};
 pub use tollgate_metadata::survival::Survival;
+pub use tollgate_metadata::version::{CLUSTER_VERSION, Obstacle, TooOld};
+pub use tollgate_migration::offline::is_unmigrated_cluster;
+pub use tollgate_migration::{provider_json, route_json};
 pub use tollgate_peers::census::OutdatedData;
 pub use tollgate_peers::environment::{Clock, Entropy, Environment, Event, Events, Notifier};
 pub use tollgate_peers::founding::FoundingQuorum;
 pub use tollgate_peers::messaging::queue_fill::QueueFill;
-pub use tollgate_peers::messaging::wire::{Feature, PeerPart};
+pub use tollgate_peers::messaging::wire::PeerPart;
 pub use tollgate_peers::timeouts::MAX_ROUND_TRIP;
-pub use tollgate_raft::codec::{
-    EXTENSIONS as ENCODING_EXTENSIONS, VERSION as ENCODING_VERSION, decode, encode, encoded_bytes,
-};
+pub use tollgate_raft::codec::{VERSION as ENCODING_VERSION, decode, encode, encoded_bytes};
 pub use tollgate_raft::{NodeId, SNAPSHOT_LOG_BYTES};
 pub use tollgate_router::direct::{Decisions, Deferred};
 pub use tollgate_router::outage::local_fallback::journal::Journal as FallbackJournal;

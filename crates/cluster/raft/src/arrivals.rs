@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use crate::group_state::SnapshotSource;
+
 /// Reads the node's clock.
 pub type ReadClock<R> = Arc<dyn Fn() -> R + Send + Sync>;
 
@@ -54,6 +56,11 @@ impl<R: Copy + Send + Sync> Arrivals<R> {
     /// Creates an arrival with the current time.
     pub(crate) fn now(&self, is_from_proposer: bool) -> Arrival<R> {
         Arrival { at: (self.clock)(), is_from_proposer, opened: self.opened }
+    }
+
+    /// Returns the arrival of a snapshot that is installed now.
+    pub(crate) fn of_snapshot(&self, source: SnapshotSource) -> Option<Arrival<R>> {
+        (source == SnapshotSource::Leader).then(|| self.now(false))
     }
 
     /// Removes and returns an entry's arrival. Call it for each entry, in log order.

@@ -5,12 +5,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tollgate_storage::Progress;
 
-/// The current encoding version. Every incompatible change requires a new number.
+/// The version of the encoding. The layout of the encoded types follows the cluster version instead.
 pub const VERSION: u8 = 11;
-
-/// The number of sets of enum variants added to this encoding since its first release. A node writes these variants only while
-/// every node can read them.
-pub const EXTENSIONS: u32 = 15;
 
 /// The maximum decoder allocation, regardless of the length that a frame or entry declares.
 const MAX_DECODED_BYTES: usize = 1 << 30;
@@ -26,7 +22,7 @@ pub enum DecodeError {
     Empty,
     /// The input uses an unsupported encoding version.
     #[error(
-        "encoded in format {found}, and this version of Tollgate reads format {VERSION}: run the version that wrote it, or export the limits there (`GET /v1/limits`) and create them in a new cluster; see docs/operations/upgrading.md"
+        "encoded in format {found}, which this release of Tollgate cannot read: run the release that wrote it; see docs/operations/upgrading.md"
     )]
     Version {
         /// The encoding version of the input.
@@ -49,7 +45,8 @@ impl From<DecodeError> for std::io::Error {
     }
 }
 
-pub(crate) const fn configuration() -> Configuration<LittleEndian, Fixint, Limit<MAX_DECODED_BYTES>> {
+/// Returns the settings of bincode.
+pub const fn configuration() -> Configuration<LittleEndian, Fixint, Limit<MAX_DECODED_BYTES>> {
     bincode::config::standard().with_little_endian().with_fixed_int_encoding().with_limit()
 }
 
@@ -116,13 +113,19 @@ pub fn decode<T: DeserializeOwned>(mut bytes: &[u8]) -> Result<T, DecodeError> {
 }
 
 /// Decodes the state of a group, which may be of any size.
-pub(crate) fn decode_state<T: DeserializeOwned>(mut bytes: &[u8]) -> Result<T, DecodeError> {
+///
+/// # Errors
+/// Fails like [`decode`].
+pub fn decode_state<T: DeserializeOwned>(mut bytes: &[u8]) -> Result<T, DecodeError> {
     let state = decode_next(&mut bytes)?;
     if bytes.is_empty() { Ok(state) } else { Err(DecodeError::Trailing { extra: bytes.len() }) }
 }
 
 /// Decodes the first of several values, which may be of any size, and advances `bytes` past it.
-pub(crate) fn decode_next<T: DeserializeOwned>(bytes: &mut &[u8]) -> Result<T, DecodeError> {
+///
+/// # Errors
+/// Fails like [`decode`].
+pub fn decode_next<T: DeserializeOwned>(bytes: &mut &[u8]) -> Result<T, DecodeError> {
     if bytes.len() > LARGE_STATE_BYTES {
         decode_with_config(bytes, configuration().with_no_limit())
     } else {

@@ -274,8 +274,10 @@ mod tests {
         // The last entry that came before the snapshot, the last of an append that comes with it, and the end of the log.
         for (before, late, log_end) in [(1, 1, 3), (3, 3, 3), (5, 5, 5), (1, 5, 5), (3, 5, 5)] {
             let host = host();
-            let replica =
-                host.open::<EmptyMachine>(GroupId(1), Founding::Joined, Arc::new(|| ())).await.expect("it opens");
+            let replica = host
+                .open::<EmptyMachine>(GroupId(1), Founding::Joined, Arc::new(|| ()), Box::new(|state| state))
+                .await
+                .expect("it opens");
             append_until(&replica, before).await;
 
             let meta = SnapshotMeta { last_log_id: Some(log_id(3)), ..SnapshotMeta::default() };
@@ -298,8 +300,11 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_replacement_ignores_the_memberships_of_its_predecessor_even_after_a_restart() {
         let host = host();
-        let open =
-            async || host.open::<EmptyMachine>(GroupId(1), Founding::Joined, Arc::new(|| ())).await.expect("it opens");
+        let open = async || {
+            host.open::<EmptyMachine>(GroupId(1), Founding::Joined, Arc::new(|| ()), Box::new(|state| state))
+                .await
+                .expect("it opens")
+        };
         let grants_vote = async |replica: &Replica, last| {
             let request = RaftRequest::Vote(Candidacy {
                 vote: Vote::new(9, 3),

@@ -42,6 +42,9 @@ pub enum ProposeError {
     /// The group has stopped permanently.
     #[error("the group has stopped: {0}")]
     Stopped(String),
+    /// The command was not proposed, because some replica could not read it.
+    #[error("not every replica can read the command")]
+    Unreadable,
 }
 
 /// An error from changing a group's membership.

@@ -49,7 +49,7 @@ async fn propose<A: DeserializeOwned>(
     command: &impl Serialize,
 ) -> Result<A, ProposeError> {
     let command = Payload(Bytes::from(encode(command)));
-    let applied = replica.propose(leadership, &command).await?;
+    let applied = replica.propose(leadership, command).await?;
     decode(&applied.0).map_err(|error| ProposeError::Stopped(error.to_string()))
 }
 

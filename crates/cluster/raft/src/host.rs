@@ -9,12 +9,11 @@ use tollgate_storage::{GroupId, RecordStorage, Storage};
 use crate::arrivals::{Arrivals, ReadClock, RecordArrivals};
 use crate::calls::Calls;
 use crate::check_quorum::CheckQuorum;
-use crate::encoding_3::NewOldState;
 use crate::endpoint::HostedGroups;
 use crate::errors::GroupStartError;
 use crate::events::Events;
 use crate::group::{Group, ShardedGroup, StoredGroup};
-use crate::group_state::ReplicatedState;
+use crate::group_state::{self, Adapter, ReplicatedState};
 use crate::heartbeats::Heartbeats;
 use crate::log_store::LogStore;
 use crate::machine::{Machine, ShardMachine, StoredMachine};
@@ -22,7 +21,7 @@ use crate::network::Network;
 use crate::planted::Planted;
 use crate::replica::{Founding, Replica, ReplicaParts};
 use crate::replicated::Replicated;
-use crate::sharded::{FirstShards, Sharded};
+use crate::sharded::Sharded;
 use crate::snapshot_parts::part_bytes;
 use crate::state_machine::{SnapshottedState, StateBackend, StateMachine};
 use crate::stored::Stored;
@@ -78,28 +77,15 @@ impl Host {
         id: GroupId,
         founding: Founding,
         clock: ReadClock<M::Reading>,
+        adapter: Adapter,
     ) -> Result<Arc<Group<M>>, GroupStartError> {
-        self.open_migrating(id, founding, clock, None).await
+        let arrivals = Arc::new(Arrivals::new(clock));
+        let state = Arc::new(Replicated::new(Arc::clone(&arrivals)));
+        let replica = self.open_in_memory(id, founding, arrivals, (Arc::clone(&state) as _, adapter), M::FOLLOWER_LAG);
+        Ok(Arc::new(Group::new(replica.await?, state)))
     }
 
-    /// Like [`Host::open`]. With `old_state`, the group's snapshots and entries may also be in [encoding 3](crate::encoding_3).
-    ///
-    /// # Errors
-    /// Fails if the stored data cannot be read.
-    pub async fn open_migrating<M: Machine>(
-        &self,
-        id: GroupId,
-        founding: Founding,
-        clock: ReadClock<M::Reading>,
-        old_state: Option<NewOldState>,
-    ) -> Result<Arc<Group<M>>, GroupStartError> {
-        let restore = |snapshot: Option<&[u8]>, arrivals| Replicated::<M>::open(snapshot, arrivals, old_state);
-        let (replica, state) = self.open_in_memory::<M, _>(id, founding, clock, restore).await?;
-        state.write().refresh().map_err(|error| unreadable(id, error.into()))?;
-        Ok(Arc::new(Group::new(replica, state)))
-    }
-
-    /// Like [`Host::open_migrating`], for a group of shards.
+    /// Like [`Host::open`], for a group that begins with the `first` shards.
     ///
     /// # Errors
     /// Fails if the stored data cannot be read.
@@ -107,37 +93,36 @@ impl Host {
         &self,
         id: GroupId,
         founding: Founding,
-        first: &FirstShards,
+        first: &[u32],
         clock: ReadClock<M::Reading>,
-        old_state: Option<NewOldState>,
+        adapter: Adapter,
     ) -> Result<Arc<ShardedGroup<M>>, GroupStartError> {
-        let restore = |snapshot: Option<&[u8]>, arrivals| Sharded::<M>::open(first, snapshot, arrivals, old_state);
-        let (replica, state) = self.open_in_memory::<M, _>(id, founding, clock, restore).await?;
-        state.refresh().map_err(|error| unreadable(id, error))?;
-        Ok(Arc::new(ShardedGroup::new(replica, state)))
+        let arrivals = Arc::new(Arrivals::new(clock));
+        let state = Arc::new(Sharded::new(first, Arc::clone(&arrivals)));
+        let replica = self.open_in_memory(id, founding, arrivals, (Arc::clone(&state) as _, adapter), M::FOLLOWER_LAG);
+        Ok(Arc::new(ShardedGroup::new(replica.await?, state)))
     }
 
-    async fn open_in_memory<M: Machine, S: ReplicatedState>(
+    async fn open_in_memory(
         &self,
         id: GroupId,
         founding: Founding,
-        clock: ReadClock<M::Reading>,
-        restore: impl FnOnce(Option<&[u8]>, Arc<Arrivals<M::Reading>>) -> std::io::Result<S>,
-    ) -> Result<(Arc<Replica>, Arc<S>), GroupStartError> {
+        arrivals: Arc<dyn RecordArrivals>,
+        (state, adapter): (Arc<dyn ReplicatedState>, Adapter),
+        follower_lag: Duration,
+    ) -> Result<Arc<Replica>, GroupStartError> {
         // Opening reads a log and a snapshot, so limit concurrency to bound memory use at startup.
         let _permit = self.0.opening.acquire().await;
         let storage = &self.0.options.storage;
-        let arrivals = Arc::new(Arrivals::new(clock));
         let snapshot = Planted::UnreadableSnapshotIsNone.swallow(storage.load_snapshot(id).await);
         let snapshot = snapshot.map_err(|error| unreadable(id, std::io::Error::other(error)))?;
-        let state = restore(snapshot.as_ref().map(|snapshot| &*snapshot.data), Arc::clone(&arrivals));
-        let state = Arc::new(state.map_err(|error| unreadable(id, error))?);
-        drop(snapshot);
+        let state = group_state::restore(state, adapter, snapshot).map_err(|error| unreadable(id, error))?;
 
         let backend =
-            SnapshottedState { state: Arc::clone(&state) as _, storage: Arc::clone(storage), saving: Arc::default() };
-        let replica = self.start(id, founding, arrivals, StateBackend::InMemory(backend), M::FOLLOWER_LAG).await?;
-        Ok((replica, state))
+            SnapshottedState { state: Arc::clone(&state), storage: Arc::clone(storage), saving: Arc::default() };
+        let replica = self.start(id, founding, arrivals, StateBackend::InMemory(backend), follower_lag).await?;
+        state.finish_opening().map_err(|error| unreadable(id, error))?;
+        Ok(replica)
     }
 
     /// Like [`Host::open`], for a group that stores its state in `records`.

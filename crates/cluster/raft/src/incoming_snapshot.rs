@@ -185,8 +185,7 @@ mod tests {
         offset: u64,
         is_last: bool,
     ) -> Result<bool, RaftRejection> {
-        let state = Replicated::<EmptyMachine>::open(None, Arc::new(Arrivals::new(Arc::new(|| ()))), None)
-            .expect("it is empty");
+        let state = Replicated::<EmptyMachine>::new(Arc::new(Arrivals::new(Arc::new(|| ()))));
         let storage = Arc::new(MemoryStorage::new());
         let state =
             StateBackend::InMemory(SnapshottedState { state: Arc::new(state), storage, saving: Arc::default() });

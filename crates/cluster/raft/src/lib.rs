@@ -26,13 +26,12 @@ mod arrivals;
 mod calls;
 mod check_quorum;
 pub mod codec;
-pub mod encoding_3;
 mod endpoint;
 mod errors;
 mod events;
 mod fence;
 mod group;
-mod group_state;
+pub mod group_state;
 mod heartbeats;
 mod host;
 mod incoming_snapshot;
@@ -69,11 +68,13 @@ pub use host::{Host, HostOptions};
 pub use machine::{Machine, ShardMachine, StoredMachine};
 pub use machine_cell::MachineCell;
 pub use planted::Planted;
+pub use position::Position;
 pub use replica::{Founding, LeadershipWatch, Replica, SNAPSHOT_LOG_BYTES};
 pub use replicated::Replicated;
 pub use seed::Seed;
 pub use sharded::{
-    Export, FirstShards, HostedShard, Item, Operation, Outcome, Piece, Proposer, Residence, Sharded, Stage,
+    Export, HostedShard, Item, Operation, Outcome, Piece, Proposer, Residence, Sharded, Stage, encode_entry,
+    first_snapshot,
 };
 pub use state_copy::StateCopy;
 pub use stored::Stored;

@@ -25,7 +25,6 @@ use tollgate_storage::{GroupId, LogBatch, MetadataKey, Storage, StorageError};
 
 use crate::arrivals::RecordArrivals;
 use crate::codec::{decode, encode};
-use crate::encoding_3::{upgrade_entry, upgrade_value};
 use crate::events::{Events, GroupEvent};
 use crate::planted::Planted;
 use crate::type_config::{Entry, LogId, TypeConfig, Vote};
@@ -134,9 +133,8 @@ impl LogStore {
         arrivals: Arc<dyn RecordArrivals>,
     ) -> io::Result<Self> {
         let value = |key| storage.metadata(group, key);
-        let vote = value(MetadataKey::Vote).map(|bytes| decode(&upgrade_value(&bytes))).transpose()?;
-        let purged: Option<LogId> =
-            value(MetadataKey::Purged).map(|bytes| decode(&upgrade_value(&bytes))).transpose()?;
+        let vote = value(MetadataKey::Vote).map(|bytes| decode(&bytes)).transpose()?;
+        let purged: Option<LogId> = value(MetadataKey::Purged).map(|bytes| decode(&bytes)).transpose()?;
         let mut cached_log = CachedLog { vote, purged, last: purged, ..CachedLog::default() };
 
         // Read the last entry, because elections compare its term.
@@ -145,7 +143,7 @@ impl LogStore {
             let entries = storage.entries(group, last..last + 1).await;
             if entries.is_ok() || !Planted::UnreadableLogIsEmpty.is_made() {
                 let (_, bytes) = entries.map_err(io::Error::other)?.pop().ok_or_else(|| missing(last))?;
-                cached_log.last = Some(decode::<Entry>(&upgrade_entry(&bytes))?.log_id());
+                cached_log.last = Some(decode::<Entry>(&bytes)?.log_id());
                 cached_log.durable = last;
             }
         }
@@ -215,7 +213,7 @@ impl LogStore {
 
     async fn read_from_storage(&self, from: u64, to: u64) -> io::Result<Vec<Entry>> {
         let stored = self.storage.entries(self.group, from..to).await.map_err(io::Error::other)?;
-        stored.iter().map(|(_, bytes)| decode(&upgrade_entry(bytes)).map_err(io::Error::from)).collect()
+        stored.iter().map(|(_, bytes)| decode(bytes).map_err(io::Error::from)).collect()
     }
 }
 
@@ -324,7 +322,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             return Ok(Some(committed));
         }
         let bytes = self.storage.metadata(self.group, MetadataKey::Committed);
-        Ok(bytes.map(|bytes| decode(&upgrade_value(&bytes))).transpose()?)
+        Ok(bytes.map(|bytes| decode(&bytes)).transpose()?)
     }
 
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> Result<(), io::Error>

@@ -4,6 +4,7 @@
 //! Every stored entry counts, because a replica does not know which of its last entries have committed. The result is
 //! therefore exact only for a group with a single member.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
@@ -14,13 +15,12 @@ use tollgate_storage::{GroupId, MetadataKey, RecordStorage, Storage};
 
 use crate::arrivals::{Arrivals, ReadClock};
 use crate::codec::decode;
-use crate::encoding_3::{NewOldState, upgrade_entry, upgrade_value};
-use crate::group_state::{GroupState, ReplicatedState, StoredState};
+use crate::group_state::{self, Adapter, GroupState, ReplicatedState, StoredState};
 use crate::machine::{Machine, ShardMachine, StoredMachine};
 use crate::replicated::Replicated;
-use crate::sharded::{FirstShards, Sharded};
+use crate::sharded::Sharded;
 use crate::stored::Stored;
-use crate::type_config::{Entry, LogId, term_of};
+use crate::type_config::{Entry, LogId, NodeId, SnapshotMeta, term_of};
 
 /// The number of entries that are in memory at a time.
 const ENTRIES_PER_READ: u64 = 64;
@@ -48,20 +48,17 @@ pub struct Replayed<S> {
     pub end: Option<LogEnd>,
 }
 
-/// Returns a group's state. With `old_state`, its data may be in [encoding 3](crate::encoding_3).
+/// Returns a group's state.
 ///
 /// # Errors
 /// Fails if the data cannot be read, or is incomplete.
 pub async fn state<M: Machine<Reading = ()>>(
     storage: &dyn Storage,
     group: GroupId,
-    old_state: Option<NewOldState>,
+    adapter: Adapter,
 ) -> io::Result<Replayed<M>> {
-    let snapshot = storage.load_snapshot(group).await.map_err(io::Error::other)?;
-    let arrivals = Arc::new(Arrivals::new(Arc::new(|| ())));
-    let state = Replicated::<M>::open(snapshot.as_ref().map(|snapshot| &*snapshot.data), arrivals, old_state)?;
-    let end = replay(storage, group, &state).await?;
-    state.write().refresh()?;
+    let state = Arc::new(Replicated::<M>::new(Arc::new(Arrivals::new(Arc::new(|| ())))));
+    let end = replay(storage, group, Arc::clone(&state) as _, adapter).await?;
     Ok(Replayed { state: state.take(), end })
 }
 
@@ -72,25 +69,49 @@ pub async fn state<M: Machine<Reading = ()>>(
 pub async fn shards<M: ShardMachine>(
     storage: &dyn Storage,
     group: GroupId,
-    (first, clock): (&FirstShards, ReadClock<M::Reading>),
-    old_state: Option<NewOldState>,
-) -> io::Result<Replayed<Sharded<M>>> {
-    let snapshot = storage.load_snapshot(group).await.map_err(io::Error::other)?;
-    let arrivals = Arc::new(Arrivals::new(clock));
-    let state = Sharded::open(first, snapshot.as_ref().map(|snapshot| &*snapshot.data), arrivals, old_state)?;
-    drop(snapshot);
-    let end = replay(storage, group, &state).await?;
-    state.refresh()?;
+    (first, clock): (&[u32], ReadClock<M::Reading>),
+    adapter: Adapter,
+) -> io::Result<Replayed<Arc<Sharded<M>>>> {
+    let state = Arc::new(Sharded::new(first, Arc::new(Arrivals::new(clock))));
+    let end = replay(storage, group, Arc::clone(&state) as _, adapter).await?;
     Ok(Replayed { state, end })
 }
 
-async fn replay(storage: &dyn Storage, group: GroupId, state: &dyn ReplicatedState) -> io::Result<Option<LogEnd>> {
+async fn replay(
+    storage: &dyn Storage,
+    group: GroupId,
+    state: Arc<dyn ReplicatedState>,
+    adapter: Adapter,
+) -> io::Result<Option<LogEnd>> {
+    let snapshot = storage.load_snapshot(group).await.map_err(io::Error::other)?;
+    let state = group_state::restore(state, adapter, snapshot)?;
     for range in unapplied(storage, group, state.applied().0)? {
         for entry in entries(storage, group, range).await? {
             state.apply(entry.log_id, &entry.payload, false)?;
         }
     }
+    state.finish_opening()?;
     Ok(state.applied().0.map(LogEnd::of))
+}
+
+/// Returns the latest members of a group, without decoding its commands or its state.
+///
+/// # Errors
+/// Fails if the data cannot be read.
+pub async fn members(storage: &dyn Storage, group: GroupId) -> io::Result<BTreeSet<NodeId>> {
+    if let Some(bounds) = storage.log_bounds(group) {
+        for entry in entries(storage, group, *bounds.start()..bounds.end() + 1).await?.iter().rev() {
+            if let EntryPayload::Membership(members) = &entry.payload {
+                return Ok(members.nodes().map(|(node, _)| *node).collect());
+            }
+        }
+    }
+
+    let Some(snapshot) = storage.load_snapshot(group).await.map_err(io::Error::other)? else {
+        return Ok(BTreeSet::new());
+    };
+    let meta: SnapshotMeta = decode(&snapshot.meta)?;
+    Ok(meta.last_membership.nodes().map(|(node, _)| *node).collect())
 }
 
 /// Returns the end of a stored group's log, and the last command that its `records` lack. Changes nothing.
@@ -150,7 +171,7 @@ pub async fn commands<C: DeserializeOwned>(storage: &dyn Storage, group: GroupId
 
 /// Returns the indexes of the entries after `applied`, in pieces.
 fn unapplied(storage: &dyn Storage, group: GroupId, applied: Option<LogId>) -> io::Result<Vec<Range<u64>>> {
-    let purged = storage.metadata(group, MetadataKey::Purged).map(|bytes| decode(&upgrade_value(&bytes)));
+    let purged = storage.metadata(group, MetadataKey::Purged).map(|bytes| decode(&bytes));
     let next = |log_id: Option<LogId>| log_id.map_or(0, |log_id| log_id.index + 1);
     let (from, after_purge) = (next(applied), next(purged.transpose()?));
     let log = storage.log_bounds(group).map_or(after_purge..after_purge, |log| *log.start()..log.end() + 1);
@@ -163,5 +184,5 @@ fn unapplied(storage: &dyn Storage, group: GroupId, applied: Option<LogId>) -> i
 
 async fn entries(storage: &dyn Storage, group: GroupId, range: Range<u64>) -> io::Result<Vec<Entry>> {
     let entries = storage.entries(group, range).await.map_err(io::Error::other)?;
-    entries.iter().map(|(_, bytes)| Ok(decode(&upgrade_entry(bytes))?)).collect()
+    entries.iter().map(|(_, bytes)| Ok(decode(bytes)?)).collect()
 }

@@ -7,9 +7,11 @@ use crate::type_config::{EntryContent, LogId, SnapshotMeta, StoredMembership};
 
 /// The last applied entry, and the membership at that entry.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
-pub(crate) struct Position {
-    pub(crate) applied: Option<LogId>,
-    pub(crate) membership: StoredMembership,
+pub struct Position {
+    /// `None` before the first entry.
+    pub applied: Option<LogId>,
+    /// The latest applied membership.
+    pub membership: StoredMembership,
 }
 
 impl Position {
@@ -19,7 +21,7 @@ impl Position {
     }
 
     /// Moves past the next entry of the log.
-    pub(crate) fn advance(&mut self, log_id: LogId, content: &EntryContent) {
+    pub fn advance(&mut self, log_id: LogId, content: &EntryContent) {
         debug_assert!(self.applied.is_none_or(|applied| applied < log_id), "{log_id} is applied twice");
         debug_assert!(self.next_index() == log_id.index, "{log_id} is applied after {:?}", self.applied);
         self.applied = Some(log_id);
@@ -28,7 +30,8 @@ impl Position {
         }
     }
 
-    pub(crate) fn snapshot_meta(&self) -> SnapshotMeta {
+    /// Describes a snapshot at this position.
+    pub fn snapshot_meta(&self) -> SnapshotMeta {
         SnapshotMeta { last_log_id: self.applied, last_membership: self.membership.clone() }
     }
 }

@@ -76,7 +76,7 @@ impl fmt::Debug for Replica {
 }
 
 impl Replica {
-    /// Returns whether this replica joined an existing group. False for data that `29a42c8` created.
+    /// Returns whether this replica joined an existing group. False for migrated data without a fence.
     pub fn has_joined(&self) -> bool {
         self.fence.is_some()
     }

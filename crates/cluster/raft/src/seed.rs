@@ -12,7 +12,6 @@ use tollgate_storage::{GroupId, LogBatch, MetadataKey, RecordStorage, Snapshot, 
 
 use crate::codec::encode;
 use crate::machine::{Machine, ShardMachine};
-use crate::machine_cell::MachineCopy;
 use crate::position::Position;
 use crate::type_config::{LogId, NodeId, StoredMembership, Vote, leadership};
 use crate::{sharded, stored};
@@ -29,13 +28,13 @@ pub struct Seed<'a> {
 }
 
 impl Seed<'_> {
-    /// Creates a group with one machine.
+    /// Creates a group with one machine. `adapt` stands for the group's adapter, and returns the snapshot to store.
     ///
     /// # Errors
     /// Fails if the storage does.
-    pub async fn machine<M: Machine>(&self, group: GroupId, machine: M) -> io::Result<()> {
+    pub async fn machine<M: Machine>(&self, group: GroupId, machine: M, adapt: fn(&[u8]) -> Bytes) -> io::Result<()> {
         let position = self.position(1)?;
-        self.save(group, &position, MachineCopy::Current(machine).into_snapshot(&position, &mut |_| ())).await
+        self.save(group, &position, adapt(&encode(&(machine, &position)))).await
     }
 
     /// Creates a group of shards.

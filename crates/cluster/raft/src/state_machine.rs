@@ -20,9 +20,8 @@ use tokio::sync::{Semaphore, oneshot};
 use tollgate_storage::{GroupId, Progress, Snapshot, Storage};
 
 use crate::codec::{decode, encode};
-use crate::encoding_3::upgrade_value;
 use crate::events::{Events, GroupEvent};
-use crate::group_state::{GroupState, ReplicatedState, StoredState};
+use crate::group_state::{GroupState, ReplicatedState, SnapshotSource, StoredState};
 use crate::planted::Planted;
 use crate::type_config::{LogId, SnapshotData, SnapshotMeta, StoredMembership, TypeConfig};
 
@@ -96,7 +95,7 @@ impl SnapshottedState {
             meta.last_log_id
         );
         self.save(group, meta, snapshot).await?;
-        install();
+        install(SnapshotSource::Leader);
         Ok(())
     }
 }
@@ -179,7 +178,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             StateBackend::InMemory(state) => {
                 let saved = state.storage.load_snapshot(self.group).await.map_err(io::Error::other)?;
                 let Some(Snapshot { meta, data }) = saved else { return Ok(None) };
-                Ok(Some(RaftSnapshot { meta: decode(&upgrade_value(&meta))?, snapshot: SnapshotData::Encoded(data) }))
+                Ok(Some(RaftSnapshot { meta: decode(&meta)?, snapshot: SnapshotData::Encoded(data) }))
             }
             StateBackend::InRecords(state) => {
                 let (meta, view) = Arc::clone(state).synced_view().await?;
@@ -233,9 +232,10 @@ mod tests {
     /// A state machine that has applied all entries up to `index`.
     fn machine_at(index: u64) -> StateMachine {
         let arrivals = Arc::new(Arrivals::new(Arc::new(|| ())));
-        let state = Replicated::<EmptyMachine>::open(Some(&state_at(index)), arrivals, None).expect("it was encoded");
+        let state = Arc::new(Replicated::<EmptyMachine>::new(arrivals));
+        Arc::clone(&state).decode(&state_at(index)).expect("it was encoded")(SnapshotSource::Disk);
         let storage = Arc::new(TestStorage::default());
-        let state = SnapshottedState { state: Arc::new(state), storage, saving: Arc::default() };
+        let state = SnapshottedState { state, storage, saving: Arc::default() };
         StateMachine {
             group: GROUP,
             events: Arc::new(IgnoreEvents),

@@ -31,12 +31,16 @@ pub fn leadership(term: u64, node: NodeId) -> LeaderId {
     openraft::vote::RaftLeaderId::new(term, node)
 }
 
-pub(crate) type LogId = openraft::alias::LogIdOf<TypeConfig>;
+/// An entry's leadership and index.
+pub type LogId = openraft::alias::LogIdOf<TypeConfig>;
 pub(crate) type Entry = openraft::alias::EntryOf<TypeConfig>;
-pub(crate) type EntryContent = openraft::EntryPayload<Payload, openraft::Membership<NodeId, openraft::BasicNode>>;
+/// A command, a membership, or the blank entry of a new leader.
+pub type EntryContent = openraft::EntryPayload<Payload, openraft::Membership<NodeId, openraft::BasicNode>>;
 pub(crate) type Vote = openraft::alias::VoteOf<TypeConfig>;
-pub(crate) type StoredMembership = openraft::alias::StoredMembershipOf<TypeConfig>;
-pub(crate) type SnapshotMeta = openraft::alias::SnapshotMetaOf<TypeConfig>;
+/// A membership, and the entry that set it.
+pub type StoredMembership = openraft::alias::StoredMembershipOf<TypeConfig>;
+/// The position of a snapshot in its log.
+pub type SnapshotMeta = openraft::alias::SnapshotMetaOf<TypeConfig>;
 pub(crate) type AppendEntries = openraft::raft::AppendEntriesRequest<TypeConfig>;
 
 /// A snapshot on one node.
@@ -51,7 +55,7 @@ pub(crate) enum SnapshotData {
 
 /// An encoded command or command result.
 #[derive(Clone, Default, Deserialize, Serialize)]
-pub struct Payload(pub(crate) Bytes);
+pub struct Payload(pub Bytes);
 
 impl fmt::Display for Payload {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

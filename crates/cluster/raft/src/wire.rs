@@ -1,6 +1,6 @@
 //! The wire formats of the Raft messages that openraft defines differently, or not at all.
 //!
-//! Nodes of different releases exchange these messages, so their layout cannot follow openraft's types.
+//! The layout of these messages belongs to the cluster version, so it cannot follow openraft's types.
 
 use openraft::raft::{AppendError, AppendResult, VoteRequest};
 use openraft::vote::RaftLeaderId;
@@ -84,7 +84,7 @@ mod tests {
     use crate::type_config::leadership;
 
     #[test]
-    fn the_layouts_are_those_of_earlier_releases() {
+    fn the_layouts_are_stable() {
         let (vote, last) = (Vote::new(7, 2), Some(LogId::new(leadership(6, 1), 9)));
         let (plain_vote, plain_last) = ((7_u64, 2_u64, false), Some((6_u64, 1_u64, 9_u64)));
 

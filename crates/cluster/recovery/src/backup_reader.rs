@@ -69,7 +69,7 @@ impl<R: Read> BackupReader<R> {
         &self.manifest
     }
 
-    /// Returns the outline of the last configuration of the node that took the backup. Older backups have none.
+    /// Returns the outline of the last configuration of the node that took the backup. A backup need not have one.
     ///
     /// # Errors
     /// Fails if these keys do not decrypt it.
@@ -129,7 +129,7 @@ impl<R: Read> BackupReader<R> {
 
         // A backup lacks the node's own list of the limits that it ignores.
         let ignored = metadata.deleted_limits_of_others(cluster.successor.node);
-        IgnoredLimits(ignored).save(&*cluster.stores.storage).await?;
+        IgnoredLimits(ignored).save(&*cluster.stores.storage, metadata.cluster_version()).await?;
         cluster.create(metadata, shards).await?;
         Ok(contents)
     }
@@ -156,7 +156,9 @@ impl<R: Read> BackupReader<R> {
                     Section::Shard(shard) => {
                         StateCopy::decode_machine(&self.machine).map(|state| Part::Shard(shard, Box::new(state)))
                     }
-                    _ => StateCopy::decode_machine(&self.machine).map(|state| Part::Metadata(Box::new(state))),
+                    _ => tollgate_migration::read_metadata(&self.machine)
+                        .and_then(|live| StateCopy::decode_machine(&live))
+                        .map(|state| Part::Metadata(Box::new(state))),
                 };
                 return Ok(Some(part.map_err(|error| {
                     io::Error::other(format!(

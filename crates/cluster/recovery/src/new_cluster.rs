@@ -9,7 +9,7 @@ use tollgate_metadata::GroupNumber;
 use tollgate_metadata::state::{ClusterState, Successor};
 use tollgate_node::{Layout, NodeIdentity};
 use tollgate_peers::groups::{MetaState, ShardState, group_of};
-use tollgate_raft::{FirstShards, Seed};
+use tollgate_raft::Seed;
 use tollgate_storage::{GroupId, RecordStorage};
 
 use crate::Stores;
@@ -39,19 +39,15 @@ impl NewCluster {
         let (layout, seed) = (Layout::new(identity, metadata.sharing()), Seed { storage: &*self.stores.storage, node });
 
         for number in 0..identity.shards + identity.job_groups {
-            let first = match layout.first_shards(number) {
-                Some(FirstShards::Shared(first)) => first,
-                Some(FirstShards::Own(_)) => unreachable!("the shards of a successor share groups"),
-                None => {
-                    seed.records(group_of(number), &*self.records(number).await?).await?;
-                    continue;
-                }
+            let Some(first) = layout.first_shards(number) else {
+                seed.records(group_of(number), &*self.records(number).await?).await?;
+                continue;
             };
             let states = first.into_iter().map(|shard| (shard, shards.remove(&shard).unwrap_or_default()));
             seed.shards(group_of(number), states.collect()).await?;
         }
 
-        seed.machine(GroupId(0), MetaState::from(metadata)).await?;
+        seed.machine(GroupId(0), MetaState::from(metadata), tollgate_migration::write_metadata).await?;
         let own = NodeIdentity { node, instance, cluster: Some(cluster), left: false };
         own.save(seed.storage).await.map_err(io::Error::other)
     }

@@ -138,7 +138,9 @@ impl Recovery {
         // The successor is charged for what the survivors admitted without a quorum.
         let journals = self.survivors.iter().map(|survivor| Arc::clone(&survivor.stores.storage));
         FallbackJournal::merge(journals.collect(), &*cluster.stores.storage).await?;
-        IgnoredLimits::load(&*self.survivors[0].stores.storage)?.save(&*cluster.stores.storage).await?;
+        IgnoredLimits::load(&*self.survivors[0].stores.storage)?
+            .save(&*cluster.stores.storage, self.metadata.cluster_version())
+            .await?;
         Ok(cluster.create(self.metadata, self.shards).await?)
     }
 }

@@ -7,10 +7,10 @@ use tollgate_limiter::{ClockReading, ShardId};
 use tollgate_metadata::GroupNumber;
 use tollgate_metadata::state::ClusterState;
 use tollgate_node::NodeIdentity;
-use tollgate_peers::groups::{JobState, MetaState, ShardState, group_of};
+use tollgate_peers::groups::{JobState, ShardState, group_of};
 use tollgate_raft::offline::{self, LogEnd, Replayed};
-use tollgate_raft::{FirstShards, HostedShard, StateCopy};
-use tollgate_storage::{GroupId, MetadataKey, RecordStorage};
+use tollgate_raft::{HostedShard, StateCopy};
+use tollgate_storage::{MetadataKey, RecordStorage};
 
 use crate::Stores;
 
@@ -39,8 +39,7 @@ impl Survivor {
     }
 
     pub(crate) async fn metadata(&self) -> io::Result<Option<Replica<ClusterState>>> {
-        let old_state = Some(tollgate_migration::metadata_state as _);
-        let Replayed { state, end } = offline::state::<MetaState>(&*self.stores.storage, GroupId(0), old_state).await?;
+        let (Replayed { state, end }, _) = tollgate_migration::offline::metadata(&self.stores.storage).await?;
         let changed_ms = state.audit().entries().next_back().map(|entry| entry.at_ms);
         let end = end.filter(|_| state.identity().is_some());
         Ok(end.map(|end| Replica { rank: (0, end), changed_ms, state: ClusterState::clone(&state) }))
@@ -50,10 +49,9 @@ impl Survivor {
     pub(crate) async fn shards(
         &self,
         group: GroupNumber,
-        first: &FirstShards,
+        first: &[ShardId],
     ) -> io::Result<Vec<(ShardId, Replica<ShardState>)>> {
-        let (storage, old_state) = (&*self.stores.storage, Some(tollgate_migration::shard_state as _));
-        let replayed = offline::shards(storage, group_of(group), (first, Arc::new(ClockReading::default)), old_state);
+        let replayed = tollgate_migration::offline::shards(&self.stores.storage, group, first);
         let Replayed { state, end: Some(end) } = replayed.await? else { return Ok(Vec::new()) };
         let replica = |HostedShard { shard, residence, state }: HostedShard<ShardState>| {
             let state = state.take();

@@ -135,7 +135,7 @@ impl Router {
             shards: Arc::clone(&shards),
             limits: Arc::clone(&limits),
             quorums: args.quorums,
-            remainders: Remainders::new(Arc::clone(&shards), Arc::clone(&census), open, Arc::clone(&denials)),
+            remainders: Remainders::new(Arc::clone(&shards), open, Arc::clone(&denials)),
             turns: tokio::sync::Mutex::default(),
             nodes,
             locality: args.locality,
@@ -163,14 +163,13 @@ impl Router {
         });
 
         let coordinator = Coordinator {
-            census: Arc::clone(&census),
             shards: Arc::clone(&shards),
             buckets: Arc::clone(&buckets),
             degraded: Arc::clone(&degraded),
             refunds: Arc::clone(&refunds),
         };
 
-        let renewer = Renewer { shards: Arc::clone(&shards), census: Arc::clone(&census) };
+        let renewer = Renewer { shards: Arc::clone(&shards) };
         let stopping = watch::Sender::new(false);
         Self {
             limits,
@@ -208,7 +207,7 @@ impl Router {
 
     /// Starts maintaining this node's slices.
     pub fn start_prefetching(&self) -> PrefetchTask {
-        PrefetchTask::start(Arc::clone(&self.buckets), Arc::clone(&self.refunds), Arc::clone(&self.census))
+        PrefetchTask::start(Arc::clone(&self.buckets), Arc::clone(&self.refunds))
     }
 
     /// The slices that this node holds.

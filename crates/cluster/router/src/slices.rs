@@ -8,7 +8,6 @@
 //! - A slice's units are spent at the leader before the first request uses them. None come from the local fallback.
 //! - A slice never denies. A request that finds none goes to the leader, so a missing slice costs only latency.
 //! - A slice is not used once this node knows that its limit has changed or its bucket was reset.
-//! - No slice is used or requested while a member runs commit `29a42c8`, which counts inline limits in other buckets.
 
 pub mod prefetcher;
 pub mod table;

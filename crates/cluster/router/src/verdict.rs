@@ -169,9 +169,6 @@ pub enum AcquireError {
     /// A write to counters reached a leader, or may have, and no commit was reported.
     #[error("the write may or may not have been applied: the shard's leader was lost, or did not commit in time")]
     OutcomeUnknown,
-    /// A node runs a release without plain counters.
-    #[error("counters and scripts are not supported until every node of the cluster is upgraded and has started")]
-    NotUpgraded,
     /// The key of an `INCREX` window holds a plain counter. Nothing was charged.
     #[error("the key holds a counter, not a window of INCREX; use another key, or send DEL first")]
     WrongType,

@@ -18,13 +18,11 @@ pub enum MetadataKey {
     Fence,
     /// The limits in a joiner's configuration that the cluster did not have. Only in the metadata group.
     IgnoredLimits,
-    /// The protocol revision that each peer last reported. Only in the metadata group.
-    Revisions,
 }
 
 impl MetadataKey {
     /// All metadata keys.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 7] = [
         Self::Vote,
         Self::Committed,
         Self::Purged,
@@ -32,10 +30,9 @@ impl MetadataKey {
         Self::Generations,
         Self::Fence,
         Self::IgnoredLimits,
-        Self::Revisions,
     ];
 
-    /// Returns the key's on-disk code. Never change or reuse a code.
+    /// Returns the key's on-disk code. Never change or reuse a code. Code 8 is retired.
     pub(crate) fn code(self) -> u8 {
         match self {
             Self::Vote => 1,
@@ -45,7 +42,6 @@ impl MetadataKey {
             Self::Generations => 5,
             Self::Fence => 6,
             Self::IgnoredLimits => 7,
-            Self::Revisions => 8,
         }
     }
 }

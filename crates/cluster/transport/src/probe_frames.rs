@@ -4,7 +4,6 @@
 //! The request, and the response up to its `protocol` field, are the same in all protocol versions.
 //!
 //! The node's [`Standing`] follows as `u8 code`, and for a member `u128 founding` and, if it has one, `u128 predecessor`.
-//! Earlier releases neither send nor read it.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
@@ -81,7 +80,7 @@ pub(crate) fn with_standing(response: &[u8], standing: Standing) -> Bytes {
     response.freeze()
 }
 
-/// Returns the standing in a response, or `None` if the node's release sends none that this one knows.
+/// Returns the standing in a response, or `None` if it has none that this node can read.
 pub(crate) fn decode_standing(response: &[u8]) -> Option<Standing> {
     let mut rest = response.get(RESPONSE_BYTES..)?;
     match rest.try_get_u8().ok()? {

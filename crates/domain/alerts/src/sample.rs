@@ -54,11 +54,9 @@ pub struct Sample {
     /// Spike scores of the cluster's keys, or `None` if unknown. Every node computes them, so they are not sent.
     #[serde(skip)]
     pub key_spikes: Option<Values>,
-    /// Requests of proxies that were not authorized. Peers receive the count beside the sample.
-    #[serde(skip)]
+    /// Requests of proxies that were not authorized.
     pub proxy_rejections: u64,
-    /// Rejected commands of authorized Redis clients, by command, reason and client. Peers receive them beside the sample.
-    #[serde(skip)]
+    /// Rejected commands of authorized Redis clients, by command, reason and client.
     pub rejected_commands: Vec<(Labels, u64)>,
 }
 

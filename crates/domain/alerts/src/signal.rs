@@ -84,22 +84,17 @@ pub enum Signal {
     DeadLetters,
     /// 1 if messages are waiting and no worker is alive, per queue.
     WorkersAway,
-    /// 1 if `max_buckets` or `max_memory` is reached, per node. This variant is an encoding extension.
+    /// 1 if `max_buckets` or `max_memory` is reached, per node.
     NoRoom,
-    /// Percentage of a budget that is spent, per bucket, without the reservations of calls in flight. This variant is
-    /// part of encoding extension 3.
+    /// Percentage of a budget that is spent, per bucket, without the reservations of calls in flight.
     BudgetUsed,
-    /// 1 if messages wait for a provider's account, key or configuration, per queue. This variant is part of encoding
-    /// extension 4.
+    /// 1 if messages wait for a provider's account, key or configuration, per queue.
     QueuePaused,
-    /// Forward auth and rate limit service requests per minute that were not authorized. This variant is part of
-    /// encoding extension 5.
+    /// Forward auth and rate limit service requests per minute that were not authorized.
     ProxyRejected,
-    /// Hours since the latest full backup began. It has no value until there is one. This variant is part of encoding
-    /// extension 10.
+    /// Hours since the latest full backup began. It has no value until there is one.
     BackupAge,
-    /// Rejected commands of authorized Redis clients per minute, per command, reason and client. This variant is part of
-    /// encoding extension 14.
+    /// Rejected commands of authorized Redis clients per minute, per command, reason and client.
     CommandRejected,
 }
 

@@ -11,7 +11,7 @@ use crate::{Credential, Scope, Session, Token, TokenKey};
 pub const MAX_TOKENS: usize = 10_000;
 
 /// Starts the ID of an entry that records the end of a browser session. No credential can name such an entry, and it
-/// has no scopes. As a token, it reaches every node before the sign-out returns, and every release can store it.
+/// has no scopes. As a token, it reaches every node before the sign-out returns.
 pub const ENDED_SESSION: &str = "session/";
 
 /// Maximum number of unexpired records of ended sessions, for one token and for all.

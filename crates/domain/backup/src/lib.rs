@@ -10,7 +10,7 @@
 //! checksums, so frames cannot be lost or reordered. The pages of a section are consecutive. If its source fails, the
 //! section starts again, and its earlier pages do not count.
 //!
-//! The manifest's frame can also hold an encrypted outline of a node's configuration, which older releases ignore.
+//! The manifest's frame can also hold an encrypted outline of a node's configuration.
 
 #![warn(missing_docs)]
 
@@ -66,7 +66,7 @@ pub struct Manifest {
     pub id: String,
     /// The cluster's ID, in hexadecimal. A cluster that is wiped and founded again can have the same one.
     pub cluster: String,
-    /// An ID that no other founding, recovery or restore shares, in hexadecimal. Earlier releases wrote none.
+    /// An ID that no other founding, recovery or restore shares, in hexadecimal. A stored backup may have none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub founding: Option<String>,
     /// The ID of the cluster from which this one was recovered or restored, in hexadecimal.

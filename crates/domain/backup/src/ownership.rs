@@ -24,7 +24,7 @@ impl Manifest {
         match (&self.founding, &other.founding) {
             (Some(own), Some(other)) if own == other => Owner::Same,
             (Some(_), Some(_)) => Owner::Other,
-            // An earlier release took one of them. A cluster with the same founders can only have come before this one.
+            // One of them names no founding. A cluster with the same founders can only have come before this one.
             _ if !is_recorded && self.first_change_ms.is_some_and(|first_ms| other.taken_ms < first_ms) => Owner::Other,
             _ => Owner::Same,
         }

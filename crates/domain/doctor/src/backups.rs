@@ -35,7 +35,6 @@ pub(crate) fn check(facts: &Facts) -> DoctorCheck {
             }
             format!("the latest is {age} old")
         }
-        None if !facts.is_finalized => "not recorded until the upgrade is finalized".to_owned(),
         None if facts.is_trial() => "no full backup, which is fine for a trial".to_owned(),
         None => {
             findings.add(Warning, None, "no full backup was ever recorded, so only the disks hold the data", SCHEDULE);

@@ -25,7 +25,6 @@ pub(crate) fn nodes(facts: &Facts) -> DoctorCheck {
                 "did not respond in time, and not checked",
                 "Retry if the node is starting. Otherwise check its log, CPU load and disk, and that its peer address in `tollgate cluster` is reachable.",
             ),
-            MissingReason::OlderVersion => continue,
         };
         findings.add(Error, Some(missing.node), problem, advice);
     }
@@ -67,7 +66,8 @@ fn component_advice(component: &str) -> &'static str {
 }
 
 pub(crate) fn versions(facts: &Facts) -> DoctorCheck {
-    const ADVICE: &str = "Finish the rolling upgrade. New features stay off until all nodes support them.";
+    const ADVICE: &str =
+        "Finish the rolling upgrade, or roll it back. After the last node is upgraded, no rollback is possible.";
     let mut findings = Findings::default();
     let versions: BTreeSet<&str> = facts.nodes.iter().map(|(_, node)| &*node.version).collect();
     if versions.len() > 1 {
@@ -75,9 +75,6 @@ pub(crate) fn versions(facts: &Facts) -> DoctorCheck {
             findings.add(Warning, Some(*id), &format!("version {}, unlike other nodes", node.version), ADVICE);
         }
     }
-    for older in facts.missing.iter().filter(|missing| missing.reason == MissingReason::OlderVersion) {
-        findings.add(Warning, Some(older.node), "an older version, which cannot be checked", ADVICE);
-    }
-    let note = if facts.is_finalized { "" } else { "; the upgrade is not finalized" };
+    let note = if facts.cluster.finalized { "" } else { "; the upgrade is not finalized" };
     findings.finish("versions", &format!("{}{note}", Vec::from_iter(versions).join(", ")))
 }

@@ -16,8 +16,6 @@ pub const PROXY_SAMPLES: usize = 200;
 pub struct Facts {
     /// Membership and placement.
     pub cluster: ClusterAnswer,
-    /// False from an upgrade until `tollgate cluster finalize`.
-    pub is_finalized: bool,
     /// The reports of the nodes that responded.
     pub nodes: Vec<(u64, NodeFacts)>,
     /// The other nodes.
@@ -37,16 +35,15 @@ pub struct Facts {
 }
 
 impl Facts {
-    /// Returns the facts about backups of the nodes that report them.
+    /// Returns each node's facts about backups.
     pub(crate) fn backups(&self) -> impl Iterator<Item = (u64, &BackupFacts)> + Clone {
-        self.nodes.iter().filter_map(|(id, node)| Some((*id, node.backups.as_ref()?)))
+        self.nodes.iter().map(|(id, node)| (*id, &node.backups))
     }
 
     /// Returns whether the cluster is a single local node that was never set up, and so needs no backups.
     pub(crate) fn is_trial(&self) -> bool {
         let is_bare = |node: &NodeFacts| {
-            let is_unused = |backups: &BackupFacts| !backups.is_set_up && backups.master_keys.is_empty();
-            !node.access.is_exposed && node.backups.as_ref().is_some_and(is_unused)
+            !node.access.is_exposed && !node.backups.is_set_up && node.backups.master_keys.is_empty()
         };
         self.cluster.nodes.len() == 1 && self.nodes.iter().all(|(_, node)| is_bare(node))
     }
@@ -98,9 +95,8 @@ pub struct NodeFacts {
     pub sync: Result<Duration, String>,
     /// The request deadline in effect.
     pub deadline: Duration,
-    /// How long a request waits for a slow commit. `None` from a release that waits only until the deadline.
-    #[serde(default)]
-    pub commit_timeout: Option<Duration>,
+    /// How long a request waits for a slow commit.
+    pub commit_timeout: Duration,
     /// The longest round trip to a peer.
     pub round_trip: Option<Duration>,
     /// The members with which the node has no contact.
@@ -112,14 +108,11 @@ pub struct NodeFacts {
     /// The result of connecting to each alert receiver.
     pub receivers: BTreeMap<String, Result<(), String>>,
     /// The parts of the node's configuration that are not in effect, each with its reason.
-    #[serde(default)]
     pub ignored_settings: Vec<String>,
     /// The settings that a reload has changed, and that keep their old value until a restart.
-    #[serde(default)]
     pub awaiting_restart: Vec<String>,
-    /// Its master keys and backups. `None` from a release that does not report them.
-    #[serde(default)]
-    pub backups: Option<BackupFacts>,
+    /// Its master keys and backups.
+    pub backups: BackupFacts,
 }
 
 /// Whether a node can take full backups. Nodes exchange this too, so a new field needs a default.
@@ -215,9 +208,7 @@ pub struct Access {
     /// Whether the configuration grants those scopes, so that creating a token does not revoke them.
     pub is_configured: bool,
     /// The ports whose own `auth` setting admits clients without a token.
-    #[serde(default)]
     pub open_ports: Vec<String>,
-    /// The ports without TLS. Nodes of older versions name none.
-    #[serde(default)]
+    /// The ports without TLS.
     pub plaintext_ports: Vec<String>,
 }

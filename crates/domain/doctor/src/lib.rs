@@ -30,14 +30,13 @@ pub const FACTS_TOPIC: &str = "doctor";
 /// The survey topic whose reply is a node's Unix time in milliseconds as JSON.
 pub const CLOCK_TOPIC: &str = "clock";
 
-/// The survey topic whose reply is a JSON array of [`ProxyFacts`]. Nodes of older versions do not reply to it.
+/// The survey topic whose reply is a JSON array of [`ProxyFacts`].
 pub const PROXIES_TOPIC: &str = "proxies";
 
-/// The survey topic whose reply is a JSON array of [`RejectionFacts`]. Nodes of older versions do not reply to it.
+/// The survey topic whose reply is a JSON array of [`RejectionFacts`].
 pub const REJECTIONS_TOPIC: &str = "rejected_commands";
 
-/// The survey topic whose reply is a JSON array of the names in [`LimitFacts::used`]. Nodes of older versions do not reply
-/// to it.
+/// The survey topic whose reply is a JSON array of the names in [`LimitFacts::used`].
 pub const USED_LIMITS_TOPIC: &str = "used_limits";
 
 /// Runs all checks.

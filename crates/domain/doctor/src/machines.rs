@@ -91,7 +91,7 @@ pub(crate) fn sync(facts: &Facts) -> DoctorCheck {
     let mut findings = Findings::default();
     for (id, node) in &facts.nodes {
         let mut add = |status, problem: String, advice| findings.add(status, Some(*id), &problem, advice);
-        let timeout = node.commit_timeout.unwrap_or(node.deadline);
+        let timeout = node.commit_timeout;
         match &node.sync {
             Err(error) => add(
                 Error,

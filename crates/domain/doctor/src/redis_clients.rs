@@ -65,7 +65,6 @@ fn describe(reason: RejectionReason) -> (&'static str, &'static str) {
         RejectionReason::NoRoom => {
             ("there is no capacity for a new key", "Raise `max_memory` or `max_buckets`, or give the keys an expiry.")
         }
-        RejectionReason::Upgrading => ("some node runs a release without counters", "Upgrade and start every node."),
         RejectionReason::Unauthorized => {
             ("the client is not authorized", "Set its password to a token with the scope `acquire`.")
         }

@@ -39,8 +39,6 @@ pub enum RejectionReason {
     WrongType,
     /// The memory cap leaves no capacity for a new key.
     NoRoom,
-    /// Some node runs a release without counters.
-    Upgrading,
     /// The password is missing or wrong, or the token lacks the scope.
     Unauthorized,
 }
@@ -55,7 +53,6 @@ impl RejectionReason {
             Self::CrossSlot => "cross_slot",
             Self::WrongType => "wrong_type",
             Self::NoRoom => "no_room",
-            Self::Upgrading => "upgrading",
             Self::Unauthorized => "unauthorized",
         }
     }

@@ -17,7 +17,7 @@ fn healthy() -> Facts {
     let member = |id| json!({"id": id, "http": null, "peer": "a:1", "alive": true, "leads": 1, "duty": "serving", "zone": format!("z{id}")});
     let members = [1, 2, 3].map(member);
     let survives = json!({"nodes": 1, "zones": 1, "regions": 0, "is_balanced": true, "risks": []});
-    let cluster = json!({"nodes": members, "shards": [], "ready": true, "survives": survives});
+    let cluster = json!({"nodes": members, "shards": [], "ready": true, "finalized": true, "survives": survives});
     let node = NodeFacts {
         version: "1.0.0".to_owned(),
         impaired: BTreeMap::new(),
@@ -26,16 +26,15 @@ fn healthy() -> Facts {
         disk: disk(FileSystem::Persistent, 79),
         sync: Ok(10 * MS),
         deadline: 100 * MS,
-        commit_timeout: Some(1_000 * MS),
+        commit_timeout: 1_000 * MS,
         round_trip: Some(33 * MS),
         unreachable: Vec::new(),
         certificates: certificate(80, 10),
         access: Access { is_exposed: true, uses_tls: true, ..Access::default() },
         receivers: [("slack".to_owned(), Ok(()))].into(),
-        backups: Some(BackupFacts { master_keys: vec![7], ..BackupFacts::default() }),
+        backups: BackupFacts { master_keys: vec![7], ..BackupFacts::default() },
     };
     Facts {
-        is_finalized: true,
         cluster: serde_json::from_value(cluster).expect("the cluster is valid"),
         nodes: (1..=3).map(|id| (id, node.clone())).collect(),
         missing: Vec::new(),
@@ -86,7 +85,9 @@ fn finds_at_node(expected: &str, change: impl FnOnce(&mut NodeFacts)) {
 
 #[test]
 fn an_upgrade_that_is_not_finalized_is_named_without_a_warning() {
-    let report = diagnose(&Facts { is_finalized: false, ..healthy() });
+    let mut facts = healthy();
+    facts.cluster.finalized = false;
+    let report = diagnose(&facts);
     let versions = report.checks.iter().find(|check| check.name == "versions").expect("the check exists");
     assert_eq!((&*versions.summary, versions.findings.len()), ("1.0.0; the upgrade is not finalized", 0));
 }
@@ -127,11 +128,9 @@ fn the_worst_finding_sets_the_status() {
 #[test]
 fn a_slow_sync_is_an_error_only_if_requests_would_time_out() {
     finds_at_node("sync Warning [2] a sync takes 500ms", |node| node.sync = Ok(500 * MS));
-    for commit_timeout in [Some(100 * MS), None] {
-        finds_at_node("sync Error [2] a sync takes 51ms, too long for the commit timeout of 100ms", |node| {
-            (node.sync, node.commit_timeout) = (Ok(51 * MS), commit_timeout);
-        });
-    }
+    finds_at_node("sync Error [2] a sync takes 51ms, too long for the commit timeout of 100ms", |node| {
+        (node.sync, node.commit_timeout) = (Ok(51 * MS), 100 * MS);
+    });
 }
 
 #[test]
@@ -159,11 +158,9 @@ fn machine_problems_name_their_node() {
 
 #[test]
 fn unchecked_and_outdated_nodes_are_reported() {
-    for (reason, expected) in [
-        (MissingReason::Down, "nodes Error [4] down"),
-        (MissingReason::Timeout, "nodes Error [4] did not respond"),
-        (MissingReason::OlderVersion, "versions Warning [4] an older"),
-    ] {
+    for (reason, expected) in
+        [(MissingReason::Down, "nodes Error [4] down"), (MissingReason::Timeout, "nodes Error [4] did not respond")]
+    {
         finds(expected, |facts| facts.missing.push(MissingNode { node: 4, reason }));
     }
     finds("nodes Warning [1] drained", |facts| facts.cluster.nodes[0].duty = NodeDuty::Draining);
@@ -308,21 +305,16 @@ fn the_findings_about_limits_are_bounded() {
     assert!(lines[20].contains("the findings of 9980 further limits are omitted"), "{}", lines[20]);
 }
 
-fn backups(node: &mut NodeFacts) -> &mut BackupFacts {
-    node.backups.as_mut().expect("the node reports them")
-}
-
 #[test]
 fn a_missing_old_or_failed_backup_is_found() {
     finds("backups Warning [] no full backup was ever recorded", |facts| facts.backup_age_ms = None);
     finds("backups Warning [] the latest full backup is 3d old", |facts| facts.backup_age_ms = Some(72 * 3_600_000));
     finds_at_node("backups Error [2] the last full backup failed: no leader", |node| {
-        backups(node).unfinished = Some(UnfinishedBackup::Failed("no leader".to_owned()));
+        node.backups.unfinished = Some(UnfinishedBackup::Failed("no leader".to_owned()));
     });
     finds_at_node("backups Warning [2] the last full backup was not reported", |node| {
-        backups(node).unfinished = Some(UnfinishedBackup::Unconfirmed);
+        node.backups.unfinished = Some(UnfinishedBackup::Unconfirmed);
     });
-    assert_eq!(findings(|facts| (facts.backup_age_ms, facts.is_finalized) = (None, false)), [""; 0]);
 }
 
 #[test]
@@ -331,7 +323,7 @@ fn a_missing_wrong_or_different_master_key_is_found() {
     type Keys = [(&'static [u64], u64); 3];
     let set = |facts: &mut Facts, keys: Keys| {
         for ((_, node), (keys, unreadable)) in facts.nodes.iter_mut().zip(keys) {
-            (backups(node).master_keys, backups(node).unreadable_keys) = (keys.to_vec(), unreadable);
+            (node.backups.master_keys, node.backups.unreadable_keys) = (keys.to_vec(), unreadable);
         }
     };
     let cases: [(&str, Keys); 6] = [
@@ -346,5 +338,4 @@ fn a_missing_wrong_or_different_master_key_is_found() {
         finds(&format!("master_key {expected}"), |facts| set(facts, keys));
     }
     assert_eq!(findings(|facts| set(facts, [(&[8, 7], 0), (&[7, 8], 0), (&[7, 8], 0)])), [""; 0], "a rotation");
-    assert_eq!(findings(|facts| facts.nodes[0].1.backups = None), [""; 0], "an earlier release");
 }

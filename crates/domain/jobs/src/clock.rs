@@ -1,4 +1,5 @@
-//! Stores the time of the last log entry. Its location shows whether the group uses encoding extension 4.
+//! Stores the time of the last log entry. Its location shows whether the group uses the extended rules: see
+//! [`crate::extension`].
 
 use tollgate_kv::{Read, Store, StoreError, Table};
 
@@ -11,11 +12,11 @@ const TOMBSTONE: Table<u8, ()> = Table::new(23);
 const ORIGINAL_KEY: u8 = 0;
 const EXTENDED_KEY: u8 = 1;
 
-/// Records an entry's time. Returns the time to apply it at, and whether the rules of extension 4 apply.
+/// Records an entry's time. Returns the time to apply it at, and whether the extended rules apply.
 pub(crate) fn advance(store: &mut dyn Store, proposed: Time, extends: bool) -> Result<(Time, bool), StoreError> {
     let (last, was_extended) = load(store.as_read())?;
     if extends && !was_extended {
-        // An older release fails to decode this record and stops. It would otherwise ignore a maximum cost.
+        // Nothing reads this record, but every replica must write the same ones.
         TOMBSTONE.put(store, &ORIGINAL_KEY, &())?;
     }
 
@@ -39,12 +40,4 @@ fn load(store: &dyn Read) -> Result<(Time, bool), StoreError> {
 /// See [`StoreError`].
 pub fn last_time(store: &dyn Read) -> Result<Time, StoreError> {
     Ok(load(store)?.0)
-}
-
-/// Returns whether the group has applied an entry of encoding extension 4.
-///
-/// # Errors
-/// See [`StoreError`].
-pub fn is_extended(store: &dyn Read) -> Result<bool, StoreError> {
-    Ok(load(store)?.1)
 }

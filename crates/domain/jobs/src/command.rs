@@ -150,9 +150,9 @@ pub enum Change {
     DeleteFile(FileId),
     /// Fires the timers that are due.
     Tick,
-    /// Adds entries to the spend ledger. Requires encoding extension 3.
+    /// Adds entries to the spend ledger.
     Ledger(LedgerBatch),
-    /// A change with its fields of encoding extension 4. The first one switches the group to that extension's rules.
+    /// A change with its extension. The first one switches the group to the extended rules.
     /// The variants below occur only inside it. See [`Change::extended`].
     Extended(Box<Extended<Self>>),
     /// Runs the messages that a batch's cancellation or expiry ended. For a running batch, only sets the given values.
@@ -180,10 +180,9 @@ pub enum Change {
     ClearTrouble(QueueName),
     /// Replaces the encrypted secrets of a batch's webhook, if the batch exists and has one.
     SetWebhookSecrets(BatchId, Vec<u8>),
-    /// Changes a provider batch. Requires encoding extension 11.
+    /// Changes a provider batch.
     ProviderBatch(Box<ProviderStep>),
-    /// Adds the usage of calls whose reports came too late, if their messages were cancelled while they ran. Requires
-    /// encoding extension 15.
+    /// Adds the usage of calls whose reports came too late, if their messages were cancelled while they ran.
     BillCancelled(Vec<(MessageId, Usage)>),
 }
 
@@ -352,10 +351,10 @@ pub enum Refusal {
     /// The lease has expired or was revoked.
     #[error("the message's lease has expired or was revoked")]
     StaleLease,
-    /// The call could exceed the batch's maximum cost. Requires encoding extension 4.
+    /// The call could exceed the batch's maximum cost.
     #[error("the call could exceed the batch's maximum cost")]
     OverMaxCost,
-    /// Retention has deleted the payloads and results. Requires encoding extension 4.
+    /// Retention has deleted the payloads and results.
     #[error("the batch's requests and results have expired and were deleted; submit a new batch")]
     ResultsExpired,
 }

@@ -1,4 +1,4 @@
-//! The fields of batches, messages and calls that belong to encoding extension 4.
+//! The fields of batches, messages and calls that follow their base layout: see [`crate::extension`].
 
 use serde::{Deserialize, Serialize};
 

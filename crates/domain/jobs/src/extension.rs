@@ -1,7 +1,11 @@
-//! Encoding extension 4: how its fields are stored and sent, and the fallback while a member lacks it.
+//! How the extension of a job record is stored and sent: the fields that follow its base layout.
 //!
-//! The fields are marked `#[serde(skip)]`, so each type keeps the layout of `29a42c8`. They follow the record in a
-//! table, and the whole change or query result in a message between nodes.
+//! These fields are marked `#[serde(skip)]`. They follow the record in a table, and the whole change or query result in
+//! a message between nodes.
+//!
+//! A group applies its entries by the *base rules* until its first [`Change::Extended`], and by the *extended rules* from
+//! then on. Neither the base rules nor the layouts can move to the migration. Each replica replays its own log from its
+//! own position, and must write the same records as a replica that applied those entries when they were proposed.
 
 use serde::{Deserialize, Serialize};
 use tollgate_kv::{Extended, Extensible};
@@ -9,32 +13,28 @@ use tollgate_kv::{Extended, Extensible};
 use crate::batch::Progress;
 use crate::command::Change;
 use crate::details::{BatchOptions, BatchState, CallDetails, MessageDetails, MessageState, ProgressDetails};
-use crate::message::{CallResult, MAX_UNEXTENDED_MESSAGE_BYTES, Message, MessagePhase, WaitCause};
-use crate::query::{Found, Query};
+use crate::message::{CallResult, MAX_UNEXTENDED_MESSAGE_BYTES, Message, MessagePhase};
+use crate::query::Found;
 use crate::queue::Queue;
-use crate::webhook::{AttemptOutcome, Delivery};
+use crate::webhook::Delivery;
 
 impl Change {
-    /// Returns whether extension 4 adds fields or rules to this change. Other changes do not prevent a rollback.
-    pub fn uses_extension(&self) -> bool {
-        self.needs_extension()
-            || matches!(
-                self,
-                Self::Submit { .. }
-                    | Self::Report(_)
-                    | Self::Redrive(_)
-                    | Self::CancelMessage(_)
-                    | Self::NoteDelivery { .. }
-            )
+    /// Returns the form to propose, which includes the change's extension and selects the extended rules if it needs them.
+    #[must_use]
+    pub fn extended(self) -> Self {
+        if self.uses_extension() { Self::Extended(Box::new(Extended(self))) } else { self }
     }
 
-    /// Returns whether a node without extension 4 would reject this change or ignore one of its settings.
-    pub fn needs_extension(&self) -> bool {
+    fn uses_extension(&self) -> bool {
         match self {
             Self::PutQueue { settings, .. } => !settings.defaults.is_empty(),
-            Self::Submit { batch, .. } => batch.options != BatchOptions::default(),
             Self::AppendPayload { part, bytes, .. } => *part as usize * bytes.len() > MAX_UNEXTENDED_MESSAGE_BYTES,
-            Self::Extended(_)
+            Self::Submit { .. }
+            | Self::Report(_)
+            | Self::Redrive(_)
+            | Self::CancelMessage(_)
+            | Self::NoteDelivery { .. }
+            | Self::Extended(_)
             | Self::Resume { .. }
             | Self::DeleteOutput(..)
             | Self::ReserveCost { .. }
@@ -43,52 +43,6 @@ impl Change {
             | Self::ProviderBatch(_)
             | Self::BillCancelled(_) => true,
             _ => false,
-        }
-    }
-
-    /// Returns the form to propose when all members support extension 4.
-    #[must_use]
-    pub fn extended(self) -> Self {
-        if self.uses_extension() { Self::Extended(Box::new(Extended(self))) } else { self }
-    }
-
-    /// Returns the form that release `29a42c8` reads, or `None` if the change needs extension 4.
-    pub fn without_extension(mut self) -> Option<Self> {
-        match &mut self {
-            Self::Report(reports) => reports.iter_mut().for_each(|report| strip(&mut report.result)),
-            Self::NoteDelivery { outcome, .. } => {
-                if let AttemptOutcome::RetryAfter(reason, _) = outcome {
-                    *outcome = AttemptOutcome::Failed(std::mem::take(reason));
-                }
-            }
-            _ => {}
-        }
-        (!self.needs_extension()).then_some(self)
-    }
-}
-
-fn strip(result: &mut CallResult) {
-    result.set_extension(CallDetails::default());
-    if let CallResult::Waiting { wait_ms, cause, .. } = *result {
-        *result = CallResult::Postponed { wait_ms, is_limited: cause == WaitCause::Limit };
-    }
-}
-
-impl Found {
-    /// Derives the expiry details of a result that was sent without extension 4.
-    pub fn infer_extension(&mut self, query: &Query) {
-        match (self, query) {
-            (Self::Batches(batches), _) => {
-                for (batch, progress) in batches {
-                    progress.details.expires_unix_ms = batch.original_expiry_unix_ms();
-                }
-            }
-            (Self::Messages(messages), Query::TheseMessages(_) | Query::Messages { with_contents: true, .. }) => {
-                for found in messages {
-                    found.details.is_emptied = found.payload.is_empty();
-                }
-            }
-            _ => {}
         }
     }
 }

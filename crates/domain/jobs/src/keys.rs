@@ -86,7 +86,7 @@ fn pass_to_earliest(
     name: &(QueueName, String),
     picked: &MessageRecord,
 ) -> Result<bool, StoreError> {
-    // Messages that were submitted before extension 4 are registered here.
+    // Messages that were submitted under the base rules are registered here.
     register(transaction, &picked.of.batch, picked.id, &picked.message)?;
     let holder = KEYS.get(transaction.read(), name)?;
     if let Some(id) = holder.filter(|id| *id != picked.id) {

@@ -71,7 +71,7 @@ pub use batch::{
     Batch, BatchPhase, Closed, Completion, Ended, IdempotencyKey, MAX_BATCH_BYTES, MAX_MESSAGES, NewBatch, Progress,
     Usage,
 };
-pub use clock::{is_extended, last_time};
+pub use clock::last_time;
 pub use command::{
     Applied, Change, Command, DeadPlace, LeaseRequest, LeasedMessage, MAX_LOG_LINE_CHARACTERS, Redrive, Refusal,
     Selection, Time, WorkerBeat,

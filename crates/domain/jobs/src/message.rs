@@ -10,7 +10,7 @@ use crate::ids::{MessageId, WorkerId};
 /// Maximum size of a message, in bytes.
 pub const MAX_MESSAGE_BYTES: usize = 16 << 20;
 
-/// Maximum size of a message without encoding extension 4, in bytes.
+/// Maximum size of a message under the base rules, in bytes.
 pub(crate) const MAX_UNEXTENDED_MESSAGE_BYTES: usize = 1 << 20;
 
 /// A message in a batch submission.
@@ -163,7 +163,7 @@ pub enum CallResult {
         /// Whether a Tollgate limit denied the call. If so, the queue's `on_limit` applies.
         is_limited: bool,
     },
-    /// Like [`CallResult::Postponed`], with a reason. Requires encoding extension 4.
+    /// Like [`CallResult::Postponed`], with a reason.
     Waiting {
         /// Milliseconds before the message may be leased again.
         wait_ms: i64,

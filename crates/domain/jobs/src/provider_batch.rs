@@ -7,7 +7,7 @@
 //! ```
 //!
 //! Its messages stay leased, to [`WorkerId::PROVIDER`](crate::WorkerId::PROVIDER). Only the node that commits `Sending`
-//! submits it, and only once. A retry is a new provider batch. These records are encoding extension 11.
+//! submits it, and only once. A retry is a new provider batch.
 
 use std::fmt;
 

@@ -23,7 +23,7 @@ use crate::{provider_views, views, waiting};
 /// A page ends early once its payloads, responses and defaults reach this size.
 pub const PAGE_BYTES: usize = 1 << 20;
 
-/// A payload is split after this size, to fit in a frame between nodes. Only extension 4 allows such payloads.
+/// A payload is split after this size, to fit in a frame between nodes.
 const PAYLOAD_PAGE_BYTES: usize = 2 << 20;
 
 /// Maximum number of records in a page.
@@ -81,15 +81,15 @@ pub enum Query {
         /// Receiver URLs and origins to exclude.
         without: BTreeSet<String>,
     },
-    /// A read of the spend ledger. Requires peer revision 5.
+    /// A read of the spend ledger.
     Ledger(LedgerQuery),
-    /// The rest of a large payload, starting at the given part. Requires peer revision 7.
+    /// The rest of a large payload, starting at the given part.
     Payload(MessageId, u32),
     /// The provider batches that are sealed and not finished. The result can exceed a frame between nodes.
     ProviderBatches,
-    /// A page of a provider batch's members, starting after the given index. Requires peer revision 16.
+    /// A page of a provider batch's members, starting after the given index.
     Members(ProviderBatchId, Option<u32>),
-    /// The units that provider batches have reserved from each of these budget buckets. Requires peer revision 16.
+    /// The units that provider batches have reserved from each of these budget buckets.
     BudgetHolds(Vec<u128>),
 }
 

@@ -11,7 +11,7 @@ mod summaries;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use tollgate_kv::MemoryStore;
+use tollgate_kv::{Extensible, MemoryStore};
 
 use crate::webhook::SCHEDULE_MS;
 use crate::*;
@@ -27,8 +27,21 @@ struct Group {
     index: u64,
     now_ms: i64,
     requests: u64,
-    /// Whether changes are proposed without encoding extension 4.
-    has_older_member: bool,
+    /// Whether the entries are those of a stored log that has no extensions.
+    replays_base_log: bool,
+}
+
+/// Returns a change as a log without extensions stores it.
+fn base_entry(mut change: Change) -> Change {
+    if let Change::Report(reports) = &mut change {
+        for Report { result, .. } in reports {
+            result.set_extension(Default::default());
+            if let CallResult::Waiting { wait_ms, cause, .. } = *result {
+                *result = CallResult::Postponed { wait_ms, is_limited: cause == WaitCause::Limit };
+            }
+        }
+    }
+    change
 }
 
 fn lease_request(number: u64, most: u32, request: u64) -> Change {
@@ -123,11 +136,7 @@ impl Group {
 
     /// Makes a change, and checks the whole state after it.
     fn make(&mut self, change: Change) -> Applied {
-        let change = if self.has_older_member {
-            change.without_extension().expect("it has a fallback")
-        } else {
-            change.extended()
-        };
+        let change = if self.replays_base_log { base_entry(change) } else { change.extended() };
         self.index += 1;
         let time = Time { now_ms: self.now_ms, unix_ms: self.now_ms };
         let applied = apply(&mut self.store, self.index, &Command { time, change: change.clone() }).expect("memory");
@@ -826,7 +835,7 @@ fn results_and_counts_are_removed_in_their_time() {
     assert_eq!(group.progress(1).messages(), 700);
     group.pass(23 * DAY);
     assert_eq!(views::batch(&group.store, batch(1)), Ok(None));
-    // The queue's counters and the marker of extension 4 remain.
+    // The queue's counters and the marker of the extended rules remain.
     assert!(group.store.len() <= before + 2, "{} records are left, {before} were there", group.store.len());
 }
 

@@ -39,10 +39,10 @@ pub(crate) enum Timer {
     Empty(BatchId, u32),
     /// Removes a batch, unless it was redriven since this ending.
     Remove(BatchId, u32),
-    /// Continues scheduling the messages of a queue's resumed batches. Requires encoding extension 4.
+    /// Continues scheduling the messages of a queue's resumed batches.
     Restage(QueueName),
-    /// Continues clearing a queue's account trouble, after the given batch. Requires encoding extension 4.
+    /// Continues clearing a queue's account trouble, after the given batch.
     ClearTrouble(QueueName, BatchId),
-    /// Seals a provider batch, or continues removing it. Requires encoding extension 11.
+    /// Seals a provider batch, or continues removing it.
     ProviderBatch(ProviderBatchId),
 }

@@ -17,7 +17,7 @@ pub(crate) struct Transaction<'a> {
     /// Position of the entry in the log.
     pub(crate) index: u64,
     pub(crate) time: Time,
-    /// Whether the rules of encoding extension 4 apply. If not, the entry must write the same records as in `29a42c8`.
+    /// Whether the extended rules apply. The base rules must never change: see [`crate::extension`].
     pub(crate) is_extended: bool,
     /// Number of records processed, used to defer excess work to the next entry.
     pub(crate) work: usize,

@@ -144,7 +144,6 @@ pub enum AttemptOutcome {
     Failed(String),
     /// The receiver returned 410, so there are no more attempts.
     Gone,
-    /// A retryable failure, with its description and the receiver's minimum delay in milliseconds. Requires encoding
-    /// extension 4.
+    /// A retryable failure, with its description and the receiver's minimum delay in milliseconds.
     RetryAfter(String, i64),
 }

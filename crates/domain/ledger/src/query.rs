@@ -18,7 +18,7 @@ const PAGE_ROWS: usize = 500;
 /// A read that a node sends to the leader.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub enum LedgerQuery {
-    /// Whether any batch has been applied.
+    /// Whether any batch has been applied. Only the previous release asks, and the variants are encoded by position.
     IsInUse,
     /// The page of a report that follows the cursor.
     Spend(SpendQuery, Option<Box<SpendKey>>),

@@ -144,11 +144,6 @@ impl Catalog {
         &self.routes
     }
 
-    /// Returns whether any provider or route needs encoding extension 3.
-    pub fn is_extended(&self) -> bool {
-        self.providers.values().any(|provider| provider.is_extended()) || self.routes.values().any(Route::is_extended)
-    }
-
     /// Adds or replaces a provider and returns the old one. Changing its kind, URL or models invalidates the cache.
     ///
     /// # Errors

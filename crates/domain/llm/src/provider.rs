@@ -1,7 +1,5 @@
 //! Provider definitions: URL, API key, models, prices and limits.
 
-mod stored;
-
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -94,8 +92,7 @@ pub struct Prices {
 }
 
 impl Prices {
-    /// Stands for an omitted `input` or `output`, which the stored format cannot express. `29a42c8` reads it as a
-    /// negligible price, so a rolling upgrade needs no encoding extension.
+    /// Stands for an omitted `input` or `output`, which the stored format cannot express.
     const OMITTED: u64 = 1;
 
     /// Stores the prices of an entry in `models`. Returns `None` if it has neither an input nor an output price.
@@ -156,7 +153,6 @@ pub struct OutboundProxy {
 
 /// An upstream LLM API.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
-#[serde(from = "stored::StoredProvider", into = "stored::StoredProvider")]
 pub struct Provider {
     /// The kind of provider.
     pub kind: ProviderKind,

@@ -1,7 +1,5 @@
 //! Routes: which providers serve a call, and in which order they are tried.
 
-mod stored;
-
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -36,7 +34,7 @@ pub enum OnLimit {
 }
 
 /// A provider of a route.
-#[derive(Clone, Debug, Eq, PartialEq)]
+#[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct RouteProvider {
     /// The provider ID.
     pub id: String,
@@ -57,7 +55,6 @@ impl RouteProvider {
 
 /// A set of providers and the policy for calling them.
 #[derive(Clone, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
-#[serde(from = "stored::StoredRoute", into = "stored::StoredRoute")]
 pub struct Route {
     /// The providers that serve the route.
     pub providers: Vec<RouteProvider>,

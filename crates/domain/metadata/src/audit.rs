@@ -23,7 +23,7 @@ pub const MAX_AUDITED: usize = 10_000;
 
 /// Maximum encoded size of the entries, which can each hold two versions of a limit. The latest entry is always
 /// retained.
-pub const MAX_AUDITED_BYTES: usize = 4 << 20;
+pub const MAX_AUDITED_BYTES: usize = 12 << 20;
 
 /// Author of a change.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
@@ -94,11 +94,11 @@ pub enum AuditEvent {
     ModeChosen(Mode, i64),
     /// Adaptive batch sizing was frozen (`true`) or resumed (`false`).
     SizesFrozen(bool),
-    /// A lane's size bounds were set or removed. This variant is part of encoding extension 6.
+    /// A lane's size bounds were set or removed.
     SizesBounded(String, Option<SizeBounds>),
-    /// An upgrade was finalized, so shards share groups. This variant is part of encoding extension 9.
+    /// The cluster version rose.
     UpgradeFinalized,
-    /// The replication factor changed. This variant and the following ones are part of encoding extension 10.
+    /// The replication factor changed.
     ReplicationChanged { before: u32, after: u32 },
     /// A full backup that began at this Unix millisecond was completed.
     FullBackup(i64),
@@ -106,7 +106,7 @@ pub enum AuditEvent {
     Corrected(Box<BucketCorrection>),
     /// The cluster was created from the data directories of another one, or from its backup of this Unix millisecond.
     Recovered { predecessor: u128, backup_ms: Option<i64> },
-    /// The pause of a restored cluster was ended. This variant is part of encoding extension 13.
+    /// The pause of a restored cluster was ended.
     Resumed,
 }
 
@@ -201,7 +201,7 @@ impl Before {
             Change::AddNode(node, peer) => AuditEvent::NodeExpected(*node, peer.clone()),
             Change::RemoveNode(node) => AuditEvent::NodeRemoved(*node),
             Change::CancelRemoval(node) => AuditEvent::NodeDrained(*node, false),
-            Change::ShareGroups => AuditEvent::UpgradeFinalized,
+            Change::RaiseVersion(_) => AuditEvent::UpgradeFinalized,
             Change::SetReplication(after) if *after == state.replication() => return Self::Event(None),
             Change::SetReplication(after) => {
                 AuditEvent::ReplicationChanged { before: state.replication(), after: *after }
@@ -230,7 +230,6 @@ impl Before {
             | Change::Introduce { .. }
             | Change::Locate { .. }
             | Change::NoteTokenUse(..)
-            | Change::UseInlineLimit(_)
             | Change::Signed(_) => return Self::Event(None),
         }))
     }
@@ -270,7 +269,7 @@ mod tests {
     #[test]
     fn the_oldest_entries_are_evicted_beyond_the_maximum_count_or_size() {
         for (count, bytes, kept) in
-            [(MAX_AUDITED + 1, 10, MAX_AUDITED), (50, 1 << 19, 7), (3, 2 * MAX_AUDITED_BYTES, 1)]
+            [(MAX_AUDITED + 1, 10, MAX_AUDITED), (50, 1 << 19, 23), (3, 2 * MAX_AUDITED_BYTES, 1)]
         {
             let audit = trail(count, bytes);
             let numbers: Vec<_> = audit.entries().map(|entry| entry.number as usize).collect();

@@ -16,9 +16,6 @@ pub enum ChangeError {
     /// The cluster has the maximum number of limits.
     #[error("the cluster has reached the maximum of {MAX_LIMITS} limits")]
     TooManyLimits,
-    /// The number of inline limits has reached `inline_limits`.
-    #[error("the number of distinct inline limits has reached `inline_limits`")]
-    TooManyInlineLimits,
     /// No node has this id.
     #[error("no such node")]
     UnknownNode,
@@ -99,37 +96,14 @@ pub enum ChangeFailure {
     /// The metadata group has stopped on its leader after a disk failure.
     #[error("the metadata group has stopped on its leader")]
     GroupStopped,
-    /// A member may not be able to decode the change. This is never sent to another node.
-    #[error("the first `max_loss` can be set only while every node is up and runs a version that supports it")]
-    OlderPeer,
-    /// A member may not be able to decode the provider or route. This is never sent to another node.
+    /// The format of the cluster's version cannot hold the change, so it was not proposed.
     #[error(
-        "`prices`, `other_models`, `proxy`, `stream_usage`, `idle_timeout_ms`, `translate` and a route provider's `model` can first be set only while every node is up and runs a version that supports them"
+        "this change needs the new release on every node; finish the upgrade, and check it with `tollgate cluster finalize`"
     )]
-    OlderLlmPeer,
-    /// A member may not be able to decode size bounds. This is never sent to another node.
-    #[error("batch size bounds require every node to run a version that supports them")]
-    OlderSizingPeer,
-    /// A member may not be able to decode a regional limit. This is never sent to another node.
-    #[error("`scope: region` requires every node to run a version that supports it")]
-    OlderRegionPeer,
-    /// A member may not be able to decode the cancellation of a removal. This is never sent to another node.
-    #[error("the node is leaving, and cancelling that requires every node to run a version that supports it")]
-    OlderRemovalPeer,
-    /// A member may not be able to read shared groups. This is never sent to another node.
-    #[error("node {0} is down or runs an older version; start or upgrade it, then finalize again")]
-    OlderSharingPeer(crate::NodeId),
-    /// A member may not be able to read encoding extension 10, or a joining node extension 13.
-    #[error("this operation requires every node to run a version that supports it; upgrade or remove the others")]
-    OlderRecoveryPeer,
-    /// A member may not be able to read encoding extension 12. This is never sent to another node.
-    #[error(
-        "`except`, `replaces`, networks and routes such as `/search` require every node to run version 0.4.0 or later; upgrade or start the others"
-    )]
-    OlderMatchingPeer,
-    /// A member cannot store the shards that would move to it. This is never sent to another node.
-    #[error("node {0} cannot write to its disk; `tollgate cluster` shows why; repair it, then finalize again")]
-    FaultyDisk(crate::NodeId),
+    UpgradePending,
+    /// The node that registers does not support the cluster's version.
+    #[error("this node runs a release that is too old for the cluster; upgrade it")]
+    NodeTooOld,
 }
 
 /// Converts the result of a rejected change into an error.
@@ -143,7 +117,6 @@ pub fn checked(applied: Applied) -> Result<Applied, ChangeError> {
         Applied::Alerts(AlertsApplied::TooMany) => Err(ChangeError::TooManySilences),
         Applied::UnknownLimit => Err(ChangeError::UnknownLimit),
         Applied::TooManyLimits => Err(ChangeError::TooManyLimits),
-        Applied::TooManyInlineLimits => Err(ChangeError::TooManyInlineLimits),
         Applied::UnknownNode => Err(ChangeError::UnknownNode),
         Applied::TooManyNodes => Err(ChangeError::TooManyNodes),
         Applied::OtherData => Err(ChangeError::OtherData),

@@ -14,7 +14,4 @@ pub enum DiskFault {
     /// A write has been waiting for seconds.
     #[error("the disk hangs: a write has not completed for seconds")]
     Stalled,
-    /// An older release announces that it must not lead, but does not say why.
-    #[error("it is stopping or cannot write to its disk, and runs an older version that does not report which")]
-    Unspecified,
 }

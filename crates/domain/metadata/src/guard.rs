@@ -63,7 +63,7 @@ pub enum GuardEntry {
     Sizes { are_frozen: bool, by: String, at_ms: i64 },
     /// The breaker of a lane has changed.
     Breaker { lane: String, to: BreakerRecord, calls: Calls, at_ms: i64 },
-    /// Sets or removes the size bounds of a lane. This variant is part of encoding extension 6.
+    /// Sets or removes the size bounds of a lane.
     Bounds { lane: String, to: Option<SizeBounds> },
 }
 

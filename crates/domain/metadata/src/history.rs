@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 /// The largest replication factor.
 pub const MAX_REPLICATION: u32 = 7;
 
-/// Additions to a cluster's [`Identity`](crate::state::Identity), which never changes. This is encoding extension 10.
+/// Additions to a cluster's [`Identity`](crate::state::Identity), which never changes.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 pub struct History {
     /// The replication factor, if an operator has changed it.

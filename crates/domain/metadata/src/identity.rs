@@ -37,16 +37,16 @@ impl Identity {
 
     /// Returns the ID under which the cluster appears in Redis, alerts and audit files. It never changes.
     ///
-    /// An unmarked cluster appears under [`Self::cluster`]. Either that is random, or an earlier release has created
-    /// the cluster and has already published it. Nodes of both releases must then agree on it during an upgrade.
+    /// An unmarked cluster appears under [`Self::cluster`]. Either that is random, or the cluster was created without a
+    /// mark and has already published it. This cannot be migrated, because Redis keys contain the ID.
     pub fn public_id(&self) -> u128 {
         if self.secret.ends_with(&self.mark()) { self.founding_id() } else { self.cluster }
     }
 
     /// Marks a new cluster whose [`Self::cluster`] is not unique, so that it appears under its founding ID.
     ///
-    /// The mark replaces the end of the secret, which keeps 192 random bits. Unlike a new field, it lets nodes of
-    /// earlier releases join. It depends on the cluster ID, so the random ID of a recovered cluster is unmarked.
+    /// The mark replaces the end of the secret, which keeps 192 random bits. It depends
+    /// on the cluster ID, so the random ID of a recovered cluster is unmarked.
     #[must_use]
     pub fn marked(mut self) -> Self {
         let (mark, start) = (self.mark(), self.secret.len() - MARK_BYTES);

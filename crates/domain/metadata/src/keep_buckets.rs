@@ -6,7 +6,7 @@ use crate::state::{Change, ClusterState};
 
 impl ClusterState {
     /// Makes the limits of a change keep their buckets. The leader calls this before it proposes the change, so that
-    /// all versions apply the entry identically.
+    /// the entry means the same whatever release applies it.
     pub fn keep_buckets(&self, change: &mut Change) {
         let keep = |limit: &mut Limit| {
             if let Some((_, present)) = self.limits().get(limit.name.as_str()) {

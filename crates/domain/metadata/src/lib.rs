@@ -14,11 +14,10 @@ pub mod disk_fault;
 pub mod file_review;
 pub mod guard;
 pub mod handovers;
-mod header;
+pub mod header;
 pub mod history;
 pub mod home_shards;
 mod identity;
-pub mod inline_limits;
 pub mod join_tokens;
 mod keep_buckets;
 pub mod limit_files;
@@ -36,6 +35,7 @@ pub mod state;
 pub mod survival;
 pub mod tolerance;
 pub mod topology;
+pub mod version;
 pub mod view;
 
 /// Number of a node in its cluster.

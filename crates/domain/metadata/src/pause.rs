@@ -6,7 +6,7 @@ use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
-/// The time from a cluster's latest restore until an operator resumed it. This is part of encoding extension 13.
+/// The time from a cluster's latest restore until an operator resumed it.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct Pause {
     /// When the pause began, in Unix milliseconds.

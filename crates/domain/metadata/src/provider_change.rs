@@ -44,15 +44,6 @@ pub enum ProviderChange {
 }
 
 impl ProviderChange {
-    /// Returns whether the change stores a provider or route that needs encoding extension 3.
-    pub fn is_extended(&self) -> bool {
-        match self {
-            Self::Put(_, update, _) => update.after.is_extended(),
-            Self::PutRoute(_, route) => route.is_extended(),
-            Self::Delete(_) | Self::DeleteRoute(_) | Self::Invalidate(_) | Self::Configured(..) => false,
-        }
-    }
-
     /// Returns the provider limits that the change defines.
     pub(crate) fn limits(&self) -> &[Limit] {
         match self {

@@ -68,7 +68,7 @@ mod tests {
             let identity =
                 Identity { cluster: 1, secret: [0; 32], shards: 16, job_groups: 4, replication: 3, founders };
             let mut state = ClusterState::default();
-            state.apply(&Command::Found(identity));
+            state.apply(&Command::Found { identity, sharing: crate::sharing::Sharing::Off, version: 0 });
             assert_eq!(risk(&state, removed, &up.iter().copied().collect()), expected, "{removed} of {nodes}, {up:?}");
         }
     }

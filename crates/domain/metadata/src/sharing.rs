@@ -11,10 +11,10 @@ use crate::GroupNumber;
 use crate::identity::Identity;
 use crate::placement::Placement;
 
-/// Whether a cluster's shards share groups. All but the default are part of encoding extension 9.
+/// Whether a cluster's shards share groups.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 pub enum Sharing {
-    /// Shard `n` is in group `n`, as older releases require.
+    /// Shard `n` is in group `n`, until the cluster version rises. Only migrated data has this value.
     #[default]
     Off,
     /// The shards began in their own groups, and move from there.
@@ -49,6 +49,7 @@ mod tests {
     use crate::NodeId;
     use crate::location::Location;
     use crate::state::{Change, ClusterState, Command};
+    use crate::version::{CLUSTER_VERSION, PREVIOUS_VERSION};
     use crate::view::View;
 
     fn identity(nodes: NodeId) -> Identity {
@@ -58,7 +59,7 @@ mod tests {
 
     fn founded(nodes: NodeId) -> ClusterState {
         let mut state = ClusterState::default();
-        state.apply(&Command::FoundShared(identity(nodes)));
+        state.apply(&Command::found(identity(nodes), CLUSTER_VERSION));
         state
     }
 
@@ -98,9 +99,9 @@ mod tests {
     #[test]
     fn an_upgraded_cluster_shares_groups_only_after_the_change_and_keeps_its_leaders() {
         let mut state = ClusterState::default();
-        state.apply(&Command::Found(identity(3)));
+        state.apply(&Command::Found { identity: identity(3), sharing: Sharing::Off, version: PREVIOUS_VERSION });
         let before = View::of(&state);
-        state.apply(&Command::Change(1, Change::ShareGroups));
+        state.apply(&Command::Change(1, Change::RaiseVersion(CLUSTER_VERSION)));
         let after = View::of(&state);
         assert!((0..16).all(|shard| before.group_of(shard) == shard));
         assert_eq!(BTreeSet::from_iter(&after.shared_groups).len(), 3);

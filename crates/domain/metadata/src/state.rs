@@ -9,6 +9,7 @@
 //! - A change whose id is among the last 4,096 is not applied again. It returns its first result.
 //! - A signed change is rejected if its author's token has been revoked.
 //! - No command replaces the identity. Only a recovery does ([`ClusterState::succeed`]).
+//! - The cluster version never falls.
 //! - No command pauses the cluster. Only a restore does.
 //! - A node id belongs to one data directory until the node is removed.
 //! - The last staying node cannot leave, and only a leaving node is removed.
@@ -40,7 +41,6 @@ use crate::guard::Guard;
 use crate::header::Header;
 use crate::history::History;
 pub use crate::identity::Identity;
-use crate::inline_limits::InlineLimits;
 use crate::join_tokens::UsedJoinTokens;
 use crate::limit_files::LimitFiles;
 use crate::pause::Pause;
@@ -59,7 +59,6 @@ pub struct ClusterState {
     alerts: Ledger,
     guard: Guard,
     join_tokens: UsedJoinTokens,
-    inline_limits: InlineLimits,
     tokens: Tokens,
     catalog: Catalog,
     audit: Audit,
@@ -69,6 +68,11 @@ impl ClusterState {
     /// The cluster's identity; `None` until it is founded.
     pub fn identity(&self) -> Option<&Identity> {
         self.header.identity.as_ref()
+    }
+
+    /// The [cluster version](crate::version); 0 until the cluster is founded.
+    pub fn cluster_version(&self) -> u32 {
+        self.header.version
     }
 
     /// The nodes' locations, and the placement that follows from them.
@@ -148,11 +152,6 @@ impl ClusterState {
     /// The audit trail.
     pub fn audit(&self) -> &Audit {
         &self.audit
-    }
-
-    /// Inline limits that are registered.
-    pub fn inline_limits(&self) -> &InlineLimits {
-        &self.inline_limits
     }
 
     /// The mode, and the circuit breakers.

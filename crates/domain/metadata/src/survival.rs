@@ -175,7 +175,7 @@ mod tests {
         let replication = nodes as u32;
         let identity = Identity { cluster: 1, secret: [0; 32], shards: 2, job_groups: 1, replication, founders };
         let mut state = ClusterState::default();
-        state.apply(&Command::Found(identity));
+        state.apply(&Command::Found { identity, sharing: crate::sharing::Sharing::Off, version: 0 });
         let (all, up) = (Vec::from_iter(1..=nodes), (1..=nodes).filter(|node| !down.contains(node)).collect());
         let mut observed = Observed { groups: vec![all.clone(); 3], meta: all, up, ..Observed::default() };
         full.iter().for_each(|node| observed.note_fault(*node, DiskFault::Full("no space".to_owned())));

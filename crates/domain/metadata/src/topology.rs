@@ -24,7 +24,7 @@ pub(crate) struct Replicas {
     pub(crate) replication: usize,
 }
 
-/// Locations, home shards and the target placement. This is part of encoding extension 7.
+/// Locations, home shards and the target placement.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub struct Topology {
     /// The members that have a label.
@@ -53,7 +53,7 @@ impl Topology {
         &self.homes
     }
 
-    /// Returns whether there is anything to store. If so, every member can read encoding extension 7.
+    /// Returns whether any node has ever had a location.
     pub fn is_used(&self) -> bool {
         *self != Self::default()
     }

@@ -15,7 +15,7 @@ pub fn charge_all_or_none(buckets: usize, mut decide: impl FnMut(usize, Decision
     }
 
     // The last bucket needs no separate check: if the others have capacity, its decision is final.
-    let mode = if may_pass { DecisionMode::MayWait } else { DecisionMode::Check };
+    let mode = if may_pass { DecisionMode::Take } else { DecisionMode::Check };
     if !(decide(last, mode)? && may_pass) {
         return Some(false);
     }

@@ -13,20 +13,6 @@ pub struct Context<'a> {
     pub limits: &'a Limits,
     /// True if the node has a valid lease on its limits.
     pub has_lease: bool,
-    /// Agreement of the cluster's nodes.
-    pub agreement: Agreement,
-}
-
-/// Facts on which the nodes of a cluster agree.
-#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub struct Agreement {
-    /// All nodes support the encoding extensions.
-    pub has_extensions: bool,
-    /// All nodes would count an allowance at a takeover, and read `max_loss`.
-    pub has_allowances: bool,
-    /// All nodes read encoding extension 3, which includes the spend ledger. A budget's reservation survives a crash
-    /// only if this held when it was made. Nodes remember it across restarts.
-    pub has_llm_extensions: bool,
     /// Offset of the majority's wall clocks from this node's monotonic clock, in nanoseconds; `None` while they
     /// disagree.
     pub wall_lead_ns: Option<i64>,

@@ -94,7 +94,7 @@ mod waiting_acquires;
 
 pub use all_or_none::charge_all_or_none;
 pub use clock_recovery::ClockRecovery;
-pub use context::{Agreement, Context};
+pub use context::Context;
 pub use holds::{HOLD_NS, HoldId};
 pub use queues::MAX_QUEUED;
 pub use request::{Acquire, RequestPart, ShardCall, ShardRequest};

@@ -4,16 +4,15 @@ use tollgate_limiter::{Algorithm, Command, LimitId, LimitSpec, ShardTime, Stamp,
 
 use crate::context::{Context, LeaderStep};
 
-/// Up to this many limits, an entry lists them all. That takes 4 KB, and releases without encoding extensions can read
-/// it.
+/// Up to this many limits, an entry lists them all. That takes 4 KB.
 const MAX_LISTED: usize = 64;
 
 impl<'a> LeaderStep<'a> {
     /// Returns the command that applies the latest limits, or `None` if it must wait (less than the horizon's
     /// `lead_ns`).
     pub(crate) fn limit_change_command(&mut self, stamp: Stamp, lead_ns: i64) -> Option<Command> {
-        let Context { state, limits, agreement, .. } = *self.context;
-        let may_amend = agreement.has_extensions && limits.len() > MAX_LISTED;
+        let Context { state, limits, .. } = *self.context;
+        let may_amend = limits.len() > MAX_LISTED;
         let changed = limits.changed_since(state.limits_version()).filter(|_| may_amend);
         let spec_of = self.spec_builder();
         let specs: Vec<_> = match &changed {
@@ -39,10 +38,10 @@ impl<'a> LeaderStep<'a> {
 
     /// Returns a function that builds the specification that this shard enforces for a limit.
     fn spec_builder(&self) -> impl Fn(LimitId, Algorithm) -> LimitSpec + use<'a> {
-        let (Context { state, clocks, agreement, .. }, now) = (*self.context, self.now);
+        let (Context { state, clocks, wall_lead_ns, .. }, now) = (*self.context, self.now);
 
         // A deposed leader would go on spending in a window that has ended.
-        let lead_ns = agreement.wall_lead_ns.filter(|_| agreement.has_extensions && !state.has_deposed(now));
+        let lead_ns = wall_lead_ns.filter(|_| !state.has_deposed(now));
         let wall_ns = lead_ns.map(|lead_ns| clocks.mono_ns.saturating_add(lead_ns));
 
         // Without an agreed time, a new calendar reuses the shard's existing clock correction.

@@ -17,7 +17,7 @@ const MAX_SILENT_TICKS: u32 = 3;
 pub(crate) struct PendingAcquire<W> {
     pub(crate) acquire: Acquire,
     pub(crate) origin: AcquireOrigin,
-    /// [`DecisionMode::MayWait`] or [`DecisionMode::Probe`].
+    /// [`DecisionMode::Take`] or [`DecisionMode::Probe`].
     pub(crate) mode: DecisionMode,
     pub(crate) waiter: W,
     pub(crate) arrival: Arrival,
@@ -40,7 +40,7 @@ impl<W: Waiter> PendingAcquire<W> {
         Self {
             acquire,
             origin,
-            mode: DecisionMode::MayWait,
+            mode: DecisionMode::Take,
             waiter,
             arrival: Arrival::new(now, None),
             has_queued: false,

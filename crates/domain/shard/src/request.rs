@@ -16,8 +16,9 @@ use crate::seniority::Seniority;
 /// A request to the leader of a shard.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub enum ShardRequest {
-    /// Acquire units from a bucket: [`ShardResponse::Acquired`].
-    Acquire(Acquire),
+    /// Acquire units from a bucket: [`ShardResponse::Acquired`]. A request with a seniority that has to queue goes ahead
+    /// of later ones.
+    Acquire(Acquire, AcquireOrigin, Option<Seniority>),
     /// Cancel the requester's waiting acquire. It has no response.
     Departed(BucketId, Requester),
     /// A keepalive for the sender's waiting request with the same number. If that request is not waiting here, because
@@ -37,31 +38,20 @@ pub enum ShardRequest {
     Return(Receipt, Option<HoldId>),
     /// Refill a bucket completely, once per request id: [`ShardResponse::Done`].
     Reset(BucketId, u128),
-    /// An [`ShardRequest::Acquire`] for an inline limit or a tenant. Commit `29a42c8` cannot decode it.
-    AcquireFrom(Acquire, AcquireOrigin),
-    /// Extend a permit to this many nanoseconds from now: [`ShardResponse::Settled`]. Commit `29a42c8` cannot decode it.
+    /// Extend a permit to this many nanoseconds from now: [`ShardResponse::Settled`].
     Renew(Receipt, i64),
-    /// From a node of commit `2aff97bf`: an [`ShardRequest::AcquireFrom`]. The number is unused.
-    AcquirePart(Acquire, AcquireOrigin, u64),
-    /// From a node of commit `2aff97bf`, about a hold of a leader of that commit. It has no effect and no response.
-    Keep(HoldId),
-    /// From a node of commit `2aff97bf`: a [`ShardRequest::Refund`].
-    Cancel(HoldId, Receipt),
     /// Refund units without a receipt: [`ShardResponse::Credited`], or an undecided [`ShardResponse::Acquired`] on
-    /// failure. It may be retried only after [`Outcome::Unavailable`](crate::Outcome::Unavailable). It needs
-    /// revision 8.
+    /// failure. It may be retried only after [`Outcome::Unavailable`](crate::Outcome::Unavailable).
     Credit(Credit),
-    /// Decide like [`ShardRequest::AcquireFrom`], but take nothing, for a request that another limit has denied. It must
-    /// not name a hold or a maximum wait. It needs revision 11, or 13 for a concurrency limit.
+    /// Decide like [`ShardRequest::Acquire`], but take nothing, for a request that another limit has denied. It must
+    /// not name a hold or a maximum wait.
     Check(Acquire, AcquireOrigin),
     /// Acquire from all of these buckets or none: [`ShardResponse::AcquiredAll`]. They must not name a hold or a maximum
-    /// wait. It needs revision 13.
+    /// wait.
     AcquireAll(Vec<RequestPart>),
-    /// Change a bucket's usage, once per request id: [`ShardResponse::Settled`]. It needs revision 15.
+    /// Change a bucket's usage, once per request id: [`ShardResponse::Settled`].
     Correct(BucketId, u128, Correction),
-    /// An [`ShardRequest::AcquireFrom`] that may queue, and then goes ahead of later requests. It needs revision 18.
-    Queue(Acquire, AcquireOrigin, Seniority),
-    /// Run commands and scripts on counters: [`ShardResponse::Counted`]. It needs revision 19.
+    /// Run commands and scripts on counters: [`ShardResponse::Counted`].
     Count(Arc<CounterStep>),
 }
 
@@ -81,15 +71,11 @@ impl ShardRequest {
     /// `None` if the request has no response.
     pub fn unprocessed(&self, result: BucketResult) -> Option<ShardResponse> {
         match self {
-            Self::Acquire(_)
-            | Self::AcquirePart(..)
-            | Self::AcquireFrom(..)
-            | Self::Check(..)
-            | Self::Queue(..)
-            | Self::StillWaits(_)
-            | Self::Credit(_) => Some(ShardResponse::Acquired(result)),
+            Self::Acquire(..) | Self::Check(..) | Self::StillWaits(_) | Self::Credit(_) => {
+                Some(ShardResponse::Acquired(result))
+            }
             Self::AcquireAll(parts) => Some(vec![result; parts.len()].into()),
-            Self::Departed(..) | Self::Refund(_) | Self::Keep(_) | Self::Cancel(..) | Self::Release(_) => None,
+            Self::Departed(..) | Self::Refund(_) | Self::Release(_) => None,
             Self::Confirm(_) => Some(ShardResponse::Confirmed(false)),
             Self::Renew(..) | Self::Settle(_) | Self::Correct(..) => {
                 Some(ShardResponse::Settled(Err(Unavailable.into())))
@@ -138,7 +124,7 @@ impl Acquire {
     /// The input of the leader, for a request that has not waited.
     pub(crate) fn input(&self) -> AcquireInput {
         let Self { bucket, cost, consistency, ttl_ns, claim, inline, usable_ns, .. } = *self;
-        AcquireInput { bucket, cost, consistency, ahead: 0, permit: None, ttl_ns, claim, inline, usable_ns }
+        AcquireInput { bucket, cost, consistency, ahead: 0, ttl_ns, claim, inline, usable_ns }
     }
 }
 

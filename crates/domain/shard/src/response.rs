@@ -95,8 +95,6 @@ pub struct Held {
     pub id: HoldId,
     /// The node that holds the units. Only that node can confirm or release the hold, even during a handover.
     pub holder: u64,
-    /// Always true: its units are refunded unless it is confirmed in time. Commit `2aff97bf` reads this field.
-    pub expires: bool,
     /// The bucket's status before the hold, which a release restores; `None` if unknown.
     pub before: Option<BucketStatus>,
 }

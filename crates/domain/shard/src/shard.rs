@@ -214,7 +214,7 @@ impl<W: Waiter> Shard<W> {
             "the shard's clock is behind its last committed stamp"
         );
 
-        leader.follow_budgets(context.limits, context.agreement.has_llm_extensions);
+        leader.follow_limits(context.limits);
         let mut step = LeaderStep { leader: &mut leader, context, now: stamp.at };
         for receipt in self.holds.take_expired(stamp.at) {
             self.refund(&mut step, &receipt);

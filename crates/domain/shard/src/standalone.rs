@@ -5,7 +5,7 @@ use tollgate_limiter::{
     Receipt, State, TenantId,
 };
 
-use crate::context::{Agreement, Context};
+use crate::context::Context;
 use crate::request::{Acquire, ShardCall, ShardRequest};
 use crate::requester::{Requester, Waiter};
 use crate::response::{BucketResult, Outcome, ShardResponse};
@@ -76,7 +76,11 @@ impl StandaloneShard {
         requests: impl IntoIterator<Item = StandaloneAcquire>,
     ) -> Vec<BucketResult> {
         let call = |(index, request): (usize, StandaloneAcquire)| ShardCall {
-            request: ShardRequest::AcquireFrom(request.acquire(limits.version()), AcquireOrigin { base: None, tenant }),
+            request: ShardRequest::Acquire(
+                request.acquire(limits.version()),
+                AcquireOrigin { base: None, tenant },
+                None,
+            ),
             waiter: Some(BatchIndex(index)),
         };
 
@@ -139,7 +143,7 @@ impl StandaloneShard {
         input: Input<BatchIndex>,
         results: &mut [BucketResult],
     ) {
-        let context = Context { state: &self.state, clocks, limits, has_lease: true, agreement: Agreement::default() };
+        let context = Context { state: &self.state, clocks, limits, has_lease: true, wall_lead_ns: None };
         for effect in self.shard.step(&context, input) {
             match effect {
                 Effect::Reply(BatchIndex(index), ShardResponse::Acquired(result)) => results[index] = result,

@@ -63,7 +63,7 @@ struct Script {
     in_flight: Option<Command>,
     clocks: ClockReading,
     has_lease: bool,
-    agreement: Agreement,
+    wall_lead_ns: Option<i64>,
     wake_ns: Option<i64>,
     receipts: BTreeMap<String, Receipt>,
     /// Each client's last response.
@@ -83,7 +83,7 @@ impl Script {
             in_flight: None,
             clocks: ClockReading { mono_ns: 0, wall_ns: START_NS, boot: 1 },
             has_lease: true,
-            agreement: Agreement::default(),
+            wall_lead_ns: None,
             wake_ns: None,
             receipts: BTreeMap::new(),
             results: BTreeMap::new(),
@@ -105,7 +105,7 @@ impl Script {
             clocks: self.clocks,
             limits: &self.limits,
             has_lease: self.has_lease,
-            agreement: self.agreement,
+            wall_lead_ns: self.wall_lead_ns,
         };
         let effects = shard.step(&context, input);
         self.execute(effects)
@@ -199,11 +199,10 @@ impl Script {
                 None if let Some(waited_ns) = seniority => {
                     // Each client has its own router.
                     let ticket = Ticket { incarnation: name.bytes().map(u64::from).sum(), number: 0 };
-                    ShardRequest::Queue(acquire, origin, Seniority { ticket, waited_ns })
+                    ShardRequest::Acquire(acquire, origin, Some(Seniority { ticket, waited_ns }))
                 }
                 None if flags.contains(&"check") => ShardRequest::Check(acquire, origin),
-                None if origin.tenant.is_some() => ShardRequest::AcquireFrom(acquire, origin),
-                None => ShardRequest::Acquire(acquire),
+                None => ShardRequest::Acquire(acquire, origin, None),
             };
             output = self.send(request, Some(self.client(name, flags.contains(&"remote"))))?;
         }
@@ -424,18 +423,13 @@ impl Runner for Script {
                 }
                 Ok(String::new())
             }
-            // All nodes are of this release, and their wall clocks are ahead by this much.
+            // The wall clocks of all nodes are ahead by this much.
             "agree" => {
-                self.agreement = Agreement {
-                    has_extensions: true,
-                    has_allowances: true,
-                    has_llm_extensions: true,
-                    wall_lead_ns: Some(START_NS + nanos(arguments.next_pos())?),
-                };
+                self.wall_lead_ns = Some(START_NS + nanos(arguments.next_pos())?);
                 Ok(String::new())
             }
             "lose_node" => {
-                self.agreement = Agreement::default();
+                self.wall_lead_ns = None;
                 Ok(String::new())
             }
             "lose_lease" => {

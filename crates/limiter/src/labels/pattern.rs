@@ -49,8 +49,6 @@ pub struct Patterns {
     pub(super) networks: Networks,
     /// The patterns read as routes, once they are matched against an endpoint; `None` if that changes none of them.
     endpoints: OnceLock<Option<Box<Self>>>,
-    /// True if a release that took networks for plain text stored these patterns. They then keep its encoding.
-    pub(crate) predates_networks: bool,
 }
 
 impl PartialEq for Patterns {
@@ -94,7 +92,7 @@ impl From<Vec<Pattern>> for Patterns {
             (0..written.len()).partition(|place| written[*place].0.contains('*'));
         literal.sort_by_key(|place| written[*place].as_str());
         let networks = written.iter().filter_map(|pattern| Network::parse(&pattern.0)).collect();
-        Self { written, literal, wildcard, networks, endpoints: OnceLock::new(), predates_networks: false }
+        Self { written, literal, wildcard, networks, endpoints: OnceLock::new() }
     }
 }
 

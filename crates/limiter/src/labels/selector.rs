@@ -58,18 +58,13 @@ impl Selector {
         let is_endpoint = self.label == ENDPOINT_LABEL;
         let endpoints = is_endpoint.then(|| self.any_of.as_endpoints()).flatten().into_iter().flat_map(Patterns::iter);
         let converted = endpoints.zip(self.any_of.iter()).filter(|(endpoint, route)| endpoint != route);
-        let written = self.any_of.iter().filter(move |pattern| !self.is_extended_pattern(pattern));
+        let written = self.any_of.iter().filter(move |pattern| !self.is_network_or_route(pattern));
         let values = written.chain(converted.map(|(endpoint, _)| endpoint)).map(Pattern::as_str);
         values.filter(|value| !value.contains('*'))
     }
 
-    /// Returns whether a release before 0.4.0 would not understand a pattern, unless such a release has stored it.
-    pub(crate) fn is_extended(&self) -> bool {
-        !self.any_of.predates_networks && self.any_of.iter().any(|pattern| self.is_extended_pattern(pattern))
-    }
-
     /// Returns whether a pattern is a network, or a route with characters that no endpoint has.
-    fn is_extended_pattern(&self, pattern: &Pattern) -> bool {
+    fn is_network_or_route(&self, pattern: &Pattern) -> bool {
         if self.label == ENDPOINT_LABEL {
             !pattern.as_str().chars().all(route::is_plain)
         } else {

@@ -31,6 +31,7 @@ const MAX_REQUESTS: u64 = 16;
 pub(super) struct Allowances {
     loads: BTreeMap<LimitId, Load>,
     reported: ReportedLoad,
+    /// False while the allowances must close for a limit change or a handover.
     pub(super) is_permitted: bool,
 }
 

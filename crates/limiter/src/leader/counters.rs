@@ -76,14 +76,13 @@ impl Counter {
         self,
         count: Option<Count>,
         present: Option<SliceGrant>,
-        &Fitting { advance, request, now, .. }: &Fitting<'_>,
+        &Fitting { advance, request, .. }: &Fitting<'_>,
     ) -> Option<SliceGrant> {
-        let demand = request.map_or(0, |request| request.units);
-        let next = if demand > 0 { Some(self.hit(count, demand, now, true)) } else { count };
-        let Some(Count { until, .. }) = next else { return present.map(|grant| SliceGrant { units: 0, ..grant }) };
+        let Some(Count { units: spent, until, .. }) = count else {
+            return present.map(|grant| SliceGrant { units: 0, ..grant });
+        };
 
-        let spent = count.map_or(0, |count| count.units);
-        let units = spent + demand.saturating_add(advance).min(self.free(spent));
+        let units = spent + advance.min(self.free(spent));
         if request.is_none() {
             let end = if advance == 0 { until } else { ShardTime::MAX };
             return present.map(|grant| SliceGrant { units: units.min(grant.units), end: end.min(grant.end), ..grant });
@@ -91,9 +90,9 @@ impl Counter {
 
         // An earlier end blocks the bucket until it commits, so a fixed window keeps the end that it has.
         let latest = until.plus(self.slack_ns());
-        let is_fixed = count.is_some() && self.expiry == Expiry::FromFirstHit;
+        let is_fixed = self.expiry == Expiry::FromFirstHit;
         let end = if is_fixed { present.map_or(until, |grant| grant.end.clamp(until, latest)) } else { latest };
-        assert!(count.is_none_or(|count| count.until <= end), "the proposed grant ends at {end}, before {count:?}");
+        assert!(until <= end, "the proposed grant ends at {end}, before {count:?}");
         Some(SliceGrant { start: COUNTER_START, end, units })
     }
 
@@ -154,7 +153,7 @@ impl DecisionContext<'_> {
 
         let after = counter.hit(before, cost, now, has_deposed);
         if !self.draw_on_counter(counter, after) && !self.draw_on_next_entry(is_new) {
-            return Decision::Wait(None);
+            return Decision::Wait;
         }
         if !self.takes() {
             return self.admitted(status, 0, SpentAt::Nothing);

@@ -63,15 +63,14 @@ impl Leader {
             cost: 0,
             consistency: Consistency::Exact,
             ahead: 0,
-            permit: None,
             ttl_ns: Some(0),
             claim: 0,
             inline: Some(credit.algorithm),
             usable_ns: 0,
         };
-        match self.charge(DecisionMode::MayWait, state, now, &peek, AcquireOrigin::default()).decision {
+        match self.charge(DecisionMode::Take, state, now, &peek, AcquireOrigin::default()).decision {
             Decision::Admitted(status, _) | Decision::Denied(status) => Some(status),
-            Decision::Wait(_) | Decision::Refused(_) => None,
+            Decision::Wait | Decision::Refused(_) => None,
         }
     }
 }

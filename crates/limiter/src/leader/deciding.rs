@@ -34,7 +34,7 @@ impl Leader {
             }
             match self.prepare_inline(state, now, input, algorithm, origin.base) {
                 Prepared::Ready => {}
-                Prepared::Wait => return Decision::Wait(None).into(),
+                Prepared::Wait => return Decision::Wait.into(),
                 Prepared::Deny(status) => return Decision::Denied(status).into(),
                 Prepared::ReadOnly(usage) => read_only_usage = Some(usage),
             }
@@ -54,7 +54,7 @@ impl Leader {
         }
 
         if must_wait_for_change {
-            return Decision::Wait(None).into();
+            return Decision::Wait.into();
         }
 
         let needs_sweep = |decision: &Decision| matches!(decision, Decision::Refused(Refusal::NoRoom));
@@ -81,7 +81,7 @@ impl Leader {
         debug_assert!(!mode.takes() || is_valid(&decision, input), "invalid decision {decision:?} for {input:?}");
         let is_under_horizon = input.inline.is_none() && algorithm.pace().is_some();
         self.active |= is_under_horizon && decision.spends() || Planted::DenialsAreCommitted.is_made();
-        if mode == DecisionMode::MayWait && needs_sweep(&decision) {
+        if mode == DecisionMode::Take && needs_sweep(&decision) {
             self.request_sweep(now);
         }
 
@@ -103,7 +103,7 @@ fn is_valid(decision: &Decision, input: &AcquireInput) -> bool {
     match decision {
         Decision::Admitted(status, receipt) => receipt.units == input.cost && status.remaining <= status.limit,
         Decision::Denied(status) => status.retry_after_ns > 0,
-        Decision::Wait(_) => input.cost > 0 || input.inline.is_some(),
+        Decision::Wait => input.cost > 0 || input.inline.is_some(),
         Decision::Refused(_) => true,
     }
 }

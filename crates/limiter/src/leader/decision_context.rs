@@ -26,10 +26,8 @@ pub struct AcquireOrigin {
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum DecisionMode {
     /// Takes the units. If the memory cap has no capacity for the bucket, requests a sweep.
-    MayWait,
-    /// Takes the units, and requests no sweep.
-    Immediate,
-    /// Like `Immediate`, but takes nothing: an admission shows the bucket as it is.
+    Take,
+    /// Like `Take`, but takes nothing: an admission shows the bucket as it is.
     Check,
     /// Takes the units that a `Check` has just admitted, whether or not other requests have filled a table since.
     Checked,
@@ -95,7 +93,7 @@ impl DecisionContext<'_> {
     pub(super) fn fits_memory_cap(&self, is_new: bool) -> bool {
         match self.mode {
             _ if !is_new => true,
-            DecisionMode::MayWait | DecisionMode::Immediate => {
+            DecisionMode::Take => {
                 self.options.budget.has_capacity(self.origin.tenant) || self.pending.is_queued(self.input.bucket)
             }
             // The request's other limits may need new buckets too.

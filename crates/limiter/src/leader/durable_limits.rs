@@ -3,8 +3,7 @@
 //! A successor counts all committed grants as spent, so it can subtract an earlier leader's receipt from them if:
 //!
 //! - No leader has spent the same refund. A refund is therefore withheld until its settlement record commits.
-//! - The bucket was not reset since. A reset therefore leaves a record among the settlements, which needs no new
-//!   encoding.
+//! - The bucket was not reset since. A reset therefore leaves a record among the settlements.
 
 use std::collections::BTreeSet;
 
@@ -26,15 +25,9 @@ pub(super) struct DurableLimits {
     budgets: BTreeSet<LimitId>,
     /// All limits in a budget's unit. One that is not a budget at present may still have durable receipts.
     recording_resets: BTreeSet<LimitId>,
-    /// True if all nodes honour durable receipts.
-    pub(super) is_supported: bool,
 }
 
 impl DurableLimits {
-    pub(super) fn clear(&mut self) {
-        *self = Self { is_supported: self.is_supported, ..Self::default() };
-    }
-
     pub(super) fn set(&mut self, id: LimitId, limit: Option<&Limit>) {
         self.budgets.remove(&id);
         self.recording_resets.remove(&id);
@@ -51,7 +44,7 @@ impl DurableLimits {
     /// Returns whether a limit's new receipts are durable.
     #[inline]
     pub(super) fn is_durable(&self, limit: LimitId) -> bool {
-        self.is_supported && self.budgets.contains(&limit)
+        self.budgets.contains(&limit)
     }
 
     /// The record that voids a bucket's durable receipts at a reset, or `None` if it cannot have any.

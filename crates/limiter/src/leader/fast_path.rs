@@ -36,7 +36,7 @@ impl Leader {
 
     /// Returns false for a peek, and while a change, reset or refund awaits its commit.
     #[inline]
-    pub(crate) fn may_admit_warm(&self, bucket: BucketId, cost: u64) -> bool {
+    fn may_admit_warm(&self, bucket: BucketId, cost: u64) -> bool {
         cost > 0
             && self.limit_change.is_none()
             && !self.pending.is_resetting(bucket)
@@ -45,7 +45,7 @@ impl Leader {
 
     /// A configured token bucket is covered by the shard's horizon.
     #[inline]
-    pub(crate) fn admit_warm_configured(
+    fn admit_warm_configured(
         &mut self,
         mode: DecisionMode,
         horizon: ShardTime,

@@ -70,9 +70,7 @@ impl<'a> Fitting<'a> {
     fn fit_ceiling(&mut self, pace: Pace, arrival: Ticks) -> bool {
         let present = self.granted.ceiling(self.bucket.key).filter(|_| !self.pending.is_resetting(self.bucket));
         let present = present.unwrap_or(ShardTime::MIN);
-        let request = self.request.unwrap_or_default();
-        let ahead = (self.advance.saturating_add(request.units), request.usable_ns);
-        let ceiling = token_buckets::ceiling_for(pace, arrival, ahead, self.options, self.now);
+        let ceiling = token_buckets::ceiling_for(pace, arrival, self.advance, self.options, self.now);
         let is_needed = match self.request {
             // The horizon covers at most a burst, and a debt can exceed that.
             Some(request) => ceiling != present && (ceiling.max(present) > self.covered || request.is_in_debt),
@@ -100,7 +98,7 @@ impl<'a> Fitting<'a> {
         let lowered = changes.iter().filter(is_lower).map(spendable).collect();
         self.pending.note_lowered_slices(self.bucket, lowered);
         self.grants.slices.extend(changes.into_iter().map(|slice| (self.bucket, slice)));
-        self.advance > 0 || self.request.is_some_and(|request| request.units > 0)
+        self.advance > 0
     }
 
     fn fit_counter(&mut self, counter: Counter, used: &WindowUsage) -> bool {

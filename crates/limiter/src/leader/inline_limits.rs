@@ -149,7 +149,7 @@ impl Leader {
         }
 
         // Moving the bucket would discard the grant that an earlier request waits for, and could starve that request.
-        if self.pending.is_waited_for(from) || self.pending.is_resetting(bucket) {
+        if self.pending.is_in_flight(from) || self.pending.is_resetting(bucket) {
             return Prepared::Wait;
         }
 

@@ -35,8 +35,8 @@ pub(super) struct PendingGrants {
     serial: u64,
     /// Most decisions on rarely used buckets add to this map, and a tree would cost each several cache misses.
     buckets: FxHashMap<BucketId, GrantRequest>,
-    /// True if a request waits for a grant in `buckets`.
-    is_request_waiting: bool,
+    /// True if a bucket in `buckets` has overspent under eventual consistency.
+    has_overspending: bool,
     /// True if a response waits for the next entry, because its request was charged beyond the grants.
     has_charges: bool,
     /// True if a settlement waits for a debt in `buckets` to commit.
@@ -88,10 +88,6 @@ pub(super) struct Committed {
 pub(super) struct GrantRequest {
     /// The cost of the request that asks for a new advance; 0 if the bucket keeps the one that it has.
     pub(super) cost: u64,
-    /// Units that uncharged requests wait for. Only the deprecated [`Leader::decide`](crate::Leader::decide) has any.
-    pub(super) units: u64,
-    /// Maximum time for which a waiting request may use its units, in nanoseconds.
-    pub(super) usable_ns: i64,
     /// True if the window's next slice needs a grant too.
     pub(super) next_slice: bool,
     /// True if a settlement overdrew the bucket or refunded a durable receipt. Its log entry must carry the usage.
@@ -122,7 +118,7 @@ impl PendingGrants {
             leadership,
             serial: 0,
             buckets: FxHashMap::default(),
-            is_request_waiting: false,
+            has_overspending: false,
             has_charges: false,
             is_debt_waiting: false,
             max_delay_ns: i64::MAX,
@@ -203,7 +199,7 @@ impl PendingGrants {
     /// Returns whether the next log entry must not be delayed, because a caller waits for it or it reduces the loss in
     /// a crash. Otherwise it holds only advance grants.
     pub(super) fn is_urgent(&self) -> bool {
-        self.is_request_waiting
+        self.has_overspending
             || self.has_charges
             || !self.has_capacity()
             || self.is_debt_waiting
@@ -233,11 +229,6 @@ impl PendingGrants {
         self.buckets.get(&bucket).is_some_and(|request| request.has_uncommitted_usage)
             || self.is_in_flight(bucket)
             || self.is_resetting(bucket)
-    }
-
-    /// True if a request waits for an entry with a grant for the bucket.
-    pub(super) fn is_waited_for(&self, bucket: BucketId) -> bool {
-        self.is_in_flight(bucket) || self.units_waited_for(bucket) > 0
     }
 
     /// Returns whether the bucket has an uncommitted reset.
@@ -302,11 +293,6 @@ impl PendingGrants {
         (of_limit(&self.new_buckets), of_limit(&self.new_buckets_in_flight) + of_limit(&self.new_buckets_beyond_grants))
     }
 
-    /// Returns the units that the next log entry must grant for the bucket's waiting requests.
-    pub(super) fn units_waited_for(&self, bucket: BucketId) -> u64 {
-        self.buckets.get(&bucket).map_or(0, |request| request.units)
-    }
-
     /// Returns the buckets overdrawn by settlements in the next log entry.
     pub(super) fn debts(&self) -> BTreeSet<BucketId> {
         self.buckets.iter().filter(|(_, request)| request.is_in_debt).map(|(bucket, _)| *bucket).collect()
@@ -332,17 +318,9 @@ impl PendingGrants {
         self.grants.sweep = keys;
     }
 
-    /// Requests `units` for a waiting request, which may use them for `usable_ns`.
-    pub(super) fn request_for_waiter(&mut self, bucket: BucketId, units: u64, usable_ns: i64) {
-        let request = self.request_mut(bucket, 0);
-        request.units = request.units.saturating_add(units);
-        request.usable_ns = request.usable_ns.max(usable_ns);
-        self.is_request_waiting = true;
-    }
-
     /// Cancels the bucket's queued grant.
     pub(super) fn withdraw(&mut self, bucket: BucketId) {
-        debug_assert!(!self.is_waited_for(bucket), "a request waits for {bucket:?}");
+        debug_assert!(!self.is_in_flight(bucket), "a grant for {bucket:?} is in flight");
         self.buckets.remove(&bucket);
     }
 
@@ -350,7 +328,7 @@ impl PendingGrants {
     /// that usage.
     pub(super) fn request_urgently(&mut self, bucket: BucketId, cost: u64) {
         self.request_advance(bucket, cost, 0);
-        self.is_request_waiting = true;
+        self.has_overspending = true;
     }
 
     /// Adds the bucket's debt or durable refund to the next log entry.
@@ -397,11 +375,6 @@ impl PendingGrants {
         pending.retain(|permit| permit.id != id);
         pending.push(renewed);
         true
-    }
-
-    /// Returns whether a permit is pending: requested and not known to be committed.
-    pub(super) fn is_permit_pending(&self, bucket: BucketId, id: PermitId) -> bool {
-        self.pending_permits(bucket).iter().any(|permit| permit.id == id)
     }
 
     /// Returns the units of the bucket's uncommitted permits, including any that expired with a renewal pending.
@@ -515,7 +488,7 @@ impl PendingGrants {
         self.max_delay_ns =
             if self.buckets.is_empty() && self.returns.len() <= MAX_ENTRY_BUCKETS { i64::MAX } else { 0 };
         (self.is_jittered, self.has_charges) = (false, false);
-        self.is_request_waiting &= !self.buckets.is_empty();
+        self.has_overspending &= !self.buckets.is_empty();
         self.is_debt_waiting &= !self.buckets.is_empty();
         self.buckets_in_flight = taken.iter().map(|(bucket, _)| *bucket).collect();
         taken
@@ -541,8 +514,7 @@ impl PendingGrants {
         self.buckets_in_flight.clear();
     }
 
-    /// Records that the log entry in flight has committed. Requests that wait uncharged register their units again
-    /// when they are decided.
+    /// Records that the log entry in flight has committed.
     pub(super) fn grants_committed(&mut self) -> Committed {
         // The entry's permits are now in the replicated state.
         let mut next: Vec<_> = self.grants.permits.iter().map(|(_, permit)| permit.id).collect();
@@ -552,8 +524,7 @@ impl PendingGrants {
             !permits.is_empty()
         });
 
-        self.buckets.values_mut().for_each(|request| (request.units, request.usable_ns) = (0, 0));
-        self.is_request_waiting = false;
+        self.has_overspending = false;
         self.is_debt_waiting = self.buckets.values().any(|request| request.is_in_debt);
         self.new_buckets_in_flight.clear();
         self.removals_in_flight.clear();

@@ -10,22 +10,10 @@ use std::borrow::Cow;
 use super::Leader;
 use super::decision_context::DecisionContext;
 use crate::permits::{Permit, outstanding_units, reset_ns, wait_ns};
-use crate::{BucketStatus, Decision, PermitId, Planted, Receipt, Refusal, ShardTime, SpentAt, State};
+use crate::{BucketStatus, Decision, Planted, Receipt, Refusal, ShardTime, SpentAt, State};
 
 impl DecisionContext<'_> {
     pub(super) fn decide_permit(&mut self, capacity: u64, ttl_ns: i64) -> Decision {
-        // Only the request that waited for a permit receives it. Any other recipient could release it while it is in
-        // use.
-        if let Some(permit) = self.input.permit.filter(|permit| self.is_outstanding(*permit)) {
-            return self.admit_with_permit(capacity, ttl_ns, permit);
-        }
-
-        if let Some(permit) =
-            self.input.permit.filter(|permit| self.pending.is_permit_pending(self.input.bucket, *permit))
-        {
-            return Decision::Wait(Some(permit));
-        }
-
         let taken = self.taken().saturating_add(self.input.ahead);
         let units = self.units_to_fit();
         if units > capacity.saturating_sub(taken) {
@@ -54,10 +42,10 @@ impl DecisionContext<'_> {
 
         let lifetime_ns = self.input.ttl_ns.map_or(ttl_ns, |requested_ns| requested_ns.min(ttl_ns));
         let permit = self.pending.queue_permit(self.input.bucket, units, self.now.plus(lifetime_ns), self.input.claim);
-        self.admit_with_permit(capacity, ttl_ns, permit)
+        self.admitted(self.permit_status(capacity, ttl_ns, 0), self.input.cost, SpentAt::Permit(permit))
     }
 
-    /// The committed permits of the bucket that are not released, and those from before an upgrade.
+    /// The committed permits of the bucket that are not released, and those under its base key.
     fn counted_permits(&self) -> Cow<'_, [Permit]> {
         let own = self.granted.permits(self.input.bucket.key);
         let inherited = self.origin.base.map_or(&[][..], |base| self.granted.permits(base));
@@ -66,17 +54,6 @@ impl DecisionContext<'_> {
             return own.into();
         }
         own.iter().filter(|permit| !released.contains(&permit.id)).chain(inherited).copied().collect()
-    }
-
-    fn is_outstanding(&self, permit: PermitId) -> bool {
-        self.granted
-            .permits(self.input.bucket.key)
-            .iter()
-            .any(|outstanding| outstanding.id == permit && outstanding.expires > self.now)
-    }
-
-    fn admit_with_permit(&self, capacity: u64, ttl_ns: i64, permit: PermitId) -> Decision {
-        self.admitted(self.permit_status(capacity, ttl_ns, 0), self.input.cost, SpentAt::Permit(permit))
     }
 
     /// Units of the outstanding and pending permits.

@@ -47,7 +47,7 @@ impl Leader {
     }
 
     /// Sets the counters of distinct keys, and deletes those without a value. New ones count against the share of
-    /// `tenant`. Every node must support encoding extension 14.
+    /// `tenant`.
     ///
     /// This makes the next [`Leader::proposal`] due, even without writes. Neither the writes nor the reads before them
     /// may be reported until it has committed, because another leader may have taken over.

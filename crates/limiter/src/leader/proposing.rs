@@ -84,9 +84,6 @@ impl Leader {
             if (Fitting { grants, pending, options, now, bucket, granted, covered, advance, request }).fit(usage) {
                 self.advances.watch(bucket);
             }
-            if request.is_some_and(|request| request.units > 0) {
-                self.pending.mark_excess(bucket);
-            }
         }
     }
 

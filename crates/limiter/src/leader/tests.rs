@@ -22,7 +22,6 @@ fn exact(bucket: BucketId, cost: u64) -> AcquireInput {
         cost,
         consistency: Consistency::Exact,
         ahead: 0,
-        permit: None,
         ttl_ns: None,
         claim: 0,
         inline: None,
@@ -31,7 +30,7 @@ fn exact(bucket: BucketId, cost: u64) -> AcquireInput {
 }
 
 fn charge(leader: &mut Leader, state: &State, now: ShardTime, input: &AcquireInput) -> Charge {
-    leader.charge(DecisionMode::MayWait, state, now, input, AcquireOrigin::default())
+    leader.charge(DecisionMode::Take, state, now, input, AcquireOrigin::default())
 }
 
 /// Commits the proposal that is due at `at`.
@@ -84,7 +83,7 @@ fn a_change_in_flight_delays_only_requests_for_the_changed_limits() {
     ];
     let change = leader.reshape(&state, stamp(SECOND), state.limits_version() + 1, shapes);
     let waits = |leader: &mut Leader, state: &State, limit| {
-        matches!(charge(leader, state, now, &input(limit, 1)).decision, Decision::Wait(_))
+        matches!(charge(leader, state, now, &input(limit, 1)).decision, Decision::Wait)
     };
 
     let waiting = [0, 1, 2, 3].map(|limit| waits(&mut leader, &state, limit));
@@ -214,7 +213,7 @@ fn a_variant_inherits_the_usage_and_the_later_debts_of_its_base() {
     let take = |state: &mut State, leader: &mut Leader, key, base| loop {
         let input =
             AcquireInput { inline: Some(algorithm), ..exact(BucketId::new(LimitId::inline(&algorithm), key), 1) };
-        let charge = leader.charge(DecisionMode::MayWait, state, now, &input, AcquireOrigin { base, tenant: None });
+        let charge = leader.charge(DecisionMode::Take, state, now, &input, AcquireOrigin { base, tenant: None });
         let Decision::Admitted(status, receipt) = charge.decision else {
             commit(state, leader, SECOND);
             continue;

@@ -65,7 +65,7 @@ impl DecisionContext<'_> {
         let withheld = self.withheld(None).filter(|ticks| *ticks == 0 || pace.wait_ns(end + ticks, now) == 0);
         let is_granted = withheld.is_some_and(|ticks| self.draw_on_grant(pace, pace.at(end + ticks), ceiling, is_new));
         if !is_granted && !self.draw_on_next_entry(is_new) {
-            return Decision::Wait(None);
+            return Decision::Wait;
         }
 
         if !self.takes() {
@@ -249,15 +249,15 @@ fn advance_start(options: &LeaderOptions, now: ShardTime) -> ShardTime {
     now.plus(options.commit_ns.saturating_mul(COMMITS_PER_GRANT))
 }
 
-/// Returns the ceiling that covers the usage and `units` more, which may be used for `usable_ns`.
+/// Returns the ceiling that covers the usage and `units` more.
 pub(super) fn ceiling_for(
     pace: Pace,
     arrival: Ticks,
-    (units, usable_ns): (u64, i64),
+    units: u64,
     options: &LeaderOptions,
     now: ShardTime,
 ) -> ShardTime {
-    let start = arrival.max(pace.ticks(advance_start(options, now).plus(usable_ns)));
+    let start = arrival.max(pace.ticks(advance_start(options, now)));
 
     // A part of a unit cannot be spent, but a crash would lose it.
     let units = units.min(pace.units((pace.ticks(latest_ceiling(pace, options, now)) - start).max(0)));

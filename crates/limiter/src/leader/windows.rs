@@ -14,13 +14,6 @@ use super::window_usages::{WindowUsages, exact_slices, units_granted};
 use crate::window::{Quota, Slice, SliceGrant, WindowRule, WindowUsage};
 use crate::{BucketStatus, Decision, Refusal, SpentAt};
 
-/// A waiting request is expected to be decided within this many commit latencies.
-const COMMITS_TO_DECIDE: i64 = 4;
-
-/// Maximum number of future slices per bucket in one grant. In very short windows, they can all end before a waiting
-/// request is decided.
-const MAX_FUTURE_SLICES: usize = 64;
-
 impl DecisionContext<'_> {
     pub(super) fn decide_window(&mut self, rule: WindowRule, usages: &mut WindowUsages) -> Decision {
         let key = self.input.bucket.key;
@@ -58,7 +51,7 @@ impl DecisionContext<'_> {
         // Units come from the current slice's grant, and must be used before that slice ends.
         let slice = rule.slice(now);
         if !self.draw_on_slice(rule, slice, used, is_new) && !self.draw_on_next_entry(is_new) {
-            return Decision::Wait(None);
+            return Decision::Wait;
         }
 
         if !self.takes() {
@@ -170,21 +163,18 @@ pub(super) fn changed_slices(
     rule: WindowRule,
     used: &WindowUsage,
     granted: &[SliceGrant],
-    &Fitting { advance, request, options, now, .. }: &Fitting<'_>,
+    &Fitting { advance, request, now, .. }: &Fitting<'_>,
 ) -> Vec<SliceGrant> {
     let present = rule.slice(now);
     let free = rule.quota().units().saturating_sub(used.units());
-    let decided_by = now.plus(options.commit_ns.saturating_mul(COMMITS_TO_DECIDE));
 
     // A crash loses the unspent units of both the current and the next slice, so they share the advance.
     let has_next = request.is_some_and(|request| request.next_slice) || units_granted(granted, present.end) > 0;
     let early = if has_next { advance / 2 } else { 0 };
 
     let mut changes = exact_slices(rule, used, granted);
-    let slices = std::iter::successors(Some(present), |slice| Some(rule.slice(slice.end))).take(MAX_FUTURE_SLICES);
-    for (Slice { start, end }, ahead) in slices.zip([advance - early, early].into_iter().chain(std::iter::repeat(0))) {
-        let demand = request.filter(|_| start <= decided_by).map_or(0, |request| request.units);
-        let more = demand.saturating_add(ahead).min(free);
+    for (Slice { start, end }, ahead) in [(present, advance - early), (rule.slice(present.end), early)] {
+        let more = ahead.min(free);
         if more == 0 && start != present.start {
             break;
         }

@@ -56,8 +56,6 @@ pub enum Command {
         stamp: Stamp,
     },
     /// A [`Command::Reshape`] that lists only the changes. Created by [`crate::Leader::amend`].
-    ///
-    /// This is an encoding extension, so it is proposed only while all nodes support it.
     Amend {
         /// The proposing leadership. The command is ignored if it has ended.
         leadership: u64,
@@ -72,7 +70,7 @@ pub enum Command {
         /// As in [`Command::Reshape`].
         ceilings: Vec<(BucketId, ShardTime)>,
     },
-    /// A [`Command::Grant`] that also changes plain counters. This is encoding extension 14.
+    /// A [`Command::Grant`] that also changes plain counters.
     Count {
         /// The proposing leadership. The command is ignored if it has ended.
         leadership: u64,
@@ -86,7 +84,7 @@ pub enum Command {
 }
 
 impl Command {
-    /// Returns the command that carries grants and writes. Without writes, every release can read it.
+    /// Returns the command that carries grants and writes.
     pub(crate) fn carrying(leadership: u64, stamp: Stamp, grants: Grants, writes: CounterWrites) -> Self {
         if writes.0.is_empty() {
             Self::Grant { leadership, stamp, grants }

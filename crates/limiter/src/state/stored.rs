@@ -1,8 +1,8 @@
 //! The stored form of a shard's state.
 //!
-//! Release `29a42c8` stores `is_handed_over` as a byte of 0 or 1. A second bit in that byte announces the counters,
-//! which then follow the other fields. A state without counters therefore keeps its bytes, and an older release rejects
-//! one with counters. This is encoding extension 14.
+//! One byte of flags holds `is_handed_over`, and announces the counters, which then follow the other fields. This cannot
+//! become a plain field in a migration: log entries carry moving shards in this form, cut into pieces and with a hash of
+//! their bytes, and every replica must assemble the same shard from them.
 
 use std::fmt;
 

@@ -44,7 +44,8 @@ impl Visited {
     fn set_max_loss(&mut self, max_loss: Option<u64>) {
         let algorithm = self.shard.state.algorithm(LimitId(0)).unwrap();
         self.limits.put(Limit { max_loss, ..Limit::new(LimitName::new("daily").unwrap(), algorithm) });
-        self.shard.leader.permit_allowances(&self.limits, true);
+        self.shard.leader.follow_limits(&self.limits);
+        self.shard.leader.permit_allowances();
     }
 
     fn input(&self, user: u128, cost: u64) -> AcquireInput {

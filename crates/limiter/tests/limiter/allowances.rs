@@ -1,8 +1,8 @@
 //! Tests when allowances open and close, how much they lose in a crash, and that limits stay exact.
 
 use tollgate_limiter::{
-    AcquireInput, Algorithm, BucketId, Charge, Consistency, Decision, Key, Leader, Limit, LimitId, LimitName, Limits,
-    Pace, Quota, State, Unit,
+    AcquireInput, Algorithm, BucketId, Charge, Decision, Key, Leader, Limit, LimitId, LimitName, Limits, Pace, Quota,
+    State, Unit,
 };
 
 use crate::shard::{Shard, at, charge, decoded, encoded, one_unit};
@@ -26,7 +26,8 @@ fn load(shard: &mut Shard, limit: &Limit) -> bool {
     limits.put(limit.clone());
     let (first, mut commits) = (1_000 * shard.log.len() as u64, 0);
     for user in first..first + 40 {
-        shard.leader.permit_allowances(&limits, true);
+        shard.leader.follow_limits(&limits);
+        shard.leader.permit_allowances();
         commits = shard.decide(one_unit(key(user))).1;
     }
     commits == 0
@@ -71,7 +72,7 @@ fn flooded_token_buckets_share_few_entries_and_a_crash_delays_them_within_the_pr
         let flood = |shard: &mut Shard, steps| {
             let mut admitted = 0;
             for step in 0..steps {
-                shard.leader.permit_allowances(&Limits::default(), true);
+                shard.leader.permit_allowances();
                 admitted += u64::from(shard.acquire(key(step % 10), 1).is_ok());
                 shard.commit();
                 shard.now = shard.now.plus(SECOND / 1_000);
@@ -149,16 +150,6 @@ fn small_quotas_money_and_a_max_loss_of_zero_commit_first() {
     for limit in [limits(99, YEAR), strict, money].concat() {
         assert!(!load(&mut Shard::of(limit.algorithm, at(SECOND)), &limit), "{limit:?}");
     }
-}
-
-#[test]
-fn max_loss_is_stored_as_a_variant_of_the_consistency() {
-    let [plain, ..] = limits(1_000, YEAR);
-    let extended = Limit { consistency: Consistency::Eventual, max_loss: Some(7), ..plain.clone() };
-    let mut bytes = encoded(&plain);
-    let consistency = bytes.len() - 19;
-    bytes.splice(consistency..consistency + 4, [2, 0, 0, 0, 1, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0]);
-    assert_eq!((encoded(&extended), decoded::<Limit>(&bytes)), (bytes.clone(), extended));
 }
 
 /// Runs random steps in which deposed leaders keep spending, and entries stay in flight. Returns the times and
@@ -265,7 +256,7 @@ fn inline(user: u64, rate: u64, cost: u64) -> AcquireInput {
 
 /// Keeps the inline limit of rate 20 busy for five seconds. Returns the commits that requests waited for in each.
 fn inline_load(shard: &mut Shard) -> [usize; 5] {
-    shard.leader.permit_allowances(&Limits::default(), true);
+    shard.leader.permit_allowances();
     [(); 5].map(|()| {
         shard.now = shard.now.plus(SECOND + 1);
         shard.leader.tick(&shard.state, shard.now, 1_000);
@@ -311,10 +302,13 @@ fn a_bucket_that_has_left_a_busy_inline_limit_does_not_return_to_it_in_a_crash()
 /// It is never rewritten.
 #[test]
 fn stored_allowances_count_at_the_next_takeover() {
-    let stored: Vec<(Limit, State)> = decoded(include_bytes!("../fixtures/extensions-2.bin"));
+    // The tests of `tollgate-migration` read the limits.
+    type Matching = (String, Option<String>, Vec<()>, Unit, Vec<String>, bool);
+    type Policy = (Option<()>, [bool; 2], [u32; 2], u64, u32, bool, i64, Option<u64>, Option<()>);
+    let stored: Vec<((Matching, Algorithm, Policy), State)> = decoded(include_bytes!("../fixtures/extensions-2.bin"));
     assert_eq!(stored.len(), 3);
-    for ((limit, state), expected) in stored.into_iter().zip(limits(1_000, YEAR)) {
-        assert_eq!(limit, Limit { max_loss: Some(7), ..expected });
+    for (((_, algorithm, _), state), limit) in stored.into_iter().zip(limits(1_000, YEAR)) {
+        assert_eq!(algorithm, limit.algorithm);
         let mut shard = Shard::of(limit.algorithm, state.stamp().expect("it has entries").at);
         shard.state = state;
         shard.crash();

@@ -57,7 +57,7 @@ impl Account {
 
     fn replace_leader(&mut self, replace: fn(&mut Shard)) {
         replace(&mut self.shard);
-        self.shard.leader.follow_budgets(&self.limits, true);
+        self.shard.leader.follow_limits(&self.limits);
     }
 
     fn reserve(&mut self) -> usize {
@@ -151,16 +151,6 @@ fn a_reset_or_a_new_window_voids_earlier_receipts_across_a_crash() {
     }
 }
 
-#[test]
-fn receipts_are_not_durable_until_all_nodes_support_that() {
-    let mut account = Account::new("cost_micros", algorithms(BUDGET, MONTH)[0]);
-    account.shard.leader.follow_budgets(&account.limits, false);
-    let call = account.reserve();
-    account.replace_leader(Shard::crash);
-    assert!(account.settle(call));
-    assert_eq!(account.used(), WORST);
-}
-
 fn step() -> impl Strategy<Value = Step> {
     let node = || 0..2_usize;
     prop_oneof![
@@ -218,20 +208,5 @@ proptest! {
                 prop_assert_eq!(first_violation(&limits, &cluster.admissions(), &[]), None);
             }
         }
-    }
-}
-
-#[test]
-#[expect(deprecated, reason = "tests a deprecated function")]
-fn a_warm_receipt_is_durable_if_its_limit_is() {
-    let pace = Pace::new(100_000, 1_000_000_000, 1_000).unwrap();
-    let Account { mut shard, limits, .. } = Account::new("cost_micros", Algorithm::TokenBucket(pace));
-    let input = one_unit(key(0));
-    shard.decide(input);
-    shard.commit();
-    for is_durable in [false, true] {
-        shard.leader.follow_budgets(&limits, is_durable);
-        let (_, receipt) = shard.leader.charge_warm(&shard.state, shard.now, &input).expect("the bucket is warm");
-        assert_eq!(receipt.is_durable(), is_durable);
     }
 }

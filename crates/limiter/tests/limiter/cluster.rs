@@ -94,7 +94,6 @@ fn exact_input(limit: LimitId, bucket: u8, cost: u64) -> AcquireInput {
         cost,
         consistency: Consistency::Exact,
         ahead: 0,
-        permit: None,
         ttl_ns: None,
         claim: 0,
         inline: None,
@@ -173,7 +172,7 @@ impl Cluster {
                 list.push(Taken { admission, receipt, version, serial: self.charges, returned: false });
                 self.charges += 1;
             }
-            Decision::Wait(_) => node.waiting.push(input),
+            Decision::Wait => node.waiting.push(input),
             Decision::Denied(_) | Decision::Refused(_) => {}
         }
     }
@@ -357,7 +356,7 @@ impl Cluster {
         }
         let leader = node.leader.as_mut().expect("it was made above");
         leader.sync_with(&node.state);
-        leader.follow_budgets(&self.budgets, true);
+        leader.follow_limits(&self.budgets);
     }
 
     /// The leader hands over, if it has seen the whole log and has nothing in flight; at most `most` commands make it.
@@ -440,7 +439,7 @@ impl Cluster {
         let node = &mut self.nodes[index];
         match charge(node.leader.as_mut().expect("the node leads"), &node.state, now, &input).decision {
             Decision::Admitted(status, _) | Decision::Denied(status) => status,
-            decision @ (Decision::Wait(_) | Decision::Refused(_)) => panic!("a peek is answered: {decision:?}"),
+            decision @ (Decision::Wait | Decision::Refused(_)) => panic!("a peek is answered: {decision:?}"),
         }
     }
 

@@ -38,8 +38,7 @@ fn value(status: BucketStatus) -> (u64, i64) {
 /// Decides as the direct path does, and returns the admitted units with the counter's value.
 fn hit(shard: &mut Shard, algorithm: Algorithm, cost: u64) -> (u64, (u64, i64)) {
     let input = input(algorithm, cost);
-    if let Some(status) = shard.leader.admit_warm(DecisionMode::Immediate, &shard.state, shard.now, input.bucket, cost)
-    {
+    if let Some(status) = shard.leader.admit_warm(DecisionMode::Take, &shard.state, shard.now, input.bucket, cost) {
         return (cost, value(status));
     }
     match shard.decide(input).0 {
@@ -165,7 +164,7 @@ fn a_busy_counter_rarely_commits_and_stays_on_the_warm_path() {
         let (mut shard, input) = (shard(), input(counter(1_000_000, 60, expiry), 1));
         let (mut cold, mut waits) = (0, 0);
         for _ in 0..20_000 {
-            if shard.leader.admit_warm(DecisionMode::Immediate, &shard.state, shard.now, input.bucket, 1).is_none() {
+            if shard.leader.admit_warm(DecisionMode::Take, &shard.state, shard.now, input.bucket, 1).is_none() {
                 (cold, waits) = (cold + 1, waits + shard.decide(input).1);
             }
             shard.commit();

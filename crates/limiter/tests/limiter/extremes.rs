@@ -44,7 +44,6 @@ fn inputs() -> Vec<AcquireInput> {
                     cost,
                     consistency,
                     ahead,
-                    permit: None,
                     ttl_ns: None,
                     claim: 0,
                     inline: None,

@@ -1,12 +1,9 @@
 //! Tests that the fast path for warm token buckets matches the general path.
-#![expect(deprecated, reason = "the deprecated wrappers must match it too")]
 
 use std::ops::Range;
 
 use proptest::prelude::*;
-use tollgate_limiter::{
-    AcquireInput, AcquireOrigin, Algorithm, BucketId, Decision, DecisionMode, Key, LimitId, Limits, Pace,
-};
+use tollgate_limiter::{AcquireInput, AcquireOrigin, Algorithm, BucketId, Decision, DecisionMode, Key, LimitId, Pace};
 
 use crate::shard::{Shard, at, encoded, one_unit};
 
@@ -70,27 +67,17 @@ fn compare(algorithm: Algorithm, steps: &[(i64, u64, u8)], input: impl Fn(usize,
                 40 => {
                     shard.leader.tick(&shard.state, shard.now, 1_000);
                 }
-                41..60 => shard.leader.permit_allowances(&Limits::default(), true),
+                41..60 => shard.leader.permit_allowances(),
                 30.. => drop(shard.commit()),
                 _ => {}
             }
         }
 
-        let mode = if action % 4 == 2 { DecisionMode::Check } else { DecisionMode::MayWait };
+        let mode = if action % 4 == 2 { DecisionMode::Check } else { DecisionMode::Take };
         let decide =
             |shard: &mut Shard| shard.leader.charge(mode, &shard.state, shard.now, &input, AcquireOrigin::default());
         let expected = decide(&mut general);
-        if action % 8 == 4
-            && let Some((status, receipt)) = short.leader.charge_warm(&short.state, short.now, &input)
-        {
-            assert_eq!(expected, Decision::Admitted(status, receipt).into());
-            continue;
-        }
-        let admitted = match short.leader.warm_buckets(&short.state, short.now, input.bucket.limit, cost) {
-            Some(mut group) if action % 2 == 1 => group.admit(input.bucket.key),
-            _ => short.leader.admit_warm(mode, &short.state, short.now, input.bucket, cost),
-        };
-        match admitted {
+        match short.leader.admit_warm(mode, &short.state, short.now, input.bucket, cost) {
             Some(status) => {
                 shortcuts += 1;
                 assert!(

@@ -142,11 +142,11 @@ fn a_bucket_that_is_being_reset_spends_nothing_until_that_is_committed() {
     let mut shard = Shard::of(hourly(), at(SECOND));
     assert!(shard.acquire(key(0), 10).is_ok());
     shard.leader.reset(&shard.state, BucketId::new(LimitId(0), key(0)), shard.now);
-    assert_eq!(shard.charge(&one_unit(key(0))).decision, Decision::Wait(None));
+    assert_eq!(shard.charge(&one_unit(key(0))).decision, Decision::Wait);
     let eventual = AcquireInput { consistency: Consistency::Eventual, ..one_unit(key(1)) };
     assert!(is_reportable(shard.charge(&eventual)));
     commit_after(&mut shard, |leader, shard| {
-        assert_eq!(charge(leader, &shard.state, shard.now, &one_unit(key(0))).decision, Decision::Wait(None));
+        assert_eq!(charge(leader, &shard.state, shard.now, &one_unit(key(0))).decision, Decision::Wait);
     });
     assert!(shard.acquire(key(0), 10).is_ok());
     shard.crash();
@@ -233,7 +233,7 @@ fn an_entry_has_charges_of_4096_buckets_and_the_others_wait_uncharged() {
     let keys = (1..=10_000).map(Key::from_bits);
     let mut waiting: Vec<_> = keys.clone().collect();
     for left in [5_904, 1_808, 0] {
-        waiting.retain(|key| shard.charge(&one_unit(*key)).decision == Decision::Wait(None));
+        waiting.retain(|key| shard.charge(&one_unit(*key)).decision == Decision::Wait);
         assert_eq!(waiting.len(), left);
         assert!(shard.commit());
     }

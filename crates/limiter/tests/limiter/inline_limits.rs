@@ -84,7 +84,7 @@ fn concurrent_requests_with_different_parameters_need_at_most_one_commit_each() 
         let mut waiting = inputs.to_vec();
         // One more entry creates the limits.
         for _ in 0..=inputs.len() {
-            waiting.retain(|input| matches!(shard.charge(input).decision, Decision::Wait(_)));
+            waiting.retain(|input| matches!(shard.charge(input).decision, Decision::Wait));
             shard.commit();
         }
         assert_eq!(waiting, [], "{:?}", limit(1));

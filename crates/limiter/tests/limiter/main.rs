@@ -7,7 +7,6 @@ mod changes;
 mod cluster;
 mod counters;
 mod credits;
-mod deprecated;
 mod extremes;
 mod fast_path;
 mod handover;

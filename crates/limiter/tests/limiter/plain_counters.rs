@@ -351,9 +351,8 @@ fn a_window_that_a_fallbacks_debt_opens_beside_a_counter_admits_nothing() {
     shard.leader.settle(&shard.state, shard.now, &debt).expect("the debt is new");
     shard.commit();
 
-    let warm = |shard: &mut Shard| {
-        shard.leader.admit_warm(DecisionMode::Immediate, &shard.state, shard.now, receipt.bucket, 1)
-    };
+    let warm =
+        |shard: &mut Shard| shard.leader.admit_warm(DecisionMode::Take, &shard.state, shard.now, receipt.bucket, 1);
     assert_eq!((warm(&mut shard), shard.decide(hit(1)).0), (None, Decision::Refused(Refusal::WrongType)));
     write(&mut shard, None, 0..1, None).expect("a deletion needs no capacity");
     assert_eq!(warm(&mut shard).map(|status| status.remaining), Some(949));

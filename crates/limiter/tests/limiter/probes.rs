@@ -29,7 +29,7 @@ fn probe(shard: &mut Shard, input: &AcquireInput) -> Decision {
             .charge(DecisionMode::Probe, &shard.state, shard.now, input, AcquireOrigin::default())
             .decision
         {
-            Decision::Wait(_) => assert!(input.inline.is_some() && shard.commit(), "the probe waits without cause"),
+            Decision::Wait => assert!(input.inline.is_some() && shard.commit(), "the probe waits without cause"),
             decision => return decision,
         }
     }

@@ -177,7 +177,6 @@ impl Player {
             cost,
             consistency,
             ahead: line.number("ahead", 0),
-            permit: None,
             ttl_ns: None,
             claim: 0,
             inline: None,
@@ -193,7 +192,7 @@ impl Player {
             }
             Decision::Denied(status) => ("denied", status),
             Decision::Refused(refusal) => return format!("refused: {refusal}"),
-            Decision::Wait(_) => unreachable!("it was decided"),
+            Decision::Wait => unreachable!("it was decided"),
         };
         let mut outcome = format!("{word} remaining={} retry={}", status.remaining, span(status.retry_after_ns));
         write!(outcome, " reset={}", span(status.reset_after_ns)).expect("a string takes all");

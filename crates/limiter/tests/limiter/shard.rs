@@ -133,7 +133,7 @@ impl Shard {
     pub(crate) fn decide(&mut self, input: AcquireInput) -> (Decision, usize) {
         for commits in 0..10 {
             let charge = self.charge(&input);
-            if matches!(charge.decision, Decision::Wait(_)) {
+            if matches!(charge.decision, Decision::Wait) {
                 self.commit();
             } else {
                 assert!(!charge.awaits_commit || self.commit(), "no entry follows the charge of {input:?}");
@@ -148,7 +148,7 @@ impl Shard {
         match self.decide(AcquireInput { cost, ..one_unit(key) }).0 {
             Decision::Admitted(status, _) => Ok(status),
             Decision::Denied(status) => Err(status),
-            decision @ (Decision::Wait(_) | Decision::Refused(_)) => {
+            decision @ (Decision::Wait | Decision::Refused(_)) => {
                 panic!("{cost} units are not decided: {decision:?}")
             }
         }
@@ -162,7 +162,7 @@ impl Shard {
 
 /// Charges a request for one bucket as a node does.
 pub(crate) fn charge(leader: &mut Leader, state: &State, now: ShardTime, input: &AcquireInput) -> Charge {
-    leader.charge(DecisionMode::MayWait, state, now, input, AcquireOrigin::default())
+    leader.charge(DecisionMode::Take, state, now, input, AcquireOrigin::default())
 }
 
 /// Returns whether the charge is an admission that may be reported without a commit.
@@ -186,7 +186,6 @@ pub(crate) fn one_unit(key: Key) -> AcquireInput {
         cost: 1,
         consistency: Consistency::Exact,
         ahead: 0,
-        permit: None,
         ttl_ns: None,
         claim: 0,
         inline: None,

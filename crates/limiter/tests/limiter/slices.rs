@@ -22,7 +22,7 @@ fn quota() -> Quota {
 fn take(shard: &mut Shard, cost: u64, usable_ns: i64) -> Option<Receipt> {
     match shard.decide(AcquireInput { cost, usable_ns, ..one_unit(Key::from_bits(1)) }).0 {
         Decision::Admitted(_, receipt) => Some(receipt),
-        Decision::Denied(_) | Decision::Wait(_) | Decision::Refused(_) => None,
+        Decision::Denied(_) | Decision::Wait | Decision::Refused(_) => None,
     }
 }
 

@@ -1098,7 +1098,7 @@ def undrain_node(id: int) -> Call[ClusterAnswer]:
 
 
 def finalize_upgrade() -> Call[ClusterAnswer]:
-    """Finalizes an upgrade."""
+    """Waits for the end of an upgrade."""
     return Call("POST", "/v1/cluster/finalize", ClusterAnswer, idempotent=True)
 
 

@@ -69,7 +69,7 @@ LimitSource = Literal["file", "api", "provider"]
 LlmCallKind = Literal["chat", "completion", "response", "embedding"]
 
 #: Why the statistics of a node are missing.
-MissingReason = Literal["down", "timeout", "older_version"]
+MissingReason = Literal["down", "timeout"]
 
 #: A node's membership state.
 NodeDuty = Literal["serving", "draining", "leaving"]
@@ -829,6 +829,8 @@ class ClusterAnswer:
     #: Whether the cluster was restored from a backup, and runs no jobs and sends no notifications until `POST
     #: /v1/cluster/resume`. Omitted if `false`.
     paused: Optional[bool] = None
+    #: Whether the cluster version has risen to that of the responding node's release. Omitted if `false`.
+    finalized: Optional[bool] = None
 
 
 @dataclass(frozen=True)
@@ -893,7 +895,7 @@ class CounterResult:
     #: The count. Omitted if the counter does not exist, or the operation failed.
     count: Optional[int] = None
     #: Why the operation failed. With status 503 it was not applied. With 504 it may have been, so a retry can count
-    #: twice. With 409, a node of the cluster must be upgraded first.
+    #: twice.
     error: Optional[Problem] = None
     #: Milliseconds until the counter expires. Omitted if it never does.
     ttl_ms: Optional[int] = None
@@ -1134,7 +1136,7 @@ class FiringAlert:
 class FullBackupAnswer:
     """The response to `POST /v1/backup/full`."""
 
-    #: False until an upgrade is finalized, because the record would prevent a rollback.
+    #: Whether the cluster has recorded the backup. It is always true.
     is_recorded: bool
 
 

@@ -122,7 +122,7 @@ impl Alerts {
         Ok(())
     }
 
-    /// Returns a warning for each route with a misspelt name. `29a42c8` starts with such a route, so it is no error.
+    /// Returns a warning for each route with a misspelt name. Such a route must not stop the node.
     pub(super) fn warnings(&self) -> Vec<String> {
         let vocabulary = Vocabulary { rules: self.rules.keys().cloned().collect(), budget_labels: None };
         let routes = self.options().policy.routes;

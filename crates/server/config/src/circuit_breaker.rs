@@ -57,7 +57,7 @@ impl CircuitBreaker {
         in_range("timeout", &self.timeout, &(Duration::from_millis(1)..=Duration::from_secs(86_400)))
     }
 
-    /// Warns about a `slow_call` of zero. Release `29a42c8` starts with it, so it is no error.
+    /// Warns about a `slow_call` of zero, which is valid but probably a mistake.
     pub(super) fn warning(&self) -> Option<String> {
         let warning = "circuit_breaker.slow_call is 0, so every call counts as failed; omit it to ignore latency";
         (self.slow_call == Some(Duration::ZERO)).then(|| warning.to_owned())

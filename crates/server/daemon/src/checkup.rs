@@ -120,13 +120,13 @@ impl Checkup {
             disk: disk::inspect(&self.data).map_err(|error| error.to_string()),
             sync,
             deadline: node.deadline(),
-            commit_timeout: Some(node.commit_timeout()),
+            commit_timeout: node.commit_timeout(),
             round_trip: node.round_trips().into_values().max(),
             unreachable: node.cluster_status().nodes.iter().filter(|peer| !peer.alive).map(|peer| peer.id).collect(),
             certificates: files.inspect(node.wall_ms() / 1_000),
             access: access::of(&self.exposed.lock(), self.anonymous, &node.tokens()),
             receivers,
-            backups: Some(backups::of(&self.api_service, self.has_config_file)),
+            backups: backups::of(&self.api_service, self.has_config_file),
         }
     }
 

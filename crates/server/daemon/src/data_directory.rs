@@ -2,6 +2,7 @@
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
+use std::sync::Arc;
 
 use tollgate_config::Config;
 use tollgate_node::StoredCluster;
@@ -13,15 +14,15 @@ use crate::trust;
 
 /// Opens the storage, and returns the cluster that it belongs to. The data of a standalone node that is to join others
 /// is erased if nothing would be lost.
-pub(crate) async fn open(config: &Config) -> Result<(DiskStorage, Option<StoredCluster>), ServeError> {
+pub(crate) async fn open(config: &Config) -> Result<(Arc<DiskStorage>, Option<StoredCluster>), ServeError> {
     let storage = open_storage(config)?;
-    let stored = StoredCluster::read(&storage).await;
+    let stored = StoredCluster::read(&(Arc::clone(&storage) as _)).await;
     let Some(standalone) = stored.as_ref().filter(|stored| stored.is_standalone() && config.cluster.names_peer())
     else {
         LastConfig::read(&config.data).check(config)?;
         return Ok((storage, stored));
     };
-    if let Some(holdings) = standalone.holdings(&storage).await {
+    if let Some(holdings) = standalone.holdings(&(Arc::clone(&storage) as _)).await {
         let setting = if config.cluster.join.is_some() { "--join" } else { "--nodes" };
         return Err(ServeError::Standalone { setting, directory: config.data.display().to_string(), holdings });
     }
@@ -38,7 +39,7 @@ pub(crate) async fn open(config: &Config) -> Result<(DiskStorage, Option<StoredC
     Ok((open_storage(config)?, None))
 }
 
-fn open_storage(config: &Config) -> Result<DiskStorage, ServeError> {
+fn open_storage(config: &Config) -> Result<Arc<DiskStorage>, ServeError> {
     let (storage, warnings) = DiskStorage::open(&config.data, &DiskOptions::default())?;
     if let Err(error) = fs::set_permissions(&config.data, Permissions::from_mode(0o700)) {
         tracing::warn!(%error, "failed to restrict data directory permissions; other users may be able to read it");
@@ -50,7 +51,7 @@ fn open_storage(config: &Config) -> Result<DiskStorage, ServeError> {
     });
     let groups: Vec<u32> = lost.collect();
     if groups.is_empty() {
-        Ok(storage)
+        Ok(Arc::new(storage))
     } else {
         Err(ServeError::SnapshotLost { directory: config.data.display().to_string(), groups })
     }

@@ -42,12 +42,12 @@ pub use peering::PeeringError;
 pub use serve::{OnStart, ServeArgs, serve, serve_embedded};
 pub use tollgate_system::output::{guess_output_format, report_fatal};
 
-/// Versions of the formats that a node reads and writes. Releases with equal versions can run in one cluster, and on each other's data.
+/// Versions of the formats that a node reads and writes.
 pub const FORMATS: [(&str, u32); 6] = [
     ("backup", tollgate_api::BACKUP_FORMAT),
+    ("cluster_version", tollgate_node::CLUSTER_VERSION),
     ("data_directory", tollgate_storage::FORMAT_VERSION),
     ("encoding", tollgate_node::ENCODING_VERSION as u32),
-    ("extensions", tollgate_node::ENCODING_EXTENSIONS),
     ("full_backup", tollgate_backup::FORMAT),
     ("peer_protocol", tollgate_transport::PROTOCOL_VERSION),
 ];

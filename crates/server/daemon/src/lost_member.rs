@@ -1,6 +1,6 @@
 //! Keeps a node that has lost its data from founding a second cluster beside its own.
 //!
-//! A node without `--join` or `--nodes` cannot tell an empty disk from a first start. Its old peers keep calling its
+//! A node without `--join` or `--nodes` cannot tell an empty disk from a first start. Its former peers keep calling its
 //! peer address, so it listens there before it founds a cluster, and for a while afterwards.
 
 use std::fs;

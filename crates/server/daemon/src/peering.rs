@@ -92,7 +92,7 @@ pub enum PeeringError {
          (cluster.tls); a joining node can use a join token instead (`tollgate cluster token`, --join-token-file)"
     )]
     Unprotected(String),
-    /// Data in encoding 3 has peers, and the configuration would make the node standalone.
+    /// Data that awaits its migration has peers, and the configuration would make the node standalone.
     #[error(
         "cluster: the data belongs to a multi-node cluster, but a node without a key does not listen for peers by \
          default: give all nodes the same key (`openssl rand -hex 32 > cluster.key`, `chmod 600` it, and set \
@@ -181,12 +181,12 @@ pub(crate) fn startup(config: &Config) -> Startup {
 pub(crate) async fn meet(
     whole: &Config,
     stored: Option<&StoredCluster>,
-    storage: &dyn Storage,
+    storage: &Arc<dyn Storage>,
     entropy: &dyn Entropy,
     startup: &Startup,
 ) -> Result<Peering, PeeringError> {
     let (config, data) = (&whole.cluster, &*whole.data);
-    let identity = NodeIdentity::of_data(storage, config.node, entropy).await?;
+    let identity = NodeIdentity::of_data(&**storage, config.node, entropy).await?;
     lost_member::wait_if_called(whole, startup).await;
     let members: Vec<Address> = stored
         .iter()
@@ -246,7 +246,7 @@ pub(crate) async fn meet(
     let callers = match callers {
         Ok(callers) => callers,
         Err(cause) => {
-            // Its old peers must not find a node of another cluster at this address.
+            // Its former peers must not find a node of another cluster at this address.
             drop((transport, inbound));
             return lost_member::wait_for_operator(&cause, startup).await;
         }

@@ -153,7 +153,7 @@ fn plan(
     };
     let mut steps = Vec::new();
     for provider in wanted.providers {
-        let mut text = serde_json::to_vec(&provider.provider).expect("a provider serializes to JSON");
+        let mut text = tollgate_node::provider_json(&provider.provider);
         text.extend(provider.api_key.iter().flat_map(|key| key.expose().bytes()));
         text.extend(provider.proxy_credentials.iter().flat_map(|secret| " ".bytes().chain(secret.expose().bytes())));
         let exists = catalog.providers().contains_key(&provider.id);
@@ -161,13 +161,11 @@ fn plan(
         steps.extend(has_changed(&step, text, exists).then_some(step));
     }
     for (name, route) in wanted.routes {
-        let text = serde_json::to_vec(&route).expect("a route serializes to JSON");
+        let text = tollgate_node::route_json(&route);
         let exists = catalog.routes().contains_key(&name);
         let step = Step::PutRoute(name, route);
         steps.extend(has_changed(&step, text, exists).then_some(step));
     }
-
-    defer_extended(&mut steps);
 
     // Touching or copying a file is not an edit, so keep the recorded time.
     if entries(&configured).eq(before.into_iter().flat_map(entries)) {
@@ -189,20 +187,6 @@ fn plan(
     Some((steps, configured))
 }
 
-/// Moves to the end the entries that must wait until every node supports them, and the routes that depend on those.
-/// An entry is never applied in part, because that could bypass its proxy or undercharge a budget.
-fn defer_extended(steps: &mut [Step]) {
-    let extended_id = |step: &Step| match step {
-        Step::PutProvider(wanted) if wanted.provider.is_extended() => Some(wanted.id.clone()),
-        _ => None,
-    };
-    let ids: Vec<String> = steps.iter().filter_map(extended_id).collect();
-    steps.sort_by_key(|step| match step {
-        Step::PutRoute(_, route) => route.is_extended() || route.providers.iter().any(|entry| ids.contains(&entry.id)),
-        _ => extended_id(step).is_some(),
-    });
-}
-
 /// True if a node has applied different entries from a newer file. Ignores future timestamps, which would make every
 /// edit look stale.
 fn is_outdated(edit: &Configured, age: &RangeInclusive<i64>, before: &Configured, catalog: &Catalog) -> bool {
@@ -219,7 +203,7 @@ fn entries(configured: &Configured) -> impl Iterator<Item = (&String, &u128)> {
     configured.iter().filter(|(name, _)| *name != MODIFIED && *name != INSTANCE)
 }
 
-/// Record key for the time of the last edit. Release `29a42c8` treats it as a deleted provider.
+/// Record key for the time of the last edit.
 const MODIFIED: &str = "modification time";
 
 /// Record key for a joining node's instance ID.
@@ -244,7 +228,7 @@ async fn until_taken(api_service: &ApiService, step: Step) -> Result<(), Provide
     loop {
         match make(api_service, &step).await {
             Err(ProviderError::Change(ChangeError::UnknownProvider | ChangeError::UnknownRoute)) => return Ok(()),
-            Err(ProviderError::Change(ChangeError::Unavailable(reason @ ChangeFailure::OlderLlmPeer))) => {
+            Err(ProviderError::Change(ChangeError::Unavailable(reason @ ChangeFailure::UpgradePending))) => {
                 tracing::warn!(name = name_of(&step), %reason, "deferring configured provider or route");
             }
             // Retry: the cluster may have no leader, or another node may have applied the same change first.
@@ -330,10 +314,10 @@ mod tests {
     }
 
     #[test]
-    fn extended_entries_come_last_and_follow_their_proxy_password() {
+    fn a_provider_follows_its_proxy_password() {
         let mut catalog = Catalog::default();
         let routes = "[{name: a, providers: [{id: openai}]}, {name: b, providers: [{id: gemini}]}]";
-        for (password, expected) in [("x", "+gemini +b +openai +a"), ("x", ""), ("y", "+openai")] {
+        for (password, expected) in [("x", "+openai +gemini +a +b"), ("x", ""), ("y", "+openai")] {
             let providers = format!("[{{kind: openai, proxy: 'http://u:{password}@localhost'}}, {{kind: gemini}}]");
             assert_eq!(steps(&mut catalog, 1, wanted(&providers, routes), None), expected);
         }

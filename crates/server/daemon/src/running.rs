@@ -140,6 +140,7 @@ impl Running {
                 caller = &mut called => return Err(ServeError::Called(caller)),
                 () = self.api_service.node().failed() => return Err(ServeError::Failed),
                 outdated = self.api_service.node().outdated() => return Err(ServeError::Node(outdated.into())),
+                too_old = self.api_service.node().outnumbered() => return Err(ServeError::Node(too_old.into())),
                 // Removed by an operator: exit with success, or a service manager would start it again.
                 () = &mut left => {
                     tracing::warn!("this node was removed from its cluster; its data directory cannot be reused");

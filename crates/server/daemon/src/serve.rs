@@ -183,12 +183,11 @@ async fn watch_peers(
 
 /// Bundles the storage with the node's other dependencies.
 fn environment(
-    storage: DiskStorage,
+    storage: Arc<DiskStorage>,
     clock: &Arc<dyn Clock>,
     telemetry: &Arc<Telemetry>,
     alerting: &Arc<Alerting>,
 ) -> Environment {
-    let storage = Arc::new(storage);
     Environment {
         clock: Arc::clone(clock),
         entropy: Arc::new(OsEntropy),
@@ -354,7 +353,7 @@ async fn start_node(
     let mut causes = startup.cause.subscribe();
     let starting = async {
         let Environment { storage, entropy, .. } = &environment;
-        let peering = peering::meet(config, stored.as_ref(), &**storage, &**entropy, &startup).await?;
+        let peering = peering::meet(config, stored.as_ref(), storage, &**entropy, &startup).await?;
         let Peering { identity, forming, cluster, advertised, transport, inbound, callers } = peering;
         let link = Link { transport: Arc::clone(&transport) as _, inbound };
         let http = reachable(http, &advertised);

@@ -151,7 +151,6 @@ pub(crate) fn refusal(error: &AcquireError) -> Problem {
         | AcquireError::Unavailable
         | AcquireError::RegionPending
         | AcquireError::OutcomeUnknown
-        | AcquireError::NotUpgraded
         | AcquireError::Stopping => problem(StatusCode::SERVICE_UNAVAILABLE, detail),
     }
 }
@@ -186,7 +185,6 @@ pub(crate) fn change_problem(error: &ChangeError) -> Problem {
         | ChangeError::UnknownSilence => StatusCode::NOT_FOUND,
         ChangeError::TooManySilences
         | ChangeError::TooManyLimits
-        | ChangeError::TooManyInlineLimits
         | ChangeError::TooManyNodes
         | ChangeError::OtherData
         | ChangeError::AddressTaken

@@ -4,7 +4,6 @@ use smallvec::SmallVec;
 use tokio::time::Instant;
 use tollgate_api_service::{ApiService, MemoryExhausted, NotDecided, Outcome, Permissions, has_hash_tag};
 use tollgate_node::{AcquireError, Request, VerdictView};
-use tollgate_telemetry::FrontError;
 
 use crate::acquire::{self, AcquireCall};
 use crate::command::Command;
@@ -34,8 +33,6 @@ pub(crate) struct Batch<'a> {
 pub(crate) enum Unbatched<'a> {
     /// A negative `CL.THROTTLE`.
     Refund(KeyedCall<'a>, LimitIndex),
-    /// An `INCREX` that arrived before the node knew whether all members support counters.
-    EarlyCounter(KeyedCall<'a>),
     /// A request with `WAIT`, which must not delay earlier replies.
     Waiting(Box<AcquireCall<'a>>),
     /// A command that [`Command::joins_steps`].
@@ -77,12 +74,7 @@ impl<'a> Batch<'a> {
             command => return Err(Unbatched::Other(command, words)),
         };
 
-        let limit = match buckets.limit(self.api_service, self.permissions, call.shape) {
-            Err(error) if error.kind == FrontError::Unavailable && call.is_window() => {
-                return Err(Unbatched::EarlyCounter(call));
-            }
-            limit => limit?,
-        };
+        let limit = buckets.limit(self.api_service, self.permissions, call.shape)?;
         if call.quantity < 0 {
             return Err(Unbatched::Refund(call, limit));
         }

@@ -219,17 +219,13 @@ async fn run_step(api_service: &ApiService, session: &Session<'_>, step: &mut St
         return StepReplies(Vec::new().into_iter(), None);
     }
 
-    let calls = if api_service.supports_plain_counters().await {
-        let delete = calls.iter().position(windows::is_delete);
-        let copy = delete.map(|position| (position, calls.clone()));
-        match (api_service.count(space, &step.names, calls).await, copy) {
-            // A `DEL` fails only on a window of `INCREX`, and then no call has run.
-            (Ok(replies), Some((delete, calls))) if matches!(replies.get(delete), Some(Reply::Error(_))) => calls,
-            (Ok(replies), _) => return StepReplies(replies.into_iter(), None),
-            (Err(error), _) => return StepReplies(Vec::new().into_iter(), Some(error.into())),
-        }
-    } else {
-        calls
+    let delete = calls.iter().position(windows::is_delete);
+    let copy = delete.map(|position| (position, calls.clone()));
+    let calls = match (api_service.count(space, &step.names, calls).await, copy) {
+        // A `DEL` fails only on a window of `INCREX`, and then no call has run.
+        (Ok(replies), Some((delete, calls))) if matches!(replies.get(delete), Some(Reply::Error(_))) => calls,
+        (Ok(replies), _) => return StepReplies(replies.into_iter(), None),
+        (Err(error), _) => return StepReplies(Vec::new().into_iter(), Some(error.into())),
     };
 
     let mut replies = Vec::new();

@@ -88,10 +88,6 @@ impl From<NotDecided> for CommandError {
             | NotDecided::Refused(AcquireError::NeverFits { .. } | AcquireError::TooManyMatches(_)) => {
                 Self::invalid(error)
             }
-            NotDecided::Refused(AcquireError::NotUpgraded) => {
-                // After the code `ERR`, phpredis would return `false` instead of throwing.
-                Self::new(FrontError::Invalid, "TRYAGAIN", &error).reported_as(RejectionReason::Upgrading)
-            }
             NotDecided::Refused(AcquireError::WrongType) => {
                 Self::new(FrontError::Invalid, "WRONGTYPE", &error).reported_as(RejectionReason::WrongType)
             }

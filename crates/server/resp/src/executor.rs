@@ -175,13 +175,6 @@ impl<'a> Executor<'a> {
                     call.reply(true, &status, &mut self.replies);
                     Ok(())
                 }
-                Unbatched::EarlyCounter(call) => {
-                    self.api_service.await_counters().await;
-                    let mut batch = Batch::new(self.api_service, permissions, 1);
-                    batch.push_keyed(call, self.session.buckets.limit(self.api_service, permissions, call.shape)?);
-                    batch.decide(&self.session, &mut self.replies).await;
-                    Ok(())
-                }
                 Unbatched::Waiting(call) => self.wait(permissions, *call).await,
                 Unbatched::Other(command, words) => self.run_other(command, words).await,
                 Unbatched::Failed(error) => Err(error.into()),

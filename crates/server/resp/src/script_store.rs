@@ -14,7 +14,7 @@ use tollgate_limiter::TenantId;
 use tollgate_node::{decode, encode};
 use tollgate_scripts::{Digest, ScriptCache};
 
-/// The topic of the survey that carries a tenant and a [`Request`]. An older release responds that it has no such topic.
+/// The topic of the survey that carries a tenant and a [`Request`].
 const TOPIC: &str = "scripts";
 
 /// Maximum wait for a peer that still counts as alive. Client libraries time out after a second or more.

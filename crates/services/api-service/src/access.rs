@@ -399,8 +399,7 @@ impl ApiService {
     pub fn job_tenant(&self, permissions: &Permissions) -> String {
         let mut labels =
             permissions.bound_labels().flat_map(|(name, value)| [name.as_str(), value.as_str()]).peekable();
-        // Release `29a42c8` would interpret the whole string as a prefix.
-        if labels.peek().is_none() || self.node.has_older_peer() {
+        if labels.peek().is_none() {
             return permissions.prefix().to_owned();
         }
         format!("{}@{}", permissions.prefix(), Tenant::new(labels).id())

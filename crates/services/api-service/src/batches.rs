@@ -151,7 +151,7 @@ pub(crate) fn lane_tenant(caller: &Permissions, prefix: &str) -> Option<Tenant> 
     shares_prefix.then(|| Tenant::new([caller.prefix()].into_iter().chain(labels)))
 }
 
-/// Returns whether a bound token may report a batch of this lane. Batches that `29a42c8` granted name no tenant.
+/// Returns whether a bound token may report a batch of this lane. A lane without a tenant needs only the prefix.
 fn may_report(caller: &Permissions, lane: &LaneName) -> bool {
     let covers_prefix = caller.bind(&lane.prefix, &mut Labels::default()).is_ok();
     covers_prefix && lane.tenant().is_none_or(|tenant| Some(tenant) == lane_tenant(caller, &lane.prefix))

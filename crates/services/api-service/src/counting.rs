@@ -1,14 +1,14 @@
 //! Runs commands and scripts on counters.
 //!
 //! An untagged counter has the same key as the `INCREX` window of its name, so their shard's leader sees both. A tagged
-//! counter is in the shard of its tag instead. Its window stays where earlier releases stored it, and is read first.
+//! counter is in the shard of its tag instead. Its window stays in the shard of the whole name, and is read first.
 
 use futures::future::try_join_all;
 use tokio::time::Instant;
 use tollgate_api::FieldError;
 use tollgate_counters::{Call, CounterStep, Operation, Reply, StepKey, Window};
 use tollgate_limiter::Key;
-use tollgate_node::{AcquireError, Feature, encoded_bytes};
+use tollgate_node::{AcquireError, encoded_bytes};
 
 use crate::keyed_usage::Probe;
 use crate::{ApiService, KeySpace, KeyedKind, KeyedUsage, NotDecided, Permissions};
@@ -49,11 +49,6 @@ impl KeySpace {
 }
 
 impl ApiService {
-    /// Returns whether every node supports [`ApiService::count`]. Just after a start, this waits briefly to find out.
-    pub async fn supports_plain_counters(&self) -> bool {
-        self.node.await_support(Feature::PlainCounters).await
-    }
-
     /// Runs `calls` in one step, and returns a reply for each once the step has committed. A call refers to a key by
     /// its position in `names`, which must be distinct and have the same [`hash_tag`].
     ///
@@ -76,7 +71,7 @@ impl ApiService {
     /// without an open window costs a commit. Nothing is retried after `until`. The result is `false` if a shard does
     /// not respond, because `INCREX` works without a quorum.
     pub async fn holds_tagged_counter(&self, space: &KeySpace, name: &[u8], until: Instant) -> bool {
-        if !has_hash_tag(name) || !self.supports_plain_counters().await {
+        if !has_hash_tag(name) {
             return false;
         }
         if !matches!(self.read_usage(space, KeyedKind::Counter, name, until).await, Ok(None)) {
@@ -94,11 +89,6 @@ impl ApiService {
         mut step: CounterStep,
         until: Instant,
     ) -> Result<Vec<Reply>, AcquireError> {
-        if !self.supports_plain_counters().await {
-            // A node that is starting or cut off cannot know the releases of its peers.
-            return Err(if self.node.is_ready() { AcquireError::NotUpgraded } else { AcquireError::Unavailable });
-        }
-
         let router = self.node.router();
         if router.charges().is_any_owed() || names.iter().any(|name| has_hash_tag(name)) {
             let windows = names.iter().map(|name| self.distant_window(space, name, until));

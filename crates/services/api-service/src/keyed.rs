@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tollgate_api::FieldError;
 use tollgate_limiter::{Costs, Limit, TenantId};
-use tollgate_node::{AcquireError, Feature, InlineLimit, KeyedBucket, Request};
+use tollgate_node::{InlineLimit, KeyedBucket, Request};
 
 use crate::{ApiService, NotDecided, Permissions};
 
@@ -97,20 +97,13 @@ impl KeySpace {
 }
 
 impl ApiService {
-    /// Waits briefly until the node knows whether all members support counters. That is unknown just after a node has
-    /// started or joined. At other times, this returns immediately.
-    pub async fn await_counters(&self) {
-        self.node.await_support(Feature::Counters).await;
-    }
-
     /// Prepares a limit that a client has sent, and counts its shape against the tenant's share.
     ///
     /// This allocates and takes a lock, so cache the result for [`KEYED_LIMIT_LIFETIME`]. Limits from the operator's
     /// files need no such bound, and can use `InlineLimit::from`.
     ///
     /// # Errors
-    /// Fails for a concurrency limit, or if too many different limits are in use. A counter fails unless every node
-    /// supports counters: see [`ApiService::await_counters`].
+    /// Fails for a concurrency limit, or if too many different limits are in use.
     pub fn keyed_limit(&self, permissions: &Permissions, mut limit: Limit) -> Result<InlineLimit, NotDecided> {
         if limit.algorithm.is_of_permits() {
             return Err(FieldError::new(
@@ -120,10 +113,6 @@ impl ApiService {
             .into());
         }
         if limit.algorithm.is_counter() {
-            if !self.node.presumed_support(Feature::Counters).ok_or(AcquireError::Unavailable)? {
-                let problem = "is not supported until every node of the cluster is upgraded and has started";
-                return Err(FieldError::new("algorithm", problem).into());
-            }
             limit.algorithm =
                 self.inline_shapes.lock().counter_shape(permissions.tenant(), limit.algorithm, Instant::now());
         }

@@ -6,9 +6,8 @@
 use std::sync::{Arc, LazyLock};
 
 use tokio::time::Instant;
-use tollgate_api::FieldError;
 use tollgate_limiter::{Algorithm, Expiry, Limit, LimitName, MAX_UNITS, Matched, OnUnavailable, Pace, Quota};
-use tollgate_node::{AcquireError, Feature, InlineLimit};
+use tollgate_node::{AcquireError, InlineLimit};
 
 use crate::{ApiService, KeySpace, NotDecided};
 
@@ -73,14 +72,13 @@ impl ApiService {
     /// it counts neither in the metrics nor toward `inline_limits`.
     ///
     /// # Errors
-    /// Fails without a quorum, or unless every node supports counters. It waits through an election.
+    /// Fails without a quorum. It waits through an election.
     pub async fn keyed_usage(
         &self,
         space: &KeySpace,
         kind: KeyedKind,
         key: &[u8],
     ) -> Result<Option<KeyedUsage>, NotDecided> {
-        self.require_counters().await?;
         Ok(self.read_usage(space, kind, key, Instant::now() + self.node.router().max_count_wait()).await?)
     }
 
@@ -111,19 +109,10 @@ impl ApiService {
     /// Refills a key's bucket. Returns once that is committed, and the reachable nodes have dropped their cached denials.
     ///
     /// # Errors
-    /// Fails without a shard leader, without memory to record the reset, or unless every node supports counters. After
-    /// a timeout, the reset may still commit.
+    /// Fails without a shard leader, or without memory to record the reset. After a timeout, the reset may still commit.
     pub async fn reset_keyed(&self, space: &KeySpace, kind: KeyedKind, key: &[u8]) -> Result<(), NotDecided> {
-        self.require_counters().await?;
         let buckets = [space.bucket(&Probe::of(kind).limit, key, 0)];
         self.node.buckets().reset_inline(&space.request(&buckets)).await?;
         Ok(())
-    }
-
-    async fn require_counters(&self) -> Result<(), FieldError> {
-        if self.node.await_support(Feature::Counters).await {
-            return Ok(());
-        }
-        Err(FieldError::new("command", "is not supported until every node of the cluster is upgraded and has started"))
     }
 }

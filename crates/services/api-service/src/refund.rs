@@ -2,7 +2,7 @@
 
 use tollgate_api::FieldError;
 use tollgate_limiter::BucketStatus;
-use tollgate_node::{Feature, KeyedBucket};
+use tollgate_node::KeyedBucket;
 
 use crate::{ApiService, NotDecided, Permissions};
 
@@ -11,17 +11,14 @@ impl ApiService {
     /// capacity. The bucket must come from the key space of the permissions, which confines the refund to that caller.
     ///
     /// # Errors
-    /// Fails for permits and counters, before all nodes are upgraded, or without a shard leader, regardless of
-    /// `on_unavailable`. Do not retry after `Overdue`, because the units may have been refunded.
+    /// Fails for permits and counters, or without a shard leader, regardless of `on_unavailable`. Do not retry after
+    /// `Overdue`, because the units may have been refunded.
     pub async fn refund(&self, _grant: &Permissions, bucket: KeyedBucket<'_>) -> Result<BucketStatus, NotDecided> {
         let matched = bucket.to_matched();
         if matched.limit.algorithm.is_of_permits() || matched.limit.algorithm.is_counter() {
             return Err(FieldError::new("algorithm", "does not support refunds").into());
         }
         self.node.buckets().credit(&matched).await.map_err(|error| {
-            if self.node.presumed_support(Feature::Counters) == Some(false) {
-                return FieldError::new("cost", "cannot be negative until every node is upgraded").into();
-            }
             self.telemetry.refused("refund", &error);
             error.into()
         })

@@ -98,7 +98,7 @@ pub(crate) fn request(
     Ok(ProviderRequest { operation, model, body, headers, translates })
 }
 
-/// Rewrites a message's `messages` or `params` as a `body`, which every release can run. Like a prompt, a conversation
+/// Rewrites a message's `messages` or `params` as a `body`. Like a prompt, a conversation
 /// inherits the system prompt and the parameters.
 ///
 /// # Errors

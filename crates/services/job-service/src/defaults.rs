@@ -32,7 +32,7 @@ impl Defaults {
         serde_json::from_str(text).map_err(|error| FieldError::new("parameters", format!("are unreadable: {error}")))
     }
 
-    /// Returns an empty string if nothing is set, which keeps the record readable for older nodes.
+    /// Returns an empty string if nothing is set.
     pub(crate) fn encode(&self, columns: &[String]) -> Result<String, FieldError> {
         if *self == Self::default() {
             return Ok(String::new());

@@ -18,12 +18,11 @@ use tollgate_jobs::{
     WorkerId,
 };
 use tollgate_llm_proxy::LlmProxy;
-use tollgate_node::{JobError, Node};
+use tollgate_node::Node;
 use tollgate_notify::BatchNotifier;
 
 use self::batches::{batch_id, message_id};
 pub use self::submitting::Submitted;
-use crate::defaults::uses_batch_api;
 use crate::error::JobRequestError;
 use crate::webhooks::cluster_secret;
 use crate::{documents, queue_settings};
@@ -139,11 +138,6 @@ impl JobService {
         exists: bool,
     ) -> Result<QueueAnswer, JobRequestError> {
         let group = self.node().jobs().group_of(name)?;
-
-        // An older node would run the messages at the full price.
-        if uses_batch_api(&settings) && !self.node().jobs().await_provider_batches().await {
-            return Err(JobError::Upgrading.into());
-        }
         let change = Change::PutQueue { queue: name.clone(), settings: Box::new(settings), exists: Some(exists) };
         self.change(group, change).await?;
         let (queue, load) = self.find_queue(name).await?;

@@ -6,7 +6,7 @@ use serde::de::{self, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use tollgate_api::{BodyError, FieldError, JobMessage, RawJson, RawObject, integer, parse_json};
 
-/// The server's form of [`JobMessage`]. Absent fields are not serialized, because older nodes reject unknown ones.
+/// The server's form of [`JobMessage`]. Absent fields are not serialized, which keeps stored payloads small.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 #[serde(remote = "Self", default, deny_unknown_fields)]
 pub struct RawMessage {

@@ -64,7 +64,7 @@ impl MessageResult {
         let call = if let MessagePhase::Ended(end) = &found.message.phase { &end.call } else { &no_call };
         let request: RawMessage = serde_json::from_slice(&found.payload).unwrap_or_default();
 
-        // The response is the source, because calls that an older version stored have no details.
+        // The response is the source, because a stored call may have no details.
         let response = String::from_utf8_lossy(&found.answer);
         let (output, details) = if status == "succeeded" {
             (Output::of(&response), details_of(&found.answer))
@@ -100,7 +100,7 @@ impl MessageResult {
             cached_input_tokens: details.cached_input_tokens.min(call.usage.input_tokens),
             reasoning_tokens: details.reasoning_tokens.min(call.usage.output_tokens),
             cost_micros: call.usage.cost_micros,
-            results_expired: is_emptied(found),
+            results_expired: found.details.is_emptied,
             cells: request.cells,
             // Providers put each number on an indented line, which wastes the limited space of a cell.
             embedding: embedding.map(|json| json.split_ascii_whitespace().collect()),
@@ -121,10 +121,4 @@ pub(crate) fn status_of(found: &FoundMessage) -> &'static str {
             Outcome::Expired => "expired",
         },
     }
-}
-
-/// Whether retention has deleted a message's contents. An older leader does not set the flag, but it deletes the
-/// payload before the response.
-pub(crate) fn is_emptied(found: &FoundMessage) -> bool {
-    found.details.is_emptied || found.payload.is_empty()
 }

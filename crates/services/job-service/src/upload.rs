@@ -10,9 +10,9 @@ use tollgate_jobs::{
     Applied, BatchId, Change, Completion, IdempotencyKey, MAX_BATCH_BYTES, MAX_MESSAGE_BYTES, MAX_MESSAGES, NewBatch,
     NewMessage, Refusal,
 };
-use tollgate_llm::{Operation, text_bytes};
+use tollgate_llm::text_bytes;
 use tollgate_llm_proxy::Rounds;
-use tollgate_node::{JobError, Node};
+use tollgate_node::Node;
 
 use crate::admission::Admission;
 use crate::conversation::{operation_of, to_body, versioned};
@@ -31,9 +31,6 @@ const INVALID_LINES_TOLD: usize = 100;
 
 /// Maximum length of the error message for one line.
 const MAX_ERROR_CHARACTERS: usize = 300;
-
-/// Maximum size of a message on a node without the job extensions.
-const OLDER_MESSAGE_BYTES: usize = 1 << 20;
 
 /// Approximate number of bytes per token.
 const BYTES_PER_TOKEN: usize = 4;
@@ -90,8 +87,6 @@ pub struct Upload {
     waiting: Vec<(NewMessage, i64)>,
     waiting_bytes: usize,
     total_bytes: u64,
-    /// Whether a node without the job extensions would fail one of the messages.
-    needs_extensions: bool,
     has_prompts: bool,
     has_bodies: bool,
     custom_ids: BTreeSet<String>,
@@ -111,7 +106,6 @@ impl Upload {
             waiting: Vec::new(),
             waiting_bytes: 0,
             total_bytes: 0,
-            needs_extensions: false,
             has_prompts: false,
             has_bodies: false,
             custom_ids: BTreeSet::new(),
@@ -184,9 +178,9 @@ impl Upload {
         let takes_system_prompt = message.prompt.is_some() || message.messages.is_some();
         to_body(&mut message, &self.batch.options.defaults, &self.rules.admission.settings)?;
         message.validate()?;
-        // Workers of release `29a42c8` need the versioned path.
+        // A stored message has the versioned path.
         message.url = message.url.as_deref().map(versioned);
-        let operation = operation_of(message.url.as_deref())?;
+        operation_of(message.url.as_deref())?;
         if !message.cells.is_empty() && self.batch.options.columns.is_empty() {
             return Err(FieldError::new("cells", "is reserved for the rows of a table: use `supportive_variable`"));
         }
@@ -219,10 +213,6 @@ impl Upload {
         }
         self.has_prompts |= takes_system_prompt;
         self.has_bodies |= message.body.is_some();
-        self.needs_extensions |= message.parameters.is_some()
-            || !message.cells.is_empty()
-            || payload.len() > OLDER_MESSAGE_BYTES
-            || matches!(operation, Operation::Moderations | Operation::ImageGenerations | Operation::ImageEdits);
         let tokens = estimated_tokens(&message, &payload, &self.batch.options.defaults);
         self.total_bytes += payload.len() as u64;
         self.waiting_bytes += payload.len();
@@ -257,9 +247,6 @@ impl Upload {
             self.sent += std::mem::take(&mut self.waiting).len() as u32;
             self.waiting_bytes = 0;
             return Ok(());
-        }
-        if self.needs_extensions && !self.node.jobs().await_extensions().await {
-            return Err(JobError::Upgrading.into());
         }
 
         // A large last message is split, and the batch must not complete before all its parts are sent.

@@ -138,7 +138,7 @@ impl<'a> ReportBuffer<'a> {
     }
 
     /// Adds the usage of ignored reports to their batches, if their messages were cancelled. Most have only lost their
-    /// lease, and must not write an entry that prevents a rollback.
+    /// lease, and need no entry.
     async fn bill_cancelled(&self, mut calls: Vec<(MessageId, Usage)>) {
         let jobs = self.node.jobs();
         for batch in BTreeSet::from_iter(calls.iter().map(|(message, _)| message.batch)) {
@@ -148,7 +148,7 @@ impl<'a> ReportBuffer<'a> {
                 calls.retain(|(message, _)| message.batch != batch);
             }
         }
-        if !calls.is_empty() && jobs.await_cancelled_bills().await {
+        if !calls.is_empty() {
             send(self.node, self.group, Change::BillCancelled(calls)).await;
         }
     }

@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use tollgate_api::LlmProgram;
 use tollgate_limiter::Key;
 use tollgate_llm::{Usage, WireForm};
-use tollgate_node::{Entropy, Feature, Node, NodeId, PeerCalls, PeerMessage, PeerPart, PeerService, decode};
+use tollgate_node::{Entropy, Node, NodeId, PeerCalls, PeerMessage, PeerPart, PeerService, decode};
 
 use crate::client_response::{ClientResponse, ResponseBody};
 use crate::live_stream::{LiveStream, Read};
@@ -48,28 +48,16 @@ const MAX_PAUSE: Duration = Duration::from_secs(4);
 enum PeerRequest {
     Join(u128, JoinOptions),
     Note(u128, u64, Progress),
-    /// Renews these calls, by cache key and number. An empty list announces a node start, in a form that all versions
-    /// read.
+    /// Renews these calls, by cache key and number. An empty list announces a node start.
     Renew(Vec<(u128, u64)>),
     /// Reads the stream of this call after this offset.
     Read(u64, u64),
     /// Pauses calls to a provider's model for this duration.
     Pause(String, Duration),
-    /// Reads the reports of these programs. Requires [`Feature::ServiceExtensions`].
+    /// Reads the reports of these programs.
     Programs(ProgramFilter),
-    /// Reads the units that calls in flight hold in a budget's bucket. Requires [`Feature::LlmExtensions`].
+    /// Reads the units that calls in flight hold in a budget's bucket.
     Held(Key),
-}
-
-impl PeerRequest {
-    /// Returns the feature that the receiver needs, or `None` if every release can decode the request.
-    fn feature(&self) -> Option<Feature> {
-        match self {
-            Self::Join(..) | Self::Note(..) | Self::Renew(_) | Self::Read(..) | Self::Pause(..) => None,
-            Self::Programs(_) => Some(Feature::ServiceExtensions),
-            Self::Held(_) => Some(Feature::LlmExtensions),
-        }
-    }
 }
 
 #[derive(Debug, Deserialize, Serialize)]
@@ -198,11 +186,8 @@ impl Sharing {
         replies.into_iter().map(units).fold(own, u64::saturating_add)
     }
 
-    /// Reads from a peer. Returns `None` if it is too old for the request, restarts or does not respond in time.
+    /// Reads from a peer. Returns `None` if it restarts or does not respond in time.
     async fn query(&self, node: NodeId, request: PeerRequest, timeout: Duration) -> Option<Reply> {
-        if request.feature().is_some_and(|feature| self.node.peer_lacks(node, feature)) {
-            return None;
-        }
         self.calls.call(&self.node, node, request, timeout, self.while_running(node)).await
     }
 

@@ -40,11 +40,11 @@ const CHARGED_AT_ONCE: usize = 50;
 /// Cluster-wide lock key. Concurrent imports would charge the same usage twice.
 const LOCK: &str = "tg:import";
 
-/// Prefix of the keys that record a counter's last imported value. The importer's name follows, except in the record
-/// that earlier releases use.
+/// Prefix of the keys that record a counter's last imported value. The importer's name follows, except in a counter's
+/// unnamed record, which Redis may still hold.
 const IMPORTED: &str = "tg:imported:";
 
-/// Prefix of the keys that name a counter's last importer. Earlier releases write none.
+/// Prefix of the keys that name a counter's last importer. A counter with only an unnamed record has none.
 const IMPORTER: &str = "tg:imported:by:";
 
 /// TTL of the import record for a counter of remaining units, in seconds.

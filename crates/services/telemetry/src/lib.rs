@@ -300,8 +300,7 @@ impl Telemetry {
             AcquireError::Unavailable
             | AcquireError::RegionPending
             | AcquireError::Stopping
-            | AcquireError::OutcomeUnknown
-            | AcquireError::NotUpgraded => (&self.outcomes.unavailable, true),
+            | AcquireError::OutcomeUnknown => (&self.outcomes.unavailable, true),
         };
         outcome.increment(1);
         if is_failure {

@@ -13,7 +13,7 @@ use futures::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 use tollgate_api::{MissingNode, MissingReason};
-use tollgate_node::{Feature, Node, NodeId, NodeStatus, PeerCalls, PeerMessage, PeerPart, PeerService, decode};
+use tollgate_node::{Node, NodeId, NodeStatus, PeerCalls, PeerMessage, PeerPart, PeerService, decode};
 
 /// Minimum wait for the local reply, so that a busy node does not report itself as missing.
 const MIN_LOCAL_DEADLINE: Duration = Duration::from_secs(10);
@@ -112,9 +112,6 @@ impl Survey {
         if !member.alive {
             return Err(MissingReason::Down);
         }
-        if node.peer_lacks(member.id, Feature::Surveys) {
-            return Err(MissingReason::OlderVersion);
-        }
 
         let is_alive = || node.alive_nodes().contains(&member.id);
         let reply = self.calls.call(node, member.id, question, within, is_alive).await;
@@ -134,7 +131,7 @@ impl Survey {
 }
 
 impl Gathered<Vec<u8>> {
-    /// Decodes the replies. A member whose reply is unreadable counts as missing.
+    /// Decodes the replies. A member whose reply is unreadable counts as one that did not reply.
     pub fn decode<R>(self, decode: impl Fn(&[u8]) -> Option<R>) -> Gathered<R> {
         let mut decoded = Gathered { replies: Vec::new(), missing: self.missing };
         for (node, bytes) in self.replies {
@@ -142,7 +139,7 @@ impl Gathered<Vec<u8>> {
                 Some(reply) => decoded.replies.push((node, reply)),
                 None => {
                     let place = decoded.missing.partition_point(|missing| missing.node < node);
-                    decoded.missing.insert(place, MissingNode { node, reason: MissingReason::OlderVersion });
+                    decoded.missing.insert(place, MissingNode { node, reason: MissingReason::Timeout });
                 }
             }
         }

@@ -74,9 +74,7 @@ impl TrafficExchange {
         reports.into_iter().for_each(|(from, report)| self.spikes.record(from, report));
 
         if let Some(report) = own {
-            // Traffic reports belong to the same protocol revision as the lane extensions.
-            let peers =
-                members.iter().filter(|peer| peer.id != node.number() && peer.alive && !node.has_older_lanes(peer.id));
+            let peers = members.iter().filter(|peer| peer.id != node.number() && peer.alive);
             peers.for_each(|peer| node.notify_peer(PeerPart::Traffic, peer.id, &report));
             self.spikes.retain_nodes(|id| members.iter().any(|member| member.id == id));
             self.scores = self.spikes.step();

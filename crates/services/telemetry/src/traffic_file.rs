@@ -54,7 +54,7 @@ mod tests {
 
     use super::*;
 
-    /// The first format of the file, which every release must read.
+    /// A stored file, which must stay readable.
     const FORMAT_1: &str = r#"{"day":"2026-12-28","closed":null,
         "open":{"observed_ms":10000,"allowed":7,"denied":2,"failed":1,"keys":[],"denied_keys":[]},
         "keys":{"keys":[[{"prefix":"app","limit":"pro","key":"user=42"},[9,0]]],"floor":0},

@@ -33,9 +33,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use tollgate_adaptive::{BreakerState, CallKind, Mode, ModeRules};
-use tollgate_node::{
-    ChangeError, Clock, Entropy, Feature, GuardEntry, ModeChoice, Node, NodeId, PeerPart, PeerService, decode,
-};
+use tollgate_node::{ChangeError, Clock, Entropy, GuardEntry, ModeChoice, Node, NodeId, PeerPart, PeerService, decode};
 
 use crate::actor::BatchActor;
 use crate::decider::Decider;
@@ -116,8 +114,7 @@ impl Lanes {
             let within = request.max_wait.saturating_add(DEADLINE);
             let home = self.await_home(&request.lane).await.ok_or(BatchError::Unavailable)?;
 
-            // An older leader cannot enforce inline limits. Any node can, although without the lane's queue and sizes.
-            if home == self.node.number() || !request.inline.is_empty() && self.node.has_older_lanes(home) {
+            if home == self.node.number() {
                 return self.decider.acquire(&request, None).await;
             }
             if self.node.is_region_pending() {
@@ -130,8 +127,8 @@ impl Lanes {
 
             // Do not retry: a leader that did not respond may still have granted units.
             let is_asked = || home_of(&self.node, &request.lane) == Some(home);
-            let question =
-                PeerRequest::acquire(&request, self.node.router().region().map_or("", |region| region.name()));
+            let region = self.node.router().region().map_or("", |region| region.name());
+            let question = PeerRequest::Acquire(request.clone(), region.to_owned());
             match self.calls.call(&self.node, home, question, within, is_asked).await {
                 Some(Reply::Acquire(answer)) => {
                     answer.map(|grant| BatchGrant { is_degraded: request.lacks_quorum(&self.node), ..grant })
@@ -170,16 +167,8 @@ impl Lanes {
             }
 
             let is_asked = || home_of(&self.node, &id.lane) == Some(home);
-            let question = if report.is_isolating && !self.node.has_older_lanes(home) {
-                PeerRequest::ReportIsolating(id.clone(), report)
-            } else if report.has_failed() && !self.node.peer_lacks(home, Feature::FaultHandling) {
-                PeerRequest::ReportFailure(id.clone(), report)
-            } else {
-                PeerRequest::Report(id.clone(), report)
-            };
-            match self.calls.call(&self.node, home, question, DEADLINE, is_asked).await {
-                Some(Reply::Report(size)) => size.map(|size| ReportAdvice { size, is_deferred: false }),
-                Some(Reply::Advice(advice)) => advice,
+            match self.calls.call(&self.node, home, PeerRequest::Report(id.clone(), report), DEADLINE, is_asked).await {
+                Some(Reply::Report(advice)) => advice,
                 _ => Err(ReportError::Unavailable),
             }
         })
@@ -188,10 +177,9 @@ impl Lanes {
     /// Reports the outcomes of single requests to a lane's breaker. Waits for the commit of any resulting change.
     ///
     /// # Errors
-    /// Fails if the lane's leader is unavailable, or runs an older version.
+    /// Fails if the lane's leader is unavailable.
     pub async fn record_outcomes(&self, lane: LaneName, failed: Vec<bool>) -> Result<(), ReportError> {
-        let home = self.await_home(&lane).await.filter(|home| !self.node.has_older_lanes(*home));
-        let home = home.ok_or(ReportError::Unavailable)?;
+        let home = self.await_home(&lane).await.ok_or(ReportError::Unavailable)?;
         if home == self.node.number() {
             self.decider.record_outcomes(lane, failed).await;
             return Ok(());
@@ -360,21 +348,8 @@ impl PeerService for PeerLanes {
         let (decider, modes) = (Arc::clone(&lanes.decider), Arc::clone(&lanes.modes));
         lanes.calls.serve(&lanes.node, (from, number), async move {
             match *question {
-                PeerRequest::Acquire(request) => Reply::Acquire(decider.acquire_from(&request, "").await),
-                PeerRequest::Report(id, report) => {
-                    Reply::Report(decider.report(id, report).await.map(|advice| advice.size))
-                }
-                PeerRequest::ReportFailure(id, report) => Reply::Advice(decider.report(id, report).await),
-                PeerRequest::AcquireWithLimits(request, inline) => {
-                    Reply::Acquire(decider.acquire_from(&BatchRequest { inline, ..request }, "").await)
-                }
-                PeerRequest::AcquireInRegion(request, inline, region) => {
-                    Reply::Acquire(decider.acquire_from(&BatchRequest { inline, ..request }, &region).await)
-                }
-                PeerRequest::ReportIsolating(id, report) => {
-                    let advice = decider.report(id, CallReport { is_isolating: true, ..report }).await;
-                    Reply::Report(advice.map(|advice| advice.size))
-                }
+                PeerRequest::Acquire(request, region) => Reply::Acquire(decider.acquire_from(&request, &region).await),
+                PeerRequest::Report(id, report) => Reply::Report(decider.report(id, report).await),
                 PeerRequest::Outcomes(lane, failed) => {
                     decider.record_outcomes(lane, failed).await;
                     Reply::Observed

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tollgate_adaptive::{CallKind, CallWindow};
-use tollgate_limiter::Limit;
 use tollgate_node::PeerMessage;
 
 use crate::lane::BatchId;
@@ -15,7 +14,8 @@ use crate::request::{
 
 #[derive(Debug, Deserialize, Serialize)]
 pub(crate) enum PeerRequest {
-    Acquire(BatchRequest),
+    /// With the name of the sender's region, which is empty if it has none.
+    Acquire(BatchRequest, String),
     Report(BatchId, CallReport),
     Status(LaneName),
     /// Checks the circuit breaker for a call whose units are granted elsewhere.
@@ -25,40 +25,20 @@ pub(crate) enum PeerRequest {
     /// To the metadata leader: the sender's call counts, rebased to [`SHOWN`], and its scale factor for adaptive
     /// limits, in thousandths.
     Calls(CallWindow, u64),
-    /// `Acquire` with inline limits. This and the following messages need revision 4.
-    AcquireWithLimits(BatchRequest, Vec<Limit>),
-    /// `Report` of a call that isolates a bad item.
-    ReportIsolating(BatchId, CallReport),
     /// Reports whether each of several single requests failed. The reply is `Observed`.
     Outcomes(LaneName, Vec<bool>),
     /// To every node: the sender's denials since its last message. The sender does not wait for the reply.
     Denials(Denials),
-    /// `AcquireWithLimits` from a node in the named region. Needs revision 10, as does committing a region.
-    AcquireInRegion(BatchRequest, Vec<Limit>, String),
-    /// `Report` of a failed call. The reply is `Advice`. Needs revision 18.
-    ReportFailure(BatchId, CallReport),
-}
-
-impl PeerRequest {
-    pub(crate) fn acquire(request: &BatchRequest, region: &str) -> Self {
-        let mut request = request.clone();
-        let inline = std::mem::take(&mut request.inline);
-        if !region.is_empty() {
-            return Self::AcquireInRegion(request, inline, region.to_owned());
-        }
-        if inline.is_empty() { Self::Acquire(request) } else { Self::AcquireWithLimits(request, inline) }
-    }
 }
 
 #[derive(Debug, Deserialize, Serialize)]
 pub(crate) enum Reply {
     Acquire(Result<BatchGrant, BatchError>),
-    Report(Result<u32, ReportError>),
+    Report(Result<ReportAdvice, ReportError>),
     Status(Option<LaneStatus>),
     Permit(Result<CallKind, Duration>),
     Observed,
     Calls,
-    Advice(Result<ReportAdvice, ReportError>),
 }
 
 /// The reference time to which call windows are rebased in transit, because the nodes' clocks differ.

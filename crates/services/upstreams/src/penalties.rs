@@ -107,8 +107,7 @@ impl Penalties {
             return;
         }
         let (node, message) = (&self.table.node, Message::Request(0, Box::new(PeerRequest::Denials(denials))));
-        let peers =
-            node.alive_nodes().into_iter().filter(|peer| *peer != node.number() && !node.has_older_lanes(*peer));
+        let peers = node.alive_nodes().into_iter().filter(|peer| *peer != node.number());
         peers.for_each(|peer| node.notify_peer(PeerPart::Lanes, peer, &message));
     }
 

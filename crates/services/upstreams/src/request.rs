@@ -45,8 +45,7 @@ pub struct BatchRequest {
     pub priority: Option<u8>,
     /// The advised call size is a multiple of this value. At least 1.
     pub tile: u32,
-    /// The inline limits. Between nodes they travel beside the request, whose encoding older nodes must read.
-    #[serde(skip)]
+    /// The inline limits.
     pub inline: Vec<Limit>,
 }
 
@@ -160,8 +159,7 @@ pub struct CallReport {
     /// Whether the client is bound to certain prefixes or labels. Such reports affect the lane, but not the cluster's
     /// mode.
     pub is_bound: bool,
-    /// Whether the call retried part of a failed call to isolate a bad item. Between nodes, the message type holds it.
-    #[serde(skip)]
+    /// Whether the call retried part of a failed call to isolate a bad item.
     pub is_isolating: bool,
 }
 

@@ -58,7 +58,7 @@ enum Task {
         #[arg(long, value_name = "FILE")]
         binary: Option<PathBuf>,
     },
-    /// Upgrade a cluster under load from each older release, built from its commit, and roll it back.
+    /// Upgrade a cluster under load from the previous release, built from its commit, and roll it back.
     Upgrade(upgrade::UpgradeArgs),
     /// Run whole clusters in simulation, and shrink a failing run to the faults that matter.
     Sim(sim::SimArgs),

@@ -1,4 +1,4 @@
-//! `cargo xtask upgrade`: tests a rolling upgrade from each older release.
+//! `cargo xtask upgrade`: tests a rolling upgrade from the previous release.
 
 use std::path::PathBuf;
 
@@ -9,37 +9,23 @@ use crate::command::{WORKSPACE, cargo, run};
 use crate::history::export;
 use crate::prepare::target;
 
-/// The commits of the releases that can run beside this one. The first two report version 0.2.0, and the last 0.3.0.
-const RELEASES: [&str; 3] = ["29a42c8", "2aff97bf", "1f06380d"];
+/// The commit of the previous release.
+const PREVIOUS_RELEASE: &str = "d634ccb4";
 
 /// Options of `cargo xtask upgrade`.
 #[derive(Args, Default)]
 pub struct UpgradeArgs {
-    /// Upgrade from this binary instead of building the older releases. Can be repeated.
-    #[arg(long = "binary", value_name = "FILE")]
-    binaries: Vec<PathBuf>,
+    /// Upgrade from this binary instead of building the previous release.
+    #[arg(long, value_name = "FILE")]
+    binary: Option<PathBuf>,
 }
 
-/// Runs a rolling upgrade and its rollback with each older binary.
+/// Runs a rolling upgrade and its rollback.
 pub fn upgrade(args: &UpgradeArgs) -> Result<()> {
-    let binaries = match &args.binaries[..] {
-        [] => RELEASES.into_iter().map(build).collect::<Result<_>>()?,
-        given => given.to_vec(),
-    };
-    for binary in binaries {
-        let mut command = cargo(["test", "--test", "cluster"]);
-        command.args(WORKSPACE).args(["--", "--ignored", "--test-threads=1"]);
-        command.args([
-            "upgrades::rolling",
-            "upgrades::plain_counters",
-            "upgrades::restored",
-            "upgrades::scheduled_backups",
-            "upgrades::shared_counters",
-        ]);
-        run(command.env("BASELINE_BINARY", std::path::absolute(&binary)?))
-            .with_context(|| format!("the upgrade from {} failed", binary.display()))?;
-    }
-    Ok(())
+    let binary = args.binary.clone().map_or_else(|| build(PREVIOUS_RELEASE), Ok)?;
+    let mut command = cargo(["test", "--test", "cluster"]);
+    command.args(WORKSPACE).args(["--", "--ignored", "--test-threads=1", "upgrades::"]);
+    run(command.env("BASELINE_BINARY", std::path::absolute(binary)?))
 }
 
 /// Builds a commit, unless that was done before.

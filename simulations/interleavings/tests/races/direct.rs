@@ -83,7 +83,7 @@ fn enqueue(node: &Node, bucket: BucketId, cost: u64) -> oneshot::Receiver<ShardR
         inline: None,
         usable_ns: 0,
     };
-    node.enqueue(bucket, ShardRequest::Acquire(acquire))
+    node.enqueue(bucket, ShardRequest::Acquire(acquire, tollgate_limiter::AcquireOrigin::default(), None))
 }
 
 fn enqueue_for_org(node: &Node, shard: u32, cost: u64) -> oneshot::Receiver<ShardResponse> {

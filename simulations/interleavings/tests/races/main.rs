@@ -11,7 +11,7 @@ use tollgate_interleavings::inbox::Inbox;
 use tollgate_interleavings::lease::Lease;
 use tollgate_interleavings::routes::Routes;
 use tollgate_limiter::{BucketId, BucketStatus, Key, LimitId};
-use tollgate_peers::messaging::wire::{LeadershipInfo, Status};
+use tollgate_peers::messaging::wire::{LeadershipInfo, ShardClaim, Status};
 use tollgate_shard::ShardRequest;
 
 /// Runs both at once, and returns what the second does.
@@ -91,7 +91,8 @@ fn of_two_leaders_that_are_heard_at_once_the_later_is_the_route() {
         let routes = Routes::new(1);
         let leads = |node, term| {
             let led = LeadershipInfo { group: 0, term, members: Vec::new(), settled: true, recovering: false };
-            routes.update(node, Status { leads: vec![led], ..Status::default() });
+            let claim = ShardClaim { shard: 0, group: 0, moves: 0, is_moving: false };
+            routes.update(node, Status { leads: vec![led], ..Status::default() }, vec![claim]);
         };
         race(|| leads(1, 6), || leads(2, 5));
         assert_eq!(routes.leader(0), Some(1));

@@ -27,7 +27,7 @@ fn led_by(leader: Option<u64>, ready: bool) -> ClusterAnswer {
         zone: None,
     };
     let shards = vec![ShardAnswer { id: 0, leader, replicas: vec![1, 2, 3], term: 1 }];
-    ClusterAnswer { nodes: (1..=3).map(node).collect(), shards, ready, paused: false, survives: None }
+    ClusterAnswer { nodes: (1..=3).map(node).collect(), shards, ready, paused: false, finalized: false, survives: None }
 }
 
 fn key() -> RequestKey {

@@ -9,7 +9,7 @@ use super::limits::MAX_DESCRIBED;
 use super::rendered::{Rendered, done};
 use super::survival;
 use crate::Error;
-use crate::command::operations::{surplus, weakness};
+use crate::command::operations::{has_settled, surplus, weakness};
 use crate::command::outcome::Verdict;
 use crate::command::table;
 use crate::reply::Reply;
@@ -91,6 +91,17 @@ pub(super) fn waited(reply: &Reply) -> Result<Rendered, Error> {
     Ok(match weakness(&reply.answer()?) {
         None => ("every group survives the failure of a node\n".to_owned(), Verdict::Yes),
         Some(weakness) => (format!("not redundant: {weakness}\n"), Verdict::No),
+    })
+}
+
+pub(super) fn finalized(reply: &Reply) -> Result<Rendered, Error> {
+    let cluster: ClusterAnswer = reply.answer()?;
+    Ok(if !cluster.finalized {
+        ("the upgrade is not finalized: the node that responded is not upgraded\n".to_owned(), Verdict::No)
+    } else if has_settled(&cluster) {
+        ("the upgrade is finalized\n".to_owned(), Verdict::Yes)
+    } else {
+        ("the cluster version has risen, but shards are still moving\n".to_owned(), Verdict::No)
     })
 }
 

@@ -36,7 +36,7 @@ use tollgate_peers::census::Census;
 use tollgate_peers::environment::{Environment, Event};
 use tollgate_peers::groups::MetaGroup;
 use tollgate_peers::messaging::client::Peers;
-use tollgate_peers::messaging::wire::{Feature, Notice};
+use tollgate_peers::messaging::wire::Notice;
 use tollgate_raft::{LeaderId, NodeId};
 use tollgate_router::router::Router;
 
@@ -204,9 +204,9 @@ impl AlertState {
             return Some(own);
         }
 
-        let AlertArgs { me, census, peers, view, .. } = &self.args;
-        let may_relay = |node: &NodeId| node != me && !census.lacks(*node, Feature::Regions);
-        let is_known = self.search.advance(peers, view.load().nodes.keys().copied().filter(may_relay).collect());
+        let AlertArgs { me, peers, view, .. } = &self.args;
+        let is_known =
+            self.search.advance(peers, view.load().nodes.keys().copied().filter(|node| node != me).collect());
         is_known.then(|| self.search.relay.as_ref().map_or(own, |(_, options)| options.clone()))
     }
 
@@ -280,7 +280,7 @@ impl AlertState {
         let (values, buckets) = last.map(|SurveyResult { values, next }| (values, next)).unzip();
         evaluation.budgets = values;
 
-        let AlertArgs { group, census, router, peers, view, budget_holds, .. } = &self.args;
+        let AlertArgs { group, router, peers, view, budget_holds, .. } = &self.args;
         let rules = evaluation.options.rules.iter().filter(|rule| rule.signal == Signal::BudgetUsed);
         let Some(threshold) = rules.map(|rule| rule.fire).reduce(f64::min) else { return };
         let mut firing = BTreeMap::new();
@@ -300,7 +300,7 @@ impl AlertState {
         let limits = router.limits();
         let is_needed = !firing.is_empty() || limits.iter().any(|(_, limit)| limit.is_budget());
         let is_current = buckets.is_some() || limits.version() >= version;
-        if is_needed && is_current && census.agreement().has_llm_extensions {
+        if is_needed && is_current {
             let survey = BudgetSurvey {
                 view: view.load_full(),
                 router: Arc::clone(router),
@@ -348,11 +348,8 @@ impl Evaluation {
         let history: Vec<Trip> = group.state().read(|state| state.guard().changes().iter().filter_map(trip).collect());
         self.trips.attribute(&history, &mut readings, self.clock.now_ms());
 
-        // Every member must be able to decode the signal.
-        if census.agreement().has_extensions {
-            readings.set_flags(Signal::NoRoom, &census.full_nodes());
-            readings.mark_missing(Signal::NoRoom, view.load().nodes.keys().copied());
-        }
+        readings.set_flags(Signal::NoRoom, &census.full_nodes());
+        readings.mark_missing(Signal::NoRoom, view.load().nodes.keys().copied());
         readings.values.extend(self.budgets.take().map(|values| (Signal::BudgetUsed, values)));
         readings.values.extend(samples.paused_queues.lock().take().map(|values| (Signal::QueuePaused, values)));
         if let Some(taken_ms) = group.state().read(|state| state.history().last_backup_ms) {
@@ -370,14 +367,7 @@ fn trip(change: &GuardChange) -> Option<Trip> {
     Some(Trip { lane: lane.clone(), at_ms: change.at_ms })
 }
 
-fn notice(QueuedSample { mut sample, at, .. }: QueuedSample) -> Notice {
+fn notice(QueuedSample { sample, at, .. }: QueuedSample) -> Notice {
     let age_ms = at.elapsed().as_millis().try_into().unwrap_or(u64::MAX);
-    let (proxy_rejections, rejected_commands) =
-        (sample.proxy_rejections, std::mem::take(&mut sample.rejected_commands));
-    let sample = Box::new(sample);
-    match (proxy_rejections, rejected_commands.len()) {
-        (0, 0) => Notice::Sample { age_ms, sample },
-        (_, 0) => Notice::ExtendedSample { age_ms, sample, proxy_rejections },
-        _ => Notice::SampleWithCommands { age_ms, sample, proxy_rejections, rejected_commands },
-    }
+    Notice::Sample { age_ms, sample: Box::new(sample) }
 }

@@ -11,11 +11,10 @@ use futures::future::{BoxFuture, join_all};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
-use tollgate_alerts::{AlertOptions, Attempt, Delivery, RetryLater, Signal};
-use tollgate_peers::census::Census;
+use tollgate_alerts::{AlertOptions, Attempt, Delivery, RetryLater};
 use tollgate_peers::environment::Notifier;
 use tollgate_peers::messaging::client::Peers;
-use tollgate_peers::messaging::wire::{Feature, Request};
+use tollgate_peers::messaging::wire::Request;
 use tollgate_raft::NodeId;
 use tollgate_raft::codec::encode;
 
@@ -39,13 +38,9 @@ pub(crate) struct RelayService {
 }
 
 impl RelayService {
-    /// Returns the settings, if they include a receiver. They omit the rules that an older member could not decode.
-    pub(crate) fn options(&self, census: &Census) -> Option<AlertOptions> {
-        let mut options = self.options.borrow().clone();
-        if census.any_lacks(Feature::PlainCounters) {
-            options.rules.retain(|rule| rule.signal != Signal::CommandRejected);
-        }
-        Some(options).filter(|options| !options.policy.receivers.is_empty())
+    /// Returns the settings, if they include a receiver.
+    pub(crate) fn options(&self) -> Option<AlertOptions> {
+        Some(self.options.borrow().clone()).filter(|options| !options.policy.receivers.is_empty())
     }
 
     /// Makes one attempt, and returns the encoded response to [`Request::Notify`].

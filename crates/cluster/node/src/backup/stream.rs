@@ -10,7 +10,7 @@ use tollgate_backup::{Encoder, FORMAT, Manifest, Place, Section};
 use tollgate_metadata::GroupNumber;
 use tollgate_metadata::change::ChangeError;
 use tollgate_metadata::state::Change;
-use tollgate_peers::messaging::wire::{ExportRequest, ExportedPage, Feature, Request};
+use tollgate_peers::messaging::wire::{ExportRequest, ExportedPage, Request};
 use tollgate_raft::StateCopy;
 
 use super::attempts::BackupAttempt;
@@ -33,9 +33,6 @@ const MAX_OUTLINE_BYTES: usize = 16 << 20;
 /// Why a full backup cannot start, or was not completed.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum BackupError {
-    /// A member cannot serve its states.
-    #[error("a full backup requires every node to run a version that supports it")]
-    Upgrading,
     /// The node takes the maximum number of backups.
     #[error("this node is already taking {MAX_BACKUPS} full backups")]
     Busy,
@@ -78,9 +75,6 @@ impl Node {
         if !self.has_lease() {
             return Err(BackupError::Unavailable(Section::Metadata));
         }
-        if !self.await_support(Feature::Recovery).await {
-            return Err(BackupError::Upgrading);
-        }
 
         let manifest = Manifest {
             format: FORMAT,
@@ -116,16 +110,12 @@ impl Node {
         })
     }
 
-    /// Records that a full backup which began at this Unix millisecond is stored. Returns `false` if the upgrade is not
-    /// finalized, because the record would prevent a rollback.
+    /// Records that a full backup which began at this Unix millisecond is stored.
     ///
     /// # Errors
-    /// Fails if a member is too old, or the metadata group cannot commit.
-    pub async fn note_backup(&self, taken_ms: i64) -> Result<bool, ChangeError> {
-        if !self.membership().is_finalized() {
-            return Ok(false);
-        }
-        self.change_extended(Change::NoteBackup(taken_ms)).await.map(|_| true)
+    /// Fails if the metadata group cannot commit.
+    pub async fn note_backup(&self, taken_ms: i64) -> Result<(), ChangeError> {
+        self.changes.change(Change::NoteBackup(taken_ms)).await.map(drop)
     }
 
     async fn export(&self, request: ExportRequest) -> Option<ExportedPage> {
@@ -206,7 +196,7 @@ impl FullBackup {
             Section::Shard(shard) => Some(leader(shard)),
             // A change of limits, tokens or providers is acknowledged only after all lease holders have applied it.
             Section::Metadata => {
-                let encode = || self.node.metadata().state().encode(&mut |_| ());
+                let encode = || tollgate_migration::write_metadata(&self.node.metadata().state().encode(&mut |_| ()));
                 self.node.has_lease().then(|| Source::Metadata(StateCopy::of_machine(encode())))
             }
         }
@@ -228,9 +218,8 @@ impl FullBackup {
 
 impl Drop for FullBackup {
     fn drop(&mut self) {
-        // The client's report settles an attempt, but a cluster records none until its upgrade is finalized.
-        let is_settled = self.encoder.is_none() && self.error.is_none() && !self.node.membership().is_finalized();
+        // The client's report settles the attempt.
         let attempt = BackupAttempt { at_ms: self.manifest.taken_ms, error: self.error.map(|error| error.to_string()) };
-        *self.node.backup_attempt().lock() = (!is_settled).then_some(attempt);
+        *self.node.backup_attempt().lock() = Some(attempt);
     }
 }

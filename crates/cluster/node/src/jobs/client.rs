@@ -1,6 +1,5 @@
 //! Routes batch job requests to the local or remote leader of a queue's job group.
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -8,7 +7,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tollgate_jobs::query::{Found, Query};
 use tollgate_jobs::{Applied, BatchId, Change, Closed, FileId, LeaseRequest, QueueName};
 use tollgate_limiter::ShardId;
-use tollgate_peers::messaging::wire::{Feature, JobFailure, JobRequest, JobResponse, Request};
+use tollgate_peers::messaging::wire::{JobFailure, JobRequest, JobResponse, Request};
 
 use crate::Node;
 
@@ -21,9 +20,6 @@ const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// Grace period for a former leader's response. It suffices after a handover; a crashed leader never responds.
 const FORMER_LEADER_GRACE: Duration = Duration::from_millis(250);
 
-/// How long a change waits for members to report their revisions, which they do twice a second.
-const REVISION_WAIT: Duration = Duration::from_secs(2);
-
 /// An error from a job change or query.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum JobError {
@@ -33,9 +29,6 @@ pub enum JobError {
     /// No leader responded in time.
     #[error(transparent)]
     Unavailable(#[from] JobFailure),
-    /// The change needs encoding extension 4, and a member is not known to support it. It had no effect.
-    #[error("this batch feature is unavailable until every node of the cluster has been upgraded")]
-    Upgrading,
 }
 
 /// Changes and queries the job groups.
@@ -106,67 +99,21 @@ impl Jobs<'_> {
         Ok(FileId::new(environment.clock.wall_ms(), group as u8, random))
     }
 
-    /// Returns whether all members are known to support encoding extension 4.
-    pub fn has_extensions(self) -> bool {
-        self.node.all_support(Feature::JobExtensions)
-            || self.node.job_leaders().is_extension_in_use.load(Ordering::Relaxed)
-    }
-
-    /// Like [`Jobs::has_extensions`], but gives nodes that have just started a moment to check in.
-    pub async fn await_extensions(self) -> bool {
-        let deadline = Instant::now() + REVISION_WAIT;
-        while !self.node.jobs().has_extensions() {
-            if self.node.census().any_lacks(Feature::JobExtensions) {
-                return false;
-            }
-            if Instant::now() >= deadline {
-                self.node.job_leaders().has_awaited_revisions.store(true, Ordering::Relaxed);
-                return false;
-            }
-            sleep(RETRY_DELAY).await;
-        }
-        true
-    }
-
-    /// Converts a change to the newest form that all members can apply.
-    async fn encodable(self, change: Change) -> Result<Change, JobError> {
-        // A member that stays silent must not delay every change that has a fallback.
-        let has_waited = self.node.job_leaders().has_awaited_revisions.load(Ordering::Relaxed);
-        let should_wait = if has_waited { change.needs_extension() } else { change.uses_extension() };
-        if self.node.jobs().has_extensions() || should_wait && self.node.jobs().await_extensions().await {
-            return Ok(change.extended());
-        }
-        change.without_extension().ok_or(JobError::Upgrading)
-    }
-
     /// Commits a change to a job group. Retries may apply it twice, unless it adds workers.
     ///
     /// # Errors
-    /// Fails if no leader responds in time. The change may still have been applied. See also
-    /// [`JobError::Upgrading`].
+    /// Fails if no leader responds in time. The change may still have been applied.
     pub async fn change(self, group: u8, change: Change) -> Result<Applied, JobError> {
-        let change = self.node.jobs().encodable(change).await?;
-        match self.node.jobs().call_job_group(group, &JobRequest::Change(change), REQUEST_TIMEOUT).await? {
+        match self.node.jobs().call_job_group(group, &JobRequest::Change(change.extended()), REQUEST_TIMEOUT).await? {
             JobResponse::Applied(applied) => Ok(applied),
-            JobResponse::Found(_) | JobResponse::ExtendedFound { .. } => Err(unexpected()),
+            JobResponse::Found(_) => Err(unexpected()),
         }
     }
 
     /// Reads a result that fits in one frame between nodes.
     pub(super) async fn query_page(self, group: u8, query: Query) -> Result<Found, JobError> {
-        let is_extended = self.node.jobs().has_extensions();
-        let request = if is_extended { JobRequest::ExtendedQuery(query) } else { JobRequest::Query(query) };
-        match self.node.jobs().call_job_group(group, &request, REQUEST_TIMEOUT).await? {
-            JobResponse::Found(mut found) => {
-                if let JobRequest::Query(query) = &request {
-                    found.infer_extension(query);
-                }
-                Ok(found)
-            }
-            JobResponse::ExtendedFound { found, is_in_use } => {
-                self.node.job_leaders().is_extension_in_use.fetch_or(is_in_use, Ordering::Relaxed);
-                Ok(found.0)
-            }
+        match self.node.jobs().call_job_group(group, &JobRequest::Query(query), REQUEST_TIMEOUT).await? {
+            JobResponse::Found(found) => Ok(found.0),
             JobResponse::Applied(_) => Err(unexpected()),
         }
     }
@@ -180,7 +127,7 @@ impl Jobs<'_> {
         let request = JobRequest::Lease(request.clone(), wait.as_millis() as u64);
         match self.node.jobs().call_job_group(group, &request, wait + REQUEST_TIMEOUT).await? {
             JobResponse::Applied(applied) => Ok(applied),
-            JobResponse::Found(_) | JobResponse::ExtendedFound { .. } => Err(unexpected()),
+            JobResponse::Found(_) => Err(unexpected()),
         }
     }
 

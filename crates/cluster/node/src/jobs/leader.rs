@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, timeout_at};
 use tollgate_jobs::query::{self, Query};
 use tollgate_jobs::{
-    Applied, Change, Closed, Command, LeaseRequest, QueueName, Refusal, Time, is_extended, last_time, next_timer, views,
+    Applied, Change, Closed, Command, LeaseRequest, QueueName, Refusal, Time, last_time, next_timer, views,
 };
 use tollgate_limiter::{Planted, ShardId};
 use tollgate_metadata::pause::Pause;
@@ -42,14 +42,10 @@ const MAX_ENDED_BATCHES: usize = 10_000;
 
 const NS_PER_MS: i64 = 1_000_000;
 
-/// The job groups that this node leads, and its knowledge of the encoding that all leaders accept.
+/// The job groups that this node leads.
 #[derive(Default)]
 pub(crate) struct JobLeaders {
     leaders: Mutex<BTreeMap<ShardId, Arc<JobLeader>>>,
-    /// Whether any leader has reported that its group uses encoding extension 4.
-    pub(super) is_extension_in_use: AtomicBool,
-    /// Whether a wait for the members' revisions has timed out.
-    pub(super) has_awaited_revisions: AtomicBool,
 }
 
 impl JobLeaders {
@@ -79,8 +75,7 @@ impl JobLeaders {
                 Err(JobFailure::Unknown("the disk of the job group's leader is full".to_owned()))
             }
             JobRequest::Change(change) => leader.propose(change).await.map(JobResponse::Applied),
-            JobRequest::Query(query) => leader.query(&query, false).await,
-            JobRequest::ExtendedQuery(query) => leader.query(&query, true).await,
+            JobRequest::Query(query) => leader.query(&query).await,
             JobRequest::Lease(request, wait_ms) => {
                 let wait = Duration::from_millis(wait_ms).min(MAX_LEASE_WAIT);
                 leader.lease(&request, wait).await.map(JobResponse::Applied)
@@ -194,6 +189,7 @@ impl JobLeader {
         let applied = proposed.map_err(|error| match error {
             ProposeError::NotLeader => JobFailure::Unknown("another node leads the group".to_owned()),
             ProposeError::Stopped(reason) => JobFailure::Unknown(reason),
+            ProposeError::Unreadable => JobFailure::Unknown(error.to_string()),
         })?;
 
         let Applied::Finalized(batches) = applied else { return Ok(applied) };
@@ -204,9 +200,9 @@ impl JobLeader {
     }
 
     /// Runs a query. The result reflects every change acknowledged before the call.
-    async fn query(&self, query: &Query, wants_extension: bool) -> Result<JobResponse, JobFailure> {
+    async fn query(&self, query: &Query) -> Result<JobResponse, JobFailure> {
         if matches!(query, Query::Ledger(query) if query.needs_quorum()) {
-            // A deposed leader cannot commit. Every release reads a tick, so a report does not prevent a rollback.
+            // A deposed leader cannot commit.
             self.propose(Change::Tick).await?;
         }
         self.group.caught_up(self.leadership).await;
@@ -217,13 +213,7 @@ impl JobLeader {
             pause::withhold(&mut found);
         }
 
-        // A restarted node may not know its peers' revisions yet, but its workers must see a batch's settings.
-        let is_in_use = is_extended(&*view).map_err(unreadable)?;
-        Ok(if wants_extension || is_in_use {
-            JobResponse::extended(found, is_in_use)
-        } else {
-            JobResponse::Found(found)
-        })
+        Ok(found.into())
     }
 
     /// Leases messages to a worker. If `most` is 0, only waits up to `wait` for a message to become ready.

@@ -41,6 +41,7 @@ use crate::alerts::attempts::Attempts;
 use crate::metadata::granted_leases::GrantedLeases;
 use crate::metadata::msg::{ChangeReply, MetaMsg, Proposal};
 use crate::metadata::rebalancing;
+use crate::metadata::version_gate::VersionGate;
 use crate::node::supervisor_msg::SupervisorMsg;
 
 /// Interval of lease and log maintenance.
@@ -106,6 +107,7 @@ pub(crate) struct MetaActorState {
     /// Whether a change is in progress. Others queue behind it, so they take effect in arrival order.
     is_changing: bool,
     queued_changes: VecDeque<(Proposal, ChangeReply)>,
+    version_gate: Arc<VersionGate>,
     /// Whether a rebalancing step is in progress.
     is_rebalancing: bool,
     steps: StepRotation,
@@ -187,6 +189,7 @@ impl MetaActorState {
             is_requesting_lease: false,
             is_changing: false,
             queued_changes: VecDeque::new(),
+            version_gate: Arc::default(),
             is_rebalancing: false,
             steps: StepRotation::default(),
             ticks: 0,

@@ -5,3 +5,4 @@ pub(crate) mod granted_leases;
 pub(crate) mod msg;
 pub(crate) mod propose;
 pub(crate) mod rebalancing;
+mod version_gate;

@@ -16,6 +16,7 @@ pub(crate) async fn propose(group: &MetaGroup, command: Command) -> Result<Appli
     match group.propose(leadership, &command).await {
         Ok(applied) => Ok(applied),
         Err(ProposeError::NotLeader) => Err(ChangeFailure::NotLeader),
+        Err(ProposeError::Unreadable) => Err(ChangeFailure::UpgradePending),
         Err(ProposeError::Stopped(reason)) => {
             tracing::error!(reason, "metadata group stopped");
             Err(ChangeFailure::GroupStopped)

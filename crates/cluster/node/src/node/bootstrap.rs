@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep};
 use tollgate_metadata::view::meta_voters;
 use tollgate_peers::founding::{self, FoundingQuorum, FoundingStep};
 use tollgate_peers::groups::MetaGroup;
-use tollgate_peers::messaging::client::{PeerError, Peers};
+use tollgate_peers::messaging::client::Peers;
 use tollgate_peers::messaging::wire::{Pong, Request};
 use tollgate_raft::{Founding, NodeId};
 use tollgate_transport::{HelloRejection, Instance, PeerAddress};
@@ -118,8 +118,8 @@ async fn late_or_replaced(members: Vec<NodeId>, membership_request: &Request, pe
     for member in members {
         match peers.call(member, membership_request, CALL_TIMEOUT).await {
             Ok(Some(false)) => return Some(Founding::Joined),
-            Ok(Some(true)) | Err(PeerError::Undecodable(_)) => founding = Some(Founding::LateFounder),
-            Ok(None) | Err(PeerError::Call(_)) => {}
+            Ok(Some(true)) => founding = Some(Founding::LateFounder),
+            Ok(None) | Err(_) => {}
         }
     }
     founding

@@ -16,11 +16,10 @@ use tollgate_metadata::audit::Signed;
 use tollgate_metadata::change::{ChangeError, ChangeFailure, checked};
 use tollgate_metadata::condition::Unchanged;
 use tollgate_metadata::state::{Applied, Change};
-use tollgate_peers::census::Census;
 use tollgate_peers::environment::Environment;
 use tollgate_peers::groups::MetaGroup;
 use tollgate_peers::messaging::client::{PeerError, Peers};
-use tollgate_peers::messaging::wire::{Feature, Request};
+use tollgate_peers::messaging::wire::Request;
 use tollgate_raft::NodeId;
 
 use crate::metadata::msg::{MetaMsg, Proposal};
@@ -45,14 +44,13 @@ pub(crate) struct ChangeClient {
     /// The meta actor of this node.
     pub(crate) actor: ActorRef<MetaMsg>,
     pub(crate) peers: Arc<Peers>,
-    pub(crate) census: Arc<Census>,
     pub(crate) environment: Environment,
 }
 
 impl ChangeClient {
     pub(crate) fn new(meta: Arc<MetaGroup>, actor: ActorRef<MetaMsg>, hosting: &GroupHost) -> Self {
-        let GroupHost { peers, census, environment, .. } = hosting.clone();
-        Self { meta, actor, peers, census, environment }
+        let GroupHost { peers, environment, .. } = hosting.clone();
+        Self { meta, actor, peers, environment }
     }
 
     /// Applies a change and returns once it is in effect on every node. Retries after a leader change or a lost
@@ -127,12 +125,10 @@ impl ChangeClient {
         leader: NodeId,
         Proposal { id, change, condition }: Proposal,
     ) -> Result<Result<Applied, ChangeFailure>, PeerError> {
-        // With an older leader, the caller's own check of the condition must suffice.
-        let request = match condition.filter(|_| !self.census.lacks(leader, Feature::Safeguards)) {
-            Some(condition) => Request::ChangeIf(id, Box::new(change), condition),
-            None => Request::Change(id, change),
-        };
-        self.peers.call(leader, &request, ATTEMPT_TIMEOUT).await
+        match self.peers.call(leader, &Request::Change(id, Box::new(change), condition), ATTEMPT_TIMEOUT).await {
+            Err(PeerError::UpgradePending) => Ok(Err(ChangeFailure::UpgradePending)),
+            response => response,
+        }
     }
 
     /// Waits until the metadata group has a leader in a later term. Even a re-elected leader has dropped the request.

@@ -4,8 +4,8 @@
 //!
 //! - A batch or a service message is handled at most once. Duplicates are dropped by their sequence numbers.
 //! - Raft calls reach a replica only if the census allows replication with their sender.
-//! - A message that cannot be decoded has no effect. A request then gets the response `()`, by which a newer release
-//!   recognizes that this one lacks it.
+//! - A message that cannot be decoded has no effect. A request then gets the response `()`.
+//! - A peer that is too old can only report its version.
 
 mod notices;
 mod requests;
@@ -20,20 +20,21 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use ractor::ActorRef;
 use serde::Serialize;
-use tollgate_alerts::sample::Sample;
 use tollgate_metadata::GroupNumber;
 use tollgate_metadata::view::View;
+use tollgate_migration::{read_notice, read_request};
 use tollgate_peers::census::Census;
 use tollgate_peers::environment::Clock;
 use tollgate_peers::groups::ShardGroup;
 use tollgate_peers::messaging::dedup_window::DedupWindow;
+use tollgate_peers::messaging::dialect::TranslateResponse;
 use tollgate_peers::messaging::outbox::Outboxes;
 use tollgate_peers::messaging::received_invalidations::ReceivedInvalidations;
 use tollgate_peers::messaging::routes::Routes;
 use tollgate_peers::messaging::wire::{Notice, PeerPart, Request};
 use tollgate_peers::quorum_watch::QuorumWatch;
 use tollgate_peers::shard::inbox::Inbox;
-use tollgate_raft::codec::{decode, encode};
+use tollgate_raft::codec::encode;
 use tollgate_raft::{HostedGroups, NodeId};
 use tollgate_router::denial_cache::DenialCache;
 use tollgate_router::refunds::release_queue::ReleaseQueue;
@@ -154,12 +155,6 @@ impl RpcDispatcher {
     pub(crate) fn outboxes(&self) -> &Arc<Outboxes> {
         &self.outboxes
     }
-
-    fn add_sample(&self, from: NodeId, sample: Sample, age_ms: u64) {
-        if let Some(services) = self.services.get() {
-            services.samples.add(from, sample, age_ms);
-        }
-    }
 }
 
 /// Adapts the dispatcher to the transport's handler interface.
@@ -171,25 +166,27 @@ impl Handler for RpcHandler {
         from: tollgate_transport::NodeId,
         request: Bytes,
     ) -> impl Future<Output = Bytes> + Send + 'static {
-        let response = match decode::<Request>(&request) {
-            Ok(request) => self.0.request(from.0, request),
-            Err(error) => {
-                tracing::warn!(%from, %error, "failed to decode peer request");
-                ready(&())
-            }
+        let is_served = |request: &Request| {
+            matches!(request, Request::CheckIn(..) | Request::Version) || !self.0.census.rejects(from.0)
         };
-        response.map(Bytes::from)
+        let read =
+            read_request(&request).inspect_err(|error| tracing::warn!(%from, %error, "failed to decode peer request"));
+        let (response, translate): (_, TranslateResponse) = match read {
+            Ok(Some((request, translate))) if is_served(&request) => (self.0.request(from.0, request), translate),
+            Ok(_) | Err(_) => (ready(&()), std::convert::identity),
+        };
+        response.map(move |response| translate(response.into()))
     }
 
     fn notice(&self, from: tollgate_transport::NodeId, notice: Bytes) {
-        match decode::<Notice>(&notice) {
+        if self.0.census.rejects(from.0) {
+            return;
+        }
+        let Some(notice) = read_notice(&notice).transpose() else { return };
+        match notice {
             Ok(Notice::Batch(batch)) => self.0.batch(from.0, batch),
-            Ok(Notice::Status { status, quorums, invalidations }) => {
-                self.0.status(from.0, status, &quorums, None);
-                self.0.count_invalidations(from.0, &invalidations);
-            }
-            Ok(Notice::SharedStatus { status, quorums, invalidations, claims }) => {
-                self.0.status(from.0, status, &quorums, Some(claims));
+            Ok(Notice::Status { status, quorums, invalidations, claims }) => {
+                self.0.status(from.0, status, &quorums, claims);
                 self.0.count_invalidations(from.0, &invalidations);
             }
             Ok(Notice::InvalidateDenial { shard, number, bucket }) => {
@@ -202,12 +199,10 @@ impl Handler for RpcHandler {
                     service.receive(from.0, &message);
                 }
             }
-            Ok(Notice::Sample { age_ms, sample }) => self.0.add_sample(from.0, *sample, age_ms),
-            Ok(Notice::ExtendedSample { age_ms, sample, proxy_rejections }) => {
-                self.0.add_sample(from.0, Sample { proxy_rejections, ..*sample }, age_ms);
-            }
-            Ok(Notice::SampleWithCommands { age_ms, sample, proxy_rejections, rejected_commands }) => {
-                self.0.add_sample(from.0, Sample { proxy_rejections, rejected_commands, ..*sample }, age_ms);
+            Ok(Notice::Sample { age_ms, sample }) => {
+                if let Some(services) = self.0.services.get() {
+                    services.samples.add(from.0, *sample, age_ms);
+                }
             }
             Ok(Notice::DiskStalled) => self.0.services.get().iter().for_each(|all| all.routes.note_stall(from.0)),
             Err(error) => tracing::warn!(%from, %error, "failed to decode peer notice"),

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::AtomicBool;
 
-pub(super) const DEFERRED_FILE: &str = "the configured limits are not applied yet: `except`, `replaces`, networks and routes such as `/search` require every node to run version 0.4.0 or later; upgrade or start the others";
+pub(super) const DEFERRED_FILE: &str = "the configured limits are not applied yet, because they need the new release on every node; finish the upgrade, and check it with `tollgate cluster finalize`";
 
 pub(super) const STALE_FILE: &str = "the configuration file is older than one that the cluster has applied, so its limits are ignored: update or touch it, or start with --force";
 
@@ -13,6 +13,6 @@ pub(super) struct FileStatus {
     pub(super) is_applied: AtomicBool,
     /// Whether the cluster has ignored the last file because of its age.
     pub(super) is_stale: AtomicBool,
-    /// Whether the file of the startup waits until every member can read its limits.
+    /// Whether the file of the startup waits until the cluster version has risen.
     pub(super) is_deferred: AtomicBool,
 }

@@ -22,6 +22,7 @@ mod slices;
 mod starting;
 mod status;
 mod tokens;
+mod upgrade;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -98,7 +99,7 @@ pub struct Node {
     meta_actor: ActorRef<MetaMsg>,
     supervisor: ActorRef<SupervisorMsg>,
     router: Arc<Router>,
-    changes: ChangeClient,
+    pub(crate) changes: ChangeClient,
     reporter: StatusReporter,
     view: Arc<ArcSwap<View>>,
     tokens: Arc<ArcSwap<Tokens>>,

@@ -6,26 +6,25 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, try_join_all};
 use tokio::time::Instant;
+use tollgate_limiter::ShardId;
 use tollgate_metadata::GroupNumber;
 use tollgate_metadata::placement::Placement;
 use tollgate_metadata::state::Identity;
+use tollgate_metadata::version::CLUSTER_VERSION;
 use tollgate_metadata::view::View;
-use tollgate_migration::{first_members, job_founders, metadata_state, shard_state};
+use tollgate_migration::{Migration, first_members, is_unmigrated, job_founders, readable_storage};
 use tollgate_peers::census::Census;
 use tollgate_peers::environment::{Environment, Event, Events};
 use tollgate_peers::founding::FALLBACK_FOUNDING_DELAY;
 use tollgate_peers::groups::{JobGroup, MetaGroup, OpenGroup, ShardGroup, group_of};
 use tollgate_peers::messaging::client::Peers;
 use tollgate_peers::timeouts::TimeoutSettings;
-use tollgate_raft::{
-    CallFailure, Calls, FirstShards, Founding, GroupEvent, GroupStartError, Host, HostOptions, NodeId, RaftCall,
-};
+use tollgate_raft::{CallFailure, Calls, Founding, GroupEvent, GroupStartError, Host, HostOptions, NodeId, RaftCall};
 use tollgate_storage::GroupId;
 
 use crate::node::dispatcher::{RpcDispatcher, RpcHandler};
 use crate::node::instance_clock::InstanceClock;
 use crate::node::layout::Layout;
-use crate::node::migration;
 use crate::node::options::{Bootstrap, Link, NodeOptions};
 use crate::node::start_error::StartError;
 
@@ -37,51 +36,58 @@ pub(crate) struct GroupHost {
     pub(crate) dispatcher: Arc<RpcDispatcher>,
     pub(crate) raft: Host,
     pub(crate) census: Arc<Census>,
+    pub(crate) migration: Migration,
     pub(crate) environment: Environment,
 }
 
 impl GroupHost {
     /// Starts peer communication. No group is open yet.
     pub(crate) async fn start(options: &NodeOptions, environment: Environment, link: Link) -> Result<Self, StartError> {
-        migration::begin(&options.identity, &*environment.storage).await?;
+        if is_unmigrated(&*environment.storage) {
+            tracing::info!("migrating the data directory; the build that wrote it cannot open it any more");
+            options.identity.save(&*environment.storage).await?;
+        }
+        let migration = Migration::default();
         let (me, instance) = (options.identity.node, options.identity.instance);
         let incarnation = environment.entropy.bits() as u64;
         let clock = Arc::new(InstanceClock { machine: environment.clock, instance });
         let environment = Environment { clock: Arc::clone(&clock) as _, ..environment };
         let was_member = options.identity.cluster.is_some();
-        let census = Census::open(me, instance, !was_member, &environment).await;
+        let version = options.startup.supported_version.unwrap_or(CLUSTER_VERSION);
+        let census = Census::open(me, instance, !was_member, version, &environment).await;
         let census = census.map_err(|source| GroupStartError::Storage { group: GroupId(0), source })?;
 
         let dispatcher = Arc::new(RpcDispatcher::new(incarnation, was_member, clock, Arc::clone(&census)));
         let peers = Peers::start(me, incarnation, link.transport, link.inbound, RpcHandler(Arc::clone(&dispatcher)));
         let timeouts = TimeoutSettings { round_trip: options.round_trip, deadline: options.deadline };
-        let peers = Arc::new(peers.with_timeouts(timeouts));
+        let peers = Arc::new(peers.with_timeouts(timeouts).with_dialect(Arc::new(migration.clone())));
         dispatcher.groups().limit_snapshots(options.max_snapshot_bytes);
         let raft = Host::new(HostOptions {
             node: me,
-            storage: Arc::clone(&environment.storage),
+            storage: readable_storage(&environment.storage),
             calls: Arc::new(CheckedPeers(Arc::clone(&peers), Arc::clone(&census))),
             hosted: Arc::clone(dispatcher.groups()),
             events: Arc::new(GroupEvents(Arc::clone(&environment.events))),
             snapshot_log_bytes: options.snapshot_log_bytes,
         });
-        Ok(Self { me, peers, dispatcher, raft, census, environment })
+        Ok(Self { me, peers, dispatcher, raft, census, migration, environment })
     }
 
     /// Opens the metadata group.
     pub(crate) async fn open_meta(&self, founding: Founding) -> Result<Arc<MetaGroup>, GroupStartError> {
-        self.raft.open_migrating(GroupId(0), founding, Arc::new(|| ()), Some(metadata_state)).await
+        self.raft.open(GroupId(0), founding, Arc::new(|| ()), self.migration.metadata()).await
     }
 
     async fn open_shards(
         &self,
         number: GroupNumber,
-        first: &FirstShards,
+        first: &[ShardId],
         founding: Founding,
     ) -> Result<Arc<ShardGroup>, GroupStartError> {
         let clock = Arc::clone(&self.environment.clock);
         let clock = Arc::new(move || clock.read());
-        let group = self.raft.open_sharded(group_of(number), founding, first, clock, Some(shard_state)).await?;
+        let group =
+            self.raft.open_sharded(group_of(number), founding, first, clock, self.migration.shards(number)).await?;
         self.dispatcher.open_group(number, Arc::clone(&group));
         Ok(group)
     }

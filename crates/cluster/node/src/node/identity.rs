@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use tollgate_peers::environment::Entropy;
+use tollgate_raft::NodeId;
 use tollgate_raft::codec::{DecodeError, decode, encode};
-use tollgate_raft::{NodeId, encoding_3};
 use tollgate_storage::{GroupId, LogBatch, MetadataKey, Storage, StorageError};
 
 /// Identity of a node.
@@ -67,12 +67,7 @@ impl NodeIdentity {
 
     /// Returns the stored identity, if there is one.
     pub fn stored(storage: &dyn Storage) -> Option<Result<Self, DecodeError>> {
-        storage.metadata(KEY.0, KEY.1).map(|bytes| decode(&encoding_3::upgrade_value(&bytes)))
-    }
-
-    /// Returns whether the stored identity is in encoding 3, which means that the migration has not begun.
-    pub(crate) fn is_in_encoding_3(storage: &dyn Storage) -> bool {
-        storage.metadata(KEY.0, KEY.1).is_some_and(|bytes| encoding_3::is_old(&bytes))
+        tollgate_migration::stored_identity(storage).map(|bytes| decode(&bytes))
     }
 
     /// Stores the identity durably.

@@ -2,31 +2,31 @@
 
 use std::sync::Arc;
 
+use tollgate_limiter::ShardId;
 use tollgate_metadata::GroupNumber;
 use tollgate_metadata::sharing::{Sharing, founding_groups};
 use tollgate_metadata::state::Identity;
-use tollgate_raft::FirstShards;
 
 /// What each group held when the cluster was created.
 #[derive(Clone)]
 pub struct Layout {
-    shards: u32,
-    /// The first group of each shard, if the cluster began with shared groups.
-    shared: Option<Arc<[GroupNumber]>>,
+    /// The first group of each shard.
+    groups: Arc<[GroupNumber]>,
 }
 
 impl Layout {
     /// Derives the layout of a cluster.
     pub fn new(identity: &Identity, sharing: Sharing) -> Self {
-        let shared = (sharing == Sharing::SinceFounding).then(|| founding_groups(identity).into());
-        Self { shards: identity.shards, shared }
+        let groups = match sharing {
+            Sharing::SinceFounding => founding_groups(identity).into(),
+            Sharing::Off | Sharing::Converted => (0..identity.shards).collect(),
+        };
+        Self { groups }
     }
 
     /// Returns `None` for a job group.
-    pub fn first_shards(&self, number: GroupNumber) -> Option<FirstShards> {
-        let shards_of = |groups: &[GroupNumber]| {
-            FirstShards::Shared((0..).zip(groups).filter(|(_, group)| **group == number).map(|(n, _)| n).collect())
-        };
-        (number < self.shards).then(|| self.shared.as_deref().map_or(FirstShards::Own(number), shards_of))
+    pub fn first_shards(&self, number: GroupNumber) -> Option<Vec<ShardId>> {
+        let shards = (0..).zip(&*self.groups).filter(|(_, group)| **group == number).map(|(shard, _)| shard);
+        ((number as usize) < self.groups.len()).then(|| shards.collect())
     }
 }

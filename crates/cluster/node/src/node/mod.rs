@@ -23,7 +23,6 @@ pub(crate) mod instance_clock;
 pub(crate) mod layout;
 pub(crate) mod leader_actor;
 pub(crate) mod leaderships;
-pub(crate) mod migration;
 pub(crate) mod options;
 pub(crate) mod origin;
 pub(crate) mod peer_calls;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tollgate_metadata::change::{ChangeError, ChangeFailure};
+use tollgate_metadata::version::TooOld;
 use tollgate_peers::census::OutdatedData;
 use tollgate_raft::{GroupStartError, NodeId};
 
@@ -53,6 +54,9 @@ pub enum StartError {
     /// The data directory was restored from an old copy.
     #[error(transparent)]
     Outdated(#[from] OutdatedData),
+    /// Too many of the other nodes run a release that cannot share a cluster with this one.
+    #[error(transparent)]
+    TooOld(#[from] TooOld),
     /// An actor failed to start.
     #[error("failed to start actor: {0}")]
     Actor(#[from] ractor::SpawnErr),

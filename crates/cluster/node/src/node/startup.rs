@@ -30,8 +30,8 @@ pub struct Startup {
     pub cluster_name: watch::Sender<Option<String>>,
     /// What the review remembers of that configuration. A full backup carries it to the restored node.
     pub config_outline: watch::Sender<Vec<u8>>,
-    /// Whether a new cluster gives each shard its own group, like an upgraded one that is not finalized.
-    pub has_own_groups: bool,
+    /// The cluster version that the node reports, if not this release's. With it, tests stand in for the previous release.
+    pub supported_version: Option<u32>,
     /// Whether the node holds back a region that is probably a mistake.
     pub checks_region: bool,
     /// Decides whether the configured limits are applied. Without it, they always are.

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tollgate_jobs::Change;
-use tollgate_limiter::ClockReading;
 use tollgate_metadata::audit::AuditEvent;
 use tollgate_metadata::state::Identity;
+use tollgate_migration::offline::{members, metadata, shards};
 use tollgate_peers::groups::{MetaState, ShardState, group_of};
-use tollgate_raft::{HostedShard, NodeId, encoding_3, offline};
-use tollgate_storage::{GroupId, Storage};
+use tollgate_raft::{HostedShard, NodeId, offline};
+use tollgate_storage::Storage;
 
 use crate::node::author::configuration_author;
 use crate::node::identity::NodeIdentity;
@@ -22,21 +22,24 @@ pub struct StoredCluster {
     pub node: NodeId,
     /// The cluster's ID.
     pub cluster: u128,
-    /// The peer address of each member. Data in encoding 3 yields empty addresses.
+    /// The peer address of each member. The addresses are empty without a `state`.
     pub members: BTreeMap<NodeId, String>,
-    /// `None` for data in encoding 3.
+    /// `None` if it is unreadable, or provisional until the nodes have migrated it.
     state: Option<MetaState>,
 }
 
 impl StoredCluster {
     /// Returns `None` unless the directory belongs to a cluster and is readable. The node's start reports any damage.
-    pub async fn read(storage: &dyn Storage) -> Option<Self> {
-        let NodeIdentity { node, cluster, .. } = NodeIdentity::stored(storage)?.ok().filter(|own| !own.left)?;
-        let state = offline::state::<MetaState>(storage, GroupId(0), None).await.ok().map(|replayed| replayed.state);
+    pub async fn read(storage: &Arc<dyn Storage>) -> Option<Self> {
+        let NodeIdentity { node, cluster, .. } = NodeIdentity::stored(&**storage)?.ok().filter(|own| !own.left)?;
+        let state = metadata(storage)
+            .await
+            .ok()
+            .and_then(|(replayed, is_provisional)| (!is_provisional).then_some(replayed.state));
         let members = match &state {
             Some(state) => state.nodes().iter().map(|(node, member)| (*node, member.peer.clone())).collect(),
             None => {
-                let members = encoding_3::stored_members(storage, GroupId(0)).await.ok()?;
+                let members = members(storage).await.ok()?;
                 members.into_iter().map(|node| (node, String::new())).collect()
             }
         };
@@ -47,12 +50,12 @@ impl StoredCluster {
         self.state.as_ref()?.identity()
     }
 
-    /// Returns the ID of the cluster's founding, unless the data is in encoding 3.
+    /// Returns the ID of the cluster's founding, if the metadata is known.
     pub fn founding_id(&self) -> Option<u128> {
         self.identity().map(Identity::founding_id)
     }
 
-    /// Returns how the cluster began, unless the data is in encoding 3.
+    /// Returns how the cluster began, if the metadata is known.
     pub fn origin(&self) -> Option<Origin> {
         Origin::of(self.state.as_ref()?)
     }
@@ -86,23 +89,24 @@ impl StoredCluster {
     }
 
     /// Names something that a standalone node would lose with its data. Its configuration can be applied again.
-    pub async fn holdings(&self, storage: &dyn Storage) -> Option<&'static str> {
+    pub async fn holdings(&self, storage: &Arc<dyn Storage>) -> Option<&'static str> {
         let (Some(state), Some(identity)) = (&self.state, self.identity()) else {
-            return Some("data of an older release");
+            return Some("data that is not migrated yet");
         };
         let configured = configuration_author(self.node).name;
         let mut audited = state.audit().entries();
         if state.audit().latest() > audited.len() as u64
-            || audited
-                .any(|entry| entry.author.name != configured && !matches!(entry.event, AuditEvent::JoinTokenMade(_)))
+            || audited.any(|entry| {
+                entry.author.name != configured
+                    && !matches!(entry.event, AuditEvent::JoinTokenMade(_) | AuditEvent::UpgradeFinalized)
+            })
         {
             return Some("limits, tokens or other changes made through the API");
         }
 
         let layout = Layout::new(identity, state.sharing());
-        for (group, first) in (0..).map_while(|group| Some((group_of(group), layout.first_shards(group)?))) {
-            let shards =
-                offline::shards::<ShardState>(storage, group, (&first, Arc::new(ClockReading::default)), None).await;
+        for (group, first) in (0..).map_while(|group| Some((group, layout.first_shards(group)?))) {
+            let shards = shards(storage, group, &first).await;
             let is_unused = |hosted: &HostedShard<ShardState>| hosted.state.read(|state| state.granted_buckets() == 0);
             if !shards.is_ok_and(|shards| shards.state.shards().iter().all(is_unused)) {
                 return Some("the usage of its limits");
@@ -111,7 +115,7 @@ impl StoredCluster {
 
         for group in (0..identity.job_groups).map(|group| group_of(identity.shards + group)) {
             let is_complete = storage.log_bounds(group).is_some_and(|bounds| *bounds.start() == 0);
-            let commands = offline::commands::<tollgate_jobs::Command>(storage, group).await;
+            let commands = offline::commands::<tollgate_jobs::Command>(&**storage, group).await;
             if !is_complete
                 || !commands.is_ok_and(|commands| commands.iter().all(|command| matches!(command.change, Change::Tick)))
             {

@@ -25,7 +25,7 @@ use tokio::time::Instant;
 use tollgate_metadata::GroupNumber;
 use tollgate_metadata::disk_fault::DiskFault;
 use tollgate_peers::groups::{OpenGroup, group_of};
-use tollgate_peers::messaging::wire::{Feature, Fill, Notice, QuorumAge, Status};
+use tollgate_peers::messaging::wire::{Fill, Notice, QuorumAge, Status};
 use tollgate_raft::NodeId;
 use tollgate_transport::{Instance, PeerAddress};
 
@@ -302,24 +302,18 @@ impl SupervisorState {
     /// Announces this node's leaderships to all nodes, including itself.
     fn announce(&self) {
         let announced = self.leaderships.announced();
-        let is_plain = announced.has_only_own_shards();
         let Announcement { leads, claims, invalidations } = announced;
         let draining = self.is_draining || self.leaderships.is_stopping() || self.is_disk_unwritable();
         let status = Status { leads, draining, reachable: self.reachable.clone() };
         self.args.quorums.record_contact(self.me(), !draining);
-        self.args.routes.update_with_claims(self.me(), status.clone(), claims.clone());
+        self.args.routes.update(self.me(), status.clone(), claims.clone());
 
-        let quorums = self.led_quorums();
-        let notice = if is_plain {
-            Notice::Status { status, quorums, invalidations }
-        } else {
-            Notice::SharedStatus { status, quorums, invalidations, claims }
-        };
+        let notice = Notice::Status { status, quorums: self.led_quorums(), invalidations, claims };
         let census = &self.args.hosting.census;
         let is_stalled = census.disk_fault() == Some(DiskFault::Stalled);
         for peer in self.peers.keys() {
             self.args.hosting.peers.notify(*peer, &notice);
-            if is_stalled && !census.lacks(*peer, Feature::FaultHandling) {
+            if is_stalled {
                 self.args.hosting.peers.notify(*peer, &Notice::DiskStalled);
             }
         }

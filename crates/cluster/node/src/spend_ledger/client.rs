@@ -1,17 +1,13 @@
-//! Sends ledger requests to the leader, provided that all nodes can decode them.
+//! Sends ledger requests to the leader.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
 use tollgate_jobs::Change;
 use tollgate_jobs::query::{Found, Query};
 use tollgate_ledger::{
     LedgerBatch, LedgerFound, LedgerQuery, Outbox, PinId, ResponsePin, SpendAmount, SpendLabels, SpendQuery, SpendRow,
 };
-use tollgate_peers::messaging::wire::Feature;
 
 use crate::{JobError, Node};
 
@@ -20,19 +16,12 @@ const GROUP: u8 = 0;
 /// Bounds the memory of a report.
 const MAX_REPORT_ROWS: usize = 100_000;
 
-/// A new cluster needs two census rounds to learn the revisions of its nodes.
-const CENSUS_WAIT: Duration = Duration::from_secs(2);
-const CENSUS_POLL: Duration = Duration::from_millis(50);
-
 /// An error from reading the ledger.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum LedgerError {
     /// No leader confirmed the request in time.
     #[error("the spend ledger is unavailable; check that a majority of nodes is running and has free disk space")]
     Unavailable,
-    /// A node is not known to support the ledger.
-    #[error("the spend ledger starts when every node runs this release; upgrade, start or remove the remaining nodes")]
-    Upgrading,
     /// The report has too many groups.
     #[error("the report exceeds {MAX_REPORT_ROWS} rows; select fewer days or dimensions, or add a filter")]
     TooManyRows,
@@ -45,7 +34,7 @@ impl From<JobError> for LedgerError {
     fn from(error: JobError) -> Self {
         match error {
             JobError::Off => Self::Disabled,
-            JobError::Unavailable(_) | JobError::Upgrading => Self::Unavailable,
+            JobError::Unavailable(_) => Self::Unavailable,
         }
     }
 }
@@ -72,42 +61,19 @@ impl Node {
 
 pub(super) struct LedgerClient {
     node: Arc<Node>,
-    /// Once the log has a batch, every member needs extension 3, so a node that is down does not block further ones.
-    is_in_use: AtomicBool,
 }
 
 impl LedgerClient {
     pub(super) fn new(node: Arc<Node>) -> Self {
-        Self { node, is_in_use: AtomicBool::new(false) }
+        Self { node }
     }
 
     pub(super) fn is_enabled(&self) -> bool {
         self.node.jobs().groups() > 0
     }
 
-    /// Must succeed before any other request.
-    pub(super) async fn check_support(&self) -> Result<(), LedgerError> {
-        if !self.is_enabled() {
-            return Err(LedgerError::Disabled);
-        }
-
-        let (census, deadline) = (self.node.census(), Instant::now() + CENSUS_WAIT);
-        while !self.is_in_use.load(Ordering::Relaxed) && !census.all_support(Feature::LlmExtensions) {
-            if census.any_lacks(Feature::LlmExtensions) || Instant::now() >= deadline {
-                return Err(LedgerError::Upgrading);
-            }
-            if self.query(LedgerQuery::IsInUse).await? == LedgerFound::IsInUse(true) {
-                self.is_in_use.store(true, Ordering::Relaxed);
-            } else {
-                sleep(CENSUS_POLL).await;
-            }
-        }
-        Ok(())
-    }
-
     pub(super) async fn commit(&self, batch: LedgerBatch) -> Result<(), LedgerError> {
         self.node.jobs().change(GROUP, Change::Ledger(batch)).await?;
-        self.is_in_use.store(true, Ordering::Relaxed);
         Ok(())
     }
 

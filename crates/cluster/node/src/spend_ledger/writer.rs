@@ -102,7 +102,9 @@ impl LedgerWriter {
     /// # Errors
     /// See [`LedgerError`].
     pub async fn report(&self, query: &SpendQuery) -> Result<Vec<SpendRow>, LedgerError> {
-        self.committer.client.check_support().await?;
+        if !self.committer.client.is_enabled() {
+            return Err(LedgerError::Disabled);
+        }
         if !self.committer.commit_queued().await {
             return Err(LedgerError::Unavailable);
         }
@@ -115,13 +117,7 @@ impl LedgerWriter {
     /// Returns [`LedgerError::Unavailable`] if the pin may exist but cannot be read.
     pub async fn pinned(&self, id: &str) -> Result<Option<ResponsePin>, LedgerError> {
         let (id, client) = (PinId::of(id), &self.committer.client);
-        let stored = async {
-            match client.check_support().await {
-                Ok(()) => client.pinned(id).await,
-                Err(LedgerError::Upgrading | LedgerError::Disabled) => Ok(None),
-                Err(error) => Err(error),
-            }
-        };
+        let stored = async { if client.is_enabled() { client.pinned(id).await } else { Ok(None) } };
         let Some((ticket, local)) = self.committer.outbox.lock().pinned(id) else { return stored.await };
         if !self.committer.is_committed(ticket) || self.committer.progress.borrow().is_stalled {
             return Ok(Some(local));
@@ -195,17 +191,12 @@ impl Committer {
     /// Retries until the batch is committed.
     async fn commit(&self, batch: &LedgerBatch) {
         let mut last_error = None;
-        while let Err(error) = self.try_commit(batch).await {
+        while let Err(error) = self.client.commit(batch.clone()).await {
             if last_error.replace(error) != Some(error) {
                 tracing::warn!(%error, "failed to commit LLM spend; retrying");
             }
             self.progress.send_modify(|progress| progress.is_stalled = true);
             sleep(RETRY_DELAY).await;
         }
-    }
-
-    async fn try_commit(&self, batch: &LedgerBatch) -> Result<(), LedgerError> {
-        self.client.check_support().await?;
-        self.client.commit(batch.clone()).await
     }
 }

@@ -16,6 +16,7 @@ use tollgate_transport::{
     CallError, Calls, CallsOptions, Handler, HelloRejection, Inbound, Instance, PeerAddress, Transport,
 };
 
+use crate::messaging::dialect::{Dialect, TranslateResponse, Verbatim};
 use crate::messaging::wire::{Notice, PeerPart, Pong, Request};
 use crate::timeouts::{MAX_ROUND_TRIP, MIN_SAMPLES, TimeoutSettings, Timeouts};
 
@@ -38,6 +39,8 @@ pub enum PeerError {
     Call(#[from] CallError),
     #[error("failed to decode peer response: {0}")]
     Undecodable(String),
+    #[error("the request needs a higher cluster version")]
+    UpgradePending,
 }
 
 /// The client for all peers.
@@ -47,6 +50,7 @@ pub struct Peers {
     incarnation: u64,
     transport: Arc<dyn Transport>,
     calls: Calls,
+    dialect: Arc<dyn Dialect>,
     timeouts: Timeouts,
     /// The sequence number of the last service message sent to each peer.
     sequences: Mutex<BTreeMap<NodeId, u64>>,
@@ -76,6 +80,7 @@ impl Peers {
             incarnation,
             transport,
             calls,
+            dialect: Arc::new(Verbatim),
             timeouts: Timeouts::default(),
             sequences: Mutex::default(),
             holders: Mutex::default(),
@@ -86,6 +91,12 @@ impl Peers {
     #[must_use]
     pub fn with_timeouts(self, settings: TimeoutSettings) -> Self {
         Self { timeouts: Timeouts::new(settings), ..self }
+    }
+
+    /// Translates all outgoing messages.
+    #[must_use]
+    pub fn with_dialect(self, dialect: Arc<dyn Dialect>) -> Self {
+        Self { dialect, ..self }
     }
 
     /// Returns the node's timeouts.
@@ -167,15 +178,23 @@ impl Peers {
         deadline: Duration,
     ) -> Result<A, PeerError> {
         let deadline = self.timeouts.extend(deadline, 1);
-        let response = self.calls.call(tollgate_transport::NodeId(to), encode_request(request), deadline).await?;
-        decode(&response).map_err(|error| PeerError::Undecodable(error.to_string()))
+        let (request, translate) = self.encode_request(request)?;
+        let response = self.calls.call(tollgate_transport::NodeId(to), request, deadline).await?;
+        decode(&translate(response)).map_err(|error| PeerError::Undecodable(error.to_string()))
     }
 
-    /// Sends a one-way notice, which may be lost.
+    /// Not generic, so that the encoder of every kind of request is compiled here and not in each crate that makes a call.
+    fn encode_request(&self, request: &Request) -> Result<(Bytes, TranslateResponse), PeerError> {
+        let (request, translate) = self.dialect.request(encode(request)).ok_or(PeerError::UpgradePending)?;
+        Ok((request.into(), translate))
+    }
+
+    /// Sends a one-way notice, which may be lost. One that needs a higher cluster version is.
     pub fn notify(&self, to: NodeId, notice: &Notice) {
         debug_assert_ne!(to, self.me, "a node must not send notices to itself");
         let items = if let Notice::Batch(batch) = notice { batch.requests.len() + batch.responses.len() } else { 0 };
         let bytes = encode_into(notice, Vec::with_capacity((items + 1) * ITEM_BYTES));
+        let Some(bytes) = self.dialect.notice(bytes) else { return };
         if let Err(error) = self.calls.tell(tollgate_transport::NodeId(to), bytes.into()) {
             tracing::error!(to, %error, "failed to send notice to peer");
         }
@@ -219,8 +238,12 @@ impl Peers {
         let (deadline, silence) = (self.timeouts.deadline(), self.silence(peer));
         let grace =
             if self.timeouts.commit_timeout() > deadline { self.timeouts.commit_timeout() } else { Duration::ZERO };
-        if !grace.is_zero() && silence > deadline / 4 && next < Instant::now() + deadline * 3 / 4 {
-            self.calls.ping(tollgate_transport::NodeId(peer), encode_request(&Request::Ping));
+        if !grace.is_zero()
+            && silence > deadline / 4
+            && next < Instant::now() + deadline * 3 / 4
+            && let Ok((ping, _)) = self.encode_request(&Request::Ping)
+        {
+            self.calls.ping(tollgate_transport::NodeId(peer), ping);
         }
         if silence < deadline { grace } else { Duration::ZERO }
     }
@@ -249,23 +272,21 @@ impl tollgate_raft::Calls for Peers {
     }
 
     fn call(&self, to: NodeId, call: RaftCall, deadline: Duration) -> BoxFuture<'_, Result<Vec<u8>, CallFailure>> {
-        let request = encode_request(&Request::Raft(call));
+        let (request, translate) = match self.encode_request(&Request::Raft(call)) {
+            Ok(encoded) => encoded,
+            Err(error) => return std::future::ready(Err(CallFailure::NoResponse(error.to_string()))).boxed(),
+        };
         let deadline = self.timeouts.extend(deadline, RAFT_ROUND_TRIPS);
         let response = self.calls.call(tollgate_transport::NodeId(to), request, deadline);
         async move {
             match response.await {
-                Ok(response) => Ok(response.to_vec()),
+                Ok(response) => Ok(translate(response).to_vec()),
                 Err(CallError::RequestTooLarge { .. }) => Err(CallFailure::TooLarge),
                 Err(error) => Err(CallFailure::NoResponse(error.to_string())),
             }
         }
         .boxed()
     }
-}
-
-/// Not generic, so that the encoder of every kind of request is compiled here and not in each crate that makes a call.
-fn encode_request(request: &Request) -> Bytes {
-    Bytes::from(encode(request))
 }
 
 #[cfg(test)]

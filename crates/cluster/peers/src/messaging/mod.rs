@@ -2,6 +2,7 @@
 
 pub mod client;
 pub mod dedup_window;
+pub mod dialect;
 pub mod outbox;
 pub mod queue_fill;
 pub mod received_invalidations;

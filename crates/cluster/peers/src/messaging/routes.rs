@@ -124,14 +124,8 @@ impl Routes {
         self.changed.subscribe()
     }
 
-    /// Updates the table from the status of a node whose groups each hold their own shard.
-    pub fn update(&self, node: NodeId, status: Status) {
-        let claims = status.leads.iter().map(|led| ShardClaim::own(led.group)).collect();
-        self.update_with_claims(node, status, claims);
-    }
-
     /// Updates the table from a node's status and shards.
-    pub fn update_with_claims(&self, node: NodeId, status: Status, claims: Vec<ShardClaim>) {
+    pub fn update(&self, node: NodeId, status: Status, claims: Vec<ShardClaim>) {
         let mut announcements = self.announcements.lock();
         if announcements.nodes.get(&node) == Some(&status) && announcements.claims.get(&node) == Some(&claims) {
             return;
@@ -229,6 +223,13 @@ mod tests {
         Status { leads: leads.iter().map(led).collect(), draining: false, reachable: [1, 2].into() }
     }
 
+    /// Each group serves the shard of its own number.
+    fn announce(routes: &Routes, node: NodeId, status: Status) {
+        let claim = |group| ShardClaim { shard: group, group, moves: 0, is_moving: false };
+        let claims = status.leads.iter().map(|led| claim(led.group)).collect();
+        routes.update(node, status, claims);
+    }
+
     #[test]
     fn recovery_needs_a_live_recovered_leader_for_every_shard() {
         let recovering = |shards: &[(ShardId, u64)], recovering: bool| {
@@ -246,7 +247,7 @@ mod tests {
         ];
         for (claim, status, is_alive, expected) in cases {
             let routes = Routes::new(2);
-            routes.update(1, status);
+            announce(&routes, 1, status);
             assert_eq!(routes.have_recovered(|_| is_alive), expected, "{claim}");
         }
     }
@@ -254,8 +255,8 @@ mod tests {
     #[test]
     fn a_later_leadership_supersedes_even_after_it_has_ended() {
         let routes = Routes::new(2);
-        routes.update(2, status(&[(0, 6)]));
-        routes.update(2, status(&[]));
+        announce(&routes, 2, status(&[(0, 6)]));
+        announce(&routes, 2, status(&[]));
         let cases = [
             ("an earlier one", 0, (5, 3), true),
             ("an earlier one of the same term", 0, (6, 1), true),
@@ -288,7 +289,7 @@ mod tests {
             (1, status(&[(0, 8)]), [Some(1), None]),
         ];
         for (step, (node, status, expected)) in cases.into_iter().enumerate() {
-            routes.update(node, status);
+            announce(&routes, node, status);
             assert_eq!([routes.leader(0), routes.leader(1)], expected, "step {step}");
             assert_eq!(routes.led(0).map(|(_, leader)| leader), expected[0], "step {step}");
         }

@@ -2,9 +2,9 @@
 //!
 //! # Invariants
 //!
-//! - Variants and fields are encoded by position, so their order is part of the protocol. A new variant goes last.
-//! - A release responds to a request that it does not know with `()`. Each [`Feature`] names the first revision that
-//!   has its messages.
+//! - Variants and fields are encoded by position, so their order is part of the cluster version. Until that has risen, a
+//!   [`Dialect`](super::dialect::Dialect) translates the messages.
+//! - A node responds with `()` to a request that it cannot decode.
 
 use std::collections::BTreeSet;
 
@@ -24,59 +24,6 @@ use tollgate_shard::{ShardRequest, ShardResponse};
 
 use crate::remainder::RemainderQuery;
 
-/// The protocol revision: the number of message sets added since release `29a42c8`.
-pub const REVISION: u32 = Feature::CancelledBills as u32;
-
-/// A capability that older releases lack. Its value is the first [`REVISION`] that has it.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Feature {
-    /// Renewals, and the other messages that directly followed release `29a42c8`.
-    Renewals = 1,
-    /// Allowances and `max_loss`.
-    Allowances = 2,
-    /// Reports of LLM programs, and lanes that accept inline limits, isolating reports, outcomes and denial counts.
-    ServiceExtensions = 4,
-    /// Budget holds, and encoding extension 3, which includes the spend ledger.
-    LlmExtensions = 5,
-    /// [`Request::Revisions`].
-    Revisions = 6,
-    /// [`JobRequest::ExtendedQuery`], and encoding extension 4, which adds to the state of batch jobs.
-    JobExtensions = 7,
-    /// [`ShardRequest::Credit`], [`Notice::ExtendedSample`], and encoding extension 5, which includes counters.
-    Counters = 8,
-    /// [`PeerPart::Survey`], and encoding extension 6, which holds batch size bounds.
-    Surveys = 9,
-    /// Encoding extension 7, which includes node locations and regional limits.
-    Regions = 10,
-    /// [`Request::ChangeIf`], [`Request::FixedSettings`], [`Request::ClusterName`], and encoding extension 8, which
-    /// cancels a node's removal.
-    Safeguards = 12,
-    /// [`ShardRequest::AcquireAll`], and [`ShardRequest::Check`] for every algorithm.
-    WholeRequests = 13,
-    /// [`Request::Import`], [`Notice::SharedStatus`], and encoding extension 9, with which shards share groups.
-    SharedGroups = 14,
-    /// [`Request::Export`], [`Request::WatchBudget`], [`ShardRequest::Correct`], and encoding extension 10, which holds
-    /// changes of the replication factor, backups and recoveries.
-    Recovery = 15,
-    /// Encoding extension 11, which holds the batches that run through a provider's batch API, and their queries.
-    ProviderBatches = 16,
-    /// Encoding extension 12, which holds limits with exceptions, replacements, networks or route parameters.
-    ExtendedMatching = 17,
-    /// [`Request::Register`], [`Request::Remainder`], [`ShardRequest::Queue`], the probes and reports of disks, lanes'
-    /// reports of failed calls, and encoding extension 13, which holds the pause of a restored cluster.
-    FaultHandling = 18,
-    /// [`ShardRequest::Count`], and encoding extension 14, which holds the counters of `INCR` and of scripts.
-    PlainCounters = 19,
-    /// Encoding extension 15, which adds the cost of a cancelled message to its batch.
-    CancelledBills = 20,
-}
-
-impl Feature {
-    pub(crate) fn is_in(self, revision: u32) -> bool {
-        revision >= self as u32
-    }
-}
-
 /// A request between nodes. Each variant documents its response type.
 #[derive(Debug, Deserialize, Serialize)]
 pub enum Request {
@@ -89,8 +36,9 @@ pub enum Request {
     /// Requests a lease for the version that the sender enforces. Returns `Option<LeaseGrant>`, which is `None` if the
     /// receiver is not the metadata leader or the version is stale.
     Lease { version: u64 },
-    /// Submits a change and its ID to the metadata leader. Returns `Result<meta::Applied, ChangeFailure>`.
-    Change(u128, ClusterChange),
+    /// Submits a change and its ID to the metadata leader. It is `Superseded` if it has a condition that does not hold.
+    /// Returns `Result<meta::Applied, ChangeFailure>`.
+    Change(u128, Box<ClusterChange>, Option<Box<Unchanged>>),
     /// From a new shard leader that has not observed the shard's clock. Returns `Option<SeenTime>`, which is `None` if
     /// the receiver does not host the shard.
     ShardTime(ShardId),
@@ -101,61 +49,45 @@ pub enum Request {
     Jobs(ShardId, Box<JobRequest>),
     /// Invalidates a cached denial after a bucket reset. Returns `()`.
     InvalidateDenial(BucketId),
-    /// Sent to every peer twice a second. Returns the peer's [`CheckIn`], or `()` from a release without the encoding
-    /// extensions.
-    CheckIn(CheckIn),
+    /// Sent to every peer twice a second, with the newest cluster version that the sender supports. Returns the
+    /// receiver's `(CheckIn, u32)`.
+    CheckIn(CheckIn, u32),
     /// From a founder without data whose cluster already exists. Returns `Option<bool>`: whether the sender is a
-    /// metadata voter. Release `29a42c8` responds with `()`.
+    /// metadata voter.
     IsVoter,
-    /// A [`Request::CheckIn`] with the sender's [`REVISION`]. Returns `(CheckIn, u32)`, with the receiver's revision.
-    /// Release `29a42c8` responds with `()`.
-    CheckInAt(CheckIn, u32),
-    /// Returns `Vec<ShardId>`: the shards to which the receiver has yet to charge its local fallback usage. Version
-    /// `29a42c8` responds with `()`.
+    /// Returns `Vec<ShardId>`: the shards to which the receiver has yet to charge its local fallback usage.
     OwedShards,
     /// From the metadata leader. Returns `Vec<(Labels, u64)>`: the budget buckets that the receiver's calls have used
-    /// lately, each with the most units reserved since the last request. Requires revision 5.
+    /// lately, each with the most units reserved since the last request.
     BudgetHolds,
-    /// From a node that has no report from some member. Returns `BTreeMap<NodeId, u32>`: the [`REVISION`] that each
-    /// peer last reported to the receiver. Requires revision 6.
-    Revisions,
     /// Like [`Request::IsVoter`], from a founder that began without a metadata vote. Returns `Option<bool>`: whether the
-    /// sender is a member. Releases before revision 10 respond with `()`.
+    /// sender is a member.
     IsMember,
     /// From a metadata leader without alert receivers. Returns `Option<AlertOptions>`, which is `None` if the node has
-    /// none either, or `()` while it starts. Requires [`Feature::Regions`].
+    /// none either, or `()` while it starts.
     AlertOptions,
     /// From such a leader: make one delivery attempt. Returns `Option<Attempt>`, which is `None` while the node starts.
-    /// Requires [`Feature::Regions`].
     Notify(Box<Delivery>),
-    /// A [`Request::Change`] that is `Superseded` unless the condition holds. Requires [`Feature::Safeguards`].
-    ChangeIf(u128, Box<ClusterChange>, Box<Unchanged>),
     /// From a joining node. Returns `Option<[u32; 3]>`: the numbers of shards, job groups and replicas, which are `None`
-    /// while the receiver starts. Requires [`Feature::Safeguards`].
+    /// while the receiver starts.
     FixedSettings,
-    /// Returns `Option<String>`: the `cluster.name` of the receiver's last accepted configuration. Requires
-    /// [`Feature::Safeguards`].
+    /// Returns `Option<String>`: the `cluster.name` of the receiver's last accepted configuration.
     ClusterName,
     /// To the leader of the group to which a shard moves. Returns `Option<Residence>`, which is `None` if the piece may
-    /// not have been committed. Requires [`Feature::SharedGroups`].
+    /// not have been committed.
     Import(Box<ShardImport>),
-    /// From a node that is about to create or finalize the cluster. Returns the receiver's [`REVISION`], or `()` from a
-    /// release without [`Feature::SharedGroups`].
-    Revision,
+    /// Returns `u32`: the newest cluster version that the receiver supports.
+    Version,
     /// From a node that takes a full backup, to the leader of a shard or job group. Returns `Option<ExportedPage>`, which
-    /// is `None` if the copy must start again. Requires [`Feature::Recovery`].
+    /// is `None` if the copy must start again.
     Export(ExportRequest),
     /// From a node that reconciles a budget's bucket, with the ID of that attempt. Returns `Option<u64>`, which is `None`
-    /// if the step failed. Requires [`Feature::Recovery`].
+    /// if the step failed.
     WatchBudget(Key, u128, WatchStep),
-    /// Like [`Request::Change`], from a joining node that can read the metadata of a restored cluster. Such a cluster
-    /// registers no other node. Requires [`Feature::FaultHandling`].
-    Register(u128, Box<ClusterChange>),
     /// From a node that decides without a quorum. Returns `Option<u64>`: the bucket's remaining units, which are `None`
-    /// if the receiver has no replica of it. Requires [`Feature::FaultHandling`].
+    /// if the receiver has no replica of it.
     Remainder(RemainderQuery),
     /// From a node that judges which replicas count. The receiver tests its disk, and returns `Option<DiskFault>`.
-    /// Requires [`Feature::FaultHandling`].
     ProbeDisk,
 }
 
@@ -258,14 +190,11 @@ pub enum MoveFailure {
 pub enum JobRequest {
     /// Commits a change. Returns [`JobResponse::Applied`].
     Change(Change),
-    /// Runs a query. Returns [`JobResponse::Found`], or [`JobResponse::ExtendedFound`] once the group uses encoding
-    /// extension 4.
+    /// Runs a query. Returns [`JobResponse::Found`].
     Query(Query),
     /// Leases messages to a worker. Returns [`JobResponse::Applied`]. A request for zero messages waits up to the given
     /// milliseconds for one to become ready.
     Lease(LeaseRequest, u64),
-    /// Runs a query. Returns [`JobResponse::ExtendedFound`]. Requires revision 7.
-    ExtendedQuery(Query),
 }
 
 impl JobRequest {
@@ -285,19 +214,12 @@ pub enum JobResponse {
     /// Result of a change.
     Applied(Applied),
     /// Result of a query.
-    Found(Found),
-    /// Result of a query, with the fields of encoding extension 4.
-    ExtendedFound {
-        found: Extended<Found>,
-        /// Whether the group's log has an entry of that extension, which every member must therefore support.
-        is_in_use: bool,
-    },
+    Found(Box<Extended<Found>>),
 }
 
-impl JobResponse {
-    /// Wraps a query result so that its fields of encoding extension 4 are sent.
-    pub fn extended(found: Found, is_in_use: bool) -> Self {
-        Self::ExtendedFound { found: Extended(found), is_in_use }
+impl From<Found> for JobResponse {
+    fn from(found: Found) -> Self {
+        Self::Found(Box::new(Extended(found)))
     }
 }
 
@@ -329,9 +251,9 @@ pub enum PeerPart {
     Lanes,
     /// Calls to LLM providers.
     Llm,
-    /// Reports of traffic by key. Requires revision 4.
+    /// Reports of traffic by key.
     Traffic,
-    /// Requests for statistics, sent to all members. Requires [`Feature::Surveys`].
+    /// Requests for statistics, sent to all members.
     Survey,
 }
 
@@ -350,6 +272,8 @@ pub enum Notice {
         quorums: Vec<QuorumAge>,
         /// One entry per shard that the sender leads.
         invalidations: Vec<Invalidations>,
+        /// What the sender serves in the groups of its status.
+        claims: Vec<ShardClaim>,
     },
     /// From a shard's leader: a denied bucket has regained units. The per-shard sequence number reveals lost notices.
     InvalidateDenial {
@@ -369,30 +293,9 @@ pub enum Notice {
         age_ms: u64,
         sample: Box<Sample>,
     },
-    /// Like [`Notice::Sample`], with a count that the sample's encoding lacks. Requires [`Feature::Counters`].
-    ExtendedSample {
-        age_ms: u64,
-        sample: Box<Sample>,
-        proxy_rejections: u64,
-    },
-    /// Like [`Notice::Status`], from a node that leads a shared group. Requires [`Feature::SharedGroups`].
-    SharedStatus {
-        status: Status,
-        quorums: Vec<QuorumAge>,
-        invalidations: Vec<Invalidations>,
-        /// What the sender serves in the groups of its status.
-        claims: Vec<ShardClaim>,
-    },
     /// Follows each status while the sender's disk hangs. [`Status::draining`] would also shorten the wait for a slow
-    /// quorum. Requires [`Feature::FaultHandling`].
+    /// quorum.
     DiskStalled,
-    /// Like [`Notice::ExtendedSample`], with the rejected Redis commands. Requires [`Feature::PlainCounters`].
-    SampleWithCommands {
-        age_ms: u64,
-        sample: Box<Sample>,
-        proxy_rejections: u64,
-        rejected_commands: Vec<(tollgate_alerts::Labels, u64)>,
-    },
 }
 
 /// A batch of requests forwarded to a peer, and of responses to that peer's requests.
@@ -469,7 +372,7 @@ pub struct LeadershipInfo {
     pub group: GroupNumber,
     /// The leader's term. The highest term wins.
     pub term: u64,
-    /// The group's voters, and any learners that must be removed. Before revision 10, it includes all learners.
+    /// The group's voters, and any learners that must be removed.
     pub members: Vec<NodeId>,
     /// Whether every member knows this final membership.
     pub settled: bool,
@@ -486,13 +389,6 @@ pub struct ShardClaim {
     pub moves: u32,
     /// Whether the shard is on its way to another group, and takes no requests here.
     pub is_moving: bool,
-}
-
-impl ShardClaim {
-    /// The claim that a [`Notice::Status`] implies for each of its groups.
-    pub fn own(group: GroupNumber) -> Self {
-        Self { shard: group, group, moves: 0, is_moving: false }
-    }
 }
 
 /// A replica's view of its shard's clock.

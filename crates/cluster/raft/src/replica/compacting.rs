@@ -12,13 +12,13 @@ const MIN_SNAPSHOT_LOG_BYTES: u64 = 64 << 10;
 
 impl Replica {
     /// Takes a snapshot if the log has grown enough, so that old entries can be purged. Snapshots earlier if the
-    /// storage requested a purge (`is_requested`) or the state was converted from encoding 3.
+    /// storage requested a purge (`is_requested`) or the state needs one.
     pub async fn compact(&self, is_requested: bool) {
         drop_abandoned(&self.incoming_snapshot);
         let state_bytes = self.state.encoded_bytes() as u64;
         let grown = self.log.bytes_since_purge();
         let threshold = if is_requested { MIN_SNAPSHOT_LOG_BYTES } else { self.snapshot_log_bytes.max(state_bytes) };
-        if grown > threshold || self.state.has_unsaved_conversion() {
+        if grown > threshold || self.state.needs_snapshot() {
             self.trigger_snapshot().await;
         }
     }

@@ -8,6 +8,7 @@ use openraft::impls::ProgressResponder;
 
 use super::Replica;
 use crate::errors::ProposeError;
+use crate::state_machine::StateBackend;
 use crate::type_config::{LeaderId, Payload};
 
 /// Maximum attempts for a proposal made right after an election, before Raft recognizes the new leadership.
@@ -21,12 +22,12 @@ const PROPOSAL_RETRY_DELAY: Duration = Duration::from_millis(2);
 
 impl Replica {
     /// Proposes `command` only if the leadership `leader` is current, and waits until the command is applied.
-    pub(crate) fn propose<'a>(
-        &'a self,
-        leader: LeaderId,
-        command: &'a Payload,
-    ) -> BoxFuture<'a, Result<Payload, ProposeError>> {
+    pub(crate) fn propose(&self, leader: LeaderId, command: Payload) -> BoxFuture<'_, Result<Payload, ProposeError>> {
         Box::pin(async move {
+            let command = match &self.backend {
+                StateBackend::InMemory(backend) => backend.state.prepare(command).ok_or(ProposeError::Unreadable)?,
+                StateBackend::InRecords(_) => command,
+            };
             let attempts = if self.calls.spans_regions() { CROSS_REGION_PROPOSAL_ATTEMPTS } else { PROPOSAL_ATTEMPTS };
             for _ in 0..attempts {
                 match self.propose_once(leader, command.clone()).await {

@@ -7,9 +7,9 @@ use super::residence::Residence;
 use crate::codec::{DecodeError, decode_next, encode_into};
 use crate::machine::ShardMachine;
 
-/// The first byte of an entry or snapshot of a shared log, where other data has its encoding version. A sequence of
-/// encoded values follows. This is encoding extension 9.
-pub(super) const SHARED_LOG_TAG: u8 = 0xff;
+/// The first byte of an entry or snapshot of a group of shards, where other data has its encoding version. A sequence of
+/// encoded values follows.
+const SEQUENCE_TAG: u8 = 0xff;
 
 /// One shard's part of an entry.
 #[derive(Debug, Deserialize, Serialize)]
@@ -23,7 +23,7 @@ pub struct Item<M: ShardMachine> {
     pub operation: Operation<M>,
 }
 
-/// A change of one shard. All except the first are the steps of a move, and can be repeated.
+/// A change of one shard. The steps of a move can be repeated.
 #[derive(Debug, Deserialize, Serialize)]
 #[serde(bound = "")]
 pub enum Operation<M: ShardMachine> {
@@ -38,6 +38,15 @@ pub enum Operation<M: ShardMachine> {
     Import(Piece<M::Departure>),
     /// In the source group, once the target has opened the shard: frees the machine.
     Drop,
+    /// A command that had an entry to itself, and is therefore applied by [`Machine::apply`](crate::Machine::apply).
+    /// Nothing proposes it: an [`Adapter`](crate::group_state::Adapter) makes it from such an entry.
+    SoleCommand(M::Command),
+}
+
+impl<M: ShardMachine> Operation<M> {
+    pub(super) fn is_move(&self) -> bool {
+        !matches!(self, Self::Command(_) | Self::SoleCommand(_))
+    }
 }
 
 /// Consecutive bytes of an encoded machine.
@@ -61,20 +70,33 @@ pub enum Outcome<M: ShardMachine> {
     Resides(Residence),
 }
 
-/// Starts an entry with several items.
-pub(super) fn begin() -> Vec<u8> {
-    let mut entry = Vec::with_capacity(1_024);
-    entry.push(SHARED_LOG_TAG);
-    entry
+/// Starts an entry or a snapshot of about `size_hint` bytes.
+pub(super) fn begin(size_hint: usize) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(size_hint);
+    bytes.push(SEQUENCE_TAG);
+    bytes
+}
+
+/// Returns the values that follow [`begin`].
+pub(super) fn values(bytes: &[u8]) -> Result<&[u8], DecodeError> {
+    match bytes {
+        [SEQUENCE_TAG, values @ ..] => Ok(values),
+        [found, ..] => Err(DecodeError::Version { found: *found }),
+        [] => Err(DecodeError::Empty),
+    }
 }
 
 pub(super) fn append<M: ShardMachine>(entry: Vec<u8>, item: &Item<M>) -> Vec<u8> {
     encode_into(item, entry)
 }
 
-/// Decodes the items of an entry. Returns `None` if the entry is a bare command.
-pub(super) fn items<M: ShardMachine>(entry: &[u8]) -> Result<Option<Vec<Item<M>>>, DecodeError> {
-    let Some(mut rest) = entry.strip_prefix(&[SHARED_LOG_TAG]) else { return Ok(None) };
-    let next = || (!rest.is_empty()).then(|| decode_next(&mut rest));
-    std::iter::from_fn(next).collect::<Result<_, _>>().map(Some)
+/// Encodes an entry with one item. Further ones can be appended.
+pub fn encode_entry<M: ShardMachine>(item: &Item<M>) -> Vec<u8> {
+    append(begin(1_024), item)
+}
+
+/// Decodes the items of an entry.
+pub(super) fn items<M: ShardMachine>(entry: &[u8]) -> Result<Vec<Item<M>>, DecodeError> {
+    let mut rest = values(entry)?;
+    std::iter::from_fn(|| (!rest.is_empty()).then(|| decode_next(&mut rest))).collect()
 }

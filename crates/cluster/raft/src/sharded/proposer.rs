@@ -14,8 +14,8 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use super::entry::{self, Item, Operation, Outcome};
-use crate::codec::{decode, encode};
+use super::entry::{self, Item, Outcome};
+use crate::codec::decode;
 use crate::errors::ProposeError;
 use crate::group::ShardedGroup;
 use crate::machine::ShardMachine;
@@ -91,7 +91,7 @@ impl<M: ShardMachine> Proposer<M> {
 
     async fn commit_all(self: Arc<Self>) {
         while let Some((entry, completions)) = self.next_entry() {
-            let applied = self.group.propose(self.leadership, &Payload(entry.into())).await;
+            let applied = self.group.propose(self.leadership, Payload(entry.into())).await;
             let decoded =
                 |applied: Payload| decode(&applied.0).map_err(|error| ProposeError::Stopped(error.to_string()));
             match applied.and_then(decoded) {
@@ -113,15 +113,7 @@ impl<M: ShardMachine> Proposer<M> {
             queue.items.pop_front()?
         };
         let mut completions = vec![completion];
-
-        // Older releases can read the log until a shard moves.
-        if let Operation::Command(command) = &item.operation
-            && !self.group.state().is_shared()
-        {
-            return Some((encode(command), completions));
-        }
-
-        let mut entry = entry::append(entry::begin(), &item);
+        let mut entry = entry::encode_entry(&item);
         let next = || self.queue.lock().items.pop_front();
         while entry.len() < FULL_ENTRY_BYTES
             && let Some((item, completion)) = next()

@@ -21,7 +21,7 @@ use super::entry::{Operation, Outcome, Piece};
 use crate::arrivals::Arrival;
 use crate::codec::{decode_state, fingerprint};
 use crate::machine::ShardMachine;
-use crate::machine_cell::{Content, MachineCell};
+use crate::machine_cell::MachineCell;
 use crate::planted::Planted;
 
 /// What a group knows of a shard.
@@ -84,10 +84,10 @@ pub(super) struct Resident<M: ShardMachine> {
 
 impl<M: ShardMachine> Resident<M> {
     pub(super) fn new(residence: Residence) -> Self {
-        Self { residence, pieces: Vec::new(), cell: Arc::new(MachineCell::new(Content::default())), restored_until: 0 }
+        Self { residence, pieces: Vec::new(), cell: Arc::default(), restored_until: 0 }
     }
 
-    pub(super) fn is_open(&self, moves: u32) -> bool {
+    fn is_open(&self, moves: u32) -> bool {
         self.residence == Residence { moves, stage: Stage::Open }
     }
 
@@ -100,9 +100,10 @@ impl<M: ShardMachine> Resident<M> {
         let is_sealed = self.residence.moves == moves && matches!(self.residence.stage, Stage::Sealed { .. });
         match operation {
             Operation::Command(command) if self.is_open(moves) => {
-                let mut content = self.cell.write();
-                content.record_arrival(arrival);
-                return Outcome::Applied(content.machine.apply_shared(&command));
+                return Outcome::Applied(self.cell.change(arrival, |machine| machine.apply_shared(&command)));
+            }
+            Operation::SoleCommand(command) if self.is_open(moves) => {
+                return Outcome::Applied(self.cell.change(arrival, |machine| machine.apply(&command)));
             }
             Operation::Seal { to } if self.is_open(moves) && self.cell.read(M::may_move) => {
                 self.residence.stage = Stage::Sealed { to };
@@ -111,9 +112,13 @@ impl<M: ShardMachine> Resident<M> {
             Operation::Import(piece) if Planted::ShardImportedTwice.is_made() => self.import(moves, piece, arrival),
             Operation::Drop if is_sealed => {
                 self.residence.stage = Stage::Away;
-                self.cell.replace(Content::default(), None);
+                self.cell.replace(M::default(), None);
             }
-            Operation::Command(_) | Operation::Seal { .. } | Operation::Import(_) | Operation::Drop => {}
+            Operation::Command(_)
+            | Operation::SoleCommand(_)
+            | Operation::Seal { .. }
+            | Operation::Import(_)
+            | Operation::Drop => {}
         }
         Outcome::Resides(self.residence)
     }
@@ -136,7 +141,7 @@ impl<M: ShardMachine> Resident<M> {
             Some(Ok(mut machine)) => {
                 machine.arrive(&departure);
                 let machine = if Planted::ShardArrivesEmpty.is_made() { M::default() } else { machine };
-                self.cell.replace(Content::of(machine), arrival);
+                self.cell.replace(machine, arrival);
                 self.residence.stage = Stage::Open;
             }
             // The pieces do not belong together. The source sends them again.
@@ -148,7 +153,7 @@ impl<M: ShardMachine> Resident<M> {
     fn start_import(&mut self, moves: u32) -> u64 {
         self.residence = Residence { moves, stage: Stage::Arriving { received: 0 } };
         self.pieces.clear();
-        self.cell.replace(Content::default(), None);
+        self.cell.replace(M::default(), None);
         0
     }
 }

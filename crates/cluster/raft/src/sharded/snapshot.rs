@@ -1,4 +1,4 @@
-//! The snapshot of a shared log: its position, followed by each shard.
+//! The snapshot of a group of shards: its position, followed by each shard.
 //!
 //! Shards are copied one at a time while the log advances, so no entry waits for more than one copy. Each shard records
 //! how far it is, and skips the entries that it already has when the log is replayed from the snapshot's position.
@@ -9,11 +9,10 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tollgate_storage::Progress;
 
-use super::entry::SHARED_LOG_TAG;
+use super::entry::{begin, values};
 use super::residence::{Residence, Resident};
 use crate::codec::{DecodeError, decode_next, encode_into, encode_with};
 use crate::machine::ShardMachine;
-use crate::machine_cell::MachineCopy;
 use crate::position::Position;
 
 /// A copy of one shard.
@@ -29,9 +28,7 @@ pub(super) struct SavedShard<M> {
 
 impl<M: ShardMachine> SavedShard<M> {
     pub(super) fn of(shard: u32, resident: &Resident<M>, position: &Position) -> Self {
-        let MachineCopy::Current(machine) = resident.cell.copy() else {
-            unreachable!("the first entry of a shared log converts the state")
-        };
+        let machine = resident.cell.read(M::clone);
         let until = position.next_index().max(resident.restored_until);
         Self { shard, until, residence: resident.residence, pieces: resident.pieces.clone(), machine }
     }
@@ -44,21 +41,18 @@ pub(super) fn encode<M: ShardMachine>(
     size_hint: usize,
     progress: Progress<'_>,
 ) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(size_hint);
-    bytes.push(SHARED_LOG_TAG);
-    shards.fold(encode_into(position, bytes), |bytes, shard| encode_with(&shard, bytes, progress))
+    shards.fold(encode_into(position, begin(size_hint)), |bytes, shard| encode_with(&shard, bytes, progress))
 }
 
 /// The content of a snapshot.
 pub(super) type Decoded<M> = (Position, BTreeMap<u32, SavedShard<M>>);
 
-/// Returns `None` if the snapshot is not of a shared log.
-pub(super) fn decode<M: ShardMachine>(snapshot: &[u8]) -> Result<Option<Decoded<M>>, DecodeError> {
-    let Some(mut rest) = snapshot.strip_prefix(&[SHARED_LOG_TAG]) else { return Ok(None) };
+pub(super) fn decode<M: ShardMachine>(snapshot: &[u8]) -> Result<Decoded<M>, DecodeError> {
+    let mut rest = values(snapshot)?;
     let (position, mut shards) = (decode_next(&mut rest)?, BTreeMap::new());
     while !rest.is_empty() {
         let saved: SavedShard<M> = decode_next(&mut rest)?;
         shards.insert(saved.shard, saved);
     }
-    Ok(Some((position, shards)))
+    Ok((position, shards))
 }

@@ -1,6 +1,8 @@
 //! Moves and snapshots of shards, applied directly to the states of their groups.
 
 use super::*;
+use crate::codec::decode;
+use crate::group_state::SnapshotSource;
 use crate::machine::Machine;
 use crate::tests::harness::Text;
 use crate::type_config::leadership;
@@ -24,8 +26,10 @@ impl ShardMachine for Text {
 
 type State = Sharded<Text>;
 
-fn open(first: &FirstShards, snapshot: Option<&[u8]>) -> State {
-    Sharded::open(first, snapshot, Arc::new(Arrivals::new(Arc::new(|| ()))), None).expect("the snapshot decodes")
+fn open(first: &[u32], snapshot: Option<&[u8]>) -> State {
+    let state = Sharded::new(first, Arc::new(Arrivals::new(Arc::new(|| ()))));
+    snapshot.inspect(|snapshot| state.restore(snapshot::decode(snapshot).expect("the snapshot decodes"), None));
+    state
 }
 
 fn apply_entry(state: &State, entry: Vec<u8>) -> Vec<Outcome<Text>> {
@@ -37,7 +41,7 @@ fn apply_entry(state: &State, entry: Vec<u8>) -> Vec<Outcome<Text>> {
 
 /// Returns `None` for a command that was applied.
 fn apply(state: &State, shard: u32, moves: u32, operation: Operation<Text>) -> Option<Residence> {
-    match apply_entry(state, entry::append(entry::begin(), &Item { shard, moves, operation }))[..] {
+    match apply_entry(state, encode_entry(&Item { shard, moves, operation }))[..] {
         [Outcome::Resides(residence)] => Some(residence),
         _ => None,
     }
@@ -67,12 +71,12 @@ fn import(target: &State, shard: u32, moves: u32, pieces: &[Piece<String>]) -> O
 
 #[test]
 fn a_shard_takes_commands_in_one_group_at_a_time_however_often_a_step_is_repeated() {
-    let (first, second) = (open(&FirstShards::Own(3), None), open(&FirstShards::Own(4), None));
-    apply_entry(&first, encode(&"a"));
+    let (first, second) = (open(&[3], None), open(&[4], None));
+    apply(&first, 3, 0, command("a"));
     let outward = seal(&first, 3, 0);
 
-    // Neither a bare command nor an item changes a sealed shard, and the target does not have it yet.
-    apply_entry(&first, encode(&"x"));
+    // No command changes a sealed shard, and the target does not have it yet.
+    apply(&first, 3, 0, Operation::SoleCommand("x".to_owned()));
     assert!(apply(&first, 3, 0, command("x")).is_some() && apply(&second, 3, 1, command("x")).is_some());
     import(&second, 3, 1, &outward);
     assert_eq!(apply(&second, 3, 1, command("b")), None);
@@ -93,8 +97,8 @@ fn a_shard_takes_commands_in_one_group_at_a_time_however_often_a_step_is_repeate
 
 #[test]
 fn a_late_drop_of_an_earlier_move_keeps_the_only_copy_of_a_later_one() {
-    let (first, second) = (open(&FirstShards::Own(3), None), open(&FirstShards::Own(4), None));
-    apply_entry(&first, encode(&"a"));
+    let (first, second) = (open(&[3], None), open(&[4], None));
+    apply(&first, 3, 0, command("a"));
     import(&second, 3, 1, &seal(&first, 3, 0));
     import(&first, 3, 2, &seal(&second, 3, 1));
     seal(&first, 3, 2);
@@ -106,7 +110,7 @@ fn a_late_drop_of_an_earlier_move_keeps_the_only_copy_of_a_later_one() {
 
 #[test]
 fn a_shard_that_could_lose_something_is_not_sealed_and_an_open_one_is_not_dropped() {
-    let state = open(&FirstShards::Shared(vec![1]), None);
+    let state = open(&[1], None);
     apply(&state, 1, 0, command("!"));
     for operation in [Operation::Seal { to: 9 }, Operation::Drop] {
         assert_eq!(apply(&state, 1, 0, operation), Some(Residence::FIRST));
@@ -116,7 +120,7 @@ fn a_shard_that_could_lose_something_is_not_sealed_and_an_open_one_is_not_droppe
 
 #[test]
 fn a_copy_continues_after_lost_and_repeated_pieces_and_a_restart_and_rejects_foreign_pieces() {
-    let (source, first) = (open(&FirstShards::Shared(vec![1, 2]), None), FirstShards::Shared(Vec::new()));
+    let (source, first) = (open(&[1, 2], None), []);
     let large = "a".repeat(600_000);
     apply(&source, 1, 0, command(&large));
     apply(&source, 2, 0, command(&"b".repeat(600_000)));
@@ -135,10 +139,10 @@ fn a_copy_continues_after_lost_and_repeated_pieces_and_a_restart_and_rejects_for
 
 #[test]
 fn entries_that_are_applied_during_a_snapshot_take_effect_once() {
-    let first = FirstShards::Shared(vec![1, 2]);
+    let first = [1, 2];
     let both = || {
         let items = [1, 2].map(|shard| Item { shard, moves: 0, operation: command("b") });
-        items.iter().fold(entry::begin(), entry::append)
+        items.iter().fold(entry::begin(0), entry::append)
     };
     let state = open(&first, None);
     apply(&state, 1, 0, command(&"a".repeat(10_000)));
@@ -148,7 +152,7 @@ fn entries_that_are_applied_during_a_snapshot_take_effect_once() {
     assert_eq!((meta.last_log_id.map(|id| id.index), text(&state, 2).as_deref()), (Some(0), Some("b")));
 
     let installed = Arc::new(open(&first, None));
-    Arc::clone(&installed).decode(&snapshot).expect("the snapshot decodes")();
+    Arc::clone(&installed).decode(&snapshot).expect("the snapshot decodes")(SnapshotSource::Leader);
     let restored = open(&first, Some(&snapshot));
     let saved_again = open(&first, Some(&restored.snapshot(&mut |_| ()).1));
     for replica in [&*installed, &restored, &saved_again] {
@@ -160,27 +164,20 @@ fn entries_that_are_applied_during_a_snapshot_take_effect_once() {
 
 #[test]
 fn an_installed_snapshot_removes_the_shards_that_it_lacks() {
-    let (state, replica) =
-        (open(&FirstShards::Shared(vec![1]), None), Arc::new(open(&FirstShards::Shared(vec![1, 2]), None)));
+    let (state, replica) = (open(&[1], None), Arc::new(open(&[1, 2], None)));
     apply(&state, 1, 0, command("abc"));
     let kept = replica.shard(1).expect("it is here");
-    Arc::clone(&replica).decode(&state.snapshot(&mut |_| ()).1).expect("the snapshot decodes")();
+    Arc::clone(&replica).decode(&state.snapshot(&mut |_| ()).1).expect("the snapshot decodes")(SnapshotSource::Leader);
     assert_eq!((kept.state.read(|text| text.0.clone()).as_str(), text(&replica, 2)), ("abc", None));
     assert_eq!(replica.encoded_bytes(), 3);
 }
 
 #[test]
-fn a_group_keeps_the_old_snapshot_until_a_shard_moves() {
-    let state = open(&FirstShards::Own(3), None);
-    apply_entry(&state, encode(&"a"));
-    let old = state.snapshot(&mut |_| ()).1;
-    assert_eq!(old, encode(&("a", state.applied())));
-    assert_eq!(text(&open(&FirstShards::Own(3), Some(&old)), 3).as_deref(), Some("a"));
-
+fn a_shard_that_has_left_does_not_return_with_a_restart() {
+    let state = open(&[3], None);
     seal(&state, 3, 0);
     apply(&state, 3, 0, Operation::Drop);
-    let restored = open(&FirstShards::Own(3), Some(&state.snapshot(&mut |_| ()).1));
-    assert!(restored.is_shared() && restored.is_empty());
+    assert!(open(&[3], Some(&state.snapshot(&mut |_| ()).1)).is_empty());
 }
 
 #[test]
@@ -195,12 +192,12 @@ fn the_encoding_of_entries_is_stable() {
         "0b 05000000 06000000 02000000 0200000000000000 010000000000000070 01 03000000000000000000000000000000 010000000000000064",
         "0b 05000000 06000000 03000000",
     ];
-    assert_eq!(hex(&items.iter().fold(entry::begin(), entry::append)), expected.concat().replace(' ', ""));
+    assert_eq!(hex(&items.iter().fold(entry::begin(0), entry::append)), expected.concat().replace(' ', ""));
 }
 
 #[test]
 fn the_encoding_of_snapshots_is_stable() {
-    let state = open(&FirstShards::Shared(vec![1, 2, 3]), None);
+    let state = open(&[1, 2, 3], None);
     apply(&state, 1, 0, command("a"));
     seal(&state, 2, 0);
     seal(&state, 3, 0);

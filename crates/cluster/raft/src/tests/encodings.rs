@@ -1,4 +1,4 @@
-//! Decoding errors, and data in encoding 3.
+//! Decoding errors, and the members in stored data.
 
 use bincode::error::DecodeError::LimitExceeded;
 use bytes::Bytes;
@@ -6,18 +6,14 @@ use tollgate_storage::{LogBatch, Storage};
 
 use super::harness::{GROUP, Node, commit, run};
 use crate::codec::{self, DecodeError};
-use crate::encoding_3;
+use crate::offline;
 use crate::type_config::Payload;
 
 #[test]
 fn a_decoding_error_names_its_cause() {
-    let (current, old) = (codec::encode(&7_u32), encoding_3::encode(&7_u32));
-
-    assert!(matches!(codec::decode::<u8>(&current), Err(DecodeError::Trailing { extra: 3 })));
-    assert!(matches!(codec::decode::<u32>(&old), Err(DecodeError::Version { found: 3 })));
-    assert!(matches!(encoding_3::decode::<u8>(&old), Err(DecodeError::Trailing { extra: 3 })));
-    assert!(matches!(encoding_3::decode::<u32>(&current), Err(DecodeError::Version { found: codec::VERSION })));
-    assert!(matches!(encoding_3::decode::<u32>(&[]), Err(DecodeError::Empty)));
+    assert!(matches!(codec::decode::<u8>(&codec::encode(&7_u32)), Err(DecodeError::Trailing { extra: 3 })));
+    assert!(matches!(codec::decode::<u8>(&[4, 7]), Err(DecodeError::Version { found: 4 })));
+    assert!(matches!(codec::decode::<u8>(&[]), Err(DecodeError::Empty)));
 }
 
 #[test]
@@ -36,7 +32,7 @@ fn logs_show_the_size_of_a_command_instead_of_its_content() {
 #[tokio::test(start_paused = true)]
 async fn stored_members_come_from_the_latest_entry_or_else_from_the_snapshot() {
     let node = Node::new();
-    let members = async || encoding_3::stored_members(&*node.storage, GROUP).await.expect("the data is readable");
+    let members = async || offline::members(&*node.storage, GROUP).await.expect("the data is readable");
     assert_eq!(members().await, [].into());
 
     let group = node.found(2).await;

@@ -162,7 +162,7 @@ impl Node {
     }
 
     pub(super) async fn try_open(&self, founding: Founding) -> Result<Arc<Group<Text>>, GroupStartError> {
-        self.host.open(GROUP, founding, Arc::new(|| ())).await
+        self.host.open(GROUP, founding, Arc::new(|| ()), Box::new(|state| state)).await
     }
 
     pub(super) async fn open(&self, founding: Founding) -> Arc<Group<Text>> {

@@ -213,7 +213,11 @@ impl Machine for Lagging {
 async fn a_burst_of_commits_is_announced_once_within_the_follower_lag() {
     let node = Node::new();
     let founding = Founding::Voters { voters: [1, 2].into(), after: Duration::ZERO };
-    let group = node.host.open::<Lagging>(GROUP, founding, Arc::new(|| ())).await.expect("the group opens");
+    let group = node
+        .host
+        .open::<Lagging>(GROUP, founding, Arc::new(|| ()), Box::new(|state| state))
+        .await
+        .expect("the group opens");
     run(&group, 100).await;
     let propose = async |count| {
         for _ in 0..count {

@@ -6,7 +6,7 @@ use tollgate_storage::{MemoryRecords, RecordStorages};
 
 use super::harness::{GROUP, Text, command, log_id, ms};
 use crate::arrivals::{Arrivals, RecordArrivals};
-use crate::group_state::{GroupState, ReplicatedState, StoredState};
+use crate::group_state::{GroupState, ReplicatedState, SnapshotSource, StoredState};
 use crate::{Replicated, Stored};
 
 /// Of three entries, only the second came from its proposer.
@@ -17,7 +17,7 @@ fn arrivals() -> Arc<Arrivals<()>> {
 }
 
 fn in_memory(commands: &[&str]) -> Arc<Replicated<Text>> {
-    let state = Replicated::open(None, arrivals(), None).expect("the state is empty");
+    let state = Replicated::new(arrivals());
     for (index, text) in (0..).zip(commands) {
         state.apply(log_id(index), &command(index, text).payload, false).expect("the command decodes");
     }
@@ -66,7 +66,7 @@ async fn each_command_notifies_readers_and_inherits_is_from_proposer() {
 #[test]
 fn an_installed_snapshot_notifies_readers_but_is_not_from_the_proposer() {
     let (state, snapshot) = (in_memory(&[]), in_memory(&["a", "b"]).snapshot(&mut |_| ()).1);
-    Arc::clone(&state).decode(&snapshot).expect("the snapshot decodes")();
+    Arc::clone(&state).decode(&snapshot).expect("the snapshot decodes")(SnapshotSource::Leader);
 
     assert_eq!(*state.changes().borrow(), 1);
     assert_eq!(state.read_arrival(|_| ()).1.map(|arrival| arrival.is_from_proposer), Some(false));

@@ -75,7 +75,7 @@ impl<M: Machine> StateKind for InMemory<M> {
     type Applied = M::Applied;
 
     async fn open(&self, host: &Host, founding: Founding, _records: &MemoryRecords) -> Arc<Group<M>> {
-        host.open(GROUP, founding, Arc::new(self.0)).await.expect("memory can be read")
+        host.open(GROUP, founding, Arc::new(self.0), Box::new(|state| state)).await.expect("memory can be read")
     }
 
     async fn propose(group: &Group<M>, by: LeaderId, command: &M::Command) -> Result<M::Applied, ProposeError> {

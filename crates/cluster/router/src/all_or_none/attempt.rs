@@ -20,7 +20,6 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use tollgate_limiter::{Key, Matched, Planted, ShardId};
-use tollgate_peers::messaging::wire::Feature;
 use tollgate_shard::{BucketResult, Outcome, ShardRequest};
 
 use crate::all_or_none::coordinator::Coordinator;
@@ -97,7 +96,7 @@ impl<'a> Attempt<'a> {
 
     /// Sends the request to every bucket that has no result, without waiting for other requests.
     pub(crate) async fn send(&mut self) {
-        let Coordinator { shards, buckets, census, .. } = self.coordinator;
+        let Coordinator { shards, buckets, .. } = self.coordinator;
         for Part { matched, result } in self.parts.iter_mut().filter(|part| part.result.is_none()) {
             *result = buckets.draw(matched, &self.options).map(Ok);
         }
@@ -107,7 +106,7 @@ impl<'a> Attempt<'a> {
         let (count, drawn) = (self.parts.len(), self.results().filter(|result| result.drawn.is_some()).count());
         let rest = || self.parts.iter().filter(|part| part.result.is_none()).map(|part| &part.matched);
         let is_whole = self.may_send_whole && count - drawn > 1 && rest().count() == count - drawn;
-        if is_whole && buckets.may_acquire_whole(rest(), census) {
+        if is_whole && buckets.may_acquire_whole(rest()) {
             let results = buckets.acquire_whole(rest().collect(), options).await;
             self.may_send_whole = !results.is_empty();
             let rest = self.parts.iter_mut().filter(|part| part.result.is_none());
@@ -117,17 +116,16 @@ impl<'a> Attempt<'a> {
         // Results that need no round trip come first, and decide what the other buckets take.
         let passed = AtomicUsize::new(self.results().filter(|result| result.passes()).count());
         let is_denied = AtomicBool::new(self.results().any(LimitResult::denies));
-        let may_check = census.all_support(Feature::WholeRequests);
         let mut pending: Vec<_> = self.parts.iter_mut().filter(|part| part.result.is_none()).collect();
         pending.sort_by_cached_key(|part| {
             (!buckets.is_known_to_deny(&part.matched), !shards.is_led_here(part.matched.bucket.key))
         });
         let send = async |part: &mut Part| {
             let take = match is_denied.load(Relaxed) {
-                true if may_check => Take::Nothing,
+                true => Take::Nothing,
                 // The response of the last bucket is final.
                 false if passed.load(Relaxed) == count - 1 => Take::Spend,
-                true | false => Take::Hold,
+                false => Take::Hold,
             };
             let result = buckets.acquire_one(part.matched.clone(), AcquireOptions { take, ..options }).await;
             passed.fetch_add(result.as_ref().is_ok_and(LimitResult::passes).into(), Relaxed);

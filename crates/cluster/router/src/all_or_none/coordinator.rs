@@ -15,7 +15,6 @@ use std::time::Duration;
 use futures::future::{join, join_all};
 use tokio::time::Instant;
 use tollgate_limiter::Matched;
-use tollgate_peers::census::Census;
 use tollgate_peers::span::duration;
 
 use crate::all_or_none::attempt::Attempt;
@@ -37,7 +36,6 @@ pub(crate) struct Coordinator {
     pub(crate) buckets: Arc<BucketClient>,
     pub(crate) degraded: Arc<DegradedMode>,
     pub(crate) refunds: Arc<Refunds>,
-    pub(crate) census: Arc<Census>,
 }
 
 impl Coordinator {
@@ -106,7 +104,7 @@ impl Coordinator {
 
             // A request that went ahead in each of two queues could alternate between them without ever waiting.
             if queued_at.replace(blocking.matched.bucket).is_some_and(|last| last != blocking.matched.bucket) {
-                arrival = self.buckets.new_arrival(&self.census);
+                arrival = Some(self.buckets.new_arrival());
             }
 
             let hold_wait = self.buckets.hold_wait(max_wait);

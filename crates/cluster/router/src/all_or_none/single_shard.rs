@@ -3,8 +3,6 @@
 use std::time::Duration;
 
 use tollgate_limiter::Matched;
-use tollgate_peers::census::Census;
-use tollgate_peers::messaging::wire::Feature;
 use tollgate_shard::{BucketResult, RequestPart, ShardRequest};
 
 use crate::leaders::acquire_options::AcquireOptions;
@@ -15,11 +13,7 @@ use crate::verdict::AcquireError;
 
 impl BucketClient {
     /// Returns whether one leader alone decides all of these limits.
-    pub(crate) fn may_acquire_whole<'a>(
-        &self,
-        mut matched: impl Iterator<Item = &'a Matched>,
-        census: &Census,
-    ) -> bool {
+    pub(crate) fn may_acquire_whole<'a>(&self, mut matched: impl Iterator<Item = &'a Matched>) -> bool {
         let mut first_shard = None;
         let is_plain = |matched: &Matched| {
             let shard = self.shards.shard(matched.bucket.key);
@@ -27,7 +21,7 @@ impl BucketClient {
                 && matched.cost <= matched.limit.algorithm.capacity()
                 && !self.is_known_to_deny(matched)
         };
-        matched.all(is_plain) && self.allows_fast_paths(census) && census.all_support(Feature::WholeRequests)
+        matched.all(is_plain) && self.allows_fast_paths()
     }
 
     /// Makes one attempt, and returns each limit's result. Returns none if the limits must be acquired separately.

@@ -113,7 +113,7 @@ impl Acquisition<'_> {
                 (true, *status)
             }
             Decision::Denied(status) => (false, *status),
-            Decision::Wait(_) | Decision::Refused(_) => return None,
+            Decision::Wait | Decision::Refused(_) => return None,
         };
         Some(verdict.allowed || resolved.limit.shadow)
     }
@@ -125,7 +125,6 @@ fn input(request: &Request<'_>, resolved: &Resolved<'_>, ttl_ns: i64) -> Acquire
         cost: resolved.cost,
         consistency: resolved.limit.consistency,
         ahead: 0,
-        permit: None,
         ttl_ns: Some(ttl_ns),
         claim: 0,
         inline: resolved.base.map(|_| resolved.limit.algorithm),

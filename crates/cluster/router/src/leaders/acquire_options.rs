@@ -13,7 +13,7 @@ use crate::request::ReserveOptions;
 #[derive(Clone, Copy)]
 pub struct AcquireOptions {
     pub max_wait: Duration,
-    /// Decides the request's position in a queue; `None` if it does not queue, or if a member lacks support.
+    /// Decides the request's position in a queue; `None` if it does not queue.
     pub arrival: Option<Arrival>,
     /// Maximum wait for open holds to end, if a denial depends on them.
     pub hold_wait: Duration,
@@ -29,8 +29,6 @@ pub struct AcquireOptions {
     pub reserve: Option<ReserveOptions>,
     /// Lifetime of the reservation; `None` if the request reserves nothing.
     pub ttl_ns: Option<i64>,
-    /// A member runs commit `29a42c8`, which knows neither base keys nor tenants.
-    pub has_older_peer: bool,
     pub tenant: Option<TenantId>,
 }
 
@@ -67,7 +65,6 @@ impl AcquireOptions {
             version,
             reserve: None,
             ttl_ns: None,
-            has_older_peer: false,
             tenant: None,
         }
     }
@@ -76,14 +73,10 @@ impl AcquireOptions {
     pub fn acquire(&self, matched: &Matched, max_wait_ns: i64, claim: u128, hold: Option<HoldId>) -> ShardRequest {
         let (acquire, origin) = self.parameters(matched, max_wait_ns, claim, hold);
         if self.take == Take::Nothing {
-            ShardRequest::Check(acquire, origin)
-        } else if let Some(Arrival { ticket, at }) = self.arrival.filter(|_| max_wait_ns > 0) {
-            ShardRequest::Queue(acquire, origin, Seniority { ticket, waited_ns: nanos(at.elapsed()) })
-        } else if self.has_older_peer || origin == AcquireOrigin::default() {
-            ShardRequest::Acquire(acquire)
-        } else {
-            ShardRequest::AcquireFrom(acquire, origin)
+            return ShardRequest::Check(acquire, origin);
         }
+        let seniority = |Arrival { ticket, at }| Seniority { ticket, waited_ns: nanos(at.elapsed()) };
+        ShardRequest::Acquire(acquire, origin, self.arrival.filter(|_| max_wait_ns > 0).map(seniority))
     }
 
     pub(crate) fn parameters(

@@ -6,9 +6,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use tollgate_limiter::{BucketStatus, Matched, Planted, Refusal, ShardTime};
-use tollgate_peers::census::Census;
 use tollgate_peers::environment::Event;
-use tollgate_peers::messaging::wire::Feature;
 use tollgate_peers::shard::reply::Overloaded;
 use tollgate_peers::span::{duration, nanos};
 use tollgate_shard::{BucketResult, HOLD_NS, HoldId, Outcome, Ticket};
@@ -105,10 +103,6 @@ impl BucketClient {
             // A shadow limit never denies a request, even if its shard does not respond.
             _ if matched.limit.shadow => Ok(LimitResult::new(matched, response)),
             Outcome::Unavailable if options.caller_retries => Ok(LimitResult::new(matched, response)),
-            // A leader of commit `2aff97bf` responds like this after the wait for holds.
-            Outcome::Contended(status) if !options.hold_wait.is_zero() => {
-                Ok(LimitResult::new(matched, BucketResult { outcome: Outcome::Denied(status), ..response }))
-            }
             Outcome::Unavailable | Outcome::Unknown | Outcome::Overdue => {
                 Box::pin(self.degraded.decide_after_timeout(matched, options.tenant)).await
             }
@@ -175,10 +169,10 @@ impl BucketClient {
         Ok(response)
     }
 
-    /// Returns whether requests may be decided directly or forwarded whole. They may not while they need the extra steps
-    /// of an outage's charges or of an upgrade from commit `29a42c8`.
-    pub(crate) fn allows_fast_paths(&self, census: &Census) -> bool {
-        !self.charges.is_any_owed() && !census.has_older_peer()
+    /// Returns whether requests may be decided directly or forwarded whole. They may not while the usage of
+    /// an outage must be charged first.
+    pub(crate) fn allows_fast_paths(&self) -> bool {
+        !self.charges.is_any_owed()
     }
 
     /// Returns the current time and denial cache epoch.
@@ -243,11 +237,10 @@ impl BucketClient {
         HoldId { incarnation: self.incarnation, number: self.next_hold.fetch_add(1, Ordering::Relaxed) }
     }
 
-    /// Returns the arrival of a request that begins to wait now, or `None` while a member could not decode it.
-    pub(crate) fn new_arrival(&self, census: &Census) -> Option<Arrival> {
+    /// Returns the arrival of a request that begins to wait now.
+    pub(crate) fn new_arrival(&self) -> Arrival {
         let number = self.next_ticket.fetch_add(1, Ordering::Relaxed);
-        let arrival = Arrival { ticket: Ticket { incarnation: self.incarnation, number }, at: Instant::now() };
-        census.all_support(Feature::FaultHandling).then_some(arrival)
+        Arrival { ticket: Ticket { incarnation: self.incarnation, number }, at: Instant::now() }
     }
 
     /// Maximum time that a request waits for other requests' holds, which may themselves wait for a slow commit. It lets

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use tollgate_bucket_actor::ShardSlot;
-use tollgate_limiter::{BucketId, Consistency, Key, Planted, Receipt, ShardId, ShardTime};
+use tollgate_limiter::{AcquireOrigin, BucketId, Consistency, Key, Planted, Receipt, ShardId, ShardTime};
 use tollgate_peers::environment::{Environment, Event};
 use tollgate_peers::lease::Lease;
 use tollgate_peers::messaging::client::Peers;
@@ -364,7 +364,11 @@ impl ShardClient {
 
         // Any decision carries the shard's time, regardless of its outcome.
         let should_retry = |response: &BucketResult| matches!(response.outcome, Outcome::Unavailable);
-        let response = self.call(key, || ShardRequest::Acquire(probe), should_retry).await.ok().flatten();
+        let response = self
+            .call(key, || ShardRequest::Acquire(probe, AcquireOrigin::default(), None), should_retry)
+            .await
+            .ok()
+            .flatten();
         response.map(|response| response.at).filter(|at| *at > ShardTime::MIN)
     }
 }

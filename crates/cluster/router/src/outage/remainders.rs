@@ -15,9 +15,8 @@ use parking_lot::Mutex;
 use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::{Instant, timeout};
 use tollgate_limiter::{BucketId, Matched, Planted, ShardId};
-use tollgate_peers::census::Census;
 use tollgate_peers::groups::{OpenGroup, OpenGroups};
-use tollgate_peers::messaging::wire::{Feature, Request};
+use tollgate_peers::messaging::wire::Request;
 use tollgate_peers::remainder::RemainderQuery;
 use tollgate_peers::span::duration;
 use tollgate_raft::NodeId;
@@ -56,7 +55,6 @@ struct Round {
 /// Reads the remaining units of buckets without their leaders.
 pub struct Remainders {
     shards: Arc<ShardClient>,
-    census: Arc<Census>,
     /// Replicas hosted on this node.
     open: OpenGroups,
     denials: Arc<DenialCache>,
@@ -65,8 +63,8 @@ pub struct Remainders {
 }
 
 impl Remainders {
-    pub fn new(shards: Arc<ShardClient>, census: Arc<Census>, open: OpenGroups, denials: Arc<DenialCache>) -> Self {
-        Self { shards, census, open, denials, queries: Semaphore::new(MAX_QUERIES), rounds: Mutex::default() }
+    pub fn new(shards: Arc<ShardClient>, open: OpenGroups, denials: Arc<DenialCache>) -> Self {
+        Self { shards, open, denials, queries: Semaphore::new(MAX_QUERIES), rounds: Mutex::default() }
     }
 
     /// Returns the least remainder that a replica reports. Without one, it returns what the leader or a replica reported
@@ -104,7 +102,7 @@ impl Remainders {
         let ShardClient { me, peers, routes, quorums, .. } = &*self.shards;
         quorums.replicas_of(shard).into_iter().filter(move |node| {
             let is_reachable = node != me && peers.is_alive(*node) && !routes.cannot_receive_from(*node, *me);
-            is_reachable && !self.census.lacks(*node, Feature::FaultHandling) && !Planted::ReplicasNotQueried.is_made()
+            is_reachable && !Planted::ReplicasNotQueried.is_made()
         })
     }
 

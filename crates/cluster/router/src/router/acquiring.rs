@@ -100,7 +100,7 @@ impl Router {
 
     fn decide_run(&self, decisions: &mut Decisions<'_>, reserve_memory: &mut ReserveMemory<'_>) -> bool {
         let valid_time = |version| self.valid_time(version);
-        self.buckets.allows_fast_paths(&self.census)
+        self.buckets.allows_fast_paths()
             && decisions.decide_run(&self.shards.slots, &self.degraded.locality, &valid_time, reserve_memory)
     }
 

@@ -4,7 +4,7 @@ use futures::future::BoxFuture;
 use tollgate_limiter::{BucketStatus, Limits, Matched};
 
 use super::Router;
-use super::plan::{check_region_known, use_base_key};
+use super::plan::check_region_known;
 use crate::leaders::acquire_options::AcquireOptions;
 use crate::refunds::credits::{self, Credited};
 use crate::request::Request;
@@ -13,11 +13,7 @@ use crate::verdict::AcquireError;
 impl Router {
     /// Returns the buckets that a request's inline limits charge.
     pub fn inline_buckets(&self, request: &Request<'_>) -> Vec<Matched> {
-        let mut matched = request.matching(&Limits::default());
-        if self.census.has_older_peer() {
-            use_base_key(request, &mut matched);
-        }
-        matched
+        request.matching(&Limits::default())
     }
 
     /// State of one bucket of a limit.
@@ -29,14 +25,13 @@ impl Router {
         })
     }
 
-    /// Refunds up to `matched.cost` units to an inline bucket, at most once. All nodes must support credits.
+    /// Refunds up to `matched.cost` units to an inline bucket, at most once.
     pub fn credit<'a>(&'a self, matched: &'a Matched) -> BoxFuture<'a, Result<Credited, AcquireError>> {
         Box::pin(credits::send(&self.buckets, matched))
     }
 
-    /// Returns the options of a peek or a charge, whose bucket may belong to an inline limit.
+    /// Returns the options of a peek or a charge.
     pub(super) fn immediate_options(&self) -> AcquireOptions {
-        let options = AcquireOptions::new(self.limits.load().version());
-        AcquireOptions { has_older_peer: self.census.has_older_peer(), ..options }
+        AcquireOptions::new(self.limits.load().version())
     }
 }

@@ -146,7 +146,7 @@ impl Router {
         foreign: Option<&Region>,
     ) -> AcquireResult {
         let wait_until = (!request.max_wait.is_zero()).then(|| Instant::now() + request.max_wait);
-        let arrival = wait_until.and_then(|_| self.buckets.new_arrival(&self.census));
+        let arrival = wait_until.map(|_| self.buckets.new_arrival());
         let has_lease = self.shards.await_lease_until(wait_until).await;
         let max_wait = wait_until.map_or(Duration::ZERO, |until| until.saturating_duration_since(Instant::now()));
         let (mut matched, options) = match self.plan(request, deferred, foreign, has_lease)? {

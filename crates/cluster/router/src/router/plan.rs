@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tollgate_limiter::{Key, LimitName, Matched, OnUnavailable, Region};
+use tollgate_limiter::{Key, Matched, OnUnavailable, Region};
 
 use super::Router;
 use crate::direct::Deferred;
@@ -30,8 +30,7 @@ impl Router {
     ) -> Result<Plan, AcquireError> {
         let limits = self.limits.load();
         let resolved = deferred.filter(|one| !one.buckets.is_empty() && one.limits.version() == limits.version());
-        let has_older_peer = self.census.has_older_peer();
-        let mut matched = match resolved.filter(|_| !has_older_peer) {
+        let mut matched = match resolved {
             Some(deferred) => deferred.buckets.iter().map(|bucket| bucket.to_matched()).collect(),
             None => request.matching(&limits),
         };
@@ -40,9 +39,6 @@ impl Router {
         }
         matched.retain(|matched| !matched.limit.shadow || check_region_known(matched).is_ok());
         matched.iter().try_for_each(check_region_known)?;
-        if has_older_peer {
-            use_base_key(request, &mut matched);
-        }
         if !request.inline.is_empty() {
             matched.sort_by(|left, right| {
                 sort_key(&left.limit, left.bucket.key).cmp(&sort_key(&right.limit, right.bucket.key))
@@ -70,10 +66,9 @@ impl Router {
 
         let Request { reserve, tenant, .. } = *request;
         let ttl_ns = Some(ttl_ns(matched.iter().map(|matched| &*matched.limit), reserve));
-        let may_use_slices =
-            !is_settled_later && foreign.is_none() && !has_older_peer && self.gains_by_slices(&matched);
+        let may_use_slices = !is_settled_later && foreign.is_none() && self.gains_by_slices(&matched);
         let options = AcquireOptions::new(limits.version());
-        Ok(Plan::Send(matched, AcquireOptions { reserve, ttl_ns, has_older_peer, may_use_slices, tenant, ..options }))
+        Ok(Plan::Send(matched, AcquireOptions { reserve, ttl_ns, may_use_slices, tenant, ..options }))
     }
 
     /// Returns whether slices can spare a request a round trip or a hold. If another node leads any of its buckets, it
@@ -110,15 +105,4 @@ fn check_capacity(matched: &[Matched]) -> Result<(), AcquireError> {
 
 pub(super) fn check_region_known(matched: &Matched) -> Result<(), AcquireError> {
     if matched.bucket.key == Key::UNPLACED { Err(AcquireError::RegionPending) } else { Ok(()) }
-}
-
-/// Counts a single unnamed inline limit where commit `29a42c8` does, so that all nodes use one bucket during a rolling
-/// upgrade.
-pub(super) fn use_base_key(request: &Request<'_>, matched: &mut [Matched]) {
-    if matches!(request.inline, [only] if only.name == LimitName::inline())
-        && let Some(last) = matched.last_mut()
-        && let Some(base) = last.base_key()
-    {
-        last.bucket.key = base;
-    }
 }

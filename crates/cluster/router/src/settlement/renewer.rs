@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use tollgate_limiter::{Receipt, Settled};
-use tollgate_peers::census::Census;
 use tollgate_peers::span::duration;
 use tollgate_shard::{SettleFailure, ShardRequest};
 
@@ -27,15 +26,11 @@ pub enum RenewError {
     /// A shard did not commit the renewal in time. A retry is safe.
     #[error("failed to renew the permit: no shard leader is available")]
     Unavailable,
-    /// A member cannot decode renewals.
-    #[error("permits cannot be renewed until all nodes are upgraded")]
-    OlderPeer,
 }
 
 /// Sends renewals to the leaders of shards.
 pub struct Renewer {
     pub shards: Arc<ShardClient>,
-    pub census: Arc<Census>,
 }
 
 impl Renewer {
@@ -65,9 +60,6 @@ impl Renewer {
     }
 
     async fn extend(&self, receipt: Receipt, ttl_ns: i64) -> Result<(), RenewError> {
-        if self.census.has_older_peer() {
-            return Err(RenewError::OlderPeer);
-        }
         let should_retry =
             |result: &Result<Settled, SettleFailure>| matches!(result, Err(SettleFailure::Unavailable(_)));
         match self.shards.call(receipt.bucket.key, || ShardRequest::Renew(receipt, ttl_ns), should_retry).await {

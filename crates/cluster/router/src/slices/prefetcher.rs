@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use tokio::task::{AbortHandle, JoinSet};
 use tollgate_limiter::{Matched, Receipt, Settlement, SettlementId};
-use tollgate_peers::census::Census;
 use tollgate_peers::span::{duration, nanos};
 use tollgate_shard::{BucketResult, Outcome, SettleFailure};
 
@@ -31,8 +30,8 @@ const SETTLE_ATTEMPTS: u32 = 5;
 pub struct PrefetchTask(AbortHandle);
 
 impl PrefetchTask {
-    pub(crate) fn start(buckets: Arc<BucketClient>, refunds: Arc<Refunds>, census: Arc<Census>) -> Self {
-        Self(tokio::spawn(Prefetcher { buckets, refunds, census }.run()).abort_handle())
+    pub(crate) fn start(buckets: Arc<BucketClient>, refunds: Arc<Refunds>) -> Self {
+        Self(tokio::spawn(Prefetcher { buckets, refunds }.run()).abort_handle())
     }
 
     /// Waits until the slices of a closed table are returned, including those that were in flight.
@@ -53,7 +52,6 @@ impl Drop for PrefetchTask {
 struct Prefetcher {
     buckets: Arc<BucketClient>,
     refunds: Arc<Refunds>,
-    census: Arc<Census>,
 }
 
 impl Prefetcher {
@@ -68,7 +66,7 @@ impl Prefetcher {
             tokio::time::sleep(TICK).await;
             while in_flight.try_join_next().is_some() {}
 
-            let may_hold = shards.has_lease() && !self.census.has_older_peer();
+            let may_hold = shards.has_lease();
             let limits = degraded.limits.load_full();
             let is_wanted = |Matched { bucket, limit, .. }: &Matched| {
                 let is_current = bucket.limit.is_inline()

@@ -1,4 +1,4 @@
-//! Secures peer connections with the cluster key, using Noise (revision 34, pattern `NNpsk0`) from the snow crate.
+//! Secures peer connections with the cluster key, using the Noise pattern `NNpsk0` from the snow crate.
 //!
 //! The handshake is one frame in each direction: `claim | message`, then `verdict | message`. All later traffic is
 //! encrypted (see `sealed`). The cluster key authenticates members. Ephemeral keys for each connection provide forward

@@ -81,7 +81,7 @@ pub async fn probe(address: &str, trust: &PeerTrust, timeout: Duration) -> Resul
     Ok(probe_standing(address, trust, timeout).await?.0)
 }
 
-/// Like [`probe`], but also returns the node's standing. A node of an earlier release reports none.
+/// Like [`probe`], but also returns the node's standing, if it is readable.
 ///
 /// # Errors
 /// See [`ProbeError`].

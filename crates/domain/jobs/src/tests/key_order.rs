@@ -43,9 +43,8 @@ fn cancelled_messages_and_incomplete_uploads_do_not_block_a_key() {
 }
 
 #[test]
-fn entries_without_extension_4_replay_in_priority_order() {
-    let mut group = Group { has_older_member: true, ..Group::new(QueueSettings::default()) };
+fn base_entries_replay_in_priority_order() {
+    let mut group = Group { replays_base_log: true, ..Group::new(QueueSettings::default()) };
     group.submit(new_batch(1, "ann"), vec![keyed(5, 0), keyed(1, 0)]);
     assert_eq!(group.drain(), [(1, 1), (1, 0)]);
-    assert_eq!(is_extended(&group.store), Ok(false));
 }

@@ -14,9 +14,9 @@ struct Chance {
     keys: BTreeMap<MessageId, String>,
     /// Limits have no room at present.
     is_limited: bool,
-    /// Messages that were submitted with extension 4, whose keys are strictly ordered.
+    /// Messages that were submitted under the extended rules, whose keys are strictly ordered.
     ordered: BTreeSet<MessageId>,
-    /// Messages that were cancelled individually with extension 4, which a resume must not run.
+    /// Messages that were cancelled individually under the extended rules, which a resume must not run.
     withdrawn: BTreeSet<MessageId>,
     /// How much more the provider may charge for each batch that has a maximum cost.
     budgets: BTreeMap<BatchId, u64>,
@@ -43,7 +43,7 @@ impl Chance {
             86..88 if self.batches > 0 => {
                 let message = batch(random.u64(1..=self.batches)).message(random.u32(0..9));
                 group.make(Change::CancelMessage(message));
-                if !group.has_older_member && self.ended.get(&message) != Some(&Outcome::Failed) {
+                if !group.replays_base_log && self.ended.get(&message) != Some(&Outcome::Failed) {
                     self.withdrawn.insert(message);
                 }
             }
@@ -64,7 +64,7 @@ impl Chance {
                 }
             }
             94 => self.is_limited = !self.is_limited,
-            95..101 if self.batches > 0 && !group.has_older_member => self.resume(random, group),
+            95..101 if self.batches > 0 && !group.replays_base_log => self.resume(random, group),
             _ => group.pass(random.i64(0..20_000)),
         }
     }
@@ -121,7 +121,7 @@ impl Chance {
     fn submit(&mut self, random: &mut fastrand::Rng, group: &mut Group) {
         self.batches += 1;
         let tenant = random.choice(["ann", "bob", "eve"]).unwrap_or_default();
-        let max_cost_micros = (!group.has_older_member && random.u8(0..3) == 0).then(|| random.u64(0..150));
+        let max_cost_micros = (!group.replays_base_log && random.u8(0..3) == 0).then(|| random.u64(0..150));
         self.budgets.extend(max_cost_micros.map(|micros| (batch(self.batches), micros)));
         let new = NewBatch {
             options: BatchOptions { max_cost_micros, ..BatchOptions::default() },
@@ -143,7 +143,7 @@ impl Chance {
             .collect();
         let name = |key: &str| if key.is_empty() { String::new() } else { format!("{key} of {tenant}") };
         self.keys.extend((0..).zip(&messages).map(|(index, message)| (new.id.message(index), name(&message.key))));
-        if !group.has_older_member {
+        if !group.replays_base_log {
             self.ordered.extend((0..messages.len() as u32).map(|index| new.id.message(index)));
         }
         group.submit(new, messages);
@@ -174,9 +174,9 @@ fn whatever_happens_each_message_ends_once_and_numbers_are_right() {
         let mut random = fastrand::Rng::with_seed(seed);
         let mut group = Group::new(QueueSettings { attempts: 3, ..QueueSettings::default() });
         let mut chance = Chance::default();
-        // A quarter of the runs upgrade halfway.
+        // A quarter of the runs begin under the base rules.
         for step in 0..150 {
-            group.has_older_member = seed % 4 == 0 && step < 75;
+            group.replays_base_log = seed % 4 == 0 && step < 75;
             chance.step(&mut random, &mut group);
             chance.check(&group);
         }

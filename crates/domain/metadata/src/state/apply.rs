@@ -8,7 +8,6 @@ use super::{Applied, Change, ClusterState, Command, Duty};
 use crate::audit::{Before, Signed};
 use crate::change::checked;
 use crate::provider_change::Rejection;
-use crate::sharing::Sharing;
 
 /// Number of recent changes retained to deduplicate retries. It exceeds the number that can be in flight.
 pub(super) const MAX_RECENT_CHANGES: usize = 4_096;
@@ -18,8 +17,7 @@ impl ClusterState {
     pub fn apply(&mut self, command: &Command) -> Applied {
         let staying = self.topology().is_used().then(|| self.staying());
         let applied = match command {
-            Command::Found(identity) => self.found(identity, Sharing::Off),
-            Command::FoundShared(identity) => self.found(identity, Sharing::SinceFounding),
+            Command::Found { identity, sharing, version } => self.found(identity, *sharing, *version),
             Command::Change(id, change) => self.change_once(*id, change),
             Command::Forget(node) => self.forget(*node),
             Command::Alerts(entry) => Applied::Alerts(self.alerts.apply(entry)),
@@ -64,11 +62,7 @@ impl ClusterState {
             Change::AddNode(node, peer) => self.add_node(*node, peer),
             Change::RemoveNode(node) => self.set_duty(*node, Duty::Leaving),
             Change::CancelRemoval(node) => self.cancel_removal(*node),
-            Change::ShareGroups if self.header.sharing == Sharing::Off => {
-                self.set_sharing(Sharing::Converted);
-                Applied::Created
-            }
-            Change::ShareGroups => Applied::Done,
+            Change::RaiseVersion(version) => self.raise_version(*version),
             Change::SetReplication(replication) => self.set_replication(*replication),
             Change::NoteBackup(taken_ms) => {
                 self.header.history.last_backup_ms = Some(*taken_ms);
@@ -84,8 +78,6 @@ impl ClusterState {
                 self.scale_adaptive_limits();
                 Applied::Done
             }
-            Change::UseInlineLimit(used) if self.inline_limits.register(*used) => Applied::Done,
-            Change::UseInlineLimit(_) => Applied::TooManyInlineLimits,
             Change::UseJoinToken(used) if self.join_tokens.redeem(used) => Applied::Done,
             Change::UseJoinToken(_) => Applied::TokenSpent,
             Change::AddToken(id, token) if self.tokens.add(id, Token::clone(token)) => Applied::Created,

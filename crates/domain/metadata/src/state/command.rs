@@ -13,26 +13,40 @@ use crate::NodeId;
 use crate::audit::{BucketCorrection, BucketName, Signed};
 use crate::guard::GuardEntry;
 use crate::identity::Identity;
-use crate::inline_limits::InlineLimitUse;
 use crate::join_tokens::JoinTokenUse;
 use crate::limit_files::LimitFile;
 use crate::location::Location;
 use crate::provider_change::ProviderChange;
+use crate::sharing::Sharing;
 
 /// A log entry of the metadata group.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[expect(clippy::large_enum_variant, reason = "nearly every command is a change")]
 pub enum Command {
     /// Sets the cluster's identity and founding nodes, unless they are already set.
-    Found(Identity),
+    Found { identity: Identity, sharing: Sharing, version: u32 },
     /// A change with a caller-assigned id, which deduplicates retries.
     Change(u128, Change),
     /// Removes a leaving node whose shards have all moved.
     Forget(NodeId),
     /// Updates the alert ledger.
     Alerts(Box<Entry>),
-    /// Like [`Command::Found`], with shards that share groups from the start. This is part of encoding extension 9.
-    FoundShared(Identity),
+}
+
+impl Command {
+    /// Returns the command that creates a cluster of this version.
+    pub fn found(identity: Identity, version: u32) -> Self {
+        Self::Found { identity, sharing: Sharing::SinceFounding, version }
+    }
+
+    /// Returns the cluster version to which the command rises, if it has one.
+    pub fn version(&self) -> Option<u32> {
+        match self {
+            Self::Found { version, .. } => Some(*version),
+            Self::Change(_, change) => change.version(),
+            Self::Forget(_) | Self::Alerts(_) => None,
+        }
+    }
 }
 
 /// A change that a caller can request.
@@ -58,8 +72,6 @@ pub enum Change {
     EndSilence(u64, i64),
     /// Changes the cluster mode or a lane's circuit breaker.
     Guard(GuardEntry),
-    /// Registers the use of an inline limit.
-    UseInlineLimit(InlineLimitUse),
     /// Redeems a join token.
     UseJoinToken(JoinTokenUse),
     /// Adds an API token with this id.
@@ -76,23 +88,32 @@ pub enum Change {
     Provider(ProviderChange),
     /// A change with its author, for the audit log.
     Signed(Box<Signed>),
-    /// Announces the location of the member with this data directory. This is part of encoding extension 7.
+    /// Announces the location of the member with this data directory.
     Locate { node: NodeId, instance: u128, location: Location },
-    /// Makes a leaving node serve again. This is encoding extension 8.
+    /// Makes a leaving node serve again.
     CancelRemoval(NodeId),
-    /// Enables shared groups and colocated limits, and cannot be undone. This is part of encoding extension 9.
-    ShareGroups,
-    /// Changes the number of replicas of each shard and job group. This is part of encoding extension 10.
+    /// Raises the cluster version to this one. Shards that have a group each then begin to share groups.
+    RaiseVersion(u32),
+    /// Changes the number of replicas of each shard and job group.
     SetReplication(u32),
-    /// Records a complete full backup that began at this Unix millisecond. This is part of encoding extension 10.
+    /// Records a complete full backup that began at this Unix millisecond.
     NoteBackup(i64),
-    /// Records a correction in the audit log, and changes nothing else. This is part of encoding extension 10.
+    /// Records a correction in the audit log, and changes nothing else.
     NoteCorrection(Box<BucketCorrection>),
-    /// Ends the pause of a restored cluster at this Unix millisecond. This is part of encoding extension 13.
+    /// Ends the pause of a restored cluster at this Unix millisecond.
     Resume(i64),
 }
 
 impl Change {
+    /// Returns the cluster version to which the change raises the cluster.
+    pub fn version(&self) -> Option<u32> {
+        match self {
+            Self::RaiseVersion(version) => Some(*version),
+            Self::Signed(signed) => signed.change.version(),
+            _ => None,
+        }
+    }
+
     /// True if the change affects decisions or authorization. It then completes only once no node uses the old state.
     pub fn affects_decisions(&self) -> bool {
         match self {
@@ -109,7 +130,7 @@ impl Change {
             | Self::AddNode(..)
             | Self::RemoveNode(_)
             | Self::CancelRemoval(_)
-            | Self::ShareGroups
+            | Self::RaiseVersion(_)
             | Self::SetReplication(_)
             | Self::NoteBackup(_)
             | Self::NoteCorrection(_)
@@ -117,7 +138,6 @@ impl Change {
             | Self::PutSilence(..)
             | Self::EndSilence(..)
             | Self::UseJoinToken(_)
-            | Self::UseInlineLimit(_)
             | Self::NoteTokenUse(..)
             | Self::NoteReset(_)
             | Self::NoteJoinToken(_)
@@ -137,8 +157,6 @@ pub enum Applied {
     UnknownLimit,
     /// The cluster has reached [`MAX_LIMITS`](super::MAX_LIMITS).
     TooManyLimits,
-    /// The inline limit registry is full.
-    TooManyInlineLimits,
     /// No node has this id.
     UnknownNode,
     /// The cluster has reached [`MAX_NODES`](super::MAX_NODES).
@@ -170,14 +188,14 @@ pub enum Applied {
     TooManyProviders,
     /// The result of an alert ledger entry, including silences.
     Alerts(AlertsApplied),
-    /// Limits would replace each other in a cycle. This is part of encoding extension 12.
+    /// Limits would replace each other in a cycle.
     ReplacementCycle,
 }
 
 impl fmt::Display for Command {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Found(_) | Self::FoundShared(_) => f.write_str("bootstrap the cluster"),
+            Self::Found { .. } => f.write_str("bootstrap the cluster"),
             Self::Change(_, change) => write!(f, "{change}"),
             Self::Forget(node) => write!(f, "forget node {node}"),
             Self::Alerts(_) => f.write_str("update the alert ledger"),
@@ -195,7 +213,7 @@ impl fmt::Display for Change {
             Self::Locate { node, location, .. } => write!(f, "set the location of node {node} to {location}"),
             Self::AddNode(node, _) => write!(f, "add node {node}"),
             Self::RemoveNode(node) => write!(f, "remove node {node}"),
-            Self::ShareGroups => f.write_str("let shards share groups"),
+            Self::RaiseVersion(version) => write!(f, "raise the cluster version to {version}"),
             Self::SetReplication(replication) => write!(f, "set the replication factor to {replication}"),
             Self::NoteBackup(_) => f.write_str("record a full backup"),
             Self::Resume(_) => f.write_str("resume the cluster"),
@@ -214,7 +232,6 @@ impl fmt::Display for Change {
             Self::Provider(change) => write!(f, "{change}"),
             Self::Signed(signed) => write!(f, "{} for {}", signed.change, signed.author.name),
             Self::NoteTokenUse(id, _) => write!(f, "record use of token {id}"),
-            Self::UseInlineLimit(_) => f.write_str("register an inline limit"),
         }
     }
 }

@@ -83,7 +83,7 @@ impl ClusterState {
             | Change::AddNode(..)
             | Change::RemoveNode(_)
             | Change::CancelRemoval(_)
-            | Change::ShareGroups
+            | Change::RaiseVersion(_)
             | Change::SetReplication(_)
             | Change::NoteBackup(_)
             | Change::Resume(_)
@@ -92,7 +92,6 @@ impl ClusterState {
             | Change::PutSilence(..)
             | Change::EndSilence(..)
             | Change::UseJoinToken(_)
-            | Change::UseInlineLimit(_)
             | Change::AddToken(..)
             | Change::RevokeToken(_)
             | Change::NoteTokenUse(..)
@@ -118,12 +117,6 @@ impl ClusterState {
     /// Returns a limit of a node's last applied configuration file.
     pub(crate) fn in_file(&self, node: NodeId, name: &LimitName) -> Option<&Limit> {
         self.files.recorded(node, name)
-    }
-
-    /// Returns the stored definitions of a limit: that of a node's last applied file, then the enforced one.
-    pub fn stored_definitions(&self, node: NodeId, name: &LimitName) -> impl Iterator<Item = &Limit> + use<'_> {
-        let enforced = self.limits.get(name.as_str()).map(|(_, enforced)| &**enforced);
-        self.in_file(node, name).into_iter().chain(enforced)
     }
 
     /// Returns the limits of a node's last applied configuration file that still exist.

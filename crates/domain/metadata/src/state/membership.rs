@@ -12,7 +12,8 @@ use crate::sharing::Sharing;
 pub const MAX_NODES: usize = 64;
 
 impl ClusterState {
-    pub(super) fn found(&mut self, identity: &Identity, sharing: Sharing) -> Applied {
+    pub(super) fn found(&mut self, identity: &Identity, sharing: Sharing, version: u32) -> Applied {
+        self.header.version = self.header.version.max(version);
         if self.header.identity.is_none() {
             self.header.identity = Some(identity.clone());
             self.set_sharing(sharing);
@@ -23,7 +24,17 @@ impl ClusterState {
         Applied::Done
     }
 
-    /// Older releases know neither shared groups nor colocated limits, so both start together.
+    /// Returns [`Applied::Created`] if the shards begin to share groups.
+    pub(super) fn raise_version(&mut self, version: u32) -> Applied {
+        self.header.version = self.header.version.max(version);
+        if self.header.sharing != Sharing::Off {
+            return Applied::Done;
+        }
+        self.set_sharing(Sharing::Converted);
+        Applied::Created
+    }
+
+    /// Limits that are created from then on are colocated.
     pub(super) fn set_sharing(&mut self, sharing: Sharing) {
         self.header.sharing = sharing;
         if sharing != Sharing::Off {

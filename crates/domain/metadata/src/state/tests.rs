@@ -49,14 +49,10 @@ fn introduce(node: NodeId, instance: u128) -> Command {
 fn founded(nodes: impl IntoIterator<Item = NodeId>) -> ClusterState {
     let mut state = ClusterState::default();
     let founders = nodes.into_iter().map(|node| (node, format!("host{node}:9101"))).collect();
-    state.apply(&Command::Found(Identity {
-        cluster: 1,
-        secret: [0; 32],
-        shards: 16,
-        job_groups: 0,
-        replication: 3,
-        founders,
-    }));
+    state.apply(&Command::found(
+        Identity { cluster: 1, secret: [0; 32], shards: 16, job_groups: 0, replication: 3, founders },
+        crate::version::CLUSTER_VERSION,
+    ));
     state
 }
 
@@ -201,14 +197,10 @@ fn the_identity_is_set_once() {
     let mut state = founded([1, 2, 3]);
     let before = state.identity().cloned();
     let founders = BTreeMap::new();
-    state.apply(&Command::Found(Identity {
-        cluster: 2,
-        secret: [1; 32],
-        shards: 4,
-        job_groups: 0,
-        replication: 1,
-        founders,
-    }));
+    state.apply(&Command::found(
+        Identity { cluster: 2, secret: [1; 32], shards: 4, job_groups: 0, replication: 1, founders },
+        crate::version::CLUSTER_VERSION,
+    ));
     assert_eq!(state.identity(), before.as_ref());
     assert_eq!(state.staying(), BTreeSet::from([1, 2, 3]));
 }

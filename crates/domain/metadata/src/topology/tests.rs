@@ -19,7 +19,7 @@ impl Cluster {
         let founders = (1..=nodes).map(|node| (node, node.to_string())).collect();
         let identity = Identity { cluster: 1, secret: [0; 32], shards: 16, job_groups: 2, replication, founders };
         let mut cluster = Self(ClusterState::default());
-        cluster.0.apply(&Command::Found(identity));
+        cluster.0.apply(&Command::Found { identity, sharing: crate::sharing::Sharing::Off, version: 0 });
         (1..=nodes).for_each(|node| cluster.join(node));
         cluster
     }

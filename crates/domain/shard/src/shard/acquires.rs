@@ -49,7 +49,7 @@ impl<W: Waiter> Shard<W> {
             let outcome = match charge.decision {
                 Decision::Admitted(status, receipt) => Outcome::Admitted(status, Some(receipt)),
                 Decision::Denied(status) => Outcome::Denied(status),
-                Decision::Wait(_) | Decision::Refused(_) => return None,
+                Decision::Wait | Decision::Refused(_) => return None,
             };
             results[index] = BucketResult::decided(outcome, now);
             awaits_commit |= charge.awaits_commit;
@@ -144,7 +144,7 @@ impl<W: Waiter> Shard<W> {
             Decision::Admitted(status, receipt) => {
                 let hold = pending.acquire.hold.filter(|_| receipt.units > 0);
                 hold.inspect(|id| self.holds.open(*id, receipt));
-                let held = hold.map(|id| Held { id, holder: self.options.node, expires: true, before });
+                let held = hold.map(|id| Held { id, holder: self.options.node, before });
                 let result =
                     BucketResult { held, ..BucketResult::decided(Outcome::Admitted(status, Some(receipt)), now) };
                 if awaits_commit {
@@ -168,7 +168,7 @@ impl<W: Waiter> Shard<W> {
                 self.deny(pending, status, now);
             }
             Decision::Refused(refusal) => self.reply_outcome(pending, Outcome::Refused(refusal), now),
-            Decision::Wait(_) => return Some(Blocked::ByChange(pending)),
+            Decision::Wait => return Some(Blocked::ByChange(pending)),
         }
         None
     }

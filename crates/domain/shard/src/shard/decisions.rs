@@ -44,10 +44,10 @@ impl<W: Waiter> Shard<W> {
         origin: AcquireOrigin,
     ) -> Charge {
         if !self.waiting.is_empty_at(input.bucket) {
-            return Decision::Wait(None).into();
+            return Decision::Wait.into();
         }
         match self.decide(context, mode, input, origin) {
-            Charge { decision: Decision::Denied(_), .. } if self.is_held(input.bucket) => Decision::Wait(None).into(),
+            Charge { decision: Decision::Denied(_), .. } if self.is_held(input.bucket) => Decision::Wait.into(),
             charge => charge,
         }
     }

@@ -52,7 +52,7 @@ impl<W: Waiter> Shard<W> {
         input: &AcquireInput,
         origin: AcquireOrigin,
     ) -> Charge {
-        let Some(mut leader) = self.take_leader() else { return Decision::Wait(None).into() };
+        let Some(mut leader) = self.take_leader() else { return Decision::Wait.into() };
         let charge =
             self.decide_without_waiting(DecisionContext { leader: &mut leader, state, now }, mode, input, origin);
         self.phase = Phase::Leading(leader);

@@ -1,6 +1,6 @@
 //! Dispatches each request to the method that serves it.
 
-use tollgate_limiter::{AcquireOrigin, BucketId, DecisionMode, Planted};
+use tollgate_limiter::{BucketId, DecisionMode, Planted};
 
 use super::Shard;
 use crate::context::{Context, LeaderStep};
@@ -27,15 +27,8 @@ impl<W: Waiter> Shard<W> {
     pub(super) fn dispatch(&mut self, step: &mut LeaderStep<'_>, call: ShardCall<W>) {
         let now = step.now;
         match (call.request, call.waiter) {
-            (ShardRequest::Acquire(acquire), Some(waiter)) => {
-                self.acquire(step, PendingAcquire::new(acquire, AcquireOrigin::default(), waiter, now));
-            }
-            (
-                ShardRequest::AcquireFrom(acquire, origin) | ShardRequest::AcquirePart(acquire, origin, _),
-                Some(waiter),
-            ) => self.acquire(step, PendingAcquire::new(acquire, origin, waiter, now)),
-            (ShardRequest::Queue(acquire, origin, seniority), Some(waiter)) => {
-                let arrival = Arrival::new(now, Some(seniority));
+            (ShardRequest::Acquire(acquire, origin, seniority), Some(waiter)) => {
+                let arrival = Arrival::new(now, seniority);
                 self.acquire(step, PendingAcquire { arrival, ..PendingAcquire::new(acquire, origin, waiter, now) });
             }
             (ShardRequest::Check(acquire, origin), Some(waiter)) => {
@@ -53,13 +46,12 @@ impl<W: Waiter> Shard<W> {
                 }
             }
             (ShardRequest::StillWaits(bucket), Some(waiter)) => self.keep_alive(bucket, waiter),
-            (ShardRequest::Refund(receipt) | ShardRequest::Cancel(_, receipt), _) => self.refund(step, &receipt),
+            (ShardRequest::Refund(receipt), _) => self.refund(step, &receipt),
             (ShardRequest::Release(hold), _) => {
                 if let Some(receipt) = self.holds.release(hold) {
                     self.refund(step, &receipt);
                 }
             }
-            (ShardRequest::Keep(_), _) => {}
             (ShardRequest::Confirm(hold), waiter) => {
                 let confirmed = self.holds.confirm(hold, now);
                 waiter.into_iter().for_each(|waiter| self.reply(waiter, confirmed.is_some()));

@@ -41,8 +41,8 @@ impl<W: Waiter> Shard<W> {
 
     /// The command that is due.
     fn due_command(&mut self, step: &mut LeaderStep<'_>, stamp: Stamp) -> Option<Command> {
-        let Context { state, limits, agreement, .. } = *step.context;
-        step.leader.permit_allowances(limits, agreement.has_allowances);
+        let Context { state, limits, .. } = *step.context;
+        step.leader.permit_allowances();
         if limits.version() > state.limits_version() && !step.leader.close_allowances() {
             // Counters do not wait for a change that is postponed.
             let change = step.limit_change_command(stamp, self.options.leader.horizon_lead_ns);

@@ -5,7 +5,6 @@ use tollgate_limiter::{
 };
 
 use super::*;
-use crate::context::Agreement;
 use crate::pending_acquire::PendingAcquire;
 use crate::request::Acquire;
 use crate::requester::Requester;
@@ -37,7 +36,7 @@ fn step_at(
     input: Input<Caller>,
 ) -> Vec<Effect<Caller>> {
     let limits = &Limits::default();
-    shard.step(&Context { state, clocks, limits, has_lease: true, agreement: Agreement::default() }, input)
+    shard.step(&Context { state, clocks, limits, has_lease: true, wall_lead_ns: None }, input)
 }
 
 fn step(shard: &mut Shard<Caller>, state: &State, input: Input<Caller>) -> Vec<Effect<Caller>> {

@@ -12,13 +12,13 @@ impl Script {
         let Some(now) = shard.direct_time(&self.state, self.clocks.mono_ns, self.limits.version()) else {
             return Ok("not ready".to_owned());
         };
-        let ShardRequest::Acquire(acquire) = request else { return Err("only an acquire can be direct".into()) };
+        let ShardRequest::Acquire(acquire, ..) = request else { return Err("only an acquire can be direct".into()) };
         let (input, origin) = (acquire.input(), AcquireOrigin::default());
-        let charge = shard.decide_directly(DecisionMode::MayWait, &self.state, now, &input, origin);
+        let charge = shard.decide_directly(DecisionMode::Take, &self.state, now, &input, origin);
         let outcome = match charge.decision {
             Decision::Admitted(status, receipt) => Outcome::Admitted(status, Some(receipt)),
             Decision::Denied(status) => Outcome::Denied(status),
-            Decision::Wait(_) | Decision::Refused(_) => return Ok(format!("{}: deferred", client.name)),
+            Decision::Wait | Decision::Refused(_) => return Ok(format!("{}: deferred", client.name)),
         };
         if charge.awaits_commit {
             let charged = format!("{}: {}, once committed", client.name, outcome_text(&outcome));
@@ -34,7 +34,7 @@ impl Script {
         let shard = self.shard.as_mut().ok_or("no leader")?;
         let now = shard.clock.now(self.clocks.mono_ns);
         Ok(match line.name.as_str() {
-            "warm" => match shard.admit_warm(DecisionMode::Immediate, &self.state, now, bucket, 1) {
+            "warm" => match shard.admit_warm(DecisionMode::Take, &self.state, now, bucket, 1) {
                 Some(status) => format!("warm, {} left", status.remaining),
                 None => "not warm".to_owned(),
             },

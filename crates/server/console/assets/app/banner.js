@@ -48,9 +48,8 @@ export function problemOf({ link, overview, health, receivedAt }) {
 
 /** @param {{quorum: boolean, missing: {node: number, reason: string}[], leaderless_shards: number}} overview @returns {Problem | undefined} */
 function clusterProblem({ quorum, missing, leaderless_shards }) {
-  /** @type {Record<string, string>} */
-  const reasons = { down: "is down", older_version: "runs an older version" };
-  const nodes = missing.map(({ node, reason }) => `Node ${node} ${reasons[reason] ?? "is not responding"}`).join(". ");
+  const state = (/** @type {string} */ reason) => (reason === "down" ? "is down" : "is not responding");
+  const nodes = missing.map(({ node, reason }) => `Node ${node} ${state(reason)}`).join(". ");
   const more = link("cluster", {}, "View the cluster");
 
   if (!quorum) {

@@ -39,7 +39,7 @@ pub(super) enum Finding {
     Rejection(String),
     /// The handshake has failed for this reason, such as an untrusted certificate.
     Failure(String),
-    /// A node has responded. An earlier release reports no standing.
+    /// A node has responded, with its standing if that is readable.
     Node(ProbedNode, Option<Standing>),
 }
 
@@ -85,14 +85,14 @@ impl Survey {
             return Step::Done(if is_own { Outcome::Join(node, address) } else { Outcome::OtherCluster(address) });
         }
 
-        // Connecting is also the only way to find out whether a node of an earlier release has a cluster.
-        let is_older = |peer: &Peer| peer.is_in(self.cluster) && matches!(peer.finding, Finding::Node(_, None));
-        let meets_older = self.listed.iter().any(is_older);
+        // Connecting is also the only way to find out whether a node without a standing has a cluster.
+        let is_unknown = |peer: &Peer| peer.is_in(self.cluster) && matches!(peer.finding, Finding::Node(_, None));
+        let meets_unknown = self.listed.iter().any(is_unknown);
         let rejections = self.listed.iter().filter(|peer| peer.rejects(self.cluster)).count();
         let is_hopeless = self.listed.len() + 1 - rejections < self.majority();
         let is_complete = self.ready_founders() > self.listed.len();
         let may_found = quorum_age.is_some_and(|age| is_complete || age >= ABSENT_FOUNDER_WAIT);
-        if may_found || is_hopeless || meets_older {
+        if may_found || is_hopeless || meets_unknown {
             Step::Done(Outcome::Connect)
         } else {
             Step::Wait(self.describe_wait(required))
@@ -194,7 +194,7 @@ mod tests {
             "silent" => Finding::Silence,
             "rejects" => Finding::Rejection(String::new()),
             "fails" => Finding::Failure(String::new()),
-            "older" => Finding::Node(node.unwrap(), None),
+            "unknown" => Finding::Node(node.unwrap(), None),
             "entering" => Finding::Node(node.unwrap(), Some(Standing::Entering)),
             "founder" => Finding::Node(node.unwrap(), Some(Standing::Founder)),
             _ => Finding::Node(node.unwrap(), Some(Standing::Member { founding: 0, predecessor: cluster() })),
@@ -220,7 +220,7 @@ mod tests {
             (["founder 1", "silent"], None, "connect"),
             (["silent", "silent"], None, "wait"),
             (["member 1", "silent"], None, "connect"),
-            (["older 1", "silent"], None, "connect"),
+            (["unknown 1", "silent"], None, "connect"),
             (["founder 1", "member 2 1"], None, "join 3"),
             (["member 1", "member 2 1"], None, "join 3"),
             (["member 2 1", "member 3 2"], None, "join 3"),
@@ -228,7 +228,7 @@ mod tests {
             (["founder 1", "member 2"], None, "reject 3"),
             (["member 1", "member 2"], None, "connect"),
             (["founder 1", "founder 2"], None, "wait"),
-            (["founder 1", "older 2"], None, "wait"),
+            (["founder 1", "unknown 2"], None, "wait"),
             (["founder 1", "rejects"], None, "wait"),
             (["founder 1", "fails"], None, "wait"),
             (["entering 2", "entering 2"], None, "wait"),

@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use serde_json::json;
 use tollgate_api::Backup;
@@ -163,7 +164,7 @@ async fn restore_file(args: &BackupArgs, is_json: bool) -> Result<String, Offlin
     let _owner = OwnerGuard::new(data);
     let storage = replacing::open(data)?;
     if NodeIdentity::stored(&*storage).is_some_and(|own| !own.is_ok_and(|own| own.cluster.is_none())) {
-        check_repetition(StoredCluster::read(&*storage).await, &manifest, &config)?;
+        check_repetition(StoredCluster::read(&(Arc::clone(&storage) as _)).await, &manifest, &config)?;
         let text = format!("nothing was changed: {} was already restored from this backup\n", data.display());
         return Ok(if is_json {
             format!("{}\n", json!({"file": args.name(), "manifest": manifest, "is_restored": false}))

@@ -7,20 +7,22 @@ use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use tollgate_api::{AddNodeRequest, ClusterAnswer, NodeAnswer, NodeDuty, Problem, ShardAnswer, SurvivalAnswer};
 use tollgate_api_service::{ApiService, JoinTokenError};
-use tollgate_node::{ChangeError, ClusterStatus, Duty, NodeId, NodeStatus, ShardStatus, Survival};
+use tollgate_node::{ChangeError, ClusterStatus, Duty, Node, NodeId, NodeStatus, ShardStatus, Survival};
 
 use crate::body::{Json, OptionalJson};
 use crate::parameters::{Name, Parameters};
 use crate::respond::{ProblemResponse, bad_field, change_problem, not_found, problem};
 
-pub(super) fn cluster_answer(status: ClusterStatus, survival: Survival) -> ClusterAnswer {
-    let Survival { tolerance, is_balanced, risks } = survival;
+pub(super) async fn cluster_answer(node: &Node) -> ClusterAnswer {
+    let Survival { tolerance, is_balanced, risks } = node.probed_survival().await;
+    let status = node.cluster_status();
     let (nodes, zones, regions) = (tolerance.nodes, tolerance.zones, tolerance.regions);
     ClusterAnswer {
         nodes: status.nodes.into_iter().map(node_answer).collect(),
         shards: status.shards.into_iter().map(shard_answer).collect(),
         ready: status.ready,
         paused: status.is_paused,
+        finalized: node.is_finalized(),
         survives: Some(SurvivalAnswer { nodes, zones, regions, is_balanced, risks }),
     }
 }
@@ -53,13 +55,16 @@ fn shard_answer(shard: ShardStatus) -> ShardAnswer {
 
 /// Returns this node's current view of the cluster.
 async fn now(api_service: &ApiService) -> axum::Json<ClusterAnswer> {
-    let survival = api_service.node().probed_survival().await;
-    axum::Json(cluster_answer(api_service.node().cluster_status(), survival))
+    axum::Json(cluster_answer(api_service.node()).await)
 }
 
-/// For compatibility, the routes with `force` accept unknown query parameters.
-fn is_forced(uri: &Uri) -> bool {
-    uri.query().unwrap_or_default().split('&').any(|pair| pair == "force=true")
+/// Reads a flag that is the route's only query parameter.
+fn flag(parameters: Parameters, name: &str) -> Result<bool, ProblemResponse> {
+    match parameters.only([name])?[0].as_deref() {
+        None | Some("false") => Ok(false),
+        Some("true") => Ok(true),
+        Some(_) => Err(bad_field(name, "must be `true` or `false`")),
+    }
 }
 
 /// Rejects a change that needs `force`, and names the nodes that do not count.
@@ -102,25 +107,17 @@ fn refused(id: NodeId, error: &ChangeError) -> ProblemResponse {
 ))]
 pub(crate) async fn get(
     State(api_service): State<Arc<ApiService>>,
-    uri: Uri,
+    parameters: Parameters,
 ) -> Result<axum::Json<ClusterAnswer>, ProblemResponse> {
-    if asks_for_routing(&uri) {
+    if flag(parameters, "routing")? {
         return Ok(axum::Json(routing_answer(api_service.node().cluster_status())));
     }
-    match routing_parameter(&uri) {
-        None | Some("false") => Ok(now(&api_service).await),
-        Some(_) => Err(bad_field("routing", "must be `true` or `false`")),
-    }
+    Ok(now(&api_service).await)
 }
 
 /// Returns whether a request is for the part of the cluster's status that every client may read.
 pub(crate) fn asks_for_routing(uri: &Uri) -> bool {
-    uri.path() == "/v1/cluster" && routing_parameter(uri) == Some("true")
-}
-
-/// For compatibility, the route accepts other query parameters.
-fn routing_parameter(uri: &Uri) -> Option<&str> {
-    uri.query()?.split('&').find_map(|pair| pair.strip_prefix("routing="))
+    uri.path() == "/v1/cluster" && uri.query() == Some("routing=true")
 }
 
 /// Lists each field, so that a new one is not disclosed by default.
@@ -135,6 +132,7 @@ fn routing_answer(status: ClusterStatus) -> ClusterAnswer {
         shards: status.shards.into_iter().map(shard).collect(),
         ready: status.ready,
         paused: false,
+        finalized: false,
         survives: None,
     }
 }
@@ -185,10 +183,10 @@ pub(crate) async fn add(
 pub(crate) async fn remove(
     State(api_service): State<Arc<ApiService>>,
     name: Name,
-    uri: Uri,
+    parameters: Parameters,
 ) -> Result<Response, ProblemResponse> {
     let id = node_id(&name)?;
-    if !is_forced(&uri)
+    if !flag(parameters, "force")?
         && let Some(risk) = api_service.node().membership().removal_risk(id).await
     {
         return Err(unconfirmed(&format!("without node {id}, {risk}"), &api_service.node().absences().await));
@@ -219,10 +217,10 @@ pub(crate) async fn remove(
 pub(crate) async fn drain(
     State(api_service): State<Arc<ApiService>>,
     name: Name,
-    uri: Uri,
+    parameters: Parameters,
 ) -> Result<axum::Json<ClusterAnswer>, ProblemResponse> {
     let id = node_id(&name)?;
-    if !is_forced(&uri)
+    if !flag(parameters, "force")?
         && let Some(absences) = api_service.node().drain_risk(id).await
     {
         return Err(unconfirmed(&format!("stopping node {id} would cost a quorum"), &absences));
@@ -258,17 +256,17 @@ pub(crate) async fn undrain(
 #[serde(deny_unknown_fields, expecting = "an empty object")]
 pub(crate) struct NoOptions {}
 
-/// Finalizes an upgrade.
+/// Waits for the end of an upgrade.
 ///
-/// The shards that each node leads then move into one Raft group, which makes commits cheaper. Afterwards the cluster
-/// cannot roll back to 0.2.0. A cluster that this release created is already finalized.
+/// The cluster version rises by itself once every member runs the new release, and no node can then be rolled back. This
+/// request changes nothing. It waits up to five seconds for the rise, unless a member prevents it.
 #[cfg_attr(test, utoipa::path(
     post, path = "/v1/cluster/finalize",
     responses(
-        (status = 200, description = "The cluster was already finalized", body = ClusterAnswer),
-        (status = 202, description = "The shards have started to move", body = ClusterAnswer),
+        (status = 200, description = "The cluster version had already risen", body = ClusterAnswer),
+        (status = 202, description = "The cluster version has risen during the request", body = ClusterAnswer),
         (status = 400, description = "The request has a query parameter or a field"),
-        (status = 503, description = "A node is down, cannot write or runs an older release, or the change could not be committed"),
+        (status = 503, description = "A node is down, cannot write or is not upgraded, or the metadata group has no leader"),
     )
 ))]
 pub(crate) async fn finalize(
@@ -277,7 +275,11 @@ pub(crate) async fn finalize(
     OptionalJson(NoOptions {}): OptionalJson<NoOptions>,
 ) -> Result<Response, ProblemResponse> {
     let [] = parameters.only([])?;
-    let is_new = api_service.node().membership().finalize_upgrade().await.map_err(|error| change_problem(&error))?;
+    let is_new = api_service
+        .node()
+        .await_finalization()
+        .await
+        .map_err(|obstacle| problem(StatusCode::SERVICE_UNAVAILABLE, obstacle.to_string()))?;
     Ok((if is_new { StatusCode::ACCEPTED } else { StatusCode::OK }, now(&api_service).await).into_response())
 }
 

@@ -8,9 +8,8 @@ use std::time::Duration;
 
 use axum::Extension;
 use tokio::time::Instant;
-use tollgate_api::MissingReason;
 use tollgate_doctor::{CLOCK_TOPIC, Clocks, FACTS_TOPIC, Facts, PROXIES_TOPIC, REJECTIONS_TOPIC, diagnose};
-use tollgate_node::{Feature, Node};
+use tollgate_node::Node;
 use tollgate_telemetry::Gathered;
 
 use super::cluster::cluster_answer;
@@ -41,22 +40,15 @@ pub(crate) async fn get(
 async fn gather(stats: &ClusterStats, check: Arc<ForwardAuthCheck>) -> Facts {
     let node = stats.api_service.node();
     let reports = stats.api_service.telemetry().survey().ask(node, FACTS_TOPIC, Vec::new(), DEADLINE).await;
-    let Gathered { replies: nodes, mut missing } = reports.decode(|bytes| serde_json::from_slice(bytes).ok());
-    for member in &mut missing {
-        if member.reason == MissingReason::Timeout && node.peer_lacks(member.node, Feature::Regions) {
-            member.reason = MissingReason::OlderVersion;
-        }
-    }
+    let Gathered { replies: nodes, missing } = reports.decode(|bytes| serde_json::from_slice(bytes).ok());
 
     // The faster of two rounds is the more precise.
     let clocks = std::cmp::min_by_key(clocks(stats).await, clocks(stats).await, |clocks| clocks.uncertainty);
 
-    // A node of an older version lacks these topics, which is no finding.
     let proxies = stats.ask(PROXIES_TOPIC, Vec::new()).await.decode(|bytes| serde_json::from_slice(bytes).ok());
     let rejections = stats.ask(REJECTIONS_TOPIC, Vec::new()).await.decode(|bytes| serde_json::from_slice(bytes).ok());
     Facts {
-        cluster: cluster_answer(node.cluster_status(), node.probed_survival().await),
-        is_finalized: node.membership().is_finalized(),
+        cluster: cluster_answer(node).await,
         nodes,
         missing,
         clocks,

@@ -31,7 +31,7 @@ const MAX_SKEW_MS: i64 = 600_000;
         (status = 400, description = "The request has a query parameter"),
         (status = 409, description = "This node is already taking two full backups"),
         (status = 422, description = "This node lacks the cluster's master key"),
-        (status = 503, description = "This node has no quorum, or a node runs an older release"),
+        (status = 503, description = "This node has no quorum"),
     )
 ))]
 pub(crate) async fn get(
@@ -70,7 +70,7 @@ async fn start(api_service: &ApiService) -> Result<FullBackup, Problem> {
     api_service.node().full_backup(keys).await.map_err(|error| {
         let status = match error {
             BackupError::Busy => StatusCode::CONFLICT,
-            BackupError::Upgrading | BackupError::Unavailable(_) => StatusCode::SERVICE_UNAVAILABLE,
+            BackupError::Unavailable(_) => StatusCode::SERVICE_UNAVAILABLE,
         };
         problem(status, error.to_string())
     })
@@ -100,6 +100,6 @@ pub(crate) async fn report(
     if !(1..=node.agreed_wall_ms().unwrap_or_else(|| node.wall_ms()) + MAX_SKEW_MS).contains(&taken_ms) {
         return Err(bad_field("taken_ms", "must be a time in the past, in Unix milliseconds"));
     }
-    let is_recorded = node.note_backup(taken_ms).await.map_err(|error| change_problem(&error))?;
-    Ok(axum::Json(FullBackupAnswer { is_recorded }))
+    node.note_backup(taken_ms).await.map_err(|error| change_problem(&error))?;
+    Ok(axum::Json(FullBackupAnswer { is_recorded: true }))
 }

@@ -39,7 +39,7 @@ pub(crate) async fn get(State(api_service): State<Arc<ApiService>>) -> axum::Jso
         (status = 400, description = "The request is invalid"),
         (status = 409, description = "The cluster has too few nodes, or the reduction needs `force`"),
         (status = 413, description = "The request body is too large"),
-        (status = 503, description = "A node runs an older release, or the change could not be committed"),
+        (status = 503, description = "The change could not be committed"),
     )
 ))]
 pub(crate) async fn put(

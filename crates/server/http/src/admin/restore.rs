@@ -66,7 +66,7 @@ pub(crate) async fn post(
     let text = tollgate_text::decode(&body).map_err(|error| problem(StatusCode::BAD_REQUEST, error.to_string()))?;
     let (mut backup, omissions) = input::parse(text.as_bytes())?;
 
-    // An older node of the same cluster exports ended sessions as tokens.
+    // A stored backup may list ended sessions as tokens.
     backup.tokens.retain(|token| !token.id.starts_with(ENDED_SESSION));
     let limits = each("limits", &backup.limits, |limit| &limit.name, limit_from_document)?;
     let providers =

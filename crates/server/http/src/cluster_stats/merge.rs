@@ -65,10 +65,7 @@ pub(super) fn denied_limits(reports: &Reports) -> Vec<LimitDenials> {
 pub(super) fn denied_keys(reports: &Reports) -> Vec<KeyDenials> {
     let keys = reports.iter().flat_map(|(_, report)| &report.denied_keys);
     let top = top(keys.map(|denied| ((denied.limit.as_str(), denied.key.as_str()), denied.denials)));
-
-    // An older node reports its keys as they are.
-    let shown = |key: &str| key.split(", ").map(tollgate_text::hide_credential).collect::<Vec<_>>().join(", ");
-    top.map(|((limit, key), denials)| KeyDenials { limit: limit.to_owned(), key: shown(key), denials }).collect()
+    top.map(|((limit, key), denials)| KeyDenials { limit: limit.to_owned(), key: key.to_owned(), denials }).collect()
 }
 
 /// Sums the counts by key, and returns the largest sums in descending order.

@@ -34,7 +34,7 @@ pub(crate) fn refused(error: JobRequestError) -> ProblemResponse {
         JobRequestError::Refused(refusal) => status_of(&refusal),
         JobRequestError::DiskFull(_) | JobRequestError::Export(_) => StatusCode::INSUFFICIENT_STORAGE,
         JobRequestError::Unavailable(JobError::Off) => StatusCode::NOT_FOUND,
-        JobRequestError::Unavailable(JobError::Unavailable(_) | JobError::Upgrading) => StatusCode::SERVICE_UNAVAILABLE,
+        JobRequestError::Unavailable(JobError::Unavailable(_)) => StatusCode::SERVICE_UNAVAILABLE,
     };
     problem(status, detail).into()
 }

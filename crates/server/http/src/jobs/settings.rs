@@ -157,7 +157,8 @@ impl Settings {
         Ok(Some(webhook))
     }
 
-    /// Returns the idempotency digest of an upload. For JSON without settings it is the file's hash.
+    /// Returns the idempotency digest of an upload. For JSON without settings it is the file's hash. Batches store their
+    /// digests, so this function must not change.
     pub(super) fn digest(&self, file: Digest, format: InputFormat) -> Digest {
         let mut given = self.given();
         given.retain(|name, value| name != "filename" && name != "format" && *value != Value::Bool(false));

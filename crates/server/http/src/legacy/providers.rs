@@ -19,7 +19,6 @@ use tollgate_api::{
 };
 use tollgate_api_service::ApiService;
 use tollgate_config::document_from_provider;
-use tollgate_node::JobError;
 
 use super::forms::{done, or_default};
 use super::provider_config::ProviderConfig;
@@ -74,12 +73,6 @@ impl LegacyProvider {
         warnings.check(place, sent, |name| known.contains(&name) || name == "time_window" && self.limit.is_some());
         let config = sent.get("config").and_then(|config| config.parse()).unwrap_or_default();
         warnings.check(&format!("{place}config."), &config, |name| self.config.uses(name, system_prompt));
-    }
-
-    /// Rejects model parameters while the cluster has a node that would not send them.
-    async fn check_supported(&self, api_service: &ApiService) -> Result<(), ProblemResponse> {
-        let is_supported = self.config.parameters.is_empty() || api_service.node().jobs().await_extensions().await;
-        if is_supported { Ok(()) } else { Err(refused(JobError::Upgrading.into())) }
     }
 
     /// Converts to a native provider document. `model` is the queue's model name, which becomes an alias for this
@@ -164,7 +157,6 @@ pub(super) async fn add(
     queue: &str,
     model: Option<&str>,
 ) -> Result<String, ProblemResponse> {
-    provider.check_supported(api_service).await?;
     let document = provider.document(new_id(api_service, &provider.provider_name), queue, model)?;
     add_provider(api_service, &document).await
 }
@@ -261,9 +253,6 @@ pub(super) async fn update(
 ) -> Result<Json<Value>, ProblemResponse> {
     let change: RawObject = parse_json(&body).map_err(Problem::from)?;
     let after = changed(&api_service, &id, &change)?;
-    if change.get("config").is_some() {
-        after.check_supported(&api_service).await?;
-    }
 
     // A queue's first provider determines its model name. The other providers use that name as an alias.
     let queue = match after.queue_id.as_deref() {

@@ -153,7 +153,7 @@ fn correction_problem(error: &CorrectionError) -> Problem {
     let status = match error {
         CorrectionError::Unavailable(error) => return refusal(error),
         CorrectionError::UnknownLimit => StatusCode::NOT_FOUND,
-        CorrectionError::Upgrading | CorrectionError::JobsUnavailable => StatusCode::SERVICE_UNAVAILABLE,
+        CorrectionError::JobsUnavailable => StatusCode::SERVICE_UNAVAILABLE,
         CorrectionError::Unconfirmed => StatusCode::GATEWAY_TIMEOUT,
         CorrectionError::Unreported(_) | CorrectionError::Busy => StatusCode::CONFLICT,
     };
@@ -167,9 +167,7 @@ fn reconcile_problem(error: &ReconcileError) -> Problem {
             StatusCode::UNPROCESSABLE_ENTITY
         }
         ReconcileError::WindowChanges | ReconcileError::Ledger(LedgerError::Disabled) => StatusCode::CONFLICT,
-        ReconcileError::TooSlow | ReconcileError::Ledger(LedgerError::Unavailable | LedgerError::Upgrading) => {
-            StatusCode::SERVICE_UNAVAILABLE
-        }
+        ReconcileError::TooSlow | ReconcileError::Ledger(LedgerError::Unavailable) => StatusCode::SERVICE_UNAVAILABLE,
     };
     problem(status, error.to_string())
 }

@@ -57,8 +57,6 @@ pub(crate) async fn post(
 
 fn operation_problem(error: NotDecided) -> Problem {
     match error {
-        // A client may admit requests after a 503, and an unfinished upgrade can last for days.
-        NotDecided::Refused(AcquireError::NotUpgraded) => problem(StatusCode::CONFLICT, error.to_string()),
         NotDecided::Refused(AcquireError::OutcomeUnknown) => problem(StatusCode::GATEWAY_TIMEOUT, error.to_string()),
         NotDecided::Invalid(_) | NotDecided::Refused(_) | NotDecided::TooManyLimits => acquire_problem(error),
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::Extension;
 use axum::extract::State;
 use axum::http::header::ETAG;
-use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri};
+use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use tollgate_api::{FieldError, LimitDocument, LimitList, Problem};
 use tollgate_api_service::{ApiService, Permissions};
@@ -20,7 +20,7 @@ use crate::body::Json;
 use crate::parameters::{Name, Parameters};
 use crate::respond::{ProblemResponse, bad_field, change_problem, not_found};
 
-/// The response header that has a warning about a saved limit. Older clients reject a body with a further field.
+/// The response header that has a warning about a saved limit. The body is a definition that can be saved again.
 const WARNING_HEADER: &str = "tollgate-warning";
 
 /// Maximum number of warnings in a response. Proxies allow only a few kilobytes of headers.
@@ -186,19 +186,18 @@ pub(crate) async fn check(
         (status = 409, description = "The maximum number of limits is reached, or a simultaneous change would complete a cycle of `replaces`"),
         (status = 412, description = "`If-Match` or `If-None-Match` does not hold"),
         (status = 413, description = "The request body is too large"),
-        (status = 503, description = "The change could not be committed, or an older node could not enforce the limit"),
+        (status = 503, description = "The change could not be committed"),
     )
 ))]
 pub(crate) async fn put(
     State(api_service): State<Arc<ApiService>>,
     Name(name): Name,
-    uri: Uri,
+    parameters: Parameters,
     headers: HeaderMap,
     Json(document): Json<LimitDocument>,
 ) -> Result<Response, ProblemResponse> {
-    // For compatibility, this route accepts unknown query parameters.
-    let replace = uri.query().unwrap_or_default().split('&').find_map(|pair| pair.strip_prefix("replace="));
-    let (scope, document) = (OmittedScope::parse(replace)?, named(document, &name)?);
+    let [replace] = parameters.only(["replace"])?;
+    let (scope, document) = (OmittedScope::parse(replace.as_deref())?, named(document, &name)?);
     let limit = resolve(&api_service.node().limits(), document, scope).map_err(Problem::from)?;
     let mut document = document_from_limit(&limit);
     let put = |condition| api_service.node().limit_admin().put_if(limit.clone(), condition);

@@ -10,8 +10,8 @@ use tollgate_node::{ChangeError, Node, Unchanged};
 
 use crate::respond::problem;
 
-/// Serializes this node's conditional changes, because a metadata leader of an older release checks no condition. The
-/// bound on requests in flight also bounds those that wait.
+/// Serializes this node's conditional changes, so that they do not use up each other's attempts. The bound on requests in
+/// flight also bounds those that wait.
 static TURN: Mutex<()> = Mutex::const_new(());
 
 /// Attempts of a change whose limit another change has replaced, while its conditions still hold.

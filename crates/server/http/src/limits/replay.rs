@@ -125,7 +125,7 @@ fn recording_notes(coverage: &RecordingCoverage, records: &[Record], limits: &[L
             "Heavy traffic was recorded only as a sample, so the replay understates denials. Use an access log or a \
              shadow limit for exact results.",
         ),
-        (!coverage.missing_nodes.is_empty(), "The requests of unreachable or older nodes are missing."),
+        (!coverage.missing_nodes.is_empty(), "The requests of unreachable nodes are missing."),
         (
             !coverage.disabled_nodes.is_empty(),
             "The requests of nodes with metrics.record_decisions turned off are missing.",

@@ -73,7 +73,7 @@ pub(crate) async fn renew(
             RenewError::Unknown => StatusCode::NOT_FOUND,
             RenewError::Expired => StatusCode::GONE,
             RenewError::NoPermit => StatusCode::UNPROCESSABLE_ENTITY,
-            RenewError::Unavailable | RenewError::OlderPeer => StatusCode::SERVICE_UNAVAILABLE,
+            RenewError::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
         };
         problem(status, error.to_string()).with_field("reservation")
     })?;

@@ -47,7 +47,7 @@ pub(crate) fn read(entry: &SizeBoundsAnswer) -> Result<(String, SizeBounds), Fie
         (status = 200, description = "The bounds were committed", body = SizeBoundsAnswer),
         (status = 400, description = "The lane name or the bounds are invalid"),
         (status = 409, description = "The maximum number of lanes with bounds is reached"),
-        (status = 503, description = "The change could not be committed, or a node runs an older version"),
+        (status = 503, description = "The change could not be committed"),
     )
 ))]
 pub(crate) async fn put(
@@ -70,7 +70,7 @@ pub(crate) async fn put(
     responses(
         (status = 204, description = "The lane has no bounds of its own"),
         (status = 400, description = "The lane name is invalid"),
-        (status = 503, description = "The change could not be committed, or a node runs an older version"),
+        (status = 503, description = "The change could not be committed"),
     )
 ))]
 pub(crate) async fn delete(

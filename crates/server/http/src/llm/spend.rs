@@ -61,7 +61,7 @@ type Filters = Vec<(SpendDimension, Vec<String>)>;
         (status = 400, description = "The query is invalid"),
         (status = 409, description = "The cluster has no job groups to hold the ledger"),
         (status = 422, description = "The report has too many rows"),
-        (status = 503, description = "The ledger is unavailable, or the cluster is being upgraded"),
+        (status = 503, description = "The ledger is unavailable"),
     )
 ))]
 pub(crate) async fn get(
@@ -152,7 +152,7 @@ fn ledger_problem(error: &LedgerError) -> Problem {
     let status = match error {
         LedgerError::Disabled => StatusCode::CONFLICT,
         LedgerError::TooManyRows => StatusCode::UNPROCESSABLE_ENTITY,
-        LedgerError::Unavailable | LedgerError::Upgrading => StatusCode::SERVICE_UNAVAILABLE,
+        LedgerError::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
     };
     problem(status, error.to_string())
 }

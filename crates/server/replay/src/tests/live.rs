@@ -296,7 +296,7 @@ fn logged_requests() -> Vec<(ShardTime, LoggedRequest)> {
     let mut lines = LogLines::new(log.as_bytes());
     let mut requests = Vec::new();
     while let Some(RawLine::Text(line)) = lines.next().expect("it can be read") {
-        if let Ok(line) = LogLine::parse(&line) {
+        if let Ok(line) = LogLine::parse(line) {
             requests.push((line.at, mapping.request(&line)));
         }
     }

@@ -163,7 +163,8 @@ fn many_rules_can_share_one_anchor() {
 
 #[test]
 fn descriptors_nest_fourteen_levels_deep() {
-    let nested = |levels| "{key: k, descriptors: [".repeat(levels - 1) + "{key: k, RATE 1}}" + &"]}".repeat(levels - 1);
+    let nested =
+        |levels: usize| "{key: k, descriptors: [".repeat(levels - 1) + "{key: k, RATE 1}}" + &"]}".repeat(levels - 1);
     assert_eq!(parse(&nested(14)).map(|rules| rules.limits()), Ok(1));
     assert!(parse(&nested(16)).is_err_and(|error| error.to_string().contains("nested too deeply")));
 }

@@ -10,7 +10,6 @@ use tollgate_jobs::{BatchId, Refusal};
 use tollgate_node::Node;
 
 use crate::error::JobRequestError;
-use crate::message_result::is_emptied;
 
 /// Pages of messages with their contents, each of about 1 MiB. An error ends the stream.
 pub(crate) type Pages = BoxStream<'static, Result<Vec<FoundMessage>, JobRequestError>>;
@@ -26,7 +25,7 @@ pub(crate) fn pages(node: Arc<Node>, batch: BatchId, indexes: Range<u32>) -> Pag
         let Found::Messages(page) = node.jobs().query(batch.group(), query).await? else {
             return Err(JobRequestError::from(Refusal::UnknownBatch));
         };
-        if page.iter().any(is_emptied) {
+        if page.iter().any(|found| found.details.is_emptied) {
             return Err(Refusal::ResultsExpired.into());
         }
         let next = page.last().ok_or(Refusal::UnknownBatch)?.id.index + 1;

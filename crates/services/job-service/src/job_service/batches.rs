@@ -15,7 +15,7 @@ use crate::documents;
 use crate::error::JobRequestError;
 use crate::export::{self, Export, MessageEncoder, Pages, ResultStream};
 use crate::message_filter::MessageFilter;
-use crate::message_result::{MessageResult, is_emptied};
+use crate::message_result::MessageResult;
 use crate::progress;
 use crate::upload::SkippedLines;
 
@@ -258,7 +258,7 @@ impl JobService {
         let found =
             found.into_iter().next().filter(|found| self.permissions.sees(tenant_prefix(&found.tenant), &found.labels));
         let found = found.ok_or(Refusal::UnknownMessage)?;
-        if is_emptied(&found) { Err(Refusal::ResultsExpired.into()) } else { Ok(found) }
+        if found.details.is_emptied { Err(Refusal::ResultsExpired.into()) } else { Ok(found) }
     }
 
     /// Waits up to `wait` for a batch's first message to end, then returns its current state.

@@ -19,7 +19,7 @@ use crate::upload::{Upload, UploadKey, UploadRules};
 /// Maximum length of a forwarded header, which is stored with the batch.
 const MAX_HEADER_BYTES: usize = 4_096;
 
-/// The header that the proxy sends anyway. Storing it would keep Anthropic's SDKs from submitting during an upgrade.
+/// The header that the proxy sends anyway, so a batch does not store it.
 const IMPLIED_HEADER: (&str, &str) = ("anthropic-version", "2023-06-01");
 
 /// The parameters of a batch submission.

@@ -11,14 +11,11 @@ use crate::backend::Task;
 use crate::batch_api::{BatchProvider, PreparedMessage, Submission};
 use crate::contents::read_with;
 
-/// The delay of a message whose provider or cluster cannot take a batch, in milliseconds.
+/// The delay of a message whose provider cannot take a batch, in milliseconds.
 const UNUSABLE_WAIT_MS: i64 = 5_000;
 
 /// Moves a leased message into a provider batch. Returns the result to report if it stays with its worker.
 pub(crate) async fn join(all: &ProviderBatches, task: &Task) -> Option<CallResult> {
-    if !all.node.jobs().await_provider_batches().await {
-        return Some(waiting(UNUSABLE_WAIT_MS, "`batch_api` needs every node to run a version that supports it"));
-    }
     let PreparedMessage { member, destination, on_refusal } = match all.api.prepare(task).await {
         Ok(prepared) => prepared,
         Err(result) => return Some(result),

@@ -85,7 +85,7 @@ mod tests {
 
     use super::*;
 
-    /// Taken from a running provider batch of encoding extension 11. Never rewrite these.
+    /// Taken from a running provider batch. Never rewrite these.
     const RECEIPT: &[u8] = include_bytes!("receipt-extensions-11.bin");
     const DESTINATION: &str = r#"{"provider":"p","provider_model":"claude-haiku-4-5","endpoint":"llm/messages",
         "requested_endpoint":"llm/chat/completions","route":"p","model":"m","headers":{"anthropic-beta":"b"},

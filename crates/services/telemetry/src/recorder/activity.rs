@@ -31,7 +31,7 @@ const METHODS: [&str; 8] = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OP
 pub(super) struct ActivityQuery {
     /// The limits to report, each with the sum of all inline limits of that name; empty for the most active ones.
     pub(super) names: BTreeSet<String>,
-    /// Restricts the report to the inline limit with this ID. Older nodes neither send nor apply it.
+    /// Restricts the report to the inline limit with this ID.
     pub(super) inline: Option<String>,
     /// The prefix under which every node reports a bucket that spans prefixes.
     pub(super) shared_prefix: String,

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
-use tollgate_api::{ActivityAnswer, DEFAULT_PREFIX, DecisionList, LimitActivity, RecordedDecision, RecordingCoverage};
+use tollgate_api::{ActivityAnswer, DEFAULT_PREFIX, DecisionList, RecordedDecision, RecordingCoverage};
 use tollgate_node::{Node, NodeId, decode};
 
 use super::activity::{ActivityQuery, STEP_S};
@@ -51,18 +51,14 @@ impl ClusterRecording<'_> {
 
     async fn summarize(&self, query: ActivityQuery) -> ActivityAnswer {
         let (replies, mut coverage) = self.ask(query.steps * STEP_S, Subject::Activity(query.clone())).await;
-        let is_valid = |limit: &LimitActivity| query.inline.is_none() || limit.inline.is_some();
-        let (limits, truncated) = query.merge(reports(&replies, &mut coverage, is_valid));
+        let (limits, truncated) = query.merge(reports(&replies, &mut coverage));
         ActivityAnswer { coverage, step_ms: u64::from(STEP_S) * 1_000, truncated, limits }
     }
 
     /// Returns the last `count` decisions that match `filter`.
     pub async fn decisions(&self, filter: DecisionFilter, count: usize) -> DecisionList {
-        let is_for_inline = filter.inline.is_some();
-        let is_valid =
-            |decision: &RecordedDecision| !is_for_inline || decision.limits.iter().any(|limit| limit.inline.is_some());
         let (replies, mut coverage) = self.ask(RETENTION_S, Subject::Decisions { filter, count }).await;
-        let mut decisions: Vec<_> = reports(&replies, &mut coverage, is_valid).into_iter().flatten().collect();
+        let mut decisions: Vec<RecordedDecision> = reports(&replies, &mut coverage).into_iter().flatten().collect();
 
         // An id starts with the time in microseconds.
         decisions.sort_unstable_by(|left, right| right.id.cmp(&left.id));
@@ -128,16 +124,10 @@ impl ClusterRecording<'_> {
     }
 }
 
-/// Parses each node's report. A node whose report is unreadable counts as missing. So does one with an invalid entry,
-/// which shows that an older version has ignored a part of the query.
-fn reports<T: DeserializeOwned>(
-    replies: &[(NodeId, Reply)],
-    coverage: &mut RecordingCoverage,
-    is_valid: impl Fn(&T) -> bool,
-) -> Vec<Vec<T>> {
+/// Parses each node's report. A node whose report is unreadable counts as missing.
+fn reports<T: DeserializeOwned>(replies: &[(NodeId, Reply)], coverage: &mut RecordingCoverage) -> Vec<Vec<T>> {
     let parse = |(node, reply): &(NodeId, Reply)| {
         let report = serde_json::from_slice::<Vec<T>>(reply.report.as_bytes()).ok();
-        let report = report.filter(|entries| entries.iter().all(&is_valid));
         coverage.missing_nodes.extend(report.is_none().then_some(*node));
         report
     };

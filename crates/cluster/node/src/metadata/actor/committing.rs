@@ -35,7 +35,8 @@ impl MetaActorState {
         if !proposal.change.affects_decisions() {
             // Do not queue membership changes: a limit change ahead of them may be waiting for those nodes.
             let (group, Proposal { id, change, .. }) = (Arc::clone(&self.group), proposal);
-            tokio::spawn(async move { drop(reply.send(propose(&group, Command::Change(id, change)).await)) });
+            let (peers, gate) = (Arc::clone(&self.peers), Arc::clone(&self.version_gate));
+            tokio::spawn(async move { drop(reply.send(gate.commit(&group, &peers, id, change).await)) });
         } else if self.queued_changes.len() >= MAX_QUEUED_CHANGES {
             drop(reply.send(Err(ChangeFailure::TooManyWaiting)));
         } else {

@@ -6,9 +6,11 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 use tollgate_metadata::change::{ChangeFailure, checked};
 use tollgate_metadata::state::{Applied, Change, Command, Identity};
+use tollgate_metadata::version::{PREVIOUS_VERSION, TooOld};
+use tollgate_peers::census::{check_version, fetch_version};
 use tollgate_peers::groups::MetaGroup;
 use tollgate_peers::messaging::client::PeerError;
-use tollgate_peers::messaging::wire::{Feature, Request};
+use tollgate_peers::messaging::wire::Request;
 use tollgate_raft::NodeId;
 use tollgate_transport::HelloRejection;
 
@@ -18,7 +20,6 @@ use crate::metadata::propose::{CHANGE_DEADLINE, propose};
 use crate::node::fixed_settings::FixedSettings;
 use crate::node::hosting::GroupHost;
 use crate::node::identity::{IdentityError, NodeIdentity};
-use crate::node::migration;
 use crate::node::options::NodeOptions;
 use crate::node::start_error::START_DEADLINE;
 use crate::node::start_error::StartError;
@@ -59,7 +60,7 @@ impl Joiner<'_> {
         }
 
         let identity = self.identity().await?;
-        if !self.meta.state().is_in_encoding_3() {
+        if !self.hosting.migration.is_provisional() {
             startup.fixed.check(FixedSettings::of(&identity))?;
         }
 
@@ -70,7 +71,7 @@ impl Joiner<'_> {
             self.register().await?;
         }
 
-        Ok(migration::finish(self.meta, identity).await)
+        Ok(self.hosting.migration.settled_identity(self.meta, identity).await)
     }
 
     /// Waits until the cluster has an identity. In a new cluster, the metadata leader creates it.
@@ -84,8 +85,8 @@ impl Joiner<'_> {
 
             // The founder that wins the election creates the cluster's identity.
             if let Some(founders) = founders(self.options)
-                && self.meta.leadership().is_some()
-                && let Err(failure) = propose(self.meta, self.founding(founders).await).await
+                && self.leads_unfounded_cluster().await
+                && let Err(failure) = propose(self.meta, self.founding(founders).await?).await
                 && failure != ChangeFailure::NotLeader
             {
                 return Err(StartError::Founding(failure));
@@ -101,17 +102,23 @@ impl Joiner<'_> {
         }
     }
 
-    /// Returns the command that creates the cluster. Its shards share groups unless a founder runs an older release.
-    async fn founding(&self, founders: BTreeMap<NodeId, String>) -> Command {
-        let GroupHost { me, peers, .. } = self.hosting;
-        let others = founders.keys().filter(|node| *node != me && peers.is_alive(**node));
-        let revisions = others.map(|node| peers.call::<u32>(*node, &Request::Revision, CALL_TIMEOUT));
-        let revisions = futures::future::join_all(revisions).await;
-        let has_older_release = revisions.iter().any(|revision| matches!(revision, Err(PeerError::Undecodable(_))));
+    /// A leader that was just elected may not have applied its predecessor's founding, which set the cluster version.
+    async fn leads_unfounded_cluster(&self) -> bool {
+        let Some(leadership) = self.meta.leadership() else { return false };
+        timeout(CHANGE_DEADLINE, self.meta.caught_up(leadership)).await.is_ok()
+            && self.meta.state().read(|state| state.identity().is_none())
+    }
 
-        // A release that does not know the mark would publish another ID for the same cluster.
-        let ignores_mark = revisions.iter().flatten().any(|revision| *revision < Feature::FaultHandling as u32);
-        let is_marked = self.options.forming != Bootstrap::Alone && !has_older_release && !ignores_mark;
+    /// Returns the command that creates the cluster, in the newest version that the running founders support.
+    async fn founding(&self, founders: BTreeMap<NodeId, String>) -> Result<Command, StartError> {
+        let GroupHost { me, peers, census, .. } = self.hosting;
+        let others = founders.keys().filter(|node| *node != me && peers.is_alive(**node));
+        let reports = others.map(|node| async move { Some((*node, fetch_version(peers, *node).await.ok()?)) });
+        let mut version = census.supported_version();
+        for (node, supported) in futures::future::join_all(reports).await.into_iter().flatten() {
+            check_version(node, supported, PREVIOUS_VERSION)?;
+            version = version.min(supported);
+        }
 
         let bits = || self.hosting.environment.entropy.bits().to_le_bytes();
         let mut secret = [0; 32];
@@ -119,12 +126,8 @@ impl Joiner<'_> {
         secret[16..].copy_from_slice(&bits());
         let NodeOptions { cluster, shards, job_groups, replication, .. } = *self.options;
         let identity = Identity { cluster, secret, shards, job_groups, replication, founders };
-        let identity = if is_marked { identity.marked() } else { identity };
-        if has_older_release || self.options.startup.has_own_groups {
-            Command::Found(identity)
-        } else {
-            Command::FoundShared(identity)
-        }
+        let identity = if self.options.forming == Bootstrap::Alone { identity } else { identity.marked() };
+        Ok(Command::found(identity, version))
     }
 
     /// Returns the change that registers this node.
@@ -166,11 +169,8 @@ impl Joiner<'_> {
             self.meta.caught_up(self.meta.leadership().ok_or(ChangeFailure::NotLeader)?).await;
             return Ok(self.is_listed());
         }
-        match self.hosting.peers.call::<Option<bool>>(leader, &Request::IsMember, CALL_TIMEOUT).await {
-            // An older release does not know the request, and must not block a change of address.
-            Err(PeerError::Undecodable(_)) => Ok(true),
-            response => Ok(response?.ok_or(ChangeFailure::NotRunning)?),
-        }
+        let is_listed = self.hosting.peers.call::<Option<bool>>(leader, &Request::IsMember, CALL_TIMEOUT).await?;
+        Ok(is_listed.ok_or(ChangeFailure::NotRunning)?)
     }
 
     /// Returns whether a member rejects this node's connections because it was removed.
@@ -203,7 +203,10 @@ impl Joiner<'_> {
                     checked(applied)?;
                     continue;
                 }
-                Err(RegistrationFailure::Settings(error)) => return Err(error),
+                Err(RegistrationFailure::Fatal(error)) => return Err(error),
+                Err(RegistrationFailure::Change(ChangeFailure::NodeTooOld)) => {
+                    return Err(TooOld(self.hosting.me).into());
+                }
                 Err(_) if self.is_registered() => return Ok(()),
                 Err(_) if self.is_rejected_as_removed() => RegistrationFailure::NotMember,
                 Err(problem) => problem,
@@ -284,20 +287,22 @@ impl Joiner<'_> {
             None => self.find_leader().await?,
         };
 
+        if leader != self.hosting.me {
+            check_version(leader, fetch_version(peers, leader).await?, PREVIOUS_VERSION).map_err(StartError::from)?;
+        }
+
         // A registration adds an unknown node, so it would undo a removal that this node has not persisted.
         if self.has_been_member() && !self.is_listed_by(leader).await? {
             return Err(RegistrationFailure::NotMember);
         }
 
-        // A node that cannot stay must not register. An older leader does not know the request.
+        // A node that cannot stay must not register.
         if !self.has_been_member()
             && leader != self.hosting.me
             && self.options.startup.fixed != FixedSettings::default()
         {
-            match peers.call::<Option<[u32; 3]>>(leader, &Request::FixedSettings, CALL_TIMEOUT).await {
-                Err(PeerError::Undecodable(_)) => {}
-                created => self.options.startup.fixed.check(created?.ok_or(ChangeFailure::NotRunning)?)?,
-            }
+            let created = peers.call::<Option<[u32; 3]>>(leader, &Request::FixedSettings, CALL_TIMEOUT).await?;
+            self.options.startup.fixed.check(created.ok_or(ChangeFailure::NotRunning)?)?;
         }
 
         // This node may be the metadata leader itself.
@@ -305,13 +310,8 @@ impl Joiner<'_> {
             return Ok(propose(self.meta, Command::Change(id, change)).await?);
         }
 
-        // An older leader knows only the first request, and a restored cluster accepts only the second.
-        let send =
-            async |request| peers.call::<Result<Applied, ChangeFailure>>(leader, &request, CHANGE_DEADLINE).await;
-        match send(Request::Change(id, change.clone())).await? {
-            Err(ChangeFailure::OlderRecoveryPeer) => Ok(send(Request::Register(id, Box::new(change))).await??),
-            response => Ok(response?),
-        }
+        let request = Request::Change(id, Box::new(change), None);
+        Ok(peers.call::<Result<Applied, ChangeFailure>>(leader, &request, CHANGE_DEADLINE).await??)
     }
 }
 
@@ -323,7 +323,7 @@ enum RegistrationFailure {
     #[error(transparent)]
     Peer(#[from] PeerError),
     #[error(transparent)]
-    Settings(#[from] StartError),
+    Fatal(#[from] StartError),
     #[error("no response within {REGISTRATION_TIMEOUT:?}")]
     TimedOut,
     #[error("node number belongs to another data directory; a removed node's number becomes free within seconds")]

@@ -42,7 +42,7 @@ impl RpcDispatcher {
 
     /// Records a peer's status. Its quorums count only if this node can reach it, because requests would fail
     /// otherwise.
-    pub(super) fn status(&self, from: NodeId, status: Status, quorums: &[QuorumAge], claims: Option<Vec<ShardClaim>>) {
+    pub(super) fn status(&self, from: NodeId, status: Status, quorums: &[QuorumAge], claims: Vec<ShardClaim>) {
         let Some(services) = self.services.get() else { return };
         if status.reachable.contains(&services.me) {
             services.quorums.record_contact(from, !status.draining);
@@ -51,10 +51,7 @@ impl RpcDispatcher {
         if quorums.iter().any(QuorumAge::leads_meta) {
             services.routes.set_meta_leader(from);
         }
-        match claims {
-            Some(claims) => services.routes.update_with_claims(from, status, claims),
-            None => services.routes.update(from, status),
-        }
+        services.routes.update(from, status, claims);
     }
 
     /// Refunds the units of a cancelled or timed-out request. If the peer has lost leadership, it passes the refund on.

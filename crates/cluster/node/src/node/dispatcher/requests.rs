@@ -11,12 +11,9 @@ use tokio::sync::oneshot;
 use tollgate_limiter::ShardId;
 use tollgate_metadata::GroupNumber;
 use tollgate_metadata::change::ChangeFailure;
-use tollgate_metadata::state::{Applied, Change};
 use tollgate_peers::census::Census;
 use tollgate_peers::groups::{find_shard, seen_time};
-use tollgate_peers::messaging::wire::{
-    JobFailure, JobRequest, JobResponse, LeaseGrant, MoveFailure, Pong, REVISION, Request,
-};
+use tollgate_peers::messaging::wire::{JobFailure, JobRequest, JobResponse, LeaseGrant, MoveFailure, Pong, Request};
 use tollgate_raft::codec::encode;
 use tollgate_raft::{HostedGroups, NodeId};
 
@@ -31,23 +28,16 @@ impl RpcDispatcher {
             Request::Raft(call) if self.census.may_replicate_with(from) => self.groups.handle(from, call),
             // The peer has not checked in: respond as if no group were open yet.
             Request::Raft(call) => HostedGroups::default().handle(from, call),
-            Request::CheckIn(check_in) => ready(&self.census.respond(from, &check_in)),
-            Request::CheckInAt(check_in, revision) => {
-                self.census.note_revision(from, revision);
-                ready(&(self.census.respond(from, &check_in), REVISION))
-            }
+            Request::CheckIn(check_in, version) => ready(&self.census.respond(from, &check_in, version)),
             Request::Ping => ready(&Pong { formed: self.was_member || self.services.get().is_some() }),
-            Request::Revision => ready(&REVISION),
-            Request::Revisions => ready(&self.census.revisions()),
+            Request::Version => ready(&self.census.supported_version()),
             Request::ProbeDisk => probe_disk(Arc::clone(&self.census)).boxed(),
             Request::OwedShards => ready(&self.census.owed_shards()),
             Request::BudgetHolds => {
                 ready(&self.services.get().map(|services| services.budget_holds.report()).unwrap_or_default())
             }
             // A starting node must not claim to have no receivers, so its response fails to decode.
-            Request::AlertOptions => {
-                self.services.get().map_or_else(|| ready(&()), |all| ready(&all.relay.options(&self.census)))
-            }
+            Request::AlertOptions => self.services.get().map_or_else(|| ready(&()), |all| ready(&all.relay.options())),
             Request::Notify(delivery) => {
                 self.services.get().map_or_else(|| ready(&None::<()>), |all| all.relay.notify(*delivery))
             }
@@ -57,14 +47,7 @@ impl RpcDispatcher {
             }
             Request::Leader => call_actor(&self.meta, MetaMsg::Leader, || None::<(NodeId, String)>),
             Request::Lease { version } => self.lease(from, version),
-            Request::Change(_, Change::Introduce { .. }) if self.needs_newer_release(from) => {
-                ready(&Err::<Applied, _>(ChangeFailure::OlderRecoveryPeer))
-            }
-            Request::Register(id, change) => self.change(Proposal { id, change: *change, condition: None }),
-            Request::Change(id, change) => self.change(Proposal { id, change, condition: None }),
-            Request::ChangeIf(id, change, condition) => {
-                self.change(Proposal { id, change: *change, condition: Some(condition) })
-            }
+            Request::Change(id, change, condition) => self.change(Proposal { id, change: *change, condition }),
             Request::ClusterName => {
                 ready(&self.services.get().and_then(|services| services.cluster_name.borrow().clone()))
             }
@@ -101,12 +84,6 @@ impl RpcDispatcher {
         self.services
             .get()
             .map_or_else(|| ready(&None::<T>), |services| serve(services).map(|done| encode(&done)).boxed())
-    }
-
-    /// Returns whether a node is joining a cluster whose metadata has a pause, which an older release cannot read.
-    fn needs_newer_release(&self, node: NodeId) -> bool {
-        let Some(view) = self.services.get().map(|services| services.view.load()) else { return false };
-        view.pause.is_some() && view.nodes.get(&node).is_none_or(|member| member.instance.is_none())
     }
 
     fn change(&self, proposal: Proposal) -> BoxFuture<'static, Vec<u8>> {

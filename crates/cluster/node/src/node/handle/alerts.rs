@@ -6,7 +6,6 @@ use tollgate_alerts::sample::Sample;
 use tollgate_alerts::{AlertOptions, Applied as LedgerApplied, Attempt, Ledger, Silence, Vocabulary};
 use tollgate_metadata::change::{ChangeError, ChangeFailure};
 use tollgate_metadata::state::{Applied, Change};
-use tollgate_peers::messaging::wire::Feature;
 
 use super::Node;
 use crate::alerts::budget_holds::BudgetHolds;
@@ -34,14 +33,7 @@ impl Node {
 
 impl Alerts<'_> {
     /// Submits the node's measurements of the last second for alert evaluation.
-    pub fn observe(self, mut sample: Sample) {
-        // Older members can decode neither the count nor its alert.
-        if sample.proxy_rejections > 0 && !self.node.all_support(Feature::Counters) {
-            sample.proxy_rejections = 0;
-        }
-        if !self.node.all_support(Feature::PlainCounters) {
-            sample.rejected_commands.clear();
-        }
+    pub fn observe(self, sample: Sample) {
         self.node.samples.add(self.node.me, sample, 0);
     }
 
@@ -107,9 +99,7 @@ impl Alerts<'_> {
 
     /// Returns the names of the rules on the other live nodes that have receivers.
     pub async fn peer_rules(self) -> Vec<String> {
-        let may_respond = |node: &u64| {
-            *node != self.node.me && self.node.peers.is_alive(*node) && !self.node.census.lacks(*node, Feature::Regions)
-        };
+        let may_respond = |node: &u64| *node != self.node.me && self.node.peers.is_alive(*node);
         let nodes = self.node.view.load().nodes.keys().copied().filter(may_respond).collect();
         let responses = fetch_options(Arc::clone(&self.node.peers), nodes).await;
         responses

@@ -8,7 +8,7 @@ use futures::future::join_all;
 use tollgate_limiter::{BucketId, BucketStatus, Matched, Region};
 use tollgate_metadata::audit::BucketName;
 use tollgate_metadata::state::Change;
-use tollgate_peers::messaging::wire::{Feature, Request as PeerRequest};
+use tollgate_peers::messaging::wire::Request as PeerRequest;
 use tollgate_raft::NodeId;
 use tollgate_router::verdict::AcquireError;
 
@@ -134,14 +134,11 @@ impl Buckets<'_> {
     /// Refunds up to `matched.cost` units to an inline bucket without a receipt, and returns its new status.
     ///
     /// # Errors
-    /// Fails if the shard has no leader, or a node runs a release without credits. After [`AcquireError::Overdue`], the
+    /// Fails if the shard has no leader. After [`AcquireError::Overdue`], the
     /// units may have been refunded.
     pub async fn credit(self, matched: &Matched) -> Result<BucketStatus, AcquireError> {
         if let Some(status) = matched.limit.ban() {
             return Ok(status);
-        }
-        if !self.node.await_support(Feature::Counters).await {
-            return Err(AcquireError::Unavailable);
         }
 
         // The next request may reach another node before the invalidation from the leader does.

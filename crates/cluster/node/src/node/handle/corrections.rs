@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep};
 use tollgate_limiter::{Correction, Key, Matched, Region, Settled};
 use tollgate_metadata::audit::{BucketCorrection, BucketName};
 use tollgate_metadata::state::Change;
-use tollgate_peers::messaging::wire::{Feature, Request, WatchStep};
+use tollgate_peers::messaging::wire::{Request, WatchStep};
 use tollgate_raft::NodeId;
 use tollgate_router::verdict::AcquireError;
 
@@ -28,9 +28,6 @@ pub enum CorrectionError {
     /// No limit has this name.
     #[error("no such limit")]
     UnknownLimit,
-    /// A member could not apply or record the correction.
-    #[error("correcting a bucket requires every node to run a version that supports it")]
-    Upgrading,
     /// The bucket could not be read, so nothing was changed.
     #[error(transparent)]
     Unavailable(#[from] AcquireError),
@@ -78,7 +75,7 @@ impl Node {
         correction: Correction,
         ledger: Option<u64>,
     ) -> Result<Settled, CorrectionError> {
-        let matched = self.correctable(region, bucket).await?;
+        let matched = self.correctable(region, bucket)?;
         self.buckets().usage(matched.clone()).await?;
 
         // A separate task, so that a client disconnect cannot leave the correction without its record.
@@ -105,7 +102,7 @@ impl Node {
         &self,
         (region, bucket): (Option<&Region>, &BucketName),
     ) -> Result<BudgetUsage, CorrectionError> {
-        let matched = self.correctable(region, bucket).await?;
+        let matched = self.correctable(region, bucket)?;
         let (watch, began) = ((matched.bucket.key, self.environment.entropy.bits()), Instant::now());
         let measure = async {
             self.watch(watch, WatchStep::Begin).await?;
@@ -131,10 +128,7 @@ impl Node {
         drop(self.watch(usage.watch, WatchStep::End).await);
     }
 
-    async fn correctable(&self, region: Option<&Region>, bucket: &BucketName) -> Result<Matched, CorrectionError> {
-        if !self.await_support(Feature::Recovery).await {
-            return Err(CorrectionError::Upgrading);
-        }
+    fn correctable(&self, region: Option<&Region>, bucket: &BucketName) -> Result<Matched, CorrectionError> {
         self.matched(region, &bucket.limit, &bucket.prefix, &bucket.labels).ok_or(CorrectionError::UnknownLimit)
     }
 

@@ -8,7 +8,7 @@ use tollgate_limiter::Limit;
 use tollgate_metadata::change::ChangeError;
 use tollgate_metadata::limit_files::LimitFile;
 use tollgate_metadata::state::Change;
-use tollgate_peers::messaging::wire::{Feature, Request};
+use tollgate_peers::messaging::wire::Request;
 use tollgate_peers::timeouts::MAX_ROUND_TRIP;
 
 use super::Node;
@@ -25,7 +25,7 @@ impl Node {
     /// Returns what a new configuration of this node would replace.
     pub async fn applied_config(&self) -> AppliedConfig {
         let peers = self.peers.alive(self.meta.members()).into_iter();
-        let peers = peers.filter(|peer| *peer != self.me && !self.peer_lacks(*peer, Feature::Safeguards));
+        let peers = peers.filter(|peer| *peer != self.me);
         let name_at = |peer| self.peers.call::<Option<String>>(peer, &Request::ClusterName, MAX_ROUND_TRIP * 2);
         let peer_names = join_all(peers.map(name_at)).await.into_iter().flatten().flatten().collect();
         AppliedConfig {
@@ -43,23 +43,10 @@ impl Node {
         self.skipped_file().map(str::to_owned).into_iter().chain(self.region_doubt()).collect()
     }
 
-    /// Explains that the cluster has skipped this node's latest file, if that is so: it is outdated, or too new for a member.
+    /// Explains that the cluster has skipped this node's latest file, if that is so: it is outdated, or waits for the cluster version.
     pub fn skipped_file(&self) -> Option<&'static str> {
         let deferred = self.file.is_deferred.load(Ordering::Relaxed).then_some(DEFERRED_FILE);
         deferred.or(self.file.is_stale.load(Ordering::Relaxed).then_some(STALE_FILE))
-    }
-
-    /// Gives unchanged selectors the form in which they are stored. A network that an older release has accepted then
-    /// neither delays the file nor prevents a rollback.
-    pub(super) fn keep_stored_selectors(&self, file: &mut LimitFile) {
-        self.meta.state().read(|state| {
-            for limit in &mut file.limits {
-                let mut stored = state.stored_definitions(self.me, &limit.name);
-                if let Some(stored) = stored.find(|stored| stored.selectors == limit.selectors) {
-                    limit.selectors.clone_from(&stored.selectors);
-                }
-            }
-        });
     }
 
     /// Applies the configured limits that changed since this node last applied its file. Logs and skips an outdated
@@ -68,9 +55,7 @@ impl Node {
     /// # Errors
     /// Fails if there are too many limits, or the metadata group cannot commit.
     pub async fn apply_file(&self, mut file: LimitFile) -> Result<(), ChangeError> {
-        self.keep_stored_selectors(&mut file);
         self.omit_ignored(&mut file).await?;
-        self.check_readable(&file.limits).await?;
         let is_first = !self.meta.state().read(|state| state.has_file_of(self.me));
         let configured: BTreeSet<_> = file.limits.iter().map(|limit| &limit.name).collect();
         let removed: Vec<_> = self.meta.state().read(|state| {

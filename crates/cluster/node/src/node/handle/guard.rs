@@ -7,11 +7,11 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tollgate_adaptive::Mode;
 use tollgate_limiter::Key;
-use tollgate_metadata::change::{ChangeError, ChangeFailure};
+use tollgate_metadata::change::ChangeError;
 use tollgate_metadata::guard::{BreakerRecord, Guard, GuardEntry};
 use tollgate_metadata::size_overrides::SizeBounds;
 use tollgate_metadata::state::Change;
-use tollgate_peers::messaging::wire::{Feature, PeerPart};
+use tollgate_peers::messaging::wire::PeerPart;
 use tollgate_raft::NodeId;
 use tollgate_raft::codec::encode;
 use tollgate_router::token;
@@ -36,11 +36,6 @@ impl Node {
         let mut changes = self.meta.state().changes();
         changes.mark_unchanged();
         move || changes.has_changed().unwrap_or(false)
-    }
-
-    /// Returns whether a peer is known to lack the lane messages of revision 4.
-    pub fn has_older_lanes(&self, peer: NodeId) -> bool {
-        self.peer_lacks(peer, Feature::ServiceExtensions)
     }
 
     /// Encodes a value as a signed token for a client.
@@ -108,12 +103,8 @@ impl Guards<'_> {
     /// Sets or removes the size bounds of a lane.
     ///
     /// # Errors
-    /// Returns [`ChangeError::Superseded`] if too many lanes have bounds. Also fails if a member runs an older version,
-    /// or if the metadata group cannot commit.
+    /// Returns [`ChangeError::Superseded`] if too many lanes have bounds. Also fails if the metadata group cannot commit.
     pub async fn set_size_bounds(self, lane: String, to: Option<SizeBounds>) -> Result<(), ChangeError> {
-        if !self.node.await_support(Feature::Surveys).await {
-            return Err(ChangeError::Unavailable(ChangeFailure::OlderSizingPeer));
-        }
         self.node.guards().change(GuardEntry::Bounds { lane, to }).await
     }
 

@@ -39,7 +39,7 @@ impl Node {
         let ignored = IgnoredLimits(configured.iter().filter(is_ignored).cloned().collect());
 
         if ignored != before {
-            ignored.save(storage).await?;
+            ignored.save(storage, self.cluster_version()).await?;
         }
         Ok(ignored.0)
     }

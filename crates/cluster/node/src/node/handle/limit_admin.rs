@@ -34,16 +34,14 @@ impl LimitAdmin<'_> {
     /// # Errors
     /// Also fails with [`ChangeError::Superseded`] if the condition does not hold.
     pub async fn put_if(self, limit: Limit, condition: Option<Unchanged>) -> Result<bool, ChangeError> {
-        self.node.check_readable(std::slice::from_ref(&limit)).await?;
         Ok(self.node.changes.change_if(Change::PutLimit(limit), condition).await? == Applied::Created)
     }
 
-    /// Puts the limits in order, unless a member could not enforce one of them.
+    /// Puts the limits in order.
     ///
     /// # Errors
     /// As [`LimitAdmin::put`]. The limits before a failed one stay.
     pub async fn put_all(self, limits: Vec<Limit>) -> Result<(), ChangeError> {
-        self.node.check_readable(&limits).await?;
         for limit in limits {
             self.node.changes.change(Change::PutLimit(limit)).await?;
         }

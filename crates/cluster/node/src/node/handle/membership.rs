@@ -1,23 +1,15 @@
 //! The node's API for changing cluster membership.
 
-use std::time::Duration;
-
-use futures::future::join_all;
 use tollgate_metadata::audit::{AuditEntry, Author};
-use tollgate_metadata::change::{ChangeError, ChangeFailure};
+use tollgate_metadata::change::ChangeError;
 use tollgate_metadata::history::MAX_REPLICATION;
 use tollgate_metadata::join_tokens::JoinTokenUse;
 use tollgate_metadata::removal::{self, RemovalRisk};
-use tollgate_metadata::sharing::Sharing;
 use tollgate_metadata::state::{Applied, Change, Duty};
-use tollgate_peers::messaging::wire::{Feature, Request};
 use tollgate_raft::NodeId;
 
 use super::Node;
 use crate::node::author::acting_for;
-
-/// A node that does not report its revision within this time counts as down.
-const REVISION_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Changes the nodes of the cluster and its replication.
 #[derive(Clone, Copy)]
@@ -29,14 +21,6 @@ impl Node {
     /// Returns the handle that changes the nodes of the cluster and its replication.
     pub fn membership(&self) -> Membership<'_> {
         Membership { node: self }
-    }
-
-    /// Commits a change of encoding extension 10.
-    pub(crate) async fn change_extended(&self, change: Change) -> Result<Applied, ChangeError> {
-        if !self.await_support(Feature::Recovery).await {
-            return Err(ChangeError::Unavailable(ChangeFailure::OlderRecoveryPeer));
-        }
-        self.changes.change(change).await
     }
 
     /// Reads this node's copy of the audit trail, oldest entry first.
@@ -85,43 +69,9 @@ impl Membership<'_> {
 
         // This node may have learned of the removal only with that change.
         if is_leaving() {
-            if !self.node.await_support(Feature::Safeguards).await {
-                return Err(ChangeError::Unavailable(ChangeFailure::OlderRemovalPeer));
-            }
             self.node.changes.change(Change::CancelRemoval(node)).await?;
         }
         Ok(())
-    }
-
-    /// Ends the possibility of a rollback, and lets shards share groups. Returns `false` if that was already done.
-    ///
-    /// # Errors
-    /// Fails unless every node is up, can write and supports shared groups, or if the metadata group cannot commit.
-    pub async fn finalize_upgrade(self) -> Result<bool, ChangeError> {
-        if self.node.membership().is_finalized() {
-            return Ok(false);
-        }
-
-        // A node that has just stopped may be in the middle of a rollback, so earlier reports do not count.
-        let (me, nodes) =
-            (self.node.peers.me(), self.node.meta.state().read(|state| Vec::from_iter(state.nodes().keys().copied())));
-        let unless_upgraded = async |node| {
-            let has_responded = self.node.peers.call::<u32>(node, &Request::Revision, REVISION_TIMEOUT).await.is_ok();
-            (!has_responded || self.node.peer_lacks(node, Feature::SharedGroups)).then_some(node)
-        };
-        let others = nodes.into_iter().filter(|node| *node != me);
-        if let Some(node) = join_all(others.map(unless_upgraded)).await.into_iter().flatten().next() {
-            return Err(ChangeError::Unavailable(ChangeFailure::OlderSharingPeer(node)));
-        }
-        if let Some(node) = self.node.probe_members().await.disk_faults.into_keys().next() {
-            return Err(ChangeError::Unavailable(ChangeFailure::FaultyDisk(node)));
-        }
-        Ok(self.node.changes.change(Change::ShareGroups).await? == Applied::Created)
-    }
-
-    /// Returns whether shards share groups, as they do in a new cluster and after [`Membership::finalize_upgrade`].
-    pub fn is_finalized(self) -> bool {
-        self.node.meta.state().read(|state| state.sharing() != Sharing::Off)
     }
 
     /// Returns the number of replicas that each shard and job group has once there are as many nodes.
@@ -132,17 +82,10 @@ impl Membership<'_> {
     /// Changes the replication factor. The replicas then follow, one group at a time. Returns `false` if it is unchanged.
     ///
     /// # Errors
-    /// Fails if a member is too old, or the metadata group cannot commit.
+    /// Fails if the metadata group cannot commit.
     pub async fn set_replication(self, replication: u32) -> Result<bool, ChangeError> {
         assert!((1..=MAX_REPLICATION).contains(&replication), "invalid replication factor {replication}");
-        if self.node.has_lease()
-            && replication == self.node.membership().replication()
-            && self.node.history().replication.is_none()
-        {
-            // An entry would end the rollback for nothing.
-            return Ok(false);
-        }
-        Ok(self.node.change_extended(Change::SetReplication(replication)).await? == Applied::Created)
+        Ok(self.node.changes.change(Change::SetReplication(replication)).await? == Applied::Created)
     }
 
     /// Starts or stops draining a node. A draining node transfers its leaderships.

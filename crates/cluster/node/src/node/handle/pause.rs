@@ -18,7 +18,6 @@ impl Node {
     /// # Errors
     /// Fails if the metadata group cannot commit.
     pub async fn resume_cluster(&self) -> Result<bool, ChangeError> {
-        // Older releases cannot read the entry. They are members only of clusters that were never paused.
         Ok(self.is_paused() && self.changes.change(Change::Resume(self.wall_ms())).await? == Applied::Created)
     }
 }

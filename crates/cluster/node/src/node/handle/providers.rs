@@ -4,13 +4,11 @@ use std::sync::Arc;
 
 use tollgate_limiter::Limit;
 use tollgate_llm::{CacheScope, Catalog, Configured, Provider, Route};
-use tollgate_metadata::change::{ChangeError, ChangeFailure};
+use tollgate_metadata::change::ChangeError;
 use tollgate_metadata::provider_change::{ProviderChange, ProviderUpdate};
 use tollgate_metadata::state::{Applied, Change};
-use tollgate_peers::messaging::wire::Feature;
 
 use super::Node;
-use super::first_file::{POLL, POLLS};
 
 /// Changes LLM providers and routes.
 #[derive(Clone, Copy)]
@@ -86,20 +84,6 @@ impl Providers<'_> {
     }
 
     async fn change_provider(self, change: ProviderChange) -> Result<bool, ChangeError> {
-        if change.is_extended() {
-            self.node.providers().check_llm_extensions().await?;
-        }
         Ok(self.node.changes.change(Change::Provider(change)).await? == Applied::Created)
-    }
-
-    /// Fails unless all members can decode extension 3. Nodes that have just started get a moment to check in.
-    async fn check_llm_extensions(self) -> Result<(), ChangeError> {
-        for _ in 0..POLLS {
-            if self.node.all_support(Feature::LlmExtensions) || self.node.catalog().is_extended() {
-                return Ok(());
-            }
-            tokio::time::sleep(POLL).await;
-        }
-        Err(ChangeError::Unavailable(ChangeFailure::OlderLlmPeer))
     }
 }

@@ -5,11 +5,6 @@ use tollgate_limiter::Key;
 use super::Node;
 
 impl Node {
-    /// Returns whether a member is known to run release `29a42c8`.
-    pub fn has_older_peer(&self) -> bool {
-        self.census.has_older_peer()
-    }
-
     /// Returns whether the metadata group's quorum is lost, so that every limit follows its `on_unavailable`.
     pub fn lacks_metadata_quorum(&self) -> bool {
         !self.has_lease() && self.quorums.is_meta_absent()

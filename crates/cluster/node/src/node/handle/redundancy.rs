@@ -11,8 +11,7 @@ use tollgate_metadata::state::Duty;
 use tollgate_metadata::survival::{Observed, Survival};
 use tollgate_metadata::view::View;
 use tollgate_peers::census::DISK_STALL;
-use tollgate_peers::messaging::client::PeerError;
-use tollgate_peers::messaging::wire::{Feature, Pong, Request};
+use tollgate_peers::messaging::wire::{Pong, Request};
 use tollgate_peers::timeouts::MAX_ROUND_TRIP;
 use tollgate_raft::NodeId;
 
@@ -74,21 +73,13 @@ impl Node {
     }
 
     /// Returns the fault of a node's disk, or `None` if the node does not respond.
-    async fn probe_disk_of(&self, node: NodeId) -> Option<Option<DiskFault>> {
+    pub(super) async fn probe_disk_of(&self, node: NodeId) -> Option<Option<DiskFault>> {
         if node == self.me {
             return Some(self.census.probe_disk().await);
         }
-        let announced = || self.reporter.routes.is_draining(node).then_some(DiskFault::Unspecified);
-        if self.peer_lacks(node, Feature::FaultHandling) {
-            return Some(announced());
-        }
         tokio::select! {
             biased;
-            response = self.peers.call(node, &Request::ProbeDisk, PROBE_TIMEOUT) => match response {
-                Ok(fault) => Some(fault),
-                Err(PeerError::Undecodable(_)) => Some(announced()),
-                Err(PeerError::Call(_)) => None,
-            },
+            response = self.peers.call(node, &Request::ProbeDisk, PROBE_TIMEOUT) => response.ok(),
             () = wait_until_down(&self.peers, node) => None,
         }
     }
@@ -98,7 +89,7 @@ impl Node {
         if self.is_location_pending() {
             survival.is_balanced = false;
             let reason = self.region_doubt();
-            let reason = reason.as_deref().unwrap_or("that needs a quorum, and a version with regions on every node");
+            let reason = reason.as_deref().unwrap_or("that needs a quorum");
             survival.risks.push(format!("the location of node {} is not registered yet; {reason}", self.me));
         }
         survival

@@ -11,7 +11,6 @@ use tollgate_metadata::home_shards::MAX_REGIONS;
 use tollgate_metadata::location::Location;
 use tollgate_metadata::state::{Change, Duty};
 use tollgate_peers::groups::group_of;
-use tollgate_peers::messaging::wire::Feature;
 use tollgate_raft::NodeId;
 
 use super::Node;
@@ -100,12 +99,9 @@ impl Node {
         if self.checks_region && !self.has_lease() || self.region_doubt().is_some() {
             return Ok(());
         }
-        let is_extended = self.meta.state().read(|state| state.topology().is_used() || state.limits().has_regional());
-        if is_extended || self.all_support(Feature::Regions) {
-            let (node, instance, location) = (self.me, self.own.instance, self.location.clone());
-            self.changes.change(Change::Locate { node, instance, location }).await?;
-            tracing::info!(node, location = %self.location, "registered location");
-        }
+        let (node, instance, location) = (self.me, self.own.instance, self.location.clone());
+        self.changes.change(Change::Locate { node, instance, location }).await?;
+        tracing::info!(node, location = %self.location, "registered location");
         Ok(())
     }
 

@@ -55,6 +55,7 @@ impl Node {
             tokio::select! {
                 biased;
                 outdated = census.outdated() => Err(census.mark_outdated(outdated).await.into()),
+                too_old = census.outnumbered() => Err(too_old.into()),
                 started = Box::pin(Self::start_groups(options, hosting)) => started,
             }
         })
@@ -75,6 +76,7 @@ impl Node {
         let forming_alone = options.forming == Bootstrap::Alone && node.view.load().nodes.len() == 1;
         if forming_alone {
             wait_for_leader("every shard", || node.reporter.check_serving().is_ok()).await?;
+            node.try_finalize().await;
             node.update_http(&options.http).await?;
             node.update_location().await?;
             if node.accepts_file(&options.startup).await {
@@ -91,6 +93,7 @@ impl Node {
             });
         }
         tokio::spawn(Self::maintain_location(Arc::downgrade(&node)));
+        tokio::spawn(Self::finalize_when_possible(Arc::downgrade(&node)));
 
         Ok(node)
     }

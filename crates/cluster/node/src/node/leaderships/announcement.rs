@@ -16,13 +16,6 @@ pub(crate) struct Announcement {
     pub(crate) invalidations: Vec<Invalidations>,
 }
 
-impl Announcement {
-    /// Returns whether each group serves its own shard, which is all that an older release understands.
-    pub(crate) fn has_only_own_shards(&self) -> bool {
-        self.leads.iter().map(|led| ShardClaim::own(led.group)).eq(self.claims.iter().copied())
-    }
-}
-
 impl Leaderships {
     /// Returns the leaderships to announce to peers, excluding those being handed over.
     pub(crate) fn announced(&self) -> Announcement {
@@ -35,8 +28,7 @@ impl Leaderships {
             let claims: Vec<ShardClaim> = served.chain(moving).collect();
 
             // An empty group is announced too, because shards may move there.
-            let is_shared = led.group.shard().is_some_and(|group| group.state().is_shared());
-            if claims.is_empty() && !(is_shared && !self.is_stopping && led.is_held()) {
+            if claims.is_empty() && !(led.group.shard().is_some() && !self.is_stopping && led.is_held()) {
                 continue;
             }
 

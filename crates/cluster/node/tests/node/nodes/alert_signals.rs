@@ -100,27 +100,19 @@ async fn samples_go_only_to_the_leader_which_notices_a_silent_node() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn proxy_rejections_are_reported_only_if_every_node_can_decode_them() {
+async fn the_proxy_rejections_of_a_follower_fire() {
     let cluster = watching(3, Vec::new(), Signal::ProxyRejected, 0.5).await;
     let rejecting = |id| Sample { proxy_rejections: 9 * u64::from(id == cluster.roles()[1]), ..Sample::default() };
-    for (revision, firing) in [(Some(7), 0), (None, 1)] {
-        cluster.wires.state().revision = revision;
-        cluster.run(1_500).await;
-        assert_eq!(observe(&cluster, 4, rejecting).await, firing);
-    }
+    assert_eq!(observe(&cluster, 4, rejecting).await, 1);
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_rejected_command_fires_once_every_node_can_decode_it_and_resolves_after_a_minute() {
+async fn one_rejected_command_fires_and_resolves_after_a_minute() {
     let cluster = watching(3, Vec::new(), Signal::CommandRejected, 0.0).await;
     let labels = Labels::from([("command".to_owned(), "ZADD".to_owned())]);
-    for (revision, firing) in [(Some(18), 0), (None, 1)] {
-        cluster.wires.state().revision = revision;
-        cluster.run(1_500).await;
-        let sample = Sample { rejected_commands: vec![(labels.clone(), 1)], ..Sample::default() };
-        cluster.nodes[&cluster.roles()[1]].alerts().observe(sample);
-        assert_eq!(observe(&cluster, 4, idle).await, firing);
-    }
+    let sample = Sample { rejected_commands: vec![(labels.clone(), 1)], ..Sample::default() };
+    cluster.nodes[&cluster.roles()[1]].alerts().observe(sample);
+    assert_eq!(observe(&cluster, 4, idle).await, 1);
 
     let subjects = |ledger: &Ledger| Vec::from_iter(ledger.standing().map(|(subject, _)| subject.labels.clone()));
     assert_eq!(cluster.nodes[&1].alerts().read(subjects), [labels]);
@@ -128,13 +120,9 @@ async fn one_rejected_command_fires_once_every_node_can_decode_it_and_resolves_a
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_offers_its_peers_only_the_rules_that_all_can_decode() {
+async fn a_node_offers_its_peers_its_rules() {
     let cluster = watching(3, Vec::new(), Signal::CommandRejected, 0.0).await;
-    for (revision, rules) in [(Some(18), 0), (None, 2)] {
-        cluster.wires.state().revision = revision;
-        cluster.run(1_500).await;
-        assert_eq!(cluster.nodes[&1].alerts().peer_rules().await.len(), rules);
-    }
+    assert_eq!(cluster.nodes[&1].alerts().peer_rules().await.len(), 2);
 }
 
 #[tokio::test(start_paused = true)]

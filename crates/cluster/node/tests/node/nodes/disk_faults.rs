@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use futures::future::join_all;
-use tollgate_node::{ChangeError, ChangeFailure, Feature, RemovalRisk};
+use tollgate_node::RemovalRisk;
 use tollgate_storage::StorageHealth;
 
 use super::cluster::Cluster;
@@ -36,20 +36,6 @@ async fn every_node_names_a_faulty_disk_of_an_idle_cluster_until_it_recovers() {
         // Probes share a write for half a second.
         cluster.run(500).await;
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_older_node_does_not_count_while_it_announces_that_it_must_not_lead() {
-    let cluster = Cluster::new(3, Vec::new());
-    cluster.wires.state().revision = Some(Feature::ExtendedMatching as u32);
-    let cluster = cluster.started().await;
-    cluster.run(3_000).await;
-    assert_eq!(cluster.timed(cluster.nodes[&1].absences()).await.0, Vec::<String>::new());
-
-    cluster.storage(3).set_health(Some(StorageHealth::Full { reason: "test".into() }));
-    cluster.run(1_000).await;
-    let absences = cluster.timed(cluster.nodes[&1].absences()).await.0;
-    assert!(matches!(&absences[..], [only] if only.contains("node 3") && only.contains("older")), "{absences:?}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -105,16 +91,4 @@ async fn probes_share_a_write_but_see_a_full_disk_immediately() {
 
     cluster.storage(3).set_health(Some(StorageHealth::Full { reason: "test".into() }));
     assert_eq!(cluster.timed(probe()).await.0, 0);
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_upgrade_is_not_finalized_while_a_disk_is_full() {
-    let cluster = Cluster::settled(3, Vec::new(), |options| options.startup.has_own_groups = true).await;
-    let finalize = async || cluster.timed(cluster.nodes[&1].membership().finalize_upgrade()).await.0;
-    cluster.storage(3).set_health(Some(StorageHealth::Full { reason: "test".into() }));
-    assert_eq!(finalize().await, Err(ChangeError::Unavailable(ChangeFailure::FaultyDisk(3))));
-
-    cluster.storage(3).set_health(None);
-    cluster.run(3_000).await;
-    assert_eq!(finalize().await, Ok(true));
 }

@@ -1,13 +1,12 @@
 //! Tests the spend ledger's durability and stored format.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use tollgate_kv::{MemoryStore, Read as _};
 use tollgate_ledger::{
     LedgerFound, LedgerQuery, Outbox, PinId, ResponsePin, SpendAmount, SpendDimension, SpendLabels, SpendQuery,
 };
-use tollgate_node::{Feature, LedgerError, LedgerWriter, NodeId, decode};
+use tollgate_node::{LedgerError, LedgerWriter, NodeId, decode};
 
 use super::cluster::{Cluster, took};
 
@@ -58,19 +57,11 @@ async fn a_standalone_node_reports_unflushed_spend_and_recovers_it_after_a_crash
 
 #[tokio::test(start_paused = true)]
 async fn the_ledger_starts_after_a_restart_with_one_node_down() {
-    let is_supported = |cluster: &Cluster| cluster.nodes.values().all(|node| node.all_support(Feature::LlmExtensions));
     let mut cluster = Cluster::start_with_jobs(3, 1).await;
-    cluster.until("all nodes have checked in", is_supported).await;
-
-    // The census saves twice a second on this runtime. Short sleeps let it run even if the process stalls.
-    for _ in 0..12 {
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
     for node in 1..=3 {
         cluster.kill(node).await;
     }
     cluster.start_nodes(&[1, 2]).await;
-    cluster.until("the revision of node 3 is known", is_supported).await;
 
     let writer = writer(&cluster, 1);
     record(&writer, 3);

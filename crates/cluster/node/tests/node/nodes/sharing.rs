@@ -1,12 +1,11 @@
-//! Tests shards that share groups: finalizing an upgrade, and moves that meet other changes.
+//! Tests shards that share groups: their moves, and the limits of one caller.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::future::join;
 use tokio::time::{Instant, sleep};
-use tollgate_limiter::Limit;
-use tollgate_node::{ChangeError, ChangeFailure, Event, NodeOptions};
+use tollgate_node::Event;
 
 use super::cluster::{Cluster, slow};
 use crate::harness::{SECOND, limit, request, token_bucket, user};
@@ -34,32 +33,8 @@ fn has_sealed(cluster: &Cluster) -> bool {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_upgrade_is_finalized_only_while_every_node_is_up_and_upgraded() {
-    let mut cluster = Cluster::settled(3, vec![slow("a")], |options| options.startup.has_own_groups = true).await;
-    let finalize = async |cluster: &Cluster| cluster.timed(cluster.nodes[&1].membership().finalize_upgrade()).await.0;
-    let rejected = |node| Err(ChangeError::Unavailable(ChangeFailure::OlderSharingPeer(node)));
-    spend(&cluster).await;
-
-    cluster.wires.state().revision = Some(13);
-    cluster.run(2_000).await;
-    assert_eq!(finalize(&cluster).await, rejected(2));
-    cluster.wires.state().revision = None;
-    cluster.run(2_000).await;
-    cluster.stop(3).await;
-    assert_eq!(finalize(&cluster).await, rejected(3));
-
-    cluster.start_nodes(&[3]).await;
-    cluster.run(4_000).await;
-    assert!(!has_sealed(&cluster));
-    assert_eq!([finalize(&cluster).await, finalize(&cluster).await], [Ok(true), Ok(false)]);
-    check_spent(&cluster).await;
-    assert!(has_sealed(&cluster));
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_shard_that_moves_in_several_pieces_keeps_its_usage() {
-    let configure = |options: &mut NodeOptions| (options.shards, options.startup.has_own_groups) = (4, true);
-    let cluster = Cluster::settled(3, vec![slow("a")], configure).await;
+    let mut cluster = Cluster::settled(3, vec![slow("a")], |_| ()).await;
     spend(&cluster).await;
 
     // A piece has 256 KiB, and a bucket more than 24 bytes.
@@ -70,9 +45,9 @@ async fn a_shard_that_moves_in_several_pieces_keeps_its_usage() {
         assert!(verdicts.iter().all(|verdict| verdict.as_ref().is_ok_and(|verdict| verdict.allowed)));
     }
 
-    cluster.timed(cluster.nodes[&1].membership().finalize_upgrade()).await.0.unwrap();
+    cluster.join(4).await;
+    cluster.timed(cluster.until("a shard is sealed", has_sealed)).await;
     check_spent(&cluster).await;
-    assert!(has_sealed(&cluster));
 }
 
 #[tokio::test(start_paused = true)]
@@ -120,31 +95,6 @@ async fn the_limits_of_a_user_share_a_shard_in_a_new_cluster() {
         shards.insert(buckets[0].0);
     }
     assert!(shards.len() > 4, "{shards:?}");
-}
-
-#[tokio::test(start_paused = true)]
-async fn only_limits_created_after_finalizing_share_a_shard_and_all_keep_their_usage() {
-    let mut cluster = Cluster::settled(3, vec![slow("a")], |options| options.startup.has_own_groups = true).await;
-    cluster.timed(cluster.nodes[&1].limit_admin().put(slow("b"))).await.0.unwrap();
-    spend(&cluster).await;
-    cluster.timed(cluster.nodes[&1].membership().finalize_upgrade()).await.0.unwrap();
-    for limit in [Limit { max_debt: Some(1), ..slow("b") }, slow("c"), slow("d")] {
-        cluster.timed(cluster.nodes[&2].limit_admin().put(limit)).await.0.unwrap();
-    }
-
-    let (full, mut is_any_apart) = (slow("a").algorithm.capacity(), false);
-    for spent in 1..=2 {
-        cluster.run(8_000).await;
-        for user in 0..USERS {
-            let [a, b, c, d] = spend_everywhere(&cluster, user).await[..] else { panic!("four limits match") };
-            assert_eq!([a.1, b.1, c.1], [full - spent - 1, full - spent - 1, full - spent], "user {user}");
-            assert_eq!(c, d, "user {user}");
-            is_any_apart |= a.0 != b.0;
-        }
-        cluster.stop(3).await;
-        cluster.start_nodes(&[3]).await;
-    }
-    assert!(is_any_apart);
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,5 +1,6 @@
 //! Tests startups that must wait, retry or fail.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::timeout;
@@ -121,7 +122,9 @@ async fn a_joiner_finds_the_leader_through_a_follower_and_adopts_the_shard_count
     cluster.configure = |options| options.startup.fixed.shards = Some(9);
     let restarted = cluster.try_start(other, cluster.as_founder()).await;
     assert!(matches!(restarted, Err(StartError::OtherSetting { key: "cluster.shards", configured: 9, created: 4 })));
-    assert!(!is_unmigrated_cluster(cluster.storage(other)).await.expect("memory does not fail"));
+    assert!(
+        !is_unmigrated_cluster(&(Arc::new(cluster.storage(other).clone()) as _)).await.expect("memory does not fail")
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -164,18 +167,11 @@ async fn a_node_is_not_ready_until_its_file_is_applied() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn locations_are_registered_once_every_node_supports_them() {
+async fn the_founders_register_their_locations() {
     let mut cluster = Cluster::new(3, Vec::new());
     cluster.configure = |options| options.location.region = Some(format!("r{}", options.identity.node));
-    cluster.wires.state().revision = Some(9);
     let cluster = cluster.started().await;
     let node = &cluster.nodes[&2];
-    cluster.run(3_000).await;
-    assert!(
-        node.home_shards("r2").is_empty() && node.survival().risks.iter().any(|risk| risk.contains("not registered"))
-    );
-
-    cluster.wires.state().revision = None;
     cluster.run(8_000).await;
     assert_eq!((node.location().region.as_deref(), node.survival().is_balanced), (Some("r2"), true));
     assert_eq!(node.limit_admin().put(Limit { scope: Scope::Region, ..slow("a") }).await, Ok(true));
@@ -198,11 +194,11 @@ async fn an_identity_in_encoding_3_is_rewritten_at_startup() {
         let identity = || storage.metadata(GroupId(0), MetadataKey::Identity).expect("an identity");
         batch.put_metadata(GroupId(0), MetadataKey::Identity, [&[3], &identity()[1..]].concat());
         storage.write(batch).await.expect("memory does not fail");
-        assert_eq!(is_unmigrated_cluster(&storage).await.ok(), Some(nodes > 1));
+        assert_eq!(is_unmigrated_cluster(&(Arc::new(storage.clone()) as _)).await.ok(), Some(nodes > 1));
 
         let logs = Logs::capture();
         cluster.start_nodes(&[1]).await;
-        assert_eq!((identity()[0], logs.take("migrating data")), (tollgate_node::ENCODING_VERSION, 1));
+        assert_eq!((identity()[0], logs.take("migrating the data directory")), (tollgate_node::ENCODING_VERSION, 1));
     }
 }
 

@@ -1,11 +1,11 @@
-//! A transport that drops selected frames, imitates older releases, and records what nodes do with it.
+//! A transport that drops selected frames, imitates other releases, and records what nodes do with it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
-use tollgate_node::decode;
+use tollgate_migration::{read_notice, read_request};
 use tollgate_peers::messaging::wire::{Notice, Request};
 use tollgate_transport::{HelloRejection, MemoryTransport, NodeId, PeerAddress, Transport};
 
@@ -24,8 +24,8 @@ pub(crate) struct WireState {
     pub(crate) cut: BTreeSet<(u64, u64)>,
     /// Messages are lost if their description starts with one of these.
     pub(crate) lost: Vec<String>,
-    /// The revision that every node reports to its peers.
-    pub(crate) revision: Option<u32>,
+    /// The cluster version that a node reports to its peers instead of its own.
+    pub(crate) versions: BTreeMap<u64, u32>,
     pub(crate) refusals: BTreeMap<u64, HelloRejection>,
     /// Descriptions such as `Lease 2>1` or `reconnect 1>3`.
     pub(crate) log: Vec<String>,
@@ -74,23 +74,23 @@ impl Wire {
 
 fn kind_of(frame: &[u8]) -> Option<&'static str> {
     Some(match frame[0] {
-        REQUEST => match decode(&frame[HEADER_BYTES..]).ok()? {
+        REQUEST => match read_request(&frame[HEADER_BYTES..]).ok()??.0 {
             Request::Raft(_) => "Raft",
             Request::Lease { .. } => "Lease",
             Request::Change(..) => "Change",
             Request::Move(..) => "Move",
             Request::Import(_) => "Import",
             Request::Jobs(..) => "Jobs",
-            Request::CheckInAt(..) => "CheckIn",
-            Request::Revision => "Revision",
+            Request::CheckIn(..) => "CheckIn",
+            Request::Version => "Version",
             Request::InvalidateDenial(_) => "Invalidate",
             Request::AlertOptions => "AlertOptions",
             Request::Notify(_) => "Notify",
             Request::BudgetHolds => "BudgetHolds",
             _ => return None,
         },
-        NOTICE => match decode(&frame[HEADER_BYTES..]).ok()? {
-            Notice::Status { .. } | Notice::SharedStatus { .. } => "Status",
+        NOTICE => match read_notice(&frame[HEADER_BYTES..]).ok()?? {
+            Notice::Status { .. } => "Status",
             Notice::InvalidateDenial { .. } => "Refunded",
             Notice::Sample { .. } => "Sample",
             _ => return None,
@@ -106,13 +106,13 @@ impl Transport for Wire {
             return;
         }
 
-        // A check-in and its response both end with the sender's revision, and so does the response to `Revision`.
+        // A check-in and its response both end with the sender's version, and so does the response to `Version`.
         let mut state = self.wires.state();
         let is_response = frame[0] == RESPONSE && state.check_ins.remove(&(to.0, call.clone()));
-        let is_awaited = matches!(kind, Some("CheckIn" | "Revision")) && state.check_ins.insert((self.me, call));
+        let is_awaited = matches!(kind, Some("CheckIn" | "Version")) && state.check_ins.insert((self.me, call));
         let is_request = is_awaited && kind == Some("CheckIn");
-        if let Some(revision) = state.revision.filter(|_| is_request || is_response) {
-            frame = [&frame[..frame.len() - 4], &revision.to_le_bytes()].concat().into();
+        if let Some(version) = state.versions.get(&self.me).filter(|_| is_request || is_response) {
+            frame = [&frame[..frame.len() - 4], &version.to_le_bytes()].concat().into();
         }
         self.inner.send(to, frame);
     }

@@ -69,12 +69,7 @@ impl Leaders {
             }
             (("lost", _), _) => BucketResult::UNAVAILABLE.into(),
             (("overloaded", _), _) => BucketResult::OVERLOADED.into(),
-            (
-                scripted,
-                ShardRequest::Acquire(acquire)
-                | ShardRequest::AcquireFrom(acquire, _)
-                | ShardRequest::Queue(acquire, ..),
-            ) => self.decide(scripted, acquire, node).into(),
+            (scripted, ShardRequest::Acquire(acquire, ..)) => self.decide(scripted, acquire, node).into(),
             (scripted, ShardRequest::Check(acquire, _)) => {
                 self.decide(scripted, &Acquire { cost: 0, ..*acquire }, node).into()
             }
@@ -89,22 +84,15 @@ impl Leaders {
             | ShardRequest::StillWaits(bucket)
             | ShardRequest::Reset(bucket, _)
             | ShardRequest::Correct(bucket, ..) => Some(*bucket),
-            ShardRequest::Refund(receipt)
-            | ShardRequest::Return(receipt, _)
-            | ShardRequest::Renew(receipt, _)
-            | ShardRequest::Cancel(_, receipt) => Some(receipt.bucket),
-            ShardRequest::Release(hold) | ShardRequest::Confirm(hold) | ShardRequest::Keep(hold) => {
-                self.holds.get(hold).copied()
+            ShardRequest::Refund(receipt) | ShardRequest::Return(receipt, _) | ShardRequest::Renew(receipt, _) => {
+                Some(receipt.bucket)
             }
+            ShardRequest::Release(hold) | ShardRequest::Confirm(hold) => self.holds.get(hold).copied(),
             ShardRequest::Settle(settlement) => Some(settlement.receipt.bucket),
             ShardRequest::Credit(credit) => Some(credit.bucket()),
             ShardRequest::Count(step) => self.names.keys().copied().find(|bucket| bucket.key == step.keys[0].key),
             ShardRequest::AcquireAll(parts) => Some(parts[0].acquire.bucket),
-            ShardRequest::Acquire(acquire)
-            | ShardRequest::AcquireFrom(acquire, _)
-            | ShardRequest::AcquirePart(acquire, ..)
-            | ShardRequest::Queue(acquire, ..)
-            | ShardRequest::Check(acquire, _) => Some(acquire.bucket),
+            ShardRequest::Acquire(acquire, ..) | ShardRequest::Check(acquire, _) => Some(acquire.bucket),
         }
     }
 
@@ -123,12 +111,8 @@ impl Leaders {
             "too_large" => Outcome::Refused(Refusal::NeverFits { capacity: 1 }),
             _ => panic!("{kind} is no response to an acquire"),
         };
-        let held = acquire.hold.filter(|_| kind == "ok" && acquire.cost > 0).map(|id| Held {
-            id,
-            holder,
-            expires: true,
-            before: None,
-        });
+        let held =
+            acquire.hold.filter(|_| kind == "ok" && acquire.cost > 0).map(|id| Held { id, holder, before: None });
         self.holds.extend(held.map(|held| (held.id, acquire.bucket)));
         BucketResult { held, ..BucketResult::decided(outcome, now) }
     }

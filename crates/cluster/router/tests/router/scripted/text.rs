@@ -8,9 +8,8 @@ use tollgate_shard::{Acquire, Seniority, ShardRequest};
 
 pub(super) fn request(request: &ShardRequest) -> String {
     match request {
-        ShardRequest::Acquire(plain) => acquire(plain),
-        ShardRequest::AcquireFrom(plain, from) => format!("{} extended{}", acquire(plain), origin(from)),
-        ShardRequest::Queue(plain, from, Seniority { waited_ns, .. }) => {
+        ShardRequest::Acquire(plain, from, None) => acquire(plain) + &origin(from),
+        ShardRequest::Acquire(plain, from, Some(Seniority { waited_ns, .. })) => {
             let waited = format!("waited={:?}", duration(*waited_ns));
             words(&[(true, &(acquire(plain) + &origin(from))), (*waited_ns != 0, &waited)])
         }

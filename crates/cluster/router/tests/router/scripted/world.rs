@@ -12,14 +12,15 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 use tollgate_limiter::{Budget, ClockReading, LeaderOptions, Limits, Region};
 use tollgate_metadata::state::ClusterState;
+use tollgate_metadata::version::CLUSTER_VERSION;
 use tollgate_metadata::view::View;
 use tollgate_peers::census::Census;
 use tollgate_peers::environment::{Clock, Environment};
 use tollgate_peers::groups::MetaGroup;
 use tollgate_peers::messaging::client::Peers;
 use tollgate_peers::messaging::wire::{
-    CheckIn, Fill, ForwardedRequest, ForwardedResponse, LeadershipInfo, Notice, PeerBatch, QuorumAge, REVISION,
-    Request, Status,
+    CheckIn, Fill, ForwardedRequest, ForwardedResponse, LeadershipInfo, Notice, PeerBatch, QuorumAge, Request,
+    ShardClaim, Status,
 };
 use tollgate_peers::quorum_watch::{QuorumTicker, QuorumWatch};
 use tollgate_peers::span::nanos;
@@ -68,10 +69,9 @@ impl Handler for Faults {
     fn request(&self, _: NodeId, request: Bytes) -> impl Future<Output = Bytes> + Send + 'static {
         let response = match decode(&request) {
             _ if self.has("dead_peer") || self.has("silent_peer") => None,
-            Ok(Request::CheckInAt(check_in, _)) => {
+            Ok(Request::CheckIn(check_in, _)) => {
                 let fill = Fill { is_full: false, is_full_of_settlements: self.has("full_peer") };
-                let revision = if self.has("old_peer") { 0 } else { REVISION };
-                Some(encode(&(CheckIn { yours: None, fill, ..check_in }, revision)))
+                Some(encode(&(CheckIn { yours: None, fill, ..check_in }, CLUSTER_VERSION)))
             }
             Ok(Request::OwedShards) => Some(encode(&Vec::from_iter(self.has("owing_peer").then_some(2_u32)))),
             _ => None,
@@ -155,7 +155,8 @@ impl World {
         let term = routes.led(2).map_or(1, |(led, _)| led.term + 1);
         let leads =
             [2, 3].map(|group| LeadershipInfo { group, term, members: vec![], settled: true, recovering: false });
-        routes.update(node, Status { leads: leads.into(), ..Status::default() });
+        let claims = [2, 3].map(|group| ShardClaim { shard: group, group, moves: 0, is_moving: false });
+        routes.update(node, Status { leads: leads.into(), ..Status::default() }, claims.into());
     }
 
     async fn send_heartbeats(self: Arc<Self>, other: Arc<Peers>, spare: Arc<Peers>) {
@@ -249,7 +250,7 @@ async fn router_args(peers: Arc<Peers>, storage: &FaultyStorage) -> RouterArgs {
         peers,
         outboxes: Arc::new(tollgate_peers::messaging::outbox::Outboxes::new(INCARNATION)),
         lease: Arc::default(),
-        census: Census::open(1, 1, true, &environment).await.expect("memory does not fail"),
+        census: Census::open(1, 1, true, CLUSTER_VERSION, &environment).await.expect("memory does not fail"),
         denials: Arc::default(),
         limit_changes: Arc::default(),
         local_fallback: LocalFallback::new(Arc::clone(&environment.clock), fallback),
@@ -275,5 +276,5 @@ async fn leaderless_metadata(args: &RouterArgs) -> Arc<MetaGroup> {
         snapshot_log_bytes: u64::MAX,
     });
     let founding = Founding::Voters { voters: [1, 2].into(), after: Duration::ZERO };
-    host.open(GroupId(0), founding, Arc::new(|| ())).await.expect("memory does not fail")
+    host.open(GroupId(0), founding, Arc::new(|| ()), Box::new(|state| state)).await.expect("memory does not fail")
 }

@@ -7,7 +7,7 @@ fn cluster(modified_ms: [Option<i64>; 3]) -> ClusterState {
     let founders = (1..=2).map(|node| (node, node.to_string())).collect();
     let identity = Identity { cluster: 1, secret: [0; 32], shards: 1, job_groups: 1, replication: 3, founders };
     let mut state = ClusterState::default();
-    state.apply(&Command::FoundShared(identity));
+    state.apply(&Command::found(identity, crate::version::CLUSTER_VERSION));
     for (node, modified_ms) in (1..).zip(modified_ms) {
         let file = LimitFile { limits: Vec::new(), modified_ms };
         state.apply(&Command::Change(node.into(), Change::ApplyFile(node, file)));

@@ -14,8 +14,8 @@ export const nodeTable = (overview) =>
       {
         id: "state",
         title: "State",
-        value: (node) => state(node, overview())[0],
-        cell: (node) => badge(...state(node, overview())),
+        value: (node) => state(node)[0],
+        cell: (node) => badge(...state(node)),
       },
       {
         id: "leads",
@@ -70,11 +70,10 @@ const identity = ({ id, url, peer, location }, overview) => [
   location && h("div.sub", userText(location)),
 ];
 
-/** @param {any} node @param {{missing: any[]}} overview @returns {[string, import("../../kit.js").Tone]} */
-function state({ id, alive, url, duty, leads, status }, { missing }) {
+/** @param {any} node @returns {[string, import("../../kit.js").Tone]} */
+function state({ alive, url, duty, leads, status }) {
   if (duty === "leaving") return ["Leaving", "warn"];
   if (!alive) return url ? ["Down", "bad"] : ["Not started", "neutral"];
-  if (missing.some(({ node, reason }) => node === id && reason === "older_version")) return ["Older version", "info"];
   if (!status) return ["Not responding", "warn"];
   if (!status.disk_healthy) return ["Disk fault", "bad"];
   if (!status.ready) return ["Not ready", "warn"];

@@ -15,7 +15,6 @@ export function located(member, { nodes }) {
  */
 export function faultTolerance({ nodes, survives }) {
   const label = "Fault tolerance";
-  if (!survives) return { label, value: "Unknown", hint: "This node runs an older version" };
   const domain = ["region", "zone", "node"].find((name) => survives[`${name}s`] > 0);
   if (domain) return { label, value: fmt.count(survives[`${domain}s`], domain), hint: "Can fail without an outage" };
   const hint = nodes.length < 3 ? "Needs at least three nodes" : "Too few replicas are up";

@@ -62,7 +62,6 @@ export default async function render(page) {
 /** @param {any} overview */
 function tiles({ rates, last_minute: minute, members, missing, quorum, shards, leaderless_shards }) {
   const total = rates.allowed + rates.denied;
-  const lost = missing.filter((/** @type {{reason: string}} */ { reason }) => reason !== "older_version").length;
   return stats([
     { label: "Allowed", value: fmt.rate(rates.allowed), hint: `${fmt.compact(minute.allowed)} in the last minute` },
     {
@@ -89,8 +88,8 @@ function tiles({ rates, last_minute: minute, members, missing, quorum, shards, l
     },
     {
       label: "Nodes up",
-      value: `${members.length - lost} of ${members.length}`,
-      tone: !quorum ? "bad" : lost ? "warn" : undefined,
+      value: `${members.length - missing.length} of ${members.length}`,
+      tone: !quorum ? "bad" : missing.length ? "warn" : undefined,
       hint: quorum ? `${shards - leaderless_shards} of ${fmt.count(shards, "shard")} available` : "Quorum lost",
     },
   ]);

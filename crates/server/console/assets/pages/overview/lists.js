@@ -63,7 +63,6 @@ export function nodesCard({ members, missing, quorum }) {
 
 /** @param {any} member @param {string | undefined} absence */
 function nodeBadge({ status, duty }, absence) {
-  if (absence === "older_version") return badge("Older version");
   if (!status) return badge(absence === "down" ? "Down" : "Not responding", "bad");
   if (duty !== "serving") return badge(fmt.words(duty), "warn");
   return status.ready && !status.problem

@@ -23,7 +23,6 @@ pub(super) async fn gather(stats: &ClusterStats, check: Arc<ForwardAuthCheck>) -
     let reviewed = REVIEWS.run(move |is_overdue| Ok(examine(&api_service, &check, is_overdue)));
     let (facts, used) = tokio::join!(reviewed, stats.ask(USED_LIMITS_TOPIC, Vec::new()));
 
-    // A node of an older version lacks this topic.
     let used = used.decode(|bytes| serde_json::from_slice::<Vec<LimitName>>(bytes).ok());
     let used: BTreeSet<_> = used.replies.into_iter().flat_map(|(_, names)| names).map(|it| it.to_string()).collect();
     LimitFacts { used, ..facts.unwrap_or_else(|problem| LimitFacts { traffic: problem.detail, ..Default::default() }) }

@@ -67,7 +67,7 @@ pub(super) async fn issue(
     let is_live = |token: &Token| token.expires_ms.is_none_or(|end| end > present.at_ms);
     let was_closed = wanted.iter().any(|new| new.token.scopes.allow(Scope::Admin));
 
-    // Release `29a42c8` gave a restored token a new ID, and kept its name and creation time.
+    // A token that was restored before may have another ID, but has the same name and creation time.
     let ids: BTreeSet<_> = wanted.iter().map(|new| new.id.as_str()).collect();
     let others = present.tokens.iter().filter(|(id, _)| !ids.contains(id));
     let others: BTreeSet<_> = others.map(|(_, token)| (token.name.clone(), token.created_ms)).collect();

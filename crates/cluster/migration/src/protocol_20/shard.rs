@@ -1,0 +1,144 @@
+//! The requests that nodes forward to the leaders of shards, and their responses.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use tollgate_counters::{CounterStep, Reply};
+use tollgate_limiter::{
+    AcquireOrigin, BucketId, BucketStatus, Correction, Credit, Receipt, Settled, Settlement, ShardId, ShardTime,
+};
+use tollgate_peers::messaging::wire::{
+    ForwardedRequest as LiveForwardedRequest, ForwardedResponse as LiveForwardedResponse, PeerBatch as LivePeerBatch,
+};
+use tollgate_shard::{
+    Acquire, BucketResult as LiveBucketResult, CountFailure, Held as LiveHeld, HoldId, Outcome, RequestPart, Requester,
+    Seniority, SettleFailure, ShardRequest, ShardResponse, Unavailable,
+};
+
+use crate::frozen::Frozen;
+
+#[derive(Deserialize, Serialize)]
+pub(super) struct PeerBatch {
+    incarnation: u64,
+    sequence: u64,
+    requests: Vec<ForwardedRequest>,
+    responses: Vec<ForwardedResponse>,
+}
+
+frozen_struct!(PeerBatch => LivePeerBatch, same { incarnation, sequence } frozen { requests, responses });
+
+#[derive(Deserialize, Serialize)]
+struct ForwardedRequest {
+    number: u64,
+    shard: ShardId,
+    request: Request,
+}
+
+frozen_struct!(ForwardedRequest => LiveForwardedRequest, same { number, shard } frozen { request });
+
+#[derive(Deserialize, Serialize)]
+struct ForwardedResponse {
+    incarnation: u64,
+    number: u64,
+    response: Response,
+}
+
+frozen_struct!(ForwardedResponse => LiveForwardedResponse, same { incarnation, number } frozen { response });
+
+#[derive(Deserialize, Serialize)]
+enum Request {
+    Acquire(Acquire),
+    Departed(BucketId, Requester),
+    StillWaits(BucketId),
+    Refund(Receipt),
+    Release(HoldId),
+    Confirm(HoldId),
+    Settle(Settlement),
+    Return(Receipt, Option<HoldId>),
+    Reset(BucketId, u128),
+    AcquireFrom(Acquire, AcquireOrigin),
+    Renew(Receipt, i64),
+    AcquirePart(Acquire, AcquireOrigin, u64),
+    Keep(HoldId),
+    Cancel(HoldId, Receipt),
+    Credit(Credit),
+    Check(Acquire, AcquireOrigin),
+    AcquireAll(Vec<RequestPart>),
+    Correct(BucketId, u128, Correction),
+    Queue(Acquire, AcquireOrigin, Seniority),
+    Count(Arc<CounterStep>),
+}
+
+frozen_enum! {
+    Request => ShardRequest,
+    same {
+        Departed(bucket, requester), StillWaits(bucket), Refund(receipt), Release(hold), Confirm(hold),
+        Settle(settlement), Return(receipt, hold), Reset(bucket, id), Renew(receipt, ttl_ns), Credit(credit),
+        Check(acquire, origin), AcquireAll(parts), Correct(bucket, id, correction), Count(step),
+    }
+    up {
+        Request::Acquire(acquire) => ShardRequest::Acquire(acquire, AcquireOrigin::default(), None),
+        Request::AcquireFrom(acquire, origin) => ShardRequest::Acquire(acquire, origin, None),
+        Request::Queue(acquire, origin, seniority) => ShardRequest::Acquire(acquire, origin, Some(seniority)),
+        Request::AcquirePart(..) | Request::Keep(_) | Request::Cancel(..) => return None,
+    }
+    down {
+        ShardRequest::Acquire(acquire, origin, None) => Request::AcquireFrom(acquire, origin),
+        ShardRequest::Acquire(acquire, origin, Some(seniority)) => Request::Queue(acquire, origin, seniority),
+    }
+}
+
+#[derive(Deserialize, Serialize)]
+enum Response {
+    Acquired(BucketResult),
+    Confirmed(bool),
+    Settled(Result<Settled, SettleFailure>),
+    Done(Result<(), Unavailable>),
+    Credited { status: BucketStatus, has_stale_denials: bool },
+    AcquiredAll(Vec<BucketResult>),
+    Counted(Result<Vec<Reply>, CountFailure>),
+}
+
+frozen_enum! {
+    Response => ShardResponse,
+    same { Confirmed(was_open), Settled(result), Done(result), Credited { status, has_stale_denials }, Counted(result) }
+    up {
+        Response::Acquired(result) => ShardResponse::Acquired(result.up()?),
+        Response::AcquiredAll(results) => ShardResponse::AcquiredAll(results.up()?),
+    }
+    down {
+        ShardResponse::Acquired(result) => Response::Acquired(Frozen::down(result)?),
+        ShardResponse::AcquiredAll(results) => Response::AcquiredAll(Frozen::down(results)?),
+    }
+}
+
+#[derive(Deserialize, Serialize)]
+struct BucketResult {
+    outcome: Outcome,
+    degraded: bool,
+    at: ShardTime,
+    held: Option<Held>,
+}
+
+frozen_struct!(BucketResult => LiveBucketResult, same { outcome, degraded, at } frozen { held });
+
+#[derive(Deserialize, Serialize)]
+struct Held {
+    id: HoldId,
+    holder: u64,
+    /// Always true.
+    expires: bool,
+    before: Option<BucketStatus>,
+}
+
+impl Frozen for Held {
+    type Live = LiveHeld;
+
+    fn up(self) -> Option<LiveHeld> {
+        Some(LiveHeld { id: self.id, holder: self.holder, before: self.before })
+    }
+
+    fn down(LiveHeld { id, holder, before }: LiveHeld) -> Option<Self> {
+        Some(Self { id, holder, expires: true, before })
+    }
+}
