@@ -80,3 +80,12 @@ def test_each_response_of_a_connection_has_its_own_headers_and_bounds(monkeypatc
         reply = parser.feed(OK + b"RateLimit: a \r\nratelimit: %d\r\n" % number + SIZED)
         assert reply == Reply(200, {"ratelimit": f"a, {number}", "content-length": "2"}, b"{}")
         assert parser.is_reusable
+
+
+def test_an_interrupt_during_parsing_reaches_the_caller() -> None:
+    class Interrupted(ResponseParser):
+        def on_body(self, body: bytes) -> None:
+            raise KeyboardInterrupt(body)
+
+    with pytest.raises(KeyboardInterrupt):
+        Interrupted().feed(b"HTTP/1.1 200 OK\r\ncontent-length: 1\r\n\r\na")

@@ -44,6 +44,9 @@ class ResponseParser:
             return self._end_of_stream()
         try:
             self._parser.feed_data(data)
+        except httptools.HttpParserCallbackError as error:
+            # A signal handler can raise inside a callback, as on Ctrl-C.
+            raise error.__context__ or error from None
         except (httptools.HttpParserError, httptools.HttpParserUpgrade) as error:
             if self._reply is None:
                 raise ProtocolError(f"malformed response: {error}") from None
@@ -64,7 +67,7 @@ class ResponseParser:
         self._headers, self._body = {}, []
 
     def on_header(self, name: bytes, value: bytes) -> None:
-        key, text = name.lower().decode(), value.strip().decode("latin-1")
+        key, text = name.lower().decode("latin-1"), value.strip().decode("latin-1")
         self._headers[key] = f"{self._headers[key]}, {text}" if key in self._headers else text
 
     def on_headers_complete(self) -> None:
