@@ -74,10 +74,13 @@ impl<'a> Records<'a> {
         }
 
         // The parser appends any spaces after the closing quote to the field.
-        for cell in [field, field.trim_end_matches(' ')] {
-            let quoted = format!("\"{}\"", cell.replace('"', "\"\""));
-            if text.starts_with(&quoted) {
-                return Ok((cell, quoted.len() + field.len() - cell.len()));
+        let trimmed = field.trim_end_matches(' ');
+        let opening = format!("\"{}", trimmed.replace('"', "\"\""));
+        if let Some(rest) = text.strip_prefix(&opening) {
+            let (spaces, closing) = (field.len() - trimmed.len(), rest.trim_start_matches(' '));
+            let inner_spaces = rest.len() - closing.len();
+            if closing.starts_with('"') && inner_spaces <= spaces {
+                return Ok((&field[..trimmed.len() + inner_spaces], opening.len() + spaces + 1));
             }
         }
 

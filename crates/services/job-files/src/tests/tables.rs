@@ -59,6 +59,7 @@ fn cells_keep_the_text_that_was_written() {
     check("a.csv", "id, prompt\n1, Hello\n", &["Hello"]);
     check("a.tsv", "prompt\tid\n\"Hi\" in \"French\"\t\"1\"\n\"\"\"Hi\"\"\"\t2\n", &["\"Hi\" in \"French\"", "\"Hi\""]);
     check("a.csv", "id,prompt\n1,\"a\n,,\n\nb\"\n\u{feff}\"2\",c", &["a\n,,\n\nb", "c"]);
+    check("a.csv&column=prompt", "id,prompt,x\n1,\"a, b \" ,x\n2,\"c \"  ,x\n", &["a, b", "c"]);
     let long = "é, \"a\"\n".repeat(10_000) + "end";
     check("a.csv", format!("id,prompt\n1,\"{}\"\n2,b\n", long.replace('"', "\"\"")), &[&long, "b"]);
 }
