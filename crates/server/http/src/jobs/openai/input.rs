@@ -40,6 +40,10 @@ impl Input {
         // An unavailable job group must yield a status that clients retry.
         let Spool { file: copy, digest } = spool.map_err(|problem| failure.map_or(problem, refused))?;
 
+        // The same bytes are other requests in another encoding.
+        let keyed = || *blake3::keyed_hash(&digest, encoding.to_string().as_bytes()).as_bytes();
+        let digest = if encoding == Encoding::UTF_8 { digest } else { keyed() };
+
         let lines = Box::new((1..).zip(tollgate_text::lines(TextReader::new(copy, encoding), MAX_RECORD_BYTES)));
         Ok(blocking(move || Self { lines, page: Vec::new(), digest }.with_next_page()).await)
     }
