@@ -1,4 +1,6 @@
 //! Parses and formats durations such as `500ms`, `1s`, `2m`, `1h`, `1d`, `1w` and `1mo`.
+//!
+//! jiff's parser does not suit this: a period keeps its written unit, and a month is a calendar unit, not a length.
 
 use std::fmt;
 use std::str::FromStr;

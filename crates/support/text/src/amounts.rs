@@ -1,4 +1,6 @@
 //! Formats money and durations.
+//!
+//! Most of [`duration`] chooses the precision and rounds up. jiff would only print the result.
 
 use std::time::Duration;
 
