@@ -80,7 +80,11 @@ export async function upload(queue) {
     fields: [
       models?.length === 0 &&
         notice("warn", "There is no provider to run the batch", link("providers", {}, "Add a provider")),
-      h("div.grid.top.batches-upload", h("div.fields", inputs(prompt, preview.columns, queueField, model, encoding)), preview.el),
+      h(
+        "div.grid.top.batches-upload",
+        h("div.fields", inputs(prompt, preview.columns, queueField, model, encoding)),
+        preview.el,
+      ),
     ],
     submit: "Submit batch",
     onInput,
