@@ -21,9 +21,12 @@ use crate::state::{Change, ClusterState};
 /// Maximum number of entries. The oldest is evicted first.
 pub const MAX_AUDITED: usize = 10_000;
 
-/// Maximum encoded size of the entries, which can each hold two versions of a limit. The latest entry is always
-/// retained.
-pub const MAX_AUDITED_BYTES: usize = 12 << 20;
+/// Maximum encoded size of the entries beyond their [`FREE_BYTES`]. Each can hold two versions of a limit. The latest
+/// entry is always retained.
+pub const MAX_AUDITED_BYTES: usize = 4 << 20;
+
+/// The room of each entry for the names of its fields, so that ordinary entries are evicted only by their number.
+pub const FREE_BYTES: usize = 1 << 10;
 
 /// Author of a change.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
@@ -154,7 +157,9 @@ impl Audit {
         let entry = AuditEntry { number: self.latest, at_ms, author: author.clone(), event };
         self.bytes += entry.encoded_bytes();
         self.entries.push_back(entry);
-        while self.entries.len() > MAX_AUDITED || self.bytes > MAX_AUDITED_BYTES && self.entries.len() > 1 {
+        while self.entries.len() > MAX_AUDITED
+            || self.bytes > MAX_AUDITED_BYTES + self.entries.len() * FREE_BYTES && self.entries.len() > 1
+        {
             let oldest = self.entries.pop_front().expect("the audit log is not empty");
             self.bytes -= oldest.encoded_bytes();
         }
@@ -269,7 +274,7 @@ mod tests {
     #[test]
     fn the_oldest_entries_are_evicted_beyond_the_maximum_count_or_size() {
         for (count, bytes, kept) in
-            [(MAX_AUDITED + 1, 10, MAX_AUDITED), (50, 1 << 19, 23), (3, 2 * MAX_AUDITED_BYTES, 1)]
+            [(MAX_AUDITED + 1, 10, MAX_AUDITED), (50, 1 << 19, 8), (3, 2 * MAX_AUDITED_BYTES, 1)]
         {
             let audit = trail(count, bytes);
             let numbers: Vec<_> = audit.entries().map(|entry| entry.number as usize).collect();

@@ -1,7 +1,7 @@
 //! The variants in which limits kept their later fields.
 
 use tollgate_limiter::{Algorithm, Consistency, Limit as LiveLimit, LimitName, Pattern, Scope, Selector, State};
-use tollgate_metadata::audit::MAX_AUDITED_BYTES;
+use tollgate_metadata::audit::FREE_BYTES;
 use tollgate_metadata::version::{CLUSTER_VERSION, PREVIOUS_VERSION};
 use tollgate_raft::codec::{configuration, encode};
 
@@ -68,12 +68,12 @@ fn a_network_that_was_stored_as_text_matches() {
     assert!(round_trip::<Limit>(NETWORK_AS_TEXT).matches("app", |_| Some("10.1.2.3")));
 }
 
-/// The audit log held 4 MiB, and its largest entries have two limits.
+/// An entry has up to two limits.
 #[test]
 fn a_full_audit_log_fits_although_its_limits_grow() {
     for limit in [plain(), round_trip::<Limit>(EXTENDED)] {
         let before = encode(&Limit::down(limit.clone()).expect("it has a counterpart")).len();
-        assert!((4 << 20) * encode(&limit).len() / before <= MAX_AUDITED_BYTES, "{limit:?}");
+        assert!(2 * encode(&limit).len() <= 2 * before + FREE_BYTES, "{limit:?}");
     }
 }
 
