@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from dataclasses import asdict
 from types import MappingProxyType
 from typing import Any
 
@@ -45,7 +46,7 @@ def test_an_unknown_argument_is_a_type_error() -> None:
 def test_the_response_is_the_generic_one(status: int, change: dict[str, object], layout: str) -> None:
     body = layout.format(json.dumps(ANSWER | change)).encode()
     answer = read_decision(Reply(status, {"ratelimit": "r", "date": "d"}, body))
-    assert vars(answer) == vars(loads(AcquireAnswer, body, headers={"ratelimit": "r"}))
+    assert asdict(answer) == asdict(loads(AcquireAnswer, body, headers={"ratelimit": "r"}))
 
 
 @pytest.mark.parametrize(
