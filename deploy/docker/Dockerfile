@@ -4,7 +4,7 @@
 
 # glibc 2.34 or later is required: it has the hosts file and DNS built in, so a static binary needs no NSS modules.
 # The image also has the g++ that compiles Luau.
-FROM --platform=$BUILDPLATFORM rust:1.95.0-bookworm AS build
+FROM --platform=$BUILDPLATFORM rust:1.100.1-bookworm AS build
 
 # BuildKit sets both. With `--platform linux/arm64` on amd64, or the reverse, the binary is cross-compiled.
 ARG BUILDARCH

@@ -125,7 +125,7 @@ mod tests {
 
     #[test]
     fn only_plain_http_without_a_proxy_bypasses_reqwest() {
-        let proxies = Matcher::builder().http("http://proxy.test").no("near.test").build();
+        let proxies = Matcher::builder().http("http://proxy.test").no("near.test").build_lossy();
         let direct = Direct::new(HeaderMap::new(), Some(proxies), None);
         for (node, expected) in [
             ("http://near.test:8080/base", true),

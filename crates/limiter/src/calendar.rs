@@ -193,7 +193,7 @@ impl CalendarUnit {
     /// Returns the window that contains `at` in `zone`, or `None` outside the supported date range.
     fn zoned_window(self, zone: Zone, at: ShardTime) -> Option<(ShardTime, ShardTime)> {
         let now = Timestamp::from_nanosecond(i128::from(at.nanos())).ok()?;
-        let mut first = self.first_day_of(now.to_zoned(zone.rules()).date())?;
+        let mut first = self.first_day_of(now.to_zoned_datetime(zone.rules()).date())?;
         let mut start_ns = zone.start_of_day_ns(first)?;
         loop {
             first = self.next(first)?;

@@ -114,10 +114,10 @@ impl Key {
     }
 
     fn hash(prefix: &str, name: Option<&str>, values: impl IntoIterator<Item = Option<impl AsRef<str>>>) -> Self {
-        let mut identity = SmallVec::<[u8; 128]>::new();
+        let mut identity = SmallVec::<u8, 128>::new();
         let mut add = |part: Option<&str>| {
-            identity.extend_from_slice(&part.map_or(u32::MAX, |text| text.len() as u32).to_le_bytes());
-            identity.extend_from_slice(part.unwrap_or("").as_bytes());
+            identity.extend_from_slice_copy(&part.map_or(u32::MAX, |text| text.len() as u32).to_le_bytes());
+            identity.extend_from_slice_copy(part.unwrap_or("").as_bytes());
         };
         add(Some(prefix));
         add(name);

@@ -233,7 +233,7 @@ impl Limits {
         costs: Costs<'a>,
         label: impl Fn(&str) -> Option<&'a str> + Copy + 'a,
     ) -> impl Iterator<Item = Matched> + 'a {
-        let mut matched = SmallVec::<[_; MAX_UNINDEXED]>::new();
+        let mut matched = SmallVec::<_, MAX_UNINDEXED>::new();
         self.select(prefix, costs, label, |selected| {
             let bucket = self.bucket(selected, prefix, label);
             matched.push(Matched { bucket, limit: Arc::clone(selected.limit()), cost: selected.cost });

@@ -148,13 +148,13 @@ pub(crate) struct SliceGrant {
 }
 
 /// The grants of a bucket. Most have one, which takes no allocation.
-pub(crate) type SliceGrants = SmallVec<[SliceGrant; 1]>;
+pub(crate) type SliceGrants = SmallVec<SliceGrant, 1>;
 
 /// Units that a bucket has spent in the slices that still count.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct WindowUsage {
     /// Most buckets have one, which takes no allocation.
-    slices: SmallVec<[SliceUsage; 1]>,
+    slices: SmallVec<SliceUsage, 1>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -259,7 +259,7 @@ impl WindowUsage {
         if excess == 0 {
             return 0;
         }
-        let mut leaving: SmallVec<[_; SLICES as usize]> =
+        let mut leaving: SmallVec<_, { SLICES as usize }> =
             self.slices.iter().map(|slice| (slice.until, slice.units)).collect();
         leaving.sort_unstable();
 
@@ -293,7 +293,7 @@ impl WindowUsage {
     /// Sets the value of a counter.
     #[inline]
     pub(crate) fn set_count(&mut self, Count { units, until }: Count) {
-        self.slices = SmallVec::from_buf([SliceUsage { start: COUNTER_START, until, units }]);
+        self.slices = SmallVec::from([SliceUsage { start: COUNTER_START, until, units }]);
     }
 
     /// Spends `units` at `now`.

@@ -41,7 +41,7 @@ impl Zone {
     /// Returns the start of a day in this zone, in nanoseconds since the Unix epoch. If a clock change skips midnight,
     /// the day starts after the gap. Returns `None` outside the supported date range.
     pub(crate) fn start_of_day_ns(self, day: Date) -> Option<i64> {
-        let start = day.to_zoned(self.rules()).ok()?;
+        let start = day.to_zoned_datetime(self.rules()).ok()?;
         i64::try_from(start.timestamp().as_nanosecond()).ok()
     }
 }

@@ -164,7 +164,7 @@ impl Model for AdvanceModel {
             _ => return None,
         }
         // The search goes on after a violation, so the counts need a bound.
-        Some(state).filter(|_| last.reported <= QUOTA)
+        (last.reported <= QUOTA).then_some(state)
     }
 
     fn properties(&self) -> Vec<Property<Self>> {

@@ -175,7 +175,7 @@ impl Model for ChargeModel {
             _ => return None,
         }
         // The search goes on after a violation, so the counts need a bound.
-        Some(state).filter(|_| last.reported.iter().all(|units| *units <= self.quota))
+        last.reported.iter().all(|units| *units <= self.quota).then_some(state)
     }
 
     fn properties(&self) -> Vec<Property<Self>> {

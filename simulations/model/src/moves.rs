@@ -207,7 +207,7 @@ impl Model for MoveModel {
             }
         }
         // The search goes on after a violation, so the count needs a bound.
-        Some(state).filter(|_| last.reported <= QUOTA)
+        (last.reported <= QUOTA).then_some(state)
     }
 
     fn properties(&self) -> Vec<Property<Self>> {

@@ -119,7 +119,7 @@ impl<R: Read> BackupReader<R> {
                     if is_last {
                         open.install().await.map_err(io::Error::other)?;
                     }
-                    records = Some(open).filter(|_| !is_last);
+                    records = (!is_last).then_some(open);
                 }
                 Part::Shard(shard, state) => drop(shards.insert(shard, *state)),
                 Part::Metadata(state) => metadata = ClusterState::clone(&state),

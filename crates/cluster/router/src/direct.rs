@@ -55,12 +55,12 @@ pub type ReserveMemory<'a> = dyn FnMut(usize) -> bool + Send + 'a;
 pub struct Decisions<'a> {
     limits: &'a Limits,
     requests: &'a [Request<'a>],
-    entries: SmallVec<[Entry; 1]>,
+    entries: SmallVec<Entry, 1>,
     /// The number of entries with a verdict.
     decided: usize,
     /// The buckets of all entries, and in the same order their verdicts.
-    buckets: SmallVec<[Resolved<'a>; USUAL_LIMITS]>,
-    verdicts: SmallVec<[BucketVerdict<'a>; USUAL_LIMITS]>,
+    buckets: SmallVec<Resolved<'a>, USUAL_LIMITS>,
+    verdicts: SmallVec<BucketVerdict<'a>, USUAL_LIMITS>,
     /// Keeps other requests of the list from overtaking a deferred one at its buckets.
     deferred_keys: KeyFilter,
     /// The acquired units of the requests that need them, and of those that wait for a commit.
@@ -68,7 +68,7 @@ pub struct Decisions<'a> {
     /// True for a single request whose verdict includes its parts. It can be a reservation or take permits.
     needs_parts: bool,
     /// The awaited commits, each with its shard.
-    commits: SmallVec<[(ShardId, oneshot::Receiver<ShardResponse>); 2]>,
+    commits: SmallVec<(ShardId, oneshot::Receiver<ShardResponse>), 2>,
     /// The shards whose commits have timed out.
     overdue: ShardSet,
 }
@@ -298,7 +298,7 @@ impl<'a> Decisions<'a> {
         slots: &[Arc<ShardSlot>],
         valid_time: &dyn Fn(u64) -> Option<i64>,
     ) -> Option<()> {
-        let mut locked = SmallVec::<[_; USUAL_LIMITS]>::new();
+        let mut locked = SmallVec::<_, USUAL_LIMITS>::new();
         for shard in needed {
             if let Some(lock) = slots[shard].try_lock() {
                 locked.push((shard, lock));

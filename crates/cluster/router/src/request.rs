@@ -174,7 +174,7 @@ impl<'a> Request<'a> {
         let cost = self.costs.of(&limit.unit)?;
         // The endpoint has its own place in the key, so skip a label of that name.
         let labels = self.labels.iter().filter(|(name, _)| name != "endpoint");
-        let mut labels: SmallVec<[_; 4]> =
+        let mut labels: SmallVec<_, 4> =
             labels.map(|(name, value)| (&**name, Some(Grouping::new(name).normalised(value)))).collect();
         if !limit.by.is_empty() {
             labels =

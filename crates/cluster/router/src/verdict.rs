@@ -39,7 +39,7 @@ impl Verdict {
 
     /// Calls `read` with a borrowed view of the verdict.
     pub fn view<T>(&self, read: impl FnOnce(VerdictView<'_>) -> T) -> T {
-        let limits: SmallVec<[_; 4]> = self.limits.iter().map(|decided| decided.with_limit(&decided.limit)).collect();
+        let limits: SmallVec<_, 4> = self.limits.iter().map(|decided| decided.with_limit(&decided.limit)).collect();
         read(VerdictView { allowed: self.allowed, degraded: self.degraded, limits: &limits })
     }
 

@@ -24,13 +24,13 @@ impl DigestSchedule {
     #[must_use]
     pub fn due(&self, now_ms: i64, written: Option<&str>) -> Option<String> {
         let now = Timestamp::from_millisecond(now_ms).ok()?;
-        let today = now.to_zoned(self.time_zone.clone()).date();
+        let today = now.to_zoned_datetime(self.time_zone.clone()).date();
         let day = if self.at_of(today)? <= now { today } else { today.yesterday().ok()? };
         Some(day.to_string()).filter(|day| written.is_none_or(|written| written < day.as_str()))
     }
 
     fn at_of(&self, day: Date) -> Option<Timestamp> {
-        Some(day.to_datetime(self.at).to_zoned(self.time_zone.clone()).ok()?.timestamp())
+        Some(day.to_datetime(self.at).to_zoned_datetime(self.time_zone.clone()).ok()?.timestamp())
     }
 }
 

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use tollgate_limiter::{Counter, Number};
 
 use crate::{Reply, Slot, StepClock};
@@ -21,7 +21,7 @@ pub(crate) const WINDOW_IS_READ_ONLY: &str =
 const MILLISECOND_NS: i64 = 1_000_000;
 
 /// The keys of a command that takes several.
-pub type Positions = SmallVec<[u16; 4]>;
+pub type Positions = SmallVec<u16, 4>;
 
 /// A parsed command. A key is a position among the keys of its step.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
@@ -147,12 +147,12 @@ impl Operation {
 
     /// `EXISTS key`.
     pub fn exists(key: u16) -> Self {
-        Self::Exists(smallvec![key])
+        Self::Exists([key].into())
     }
 
     /// `DEL key`.
     pub fn delete(key: u16) -> Self {
-        Self::Delete(smallvec![key])
+        Self::Delete([key].into())
     }
 
     /// Runs the command on the values of the step's keys. A command that fails changes nothing.

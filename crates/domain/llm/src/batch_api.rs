@@ -33,7 +33,7 @@ pub fn batch_request(operation: Operation, custom_id: &str, body: &[u8]) -> Vec<
     };
     // JSON has line breaks only as white space.
     let body = body.iter().map(|byte| if matches!(byte, b'\n' | b'\r') { b' ' } else { *byte });
-    head.bytes().chain(body).chain([b'}']).collect()
+    head.bytes().chain(body).chain(*b"}").collect()
 }
 
 /// Returns the bytes that a request counts as, so that a batch of `max_bytes` also has few enough embedding inputs.

@@ -170,7 +170,7 @@ impl Running {
 
     /// Runs a command whose words are Lua values.
     fn command(&mut self, values: &MultiValue) -> mlua::Result<Reply> {
-        let (mut text, mut ranges) = (Vec::with_capacity(128), SmallVec::<[Range<usize>; 8]>::new());
+        let (mut text, mut ranges) = (Vec::with_capacity(128), SmallVec::<Range<usize>, 8>::new());
         for value in values {
             let start = text.len();
             match value {
@@ -187,7 +187,7 @@ impl Running {
             ranges.push(start..text.len());
         }
 
-        let words: SmallVec<[&[u8]; 8]> = ranges.into_iter().map(|range| &text[range]).collect();
+        let words: SmallVec<&[u8], 8> = ranges.into_iter().map(|range| &text[range]).collect();
         match self.commands.run(&words) {
             reply @ (Reply::Unsupported { .. } | Reply::ScriptFailed(_)) => Err(self.abort(reply)),
             reply => Ok(reply),

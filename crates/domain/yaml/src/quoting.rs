@@ -17,8 +17,9 @@ const STANDARD_TAGS: &str = "tag:yaml.org,2002:";
 pub(crate) fn find_tag(text: &str) -> Option<(u64, u64)> {
     text.contains('!').then_some(())?;
     Parser::new_from_str(text).map_while(Result::ok).find_map(|(event, span)| {
-        let (Event::Scalar(.., Some(tag)) | Event::SequenceStart(.., Some(tag)) | Event::MappingStart(.., Some(tag))) =
-            event
+        let (Event::Scalar { tag: Some(tag), .. }
+        | Event::SequenceStart { tag: Some(tag), .. }
+        | Event::MappingStart { tag: Some(tag), .. }) = event
         else {
             return None;
         };

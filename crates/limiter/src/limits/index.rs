@@ -12,7 +12,7 @@ use crate::labels::{ENDPOINT_LABEL, IP_LABEL, Network, Selector, address_of, end
 use crate::limit::Limit;
 
 /// Indices into the list of limits, in ascending order.
-type Candidates = SmallVec<[u32; 16]>;
+type Candidates = SmallVec<u32, 16>;
 
 /// Sorted pairs of a text's hash and a limit's index.
 type Postings = Vec<(u64, u32)>;
@@ -80,7 +80,7 @@ impl Index {
     }
 
     pub(super) fn candidates<'a>(&self, prefix: &'a str, label: &dyn Fn(&str) -> Option<&'a str>) -> Candidates {
-        let mut candidates = Candidates::from_slice(&self.unindexed);
+        let mut candidates = Candidates::from(&self.unindexed[..]);
         for (part, postings) in &self.indexed {
             let value = match part.label.as_deref() {
                 None => Some(prefix),

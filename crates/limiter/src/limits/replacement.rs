@@ -96,9 +96,9 @@ pub(super) fn replaced<'a, 'b>(
     candidates: impl Iterator<Item = &'a Listed>,
     prefix: &str,
     label: impl Fn(&str) -> Option<&'b str> + Copy,
-) -> SmallVec<[usize; 4]> {
+) -> SmallVec<usize, 4> {
     let replacing = candidates.filter(|listed| !listed.lifts.is_empty() && listed.limit.matches(prefix, label));
-    let mut places: SmallVec<_> = replacing.flat_map(|listed| &listed.lifts).copied().collect();
+    let mut places: SmallVec<_, _> = replacing.flat_map(|listed| &listed.lifts).copied().collect();
     places.sort_unstable();
     places
 }

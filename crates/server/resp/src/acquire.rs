@@ -19,7 +19,7 @@ use crate::replies::Replies;
 pub(crate) struct AcquireCall<'a> {
     request: AcquireRequest<'a>,
     /// Replaces the labels of `request`, which would allocate. Sorted by name.
-    labels: SmallVec<[Label<'a>; 4]>,
+    labels: SmallVec<Label<'a>, 4>,
     reserve: Option<ReserveOptions>,
 }
 

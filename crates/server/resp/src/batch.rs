@@ -25,8 +25,8 @@ pub(crate) struct Batch<'a> {
     api_service: &'a ApiService,
     permissions: &'a Permissions,
     /// One entry per command. `None` stands for the next of `acquires`, which are much larger.
-    calls: SmallVec<[Option<(KeyedCall<'a>, LimitIndex)>; 1]>,
-    acquires: SmallVec<[AcquireCall<'a>; 1]>,
+    calls: SmallVec<Option<(KeyedCall<'a>, LimitIndex)>, 1>,
+    acquires: SmallVec<AcquireCall<'a>, 1>,
 }
 
 /// A command that cannot join a batch.
@@ -97,12 +97,12 @@ impl<'a> Batch<'a> {
         let (api_service, buckets, count) = (self.api_service, &session.buckets, self.calls.len());
         let taken =
             if self.tagged_windows().next().is_some() { Box::pin(self.taken_names(buckets)).await } else { Vec::new() };
-        let keyed: SmallVec<[_; 1]> =
+        let keyed: SmallVec<_, 1> =
             self.calls.iter().flatten().map(|(call, limit)| [buckets.bucket(call, *limit)]).collect();
 
         let tenant = if self.acquires.is_empty() { None } else { self.permissions.tenant() };
         let (mut keyed, mut acquires) = (keyed.iter(), self.acquires.iter());
-        let mut requests = SmallVec::<[_; 1]>::with_capacity(count);
+        let mut requests = SmallVec::<_, 1>::with_capacity(count);
         for call in &self.calls {
             requests.push(match call {
                 Some((call, _)) => buckets.space(call).request(keyed.next().expect("each keyed call has a bucket")),

@@ -26,7 +26,7 @@ const MAX_CONCURRENT: usize = 256;
 const IN_FLIGHT_BYTES: usize = 4 << 10;
 
 /// The reply to each part of a plan, or the reason why its step failed.
-pub(crate) type PartReplies = SmallVec<[Result<Reply, CommandError>; 2]>;
+pub(crate) type PartReplies = SmallVec<Result<Reply, CommandError>, 2>;
 
 /// Commands of one connection that run together.
 pub(crate) struct Counting<'a> {
@@ -121,7 +121,7 @@ impl<'a> Counting<'a> {
 
     async fn run(&mut self) -> PartReplies {
         let (api_service, session) = (self.api_service, self.session);
-        let mut steps: SmallVec<[_; 1]> = match self.plan.steps.as_mut_slice() {
+        let mut steps: SmallVec<_, 1> = match self.plan.steps.as_mut_slice() {
             [] => SmallVec::new(),
             [step] => [run_step(api_service, session, step).await].into(),
             steps => concurrently(api_service, steps.iter_mut().map(|step| run_step(api_service, session, step)))

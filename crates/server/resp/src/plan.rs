@@ -30,10 +30,10 @@ const CROSS_SLOT: &str = "CROSSSLOT Keys in request don't hash to the same slot"
 #[derive(Default)]
 pub(crate) struct Plan<'a> {
     /// The commands, in their order.
-    pub(crate) commands: SmallVec<[Planned<'a>; 2]>,
+    pub(crate) commands: SmallVec<Planned<'a>, 2>,
     /// The calls of all steps, in the order of their commands.
-    pub(crate) parts: SmallVec<[Part<'a>; 2]>,
-    pub(crate) steps: SmallVec<[Step<'a>; 1]>,
+    pub(crate) parts: SmallVec<Part<'a>, 2>,
+    pub(crate) steps: SmallVec<Step<'a>, 1>,
     /// The number of scripts in all steps.
     pub(crate) scripts: usize,
     /// The position of each step but the last, by its tag.
@@ -73,7 +73,7 @@ pub(crate) struct Part<'a> {
 /// The arguments of `ApiService::count`.
 pub(crate) struct Step<'a> {
     tag: &'a [u8],
-    pub(crate) names: SmallVec<[&'a [u8]; 2]>,
+    pub(crate) names: SmallVec<&'a [u8], 2>,
     pub(crate) calls: Vec<Call>,
     scripts: usize,
 }
@@ -92,7 +92,7 @@ impl<'a> Plan<'a> {
             Syntax::Exists => (Source::Sum(count), Operation::exists),
             Syntax::Delete => (Source::Sum(count), Operation::delete),
             _ => {
-                let source = match self.push_operation(command, &keys.collect::<SmallVec<[_; 8]>>()) {
+                let source = match self.push_operation(command, &keys.collect::<SmallVec<_, 8>>()) {
                     Ok(()) => Source::Part,
                     Err(ParseError(reply)) => Source::Known(Box::new(Ok(reply))),
                 };

@@ -76,8 +76,8 @@ impl Decision<'_> {
 
     /// Charges all claims that apply and are not known to be over, or none. Returns false if it finds another one over.
     async fn charge(&self, claims: &mut Claims<'_>) -> Result<bool, RlsError> {
-        let mut pending: SmallVec<[_; 4]> = claims.applying(Action::Charge).filter(|claim| !claim.is_over).collect();
-        let buckets: SmallVec<[_; 4]> = pending.iter().map(|claim| claim.bucket).collect();
+        let mut pending: SmallVec<_, 4> = claims.applying(Action::Charge).filter(|claim| !claim.is_over).collect();
+        let buckets: SmallVec<_, 4> = pending.iter().map(|claim| claim.bucket).collect();
         if buckets.is_empty() {
             return Ok(true);
         }
@@ -141,7 +141,7 @@ impl Decision<'_> {
     }
 
     /// Decides `requests`, and returns the results of all their buckets in order.
-    async fn acquire(&self, requests: &[Request<'_>]) -> Result<SmallVec<[Reading; 4]>, RlsError> {
+    async fn acquire(&self, requests: &[Request<'_>]) -> Result<SmallVec<Reading, 4>, RlsError> {
         let (mut readings, mut failure) = (SmallVec::new(), None);
         let mut collect = |VerdictView { allowed, degraded, limits }: VerdictView<'_>| {
             // A denial that is not due to usage must not be reported as `OVER_LIMIT`, nor as `OK`.

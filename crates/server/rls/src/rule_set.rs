@@ -116,7 +116,7 @@ impl RuleSet {
         descriptor: &Descriptor,
     ) -> Result<Lookup<'_>, RlsError> {
         let telemetry = self.api_service.telemetry();
-        let entries: SmallVec<[_; 8]> = descriptor.entries.iter().map(|entry| (&*entry.key, &*entry.value)).collect();
+        let entries: SmallVec<_, 8> = descriptor.entries.iter().map(|entry| (&*entry.key, &*entry.value)).collect();
         let detail = |metric: &Name| telemetry.rls_detail(name, &String::from_utf8_lossy(metric));
 
         if let Some(limit) = &descriptor.limit {

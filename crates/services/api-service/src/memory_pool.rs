@@ -59,7 +59,7 @@ impl HeldBytes<'_> {
     pub fn grow_to(&mut self, bytes: usize) -> Result<(), MemoryExhausted> {
         if bytes > self.bytes.max(FREE_BYTES) {
             let take = |left: usize| left.checked_sub(bytes - self.bytes);
-            self.pool.left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).map_err(|_| MemoryExhausted)?;
+            self.pool.left.try_update(Ordering::Relaxed, Ordering::Relaxed, take).map_err(|_| MemoryExhausted)?;
             self.bytes = bytes;
         }
         Ok(())

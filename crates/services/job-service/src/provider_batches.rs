@@ -44,6 +44,7 @@ struct Provider {
 }
 
 impl ProxyBatchApi {
+    #[expect(clippy::result_large_err, reason = "the trait returns this result")]
     async fn reserve(&self, task: &Task) -> Result<PreparedMessage, CallResult> {
         let (calls, attempt) = (&self.0, self.0.attempt(task));
         let request = calls.checked_request(task, &attempt).map_err(|result| *result)?;

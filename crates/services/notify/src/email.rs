@@ -224,7 +224,10 @@ impl Email {
             .subject(one_line(&rendered.summary, MOST_SUBJECT))
             // The ID is stable across retries, so that servers and clients can detect duplicates.
             .message_id(Some(format!("<{}@{}>", identifier(&rendered.id), self.from.domain())))
-            .raw_header(raw("Date", rfc2822::to_string(&rendered.written().to_zoned(jiff::tz::TimeZone::UTC)).ok()?))
+            .raw_header(raw(
+                "Date",
+                rfc2822::to_string(&rendered.written().to_zoned_datetime(jiff::tz::TimeZone::UTC)).ok()?,
+            ))
             // Suppresses automatic replies (RFC 3834).
             .raw_header(raw("Auto-Submitted", "auto-generated".to_owned()));
 

@@ -53,7 +53,7 @@ fn is_exempt(url: &Url, no_proxy: &str) -> bool {
     let port = format!(":{}", url.port_or_known_default().unwrap_or_default());
     let hosts: Vec<_> =
         entries().map(|entry| entry.strip_suffix(&port).unwrap_or(entry).trim_matches(['*', '[', ']'])).collect();
-    let matcher = Matcher::builder().all("http://proxy").no(hosts.join(",")).build();
+    let matcher = Matcher::builder().all("http://proxy").no(hosts.join(",")).build_lossy();
     format!("http://{host}").parse().is_ok_and(|uri| matcher.intercept(&uri).is_none())
 }
 

@@ -107,12 +107,12 @@ const NODE_CLIENTS: [(&str, &str); 2] = [("ioredis", "6.2.0"), ("redis", "6.4.0"
 
 /// Rate limiting libraries from npm that the tests run on Redis and on Tollgate, with their frameworks.
 const NODE_LIBRARIES: [(&str, &str); 6] = [
-    ("@fastify/rate-limit", "11.3.0"),
+    ("@fastify/rate-limit", "11.3.1"),
     ("express", "5.3.0"),
     ("express-rate-limit", "8.7.6"),
     ("fastify", "5.12.10"),
     ("rate-limit-redis", "6.0.1"),
-    ("rate-limiter-flexible", "11.7.1"),
+    ("rate-limiter-flexible", "11.10.0"),
 ];
 
 /// The same from PyPI.
@@ -294,17 +294,17 @@ fn install_wheels(wheels: &[(&str, &str)]) -> Result<()> {
     missing.try_for_each(|(wheel, _)| install(&environment, wheel))
 }
 
-/// Returns npm with Node.js 20 or later, which Playwright requires. Debian 12 has only version 18.
+/// Returns npm with Node.js 26 or later. Debian 12 has only version 18.
 pub(crate) fn npm() -> Result<Command> {
     let mut npm = Command::new("npm");
-    let is_recent = Command::new("node").args(["-p", "parseInt(process.versions.node) >= 20 ? 'yes' : 'no'"]).output();
+    let is_recent = Command::new("node").args(["-p", "parseInt(process.versions.node) >= 26 ? 'yes' : 'no'"]).output();
     if is_there("npm") && is_recent.is_ok_and(|output| output.stdout.starts_with(b"yes")) {
         return Ok(npm);
     }
 
     let folder = target().join("nodejs");
     if !folder.join("bin/npm").is_file() {
-        install_from_conda(&folder, &["nodejs=22"]).context("install Node.js 20 or later with npm, or micromamba")?;
+        install_from_conda(&folder, &["nodejs=26"]).context("install Node.js 26 or later with npm, or micromamba")?;
     }
     npm.env("PATH", with_path(&folder.join("bin"))?);
     Ok(npm)

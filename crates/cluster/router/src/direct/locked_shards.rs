@@ -12,7 +12,7 @@ use crate::reservation::Part;
 
 /// The shards that are ready for decisions.
 pub(super) struct LockedShards<'a> {
-    deciding: SmallVec<[DirectDecider<'a>; USUAL_LIMITS]>,
+    deciding: SmallVec<DirectDecider<'a>, USUAL_LIMITS>,
     /// Each shard's index in `deciding`; out of range if the shard is not ready.
     indexes: [u8; MAX_SHARDS as usize],
 }

@@ -161,7 +161,7 @@ impl Router {
         let results = if matched.len() == 1 && !is_overdue {
             // A shadow limit never makes a request wait.
             let only = matched.remove(0);
-            let max_wait = Some(max_wait).filter(|_| !only.limit.shadow);
+            let max_wait = (!only.limit.shadow).then_some(max_wait);
             let hold_wait = max_wait.map_or(Duration::ZERO, |max_wait| self.buckets.hold_wait(max_wait));
             let options = AcquireOptions { max_wait: max_wait.unwrap_or_default(), hold_wait, ..options };
             return Ok(self.verdict(request, &[self.buckets.acquire_one(only, options).await?], false));

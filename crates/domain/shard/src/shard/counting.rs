@@ -21,7 +21,7 @@ use crate::response::CountFailure;
 const STALLED_AFTER_COMMITS: i64 = 4;
 
 /// Most steps have one or two keys, which take no allocation.
-type PerKey<T> = SmallVec<[T; 2]>;
+type PerKey<T> = SmallVec<T, 2>;
 
 impl<W: Waiter> Shard<W> {
     /// Serves a [`ShardRequest::Count`](crate::ShardRequest::Count) without an [`Input`](crate::Input), and returns

@@ -24,7 +24,7 @@ use crate::respond::{FullResponse, acquire_problem, memory_exhausted, problem};
 const DENIAL: &[u8] =
     br#"{"type":"about:blank","title":"Too Many Requests","status":429,"detail":"rate limit exceeded"}"#;
 
-type Labels<'a> = SmallVec<[Label<'a>; 8]>;
+type Labels<'a> = SmallVec<Label<'a>, 8>;
 
 /// Serves forward auth, for both the fast path and the router.
 #[derive(Default)]

@@ -63,7 +63,7 @@ pub(crate) struct Subrequest<'a> {
     uri: Sent<'a>,
     own_host: &'a [u8],
     forwarded_host: Option<&'a [u8]>,
-    forwarded_for: SmallVec<[&'a [u8]; 1]>,
+    forwarded_for: SmallVec<&'a [u8], 1>,
     real_ip: Option<&'a [u8]>,
     sources: &'a [(String, LabelSource)],
     /// The header or cookie of each source.

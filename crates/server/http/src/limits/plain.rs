@@ -25,14 +25,14 @@ const REQUEST_BYTES: usize = 32;
 /// The requests of a body.
 pub(super) struct PlainRequests<'a> {
     permissions: &'a Permissions,
-    items: SmallVec<[Item<'a>; 1]>,
+    items: SmallVec<Item<'a>, 1>,
     /// The labels of all requests.
-    labels: SmallVec<[Label<'a>; 6]>,
+    labels: SmallVec<Label<'a>, 6>,
     /// Costs in units other than requests.
-    costs: SmallVec<[UnitCost<'a>; 2]>,
+    costs: SmallVec<UnitCost<'a>, 2>,
     /// The JSON of inline limits, without consecutive duplicates, and the converted limits.
-    inline_texts: SmallVec<[&'a str; 1]>,
-    inline: SmallVec<[Arc<[InlineLimit]>; 1]>,
+    inline_texts: SmallVec<&'a str, 1>,
+    inline: SmallVec<Arc<[InlineLimit]>, 1>,
 }
 
 struct Item<'a> {
@@ -89,7 +89,7 @@ impl<'a> PlainRequests<'a> {
     pub(super) fn requests(
         &mut self,
         convert: impl Fn(&str) -> Option<Arc<[InlineLimit]>>,
-    ) -> Option<SmallVec<[Request<'_>; 1]>> {
+    ) -> Option<SmallVec<Request<'_>, 1>> {
         for text in &self.inline_texts {
             self.inline.push(convert(text)?);
         }

@@ -11,7 +11,7 @@ use super::rate::Rate;
 pub(crate) type Entry<'a> = (&'a [u8], &'a [u8]);
 
 /// The name of a bucket or a metric. Typical names need no allocation.
-pub(crate) type Name = SmallVec<[u8; 128]>;
+pub(crate) type Name = SmallVec<u8, 128>;
 
 /// The rules of all domains.
 #[derive(Clone, Debug, Default)]
@@ -92,7 +92,7 @@ pub(crate) struct Match {
 impl Domain {
     /// Finds the rule at exactly the depth of `entries`. A match at one level is final: there is no backtracking.
     pub(crate) fn find(&self, entries: &[Entry<'_>]) -> Option<Match> {
-        let mut path: SmallVec<[&Descriptor; 8]> = SmallVec::new();
+        let mut path: SmallVec<&Descriptor, 8> = SmallVec::new();
         for entry in entries {
             path.push(path.last().map_or(&self.top, |parent| &parent.children).find(*entry)?);
         }
@@ -146,8 +146,8 @@ impl Match {
     /// Each part has a length prefix, so that no value can name the bucket of other entries.
     fn add_to_bucket(&mut self, parts: &[&[u8]]) {
         for part in parts {
-            self.bucket.extend_from_slice(&(part.len() as u32).to_le_bytes());
-            self.bucket.extend_from_slice(part);
+            self.bucket.extend_from_slice_copy(&(part.len() as u32).to_le_bytes());
+            self.bucket.extend_from_slice_copy(part);
         }
     }
 }
@@ -156,10 +156,10 @@ fn add_to_metric(metric: &mut Name, (key, value): Entry<'_>) {
     if !metric.is_empty() {
         metric.push(b'.');
     }
-    metric.extend_from_slice(key);
+    metric.extend_from_slice_copy(key);
     if !value.is_empty() {
         metric.push(b'_');
-        metric.extend_from_slice(value);
+        metric.extend_from_slice_copy(value);
     }
 }
 
@@ -198,9 +198,9 @@ impl Level {
 
     /// Tries the exact value, then the wildcards, then the key alone.
     fn find(&self, (key, value): Entry<'_>) -> Option<&Descriptor> {
-        let mut composite = Name::from_slice(key);
+        let mut composite = Name::from(key);
         composite.push(b'_');
-        composite.extend_from_slice(value);
+        composite.extend_from_slice_copy(value);
 
         self.get(&composite).or_else(|| {
             let pattern = self.patterns.iter().find(|pattern| match_wildcards(pattern, &composite).is_some());

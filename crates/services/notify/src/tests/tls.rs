@@ -13,6 +13,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
+use tokio_rustls::rustls::crypto::aws_lc_rs::default_provider;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 
 use super::{all_at, check, configured, deliver, firing, probe, webhook};
@@ -26,7 +27,9 @@ const KEY: &str = "key.der";
 /// A server that takes whatever it is told; its URL.
 pub(super) async fn taking(certificate: Vec<u8>, key: Vec<u8>) -> String {
     let certificates = vec![CertificateDer::from(certificate)];
-    let config = ServerConfig::builder()
+    let config = ServerConfig::builder_with_provider(default_provider().into())
+        .with_safe_default_protocol_versions()
+        .expect("the provider supports them")
         .with_no_client_auth()
         .with_single_cert(certificates, PrivatePkcs8KeyDer::from(key).into());
     let acceptor = TlsAcceptor::from(Arc::new(config.expect("a key for the certificate")));

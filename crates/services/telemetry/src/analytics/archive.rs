@@ -116,7 +116,7 @@ fn name(file: &Path) -> &str {
 /// The day of an instant in UTC, such as `2026-12-21`.
 fn day(at_ms: i64) -> String {
     let at = Timestamp::from_millisecond(at_ms).unwrap_or(if at_ms < 0 { Timestamp::MIN } else { Timestamp::MAX });
-    at.to_zoned(TimeZone::UTC).date().to_string()
+    at.to_zoned_datetime(TimeZone::UTC).date().to_string()
 }
 
 #[cfg(test)]

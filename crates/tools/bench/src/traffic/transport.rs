@@ -7,6 +7,7 @@ use std::sync::Arc;
 use anyhow::Result;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
+use tokio_rustls::rustls::crypto::aws_lc_rs::default_provider;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
@@ -28,7 +29,10 @@ impl Transport {
     pub(super) fn tls(authority: &Path) -> Result<Self> {
         let mut authorities = RootCertStore::empty();
         authorities.add(CertificateDer::from_pem_file(authority)?)?;
-        let config = ClientConfig::builder().with_root_certificates(authorities).with_no_client_auth();
+        let config = ClientConfig::builder_with_provider(default_provider().into())
+            .with_safe_default_protocol_versions()?
+            .with_root_certificates(authorities)
+            .with_no_client_auth();
         Ok(Self::Tls(TlsConnector::from(Arc::new(config))))
     }
 
