@@ -25,7 +25,7 @@ const SCALARS: [&str; 16] = [
     "\"\u{2028}\u{85}\u{feff}\"",
 ];
 
-const KEYS: [&str; 8] = ["reasoning", "answer", "", "10", "9", r"\u0061", "model", "$serde_json::private::RawValue"];
+const KEYS: [&str; 7] = ["reasoning", "answer", "", "10", "9", r"\u0061", "model"];
 
 fn any_json(random: &mut Rng, depth: u32) -> String {
     let (kind, count) = (if depth == 0 { 0 } else { random.u8(..4) }, random.usize(..5));

@@ -37,7 +37,7 @@ async fn send(url: &str, line: &str, headers: &[(&str, &str)]) -> Response {
     let mut parts = line.splitn(3, ' ');
     let [method, path, body] = [(); 3].map(|()| parts.next().unwrap_or_default());
     let request = client().request(method.parse().expect("a method"), format!("{url}{path}")).body(body.to_owned());
-    let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
+    let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, value.as_bytes()));
     let response = request.send_checked().await.expect("the node responds");
     let (status, headers) = (response.status().as_u16(), response.headers().clone());
     Response { status, headers, body: response.bytes().await.expect("the body arrives").to_vec() }

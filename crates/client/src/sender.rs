@@ -257,7 +257,7 @@ fn failure(node: &Url, error: &reqwest::Error) -> Error {
 
 fn with_body(builder: RequestBuilder, call: &Call) -> RequestBuilder {
     let builder = match &call.idempotency_key {
-        Some(key) => builder.header("idempotency-key", key),
+        Some(key) => builder.header("idempotency-key", key.as_bytes()),
         None => builder,
     };
     match &call.body {

@@ -212,6 +212,14 @@ impl<'de> Visitor<'de> for RawVisitor {
         Ok(u64::try_from(number).map_or(Raw::Signed(number), Raw::Unsigned))
     }
 
+    fn visit_u128<E: de::Error>(self, number: u128) -> Result<Raw, E> {
+        Ok(Raw::Float(number as f64))
+    }
+
+    fn visit_i128<E: de::Error>(self, number: i128) -> Result<Raw, E> {
+        Ok(Raw::Float(number as f64))
+    }
+
     fn visit_f64<E: de::Error>(self, number: f64) -> Result<Raw, E> {
         // Accept notation such as 1e6 for integers.
         let is_whole = (0.0..TWO_POW_53).contains(&number) && number.fract() == 0.0;

@@ -78,7 +78,7 @@ impl IntoResponse for FullResponse {
         headers.insert(CONTENT_TYPE, HeaderValue::from_static(self.media_type));
         for (name, value) in self.headers.lines().filter_map(|line| line.split_once(": ")) {
             // Limit names are ASCII without quotes, so every header value is valid.
-            if let (Ok(name), Ok(value)) = (HeaderName::try_from(name), HeaderValue::from_str(value)) {
+            if let (Ok(name), Ok(value)) = (HeaderName::try_from(name), HeaderValue::from_bytes(value.as_bytes())) {
                 headers.insert(name, value);
             }
         }

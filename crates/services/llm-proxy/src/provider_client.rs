@@ -147,7 +147,7 @@ fn request(provider: &Provider, key: Option<&str>, outbound: Outbound<'_>) -> Op
     headers.insert(ACCEPT, const { HeaderValue::from_static("*/*") });
     headers.insert(USER_AGENT, const { HeaderValue::from_static(concat!("tollgate/", env!("CARGO_PKG_VERSION"))) });
     if !content_type.is_empty()
-        && let Ok(value) = HeaderValue::from_str(content_type)
+        && let Ok(value) = HeaderValue::from_bytes(content_type.as_bytes())
     {
         headers.insert(CONTENT_TYPE, value);
     }
@@ -155,12 +155,12 @@ fn request(provider: &Provider, key: Option<&str>, outbound: Outbound<'_>) -> Op
         headers.insert("anthropic-version", HeaderValue::from_static(ANTHROPIC_VERSION));
     }
     for (name, value) in passed_on {
-        if let Ok(value) = HeaderValue::from_str(value) {
+        if let Ok(value) = HeaderValue::from_bytes(value.as_bytes()) {
             headers.insert(*name, value);
         }
     }
     for (name, value) in &provider.headers {
-        if let (Ok(name), Ok(value)) = (HeaderName::try_from(name.as_str()), HeaderValue::from_str(value)) {
+        if let (Ok(name), Ok(value)) = (HeaderName::try_from(name.as_str()), HeaderValue::from_bytes(value.as_bytes())) {
             headers.insert(name, value);
         }
     }

@@ -273,7 +273,7 @@ pub(super) fn below(url: &str, path: &str, pasted: &[&str]) -> String {
 
 /// Builds a header, or returns `None` if `text` is not a valid header value.
 pub(super) fn header(name: &'static str, text: &str) -> Option<(HeaderName, HeaderValue)> {
-    Some((HeaderName::from_static(name), HeaderValue::from_str(text).ok()?))
+    Some((HeaderName::from_static(name), HeaderValue::from_bytes(text.as_bytes()).ok()?))
 }
 
 #[cfg(test)]

@@ -6,18 +6,12 @@ use std::process::{Child, Command};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-/// The path of the binary: as a benchmark or the test runner reports it, or else above the `deps` folder that holds the
-/// test binary.
+/// The path of the binary, as a benchmark or the test runner reports it.
 #[must_use]
 pub fn path() -> PathBuf {
     let reported =
         ["MEASURED_BINARY", "NEXTEST_BIN_EXE_tollgate", "CARGO_BIN_EXE_tollgate"].into_iter().find_map(env::var_os);
-    let path = reported.map(PathBuf::from).unwrap_or_else(|| {
-        let test = env::current_exe().expect("the test binary has a path");
-        test.ancestors().nth(2).expect("the test binary is in target/<profile>/deps").join("tollgate")
-    });
-    assert!(path.is_file(), "{} does not exist: cargo builds it for the tests of the package tollgate", path.display());
-    path
+    reported.expect("cargo builds the binary for the tests of the package tollgate").into()
 }
 
 /// A command that runs the binary without the `TOLLGATE*` variables of this process.

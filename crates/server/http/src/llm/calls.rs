@@ -102,7 +102,7 @@ pub(super) fn response(client_response: ClientResponse) -> Response {
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static(client_response.content_type));
     for (name, value) in response_headers(&client_response.headers) {
-        if let Ok(value) = HeaderValue::from_str(value) {
+        if let Ok(value) = HeaderValue::from_bytes(value.as_bytes()) {
             headers.insert(name, value);
         }
     }

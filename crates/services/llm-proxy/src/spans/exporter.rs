@@ -125,7 +125,7 @@ impl Collector {
         url.set_path(&format!("{}/v1/traces", url.path().trim_end_matches('/').trim_end_matches("/v1/traces")));
         let mut headers = HeaderMap::new();
         for (name, value) in &options.headers {
-            let mut value = HeaderValue::from_str(value.expose())?;
+            let mut value = HeaderValue::from_bytes(value.expose().as_bytes())?;
             value.set_sensitive(true);
             headers.insert(HeaderName::try_from(name)?, value);
         }
