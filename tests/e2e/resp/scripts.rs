@@ -156,7 +156,8 @@ async fn a_script_works_through_every_node_after_restarts_and_the_death_of_its_l
     let digest = load(&mut RespClient::connect(&places[0].resp()), COUNT);
     let (exists, count) = (format!("SCRIPT EXISTS {digest}"), format!("EVALSHA {digest} 1 k 9900"));
 
-    // Only a peer can give the restarted node the script. An overloaded one may miss the first query.
+    // Only a peer can give the restarted node the script. An overloaded one may miss the load, or the first query.
+    eventually(&places[1], &exists, "[1]").await;
     cluster.kill(1);
     cluster.start(1);
     cluster.ready().await;
